@@ -1,0 +1,36 @@
+package savedtext
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strings"
+	"unicode/utf8"
+)
+
+// OddJSON says why a text is no JSON, if a habit of an editor, of Windows or of another language is the cause:
+// encoding/json names only one byte. The error is an *Error. It is nil for JSON, and for any other mistake.
+func OddJSON(text []byte) error {
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
+	if !ok || !strings.HasPrefix(syntax.Error(), "invalid character") {
+		return nil
+	}
+	before, rest := text[:syntax.Offset-1], text[syntax.Offset-1:]
+	starts := func(s string) bool { return bytes.HasPrefix(rest, []byte(s)) }
+	r, _ := utf8.DecodeRune(rest)
+	switch {
+	case strings.HasSuffix(syntax.Error(), "in string escape code"):
+		return place(before, `a backslash in a text begins an escape: type \\ for one`)
+	case strings.HasSuffix(syntax.Error(), "in string literal"):
+		return place(before, `a text ends with " on its line, and has \n for a line end and \t for a tab`)
+	case Odd(r) != "" && r != '\r':
+		return place(before, Odd(r))
+	case starts("//"), starts("/*"), starts("#"):
+		return place(before, "JSON has no comments: delete it")
+	case starts("True"), starts("False"), starts("None"), starts("TRUE"), starts("FALSE"), starts("NULL"):
+		return place(before, "JSON has true, false and null, in small letters")
+	case starts("NaN"), starts("Infinity"):
+		return place(before, "JSON has only finite numbers")
+	}
+	return nil
+}
