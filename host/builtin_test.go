@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -112,6 +113,9 @@ func TestDeterministicAndEqualToNative(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			for range rounds {
 				snap, shards := answers.Random(r)
+				if r.IntN(2) == 0 {
+					answers.AddState(r, snap)
+				}
 				for _, op := range []pluginapi.Op{pluginapi.OpRebalance, pluginapi.OpAllocate} {
 					ctx := context.Background()
 					want := native.Call(ctx, op, snap, shards, 0)
@@ -135,6 +139,27 @@ func TestDeterministicAndEqualToNative(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// To find cheap ones among 100 000 shards fits the default fuel and memory, however their sizes are ordered.
+func TestLeastshardAffordsState(t *testing.T) {
+	s := prepare(t, builtin(t, host.Compiler, "leastshard"), nil)
+	for _, nodes := range []int{2, 100} {
+		snap := cluster(nodes, 100_000)
+		for i := range snap.Owners {
+			snap.Owners[i] = uint32(i % (nodes - 1))
+		}
+		answers.AddState(rand.New(rand.NewPCG(1, 0)), snap)
+		snap.Load.Entities, snap.Load.Rate, snap.MaxMoves = snap.Load.Read, snap.Load.Write, 4096
+		slices.Sort(snap.Load.Bytes)
+		for range 2 {
+			res := s.Call(t.Context(), pluginapi.OpRebalance, snap, nil, 0)
+			require.NoError(t, res.Err)
+			require.GreaterOrEqual(t, len(res.Plan.Moves), 1000)
+			t.Logf("%d nodes: %d units", nodes, *res.Record.Fuel)
+			slices.Reverse(snap.Load.Bytes)
+		}
 	}
 }
 

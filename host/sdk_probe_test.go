@@ -58,7 +58,11 @@ func told(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
 	}
 	for i := range s.Nodes {
 		all := s.Nodes[i].Load.Shards
-		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(all.Or(5)), Target: bit[all.Known]})
+		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(all.Or(5)), Target: bit[all.Known]},
+			pluginapi.Move{Shard: uint32(s.Nodes[i].Load.Bytes.Or(math.MaxUint64))})
+	}
+	for shard, read := range s.Load.Read {
+		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: read, Target: int(s.Load.Write[shard])})
 	}
 	for shard := range s.Owners {
 		node, kept := p.Kept(uint32(shard))
@@ -125,6 +129,9 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 			for range 300 {
 				s, _ := answers.Random(r)
 				s.MaxMoves *= 10
+				if r.IntN(3) == 0 {
+					answers.AddState(r, s)
+				}
 				for range min(r.IntN(9), len(s.Owners)) { // some shards are several of these, or twice one
 					shard, node := uint32(r.IntN(len(s.Owners))), r.IntN(len(s.Nodes))
 					s.Busy = append(s.Busy, pluginapi.Busy{Shard: shard, Target: node})
@@ -167,7 +174,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 	}
 }
 
-func absolute(t *testing.T, path string) string {
+func absolute(t testing.TB, path string) string {
 	path, err := filepath.Abs(filepath.FromSlash(path))
 	require.NoError(t, err)
 	return path

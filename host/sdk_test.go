@@ -229,6 +229,8 @@ func TestSDKsCheckRanges(t *testing.T) {
 		"input: waiting: out of range": func(s *pluginapi.Snapshot) { s.Waiting = []uint32{4} },
 		"input: standby: out of range": func(s *pluginapi.Snapshot) { s.Standby = []uint32{0, 1, 2, 0} },
 		"input: standby: want one":     func(s *pluginapi.Snapshot) { s.Standby = []uint32{0} },
+		"input: load.read: want one":   func(s *pluginapi.Snapshot) { s.Load.Read = []uint32{0} },
+		"input: load.write: want one":  func(s *pluginapi.Snapshot) { s.Load.Write = []uint32{0} },
 		"input: load.rate: want one":   func(s *pluginapi.Snapshot) { s.Load.Rate = []uint32{0} },
 	} {
 		s := cluster(2, 4)

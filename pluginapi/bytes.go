@@ -1,5 +1,7 @@
 package pluginapi
 
+import "unsafe"
+
 // Little- and big-endian integers, written so that the compiler makes one load or store of each. encoding/binary would
 // bring package reflect into every guest.
 
@@ -33,7 +35,19 @@ func putLE64(b []byte, v uint64) {
 }
 
 func appendBE64(dst []byte, v uint64) []byte {
-	return append(dst, byte(v>>56), byte(v>>48), byte(v>>40), byte(v>>32), byte(v>>24), byte(v>>16), byte(v>>8), byte(v))
+	return append(dst, byte(v>>56), byte(v>>48), byte(v>>40), byte(v>>32),
+		byte(v>>24), byte(v>>16), byte(v>>8), byte(v))
+}
+
+// copyNumbers fills dst with the little-endian numbers in b, in one copy, which costs a guest a fraction of a loop. On
+// a big-endian machine it does nothing, and returns false.
+func copyNumbers[T uint32 | uint64](dst []T, b []byte) bool {
+	one := T(1)
+	if *(*byte)(unsafe.Pointer(&one)) != 1 {
+		return false
+	}
+	copy(unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(dst))), len(dst)*int(unsafe.Sizeof(one))), b)
+	return true
 }
 
 // clone copies a string that shares memory with an input.

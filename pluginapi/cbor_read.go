@@ -122,7 +122,8 @@ func (r *reader) bounded(limit uint64, what string) (uint64, error) {
 	n, err := r.uint()
 	if err == nil && n >= limit {
 		r.pos = start
-		return 0, r.fail(what + " " + strconv.FormatUint(n, 10) + " is out of range: there are " + strconv.FormatUint(limit, 10))
+		return 0, r.fail(what + " " + strconv.FormatUint(n, 10) + " is out of range: there are " +
+			strconv.FormatUint(limit, 10))
 	}
 	return n, err
 }
@@ -349,8 +350,8 @@ func (r *reader) typed(what string, tags ...uint64) (tag uint64, b []byte, err e
 	return tag, b, nil
 }
 
-// owners reads a column of node indices and returns it with one more than the highest of them. As far as it is known that
-// there are so many nodes the limit may be 0 instead, and counts tell how often there is none, and then of each.
+// owners reads a column of node indices and returns it with one more than the highest of them. As far as it is known
+// that there are so many nodes the limit may be 0 instead, and counts tell how often there is none, and then of each.
 func (r *reader) owners(nodes int) (column []uint32, counts []int, limit uint32, err error) {
 	tag, b, err := r.typed("a typed array of uint16 or uint32 (tag 69 or 70)", tagUint16, tagUint32)
 	if err != nil {
@@ -396,9 +397,10 @@ func (r *reader) uint64s() ([]uint64, error) {
 		return nil, err
 	}
 	dst := make([]uint64, len(b)/8)
-	start := unsafe.Pointer(unsafe.SliceData(b))
-	for i := range dst {
-		dst[i] = getLE64((*[8]byte)(unsafe.Add(start, 8*i))[:])
+	if !copyNumbers(dst, b) {
+		for i := range dst {
+			dst[i] = getLE64(b[8*i:])
+		}
 	}
 	return dst, nil
 }
@@ -415,12 +417,13 @@ func (r *reader) float64s() ([]float64, error) {
 	return vs, nil
 }
 
-// widen32 and its like above index without bounds checks: dst is made as long as b is, in elements.
+// widen32 returns the little-endian numbers that b holds.
 func widen32(b []byte) []uint32 {
 	dst := make([]uint32, len(b)/4)
-	start := unsafe.Pointer(unsafe.SliceData(b))
-	for i := range dst {
-		dst[i] = getLE32((*[4]byte)(unsafe.Add(start, 4*i))[:])
+	if !copyNumbers(dst, b) {
+		for i := range dst {
+			dst[i] = getLE32(b[4*i:])
+		}
 	}
 	return dst
 }

@@ -13,15 +13,18 @@ const (
 	low16 = 0xffff
 )
 
-// widen16 widens a column of indices below n, where all bits set mean none, and counts how often each occurs: counts has
-// n+1 elements, the first one of none, then that of index 0. It gives up, with ok false, where there is another index.
+// widen16 widens a column of indices below n, where all bits set mean none, and counts how often each occurs: counts
+// has n+1 elements, the first one of none, then that of index 0. It gives up, with ok false, where there is another
+// index.
 func widen16(b []byte, n int) (column []uint32, counts []int, ok bool) {
 	if n >= math.MaxUint16 {
 		return nil, nil, false
 	}
 	column, counts = make([]uint32, len(b)/2), make([]int, n+1)
-	from, to, count := unsafe.Pointer(unsafe.SliceData(b)), unsafe.Pointer(unsafe.SliceData(column)), unsafe.Pointer(unsafe.SliceData(counts))
-	past := uint64(0x8000_0000-1-n) * lanes // added to a place in counts it sets the half's top bit where there is no such place
+	from, to := unsafe.Pointer(unsafe.SliceData(b)), unsafe.Pointer(unsafe.SliceData(column))
+	count := unsafe.Pointer(unsafe.SliceData(counts))
+	// Added to a place in counts, past sets the half's top bit where there is no such place.
+	past := uint64(0x8000_0000-1-n) * lanes
 	whole := len(column) &^ 3
 	for i := 0; i < whole; i += 4 {
 		v := getLE64((*[8]byte)(unsafe.Add(from, 2*i))[:])

@@ -138,14 +138,17 @@ func full() []byte {
 			Load: pluginapi.NodeLoad{
 				CPU: pluginapi.Known(1), Mem: pluginapi.Known(2), Entities: pluginapi.Known(3), Rate: pluginapi.Known(4),
 				Depth: pluginapi.Known(5), Disk: pluginapi.Known(6), DiskFree: pluginapi.Known(7), Read: pluginapi.Known(8),
-				Write: pluginapi.Known(9), Shards: pluginapi.Known(10),
+				Write: pluginapi.Known(9), Shards: pluginapi.Known(10), Bytes: pluginapi.Known(11),
 			},
 		}},
 		Candidates: []int{0}, Owners: []uint32{0, pluginapi.NoOwner},
 		Busy: []pluginapi.Busy{{Shard: 0, Target: 0}}, Waiting: []uint32{1}, Pinned: []pluginapi.Pin{{Shard: 0, Node: 0}},
 		Standby: []uint32{pluginapi.NoOwner, 0},
-		Load:    pluginapi.ShardLoads{Entities: []uint32{1, 2}, Rate: []uint32{3, 4}, Bytes: []uint64{5, 6}},
-		Config:  pluginapi.Config{0xa0},
+		Load: pluginapi.ShardLoads{
+			Entities: []uint32{1, 2}, Rate: []uint32{3, 4}, Bytes: []uint64{5, 6},
+			Read: []uint32{7, 8}, Write: []uint32{9, 10},
+		},
+		Config: pluginapi.Config{0xa0},
 	}
 	return pluginapi.AppendInput(nil, pluginapi.OpAllocate, &s, []uint32{1})
 }

@@ -16,9 +16,9 @@ func (c Coord) IsZero() bool {
 	return len(c.Vec) == 0 && c.Error == 0 && c.Adjustment == 0 && c.Height == 0
 }
 
-// RTT estimates the round-trip time to another coordinate, in seconds; ok is false where the two cannot be compared: they
-// have different dimensions, one is zero, or the estimate is no finite number.
-// Every operation is rounded on its own, so that the result has the same bits natively and in wasm.
+// RTT estimates the round-trip time to another coordinate, in seconds; ok is false where the two cannot be compared:
+// they have different dimensions, one is zero, or the estimate is no finite number. Every operation is rounded on its
+// own, so that the result has the same bits natively and in wasm.
 func (c Coord) RTT(o Coord) (seconds float64, ok bool) {
 	if len(c.Vec) == 0 || len(c.Vec) != len(o.Vec) {
 		return 0, false

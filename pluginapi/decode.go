@@ -17,7 +17,9 @@ type Input struct {
 func DecodeInput(data []byte) (*Input, error) { return decodeInput(data, false) }
 
 // The keys that an input must have. The bit of each is its place here; field sets it.
-var required = [...]string{"v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates"}
+var required = [...]string{
+	"v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates",
+}
 
 func decodeInput(data []byte, alias bool) (*Input, error) {
 	r := &reader{data: data, alias: alias}
@@ -49,7 +51,8 @@ func decodeInput(data []byte, alias bool) (*Input, error) {
 	return d.in, nil
 }
 
-// another returns one more node: one of those made already, if any is left, for copying so large a value takes a guest long.
+// another returns one more node: one of those made already, if any is left, for copying so large a value takes a guest
+// long.
 func (s *Snapshot) another() *Node {
 	if n := len(s.Nodes); n < cap(s.Nodes) {
 		s.Nodes = s.Nodes[:n+1]
@@ -73,7 +76,8 @@ func (d *inputDecoder) field(key string) (err error) {
 		d.got |= 1 << 0
 		var v uint64
 		if v, err = d.uint(); err == nil && v != Version {
-			return d.fail("contract version " + strconv.FormatUint(v, 10) + " is not known here, only " + strconv.Itoa(Version))
+			return d.fail("contract version " + strconv.FormatUint(v, 10) + " is not known here, only " +
+				strconv.Itoa(Version))
 		}
 	case "op":
 		d.got |= 1 << 1
@@ -339,17 +343,39 @@ func (d *inputDecoder) coord(n *Node) error {
 	return nil
 }
 
+// nodeLoad reads a node's figures. A switch costs a guest less than a search in NodeLoad.fields.
 func (d *inputDecoder) nodeLoad(l *NodeLoad) error {
-	fields := l.fields()
 	return d.fields(func(key string) (err error) {
-		for _, f := range fields {
-			if f.key == key {
-				f.figure.Known = true
-				f.figure.Value, err = d.uint()
-				return err
-			}
+		var f *Figure
+		switch key {
+		case "cpu":
+			f = &l.CPU
+		case "mem":
+			f = &l.Mem
+		case "entities":
+			f = &l.Entities
+		case "rate":
+			f = &l.Rate
+		case "depth":
+			f = &l.Depth
+		case "disk":
+			f = &l.Disk
+		case "diskfree":
+			f = &l.DiskFree
+		case "read":
+			f = &l.Read
+		case "write":
+			f = &l.Write
+		case "shards":
+			f = &l.Shards
+		case "bytes":
+			f = &l.Bytes
+		default:
+			return d.skip(0)
 		}
-		return d.skip(0)
+		f.Known = true
+		f.Value, err = d.uint()
+		return err
 	})
 }
 
@@ -362,6 +388,10 @@ func (d *inputDecoder) shardLoads(l *ShardLoads) error {
 			l.Rate, err = d.uint32s()
 		case "bytes":
 			l.Bytes, err = d.uint64s()
+		case "read":
+			l.Read, err = d.uint32s()
+		case "write":
+			l.Write, err = d.uint32s()
 		default:
 			err = d.skip(0)
 		}

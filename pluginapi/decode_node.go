@@ -2,8 +2,8 @@ package pluginapi
 
 import "unsafe"
 
-// Keys of a node as they are encoded, head included, read as one little-endian word; those of more than 7 bytes have their
-// first 7 here.
+// Keys of a node as they are encoded, head included, read as one little-endian word; those of more than 7 bytes have
+// their first 7 here.
 const (
 	wordAddr        = 'a'<<8 | 'd'<<16 | 'd'<<24 | 'r'<<32 | majorText | 4
 	wordName        = 'n'<<8 | 'a'<<16 | 'm'<<24 | 'e'<<32 | majorText | 4
@@ -20,8 +20,8 @@ const (
 )
 
 // quickNode reads a node that is as hosts of this version write it. Where anything is otherwise, be it wrong or new, it
-// returns false, and node reads it again. A cluster of many nodes would else cost a guest more than many thousand shards:
-// strings are compared byte by byte there.
+// returns false, and node reads it again. A cluster of many nodes would else cost a guest more than many thousand
+// shards: strings are compared byte by byte there.
 func (d *inputDecoder) quickNode(n *Node) bool {
 	const longest = 12 // bytes of a key, head included
 	b := d.peek()

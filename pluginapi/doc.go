@@ -18,6 +18,6 @@
 // The encoders write core-deterministic CBOR (RFC 8949, 4.2.1: sorted keys, shortest integers, definite lengths) with
 // one exception: floats are always 64 bits wide. The decoders skip unknown keys, take keys in any order, integers and
 // floats of any width, and arrays and maps of indefinite length; they refuse strings of indefinite length, duplicate
-// keys, text that is not UTF-8, nesting deeper than 32, indices that point nowhere, and bytes after the value. They never
-// panic, and they allocate at most a small multiple of the bytes that they are given.
+// keys, text that is not UTF-8, nesting deeper than 32, indices that point nowhere, and bytes after the value. They
+// never panic, and they allocate at most a small multiple of the bytes that they are given.
 package pluginapi

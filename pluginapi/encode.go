@@ -11,7 +11,9 @@ import (
 func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	// Keys in the order of RFC 8949, 4.2.1: by length, then bytewise.
 	n := uint64(11)
-	for _, there := range [...]bool{op == OpAllocate, len(s.Waiting) > 0, len(s.Pinned) > 0, s.Standby != nil, s.Load.any(), s.Config != nil} {
+	for _, there := range [...]bool{
+		op == OpAllocate, len(s.Waiting) > 0, len(s.Pinned) > 0, s.Standby != nil, s.Load.any(), s.Config != nil,
+	} {
 		if there {
 			n++
 		}
@@ -137,10 +139,10 @@ type loadField struct {
 }
 
 // fields lists the figures in the order of their encoded keys.
-func (l *NodeLoad) fields() [10]loadField {
+func (l *NodeLoad) fields() [11]loadField {
 	return [...]loadField{
 		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"disk", &l.Disk}, {"rate", &l.Rate}, {"read", &l.Read},
-		{"depth", &l.Depth}, {"write", &l.Write}, {"shards", &l.Shards},
+		{"bytes", &l.Bytes}, {"depth", &l.Depth}, {"write", &l.Write}, {"shards", &l.Shards},
 		{"diskfree", &l.DiskFree}, {"entities", &l.Entities},
 	}
 }
@@ -156,11 +158,13 @@ func (c Coord) append(dst []byte) []byte {
 	return dst
 }
 
-func (l *ShardLoads) any() bool { return l.Entities != nil || l.Rate != nil || l.Bytes != nil }
+func (l *ShardLoads) any() bool {
+	return l.Entities != nil || l.Rate != nil || l.Bytes != nil || l.Read != nil || l.Write != nil
+}
 
 func (l *ShardLoads) append(dst []byte) []byte {
 	n := uint64(0)
-	for _, there := range [...]bool{l.Entities != nil, l.Rate != nil, l.Bytes != nil} {
+	for _, there := range [...]bool{l.Entities != nil, l.Rate != nil, l.Bytes != nil, l.Read != nil, l.Write != nil} {
 		if there {
 			n++
 		}
@@ -169,8 +173,14 @@ func (l *ShardLoads) append(dst []byte) []byte {
 	if l.Rate != nil {
 		dst = appendUint32s(appendText(dst, "rate"), l.Rate)
 	}
+	if l.Read != nil {
+		dst = appendUint32s(appendText(dst, "read"), l.Read)
+	}
 	if l.Bytes != nil {
 		dst = appendUint64s(appendText(dst, "bytes"), l.Bytes)
+	}
+	if l.Write != nil {
+		dst = appendUint32s(appendText(dst, "write"), l.Write)
 	}
 	if l.Entities != nil {
 		dst = appendUint32s(appendText(dst, "entities"), l.Entities)

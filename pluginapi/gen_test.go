@@ -44,6 +44,7 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 			l := &n.Load
 			for _, f := range []*pluginapi.Figure{
 				&l.CPU, &l.Mem, &l.Entities, &l.Rate, &l.Depth, &l.Disk, &l.DiskFree, &l.Read, &l.Write, &l.Shards,
+				&l.Bytes,
 			} {
 				if rapid.Bool().Draw(t, "known") {
 					*f = pluginapi.Known(rapid.Uint64().Draw(t, "figure"))
@@ -70,6 +71,12 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 		figures := func() []uint32 { return rapid.SliceOfN(rapid.Uint32(), shards, shards).Draw(t, "figures") }
 		if rapid.Bool().Draw(t, "has load") {
 			s.Load = pluginapi.ShardLoads{Entities: figures(), Rate: figures(), Bytes: rapid.SliceOfN(rapid.Uint64(), shards, shards).Draw(t, "bytes")}
+		}
+		if rapid.Bool().Draw(t, "has reads") {
+			s.Load.Read = figures()
+		}
+		if rapid.Bool().Draw(t, "has writes") {
+			s.Load.Write = figures()
 		}
 		for shard := range shards {
 			switch rapid.IntRange(0, 5).Draw(t, "special") {

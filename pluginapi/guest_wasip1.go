@@ -6,7 +6,8 @@ import "unsafe"
 
 var (
 	registered Strategy
-	// input and output belong to the host between calls: package variables keep them alive, as the host holds addresses.
+	// input and output belong to the host between calls: package variables keep them alive, as the host holds
+	// addresses.
 	input, output []byte
 )
 

@@ -59,8 +59,8 @@ func (l MoveLimits) Keys() []ConfigKey {
 	return []ConfigKey{moves, share}
 }
 
-// MoveLimit is the most moves that a plan may hold: the smallest of l.Moves, max(1, floor(l.Share × homed)) and what the
-// host will take. homed is a number of shards.
+// MoveLimit is the most moves that a plan may hold: the smallest of l.Moves, max(1, floor(l.Share × homed)) and what
+// the host will take. homed is a number of shards.
 func (s *Snapshot) MoveLimit(homed int, l MoveLimits) int {
 	return int(min(uint64(max(1, l.Share.Of(homed))), l.Moves, s.MaxMoves))
 }

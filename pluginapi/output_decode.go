@@ -1,7 +1,7 @@
 package pluginapi
 
-// The decoders of outputs are for hosts alone. They lie apart from the encoders so that a change here leaves the bytes of
-// the guests, which hold line numbers, as they are.
+// The decoders of outputs are for hosts alone. They lie apart from the encoders so that a change here leaves the bytes
+// of the guests, which hold line numbers, as they are.
 
 import (
 	"math"
@@ -14,8 +14,8 @@ type outputReader struct {
 	failure *Failure
 }
 
-// mostKeys bounds the keys of a map in an output, known and unknown: telling whether one of them comes twice takes memory
-// for each, and the contract has five.
+// mostKeys bounds the keys of a map in an output, known and unknown: telling whether one of them comes twice takes
+// memory for each, and the contract has five.
 const mostKeys = 1000
 
 // few counts the keys of a map that the host reads.
@@ -58,8 +58,8 @@ func (r *outputReader) output(required string, field func(key string) error) err
 	return nil
 }
 
-// DecodeHomes reads the output of an allocate for n shards. The error is a *Failure if the strategy says that it failed,
-// a *DecodeError otherwise. Whether homes are candidates is for the host to check.
+// DecodeHomes reads the output of an allocate for n shards. The error is a *Failure if the strategy says that it
+// failed, a *DecodeError otherwise. Whether homes are candidates is for the host to check.
 func DecodeHomes(data []byte, n int) (Homes, error) {
 	r := &outputReader{reader: reader{data: data}}
 	var h Homes

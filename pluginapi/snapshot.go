@@ -6,7 +6,7 @@ const Version = 1
 const (
 	// NoOwner in Snapshot.Owners and Snapshot.Standby says that the shard has none.
 	NoOwner uint32 = 0xffffffff
-	// UnknownLoad in ShardLoads.Entities and ShardLoads.Rate says that the figure is not known.
+	// UnknownLoad in ShardLoads.Entities, Rate, Read and Write says that the figure is not known.
 	UnknownLoad uint32 = 0xffffffff
 	// UnknownBytes in ShardLoads.Bytes says that the figure is not known.
 	UnknownBytes uint64 = 0xffffffffffffffff
@@ -128,6 +128,8 @@ type ShardLoads struct {
 	Entities []uint32 // live entities; UnknownLoad where not known
 	Rate     []uint32 // messages a second; UnknownLoad where not known
 	Bytes    []uint64 // of state; UnknownBytes where not known
+	Read     []uint32 // bytes of state a second, at most UnknownLoad-1; UnknownLoad where not known
+	Write    []uint32 // bytes of state a second, at most UnknownLoad-1; UnknownLoad where not known
 }
 
 // Figure is a load figure that may be missing.
@@ -159,6 +161,7 @@ type NodeLoad struct {
 	Read     Figure // bytes a second
 	Write    Figure // bytes a second
 	Shards   Figure // of all types, with those on their way to the node; the coordinator counts them
+	Bytes    Figure // of the state that it stores, of all types
 }
 
 // HasRole tells whether the node has the role.

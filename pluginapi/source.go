@@ -4,7 +4,8 @@ package pluginapi
 
 import "embed"
 
-// Source is the source of this package, for "drover strategy new": a project carries what it needs of Drover. No guest does.
+// Source is the source of this package, for "drover strategy new": a project carries what it needs of Drover. No guest
+// does.
 //
 //go:embed *.go
 var Source embed.FS

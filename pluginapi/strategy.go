@@ -25,7 +25,7 @@ type Describer interface {
 
 // Homes answers Allocate.
 type Homes struct {
-	Nodes   []int    // one a shard asked for, in the same order: a candidate's index, or NoTarget to leave it without a home
+	Nodes   []int    // one a shard asked for, in the same order: a candidate's index, or NoTarget for no home
 	Reasons []string // empty, or one a shard; "" says none
 	Reason  string   // of the answer as a whole
 }
@@ -126,5 +126,6 @@ func (s *Snapshot) known(shard uint32, node int) error {
 	if node == NoTarget || node >= 0 && node < len(s.Nodes) {
 		return nil
 	}
-	return &EncodeError{Path: "shard " + strconv.FormatUint(uint64(shard), 10), Message: outOf("node", node, len(s.Nodes))}
+	return &EncodeError{Path: "shard " + strconv.FormatUint(uint64(shard), 10),
+		Message: outOf("node", node, len(s.Nodes))}
 }

@@ -57,25 +57,17 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *D
 	if uint64(standbyLimit) > uint64(nodes) {
 		return invalid("standby", -1, outOf("node", int(standbyLimit-1), nodes))
 	}
-	for _, c := range [...]struct {
-		path  string
-		there bool
-		len   int
-	}{
-		{"standby", s.Standby != nil, len(s.Standby)},
-		{"load.entities", s.Load.Entities != nil, len(s.Load.Entities)},
-		{"load.rate", s.Load.Rate != nil, len(s.Load.Rate)},
-		{"load.bytes", s.Load.Bytes != nil, len(s.Load.Bytes)},
-	} {
-		if c.there && c.len != n {
-			return invalid(c.path, -1, "has "+strconv.Itoa(c.len)+" elements, owners has "+strconv.Itoa(n))
+	if s.Standby != nil || s.Load.any() {
+		if err := s.validateColumns(); err != nil {
+			return err
 		}
 	}
 	shardAt := func(path string, i int, shard uint32) *DecodeError {
 		if uint64(shard) < uint64(n) {
 			return nil
 		}
-		return invalid(path, i, "shard "+strconv.FormatUint(uint64(shard), 10)+" is out of range: there are "+strconv.Itoa(n))
+		return invalid(path, i,
+			"shard "+strconv.FormatUint(uint64(shard), 10)+" is out of range: there are "+strconv.Itoa(n))
 	}
 	for i, b := range s.Busy {
 		if err := shardAt("busy", i, b.Shard); err != nil {
@@ -101,6 +93,28 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *D
 	for i, shard := range shards {
 		if err := shardAt("shards", i, shard); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// validateColumns checks that each column that is told has one element a shard.
+func (s *Snapshot) validateColumns() *DecodeError {
+	n := len(s.Owners)
+	for _, c := range [...]struct {
+		path  string
+		there bool
+		len   int
+	}{
+		{"standby", s.Standby != nil, len(s.Standby)},
+		{"load.entities", s.Load.Entities != nil, len(s.Load.Entities)},
+		{"load.rate", s.Load.Rate != nil, len(s.Load.Rate)},
+		{"load.bytes", s.Load.Bytes != nil, len(s.Load.Bytes)},
+		{"load.read", s.Load.Read != nil, len(s.Load.Read)},
+		{"load.write", s.Load.Write != nil, len(s.Load.Write)},
+	} {
+		if c.there && c.len != n {
+			return invalid(c.path, -1, "has "+strconv.Itoa(c.len)+" elements, owners has "+strconv.Itoa(n))
 		}
 	}
 	return nil

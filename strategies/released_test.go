@@ -17,6 +17,10 @@ func TestNameOf(t *testing.T) {
 		"6f53e02204a7b99c8316f6027e74367f994264a2466e1f7aa2c0a4dd64c8baa7": "hash",
 		"8b97ff4367f536258a6e28a7882b49c476db872955c1b324f7313905c4c09d60": "leastshard",
 		"ad1ef05e165701d6bb9324366cb097481b4ef7de9d1831492b72500ce78722d1": "rendezvous",
+		// as revision 8718fb5 built them
+		"dc366a323d169453fca70f0c8a270f0cff45b22939140a00f77289a14f247064": "hash",
+		"78201cd59d11165d800ee27e9f6ecf3a5fe29868b27d10cd2a5d928c6c39dcd5": "leastshard",
+		"9764043cd6d2ee6786cdb21eed839bf462a35a369c50fb76bb152917e5695b01": "rendezvous",
 	}
 	for _, name := range strategies.Names() {
 		_, digest, _ := strategies.Builtin(name)

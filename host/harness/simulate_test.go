@@ -439,6 +439,17 @@ func TestEvents(t *testing.T) {
 	}
 }
 
+// A shard takes its own bytes, reads and writes to its new node, and not an even part of its old node's.
+func TestStateFollowsItsShard(t *testing.T) {
+	k := pluginapi.Known
+	c := harness.NewCluster(2, 2).AllOn("a").Load(pluginapi.NodeLoad{Bytes: k(100), Read: k(100), Write: k(100)})
+	c.Bytes(7, 0).Reads(8, 0).Writes(9, 0)
+	snap, err := c.After(&lab.Answer{Moves: []lab.Move{{Shard: 0, To: "b"}}}).Snapshot()
+	require.NoError(t, err)
+	assert.Equal(t, pluginapi.NodeLoad{Bytes: k(93), Read: k(92), Write: k(91)}, snap.Nodes[0].Load)
+	assert.Equal(t, pluginapi.NodeLoad{Bytes: k(107), Read: k(108), Write: k(109)}, snap.Nodes[1].Load)
+}
+
 // After makes what an answer says: a shard without a target has no home then, and takes its load along.
 func TestAfter(t *testing.T) {
 	load := pluginapi.NodeLoad{Rate: pluginapi.Known(300)}

@@ -27,7 +27,10 @@ func node(path string, v any) (pluginapi.Node, error) {
 	for _, f := range []struct {
 		key string
 		dst *string
-	}{{"name", &n.Name}, {"addr", &n.Addr}, {"incarnation", &n.Incarnation}, {"version", &n.Version}, {"zone", &n.Zone}} {
+	}{
+		{"name", &n.Name}, {"addr", &n.Addr}, {"incarnation", &n.Incarnation},
+		{"version", &n.Version}, {"zone", &n.Zone},
+	} {
 		if v, found := m[f.key]; found {
 			var err error
 			if *f.dst, err = textOf(child(path, f.key), v); err != nil {
@@ -47,7 +50,8 @@ func node(path string, v any) (pluginapi.Node, error) {
 			return n, err
 		}
 		if n.State, ok = pluginapi.ParseNodeState(state); !ok {
-			return n, fault(child(path, "state"), "want up, joining, leaving, draining, unreachable or away, got %q", state)
+			return n, fault(child(path, "state"),
+				"want up, joining, leaving, draining, unreachable or away, got %q", state)
 		}
 	}
 	if v, found := m["weight"]; found {
@@ -146,6 +150,7 @@ func nodeLoad(path string, v any, l *pluginapi.NodeLoad) error {
 	figures := map[string]*pluginapi.Figure{
 		"cpu": &l.CPU, "mem": &l.Mem, "entities": &l.Entities, "rate": &l.Rate, "depth": &l.Depth,
 		"disk": &l.Disk, "diskfree": &l.DiskFree, "read": &l.Read, "write": &l.Write, "shards": &l.Shards,
+		"bytes": &l.Bytes,
 	}
 	err = keys(path, m, loadKeys...)
 	if err != nil {

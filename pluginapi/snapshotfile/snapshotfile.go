@@ -1,5 +1,5 @@
-// Package snapshotfile reads a strategy's input as people write it: CBOR as the contract says, or JSON of the same shape
-// in which nodes may be plain names, owners a list of node names, indices or null, and everything left out has a
+// Package snapshotfile reads a strategy's input as people write it: CBOR as the contract says, or JSON of the same
+// shape in which nodes may be plain names, owners a list of node names, indices or null, and everything left out has a
 // default. It is for tools and tests on the host's side; a guest never imports it.
 package snapshotfile
 
@@ -27,9 +27,9 @@ type File struct {
 }
 
 // Parse reads an input. Indices of nodes mean the list as given; the snapshot has its nodes sorted by name, and every
-// index follows. Defaults: addr = name, state up, weight 100, candidates = the nodes that are up, owners = none for each
-// shard that the file names, limits.moves = the number of shards; every other figure 0 or left out. An error names the
-// value by its path, such as nodes[2].state.
+// index follows. Defaults: addr = name, state up, weight 100, candidates = the nodes that are up, owners = none for
+// each shard that the file names, limits.moves = the number of shards; every other figure 0 or left out. An error
+// names the value by its path, such as nodes[2].state.
 //
 // CBOR of the contract is read as a guest reads it: what a later version of the contract adds is passed over.
 func Parse(data []byte) (*File, error) {
@@ -47,8 +47,8 @@ func Parse(data []byte) (*File, error) {
 	return FromTree(root)
 }
 
-// FromTree reads an input that is decoded already, into nil, bool, int64, uint64, float64, string, []any and map[string]any.
-// The error is an *Error where it is about one value.
+// FromTree reads an input that is decoded already, into nil, bool, int64, uint64, float64, string, []any and
+// map[string]any. The error is an *Error where it is about one value.
 func FromTree(root map[string]any) (*File, error) {
 	p := parser{file: &File{}}
 	if err := p.input(root); err != nil {
@@ -171,10 +171,12 @@ func keys(path string, m map[string]any, known ...string) error {
 
 // The keys of an input and of a node.
 var (
-	inputKeys = []string{"v", "op", "type", "revision", "now", "seed", "nodes", "candidates", "owners", "busy", "waiting",
-		"pinned", "standby", "load", "limits", "config", "shards"}
-	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"}
-	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards"}
+	inputKeys = []string{"v", "op", "type", "revision", "now", "seed", "nodes", "candidates", "owners", "busy",
+		"waiting", "pinned", "standby", "load", "limits", "config", "shards"}
+	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags",
+		"coord", "load"}
+	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
+		"bytes"}
 )
 
 // elsewhere names the map that has a key of that name, or of nearly that.
@@ -441,18 +443,18 @@ func (p *parser) loads(v any) error {
 	if err != nil {
 		return err
 	}
-	if err := keys("load", m, "entities", "rate", "bytes"); err != nil {
+	if err := keys("load", m, "entities", "rate", "bytes", "read", "write"); err != nil {
 		return err
 	}
 	l := &p.file.Snapshot.Load
-	if v, found := m["entities"]; found {
-		if l.Entities, err = uint32s("load.entities", v, true); err != nil {
-			return err
-		}
-	}
-	if v, found := m["rate"]; found {
-		if l.Rate, err = uint32s("load.rate", v, true); err != nil {
-			return err
+	for _, c := range []struct {
+		key    string
+		column *[]uint32
+	}{{"entities", &l.Entities}, {"rate", &l.Rate}, {"read", &l.Read}, {"write", &l.Write}} {
+		if v, found := m[c.key]; found {
+			if *c.column, err = uint32s("load."+c.key, v, true); err != nil {
+				return err
+			}
 		}
 	}
 	if v, found := m["bytes"]; found {

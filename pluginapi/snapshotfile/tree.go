@@ -45,7 +45,7 @@ func parseTree(data []byte) (any, error) {
 		switch start := bytes.TrimLeft(text, " \t\r\n"); {
 		case err == nil && len(start) == 0:
 			return nil, errors.New("the input is empty: want CBOR, or JSON of the same shape")
-		case err == nil && start[0] != '{':
+		case err == nil && start[0] != '{' && savedtext.OddJSON(text) == nil:
 			return nil, errors.New("the input is neither JSON, which starts with {, nor a CBOR map")
 		}
 		return parseJSON(data)
@@ -76,12 +76,13 @@ func parseJSON(data []byte) (any, error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it ends too early")
 	}
-	before := data[:min(int(d.InputOffset()), len(data))]
-	if next, _ := utf8.DecodeRune(bytes.TrimLeft(data[len(before):], " \t\r\n,:[{")); savedtext.Odd(next) != "" {
-		err = errors.New(savedtext.Odd(next)) // the library looks at its first byte alone
+	if odd := savedtext.OddJSON(data); odd != nil {
+		return nil, fmt.Errorf("the input is not good JSON: %w", odd)
 	}
+	before := data[:min(int(d.InputOffset()), len(data))]
 	line := 1 + bytes.Count(before, []byte("\n"))
-	return nil, fmt.Errorf("the input is not good JSON: line %d, column %d: %w", line, len(before)-bytes.LastIndexByte(before, '\n'), err)
+	return nil, fmt.Errorf("the input is not good JSON: line %d, column %d: %w",
+		line, 1+utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:]), err)
 }
 
 func jsonValue(d *json.Decoder, path string, depth int) (any, error) {
@@ -320,7 +321,8 @@ func numbers(path string, v any, width int, most uint64, orNull bool) ([]uint64,
 	}
 	list, ok := v.([]any)
 	if !ok {
-		return nil, fault(path, "want a list of numbers or a typed array of %d bytes an element, got %s", width, kind(v))
+		return nil, fault(path, "want a list of numbers or a typed array of %d bytes an element, got %s",
+			width, kind(v))
 	}
 	for i, e := range list {
 		n := most

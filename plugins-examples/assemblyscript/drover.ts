@@ -293,7 +293,7 @@ export enum State { Other, Up, Joining, Leaving, Draining, Unreachable, Away } /
 
 const states: StaticArray<string> = ["", "up", "joining", "leaving", "draining", "unreachable", "away"];
 const figures: StaticArray<string> = ["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write",
-  "shards"];
+  "shards", "bytes"];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
   "pinned", "standby", "load", "config"];
@@ -324,7 +324,8 @@ export class Node {
     return null;
   }
 
-  // figure returns cpu, mem, entities, rate, depth, disk, diskfree, read, write or shards (of all types); UNKNOWN where not told.
+  // figure returns cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards or bytes (both of all types);
+  // UNKNOWN where not told.
   figure(name: string): u64 {
     const load = this.load;
     if (load !== null) for (let i = 0; i < figures.length; i++) if (figures[i] == name) return load[i];
@@ -440,6 +441,8 @@ export class Snapshot {
   loadEntities: Column = new Column();
   loadRate: Column = new Column();
   loadBytes: Column = new Column();
+  loadRead: Column = new Column(); // bytes of state a second
+  loadWrite: Column = new Column();
   maxMoves: u64 = 0; // most moves that the host will take
   config: Config = new Config();
   shards: Column = new Column(); // of allocate: those that need a home
@@ -505,12 +508,14 @@ export class Snapshot {
       case 13: this.pinned = pairs(r, false); break;
       case 14: this.standby = r.typed(69, 70); break;
       case 15: {
-        const got = new Keys(["entities", "rate", "bytes"]);
+        const got = new Keys(["entities", "rate", "bytes", "read", "write"]);
         for (const list = r.open(MAP); r.next(list);) {
           switch (got.take(r)) {
             case 0: this.loadEntities = r.typed(70, 70); break;
             case 1: this.loadRate = r.typed(70, 70); break;
             case 2: this.loadBytes = r.typed(71, 71); break;
+            case 3: this.loadRead = r.typed(70, 70); break;
+            case 4: this.loadWrite = r.typed(70, 70); break;
             default: r.skip();
           }
         }
@@ -541,6 +546,8 @@ export class Snapshot {
     this.oneAShard(r, "load.entities", this.loadEntities);
     this.oneAShard(r, "load.rate", this.loadRate);
     this.oneAShard(r, "load.bytes", this.loadBytes);
+    this.oneAShard(r, "load.read", this.loadRead);
+    this.oneAShard(r, "load.write", this.loadWrite);
   }
 
   private pairBelow(r: Reader, key: string, p: Pair): void {

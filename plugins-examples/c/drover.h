@@ -51,7 +51,8 @@ typedef struct {
 	u64 weight;                                         // capacity, 100 = one unit
 	drover_value roles, tags;                           // see drover_has_role, drover_tag
 	drover_column coord;                                // float64: vector, error, adjustment, height; see drover_float
-	struct { u64 cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards; } load; // DROVER_UNKNOWN where not told
+	// Each figure is DROVER_UNKNOWN where it is not told.
+	struct { u64 cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes; } load;
 } drover_node;
 
 typedef struct { u32 shard, node; } drover_pair; // node: DROVER_NONE where not known
@@ -70,7 +71,7 @@ typedef struct {
 	u32 pinned_count;
 	drover_column waiting;    // shards whose state is on a node that is away
 	drover_column standby;    // as owners: who holds the in-sync copy
-	struct { drover_column entities, rate, bytes; } load; // one a shard
+	struct { drover_column entities, rate, bytes, read, write; } load; // one a shard
 	u64 max_moves;            // most moves that the host will take
 	drover_value config;      // see drover_config_uint and its like
 	drover_column shards;     // of allocate: those that need a home
@@ -427,7 +428,8 @@ typedef struct { drover_reader r; const char *key, *field; } drover_input;
 static void drover_read_node_load(drover_reader *r, drover_node *n) {
 	const struct { const char *key; u64 *value; } figures[] = {
 		{"cpu", &n->load.cpu}, {"mem", &n->load.mem}, {"entities", &n->load.entities}, {"rate", &n->load.rate}, {"depth", &n->load.depth},
-		{"disk", &n->load.disk}, {"diskfree", &n->load.diskfree}, {"read", &n->load.read}, {"write", &n->load.write}, {"shards", &n->load.shards}};
+		{"disk", &n->load.disk}, {"diskfree", &n->load.diskfree}, {"read", &n->load.read}, {"write", &n->load.write},
+		{"shards", &n->load.shards}, {"bytes", &n->load.bytes}};
 	enum { FIGURES = sizeof figures / sizeof *figures };
 	u32 got = 0;
 	drover_items it = drover_open(r, DROVER_MAP);
@@ -469,7 +471,7 @@ DROVER_CALL void drover_read_node(drover_input *in, drover_node *n) {
 	in->field = "";
 	*n = (drover_node)DROVER_NOTHING;
 	n->load.cpu = n->load.mem = n->load.entities = n->load.rate = n->load.depth = n->load.disk = DROVER_UNKNOWN;
-	n->load.diskfree = n->load.read = n->load.write = n->load.shards = DROVER_UNKNOWN;
+	n->load.diskfree = n->load.read = n->load.write = n->load.shards = n->load.bytes = DROVER_UNKNOWN;
 	drover_items it = drover_open(r, DROVER_MAP);
 	while (drover_next(r, &it)) {
 		drover_text key = drover_string(r, DROVER_STRING);
@@ -524,6 +526,8 @@ static void drover_read_shard_load(drover_reader *r, drover_snapshot *s) {
 		if (drover_is(key, "entities")) drover_once(r, &got, 1), s->load.entities = drover_typed(r, 70, 70);
 		else if (drover_is(key, "rate")) drover_once(r, &got, 2), s->load.rate = drover_typed(r, 70, 70);
 		else if (drover_is(key, "bytes")) drover_once(r, &got, 4), s->load.bytes = drover_typed(r, 71, 71);
+		else if (drover_is(key, "read")) drover_once(r, &got, 8), s->load.read = drover_typed(r, 70, 70);
+		else if (drover_is(key, "write")) drover_once(r, &got, 16), s->load.write = drover_typed(r, 70, 70);
 		else drover_skip(r);
 	}
 }
@@ -634,6 +638,8 @@ static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocat
 	drover_one_a_shard(&in, "load.entities", s->load.entities, s);
 	drover_one_a_shard(&in, "load.rate", s->load.rate, s);
 	drover_one_a_shard(&in, "load.bytes", s->load.bytes, s);
+	drover_one_a_shard(&in, "load.read", s->load.read, s);
+	drover_one_a_shard(&in, "load.write", s->load.write, s);
 	if (!r->error) return 0;
 	return drover_say("input", *in.key ? ": " : "", in.key, *in.field ? "." : "", in.field, ": ", r->error);
 }

@@ -1,8 +1,9 @@
-// Package loadaware is an example of a strategy that goes by load: a node gets its share of all that the shards cost, by its capacity. Nothing moves while
-// each node is near enough to its share; where one is not, a rebalance takes few and heavy shards until all are.
+// Package loadaware is an example of a strategy that goes by load: a node gets its share of all that the shards cost,
+// by its capacity. Nothing moves while each node is near enough to its share; where one is not, a rebalance takes few
+// and heavy shards until all are.
 //
-// It never moves shards to and fro: each move makes the sum of squares of what nodes have beyond their shares smaller. All of it is integer arithmetic, so
-// that the module decides as these tests do.
+// It never moves shards to and fro: each move makes the sum of squares of what nodes have beyond their shares smaller.
+// All of it is integer arithmetic, so that the module decides as these tests do.
 package loadaware
 
 import (
@@ -252,7 +253,8 @@ func (b *balance) outside(set settings) string {
 	return ""
 }
 
-// level moves shards from the node that is furthest beyond its share to the neediest one, while that makes the two more even.
+// level moves shards from the node that is furthest beyond its share to the neediest one, while that makes the two
+// more even.
 func (b *balance) level(set settings, p *pluginapi.Placement, limit int) []pluginapi.Move {
 	var moves []pluginapi.Move
 	shards := b.movable(set, p)
@@ -308,8 +310,8 @@ func (b *balance) movable(set settings, p *pluginapi.Placement) [][]weighed {
 	return lists
 }
 
-// pick returns the index of the shard whose cost is nearest to the amount that is to be moved, so that few moves do. It is -1 where none is light enough to
-// make two nodes that are so far apart more even.
+// pick returns the index of the shard whose cost is nearest to the amount that is to be moved, so that few moves do.
+// It is -1 where none is light enough to make two nodes that are so far apart more even.
 func pick(list []weighed, amount, apart int64) int {
 	i, lighter := last(list, amount), int64(0)
 	if i >= 0 {

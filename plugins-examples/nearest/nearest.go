@@ -1,8 +1,10 @@
-// Package nearest is an example of a strategy that brings shards near to something: to a zone, as that of the clients, or to a node, as that of a database.
-// How near a node is says its network coordinate, which Serf keeps up to date. A bound on the shards of a node keeps the nearest one from getting them all.
+// Package nearest is an example of a strategy that brings shards near to something: to a zone, as that of the clients,
+// or to a node, as that of a database. How near a node is says its network coordinate, which Serf keeps up to date. A
+// bound on the shards of a node keeps the nearest one from getting them all.
 //
-// Coordinates are floats, and never rest. So a distance is rounded to microseconds by operations that have the same bits everywhere; and a shard moves for a
-// gain that is larger than the unrest, or away from a node that has too many, never for evenness alone: nothing goes to and fro.
+// Coordinates are floats, and never rest. So a distance is rounded to microseconds by operations that have the same
+// bits everywhere; and a shard moves for a gain that is larger than the unrest, or away from a node that has too many,
+// never for evenness alone: nothing goes to and fro.
 package nearest
 
 import (
@@ -168,7 +170,8 @@ func (set settings) there(n *pluginapi.Node) bool {
 	return n.Zone == set.zone
 }
 
-// between returns the microseconds to the nearest of some coordinates. Serf starts each with an error of 1.5; while that is above 1 it is a guess.
+// between returns the microseconds to the nearest of some coordinates. Serf starts each with an error of 1.5; while
+// that is above 1 it is a guess.
 func between(around []pluginapi.Coord, c pluginapi.Coord) uint64 {
 	best := unknown
 	for _, a := range around {
@@ -183,8 +186,8 @@ func between(around []pluginapi.Coord, c pluginapi.Coord) uint64 {
 	return best
 }
 
-// nearest returns, of the candidates that have room, the nearest one: within half the gain the one with the fewest shards, and the first one of several.
-// NoTarget: there is none.
+// nearest returns, of the candidates that have room, the nearest one: within half the gain the one with the fewest
+// shards, and the first one of several. NoTarget: there is none.
 func (m *landscape) nearest(counts []int) int {
 	least := unknown
 	for _, c := range m.s.Candidates {
@@ -215,8 +218,8 @@ func (m *landscape) movable(p *pluginapi.Placement, limit int) [][]uint32 {
 	return lists
 }
 
-// next returns the move that matters most: away from the node that has most shards too many, or else from the furthest one to one that is nearer by the gain.
-// The source is NoTarget where there is none.
+// next returns the move that matters most: away from the node that has most shards too many, or else from the furthest
+// one to one that is nearer by the gain. The source is NoTarget where there is none.
 func (m *landscape) next(counts []int, shards [][]uint32) (from, to int, reason string) {
 	full, far, to := pluginapi.NoTarget, pluginapi.NoTarget, m.nearest(counts)
 	if to == pluginapi.NoTarget {

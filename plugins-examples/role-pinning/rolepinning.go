@@ -1,5 +1,6 @@
 // Package rolepinning is an example of a strategy that places one shard at a time: the lowest shards, which an
-// application may use for what must not share a node with the rest, live on nodes of one role, and all others elsewhere.
+// application may use for what must not share a node with the rest, live on nodes of one role, and all others
+// elsewhere.
 package rolepinning
 
 import "github.com/droverhq/drover/pluginapi"
@@ -113,7 +114,8 @@ func (k kinds) oneByOne() pluginapi.OneByOne {
 		},
 		Move: func(s *pluginapi.Snapshot, p *pluginapi.Placement, shard uint32) (int, error) {
 			owner := s.OwnerOf(shard)
-			// Only a wrong kind of node is worth a move; evenness is not this strategy's concern. So most shards need no search for a better one.
+			// Only a wrong kind of node is worth a move; evenness is not this strategy's concern. So most shards need
+			// no search for a better one.
 			if is := k.of[owner]; is == none || (is == special) == (uint64(shard) < k.low) {
 				return pluginapi.NoTarget, nil
 			}

@@ -1,5 +1,6 @@
-// Package zoneantiaffinity is an example of a strategy for shards that must outlive a zone: the owner of a shard and its standby are in different zones,
-// and no zone has more shards than another, nor a node more than others of its zone.
+// Package zoneantiaffinity is an example of a strategy for shards that must outlive a zone: the owner of a shard and
+// its standby are in different zones, and no zone has more shards than another, nor a node more than others of its
+// zone.
 package zoneantiaffinity
 
 import (
@@ -92,14 +93,15 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	return plan, nil
 }
 
-// zones numbers the zones, and counts the shards of their candidates. Where all candidates are in one, each node is a zone of its own: then at least no
-// shard is on the node of its standby.
+// zones numbers the zones, and counts the shards of their candidates. Where all candidates are in one, each node is a
+// zone of its own: then at least no shard is on the node of its standby.
 type zones struct {
 	s        *pluginapi.Snapshot
 	of       []int // by node: its zone
 	shards   []int // by zone
 	emptiest []int // by zone: the candidate with the fewest shards; NoTarget where there is none
-	// The zones with the fewest shards, and with the fewest of the others, among those with a candidate; NoTarget where there is none.
+	// The zones with the fewest shards, and with the fewest of the others, among those with a candidate; NoTarget
+	// where there is none.
 	least, next int
 }
 
@@ -161,7 +163,8 @@ func (z *zones) avoids(shard uint32) int {
 	return z.of[z.s.Standby[shard]]
 }
 
-// home returns the emptiest node of the emptiest zone that is not the standby's; of that zone only where there is no other.
+// home returns the emptiest node of the emptiest zone that is not the standby's; of that zone only where there is no
+// other.
 func (z *zones) home(shard uint32) int {
 	zone := z.least
 	if zone == pluginapi.NoTarget {
@@ -173,7 +176,8 @@ func (z *zones) home(shard uint32) int {
 	return z.emptiest[zone]
 }
 
-// movable lists the shards that may move: those in the zone of their standby that can get away from it, and the others of each candidate.
+// movable lists the shards that may move: those in the zone of their standby that can get away from it, and the others
+// of each candidate.
 func (z *zones) movable(p *pluginapi.Placement) (together []uint32, others [][]uint32) {
 	others = make([][]uint32, len(z.s.Nodes))
 	for _, c := range z.s.Candidates {
@@ -192,8 +196,9 @@ func (z *zones) movable(p *pluginapi.Placement) (together []uint32, others [][]u
 	return together, others
 }
 
-// uneven returns a node, the index of one of its shards, and where that is better off: in the zone with the fewest shards; where zones are even, on the
-// emptiest node of its own. There are at least two shards fewer, so that nothing goes to and fro. The node is NoTarget where all is even.
+// uneven returns a node, the index of one of its shards, and where that is better off: in the zone with the fewest
+// shards; where zones are even, on the emptiest node of its own. There are at least two shards fewer, so that nothing
+// goes to and fro. The node is NoTarget where all is even.
 func (z *zones) uneven(p *pluginapi.Placement, shards [][]uint32) (from, i, to int) {
 	from, most := pluginapi.NoTarget, 2
 	for _, c := range z.s.Candidates {

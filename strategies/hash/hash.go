@@ -39,8 +39,8 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	}
 	var plan pluginapi.Plan
 	p := s.Placement()
-	// In rows of one shard a candidate: in a module a division and a look at what may move cost more than the comparison
-	// that ends most of them.
+	// In rows of one shard a candidate: in a module a division and a look at what may move cost more than the
+	// comparison that ends most of them.
 	for first := 0; first < len(s.Owners) && uint64(len(plan.Moves)) < s.MaxMoves; first += len(s.Candidates) {
 		row := s.Owners[first:min(first+len(s.Candidates), len(s.Owners))]
 		for i, target := range s.Candidates[:len(row)] {

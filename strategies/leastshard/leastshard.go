@@ -11,6 +11,9 @@
 //
 // Candidates with as many shards of the type are told apart by their shards of other types, where the coordinator
 // tells of them, and then by order: else a dozen types of one shard each would all live on the first node.
+//
+// Where the input tells of standbys or of bytes, the same nodes give and take as many shards, but not the lowest ones.
+// A source gives those whose standby is on the target first, and then those with the fewest bytes.
 package leastshard
 
 import (
@@ -53,7 +56,8 @@ func (Strategy) Describe() pluginapi.Description {
 		Version: "1",
 		Summary: "Evens out the number of shards a node with as few moves as that takes.",
 		Config: append([]pluginapi.ConfigKey{
-			{Key: "threshold", Type: "uint", Default: DefaultThreshold, Help: "nothing moves while the fullest and the emptiest node differ by less; larger means less churn"},
+			{Key: "threshold", Type: "uint", Default: DefaultThreshold,
+				Help: "nothing moves while the fullest and the emptiest node differ by less; larger means less churn"},
 		}, pluginapi.NoMoveLimits.Keys()...),
 	}
 }
@@ -96,7 +100,8 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 		most, least = max(most, r.p.Counts[c]), min(least, r.p.Counts[c])
 	}
 	if spread := most - least; spread < 2 || uint64(spread) < set.threshold {
-		return pluginapi.Plan{Reason: "even: from " + strconv.Itoa(least) + " to " + strconv.Itoa(most) + " shards a node"}, nil
+		reason := "even: from " + strconv.Itoa(least) + " to " + strconv.Itoa(most) + " shards a node"
+		return pluginapi.Plan{Reason: reason}, nil
 	}
 	if r.limit = s.MoveLimit(r.p.Homed, set.limits); r.limit == 0 {
 		return pluginapi.Plan{Reason: "no move is allowed"}, nil
@@ -107,9 +112,12 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 		return pluginapi.Plan{Reason: "no candidate has its share of " + strconv.Itoa(ceiling) + " shards yet"}, nil
 	}
 	if moves := r.shed(ceiling); len(moves) > 0 {
-		return pluginapi.Plan{Moves: moves, Reason: "shed what is above " + strconv.Itoa(ceiling) + " shards a node"}, nil
+		r.cheapen(moves)
+		reason := "shed what is above " + strconv.Itoa(ceiling) + " shards a node"
+		return pluginapi.Plan{Moves: moves, Reason: reason}, nil
 	}
 	if moves := r.level(); len(moves) > 0 {
+		r.cheapen(moves)
 		return pluginapi.Plan{Moves: moves, Reason: "from the fullest to those with two or more fewer"}, nil
 	}
 	return pluginapi.Plan{Reason: "no shard that may move would make it more even"}, nil
@@ -148,12 +156,14 @@ func (r *rebalance) shed(ceiling int) []pluginapi.Move {
 	}
 	r.fullestFirst(sources)
 	quota := make([]int, len(counts))
+	surplus := 0
 	for _, c := range sources {
 		quota[c] = min(counts[c]-ceiling, r.limit)
+		surplus += quota[c]
 	}
 	shards := r.lowest(quota)
 	queue := newEmptiest(counts, r.others, others)
-	var moves []pluginapi.Move
+	moves := make([]pluginapi.Move, 0, min(surplus, r.limit))
 	for _, source := range sources {
 		for _, shard := range shards[source] {
 			if len(moves) == r.limit {

@@ -55,11 +55,13 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 	return homes, nil
 }
 
-// mostDraws bounds the draws of one rebalance, at some 80 units of fuel each: a call fits its default limit however large the cluster is.
+// mostDraws bounds the draws of one rebalance, at some 80 units of fuel each: a call fits its default limit however
+// large the cluster is.
 const mostDraws = 400_000
 
-// Rebalance implements pluginapi.Strategy: shards whose home is not their owner move, the lowest first. Where shards times candidates are more than mostDraws,
-// a call looks at as many shards as that allows, from one on that the seed names: so calls come to all of them in time.
+// Rebalance implements pluginapi.Strategy: shards whose home is not their owner move, the lowest first. Where shards
+// times candidates are more than mostDraws, a call looks at as many shards as that allows, from one on that the seed
+// names: so calls come to all of them in time.
 func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	limits, err := s.Config.MoveLimitsOr(pluginapi.NoMoveLimits)
 	if err != nil {

@@ -59,7 +59,7 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 		Waiting: slices.Clone(s.Waiting),
 		Pinned:  slices.Clone(s.Pinned), Standby: slices.Clone(s.Standby),
 		Load: pluginapi.ShardLoads{Entities: slices.Clone(s.Load.Entities), Rate: slices.Clone(s.Load.Rate),
-			Bytes: slices.Clone(s.Load.Bytes)},
+			Bytes: slices.Clone(s.Load.Bytes), Read: slices.Clone(s.Load.Read), Write: slices.Clone(s.Load.Write)},
 		MaxMoves: s.MaxMoves, Config: s.Config,
 	}
 }
@@ -387,6 +387,16 @@ func (c *Cluster) Entities(n uint32, shards ...uint32) *Cluster {
 // Bytes sets the bytes of state of shards.
 func (c *Cluster) Bytes(n uint64, shards ...uint32) *Cluster {
 	return setLoad(c, &c.s.Load.Bytes, pluginapi.UnknownBytes, n, shards)
+}
+
+// Reads sets the bytes of state that shards read in a second.
+func (c *Cluster) Reads(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.Read, pluginapi.UnknownLoad, n, shards)
+}
+
+// Writes sets the bytes of state that shards write in a second.
+func (c *Cluster) Writes(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.Write, pluginapi.UnknownLoad, n, shards)
 }
 
 func setLoad[T uint32 | uint64](c *Cluster, column *[]T, unknown, value T, shards []uint32) *Cluster {

@@ -375,7 +375,7 @@ func (w *world) put(shard uint32, to int) {
 	}
 	share, ok := w.loose[shard]
 	if !ok { // it comes from a node that is gone, or from nowhere
-		share = map[string]float64{}
+		share = stored(s, shard)
 		for name, column := range map[string][]uint32{"rate": s.Load.Rate, "entities": s.Load.Entities} {
 			if column != nil && column[shard] != pluginapi.UnknownLoad {
 				share[name] = float64(column[shard])
@@ -392,6 +392,20 @@ func (w *world) put(shard uint32, to int) {
 			f.Value += uint64(amount)
 		}
 	}
+}
+
+// stored returns what is known of a shard's state, by the names of the node's figures that it is a part of.
+func stored(s *pluginapi.Snapshot, shard uint32) map[string]float64 {
+	share := map[string]float64{}
+	if s.Load.Bytes != nil && s.Load.Bytes[shard] != pluginapi.UnknownBytes {
+		share["bytes"] = float64(s.Load.Bytes[shard])
+	}
+	for name, column := range map[string][]uint32{"read": s.Load.Read, "write": s.Load.Write} {
+		if column != nil && column[shard] != pluginapi.UnknownLoad {
+			share[name] = float64(column[shard])
+		}
+	}
+	return share
 }
 
 // unload takes a shard's share off the load figures of its node, and returns
@@ -416,12 +430,15 @@ func (w *world) unload(shard uint32, node int) map[string]float64 {
 	if rates && sum > 0 {
 		part = float64(s.Load.Rate[shard]) / float64(sum)
 	}
-	share := map[string]float64{}
+	share := stored(s, shard)
 	for _, f := range load {
 		if !f.Known || f.name == "disk" || f.name == "diskfree" || f.name == "shards" { // which tally counts
 			continue
 		}
 		taken := uint64(float64(f.Value) * part)
+		if own, told := share[f.name]; told {
+			taken = uint64(own)
+		}
 		f.Value -= min(taken, f.Value)
 		share[f.name] = float64(taken)
 		if weight := s.Nodes[node].Weight; f.scaled() && weight > 0 {

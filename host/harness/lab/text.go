@@ -90,6 +90,8 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 	known(load, "entities", s.Load.Entities, pluginapi.UnknownLoad)
 	known(load, "rate", s.Load.Rate, pluginapi.UnknownLoad)
 	known(load, "bytes", s.Load.Bytes, pluginapi.UnknownBytes)
+	known(load, "read", s.Load.Read, pluginapi.UnknownLoad)
+	known(load, "write", s.Load.Write, pluginapi.UnknownLoad)
 	if len(load) > 0 {
 		m["load"] = load
 	}
@@ -161,7 +163,7 @@ func figures(l *pluginapi.NodeLoad) []figure {
 	return []figure{
 		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"entities", &l.Entities}, {"rate", &l.Rate}, {"depth", &l.Depth},
 		{"disk", &l.Disk}, {"diskfree", &l.DiskFree}, {"read", &l.Read}, {"write", &l.Write},
-		{"shards", &l.Shards},
+		{"shards", &l.Shards}, {"bytes", &l.Bytes},
 	}
 }
 

@@ -129,7 +129,7 @@ func withNull(key string, v any) any {
 	list, isList := v.([]any)
 	table, isTable := v.(map[string]any)
 	switch {
-	case isList && (key == "owners" || key == "standby" || key == "rate" || key == "entities" || key == "bytes"):
+	case isList && slices.Contains([]string{"owners", "standby", "rate", "entities", "bytes", "read", "write"}, key):
 		out := slices.Clone(list)
 		for i, e := range out {
 			if e == "" {

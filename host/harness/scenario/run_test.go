@@ -429,7 +429,7 @@ owners = ["", "a", "b"]
 busy = [[0, "b"], [1, ""]]
 waiting = [2]
 standby = ["a", "", "b"]
-load = { rate = [1, "", 3], bytes = ["", "", 9] }
+load = { rate = [1, "", 3], bytes = ["", "", 9], read = [4, "", 5], write = ["", 6, 7] }
 op = "rebalance"
 expect.moves = []
 `))
@@ -450,6 +450,8 @@ expect.moves = []
 	assert.Equal(t, []uint32{2}, s.Waiting)
 	assert.Equal(t, []uint32{1, pluginapi.UnknownLoad, 3}, s.Load.Rate)
 	assert.Equal(t, []uint64{pluginapi.UnknownBytes, pluginapi.UnknownBytes, 9}, s.Load.Bytes)
+	assert.Equal(t, []uint32{4, pluginapi.UnknownLoad, 5}, s.Load.Read)
+	assert.Equal(t, []uint32{pluginapi.UnknownLoad, 6, 7}, s.Load.Write)
 }
 
 // What only shows in playing is an error with its place.

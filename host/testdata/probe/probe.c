@@ -34,7 +34,10 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	for (u32 i = 0; i < s->node_count; i++) {
 		u64 all = s->nodes[i].load.shards;
 		drover_move(plan, all == DROVER_UNKNOWN ? 5 : (u32)all, all != DROVER_UNKNOWN, 0);
+		drover_move(plan, (u32)s->nodes[i].load.bytes, 0, 0);
 	}
+	for (u32 i = 0; i < s->load.read.count; i++)
+		drover_move(plan, drover_at(s->load.read, i), drover_at(s->load.write, i), 0);
 	for (u32 i = 0; i < s->owners.count; i++) {
 		u32 kept = drover_kept(&p, i);
 		drover_move(plan, (u32)drover_movable(&p, i), kept == DROVER_FREE ? 99999 : kept, 0);

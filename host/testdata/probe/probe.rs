@@ -45,6 +45,10 @@ impl Strategy for Probe {
         }
         for n in s.nodes.iter() {
             push(n.load.shards.unwrap_or(5) as u32, Some(n.load.shards.is_some() as u32));
+            push(n.load.bytes.unwrap_or(u64::MAX) as u32, Some(0));
+        }
+        for i in 0..s.load_read.len() {
+            push(s.load_read.at(i).unwrap_or(u32::MAX), s.load_write.at(i));
         }
         for i in 0..s.shard_count() {
             push(p.movable(i) as u32, p.kept(i).unwrap_or(Some(99999)));

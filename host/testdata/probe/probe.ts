@@ -26,7 +26,9 @@ class Probe extends Strategy {
     for (let i = 0; i < s.nodes.length; i++) {
       const all = s.nodes[i].figure("shards");
       plan.move(all == UNKNOWN ? 5 : <u32>all, all == UNKNOWN ? 0 : 1);
+      plan.move(<u32>s.nodes[i].figure("bytes"), 0);
     }
+    for (let i: u32 = 0; i < s.loadRead.count; i++) plan.move(s.loadRead.at(i), s.loadWrite.at(i));
     for (let i: u32 = 0; i < s.owners.count; i++) {
       const kept = p.keptAt(i);
       plan.move(p.movable(i) ? 1 : 0, kept == FREE ? 99999 : kept);

@@ -86,6 +86,8 @@ pub struct NodeLoad {
     pub write: Option<u64>,
     /// Shards of all types, with those on their way to the node.
     pub shards: Option<u64>,
+    /// Bytes of the state that it stores, of all types.
+    pub bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -136,6 +138,10 @@ pub struct Snapshot<'a> {
     pub load_entities: Column<'a>,
     pub load_rate: Column<'a>,
     pub load_bytes: Column<'a>,
+    /// Bytes of state that a shard reads in a second.
+    pub load_read: Column<'a>,
+    /// Bytes of state that a shard writes in a second.
+    pub load_write: Column<'a>,
     /// Most moves that the host will take.
     pub max_moves: u64,
     pub config: Config<'a>,
@@ -236,9 +242,14 @@ impl<'a> Snapshot<'a> {
                 return fail(key, "out of range");
             }
         }
-        for (key, column) in
-            [("standby", self.standby), ("load.entities", self.load_entities), ("load.rate", self.load_rate), ("load.bytes", self.load_bytes)]
-        {
+        for (key, column) in [
+            ("standby", self.standby),
+            ("load.entities", self.load_entities),
+            ("load.rate", self.load_rate),
+            ("load.bytes", self.load_bytes),
+            ("load.read", self.load_read),
+            ("load.write", self.load_write),
+        ] {
             if column.width > 0 && column.len() != shards {
                 return fail(key, "want one a shard");
             }
@@ -295,6 +306,8 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         load_entities: none,
         load_rate: none,
         load_bytes: none,
+        load_read: none,
+        load_write: none,
         max_moves: 0,
         config: Config(&[]),
         shards: none,
@@ -354,12 +367,14 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
             "pinned" => s.pinned = pairs(r, false)?,
             "standby" => s.standby = Column::read(r, &[69, 70])?,
             "load" => {
-                let mut keys = Keys { names: &["entities", "rate", "bytes"], got: 0 };
+                let mut keys = Keys { names: &["entities", "rate", "bytes", "read", "write"], got: 0 };
                 let mut list = r.open(MAP)?;
                 while r.more(&mut list) {
                     match keys.take(r.text()?)? {
                         Some("entities") => s.load_entities = Column::read(r, &[70])?,
                         Some("rate") => s.load_rate = Column::read(r, &[70])?,
+                        Some("read") => s.load_read = Column::read(r, &[70])?,
+                        Some("write") => s.load_write = Column::read(r, &[70])?,
                         Some(_) => s.load_bytes = Column::read(r, &[71])?,
                         None => drop(r.skip()?),
                     }
@@ -476,7 +491,7 @@ fn field<'a>(r: &mut Reader<'a>, n: &mut Node<'a>, key: &str) -> Result<(), Erro
 }
 
 fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
-    let names = &["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards"];
+    let names = &["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards", "bytes"];
     let mut keys = Keys { names, got: 0 };
     let mut l = NodeLoad::default();
     let mut items = r.open(MAP)?;
@@ -491,6 +506,7 @@ fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
             Some("diskfree") => &mut l.diskfree,
             Some("read") => &mut l.read,
             Some("write") => &mut l.write,
+            Some("bytes") => &mut l.bytes,
             Some(_) => &mut l.shards,
             None => {
                 r.skip()?;
