@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/droverhq/drover/internal/problem"
 
@@ -26,6 +24,7 @@ func newClusterCommand() *cobra.Command {
 		newMembersCommand(),
 		newLeaderCommand(),
 		newShardsCommand(),
+		newMigrationsCommand(),
 		newDeadLettersCommand(),
 		newDrainCommand(),
 		newLeaveCommand(),
@@ -165,11 +164,34 @@ func known(n *int) string {
 	return strconv.Itoa(*n)
 }
 
+// standbyCounts says how many standbys each node has.
+type standbyCounts map[sharding.NodeID]int
+
+func countStandbys(v httpapi.ShardsView) standbyCounts {
+	counts := standbyCounts{}
+	for _, s := range v.Shards {
+		if s.Standby != "" {
+			counts[s.Standby]++
+		}
+	}
+	return counts
+}
+
+// cell leaves out the column about standbys if the type has none.
+func (c standbyCounts) cell(text string) string {
+	if len(c) == 0 {
+		return ""
+	}
+	return orDash(text)
+}
+
 func listShards(w io.Writer, v httpapi.ShardsView) error {
+	standbys := countStandbys(v)
 	return table(w, func(row func(...string)) {
-		row("SHARD", "NODE", "STATE", "EPOCH", "ENTITIES")
+		row("SHARD", "NODE", "STATE", "EPOCH", "ENTITIES", standbys.cell("STANDBY"))
 		for _, s := range v.Shards {
-			row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch), known(s.Entities))
+			row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch), known(s.Entities),
+				standbys.cell(string(s.Standby)))
 		}
 	})
 }
@@ -198,10 +220,11 @@ func drawShards(w io.Writer, v httpapi.ShardsView) error {
 	}
 	most := slices.MaxFunc(hosts, func(a, b httpapi.RegionView) int { return cmp.Compare(a.Shards, b.Shards) }).Shards
 	fmt.Fprintln(w)
+	standbys := countStandbys(v)
 	return table(w, func(row func(...string)) {
-		row("NODE", "SHARDS", "ENTITIES")
+		row("NODE", "SHARDS", "ENTITIES", standbys.cell("STANDBYS"))
 		for _, r := range hosts {
-			row(string(r.Node), bar(r.Shards, most), known(r.Entities))
+			row(string(r.Node), bar(r.Shards, most), known(r.Entities), standbys.cell(strconv.Itoa(standbys[r.Node])))
 		}
 	})
 }
@@ -260,7 +283,10 @@ func newDrainCommand() *cobra.Command {
 		Short: "Hand the shards of a node to the others",
 		Long: `Hand the shards of a node to the others; it gets no new ones until the drain is ended with --undo, or the node is started
 again. Without NODE it is the node at --address. The command returns once the drain is recorded, or with --wait once the
-node holds no shard and its routees have handled what routers had sent them.`,
+node holds no shard and its routees have handled what routers had sent them.
+
+The state of the shards moves with them, and standbys on the node are replaced. --wait waits for both, and its time
+begins anew whenever state has been copied. Below version 3 of the cluster, state stays and its shards wait.`,
 		Args: wants("[NODE]"),
 	}
 	completeArgs(cmd, -1, completeNodes)
@@ -281,7 +307,7 @@ node holds no shard and its routees have handled what routers had sent them.`,
 			return err
 		}
 		if *wait > 0 {
-			if err := waitDrained(cmd, c, node, *wait); err != nil {
+			if err := waitDrained(cmd.Context(), c, progressOf(cmd.ErrOrStderr()), node, *wait); err != nil {
 				return err
 			}
 		}
@@ -305,72 +331,30 @@ func done(cmd *cobra.Command, asJSON bool, text string) error {
 	return err
 }
 
-// drainPoll is how often a waiting drain looks.
-const drainPoll = 200 * time.Millisecond
-
-// waitDrained returns once the node holds no shard, and its routees no message. It shows on a terminal how many shards
-// are left.
-func waitDrained(cmd *cobra.Command, c *client.Client, node string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
-	defer cancel()
-	show := progressOf(cmd.ErrOrStderr())
-	defer show.end()
-	left, first := "", 0
-	timeUp := func() error {
-		text := fmt.Sprintf("%s still holds %s after %s", node, left, limit)
-		if left == "" {
-			text = fmt.Sprintf("what %s still holds was not told within %s", node, limit)
-		}
-		return withHint(errors.New(text+"; the drain goes on"),
-			"wait longer, or see what is left: drover cluster members --json")
-	}
-	for {
-		select { // first: messages may be on their way from nodes that have not heard of the drain yet
-		case <-ctx.Done():
-			return timeUp()
-		case <-time.After(min(drainPoll, limit/2)):
-		}
-		v, err := c.Members(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return timeUp()
-		case err != nil:
-			return err
-		}
-		i := slices.IndexFunc(v.Members, func(m httpapi.MemberView) bool { return m.Name == sharding.NodeID(node) })
-		if i < 0 {
-			return nil
-		}
-		switch m := v.Members[i]; {
-		case m.Shards > 0:
-			left, first = counted(m.Shards, "shard"), max(first, m.Shards)
-			show.at(first-m.Shards, first, "shards handed over")
-		case m.State == httpapi.MemberFailed || m.State == httpapi.MemberLeft && m.Messages == nil: // its messages have gone with it
-			return nil
-		case m.Messages == nil:
-			left = ""
-		case *m.Messages == 0:
-			return nil
-		default:
-			left = counted(int(*m.Messages), "message")
-		}
-	}
-}
-
 func newLeaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Take a node out of the cluster",
 		Long: `Take the node at --address out of the cluster, until it is started again: it gives its vote back, its shards are handed over, and its
 process ends. It is refused where the voters that would be left are no live majority: forget the dead ones first. A node that is to come back
-needs no leave: end it with SIGTERM. For a dead one there is forget.`,
+needs no leave: end it with SIGTERM. For a dead one there is forget.
+
+The node first moves its state to the others, which may take long. SIGTERM moves no state. The command returns once the
+leave has begun, or with --wait once the node has closed its port.`,
 	}
+	wait := cmd.Flags().Bool("wait", false, "wait for the end of the node, and show the progress on a terminal")
 	asJSON := jsonFlag(cmd)
 	return clusterCommand(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		if err := c.Leave(cmd.Context()); err != nil {
 			return err
 		}
-		return done(cmd, *asJSON, "the node at "+c.Address()+" leaves")
+		if !*wait {
+			return done(cmd, *asJSON, "the node at "+c.Address()+" leaves")
+		}
+		if err := waitLeft(cmd.Context(), c, progressOf(cmd.ErrOrStderr())); err != nil {
+			return err
+		}
+		return done(cmd, *asJSON, "the node at "+c.Address()+" has ended")
 	})
 }
 

@@ -93,6 +93,9 @@ func (s *shape) String() string {
 type full struct{ *httpapitest.Node }
 
 func (f full) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (httpapi.ExplainView, error) {
+	if s == 0 {
+		return httpapi.ExplainView{Node: "a", State: "moving"}, nil
+	}
 	if s == 2 { // it waits for its state
 		return f.Node.Explain(ctx, t, s)
 	}
@@ -173,6 +176,8 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster leader":       {live},
 		"cluster shards":       {live, at("--list")},
 		"cluster dead-letters": {live},
+		"cluster migrations":   {live},
+		"shard abort":          {at("counter", "0")},
 		"cluster drain":        {live},
 		"cluster leave":        {live},
 		"cluster forget":       {at("c")},

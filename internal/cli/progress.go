@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/droverhq/drover/internal/client"
 )
 
 // progress is a line on a terminal that is written over and over; elsewhere it is nothing.
@@ -31,6 +33,15 @@ func (p *progress) at(n, all int, what string) {
 	}
 	p.drawn = true
 	fmt.Fprintf(p.w, "\r\x1b[K%s of %d %s", bar(n, all), all, what)
+}
+
+// draw shows a line. The terminal cuts it at its edge: a line that wraps could not be written over.
+func (p *progress) draw(line string) {
+	if p.w == nil {
+		return
+	}
+	p.drawn = true
+	fmt.Fprintf(p.w, "\r\x1b[K\x1b[?7l%s\x1b[?7h", client.Printable(line))
 }
 
 // end clears the line.

@@ -17,6 +17,7 @@ func newShardCommand() *cobra.Command {
 	return newGroup("shard", "Look at one shard and place it by hand",
 		newShardExplainCommand(),
 		newShardMoveCommand(),
+		newShardAbortCommand(),
 		newShardPinCommand(),
 		newShardUnpinCommand(),
 		newShardRecoverCommand(),
@@ -75,8 +76,8 @@ func printExplanation(w io.Writer, v httpapi.ExplainView) error {
 	case v.Node == "":
 		where = "without a home (" + v.State + ")"
 	case v.State == protocol.Waiting.String():
-		where = "waiting for node " + string(v.Node) + ", which has its state: start it again, or end its " +
-			"drain; if it runs, its log says why"
+		where = "waiting for node " + string(v.Node) + ", which has its state: start it again; " +
+			"if it runs, its log says why (below cluster version 3, end its drain)"
 	}
 	fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s %d: %s, epoch %d", v.Type, v.Shard, where, v.Epoch)))
 	return table(w, func(row func(...string)) {
@@ -95,32 +96,13 @@ func printExplanation(w io.Writer, v httpapi.ExplainView) error {
 			pass = strconv.FormatUint(v.Pass, 10)
 		}
 		for _, line := range [][2]string{
-			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
+			{"standby", string(v.Standby)}, {"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", short(v.Record)},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])
 			}
 		}
-	})
-}
-
-func newShardMoveCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "move TYPE SHARD NODE",
-		Short: "Hand a shard to a node, whatever the strategy thinks",
-		Long: `Hand a shard to a node, whatever the strategy thinks. The command returns once the move is recorded; the strategy may
-move the shard again later, unless it is pinned.`,
-		Example: "  drover shard move counter 42 b",
-		Args:    wants("TYPE", "SHARD", "NODE"),
-	}
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		node string) (string, error) {
-		moves, err := c.MoveShard(cmd.Context(), typ, shard, node)
-		if err == nil && !moves {
-			return fmt.Sprintf("%s %d is on %s already", typ, shard, node), nil
-		}
-		return fmt.Sprintf("%s %d moves to %s", typ, shard, node), err
 	})
 }
 

@@ -51,6 +51,11 @@ func (c *Client) Explain(ctx context.Context, typ string, shard sharding.ShardID
 	return get[httpapi.ExplainView](ctx, c, shardPath(typ, shard, "explain"), nil)
 }
 
+// Migrations lists the shards that move or get a standby.
+func (c *Client) Migrations(ctx context.Context) (httpapi.MigrationsView, error) {
+	return get[httpapi.MigrationsView](ctx, c, "/cluster/migrations", nil)
+}
+
 // MoveShard hands a shard to a node; false: it is there already.
 func (c *Client) MoveShard(ctx context.Context, typ string, shard sharding.ShardID, node string) (moves bool,
 	err error) {

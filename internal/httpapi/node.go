@@ -26,6 +26,7 @@ type Node interface {
 	Entities
 	Routers
 	Cluster
+	Migrator
 	Strategies
 	Operator
 	Upgrader
@@ -201,6 +202,8 @@ type ShardView struct {
 	Resident bool `json:"resident"`
 	Local    bool `json:"local"` // its home is the node that answers
 	Stale    bool `json:"stale"` // the region did not answer in time
+	// Standby is the node with a further copy of its state, if there is one.
+	Standby sharding.NodeID `json:"standby,omitempty"`
 }
 
 // RegionView is one node's region of the type.
@@ -390,6 +393,8 @@ type ExplainView struct {
 	Epoch  sharding.Epoch    `json:"epoch"`
 	State  string            `json:"state" oneOf:"homed,moving,waiting,unassigned"` // unassigned: no home
 	Pinned sharding.NodeID   `json:"pinned,omitempty"`
+	// Standby is the node with a further copy of its state, if there is one.
+	Standby sharding.NodeID `json:"standby,omitempty"`
 	// Cause is explained in docs/http.md. It is empty where nothing was decided yet.
 	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store"`
 	// Reason is in the strategy's own words.

@@ -90,7 +90,7 @@ var (
 )
 
 // routes is the API. It is not changed after start.
-var routes = slices.Concat(baseRoutes, upgradeRoutes)
+var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes)
 
 var baseRoutes = []route{
 	{

@@ -67,6 +67,9 @@ func (v *ShardView) append(b []byte) []byte {
 	b = strconv.AppendBool(append(b, `,"resident":`...), v.Resident)
 	b = strconv.AppendBool(append(b, `,"local":`...), v.Local)
 	b = strconv.AppendBool(append(b, `,"stale":`...), v.Stale)
+	if v.Standby != "" {
+		b = appendText(append(b, `,"standby":`...), string(v.Standby))
+	}
 	return append(b, '}')
 }
 
