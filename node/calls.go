@@ -14,6 +14,8 @@ const (
 	callShardStats = "shards/1"     // type → []shardStats
 	callShard      = "shard/1"      // typeShard → shardHolds; to the shard's owner
 	callExplain    = "explain/1"    // typeShard → explanation; to the leader
+	callEvents     = "events/1"     // the ID of an event → events.Page, in JSON; to a raft server
+	callLoad       = "load/1"       // nothing → httpapi.LoadView, in JSON; to the leader
 	callOperate    = "operate/1"    // operation → index; to the leader
 	callElectorate = "electorate/1" // nothing → electorate; to a raft server
 	callYield      = "yield/1"      // nothing → electorate; to the leader, from a node that ends
@@ -36,6 +38,8 @@ func (n *Node) callTable() map[string]answer {
 		callShardStats: n.serveShardStats,
 		callShard:      reading(n.serveShard),
 		callExplain:    reading(n.serveExplain),
+		callEvents:     n.serveEvents,
+		callLoad:       n.serveLoad,
 		callOperate:    reading(n.serveOperation),
 		callElectorate: n.serveElectorate,
 		callYield:      n.serveYield,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/controlplane"
 	"github.com/droverhq/drover/internal/datadir"
+	"github.com/droverhq/drover/internal/events"
 	"github.com/droverhq/drover/internal/loglimit"
 	"github.com/droverhq/drover/internal/upgrade"
 	"github.com/droverhq/drover/sharding"
@@ -21,6 +22,7 @@ type raftServer struct {
 	machine  *coordinator.Machine // the plane's goroutine's
 	updates  mapUpdates           // the plane's goroutine's
 	founder  *founder
+	history  *events.History
 	requests requests
 	ripe     upgrade.Ripening
 	doubles  loglimit.Limiter              // of warnings that a server or a cluster is there twice
@@ -30,6 +32,7 @@ type raftServer struct {
 func newRaftServer() raftServer {
 	return raftServer{
 		updates:  mapUpdates{tooLarge: loglimit.Limiter{Every: time.Minute}},
+		history:  &events.History{},
 		requests: requests{waiting: map[uint64]chan coordinator.Answer{}},
 		doubles:  loglimit.Limiter{Every: time.Minute},
 	}
@@ -54,7 +57,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 		Address:      n.transport.Advertised(),
 		Stream:       raftStream{n.transport.Raft(), n},
 		Admit:        n.admitRaft,
-		Machine:      n.machine,
+		Machine:      events.Narrate(n.machine, n.history),
 		Now:          now,
 		Do:           n.do,
 		Fatal:        n.fail,

@@ -70,7 +70,7 @@ func viewOf(s swap.Status) httpapi.StrategyView {
 		Calls:    s.Calls,
 		Failures: s.Failures,
 		Fuel:     httpapi.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
-		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros},
+		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 		Shadow:   shadowView(s.Shadow),
 		Worked:   s.Worked,
 		Drift:    driftView(s.Drift),
@@ -103,7 +103,7 @@ func shadowView(s *swap.Shadow) *httpapi.ShadowView {
 		Agreed:   s.Agreed,
 		Moves:    httpapi.BothCounts{Active: s.Moves[0], Shadow: s.Moves[1]},
 		Fuel:     httpapi.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
-		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros},
+		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 	}
 	if s.Since != 0 {
 		since := timeText(time.Unix(0, s.Since))

@@ -22,6 +22,8 @@ import (
 func newClusterCommand() *cobra.Command {
 	return newGroup("cluster", "Look at a cluster and operate it",
 		newMembersCommand(),
+		newTopCommand(),
+		newEventsCommand(),
 		newLeaderCommand(),
 		newShardsCommand(),
 		newMigrationsCommand(),

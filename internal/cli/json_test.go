@@ -173,6 +173,8 @@ func TestJSONIsDocumented(t *testing.T) {
 		"config check":         {{bad, "--set", "gosip=1"}, {"../../node.toml", "--set", "name=a"}},
 		"ready":                {{"--address", waiting.URL}},
 		"cluster members":      {live},
+		"cluster top":          {live},
+		"cluster events":       {at("--once")},
 		"cluster leader":       {live},
 		"cluster shards":       {live, at("--list")},
 		"cluster dead-letters": {live},

@@ -141,6 +141,16 @@ func (c *Client) do(ctx context.Context, r request) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
+	resp, err := c.send(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	return c.bodyOf(resp, r.also)
+}
+
+// send sends a request, and waits for the head of its answer.
+func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	target := c.base + r.path
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
@@ -162,12 +172,16 @@ func (c *Client) do(ctx context.Context, r request) ([]byte, error) {
 	if err != nil {
 		return nil, &UnreachableError{Address: c.base, Err: err}
 	}
-	defer resp.Body.Close()
+	return resp, nil
+}
+
+// bodyOf reads an answer. Any status but 2xx and also is an error.
+func (c *Client) bodyOf(resp *http.Response, also int) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return nil, &UnreachableError{Address: c.base, Err: err}
 	}
-	if resp.StatusCode >= 200 && resp.StatusCode < 300 || resp.StatusCode == r.also {
+	if resp.StatusCode >= 200 && resp.StatusCode < 300 || resp.StatusCode == also {
 		return body, nil
 	}
 	contentType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))

@@ -31,6 +31,7 @@ type Node interface {
 	Operator
 	Upgrader
 	Observer
+	Watcher
 }
 
 // Entities sends to entities.
@@ -295,10 +296,11 @@ type FuelView struct {
 	Limit uint64  `json:"limit"`
 }
 
-// TimeView is in microseconds; nil before the first call.
+// TimeView is in microseconds. Last and P99 are nil before the first call.
 type TimeView struct {
-	Last *uint64 `json:"last"`
-	P99  *uint64 `json:"p99"`
+	Last  *uint64 `json:"last"`
+	P99   *uint64 `json:"p99"`
+	Limit uint64  `json:"limit"` // the budget
 }
 
 // ShadowState is how a shadow is doing at the coordinator.

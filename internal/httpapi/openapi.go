@@ -164,6 +164,9 @@ func (r *route) success(s schemas, status int) object {
 	case string:
 		return object{"description": r.summary,
 			"content": object{"text/plain": object{"schema": object{"type": "string"}}}}
+	case textOf:
+		return object{"description": r.summary,
+			"content": object{string(v): object{"schema": object{"type": "string"}}}}
 	case map[string]any:
 		return object{
 			"description": r.summary,

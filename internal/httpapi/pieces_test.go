@@ -32,6 +32,9 @@ import (
 // fill gives a value of a type that has something in all of its fields; of each second list and pointer, nothing.
 func fill(v reflect.Value, turn *int) {
 	*turn++
+	if !v.CanSet() { // the inside of a time
+		return
+	}
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {

@@ -50,6 +50,9 @@ type route struct {
 	handle      func(*Server, *call) error
 }
 
+// textOf is the reply of a route that answers with text of this content type.
+type textOf string
+
 // param is a query parameter or a header.
 type param struct {
 	name, doc string
@@ -90,7 +93,7 @@ var (
 )
 
 // routes is the API. It is not changed after start.
-var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes)
+var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes, watchRoutes)
 
 var baseRoutes = []route{
 	{

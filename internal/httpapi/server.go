@@ -45,6 +45,7 @@ type Server struct {
 	end         context.CancelFunc // ends the contexts of all requests
 	retiring    atomic.Bool
 	silent      silent
+	streams     streams
 	turn        sync.Mutex // held by the large answer whose next piece is worked out: see pieces
 }
 
@@ -143,6 +144,7 @@ func (s *Server) Retire() { s.retiring.Store(true) }
 // once. When ctx ends first, the requests' are ended and the connections closed.
 func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.end()
+	s.streams.ending.Store(true)
 	down := make(chan struct{})
 	go s.silent.closeUntil(down)
 	err := s.http.Shutdown(ctx)

@@ -20,6 +20,8 @@ type Machine struct {
 	wall int64
 	cmds []Command
 
+	lastResult Result // of the last committed entry
+
 	elected bool // raft says that this server leads, in term
 	active  bool // and the barrier has passed: it may act (I5)
 	term    uint64
@@ -289,6 +291,7 @@ func (m *Machine) committed(ev Committed) {
 		m.reset()
 	}
 	r := m.state.Apply(ev.Index, ev.Term, ev.Entry)
+	m.lastResult = r
 	if r.Strategy != "" {
 		m.prepare(m.state.typeAt(r.Strategy))
 	}

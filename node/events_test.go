@@ -1,0 +1,38 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/client"
+	"github.com/droverhq/drover/internal/events"
+)
+
+func TestANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
+	f := newFleet(t)
+	a := f.start(f.config("a"))
+	worker := f.config("w")
+	worker.Roles = []string{"compute"}
+	w := f.start(worker)
+	f.settled()
+
+	c, err := client.New(w.addr.HTTP, "")
+	require.NoError(t, err)
+	require.NoError(t, api{a.Node}.Pause(t.Context(), true))
+	require.EventuallyWithT(t, func(try *assert.CollectT) {
+		stream, err := c.Events(t.Context(), events.ID{}, false)
+		require.NoError(try, err)
+		defer stream.Close()
+		var texts []string
+		for e, _ := stream.Next(); e != nil; e, _ = stream.Next() {
+			texts = append(texts, e.Text)
+		}
+		assert.Subset(try, texts, []string{"Node a is the leader now.", "Node w has joined.", "Rebalancing is paused."})
+
+		load, err := c.Load(t.Context())
+		require.NoError(try, err)
+		assert.Len(try, load.Nodes, 2)
+	}, patience, poll)
+}

@@ -1,0 +1,24 @@
+package coordinator
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// LastResult says what the last committed entry did, on leader and follower alike.
+func (m *Machine) LastResult() Result { return m.lastResult }
+
+// LastTerm is the term of the last entry applied.
+func (s *State) LastTerm() uint64 { return s.term }
+
+// Loads gives the last report of each node that has made one to this leader. Callers must not change the reports.
+func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
+	loads := map[sharding.NodeID]*protocol.NodeLoad{}
+	for _, n := range m.state.members() {
+		who := m.state.slots[n].member
+		if p := m.peers[who]; p != nil && p.load != nil && m.state.newest(who.Node) == n {
+			loads[who.Node] = p.load
+		}
+	}
+	return loads
+}
