@@ -203,3 +203,18 @@ func TestOverdueAlarmsComeFirst(t *testing.T) {
 		assert.Equal(t, 2, b.times("a"))
 	})
 }
+
+// An alarm may be due before the record that sets it is durable.
+func TestAlarmThatIsSoonerThanTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBells(t)
+		b.disk.slow = true
+		b.ask("a", "set", int64(time.Millisecond), 0)
+		b.pass(time.Second)
+		for range 2 { // the record that sets it, and the one that clears it
+			b.disk.sync(t)
+			b.pass(time.Second)
+		}
+		assert.Equal(t, 1, b.times("a"))
+	})
+}

@@ -106,7 +106,7 @@ func (f *shelf) wakeSome(log journal.Log, from []byte) (next []byte, pause time.
 	if f.shard.leaves() {
 		return nil, 0 // the next owner looks for itself
 	}
-	rows, err := log.Rows(f.shard.ctx, 0, "", from, wakeTogether+1)
+	rows, err := log.Rows(f.shard.ctx, f.latest(), "", from, wakeTogether+1)
 	switch {
 	case errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost):
 		return nil, 0 // the log has ended, and with it the shard
