@@ -12,7 +12,7 @@ LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	nightly soak state
+	nightly soak state failover
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -62,6 +62,10 @@ ROUNDS ?= 500
 state: ## nodes with state are killed and lose their power under load, ROUNDS=500 times each; as root
 	ALL_NAMESPACES=1 ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestState -e2e.rounds=$(ROUNDS)
 
+failover: ## standbys and moves through kills, losses of power and cuts, 200 rounds, and a move of 1 GiB; as root
+	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'Test(Standbys|Moves)Through' -e2e.rounds=200
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongLargeMove -e2e.long -e2e.bounds
+
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
 BENCH_ROUNDS ?= 15
@@ -106,6 +110,7 @@ nightly: test race check lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race
 	$(MAKE) fleet
 	$(MAKE) state
+	$(MAKE) failover
 	$(MAKE) packages
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m

@@ -387,7 +387,7 @@ func eventually(t *testing.T, what string, f func() error) {
 }
 
 // client has the time-out of a stopped peer in mind; every request brings its own shorter one where needed.
-var client = &http.Client{Timeout: 45 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+var client = &http.Client{Timeout: 45 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 128}}
 
 // problem is an answer that is no success.
 type problem struct {
@@ -478,6 +478,7 @@ type shardRow struct {
 	Incarnation sharding.Incarnation
 	Epoch       uint64
 	State       string
+	Standby     string
 }
 
 func (n *node) shards() shardMap {

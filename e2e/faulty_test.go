@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -39,7 +40,8 @@ type faultyOrder struct {
 
 // faultyCommand gives the process of a node with fault points.
 func faultyCommand(n *node) *exec.Cmd {
-	order, err := json.Marshal(faultyOrder{Config: shippedConfig, Socket: n.socket(), Set: n.settings()})
+	config := cmp.Or(n.config, shippedConfig)
+	order, err := json.Marshal(faultyOrder{Config: config, Socket: n.socket(), Set: n.settings()})
 	require.NoError(n.c.t, err)
 	self, err := os.Executable()
 	require.NoError(n.c.t, err)

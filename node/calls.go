@@ -25,6 +25,7 @@ const (
 	callUpgrade    = "upgrade/1"    // nothing → upgradeRecord; to the leader
 	callActivate   = "activate/1"   // nothing → upgradeRecord; to the leader, which first activates the next version
 	callSettings   = "settings/1"   // nothing → lease_ttl of the node's file, in ms
+	callJoins      = "joins/1"      // nothing → []replica.Progress
 )
 
 // answer answers one kind of call. The error of a call keeps its kind on its way back if it is a problem.
@@ -49,6 +50,7 @@ func (n *Node) callTable() map[string]answer {
 		callUpgrade:    n.serveUpgrade,
 		callActivate:   n.serveActivate,
 		callSettings:   n.serveSettings,
+		callJoins:      n.serveJoins,
 	}
 }
 

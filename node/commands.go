@@ -118,7 +118,7 @@ func (n *Node) note(c coordinator.Note) {
 	}
 	switch c.Kind {
 	case coordinator.NoteShardMoved, coordinator.NoteShardFenced, coordinator.NoteShardReleased,
-		coordinator.NoteHandOffStarted, coordinator.NoteHandOffTimedOut:
+		coordinator.NoteHandOffStarted, coordinator.NoteHandOffTimedOut, coordinator.NoteMoveAborted:
 		attrs = append(attrs, "shard", c.Shard)
 		if level == slog.LevelInfo {
 			level = slog.LevelDebug // one line a shard is too much for a cluster of thousands

@@ -90,6 +90,8 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.HandOffComplete{Type: "ledger", Shard: math.MaxUint32, Epoch: most},
 		&protocol.HandOffRefused{Type: "ledger", Shard: 1, Asked: most, Owner: me, Epoch: most},
 		&protocol.ShardsStopped{Type: "ledger", Shards: every},
+		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31, Epoch: 1 << 60}}},
+		&protocol.Strays{Type: "ledger", Copies: []protocol.Stray{{Epoch: 1}, {Shard: 1 << 31, At: 1 << 60}}},
 		&protocol.ShardStarted{
 			Type:   "ledger",
 			Shards: append(every[:1:1], protocol.ShardEpoch{Shard: math.MaxUint32, Epoch: most}),
@@ -174,7 +176,7 @@ func hostileFrames(t *testing.T, me, other sharding.Member) (frames [][]byte) {
 	random := rand.New(rand.NewPCG(1, 2))
 	kinds := map[protocol.FrameKind]bool{}
 	for _, m := range absurd(me, other) {
-		b, err := protocol.AppendFrame(nil, m)
+		b, err := protocol.AppendFrameUnder(protocol.Version, nil, m)
 		require.NoError(t, err, "%T", m)
 		kinds[m.FrameKind()] = true
 		frames = append(frames, b, b[:len(b)/2], append(bytes.Clone(b), 0xff, 0))

@@ -31,6 +31,10 @@ func (h handler) Frame(from transport.Peer, class transport.Class, frame []byte)
 		h.n.data.HandleData(from.Member, frame)
 		return
 	}
+	if class != transport.Control {
+		h.n.frameOfCopy(from.Member, frame)
+		return
+	}
 	m, err := protocol.DecodeFrame(frame)
 	if err == nil && m.FrameKind() >= protocol.FrameDeliver {
 		err = fmt.Errorf("a %s travels on the data connection alone", m.FrameKind())

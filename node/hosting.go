@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/loglimit"
+	"github.com/droverhq/drover/internal/replica"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -20,6 +21,7 @@ type hosting struct {
 	pool  *entity.Pool
 	data  *dataplane.Plane
 
+	copies   *replica.Store               // nil: no type keeps state in data_dir
 	stores   map[string]journal.Store     // of their state, by persistence
 	waits    atomic.Pointer[RefusedError] // why no coordinator takes this node, while it waits for an operator
 	refusals loglimit.Limiter             // of the log's lines about that
@@ -41,8 +43,9 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		MaxWire:  protocol.Newest,
 	}
 	var disk dataplane.Disk
+	var copies dataplane.Copies
 	if s.store != nil {
-		info.Store, disk = s.store.ID(), s.store
+		info.Store, disk, copies = s.store.ID(), s.store, n.copies
 	}
 	if n.isServer {
 		info.Server = n.server
@@ -74,6 +77,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		OnRoute:      n.hub.Handle,
 		Measure:      newGauge(n.cfg.DataDir).measure,
 		Disk:         disk,
+		Copies:       copies,
 	})
 	s.add("the data plane", func() error { n.data.Close(); return nil })
 	return nil

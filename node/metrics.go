@@ -100,6 +100,14 @@ var metricDocs = []struct {
 	{"drover_disk_faulty", "1 while raft's log cannot be written, since the disk of data_dir is full or hangs.", nil},
 	{"drover_store_faulty",
 		"1 while the store of entities that keep state takes no changes, by persistence.", []string{"store"}},
+	{"drover_migration_bytes_left",
+		"Estimate of the bytes that the copies which this node sends at present still lack.", nil},
+	{"drover_migration_bytes_total",
+		"Bytes of snapshots that this node has sent, for moves and standbys.", nil},
+	{"drover_migrations",
+		"Shards of this node whose state is being copied or waits for that, by type.", []string{"type"}},
+	{"drover_shards_without_standby",
+		"Shards of this node that should have a standby and have none, by type.", []string{"type"}},
 	{"drover_records_bytes", "Size of the records in data_dir, in bytes.", nil},
 }
 
@@ -202,6 +210,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		gauge("drover_store_faulty", faulty, where)
 	}
 	m.routing(count, gauge)
+	n.collectCopies(count, gauge)
 	records := n.records.Stats()
 	count("drover_records_written_total", records.Written)
 	count("drover_records_lost_total", records.Dropped, "queue_full")
@@ -254,7 +263,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	stats := n.transport.Stats()
-	for class := transport.Control; class <= transport.Raft; class++ {
+	for class := transport.Control; class <= transport.LastClass; class++ {
 		s := stats.Classes[class]
 		count("drover_transport_frames_sent_total", s.FramesSent, class.String())
 		count("drover_transport_frames_received_total", s.FramesReceived, class.String())

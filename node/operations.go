@@ -200,7 +200,7 @@ func (a api) Leave(ctx context.Context) error {
 	if err := a.n.leaveRaft(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}
-	a.n.endForGood()
+	go a.n.evacuate(context.WithoutCancel(ctx))
 	return nil
 }
 

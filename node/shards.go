@@ -48,6 +48,7 @@ func (a api) Shards(ctx context.Context, t sharding.TypeName) (httpapi.ShardsVie
 		}
 	}
 	stats := n.shardStats(ctx, t, hosts)
+	names := n.storeNames()
 	view := httpapi.ShardsView{
 		Type:     t,
 		Revision: rev,
@@ -62,8 +63,9 @@ func (a api) Shards(ctx context.Context, t sharding.TypeName) (httpapi.ShardsVie
 					Node:        whereIs(*s),
 					Incarnation: s.Owner.Incarnation,
 					Epoch:       s.Epoch,
-					State:       s.State.String(),
+					State:       s.Shown().String(),
 					Local:       s.Owner == n.self,
+					Standby:     names.standby(s),
 				}
 				if of, answered := stats[s.Owner]; answered {
 					entities, row.Resident = of.next(s)
@@ -279,8 +281,9 @@ func (a api) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardI
 		Shard:    s,
 		Node:     whereIs(e.Record),
 		Epoch:    e.Record.Epoch,
-		State:    e.Record.State.String(),
+		State:    e.Record.Shown().String(),
 		Pinned:   e.Pin,
+		Standby:  a.n.storeNames().standby(&e.Record),
 		Cause:    e.Decision.Cause,
 		Reason:   e.Reason,
 		Verdict:  e.Decision.Verdict,

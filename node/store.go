@@ -56,8 +56,11 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		if err := n.knowStore(store); err != nil {
 			return nil, errors.Join(err, store.Close())
 		}
+		if n.copies, err = n.openCopies(store); err != nil {
+			return nil, errors.Join(noStore(err, "docs/disks.md says what a damaged store needs"), store.Close())
+		}
 		s.store = store
-		return store, nil
+		return n.copies, nil
 	}
 	store, err := postgres.Open(ctx, postgres.Config{URL: n.cfg.Postgres.URL.Reveal(), Logger: n.log})
 	if err != nil {

@@ -86,6 +86,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Strategy:  spec,
 
 				Persistence: persistenceOf(t, n.kinds[t.Entity]),
+				Standby:     uint8(t.Standby),
 			},
 		})
 	}

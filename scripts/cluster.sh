@@ -55,8 +55,10 @@ fi
 flags_of 0 a
 "$drover" config check --config "$config" "${flags[@]}" "$@" >/dev/null
 
-# Shards with state on disk stay on their nodes, and a cluster is for seeing shards move.
-set -- --set type.counter.persistence=memory "$@"
+# Counters that keep their state in data_dir get standbys, so that any one node can be killed.
+if "$drover" config check --config "$config" "${flags[@]}" --set type.counter.standby=1 "$@" >/dev/null 2>&1; then
+  set -- --set type.counter.standby=1 "$@"
+fi
 
 for i in 0 1 2; do
   name=${names[$i]}

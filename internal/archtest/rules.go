@@ -35,8 +35,7 @@ var Rules = []Rule{
 		Name:   "only internal/journal/embedded imports pebble",
 		Reason: "a database that can not write ends its process, and that package sees to it that it does not",
 		In:     []string{"..."},
-		Except: []string{"internal/journal/embedded/..."},
-		Tests:  true,
+		Except: []string{"internal/journal/embedded/..."}, // tests elsewhere give it file systems that fail
 		Deny:   []string{"github.com/cockroachdb/pebble/..."},
 	},
 	{

@@ -68,6 +68,9 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseLapsed:     "the lease of its home ran out",
 	protocol.CauseSuperseded: "its node was started anew",
 	protocol.CauseTimeout:    "the handoff took too long",
+	protocol.CauseStore:      "its state is there",
+	protocol.CauseStandby:    "its home had gone",
+	protocol.CauseAborted:    "it has stayed",
 }
 
 func printExplanation(w io.Writer, v httpapi.ExplainView) error {

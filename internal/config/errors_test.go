@@ -227,14 +227,12 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:4:15: type.counter.persistence: "postgres" needs a database: set postgres.url`},
 		{"no persistence of that name", oneType + "persistence = \"disk\"\n",
 			`node.toml:4:15: type.counter.persistence: "disk" is none of memory, embedded, postgres`},
-		{"standby", oneType + "standby = 1\n", `node.toml:4:11: type.counter.standby: 1 is not available yet: ` +
-			stateNot + `; leave it at 0`},
+		{"standby", oneType + "standby = 1\npersistence = \"memory\"\n", `node.toml:4:11: type.counter.standby: ` +
+			`only state in data_dir has standbys: set persistence = "embedded", or standby = 0`},
 		{"http", "[[type]]\nname = \"a\"\nentity = \"http\"\n",
 			`node.toml:3:10: type.a.entity: "http" is not available yet; there is counter, kv`},
 		{"telemetry", "[telemetry]\nendpoint = \"http://localhost:4317\"\n",
 			`node.toml:2:12: telemetry.endpoint: "http://localhost:4317" is not available yet: nodes send no traces; leave it at ""`},
-		{"migration", "[migration]\nrate = \"1MiB/s\"\n",
-			`node.toml:2:8: migration.rate: "1MiB/s" is not available yet: ` + stateNot + `; leave it at "100MiB/s"`},
 		{"pin", oneType + "digest = \"sha256:00\"\n",
 			`node.toml:4:10: type.counter.digest: "sha256:00" is no digest (want sha256: and 64 hexadecimal digits)`},
 		{"pin of another", oneType + "strategy = \"sha256:" + strings.Repeat("1", 64) + "\"\ndigest = \"sha256:" +
@@ -379,14 +377,14 @@ func TestValidate(t *testing.T) {
 	c.Types = []Type{cart}
 	require.NoError(t, c.Validate(nil), "entities made in Go have no name in the file")
 	assert.EqualError(t, c.Validate([]string{"counter"}), "type.cart.entity: not set (one of counter)")
-	c.Types[0].Standby = 1
+	c.Telemetry.Endpoint = "http://localhost:4317"
 	c.Types[0].Shards = -1
 	err := c.Validate(nil)
 	var list Errors
 	require.ErrorAs(t, err, &list)
 	require.Len(t, list, 2)
-	assert.Equal(t, "type.cart.shards: -1 is out of range (want 1 to 100_000)", list[0].Error())
-	assert.True(t, list[1].NotYet)
+	assert.Equal(t, "type.cart.shards: -1 is out of range (want 1 to 100_000)", list[1].Error())
+	assert.True(t, list[0].NotYet)
 }
 
 // TestFiles: a check says which files are missing, and where they are named.

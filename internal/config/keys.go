@@ -1,7 +1,6 @@
 package config
 
 import (
-	"math"
 	"time"
 )
 
@@ -31,8 +30,7 @@ type table struct {
 }
 
 const (
-	day      = 24 * time.Hour
-	stateNot = "a shard has one copy of its state, which stays where it is"
+	day = 24 * time.Hour
 )
 
 var routerStrategies = []string{string(RouteRoundRobin), string(RouteRandom), string(RouteConsistentHashing),
@@ -249,55 +247,51 @@ var tables = []table{
 	},
 	{
 		name: "migration",
-		doc:  "Movement of shard state. Not available yet: any value but the default is refused.",
+		doc:  "How a node copies the state of shards, for moves and for new standbys.",
 		keys: []key{
 			{
-				name:   "rate",
-				field:  func(c *Config, _ int) any { return &c.Migration.Rate },
-				min:    1,
-				max:    math.MaxInt64,
-				notYet: stateNot,
-				doc:    "Most bytes a second that a node sends for snapshots.",
+				name:  "rate",
+				field: func(c *Config, _ int) any { return &c.Migration.Rate },
+				min:   1,
+				max:   int64(100 * GiB),
+				doc:   "Most bytes a second that a node sends for snapshots. 1B/s to 100GiB/s.",
 			},
 			{
-				name:   "max_at_once",
-				field:  func(c *Config, _ int) any { return &c.Migration.MaxAtOnce },
-				min:    1,
-				max:    10_000,
-				notYet: stateNot,
-				doc:    "Most shards that a node sends or receives at once.",
+				name:  "max_at_once",
+				field: func(c *Config, _ int) any { return &c.Migration.MaxAtOnce },
+				min:   1,
+				max:   10_000,
+				doc:   "Most shards that a node sends at once, and most that it receives. 1 to 10000.",
 			},
 			{
-				name:   "pause_latency",
-				field:  func(c *Config, _ int) any { return &c.Migration.PauseLatency },
-				min:    0,
-				max:    int64(time.Hour),
-				notYet: stateNot,
-				doc:    "Snapshots pause while the slowest hundredth of messages takes longer than this.",
+				name:  "pause_latency",
+				field: func(c *Config, _ int) any { return &c.Migration.PauseLatency },
+				min:   0,
+				max:   int64(time.Hour),
+				doc: "Snapshots pause while the slowest hundredth of changes takes longer than this to be " +
+					"durable. 0s: never. 0s to 1h.",
 			},
 			{
-				name:   "pause_cpu",
-				field:  func(c *Config, _ int) any { return &c.Migration.PauseCPU },
-				min:    1,
-				max:    100,
-				notYet: stateNot,
-				doc:    "Snapshots pause while the node's CPU is busier than this, in per cent.",
+				name:  "pause_cpu",
+				field: func(c *Config, _ int) any { return &c.Migration.PauseCPU },
+				min:   1,
+				max:   100,
+				doc:   "Snapshots pause while the node's CPU is busier than this, in per cent. 1 to 100.",
 			},
 			{
-				name:   "pause_disk_queue",
-				field:  func(c *Config, _ int) any { return &c.Migration.PauseQueue },
-				min:    1,
-				max:    1_000_000,
-				notYet: stateNot,
-				doc:    "Snapshots pause while more requests than this wait for the disk.",
+				name:  "pause_disk_queue",
+				field: func(c *Config, _ int) any { return &c.Migration.PauseQueue },
+				min:   1,
+				max:   1_000_000,
+				doc:   "Snapshots pause while more requests than this wait for the disk (Linux). 1 to 1_000_000.",
 			},
 			{
-				name:   "pause_log",
-				field:  func(c *Config, _ int) any { return &c.Migration.PauseLog },
-				min:    int64(MiB),
-				max:    math.MaxInt64,
-				notYet: stateNot,
-				doc:    "Snapshots pause while the log kept for them is larger than this.",
+				name:  "pause_log",
+				field: func(c *Config, _ int) any { return &c.Migration.PauseLog },
+				min:   int64(MiB),
+				max:   int64(100 * GiB),
+				doc: "Most memory for the changes that wait behind a node's snapshots. A copy that needs more is " +
+					"given up. 1MiB to 100GiB.",
 			},
 		},
 	},
@@ -410,12 +404,12 @@ var tables = []table{
 					"their state). The same on all nodes. Kinds that keep no state are in memory whatever this says.",
 			},
 			{
-				name:   "standby",
-				field:  func(c *Config, i int) any { return &c.Types[i].Standby },
-				min:    0,
-				max:    1,
-				notYet: stateNot,
-				doc:    "Nodes that hold a second copy of each shard's state. Not available yet: 0.",
+				name:  "standby",
+				field: func(c *Config, i int) any { return &c.Types[i].Standby },
+				min:   0,
+				max:   1,
+				doc: "1: a second node has a copy of each shard's state, and takes over when the owner is lost. " +
+					"It needs persistence = \"embedded\". 0 to 1.",
 			},
 			{name: "role", field: func(c *Config, i int) any { return &c.Types[i].Role },
 				doc: "Role that a node needs to host the type. Empty: any node."},

@@ -434,6 +434,9 @@ func (k *checks) sharded(i int, entities []string) {
 	if t.Persistence == PersistPostgres && k.c.Postgres.URL == "" {
 		k.add(path+".persistence", `"postgres" needs a database: set postgres.url`)
 	}
+	if t.Standby > 0 && t.Persistence != PersistEmbedded {
+		k.add(path+".standby", `only state in data_dir has standbys: set persistence = "embedded", or standby = 0`)
+	}
 	if message := strategyProblem(t.Strategy); message != "" {
 		k.add(path+".strategy", "%s", message)
 	}

@@ -95,7 +95,8 @@ type Config struct {
 	OnRoute func(from sharding.Member, frame []byte) error
 	// Measure fills in what a node knows of its load besides entities and messages. It may be nil.
 	Measure func(*protocol.NodeLoad)
-	Disk    Disk // nil: this node has no store
+	Disk    Disk   // nil: this node has no store
+	Copies  Copies // of the shards in that store
 }
 
 // Plane is a node's data plane.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -18,6 +19,34 @@ type Disk interface {
 	Begin(ctx context.Context, start uint64) error
 	// Refuses says why it takes no changes at present; nil: it takes them.
 	Refuses() error
+}
+
+// Copies keeps the copies of shards equal, by the map. None of its methods may block.
+type Copies interface {
+	MapChanged(sharding.TypeName, []protocol.ShardRecord)
+	MembersChanged([]protocol.MemberRecord)
+	Measure(*protocol.NodeLoad)
+}
+
+// tellCopies passes on a change of the map, before the region hears of it and opens a log.
+func (p *Plane) tellCopies(c region.ToRegion) {
+	changed, is := c.Event.(region.MapChanged)
+	if !is || p.cfg.Copies == nil {
+		return
+	}
+	for _, g := range p.cfg.Session.Regions {
+		if g.Type == c.Type && g.Persistence == protocol.PersistEmbedded {
+			p.cfg.Copies.MapChanged(c.Type, changed.Records)
+		}
+	}
+}
+
+// ToLeader sends a message of a version that is known to be active. Whoever needs an answer repeats it.
+func (p *Plane) ToLeader(m protocol.Message, version uint8) {
+	frame, err := protocol.AppendFrameUnder(version, nil, m)
+	if to := p.leader.Load(); to != nil && (err != nil || p.cfg.Sender.SendControl(*to, frame) != nil) {
+		p.counts.SendErrors.Add(1)
+	}
 }
 
 // beginAgain is the pause before a store is told again to begin.

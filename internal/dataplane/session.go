@@ -59,6 +59,7 @@ func (p *Plane) do(c region.Command) {
 	case region.SendLeader:
 		p.sendControl(c.To, c.Message)
 	case region.ToRegion:
+		p.tellCopies(c)
 		p.toRegions(c)
 	case region.DropDirective:
 		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)

@@ -86,5 +86,8 @@ func (p *Plane) load(before, now sharding.Instant) protocol.NodeLoad {
 	if p.cfg.Measure != nil {
 		p.cfg.Measure(&load)
 	}
+	if p.cfg.Copies != nil {
+		p.cfg.Copies.Measure(&load)
+	}
 	return load
 }

@@ -33,6 +33,9 @@ func (p *Plane) mapAdvanced() {
 		}
 	}
 	p.hosts.Store(&hosts)
+	if p.cfg.Copies != nil {
+		p.cfg.Copies.MembersChanged(members)
+	}
 	if p.cfg.OnMembers != nil {
 		p.cfg.OnMembers(members)
 	}

@@ -17,27 +17,18 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
-// Place names a shard of a type.
-type Place struct {
-	Type  sharding.TypeName
-	Shard sharding.ShardID
-}
-
-// String gives the place as users know it.
-func (p Place) String() string { return fmt.Sprintf("shard %d of %s", p.Shard, p.Type) }
-
-// Position is that of a record in its shard's log. The first has 1.
-type Position uint64
-
-// Row is a value under a key of an entity. A nil value takes the row away. The entity "", which is no legal id, has
-// the rows of the shard itself.
-type Row struct {
-	Entity string
-	Key    []byte
-	Value  []byte
-}
+// The stores and the machine of copies share these.
+type (
+	// Place names a shard of a type.
+	Place = copies.Place
+	// Position is that of a record in its shard's log.
+	Position = copies.Position
+	// Row is a value under a key of an entity.
+	Row = copies.Row
+)
 
 // The limits of every store.
 const (

@@ -84,7 +84,7 @@ func (m *Memory) Stirring(_ context.Context, t sharding.TypeName, shards []shard
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range shards {
-		s := m.shards[Place{t, id}]
+		s := m.shards[Place{Type: t, Shard: id}]
 		if s == nil {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Queue gathers the records of many logs, so that a store writes them together. It has what stores share that write to
@@ -29,6 +30,7 @@ type Record struct {
 	Tail  *Tail
 	At    Position
 	Rows  []Row
+	Copy  *copies.Write // in the place of Rows: see Put
 	Order Order
 	size  int
 	told  chan error // for an Order
@@ -169,6 +171,24 @@ func (t *Tail) Append(rows []Row) (Position, error) {
 	t.next++
 	q.push(&Record{Tail: t, At: t.next, Rows: rows, size: size})
 	return t.next, nil
+}
+
+// Put adds a write of the machine of copies. It neither waits nor refuses: the machine has bounds of its own, and
+// other nodes have the record already. A write that comes after the end is never done.
+func (t *Tail) Put(w *copies.Write) {
+	var size int64
+	for _, records := range [...][]copies.Record{w.Apply, w.Log} {
+		for i := range records {
+			size += copies.Size(records[i].Rows)
+		}
+	}
+	q := t.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if t.ended == nil && !q.closed {
+		t.next++
+		q.push(&Record{Tail: t, At: t.next, Copy: w, size: int(size)})
+	}
 }
 
 // Durable implements Log.

@@ -17,6 +17,7 @@ import (
 const (
 	MaxFrame        = 8 << 20  // of class data
 	MaxControlFrame = 16 << 20 // a registration names each shard that the node serves
+	MaxCopyFrame    = 64 << 20 // the largest record, though its rows are tiny
 	MaxCall         = 16 << 20 // body of a request or an answer
 	maxMethod       = 255
 )

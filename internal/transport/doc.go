@@ -2,12 +2,12 @@
 //
 // A node listens on one port. Each connection begins with a handshake (mutual TLS, or HMAC by the gossip key over
 // fresh nonces of both sides) that fixes the peer's sharding.Member, its cluster, its roles and the class of the
-// connection: raft, control, data or call. What travels afterwards is not interpreted here, and nothing in a
+// connection: see Class. What travels afterwards is not interpreted here, and nothing in a
 // payload says who sent it. The package imports sharding for Member alone, and is the only importer of grpc.
 //
 // # Streams
 //
-// For each (peer, class), class control or data, there is at most one stream in each direction, each on a
+// For each (peer, class), but for raft and calls, there is at most one stream in each direction, each on a
 // connection of its own: a node dials the streams that it sends on. A slow or broken direction therefore
 // never touches the other, and control never waits behind data. DESIGN.md says what a stream promises.
 //

@@ -132,7 +132,7 @@ func (f *Faults) Inject(to sharding.Member, class Class, frame []byte) error {
 
 // Apply runs one command, so that tests of separate processes reach the fault points too:
 //
-//	drop|delay|partition|stop-reading|break [peer=NAME] [class=control|data|call|raft] [dir=in|out|both] [rate=0.5] [by=50ms]
+//	drop|delay|partition|stop-reading|break [peer=NAME] [class=CLASS] [dir=in|out|both] [rate=0.5] [by=50ms]
 //	heal
 func (f *Faults) Apply(command string) error {
 	words := strings.Fields(command)
@@ -148,7 +148,7 @@ func (f *Faults) Apply(command string) error {
 		case "peer":
 			w.Peer = sharding.NodeID(value)
 		case "class":
-			err = pick(value, &w.Class, Control, Data, Call, Raft)
+			err = pick(value, &w.Class, Control, Data, Call, Raft, Records, Snapshots)
 		case "dir":
 			err = pick(value, &w.Direction, Both, In, Out)
 		case "rate":

@@ -19,6 +19,11 @@ const (
 	Data    Class = 2 // frames: messages of entities
 	Call    Class = 3 // requests and answers, large ones too
 	Raft    Class = 4 // raft's own protocol, between coordinator-capable nodes alone
+
+	Records   Class = 5 // frames: what entities have changed, for the other copies of their shards
+	Snapshots Class = 6 // frames: the state of shards, for new copies
+
+	LastClass = Snapshots
 )
 
 func (c Class) String() string {
@@ -31,18 +36,25 @@ func (c Class) String() string {
 		return "call"
 	case Raft:
 		return "raft"
+	case Records:
+		return "records"
+	case Snapshots:
+		return "snapshots"
 	default:
 		return fmt.Sprintf("class-%d", uint8(c))
 	}
 }
 
-func (c Class) valid() bool    { return c >= Control && c <= Raft }
-func (c Class) isStream() bool { return c == Control || c == Data }
+func (c Class) valid() bool    { return c >= Control && c <= LastClass }
+func (c Class) isStream() bool { return c.valid() && c != Call && c != Raft }
 
 // maxFrame bounds the frames of a class, in bytes.
 func (c Class) maxFrame() int {
-	if c == Control {
+	switch c {
+	case Control:
 		return MaxControlFrame
+	case Records, Snapshots:
+		return MaxCopyFrame
 	}
 	return MaxFrame
 }

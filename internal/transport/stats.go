@@ -29,7 +29,7 @@ type classCounters struct {
 }
 
 type counters struct {
-	classes      [Raft + 1]classCounters
+	classes      [LastClass + 1]classCounters
 	refused      [reasonCount]atomic.Uint64
 	dialFailures [reasonCount]atomic.Uint64
 }
@@ -43,7 +43,7 @@ func (r Reason) index() Reason {
 
 func (c *counters) snapshot() Stats {
 	s := Stats{Classes: map[Class]ClassStats{}, Refused: map[Reason]uint64{}, DialFailures: map[Reason]uint64{}}
-	for class := Control; class <= Raft; class++ {
+	for class := Control; class <= LastClass; class++ {
 		k := &c.classes[class]
 		s.Classes[class] = ClassStats{
 			FramesSent:      k.framesSent.Load(),

@@ -80,7 +80,7 @@ type Transport struct {
 	closed  bool
 	targets map[sharding.Member]string
 	links   map[linkKey]*link
-	quick   [Raft + 1]atomic.Pointer[quickLinks] // links once more, by class: replaced whenever they change
+	quick   [LastClass + 1]atomic.Pointer[quickLinks] // links once more, by class: replaced whenever they change
 	calls   map[sharding.Member]*caller
 	self    map[Class]*selfLink
 
@@ -274,7 +274,7 @@ func (t *Transport) addressLocked(m sharding.Member) (string, bool) {
 	return t.conns.inboundAddr(m)
 }
 
-// Send queues a frame (a copy of its parts, joined) for a member, class Control or Data, and
+// Send queues a frame (a copy of its parts, joined) for a member, on the stream of a class, and
 // dials if need be. Frames of one (member, class) arrive in the order of Send. An error means
 // that the frame surely does not arrive: ErrBackPressure, ErrUnknownPeer, ErrTooLarge, ErrClosed,
 // or *UnavailableError. A frame to this node itself takes the same way through the handler.

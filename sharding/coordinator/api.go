@@ -38,6 +38,9 @@ type Mutations struct {
 	Stores       bool // give a shard with state to a member that does not have it
 	OldStores    bool // take a store that has gone back to an old state
 	LostStores   bool // take a store that was given up for lost
+	StaleSets    bool // C2: change a set on a request that is outdated
+	Inherit      bool // C3: give a shard to a copy that is not in the set yet
+	Fence        bool // give a shard to its target once that has caught up, without a handoff
 }
 
 // Event is what happens to the machine. Events are past tense.
@@ -180,7 +183,8 @@ type (
 		Type   sharding.TypeName
 		Expect *uint64
 	}
-	// MoveShard moves one shard to a node, whatever the strategy thinks.
+	// MoveShard moves one shard to a node, whatever the strategy thinks. To its owner: a move that is being copied
+	// ends.
 	MoveShard struct {
 		Type  sharding.TypeName
 		Shard sharding.ShardID
@@ -192,7 +196,8 @@ type (
 		Shard sharding.ShardID
 		Node  sharding.NodeID
 	}
-	// RecoverShard gives up for lost the store that a shard waits for, with all that it has: its shards begin anew.
+	// RecoverShard gives up for lost the store that a shard waits for, with all that it has. Its shards go on from
+	// the best copy there is, or begin anew.
 	RecoverShard struct {
 		Type  sharding.TypeName
 		Shard sharding.ShardID
@@ -308,7 +313,10 @@ const (
 	NoteShardsFreed      = "shards_freed"   // the owner is gone or has stopped
 	NoteMemberRegistered = "member_registered"
 	NoteMemberGone       = "member_gone"
-	NoteStoreGivenUp     = "store_given_up" // Node had it
+	NoteStoreGivenUp     = "store_given_up"    // Node had it
+	NoteMoveAborted      = "move_aborted"      // Node keeps the shard
+	NoteCopyFailed       = "copy_failed"       // Node had it, or was to get it
+	NoteStandbysPromoted = "standbys_promoted" // Node owned the shards
 	NoteLeaseLapsed      = "lease_lapsed"
 	NoteStrategySet      = "strategy_set"
 	NoteStrategyFailed   = "strategy_failed"

@@ -103,6 +103,12 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetDrain(e.SetDrain)
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore)
+	case protocol.KindChangeSets:
+		return s.applyChangeSets(e.ChangeSets)
+	case protocol.KindAbortMove:
+		return s.applyAbortMove(e.AbortMove)
+	case protocol.KindPlanStandbys:
+		return s.applyPlanStandbys(e.PlanStandbys)
 	case protocol.KindSetPaused:
 		s.paused = e.SetPaused.On
 		return Result{}
@@ -149,6 +155,7 @@ func (s *State) touch(t *typeState, i uint32) {
 	}
 	t.recent = append(t.recent, change{s.index, i})
 	s.count(t, i)
+	s.tidyCopies(t, i)
 	s.mapChanged()
 	s.touched = append(s.touched, TypeShard{t.name, sharding.ShardID(i)})
 }

@@ -81,7 +81,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	old := s.slots[n].reg
 	reg := &registration{index: s.index, changed: s.index, info: r.Info, regions: regions}
 	if old != nil {
-		reg.index, reg.draining = old.index, old.draining
+		reg.index, reg.draining, reg.ends = old.index, old.draining, old.ends
 	}
 	s.slots[n].reg, s.order = reg, nil
 	if at := s.numbers[r.Info.Store]; at != 0 {
@@ -137,6 +137,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 
 // freeOwned takes every shard of a type from a member that serves it no more, and takes the member off as a target.
 func (s *State) freeOwned(t *typeState, n uint32, cause protocol.Cause) {
+	s.stopCopying(t, n, "is gone")
 	for i := range t.owner {
 		i := uint32(i)
 		if t.target[i] == n {
@@ -164,12 +165,20 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	if reg == nil {
 		return refuse(CodeUnknownNode, "%s is not registered", d.Member)
 	}
-	if reg.draining == d.On {
+	ends := d.On && (d.Ends || reg.ends)
+	if reg.draining == d.On && reg.ends == ends {
 		return Result{}
 	}
 	c := *reg
-	c.draining, c.changed = d.On, s.index
+	c.draining, c.ends, c.changed = d.On, ends, s.index
 	s.slots[n].reg = &c
+	for _, t := range s.types {
+		if ends {
+			s.stopCopying(t, n, "ends")
+		} else if d.On {
+			s.stopCopying(t, n, "drains")
+		}
+	}
 	s.mapChanged()
 	return Result{Members: true}
 }

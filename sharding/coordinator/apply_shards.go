@@ -68,6 +68,7 @@ func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
 		if !m.Target.IsZero() {
 			t.target[i] = s.slotFor(m.Target)
 		}
+		s.beginMove(t, i)
 		s.decide(t, i, p.Decision, m.Reason)
 		s.touch(t, i)
 	}
@@ -98,13 +99,19 @@ func (b board) NumNodes() int            { return len(b.s.slots) }
 func (b board) NodeName(node int) string { return string(b.s.slots[node].member.Node) }
 func (b board) Busy(shard uint32) bool   { return b.t.busy(shard) }
 
-// Waiting says that a shard's state holds it where it is. Only from a member that drains it may be freed.
+// Waiting says that a shard's state holds it where it is. It needs a target, and time to be copied there. A member
+// that has no such time may give it to a copy of the set, or to nobody.
 func (b board) Waiting(shard uint32) bool {
 	if b.t.storeOf(shard) == 0 || b.s.off.Stores {
 		return false
 	}
-	reg := b.s.slots[b.t.owner[shard]].reg
-	return b.to != "" || reg == nil || !reg.draining
+	parts := b.s.parts(b.t.owner[shard])
+	if b.to == "" {
+		return !parts
+	}
+	store := b.s.storeAt(b.s.newest(b.to))
+	return !b.s.hasCopies() || store.IsZero() || store == b.s.storeAt(b.t.owner[shard]) ||
+		parts && !b.t.copies[shard].Has(store)
 }
 
 func (b board) Owner(shard uint32) int {
@@ -174,8 +181,8 @@ func (s *State) grant(t *typeState, i uint32, owner uint32) {
 		t.source[i] = 0
 	}
 	t.state[i], t.owner[i], t.target[i] = protocol.Homed, owner, 0
-	if t.keepsState() && t.store[i] == 0 {
-		t.store[i] = s.storeNumber(s.slots[owner].reg.info.Store, s.slots[owner].member.Node)
+	if t.keepsState() {
+		s.inherit(t, i, owner)
 	}
 	t.epoch[i] = max(t.epoch[i], s.baseEpoch) + 1
 	t.granted[i] = s.index

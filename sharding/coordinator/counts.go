@@ -117,7 +117,7 @@ func (s *State) oldStore(m sharding.Member, at uint32, c *protocol.StoreCount) *
 func (s *State) kept(at uint32) (of sharding.TypeName, first uint32, shards int) {
 	for _, t := range s.types {
 		for i, its := range t.store {
-			if its != at {
+			if its != at && !t.copies[uint32(i)].Has(s.stores[at-1].id) {
 				continue
 			}
 			if shards == 0 {

@@ -88,7 +88,7 @@ func (m *Machine) driveHomes(r *run, t *typeState) {
 	if len(shards) > HomesPerQuestion {
 		shards, r.wishing = shards[:HomesPerQuestion], 0 // the others follow as soon as these have their homes
 	}
-	m.askAllocate(r, t, shards, false)
+	m.askAllocate(r, t, shards, "")
 }
 
 // postpone asks again for these shards at the next interval.
@@ -103,8 +103,15 @@ func (m *Machine) postpone(r *run, shards []uint32) {
 
 // askAllocate asks the type's strategy for homes; with orders for shards that must
 // leave their owner. Where no strategy can be asked the built-in hash answers at once.
-func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders bool) {
+func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders protocol.Cause) {
 	in, members := m.input(r, t)
+	if orders == protocol.CauseRebalance { // it is asked as for any shard that it has set free
+		for _, i := range shards {
+			if !t.busy(i) {
+				in.Owners[i] = pluginapi.NoOwner
+			}
+		}
+	}
 	in.Seed = mix(m.state.index ^ uint64(shards[0])<<32 ^ uint64(len(shards)))
 	a := &asking{
 		op:      pluginapi.OpAllocate,
@@ -114,6 +121,9 @@ func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders bool
 		members: members,
 		shards:  shards,
 		orders:  orders,
+	}
+	if orders == protocol.CauseRebalance {
+		a.pass = t.pass.index
 	}
 	if !t.usable() {
 		m.allocated(r, t, a, m.fallback(a), [32]byte{}, "no_strategy")
@@ -198,7 +208,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 		switch {
 		case a.op == pluginapi.OpRebalance && failure == nil:
 			m.planned(r, t, a, ev.Plan, ev.Record)
-		case a.op == pluginapi.OpRebalance: // no move
+		case a.op == pluginapi.OpRebalance || failure != nil && a.orders == protocol.CauseRebalance: // no move
 		case failure != nil:
 			m.allocated(r, t, a, m.fallback(a), ev.Record, failure.Verdict)
 		default:
@@ -241,7 +251,7 @@ func (m *Machine) noteLeft(r *run, t *typeState, a *asking, left int, reason str
 	}
 	r.tellLeft = m.at.Add(tellLeftEvery)
 	where, gives := "without a home", "gives none"
-	if a.orders {
+	if a.orders != "" {
 		where, gives = "on a node that has to be left", "gives no other home"
 	}
 	if reason = clip(reason); reason != "" {
@@ -275,7 +285,7 @@ func (m *Machine) allocated(r *run, t *typeState, a *asking, homes pluginapi.Hom
 		switch {
 		case to.IsZero():
 			left = append(left, i)
-		case a.orders && t.state[i] == protocol.Homed && to != owner:
+		case a.orders != "" && t.state[i] == protocol.Homed && to != owner:
 			moves = append(moves, protocol.Move{
 				Shard:  sharding.ShardID(i),
 				From:   owner,
@@ -283,7 +293,7 @@ func (m *Machine) allocated(r *run, t *typeState, a *asking, homes pluginapi.Hom
 				Target: to,
 				Reason: reason(k),
 			})
-		case !a.orders && wished:
+		case a.orders == "" && wished:
 			byCause[w.cause] = append(byCause[w.cause], protocol.Home{
 				Shard:  sharding.ShardID(i),
 				Epoch:  t.epoch[i],
@@ -295,11 +305,11 @@ func (m *Machine) allocated(r *run, t *typeState, a *asking, homes pluginapi.Hom
 	if verdict == verdictOK && len(left) > 0 {
 		m.noteLeft(r, t, a, len(left), homes.Reason)
 	}
-	if a.orders {
+	if a.orders != "" {
 		if len(left) > 0 || len(moves) == 0 {
 			r.lookAgain = m.at.Add(m.cfg.RebalanceInterval)
 		}
-		m.plan(r, t, a.decision(protocol.CauseDrain, record, verdict, homes.Reason), moves)
+		m.plan(r, t, a.decision(a.orders, record, verdict, homes.Reason), moves)
 		return
 	}
 	m.postpone(r, left)

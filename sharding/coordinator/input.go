@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -44,7 +46,7 @@ func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members [
 	handed := t.handed()
 	for i, o := range t.owner {
 		in.Owners[i] = index[o] // slot 0 has no index: no owner
-		if o == 0 || current[o] && !busy(t.state[i], handed.has(uint32(i))) {
+		if o == 0 || current[o] && !busy(t.state[i], handed.has(uint32(i))) && t.target[i] == 0 {
 			continue
 		}
 		b := pluginapi.Busy{Shard: uint32(i), Target: pluginapi.NoTarget}
@@ -53,14 +55,16 @@ func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members [
 		}
 		in.Busy = append(in.Busy, b)
 	}
-	m.held(in, t, index)
+	m.held(in, r, t, index)
+	m.standbys(in, t, index)
 	m.loads(in, t, members)
+	m.stateLoads(in, t, members)
 	return in, members
 }
 
-// held shows which shards stay where they are: those that an operator has pinned, and those that their state holds. The
-// latter wait where their node is away.
-func (m *Machine) held(in *pluginapi.Snapshot, t *typeState, index []uint32) {
+// held shows which shards stay where they are: those that an operator has pinned, and those whose state cannot move
+// at present. The latter wait where their node is away.
+func (m *Machine) held(in *pluginapi.Snapshot, r *run, t *typeState, index []uint32) {
 	if !t.keepsState() {
 		for _, i := range sortedKeys(t.pins) {
 			if n := in.NodeIndex(string(t.pins[i])); n != pluginapi.NoTarget {
@@ -74,7 +78,7 @@ func (m *Machine) held(in *pluginapi.Snapshot, t *typeState, index []uint32) {
 		if pin, pinned := t.pins[i]; pinned {
 			n = in.NodeIndex(string(pin))
 		}
-		if t.store[i] != 0 {
+		if t.store[i] != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || m.isResting(r, i)) {
 			if n = pluginapi.NoTarget; index[t.owner[i]] != pluginapi.NoOwner {
 				n = int(index[t.owner[i]])
 			} else {
@@ -84,6 +88,23 @@ func (m *Machine) held(in *pluginapi.Snapshot, t *typeState, index []uint32) {
 		if n != pluginapi.NoTarget {
 			in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
 		}
+	}
+}
+
+// standbys shows who has a copy of each shard, so that a move there costs nothing.
+func (m *Machine) standbys(in *pluginapi.Snapshot, t *typeState, index []uint32) {
+	if len(t.copies) == 0 {
+		return
+	}
+	holders := m.state.holders(t)
+	for i, c := range t.copies { // unordered: each into its place
+		if !c.Has(c.Standby) {
+			continue
+		}
+		if in.Standby == nil {
+			in.Standby = slices.Repeat([]uint32{pluginapi.NoOwner}, int(t.numShards))
+		}
+		in.Standby[i] = index[holders[c.Standby]]
 	}
 }
 

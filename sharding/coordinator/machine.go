@@ -303,7 +303,8 @@ func (m *Machine) committed(ev Committed) {
 		if r.Members {
 			m.syncPeers()
 			for _, t := range m.state.types {
-				m.run(t).look = true
+				r := m.run(t)
+				r.look, r.copying.standbys.all = true, true
 			}
 		}
 		if ev.Entry.Kind == protocol.KindPinShard && r.Code == "" {
@@ -342,11 +343,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 				Text: fmt.Sprintf("%s is gone: %s", nodeText(d.Member), because(d.Cause)),
 			})
 		}
-		if len(r.Touched) > 0 {
-			m.note(Note{Kind: NoteShardsFreed, Node: d.Member.Node, Count: len(r.Touched),
-				Text: fmt.Sprintf("%s of %s %s no home any more: %s", count(len(r.Touched), "shard"),
-					nodeText(d.Member), has(len(r.Touched)), because(d.Cause))})
-		}
+		m.tellFreed(d, r)
 	case protocol.KindAssignHomes:
 		n := len(r.Touched)
 		m.note(Note{Kind: NoteShardsHomed, Type: e.AssignHomes.Type, Count: n,
@@ -420,7 +417,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			})
 		}
 	case protocol.KindGiveUpStore:
-		m.tellGivenUp(e.GiveUpStore, len(r.Touched))
+		m.tellGivenUp(e.GiveUpStore, len(distinct(r.Touched)))
 	case protocol.KindActivateVersion:
 		m.note(Note{Kind: NoteVersionActivated,
 			Text: fmt.Sprintf("version %d is active: releases that do not read it are shut out", m.state.version)})
@@ -439,6 +436,39 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			})
 		}
 	}
+}
+
+// tellFreed tells what has become of the shards of a member that is gone.
+func (m *Machine) tellFreed(d *protocol.Deregister, r Result) {
+	freed, promoted := 0, 0
+	for _, ts := range distinct(r.Touched) {
+		if t := m.state.typeAt(ts.Type); t.owner[ts.Shard] == 0 {
+			freed++
+		} else if t.granted[ts.Shard] == m.state.index && m.state.slots[t.owner[ts.Shard]].member.Node != d.Member.Node {
+			promoted++
+		}
+	}
+	if freed > 0 {
+		m.note(Note{Kind: NoteShardsFreed, Node: d.Member.Node, Count: freed,
+			Text: fmt.Sprintf("%s of %s %s no home any more: %s", count(freed, "shard"), nodeText(d.Member), has(freed),
+				because(d.Cause))})
+	}
+	if promoted > 0 {
+		m.note(Note{Kind: NoteStandbysPromoted, Node: d.Member.Node, Count: promoted,
+			Text: fmt.Sprintf("standbys have taken over %s of %s: %s", count(promoted, "shard"), nodeText(d.Member),
+				because(d.Cause))})
+	}
+}
+
+// distinct gives each shard once, though an entry may have changed it twice.
+func distinct(touched []TypeShard) (out []TypeShard) {
+	seen := map[TypeShard]bool{}
+	for _, ts := range touched {
+		if !seen[ts] {
+			seen[ts], out = true, append(out, ts)
+		}
+	}
+	return out
 }
 
 // received judges a control message by who sent it, never by what it says of its sender.
@@ -466,6 +496,10 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.shardsStopped(from, msg)
 	case *protocol.ShardStarted:
 		m.shardStarted(from, msg)
+	case *protocol.ChangeSets:
+		m.setsAsked(from, msg)
+	case *protocol.Strays:
+		m.straysTold(from, msg)
 	}
 }
 
@@ -486,9 +520,12 @@ func (m *Machine) drive() {
 		}
 		m.driveWork(r, t)
 		m.driveHandovers(r, t)
+		m.driveSets(r, t)
+		m.driveStandbys(r, t)
 		m.driveStrategy(r, t)
 		m.driveHomes(r, t)
 		m.driveOrders(r, t)
+		m.driveAimless(r, t)
 		m.drivePass(r, t)
 	}
 	m.driveStarts()

@@ -111,6 +111,9 @@ func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg 
 			continue
 		}
 		n++
+		if !m.state.hasCopies() {
+			g.Standby = 0 // the log does not take it yet
+		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
 		}
@@ -191,10 +194,10 @@ func (m *Machine) stopping(from sharding.Member, msg *protocol.Stopping) {
 		m.deregister(from, msg.Types, protocol.CauseStopped)
 		return
 	}
-	if _, reg := m.state.registered(from); !reg.draining {
+	if _, reg := m.state.registered(from); !reg.draining || m.state.hasCopies() && !reg.ends {
 		m.propose(&protocol.Entry{
 			Kind:     protocol.KindSetDrain,
-			SetDrain: &protocol.SetDrain{Member: from, On: true},
+			SetDrain: &protocol.SetDrain{Member: from, On: true, Ends: m.state.hasCopies()},
 		}, func(Result) {})
 	}
 }
@@ -299,7 +302,7 @@ func (m *Machine) watchCandidates() {
 		if slices.Equal(now, r.candidates) {
 			continue
 		}
-		r.candidates, r.look = now, true
+		r.candidates, r.look, r.copying.standbys.all = now, true, true
 		r.passDue, r.moved = protocol.CauseMembership, nil
 		for i := range r.wishes { // unordered: each gets the same
 			w := r.wishes[i]

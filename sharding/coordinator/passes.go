@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -92,7 +93,7 @@ func (m *Machine) planned(r *run, t *typeState, a *asking, plan pluginapi.Plan, 
 	var moves []protocol.Move
 	room := m.room(r, t)
 	for _, mv := range plan.Moves {
-		if uint32(len(moves)) == room {
+		if uint32(len(moves)+len(r.copying.aimless)) == room {
 			break
 		}
 		i := mv.Shard
@@ -103,10 +104,15 @@ func (m *Machine) planned(r *run, t *typeState, a *asking, plan pluginapi.Plan, 
 			Target: a.memberAt(mv.Target),
 			Reason: clip(mv.Reason),
 		}
-		if m.state.movable(t, i, p) {
+		switch {
+		case m.isResting(r, i):
+		case m.state.movable(t, i, p):
 			moves = append(moves, p)
+		case p.Target.IsZero() && t.storeOf(i) != 0 && m.state.hasCopies():
+			r.copying.aimless = append(r.copying.aimless, i)
 		}
 	}
+	slices.Sort(r.copying.aimless)
 	if len(moves) > 0 {
 		m.note(Note{Kind: NotePassPlanned, Type: t.name, Count: len(moves),
 			Text: fmt.Sprintf("%s of shards of %s planned: %s", count(len(moves), "move"), t.name, because(a.cause))})
@@ -180,7 +186,9 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 			Target: s.slots[n].member,
 			Reason: "pinned",
 		}
-		if s.movable(t, i, p) {
+		if m.isResting(r, i) {
+			r.lookAgain = m.at.Add(m.cfg.RebalanceInterval)
+		} else if s.movable(t, i, p) {
 			moves = append(moves, p)
 		}
 	}
@@ -200,13 +208,10 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 		}
 		switch {
 		case !draining[o] || t.state[i] != protocol.Homed || t.busy(i):
-		case t.storeOf(i) != 0:
-			moves = append(moves, protocol.Move{
-				Shard:  sharding.ShardID(i),
-				From:   s.slots[o].member,
-				Epoch:  t.epoch[i],
-				Reason: "its state stays here: it waits for this node",
-			})
+		case t.storeOf(i) != 0 && s.parts(o):
+			moves = append(moves, m.parting(r, t, i))
+		case m.isResting(r, i):
+			r.lookAgain = m.at.Add(m.cfg.RebalanceInterval)
 		default:
 			shards = append(shards, i)
 		}
@@ -219,7 +224,7 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 	case len(r.candidates) == 0:
 		r.lookAgain = m.at.Add(m.cfg.RebalanceInterval)
 	default:
-		m.askAllocate(r, t, shards, true)
+		m.askAllocate(r, t, shards, protocol.CauseDrain)
 	}
 }
 

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -180,10 +181,12 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	to, i := m.state.slots[n].member, uint32(q.Shard)
 	d := protocol.Decision{Cause: protocol.CauseOperator}
 	switch owner := m.state.slots[t.owner[i]].member; {
-	case owner != to && !m.state.mayHold(t, i, n):
-		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, where it stays",
-			q.Shard,
-			q.Type, m.state.stores[t.store[i]-1].node)
+	case owner == to && t.isCopying(i):
+		body := &protocol.AbortMove{Type: q.Type, Shard: q.Shard, Task: t.copies[i].Task}
+		return &protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: body}, Result{}
+	case owner != to && m.state.stuck(t, i, n) != "":
+		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, %s", q.Shard, q.Type,
+			m.state.stores[t.store[i]-1].node, m.state.stuck(t, i, n))
 	case !m.state.fit(t, to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
@@ -209,6 +212,20 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 			PlanMoves: &protocol.PlanMoves{Type: q.Type, Decision: d, Moves: []protocol.Move{mv}},
 		}, Result{}
 	}
+}
+
+// stuck says why the state of a shard cannot come to a member; "": it can.
+func (s *State) stuck(t *typeState, i, to uint32) string {
+	switch {
+	case t.storeOf(i) == 0 || s.mayHold(t, i, to):
+		return ""
+	case !s.hasCopies():
+		return fmt.Sprintf("where it stays until version %d of the cluster is active: drover cluster upgrade",
+			protocol.VersionOfCopies)
+	case t.owner[i] == 0 || s.parts(t.owner[i]):
+		return "which has to run for a move: start it again"
+	}
+	return ""
 }
 
 // forget ends a dead node's regions; one that may still hold a lease is refused.

@@ -34,7 +34,7 @@ type run struct {
 	passDue  protocol.Cause // "": at the interval
 	lastPass sharding.Instant
 	lastMove sharding.Instant // began or ended
-	moving   uint32           // shards in handoff or fenced
+	moving   uint32           // shards that are being copied, in handoff or fenced
 
 	queue  queue          // the rest of the last plan; see window
 	window window         // of moves that the strategy has planned
@@ -45,6 +45,8 @@ type run struct {
 	driven  map[uint32]struct{} // shards with work that driveWork is to see: all but starts that go on by themselves
 	workDue sharding.Instant    // nothing is due before
 	rest    sharding.Instant    // and nothing is looked for before: see pace
+
+	copying copying
 
 	ending int // entries of driveWork on their way
 
@@ -78,7 +80,7 @@ type asking struct {
 	input   *pluginapi.Snapshot
 	members []sharding.Member // by node index: the newest incarnation of each name
 	shards  []uint32          // allocate
-	orders  bool              // allocate for shards to be moved (drain), not for homes
+	orders  protocol.Cause    // why the shards of an allocate have to move; "": they need homes
 	pass    uint64
 	cause   protocol.Cause // of the pass
 	onward  bool           // the pass goes on where the one before was cut short
@@ -112,6 +114,7 @@ func (m *Machine) run(t *typeState) *run {
 			confirmed: map[uint32]sharding.Epoch{},
 			work:      make([]work, t.numShards),
 			driven:    map[uint32]struct{}{},
+			copying:   newCopying(),
 			look:      true,
 			lastPass:  m.at,
 		}
@@ -138,7 +141,9 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 			m.disarm(r, i)
 			break
 		}
-		m.queueStart(r, t, i)
+		if start || t.granted[i] == m.state.index { // else only its copies have changed
+			m.queueStart(r, t, i)
+		}
 	case protocol.Moving:
 		if w.kind != workHandOff || w.epoch != t.epoch[i] {
 			m.arm(r, i, workHandOff, t.epoch[i], m.at.Add(m.cfg.HandOffTimeout))
@@ -169,7 +174,8 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 		r.moving--
 		r.lastMove = m.at
 	}
-	if _, handed := t.handovers[i]; t.state[i] != protocol.Moving && !(handed && t.state[i] == protocol.Homed) {
+	m.reconcileCopies(r, t, i)
+	if !t.busy(i) || t.state[i] == protocol.Fenced {
 		r.window.end(i, m.at) // else it ends once its new owner has started it
 	}
 }

@@ -52,6 +52,7 @@ type slotForm struct {
 	Info       protocol.NodeInfo     `cbor:"3,keyasint,omitzero"`
 	Regions    []protocol.RegionInfo `cbor:"4,keyasint,omitempty"`
 	Draining   bool                  `cbor:"5,keyasint,omitempty"`
+	Ends       bool                  `cbor:"6,keyasint,omitempty" since:"3"`
 }
 
 type goneForm struct {
@@ -86,6 +87,13 @@ type typeForm struct {
 
 	Persistence string `cbor:"22,keyasint,omitempty" since:"2"`
 	Store       []byte `cbor:"23,keyasint,omitempty" since:"2"` // as Owner: numbers of stores
+
+	Copies []copiesForm `cbor:"24,keyasint,omitempty" since:"3"`
+}
+
+type copiesForm struct {
+	Shard  uint32          `cbor:"0,keyasint"`
+	Copies protocol.Copies `cbor:"1,keyasint"`
 }
 
 type fencedForm struct {
@@ -186,7 +194,7 @@ func (s *State) Snapshot() ([]byte, error) {
 	for i, sl := range s.slots {
 		f.Slots[i].Member = sl.member
 		if r := sl.reg; r != nil {
-			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining}
+			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining, r.ends}
 		}
 	}
 	for _, at := range s.stores {
@@ -240,6 +248,9 @@ func (t *typeState) form() typeForm {
 	for i, st := range t.state {
 		f.State[i] = byte(st)
 	}
+	for _, i := range sortedKeys(t.copies) {
+		f.Copies = append(f.Copies, copiesForm{i, *t.copies[i]})
+	}
 	for _, i := range sortedKeys(t.fenced) {
 		f.Fenced = append(f.Fenced, fencedForm{i, t.fenced[i]})
 	}
@@ -283,7 +294,7 @@ func (s *State) Restore(b []byte) error {
 	for i, sl := range f.Slots {
 		n.slots[i].member = sl.Member
 		if sl.Registered != 0 {
-			n.slots[i].reg = &registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining}
+			n.slots[i].reg = &registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining, sl.Ends}
 		}
 		if i > 0 {
 			n.lookup[sl.Member] = uint32(i)
@@ -367,6 +378,12 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 		return nil
 	}
 	var err error
+	for _, x := range f.Copies {
+		if int(x.Shard) >= len(t.store) {
+			return nil, fmt.Errorf("copies of shard %d, and %d shards keep state", x.Shard, len(t.store))
+		}
+		t.copies[x.Shard] = &x.Copies
+	}
 	for _, x := range f.Fenced {
 		err = first(err, known(x.Shard))
 		t.fenced[x.Shard] = x.Index

@@ -56,6 +56,7 @@ type registration struct {
 	info     protocol.NodeInfo
 	regions  []protocol.RegionInfo // sorted by type
 	draining bool
+	ends     bool // it drains because its process ends
 }
 
 type departed struct {
@@ -92,9 +93,10 @@ type typeState struct {
 	granted   []uint64
 	changedAt []uint64
 	decided   []uint64 // key of decisions; 0: none
-	store     []uint32 // number of the store that has the shard's state; 0: none yet; nil: the type needs none
+	store     []uint32 // number of the store of the shard's last owner; 0: none yet; nil: the type needs none
 
-	fenced    map[uint32]uint64 // shard → index of the entry that fenced it
+	copies    map[uint32]*protocol.Copies // see copies.go
+	fenced    map[uint32]uint64           // shard → index of the entry that fenced it
 	handovers map[uint32][]protocol.SenderSeq
 	pins      map[uint32]sharding.NodeID
 	reasons   map[uint32]string
@@ -180,6 +182,7 @@ func newType(name sharding.TypeName, n uint32, index uint64) *typeState {
 		granted:   make([]uint64, n),
 		changedAt: make([]uint64, n),
 		decided:   make([]uint64, n),
+		copies:    map[uint32]*protocol.Copies{},
 		fenced:    map[uint32]uint64{},
 		handovers: map[uint32][]protocol.SenderSeq{},
 		pins:      map[uint32]sharding.NodeID{},
@@ -287,6 +290,7 @@ func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
 		Target:  s.slots[t.target[i]].member,
 		Source:  source,
 		Chain:   t.chain[i],
+		Copies:  t.copies[i],
 	}
 }
 
@@ -294,7 +298,7 @@ func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
 // owner has not confirmed what was handed over to it.
 func (t *typeState) busy(i uint32) bool {
 	_, handed := t.handovers[i]
-	return busy(t.state[i], handed)
+	return busy(t.state[i], handed) || t.isCopying(i)
 }
 
 func busy(s protocol.ShardState, handed bool) bool {

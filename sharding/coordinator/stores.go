@@ -3,7 +3,6 @@ package coordinator
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -13,9 +12,9 @@ import (
 // ID of its own, which its node names when it registers. The log knows the store of each shard:
 //
 //   - The first owner of a shard brings its store. From then on the shard's state is there (grant).
-//   - Nobody else gets the shard, whoever asks for it: neither a strategy, nor an operator, nor a plan that comes late
-//     (mayHold).
-//   - Whoever has the store gets a shard without an owner at once, in the entry that brings the two together
+//   - Only a store of its set gets the shard, whoever asks for it: a strategy, an operator, or a plan that comes late
+//     (mayHold). copies.go says how a store enters the set.
+//   - Whoever has such a store gets a shard without an owner at once, in the entry that brings the two together
 //     (reunite).
 
 // store is a disk that has the state of shards.
@@ -61,54 +60,70 @@ func (s *State) mayHold(t *typeState, i uint32, owner uint32) bool {
 		return false
 	}
 	at := t.store[i]
-	return at == 0 || s.stores[at-1].id == reg.info.Store
+	return at == 0 || s.stores[at-1].id == reg.info.Store || t.copies[i].Has(reg.info.Store)
 }
 
-// holder gives the member that has a store and may own shards of the type; 0: there is none.
-func (s *State) holder(t *typeState, store uint32) uint32 {
+// parts says that a member drains, and that its state cannot be copied elsewhere first.
+func (s *State) parts(n uint32) bool {
+	reg := s.slots[n].reg
+	return reg != nil && reg.draining && (reg.ends || !s.hasCopies())
+}
+
+// holders gives the members that may own shards of the type, by their stores. One that an operator drains is among
+// them: it has to own a shard to copy it.
+func (s *State) holders(t *typeState) map[sharding.Incarnation]uint32 {
+	holders := map[sharding.Incarnation]uint32{}
 	for _, n := range s.members() {
-		who := s.slots[n].member
-		if s.slots[n].reg.info.Store == s.stores[store-1].id && s.newest(who.Node) == n && s.fit(t, who) {
-			return n
+		if s.newest(s.slots[n].member.Node) == n && s.slots[n].reg.hosts(t.name) && !s.parts(n) {
+			holders[s.storeAt(n)] = n
 		}
 	}
-	return 0
+	return holders
 }
 
 // reunite gives shards without an owner to the members that have their stores. It follows each entry that may have
 // brought the two together.
 func (s *State) reunite(kind protocol.Kind) {
-	all := kind == protocol.KindRegister || kind == protocol.KindSetDrain
+	all := kind == protocol.KindRegister || kind == protocol.KindSetDrain || kind == protocol.KindActivateVersion
+	touched := s.touched
 	for _, t := range s.types {
-		if !t.keepsState() || !all && len(s.touched) == 0 {
+		if !t.keepsState() || !all && len(touched) == 0 {
 			continue
 		}
-		holders := map[uint32]uint32{}
-		back := func(i uint32) {
-			at := t.store[i]
-			if at == 0 || t.state[i] != protocol.Unassigned {
-				return
-			}
-			n, known := holders[at]
-			if !known {
-				n = s.holder(t, at)
-				holders[at] = n
-			}
-			if n != 0 {
-				s.grant(t, i, n)
-				s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
-			}
+		holders := s.holders(t)
+		for i := uint32(0); all && i < t.numShards; i++ {
+			s.giveBack(t, i, holders)
 		}
-		if all {
-			for i := range t.numShards {
-				back(i)
-			}
-			continue
-		}
-		for _, ts := range slices.Clone(s.touched) {
+		for _, ts := range touched {
 			if ts.Type == t.name {
-				back(uint32(ts.Shard))
+				s.giveBack(t, uint32(ts.Shard), holders)
 			}
+		}
+	}
+}
+
+// giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3).
+func (s *State) giveBack(t *typeState, i uint32, holders map[sharding.Incarnation]uint32) {
+	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
+		return
+	}
+	last := s.stores[t.store[i]-1]
+	if n := holders[last.id]; n != 0 {
+		s.grant(t, i, n)
+		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
+		return
+	}
+	c := s.copiesOf(t, i)
+	if s.off.Inherit && !c.Joiner().IsZero() {
+		c.Set = append(slices.Clone(c.Set), c.Joiner())
+		s.setCopies(t, i, c)
+	}
+	for _, store := range c.Set {
+		if n := holders[store]; n != 0 {
+			s.grant(t, i, n)
+			s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
+				fmt.Sprintf("its standby has taken over from node %s", last.node))
+			return
 		}
 	}
 }
@@ -188,80 +203,6 @@ func (s *State) bringer(id sharding.Incarnation, but sharding.NodeID) uint32 {
 		}
 	}
 	return 0
-}
-
-// recover gives up the store that a shard waits for.
-func (m *Machine) recover(q RecoverShard) (*protocol.Entry, Result) {
-	t, r := m.shard(q.Type, q.Shard)
-	if t == nil {
-		return nil, r
-	}
-	at := t.storeOf(uint32(q.Shard))
-	if at == 0 || t.state[q.Shard] != protocol.Unassigned {
-		return nil, refuse(
-			CodeConflict,
-			"shard %d of %s waits for no state: there is nothing to give up",
-			q.Shard,
-			q.Type,
-		)
-	}
-	if r := m.state.present(at); r.Code != "" {
-		return nil, r
-	}
-	body := &protocol.GiveUpStore{Store: m.state.stores[at-1].id}
-	if o := m.offers[body.Store]; o.holds(m.at) {
-		body.Keep = &o.count
-	} else if m.at <= m.floor {
-		return nil, refuse(CodeConflict, "this coordinator has just begun to lead, and waits to hear which disks are "+
-			"there: try again in %s", m.floor.Sub(m.at).Round(time.Second)+time.Second)
-	}
-	return &protocol.Entry{Kind: protocol.KindGiveUpStore, GiveUpStore: body}, Result{}
-}
-
-// present refuses to give up a store that a member has.
-func (s *State) present(at uint32) Result {
-	n := s.bringer(s.stores[at-1].id, "")
-	if n == 0 {
-		return Result{}
-	}
-	node := s.slots[n].member.Node
-	return refuse(CodeConflict, "node %s is there and has that state: if it drains, end that by drover cluster drain "+
-		"--undo %s", node, node)
-}
-
-func (s *State) applyGiveUpStore(g *protocol.GiveUpStore) Result {
-	at := s.numbers[g.Store]
-	if at == 0 {
-		return refuse(CodeConflict, "no shard has state in that store")
-	}
-	if r := s.present(at); r.Code != "" {
-		return r
-	}
-	if g.Keep != nil {
-		s.stores[at-1].count = *g.Keep
-		return Result{}
-	}
-	s.stores[at-1].count, s.stores[at-1].lost = protocol.StoreCount{Start: s.index}, true
-	for _, t := range s.types {
-		for shard, its := range t.store {
-			if its == at {
-				t.store[shard] = 0
-				s.touch(t, uint32(shard))
-			}
-		}
-	}
-	return Result{}
-}
-
-func (m *Machine) tellGivenUp(g *protocol.GiveUpStore, shards int) {
-	node := m.state.stores[m.state.numbers[g.Store]-1].node
-	text := fmt.Sprintf("an operator has given up for lost what node %s had: the state of %s", node,
-		count(shards, "shard"))
-	if g.Keep != nil {
-		text = fmt.Sprintf("an operator has given up for lost what the disk of node %s lacks: its shards go "+
-			"on from the %s that it has", node, count(int(g.Keep.Records), "record"))
-	}
-	m.note(Note{Kind: NoteStoreGivenUp, Level: Warn, Node: node, Count: shards, Text: text})
 }
 
 // keepsElsewhere says why a region may not host its type, as far as state is concerned.

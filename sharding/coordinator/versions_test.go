@@ -66,7 +66,7 @@ func TestActivation(t *testing.T) {
 	assert.Equal(t, NoteVersionActivated, of[Note](out)[0].Kind)
 	assert.Equal(t, uint8(2), s.Version())
 	assert.Positive(t, s.Activated())
-	assert.Zero(t, s.Next([]sharding.Incarnation{inc(1), inc(2)}, Outlook{}), "there is no newer one")
+	assert.Equal(t, uint8(3), s.Next([]sharding.Incarnation{inc(1), inc(2)}, Outlook{}), "this release reads it")
 	a, _ = r.activate(2, 1, 2)
 	assert.Contains(t, a.Err, "version 2 is active already")
 

@@ -39,6 +39,10 @@ func because(c protocol.Cause) string {
 		return "an operator went back to it"
 	case protocol.CauseMembership:
 		return "nodes have come or gone"
+	case protocol.CauseStandby:
+		return "its standby has taken over"
+	case protocol.CauseAborted:
+		return "its move was given up"
 	case protocol.CauseInterval:
 		return "at the interval"
 	case protocol.CauseStrategy:

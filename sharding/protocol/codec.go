@@ -72,6 +72,10 @@ func newControl(k FrameKind) Message {
 		return new(ShardsStopped)
 	case FrameShardStarted:
 		return new(ShardStarted)
+	case FrameChangeSets:
+		return new(ChangeSets)
+	case FrameStrays:
+		return new(Strays)
 	case FrameRegisterAck:
 		return new(RegisterAck)
 	case FrameLeaseAck:
@@ -232,6 +236,9 @@ func (e *Entry) check() error {
 		{KindActivateVersion, e.ActivateVersion != nil},
 		{KindSettleTTL, e.SettleTTL != nil},
 		{KindGiveUpStore, e.GiveUpStore != nil},
+		{KindChangeSets, e.ChangeSets != nil},
+		{KindAbortMove, e.AbortMove != nil},
+		{KindPlanStandbys, e.PlanStandbys != nil},
 	} {
 		if b.set {
 			set++

@@ -86,6 +86,8 @@ func controls() []Message {
 		&HandOffRefused{Type: "counter", Shard: 7, Asked: 3, Owner: memA, Epoch: 4},
 		&ShardsStopped{Type: "counter", Shards: epochs},
 		&ShardStarted{Type: "counter", Shards: epochs},
+		setChanges,
+		&Strays{Type: "counter", Copies: []Stray{{Shard: 7, Epoch: 3, Under: 2, At: 90}}},
 		&RegisterAck{
 			Term:      1,
 			ClusterID: incA,
@@ -193,8 +195,17 @@ func entries() []*Entry {
 		}),
 		e(KindSettleTTL, func(e *Entry) { e.SettleTTL = &SettleTTL{Longest: 5000, Was: 9000} }),
 		e(KindGiveUpStore, func(e *Entry) { e.GiveUpStore = &GiveUpStore{Store: incA} }),
+		e(KindChangeSets, func(e *Entry) { e.ChangeSets = setChanges }),
+		e(KindAbortMove, func(e *Entry) { e.AbortMove = &AbortMove{Type: "counter", Shard: 7, Task: 40} }),
+		e(KindPlanStandbys, func(e *Entry) {
+			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
+		}),
 	}
 }
+
+var setChanges = &ChangeSets{Type: "counter", Changes: []SetChange{
+	{Shard: 7, Epoch: 3, Number: 30, Task: 40, Set: []sharding.Incarnation{incA}, Failed: incA, Why: "it is away"},
+}}
 
 // counted has what tells how far stores have come: all of it is left out where a node has none.
 func counted() (messages []Message, entries []*Entry) {
@@ -228,7 +239,7 @@ func TestRoundTrip(t *testing.T) {
 	require.Len(t, controls(), kinds)
 	messages, more := counted()
 	for _, m := range append(controls(), messages...) {
-		b, err := AppendFrame([]byte("before"), m)
+		b, err := AppendFrameUnder(Version, []byte("before"), m)
 		require.NoError(t, err, m.FrameKind())
 		require.True(t, bytes.HasPrefix(b, []byte("before")))
 		got, err := DecodeFrame(b[len("before"):])
@@ -256,7 +267,7 @@ func TestGolden(t *testing.T) {
 	var out strings.Builder
 	write := func(messages []Message, entries []*Entry) {
 		for _, m := range messages {
-			b, err := AppendFrame(nil, m)
+			b, err := AppendFrameUnder(Version, nil, m)
 			require.NoError(t, err)
 			fmt.Fprintf(&out, "frame %s %s\n", m.FrameKind(), hex.EncodeToString(b))
 		}
@@ -291,8 +302,8 @@ func TestBadFrames(t *testing.T) {
 		text string
 	}{
 		"empty":        {nil, nil, "shorter than its header"},
-		"old version":  {[]byte{0, 1, 0xa0}, ErrVersion, "reads 1 to 2"},
-		"next version": {[]byte{Version + 1, 1, 0xa0}, ErrVersion, "version 3"},
+		"old version":  {[]byte{0, 1, 0xa0}, ErrVersion, "reads 1 to 3"},
+		"next version": {[]byte{Version + 1, 1, 0xa0}, ErrVersion, "version 4"},
 		"unknown":      {[]byte{1, 63, 0xa0}, ErrUnknownKind, "63"},
 		"unknown data": {[]byte{1, 200, 0xa0}, ErrUnknownKind, "200"},
 		"cut":          {[]byte{1, byte(FrameRenew), 0xa3, 0}, nil, "decode Renew"},
@@ -333,7 +344,7 @@ func TestBadEntries(t *testing.T) {
 
 func FuzzDecodeFrame(f *testing.F) {
 	for _, m := range controls() {
-		b, err := AppendFrame(nil, m)
+		b, err := AppendFrameUnder(Version, nil, m)
 		require.NoError(f, err)
 		f.Add(b)
 	}
@@ -342,7 +353,7 @@ func FuzzDecodeFrame(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := AppendFrame(nil, m)
+		again, err := AppendFrameUnder(Version, nil, m)
 		if err != nil {
 			t.Fatalf("%#v was decoded and cannot be encoded: %v", m, err)
 		}
@@ -350,7 +361,7 @@ func FuzzDecodeFrame(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		third, err := AppendFrame(nil, m2)
+		third, err := AppendFrameUnder(Version, nil, m2)
 		if err != nil || !bytes.Equal(again, third) {
 			t.Fatalf("%x and %x: one message, two forms (%v)", again, third, err)
 		}

@@ -59,6 +59,22 @@ type NodeLoad struct {
 	Disk     *uint64     `cbor:"5,keyasint,omitempty"`
 	DiskFree *uint64     `cbor:"6,keyasint,omitempty"`
 	Shards   []ShardLoad `cbor:"7,keyasint,omitempty"`
+	State    *StateLoad  `cbor:"8,keyasint,omitempty"`
+}
+
+// StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.
+type StateLoad struct {
+	Bytes  uint64           `cbor:"0,keyasint,omitempty"`
+	Shards []ShardStateLoad `cbor:"1,keyasint,omitempty"`
+}
+
+// ShardStateLoad has the bytes of a shard's state, and how many a second are read and written.
+type ShardStateLoad struct {
+	Type  sharding.TypeName `cbor:"0,keyasint"`
+	Shard sharding.ShardID  `cbor:"1,keyasint"`
+	Bytes uint64            `cbor:"2,keyasint,omitempty"`
+	Read  uint32            `cbor:"3,keyasint,omitempty"`
+	Write uint32            `cbor:"4,keyasint,omitempty"`
 }
 
 // ShardLoad is the load of one owned shard.
@@ -250,6 +266,16 @@ type ShardRecord struct {
 	// then each owner was told the last numbers of the one before. What was sent to an owner
 	// further back than the one before Chain may be behind what others have begun (I12).
 	Chain sharding.Epoch `cbor:"7,keyasint,omitempty"`
+	// Copies is nil for a shard whose state has never been in more than one store.
+	Copies *Copies `cbor:"8,keyasint,omitempty"`
+}
+
+// Shown is the state that people see. A shard whose state is being copied is still served, and is moving all the same.
+func (r ShardRecord) Shown() ShardState {
+	if r.State == Homed && !r.Target.IsZero() {
+		return Moving
+	}
+	return r.State
 }
 
 // ShardHome answers GetShardHome. It is also told by the map; whichever comes first counts.

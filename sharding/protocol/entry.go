@@ -5,9 +5,7 @@ import "github.com/droverhq/drover/sharding"
 // Kind numbers the bodies of an Entry. Numbers are never reused.
 type Kind uint8
 
-// The kinds of log entry. Gaps are left for the parts to come: 26 the abort of a move whose
-// source has kept its state (a handoff of memory has nothing to go back to), 40–59
-// migration, 60–69 standby, 70–79 remembered entities. The bodies' keys have gaps to match.
+// The kinds of log entry.
 const (
 	KindCreateCluster    Kind = 1
 	KindConfigure        Kind = 2
@@ -34,6 +32,9 @@ const (
 	KindSetShadow        Kind = 32
 	KindPromote          Kind = 33
 	KindRollback         Kind = 34
+	KindChangeSets       Kind = 40
+	KindAbortMove        Kind = 41
+	KindPlanStandbys     Kind = 60
 )
 
 // Command identifies one request of one client, so that a retry is known.
@@ -77,6 +78,9 @@ type Entry struct {
 	ActivateVersion  *ActivateVersion  `cbor:"33,keyasint,omitempty"`
 	SettleTTL        *SettleTTL        `cbor:"34,keyasint,omitempty"`
 	GiveUpStore      *GiveUpStore      `cbor:"35,keyasint,omitempty"`
+	ChangeSets       *ChangeSets       `cbor:"40,keyasint,omitempty"`
+	AbortMove        *AbortMove        `cbor:"41,keyasint,omitempty"`
+	PlanStandbys     *PlanStandbys     `cbor:"60,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -163,6 +167,8 @@ type RegionInfo struct {
 	Strategy StrategySpec `cbor:"6,keyasint,omitzero"`
 	// Persistence is where entities keep their state; empty: in memory.
 	Persistence string `cbor:"7,keyasint,omitempty" since:"2"`
+	// Standby is how many copies of each shard's state the node's file asks for beside the owner's.
+	Standby uint8 `cbor:"8,keyasint,omitempty" since:"3"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -200,6 +206,8 @@ const (
 	CauseInterval   Cause = "interval"
 	CauseStrategy   Cause = "strategy" // another one is in force, whoever brought it
 	CauseStore      Cause = "store"    // the shard's state is there
+	CauseStandby    Cause = "standby"  // a copy has taken over
+	CauseAborted    Cause = "aborted"  // its move was given up
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their
@@ -225,6 +233,8 @@ type GrantLeases struct {
 type SetDrain struct {
 	Member sharding.Member `cbor:"0,keyasint"`
 	On     bool            `cbor:"1,keyasint"`
+	// Ends says that the member's process ends, so there is no time to copy state.
+	Ends bool `cbor:"2,keyasint,omitempty" since:"3"`
 }
 
 // GiveUpStore gives up for lost what a store has, which no member has brought: its shards begin anew, and whoever
@@ -233,6 +243,8 @@ type GiveUpStore struct {
 	Store sharding.Incarnation `cbor:"0,keyasint"`
 	// Keep is what the store may come back with: its shards go on waiting for it.
 	Keep *StoreCount `cbor:"1,keyasint,omitempty"`
+	// Heirs are older copies, from which shards go on that would else begin anew.
+	Heirs []Heir `cbor:"2,keyasint,omitempty" since:"3"`
 }
 
 // BeginPass opens a rebalance pass of a type. Its index in the log is the

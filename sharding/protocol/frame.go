@@ -13,6 +13,8 @@ const (
 	FrameHandOffRefused  FrameKind = 6
 	FrameShardsStopped   FrameKind = 7
 	FrameShardStarted    FrameKind = 8
+	FrameChangeSets      FrameKind = 9
+	FrameStrays          FrameKind = 10
 	FrameRegisterAck     FrameKind = 20
 	FrameLeaseAck        FrameKind = 21
 	FrameShardMapUpdate  FrameKind = 22
@@ -50,6 +52,8 @@ func (*HandOffComplete) FrameKind() FrameKind { return FrameHandOffComplete }
 func (*HandOffRefused) FrameKind() FrameKind  { return FrameHandOffRefused }
 func (*ShardsStopped) FrameKind() FrameKind   { return FrameShardsStopped }
 func (*ShardStarted) FrameKind() FrameKind    { return FrameShardStarted }
+func (*ChangeSets) FrameKind() FrameKind      { return FrameChangeSets }
+func (*Strays) FrameKind() FrameKind          { return FrameStrays }
 func (*RegisterAck) FrameKind() FrameKind     { return FrameRegisterAck }
 func (*LeaseAck) FrameKind() FrameKind        { return FrameLeaseAck }
 func (*ShardMapUpdate) FrameKind() FrameKind  { return FrameShardMapUpdate }

@@ -44,6 +44,9 @@ var entryKinds = [256]kind{
 	KindActivateVersion:  {"activate_version", 2},
 	KindSettleTTL:        {"settle_ttl", 2},
 	KindGiveUpStore:      {"give_up_store", 2},
+	KindChangeSets:       {"change_sets", 3},
+	KindAbortMove:        {"abort_move", 3},
+	KindPlanStandbys:     {"plan_standbys", 3},
 }
 
 // String gives the kind's name.
@@ -73,6 +76,8 @@ var frameKinds = [256]kind{
 	FrameHandOffRefused:  {"HandOffRefused", 1},
 	FrameShardsStopped:   {"ShardsStopped", 1},
 	FrameShardStarted:    {"ShardStarted", 1},
+	FrameChangeSets:      {"ChangeSets", 3},
+	FrameStrays:          {"Strays", 3},
 	FrameRegisterAck:     {"RegisterAck", 1},
 	FrameLeaseAck:        {"LeaseAck", 1},
 	FrameShardMapUpdate:  {"ShardMapUpdate", 1},

@@ -33,6 +33,8 @@ type Bounds struct {
 	Lag      int64 // how long after a stream was down a message may still be lost through it (I11)
 	// Keeps is the type whose shards have state in the stores of their nodes; empty: none.
 	Keeps sharding.TypeName
+	// Copies says that this state moves. Then I24 takes the place of I22.
+	Copies bool
 }
 
 // generation is one epoch of a shard at one member.
@@ -230,7 +232,11 @@ func (recheck) Observe(f Fact) error {
 			return bad("%v", err)
 		}
 		switch {
-		case n.State == protocol.Moving && b.State != protocol.Moving:
+		case n.State == protocol.Moving && b.State == protocol.Homed && !b.Target.IsZero():
+			if a.Entry.ChangeSets == nil || n.Target != b.Target || n.Epoch != b.Epoch {
+				return bad("is handed off to %v while it is being copied to %v", n.Target, b.Target)
+			}
+		case n.Shown() == protocol.Moving && b.Shown() != protocol.Moving:
 			if b.State != protocol.Homed || n.Owner != b.Owner || n.Epoch != b.Epoch {
 				return bad("moves from %v of %v epoch %d while it is %v of %v epoch %d", n.State, n.Owner, n.Epoch,
 					b.State, b.Owner, b.Epoch)
@@ -244,7 +250,8 @@ func (recheck) Observe(f Fact) error {
 			if err := planned(a, ch); err != nil {
 				return bad("%v", err)
 			}
-		case n.State == protocol.Moving && a.Entry.Kind == protocol.KindDeregister && n.Target.IsZero(): // the target has gone
+		case n.State == protocol.Moving && n.Target.IsZero() && (a.Entry.Deregister != nil || a.Entry.ChangeSets != nil):
+			// the target has gone, or has left the set
 		case n.State == protocol.Moving && (n.Target != b.Target || n.Owner != b.Owner || n.Epoch != b.Epoch):
 			return bad("is busy and is moved again, to %v", n.Target)
 		case n.State == protocol.Homed && a.Entry.Kind == protocol.KindAssignHomes:
@@ -255,6 +262,7 @@ func (recheck) Observe(f Fact) error {
 				return bad("gets a home at %v, which is not registered for the type or is draining", n.Owner)
 			}
 		case n.State == protocol.Homed && b.State == protocol.Waiting: // its store is back, by this very entry: see I22
+		case n.State == protocol.Homed && n.Copies != nil && n.Owner != b.Target: // a copy takes over: see I24
 		case n.State == protocol.Homed && n.Owner != b.Owner:
 			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.Draining {
 				return bad("goes to %v, which is not fit", n.Owner)

@@ -383,9 +383,9 @@ func (c *reasons) Observe(f Fact) error {
 			if ch.After.State == protocol.Moving && ch.Before.State != protocol.Moving {
 				c.moving[ch.Key] = f.Global
 			}
-			if ch.After.Owner == ch.Before.Owner && ch.After.State == ch.Before.State &&
-				ch.After.Epoch == ch.Before.Epoch {
-				continue
+			if ch.After.Owner == ch.Before.Owner && ch.After.Epoch == ch.Before.Epoch &&
+				(ch.After.Shown() == ch.Before.Shown() || ch.After.Shown() == protocol.Homed && ch.Before.State == protocol.Homed) {
+				continue // its copies have changed, or its move was given up
 			}
 			if why := c.unreasonable(f, ch); why != "" {
 				return fmt.Errorf("entry %d (kind %d) takes %v from %v %v epoch %d to %v %v epoch %d: %s", f.Index,

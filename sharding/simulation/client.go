@@ -36,6 +36,9 @@ func (c *client) next() {
 			return
 		}
 		t := w.types[w.pick(len(w.types))]
+		if w.opts.Copy && w.rng.IntN(4) > 0 {
+			t = w.types[1]
+		}
 		entity := t.entities[w.rng.IntN(len(t.entities))]
 		if w.rng.IntN(30) == 0 { // a ShardRef
 			shard := sharding.ShardOf(entity, t.shards)

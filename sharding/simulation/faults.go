@@ -142,7 +142,9 @@ func (w *world) plan() {
 	if w.opts.Raise {
 		w.schedule(int64(raiseAt), nil, w.raise)
 	}
-	if w.opts.Keep {
+	if w.opts.Copy {
+		w.planCopyFaults()
+	} else if w.opts.Keep {
 		w.planLosses()
 	}
 	w.schedule(int64(faultsTill), nil, w.heal)

@@ -215,6 +215,9 @@ func (w *world) close() {
 	}
 	w.settled()
 	w.caughtUp()
+	if err := w.copiesSettled(); err != nil {
+		w.fail("I25", "%v", err)
+	}
 	w.upgradeDone()
 	w.observe(Ended{Global: w.now})
 	w.ended = true

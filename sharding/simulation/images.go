@@ -20,6 +20,12 @@ type store struct {
 	id    sharding.Incarnation
 	count protocol.StoreCount
 	rows  map[ShardKey]*written // the last of each shard
+
+	// With Options.Copy:
+	copies                map[sharding.ShardID]shardCopy // as they are durable
+	granted               protocol.StoreCount            // that the log surely knows of
+	isImage               bool                           // and no coordinator has let it in yet
+	fullUntil, hangsUntil int64
 }
 
 // written is what one message has changed, with all that was before it.
@@ -40,7 +46,9 @@ func (s *store) write(k ShardKey) {
 }
 
 // image is a copy of the disk as it is now.
-func (s *store) image() *store { return &store{s.id, s.count, maps.Clone(s.rows)} }
+func (s *store) image() *store {
+	return &store{id: s.id, count: s.count, rows: maps.Clone(s.rows), copies: maps.Clone(s.copies), isImage: true}
+}
 
 // has says that an earlier change is among all those that led to this one.
 func (c *written) has(earlier *written) bool {
@@ -69,11 +77,14 @@ func (w *world) granted(p *process, ack *protocol.LeaseAck) {
 		}
 	}
 	delete(p.renewed, ack.Seq)
+	if last := p.renewal; last != nil && last.Seq == ack.Seq && last.Count.Records > 0 {
+		p.store.granted = *last.Count
+	}
 }
 
 // serves judges a process that begins a message.
 func (w *world) serves(p *process, k ShardKey) {
-	if k.Type != w.keeps() {
+	if k.Type != w.keeps() || w.opts.Copy {
 		return
 	}
 	w.kept.store[k] = p.store.id
@@ -93,6 +104,7 @@ func (w *world) givenUp(s *coordinator.State, g *protocol.GiveUpStore) {
 	if slices.ContainsFunc(s.Members(), func(m protocol.MemberRecord) bool { return m.Info.Store == g.Store }) {
 		return // it is there, and the entry changes nothing
 	}
+	w.lastCopyGivenUp(g)
 	for k, id := range w.kept.store { // unordered: each shard is judged alone
 		if id != g.Store {
 			continue

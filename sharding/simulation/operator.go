@@ -28,7 +28,10 @@ func (w *world) createCluster() {
 		}, Label: "sim", Settings: protocol.Settings{LeaseTTL: int64(w.ttl / time.Millisecond)},
 	}
 	if w.opts.Keep {
-		body.Version = protocol.Newest
+		body.Version = protocol.VersionOfStores
+	}
+	if w.opts.Copy {
+		body.Version = protocol.VersionOfCopies
 	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)

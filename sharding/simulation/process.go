@@ -70,6 +70,8 @@ type process struct {
 	store   *store                           // of entities; nil: it has none
 	counted *protocol.StoreCount             // that the session knows of
 	renewed map[uint64]map[ShardKey]*written // by renewal: what the store had when it was sent
+	renewal *protocol.Renew                  // the last one
+	replica *replica                         // nil without Options.Copy
 	isOld   bool                             // its store was refused for an old one
 
 	linked     map[sharding.Member]bool // those to which it was told that a data stream stands
@@ -144,6 +146,9 @@ func (w *world) start(n *node) *process {
 		})
 		if t.name == w.keeps() {
 			conf.Regions[i].Persistence = protocol.PersistEmbedded
+			if w.hasStandbys() {
+				conf.Regions[i].Standby = 1
+			}
 		}
 		h := &host{p: p, lane: lane{p: p}, shards: map[sharding.ShardID][]*shardRun{},
 			orders: map[protocol.ShardEpoch]bool{},
@@ -156,6 +161,9 @@ func (w *world) start(n *node) *process {
 		p.regions = append(p.regions, h)
 	}
 	p.session = region.NewSession(conf)
+	if w.opts.Copy {
+		p.replica = newReplica(p)
+	}
 	n.former = append(n.former, p.self.Incarnation)
 
 	if n.server {
@@ -207,6 +215,9 @@ func (p *process) crash(why string) {
 	p.deferred = nil
 	if p.raft != nil {
 		p.raft.crashed()
+	}
+	if p.replica != nil && p.replica.disk != nil {
+		p.replica.disk.crash()
 	}
 	p.node.proc = nil
 	p.w.net.died(p)
@@ -368,10 +379,13 @@ func (p *process) stepSession(ev region.Event) {
 }
 
 func (p *process) sessionCommand(c region.Command) {
+	if p.replica != nil {
+		p.replica.follow(c)
+	}
 	switch c := c.(type) {
 	case region.SendLeader:
 		if r, ok := c.Message.(*protocol.Renew); ok && p.store != nil {
-			p.renewed[r.Seq] = maps.Clone(p.store.rows)
+			p.renewed[r.Seq], p.renewal = maps.Clone(p.store.rows), r
 		}
 		p.sendControl(c.To, c.Message)
 	case region.BeginStore:
@@ -391,6 +405,9 @@ func (p *process) sessionCommand(c region.Command) {
 		p.following = c.Leader
 	case region.Registered:
 		p.node.cluster, p.isOld = c.ClusterID, false
+		if p.store != nil {
+			p.store.isImage = false
+		}
 	case region.Drained:
 		p.w.logf("life", p, "drained")
 		p.w.stopped(p)

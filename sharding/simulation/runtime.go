@@ -23,6 +23,7 @@ type shardRun struct {
 	entities  map[string]*entityRun
 	order     []*entityRun
 	open      int // messages queued or under way
+	log       runLog
 }
 
 // effectKey finds, for a reply that leaves a process, the generation of the entity that made it.
@@ -106,7 +107,7 @@ func (r *shardRun) wake() {
 func (r *shardRun) begin(e *entityRun) {
 	p := r.h.p
 	now := p.now()
-	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until {
+	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || !r.isOpen() {
 		return
 	}
 	m := e.queue[0]
@@ -130,19 +131,28 @@ func (r *shardRun) begin(e *entityRun) {
 func (r *shardRun) finish(e *entityRun, m *protocol.Deliver) {
 	e.busy = false
 	r.open--
-	if r.key.Type == r.h.p.w.keeps() {
+	switch {
+	case r.isCopied():
+		r.keep(func() { r.reply(m) })
+	case r.key.Type == r.h.p.w.keeps():
 		r.h.p.store.write(r.key)
+		fallthrough
+	default:
+		r.reply(m)
 	}
+	r.h.p.do(func() {
+		r.begin(e)
+		r.drained()
+	})
+}
+
+func (r *shardRun) reply(m *protocol.Deliver) {
 	if m.Mode != protocol.Tell {
 		r.h.p.w.effects[effectKey{r.h.p.id, m.Sender, m.Ask}] = effectOf{r.key, r.epoch}
 		r.h.step(region.EffectReady{
 			Shard: r.key.Shard, Epoch: r.epoch, To: m.Sender, Reply: protocol.Reply{Ask: m.Ask, Payload: m.Payload},
 		})
 	}
-	r.h.p.do(func() {
-		r.begin(e)
-		r.drained()
-	})
 }
 
 func (h *host) stop(s sharding.ShardID, e sharding.Epoch) {
@@ -156,7 +166,7 @@ func (h *host) stop(s sharding.ShardID, e sharding.Epoch) {
 
 // drained begins the Stop calls once the mailboxes of a stopping shard are empty.
 func (r *shardRun) drained() {
-	if !r.stopping || r.killed || r.ending || r.open > 0 {
+	if !r.stopping || r.killed || r.ending || r.open > 0 || len(r.log.held) > 0 {
 		return
 	}
 	r.ending = true

@@ -25,6 +25,7 @@ var (
 	simSeeds = flag.Int("sim.seeds", 100, "number of seeds, from sim.from on")
 	simFrom  = flag.Uint64("sim.from", 1, "first seed")
 	simKeep  = flag.Bool("sim.keep", false, "with sim.seed: one type keeps state")
+	simCopy  = flag.Bool("sim.copy", false, "with sim.seed: that state moves, and has standbys")
 	simTrace = flag.Bool("sim.trace", false, "with sim.seed: print every event and command")
 )
 
@@ -67,6 +68,8 @@ func report(o Options, r Result) string {
 	keep := ""
 	if o.Keep {
 		keep = " -sim.keep"
+	} else if o.Copy {
+		keep = " -sim.copy"
 	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
@@ -76,14 +79,14 @@ func report(o Options, r Result) string {
 // TestSeeds runs seeds with their faults; every invariant of ADR 3 must hold.
 func TestSeeds(t *testing.T) {
 	if *simSeed != 0 {
-		o := Options{Seed: *simSeed, Keep: *simKeep}
+		o := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy}
 		if *simTrace {
 			o.Trace = os.Stdout
 		}
 		r := Run(o)
 		t.Logf("%+v", r)
 		if r.Violation != nil {
-			t.Fatal(report(Options{Seed: *simSeed, Keep: *simKeep}, r))
+			t.Fatal(report(Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy}, r))
 		}
 		return
 	}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -107,7 +108,7 @@ func (w *world) giveUp(of *node) {
 // comes says that the store of a shard is with a node that has yet to register with it.
 func (w *world) comes(k ShardKey) bool {
 	for _, n := range w.nodes {
-		if p := n.proc; p != nil && !p.isOld && p.store.id == w.kept.store[k] {
+		if p := n.proc; p != nil && !p.isOld && slices.Contains(w.setOf(k), p.store.id) {
 			return true
 		}
 	}
@@ -123,6 +124,9 @@ type stays struct {
 }
 
 func newStays(b Bounds) *stays {
+	if b.Copies {
+		return &stays{}
+	}
 	return &stays{b.Keeps, map[sharding.Member]sharding.Incarnation{}, map[ShardKey]sharding.Incarnation{},
 		map[sharding.Incarnation]bool{}}
 }

@@ -19,7 +19,11 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 		}
 		return m
 	}
-	frame, err := protocol.AppendFrame(nil, m)
+	version := uint8(protocol.OldestVersion)
+	if w.opts.Copy {
+		version = protocol.VersionOfCopies
+	}
+	frame, err := protocol.AppendFrameUnder(version, nil, m)
 	if err == nil {
 		var read protocol.Message
 		if read, err = protocol.DecodeFrame(frame); err == nil {

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 	"github.com/droverhq/drover/sharding/rollout"
@@ -47,6 +49,9 @@ type Options struct {
 	Lower bool
 	// Keep has the shards of the second type keep state in the stores of their nodes.
 	Keep bool
+	// Copy is Keep in a smaller cluster whose version lets that state move: see copies.go.
+	Copy   bool
+	Copies copies.Mutations
 }
 
 // Result is what a run came to.
@@ -135,6 +140,7 @@ type world struct {
 	applied   uint64      // highest index applied by any server
 	canon     map[ShardKey]protocol.ShardRecord
 	kept      keptRows
+	history   history
 	inForce   []coordinator.StrategyView // of each type, by the newest entry
 	effects   map[effectKey]effectOf
 	contacted map[ShardKey]bool
@@ -175,18 +181,22 @@ func Run(o Options) Result {
 }
 
 func newWorld(o Options) *world {
+	o.Keep = o.Keep || o.Copy
 	w := &world{
 		opts: o, rng: rand.New(rand.NewPCG(o.Seed, 0x5eed)), byMember: map[sharding.Member]*process{},
 		stuck:   map[ShardKey]bool{},
 		leaders: map[uint64]sharding.Member{}, canon: map[ShardKey]protocol.ShardRecord{},
 		effects: map[effectKey]effectOf{}, heard: map[sharding.Member]uint64{},
 		contacted: map[ShardKey]bool{}, askFor: 3 * time.Second, answers: map[uint64]func(coordinator.Answer){},
-		kept: newKeptRows(),
+		kept: newKeptRows(), history: newHistory(),
 	}
 	ms := func(low, high int64) time.Duration {
 		return time.Duration(low+w.rng.Int64N(high-low+1)) * time.Millisecond
 	}
 	w.servers = []int{3, 3, 5}[w.rng.IntN(3)]
+	if o.Copy {
+		w.servers = 3
+	}
 	w.ttl = ms(800, 2000)
 	w.holdFor = w.ttl + 1500*time.Millisecond
 	w.handOffTimeout = ms(1200, 2500)
@@ -207,6 +217,9 @@ func newWorld(o Options) *world {
 		w.maxBytes = 2048
 	}
 	w.types = []*simType{{name: "cart", shards: 12}, {name: "user", shards: 5}}
+	if o.Copy {
+		w.types[0].shards = 2
+	}
 	for i, t := range w.types {
 		t.place = []string{"on_demand", "on_demand", "eager"}[w.rng.IntN(3)]
 		t.strategy = strategyNames[w.rng.IntN(len(strategyNames))]
@@ -216,6 +229,7 @@ func newWorld(o Options) *world {
 	}
 	bounds := Bounds{
 		Keeps:    w.keeps(),
+		Copies:   o.Copy,
 		LeaseTTL: int64(w.ttl),
 		HandOff:  int64(w.handOffTimeout),
 		Memory:   int64(w.longest())*13/10 + int64(3*time.Second),
@@ -233,10 +247,13 @@ func newWorld(o Options) *world {
 
 func (w *world) setUp() {
 	n := w.servers + 1 + w.rng.IntN(3)
+	if w.opts.Copy {
+		n = w.servers + 1
+	}
 	for slot := range n {
 		w.nodes = append(w.nodes, &node{
 			slot: slot, name: sharding.NodeID(fmt.Sprintf("n%d", slot)), server: slot < w.servers,
-			proxy: w.rng.IntN(4) == 0 && slot > 0,
+			proxy: w.rng.IntN(4) == 0 && slot > 0 && !w.opts.Copy,
 			clock: clock{
 				offset: w.rng.Int64N(int64(1000 * time.Hour)), rate: 1 + maxDrift*(2*w.rng.Float64()-1),
 				jump: time.Duration(w.rng.Int64N(int64(4*time.Second))) - 2*time.Second,
@@ -422,6 +439,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		if first && e.Kind != protocol.KindGrantLeases {
 			fact.Changes = w.changes(p.machine.State())
 			w.observe(fact)
+			if w.opts.Copy {
+				w.setsChanged(fact.Changes)
+			}
 			w.inForce = w.strategiesOf(p.machine.State())
 			w.activated(e, before)
 		}
@@ -443,6 +463,9 @@ func (w *world) changes(s *coordinator.State) []Change {
 		for _, r := range s.Shards(t.name) {
 			key := ShardKey{t.name, r.Shard}
 			before := w.canon[key]
+			if r.Copies != before.Copies && reflect.DeepEqual(r.Copies, before.Copies) { // another server's
+				r.Copies = before.Copies
+			}
 			if before == r {
 				continue
 			}

@@ -42,7 +42,12 @@ type Config struct {
 // againAfter is the pause before a database is opened anew.
 const againAfter = time.Second
 
-const formatVersion = 1
+// A store has the first format until it takes part in copying. So the release before that can still open it as long
+// as the cluster can go back.
+const (
+	firstFormat    = 1
+	formatOfCopies = 2
+)
 
 // Store implements journal.Store.
 type Store struct {
@@ -71,6 +76,8 @@ type database struct {
 	once   sync.Once
 	failed chan struct{}
 	why    error // set before failed is closed
+
+	hasCopies atomic.Bool // by its format
 }
 
 // Open opens the store in a directory, or makes it.
@@ -160,18 +167,19 @@ func (d *database) load(id sharding.Incarnation) error {
 		if id.IsZero() {
 			id = sharding.NewIncarnation()
 		}
-		is = append([]byte{formatVersion}, id[:]...)
+		is = append([]byte{firstFormat}, id[:]...)
 		if err := d.Set([]byte{keyStore}, is, pebble.Sync); err != nil {
 			return err
 		}
-	case is[0] != formatVersion || len(is) != 1+len(d.id):
+	case is[0] < firstFormat || is[0] > formatOfCopies || len(is) != 1+len(d.id):
 		return fmt.Errorf(
-			"its format has version %d, and this release reads version %d: start the release that wrote it",
+			"its format has version %d, and this release reads up to version %d: start the release that wrote it",
 			is[0],
-			formatVersion,
+			formatOfCopies,
 		)
 	}
 	copy(d.id[:], is[1:])
+	d.hasCopies.Store(is[0] >= formatOfCopies)
 	names := []byte{keyType}
 	it, err := d.NewIter(&pebble.IterOptions{LowerBound: names, UpperBound: end(names)})
 	if err != nil {

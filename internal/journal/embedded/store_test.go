@@ -266,12 +266,12 @@ func TestNewerFormat(t *testing.T) {
 	s := open(t, "store", fs)
 	is, err := read(s.db.Load().DB, []byte{keyStore})
 	require.NoError(t, err)
-	is[0]++
+	is[0] = formatOfCopies + 1
 	require.NoError(t, s.db.Load().Set([]byte{keyStore}, is, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(Config{Dir: "store", FS: fs, Logger: slog.Default()})
-	require.ErrorContains(t, err, `the store in "store": its format has version 2, and this release reads version 1: `+
-		"start the release that wrote it")
+	require.ErrorContains(t, err, `the store in "store": its format has version 3, and this release reads up to `+
+		"version 2: start the release that wrote it")
 
 	// A later release of the database itself has written the files.
 	fs = vfs.NewMem()

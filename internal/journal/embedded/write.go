@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 // write writes what waits, until the store is closed and nothing waits, or the database has failed.
@@ -75,18 +76,24 @@ type writing struct {
 	db      *database
 	batch   *pebble.Batch
 	heads   map[place]head // of the logs that it changes, as they will be
+	copies  map[place]*copies.Head
+	waits   bool // for the disk: not all of it is lazy
 	records journal.Position
 	answers map[*journal.Record]error
 }
 
 // add puts a record into the batch. Errors of the database end it: the caller commits nothing then.
 func (w *writing) add(r *journal.Record) {
+	w.waits = w.waits || r.Copy == nil || !r.Copy.Lazy
+	if r.Copy != nil {
+		w.change(r.Copy)
+		return
+	}
 	p := w.placeOf(r.Tail.Place)
 	h := w.head(p)
 	switch r.Order {
 	case journal.Drop:
-		rows := p.key(keyRow)
-		must(w.batch.DeleteRange(rows, end(rows), nil))
+		w.wipe(p)
 		return
 	case journal.Begin:
 		if r.Tail.Epoch < h.epoch {
@@ -99,18 +106,22 @@ func (w *writing) add(r *journal.Record) {
 		if r.Tail.Ended() {
 			return // and its owner knows it
 		}
-		for _, row := range r.Rows {
-			key := append(p.entity(row.Entity), row.Key...)
-			if row.Value == nil {
-				must(w.batch.Delete(key, nil))
-			} else {
-				must(w.batch.Set(key, row.Value, nil))
-			}
-		}
+		w.rows(p, r.Rows)
 		h.at = r.At
 		w.records++
 	}
 	w.heads[p] = h
+}
+
+func (w *writing) rows(p place, rows []journal.Row) {
+	for _, row := range rows {
+		key := append(p.entity(row.Entity), row.Key...)
+		if row.Value == nil {
+			must(w.batch.Delete(key, nil))
+		} else {
+			must(w.batch.Set(key, row.Value, nil))
+		}
+	}
 }
 
 func must(err error) {
@@ -168,8 +179,9 @@ func (w *writing) commit() error {
 	for p, h := range w.heads { // unordered: the batch is written as one
 		must(w.batch.Set(p.key(keyHead), h.encode(), nil))
 	}
+	w.putCopies()
 	end := journal.Late(hangsAfter, w.store.hangs)
-	err := w.batch.Commit(pebble.Sync)
+	err := w.batch.Commit(&pebble.WriteOptions{Sync: w.waits})
 	if end() {
 		w.store.answers()
 	}

@@ -1,0 +1,75 @@
+//go:build linux
+
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var former = flag.String("e2e.former", "", "a drover whose state stays where it is; default: this tree, held at version 2")
+
+// A cluster whose state could not move is upgraded node by node under load. Once the version is active, its shards
+// get standbys, and outlive a node.
+func TestUpgradeWithState(t *testing.T) {
+	beside(t)
+	older := *former
+	if older == "" {
+		older = olderRelease(t, 2)
+	}
+	c := keepers(t, slices.Concat(quick, []string{"raft.activate_after=0s"}), func(n *node) { n.binary = older })
+	a := c.nodes[0]
+	l := startKeptLoad(t, c.nodes...)
+	l.progress(200)
+	a.install(drover)
+	l.progress(100)
+	a.install(older) // the way back is open
+	for _, n := range c.nodes {
+		l.progress(100)
+		n.set = append(n.set, "type.counter.standby=1", "type.kv.standby=1")
+		n.install(drover)
+	}
+	eventually(t, "the version is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	a.awaitStandbys()
+	a.kill()
+	c.nodes[1].awaitWithout(a)
+	l.progress(100)
+	l.end()
+}
+
+// Each archive has the data_dir of a lone node a, as a release left it at a kill -9. Counter user-i has the value i+1,
+// and kv user-i the document i, for 200 ids. All of that opens, and moves to a node that joins.
+func TestReleasedState(t *testing.T) {
+	beside(t)
+	archives, err := filepath.Glob("testdata/state/*.tar.gz")
+	require.NoError(t, err)
+	require.NotEmpty(t, archives)
+	for _, archive := range archives {
+		old, c := t.TempDir(), newCluster(t, quick...)
+		require.NoError(t, unpack(archive, old))
+		a, b := c.add("a"), c.add("b")
+		require.NoError(t, os.Rename(filepath.Join(old, "data"), a.data()))
+		for _, n := range c.nodes {
+			n.config = keepingConfig(t, "embedded")
+			n.start()
+			n.awaitReady()
+		}
+		eventually(t, "the newest version is active", func() error { return a.command("cluster", "upgrade", "--activate") })
+		require.NoError(t, a.command("cluster", "drain", "a"))
+		b.awaitWithout(a)
+		for i := range 200 {
+			id := fmt.Sprint("user-", i)
+			require.EqualValues(t, i+1, b.valueOf(id))
+			var got struct{ Version, Doc int }
+			b.must(http.MethodPost, "/entities/kv/"+id, []byte(`{"get":true}`), &got)
+			require.Equal(t, [2]int{1, i}, [2]int{got.Version, got.Doc})
+		}
+	}
+}

@@ -1,0 +1,241 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The state of a shard can be in several stores: its set. Package copies keeps them equal, and the log says who they
+// are. The leader only says where a copy is wanted. The owner makes it, and asks for every change of the set (C2).
+//
+// A move is a copy and then a handoff. Each step is in the log, so any leader knows the next one:
+//
+//	PlanMoves          ChangeSets                 CompleteHandOff             ChangeSets
+//	homed, a target ──▶ the target is in the set: ──▶ the target owns it, if it ──▶ the source leaves the set
+//	                    the handoff begins            is still in the set
+//
+// An owner ends a handoff only when all its records are sure, so the target has the last one by then. Until the
+// handoff the owner serves, and a move that is given up leaves it as it was.
+
+// hasCopies says that the cluster's version lets state be copied.
+func (s *State) hasCopies() bool { return s.version >= protocol.VersionOfCopies }
+
+// isCopying says that a shard is served while its state is copied to a target.
+func (t *typeState) isCopying(i uint32) bool { return t.state[i] == protocol.Homed && t.target[i] != 0 }
+
+// storeAt gives the store of a slot's member; zero: it has none, or is not registered.
+func (s *State) storeAt(n uint32) sharding.Incarnation {
+	if reg := s.slots[n].reg; reg != nil {
+		return reg.info.Store
+	}
+	return sharding.Incarnation{}
+}
+
+// nodeOf names the node that has brought a store last.
+func (s *State) nodeOf(store sharding.Incarnation) sharding.NodeID {
+	if n := s.numbers[store]; n != 0 {
+		return s.stores[n-1].node
+	}
+	return ""
+}
+
+// copiesOf gives the copies of a shard, for setCopies. Set is shared: it is replaced, never changed.
+func (s *State) copiesOf(t *typeState, i uint32) protocol.Copies {
+	if c := t.copies[i]; c != nil {
+		return *c
+	}
+	return protocol.Copies{Set: []sharding.Incarnation{s.stores[t.store[i]-1].id}}
+}
+
+// setCopies gives a changed set its number, and another joiner its task.
+func (s *State) setCopies(t *typeState, i uint32, c protocol.Copies) {
+	was := s.copiesOf(t, i)
+	if !slices.Equal(c.Set, was.Set) {
+		c.Number = s.index
+	}
+	if c.Joiner() != was.Joiner() {
+		c.Task = s.index
+	}
+	t.copies[i] = &c
+}
+
+// enlist gives the store of a member that is to get a copy. From now on the log knows how far that store has come.
+func (s *State) enlist(n uint32) sharding.Incarnation {
+	s.storeNumber(s.storeAt(n), s.slots[n].member.Node)
+	return s.storeAt(n)
+}
+
+// beginMove has the state of a shard copied to its target before the handoff, unless it is there.
+func (s *State) beginMove(t *typeState, i uint32) {
+	if t.storeOf(i) == 0 || t.target[i] == 0 || !s.hasCopies() || s.off.Stores {
+		return
+	}
+	c := s.copiesOf(t, i)
+	c.Target = s.enlist(t.target[i])
+	s.setCopies(t, i, c)
+	if !c.Has(c.Target) {
+		t.state[i] = protocol.Homed
+	}
+}
+
+// abortMove ends a move that is being copied.
+func (s *State) abortMove(t *typeState, i uint32, why string) {
+	why = fmt.Sprintf("the move to node %s was given up: %s", s.slots[t.target[i]].member.Node, why)
+	t.target[i] = 0
+	s.decide(t, i, protocol.Decision{Cause: protocol.CauseAborted}, why)
+}
+
+// tidyCopies ends the wishes for copies that a change of the shard has outdated. It follows each such change.
+func (s *State) tidyCopies(t *typeState, i uint32) {
+	was := t.copies[i]
+	if was == nil {
+		return
+	}
+	c := *was
+	if t.target[i] == 0 {
+		c.Target = sharding.Incarnation{}
+	}
+	if t.owner[i] == 0 && !c.Has(c.Standby) && !s.off.Inherit {
+		c.Standby = sharding.Incarnation{}
+	}
+	if c.Target != was.Target || c.Standby != was.Standby {
+		s.setCopies(t, i, c)
+	}
+}
+
+// inherit makes the store of a new owner the shard's own. The former one takes the place of a standby that has taken
+// over, or that has no copy yet.
+func (s *State) inherit(t *typeState, i uint32, owner uint32) {
+	former, store := t.store[i], s.storeAt(owner)
+	if former != 0 && t.copies[i] == nil {
+		return
+	}
+	t.store[i] = s.storeNumber(store, s.slots[owner].member.Node)
+	if t.copies[i] == nil || former == t.store[i] {
+		return
+	}
+	c := *t.copies[i]
+	switch {
+	case former == 0:
+		c.Set = []sharding.Incarnation{store}
+	case c.Standby == store || !c.Standby.IsZero() && !c.Has(c.Standby):
+		c.Standby = s.stores[former-1].id
+	}
+	s.setCopies(t, i, c)
+}
+
+// stopCopying ends the copying to a member that is gone or drains, and the moves from one that ends.
+func (s *State) stopCopying(t *typeState, n uint32, why string) {
+	store, reg := s.storeAt(n), s.slots[n].reg
+	for _, i := range sortedKeys(t.copies) {
+		c := *t.copies[i]
+		joins := !store.IsZero() && c.Standby == store && !c.Has(store)
+		moves := t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.ends)
+		if joins {
+			c.Standby = sharding.Incarnation{}
+			s.setCopies(t, i, c)
+		}
+		if moves {
+			s.abortMove(t, i, fmt.Sprintf("node %s %s", s.slots[n].member.Node, why))
+		}
+		if joins || moves {
+			s.touch(t, i)
+		}
+	}
+}
+
+func (s *State) applyChangeSets(e *protocol.ChangeSets) Result {
+	t, r := s.entryType(e.Type)
+	if t == nil {
+		return r
+	}
+	for k := range e.Changes {
+		if ch := &e.Changes[k]; s.mayChange(t, ch) {
+			s.changeSet(t, uint32(ch.Shard), ch)
+		}
+	}
+	return s.counted(t, "sets")
+}
+
+// mayChange says that a request is that of the present owner about the present set, that it keeps the owner's copy,
+// and that it adds none but the joiner's (C2).
+func (s *State) mayChange(t *typeState, ch *protocol.SetChange) bool {
+	i := uint32(ch.Shard)
+	c := t.copies[i]
+	if c == nil || t.owner[i] == 0 || !slices.Contains(ch.Set, s.storeAt(t.owner[i])) {
+		return false
+	}
+	if s.off.StaleSets {
+		return true
+	}
+	for k, store := range ch.Set {
+		if store.IsZero() || !c.Has(store) && store != c.Joiner() || slices.Contains(ch.Set[:k], store) {
+			return false
+		}
+	}
+	return t.owns(i, ch.Epoch) && ch.Number == c.Number && ch.Task == c.Task
+}
+
+func (s *State) changeSet(t *typeState, i uint32, ch *protocol.SetChange) {
+	c := *t.copies[i]
+	leaves := func(store sharding.Incarnation) bool {
+		return !store.IsZero() && (store == ch.Failed || c.Has(store)) && !slices.Contains(ch.Set, store)
+	}
+	if leaves(c.Standby) {
+		c.Standby = sharding.Incarnation{}
+	}
+	if leaves(c.Target) {
+		s.abortMove(t, i, ch.Why)
+	}
+	c.Set = slices.Clone(ch.Set)
+	s.setCopies(t, i, c)
+	if t.isCopying(i) && c.Has(c.Target) {
+		t.state[i] = protocol.Moving
+		if s.off.Fence {
+			s.grant(t, i, t.target[i])
+		}
+	}
+	s.touch(t, i)
+}
+
+func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
+	t, r := s.entryType(e.Type)
+	if t == nil {
+		return r
+	}
+	for _, p := range e.Standbys {
+		i := uint32(p.Shard)
+		if !t.owns(i, p.Epoch) || t.storeOf(i) == 0 || p.Store == s.storeAt(t.owner[i]) {
+			continue
+		}
+		c := s.copiesOf(t, i)
+		if c.Standby = p.Store; !p.Store.IsZero() {
+			n := s.bringer(p.Store, "")
+			if !s.fit(t, s.slots[n].member) {
+				continue
+			}
+			s.enlist(n)
+		}
+		s.setCopies(t, i, c)
+		s.touch(t, i)
+	}
+	return s.counted(t, "standbys")
+}
+
+func (s *State) applyAbortMove(e *protocol.AbortMove) Result {
+	t, r := s.entryType(e.Type)
+	if t == nil {
+		return r
+	}
+	i := uint32(e.Shard)
+	if c := t.copies[i]; c == nil || !t.isCopying(i) || c.Task != e.Task {
+		return refuse(CodeConflict, "the state of shard %d of %s is not being copied any more: only a new move "+
+			"leads back", e.Shard, e.Type)
+	}
+	s.abortMove(t, i, "an operator has ended it")
+	s.touch(t, i)
+	return Result{}
+}

@@ -1,0 +1,140 @@
+package coordinator
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// copying is the leader's part in the copies of one type's shards.
+type copying struct {
+	asked    map[uint32]protocol.SetChange // by owners, and not proposed yet
+	changing bool                          // such an entry is on its way
+
+	moves map[uint32]sharding.Instant // that are being copied, and since when
+	rests map[uint32]sharding.Instant // shards whose move was given up are left alone until then
+	// aimless are shards that the strategy wants moved without saying where. Their state needs a target first.
+	aimless []uint32
+
+	standbys standbys
+	strays   map[uint32]stray
+}
+
+func newCopying() copying {
+	return copying{
+		asked:    map[uint32]protocol.SetChange{},
+		moves:    map[uint32]sharding.Instant{},
+		rests:    map[uint32]sharding.Instant{},
+		standbys: standbys{shards: map[uint32]struct{}{}, failed: map[link]sharding.Instant{}},
+		strays:   map[uint32]stray{},
+	}
+}
+
+// restsLonger is how many times as long as its move had taken a shard is left alone after that was given up. So a
+// move that can never succeed takes a fifth of the time at the most.
+const restsLonger = 4
+
+func (m *Machine) isResting(r *run, i uint32) bool { return m.at < r.copying.rests[i] }
+
+// reconcileCopies follows a shard that has changed.
+func (m *Machine) reconcileCopies(r *run, t *typeState, i uint32) {
+	if !t.keepsState() {
+		return
+	}
+	c := &r.copying
+	c.standbys.shards[i] = struct{}{}
+	since, was := c.moves[i]
+	switch is := t.isCopying(i); {
+	case is && !was:
+		c.moves[i] = m.at
+		delete(c.rests, i)
+		r.moving++
+	case was && !is:
+		delete(c.moves, i)
+		r.moving--
+		r.lastMove = m.at
+		if d := t.decisions[t.decided[i]]; d != nil && d.Cause == protocol.CauseAborted {
+			c.rests[i] = m.at.Add(min(max(restsLonger*m.at.Sub(since), m.cfg.RebalanceInterval), time.Hour))
+			m.note(Note{Kind: NoteMoveAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(i),
+				Node: m.state.slots[t.owner[i]].member.Node, Text: t.reasons[i]})
+		}
+	}
+}
+
+// setsAsked takes the requests of an owner.
+func (m *Machine) setsAsked(from sharding.Member, msg *protocol.ChangeSets) {
+	for _, ch := range msg.Changes {
+		t, r, i := m.owned(from, msg.Type, ch.Shard, ch.Epoch)
+		if t != nil && m.state.mayChange(t, &ch) {
+			ch.Why = clip(ch.Why)
+			r.copying.asked[i] = ch
+		}
+	}
+}
+
+// driveSets proposes what owners have asked for. What they ask for meanwhile shares the next entry.
+func (m *Machine) driveSets(r *run, t *typeState) {
+	c := &r.copying
+	if c.changing || len(c.asked) == 0 {
+		return
+	}
+	body := &protocol.ChangeSets{Type: t.name}
+	for _, i := range sortedKeys(c.asked)[:min(len(c.asked), homesPerEntry)] {
+		if ch := c.asked[i]; m.state.mayChange(t, &ch) {
+			body.Changes = append(body.Changes, ch)
+			m.copyFailed(r, t, &ch)
+		}
+		delete(c.asked, i)
+	}
+	if c.changing = len(body.Changes) > 0; c.changing {
+		e := &protocol.Entry{Kind: protocol.KindChangeSets, ChangeSets: body}
+		m.proposeFor(r, e, func(Result) { c.changing = false })
+	}
+}
+
+// copyFailed keeps new standbys of an owner away from a store that it has given up, and tells of that once.
+func (m *Machine) copyFailed(r *run, t *typeState, ch *protocol.SetChange) {
+	if ch.Failed.IsZero() {
+		return
+	}
+	l := link{m.state.storeAt(t.owner[ch.Shard]), ch.Failed}
+	if !m.shuns(r, l, shunFor) {
+		m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.name, Node: m.state.nodeOf(l.copy),
+			Text: fmt.Sprintf("node %s gives up its copies of shards of %s on node %s: %s",
+				m.state.nodeOf(l.owner), t.name, m.state.nodeOf(l.copy), ch.Why)})
+	}
+	r.copying.standbys.failed[l] = m.at
+}
+
+// driveAimless asks the strategy where those shards go that it wants moved.
+func (m *Machine) driveAimless(r *run, t *typeState) {
+	c := &r.copying
+	if r.phase != idle || len(c.aimless) == 0 {
+		return
+	}
+	shards := c.aimless[:min(len(c.aimless), HomesPerQuestion)]
+	c.aimless = nil
+	if !m.state.paused && len(r.candidates) > 0 && t.usable() {
+		m.askAllocate(r, t, shards, protocol.CauseRebalance)
+	}
+}
+
+// parting gives the move of a shard whose owner has no time to copy it: to a copy of the set, or to nobody.
+func (m *Machine) parting(r *run, t *typeState, i uint32) protocol.Move {
+	s := m.state
+	move := protocol.Move{
+		Shard:  sharding.ShardID(i),
+		From:   s.slots[t.owner[i]].member,
+		Epoch:  t.epoch[i],
+		Reason: "its state stays here: it waits for this node",
+	}
+	for _, who := range r.candidates {
+		if t.copies[i].Has(s.storeAt(s.lookup[who])) && s.fit(t, who) {
+			move.Target, move.Reason = who, "a copy of its state is there"
+			break
+		}
+	}
+	return move
+}

@@ -1,0 +1,157 @@
+package copies
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Config makes a Machine. Zero limits take their defaults.
+type Config struct {
+	Self  sharding.Member
+	Store sharding.Incarnation
+	// AtOnce is how many shards this node sends at once, and how many it receives; default 4.
+	AtOnce int
+	// MaxLog bounds the bytes of records that this node keeps for all copies that join; default 1 GiB.
+	MaxLog int64
+	// Patience is how long a copy may hold up a record; default 1 s. All other times follow from it.
+	Patience time.Duration
+	Off      Mutations
+}
+
+// Mutations names the rules that a mutation test can take out.
+type Mutations struct {
+	CountFirst  bool // C1: count a copy only once the map has it in the set
+	CountLast   bool // C1: stop counting a copy before its removal is committed
+	FirstRecord bool // C3: serve what a new owner finds, before the set has it
+	SureRows    bool // C4: write rows from records that are not sure
+	Order       bool // C5: take pieces of a snapshot as they come
+	Terms       bool // take records of an older owner
+}
+
+// Head is what a disk keeps about its copy of a shard. A shard that has never had a second copy has none.
+type Head struct {
+	Term    Term `cbor:"0,keyasint"` // the newest that it has heard of
+	Applied Mark `cbor:"1,keyasint"` // the rows have all records up to here
+	// Filling says that the snapshot is not complete. A complete one has rows of several moments, and is a state that
+	// the shard had once the records up to Whole follow it.
+	Filling bool     `cbor:"2,keyasint,omitempty"`
+	Whole   Position `cbor:"3,keyasint,omitempty"`
+	// Life and Number are those of the newest protocol.Copies that it was written under.
+	Life   uint64 `cbor:"4,keyasint,omitempty"`
+	Number uint64 `cbor:"5,keyasint,omitempty"`
+}
+
+// Kept is a copy as a disk has it: its head, and the records behind Head.Applied.
+type Kept struct {
+	Place Place
+	Head  Head
+	Log   []Record
+}
+
+// Event happens to the machine.
+type Event interface{ event() }
+
+// Command is what the machine wants done, in order.
+type Command interface{ command() }
+
+// The events.
+type (
+	// Loaded tells what the disk has: at the start, and when it is back after Lost.
+	Loaded struct{ Copies []Kept }
+	// Lost says that the disk has failed. Nobody knows what has become of the writes that it has not answered.
+	Lost struct{}
+	// Written says that so many more Write commands are done, in their order.
+	Written struct{ Count int }
+	// Ticked carries the time, ten times a Patience or more often while the machine is Busy.
+	Ticked struct{}
+	// MapChanged has records of the shard map. The machine gets them before the region does.
+	MapChanged struct {
+		Type    sharding.TypeName
+		Records []protocol.ShardRecord
+	}
+	// MembersChanged has all members of the map.
+	MembersChanged struct{ Members []protocol.MemberRecord }
+	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
+	Opened struct {
+		Place Place
+		Epoch sharding.Epoch
+	}
+	// Appended adds a record behind End.
+	Appended struct {
+		Place Place
+		Epoch sharding.Epoch
+		Rows  []Row
+	}
+	// Received is a message of an authenticated peer. Refuses is why this node's disk takes nothing at present.
+	Received struct {
+		From    sharding.Member
+		Message *Message
+		Refuses string
+	}
+	// Scanned answers Scan. Next is where to go on, and nil behind the last row. Failure says why there are no rows.
+	Scanned struct {
+		Scan    Scan
+		Rows    []Row
+		Next    []byte
+		Failure string
+	}
+)
+
+func (Loaded) event()         {}
+func (Lost) event()           {}
+func (Written) event()        {}
+func (Ticked) event()         {}
+func (MapChanged) event()     {}
+func (MembersChanged) event() {}
+func (Opened) event()         {}
+func (Appended) event()       {}
+func (Received) event()       {}
+func (Scanned) event()        {}
+
+// The commands.
+type (
+	// Write changes a copy on the disk, wholly or not at all, in the order of the fields.
+	Write struct {
+		Place Place
+		Wipe  bool       // the rows and the head go
+		Unlog []Position // records that are kept beside the rows no longer
+		Apply []Record   // whose rows are written
+		Log   []Record   // that are kept beside the rows
+		Head  *Head
+		// Lazy says that the write is done once it can be read. It has to be durable only when a later one is.
+		Lazy bool
+	}
+	// Send sends a message, which may get lost. Bulk ones have a connection of their own.
+	Send struct {
+		To      sharding.Member
+		Message *Message
+		Bulk    bool
+	}
+	// ToCoordinator sends a message to the leader. The machine repeats it while it matters.
+	ToCoordinator struct{ Message protocol.Message }
+	// Scan asks for the next rows of a shard as they are now. The shell sets the pace of copying by when it answers.
+	Scan struct {
+		Place Place
+		Try   uint64
+		From  []byte // Scanned.Next; nil: the beginning
+	}
+	// Advanced says that what rests on records up to Sure may leave, and that the rows have those up to Shown.
+	Advanced struct {
+		Place       Place
+		Sure, Shown Position
+	}
+	// Ended says that a log takes no more: the disk was Lost, or else the shard has a newer owner.
+	Ended struct {
+		Place Place
+		Lost  bool
+	}
+)
+
+func (*Write) command()        {}
+func (Send) command()          {}
+func (ToCoordinator) command() {}
+func (Scan) command()          {}
+func (Advanced) command()      {}
+func (Ended) command()         {}

@@ -1,0 +1,185 @@
+package copies
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// follower is this node's part in a shard that another node owns.
+type follower struct {
+	agreed  Position // up to here the log is known to be that of the head's term
+	offered snapshot // the newest that was taken
+	fills   bool     // it comes now
+	pieces  uint64
+	heard   sharding.Instant
+	early   *Received // an offer for a task that the map has yet to tell of
+
+	writes int              // that the disk has not answered
+	answer *Message         // of the last one that it has
+	due    sharding.Instant // outside the set: when the copy is wiped, or the leader told of it
+}
+
+// snapshot names one try of one owner.
+type snapshot struct {
+	term Term
+	try  uint64
+}
+
+// follow takes a message of an owner. A newer term fences all before it, this node's own too.
+func (m *Machine) follow(s *shard, ev Received) {
+	msg := ev.Message
+	if msg.Term.Less(s.head.Term) && !m.cfg.Off.Terms || s.owner != nil && s.owner.epoch >= msg.Term.Epoch {
+		return
+	}
+	m.resign(s)
+	why := ev.Refuses
+	switch {
+	case why != "":
+	case msg.Kind == Append:
+		why = m.takeRecords(s, ev)
+	case msg.Kind == Offer:
+		m.takeOffer(s, ev)
+	default:
+		why = m.takePiece(s, ev)
+	}
+	if why != "" {
+		m.do(s.answer(ev, &Message{Kind: Refused, Why: why}))
+	}
+}
+
+func (s *shard) answer(to Received, msg *Message) Send {
+	msg.Place, msg.Term, msg.Try = s.place, to.Message.Term, to.Message.Try
+	if to.Message.Kind == Append {
+		msg.Try = s.copy.offered.try
+	}
+	return Send{To: to.From, Message: msg}
+}
+
+// takeRecords adds records at the end, and cuts off what an earlier owner has left in their place (C4). It says why
+// it refuses. Records behind a gap change nothing: the owner sends them again, with those before them.
+func (m *Machine) takeRecords(s *shard, ev Received) (why string) {
+	msg := ev.Message
+	if !s.kept {
+		return "it has no copy of the shard"
+	}
+	if s.head.Filling || msg.Mark.At >= s.base.At && !s.has(msg.Mark) {
+		return ""
+	}
+	newTerm := msg.Term != s.head.Term
+	agreed := s.head.Applied.At
+	if !newTerm {
+		agreed = max(agreed, s.copy.agreed)
+	}
+	last := msg.Mark
+	for _, r := range msg.Records {
+		if last = last.next(r.Term, r.Rows); last != r.Mark {
+			return fmt.Sprintf("record %d came damaged", last.At)
+		}
+		if last.At >= s.base.At && last.At <= agreed && !s.has(last) {
+			return fmt.Sprintf("it has another record at position %d", last.At)
+		}
+	}
+	for _, r := range msg.Records {
+		if r.Mark.At > agreed && !s.has(r.Mark) {
+			if r.Mark.At <= s.end() {
+				s.cut(r.Mark.At - 1)
+			}
+			s.add(r)
+		}
+	}
+	s.head.Term, s.copy.agreed = msg.Term, max(agreed, last.At)
+	w := s.flush(min(msg.Sure, s.copy.agreed))
+	w.Lazy = w.Lazy && !newTerm
+	m.write(s, w, writing{answer: s.answer(ev, &Message{Kind: Ack, Mark: s.mark(s.copy.agreed)})})
+	s.trim(s.head.Applied.At)
+	return ""
+}
+
+// takeOffer empties the copy for a snapshot. The map must have this store as the joiner of that very task, so no
+// copy of the set is ever wiped (C4). An offer that comes again, or late, wipes nothing (C5).
+func (m *Machine) takeOffer(s *shard, ev Received) {
+	msg, c := ev.Message, &s.copy
+	if s.copies == nil || s.copies.Task < msg.Task {
+		c.early = &ev
+		return
+	}
+	filled := writing{answer: s.answer(ev, &Message{Kind: Filled})}
+	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool {
+		return !o.copy.fills || o.copies.Joiner() != m.cfg.Store || m.waited(o.copy.heard, m.grace())
+	})
+	hasTurn := slices.Contains(m.filling, s)
+	switch {
+	case s.copies.Task != msg.Task || s.copies.Joiner() != m.cfg.Store:
+	case c.offered == snapshot{msg.Term, msg.Try} && c.fills:
+		m.write(s, &Write{Lazy: true}, filled)
+	case c.offered.term == msg.Term && c.offered.try >= msg.Try:
+		m.do(s.answer(ev, &Message{Kind: Refused, Why: "it has had that snapshot"}))
+	case !hasTurn && len(m.filling) >= m.cfg.AtOnce:
+		m.do(s.answer(ev, &Message{Kind: Busy}))
+	default:
+		if !hasTurn {
+			m.filling = append(m.filling, s)
+		}
+		*c = follower{offered: snapshot{msg.Term, msg.Try}, fills: true, heard: m.at, writes: c.writes}
+		m.write(s, s.wipe(Head{Term: msg.Term, Applied: msg.Mark, Filling: true, Life: s.copies.Life}), filled)
+	}
+}
+
+// takePiece writes the next piece of the snapshot, and no other (C5). It says why it refuses.
+func (m *Machine) takePiece(s *shard, ev Received) (why string) {
+	msg, c := ev.Message, &s.copy
+	isOurs := c.offered == snapshot{msg.Term, msg.Try}
+	switch {
+	case isOurs && msg.Number <= c.pieces:
+		return ""
+	case !isOurs || !c.fills:
+		return "it waits for no such snapshot"
+	case msg.Number != c.pieces+1 && !m.cfg.Off.Order:
+		return fmt.Sprintf("piece %d of the snapshot got lost", c.pieces+1)
+	case msg.Sum != msg.checksum():
+		return fmt.Sprintf("piece %d of the snapshot came damaged", msg.Number)
+	}
+	c.pieces, c.heard, c.fills = msg.Number, m.at, msg.Whole == 0
+	s.head.Filling, s.head.Whole = c.fills, msg.Whole
+	filled := s.answer(ev, &Message{Kind: Filled, Number: c.pieces})
+	m.write(s, &Write{Apply: []Record{{Rows: msg.Rows}}}, writing{answer: filled})
+	return ""
+}
+
+// reviewCopy wipes a copy that is outside the set, after a while. As long as the shard waits, the copy may be the best
+// there is: then it stays, and the leader hears of it.
+func (m *Machine) reviewCopy(s *shard) {
+	c := &s.copy
+	if ev := c.early; ev != nil {
+		c.early = nil
+		m.follow(s, *ev)
+	}
+	if !s.kept || m.belongs(s.copies) || s.copies.Number < s.head.Number {
+		return
+	}
+	m.watch(s)
+	switch {
+	case m.at < c.due:
+	case s.waits && s.isWhole() && s.head.Life == s.copies.Life:
+		c.due = m.at.Add(m.cfg.Patience)
+		m.tellStray(s)
+	case c.due == 0:
+		c.due = m.at.Add(m.grace())
+	default:
+		w := s.wipe(Head{Term: s.head.Term})
+		s.kept, c.fills, c.agreed = false, false, 0
+		m.write(s, w, writing{})
+	}
+}
+
+func (m *Machine) tellStray(s *shard) {
+	stray := protocol.Stray{Shard: s.place.Shard, Epoch: s.epoch, Under: s.head.Term.Epoch, At: uint64(s.end())}
+	if r, ok := m.lastRequest().(*protocol.Strays); ok && r.Type == s.place.Type && len(r.Copies) < perRequest {
+		r.Copies = append(r.Copies, stray)
+		return
+	}
+	m.do(ToCoordinator{&protocol.Strays{Type: s.place.Type, Copies: []protocol.Stray{stray}}})
+}

@@ -1,0 +1,222 @@
+package copies
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// A snapshot is read piece by piece while the shard is written to, so its rows are of several moments. All are at
+// least as new as the position at which it began. The copy then gets every record behind that position. A record sets
+// rows whatever they were, so the copy ends up with the owner's rows, and no disk has to keep an old state meanwhile.
+
+// Stage says how far a copy has come.
+type Stage uint8
+
+// The stages, in order.
+const (
+	Queued   Stage = iota // it waits for its turn, or was given up
+	Starting              // the owner's first record is on its way
+	Offered
+	Filling  // it gets the snapshot
+	Catching // it gets the records, and holds up none
+	Counted  // no record is sure without it
+	Asked    // it has all that is sure, and the leader is asked for its entry
+	InSet
+)
+
+// String gives the stage's name.
+func (s Stage) String() string {
+	return [...]string{"queued", "starting", "offered", "filling", "catching", "counted", "asked", "in set"}[s]
+}
+
+const (
+	piecesAhead = 4 // that are on their way to one copy
+	maxTries    = 3 // snapshots for one task
+)
+
+// joins are those of all shards that this node owns.
+type joins struct {
+	queue   []*join
+	running []*join
+	tries   uint64
+	mute    map[sharding.Incarnation]sharding.Instant // stores that have not answered an offer, and when
+}
+
+// join is the way of one copy into the set.
+type join struct {
+	*peer
+	shard    *shard
+	task     uint64
+	failures int
+	attempt
+}
+
+// attempt is one snapshot and what follows it.
+type attempt struct {
+	try            uint64
+	pieces, filled uint64 // sent, and acknowledged
+	next           []byte // where the snapshot goes on
+	scanning, last bool
+	bytes          int64            // of the pieces
+	began          sharding.Instant // of the stage
+	from           int64            // how far the log had come then, in bytes
+	backlog        int64            // when catching began
+	until          Position         // the stage ends when this record is through
+}
+
+// isOver says that the task has ended, or waits for its end.
+func (j *join) isOver() bool {
+	return j.shard.owner == nil || j.shard.owner.join != j || j.failed != ""
+}
+
+// startJoins gives free turns to those that wait.
+func (m *Machine) startJoins() {
+	q := &m.joins
+	q.running = slices.DeleteFunc(q.running, func(j *join) bool {
+		return j.isOver() || j.stage == Queued || j.stage >= Asked
+	})
+	for m.loaded && len(q.queue) > 0 && len(q.running) < m.cfg.AtOnce {
+		j, s := q.queue[0], q.queue[0].shard
+		q.queue = q.queue[1:]
+		if j.isOver() {
+			continue
+		}
+		if at, is := q.mute[j.store]; is && m.at.Sub(at) < m.cfg.Patience {
+			m.fail(s, j.peer, silent)
+			continue
+		}
+		q.running = append(q.running, j)
+		q.tries++
+		m.begin(s)
+		if !s.kept || s.end() == 0 {
+			m.append(s, nil) // from now on the disk has a head
+		}
+		j.stage, j.acked, j.attempt = Starting, s.end(), attempt{try: q.tries, until: s.end()}
+		m.advance(s)
+		m.watch(s)
+	}
+}
+
+// restartJoin puts a join back into the queue, unless the leader has been asked.
+func (m *Machine) restartJoin(s *shard) {
+	if j := s.owner.join; j != nil && j.stage > Queued && j.stage < Asked {
+		j.stage = Queued
+		m.joins.queue = append(m.joins.queue, j)
+	}
+}
+
+// retryJoin begins anew after a snapshot has failed.
+func (m *Machine) retryJoin(s *shard, why string) {
+	j := s.owner.join
+	if j.failures++; j.failures < maxTries {
+		m.restartJoin(s)
+	} else {
+		m.fail(s, j.peer, why)
+	}
+}
+
+func (m *Machine) enter(j *join, stage Stage) {
+	s := j.shard
+	j.stage, j.began, j.since, j.sent = stage, m.at, m.at, j.acked
+	j.from, j.backlog = s.upTo(s.end()), s.bytes(j.acked, s.end())
+}
+
+// advanceJoin takes the steps that have become possible.
+func (m *Machine) advanceJoin(s *shard) {
+	o, j := s.owner, s.owner.join
+	if j.stage == Starting && o.shown >= j.until {
+		m.enter(j, Offered)
+		m.offer(j)
+	}
+	if j.stage == Filling && !j.scanning && !j.last && j.pieces-j.filled < piecesAhead {
+		j.scanning = true
+		m.do(Scan{Place: s.place, Try: j.try, From: j.next})
+	}
+	if j.stage == Filling && j.last && j.filled == j.pieces {
+		m.enter(j, Catching)
+		m.feed(s, j.peer)
+	}
+	if j.stage == Catching && j.sent == s.end() {
+		m.enter(j, Counted) // what is on its way goes once more, over the connection of records
+		j.until = s.end()
+		m.feed(s, j.peer)
+	}
+	if j.stage == Counted && min(j.acked, o.durable) >= j.until {
+		j.stage, o.askAt = Asked, 0
+		m.reviewSet(s)
+	}
+}
+
+func (m *Machine) offer(j *join) {
+	j.repeated = m.at
+	m.send(j.shard, j.peer, &Message{Kind: Offer, Try: j.try, Task: j.task, Mark: j.shard.mark(j.acked)})
+}
+
+func (m *Machine) joinAnswered(s *shard, msg *Message) {
+	switch j := s.owner.join; {
+	case msg.Kind == Refused:
+		m.retryJoin(s, msg.Why)
+	case msg.Kind == Busy && j.stage == Offered:
+		j.since = m.at
+	case msg.Kind == Filled && j.stage == Offered:
+		m.enter(j, Filling)
+	case msg.Kind == Filled && j.stage == Filling && msg.Number > j.filled && msg.Number <= j.pieces:
+		j.filled, j.since = msg.Number, m.at
+	}
+}
+
+func (m *Machine) scanned(ev Scanned) {
+	s := m.shard(ev.Scan.Place)
+	if s.owner == nil {
+		return
+	}
+	j := s.owner.join
+	if j == nil || j.stage != Filling || j.try != ev.Scan.Try {
+		return
+	}
+	if ev.Failure != "" {
+		m.fail(s, j.peer, ev.Failure)
+		return
+	}
+	if j.filled == j.pieces {
+		j.since = m.at
+	}
+	j.pieces++
+	j.scanning, j.next, j.last = false, ev.Next, ev.Next == nil
+	j.bytes += Size(ev.Rows)
+	piece := &Message{Kind: Piece, Try: j.try, Number: j.pieces, Rows: ev.Rows}
+	if j.last {
+		piece.Whole = s.head.Applied.At
+	}
+	piece.Sum = piece.checksum()
+	m.send(s, j.peer, piece)
+	m.advanceJoin(s)
+}
+
+// reviewJoin repeats an offer, and ends a join that gets nowhere.
+func (m *Machine) reviewJoin(s *shard) {
+	j := s.owner.join
+	if j == nil || j.stage == Queued || j.stage >= Counted {
+		return
+	}
+	m.watch(s)
+	backlog := s.bytes(j.acked, s.end())
+	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.joins.running), 1)) ||
+		j.stage == Catching && m.waited(j.began, m.grace()) && backlog > j.backlog
+	switch {
+	case outrun && j.stage < Filling:
+		m.restartJoin(s)
+	case outrun:
+		m.fail(s, j.peer, fmt.Sprintf("writes outrun copying, and %d MiB of them wait: raise migration.rate or "+
+			"migration.pause_log, or try again when less is written", backlog>>20))
+	case j.stage == Offered && m.waited(j.since, 3*m.cfg.Patience):
+		m.joins.mute[j.store] = m.at
+		m.fail(s, j.peer, silent)
+	case j.stage == Offered && m.waited(j.repeated, m.repeatAfter()/4):
+		m.offer(j)
+	case j.stage == Filling && j.filled < j.pieces && m.waited(j.since, m.grace()):
+		m.retryJoin(s, silent)
+	}
+}

@@ -1,0 +1,290 @@
+package copies
+
+import (
+	"cmp"
+	"maps"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Machine has the copies of one store. One goroutine at a time steps it.
+type Machine struct {
+	cfg   Config
+	at    sharding.Instant
+	awake sharding.Instant // silence counts from here: before, this process may have stood still
+	cmds  []Command
+
+	shards  map[Place]*shard
+	all     []*shard                                 // in the order in which they came
+	watched []*shard                                 // those for which time matters
+	members map[sharding.Incarnation]sharding.Member // by store
+
+	loaded  bool
+	turn    uint64    // see Term
+	writing []writing // that the disk has not answered, in order
+	unsure  int64     // bytes of all owners' records that are not sure
+
+	joins   joins
+	filling []*shard // that receive a snapshot
+}
+
+// shard is what this node knows of one shard.
+type shard struct {
+	log
+	place   Place
+	copies  *protocol.Copies // of the map; nil: the shard has never had a second copy, and the map does not matter
+	epoch   sharding.Epoch   // of the map
+	waits   bool             // it has no owner
+	owner   *owner           // nil: this node does not own it
+	copy    follower
+	watched bool
+}
+
+// writing is what follows a Write once it is done.
+type writing struct {
+	shard      *shard
+	owner      *owner // that has written up to end, and rows up to shown
+	end, shown Position
+	answer     Send // of a copy
+}
+
+// New makes a machine. It writes nothing before Loaded.
+func New(cfg Config) *Machine {
+	cfg.AtOnce = cmp.Or(cfg.AtOnce, 4)
+	cfg.MaxLog = cmp.Or(cfg.MaxLog, 1<<30)
+	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
+	return &Machine{
+		cfg:    cfg,
+		shards: map[Place]*shard{},
+		joins:  joins{mute: map[sharding.Incarnation]sharding.Instant{}},
+	}
+}
+
+// repeatAfter is how long an answer may take before the question is sent again.
+func (m *Machine) repeatAfter() time.Duration { return m.cfg.Patience / 4 }
+
+// grace is how long things may take that hold up no record.
+func (m *Machine) grace() time.Duration { return 10 * m.cfg.Patience }
+
+// waited says that so much time has passed since an instant, while this process ran.
+func (m *Machine) waited(since sharding.Instant, d time.Duration) bool {
+	return m.at.Sub(max(since, m.awake)) >= d
+}
+
+// Step takes one event and gives what is to be done. The next Step uses the slice again.
+func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
+	if at.Sub(m.at) > m.cfg.Patience/2 {
+		m.awake = at
+	}
+	clear(m.cmds)
+	m.at, m.cmds = max(m.at, at), m.cmds[:0]
+	switch ev := ev.(type) {
+	case Appended:
+		if s := m.writes(ev.Place, ev.Epoch); s != nil {
+			m.append(s, ev.Rows)
+		}
+	case Written:
+		m.written(ev.Count)
+	case Received:
+		m.received(ev)
+	case Scanned:
+		m.scanned(ev)
+	case Opened:
+		m.opened(m.shard(ev.Place), ev.Epoch)
+	case MapChanged:
+		for i := range ev.Records {
+			m.mapChanged(ev.Type, &ev.Records[i])
+		}
+	case MembersChanged:
+		m.membersChanged(ev.Members)
+	case Ticked:
+		m.tick()
+	case Loaded:
+		m.load(ev.Copies)
+	case Lost:
+		m.lose()
+	}
+	m.startJoins()
+	return m.cmds
+}
+
+// End gives the last position of a log that was opened under an epoch; false: it takes no records.
+func (m *Machine) End(p Place, e sharding.Epoch) (Position, bool) {
+	if s := m.writes(p, e); s != nil {
+		return s.end(), true
+	}
+	return 0, false
+}
+
+// Unsure gives the bytes of all records that wait for a disk or a copy.
+func (m *Machine) Unsure() int64 { return m.unsure }
+
+// Behind says that the rows of a shard may lack records that this store has. Opened brings them in.
+func (m *Machine) Behind(p Place) bool {
+	s := m.shards[p]
+	return s != nil && (s.end() > s.head.Applied.At || s.copy.writes > 0)
+}
+
+// Busy says that the machine needs ticks.
+func (m *Machine) Busy() bool { return len(m.watched) > 0 }
+
+func (m *Machine) do(c Command) { m.cmds = append(m.cmds, c) }
+
+func (m *Machine) shard(p Place) *shard {
+	s := m.shards[p]
+	if s == nil {
+		s = &shard{place: p}
+		m.shards[p] = s
+		m.all = append(m.all, s)
+	}
+	return s
+}
+
+func (m *Machine) watch(s *shard) {
+	if !s.watched {
+		s.watched = true
+		m.watched = append(m.watched, s)
+	}
+}
+
+func (m *Machine) tick() {
+	shards := m.watched
+	m.watched = nil
+	for _, s := range shards {
+		s.watched = false
+		m.review(s)
+	}
+}
+
+// review does what is due for a shard, and has it watched if more will be.
+func (m *Machine) review(s *shard) {
+	switch {
+	case !m.loaded || s.copies == nil:
+	case s.owner != nil:
+		m.reviewPeers(s)
+		m.reviewJoin(s)
+		m.advance(s)
+		m.reviewSet(s)
+	default:
+		m.reviewCopy(s)
+	}
+}
+
+func (m *Machine) mapChanged(t sharding.TypeName, r *protocol.ShardRecord) {
+	p, mine := Place{t, r.Shard}, r.Owner == m.cfg.Self
+	if r.Copies == nil || m.shards[p] == nil && !mine && !m.belongs(r.Copies) {
+		return
+	}
+	s := m.shard(p)
+	s.copies, s.epoch, s.waits = r.Copies, r.Epoch, r.State == protocol.Waiting
+	if s.owner != nil && (!mine || s.owner.epoch != r.Epoch) {
+		m.resign(s)
+	}
+	if mine && s.owner == nil && s.head.Term.Epoch <= r.Epoch {
+		s.owner = &owner{epoch: r.Epoch}
+	}
+	if s.owner != nil {
+		m.followSet(s)
+	}
+	s.copy.due = 0
+	m.review(s)
+}
+
+// belongs says that this store is in a set, or is to enter it.
+func (m *Machine) belongs(c *protocol.Copies) bool {
+	return c.Has(m.cfg.Store) || c.Joiner() == m.cfg.Store
+}
+
+func (m *Machine) membersChanged(all []protocol.MemberRecord) {
+	members := make(map[sharding.Incarnation]sharding.Member, len(all))
+	for i := range all {
+		if store := all[i].Info.Store; !store.IsZero() {
+			members[store] = all[i].Member
+		}
+	}
+	if maps.Equal(members, m.members) {
+		return
+	}
+	m.members = members
+	for _, s := range m.all {
+		m.review(s)
+	}
+}
+
+func (m *Machine) received(ev Received) {
+	switch ev.Message.Kind {
+	case Append, Offer, Piece:
+		if m.loaded {
+			m.follow(m.shard(ev.Message.Place), ev)
+		}
+	default:
+		if s := m.shards[ev.Message.Place]; s != nil && m.hasBegun(s) && s.head.Term == ev.Message.Term {
+			m.answered(s, ev.From, ev.Message)
+		}
+	}
+}
+
+// write gives a write to the disk, with the head as it is now.
+func (m *Machine) write(s *shard, w *Write, then writing) {
+	w.Place, then.shard = s.place, s
+	if s.kept {
+		if s.copies != nil {
+			s.head.Number = max(s.head.Number, s.copies.Number)
+		}
+		w.Head = new(s.head)
+	}
+	if then.owner == nil {
+		s.copy.writes++
+	}
+	m.writing = append(m.writing, then)
+	m.do(w)
+}
+
+// written follows up writes that are done. Each shard advances once, and sends one acknowledgement.
+func (m *Machine) written(count int) {
+	done := m.writing[:count]
+	m.writing = m.writing[count:]
+	for _, w := range done {
+		if w.owner != nil {
+			w.owner.durable, w.owner.readable = w.end, w.shown
+			continue
+		}
+		w.shard.copy.writes--
+		w.shard.copy.answer = w.answer.Message
+	}
+	for _, w := range done {
+		switch answer := w.answer.Message; {
+		case w.owner != nil && w.owner == w.shard.owner:
+			m.advance(w.shard)
+		case answer != nil && (answer.Kind != Ack || answer == w.shard.copy.answer):
+			m.do(w.answer)
+		}
+	}
+	clear(done)
+}
+
+func (m *Machine) load(copies []Kept) {
+	m.loaded = true
+	for _, k := range copies {
+		m.shard(k.Place).log = logOf(k.Head, k.Log)
+	}
+	for _, s := range m.all {
+		m.review(s)
+	}
+}
+
+// lose forgets all that the disk was believed to have. Owners remember whom they have to count.
+func (m *Machine) lose() {
+	for _, s := range m.all {
+		if m.hasBegun(s) {
+			m.do(Ended{Place: s.place, Lost: true})
+			s.owner.begun = false
+			m.restartJoin(s)
+		}
+		s.log, s.copy = log{}, follower{offered: s.copy.offered}
+	}
+	m.loaded, m.writing, m.unsure = false, nil, 0
+	m.turn++
+}

@@ -1,0 +1,93 @@
+package copies
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Kind says what a Message is. Numbers are never reused.
+type Kind uint8
+
+// The owner sends the first three kinds, and a copy answers with the others.
+const (
+	Append  Kind = 1 // Records follow Mark, and all up to Sure are sure
+	Offer   Kind = 2 // a snapshot for Task comes, and then the records behind Mark
+	Piece   Kind = 3 // Rows are the snapshot's piece Number; the last one has Whole
+	Ack     Kind = 4 // the copy has the owner's log up to Mark, durably
+	Filled  Kind = 5 // the copy has Number pieces
+	Busy    Kind = 6 // the copy's node receives enough shards at present
+	Refused Kind = 7 // Why
+)
+
+// String gives the kind's name.
+func (k Kind) String() string {
+	if k < Append || k > Refused {
+		return fmt.Sprintf("kind %d", uint8(k))
+	}
+	return [...]string{"append", "offer", "piece", "ack", "filled", "busy", "refused"}[k-1]
+}
+
+// Message travels between the owner of a shard and another copy. Try numbers the owner's snapshots.
+type Message struct {
+	Kind  Kind   `cbor:"0,keyasint"`
+	Place Place  `cbor:"1,keyasint"`
+	Term  Term   `cbor:"2,keyasint"`
+	Try   uint64 `cbor:"3,keyasint,omitempty"`
+
+	Mark    Mark     `cbor:"4,keyasint"`
+	Records []Record `cbor:"5,keyasint,omitempty"`
+	Sure    Position `cbor:"6,keyasint,omitempty"`
+
+	Task   uint64   `cbor:"7,keyasint,omitempty"`
+	Number uint64   `cbor:"8,keyasint,omitempty"`
+	Rows   []Row    `cbor:"9,keyasint,omitempty"`
+	Sum    uint64   `cbor:"10,keyasint,omitempty"`
+	Whole  Position `cbor:"11,keyasint,omitempty"`
+
+	Why string `cbor:"12,keyasint,omitempty"`
+}
+
+// checksum is what Sum of a piece has to be.
+func (m *Message) checksum() uint64 { return sum(m.Try, m.Number, uint64(m.Whole), m.Rows) }
+
+// Ids of entities are any bytes, so strings travel as bytes.
+var (
+	encMode = must(cbor.EncOptions{String: cbor.StringToByteString}.EncMode())
+	decMode = must(cbor.DecOptions{
+		ByteStringToString: cbor.ByteStringToStringAllowed,
+		IndefLength:        cbor.IndefLengthForbidden,
+		TagsMd:             cbor.TagsForbidden,
+		MaxArrayElements:   math.MaxInt32 >> 8, // more than the rows of any record
+	}.DecMode())
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err) // options and types are constants: the first test shows it
+	}
+	return v
+}
+
+// form is what travels, or lies on a disk.
+type form interface{ Message | Record | Head }
+
+// Encode gives the bytes of a value: the version that brought its form, and CBOR.
+func Encode[T form](v *T) []byte {
+	return append([]byte{protocol.VersionOfCopies}, must(encMode.Marshal(v))...)
+}
+
+// Decode reads what Encode has written. The value shares no memory with b.
+func Decode[T form](b []byte) (*T, error) {
+	v := new(T)
+	if len(b) == 0 || b[0] != protocol.VersionOfCopies {
+		return nil, fmt.Errorf("decode %T: %w", v, protocol.ErrVersion)
+	}
+	if err := decMode.Unmarshal(b[1:], v); err != nil {
+		return nil, fmt.Errorf("decode %T: %w", v, err)
+	}
+	return v, nil
+}

@@ -1,0 +1,245 @@
+package copies
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// owner is this node's part in a shard for one epoch. It begins to write only when it has to, so that a change of
+// owner costs an idle shard nothing.
+type owner struct {
+	epoch sharding.Epoch
+	begun bool
+
+	durable, readable Position // on this node's disk: records, and rows
+	sure, shown       Position // as Advanced has told
+
+	peers []*peer // the other copies: those of the set, and the one that joins
+	join  *join
+	askAt sharding.Instant // the leader is not asked again before
+}
+
+// peer is another copy, as the owner sees it.
+type peer struct {
+	store  sharding.Incarnation
+	stage  Stage
+	failed string // why it is given up
+
+	acked, sent Position
+	told        Position         // that it knows to be sure
+	since       sharding.Instant // it has owed an answer
+	repeated    sharding.Instant
+	away        sharding.Instant // since when no member has had its store; 0: one has
+}
+
+// Bounds of what is on its way to one copy of one shard, in bytes. A larger record goes alone.
+const (
+	window     = 2 << 20
+	perMessage = 256 << 10
+)
+
+func (m *Machine) hasBegun(s *shard) bool { return s.owner != nil && s.owner.begun }
+
+// writes gives the shard whose log is open under an epoch, or nil.
+func (m *Machine) writes(p Place, e sharding.Epoch) *shard {
+	if s := m.shards[p]; s != nil && m.hasBegun(s) && s.owner.epoch == e {
+		return s
+	}
+	return nil
+}
+
+func (m *Machine) opened(s *shard, e sharding.Epoch) {
+	if s.copies == nil && e >= s.head.Term.Epoch && (s.owner == nil || s.owner.epoch < e) {
+		m.resign(s)
+		s.owner = &owner{epoch: e}
+	}
+	if o := s.owner; m.loaded && o != nil && o.epoch == e {
+		m.begin(s)
+		m.do(Advanced{Place: s.place, Sure: o.sure, Shown: o.shown})
+	}
+}
+
+// begin appends the first record of the term. Once that is sure, the set has all that this owner has found, has cut
+// off what it has not, and refuses the owners before it (C3).
+func (m *Machine) begin(s *shard) {
+	o := s.owner
+	if o.begun {
+		return
+	}
+	if s.copies != nil && s.copies.Life != s.head.Life {
+		m.write(s, s.wipe(Head{Life: s.copies.Life}), writing{})
+	}
+	o.begun, s.head.Term = true, Term{o.epoch, m.turn}
+	at := s.head.Applied.At // the whole set has this
+	o.durable, o.readable, o.sure, o.shown = at, 0, at, 0
+	for _, p := range o.peers {
+		p.acked, p.sent, p.told, p.since = at, at, at, m.at
+	}
+	if m.cfg.Off.FirstRecord {
+		o.sure = s.end()
+		m.save(s)
+		return
+	}
+	m.unsure += s.bytes(at, s.end())
+	m.append(s, nil)
+}
+
+// resign ends this node's ownership. What it has written stays, until the next owner cuts it off.
+func (m *Machine) resign(s *shard) {
+	if m.hasBegun(s) {
+		m.unsure -= s.bytes(s.owner.sure, s.end())
+		m.do(Ended{Place: s.place})
+	}
+	s.owner = nil
+	s.trim(s.head.Applied.At)
+}
+
+func (m *Machine) append(s *shard, rows []Row) {
+	last := s.end()
+	s.add(Record{Mark: s.mark(last).next(s.head.Term, rows), Term: s.head.Term, Rows: rows})
+	m.unsure += s.bytes(last, s.end())
+	m.save(s)
+	for _, p := range s.owner.peers {
+		if p.stage >= Catching && p.acked == last {
+			p.since = m.at
+		}
+		m.feed(s, p)
+		m.watch(s)
+	}
+}
+
+// counts says that no record is sure before the copy has it (C1).
+func (m *Machine) counts(p *peer) bool {
+	if m.cfg.Off.CountFirst && p.stage != InSet || m.cfg.Off.CountLast && p.failed != "" {
+		return false
+	}
+	return p.stage >= Counted
+}
+
+// save writes the new records, and the rows of those that are sure (C4). If no other copy counts, a record is sure as
+// soon as it is written.
+func (m *Machine) save(s *shard) {
+	o := s.owner
+	rowsTo := s.end()
+	if slices.ContainsFunc(o.peers, m.counts) && !m.cfg.Off.SureRows {
+		rowsTo = o.sure
+	}
+	s.kept = s.kept || s.copies != nil
+	w := s.flush(rowsTo)
+	m.write(s, w, writing{owner: o, end: s.end(), shown: s.head.Applied.At})
+}
+
+// feed sends a copy the records that it lacks, as far as the window lets it.
+func (m *Machine) feed(s *shard, p *peer) {
+	for p.stage >= Catching && p.sent < s.end() && s.bytes(p.acked, p.sent) < window {
+		to := p.sent + 1
+		for to < s.end() && s.bytes(p.sent, to+1) <= perMessage {
+			to++
+		}
+		m.sendRecords(s, p, to)
+	}
+}
+
+func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
+	m.send(s, p, &Message{Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure})
+	p.sent, p.told = to, s.owner.sure
+}
+
+func (m *Machine) send(s *shard, p *peer, msg *Message) {
+	if to, there := m.members[p.store]; there {
+		msg.Place, msg.Term = s.place, s.head.Term
+		m.do(Send{To: to, Message: msg, Bulk: p.stage < Counted})
+	}
+}
+
+// answered takes the answer of a copy, judged by who has sent it.
+func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
+	o := s.owner
+	i := slices.IndexFunc(o.peers, func(p *peer) bool { return m.members[p.store] == from })
+	if i < 0 {
+		return
+	}
+	switch p := o.peers[i]; {
+	case p.stage < Asked && (p.stage == Queued || msg.Try != o.join.try): // it is about an earlier copy in that store
+	case msg.Kind == Ack:
+		if p.stage >= Catching && msg.Mark.At > p.acked && s.has(msg.Mark) {
+			p.acked, p.sent, p.since = msg.Mark.At, max(p.sent, msg.Mark.At), m.at
+			m.feed(s, p)
+		}
+	case p.stage < Asked:
+		m.joinAnswered(s, msg)
+	case msg.Kind == Refused:
+		m.fail(s, p, msg.Why)
+	}
+	m.advance(s)
+}
+
+// advance finds out what has become sure, and forgets the records that nobody needs any more.
+func (m *Machine) advance(s *shard) {
+	o := s.owner
+	if !o.begun {
+		return
+	}
+	sure, needed := o.durable, s.end()
+	for _, p := range o.peers {
+		if m.counts(p) {
+			sure = min(sure, p.acked)
+		}
+		if p.stage > Queued {
+			needed = min(needed, p.acked)
+		}
+	}
+	sure = max(sure, o.sure)
+	if shown := min(o.readable, sure); sure > o.sure || shown > o.shown {
+		m.unsure -= s.bytes(o.sure, sure)
+		o.sure, o.shown = sure, shown
+		m.do(Advanced{Place: s.place, Sure: sure, Shown: shown})
+	}
+	if sure > s.head.Applied.At {
+		m.save(s)
+	}
+	s.trim(min(needed, o.shown))
+	if o.join != nil {
+		m.advanceJoin(s)
+	}
+}
+
+// reviewPeers sends again what may have got lost, and gives up copies that are silent or away.
+func (m *Machine) reviewPeers(s *shard) {
+	o := s.owner
+	for _, p := range o.peers {
+		if p.stage < Catching {
+			continue
+		}
+		owes := o.begun && p.acked < s.end()
+		if _, there := m.members[p.store]; there {
+			p.away = 0
+		} else {
+			p.away = cmp.Or(p.away, m.at)
+		}
+		if owes || p.away != 0 || o.begun && p.told < s.end() {
+			m.watch(s)
+		}
+		switch {
+		case owes && m.waited(max(p.since, p.repeated), m.repeatAfter()):
+			p.sent, p.repeated = p.acked, m.at
+			m.feed(s, p)
+		case o.begun && !owes && p.told < o.sure:
+			m.sendRecords(s, p, p.sent)
+		}
+		patience := m.cfg.Patience
+		if p.stage == Catching {
+			patience = m.grace()
+		}
+		switch {
+		case p.away != 0 && (m.waited(p.away, m.grace()) || owes && m.waited(p.away, m.repeatAfter())):
+			m.fail(s, p, "its node is away")
+		case owes && m.waited(p.since, patience):
+			m.fail(s, p, silent)
+		}
+	}
+}
+
+const silent = "it does not answer"

@@ -1,0 +1,286 @@
+package simulation
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
+)
+
+// With Options.Copy the state of the second type moves, and has standbys in three seeds of four. Each process runs the
+// machine of copies, as internal/replica does. Its messages are lost, doubled and overtaken.
+
+// replica is the shell round the machine of one process.
+type replica struct {
+	p       *process
+	machine *copies.Machine
+	disk    *copyDisk // nil while it has failed
+	logs    map[sharding.ShardID]*shardRun
+	ticking bool
+}
+
+// runLog is the log of one generation of a shard.
+type runLog struct {
+	opening, ended bool
+	opened         copies.Position // has to be shown before anything is read
+	sure, end      copies.Position
+	last           *change // nil: not read yet
+	held           []heldReply
+}
+
+// heldReply leaves once a position is sure.
+type heldReply struct {
+	at    copies.Position
+	rests *change
+	reply func()
+}
+
+const copyPatience = 400 * time.Millisecond
+
+func newReplica(p *process) *replica {
+	r := &replica{p: p, logs: map[sharding.ShardID]*shardRun{}}
+	r.machine = copies.New(copies.Config{
+		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: copyPatience, Off: p.w.opts.Copies,
+	})
+	r.attach()
+	return r
+}
+
+func (r *replica) attach() {
+	r.disk = newCopyDisk(r)
+	r.step(copies.Loaded{Copies: r.disk.kept()})
+}
+
+// fail has the disk lose what is not durable, and come back.
+func (r *replica) fail() {
+	if r.disk == nil {
+		return
+	}
+	r.p.w.disturbed(Disturbed{Kind: DisturbedMember, A: r.p.self})
+	r.disk.crash()
+	r.disk = nil
+	r.step(copies.Lost{})
+	r.p.later(200*time.Millisecond, r.attach)
+}
+
+// follow passes on what the session has made of the map.
+func (r *replica) follow(c region.Command) {
+	switch c := c.(type) {
+	case region.ToRegion:
+		if ev, is := c.Event.(region.MapChanged); is && c.Type == r.p.w.keeps() {
+			r.step(copies.MapChanged{Type: c.Type, Records: ev.Records})
+		}
+	case region.MapAdvanced:
+		r.step(copies.MembersChanged{Members: r.p.session.Members()})
+	}
+}
+
+func (r *replica) step(ev copies.Event) {
+	p, w := r.p, r.p.w
+	w.steps++
+	commands := r.machine.Step(p.now(), ev)
+	if len(commands) > 0 {
+		w.logStep("copies", p, ev, len(commands))
+	}
+	for _, c := range commands {
+		w.logCommand("copies", p, c)
+		r.command(c)
+	}
+	if r.machine.Busy() && !r.ticking {
+		r.ticking = true
+		p.after(copyPatience/10, func() {
+			r.ticking = false
+			r.step(copies.Ticked{})
+		})
+	}
+}
+
+func (r *replica) command(c copies.Command) {
+	p := r.p
+	switch c := c.(type) {
+	case *copies.Write:
+		r.disk.put(c)
+	case copies.Send:
+		r.send(c)
+	case copies.ToCoordinator:
+		if !p.following.IsZero() {
+			p.sendControl(p.following, c.Message)
+		}
+	case copies.Scan:
+		p.later(30*time.Millisecond, func() { r.scan(c) })
+	case copies.Advanced:
+		if run := r.logs[c.Place.Shard]; run != nil {
+			p.do(func() { run.advanced(c) })
+		}
+	case copies.Ended:
+		if run := r.logs[c.Place.Shard]; run != nil {
+			delete(r.logs, c.Place.Shard)
+			run.log = runLog{ended: !c.Lost}
+			p.do(func() { run.wake(); run.drained() })
+		}
+	}
+}
+
+func (r *replica) send(c copies.Send) {
+	p, w, msg := r.p, r.p.w, c.Message
+	if w.wire() {
+		var err error
+		if msg, err = copies.Decode[copies.Message](copies.Encode(msg)); err != nil {
+			w.fail("wire", "%v: %v", c.Message.Kind, err)
+			return
+		}
+	}
+	q := w.member(c.To)
+	arrive := func() {
+		ev := copies.Received{From: p.self, Message: msg}
+		if w.now < q.store.fullUntil {
+			ev.Refuses = "its disk is full"
+		}
+		q.replica.step(ev)
+	}
+	if w.calm {
+		w.schedule(w.now+int64(time.Millisecond), q, arrive)
+		return
+	}
+	w.net.datagram(p, q, arrive)
+	if w.rng.IntN(20) == 0 { // once more, much later
+		w.schedule(w.now+int64(w.upTo(4*time.Second)), q, arrive)
+	}
+}
+
+// scan gives a few rows, so that a snapshot has several pieces.
+func (r *replica) scan(c copies.Scan) {
+	if r.disk == nil {
+		return
+	}
+	ev, rows := copies.Scanned{Scan: c}, r.disk.seen[c.Place.Shard].rows
+	from := 0
+	if c.From != nil {
+		from = int(c.From[0])
+	}
+	to := min(from+1+r.p.w.rng.IntN(4), len(rows))
+	for key := from; key < to; key++ {
+		if rows[key] != 0 {
+			ev.Rows = append(ev.Rows, rowOf(key, rows[key]))
+		}
+	}
+	if to < len(rows) {
+		ev.Next = []byte{byte(to)}
+	}
+	r.step(ev)
+}
+
+func (r *shardRun) place() copies.Place { return copies.Place{Type: r.key.Type, Shard: r.key.Shard} }
+
+// isCopied says that the generation writes through the machine of copies.
+func (r *shardRun) isCopied() bool { return r.h.p.replica != nil && r.key.Type == r.h.p.w.keeps() }
+
+// isOpen says that entities may read. If they may not yet, it has the log opened.
+func (r *shardRun) isOpen() bool {
+	rep, l := r.h.p.replica, &r.log
+	switch {
+	case !r.isCopied() || l.last != nil:
+		return true
+	case l.opening || l.ended:
+	case rep.disk == nil:
+		r.h.p.after(50*time.Millisecond, r.wake)
+	default:
+		rep.step(copies.Opened{Place: r.place(), Epoch: r.epoch})
+		if l.opened, l.opening = rep.machine.End(r.place(), r.epoch); l.opening {
+			rep.logs[r.key.Shard] = r
+			rep.step(copies.Opened{Place: r.place(), Epoch: r.epoch})
+		}
+	}
+	return false
+}
+
+func (r *shardRun) advanced(c copies.Advanced) {
+	p, l := r.h.p, &r.log
+	if !l.opening {
+		return
+	}
+	l.sure = c.Sure
+	if l.last == nil && c.Shown >= l.opened {
+		l.last = p.w.read(r, p.replica.disk.seen[r.key.Shard].rows)
+		r.wake()
+	}
+	for len(l.held) > 0 && l.held[0].at <= l.sure {
+		p.w.acknowledged(r, l.held[0].rests)
+		l.held[0].reply()
+		l.held = l.held[1:]
+	}
+	r.drained()
+}
+
+// keep ends a message: most change something, the others read. The reply waits for all that it rests on.
+func (r *shardRun) keep(reply func()) {
+	p, l := r.h.p, &r.log
+	if l.last == nil || r.killed {
+		return // the log has ended meanwhile: the asker hears of no outcome
+	}
+	if p.w.rng.IntN(4) > 0 && p.w.now >= p.store.fullUntil {
+		var rows []copies.Row
+		l.last, rows = p.w.changeOf(l.last)
+		p.replica.step(copies.Appended{Place: r.place(), Epoch: r.epoch, Rows: rows})
+		l.end, _ = p.replica.machine.End(r.place(), r.epoch)
+	}
+	l.held = append(l.held, heldReply{l.end, l.last, reply})
+	r.advanced(copies.Advanced{Sure: l.sure})
+}
+
+// planCopyFaults adds what happens to stores, and more moves.
+func (w *world) planCopyFaults() {
+	at := func(times int, what string, do func(p *process)) {
+		for range times {
+			w.schedule(int64(faultsFrom)+w.rng.Int64N(int64(faultsTill-faultsFrom)), nil, func() {
+				if p := w.anyNode().proc; p != nil && !p.paused {
+					w.logf("FAULT", p, "%s", what)
+					do(p)
+				}
+			})
+		}
+	}
+	until := func() int64 { return min(w.now+int64(w.upTo(2*time.Second)), int64(faultsTill)) }
+	at(2, "its store is full", func(p *process) { p.store.fullUntil = until() })
+	at(3, "its store hangs", func(p *process) { p.store.hangsUntil = until() })
+	at(2, "its store hangs and fails", func(p *process) {
+		p.store.hangsUntil = until()
+		w.schedule(min(p.store.hangsUntil, w.now+int64(copyPatience)), p, p.replica.fail)
+	})
+	at(w.rng.IntN(2), "its store is lost", func(p *process) { w.emptyStore(p.node) })
+	at(w.rng.IntN(2), "its store will come back as it is now", func(p *process) {
+		image, n := p.store.image(), p.node
+		w.soon(w.upTo(4*time.Second), func() {
+			if n.store == p.store && image.count.Less(n.store.granted) { // else nobody can know: see I23
+				w.goBack(n, image)
+			}
+		})
+	})
+	at(20, "a shard with state moves there", func(p *process) {
+		w.moveShard(ShardKey{w.keeps(), sharding.ShardID(w.rng.Uint32N(w.types[1].shards))}, p.node, nil)
+	})
+}
+
+// hasStandbys says that the second type has standby = 1.
+func (w *world) hasStandbys() bool { return w.opts.Copy && w.opts.Seed/wireEvery%4 != 0 }
+
+// copiesSettled says what is amiss once all has been calm for long: each shard has as many copies as it should.
+func (w *world) copiesSettled() error {
+	want := 1
+	if w.hasStandbys() {
+		want = 2
+	}
+	for _, shard := range slices.Sorted(maps.Keys(w.history.sure)) {
+		k := ShardKey{w.keeps(), shard}
+		moves := w.now-w.history.moved[shard] < int64(time.Second) // some strategies never rest
+		if r := w.canon[k]; !moves && r.State == protocol.Homed && (len(w.setOf(k)) != want || !r.Target.IsZero()) {
+			return fmt.Errorf("%v has not settled with %d copies: %v", k, want, describe(r))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package simulation
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+// rows are those of a shard: each has the number of a change, or 0. Row 0 has the last one.
+type rows [8]uint32
+
+func rowOf(key int, value uint32) copies.Row {
+	r := copies.Row{Entity: "e", Key: []byte{byte(key)}}
+	if value != 0 {
+		r.Value = binary.BigEndian.AppendUint32(nil, value)
+	}
+	return r
+}
+
+func (r *rows) apply(records []copies.Record) {
+	for _, rec := range records {
+		for _, row := range rec.Rows {
+			if r[row.Key[0]] = 0; row.Value != nil {
+				r[row.Key[0]] = binary.BigEndian.Uint32(row.Value)
+			}
+		}
+	}
+}
+
+// shardCopy is a copy of a shard on a disk. Nothing that it points to is ever changed.
+type shardCopy struct {
+	head *copies.Head
+	rows rows
+	log  []copies.Record
+}
+
+func (c shardCopy) after(w *copies.Write) shardCopy {
+	if w.Wipe {
+		c.head, c.rows = nil, rows{}
+	}
+	goes := func(r copies.Record) bool { return slices.Contains(w.Unlog, r.Mark.At) }
+	c.log = append(slices.DeleteFunc(slices.Clone(c.log), goes), w.Log...)
+	c.rows.apply(w.Apply)
+	if w.Head != nil {
+		c.head = w.Head
+	}
+	return c
+}
+
+// copyDisk is a store while a process has it open. Writes can be read before they are durable.
+type copyDisk struct {
+	r        *replica
+	seen     map[sharding.ShardID]shardCopy
+	waiting  []*copies.Write
+	unsynced []*copies.Write
+	busy     bool
+}
+
+func newCopyDisk(r *replica) *copyDisk {
+	if r.p.store.copies == nil {
+		r.p.store.copies = map[sharding.ShardID]shardCopy{}
+	}
+	return &copyDisk{r: r, seen: maps.Clone(r.p.store.copies)}
+}
+
+func (d *copyDisk) kept() (kept []copies.Kept) {
+	for _, shard := range slices.Sorted(maps.Keys(d.seen)) {
+		if c := d.seen[shard]; c.head != nil {
+			kept = append(kept, copies.Kept{
+				Place: copies.Place{Type: d.r.p.w.keeps(), Shard: shard}, Head: *c.head, Log: c.log,
+			})
+		}
+	}
+	return kept
+}
+
+func (d *copyDisk) put(w *copies.Write) {
+	d.waiting = append(d.waiting, w)
+	d.commit()
+}
+
+// commit writes what waits as one batch.
+func (d *copyDisk) commit() {
+	if d.busy || len(d.waiting) == 0 {
+		return
+	}
+	p, w, batch := d.r.p, d.r.p.w, d.waiting
+	d.busy, d.waiting, d.unsynced = true, nil, append(d.unsynced, batch...)
+	for _, c := range batch {
+		d.seen[c.Place.Shard] = d.seen[c.Place.Shard].after(c)
+	}
+	takes := w.upTo(3 * time.Millisecond)
+	if !w.calm && w.rng.IntN(10) == 0 {
+		takes = w.upTo(100 * time.Millisecond)
+	}
+	w.schedule(max(w.now, p.store.hangsUntil)+1+int64(takes), p, func() {
+		if d.r.disk != d {
+			return
+		}
+		if slices.ContainsFunc(batch, func(c *copies.Write) bool { return !c.Lazy }) {
+			d.sync(len(d.unsynced))
+		}
+		d.r.step(copies.Written{Count: len(batch)})
+		d.busy = false
+		d.commit()
+	})
+}
+
+// sync makes the first writes durable, and forgets the others.
+func (d *copyDisk) sync(n int) {
+	s, w := d.r.p.store, d.r.p.w
+	for _, c := range d.unsynced[:n] {
+		s.copies[c.Place.Shard] = s.copies[c.Place.Shard].after(c)
+		if !c.Lazy {
+			s.count.Records++
+		}
+		w.setHasAll(ShardKey{c.Place.Type, c.Place.Shard})
+	}
+	d.unsynced = nil
+}
+
+func (d *copyDisk) crash() { d.sync(d.r.p.w.rng.IntN(len(d.unsynced) + 1)) }
