@@ -53,6 +53,8 @@ func (c *contestant) prepare() error {
 type turn struct {
 	rate     float64 // messages a second
 	p50, p99 float64 // µs
+	p999     float64 // µs
+	longest  float64 // µs
 	cpu      float64 // µs of processor time a message, of both processes
 	hostCPU  float64 // the host's part
 }
@@ -83,10 +85,12 @@ func (c *contestant) take(l load, round int) (t turn, err error) {
 	}
 	messages := float64(a.Figure.Messages)
 	t = turn{
-		rate: messages / a.Figure.Took.Seconds(),
-		p50:  µs(a.Figure.P50),
-		p99:  µs(a.Figure.P99),
-		cpu:  µs(a.CPU-before[0]) / messages,
+		rate:    messages / a.Figure.Took.Seconds(),
+		p50:     µs(a.Figure.P50),
+		p99:     µs(a.Figure.P99),
+		p999:    µs(a.Figure.P999),
+		longest: µs(a.Figure.Longest),
+		cpu:     µs(a.CPU-before[0]) / messages,
 	}
 	for i, p := range c.processes() {
 		if c.profiles != "" {

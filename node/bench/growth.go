@@ -67,7 +67,7 @@ func growth(o options, out table) error {
 	out.headAlone("Growth", fmt.Sprintf("What is not done after %s counts as missed. Idle is the busiest node's "+
 		"part of a processor over %s, memory the largest node's.", patient, idleSpan))
 	for _, shards := range []int{100, 10_000, 100_000} {
-		for _, nodes := range []int{1, 3} {
+		for _, nodes := range []int{1, 3, 12} {
 			what := fmt.Sprintf("%s shards, %d nodes", count(shards), nodes)
 			if nodes == 1 {
 				what = fmt.Sprintf("%s shards, 1 node", count(shards))
@@ -135,6 +135,9 @@ func (f *fleet) grow(what string, nodes int, out table) (err error) {
 	}
 	out.step(what+": all have a home", placed, 0)
 	if err := f.idle(what, out); err != nil {
+		return err
+	}
+	if err := f.readMaps(what, out); err != nil {
 		return err
 	}
 
@@ -241,7 +244,8 @@ func (f *fleet) wait(began time.Time, progress func(hosted []int) (done, want in
 		if err == nil && s.done >= s.want || s.took > patient {
 			return s, nil
 		}
-		time.Sleep(50 * time.Millisecond)
+		// The nodes share their processors with these questions, so more nodes are asked less often.
+		time.Sleep(max(50*time.Millisecond, time.Duration(len(f.nodes))*15*time.Millisecond))
 	}
 }
 

@@ -44,6 +44,8 @@ type figure struct {
 	Messages int64
 	Took     time.Duration
 	P50, P99 time.Duration // of asks
+	P999     time.Duration
+	Longest  time.Duration
 }
 
 func (l load) run(to target) (figure, error) {
@@ -95,7 +97,14 @@ func (l load) asks(to target) (figure, error) {
 	}
 	all := slices.Concat(times...)
 	slices.Sort(all)
-	return figure{Messages: int64(len(all)), Took: took, P50: all[len(all)/2], P99: all[len(all)*99/100]}, nil
+	return figure{
+		Messages: int64(len(all)),
+		Took:     took,
+		P50:      all[len(all)/2],
+		P99:      all[len(all)*99/100],
+		P999:     all[len(all)*999/1000],
+		Longest:  all[len(all)-1],
+	}, nil
 }
 
 const (

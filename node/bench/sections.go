@@ -197,6 +197,8 @@ func (t table) load(l load, ours, theirs []turn, g goals) {
 	if !l.Tell {
 		row("p50, µs", g.p50, func(t turn) float64 { return t.p50 })
 		row("p99, µs", 0, func(t turn) float64 { return t.p99 })
+		row("p99.9, µs", 0, func(t turn) float64 { return t.p999 })
+		row("longest, µs", 0, func(t turn) float64 { return t.longest })
 	}
 	row("processor time, µs", 0, func(t turn) float64 { return t.cpu })
 }
