@@ -144,7 +144,7 @@ func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome {
 	out.Rows = append(out.Rows, e.sweep()...)
 	if len(out.Rows) > 0 {
 		out.Rows = append(out.Rows, e.forget()...)
-		out.Rows = append(out.Rows, rowOf([]byte{rowMeta}, e.meta))
+		out.Rows = append(out.Rows, e.meta.row())
 	}
 	return out
 }

@@ -45,6 +45,9 @@ func (e *entity[S]) keep(w *work, out *sharding.Outcome) error {
 	} else if err := e.keepState(w, out); err != nil {
 		return err
 	}
+	if len(w.alarms)+len(w.sends) == 0 {
+		return nil // even to sort nothing allocates
+	}
 	for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
 		a := w.alarms[name]
 		if a == nil {

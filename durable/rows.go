@@ -39,6 +39,22 @@ type meta struct {
 	Born   int64  `cbor:"6,keyasint,omitempty"` // ns since 1970, of the first record
 }
 
+// row writes what rowOf would, without reflection, since every record has this row.
+func (m *meta) row() sharding.Row {
+	if m.Now < 0 || m.Born < 0 {
+		return rowOf([]byte{rowMeta}, m)
+	}
+	const majorUint = 0
+	b := append(make([]byte, 0, 32), majorMap<<5)
+	for key, n := range [...]uint64{uint64(m.Now), m.Next, m.Event, m.Stated, m.Over, m.Swept, uint64(m.Born)} {
+		if n != 0 {
+			b[0]++ // the head counts the entries
+			b = appendHead(append(b, byte(key)), majorUint, n)
+		}
+	}
+	return sharding.Row{Key: []byte{rowMeta}, Value: b}
+}
+
 // answered is a request that the entity has done, or refused.
 type answered struct {
 	Sum     uint64 `cbor:"0,keyasint"` // of the payload: one id names one message

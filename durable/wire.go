@@ -24,10 +24,12 @@ func encodeMessage[M any](name string, m M) ([]byte, error) {
 	return command(name, body), nil
 }
 
+const mapOfOne = majorMap<<5 | 1
+
 // command puts a name before an encoded message.
 func command(name string, body []byte) []byte {
 	b := make([]byte, 0, len(name)+len(body)+6)
-	b = append(b, byte(sharding.FormatCodec), 0xa1) // a map of one
+	b = append(b, byte(sharding.FormatCodec), mapOfOne)
 	return append(appendText(b, name), body...)
 }
 
@@ -69,6 +71,46 @@ func openCommand(payload []byte) (name string, message []byte, err error) {
 	if len(payload) == 0 {
 		return "", nil, fmt.Errorf("%w: it is empty", sharding.ErrBadMessage)
 	}
+	cut := cutCBOR
+	if sharding.Format(payload[0]) == sharding.FormatJSON {
+		cut = cutJSON
+	}
+	if name, message, ok := cut(payload); ok {
+		return string(name), slices.Concat(payload[:1], message), nil
+	}
+	return openAsMap(payload)
+}
+
+// cutCBOR takes apart a command with a short name, as command writes it. That spares most commands a map.
+func cutCBOR(payload []byte) (name, message []byte, ok bool) {
+	const shortText, longText, majorTag = majorText << 5, majorText<<5 + 24, 6
+	b, ok := bytes.CutPrefix(payload, []byte{byte(sharding.FormatCodec), mapOfOne})
+	if !ok || len(b) == 0 || b[0] < shortText || b[0] >= longText {
+		return nil, nil, false
+	}
+	end := 1 + int(b[0]-shortText)
+	if end >= len(b) || b[end]>>5 == majorTag { // the library judges tags
+		return nil, nil, false
+	}
+	return b[1:end], b[end:], isPlain(b[1:end]) && cbor.Wellformed(payload[1:]) == nil
+}
+
+// cutJSON does the same for a command in JSON that has no space around its name.
+func cutJSON(payload []byte) (name, message []byte, ok bool) {
+	const space = " \t\r\n"
+	b, opens := bytes.CutPrefix(bytes.Trim(payload[1:], space), []byte(`{"`))
+	b, closes := bytes.CutSuffix(b, []byte("}"))
+	name, message, _ = bytes.Cut(b, []byte(`":`))
+	return name, bytes.Trim(message, space), opens && closes && isPlain(name) && json.Valid(message)
+}
+
+// isPlain says that a name is written as it is in both formats.
+func isPlain(name []byte) bool {
+	return !slices.ContainsFunc(name, func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
+}
+
+// openAsMap takes a payload apart however it is written, and says what is wrong with it.
+func openAsMap(payload []byte) (name string, message []byte, err error) {
 	format := sharding.Format(payload[0])
 	var entries map[string][]byte
 	switch format {

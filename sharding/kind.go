@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"reflect"
 	"strconv"
@@ -265,7 +264,7 @@ func filled[T any](c Codec[T]) Codec[T] {
 
 // EncodeMessage gives the payload of a message.
 func (c Codecs[M, R]) EncodeMessage(m M) ([]byte, error) {
-	b, err := framed(c.filled().Messages, FormatCodec, m)
+	b, err := framed(filled(c.Messages), FormatCodec, m)
 	if err != nil {
 		return nil, fmt.Errorf("the message cannot be encoded: %w", err)
 	}
@@ -277,7 +276,7 @@ func (c Codecs[M, R]) DecodeReply(reply []byte) (r R, err error) {
 	if len(reply) == 0 || Format(reply[0]) != FormatCodec {
 		return r, fmt.Errorf("%w: the reply is in another format than the question", ErrBadMessage)
 	}
-	return decodeSent(c.filled().Replies, reply[1:], "")
+	return decodeSent(filled(c.Replies), reply[1:], "")
 }
 
 // DecodeMessage reads a message in any format. An error wraps ErrBadMessage.
@@ -292,7 +291,7 @@ func (c Codecs[M, R]) decodeMessageTo(id string, payload []byte) (m M, f Format,
 	}
 	switch f = Format(payload[0]); f {
 	case FormatCodec:
-		messages := c.filled().Messages
+		messages := filled(c.Messages)
 		if isNone(messages, payload[1:]) {
 			return m, f, fmt.Errorf("%w: there is none, and the entity needs one", ErrBadMessage)
 		}
@@ -309,12 +308,17 @@ func (c Codecs[M, R]) decodeMessageTo(id string, payload []byte) (m M, f Format,
 }
 
 func decodeJSON[M any](b []byte) (m M, err error) {
+	// Only a Decoder refuses unknown fields, but it costs more than a short message. Without an object there are none.
+	if bytes.IndexByte(b, '{') < 0 && json.Valid(b) {
+		err = json.Unmarshal(b, &m)
+		return m, err
+	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&m); err != nil {
 		return m, err
 	}
-	if _, end := d.Token(); end != io.EOF { // More would let a closing bracket pass
+	if len(bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")) > 0 {
 		return m, errors.New("there is something behind the JSON value")
 	}
 	return m, nil
@@ -384,7 +388,7 @@ func (c Codecs[M, R]) EncodeReply(f Format, r R) ([]byte, error) {
 			b = append([]byte{byte(f)}, b...)
 		}
 	} else {
-		b, err = framed(c.filled().Replies, f, r)
+		b, err = framed(filled(c.Replies), f, r)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the reply cannot be encoded: %w", err)

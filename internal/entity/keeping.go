@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -195,7 +196,7 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 		k.keeper = nil
 	}
 	id := k.cell.id
-	rows := k.shelf.due(id, k.due, due)
+	rows := slices.Grow(k.shelf.due(id, k.due, due), len(out.Rows))
 	for _, r := range out.Rows {
 		rows = append(rows, journal.Row{Entity: id, Key: r.Key, Value: r.Value})
 	}
