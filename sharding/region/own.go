@@ -163,6 +163,10 @@ func (r *Region) covered(ev Covered) {
 // extend tells the started shards how long the lease holds, and has suspended ones go on.
 func (r *Region) extend() {
 	r.extendDue, r.extendedAt = false, r.now
+	if len(r.extended) > 0 {
+		r.emit(ExtendLocal{Shards: r.extended, Until: r.until})
+		return
+	}
 	extended := make([]protocol.ShardEpoch, 0, r.started)
 	var resumed []*shard
 	for i := range r.shards {
@@ -178,6 +182,9 @@ func (r *Region) extend() {
 	}
 	if len(extended) > 0 {
 		r.emit(ExtendLocal{Shards: extended, Until: r.until})
+	}
+	if len(extended) == r.started {
+		r.extended = extended
 	}
 	for _, sh := range resumed {
 		for _, e := range sh.effects {
@@ -220,6 +227,7 @@ func (r *Region) suspend(shards []*shard) {
 		}
 	}
 	if len(gens) > 0 {
+		r.extended = nil
 		r.emit(SuspendLocal{Shards: gens})
 	}
 }

@@ -35,7 +35,9 @@ type Region struct {
 	// extendDue: the started shards are to be told that the lease has been extended since extendedAt.
 	extendDue  bool
 	extendedAt sharding.Instant
-	briefed    []sharding.ShardID // shards with a StartShard that wait for the lease to cover them
+	// extended has all started shards, unless one has started, stopped or been suspended since the last extension.
+	extended []protocol.ShardEpoch
+	briefed  []sharding.ShardID // shards with a StartShard that wait for the lease to cover them
 
 	members   map[sharding.Member]struct{}         // of the map
 	strangers map[sharding.Member]sharding.Instant // senders that the map does not have, and since when they are kept
@@ -316,6 +318,7 @@ func (r *Region) say(sh *shard) {
 // setStarted notes that the shard has been started, or has ended.
 func (r *Region) setStarted(sh *shard, on bool) {
 	sh.started, r.ownedChanged = on, true
+	r.extended = nil
 	if on {
 		r.started++
 	} else {

@@ -29,6 +29,7 @@ type Session struct {
 
 	registered bool             // RegisterAck of the present leader came
 	registerAt sharding.Instant // when to register next
+	acceptedAt sharding.Instant // when the last Register was answered without a refusal; 0: it was not
 	// likewise, with a leader that raft hints at and that has not answered: it was not ready then
 	hintAgain    sharding.Instant
 	resyncAt     sharding.Instant // not before this is a Register sent for a gap in the map
@@ -108,7 +109,7 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 func (s *Session) emit(c Command) { s.out = append(s.out, c) }
 
 func (s *Session) tick() {
-	if s.now >= s.registerAt || s.hintedTerm > s.term && s.now >= s.hintAgain {
+	if s.now >= s.registerAt && !s.inStep() || s.hintedTerm > s.term && s.now >= s.hintAgain {
 		s.register()
 	}
 	if s.registered && s.now >= s.renewAt {
@@ -122,6 +123,25 @@ func (s *Session) tick() {
 		s.sendStopping()
 	}
 	s.checkDrained()
+}
+
+// A Register names every shard that the node serves. So a node that is in step waits the longer with the next one, the
+// more shards it has.
+const (
+	pausePerShard = 2 * time.Millisecond
+	longestPause  = time.Minute
+)
+
+// inStep says that a Register on the timer would mend nothing: the leader has accepted the last one lately, it renews
+// the lease, and the node serves all that the map gives it.
+func (s *Session) inStep() bool {
+	served := 0
+	for _, t := range s.owned {
+		served += len(t.Shards)
+	}
+	pause := min(time.Duration(served)*pausePerShard, longestPause)
+	lately := s.registered && s.acceptedAt > 0 && s.now < s.acceptedAt.Add(pause)
+	return lately && s.now < s.leaseUntil && served == s.mine
 }
 
 // hint helps to register sooner; the leader is followed once it has spoken itself.
@@ -147,7 +167,7 @@ func (s *Session) register() {
 	if !s.registered {
 		every = min(every, retryEvery)
 	}
-	s.registerAt = s.now.Add(every)
+	s.registerAt, s.acceptedAt = s.now.Add(every), 0
 	s.hintAgain = s.now.Add(retryEvery)
 	if to.IsZero() || s.stopping && !s.draining && s.drained {
 		return
@@ -288,6 +308,9 @@ func (s *Session) acknowledged(m *protocol.RegisterAck) {
 			s.registered = false
 			return // an operator may end that: it goes on asking
 		}
+	}
+	if len(m.Refused) == 0 {
+		s.acceptedAt = s.now
 	}
 	first := !s.registered
 	s.registered = true
