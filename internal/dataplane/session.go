@@ -41,10 +41,19 @@ func (p *Plane) own() {
 // version is the one under which frames are written.
 func (p *Plane) version() uint8 { return max(uint8(p.active.Load()), protocol.OldestVersion) }
 
+// routine says that an event comes again and again, also to a node on which nothing happens.
+func routine(ev region.Event) bool {
+	switch ev.(type) {
+	case region.Ticked, region.LeaderHinted, region.LoadMeasured:
+		return true
+	}
+	return false
+}
+
 func (p *Plane) step(ev region.Event) {
 	p.tellCount()
 	commands := p.session.Step(p.cfg.Now(), ev)
-	if _, isTick := ev.(region.Ticked); !isTick || len(commands) > 0 {
+	if !routine(ev) || len(commands) > 0 {
 		p.stirred.Store(true)
 	}
 	for _, c := range commands {

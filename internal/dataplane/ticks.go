@@ -48,7 +48,7 @@ func (p *Plane) tick() {
 	}
 }
 
-// rests says that nothing waits, and that the session has had to do with nothing but the time since the last tick.
+// rests says that nothing waits, and that the session has had nothing but routine since the last tick.
 func (p *Plane) rests() bool {
 	messages, _ := p.room.Used()
 	return !p.stirred.Swap(false) && messages == 0 && p.asks.Len() == 0
