@@ -25,6 +25,7 @@ type daemon struct {
 	program string
 	name    string
 	file    string
+	cache   string // its directory of compiled strategies
 	http    string
 	cmd     *exec.Cmd
 	log     *os.File
@@ -79,6 +80,7 @@ shards = %d
 		program: program,
 		name:    name,
 		file:    filepath.Join(own, "node.toml"),
+		cache:   filepath.Join(own, "data", "cache"),
 		http:    ports[1],
 	}
 	return d, os.WriteFile(d.file, []byte(text), 0o600)

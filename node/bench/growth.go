@@ -64,6 +64,10 @@ func growth(o options, out table) error {
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
+	cache, err := compiled(program, dir)
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
+	}
 	out.headAlone("Growth", fmt.Sprintf("What is not done after %s counts as missed. Idle is the busiest node's "+
 		"part of a processor over %s, memory the largest node's.", patient, idleSpan))
 	for _, shards := range []int{100, 10_000, 100_000} {
@@ -75,7 +79,7 @@ func growth(o options, out table) error {
 			if !o.only.MatchString("growth: " + what) {
 				continue
 			}
-			c := &fleet{program: program, dir: fmt.Sprintf("%s/%d-%d", dir, shards, nodes), shards: shards}
+			c := &fleet{program: program, cache: cache, dir: fmt.Sprintf("%s/%d-%d", dir, shards, nodes), shards: shards}
 			err := c.grow(what, nodes, out)
 			if err = errors.Join(err, c.end()); err != nil {
 				return errors.Join(fmt.Errorf("%s: %w", what, err), os.RemoveAll(dir))
@@ -85,12 +89,34 @@ func growth(o options, out table) error {
 	return os.RemoveAll(dir)
 }
 
+// compiled has a node compile its strategy, and gives its cache. All other nodes start with a copy of that. Else twelve
+// of them would compile at once on the processors of one machine, and that would be what is measured.
+func compiled(program, dir string) (string, error) {
+	gossip, err := freeAddresses(1)
+	if err != nil {
+		return "", err
+	}
+	d, err := newDaemon(program, dir, "first", gossip[0], gossip, 100)
+	if err != nil {
+		return "", err
+	}
+	if err := d.start(); err != nil {
+		return "", err
+	}
+	if _, err = d.ready(); err == nil {
+		err = d.settled()
+	}
+	_, stopErr := d.stop()
+	return d.cache, errors.Join(err, stopErr)
+}
+
 // idleSpan is how long a cluster is watched that has nothing to do.
 const idleSpan = 20 * time.Second
 
 // fleet is a cluster of daemons.
 type fleet struct {
 	program  string
+	cache    string // see compiled
 	dir      string
 	shards   int
 	founders []string
@@ -100,6 +126,9 @@ type fleet struct {
 func (f *fleet) add(gossip string) (*daemon, error) {
 	d, err := newDaemon(f.program, f.dir, fmt.Sprint("n", len(f.nodes)), gossip, f.founders, f.shards)
 	if err == nil {
+		err = errors.Join(os.MkdirAll(d.cache, 0o700), os.CopyFS(d.cache, os.DirFS(f.cache)))
+	}
+	if err == nil {
 		err = d.start()
 	}
 	if err == nil {
@@ -108,13 +137,11 @@ func (f *fleet) add(gossip string) (*daemon, error) {
 	return d, err
 }
 
-// end stops what runs, the newest first.
+// end kills what runs: nobody needs its shards any more.
 func (f *fleet) end() (err error) {
-	for len(f.nodes) > 0 {
-		last := len(f.nodes) - 1
-		_, e := f.nodes[last].stop()
-		err = errors.Join(err, e)
-		f.nodes = f.nodes[:last]
+	for _, d := range f.nodes {
+		err = errors.Join(err, d.cmd.Process.Kill(), d.log.Close())
+		_ = d.cmd.Wait() // it says that the process was killed
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func compare() error {
 	flag.IntVar(&o.rounds, "rounds", 15, "how often each side takes its turn with each load")
 	flag.DurationVar(&o.turn, "turn", 200*time.Millisecond, "how long a turn is")
 	only := flag.String("only", "", "measure only what this `expression` matches: one process, another node: tells, …")
-	shards := flag.Bool("growth", false, "measure what up to 100 000 shards cost, instead; takes a quarter of an hour")
+	shards := flag.Bool("growth", false, "measure what up to 100 000 shards cost, instead; takes some minutes")
 	kept := flag.Bool("state", false, "compare state that survives with Redis and PostgreSQL, instead, "+
 		"on the disk of the temporary directory (TMPDIR)")
 	flag.StringVar(&o.profiles, "profiles", "", "write CPU profiles of Drover's turns into this `directory`")
