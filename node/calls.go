@@ -51,6 +51,10 @@ func (n *Node) callTable() map[string]answer {
 		callActivate:   n.serveActivate,
 		callSettings:   n.serveSettings,
 		callJoins:      n.serveJoins,
+
+		callSurvey:      n.serveSurvey,
+		callRestore:     reading(n.serveRestore),
+		callBackupShard: reading(n.serveBackupShard),
 	}
 }
 

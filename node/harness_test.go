@@ -95,6 +95,8 @@ type fleet struct {
 	hang  chan struct{}
 	alone bool // what is started now joins nobody
 
+	more []sharding.Kind // that nodes have beside the ledger
+
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
 	version                           string        // that it tells the others; empty: this build's
 	resolver                          reach.Resolver
@@ -239,7 +241,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 		builtinName:    f.builtinName,
 		Started:        func(a Addresses) { started <- a },
 	}
-	n, err := New(c, opts, f.kindFor(sharding.NodeID(c.Name)))
+	n, err := New(c, opts, append([]sharding.Kind{f.kindFor(sharding.NodeID(c.Name))}, f.more...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/backup"
 	"github.com/droverhq/drover/internal/dataplane"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/journal"
@@ -21,7 +22,9 @@ type hosting struct {
 	pool  *entity.Pool
 	data  *dataplane.Plane
 
-	copies   *replica.Store               // nil: no type keeps state in data_dir
+	copies  *replica.Store // nil: no type keeps state in data_dir
+	backups *backup.Owner
+
 	stores   map[string]journal.Store     // of their state, by persistence
 	waits    atomic.Pointer[RefusedError] // why no coordinator takes this node, while it waits for an operator
 	refusals loglimit.Limiter             // of the log's lines about that

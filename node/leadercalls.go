@@ -33,8 +33,10 @@ type nature struct {
 // refused if it was done, and so the node leaves that to whoever asked. Likewise a move, and a version's activation.
 func natureOf(method string, body []byte) nature {
 	switch method {
-	case swap.CallStatus, callExplain, callUpgrade:
+	case swap.CallStatus, callExplain, callUpgrade, callSurvey:
 		return nature{reads: true, again: true}
+	case callRestore:
+		return nature{again: true, look: "drover cluster restore"}
 	case callActivate:
 		return nature{look: "drover cluster upgrade"}
 	case swap.CallPropose:

@@ -36,6 +36,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openFounder,
 		n.openStores,
 		n.openDataPlane,
+		n.openBackups,
 		n.openGossip,
 	} {
 		if err := step(ctx, s); err != nil {

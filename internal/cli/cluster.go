@@ -35,6 +35,8 @@ func newClusterCommand() *cobra.Command {
 		newPauseCommand(false),
 		newUpgradeCommand(),
 		newSetCommand(),
+		newBackupCommand(),
+		newRestoreCommand(),
 	)
 }
 

@@ -140,7 +140,7 @@ func (f full) Swap(ctx context.Context, r httpapi.SwapRequest) (httpapi.SwapView
 
 // TestJSONIsDocumented holds the table of docs/cli.md against what --json prints: scripts rely on the names.
 func TestJSONIsDocumented(t *testing.T) {
-	server := httptest.NewServer(httpapi.New(config.Default().HTTP, full{&httpapitest.Node{}}, "v1",
+	server := httptest.NewServer(httpapi.New(config.Default().HTTP, full{&httpapitest.Node{Archive: archive(t)}}, "v1",
 		slog.New(slog.DiscardHandler)))
 	defer server.Close()
 	waits := httpapi.New(config.Default().HTTP, &httpapitest.Node{NotReady: true}, "v1", slog.New(slog.DiscardHandler))
@@ -180,6 +180,8 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster dead-letters": {live},
 		"cluster migrations":   {live},
 		"shard abort":          {at("counter", "0")},
+		"cluster backup":       {at(dir)},
+		"cluster restore":      {at(someBackup)},
 		"cluster drain":        {live},
 		"cluster leave":        {live},
 		"cluster forget":       {at("c")},

@@ -129,6 +129,7 @@ type request struct {
 	query        url.Values
 	contentType  string
 	body         []byte
+	stream       io.Reader // in the place of body, of any size
 	header       http.Header
 	timeout      time.Duration
 	also         int // a status whose body is an answer too, beside those of success
@@ -155,7 +156,10 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, target, bytes.NewReader(r.body))
+	if r.stream == nil {
+		r.stream = bytes.NewReader(r.body)
+	}
+	req, err := http.NewRequestWithContext(ctx, r.method, target, r.stream)
 	if err != nil {
 		return nil, err
 	}

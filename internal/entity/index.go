@@ -107,7 +107,15 @@ func (f *shelf) wakeSome(log journal.Log, from []byte) (next []byte, pause time.
 		return nil, 0 // the next owner looks for itself
 	}
 	rows, err := log.Rows(f.shard.ctx, f.latest(), "", from, wakeTogether+1)
+	if err == nil {
+		if from == nil {
+			f.seal.learn(rows)
+		}
+		err = f.served(f.shard.ctx, log)
+	}
 	switch {
+	case errors.Is(err, ErrSealed):
+		return nil, 0 // Unseal looks again
 	case errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost):
 		return nil, 0 // the log has ended, and with it the shard
 	case err != nil:

@@ -155,6 +155,9 @@ func (k *keeping) load(x *call) error {
 func (k *keeping) rows(from []byte, most int) ([]sharding.Row, error) {
 	ctx, id := k.cell.shard.ctx, k.cell.id
 	log, err := k.shelf.open(ctx)
+	if err == nil {
+		err = k.shelf.served(ctx, log)
+	}
 	if err != nil {
 		return nil, refusal{err}
 	}

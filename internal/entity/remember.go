@@ -33,7 +33,7 @@ func (s *shard) recall() bool {
 			return false
 		}
 		ids, err := s.kept(after, room)
-		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) {
+		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, ErrSealed) {
 			return true
 		}
 		for _, id := range ids {
@@ -60,6 +60,9 @@ func (s *shard) recall() bool {
 // kept gives the ids of the next entities that have kept something.
 func (s *shard) kept(after string, most int) ([]string, error) {
 	log, err := s.shelf.open(s.ctx)
+	if err == nil {
+		err = s.shelf.served(s.ctx, log)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 type shelf struct {
 	shard *shard
 	store journal.Store
+	seal  seal
 
 	opening sync.Mutex // one opens or closes it, the others wait
 
@@ -31,7 +32,7 @@ type shelf struct {
 	leaving map[string]journal.Position // entities that left memory with records that were not durable yet
 	timer   *time.Timer                 // for the first of the index
 	next    int64                       // when it fires, ns since 1970; 0: it does not
-	looks   int                         // through the index that have not ended: each needs the log
+	looks   int                         // through the index that have not ended, and loans: each needs the log
 	stirred bool                        // the index has been looked through from its beginning
 }
 

@@ -27,6 +27,7 @@ type Node interface {
 	Routers
 	Cluster
 	Migrator
+	Archivist
 	Strategies
 	Operator
 	Upgrader

@@ -95,7 +95,7 @@ func (r *route) operation(s schemas) object {
 			schema := object{"description": m.doc}
 			if m.of != nil {
 				schema = object{"allOf": []object{s.of(reflect.TypeOf(m.of))}, "description": m.doc}
-			} else if m.contentType == "application/wasm" {
+			} else if m.contentType == "application/wasm" || m.contentType == BackupType {
 				schema["type"], schema["format"] = "string", "binary"
 			}
 			content[m.contentType] = object{"schema": schema}
@@ -167,6 +167,11 @@ func (r *route) success(s schemas, status int) object {
 	case textOf:
 		return object{"description": r.summary,
 			"content": object{string(v): object{"schema": object{"type": "string"}}}}
+	case []byte:
+		return object{
+			"description": r.summary,
+			"content":     object{BackupType: object{"schema": object{"type": "string", "format": "binary"}}},
+		}
 	case map[string]any:
 		return object{
 			"description": r.summary,

@@ -153,6 +153,7 @@ func writeProblem(w http.ResponseWriter, p *problem.Error) {
 	if err != nil { // text, numbers and slices of them: cannot be
 		b = []byte(`{}`)
 	}
+	h.Set("Content-Length", strconv.Itoa(len(b)+1))
 	w.WriteHeader(k.status)
 	w.Write(append(b, '\n')) // the client may be gone
 }

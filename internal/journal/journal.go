@@ -93,6 +93,10 @@ type Log interface {
 	Rows(ctx context.Context, after Position, entity string, from []byte, most int) ([]Row, error)
 	// Entities gives the ids of entities that have rows, in an order of the store's own, beginning behind the id after.
 	Entities(ctx context.Context, after string, most int) ([]string, error)
+	// Scan gives all rows of the shard to each, up to its first error, in any order. The shard's own rows and those
+	// aside are among them. They are as they were behind one record, which is after or a later one. Appends go on
+	// meanwhile, and a scan that has begun outlives its log. each may keep a row, but not change it.
+	Scan(ctx context.Context, after Position, each func(Row) error) error
 	// Close gives the log back. What it has taken becomes durable all the same, but nobody is told.
 	Close()
 }

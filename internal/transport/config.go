@@ -15,10 +15,10 @@ import (
 
 // Bounds of what is carried, in bytes.
 const (
-	MaxFrame        = 8 << 20  // of class data
-	MaxControlFrame = 16 << 20 // a registration names each shard that the node serves
-	MaxCopyFrame    = 64 << 20 // the largest record, though its rows are tiny
-	MaxCall         = 16 << 20 // body of a request or an answer
+	MaxFrame        = 8 << 20        // of class data
+	MaxControlFrame = 16 << 20       // a registration names each shard that the node serves
+	MaxCopyFrame    = 64 << 20       // the largest record, though its rows are tiny
+	MaxCall         = 16<<20 + 8<<10 // body of a request or an answer: the largest row of an entity fits
 	maxMethod       = 255
 )
 

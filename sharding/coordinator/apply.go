@@ -136,6 +136,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetShadow(e.SetShadow)
 	case protocol.KindPromote:
 		return s.applyPromote(e.Promote)
+	case protocol.KindRestore:
+		return s.applyRestore(e.Restore)
 	case protocol.KindRollback:
 		return s.applyRollback(e.Rollback)
 	}

@@ -38,6 +38,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			Result{}
 	case ActivateVersion:
 		return m.activate(q)
+	case AdvanceRestore:
+		return m.advanceRestore(q)
 	case Pause:
 		return &protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: q.On}}, Result{}
 	case PutServer:

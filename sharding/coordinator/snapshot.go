@@ -31,6 +31,7 @@ type snapshotForm struct {
 	Servers    []protocol.PutServer `cbor:"15,keyasint"`
 	Types      []typeForm           `cbor:"16,keyasint"`
 	Activated  int64                `cbor:"17,keyasint,omitempty" since:"2"`
+	Restoring  protocol.Restore     `cbor:"70,keyasint,omitzero" since:"3"`
 
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
 }
@@ -184,6 +185,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		ClusterID:  s.clusterID,
 		Label:      s.label,
 		BaseEpoch:  s.baseEpoch,
+		Restoring:  s.restoring,
 		Settings:   s.settings,
 		LongestTTL: s.longestTTL,
 		Paused:     s.paused,
@@ -282,6 +284,7 @@ func (s *State) Restore(b []byte) error {
 	n.index, n.term, n.now, n.revision, n.created, n.clusterID = f.Index, f.Term, f.Now, f.Revision, f.Created,
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
+	n.restoring = f.Restoring
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})

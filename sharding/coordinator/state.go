@@ -23,6 +23,7 @@ type State struct {
 	clusterID  sharding.Incarnation
 	label      string
 	baseEpoch  sharding.Epoch
+	restoring  protocol.Restore
 	settings   protocol.Settings
 	longestTTL int64 // ms: the longest TTL of which a lease may still run
 	version    uint8 // active: see versions.go

@@ -231,6 +231,7 @@ func (e *Entry) check() error {
 		{KindStrategyOutcome, e.StrategyOutcome != nil},
 		{KindReleaseHandovers, e.ReleaseHandovers != nil},
 		{KindSetShadow, e.SetShadow != nil},
+		{KindRestore, e.Restore != nil},
 		{KindPromote, e.Promote != nil},
 		{KindRollback, e.Rollback != nil},
 		{KindActivateVersion, e.ActivateVersion != nil},

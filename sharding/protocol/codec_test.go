@@ -187,6 +187,7 @@ func entries() []*Entry {
 			e.SetShadow = &SetShadow{Type: "counter", Spec: spec, Expect: 2, Shadow: 3, Cause: CauseOperator}
 		}),
 		e(KindPromote, func(e *Entry) { e.Promote = &Promote{Type: "counter", Expect: 2, Shadow: 3} }),
+		e(KindRestore, func(e *Entry) { e.Restore = &Restore{Backup: incA, Stage: RestoreOpening, Above: 9} }),
 		e(KindRollback, func(e *Entry) { e.Rollback = &Rollback{Type: "counter", Expect: 2} }),
 		e(KindReleaseHandovers,
 			func(e *Entry) { e.ReleaseHandovers = &ReleaseHandovers{Type: "counter", Shards: epochs} }),

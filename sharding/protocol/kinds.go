@@ -41,6 +41,7 @@ var entryKinds = [256]kind{
 	KindSetShadow:        {"set_shadow", 1},
 	KindPromote:          {"promote", 1},
 	KindRollback:         {"rollback", 1},
+	KindRestore:          {"restore", 3},
 	KindActivateVersion:  {"activate_version", 2},
 	KindSettleTTL:        {"settle_ttl", 2},
 	KindGiveUpStore:      {"give_up_store", 2},

@@ -34,6 +34,8 @@ type Node struct {
 	SwapView *httpapi.SwapView
 	// OnStrategies, where set, gives the strategies.
 	OnStrategies func() httpapi.StrategiesView
+	// Archive is what a backup consists of.
+	Archive []byte
 	// NoLeader and NotReady take them away.
 	NoLeader, NotReady bool
 

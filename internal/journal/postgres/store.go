@@ -53,6 +53,7 @@ const (
 type Store struct {
 	cfg   Config
 	pool  *pgxpool.Pool
+	scans *pgxpool.Pool
 	ctx   context.Context // ends when the last record has been written
 	end   context.CancelFunc
 	done  sync.WaitGroup
@@ -91,6 +92,10 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("%s: %w", where, plain(err))
 	}
 	s := &Store{cfg: cfg, pool: pool, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
+	if s.scans, err = scanPool(ctx, c); err != nil {
+		pool.Close()
+		return nil, fmt.Errorf("%s: %w", where, plain(err))
+	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.done.Go(s.write)
 	return s, nil
@@ -198,6 +203,7 @@ func (s *Store) Close() error {
 	go func() {
 		defer close(closed)
 		s.pool.Close()
+		s.scans.Close()
 	}()
 	select {
 	case <-closed:

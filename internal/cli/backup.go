@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/backup"
+	"github.com/droverhq/drover/internal/client"
+	"github.com/droverhq/drover/internal/datadir"
+	"github.com/droverhq/drover/sharding"
+)
+
+// backupNames is the layout of the names of backups in a directory. They sort by time.
+const backupNames = "drover-20060102T150405.000Z.backup"
+
+func newBackupCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup DIR|FILE",
+		Short: "Write what all entities keep to a file",
+		Long: `Write what all entities keep to a file, while the cluster goes on. Each shard is in it as it was at one
+moment. In a directory the file is named by the time. It gets its name once it is whole, and replaces no other file.`,
+		Example: "  drover cluster backup /var/backups/drover/",
+		Args:    wants("DIR|FILE"),
+	}
+	asJSON := jsonFlag(cmd)
+	return clusterCommand(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		path, err := newBackupPath(args[0])
+		if err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		var sum backup.Summary
+		err = writeOrNothing(path, func(file io.Writer) error {
+			return c.Backup(ctx, func(body io.Reader) (err error) {
+				if sum, err = readBackup(io.TeeReader(body, file), meterOf(cmd, "saved", 0)); err != nil {
+					return withHint(err, "no file is kept: mend the cause, and run the same command again")
+				}
+				return nil
+			})
+		})
+		if err != nil {
+			return err
+		}
+		return tellBackup(cmd, *asJSON, path, "is written", sum)
+	})
+}
+
+// newBackupPath gives the file that DIR|FILE stands for, and makes its directory.
+func newBackupPath(arg string) (string, error) {
+	if arg == "" {
+		return "", usageError(errors.New("DIR|FILE is empty"), "drover cluster backup backups/")
+	}
+	if info, err := os.Stat(arg); err == nil && info.IsDir() || os.IsPathSeparator(arg[len(arg)-1]) {
+		arg = filepath.Join(arg, time.Now().UTC().Format(backupNames))
+	}
+	if err := nameIsFree(arg); err != nil {
+		return "", err
+	}
+	return arg, os.MkdirAll(filepath.Dir(arg), 0o700)
+}
+
+func nameIsFree(path string) error {
+	_, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err == nil:
+		err = fmt.Errorf("%s is there already", path)
+	}
+	return withHint(err, "name a new file, or a directory")
+}
+
+// writeOrNothing gives a file its name once all of it is on the disk. Only its user can read it.
+func writeOrNothing(path string, write func(io.Writer) error) error {
+	dir := filepath.Dir(path)
+	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.partial")
+	if err != nil {
+		return withHint(err, "name a place that you may write to")
+	}
+	defer os.Remove(f.Name())
+	if err = write(f); err == nil {
+		err = errors.Join(f.Sync(), nameIsFree(path))
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	return datadir.SyncDir(dir)
+}
+
+// readBackup checks a backup from its beginning to its end.
+func readBackup(from io.Reader, m *backupMeter) (backup.Summary, error) {
+	defer m.show.end()
+	r, err := backup.NewReader(from)
+	if err != nil {
+		return backup.Summary{}, err
+	}
+	err = r.Each(func(backup.Page) error {
+		m.at(r.Summary)
+		return nil
+	})
+	return r.Summary, err
+}
+
+// backupMeter shows how much of a backup has passed.
+type backupMeter struct {
+	show         *progress
+	what         string
+	size         uint64 // 0 if it is not known: the bar counts shards then
+	began, drawn time.Time
+}
+
+func meterOf(cmd *cobra.Command, what string, size uint64) *backupMeter {
+	return &backupMeter{show: progressOf(cmd.ErrOrStderr()), what: what, size: size, began: time.Now()}
+}
+
+func (m *backupMeter) at(s backup.Summary) {
+	if time.Since(m.drawn) < time.Second/10 {
+		return
+	}
+	m.drawn = time.Now()
+	rate := float64(s.Bytes) / max(time.Since(m.began).Seconds(), 0.1)
+	t := transfer{bytes: s.Bytes, total: m.size, rate: uint64(rate)}
+	if m.size == 0 {
+		m.show.draw(t.line(s.Whole, s.Shards, fmt.Sprintf("%d of %d shards %s", s.Whole, s.Shards, m.what)))
+		return
+	}
+	if s.Bytes >= 1<<20 && s.Bytes < m.size {
+		t.left = time.Duration(float64(m.size-s.Bytes) / rate * float64(time.Second))
+	}
+	m.show.draw(t.line(s.Bytes, m.size, m.what))
+}
+
+// backupReport is what --json says of a backup.
+type backupReport struct {
+	File  string               `json:"file"`
+	ID    sharding.Incarnation `json:"id"`
+	Began string               `json:"began"`
+	Types []backupType         `json:"types"`
+	Rows  uint64               `json:"rows"`
+	Bytes uint64               `json:"bytes"`
+	Epoch sharding.Epoch       `json:"epoch"`
+}
+
+type backupType struct {
+	Name   sharding.TypeName `json:"name"`
+	Shards uint32            `json:"shards"`
+}
+
+func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.Summary) error {
+	r := backupReport{File: path, ID: s.ID, Types: []backupType{}, Rows: s.Rows, Bytes: s.Bytes, Epoch: s.Epoch}
+	r.Began = time.UnixMilli(s.Began).UTC().Format(time.RFC3339)
+	for _, t := range s.Types {
+		r.Types = append(r.Types, backupType(t))
+	}
+	if asJSON {
+		return writeJSON(cmd.OutOrStdout(), r)
+	}
+	return table(cmd.OutOrStdout(), func(row func(...string)) {
+		row(fmt.Sprintf("%s %s: %s, %s", path, verdict, counted(int(s.Rows), "row"), byteSize(s.Bytes)))
+		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))
+		for _, t := range s.Types {
+			row("  type", fmt.Sprintf("%s, %s", t.Name, counted(int(t.Shards), "shard")))
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/httpapi/httpapitest"
+	"github.com/droverhq/drover/sharding"
+)
+
+const someBackup = "../backup/testdata/format-1.backup"
+
+func archive(t *testing.T) []byte {
+	b, err := os.ReadFile(someBackup)
+	require.NoError(t, err)
+	return b
+}
+
+func TestBackupAndRestoreOfFiles(t *testing.T) {
+	dir, n := filepath.Join(t.TempDir(), "new")+"/", &httpapitest.Node{Archive: archive(t)}
+	says := func(code int, want string, line ...string) {
+		t.Helper()
+		out, got := against(n, append([]string{"cluster"}, line...)...)
+		assert.Contains(t, out, want)
+		assert.Equal(t, code, got, out)
+	}
+	says(0, ".backup is written: 2 rows", "backup", dir)
+	old := dir + "drover-20010101T000000.000Z.backup"
+	require.NoError(t, os.WriteFile(old, n.Archive[:len(n.Archive)-1], 0o600))
+	says(1, "is there already", "backup", old)
+	says(2, "is empty", "backup", "")
+	says(1, "is cut off", "restore", old)
+	says(1, "has no file", "restore", t.TempDir())
+	says(0, "cart, 2 shards", "restore", dir, "--check")
+	assert.Empty(t, n.Calls())
+	says(0, "is restored", "restore", dir)
+	assert.Equal(t, []string{fmt.Sprint("restore ", len(n.Archive))}, n.Calls())
+}
+
+func TestBackupThatFailsLeavesNoFile(t *testing.T) {
+	half := archive(t)[:100]
+	for _, n := range []*httpapitest.Node{
+		{Err: sharding.ErrUnavailable},
+		{Err: sharding.ErrUnavailable, Archive: half},
+		{Archive: half},
+	} {
+		dir := t.TempDir()
+		out, code := against(n, "cluster", "backup", dir)
+		assert.Equal(t, 1, code)
+		assert.Contains(t, out, "\nhint: ")
+		left, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		assert.Empty(t, left)
+	}
+}

@@ -1,0 +1,24 @@
+package httpapitest
+
+import (
+	"cmp"
+	"context"
+	"io"
+)
+
+// Backup implements httpapi.Archivist. It writes Archive, also if it then fails with Err.
+func (n *Node) Backup(_ context.Context, to io.Writer) (err error) {
+	if n.Archive != nil {
+		_, err = to.Write(n.Archive)
+	}
+	return cmp.Or(err, n.Err)
+}
+
+// Restore implements httpapi.Archivist. With Err it reads nothing.
+func (n *Node) Restore(_ context.Context, from io.Reader) error {
+	if n.Err != nil {
+		return n.Err
+	}
+	size, err := io.Copy(io.Discard, from)
+	return cmp.Or(err, n.note("restore %d", size))
+}

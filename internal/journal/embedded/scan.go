@@ -1,0 +1,46 @@
+package embedded
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/droverhq/drover/internal/journal"
+)
+
+// Scan implements journal.Log. An iterator sees the database as it was when the iterator was made.
+func (l *shardLog) Scan(ctx context.Context, after journal.Position, each func(journal.Row) error) error {
+	if err := l.Await(ctx, after); err != nil {
+		return err
+	}
+	db, done, err := l.store.hold()
+	if err != nil {
+		return err
+	}
+	defer done()
+	what, prefix := "a part of "+l.Place.String(), l.at.key(keyRow)
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end(prefix)})
+	if err != nil {
+		return unread(what, err)
+	}
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		var row journal.Row
+		if row, err = l.rowAt(it); err == nil {
+			err = cmp.Or(each(row), ctx.Err())
+		}
+	}
+	return cmp.Or(unread(what, it.Close()), err)
+}
+
+// rowAt gives a copy of the row at which an iterator stands.
+func (l *shardLog) rowAt(it *pebble.Iterator) (journal.Row, error) {
+	id, err := idIn(it.Key())
+	if err != nil {
+		return journal.Row{}, err
+	}
+	value, err := it.ValueAndErr()
+	key := it.Key()[len(l.at.entity(id)):]
+	return journal.Row{Entity: id, Key: bytes.Clone(key), Value: append([]byte{}, value...)}, err
+}

@@ -1,0 +1,72 @@
+package coordinator
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The log knows which backup is being restored, and how far that has come. So a restore can be repeated through any
+// node, and two backups never mix. internal/backup has the steps between the stages.
+
+// AdvanceRestore brings a restore to a stage. A stage that it has reached already changes nothing.
+type AdvanceRestore struct{ Body protocol.Restore }
+
+func (AdvanceRestore) request() {}
+
+// Restoring gives the latest restore of a backup.
+func (s *State) Restoring() protocol.Restore { return s.restoring }
+
+// Persistence says where the entities of a type keep their state. It is empty if they keep it in memory.
+func (s *State) Persistence(name sharding.TypeName) string {
+	if t := s.typeAt(name); t != nil {
+		return t.persistence
+	}
+	return ""
+}
+
+func (m *Machine) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
+	if protocol.KindRestore.Allowed(m.state.version) != nil {
+		return nil, refuse(CodeRefused, "a restore needs version 3 of the cluster, and version %d is active: "+
+			"run drover cluster upgrade --activate", m.state.version)
+	}
+	return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
+}
+
+func (s *State) applyRestore(r *protocol.Restore) Result {
+	was := s.restoring
+	if was.Backup != r.Backup {
+		if was.UnderWay() {
+			return refuse(CodeConflict, "the restore of another backup, %s, is not finished", was.Backup)
+		}
+		was = protocol.Restore{}
+	}
+	switch {
+	case r.Stage <= was.Stage:
+		return Result{}
+	case r.Stage != was.Stage+1 || r.Stage > protocol.RestoreDone:
+		return refuse(CodeConflict, "the restore of backup %s is %s, and skips no stage", r.Backup, was.Stage)
+	}
+	s.restoring = *r
+	if r.Stage == protocol.RestoreOpening {
+		s.raiseEpochs(r.Above)
+	}
+	return Result{}
+}
+
+// raiseEpochs has all further grants lie above an epoch. It fences the shards with state that are owned under no higher
+// one, so that they are granted anew.
+func (s *State) raiseEpochs(above sharding.Epoch) {
+	s.baseEpoch = max(s.baseEpoch, above)
+	for _, t := range s.types {
+		if t.persistence == "" {
+			continue
+		}
+		fence := protocol.FenceShards{Type: t.name, Cause: protocol.CauseOperator}
+		for i, epoch := range t.epoch {
+			if epoch <= above {
+				fence.Shards = append(fence.Shards, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: epoch})
+			}
+		}
+		s.applyFence(&fence) // it passes over those without an owner
+	}
+}

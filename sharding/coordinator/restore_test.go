@@ -1,0 +1,39 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A restore takes its stages in order, shuts other backups out, and leaves no shard under an epoch of the backup.
+func TestStagesOfARestore(t *testing.T) {
+	w, a := newStored(t), at("a", 1)
+	advance := func(backup byte, stage protocol.RestoreStage, code string) {
+		t.Helper()
+		body := &protocol.Restore{Backup: sharding.Incarnation{backup}, Stage: stage, Above: 50}
+		w.apply(&protocol.Entry{Kind: protocol.KindRestore, Restore: body}, code)
+	}
+	w.register(a, 10, protocol.PersistEmbedded, "")
+	w.home(0, a, "")
+	advance(1, protocol.RestoreFilling, CodeRefused)
+	w.s.version = 3
+	advance(1, protocol.RestoreOpening, CodeConflict)
+	advance(1, protocol.RestoreFilling, "")
+
+	image, err := w.s.Snapshot()
+	require.NoError(t, err)
+	require.NoError(t, w.s.Restore(image))
+	advance(2, protocol.RestoreFilling, CodeConflict)
+	advance(1, protocol.RestoreOpening, "")
+	advance(1, protocol.RestoreFilling, "")
+	assert.Equal(t, protocol.RestoreOpening, w.s.Restoring().Stage, "a late entry leads not back")
+
+	w.home(1, a, "")
+	assert.Equal(t, protocol.Fenced, w.s.Shards("cart")[0].State)
+	assert.EqualValues(t, 51, w.s.Shards("cart")[1].Epoch)
+}
