@@ -25,6 +25,9 @@ func (n *Node) shutdown() {
 	}
 	n.ends("the drain")
 	n.drain(drain)
+	if n.copies != nil {
+		n.copies.Retire()
+	}
 	n.ends("HTTP requests")
 	answers, cancelAnswers := context.WithDeadline(ctx, n.deadline.Add(-min(n.cfg.ShutdownTimeout/5, 4*time.Second)))
 	defer cancelAnswers()

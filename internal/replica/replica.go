@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
@@ -41,6 +42,8 @@ type Store struct {
 	end   context.CancelFunc
 	pace  pace
 	gauge gauge
+
+	retired atomic.Bool
 
 	mu      sync.Mutex // of what follows
 	changed sync.Cond  // a log has advanced or ended
@@ -155,12 +158,18 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 	ev := copies.Received{From: from, Message: msg}
 	if why := refuses(); why != nil {
 		ev.Refuses = journal.Cause(why)
+	} else if s.retired.Load() {
+		ev.Refuses = "its node ends"
 	}
 	s.mu.Lock()
 	defer s.tellAndUnlock()
 	s.step(ev)
 	return nil
 }
+
+// Retire has this node refuse the records of others, since it is about to end. Their owners then go on without it at
+// once, instead of waiting for its silence.
+func (s *Store) Retire() { s.retired.Store(true) }
 
 // MapChanged takes records of the shard map, of a type that keeps its state here. It has to come before the type's
 // region hears of them.

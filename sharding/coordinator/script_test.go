@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies/hash"
+	"github.com/droverhq/drover/strategies/leastshard"
 )
 
 // world is a cluster around the machines: a log that commits at once, nodes
@@ -248,6 +249,8 @@ func (w *world) asked(c AskStrategy) {
 // emptiest on the one with the fewest shards of all types, none has no home for anything.
 func answer(spec protocol.StrategySpec) pluginapi.Strategy {
 	switch spec.Source {
+	case "leastshard":
+		return leastshard.Strategy{}
 	case "fill":
 		return pluginapi.OneByOne{Place: func(s *pluginapi.Snapshot, _ *pluginapi.Placement, _ uint32) (int, error) {
 			return s.Candidates[0], nil

@@ -15,7 +15,7 @@ type follower struct {
 	fills   bool     // it comes now
 	pieces  uint64
 	heard   sharding.Instant
-	early   *Received // an offer for a task that the map has yet to tell of
+	early   *Received // ahead of the map
 
 	writes int              // that the disk has not answered
 	answer *Message         // of the last one that it has
@@ -28,15 +28,22 @@ type snapshot struct {
 	try  uint64
 }
 
-// follow takes a message of an owner. A newer term fences all before it, this node's own too.
+// follow takes a message of the owner that the map names, in the newest term. All before it are fenced. The last
+// message that is ahead of the map waits for the map.
 func (m *Machine) follow(s *shard, ev Received) {
 	msg := ev.Message
-	if msg.Term.Less(s.head.Term) && !m.cfg.Off.Terms || s.owner != nil && s.owner.epoch >= msg.Term.Epoch {
+	if s.copies == nil || s.epoch < msg.Term.Epoch || s.copies.Task < msg.Task {
+		s.copy.early = &ev
 		return
 	}
-	m.resign(s)
+	fenced := msg.Term.Epoch < s.epoch || ev.From != s.home || msg.Term.Less(s.head.Term)
+	if fenced && !m.cfg.Off.Terms || s.owner != nil {
+		return
+	}
 	why := ev.Refuses
 	switch {
+	case why != "" && msg.Kind == Append && len(msg.Records) == 0:
+		return // it misses nothing, and may stay in the set
 	case why != "":
 	case msg.Kind == Append:
 		why = m.takeRecords(s, ev)
@@ -102,10 +109,6 @@ func (m *Machine) takeRecords(s *shard, ev Received) (why string) {
 // copy of the set is ever wiped (C4). An offer that comes again, or late, wipes nothing (C5).
 func (m *Machine) takeOffer(s *shard, ev Received) {
 	msg, c := ev.Message, &s.copy
-	if s.copies == nil || s.copies.Task < msg.Task {
-		c.early = &ev
-		return
-	}
 	filled := writing{answer: s.answer(ev, &Message{Kind: Filled})}
 	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool {
 		return !o.copy.fills || o.copies.Joiner() != m.cfg.Store || m.waited(o.copy.heard, m.grace())

@@ -36,6 +36,7 @@ type shard struct {
 	place   Place
 	copies  *protocol.Copies // of the map; nil: the shard has never had a second copy, and the map does not matter
 	epoch   sharding.Epoch   // of the map
+	home    sharding.Member  // its owner in that epoch
 	waits   bool             // it has no owner
 	owner   *owner           // nil: this node does not own it
 	copy    follower
@@ -178,7 +179,7 @@ func (m *Machine) mapChanged(t sharding.TypeName, r *protocol.ShardRecord) {
 		return
 	}
 	s := m.shard(p)
-	s.copies, s.epoch, s.waits = r.Copies, r.Epoch, r.State == protocol.Waiting
+	s.copies, s.epoch, s.home, s.waits = r.Copies, r.Epoch, r.Owner, r.State == protocol.Waiting
 	if s.owner != nil && (!mine || s.owner.epoch != r.Epoch) {
 		m.resign(s)
 	}

@@ -109,9 +109,21 @@ func TestOldOwnerIsFenced(t *testing.T) {
 	tell(2, c, b)
 	b.step(Opened{here, 2})
 	b.restart()
+	tell(1, c, a, b) // even if the map were old
 	a.set("x", "2")
 	talk(a, b)
 	assert.Less(t, a.sure, a.end())
+}
+
+// Records count only if they come from the owner, whatever epoch they name.
+func TestWrongSource(t *testing.T) {
+	a, b, _ := pair(t)
+	a.set("x", "2")
+	for range 2 {
+		b.step(Received{From: memberOf(2).Member, Message: a.out[0].Message})
+		a.out[0].Message.Term.Epoch++
+	}
+	assert.Less(t, b.end(), a.end())
 }
 
 // A standby that restarts goes on from its end (C4).

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -108,6 +109,24 @@ func (w *world) setHasAll(k ShardKey) {
 		if c := w.history.changes[has.rows[0]]; c.rows != has.rows || !c.follows(sure) {
 			w.fail("I24", "%v is in the set of %v with %v, and %v was acknowledged", n.name, k, has.rows, sure.rows)
 		}
+	}
+}
+
+// takes judges a write. No store of the set takes one of an older epoch after a newer one has read.
+func (w *world) takes(p *process, c *copies.Write) {
+	k, newest := ShardKey{c.Place.Type, c.Place.Shard}, w.history.epoch[c.Place.Shard]
+	if c.Head != nil && !c.Wipe && c.Head.Term.Epoch < newest && w.history.sure[k.Shard] != nil &&
+		slices.Contains(w.setOf(k), p.store.id) {
+		w.fail("I24", "%v takes a write of %v in epoch %d after epoch %d has read", p.self, k, c.Head.Term.Epoch, newest)
+	}
+}
+
+// neverParted judges the refusal of a copy. No copy of a set has rows that its owner's history lacks.
+func (w *world) neverParted(p *process, to sharding.Member, msg *copies.Message) {
+	k := ShardKey{msg.Place.Type, msg.Place.Shard}
+	if r := w.canon[k]; strings.Contains(msg.Why, "another record") && r.Owner == to && r.Epoch == msg.Term.Epoch &&
+		r.Copies.Has(p.store.id) {
+		w.fail("I24", "%v is in the set of %v, and cannot follow its owner: %s", p.self, k, msg.Why)
 	}
 }
 

@@ -22,6 +22,7 @@ type replica struct {
 	disk    *copyDisk // nil while it has failed
 	logs    map[sharding.ShardID]*shardRun
 	ticking bool
+	latest  map[sharding.ShardID]sentRecords // to this process
 }
 
 // runLog is the log of one generation of a shard.
@@ -43,7 +44,7 @@ type heldReply struct {
 const copyPatience = 400 * time.Millisecond
 
 func newReplica(p *process) *replica {
-	r := &replica{p: p, logs: map[sharding.ShardID]*shardRun{}}
+	r := &replica{p: p, logs: map[sharding.ShardID]*shardRun{}, latest: map[sharding.ShardID]sentRecords{}}
 	r.machine = copies.New(copies.Config{
 		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: copyPatience, Off: p.w.opts.Copies,
 	})
@@ -110,6 +111,9 @@ func (r *replica) command(c copies.Command) {
 	case copies.ToCoordinator:
 		if !p.following.IsZero() {
 			p.sendControl(p.following, c.Message)
+			if !p.w.calm { // once more, when it may be outdated
+				p.later(2*time.Second, func() { p.sendControl(p.following, c.Message) })
+			}
 		}
 	case copies.Scan:
 		p.later(30*time.Millisecond, func() { r.scan(c) })
@@ -135,6 +139,9 @@ func (r *replica) send(c copies.Send) {
 			return
 		}
 	}
+	if msg.Kind == copies.Refused {
+		w.neverParted(p, c.To, msg)
+	}
 	q := w.member(c.To)
 	arrive := func() {
 		ev := copies.Received{From: p.self, Message: msg}
@@ -148,9 +155,31 @@ func (r *replica) send(c copies.Send) {
 		return
 	}
 	w.net.datagram(p, q, arrive)
+	if len(msg.Records) > 0 {
+		q.replica.echo(msg, arrive)
+	}
 	if w.rng.IntN(20) == 0 { // once more, much later
 		w.schedule(w.now+int64(w.upTo(4*time.Second)), q, arrive)
 	}
+}
+
+// sentRecords are the last messages of one term.
+type sentRecords struct {
+	term     copies.Term
+	arrivals []func()
+}
+
+// echo has the last records of a term arrive once more, among the first ones of the next.
+func (r *replica) echo(msg *copies.Message, arrive func()) {
+	sent := r.latest[msg.Place.Shard]
+	if sent.term.Less(msg.Term) {
+		for _, again := range sent.arrivals {
+			r.p.later(20*time.Millisecond, again)
+		}
+		sent = sentRecords{term: msg.Term}
+	}
+	sent.arrivals = append(sent.arrivals[max(len(sent.arrivals)-7, 0):], arrive)
+	r.latest[msg.Place.Shard] = sent
 }
 
 // scan gives a few rows, so that a snapshot has several pieces.
@@ -251,6 +280,10 @@ func (w *world) planCopyFaults() {
 	at(2, "its store hangs and fails", func(p *process) {
 		p.store.hangsUntil = until()
 		w.schedule(min(p.store.hangsUntil, w.now+int64(copyPatience)), p, p.replica.fail)
+	})
+	at(2, "its last records reach nobody, and it starts again", func(p *process) {
+		w.isolate(p.node, copyPatience/2, false, true)
+		w.soon(copyPatience/3, func() { w.crashFor(p.node, time.Millisecond) })
 	})
 	at(w.rng.IntN(2), "its store is lost", func(p *process) { w.emptyStore(p.node) })
 	at(w.rng.IntN(2), "its store will come back as it is now", func(p *process) {

@@ -48,7 +48,7 @@ func TestCopiesMutations(t *testing.T) {
 				v := Run(o).Violation
 				harms := v != nil && (v.Invariant == "I24" || v.Invariant == newOneOwner().Name())
 				if harms && Run(Options{Seed: o.Seed, Copy: true}).Violation == nil {
-					t.Logf("seed %d: %v", o.Seed, v)
+					t.Logf("%s: seed %d: %v", name, o.Seed, v)
 					return
 				}
 			}

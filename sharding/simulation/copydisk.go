@@ -79,6 +79,7 @@ func (d *copyDisk) kept() (kept []copies.Kept) {
 }
 
 func (d *copyDisk) put(w *copies.Write) {
+	d.r.p.w.takes(d.r.p, w)
 	d.waiting = append(d.waiting, w)
 	d.commit()
 }
