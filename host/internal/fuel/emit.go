@@ -23,7 +23,8 @@ type body struct {
 	// blind tells that the counter may not have been looked at since the start of
 	// the innermost loop.
 	blind     bool
-	ways, out []uint32 // see branchTable
+	ways, out []uint32   // see branchTable
+	shortcuts []shortcut // that are still to come
 }
 
 // appendBody appends body i of the rewritten module: one of the guest's, or one
@@ -41,7 +42,7 @@ func (r *rewriter) appendBody(dst []byte, i int) []byte {
 	}
 	b := &r.body
 	*b = body{r: r, p: &r.plan, dst: dst, frames: b.frames[:0], ways: b.ways[:0], out: b.out[:0], pend: entryCost,
-		unseen: entryCost}
+		unseen: entryCost, shortcuts: r.plan.shortcuts}
 	b.locals(i)
 	b.enter(r.res.Weights[i])
 	blocks := r.plan.blocks
@@ -98,7 +99,7 @@ func (r *rewriter) appendBody(dst []byte, i int) []byte {
 			b.selectFloat(t)
 			continue
 		}
-		b.instr(in, c.Targets)
+		b.instr(b.takeShortcut(in, at), c.Targets)
 		if t, ok := b.made(at); ok {
 			b.canonical(t)
 		}

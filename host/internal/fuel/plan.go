@@ -13,6 +13,8 @@ type plan struct {
 	blocks []block // the body itself, then every block, loop and if in order
 	open   []int   // indices into blocks
 
+	shortcuts []shortcut // in order
+
 	loops   bool // a loop that code jumps back to
 	tight   bool // one of them calls nothing
 	calls   bool // is no leaf
@@ -45,12 +47,15 @@ type block struct {
 	calls   bool // contains calls of functions that are metered
 	outer   bool // contains loops
 	table   int  // 1 + where the last br_table to it is
+
+	at       int // where it begins
+	dispatch int // see dispatchBlocks
 }
 
 // make checks the nesting and the indices of body i and reads its structure.
 func (p *plan) make(r *rewriter, i int) error {
 	c, t := &r.in.Code[i], r.in.Types[r.in.Funcs[i]]
-	*p = plan{dead: p.dead[:0], blocks: p.blocks[:0], open: p.open[:0], calls: !r.leaf[i]}
+	*p = plan{dead: p.dead[:0], blocks: p.blocks[:0], open: p.open[:0], shortcuts: p.shortcuts[:0], calls: !r.leaf[i]}
 	p.push(block{op: wasmbin.OpBlock, live: true, results: len(t.Results), arity: len(t.Results)})
 	locals := len(t.Params) + c.NumLocals()
 	r.ands.start(locals)
@@ -73,6 +78,7 @@ func (p *plan) make(r *rewriter, i int) error {
 		case wasmbin.OpBlock, wasmbin.OpLoop, wasmbin.OpIf:
 			params, results := r.signature(in)
 			p.push(newBlock(in.Op, live, len(params), len(results)))
+			p.top().at, p.top().dispatch = at, dispatchBlocks(c.Body, at)
 			if in.Op == wasmbin.OpIf {
 				r.nans.pop()
 			}
@@ -97,6 +103,11 @@ func (p *plan) make(r *rewriter, i int) error {
 		case wasmbin.OpBr, wasmbin.OpBrIf:
 			if in.Op == wasmbin.OpBrIf && live {
 				r.nans.pop()
+			}
+			if in.Op == wasmbin.OpBr && live {
+				if label, ok := p.shortcut(c, at); ok {
+					in.A, p.shortcuts = label, append(p.shortcuts, shortcut{at, label})
+				}
 			}
 			err = p.branch(r, in, at, live)
 			live = live && in.Op == wasmbin.OpBrIf

@@ -198,6 +198,12 @@ func (g *generator) function(i int) wasmbin.Code {
 	if g.chance(2) {
 		g.straight()
 	}
+	if g.big && g.chance(15) { // random statements hardly ever get as far as an operation in pieces
+		g.i32(g.IntN(1000))
+		g.i32(g.IntN(1000))
+		g.i32(1<<20 + g.IntN(1<<20))
+		g.emit(pick(g, []wasmbin.Op{wasmbin.OpMemoryFill, wasmbin.OpMemoryCopy}))
+	}
 	g.statements(4)
 	g.values(t.Results, 4)
 	g.emit(wasmbin.OpEnd)

@@ -58,7 +58,7 @@ func (g *generator) outermost(types []wasmbin.ValType) (uint32, bool) {
 
 // loops emits a loop with several ways back.
 func (g *generator) loops(depth int) {
-	switch g.IntN(4) {
+	switch g.IntN(5) {
 	case 0:
 		g.manyBacks(depth)
 	case 1:
@@ -67,6 +67,8 @@ func (g *generator) loops(depth int) {
 		g.nest(1+g.IntN(4), depth)
 	case 3:
 		g.backsWithValues(depth)
+	case 4:
+		g.gotos(depth)
 	}
 }
 
@@ -142,6 +144,43 @@ func (g *generator) dispatch(depth int) {
 		}
 	}
 	g.index(wasmbin.OpBr, 0)
+	g.leave()
+	g.leave()
+}
+
+// gotos is a function as standard Go compiles it: each jump sets a local, and goes back to a table on that local. Some
+// jumps only look like that.
+func (g *generator) gotos(depth int) {
+	pc, other, c, n := g.counter(), g.counter(), g.counter(), g.IntN(20)
+	g.enter(wasmbin.OpBlock, nil, nil)
+	g.enter(wasmbin.OpLoop, nil, nil)
+	loop, blocks := len(g.labels)-1, 1+g.IntN(6)
+	for range blocks {
+		g.enter(wasmbin.OpBlock, nil, nil)
+	}
+	to := []uint32{0}
+	for range g.IntN(8) {
+		label := g.Uint32N(uint32(blocks + 1))
+		if int(label) == blocks {
+			label++ // out of the loop, since into it would never end
+		}
+		to = append(to, label)
+	}
+	g.index(wasmbin.OpLocalGet, pc)
+	g.table(to...)
+	for range blocks {
+		g.leave()
+		g.statements(depth - 1)
+		g.again(c, n)
+		g.enter(wasmbin.OpIf, nil, nil)
+		g.i32(g.IntN(len(to)+2) - 1)
+		if g.chance(10) {
+			g.emit(wasmbin.OpI32Popcnt)
+		}
+		g.index(wasmbin.OpLocalSet, pick(g, []uint32{pc, pc, pc, pc, other}))
+		g.index(wasmbin.OpBr, uint32(len(g.labels)-1-loop))
+		g.leave()
+	}
 	g.leave()
 	g.leave()
 }

@@ -1,0 +1,80 @@
+package fuel
+
+import "github.com/droverhq/drover/host/internal/wasmbin"
+
+// Standard Go compiles every jump within a function to a jump through a table:
+//
+//	loop
+//	  block … block
+//	    local.get pc; br_table …
+//	  end
+//	  …  i32.const 7; local.set pc; br the loop
+//	end
+//
+// To the metering each of them would be a jump back, with a look at the counter. But most lead forward, to the end of
+// a block that is still open. The rewrite takes those straight there. It charges for the two operators that it leaves
+// out, and the local is set as before, so neither fuel nor results tell the difference.
+
+// shortcutCost is the price of what a shortcut leaves out.
+var shortcutCost = int64(opCost(wasmbin.OpLocalGet) + opCost(wasmbin.OpBrTable))
+
+// shortcut is a br that leads to another label than it names.
+type shortcut struct {
+	at    int
+	label uint32
+}
+
+// dispatchBlocks returns how many blocks stand between the loop at and a br_table on a local. It returns 0 if the loop
+// begins in any other way, or if values are involved.
+func dispatchBlocks(body []wasmbin.Instr, at int) int {
+	bare := func(in wasmbin.Instr) bool {
+		_, typed := in.BlockType().Index()
+		_, result := in.BlockType().Result()
+		return !typed && !result
+	}
+	if body[at].Op != wasmbin.OpLoop || !bare(body[at]) {
+		return 0
+	}
+	rest, n := body[at+1:], 0
+	for n < len(rest) && rest[n].Op == wasmbin.OpBlock && bare(rest[n]) {
+		n++
+	}
+	if n+1 < len(rest) && rest[n].Op == wasmbin.OpLocalGet && rest[n+1].Op == wasmbin.OpBrTable {
+		return n
+	}
+	return 0
+}
+
+// shortcut returns the label that the br at comes to by way of its loop's table, if that is known and lies ahead. All
+// instructions before it have been checked, and so has the table.
+func (p *plan) shortcut(c *wasmbin.Code, at int) (label uint32, ok bool) {
+	br := c.Body[at]
+	loop, err := p.label(br.A)
+	if err != nil || loop.dispatch == 0 {
+		return 0, false
+	}
+	get, table := c.Body[loop.at+loop.dispatch+1], c.Body[loop.at+loop.dispatch+2]
+	value, set := c.Body[at-2], c.Body[at-1]
+	if value.Op != wasmbin.OpI32Const || set.Op != wasmbin.OpLocalSet || set.A != get.A {
+		return 0, false
+	}
+	entry := min(uint64(uint32(value.B)), table.B-1) // the last one is the default
+	within := loop.dispatch - int(c.Targets[uint64(table.A)+entry])
+	if within < 1 || within > int(br.A) {
+		return 0, false
+	}
+	// The block may have ended, and another one be open at its depth.
+	label = br.A - uint32(within)
+	target, err := p.label(label)
+	return label, err == nil && target.at == loop.at+within
+}
+
+// takeShortcut returns the instruction at as it is to be emitted.
+func (b *body) takeShortcut(in wasmbin.Instr, at int) wasmbin.Instr {
+	if len(b.shortcuts) > 0 && b.shortcuts[0].at == at {
+		in.A, b.shortcuts = b.shortcuts[0].label, b.shortcuts[1:]
+		b.pend += shortcutCost
+		b.unseen += shortcutCost
+	}
+	return in
+}
