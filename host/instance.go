@@ -37,6 +37,7 @@ type instance struct {
 	clock       uint64 // what the guest's clock says; see wasi_clock.go
 	stack       [2]uint64
 	ownStack    memoryStack // of the guest
+	restored    int         // how often
 }
 
 // instantiate makes an instance whose guest has not run yet. The error is a
@@ -252,11 +253,38 @@ func (in *instance) restore(img *image) bool {
 			copy(got, want)
 		}
 	}
+	if in.restored++; in.restored == settledAfter {
+		img.shareZeros(b)
+	}
 	for i, g := range in.globals {
 		g.Set(img.globals[i])
 	}
 	in.clock = img.clock
 	return true
+}
+
+// An instance that has been restored settledAfter times is likely to stay, and shares its empty pages: runs of at least
+// leastShared, and mostShared in all, since the next call pays for a page fault on each.
+const (
+	settledAfter = 4
+	leastShared  = 8
+	mostShared   = 1024
+)
+
+// shareZeros makes the empty pages of a memory that equals the image cheap to compare. They are most of the memory of a
+// guest in Go, and to read them takes longer than a small call.
+func (img *image) shareZeros(memory []byte) {
+	for from, left := 0, mostShared; from < len(img.pages); {
+		n := 0
+		for n < left && from+n < len(img.pages) && &img.pages[from+n][0] == &zeroPage[0] {
+			n++
+		}
+		if n >= leastShared {
+			shareZeros(memory[from*imagePage:][:n*imagePage])
+			left -= n
+		}
+		from += n + 1
+	}
 }
 
 // shrink takes from the instance what memory it has beyond so many bytes, and
