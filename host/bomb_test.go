@@ -344,9 +344,35 @@ func TestNameSectionsAreNotBelieved(t *testing.T) {
 	}
 }
 
+// measuredBombs are bombs with the milliseconds that compiling them took.
+var measuredBombs = []struct {
+	shape string
+	n, k  int
+	took  float64
+}{
+	{"br_table", 8_000, 0, 30},
+	{"branches, then reads", 1_900, 4_000, 458},
+	{"calls", 900, 100, 114},
+	{"calls over locals", 2_500, 1_500, 60},
+	{"divisions", 11_000, 0, 67},
+	{"fills", 2_400, 0, 1160},
+	{"float adds", 3_900, 0, 64},
+	{"grows", 1_900, 0, 98},
+	{"ifs over locals", 110, 1_000, 119},
+	{"ifs over locals", 1_500, 1_000, 1460},
+	{"ifs, then reads", 600, 4_000, 9378},
+	{"indirect calls", 1_900, 0, 48},
+	{"locals in loops", 50, 1_000, 4548},
+	{"locals in loops", 150, 150, 1144},
+	{"loops in a row", 3_900, 10, 11775},
+	{"nested blocks", 4_000, 0, 59},
+	{"nested branches", 4_990, 0, 5270},
+	{"nested loops", 3_900, 0, 8576},
+}
+
 // What compiling is thought to take is within a factor of two of what it took on an
 // idle processor of 2026, in milliseconds: for modules of each language, and for bombs.
-// Nothing is measured here.
+// Nothing is measured here: BenchmarkEstimate does that.
 func TestEstimatesFitWhatWasMeasured(t *testing.T) {
 	near := func(name string, wasm []byte, took float64) {
 		t.Helper()
@@ -361,30 +387,7 @@ func TestEstimatesFitWhatWasMeasured(t *testing.T) {
 	} {
 		near(name, example(t, name), took)
 	}
-	for _, c := range []struct {
-		shape string
-		n, k  int
-		took  float64
-	}{
-		{"br_table", 8_000, 0, 30},
-		{"branches, then reads", 1_900, 4_000, 458},
-		{"calls", 900, 100, 114},
-		{"calls over locals", 2_500, 1_500, 60},
-		{"divisions", 11_000, 0, 67},
-		{"fills", 2_400, 0, 1160},
-		{"float adds", 3_900, 0, 64},
-		{"grows", 1_900, 0, 98},
-		{"ifs over locals", 110, 1_000, 119},
-		{"ifs over locals", 1_500, 1_000, 1460},
-		{"ifs, then reads", 600, 4_000, 9378},
-		{"indirect calls", 1_900, 0, 48},
-		{"locals in loops", 50, 1_000, 4548},
-		{"locals in loops", 150, 150, 1144},
-		{"loops in a row", 3_900, 10, 11775},
-		{"nested blocks", 4_000, 0, 59},
-		{"nested branches", 4_990, 0, 5270},
-		{"nested loops", 3_900, 0, 8576},
-	} {
+	for _, c := range measuredBombs {
 		near(c.shape, shapes[c.shape](c.n, c.k).wasm(), c.took)
 	}
 }

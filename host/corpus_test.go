@@ -76,7 +76,7 @@ var corpus = []struct {
 }
 
 // buildCorpus builds one of them in a folder of its own.
-func buildCorpus(t *testing.T, i int, flags string) []byte {
+func buildCorpus(t testing.TB, i int, flags string) []byte {
 	t.Helper()
 	c := corpus[i]
 	dir := t.TempDir()

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"time"
 
 	"github.com/droverhq/drover/host/internal/wasmbin"
@@ -20,4 +21,17 @@ func EstimateOf(wasm []byte) (time.Duration, error) {
 		total += s.estimate()
 	}
 	return time.Duration(total), nil
+}
+
+// CompileUnadmitted rewrites and compiles a valid module, whatever admission thinks of it, and throws the code away.
+func (r *Runtime) CompileUnadmitted(ctx context.Context, wasm []byte) error {
+	m, err := wasmbin.Decode(wasm)
+	if err != nil {
+		return err
+	}
+	var c code
+	if err := r.compile(ctx, &c, m, 0, time.Hour); err != nil {
+		return err
+	}
+	return c.compiled.Close(ctx)
 }

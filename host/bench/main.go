@@ -16,13 +16,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"text/tabwriter"
-	"time"
 )
 
-// A target is what a figure is held against; see the issue of the host.
+// A target is what a figure is held against.
 type target struct {
 	name  string
 	most  float64
@@ -41,6 +41,7 @@ func main() {
 	kernels := flag.String("kernels", "../internal/fuel/testdata/kernels/kernels.wasm", "the C kernels")
 	only := flag.String("only", "", "regular expression of the kernels to run")
 	flag.Parse()
+	runtime.LockOSThread() // for the clock
 	match, err := regexp.Compile(*only)
 	if err == nil {
 		err = run(*kernels, match, *rounds)
@@ -121,9 +122,9 @@ func measure(rs []runner, kernel string, rounds int) (figures, error) {
 			if rs[i].call == nil {
 				continue
 			}
-			started := time.Now()
+			started := clock()
 			got, err := rs[i].call(kernel)
-			spent := time.Since(started)
+			spent := clock() - started
 			if err != nil {
 				return figures{}, fmt.Errorf("%s, %s: %w", kernel, rs[i].name, err)
 			}
@@ -220,6 +221,9 @@ func summary(c, goes []figures) {
 			"CGO_ENABLED=1 and run it again.")
 	} else {
 		line(target{"overhead / half of wasmtime fuel's (C kernels)", 1, 0}, (geomean(c, raw)-1)/((of-1)/2))
+		line(target{"worst kernel / the same with wasmtime's fuel", 1, 0},
+			worst(all, func(f figures) float64 { return f.raw / f.wasmtimeFuel }))
+		fmt.Printf("  %-50s %s\n", "kernels on which wasmtime's fuel costs less", behind(all))
 		fmt.Printf("  %-50s %.2f, worst %.2f\n", "wasmtime fuel / its own plain, C kernels", of, worst(c, wt))
 		fmt.Printf("  %-50s %.2f, worst %.2f\n", "wasmtime epochs / its own plain, C kernels", geomean(c, ep),
 			worst(c, ep))
@@ -227,6 +231,18 @@ func summary(c, goes []figures) {
 	line(targets.nan, geomean(floats, func(f figures) float64 { return f.metered / f.raw }))
 	fmt.Printf("  %-50s %.2f, worst %.2f\n", "all of it, canonical NaNs included", geomean(all,
 		func(f figures) float64 { return f.metered }), worst(all, func(f figures) float64 { return f.metered }))
+}
+
+// behind names the kernels that metering slows down more than wasmtime's fuel does. wasmtime leaves NaNs as they are,
+// so the comparison does too.
+func behind(fs []figures) string {
+	var names []string
+	for _, f := range fs {
+		if f.raw > f.wasmtimeFuel {
+			names = append(names, f.name)
+		}
+	}
+	return fmt.Sprintf("%d of %d %v", len(names), len(fs), names)
 }
 
 // buildGo compiles the Go kernels.
