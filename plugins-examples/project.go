@@ -1,5 +1,5 @@
-// Package examples holds strategies to start from: those in its folders, and the project that "drover strategy new" writes, which is one strategy in each
-// language with what that needs of Drover beside it. It imports pluginapi alone.
+// Package examples holds strategies to start from: those in its folders, and the project that "drover strategy new"
+// writes, which is one strategy in each language with what that needs of Drover beside it. It imports pluginapi alone.
 package examples
 
 import (
@@ -33,10 +33,12 @@ func Languages() []Language {
 		{"rust", "Rust", "src/lib.rs", files, "rust/drover", "drover"},
 		{"c", "C", "strategy.c", files, "c/drover.h", "drover.h"},
 		{"assemblyscript", "AssemblyScript", "strategy.ts", files, "assemblyscript/drover.ts", "drover.ts"},
+		{"cpp", "C++", "strategy.cc", files, "c/drover.h", "drover.h"},
 	}
 }
 
-// Project returns the files of a new project by their paths, with slashes. The strategy is called name; drover is the program that tests it.
+// Project returns the files of a new project by their paths, with slashes. The strategy is called name; drover is the
+// program that tests it.
 func (l Language) Project(name, drover string) (map[string]string, error) {
 	project := map[string]string{}
 	fill := strings.NewReplacer("my-strategy", name, "`SOURCE`", "`"+l.Source+"`", "DROVER ?= drover", "DROVER ?= "+drover,
@@ -47,7 +49,8 @@ func (l Language) Project(name, drover string) (map[string]string, error) {
 				return err
 			}
 			data, err := fs.ReadFile(from, at)
-			// A go.mod is called go.mod.in here: a folder with a go.mod would be no part of this module, and could not be embedded.
+			// A go.mod is called go.mod.in here: a folder with a go.mod would be no part of this module, and could not
+			// be embedded.
 			project[path.Join(to, strings.TrimSuffix(strings.TrimPrefix(at, root), ".in"))] = fill.Replace(string(data))
 			return err
 		})

@@ -102,7 +102,7 @@ func TestStrategiesInOtherLanguages(t *testing.T) {
 		{
 			"strategies-in-c.md", "clang",
 			"command -v clang && command -v wasm-ld && test -d /usr/include/wasm32-wasi/c++",
-			[]string{"c/drover.h"}, []string{"mine.c", "input.json", "zones.cc", "zones.json"}, 7,
+			[]string{"c/drover.h"}, []string{"mine.c", "input.json", "zones.cc", "zones.json"}, 9,
 		},
 		{
 			"strategies-in-rust.md", "rustc",
@@ -140,6 +140,9 @@ func TestStrategiesInOtherLanguages(t *testing.T) {
 			require.Equal(t, lang.commands, commands)
 			if lang.tool != "wat2wasm" { // in which there is no project
 				sameAsNative(t, filepath.Join(dir, "mine", "mine.wasm"))
+			}
+			if lang.tool == "clang" {
+				sameAsNative(t, filepath.Join(dir, "ours", "ours.wasm"))
 			}
 		})
 	}

@@ -31,7 +31,7 @@ impl Strategy for Ordinary {
             *home = p.kept(shard).unwrap_or_else(|| order.get(shard % order.len().max(1)).map(|o| o.1));
         }
         log(Level::Info, &format!("{} shards over {} zones, {:.2} each", homes.len(), zones.len(), homes.len() as f64 / zones.len().max(1) as f64));
-        Ok(())
+        time_and_chance(s.seed)
     }
 
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
@@ -49,6 +49,24 @@ impl Strategy for Ordinary {
         }
         Ok(())
     }
+}
+
+/// Waits, where the target has a clock, and draws a number.
+fn time_and_chance(seed: u64) -> Result<(), Error> {
+    use std::hash::{BuildHasher, Hasher};
+    use std::time::{Duration, Instant, SystemTime};
+
+    let mut chance = std::collections::hash_map::RandomState::new().build_hasher();
+    chance.write_u64(seed);
+    if cfg!(target_os = "wasi") {
+        let (from, pause) = (Instant::now(), Duration::from_secs(1 + chance.finish() % 60));
+        std::thread::sleep(pause);
+        if from.elapsed() != pause {
+            return Err("the clock does not show what was waited");
+        }
+        println!("{:?}", SystemTime::now());
+    }
+    Ok(())
 }
 
 drover::strategy!(Ordinary);

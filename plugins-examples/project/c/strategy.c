@@ -10,7 +10,7 @@ static const drover_config_key keys[] = {
 };
 static const drover_description strategy_description = {"my-strategy", "1", "Shards live on the nodes that are loaded least, in one zone if need be.", keys, 2};
 
-static const char *read(drover_value config, settings *set) {
+static const char *read_settings(drover_value config, settings *set) {
 	const char *error = drover_config_text(config, "zone", "", &set->zone);
 	return error ? error : drover_config_uint(config, "max_moves", 3, &set->max_moves);
 }
@@ -26,13 +26,13 @@ static u64 load(const drover_node *node, u32 shards, const settings *set) {
 // Refuses a bad configuration when the strategy is loaded.
 static const char *strategy_configure(drover_value config) {
 	settings set;
-	return read(config, &set);
+	return read_settings(config, &set);
 }
 
 // Finds a home for each of some shards.
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	settings set;
-	const char *error = read(s->config, &set);
+	const char *error = read_settings(s->config, &set);
 	if (error) return error;
 	drover_placement p = drover_place(s);
 	u64 *next = drover_alloc(s->node_count * sizeof(u64)); // how loaded each candidate would be with one shard more
@@ -59,7 +59,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 // Moves shards from the node that is loaded most to the one that is loaded least.
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
 	settings set;
-	const char *error = read(s->config, &set);
+	const char *error = read_settings(s->config, &set);
 	if (error) return error;
 	if (drover_mixed(s)) {
 		plan->reason = "an upgrade is under way";

@@ -1,4 +1,5 @@
-// Package strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
+// Package strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the
+// configuration names it.
 package strategy
 
 import (
@@ -13,8 +14,9 @@ type Strategy struct{}
 // elsewhere is more than any load within the zone.
 const elsewhere = 1 << 60
 
-// load is the rule, and what to edit: how loaded a node is with so many shards. A shard goes where that is least, and moves only to less than it leaves: as long as
-// more shards are never less load, moves come to an end. In whole numbers, for a test that runs natively may round others differently.
+// load is the rule, and what to edit: how loaded a node is with so many shards. A shard goes where that is least, and
+// moves only to less than it leaves: as long as more shards are never less load, moves come to an end. In whole
+// numbers, for a test that runs natively may round others differently.
 func load(node *pluginapi.Node, shards int, set settings) uint64 {
 	load := uint64(shards) * 1_000_000 / max(node.Weight, 1)
 	if set.zone != "" && node.Zone != set.zone {

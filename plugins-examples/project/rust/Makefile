@@ -1,5 +1,7 @@
 DROVER ?= drover
-TARGET = wasm32-unknown-unknown
+# With WASI, std has its clocks and println!. Rust before 1.78 calls that target wasm32-wasi.
+has = $(if $(wildcard $(shell { rustc --print target-libdir --target $(1); } 2>/dev/null)),$(1))
+TARGET := $(or $(call has,wasm32-wasip1),$(call has,wasm32-wasi),$(call has,wasm32-unknown-unknown),wasm32-wasip1)
 
 .PHONY: all test compiler
 

@@ -1,5 +1,4 @@
 //! my-strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
-#![no_std]
 
 use drover::{filled, Config, ConfigKey, Description, Error, Move, Node, Placement, Plan, Snapshot, Strategy, Value};
 

@@ -1,0 +1,15 @@
+DROVER ?= drover
+LINK = -mexec-model=reactor -Wl,--stack-first -Wl,-z,stack-size=65536
+
+.PHONY: all test compiler
+
+all: compiler
+	clang++ @compile_flags.txt $(LINK) -o my-strategy.wasm strategy.cc
+
+test: all
+	"$(DROVER)" strategy test my-strategy.wasm
+
+compiler:
+	@echo '#include <new>' | clang++ @compile_flags.txt $(LINK) -x c++ -O0 -o /dev/null - 2>/dev/null || { \
+	  echo 'clang++ with its libraries for WebAssembly is needed: apt-get install clang lld wasi-libc' \
+	    'libclang-rt-14-dev-wasm32 libc++-14-dev-wasm32 libc++abi-14-dev-wasm32 (for clang 14)'; exit 1; }
