@@ -15,6 +15,8 @@ import (
 	"unsafe"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Entity handles the messages M of one id, one at a time, and answers with R. It is made by its kind's
@@ -297,7 +299,7 @@ func (c Codecs[M, R]) decodeMessageTo(id string, payload []byte) (m M, f Format,
 		}
 		m, err = decodeSent(messages, payload[1:], id)
 	case FormatJSON:
-		m, err = decodeJSON[M](payload[1:])
+		m, err = jsonvalue.Decode[M](payload[1:])
 	default:
 		err = fmt.Errorf("format %d is not known", f)
 	}
@@ -305,23 +307,6 @@ func (c Codecs[M, R]) decodeMessageTo(id string, payload []byte) (m M, f Format,
 		err = fmt.Errorf("%w: %w", ErrBadMessage, plain(err))
 	}
 	return m, f, err
-}
-
-func decodeJSON[M any](b []byte) (m M, err error) {
-	// Only a Decoder refuses unknown fields, but it costs more than a short message. Without an object there are none.
-	if bytes.IndexByte(b, '{') < 0 && json.Valid(b) {
-		err = json.Unmarshal(b, &m)
-		return m, err
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&m); err != nil {
-		return m, err
-	}
-	if len(bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")) > 0 {
-		return m, errors.New("there is something behind the JSON value")
-	}
-	return m, nil
 }
 
 // plain says what is wrong with a message without the names of Go types, which mean nothing to whoever sent it.

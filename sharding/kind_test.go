@@ -34,3 +34,10 @@ func TestBadMessagesArePlain(t *testing.T) {
 		assert.Equal(t, want, err.Error(), payload)
 	}
 }
+
+// Programs that have only floats write a whole number with a point.
+func TestWholeNumberWithAPoint(t *testing.T) {
+	m, _, err := sharding.Codecs[struct{ Add int64 }, int]{}.DecodeMessage([]byte("\x01" + `{"add":100.0}`))
+	require.NoError(t, err)
+	assert.Equal(t, int64(100), m.Add)
+}

@@ -55,6 +55,9 @@ func readMessage(cmd *cobra.Command, text string) ([]byte, error) {
 		}
 	}
 	body, err := savedtext.UTF8(body)
+	if err == nil {
+		err = savedtext.OddJSON(body)
+	}
 	if err != nil {
 		return nil, usageError(fmt.Errorf("the message is no JSON: %w", err), "")
 	}

@@ -38,6 +38,12 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:1:1: leese_ttl: unknown key here (did you mean "lease_ttl" in [sharding]?)`},
 		{"Windows-1252", "# K\xfcche\nname = \"a\"\n",
 			`node.toml:1:4: the byte FC is not UTF-8. In Windows-1252 it is ü: save the file as UTF-8`},
+		{"path of Windows", `data_dir = "C:\data"`,
+			`node.toml:1:13: not TOML: invalid escape in string '\d' ` +
+				`(between double quotes a backslash begins an escape: write 'C:\data')`},
+		{"path of Windows that is TOML", `data_dir = "C:\temp\new"`,
+			`node.toml:1:12: data_dir: holds control characters ` +
+				`(between double quotes a backslash begins an escape: write 'C:\data')`},
 		{"typographic quotes", "name = “a”\n",
 			`node.toml:1:8: not TOML: expected value but found '“' instead (“ is a typographic quote: type ")`},
 		{"old line ends", "name = \"a\"\rzone = \"b\"\r",

@@ -166,6 +166,9 @@ func (k *checks) top() {
 	if c.DataDir == "" || strings.ContainsRune(c.DataDir, 0) {
 		k.add("data_dir", "must name a directory")
 	}
+	if strings.ContainsAny(c.DataDir, "\b\t\n\f\r\x1b") { // "C:\temp\new" is good TOML
+		k.add("data_dir", "holds control characters (%s)", tomldoc.BackslashHint)
+	}
 	for i, role := range c.Roles {
 		if message := nameProblem(role, 64, false); message != "" {
 			k.add(tomldoc.Index("roles", i), "%s", message)

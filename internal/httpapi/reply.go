@@ -114,6 +114,9 @@ func readJSON(b []byte) ([]byte, error) {
 		return b, nil
 	}
 	text, err := savedtext.UTF8(b)
+	if err == nil {
+		err = savedtext.OddJSON(text)
+	}
 	if err != nil {
 		return nil, &problem.Error{Kind: problem.BadRequest, Detail: "the body is no JSON: " + err.Error()}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/trust"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // maxModule bounds a module, maxConfig its configuration, which is kept in the replicated log and goes
@@ -165,10 +166,8 @@ func readChangeBody(raw []byte) (*digest.Digest, error) {
 	if err != nil {
 		return nil, err
 	}
-	var b ChangeBody
-	dec := json.NewDecoder(bytes.NewReader(raw))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&b); err != nil {
+	b, err := jsonvalue.Decode[ChangeBody](raw)
+	if err != nil {
 		return nil, &problem.Error{
 			Kind:   problem.BadRequest,
 			Detail: strings.TrimPrefix(err.Error(), "json: "),
@@ -205,10 +204,8 @@ func (s *Server) readSwapBody(c *call, r *SwapRequest) error {
 	if raw, err = readJSON(raw); err != nil {
 		return err
 	}
-	var b SwapBody
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&b); err != nil {
+	b, err := jsonvalue.Decode[SwapBody](raw)
+	if err != nil {
 		if _, ok := errors.AsType[base64.CorruptInputError](err); ok {
 			return &problem.Error{Kind: problem.BadRequest, Detail: "module is not base64"}
 		}

@@ -89,6 +89,9 @@ func (s *scanner) position(offset int) Position {
 // At turns an offset in bytes into a document into a position.
 func At(doc string, offset int) Position { return (&scanner{doc: doc}).position(offset) }
 
+// BackslashHint is for those who have put a path of Windows between double quotes.
+const BackslashHint = `between double quotes a backslash begins an escape: write 'C:\data'`
+
 // Syntax says where a document, which the TOML library has refused with err, stops
 // being TOML, and why. Offset is in bytes, 0 where the library does not tell.
 func Syntax(doc string, err error) (at Position, message string, offset int) {
@@ -102,6 +105,9 @@ func Syntax(doc string, err error) (at Position, message string, offset int) {
 		if p := At(doc, start); p.Line == at.Line { // counts characters, the library counts bytes
 			at.Col = p.Col
 		}
+	}
+	if strings.Contains(pe.Message, "invalid escape") || strings.Contains(pe.Message, "hexadecimal digits after") {
+		return at, pe.Message + " (" + BackslashHint + ")", offset
 	}
 	return at, pe.Message + oddAt(doc, offset), offset
 }

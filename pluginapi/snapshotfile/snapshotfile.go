@@ -181,11 +181,12 @@ var (
 
 // elsewhere names the map that has a key of that name, or of nearly that.
 func elsewhere(key string) string {
+	near := nearest(key, slices.Concat(inputKeys, nodeKeys, loadKeys, []string{"moves"}))
 	for _, m := range []struct {
 		keys []string
 		name string
 	}{{inputKeys, "the input"}, {nodeKeys, "a node"}, {loadKeys, "a node's load"}, {[]string{"moves"}, "limits"}} {
-		if near := nearest(key, m.keys); near != "" {
+		if slices.Contains(m.keys, near) {
 			return fmt.Sprintf("%q of %s", near, m.name)
 		}
 	}

@@ -80,6 +80,10 @@ func parseJSON(data []byte) (any, error) {
 		return nil, fmt.Errorf("the input is not good JSON: %w", odd)
 	}
 	before := data[:min(int(d.InputOffset()), len(data))]
+	closes := len(before) < len(data) && (data[len(before)] == '}' || data[len(before)] == ']')
+	if closes && bytes.HasSuffix(bytes.TrimSpace(before), []byte(",")) {
+		err = errors.New("leave out the comma before it")
+	}
 	line := 1 + bytes.Count(before, []byte("\n"))
 	return nil, fmt.Errorf("the input is not good JSON: line %d, column %d: %w",
 		line, 1+utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:]), err)

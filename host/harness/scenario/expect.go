@@ -86,6 +86,10 @@ var expectations = []expectation{
 	{"fuel_at_most", anyOp, (*parser).fuel},
 }
 
+func isExpectation(key string) bool {
+	return slices.ContainsFunc(expectations, func(e expectation) bool { return e.key == key })
+}
+
 // Expectations returns the keys that the table expect of a step may have.
 func Expectations(op Op) []string {
 	var keys []string

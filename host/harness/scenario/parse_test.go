@@ -45,6 +45,8 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 	for _, tc := range []struct{ old, new, want string }{
 		// The file.
 		{`first = 1`, `first = `, `x.toml:2:9: not TOML: `},
+		{`expect = { moves = [[1, "c"]] }`, `moves = []`, `moves: unknown key: it belongs in the table expect`},
+		{`expect = { moves = [[1, "c"]] }`, "[scenario.expect]\nseed = 1", `it belongs before the table expect`},
 		{`first = 1`, `fist = 1`, `x.toml:2:1: fist: unknown key: did you mean "first"?`},
 		{`first = 1`, `op = "play"`,
 			`x.toml:2:1: op: unknown key: before [[scenario]] stands what the scenarios of a file have in common`},

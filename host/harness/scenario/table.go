@@ -59,7 +59,13 @@ func (p *parser) unknown(t *table, key string, known []string, otherwise string)
 
 func (p *parser) unknownKeys(t *table, known []string) {
 	for _, key := range slices.Sorted(maps.Keys(t.m)) {
-		if !slices.Contains(known, key) {
+		switch {
+		case slices.Contains(known, key):
+		case slices.Contains(known, "expect") && isExpectation(key):
+			p.unknown(t, key, nil, "it belongs in the table expect")
+		case strings.HasSuffix(t.path, "expect") && (key == "op" || key == "events" || slices.Contains(inputKeys, key)):
+			p.unknown(t, key, nil, "it belongs before the table expect")
+		default:
 			p.unknown(t, key, known, "known here are "+strings.Join(known, ", "))
 		}
 	}
