@@ -117,7 +117,7 @@ func TestAFollowerTellsOfTheLeadersEnd(t *testing.T) {
 	assert.Equal(t, []string{
 		"Node b is the leader now.",
 		"Node a is lost.",
-		"301 shards of cart have no home on a any more.",
+		"301 shards of cart have lost their home on a.",
 		"301 shards of cart have gone from a to b and c.",
 	}, f.news())
 
@@ -132,6 +132,16 @@ func TestAFollowerTellsOfTheLeadersEnd(t *testing.T) {
 	assert.Equal(t, []Share{{"b", 0}, {"c", 0}}, e.Decision.Before)
 	assert.EqualValues(t, "b", e.Decision.Leader)
 	assert.Contains(t, e.Decision.Record, "sha256:02")
+}
+
+func TestOnlyANodeThatHasDrainedToTheEndIsNotLost(t *testing.T) {
+	f := threeNodes(t, "", 1)
+	for name, want := range map[string]string{"a": "Node a is lost.", "b": "Node b has left."} {
+		drain := &protocol.SetDrain{Member: member(name), On: true}
+		f.apply(protocol.Entry{Kind: protocol.KindSetDrain, SetDrain: drain})
+		f.lose(name)
+		assert.Contains(t, f.news(), want)
+	}
 }
 
 func TestShardsWithStateWaitAndReturn(t *testing.T) {
@@ -157,7 +167,7 @@ func TestAMoveThatIsCutShortHasNotArrived(t *testing.T) {
 	f.planTwoMoves()
 	f.complete(0)
 	f.lose("a")
-	want := []string{"Shard 0 of cart has moved from a to b.", "Shard 1 of cart has no home on a any more."}
+	want := []string{"Shard 0 of cart has moved from a to b.", "Shard 1 of cart has lost its home on a."}
 	assert.Equal(t, want, f.news()[2:])
 	assert.Empty(t, f.types["cart"].plans)
 }

@@ -76,7 +76,7 @@ func (n *Narrator) tell(e Event) {
 func (n *Narrator) tellEntry(e *protocol.Entry, r coordinator.Result) {
 	n.tellLeader(e)
 	if r.Members {
-		n.tellMember(e)
+		n.tellMember(e, r)
 		n.members = n.State().Members()
 	}
 	n.tellCluster(e)
@@ -106,7 +106,7 @@ func (n *Narrator) tellLeader(e *protocol.Entry) {
 	}
 }
 
-func (n *Narrator) tellMember(e *protocol.Entry) {
+func (n *Narrator) tellMember(e *protocol.Entry, r coordinator.Result) {
 	switch e.Kind {
 	case protocol.KindRegister:
 		who := e.Register.Member
@@ -114,8 +114,14 @@ func (n *Narrator) tellMember(e *protocol.Entry) {
 			n.tell(ofNode(NodeJoined, who, "Node %s has joined.", ""))
 		}
 	case protocol.KindDeregister:
-		if len(e.Deregister.Types) == 0 {
-			n.tell(departure(e.Deregister, n.leaseTTL()))
+		d := e.Deregister
+		drains := func(m protocol.MemberRecord) bool { return m.Member == d.Member && m.Draining }
+		switch {
+		case len(d.Types) > 0:
+		case len(r.Touched) == 0 && slices.ContainsFunc(n.members, drains): // an orderly end lets the lease lapse, too
+			n.tell(ofNode(NodeLeft, d.Member, "Node %s has left.", "It has drained, and serves nothing any more."))
+		default:
+			n.tell(departure(d, n.leaseTTL()))
 		}
 	case protocol.KindSetDrain:
 		if who := e.SetDrain.Member; e.SetDrain.On {

@@ -100,9 +100,9 @@ func shadowChange(t sharding.TypeName, v coordinator.ShadowView) Event {
 }
 
 func whatShardsDo(e *Event) string {
-	who, have, are := fmt.Sprintf("%d shards of %s", e.Count, e.Type), "have", "are"
+	who, have, are, their := fmt.Sprintf("%d shards of %s", e.Count, e.Type), "have", "are", "their"
 	if e.Count == 1 {
-		who, have, are = fmt.Sprintf("Shard %d of %s", e.Shards[0].Shard, e.Type), "has", "is"
+		who, have, are, their = fmt.Sprintf("Shard %d of %s", e.Shards[0].Shard, e.Type), "has", "is", "its"
 	}
 	var from, to []string
 	for _, f := range e.Flows {
@@ -127,7 +127,7 @@ func whatShardsDo(e *Event) string {
 	case ShardsFenced:
 		return fmt.Sprintf("%s %s taken away%s.", who, are, way)
 	}
-	return fmt.Sprintf("%s %s no home%s any more.", who, have, nodes(" on ", from))
+	return fmt.Sprintf("%s %s lost %s home%s.", who, have, their, nodes(" on ", from))
 }
 
 func whyShardsDo(e *Event, cause protocol.Cause) string {
