@@ -1,5 +1,5 @@
 # Everything here needs Go and make alone; race, and wasmtime in bench, need a C compiler too, and lint downloads its
-# tool.
+# tool. The targets of the dashboard say what they need.
 
 GO      ?= go
 # How much each long target does.
@@ -12,7 +12,7 @@ LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	nightly soak state failover
+	nightly soak state failover ui ui-test
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -94,6 +94,18 @@ wasm: ## rebuild the built-in strategies (pinned toolchain), their checksums and
 verify-wasm: ## rebuild strategies and examples elsewhere and compare, those whose toolchain is here
 	strategies/build.sh verify
 	plugins-examples/build.sh verify
+
+WEB := internal/ui/web
+
+$(WEB)/node_modules: $(WEB)/package-lock.json
+	cd $(WEB) && npm ci --ignore-scripts --no-audit --no-fund
+
+ui: $(WEB)/node_modules ## type-check, lint and rebuild the dashboard (needs Node.js 20)
+	cd $(WEB) && npm run -s check && npm run -s build
+
+ui-test: ui ## the dashboard in a browser, over real nodes (needs Chromium and curl too)
+	$(MAKE) build
+	cd $(WEB) && npm test
 
 check: ## what CI checks besides tests: format, vet, import rules, checksums, clean tree
 	@scripts/check.sh

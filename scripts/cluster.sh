@@ -69,6 +69,7 @@ for i in 0 1 2; do
   echo "node $name: pid $!, http://127.0.0.1:$((port + i)), log ${data}data-$name/node.log"
 done
 
+echo "the dashboard, on any of them: http://127.0.0.1:$port/ui"
 if ((port != 8080)); then echo "for drover in another terminal: export DROVER_ADDRESS=127.0.0.1:$port"; fi
 flags_of 3 d
 echo "a fourth node:"

@@ -25,7 +25,7 @@ func TestTokens(t *testing.T) {
 	both := func(c *config.HTTP) { c.AdminToken, c.ReadToken = adminToken, readToken }
 	onlyAdmin := func(c *config.HTTP) { c.AdminToken = adminToken }
 	onlyRead := func(c *config.HTTP) { c.ReadToken = readToken }
-	public := []string{"GET /healthz", "GET /readyz", "GET /openapi.json"}
+	public := []string{"GET /healthz", "GET /readyz", "GET /openapi.json", "GET /ui", "GET /ui/{file}"}
 	for _, route := range append(httpapi.Routes(), "GET /nope") {
 		method, path, _ := strings.Cut(route, " ")
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)

@@ -93,7 +93,7 @@ var (
 )
 
 // routes is the API. It is not changed after start.
-var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes, backupRoutes, watchRoutes)
+var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes, backupRoutes, watchRoutes, uiRoutes)
 
 var baseRoutes = []route{
 	{

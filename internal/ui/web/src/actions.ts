@@ -1,0 +1,118 @@
+// What an operator can do from the page, and what each deed will bring about.
+
+import { url } from "./api";
+import type { Cluster, ClusterNode } from "./cluster";
+import type { Shadow, ShardedType, Strategy } from "./views";
+import { count, figure, list } from "./words";
+
+export interface Action {
+  verb: string;
+  title: string;
+  effects: string[];
+  path: string;
+  body?: { digest: string };
+}
+
+function stateOnMove({ name, persistence }: ShardedType): string {
+  switch (persistence) {
+    case "memory":
+      return `Entities of ${name} live in memory: those that move lose their state.`;
+    case "postgres":
+      return `Entities of ${name} find their state in PostgreSQL.`;
+    case "embedded":
+      return `A shard of ${name} is served only where its stored state is, so nothing is lost.`;
+  }
+  return `This node does not know whether entities of ${name} keep their state when they move.`;
+}
+
+export function pause(paused: boolean): Action {
+  if (paused) {
+    const effects = ["Strategies may move shards again from their next pass on."];
+    return { verb: "Resume", title: "Resume rebalancing", effects, path: "cluster/resume" };
+  }
+  const effects = [
+    "No strategy moves a shard until you resume.",
+    "Shards without a home still get one. Drains, pins and moves by hand go on.",
+  ];
+  return { verb: "Pause", title: "Pause rebalancing", effects, path: "cluster/pause" };
+}
+
+export function drain(c: Cluster, { name, state, shards }: ClusterNode): Action {
+  const path = url`cluster/drain?node=${name}`;
+  if (state === "draining") {
+    const effects = [`Node ${name} may get shards again.`];
+    return { verb: "End drain", title: `End drain of node ${name}`, effects, path: `${path}&on=false` };
+  }
+  const others = c.nodes.filter((node) => node.state === "up" && node.name !== name).map((node) => node.name);
+  const effects = [
+    others.length
+      ? `Node ${name} hands over its ${count(shards, "shard")}. That leaves ${list(others)} to take them.`
+      : `No other node is up to take its ${count(shards, "shard")}, and shards without a home will get none.`,
+    "It keeps running, and gets no shards until you end the drain.",
+    ...c.overview.types.map(stateOnMove),
+  ];
+  return { verb: "Drain", title: `Drain node ${name}`, effects, path };
+}
+
+export function move(type: ShardedType, shard: number, from: string, to: string): Action {
+  return {
+    verb: "Move",
+    title: `Move shard ${shard} of ${type.name} to ${to}`,
+    effects: [
+      `Its entities stop on ${from}, and their messages follow them to ${to}.`,
+      stateOnMove(type),
+      "The strategy may move it again. A pin prevents that.",
+    ],
+    path: url`cluster/shards/${type.name}/${shard}/move?node=${to}`,
+  };
+}
+
+export function pin(type: ShardedType, shard: number, from: string, to: string): Action {
+  const moves = from && from !== to ? [`The shard moves from ${from} to ${to}.`, stateOnMove(type)] : [];
+  return {
+    verb: "Pin",
+    title: `Pin shard ${shard} of ${type.name} to ${to}`,
+    effects: [...moves, `No strategy moves it away from ${to} until you unpin it.`],
+    path: url`cluster/shards/${type.name}/${shard}/pin?node=${to}`,
+  };
+}
+
+export function unpin(type: ShardedType, shard: number): Action {
+  return {
+    verb: "Unpin",
+    title: `Unpin shard ${shard} of ${type.name}`,
+    effects: ["The shard stays where it is, and the strategy may move it again."],
+    path: url`cluster/shards/${type.name}/${shard}/pin`,
+  };
+}
+
+// The digests make the cluster refuse if somebody has changed the strategy since the operator read the effects.
+
+export function promote(active: Strategy, shadow: Shadow): Action {
+  const moves = shadow.last?.op === "rebalance" ? shadow.last.counts.shadow : 0;
+  return {
+    verb: "Promote",
+    title: `Promote the shadow of ${active.type}`,
+    effects: [
+      `${shadow.source} decides from now on, in place of ${active.source}.`,
+      `It has answered ${figure(shadow.differed)} of ${count(shadow.compared, "question")} differently.`,
+      ...(moves ? [`When they last differed, it asked for ${count(moves, "move")}.`] : []),
+      ...(shadow.failures ? [`It has failed ${count(shadow.failures, "time")}.`] : []),
+    ],
+    path: url`cluster/strategies/${active.type}/promote`,
+    body: { digest: shadow.digest },
+  };
+}
+
+export function rollBack(active: Strategy): Action {
+  return {
+    verb: "Roll back",
+    title: `Roll back the strategy of ${active.type}`,
+    effects: [
+      `${active.previous?.source} decides again, with the configuration and the limits that it had. It may move shards.`,
+      `To return to ${active.source} you have to swap it in again.`,
+    ],
+    path: url`cluster/strategies/${active.type}/rollback`,
+    body: active.digest ? { digest: active.digest } : undefined,
+  };
+}

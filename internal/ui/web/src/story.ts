@@ -1,0 +1,173 @@
+// Sums up how the cluster is, in the words that one would say to a colleague who comes in.
+
+import { type Cluster, type ClusterNode, serves, unbroken } from "./cluster";
+import type { ClusterEvent, Flow } from "./views";
+import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
+
+const NEWS_FOR = 10 * 60_000;
+
+export interface Notice {
+  tone: "good" | "busy" | "warn" | "bad";
+  title: string;
+  lines: string[];
+  command?: string;
+  decision?: ClusterEvent;
+}
+
+export function addFlows(events: { flows?: Flow[] }[]): Flow[] {
+  const ways = new Map<string, Flow>();
+  for (const flow of events.flatMap((e) => e.flows ?? [])) {
+    const key = JSON.stringify([flow.from, flow.to]);
+    ways.set(key, { ...flow, count: flow.count + (ways.get(key)?.count ?? 0) });
+  }
+  return [...ways.values()].sort((a, b) => byName(a.from, b.from) || byName(a.to, b.to));
+}
+
+/** heirs says where the shards of a node have gone that is lost or has left. */
+export function heirs(events: ClusterEvent[], node: ClusterNode, type?: string) {
+  const end = node.loss ?? node.farewell;
+  const before = node.farewell && events.findLast((e) => e !== end && e.node === node.name);
+  const start = before?.kind === "drain_begun" ? before : end;
+  const its = (flow: Flow) => flow.from === node.name && !!flow.to;
+  const since = start ? events.slice(events.indexOf(start)) : [];
+  const concerned = since.filter((e) => (!type || e.type === type) && e.flows?.some(its));
+  const arrivals = concerned.filter((e) => e.kind === "shards_homed" || e.kind === "shards_moved");
+  return { decisions: concerned.filter((e) => e.decision), flows: addFlows(arrivals).filter(its) };
+}
+
+/** succession names the next leader if the node led until shortly before its loss. */
+function succession(events: ClusterEvent[], loss: ClusterEvent): string {
+  const [former, next] = events
+    .slice(0, events.indexOf(loss))
+    .filter((e) => e.kind === "leader_elected")
+    .slice(-2);
+  const led = next && former?.node === loss.node && Date.parse(loss.time) - Date.parse(next.time) < 60_000;
+  return led && next.node !== loss.node ? `It was the leader, and ${next.node} has taken over.` : "";
+}
+
+function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): string {
+  const total = sum(flows.map((flow) => flow.count));
+  const where = list(flows.map((flow) => `${flow.to} (${figure(flow.count)})`));
+  const strategies = [...new Set(decisions.flatMap((e) => e.decision?.strategy ?? []))];
+  const why = strategies.length ? `, chosen by ${list(strategies)}.` : `. ${decisions[0]?.why ?? ""}`;
+  const anew = c.overview.types.filter((t) => t.persistence === "memory" && decisions.some((e) => e.type === t.name));
+  const state = anew.length ? ` Entities of ${list(anew.map((t) => t.name))} live in memory, so they begin anew.` : "";
+  return `${count(total, "shard has", "shards have")} gone to ${where}${why}${state}`;
+}
+
+function absence(c: Cluster, node: ClusterNode): Notice {
+  if (!node.loss) {
+    const line = node.shards
+      ? `It keeps its ${count(node.shards, "shard")} until a leader sees its lease run out, for it may still serve.`
+      : "It serves no shards.";
+    return { tone: "bad", title: `Node ${node.name} does not answer.`, lines: [line] };
+  }
+  const { decisions, flows } = heirs(c.events, node);
+  const lines = [`${node.loss.why} ${succession(c.events, node.loss)}`];
+  if (flows.length) lines.push(inheritance(c, decisions, flows));
+  return {
+    tone: "bad",
+    title: `Node ${node.name} was lost at ${clock(node.loss.time)}.`,
+    lines,
+    decision: decisions[0],
+  };
+}
+
+/** farewells are no trouble, so they are news only for a while. */
+function farewells(c: Cluster): Notice[] {
+  return c.nodes.flatMap((node): Notice[] => {
+    if (!node.farewell || Date.now() - Date.parse(node.farewell.time) > NEWS_FOR) return [];
+    const { decisions, flows } = heirs(c.events, node);
+    const lines = ["It was told to end, and has done so in good order."];
+    if (flows.length) lines.push(inheritance(c, decisions, flows));
+    return [
+      {
+        tone: "busy",
+        title: `Node ${node.name} left at ${clock(node.farewell.time)}.`,
+        lines,
+        decision: decisions[0],
+      },
+    ];
+  });
+}
+
+/** waits counts the shards that wait for each node. The map has those of the type that is shown, events the rest. */
+function waits({ map, events }: Cluster): Notice[] {
+  const waiting = new Map<string, number>();
+  const add = (node: string, n: number) => waiting.set(node, (waiting.get(node) ?? 0) + n);
+  for (const e of unbroken(events)) {
+    if (e.kind === "node_joined" || e.kind === "drain_ended") waiting.delete(e.node ?? "");
+    if (e.kind === "store_given_up") waiting.clear();
+    if (e.kind !== "shards_waiting" || e.type === map?.type) continue;
+    for (const flow of e.flows ?? []) add(flow.from, flow.count);
+  }
+  for (const shard of map?.waiting ?? []) add(map?.nodes[map.homes[shard] ?? -1] ?? "", 1);
+
+  return [...waiting].map(([node, n]) => ({
+    tone: "warn",
+    title: `${count(n, "shard waits", "shards wait")} for node ${node}.`,
+    lines: [
+      `The stored state is on the disk of ${node}, and no standby can take over. Another home would begin empty.`,
+      `Start ${node} again, and all goes on. If its disk is lost for good, “drover shard recover” gives the state up.`,
+    ],
+  }));
+}
+
+function troubles(c: Cluster): Notice[] {
+  const notices: Notice[] = [];
+  const warnings = c.members?.warnings.map(sentence) ?? [];
+  const led = c.nodes.some((node) => node.leader);
+  if (!led) {
+    const lines = ["No shard moves or gets a home until a majority of the voters has elected one.", ...warnings];
+    notices.push({ tone: "bad", title: `Node ${c.overview.node} hears of no leader.`, lines });
+  }
+  notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
+
+  for (const { type, state, source, lastFailure } of c.strategies.data?.strategies ?? []) {
+    if (state === "reverted") {
+      const line = `${lastFailure?.source} has given no decision too often, so ${source} is in force again.`;
+      notices.push({ tone: "warn", title: `A strategy of ${type} has failed.`, lines: [shortDigests(line)] });
+    } else if (state === "missing") {
+      const lines = ["The leader cannot get its module. A hash gives homes, and nothing moves."];
+      notices.push({ tone: "warn", title: `The strategy of ${type} is missing.`, lines });
+    }
+  }
+  if (led && warnings.length)
+    notices.push({ tone: "warn", title: "Something holds the cluster up.", lines: warnings });
+  if (c.members?.paused) {
+    notices.push({ tone: "busy", title: "Rebalancing is paused.", lines: ["No strategy moves a shard."] });
+  }
+  for (const { name, shards } of c.nodes.filter((node) => node.state === "draining")) {
+    const lines = [`It has ${count(shards, "shard")} left, and gets no new ones.`];
+    notices.push({ tone: "busy", title: `Node ${name} drains.`, lines });
+  }
+  return notices;
+}
+
+function calm({ nodes, type, map }: Cluster): Notice {
+  const shards = sum(nodes.map((node) => node.shards));
+  if (!type)
+    return { tone: "good", title: "The cluster has no sharded type.", lines: ["Add a [[type]] to node.toml."] };
+  if (shards === 0 && map?.homes.every((home) => home < 0)) {
+    const entities = `${new URL("entities", location.href)}/counter/user-[1-1000]`;
+    return {
+      tone: "good",
+      title: "The cluster is ready.",
+      lines: ["A shard gets its home with its first message. Send some, and watch."],
+      command: type.name === "counter" ? `curl -s -XPOST '${entities}' -d '{"add":1}'` : undefined,
+    };
+  }
+  const up = count(nodes.filter(serves).length, "node serves", "nodes serve");
+  const leader = nodes.find((node) => node.leader)?.name;
+  return {
+    tone: "good",
+    title: "All is well.",
+    lines: [`${up} ${count(shards, "shard")}. Node ${leader} is the leader.`],
+  };
+}
+
+/** noticesOf gives the worst news first. */
+export function noticesOf(c: Cluster): Notice[] {
+  const notices = [...troubles(c), ...farewells(c)];
+  return notices.length ? notices : [calm(c)];
+}

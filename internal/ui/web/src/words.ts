@@ -1,0 +1,35 @@
+// Numbers, times and lists for people.
+
+const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const shortNumbers = new Intl.NumberFormat("en", { notation: "compact" });
+const times = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+const lists = new Intl.ListFormat("en-GB");
+
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+export const short = (n: number) => shortNumbers.format(n);
+export const figure = (n?: number | null) => (n == null ? "–" : numbers.format(n).replaceAll(",", "\u202f"));
+export const count = (n: number, one: string, many = `${one}s`) => `${figure(n)} ${n === 1 ? one : many}`;
+export const micros = (n: number) => (n < 1000 ? `${n} µs` : `${figure(n / 1000)} ms`);
+export const sum = (all: number[]) => all.reduce((a, b) => a + b, 0);
+export const shortDigests = (text: string) => text.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}/g, "$1…");
+
+export function list(names: string[]): string {
+  return lists.format(names.length > 6 ? [...names.slice(0, 5), `${names.length - 5} others`] : names);
+}
+
+/** sentence makes one of a node's remark, which begins in lower case. */
+export function sentence(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1) + (/(^|[.?!])$/.test(text) ? "" : ".");
+}
+
+export function clock(time: string): string {
+  const at = new Date(time);
+  const today = at.toDateString() === new Date().toDateString();
+  return today ? times.format(at) : `${days.format(at)} ${times.format(at)}`;
+}
+
+export function bytes(n: number): string {
+  const power = Math.min(Math.floor(Math.log2(Math.max(n, 1)) / 10), 4);
+  return `${figure(n / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
