@@ -33,7 +33,7 @@ func newFollower(t *testing.T) *follower {
 func threeNodes(t *testing.T, persistence string, shards int) *follower {
 	f := newFollower(t)
 	f.apply(protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
-		ClusterID: sharding.Incarnation{7}, Label: "test", Settings: protocol.Settings{LeaseTTL: 5000}, Version: 2,
+		ClusterID: sharding.Incarnation{7}, Label: "test", Settings: protocol.Settings{LeaseTTL: 5000}, Version: 3,
 	}})
 	for _, name := range []string{"a", "b", "c"} {
 		f.register(name, persistence)
@@ -56,7 +56,7 @@ func (f *follower) apply(e protocol.Entry) {
 func (f *follower) register(name, persistence string) {
 	f.apply(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
 		Member:  member(name),
-		Info:    protocol.NodeInfo{MinWire: 1, MaxWire: 2, Store: member(name).Incarnation},
+		Info:    protocol.NodeInfo{MinWire: 1, MaxWire: 3, Store: member(name).Incarnation},
 		Regions: []protocol.RegionInfo{{Type: "cart", NumShards: 1000, Hosts: true, Persistence: persistence}},
 	}})
 }
@@ -170,6 +170,14 @@ func TestAMoveThatIsCutShortHasNotArrived(t *testing.T) {
 	want := []string{"Shard 0 of cart has moved from a to b.", "Shard 1 of cart has lost its home on a."}
 	assert.Equal(t, want, f.news()[2:])
 	assert.Empty(t, f.types["cart"].plans)
+}
+
+func TestAMoveOfStateIsGivenUp(t *testing.T) {
+	f := threeNodes(t, protocol.PersistEmbedded, 2)
+	f.planTwoMoves()
+	abort := &protocol.AbortMove{Type: "cart", Shard: 1, Task: f.State().Index()}
+	f.apply(protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: abort})
+	assert.Equal(t, []string{"2 shards of cart are moving from a to b.", "Shard 1 of cart is staying on a."}, f.news())
 }
 
 func TestTheLastFailureNamesTheStrategyThatFailed(t *testing.T) {

@@ -101,7 +101,7 @@ func (p *places) change(x coordinator.Explanation, index uint64) (Kind, Step) {
 
 // underWay is also true of a shard that is still served while its state is copied.
 func underWay(r protocol.ShardRecord) bool {
-	return r.State == protocol.Moving || r.State == protocol.Homed && !r.Target.IsZero()
+	return r.Shown() == protocol.Moving
 }
 
 // follow takes note of where a shard is now. If that ends the last move of a plan, it gives the plan's event.

@@ -45,7 +45,10 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID) {
 		if kind == "" {
 			continue
 		}
-		i := slices.IndexFunc(groups, func(g group) bool { return g.Kind == kind })
+		if kind == ShardsHomed {
+			x.Decision.Cause = causeOfHome(x.Decision.Cause, step)
+		}
+		i := slices.IndexFunc(groups, func(g group) bool { return g.Kind == kind && g.decision == x.Decision })
 		if i < 0 {
 			i, groups = len(groups), append(groups, group{Event{Kind: kind, Type: p.name}, x.Decision})
 		}
@@ -62,6 +65,20 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID) {
 		g.Text, g.Why = whatShardsDo(&g.Event), whyShardsDo(&g.Event, g.decision.Cause)
 		n.tell(g.Event)
 	}
+}
+
+// causeOfHome says why a shard has got its home. The state keeps one cause an entry. If an entry ends a home and gives
+// the next one at once, that cause is of the end, and the next home is where a copy of the shard's state was.
+func causeOfHome(kept protocol.Cause, s Step) protocol.Cause {
+	switch kept {
+	case protocol.CauseLapsed, protocol.CauseStopped, protocol.CauseSuperseded, protocol.CauseTimeout,
+		protocol.CauseAborted:
+		if s.From == s.To {
+			return protocol.CauseStore
+		}
+		return protocol.CauseStandby
+	}
+	return kept
 }
 
 func (n *Narrator) decision(t sharding.TypeName, d protocol.Decision, before []Share) *Decision {

@@ -23,7 +23,7 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseDrain:      "The home drains.",
 	protocol.CauseRebalance:  "The cluster rebalances.",
 	protocol.CauseStore:      "The stored state is there.",
-	"standby":                "The standby has a whole copy of the state, and has taken over.",
+	protocol.CauseStandby:    "The standby has a whole copy of the state, and has taken over.",
 	protocol.CauseStopped:    "The node has stopped serving.",
 	protocol.CauseLapsed:     "The node's lease has run out.",
 	protocol.CauseSuperseded: "The node was started anew.",

@@ -20,7 +20,7 @@ function stateOnMove({ name, persistence }: ShardedType): string {
     case "postgres":
       return `Entities of ${name} find their state in PostgreSQL.`;
     case "embedded":
-      return `A shard of ${name} is served only where its stored state is, so nothing is lost.`;
+      return `The stored state of ${name} is copied first, while the shard is still served. Nothing is lost.`;
   }
   return `This node does not know whether entities of ${name} keep their state when they move.`;
 }

@@ -37,7 +37,7 @@ function nodesOf(members: Member[], loads: Load[], events: ClusterEvent[]): Clus
       return { ...member, state: "failed", loss: last };
     }
     const orderly = last?.kind === "node_left" || last?.kind === "drain_begun"; // a forgotten node has "left", too
-if (orderly && member.state === "left") return { ...member, farewell: last };
+    if (orderly && member.state === "left") return { ...member, farewell: last };
     return { ...member, load: serves(member) ? loadOf.get(member.name) : undefined };
   });
   return nodes.sort((a, b) => byName(a.name, b.name));

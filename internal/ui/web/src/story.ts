@@ -49,7 +49,9 @@ function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): stri
   const total = sum(flows.map((flow) => flow.count));
   const where = list(flows.map((flow) => `${flow.to} (${figure(flow.count)})`));
   const strategies = [...new Set(decisions.flatMap((e) => e.decision?.strategy ?? []))];
-  const why = strategies.length ? `, chosen by ${list(strategies)}.` : `. ${decisions[0]?.why ?? ""}`;
+  const standbys = decisions.every((e) => e.decision?.cause === "standby");
+  const byRule = standbys ? ", where standbys had all of the stored state." : `. ${decisions[0]?.why ?? ""}`;
+  const why = strategies.length ? `, chosen by ${list(strategies)}.` : byRule;
   const anew = c.overview.types.filter((t) => t.persistence === "memory" && decisions.some((e) => e.type === t.name));
   const state = anew.length ? ` Entities of ${list(anew.map((t) => t.name))} live in memory, so they begin anew.` : "";
   return `${count(total, "shard has", "shards have")} gone to ${where}${why}${state}`;

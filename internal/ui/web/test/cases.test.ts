@@ -86,6 +86,28 @@ test("with stored state, seen from a node without the log", async (t) => {
   });
 });
 
+test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
+  const fleet = fleetOf(t, "type.counter.standby=1", "migration.pause_cpu=100", "migration.pause_latency=0s");
+  const a = await fleet.start("a");
+  const b = await fleet.start("b");
+  await fleet.start("c");
+  await page.goto(`${b.url}/ui`);
+  await visitor.reads("Health and load", /yes.*yes.*yes/);
+  await count(a);
+  await visitor.reads("Node a", /3[34] shards(?!,)/);
+  const covered = () => {
+    const counts = document.querySelector(".field")?.textContent?.match(/\d+(?= standbys)/g) ?? [];
+    return [...counts].reduce((all, n) => all + Number(n), 0) === 100;
+  };
+  await page.waitForFunction(covered, null, { polling: 200 });
+
+  await a.kill();
+  await visitor.reads("Summary", /Node a was lost.*shards have gone to.*where standbys had all of the stored state/);
+  await visitor.reads("Node a", /(?<!standbys?)$/);
+  await page.waitForFunction(covered, null, { polling: 200 });
+  await visitor.looks("standbys");
+});
+
 test("tokens decide who looks and who acts", async (t) => {
   const [read, admin] = ["read-0123456789abcdef", "admin-0123456789abcdef"] as const;
   const a = await fleetOf(t, `http.tokens.read=${read}`, `http.tokens.admin=${admin}`).start("a");

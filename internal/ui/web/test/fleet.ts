@@ -78,7 +78,7 @@ export async function call(node: Running, method: string, path: string, body?: B
 /** count sends to so many counters that each of 100 shards gets a message. */
 export async function count(node: Running) {
   const counters = `${node.url}/entities/counter/user-[1-1000]?mode=tell`;
-  await promisify(execFile)("curl", ["-fsS", "--noproxy", "*", counters, "-d", '{"add":1}']);
+  await promisify(execFile)("curl", ["-fsS", "--parallel", "--noproxy", "*", counters, "-d", '{"add":1}']);
 }
 
 export function swap(node: Running, file: string, query: string) {

@@ -1,4 +1,4 @@
-// The life of a cluster like that of `make cluster`, as the page tells it. Each step goes on from the one before.
+// The life of a cluster with state in memory, as the page tells it. Each step goes on from the one before.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";

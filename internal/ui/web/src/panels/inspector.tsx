@@ -19,9 +19,9 @@ const CAUSES: Record<string, string> = {
   store: "Its stored state is there.",
   standby: "Its standby has taken over.",
   aborted: "Its move was given up.",
-  stopped: "Its home has stopped.",
-  lapsed: "The lease of its home has run out.",
-  superseded: "Its home was started anew.",
+  stopped: "Its last home has stopped.",
+  lapsed: "The lease of its last home has run out.",
+  superseded: "Its last home was started anew.",
   timeout: "Its handoff has taken too long.",
 };
 
