@@ -115,7 +115,7 @@ func (s *Server) decisions(c *call) (err error) {
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > mostDecisions {
 			return &problem.Error{
 				Kind:   problem.BadRequest,
-				Detail: "parameter limit is " + quote(text) + ": want a number from 1 to " + strconv.Itoa(mostDecisions),
+				Detail: "parameter limit is " + quote(text) + ": want 1 to " + strconv.Itoa(mostDecisions),
 			}
 		}
 	}

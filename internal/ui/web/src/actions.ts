@@ -109,7 +109,7 @@ export function rollBack(active: Strategy): Action {
     verb: "Roll back",
     title: `Roll back the strategy of ${active.type}`,
     effects: [
-      `${active.previous?.source} decides again, with the configuration and the limits that it had. It may move shards.`,
+      `${active.previous?.source} decides again, with its configuration and its limits. It may move shards.`,
       `To return to ${active.source} you have to swap it in again.`,
     ],
     path: url`cluster/strategies/${active.type}/rollback`,

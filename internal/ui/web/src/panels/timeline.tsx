@@ -37,7 +37,8 @@ function titleOf(chapter: Chapter): string {
   if (kind !== "shards_moving") return `${text} (${chapter.length} times)`;
   const [, end] = chapter;
   if (chapter.length === 2 && end?.kind === "shards_moved" && end.count === shards(kind)) return end.text;
-  return `${count(shards(kind), "shard")} of ${type} ${shards("shards_moved") < shards(kind) ? "set out" : "have moved"}.`;
+  const deed = shards("shards_moved") < shards(kind) ? "set out" : "moved";
+  return `${count(shards(kind), "shard")} of ${type} have ${deed}.`;
 }
 
 export function EventLink({ event, text = event.text }: { event: ClusterEvent; text?: string }) {
