@@ -76,8 +76,9 @@ func newPantry(t *testing.T, database string, names ...string) *pantry {
 		p.start(c)
 		p.settled()
 	}
+	first := api{p.all()[0].Node}
 	for i, name := range names {
-		require.NoError(t, api{p.all()[0].Node}.MoveShard(t.Context(), "jar", sharding.ShardID(i), sharding.NodeID(name)))
+		require.NoError(t, first.MoveShard(t.Context(), "jar", sharding.ShardID(i), sharding.NodeID(name)))
 	}
 	return p
 }
@@ -183,7 +184,7 @@ func TestBackupAndRestore(t *testing.T) {
 		p := newPantry(t, "", "a", "b")
 		file = p.stock()
 		require.ErrorContains(t, p.restore(file), "the cluster is not empty")
-		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})), "has 5 shards in the backup")
+		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})), "has 5 shards")
 		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "pot", Shards: 4})), `the type "pot"`)
 		_, err := p.backUp()
 		require.NoError(t, err, "the refusals have sealed nothing")
