@@ -64,6 +64,11 @@ func admit(wasm []byte, l Limits) (*wasmbin.Module, []Finding) {
 		return nil, []Finding{notWasm(wasm)}
 	}
 	outline := wasmbin.OutlineOf(wasm)
+	if outline.Unlinked && !slices.Contains(outline.Exports, "memory") {
+		f := finding(RuleExportABI, "this is an object file, which is not linked yet")
+		f.Fix = "build it without -c, so that the compiler links it"
+		return nil, []Finding{f}
+	}
 	m, findings := judge(wasm, l, outline)
 	var imports []wasmbin.Import
 	if m != nil {

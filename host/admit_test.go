@@ -60,6 +60,7 @@ var byHand = []struct {
 	{"text after a comment", []byte(";; a strategy\n(module)"), host.RuleNotWasm, "text format"},
 	{"a packed file", []byte("\x1f\x8b\x08\x00"), host.RuleNotWasm, "gzip"},
 	{"an ELF file", []byte("\x7fELF\x02\x01\x01"), host.RuleNotWasm, "7f 45 4c 46"},
+	{"an object file", header(section(0, []byte("\x07linking\x02"))), host.RuleExportABI, "not linked"},
 	{"a component", []byte("\x00asm\x0d\x00\x01\x00"), host.RuleComponent, "component"},
 	{"another version", []byte("\x00asm\x02\x00\x00\x00"), host.RuleMalformed, "version"},
 	{"a section past the end", header([]byte{1, 100, 0}), host.RuleMalformed, "past the end"},

@@ -80,7 +80,7 @@ func (d *decoder) module() {
 		id := d.byte()
 		size := d.u32()
 		if uint64(size) > uint64(d.left()) {
-			d.failAt(start, RuleMalformed, "section %d of %d bytes is past the end", id, size)
+			d.failAt(start, RuleMalformed, "section %d of %d bytes is past the end: the file is cut", id, size)
 			return
 		}
 		switch {

@@ -6,6 +6,8 @@ type Outline struct {
 	Exports []string // names
 	// Producers are the languages and tools that the module says it was made by.
 	Producers []string
+	// Unlinked tells that it is an object file, which a linker has yet to make a module of.
+	Unlinked bool
 	// Complete tells whether all sections were found.
 	Complete bool
 }
@@ -38,7 +40,9 @@ func OutlineOf(wasm []byte) (o Outline) {
 				s.u32()
 			}
 		case sectionCustom:
-			if s.name() != "producers" {
+			name := s.name()
+			o.Unlinked = o.Unlinked || name == "linking"
+			if name != "producers" {
 				continue
 			}
 			for range s.count(2) {
