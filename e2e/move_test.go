@@ -119,7 +119,7 @@ var moveSteps = map[string]func(source, target *node) (reached func()){
 	},
 	"copying": func(source, _ *node) func() { return source.awaitCopying },
 	"in the set": func(source, _ *node) func() {
-		return source.slowly("the handoff begins", func(phase string) bool { return phase == "switching" || phase == "" })
+		return source.slowly("the handoff begins", func(p string) bool { return p == "switching" || p == "" })
 	},
 	"switched": func(source, _ *node) func() {
 		return source.slowly("the target owns it", func(phase string) bool { return phase == "" })
@@ -174,7 +174,8 @@ func TestMovesThroughKills(t *testing.T) {
 		victim.start()
 		victim.awaitReady()
 		owner, why := a.awaitRest()
-		t.Logf("%s to %s, %s; %s is killed: %s has it (%s)", source.name, target.name, step, victim.name, owner.name, why)
+		t.Logf("%s to %s, %s; %s is killed: %s has it (%s)", source.name, target.name, step, victim.name,
+			owner.name, why)
 	}
 	l.progress(some())
 	l.end()
@@ -213,7 +214,7 @@ func TestDrainAndLeaveMoveState(t *testing.T) {
 	l.progress(100)
 	require.NoError(t, a.command("cluster", "drain", drained.name, "--wait", "2m"))
 	a.awaitWithout(drained)
-	require.NoError(t, leaves.command("cluster", "leave"))
+	require.NoError(t, leaves.command("cluster", "leave", "--wait"))
 	require.Zero(t, leaves.awaitEnd())
 	require.NoError(t, os.RemoveAll(leaves.data()))
 	a.awaitShards("all is on one node", func(s shardRow) bool { return s.State == "homed" && s.Node == a.name })

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var former = flag.String("e2e.former", "", "a drover whose state stays where it is; default: this tree, held at version 2")
+var former = flag.String("e2e.former", "", "a drover that reads version 2; default: this tree, held at that")
 
 // A cluster whose state could not move is upgraded node by node under load. Once the version is active, its shards
 // get standbys, and outlive a node.
@@ -36,7 +36,7 @@ func TestUpgradeWithState(t *testing.T) {
 		n.set = append(n.set, "type.counter.standby=1", "type.kv.standby=1")
 		n.install(drover)
 	}
-	eventually(t, "the version is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	a.awaitStandbys()
 	a.kill()
 	c.nodes[1].awaitWithout(a)
@@ -61,7 +61,7 @@ func TestReleasedState(t *testing.T) {
 			n.start()
 			n.awaitReady()
 		}
-		eventually(t, "the newest version is active", func() error { return a.command("cluster", "upgrade", "--activate") })
+		eventually(t, "the version is active", func() error { return a.command("cluster", "upgrade", "--activate") })
 		require.NoError(t, a.command("cluster", "drain", "a"))
 		b.awaitWithout(a)
 		for i := range 200 {

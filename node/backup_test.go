@@ -78,7 +78,8 @@ func newPantry(t *testing.T, database string, names ...string) *pantry {
 	}
 	first := api{p.all()[0].Node}
 	for i, name := range names {
-		require.NoError(t, first.MoveShard(t.Context(), "jar", sharding.ShardID(i), sharding.NodeID(name)))
+		require.NoError(t, first.MoveShard(t.Context(), "jar", sharding.ShardID(i),
+			sharding.NodeID(name)))
 	}
 	return p
 }
@@ -184,7 +185,8 @@ func TestBackupAndRestore(t *testing.T) {
 		p := newPantry(t, "", "a", "b")
 		file = p.stock()
 		require.ErrorContains(t, p.restore(file), "the cluster is not empty")
-		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})), "has 5 shards")
+		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})),
+			"has 5 shards")
 		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "pot", Shards: 4})), `the type "pot"`)
 		_, err := p.backUp()
 		require.NoError(t, err, "the refusals have sealed nothing")

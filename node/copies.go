@@ -47,7 +47,8 @@ func (n *Node) frameOfCopy(from sharding.Member, frame []byte) {
 	if err := n.copies.Handle(from, frame); err != nil {
 		n.data.Counters().BadFrames.Add(1)
 		if ok, hidden := n.badFrames.Pass(string(from.Node)); ok {
-			n.log.Warn("a frame of a copy cannot be read: it is dropped", "from", from, "error", err, "repeated", hidden)
+			n.log.Warn("a frame of a copy cannot be read: it is dropped",
+				"from", from, "error", err, "repeated", hidden)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (n *Node) awaitDone(ctx context.Context, answer []byte) error {
 	index := binary.BigEndian.Uint64(answer)
 	for old := n.done.Load(); old < index && !n.done.CompareAndSwap(old, index); old = n.done.Load() {
 	}
-	if n.plane == nil {
+	if n.plane == nil || n.leaving.Load() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyPatience)

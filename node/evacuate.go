@@ -16,7 +16,8 @@ func (n *Node) evacuate(ctx context.Context) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	drains := func(m protocol.MemberRecord) bool { return m.Member == n.self && m.Draining }
-	for told := false; n.hasStateToMove(); told = true {
+	told := false
+	for ; n.hasStateToMove(); told = true {
 		if !told {
 			n.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
 		}
@@ -31,7 +32,16 @@ func (n *Node) evacuate(ctx context.Context) {
 			return
 		}
 	}
+	if told {
+		select {
+		case <-time.After(emptyFor):
+		case <-n.ended:
+		}
+	}
 }
+
+// emptyFor is how long a node stays once its state has left, so that whoever waits for the leave sees it empty.
+const emptyFor = time.Second
 
 // hasStateToMove says that this node's store has a shard that another node could take, or stands in for a standby
 // that is being made.

@@ -90,7 +90,7 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.HandOffComplete{Type: "ledger", Shard: math.MaxUint32, Epoch: most},
 		&protocol.HandOffRefused{Type: "ledger", Shard: 1, Asked: most, Owner: me, Epoch: most},
 		&protocol.ShardsStopped{Type: "ledger", Shards: every},
-		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31, Epoch: 1 << 60}}},
+		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31}}},
 		&protocol.Strays{Type: "ledger", Copies: []protocol.Stray{{Epoch: 1}, {Shard: 1 << 31, At: 1 << 60}}},
 		&protocol.ShardStarted{
 			Type:   "ledger",

@@ -18,6 +18,7 @@ type life struct {
 	fatal    chan error    // has the first error that ends the node
 	leave    chan struct{} // closed by endForGood
 	leaveOne sync.Once
+	leaving  atomic.Bool // its raft server is out, and its state moves away
 	stopping atomic.Bool // an orderly end has begun
 	deadline time.Time   // of an orderly end; Run's, and zero without one
 	// ended is closed when the parts begin to be taken down, also after a start that failed: what still waits gives up.

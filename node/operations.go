@@ -197,9 +197,13 @@ func (a api) Drain(ctx context.Context, node sharding.NodeID, on bool) error {
 // Leave implements httpapi.Operator.
 func (a api) Leave(ctx context.Context) error {
 	// Who asks may go away; half a leave helps nobody.
+	if a.n.leaving.Load() {
+		return nil
+	}
 	if err := a.n.leaveRaft(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}
+	a.n.leaving.Store(true)
 	go a.n.evacuate(context.WithoutCancel(ctx))
 	return nil
 }

@@ -38,7 +38,7 @@ func (q *quorumWatch) look(n *Node) {
 	if now.Sub(q.since) < leaderless || n.stopping.Load() || n.plane.Fault() != nil { // the log says what its disk has
 		return
 	}
-	if n.loss.Load() != nil {
+	if n.loss.Load() != nil || n.leaving.Load() {
 		return // the log says that as well
 	}
 	voters, err := n.plane.VoterIDs()

@@ -143,13 +143,19 @@ func standbysOn(ctx context.Context, c *client.Client, t sharding.TypeName, node
 // waitLeft returns once the node that answers has closed its port. Until then it shows what draining nodes hand over.
 func waitLeft(ctx context.Context, c *client.Client, show *progress) error {
 	defer show.end()
+	copied, left := false, 0 // state was seen on its way; shards at the last look
 	for rested(ctx, movePoll) {
 		v, err := c.Members(ctx) // a node that is about to end answers with problems, or breaks a connection
 		switch {
+		case reach.Refused(err) && copied && left > 0:
+			return fmt.Errorf("the node has ended with %s left to hand over: keep its data_dir, and start it again if "+
+				"drover cluster shards shows any that wait for it", counted(left, "shard"))
 		case reach.Refused(err):
 			return nil
 		case errors.Is(err, context.DeadlineExceeded):
 			return err
+		case err != nil:
+			continue
 		}
 		var nodes []sharding.NodeID
 		shards := 0
@@ -158,7 +164,11 @@ func waitLeft(ctx context.Context, c *client.Client, show *progress) error {
 				nodes, shards = append(nodes, m.Name), shards+m.Shards
 			}
 		}
+		left = shards
 		if moves, standbys, err := migrationsOff(ctx, c, nodes...); err == nil {
+			copied = copied || slices.ContainsFunc(moves, func(m httpapi.MigrationView) bool {
+				return m.Phase != httpapi.PhaseSwitching
+			})
 			t := transferOf(slices.Concat(moves, standbys)...)
 			show.draw(t.line(t.bytes, t.total, counted(shards, "shard")+" to hand over"))
 		}

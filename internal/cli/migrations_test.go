@@ -130,7 +130,8 @@ func TestMoveShowsItsProgress(t *testing.T) {
 		var shown bytes.Buffer
 		_, err := waitMoved(t.Context(), c, &progress{w: &shown}, "counter", 1)
 		require.NoError(t, err)
-		assert.Contains(t, shown.String(), "████░░░░░░░░░░░░ copying, 1.0 MiB of 4.0 MiB, 5.0 MiB/s, 3s left, slow\ufffd")
+		assert.Contains(t, shown.String(),
+			"████░░░░░░░░░░░░ copying, 1.0 MiB of 4.0 MiB, 5.0 MiB/s, 3s left, slow\ufffd")
 	})
 }
 
@@ -164,7 +165,8 @@ func TestMigrationsAreWatched(t *testing.T) {
 	})
 }
 
-func TestLeaveIsFollowedToItsEnd(t *testing.T) {
+// A script may wipe the disk after a leave, so the end of a node that still copies is no success.
+func TestLeaveThatIsCutShort(t *testing.T) {
 	n := &copying{steps: 9, purpose: httpapi.PurposeMove}
 	server := httptest.NewServer(handlerOf(n))
 	c, err := client.New(server.URL, "")
@@ -174,6 +176,6 @@ func TestLeaveIsFollowedToItsEnd(t *testing.T) {
 	go func() { ended <- waitLeft(t.Context(), c, &progress{w: &shown}) }()
 	require.Eventually(t, func() bool { return n.looks.Load() > 1 }, time.Minute, time.Millisecond)
 	server.Close()
-	require.NoError(t, <-ended)
+	require.ErrorContains(t, <-ended, "1 shard left to hand over: keep its data_dir")
 	assert.Contains(t, shown.String(), "1 shard to hand over, 1.0 MiB of 9.0 MiB")
 }

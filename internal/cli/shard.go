@@ -138,9 +138,10 @@ func newShardRecoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover TYPE SHARD",
 		Short: "Give up for lost the state that a shard waits for",
-		Long: `Give up for lost the state that a shard waits for. That gives up the whole disk. Each shard that waited for it goes on
-with the best there is: a standby that is away too, for which it waits then; an old state of that disk or an outdated
-copy, on a node that runs, without what was written since; or nothing. So start all nodes that you can first.
+		Long: `Give up for lost the state that a shard waits for. That gives up the whole disk.
+Each shard that waited for it goes on with the best there is: a standby that is away too, for which it waits then; an
+old state of that disk or an outdated copy, on a node that runs, without what was written since; or nothing. So start
+all nodes that you can first.
 Do this only if the right disk will never be back: a node that brings it later is refused, with what it has.`,
 		Example: "  drover shard recover counter 42 --accept-data-loss",
 		Args:    wants("TYPE", "SHARD"),

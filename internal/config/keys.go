@@ -42,7 +42,7 @@ var tables = []table{
 		doc: "Drover node configuration. Each value here is the default, but for the samples in [[type]], " +
 			"[[router]]\n" +
 			"and [[routee]]. Later layers win: the defaults, this file, the environment (DROVER_GOSSIP_BIND for\n" +
-			"gossip.bind), then --set gossip.bind=… on the command line.\n" +
+			"gossip.bind), then --set gossip.bind=... on the command line.\n" +
 			"'drover config check' says what is wrong, 'drover config show' prints the result.\n" +
 			"Relative paths are relative to the directory in which the node is started.",
 		keys: []key{
@@ -161,7 +161,7 @@ var tables = []table{
 	},
 	{
 		name: "http",
-		doc:  "HTTP API and metrics. The dashboard is not available yet.",
+		doc:  "HTTP API, metrics and the dashboard.",
 		keys: []key{
 			{name: "address", field: func(c *Config, _ int) any { return &c.HTTP.Address },
 				doc: "Address to listen on: IP or localhost, and port; port 0 takes any that is free, 0.0.0.0 all addresses."},
@@ -319,8 +319,8 @@ var tables = []table{
 				doc: "Name of the type, unique: letters, digits, '-' and '_', at most 64. Required."},
 			{name: "entity", field: func(c *Config, i int) any { return &c.Types[i].Entity }, sample: `"counter"`,
 				doc: "What its entities are. counter answers {\"add\":n} and {\"get\":true}. kv keeps a JSON document: " +
-					"{\"get\":true}, {\"put\":…}, {\"patch\":…}, {\"delete\":true}, " +
-					"{\"cas\":{\"version\":n,\"put\":…}}. http is " +
+					"{\"get\":true}, {\"put\":...}, {\"patch\":...}, {\"delete\":true}, " +
+					"{\"cas\":{\"version\":n,\"put\":...}}. http is " +
 					"not available yet. Required."},
 			{
 				name:   "url",
@@ -342,7 +342,7 @@ var tables = []table{
 				field:  func(c *Config, i int) any { return &c.Types[i].Strategy },
 				sample: `"builtin:leastshard"`,
 				doc: "Who decides on homes and moves: builtin:hash, builtin:leastshard, builtin:rendezvous, the path of a " +
-					".wasm, or sha256:… of one that the cluster has. Without it: builtin:hash, which moves most " +
+					".wasm, or sha256:... of one that the cluster has. Without it: builtin:hash, which moves most " +
 					"shards each time " +
 					"a node comes or goes; builtin:leastshard moves as few as it can. At the start of a node its " +
 					"file proposes " +
@@ -351,7 +351,7 @@ var tables = []table{
 					"of the .wasm by itself, of strategy, config and the limits below with SIGHUP.",
 			},
 			{name: "digest", field: func(c *Config, i int) any { return &c.Types[i].Digest },
-				doc: "The one digest (sha256:…) that the strategy must have, built-in ones too. This node refuses " +
+				doc: "The one digest (sha256:...) that the strategy must have, built-in ones too. This node refuses " +
 					"any other, " +
 					"whichever way it comes, and runs no other as leader: the built-in hash gives homes then, and " +
 					"nothing moves. " +
@@ -399,9 +399,8 @@ var tables = []table{
 				sample: `"embedded"`,
 				oneOf:  []string{string(PersistMemory), string(PersistEmbedded), string(PersistPostgres)},
 				doc: "Where entities that keep state have it: memory (lost on a move or restart), embedded (in " +
-					"data_dir, where " +
-					"it survives restarts; such a shard stays on its node), or postgres (see [postgres]; shards move with " +
-					"their state). The same on all nodes. Kinds that keep no state are in memory whatever this says.",
+					"data_dir, where it survives restarts and moves with its shard), or postgres (see [postgres]). " +
+					"The same on all nodes. Kinds that keep no state are in memory whatever this says.",
 			},
 			{
 				name:  "standby",

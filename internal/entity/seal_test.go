@@ -29,7 +29,8 @@ func TestSealedShardIsNotServed(t *testing.T) {
 	s := newShop(t, journal.NewMemory())
 	s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "0") // it is in memory now, without state
 
-	for range 2 { // the next generation knows the seal from the store alone
+	// The next generation knows the seal from the store alone.
+	for range 2 {
 		require.NoError(t, s.loan().Seal(ctx))
 		require.NoError(t, s.loan().Fill(ctx, rows))
 		s.want(s.ask("a", "plus", 1, 0), protocol.StatusUnavailable, "being restored")

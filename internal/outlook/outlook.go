@@ -106,6 +106,10 @@ func (o *Outlook) Unheard(leader sharding.NodeID, at time.Time) (warnings []stri
 }
 
 func unheardText(who, leader sharding.NodeID, silent time.Duration) string {
+	if who == leader {
+		return fmt.Sprintf("node %s coordinates, and has not been let in as a host for %s: its GET /readyz says why",
+			who, silent.Round(time.Second))
+	}
 	return fmt.Sprintf("node %s is up, and the coordinator, node %s, has not heard from it for %s: "+
 		"one of the two does not reach the other, and node %s has no shards meanwhile",
 		who, leader, silent.Round(time.Second), who)

@@ -76,7 +76,8 @@ func connect(t *testing.T, a, b *node) {
 
 // tell gives nodes the map. The first owns the shard.
 func tell(e sharding.Epoch, c *protocol.Copies, all ...*node) {
-	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: all[0].member().Member, Epoch: e, Copies: c}
+	owner := all[0].member().Member
+	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: owner, Epoch: e, Copies: c}
 	for _, n := range all {
 		n.MapChanged(here.Type, []protocol.ShardRecord{r})
 	}
@@ -226,4 +227,21 @@ func TestPace(t *testing.T) {
 
 	assert.Zero(t, p.turn(0, 500, 1000))
 	assert.Equal(t, 500*time.Millisecond, p.turn(0, 500, 1000))
+}
+
+// tight is a disk that has room for its own shards, and none for more.
+type tight struct{ vfs.FS }
+
+func (tight) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: 200 << 20, TotalBytes: 1 << 40}, nil
+}
+
+func TestTargetWithoutRoom(t *testing.T) {
+	a, b := open(t, "a", vfs.NewMem()), open(t, "b", tight{vfs.NewMem()})
+	defer a.Close()
+	defer b.Close()
+	connect(t, a, b)
+	tell(1, &protocol.Copies{Set: []sharding.Incarnation{a.cfg.Disk.ID()}, Target: b.cfg.Disk.ID(), Task: 1}, a, b)
+	assert.Contains(t, (<-a.asks).(*protocol.ChangeSets).Changes[0].Why, "make room there")
+	assert.NoError(t, b.Refuses())
 }

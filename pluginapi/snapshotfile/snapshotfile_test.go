@@ -178,7 +178,8 @@ func TestErrors(t *testing.T) {
 		`{"config":` + strings.Repeat("[", 50): "nested too deep",
 		`{"node":[]}`:                          `node: unknown key: did you mean "nodes"?`,
 		`{"nodes":[{"name":"a","cpu":1}]}`:     `nodes[0].cpu: unknown key here: did you mean "cpu" of a node's load?`,
-		`{"nodes":["a"],}`:                     "the input is not good JSON: line 1, column 16: leave out the comma before it",
+		`{"nodes":["a"],}`: "the input is not good JSON: line 1, column 16: " +
+			"leave out the comma before it",
 		`{"colour":1}`:                         `colour: unknown key: known here are v, op, type,`,
 		`{"v":2}`:                              "v: contract version 2 is not known here, only 1",
 		`{"op":"move"}`:                        `op: want allocate or rebalance, got "move"`,

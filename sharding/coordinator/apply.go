@@ -175,22 +175,36 @@ func clip(r string) string {
 	return r[:n]
 }
 
+// One entry can end a member, give up the moves to it, and have standbys take over. So the key of a decision is its
+// entry's index, with one of these bits for the latter two.
+const (
+	keyAborted = 1 << 63
+	keyStandby = 1 << 62
+)
+
 // decide keeps why a shard is as it is now. The shards of one entry share the decision; it goes with the last of them.
 func (s *State) decide(t *typeState, i uint32, d protocol.Decision, reason string) {
-	if old := t.decided[i]; old != s.index {
+	key := s.index
+	switch d.Cause {
+	case protocol.CauseAborted:
+		key |= keyAborted
+	case protocol.CauseStandby:
+		key |= keyStandby
+	}
+	if old := t.decided[i]; old != key {
 		if o := t.decisions[old]; o != nil {
 			if o.refs--; o.refs == 0 {
 				delete(t.decisions, old)
 			}
 		}
-		n := t.decisions[s.index]
+		n := t.decisions[key]
 		if n == nil {
 			d.Reason, d.Verdict = clip(d.Reason), clip(d.Verdict)
 			n = &decision{Decision: d}
-			t.decisions[s.index] = n
+			t.decisions[key] = n
 		}
 		n.refs++
-		t.decided[i] = s.index
+		t.decided[i] = key
 	}
 	if reason = clip(reason); reason == "" {
 		delete(t.reasons, i)

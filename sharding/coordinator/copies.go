@@ -160,12 +160,16 @@ func (s *State) applyChangeSets(e *protocol.ChangeSets) Result {
 	return s.counted(t, "sets")
 }
 
-// mayChange says that a request is that of the present owner about the present set, that it keeps the owner's copy,
-// and that it adds none but the joiner's (C2).
+// mayChange says that a request is that of the present owner about the present set, that it keeps the owner's copy
+// or yields to another, and that it adds none but the joiner's (C2).
 func (s *State) mayChange(t *typeState, ch *protocol.SetChange) bool {
 	i := uint32(ch.Shard)
 	c := t.copies[i]
-	if c == nil || t.owner[i] == 0 || !slices.Contains(ch.Set, s.storeAt(t.owner[i])) {
+	if c == nil || t.owner[i] == 0 {
+		return false
+	}
+	own := s.storeAt(t.owner[i])
+	if yields := ch.Failed == own && len(ch.Set) == 1 && c.Has(ch.Set[0]); !yields && !slices.Contains(ch.Set, own) {
 		return false
 	}
 	if s.off.StaleSets {
@@ -191,6 +195,10 @@ func (s *State) changeSet(t *typeState, i uint32, ch *protocol.SetChange) {
 		s.abortMove(t, i, ch.Why)
 	}
 	c.Set = slices.Clone(ch.Set)
+	if !c.Has(s.storeAt(t.owner[i])) { // the other copy gets the shard once this owner has stopped
+		c.Standby, t.store[i], t.target[i] = sharding.Incarnation{}, s.numbers[c.Set[0]], 0
+		t.state[i], t.fenced[i] = protocol.Fenced, s.index
+	}
 	s.setCopies(t, i, c)
 	if t.isCopying(i) && c.Has(c.Target) {
 		t.state[i] = protocol.Moving

@@ -173,3 +173,34 @@ func TestStrategiesSeeState(t *testing.T) {
 	assert.Equal(t, pluginapi.Known(900), in.Nodes[0].Load.Bytes)
 	assert.Empty(t, in.Pinned)
 }
+
+// One entry takes a node out, ends the move to it, and has standbys take over. Each shard keeps its own cause.
+func TestCausesOfOneEntry(t *testing.T) {
+	k := newKeepers(t, 3, 1, "a", "b", "c")
+	k.ask(Pause{On: true})
+	lost := slices.IndexFunc(k.shards(), func(s protocol.ShardRecord) bool {
+		return !k.shards()[0].Copies.Has(diskOf(s.Owner.Node))
+	})
+	owner := k.shards()[lost].Owner
+	require.Empty(t, k.ask(MoveShard{Type: "t", To: owner.Node}).Err)
+	k.do(Received{owner, &protocol.Stopping{}})
+	stayed, _ := k.m.State().Explain("t", 0)
+	taken, _ := k.m.State().Explain("t", sharding.ShardID(lost))
+	assert.Equal(t, protocol.CauseAborted, stayed.Decision.Cause)
+	assert.Equal(t, protocol.CauseStandby, taken.Decision.Cause)
+	assert.Equal(t, taken.Record.Granted, taken.Index)
+	assert.Equal(t, taken.Index, stayed.Index)
+}
+
+func TestAnOwnerYieldsToABetterCopy(t *testing.T) {
+	k := newKeepers(t, 1, 1, "a", "b")
+	s := k.shards()[0]
+	for _, set := range [][]sharding.Incarnation{nil, {diskOf("b")}} {
+		require.Equal(t, s, k.shards()[0], "the last copy stays")
+		ev := request(s, set...)
+		ev.Message.(*protocol.ChangeSets).Changes[0].Failed = diskOf("a")
+		k.do(ev)
+	}
+	assert.Equal(t, who("b"), k.shards()[0].Owner, "no lease has covered it, so it is released at once")
+	assert.False(t, k.shards()[0].Copies.Has(diskOf("a")))
+}

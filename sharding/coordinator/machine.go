@@ -442,9 +442,9 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 func (m *Machine) tellFreed(d *protocol.Deregister, r Result) {
 	freed, promoted := 0, 0
 	for _, ts := range distinct(r.Touched) {
-		if t := m.state.typeAt(ts.Type); t.owner[ts.Shard] == 0 {
+		if rec, _ := m.state.Shard(ts.Type, ts.Shard); rec.Owner.IsZero() {
 			freed++
-		} else if t.granted[ts.Shard] == m.state.index && m.state.slots[t.owner[ts.Shard]].member.Node != d.Member.Node {
+		} else if rec.Granted == m.state.index && rec.Owner.Node != d.Member.Node {
 			promoted++
 		}
 	}

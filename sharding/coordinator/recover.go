@@ -162,8 +162,7 @@ func (m *Machine) tellGivenUp(g *protocol.GiveUpStore, shards int) {
 			"on from the %s that it has", node, count(int(g.Keep.Records), "record"))
 	}
 	if len(g.Heirs) > 0 {
-		text += fmt.Sprintf("; %d of them go on from older copies, without what was written since those left their sets",
-			len(g.Heirs))
+		text += fmt.Sprintf("; %d of them go on from older copies, without what was written since", len(g.Heirs))
 	}
 	m.note(Note{Kind: NoteStoreGivenUp, Level: Warn, Node: node, Count: shards, Text: text})
 }

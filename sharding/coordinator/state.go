@@ -424,7 +424,8 @@ func (s *State) Explain(t sharding.TypeName, id sharding.ShardID) (Explanation, 
 		return Explanation{}, false
 	}
 	ts, i := s.typeAt(t), uint32(id)
-	e := Explanation{Record: rec, Index: ts.decided[i], Reason: ts.reasons[i], Pin: ts.pins[i]}
+	index := ts.decided[i] &^ (keyAborted | keyStandby)
+	e := Explanation{Record: rec, Index: index, Reason: ts.reasons[i], Pin: ts.pins[i]}
 	if d := ts.decisions[ts.decided[i]]; d != nil {
 		e.Decision = d.Decision
 	}

@@ -42,6 +42,9 @@ func (m *Machine) follow(s *shard, ev Received) {
 	}
 	why := ev.Refuses
 	switch {
+	case s.isAhead(msg):
+		m.do(s.answer(ev, &Message{Kind: Ahead}))
+		return
 	case why != "" && msg.Kind == Append && len(msg.Records) == 0:
 		return // it misses nothing, and may stay in the set
 	case why != "":
@@ -55,6 +58,14 @@ func (m *Machine) follow(s *shard, ev Received) {
 	if why != "" {
 		m.do(s.answer(ev, &Message{Kind: Refused, Why: why}))
 	}
+}
+
+// isAhead says that a new owner begins its term where this copy has rows already. Rows come from sure records alone,
+// so the owner's disk has lost what it had.
+func (s *shard) isAhead(msg *Message) bool {
+	return s.isWhole() && s.head.Term.Less(msg.Term) && slices.ContainsFunc(msg.Records, func(r Record) bool {
+		return r.Term == msg.Term && r.Mark.At <= s.head.Applied.At
+	})
 }
 
 func (s *shard) answer(to Received, msg *Message) Send {

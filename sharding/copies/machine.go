@@ -178,6 +178,7 @@ func (m *Machine) mapChanged(t sharding.TypeName, r *protocol.ShardRecord) {
 	if r.Copies == nil || m.shards[p] == nil && !mine && !m.belongs(r.Copies) {
 		return
 	}
+	mine = mine && (r.State != protocol.Fenced || r.Copies.Has(m.cfg.Store)) // else it has yielded
 	s := m.shard(p)
 	s.copies, s.epoch, s.home, s.waits = r.Copies, r.Epoch, r.Owner, r.State == protocol.Waiting
 	if s.owner != nil && (!mine || s.owner.epoch != r.Epoch) {

@@ -21,14 +21,15 @@ const (
 	Filled  Kind = 5 // the copy has Number pieces
 	Busy    Kind = 6 // the copy's node receives enough shards at present
 	Refused Kind = 7 // Why
+	Ahead   Kind = 8 // the copy has rows of records that the owner lacks
 )
 
 // String gives the kind's name.
 func (k Kind) String() string {
-	if k < Append || k > Refused {
+	if k < Append || k > Ahead {
 		return fmt.Sprintf("kind %d", uint8(k))
 	}
-	return [...]string{"append", "offer", "piece", "ack", "filled", "busy", "refused"}[k-1]
+	return [...]string{"append", "offer", "piece", "ack", "filled", "busy", "refused", "ahead"}[k-1]
 }
 
 // Message travels between the owner of a shard and another copy. Try numbers the owner's snapshots.

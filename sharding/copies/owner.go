@@ -16,9 +16,10 @@ type owner struct {
 	durable, readable Position // on this node's disk: records, and rows
 	sure, shown       Position // as Advanced has told
 
-	peers []*peer // the other copies: those of the set, and the one that joins
-	join  *join
-	askAt sharding.Instant // the leader is not asked again before
+	peers  []*peer // the other copies: those of the set, and the one that joins
+	join   *join
+	better *peer            // that is ahead of this owner, and is to take its place
+	askAt  sharding.Instant // the leader is not asked again before
 }
 
 // peer is another copy, as the owner sees it.
@@ -170,6 +171,9 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 		}
 	case p.stage < Asked:
 		m.joinAnswered(s, msg)
+	case msg.Kind == Ahead && p.stage == InSet && o.better == nil:
+		o.better, o.askAt = p, 0
+		m.reviewSet(s)
 	case msg.Kind == Refused:
 		m.fail(s, p, msg.Why)
 	}

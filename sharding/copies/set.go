@@ -72,6 +72,10 @@ func (m *Machine) reviewSet(s *shard) {
 			differs = true
 		}
 	}
+	if o.better != nil && c.Has(o.better.store) {
+		want.Set[0], want.Set = o.better.store, want.Set[:1]
+		want.Failed, want.Why, differs = m.cfg.Store, "its disk has lost changes that another copy has", true
+	}
 	if !differs {
 		return
 	}

@@ -224,10 +224,11 @@ func TestEstimate(t *testing.T) {
 // Whatever decodes can be given to an owner and to a copy, and is the same when it is encoded again.
 func FuzzMessage(f *testing.F) {
 	rows := []Row{{Entity: "\xff", Key: []byte{1}, Value: []byte{}}, {Entity: "x"}}
-	for kind := Append; kind <= Refused; kind++ {
+	for kind := Append; kind <= Ahead; kind++ {
 		r := Record{Mark: Mark{At: 2}.next(Term{Epoch: 2}, rows), Term: Term{Epoch: 2}, Rows: rows}
 		f.Add(Encode(&Message{
-			Kind: kind, Place: here, Term: Term{Epoch: 1}, Try: 1, Task: 6, Mark: Mark{At: 2}, Records: []Record{r}, Rows: rows,
+			Kind: kind, Place: here, Term: Term{Epoch: 1}, Try: 1, Task: 6,
+			Mark: Mark{At: 2}, Records: []Record{r}, Rows: rows,
 		}))
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -241,4 +242,31 @@ func FuzzMessage(f *testing.F) {
 		b.step(Received{From: a.self, Message: m})
 		talk(a, b)
 	})
+}
+
+// The owner's disk comes back with an old state, too recent for the log to know. The standby has rows that it lacks.
+// So the owner serves nothing, and asks to be taken out itself.
+func TestOwnerWithAnOldDiskYields(t *testing.T) {
+	for lost := 1; lost <= 3; lost++ {
+		a, b, c := pair(t)
+		head := *a.head
+		for range lost {
+			a.set("x", "2")
+		}
+		talk(a, b)
+		a.wait(100 * time.Millisecond)
+		talk(a, b)
+		a.head, a.rows["x"] = &head, "1"
+		a.restart()
+		tell(2, c, a, b)
+		a.step(Opened{here, 2})
+		talk(a, b)
+		a.wait(time.Minute)
+		require.NotEmpty(t, a.asked)
+		for _, asked := range a.asked {
+			require.Equal(t, stores(b), asked.Set)
+		}
+		assert.Less(t, a.sure, a.end())
+		assert.Equal(t, "2", b.rows["x"])
+	}
 }

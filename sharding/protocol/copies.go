@@ -53,7 +53,8 @@ type SetChange struct {
 	Number uint64                 `cbor:"2,keyasint,omitempty"`
 	Task   uint64                 `cbor:"3,keyasint,omitempty"`
 	Set    []sharding.Incarnation `cbor:"4,keyasint"`
-	// Failed is a store of the set, or the joiner, that the owner gives up. Why is a sentence for people.
+	// Failed is a store of the set, or the joiner, that the owner gives up. With its own it gives up the shard.
+	// Why is a sentence for people.
 	Failed sharding.Incarnation `cbor:"5,keyasint,omitzero"`
 	Why    string               `cbor:"6,keyasint,omitempty"`
 }

@@ -250,7 +250,8 @@ func (recheck) Observe(f Fact) error {
 			if err := planned(a, ch); err != nil {
 				return bad("%v", err)
 			}
-		case n.State == protocol.Moving && n.Target.IsZero() && (a.Entry.Deregister != nil || a.Entry.ChangeSets != nil):
+		case n.State == protocol.Moving && n.Target.IsZero() &&
+			(a.Entry.Deregister != nil || a.Entry.ChangeSets != nil):
 			// the target has gone, or has left the set
 		case n.State == protocol.Moving && (n.Target != b.Target || n.Owner != b.Owner || n.Epoch != b.Epoch):
 			return bad("is busy and is moved again, to %v", n.Target)

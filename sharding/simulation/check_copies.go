@@ -117,15 +117,16 @@ func (w *world) takes(p *process, c *copies.Write) {
 	k, newest := ShardKey{c.Place.Type, c.Place.Shard}, w.history.epoch[c.Place.Shard]
 	if c.Head != nil && !c.Wipe && c.Head.Term.Epoch < newest && w.history.sure[k.Shard] != nil &&
 		slices.Contains(w.setOf(k), p.store.id) {
-		w.fail("I24", "%v takes a write of %v in epoch %d after epoch %d has read", p.self, k, c.Head.Term.Epoch, newest)
+		w.fail("I24", "%v takes a write of %v in epoch %d after epoch %d has read",
+			p.self, k, c.Head.Term.Epoch, newest)
 	}
 }
 
 // neverParted judges the refusal of a copy. No copy of a set has rows that its owner's history lacks.
 func (w *world) neverParted(p *process, to sharding.Member, msg *copies.Message) {
 	k := ShardKey{msg.Place.Type, msg.Place.Shard}
-	if r := w.canon[k]; strings.Contains(msg.Why, "another record") && r.Owner == to && r.Epoch == msg.Term.Epoch &&
-		r.Copies.Has(p.store.id) {
+	parted := msg.Kind == copies.Ahead || strings.Contains(msg.Why, "another record")
+	if r := w.canon[k]; parted && r.Owner == to && r.Epoch == msg.Term.Epoch && r.Copies.Has(p.store.id) {
 		w.fail("I24", "%v is in the set of %v, and cannot follow its owner: %s", p.self, k, msg.Why)
 	}
 }

@@ -384,7 +384,8 @@ func (c *reasons) Observe(f Fact) error {
 				c.moving[ch.Key] = f.Global
 			}
 			if ch.After.Owner == ch.Before.Owner && ch.After.Epoch == ch.Before.Epoch &&
-				(ch.After.Shown() == ch.Before.Shown() || ch.After.Shown() == protocol.Homed && ch.Before.State == protocol.Homed) {
+				(ch.After.Shown() == ch.Before.Shown() ||
+					ch.After.Shown() == protocol.Homed && ch.Before.State == protocol.Homed) {
 				continue // its copies have changed, or its move was given up
 			}
 			if why := c.unreasonable(f, ch); why != "" {

@@ -139,7 +139,7 @@ func (r *replica) send(c copies.Send) {
 			return
 		}
 	}
-	if msg.Kind == copies.Refused {
+	if msg.Kind == copies.Refused || msg.Kind == copies.Ahead {
 		w.neverParted(p, c.To, msg)
 	}
 	q := w.member(c.To)
