@@ -38,6 +38,7 @@ func BenchmarkRebalance(b *testing.B) {
 	for _, size := range []struct{ nodes, shards int }{{10, 1_000}, {10, 10_000}, {10, 100_000}, {100, 100_000}} {
 		for _, even := range []bool{true, false} {
 			snap, kind := skewed(size.nodes, size.shards), "moves"
+			snap.MaxMoves = 3 // the guest in C plans no more
 			if even {
 				snap, kind = cluster(size.nodes, size.shards), "even"
 			}
