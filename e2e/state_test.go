@@ -126,6 +126,7 @@ func TestStateInPostgres(t *testing.T) {
 	for _, n := range c.nodes {
 		n.awaitReady()
 	}
+	eventually(t, "all vote", func() error { return voters(c.nodes[0], 3) })
 	l := startKeptLoad(t, c.nodes...)
 	for round := range *rounds {
 		l.note(round)
