@@ -136,6 +136,11 @@ function troubles(c: Cluster): Notice[] {
   }
   if (led && warnings.length)
     notices.push({ tone: "warn", title: "Something holds the cluster up.", lines: warnings });
+  const alone = (c.map?.homes.filter((home) => home >= 0).length ?? 0) - c.standbys.size;
+  if (c.standbys.size && alone > 0 && c.nodes.some((node) => node.loss)) {
+    const lines = ["New standbys are made where a node can take them. Until then these shards depend on their homes."];
+    notices.push({ tone: "warn", title: `${count(alone, "shard has", "shards have")} no standby.`, lines });
+  }
   if (c.members?.paused) {
     notices.push({ tone: "busy", title: "Rebalancing is paused.", lines: ["No strategy moves a shard."] });
   }

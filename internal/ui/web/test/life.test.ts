@@ -119,7 +119,7 @@ step("the leader is killed under its own page, and the next page tells the story
   await visitor.reads("Summary", /\d+ shards have gone to . \(\d+\) and . \(\d+\), chosen by builtin:leastshard/);
   await visitor.reads("Summary", "Shards served100");
   await count(fleet.node(name === "a" ? "b" : "a"));
-  await visitor.reads("Summary", /Live entities1\s000/);
+  await visitor.reads("Summary", /Entities in memory1\s000/);
   await visitor.looks("node-lost");
 });
 

@@ -58,7 +58,7 @@ export function Summary() {
   const figures = {
     "Nodes up": `${nodes.filter(serves).length} of ${nodes.filter((node) => node.state !== "left").length}`,
     "Shards served": figure(sum(nodes.filter(serves).map((node) => node.shards))),
-    "Live entities": total("entities"),
+    "Entities in memory": total("entities"),
     "Messages/s": total("rate"),
   };
   return (
