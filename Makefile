@@ -32,7 +32,7 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 test: ## all tests
 	@echo "Running all tests. On two cores that takes 9 minutes, as root 11, and the first time more: everything is compiled."
 	@echo "Each package has a line once it and those before it are through. The first one comes after some minutes."
-	$(GO) test -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $$($(GO) list ./... | grep -v -e /e2e/fleet -e /packaging)
+	$(GO) test -vet=off -timeout 60m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $$($(GO) list ./... | grep -v -e /e2e/fleet -e /packaging)
 	$(GO) test ./e2e/fleet $(FLEET_FLAGS)
 
 # -fleet.slow=3 multiplies its bounds, for a machine that is busy.

@@ -64,7 +64,7 @@ func (f flawed) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 const (
 	cluster = `nodes = [{ name = "a", zone = "z1" }, { name = "b", zone = "z1" }, { name = "c", zone = "z2" }]
 owners = ["a", "a", "a", "a", "b", ""]
-standby = ["c", "b", "", "", "", ""]
+standby = ["c", "", "b", "", "", ""]
 pinned = [[0, "a"]]
 load.rate = [100, 100, 100, 100, 100, 100]
 `
@@ -125,7 +125,7 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 	for doc, after := range map[string]struct{ counts, owners, on, empty string }{
 		question:  {`[2, 2, 1]`, `["a", "c", "b", "a", "b", ""]`, `{ c = [1], b = [4, 2] }`, `[]`},
 		placing:   {`{ a = 4, c = 1 }`, `["a", "a", "a", "a", "b", "c"]`, `{ c = [5] }`, `[]`},
-		simulated: {`{ a = 3, c = 3 }`, `["a", "a", "c", "a", "c", "c"]`, `{ c = [5, 4, 2] }`, `["b"]`},
+		simulated: {`{ a = 3, c = 3 }`, `["a", "c", "a", "a", "c", "c"]`, `{ c = [5, 4, 1] }`, `["b"]`},
 	} {
 		rows = append(rows,
 			row{doc, "counts", after.counts, `{ c = 7 }`, lab.CheckOwners, nil, nil},
@@ -149,7 +149,7 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 		)
 	}
 	pinned := strings.Replace(cluster, `"", ""]`+"\npinned = [[0, \"a\"]]", `"", ""]`+"\npinned = [[5, \"c\"]]", 1)
-	apart := strings.Replace(cluster, `["c", "b", `, `["b", "c", `, 1)
+	apart := strings.Replace(cluster, `["c", "", "b", `, `["b", "", "c", `, 1)
 	for _, op := range []string{"rebalance", "allocate", "play"} {
 		rows = append(rows,
 			row{pinned + "op = \"" + op + "\"\n", "keeps_pins", `true`, `true`, lab.CheckPins, nil,
