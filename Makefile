@@ -111,6 +111,7 @@ check: ## what CI checks besides tests: format, vet, import rules, checksums, cl
 	@scripts/check.sh
 
 packages: ## installs the Debian package in containers, and starts the pods of Kubernetes' manifests; as root
+	$(GO) mod download
 	ALL_CONTAINERS=1 $(GO) test ./packaging -count=1 -timeout 30m $(PACKAGES_FLAGS)
 	cd packaging/schema && $(GO) test ./...
 
