@@ -1,7 +1,7 @@
 package archtest
 
 var core = []string{
-	"sharding/coordinator/...", "sharding/region/...", "sharding/migration/...", "sharding/protocol/...",
+	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 }
 
@@ -100,7 +100,7 @@ var Rules = []Rule{
 	{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",
 		In: []string{"sharding"}, Deny: []string{
-			"sharding/coordinator/...", "sharding/region/...", "sharding/migration/...", "sharding/simulation/...",
+			"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/simulation/...",
 			"internal/...", "host/...", "node/...", "router/...", "cmd/...",
 		},
 	},
