@@ -204,6 +204,27 @@ func TestMovesThatAreGivenUp(t *testing.T) {
 	readBack(a)
 }
 
+// The target's disk fills up during the snapshot. The shard stays where it is, and moves once there is room.
+func TestMoveOntoADiskThatFills(t *testing.T) {
+	beside(t)
+	power := supplyPower(t)
+	c := keepers(t, slices.Concat(calm, []string{"type.kv.shards=1", "migration.rate=256KiB/s"}), power.plug)
+	readBack := c.nodes[0].weigh(1 << 20)
+	source, _ := c.nodes[0].awaitRest()
+	target := c.others(source)[0]
+	source.moveTo("kv", 0, target)
+	source.awaitCopying()
+	filler := power.fill(target)
+	owner, why := source.awaitRest()
+	require.Equal(t, source.name, owner.name, why)
+	require.Contains(t, why, "make room there")
+	readBack(source)
+
+	require.NoError(t, os.Remove(filler))
+	eventually(t, "it moves", func() error { return source.command("shard", "move", "kv", "0", target.name, "--wait") })
+	readBack(target)
+}
+
 // A drain and a leave take the state along: afterwards the disks of those nodes are needed no more.
 func TestDrainAndLeaveMoveState(t *testing.T) {
 	beside(t)
@@ -263,16 +284,20 @@ func TestLongLargeMove(t *testing.T) {
 		switches = append(switches, time.Since(began))
 		t.Logf("moved in %s: %.0f MiB/s", time.Since(since).Round(time.Millisecond), 1024/time.Since(since).Seconds())
 	}
+	<-time.After(time.Second / 2) // the writes after the last switch count too
 	stop.Store(true)
 	wg.Wait()
+	var near []time.Duration
 	for _, at := range switches {
-		var longest time.Duration
+		from := len(near)
 		for _, its := range waits {
 			n := min(int(at/every), len(its))
-			longest = max(longest, slices.Max(its[max(n-10, 0):min(n+10, len(its))]))
+			near = append(near, its[max(n-10, 0):min(n+10, len(its))]...)
 		}
-		t.Logf("the longest write within half a second of a switch: %s", longest)
+		t.Logf("the longest write within half a second of a switch: %s", slices.Max(near[from:]))
 	}
+	slices.Sort(near)
+	judge(t, "99 of 100 writes at the switches are answered", near[len(near)*99/100], 100*time.Millisecond)
 	all := slices.Sorted(slices.Values(slices.Concat(waits...)))
 	t.Logf("%d writes, %.0f a second: median %s, longest %s", len(all), float64(len(all))/time.Since(began).Seconds(),
 		all[len(all)/2], all[len(all)-1])

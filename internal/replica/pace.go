@@ -26,15 +26,26 @@ const (
 	trickle = 1 << 20
 )
 
+// A snapshot shares processors and disk with the changes of entities, and gives way to them long before it pauses. Its
+// rate falls by a quarter in each step in which a change takes a tenth of PauseLatency, and else grows slowly.
+const (
+	easeEvery  = 100 * time.Millisecond
+	leastShare = 1.0 / 8   // of Rate
+	regained   = 1.0 / 100 // in a step
+)
+
 // pace says when the next piece of a snapshot may go.
 type pace struct {
 	Limits
 	waits, slow atomic.Int64 // records whose wait was measured since the last look
+	strained    atomic.Bool  // since the last step of easing
 	sent        atomic.Int64 // bytes, since the start
 
 	mu     sync.Mutex
 	free   sharding.Instant // all earlier pieces have had their time then
 	paused string           // why
+	ceded  float64          // the share of Rate that is not used
+	easeAt sharding.Instant
 }
 
 // waited notes how long a record took to be sure.
@@ -42,6 +53,22 @@ func (p *pace) waited(d time.Duration) {
 	p.waits.Add(1)
 	if p.PauseLatency > 0 && d > p.PauseLatency {
 		p.slow.Add(1)
+	}
+	if p.PauseLatency > 0 && d > p.PauseLatency/10 {
+		p.strained.Store(true)
+	}
+}
+
+// ease takes a step if one is due; p.mu is held.
+func (p *pace) ease(now sharding.Instant) {
+	if now < p.easeAt {
+		return
+	}
+	p.easeAt = now.Add(easeEvery)
+	if p.strained.Swap(false) {
+		p.ceded = 1 - max((1-p.ceded)*3/4, leastShare)
+	} else {
+		p.ceded = max(p.ceded-regained, 0)
 	}
 }
 
@@ -69,13 +96,14 @@ func (p *pace) rate() (int64, string) {
 	if p.paused != "" {
 		return min(p.Rate, trickle), p.paused
 	}
-	return p.Rate, ""
+	return p.Rate - int64(p.ceded*float64(p.Rate)), ""
 }
 
 // turn gives how long a piece has to wait for those before it.
 func (p *pace) turn(now sharding.Instant, bytes, rate int64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.ease(now)
 	begins := max(p.free, now.Add(-tickEvery)) // a piece that is late may make up for a little
 	p.free = begins.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
 	return begins.Sub(now)
