@@ -20,7 +20,7 @@ func (n *Node) openCopies(disk *embedded.Store) (*replica.Store, error) {
 			PauseLatency: limits.PauseLatency,
 			PauseCPU:     limits.PauseCPU,
 			PauseQueue:   limits.PauseQueue,
-			DiskQueue:    func() int { return machine.DiskQueue(n.dir.Path(storeDir)) },
+			DiskQueue:    func() int { return machine.DiskQueue(n.dir.Path(embedded.DirName)) },
 		},
 		Disk:     disk,
 		Send:     n.sendToCopy,

@@ -120,6 +120,9 @@ func (n *Node) registered(id sharding.Incarnation, _ uint64) {
 
 func (n *Node) refused(r protocol.Refusal) {
 	err := &RefusedError{Type: r.Type, Code: r.Code, Detail: r.Detail}
+	if r.Code == protocol.RefusedOldLog {
+		n.markOldLog(r.Detail)
+	}
 	if r.Code != protocol.RefusedOldStore {
 		n.fail(err)
 		return

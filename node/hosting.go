@@ -47,8 +47,9 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 	}
 	var disk dataplane.Disk
 	var copies dataplane.Copies
+	var seen uint64
 	if s.store != nil {
-		info.Store, disk, copies = s.store.ID(), s.store, n.copies
+		info.Store, seen, disk, copies = s.store.ID(), s.store.Seen(), s.store, n.copies
 	}
 	if n.isServer {
 		info.Server = n.server
@@ -62,6 +63,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 	n.data = dataplane.Open(dataplane.Config{
 		Session: region.SessionConfig{
 			Self:       n.self,
+			Seen:       seen,
 			ClusterID:  n.dir.Cluster(),
 			Supersedes: n.dir.Supersedes(),
 			Info:       info,

@@ -13,9 +13,6 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// storeDir has, in data_dir, the state of entities whose type has persistence = "embedded".
-const storeDir = "store"
-
 // openStores opens the stores that this node's types need, each once, and gives them to the types.
 func (n *Node) openStores(ctx context.Context, s *startup) error {
 	open := map[string]journal.Store{}
@@ -40,8 +37,11 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 
 func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal.Store, error) {
 	if where == protocol.PersistEmbedded {
+		if err := n.checkOldLogMark(); err != nil {
+			return nil, err
+		}
 		store, err := embedded.Open(embedded.Config{
-			Dir:    n.dir.Path(storeDir),
+			Dir:    n.dir.Path(embedded.DirName),
 			ID:     n.dir.Identity().Store,
 			Logger: n.log,
 		})
@@ -83,7 +83,7 @@ func (n *Node) knowStore(store *embedded.Store) error {
 		return n.dir.SetStore(is)
 	}
 	err := fmt.Errorf("%s is not the store of node %s, but one of another data_dir (its ID is %s, and that of this "+
-		"node's is %s)", n.dir.Path(storeDir), n.self.Node, is, mine)
+		"node's is %s)", n.dir.Path(embedded.DirName), n.self.Node, is, mine)
 	return noStore(err, "put the directory back where it was, and bring that of this node, or mount its disk; if "+
 		"that one is lost, move the directory elsewhere and start the node: it says what to do next")
 }

@@ -77,7 +77,7 @@ func TestDiskOfYesterday(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)
 	c := f.keeping("a")
-	store, image, newest := filepath.Join(c.DataDir, storeDir), t.TempDir(), t.TempDir()
+	store, image, newest := filepath.Join(c.DataDir, "store"), t.TempDir(), t.TempDir()
 	m := f.start(c)
 	require.Equal(t, 1, m.adds(t))
 	require.NoError(t, f.stop(m))
@@ -158,15 +158,15 @@ func TestStoreOfAnother(t *testing.T) {
 		require.Equal(t, 1, m.adds(t))
 		require.NoError(t, f.stop(m))
 	}
-	its := filepath.Join(b.DataDir, storeDir)
-	own := filepath.Join(a.DataDir, storeDir)
+	its := filepath.Join(b.DataDir, "store")
+	own := filepath.Join(a.DataDir, "store")
 	copyDir(t, its, own)
 	_, err := f.tryStart(a)
 	require.ErrorContains(t, err, own+" is not the store of node a, but one of another data_dir")
 	assert.Contains(t, nextStep(t, err), "put the directory back where it was")
 
 	fresh := f.keeping("a")
-	copyDir(t, its, filepath.Join(fresh.DataDir, storeDir))
+	copyDir(t, its, filepath.Join(fresh.DataDir, "store"))
 	m := f.start(fresh)
 	<-m.done
 	var refused *RefusedError
@@ -193,7 +193,7 @@ func TestDamagedStore(t *testing.T) {
 	require.Equal(t, 1, m.adds(t))
 	require.NoError(t, f.stop(m))
 
-	store := filepath.Join(c.DataDir, storeDir)
+	store := filepath.Join(c.DataDir, "store")
 	tables, err := filepath.Glob(filepath.Join(store, "*.sst"))
 	require.NoError(t, err)
 	require.NotEmpty(t, tables)

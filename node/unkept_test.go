@@ -28,7 +28,7 @@ func TestAskerHearsOfTheDisk(t *testing.T) {
 	m := f.start(c)
 	require.Equal(t, 1, m.adds(t))
 	require.NoError(t, f.stop(m))
-	require.NoError(t, os.RemoveAll(filepath.Join(c.DataDir, storeDir)))
+	require.NoError(t, os.RemoveAll(filepath.Join(c.DataDir, "store")))
 	m = f.start(c)
 	const why = "data_dir/store of node a is empty, and had the state of 1 shard"
 	m.waitsFor(t, why)

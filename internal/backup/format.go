@@ -87,6 +87,30 @@ func record(rows []Row) []journal.Row {
 	return out
 }
 
+// scan gives the rows of a shard to a function, up to its first error.
+type scan func(each func(journal.Row) error) error
+
+// paginate cuts the rows of a shard into pages.
+func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows scan) error {
+	page, size := Page{Type: p.Type, Shard: p.Shard, Epoch: e}, 0
+	err := rows(func(r journal.Row) error {
+		more := len(r.Entity) + len(r.Key) + len(r.Value)
+		if len(page.Rows) == pageRows || size > 0 && size+more > pageBytes {
+			if err := give(page); err != nil {
+				return err
+			}
+			page.Rows, size = nil, 0
+		}
+		page.Rows, size = append(page.Rows, rowOf(r)), size+more
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	page.Last = true
+	return give(page)
+}
+
 // Writer writes a backup. Many goroutines may add pages at a time.
 type Writer struct {
 	mu  sync.Mutex

@@ -112,28 +112,11 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 	}
 }
 
-// read cuts the rows of a shard into pages.
 func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error) error {
 	loan, err := o.lend(ctx, p)
 	if err != nil {
 		return err
 	}
 	defer loan.Return()
-	page, size := Page{Type: p.Type, Shard: p.Shard, Epoch: loan.Epoch()}, 0
-	err = loan.Scan(ctx, func(r journal.Row) error {
-		more := len(r.Entity) + len(r.Key) + len(r.Value)
-		if len(page.Rows) == pageRows || size > 0 && size+more > pageBytes {
-			if err := give(page); err != nil {
-				return err
-			}
-			page.Rows, size = nil, 0
-		}
-		page.Rows, size = append(page.Rows, rowOf(r)), size+more
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	page.Last = true
-	return give(page)
+	return paginate(p, loan.Epoch(), give, func(each func(journal.Row) error) error { return loan.Scan(ctx, each) })
 }

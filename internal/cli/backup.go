@@ -42,10 +42,8 @@ moment. In a directory the file is named by the time. It gets its name once it i
 		var sum backup.Summary
 		err = writeOrNothing(path, func(file io.Writer) error {
 			return c.Backup(ctx, func(body io.Reader) (err error) {
-				if sum, err = readBackup(io.TeeReader(body, file), meterOf(cmd, "saved", 0)); err != nil {
-					return withHint(err, "no file is kept: mend the cause, and run the same command again")
-				}
-				return nil
+				sum, err = copyBackup(file, body, meterOf(cmd, "saved", 0))
+				return err
 			})
 		})
 		if err != nil {
@@ -98,6 +96,15 @@ func writeOrNothing(path string, write func(io.Writer) error) error {
 		return err
 	}
 	return datadir.SyncDir(dir)
+}
+
+// copyBackup checks a backup while it writes it to a file.
+func copyBackup(file io.Writer, from io.Reader, m *backupMeter) (backup.Summary, error) {
+	sum, err := readBackup(io.TeeReader(from, file), m)
+	if err != nil {
+		return sum, withHint(err, "no file is kept: mend the cause, and run the same command again")
+	}
+	return sum, nil
 }
 
 // readBackup checks a backup from its beginning to its end.

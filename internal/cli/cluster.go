@@ -37,6 +37,7 @@ func newClusterCommand() *cobra.Command {
 		newSetCommand(),
 		newBackupCommand(),
 		newRestoreCommand(),
+		newSalvageCommand(),
 	)
 }
 

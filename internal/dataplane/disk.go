@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
-	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -23,8 +23,8 @@ type Disk interface {
 
 // Copies keeps the copies of shards equal, by the map. None of its methods may block.
 type Copies interface {
-	MapChanged(sharding.TypeName, []protocol.ShardRecord)
-	MembersChanged([]protocol.MemberRecord)
+	MapChanged(copies.MapChanged)
+	MapAdvanced(copies.MapAdvanced)
 	Measure(*protocol.NodeLoad)
 }
 
@@ -36,7 +36,9 @@ func (p *Plane) tellCopies(c region.ToRegion) {
 	}
 	for _, g := range p.cfg.Session.Regions {
 		if g.Type == c.Type && g.Persistence == protocol.PersistEmbedded {
-			p.cfg.Copies.MapChanged(c.Type, changed.Records)
+			p.cfg.Copies.MapChanged(copies.MapChanged{
+				Type: c.Type, Shards: p.session.NumShards(c.Type), Records: changed.Records,
+			})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -34,7 +35,9 @@ func (p *Plane) mapAdvanced() {
 	}
 	p.hosts.Store(&hosts)
 	if p.cfg.Copies != nil {
-		p.cfg.Copies.MembersChanged(members)
+		p.cfg.Copies.MapAdvanced(copies.MapAdvanced{
+			Cluster: p.session.ClusterID(), Revision: p.session.Revision().Index, Members: members,
+		})
 	}
 	if p.cfg.OnMembers != nil {
 		p.cfg.OnMembers(members)

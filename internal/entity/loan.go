@@ -63,7 +63,7 @@ func (l *Loan) Scan(ctx context.Context, each func(journal.Row) error) error {
 		if err := stayed(); err != nil {
 			return err
 		}
-		if isSeal(r) {
+		if IsSeal(r) {
 			return ErrSealed
 		}
 		return each(r)

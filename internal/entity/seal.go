@@ -35,12 +35,13 @@ const (
 	sealOn
 )
 
-func isSeal(r journal.Row) bool { return r.Entity == "" && string(r.Key) == sealKey }
+// IsSeal says that a row is the seal of a shard whose restore is not finished.
+func IsSeal(r journal.Row) bool { return r.Entity == "" && string(r.Key) == sealKey }
 
 // learn takes the first rows of the shard itself, unless the state is known.
 func (s *seal) learn(first []journal.Row) {
 	found := sealOff
-	if len(first) > 0 && isSeal(first[0]) {
+	if len(first) > 0 && IsSeal(first[0]) {
 		found = sealOn
 	}
 	s.state.CompareAndSwap(sealUnread, found)

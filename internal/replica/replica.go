@@ -173,15 +173,13 @@ func (s *Store) Retire() { s.retired.Store(true) }
 
 // MapChanged takes records of the shard map, of a type that keeps its state here. It has to come before the type's
 // region hears of them.
-func (s *Store) MapChanged(t sharding.TypeName, records []protocol.ShardRecord) {
-	s.gauge.follow(t, records, s.cfg.Machine.Self)
-	s.post(copies.MapChanged{Type: t, Records: records})
+func (s *Store) MapChanged(ev copies.MapChanged) {
+	s.gauge.follow(ev.Type, ev.Records, s.cfg.Machine.Self)
+	s.post(ev)
 }
 
-// MembersChanged takes the members of the map.
-func (s *Store) MembersChanged(all []protocol.MemberRecord) {
-	s.post(copies.MembersChanged{Members: all})
-}
+// MapAdvanced takes the revision and the members of the map.
+func (s *Store) MapAdvanced(ev copies.MapAdvanced) { s.post(ev) }
 
 func (s *Store) post(ev copies.Event) {
 	s.mu.Lock()

@@ -60,7 +60,7 @@ func (n *node) member() protocol.MemberRecord {
 // connect carries frames between two nodes until they are closed.
 func connect(t *testing.T, a, b *node) {
 	for from, to := range map[*node]*node{a: b, b: a} {
-		from.MembersChanged([]protocol.MemberRecord{a.member(), b.member()})
+		from.MapAdvanced(copies.MapAdvanced{Members: []protocol.MemberRecord{a.member(), b.member()}})
 		go func() {
 			for {
 				select {
@@ -79,7 +79,7 @@ func tell(e sharding.Epoch, c *protocol.Copies, all ...*node) {
 	owner := all[0].member().Member
 	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: owner, Epoch: e, Copies: c}
 	for _, n := range all {
-		n.MapChanged(here.Type, []protocol.ShardRecord{r})
+		n.MapChanged(copies.MapChanged{Type: here.Type, Shards: 100, Records: []protocol.ShardRecord{r}})
 	}
 }
 
@@ -227,6 +227,24 @@ func TestPace(t *testing.T) {
 
 	assert.Zero(t, p.turn(0, 500, 1000))
 	assert.Equal(t, 500*time.Millisecond, p.turn(0, 500, 1000))
+}
+
+// Snapshots give way to slow changes long before they pause, and come back to their rate.
+func TestPaceEases(t *testing.T) {
+	p, now := pace{Limits: Limits{Rate: 800, PauseLatency: time.Second}}, sharding.Instant(0)
+	after := func(steps int, wait time.Duration) int64 {
+		for range steps {
+			now = now.Add(easeEvery)
+			p.waited(wait)
+			p.turn(now, 0, 1)
+		}
+		rate, _ := p.rate()
+		return rate
+	}
+	assert.EqualValues(t, 800, after(5, 100*time.Millisecond))
+	assert.EqualValues(t, 600, after(1, 101*time.Millisecond))
+	assert.EqualValues(t, 100, after(20, 101*time.Millisecond))
+	assert.EqualValues(t, 800, after(100, time.Millisecond))
 }
 
 // tight is a disk that has room for its own shards, and none for more.

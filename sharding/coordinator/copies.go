@@ -13,9 +13,10 @@ import (
 //
 // A move is a copy and then a handoff. Each step is in the log, so any leader knows the next one:
 //
-//	PlanMoves          ChangeSets                 CompleteHandOff             ChangeSets
-//	homed, a target ──▶ the target is in the set: ──▶ the target owns it, if it ──▶ the source leaves the set
-//	                    the handoff begins            is still in the set
+//  1. PlanMoves gives a homed shard a target.
+//  2. ChangeSets puts the target into the set, and the handoff begins.
+//  3. CompleteHandOff gives the shard to the target, if that is still in the set.
+//  4. ChangeSets takes the source out of the set.
 //
 // An owner ends a handoff only when all its records are sure, so the target has the last one by then. Until the
 // handoff the owner serves, and a move that is given up leaves it as it was.

@@ -101,9 +101,13 @@ func (m *Machine) copyFailed(r *run, t *typeState, ch *protocol.SetChange) {
 	}
 	l := link{m.state.storeAt(t.owner[ch.Shard]), ch.Failed}
 	if !m.shuns(r, l, shunFor) {
-		m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.name, Node: m.state.nodeOf(l.copy),
-			Text: fmt.Sprintf("node %s gives up its copies of shards of %s on node %s: %s",
-				m.state.nodeOf(l.owner), t.name, m.state.nodeOf(l.copy), ch.Why)})
+		node := m.state.nodeOf(l.copy)
+		what := fmt.Sprintf("gives up its copies of shards of %s on node %s", t.name, node)
+		if l.owner == l.copy {
+			what = fmt.Sprintf("yields shards of %s to their standbys", t.name)
+		}
+		m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.name, Node: node,
+			Text: fmt.Sprintf("node %s %s: %s", m.state.nodeOf(l.owner), what, ch.Why)})
 	}
 	r.copying.standbys.failed[l] = m.at
 }

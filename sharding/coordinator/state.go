@@ -279,8 +279,10 @@ func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
 		state = protocol.Waiting
 	}
 	source := s.slots[t.source[i]].member
+	var awaits sharding.Incarnation
 	if state == protocol.Waiting {
-		source = sharding.Member{Node: s.stores[t.store[i]-1].node}
+		last := &s.stores[t.store[i]-1]
+		source, awaits = sharding.Member{Node: last.node}, last.id
 	}
 	return protocol.ShardRecord{
 		Shard:   sharding.ShardID(i),
@@ -288,6 +290,7 @@ func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
 		Owner:   s.slots[t.owner[i]].member,
 		Epoch:   t.epoch[i],
 		Granted: t.granted[i],
+		Awaits:  awaits,
 		Target:  s.slots[t.target[i]].member,
 		Source:  source,
 		Chain:   t.chain[i],

@@ -190,7 +190,8 @@ func (s *State) badStore(m sharding.Member, info *protocol.NodeInfo, c *protocol
 	if c != nil && c.Records > 0 {
 		return &protocol.Refusal{Code: "store", Detail: fmt.Sprintf("node %s has state in data_dir/store of "+
 			"which this cluster knows nothing, so it is that of another cluster: bring the node's own disk, or "+
-			"move the directory data_dir/store elsewhere, and start the node again", m.Node)}
+			"move the directory data_dir/store elsewhere, and start the node again; if the voters have lost their "+
+			"log, drover cluster salvage takes that state to a new cluster", m.Node)}
 	}
 	return nil
 }

@@ -28,6 +28,8 @@ type Mutations struct {
 	SureRows    bool // C4: write rows from records that are not sure
 	Order       bool // C5: take pieces of a snapshot as they come
 	Terms       bool // take records of an older owner
+	Yield       bool // let an owner with an old disk cut off what it lacks
+	Roster      bool // keep only the members' stores in the roster
 }
 
 // Head is what a disk keeps about its copy of a shard. A shard that has never had a second copy has none.
@@ -42,6 +44,9 @@ type Head struct {
 	Life   uint64 `cbor:"4,keyasint,omitempty"`
 	Number uint64 `cbor:"5,keyasint,omitempty"`
 }
+
+// isWholeAt says that a copy whose log ends at a position is a state that its shard once had.
+func (h Head) isWholeAt(end Position) bool { return !h.Filling && end >= h.Whole }
 
 // Kept is a copy as a disk has it: its head, and the records behind Head.Applied.
 type Kept struct {
@@ -69,10 +74,15 @@ type (
 	// MapChanged has records of the shard map. The machine gets them before the region does.
 	MapChanged struct {
 		Type    sharding.TypeName
+		Shards  uint32 // that the type has
 		Records []protocol.ShardRecord
 	}
-	// MembersChanged has all members of the map.
-	MembersChanged struct{ Members []protocol.MemberRecord }
+	// MapAdvanced follows the records of a revision, and has all members of the map.
+	MapAdvanced struct {
+		Cluster  sharding.Incarnation
+		Revision uint64
+		Members  []protocol.MemberRecord
+	}
 	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
 	Opened struct {
 		Place Place
@@ -99,16 +109,16 @@ type (
 	}
 )
 
-func (Loaded) event()         {}
-func (Lost) event()           {}
-func (Written) event()        {}
-func (Ticked) event()         {}
-func (MapChanged) event()     {}
-func (MembersChanged) event() {}
-func (Opened) event()         {}
-func (Appended) event()       {}
-func (Received) event()       {}
-func (Scanned) event()        {}
+func (Loaded) event()      {}
+func (Lost) event()        {}
+func (Written) event()     {}
+func (Ticked) event()      {}
+func (MapChanged) event()  {}
+func (MapAdvanced) event() {}
+func (Opened) event()      {}
+func (Appended) event()    {}
+func (Received) event()    {}
+func (Scanned) event()     {}
 
 // The commands.
 type (
@@ -120,6 +130,8 @@ type (
 		Apply []Record   // whose rows are written
 		Log   []Record   // that are kept beside the rows
 		Head  *Head
+		// Roster takes the place of the store's roster. A write that has nothing else has no Place.
+		Roster *Roster
 		// Lazy says that the write is done once it can be read. It has to be durable only when a later one is.
 		Lazy bool
 	}

@@ -42,8 +42,8 @@ func (m *Machine) follow(s *shard, ev Received) {
 	}
 	why := ev.Refuses
 	switch {
-	case s.isAhead(msg):
-		m.do(s.answer(ev, &Message{Kind: Ahead}))
+	case s.isAhead(msg) && !m.cfg.Off.Yield:
+		m.do(s.answer(ev, &Message{Kind: Ahead, Doubts: msg.Doubts}))
 		return
 	case why != "" && msg.Kind == Append && len(msg.Records) == 0:
 		return // it misses nothing, and may stay in the set
@@ -58,14 +58,6 @@ func (m *Machine) follow(s *shard, ev Received) {
 	if why != "" {
 		m.do(s.answer(ev, &Message{Kind: Refused, Why: why}))
 	}
-}
-
-// isAhead says that a new owner begins its term where this copy has rows already. Rows come from sure records alone,
-// so the owner's disk has lost what it had.
-func (s *shard) isAhead(msg *Message) bool {
-	return s.isWhole() && s.head.Term.Less(msg.Term) && slices.ContainsFunc(msg.Records, func(r Record) bool {
-		return r.Term == msg.Term && r.Mark.At <= s.head.Applied.At
-	})
 }
 
 func (s *shard) answer(to Received, msg *Message) Send {
@@ -109,6 +101,7 @@ func (m *Machine) takeRecords(s *shard, ev Received) (why string) {
 		}
 	}
 	s.head.Term, s.copy.agreed = msg.Term, max(agreed, last.At)
+	s.current = s.current || !msg.Doubts && s.copy.agreed >= msg.Sure
 	w := s.flush(min(msg.Sure, s.copy.agreed))
 	w.Lazy = w.Lazy && !newTerm
 	m.write(s, w, writing{answer: s.answer(ev, &Message{Kind: Ack, Mark: s.mark(s.copy.agreed)})})
@@ -137,6 +130,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		if !hasTurn {
 			m.filling = append(m.filling, s)
 		}
+		s.current = true
 		*c = follower{offered: snapshot{msg.Term, msg.Try}, fills: true, heard: m.at, writes: c.writes}
 		m.write(s, s.wipe(Head{Term: msg.Term, Applied: msg.Mark, Filling: true, Life: s.copies.Life}), filled)
 	}

@@ -4,15 +4,16 @@
 // neither disk nor network. The replicated log says who owns a shard and which stores are in its set. The owner's
 // machine sends each record to the other copies while its own disk writes it:
 //
-//	appended ──▶ durable in every copy that counts ──▶ sure: answers leave ──▶ shown: written as rows
+//	appended → durable in every copy that counts → sure: answers leave → shown: written as rows
 //
 // Until a record is sure each disk keeps it beside the rows, so that the next owner can cut it off. An owner without
 // other copies writes rows at once.
 //
 // A store enters the set like this, while the owner goes on writing:
 //
-//	offered ──▶ filling: rows ──▶ catching: records ──▶ counted ──▶ asked for ──▶ in the set
+//	offered → filling: rows → catching: records → counted → asked for → in the set
 //
 // owner.go has the way of a record, join.go the way of a new copy, and set.go the owner's requests to the leader.
-// copy.go is the other side of all that. docs/adr/0004-state.md has the rules C1 to C5, which comments here name.
+// copy.go is the other side of all that. yield.go, roster.go and salvage.go are for disks and logs that come back old.
+// docs/adr/0004-state.md has the rules C1 to C5, which comments here name.
 package copies

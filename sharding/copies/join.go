@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -34,6 +35,7 @@ func (s Stage) String() string {
 const (
 	piecesAhead = 4 // that are on their way to one copy
 	maxTries    = 3 // snapshots for one task
+	smallLag    = 16 << 10
 )
 
 // joins are those of all shards that this node owns.
@@ -63,6 +65,7 @@ type attempt struct {
 	began          sharding.Instant // of the stage
 	from           int64            // how far the log had come then, in bytes
 	backlog        int64            // when catching began
+	near           sharding.Instant // when all records were first on their way
 	until          Position         // the stage ends when this record is through
 }
 
@@ -138,7 +141,7 @@ func (m *Machine) advanceJoin(s *shard) {
 		m.enter(j, Catching)
 		m.feed(s, j.peer)
 	}
-	if j.stage == Catching && j.sent == s.end() {
+	if j.stage == Catching && m.hasCaughtUp(j) {
 		m.enter(j, Counted) // what is on its way goes once more, over the connection of records
 		j.until = s.end()
 		m.feed(s, j.peer)
@@ -149,7 +152,22 @@ func (m *Machine) advanceJoin(s *shard) {
 	}
 }
 
+// hasCaughtUp says that a copy may count. Writers then wait for all that is on its way to it, so that should be little.
+// A shard that is written to quickly has more on its way at all times.
+func (m *Machine) hasCaughtUp(j *join) bool {
+	s := j.shard
+	if j.sent < s.end() {
+		return false
+	}
+	j.near = cmp.Or(j.near, m.at)
+	return s.bytes(j.acked, s.end()) <= smallLag || m.at.Sub(j.near) >= m.cfg.Patience
+}
+
 func (m *Machine) offer(j *join) {
+	if m.roll.writes > 0 { // the roster has to name the store first
+		j.since = m.at
+		return
+	}
 	j.repeated = m.at
 	m.send(j.shard, j.peer, &Message{Kind: Offer, Try: j.try, Task: j.task, Mark: j.shard.mark(j.acked)})
 }

@@ -105,4 +105,4 @@ func (l *log) wipe(head Head) *Write {
 }
 
 // isWhole says that the copy is a state that its shard once had.
-func (l *log) isWhole() bool { return l.kept && !l.head.Filling && l.end() >= l.head.Whole }
+func (l *log) isWhole() bool { return l.kept && l.head.isWholeAt(l.end()) }

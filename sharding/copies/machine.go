@@ -20,6 +20,7 @@ type Machine struct {
 	all     []*shard                                 // in the order in which they came
 	watched []*shard                                 // those for which time matters
 	members map[sharding.Incarnation]sharding.Member // by store
+	roll    roll
 
 	loaded  bool
 	turn    uint64    // see Term
@@ -41,11 +42,12 @@ type shard struct {
 	owner   *owner           // nil: this node does not own it
 	copy    follower
 	watched bool
+	current bool // this process has seen that its copy is that of the set: see yield.go
 }
 
 // writing is what follows a Write once it is done.
 type writing struct {
-	shard      *shard
+	shard      *shard // nil: it is the roster alone
 	owner      *owner // that has written up to end, and rows up to shown
 	end, shown Position
 	answer     Send // of a copy
@@ -58,6 +60,7 @@ func New(cfg Config) *Machine {
 	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
 	return &Machine{
 		cfg:    cfg,
+		roll:   newRoll(),
 		shards: map[Place]*shard{},
 		joins:  joins{mute: map[sharding.Incarnation]sharding.Instant{}},
 	}
@@ -95,10 +98,17 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	case Opened:
 		m.opened(m.shard(ev.Place), ev.Epoch)
 	case MapChanged:
+		m.roll.follow(ev)
 		for i := range ev.Records {
 			m.mapChanged(ev.Type, &ev.Records[i])
 		}
-	case MembersChanged:
+	case MapAdvanced:
+		if m.cfg.Off.Roster {
+			clear(m.roll.uses)
+		}
+		if m.roll.advance(ev) {
+			m.saveRoster()
+		}
 		m.membersChanged(ev.Members)
 	case Ticked:
 		m.tick()
@@ -230,7 +240,7 @@ func (m *Machine) received(ev Received) {
 
 // write gives a write to the disk, with the head as it is now.
 func (m *Machine) write(s *shard, w *Write, then writing) {
-	w.Place, then.shard = s.place, s
+	w.Place, w.Roster, then.shard = s.place, m.roll.take(), s
 	if s.kept {
 		if s.copies != nil {
 			s.head.Number = max(s.head.Number, s.copies.Number)
@@ -249,12 +259,15 @@ func (m *Machine) written(count int) {
 	done := m.writing[:count]
 	m.writing = m.writing[count:]
 	for _, w := range done {
-		if w.owner != nil {
+		switch {
+		case w.shard == nil:
+			m.roll.writes--
+		case w.owner != nil:
 			w.owner.durable, w.owner.readable = w.end, w.shown
-			continue
+		default:
+			w.shard.copy.writes--
+			w.shard.copy.answer = w.answer.Message
 		}
-		w.shard.copy.writes--
-		w.shard.copy.answer = w.answer.Message
 	}
 	for _, w := range done {
 		switch answer := w.answer.Message; {
@@ -269,6 +282,7 @@ func (m *Machine) written(count int) {
 
 func (m *Machine) load(copies []Kept) {
 	m.loaded = true
+	m.saveRoster()
 	for _, k := range copies {
 		m.shard(k.Place).log = logOf(k.Head, k.Log)
 	}
@@ -288,5 +302,6 @@ func (m *Machine) lose() {
 		s.log, s.copy = log{}, follower{offered: s.copy.offered}
 	}
 	m.loaded, m.writing, m.unsure = false, nil, 0
+	m.roll.unsaved, m.roll.writes = m.roll.now.Revision > 0, 0
 	m.turn++
 }

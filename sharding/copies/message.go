@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 
@@ -21,7 +22,7 @@ const (
 	Filled  Kind = 5 // the copy has Number pieces
 	Busy    Kind = 6 // the copy's node receives enough shards at present
 	Refused Kind = 7 // Why
-	Ahead   Kind = 8 // the copy has rows of records that the owner lacks
+	Ahead   Kind = 8 // the copy has changes that the owner lacks, and that may have been acknowledged
 )
 
 // String gives the kind's name.
@@ -50,6 +51,8 @@ type Message struct {
 	Whole  Position `cbor:"11,keyasint,omitempty"`
 
 	Why string `cbor:"12,keyasint,omitempty"`
+	// Doubts says that the owner knows its log only from its disk, which may be an old one. Ahead repeats it.
+	Doubts bool `cbor:"13,keyasint,omitempty"`
 }
 
 // checksum is what Sum of a piece has to be.
@@ -57,7 +60,7 @@ func (m *Message) checksum() uint64 { return sum(m.Try, m.Number, uint64(m.Whole
 
 // Ids of entities are any bytes, so strings travel as bytes.
 var (
-	encMode = must(cbor.EncOptions{String: cbor.StringToByteString}.EncMode())
+	encMode = must(cbor.EncOptions{String: cbor.StringToByteString}.UserBufferEncMode())
 	decMode = must(cbor.DecOptions{
 		ByteStringToString: cbor.ByteStringToStringAllowed,
 		IndefLength:        cbor.IndefLengthForbidden,
@@ -74,11 +77,18 @@ func must[T any](v T, err error) T {
 }
 
 // form is what travels, or lies on a disk.
-type form interface{ Message | Record | Head }
+type form interface {
+	Message | Record | Head | Roster
+}
 
 // Encode gives the bytes of a value: the version that brought its form, and CBOR.
 func Encode[T form](v *T) []byte {
-	return append([]byte{protocol.VersionOfCopies}, must(encMode.Marshal(v))...)
+	room := 2 * overhead
+	if m, is := any(v).(*Message); is { // the piece of a snapshot is large: it is copied once
+		room += int(Size(m.Rows)) + overhead/4*len(m.Rows)
+	}
+	b := bytes.NewBuffer(append(make([]byte, 0, room), protocol.VersionOfCopies))
+	return must(b, encMode.MarshalToBuffer(v, b)).Bytes()
 }
 
 // Decode reads what Encode has written. The value shares no memory with b.

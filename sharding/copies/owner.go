@@ -13,6 +13,7 @@ type owner struct {
 	epoch sharding.Epoch
 	begun bool
 
+	first             Position // of the term
 	durable, readable Position // on this node's disk: records, and rows
 	sure, shown       Position // as Advanced has told
 
@@ -84,6 +85,7 @@ func (m *Machine) begin(s *shard) {
 		return
 	}
 	m.unsure += s.bytes(at, s.end())
+	o.first = s.end() + 1
 	m.append(s, nil)
 }
 
@@ -144,7 +146,9 @@ func (m *Machine) feed(s *shard, p *peer) {
 }
 
 func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
-	m.send(s, p, &Message{Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure})
+	m.send(s, p, &Message{
+		Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure, Doubts: !s.current,
+	})
 	p.sent, p.told = to, s.owner.sure
 }
 
@@ -196,6 +200,7 @@ func (m *Machine) advance(s *shard) {
 		}
 	}
 	sure = max(sure, o.sure)
+	s.current = s.current || sure >= o.first
 	if shown := min(o.readable, sure); sure > o.sure || shown > o.shown {
 		m.unsure -= s.bytes(o.sure, sure)
 		o.sure, o.shown = sure, shown

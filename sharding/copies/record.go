@@ -54,6 +54,9 @@ type Record struct {
 	upTo int64 // bytes of the log in memory, this record included
 }
 
+// HasRows says that the record changes something.
+func (r Record) HasRows() bool { return len(r.Rows) > 0 }
+
 // next gives the mark of the record that follows m.
 func (m Mark) next(t Term, rows []Row) Mark {
 	return Mark{At: m.At + 1, Hash: sum(m.Hash, uint64(t.Epoch), t.Turn, rows)}

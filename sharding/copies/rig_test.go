@@ -54,7 +54,7 @@ func memberOf(i byte) protocol.MemberRecord {
 func (s *site) restart() {
 	s.m = New(Config{Self: s.self, Store: s.store, MaxLog: 10 << 20})
 	s.load()
-	s.step(MembersChanged{[]protocol.MemberRecord{memberOf(0), memberOf(1), memberOf(2)}})
+	s.step(MapAdvanced{Members: []protocol.MemberRecord{memberOf(0), memberOf(1), memberOf(2)}})
 }
 
 func (s *site) load() {
@@ -98,6 +98,9 @@ func (s *site) step(ev Event) {
 }
 
 func (s *site) write(w *Write) {
+	if w.Place != here {
+		return
+	}
 	if w.Wipe {
 		clear(s.rows)
 	}
@@ -174,7 +177,7 @@ func talk(a, b *site) {
 func tell(e sharding.Epoch, c protocol.Copies, all ...*site) {
 	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: all[0].self, Epoch: e, Copies: &c}
 	for _, s := range all {
-		s.step(MapChanged{here.Type, []protocol.ShardRecord{r}})
+		s.step(MapChanged{here.Type, 2, []protocol.ShardRecord{r}})
 	}
 }
 

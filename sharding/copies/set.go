@@ -74,7 +74,7 @@ func (m *Machine) reviewSet(s *shard) {
 	}
 	if o.better != nil && c.Has(o.better.store) {
 		want.Set[0], want.Set = o.better.store, want.Set[:1]
-		want.Failed, want.Why, differs = m.cfg.Store, "its disk has lost changes that another copy has", true
+		want.Failed, want.Why, differs = m.cfg.Store, "its disk lacks changes that another copy has", true
 	}
 	if !differs {
 		return

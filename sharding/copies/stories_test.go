@@ -69,6 +69,21 @@ func TestJoiningWindow(t *testing.T) {
 	assert.Equal(t, a.end(), a.sure)
 }
 
+// Writers do not wait behind the backlog of a copy that joins.
+func TestBacklogHoldsUpNobody(t *testing.T) {
+	a, b, _ := sites(t)
+	tell(1, protocol.Copies{Set: stores(a), Target: b.store, Task: 5}, a, b)
+	talk(a, b)
+	a.set("x", strings.Repeat("x", window/2))
+	a.scan()
+	a.to(b)
+	b.to(a)
+	a.set("x", "2")
+	assert.Equal(t, a.end(), a.sure)
+	talk(a, b)
+	assert.Len(t, a.asked, 1)
+}
+
 // The owner alone has x = 2 when it dies. Its rows still have x = 1, so its successor can cut the record off (C4).
 func TestCut(t *testing.T) {
 	a, b, c := pair(t)
@@ -186,7 +201,8 @@ func TestCopyOutsideTheSet(t *testing.T) {
 	require.NotEmpty(t, b.rows)
 
 	out := protocol.Copies{Set: stores(a), Number: 7}
-	b.step(MapChanged{here.Type, []protocol.ShardRecord{{Shard: 1, State: protocol.Waiting, Epoch: 1, Copies: &out}}})
+	waits := protocol.ShardRecord{Shard: 1, State: protocol.Waiting, Epoch: 1, Copies: &out}
+	b.step(MapChanged{here.Type, 2, []protocol.ShardRecord{waits}})
 	b.wait(time.Minute)
 	require.NotEmpty(t, b.rows)
 	assert.Equal(t, protocol.Stray{Shard: 1, Epoch: 1, Under: 1, At: uint64(b.end())}, b.strays[0])
@@ -244,17 +260,17 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-// The owner's disk comes back with an old state, too recent for the log to know. The standby has rows that it lacks.
-// So the owner serves nothing, and asks to be taken out itself.
+// The owner's disk comes back with an old state, too recent for the log to know. The standby has changes that it lacks,
+// in its rows or only in its log. So the owner serves nothing, and asks to be taken out itself.
 func TestOwnerWithAnOldDiskYields(t *testing.T) {
-	for lost := 1; lost <= 3; lost++ {
+	for round := range 6 {
 		a, b, c := pair(t)
 		head := *a.head
-		for range lost {
+		for range 1 + round/2 {
 			a.set("x", "2")
 		}
 		talk(a, b)
-		a.wait(100 * time.Millisecond)
+		a.wait(time.Duration(round%2) * 100 * time.Millisecond)
 		talk(a, b)
 		a.head, a.rows["x"] = &head, "1"
 		a.restart()
@@ -267,6 +283,8 @@ func TestOwnerWithAnOldDiskYields(t *testing.T) {
 			require.Equal(t, stores(b), asked.Set)
 		}
 		assert.Less(t, a.sure, a.end())
+		tell(3, protocol.Copies{Set: stores(b), Number: 7}, b)
+		b.step(Opened{here, 3})
 		assert.Equal(t, "2", b.rows["x"])
 	}
 }

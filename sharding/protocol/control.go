@@ -144,6 +144,9 @@ type RegisterAck struct {
 // RefusedOldStore is the code of a Refusal that an operator can end while the node waits: its store lacks what it had.
 const RefusedOldStore = "old_store"
 
+// RefusedOldLog is the code of a Refusal that a node makes itself: its store has seen a newer map than the leader has.
+const RefusedOldLog = "old_log"
+
 // Refusal says why a region was not registered; without a Type, why the whole node was not.
 type Refusal struct {
 	Type   sharding.TypeName `cbor:"0,keyasint"`
@@ -268,6 +271,8 @@ type ShardRecord struct {
 	Chain sharding.Epoch `cbor:"7,keyasint,omitempty"`
 	// Copies is nil for a shard whose state has never been in more than one store.
 	Copies *Copies `cbor:"8,keyasint,omitempty"`
+	// Awaits is the store of the last owner, while the shard is Waiting.
+	Awaits sharding.Incarnation `cbor:"9,keyasint,omitzero"`
 }
 
 // Shown is the state that people see. A shard whose state is being copied is still served, and is moving all the same.

@@ -16,7 +16,9 @@ type SessionConfig struct {
 	// of the cluster this node has been part of (data_dir); zero: the first RegisterAck tells
 	ClusterID     sharding.Incarnation
 	RegisterEvery time.Duration // default 5 s
-	Off           Mutations
+	// Seen is the index of the newest map under which an earlier process has written to the node's store.
+	Seen uint64
+	Off  Mutations
 }
 
 // Mutations names the rules that a mutation test can take out of a region.

@@ -2,6 +2,7 @@ package region
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -38,6 +39,9 @@ type typeMap struct {
 func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	switch {
 	case m.To.Index <= s.revision.Index:
+		return
+	case m.To.Index <= s.cfg.Seen:
+		s.refuseOldLog()
 		return
 	// one from further back says all that it says of later changes too
 	case !m.Full && m.From.Index > s.revision.Index:
@@ -115,6 +119,16 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		s.renewSoon()
 	}
 	s.checkDrained()
+}
+
+// refuseOldLog takes no map any more, and so no lease. Each map that a process gets has its own registration, and is
+// newer than all that the processes before it have seen. Otherwise the log has lost entries, and with them the
+// knowledge of which copies are complete.
+func (s *Session) refuseOldLog() {
+	s.cfg.Seen = math.MaxUint64
+	s.emit(RegionRefused{Refusal: protocol.Refusal{Code: protocol.RefusedOldLog, Detail: "the replicated log is " +
+		"older than this node's data_dir/store, so the voters have come back with old disks: stop all nodes, and " +
+		"take their state to a new cluster with drover cluster salvage"}})
 }
 
 // assemble keeps the parts of an update, in whatever order they come, until all are there, and then gives the whole;

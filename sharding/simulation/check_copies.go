@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -33,6 +34,8 @@ type history struct {
 	sure    map[sharding.ShardID]*change
 	epoch   map[sharding.ShardID]sharding.Epoch // the newest that has read
 	givenUp map[sharding.ShardID]sharding.Epoch // owners up to this one have lost their state
+	placed  map[sharding.ShardID]uint64         // the entry that gave it its first home
+	doubted map[sharding.ShardID]bool           // changes were given up, or lost by a disk unnoticed
 	moved   map[sharding.ShardID]int64          // when its owner or target last changed
 }
 
@@ -42,8 +45,17 @@ func newHistory() history {
 		sure:    map[sharding.ShardID]*change{},
 		epoch:   map[sharding.ShardID]sharding.Epoch{},
 		givenUp: map[sharding.ShardID]sharding.Epoch{},
+		placed:  map[sharding.ShardID]uint64{},
+		doubted: map[sharding.ShardID]bool{},
 		moved:   map[sharding.ShardID]int64{},
 	}
+}
+
+// hasAll says that a copy has all that was acknowledged.
+func (h *history) hasAll(shard sharding.ShardID, of shardCopy) bool {
+	found, sure := of.state(), h.sure[shard]
+	c := h.changes[found[0]]
+	return c.rows == found && (sure == nil || c.follows(sure))
 }
 
 // changeOf sets or deletes a row.
@@ -101,13 +113,15 @@ func (w *world) setHasAll(k ShardKey) {
 		if sure == nil || n.store == nil || n.store.isImage || !slices.Contains(w.setOf(k), n.store.id) {
 			continue
 		}
+		if n.store.behind[k.Shard] {
+			continue
+		}
 		has := n.store.copies[k.Shard]
 		if c := w.history.changes[has.rows[0]]; !c.follows(sure) && !sure.follows(c) {
 			w.fail("I24", "the rows of %v on %v have %v, which was cut off", k, n.name, has.rows)
 		}
-		has.rows.apply(has.log)
-		if c := w.history.changes[has.rows[0]]; c.rows != has.rows || !c.follows(sure) {
-			w.fail("I24", "%v is in the set of %v with %v, and %v was acknowledged", n.name, k, has.rows, sure.rows)
+		if !w.history.hasAll(k.Shard, has) {
+			w.fail("I24", "%v is in the set of %v with %v, and %v was acknowledged", n.name, k, has.state(), sure.rows)
 		}
 	}
 }
@@ -125,7 +139,7 @@ func (w *world) takes(p *process, c *copies.Write) {
 // neverParted judges the refusal of a copy. No copy of a set has rows that its owner's history lacks.
 func (w *world) neverParted(p *process, to sharding.Member, msg *copies.Message) {
 	k := ShardKey{msg.Place.Type, msg.Place.Shard}
-	parted := msg.Kind == copies.Ahead || strings.Contains(msg.Why, "another record")
+	parted := msg.Kind == copies.Ahead && !msg.Doubts || strings.Contains(msg.Why, "another record")
 	if r := w.canon[k]; parted && r.Owner == to && r.Epoch == msg.Term.Epoch && r.Copies.Has(p.store.id) {
 		w.fail("I24", "%v is in the set of %v, and cannot follow its owner: %s", p.self, k, msg.Why)
 	}
@@ -143,6 +157,8 @@ func (w *world) setsChanged(changes []Change) {
 		if ch.After.Epoch != ch.Before.Epoch || ch.After.Target != ch.Before.Target {
 			w.history.moved[ch.Key.Shard] = w.now
 		}
+		w.history.placed[ch.Key.Shard] = cmp.Or(w.history.placed[ch.Key.Shard], ch.After.Granted)
+		w.judgeBehind(ch.Key)
 		w.setHasAll(ch.Key)
 	}
 }
@@ -152,7 +168,7 @@ func (w *world) lastCopyGivenUp(g *protocol.GiveUpStore) {
 	for shard := range sharding.ShardID(w.types[1].shards) {
 		if k := (ShardKey{w.keeps(), shard}); slices.Equal(w.setOf(k), []sharding.Incarnation{g.Store}) {
 			delete(w.history.sure, shard)
-			w.history.givenUp[shard] = w.canon[k].Epoch
+			w.history.givenUp[shard], w.history.doubted[shard] = w.canon[k].Epoch, true
 		}
 	}
 }

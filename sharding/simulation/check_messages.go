@@ -432,6 +432,10 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 		default:
 			return fmt.Sprintf("cause %q", e.FenceShards.Cause)
 		}
+	case protocol.KindChangeSets:
+		if ch.After.State != protocol.Fenced || len(ch.After.Copies.Set) >= len(ch.Before.Copies.Set) {
+			return "its owner has not yielded"
+		}
 	case protocol.KindReleaseShards:
 		if ch.Before.State != protocol.Fenced {
 			return "it was not fenced"

@@ -74,10 +74,10 @@ func (r *replica) follow(c region.Command) {
 	switch c := c.(type) {
 	case region.ToRegion:
 		if ev, is := c.Event.(region.MapChanged); is && c.Type == r.p.w.keeps() {
-			r.step(copies.MapChanged{Type: c.Type, Records: ev.Records})
+			r.step(copies.MapChanged{Type: c.Type, Shards: r.p.session.NumShards(c.Type), Records: ev.Records})
 		}
 	case region.MapAdvanced:
-		r.step(copies.MembersChanged{Members: r.p.session.Members()})
+		r.step(copies.MapAdvanced{Revision: c.Revision.Index, Members: r.p.session.Members()})
 	}
 }
 
@@ -294,6 +294,10 @@ func (w *world) planCopyFaults() {
 			}
 		})
 	})
+	at(w.rng.IntN(2), "all nodes will end, and its store will come back as it is now", w.loseLastMoments)
+	for range 100 {
+		w.schedule(int64(faultsFrom)+w.rng.Int64N(int64(faultsTill-faultsFrom)), nil, w.salvage)
+	}
 	at(20, "a shard with state moves there", func(p *process) {
 		w.moveShard(ShardKey{w.keeps(), sharding.ShardID(w.rng.Uint32N(w.types[1].shards))}, p.node, nil)
 	})

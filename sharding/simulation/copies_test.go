@@ -37,6 +37,8 @@ func TestCopiesMutations(t *testing.T) {
 		"C4 rows from sure records alone":         {Copies: copies.Mutations{SureRows: true}},
 		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}},
 		"older owners are fenced":                 {Copies: copies.Mutations{Terms: true}},
+		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}},
+		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}},
 		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}},
 		"homes are checked against the set":       {Coordinator: coordinator.Mutations{Stores: true}},
 		"old disks are refused":                   {Coordinator: coordinator.Mutations{OldStores: true}},

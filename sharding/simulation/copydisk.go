@@ -51,6 +51,20 @@ func (c shardCopy) after(w *copies.Write) shardCopy {
 	return c
 }
 
+func (c shardCopy) kept(t sharding.TypeName, shard sharding.ShardID) copies.Kept {
+	k := copies.Kept{Place: copies.Place{Type: t, Shard: shard}, Log: c.log}
+	if c.head != nil {
+		k.Head = *c.head
+	}
+	return k
+}
+
+// state gives the rows after the last record.
+func (c shardCopy) state() rows {
+	c.rows.apply(c.log)
+	return c.rows
+}
+
 // copyDisk is a store while a process has it open. Writes can be read before they are durable.
 type copyDisk struct {
 	r        *replica
@@ -70,9 +84,7 @@ func newCopyDisk(r *replica) *copyDisk {
 func (d *copyDisk) kept() (kept []copies.Kept) {
 	for _, shard := range slices.Sorted(maps.Keys(d.seen)) {
 		if c := d.seen[shard]; c.head != nil {
-			kept = append(kept, copies.Kept{
-				Place: copies.Place{Type: d.r.p.w.keeps(), Shard: shard}, Head: *c.head, Log: c.log,
-			})
+			kept = append(kept, c.kept(d.r.p.w.keeps(), shard))
 		}
 	}
 	return kept
@@ -115,6 +127,12 @@ func (d *copyDisk) commit() {
 func (d *copyDisk) sync(n int) {
 	s, w := d.r.p.store, d.r.p.w
 	for _, c := range d.unsynced[:n] {
+		if c.Roster != nil {
+			s.roster = *c.Roster
+		}
+		if c.Place.Type == "" {
+			continue
+		}
 		s.copies[c.Place.Shard] = s.copies[c.Place.Shard].after(c)
 		if !c.Lazy {
 			s.count.Records++

@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -23,8 +24,10 @@ type store struct {
 
 	// With Options.Copy:
 	copies                map[sharding.ShardID]shardCopy // as they are durable
-	granted               protocol.StoreCount            // that the log surely knows of
-	isImage               bool                           // and no coordinator has let it in yet
+	roster                copies.Roster
+	granted               protocol.StoreCount       // that the log surely knows of
+	isImage               bool                      // and no coordinator has let it in yet
+	behind                map[sharding.ShardID]bool // it lacks changes of these, and the log does not know
 	fullUntil, hangsUntil int64
 }
 
@@ -47,7 +50,10 @@ func (s *store) write(k ShardKey) {
 
 // image is a copy of the disk as it is now.
 func (s *store) image() *store {
-	return &store{id: s.id, count: s.count, rows: maps.Clone(s.rows), copies: maps.Clone(s.copies), isImage: true}
+	return &store{
+		id: s.id, count: s.count, rows: maps.Clone(s.rows),
+		copies: maps.Clone(s.copies), roster: s.roster, behind: maps.Clone(s.behind), isImage: true,
+	}
 }
 
 // has says that an earlier change is among all those that led to this one.

@@ -160,6 +160,9 @@ func (w *world) start(n *node) *process {
 		h.region = region.New(h.conf)
 		p.regions = append(p.regions, h)
 	}
+	if p.store != nil {
+		conf.Seen = p.store.roster.Revision
+	}
 	p.session = region.NewSession(conf)
 	if w.opts.Copy {
 		p.replica = newReplica(p)

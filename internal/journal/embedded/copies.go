@@ -76,12 +76,42 @@ func (d *database) copies() (kept []copies.Kept, err error) {
 	return kept, nil
 }
 
+// roster gives the zero roster if the store has none.
+func (d *database) roster() (copies.Roster, error) {
+	b, err := read(d.DB, []byte{keyRoster})
+	if b == nil {
+		return copies.Roster{}, err
+	}
+	r, err := copies.Decode[copies.Roster](b)
+	if err != nil {
+		return copies.Roster{}, err
+	}
+	return *r, nil
+}
+
+// Seen gives the revision of the newest map that the store has noted. It gives 0 if the store has no state to protect,
+// or cannot tell: one damaged block must not keep a node from serving the rest.
+func (s *Store) Seen() uint64 {
+	db, done, err := s.hold()
+	if err != nil {
+		return 0
+	}
+	defer done()
+	if r, err := db.roster(); err == nil && s.Count().Records > 0 {
+		return r.Revision
+	}
+	return 0
+}
+
 func (p place) record(at copies.Position) []byte {
 	return binary.BigEndian.AppendUint64(p.key(keyCopy), uint64(at))
 }
 
 // change puts a write of the machine into the batch.
 func (w *writing) change(c *copies.Write) {
+	if c.Roster != nil {
+		must(w.batch.Set([]byte{keyRoster}, copies.Encode(c.Roster), nil))
+	}
 	p := w.placeOf(c.Place)
 	if c.Wipe {
 		w.wipe(p)
@@ -89,7 +119,7 @@ func (w *writing) change(c *copies.Write) {
 	for _, at := range c.Unlog {
 		must(w.batch.Delete(p.record(at), nil))
 	}
-	hasRows := func(r copies.Record) bool { return len(r.Rows) > 0 }
+	hasRows := copies.Record.HasRows
 	for _, r := range c.Apply {
 		if hasRows(r) {
 			w.rows(p, r.Rows)
@@ -164,12 +194,11 @@ func (s *Store) Piece(p journal.Place, from []byte, most int) (rows []journal.Ro
 			next = bytes.Clone(it.Key()[shardPrefix:])
 			break
 		}
-		var id string
-		if id, err = idIn(it.Key()); err != nil {
+		var row journal.Row
+		if row, err = at.rowAt(it); err != nil {
 			break
 		}
-		key := bytes.Clone(it.Key()[len(at.entity(id)):])
-		rows = append(rows, journal.Row{Entity: id, Key: key, Value: append([]byte{}, it.Value()...)})
+		rows = append(rows, row)
 		most -= len(it.Key()) + len(it.Value())
 	}
 	return rows, next, errors.Join(err, unread("a part of "+p.String(), it.Close()))

@@ -15,6 +15,7 @@ import (
 // The keys of the database. A number is four bytes, the highest first.
 //
 //	s                                     the version of this format (1 byte) and the store's ID
+//	m                                     the other stores of the cluster (copies.Roster); any format may have it
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
 //	h 0 0                                 how far the store has come: see count.go
@@ -22,11 +23,12 @@ import (
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
 //	r type shard, length of id, id, key   a row; the length is an uvarint
 const (
-	keyStore = 's'
-	keyType  = 't'
-	keyHead  = 'h'
-	keyCopy  = 'c'
-	keyRow   = 'r'
+	keyStore  = 's'
+	keyRoster = 'm'
+	keyType   = 't'
+	keyHead   = 'h'
+	keyCopy   = 'c'
+	keyRow    = 'r'
 )
 
 const shardPrefix = 1 + 4 + 4

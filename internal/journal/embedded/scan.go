@@ -20,27 +20,32 @@ func (l *shardLog) Scan(ctx context.Context, after journal.Position, each func(j
 		return err
 	}
 	defer done()
-	what, prefix := "a part of "+l.Place.String(), l.at.key(keyRow)
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end(prefix)})
+	return db.scan(l.Place, func(r journal.Row) error { return cmp.Or(each(r), ctx.Err()) })
+}
+
+func (d *database) scan(p journal.Place, each func(journal.Row) error) error {
+	at, _ := d.find(p)
+	what, prefix := "a part of "+p.String(), at.key(keyRow)
+	it, err := d.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end(prefix)})
 	if err != nil {
 		return unread(what, err)
 	}
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
 		var row journal.Row
-		if row, err = l.rowAt(it); err == nil {
-			err = cmp.Or(each(row), ctx.Err())
+		if row, err = at.rowAt(it); err == nil {
+			err = each(row)
 		}
 	}
 	return cmp.Or(unread(what, it.Close()), err)
 }
 
 // rowAt gives a copy of the row at which an iterator stands.
-func (l *shardLog) rowAt(it *pebble.Iterator) (journal.Row, error) {
+func (p place) rowAt(it *pebble.Iterator) (journal.Row, error) {
 	id, err := idIn(it.Key())
 	if err != nil {
 		return journal.Row{}, err
 	}
 	value, err := it.ValueAndErr()
-	key := it.Key()[len(l.at.entity(id)):]
+	key := it.Key()[len(p.entity(id)):]
 	return journal.Row{Entity: id, Key: bytes.Clone(key), Value: append([]byte{}, value...)}, err
 }

@@ -31,6 +31,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// DirName is the name of the store's directory in data_dir.
+const DirName = "store"
+
 // Config opens a Store.
 type Config struct {
 	Dir    string               // made if it is missing; nobody else may use it
@@ -115,15 +118,19 @@ func (s *Store) claim() (err error) {
 // ID is that of the store, for as long as its directory lives.
 func (s *Store) ID() sharding.Incarnation { return s.id }
 
-// open opens the files.
-func (s *Store) open() (*database, error) {
-	d := &database{
+func newDatabase(g *guard) *database {
+	return &database{
+		guard:  g,
 		kinds:  map[sharding.TypeName]uint32{},
 		heads:  map[place]head{},
 		failed: make(chan struct{}),
 		sorter: newSorter(),
 	}
-	d.guard = newGuard(s.cfg.FS, s.cfg.Dir, s.fills)
+}
+
+// open opens the files.
+func (s *Store) open() (*database, error) {
+	d := newDatabase(newGuard(s.cfg.FS, s.cfg.Dir, s.fills))
 	if err := d.guard.logs.read(); err != nil {
 		return nil, unopened(s.cfg.Dir, err)
 	}
@@ -131,6 +138,7 @@ func (s *Store) open() (*database, error) {
 		FS:                 d.guard,
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		MemTableSize:       16 << 20,
+		CacheSize:          64 << 20, // two or three of those tables count against it, and blocks get the rest
 		Logger:             &logger{to: s.cfg.Logger, fatal: d.fail},
 		EventListener:      s.listen(d),
 		// The database refuses to write while it has so many files that are not sorted. A damaged one may never be.

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/backup"
+	"github.com/droverhq/drover/internal/journal/embedded"
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+const nameDataDirs = "name the data_dir of each node of the cluster once, or a copy that was made after it had stopped"
+
+func newSalvageCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "salvage DIR|FILE --from DATA_DIR...",
+		Short: "Make a backup from the disks of a cluster that cannot run any more",
+		Long: `Make a backup from the data_dirs of stopped nodes, when most voters have lost the replicated log.
+It has the newest copy of each shard with persistence = "embedded". The command changes nothing in the directories, and
+names the nodes whose directories are missing. drover cluster restore brings the backup into a new cluster.`,
+		Example: "  drover cluster salvage state.backup --from data-a --from data-b --from data-c",
+		Args:    wants("DIR|FILE"),
+	}
+	from := cmd.Flags().StringArray("from", nil, "the `DATA_DIR` of a stopped node, or its store; once for each node")
+	accept := cmd.Flags().Bool("accept-data-loss", false, "go on without the nodes that are missing")
+	asJSON := jsonFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(*from) == 0 {
+			return usageError(errors.New("--from is missing"), nameDataDirs)
+		}
+		stores, err := openStopped(*from)
+		defer func() {
+			for _, store := range stores {
+				_ = store.Close() // nothing was written
+			}
+		}()
+		if err != nil {
+			return withHint(err, nameDataDirs)
+		}
+		s, err := backup.NewSalvage(stores)
+		if err != nil {
+			return withHint(err, nameDataDirs)
+		}
+		if err := judgeLoss(cmd.ErrOrStderr(), s, *accept); err != nil {
+			return err
+		}
+		path, err := newBackupPath(args[0])
+		if err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		sum, err := writeSalvage(ctx, s, path, meterOf(cmd, "saved", 0))
+		if err != nil {
+			return err
+		}
+		return tellBackup(cmd, *asJSON, path, "is written", sum)
+	}
+	return cmd
+}
+
+// openStopped gives the stores that it has opened, also with an error.
+func openStopped(dirs []string) (stores []*embedded.Stopped, _ error) {
+	for _, dir := range dirs {
+		dir = filepath.Clean(dir)
+		if _, err := os.Stat(filepath.Join(dir, embedded.DirName)); err == nil {
+			dir = filepath.Join(dir, embedded.DirName)
+		}
+		if slices.ContainsFunc(stores, func(s *embedded.Stopped) bool { return s.Dir == dir }) {
+			continue
+		}
+		store, err := embedded.OpenStopped(dir)
+		if err != nil {
+			return stores, err
+		}
+		stores = append(stores, store)
+	}
+	return stores, nil
+}
+
+// judgeLoss says what a backup may lack, and refuses to go on unless that is accepted.
+func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
+	for _, t := range s.Retired() {
+		fmt.Fprintf(stderr, "drover: warning: type %s is left out: no node.toml had it any more\n", t)
+	}
+	if len(s.Missing) == 0 {
+		return nil
+	}
+	loss := holders(s.Missing) + " may have changes that these stores lack"
+	for _, t := range s.Types {
+		if n := s.Absent(t); n > 0 {
+			loss += fmt.Sprintf("; they have no copy of %d of the %s of %s", n, counted(int(t.Shards), "shard"), t.Name)
+		}
+	}
+	if !accepted {
+		return withHint(errors.New(loss),
+			"add what is missing with --from; if it is lost for good, add --accept-data-loss")
+	}
+	fmt.Fprintln(stderr, "drover: warning:", loss)
+	return nil
+}
+
+func holders(all []copies.Holder) string {
+	var names []string
+	for _, h := range all {
+		if h.Node == "" {
+			names = append(names, fmt.Sprintf("the node with store %s in its node.json", h.Store))
+		} else {
+			names = append(names, fmt.Sprintf("node %s", h.Node))
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, " and ")
+}
+
+// writeSalvage checks the backup on its way to the file, like one that comes from a node.
+func writeSalvage(ctx context.Context, s *backup.Salvage, path string, m *backupMeter) (sum backup.Summary, err error) {
+	r, w := io.Pipe()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		w.CloseWithError(s.Write(ctx, w))
+	}()
+	err = writeOrNothing(path, func(file io.Writer) (err error) {
+		sum, err = copyBackup(file, r, m)
+		return err
+	})
+	r.CloseWithError(err)
+	<-ended
+	return sum, err
+}

@@ -1,0 +1,131 @@
+package copies
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Only the replicated log knows which copy of a shard is complete. A standby that was given up while it was away looks
+// as good as any. So each store keeps what the newest map has told it about the others, for the day when the log is
+// lost: its roster.
+//
+// An owner offers no snapshot before its roster is durable. So state never goes to a store that the roster of its
+// source lacks, and whoever has all stores of the newest roster has all that was acknowledged. salvage.go judges that.
+
+// Roster names the stores that may have state at one revision of the map. Nobody changes one that is handed out.
+type Roster struct {
+	Cluster  sharding.Incarnation `cbor:"0,keyasint"`
+	Revision uint64               `cbor:"1,keyasint"`
+	// Shards has the number of shards of each type that the roster speaks for.
+	Shards map[sharding.TypeName]uint32 `cbor:"2,keyasint"`
+	// Stores are those of all members and all sets, and those that shards wait for. They are sorted by ID.
+	Stores []Holder `cbor:"3,keyasint"`
+}
+
+// Holder is a store, and the node that had it last. The node is empty if the roster's store has never met it.
+type Holder struct {
+	Store sharding.Incarnation `cbor:"0,keyasint"`
+	Node  sharding.NodeID      `cbor:"1,keyasint,omitempty"`
+}
+
+// roll follows the map to make rosters.
+type roll struct {
+	now     Roster
+	unsaved bool // the disk has not been given now
+	writes  int  // of rosters with other stores, that the disk has not answered
+
+	sets  map[sharding.TypeName][][]sharding.Incarnation // by shard
+	uses  map[sharding.Incarnation]int                   // in sets
+	names map[sharding.Incarnation]sharding.NodeID
+}
+
+func newRoll() roll {
+	return roll{
+		sets:  map[sharding.TypeName][][]sharding.Incarnation{},
+		uses:  map[sharding.Incarnation]int{},
+		names: map[sharding.Incarnation]sharding.NodeID{},
+	}
+}
+
+// follow counts the stores that shards rest on. A shard that has an owner and no copies rests on that of a member.
+func (r *roll) follow(ev MapChanged) {
+	sets := r.sets[ev.Type]
+	if more := int(ev.Shards) - len(sets); more > 0 {
+		sets = append(sets, make([][]sharding.Incarnation, more)...)
+		r.sets[ev.Type] = sets
+	}
+	for i := range ev.Records {
+		rec := &ev.Records[i]
+		for _, store := range sets[rec.Shard] {
+			if r.uses[store]--; r.uses[store] == 0 {
+				delete(r.uses, store)
+			}
+		}
+		sets[rec.Shard] = r.setOf(rec)
+		for _, store := range sets[rec.Shard] {
+			r.uses[store]++
+		}
+	}
+}
+
+func (r *roll) setOf(rec *protocol.ShardRecord) (set []sharding.Incarnation) {
+	if !rec.Awaits.IsZero() {
+		r.names[rec.Awaits], set = rec.Source.Node, []sharding.Incarnation{rec.Awaits}
+	}
+	if rec.Copies != nil {
+		return rec.Copies.Set
+	}
+	return set
+}
+
+// advance makes the roster of a revision, and says whether more than its revision is new.
+func (r *roll) advance(ev MapAdvanced) (differs bool) {
+	next := Roster{Cluster: ev.Cluster, Revision: ev.Revision, Shards: map[sharding.TypeName]uint32{}}
+	for name, sets := range r.sets { // unordered: into a map
+		next.Shards[name] = uint32(len(sets))
+	}
+	for i := range ev.Members {
+		if m := &ev.Members[i]; !m.Info.Store.IsZero() {
+			r.names[m.Info.Store] = m.Member.Node
+			next.Stores = append(next.Stores, Holder{m.Info.Store, m.Member.Node})
+		}
+	}
+	for store := range r.uses { // unordered: sorted below
+		next.Stores = append(next.Stores, Holder{store, r.names[store]})
+	}
+	next.Stores = distinct(next.Stores)
+
+	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards)
+	r.now, r.unsaved = next, true
+	return differs
+}
+
+// distinct sorts holders, and leaves one of each store: one with a name, if there is any.
+func distinct(all []Holder) []Holder {
+	slices.SortFunc(all, func(a, b Holder) int {
+		return cmp.Or(bytes.Compare(a.Store[:], b.Store[:]), cmp.Compare(b.Node, a.Node))
+	})
+	return slices.CompactFunc(all, func(a, b Holder) bool { return a.Store == b.Store })
+}
+
+// take gives the roster if the disk lacks it. A roster in which only the revision is new rides on the next write.
+func (r *roll) take() *Roster {
+	if !r.unsaved {
+		return nil
+	}
+	r.unsaved = false
+	return new(r.now)
+}
+
+func (m *Machine) saveRoster() {
+	if m.loaded && m.roll.unsaved {
+		m.roll.writes++
+		m.writing = append(m.writing, writing{})
+		m.do(&Write{Roster: m.roll.take()})
+	}
+}

@@ -1,0 +1,70 @@
+package copies
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// Remains is what a store has whose cluster has lost its replicated log.
+type Remains struct {
+	Store  sharding.Incarnation
+	Roster Roster
+	// Copies has all shards that have rows or a head. The head of one that has none has only the epoch of its owner.
+	Copies []Kept
+}
+
+// Salvage says how the state of a cluster is put together from the stores that are left.
+type Salvage struct {
+	Shards map[sharding.TypeName]uint32
+	// Best has the newest whole copy of each shard that has one.
+	Best map[Place]Choice
+	// Missing are the stores that may have more. If there is none, Best has all that was acknowledged.
+	Missing []Holder
+}
+
+// Choice is a copy, and the index of the Remains that have it.
+type Choice struct {
+	Kept
+	From int
+}
+
+// Salvaged judges the stores of one cluster. The newest roster of each type says which stores are needed.
+func Salvaged(all []Remains) Salvage {
+	s := Salvage{Shards: map[sharding.TypeName]uint32{}, Best: map[Place]Choice{}}
+	newest, there := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
+	for i, r := range all {
+		there[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // else it was made anew
+
+		for name := range r.Roster.Shards { // unordered: each type is judged alone
+			if r.Roster.Revision > newest[name].Revision {
+				newest[name] = r.Roster
+			}
+		}
+		for _, k := range r.Copies {
+			if best, some := s.Best[k.Place]; k.Head.isWholeAt(k.end()) && (!some || best.isBefore(k)) {
+				s.Best[k.Place] = Choice{k, i}
+			}
+		}
+	}
+	for name, r := range newest { // unordered: sorted below
+		s.Shards[name], s.Missing = r.Shards[name], append(s.Missing, r.Stores...)
+	}
+	s.Missing = slices.DeleteFunc(distinct(s.Missing), func(h Holder) bool { return there[h.Store] })
+	return s
+}
+
+func (k Kept) end() Position { return k.Head.Applied.At + Position(len(k.Log)) }
+
+// term is that of the last record. A copy may have heard of a newer term, and not have cut off yet what that one lacks.
+func (k Kept) term() Term {
+	if len(k.Log) > 0 {
+		return k.Log[len(k.Log)-1].Term
+	}
+	return k.Head.Term
+}
+
+// isBefore says that another copy has all that was acknowledged of this one. Each term begins with all that (C3).
+func (k Kept) isBefore(o Kept) bool {
+	return k.term().Less(o.term()) || k.term() == o.term() && k.end() < o.end()
+}
