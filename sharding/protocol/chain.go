@@ -53,19 +53,19 @@ func (c Chain) All() iter.Seq2[sharding.TypeName, string] {
 func (c Chain) first() (t sharding.TypeName, id string, rest Chain) {
 	r := dataReader{b: unsafe.Slice(unsafe.StringData(string(c)), len(c))} // it is read alone
 	t, id = sharding.TypeName(r.name(MaxName)), r.name(sharding.MaxEntityID)
-	return t, id, c[len(c)-len(r.b):]
+	return t, id, c[len(c)-r.left():]
 }
 
 // chain reads a chain that a peer has sent.
 func (r *dataReader) chain() Chain {
 	n := r.uvarint()
-	if n > uint64(len(r.b)) {
+	if n > uint64(r.left()) {
 		r.fail(errShort)
 		return ""
 	}
-	all := dataReader{b: r.b[:n]}
+	all := dataReader{b: r.b[r.at:][:n]}
 	entities := 0
-	for ; len(all.b) > 0; entities++ {
+	for ; all.left() > 0; entities++ {
 		all.name(MaxName)
 		all.name(sharding.MaxEntityID)
 	}
@@ -75,8 +75,8 @@ func (r *dataReader) chain() Chain {
 	case entities > MaxChain:
 		r.fail(errLongChain)
 	default:
-		text := r.b[:n]
-		r.b = r.b[n:]
+		text := r.b[r.at:][:n]
+		r.at += int(n)
 		return Chain(text)
 	}
 	return ""

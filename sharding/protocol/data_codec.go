@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"unsafe"
 
 	"github.com/droverhq/drover/sharding"
@@ -365,33 +366,36 @@ func decodeReply(r *dataReader) (m Reply, err error) {
 // gives zero, so that callers look once, at the end.
 type dataReader struct {
 	b   []byte
+	at  int // what is before it has been read
 	err error
 }
+
+func (r *dataReader) left() int { return len(r.b) - r.at }
 
 func (r *dataReader) fail(err error) {
 	if r.err == nil {
 		r.err = err
 	}
-	r.b = nil
+	r.at = len(r.b)
 }
 
 func (r *dataReader) byte() byte {
-	if len(r.b) == 0 {
+	if r.left() == 0 {
 		r.fail(errShort)
 		return 0
 	}
-	v := r.b[0]
-	r.b = r.b[1:]
+	v := r.b[r.at]
+	r.at++
 	return v
 }
 
 func (r *dataReader) uvarint() uint64 {
-	if len(r.b) > 0 && r.b[0] < 0x80 {
-		v := r.b[0]
-		r.b = r.b[1:]
+	if r.left() > 0 && r.b[r.at] < 0x80 {
+		v := r.b[r.at]
+		r.at++
 		return uint64(v)
 	}
-	v, n := binary.Uvarint(r.b)
+	v, n := binary.Uvarint(r.b[r.at:])
 	if n == 0 {
 		r.fail(errShort)
 		return 0
@@ -400,7 +404,7 @@ func (r *dataReader) uvarint() uint64 {
 		r.fail(errors.New("varint is above 64 bits"))
 		return 0
 	}
-	r.b = r.b[n:]
+	r.at += n
 	return v
 }
 
@@ -418,25 +422,25 @@ func (r *dataReader) name(limit int) string {
 		r.fail(fmt.Errorf("name of %d bytes is above the limit of %d", n, limit))
 		return ""
 	}
-	if n > uint64(len(r.b)) {
+	if n > uint64(r.left()) {
 		r.fail(errShort)
 		return ""
 	}
 	if n == 0 {
 		return ""
 	}
-	s := unsafe.String(&r.b[0], int(n))
-	r.b = r.b[n:]
+	s := unsafe.String(&r.b[r.at], int(n))
+	r.at += int(n)
 	return s
 }
 
 func (r *dataReader) incarnation() (i sharding.Incarnation) {
-	if len(r.b) < len(i) {
+	if r.left() < len(i) {
 		r.fail(errShort)
 		return i
 	}
-	copy(i[:], r.b)
-	r.b = r.b[len(i):]
+	i = sharding.Incarnation(r.b[r.at:])
+	r.at += len(i)
 	return i
 }
 
@@ -446,19 +450,19 @@ func (r *dataReader) member() sharding.Member {
 
 // rest takes the payload, bounded and with no room to grow into what follows in the caller's buffer.
 func (r *dataReader) rest() []byte {
-	if len(r.b) > MaxPayload {
-		r.fail(fmt.Errorf("payload of %d bytes is above the limit of %d", len(r.b), MaxPayload))
+	if r.left() > MaxPayload {
+		r.fail(fmt.Errorf("payload of %d bytes is above the limit of %d", r.left(), MaxPayload))
 	}
-	if len(r.b) == 0 {
+	if r.left() == 0 {
 		return nil
 	}
-	p := r.b[:len(r.b):len(r.b)]
-	r.b = nil
+	p := slices.Clip(r.b[r.at:])
+	r.at = len(r.b)
 	return p
 }
 
 func (r *dataReader) end() {
-	if len(r.b) > 0 {
-		r.fail(fmt.Errorf("%d bytes too many", len(r.b)))
+	if r.left() > 0 {
+		r.fail(fmt.Errorf("%d bytes too many", r.left()))
 	}
 }

@@ -147,12 +147,13 @@ func (f Fields) trim(active uint8, v reflect.Value) (out reflect.Value, had stri
 		}
 	case reflect.Struct:
 		for i := range t.NumField() {
+			if v.Field(i).IsZero() { // as all bodies of an entry are but one
+				continue
+			}
 			field := t.Field(i)
 			inner, name := reflect.Zero(field.Type), ""
 			if since(field) > active {
-				if !v.Field(i).IsZero() {
-					name = field.Name
-				}
+				name = field.Name
 			} else {
 				inner, name = f.trim(active, v.Field(i))
 			}

@@ -1,0 +1,49 @@
+package protocol
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// A record or a move is read without the library only if the library would read the same.
+func TestUsualOnesAreReadAsByTheLibrary(t *testing.T) {
+	a := sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1, 15: 2}}
+	b := sharding.Member{Node: "a name of more than 23 bytes", Incarnation: sharding.Incarnation{3}}
+	for _, s := range []ShardRecord{
+		{},
+		{Shard: 99_999, State: Moving, Owner: a, Epoch: 300, Granted: 1 << 40, Target: b, Source: a, Chain: 24},
+	} {
+		readsAlike(t, s, usualRecord, func(s *ShardRecord) any { return (*plainRecord)(s) })
+	}
+	for _, m := range []Move{{From: a}, {Shard: 256, From: a, Epoch: 2, Target: b, Reason: "fewest"}} {
+		readsAlike(t, m, usualMove, func(m *Move) any { return (*plainMove)(m) })
+	}
+	for _, tooLarge := range []map[int]uint64{{0: 1 << 32}, {1: 256}} {
+		require.Error(t, decMode.Unmarshal(must(encMode.Marshal(tooLarge)), new(ShardRecord)))
+	}
+}
+
+// readsAlike reads a value's bytes, each beginning of them, and all that differ from them in one byte.
+func readsAlike[T comparable](t *testing.T, v T, usual func([]byte) (T, bool), plain func(*T) any) {
+	t.Helper()
+	whole := must(encMode.Marshal(v))
+	got, ok := usual(whole)
+	require.True(t, ok, "%+v is a usual one", v)
+	require.Equal(t, v, got)
+	for i := range whole {
+		_, ok := usual(whole[:i])
+		require.False(t, ok, "%x", whole[:i])
+		other := slices.Clone(whole)
+		for range 255 {
+			other[i]++
+			var want T
+			if got, ok := usual(other); ok && (decMode.Unmarshal(other, plain(&want)) != nil || got != want) {
+				t.Fatalf("%x is read as %+v, and by the library as %+v or not at all", other, got, want)
+			}
+		}
+	}
+}
