@@ -302,7 +302,8 @@ type (
 		Epoch sharding.Epoch
 	}
 	// ExtendLocal: the lease of the started shards named holds until Until, and those that were suspended go on.
-	// SuspendLocal: it has lapsed or was taken; begin nothing, keep what is in memory.
+	// SuspendLocal: it has lapsed or was taken; begin nothing, keep what is in memory. The region never changes
+	// such a list, and gives the same one again while the shards stay the same.
 	ExtendLocal struct {
 		Shards []protocol.ShardEpoch
 		Until  sharding.Instant

@@ -121,7 +121,7 @@ func TestTicksOf100kWaitingShards(t *testing.T) {
 	assert.Equal(t, told{messages: 1, asked: sharding.MaxShards}, n)
 }
 
-// Each acknowledgement of the lease costs a look at all shards at most every manyEvery: grants that come one by one
+// Each acknowledgement of the lease costs a look at all shards at most every walkEvery: grants that come one by one
 // bring many of them. What is granted starts at once all the same.
 func TestCoverage100kShards(t *testing.T) {
 	r, at, records := many(t)
@@ -145,7 +145,7 @@ func TestCoverage100kShards(t *testing.T) {
 		step(Covered{Revision: sharding.Revision{Index: rev}, Until: math.MaxInt64})
 	}
 	assert.Equal(t, 1, extended)
-	at = at.Add(manyEvery)
+	at = at.Add(r.walkEvery())
 	step(Ticked{})
 	step(Ticked{})
 	assert.Equal(t, 2, extended, "what came since the last time is told by a tick")
@@ -156,6 +156,14 @@ func TestCoverage100kShards(t *testing.T) {
 	step(Covered{Revision: sharding.Revision{Index: 10_002}, Until: math.MaxInt64})
 	assert.Equal(t, 1, started)
 	assert.Equal(t, 2, extended)
+
+	// A short lease is extended sooner.
+	step(Ordered{&protocol.KillShard{Type: "t", Shard: 7, Epoch: 2}})
+	for i, pause := range []time.Duration{r.walkEvery(), time.Second / 10} {
+		at = at.Add(pause)
+		step(Covered{Revision: sharding.Revision{Index: 10_003}, Until: at.Add(time.Second)})
+		assert.Equal(t, 3+i, extended)
+	}
 }
 
 func BenchmarkShardStoppedOf100k(b *testing.B) {

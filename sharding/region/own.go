@@ -136,7 +136,7 @@ func (r *Region) tryStart(sh *shard) bool {
 }
 
 // covered extends the lease: suspended shards go on, granted ones start. Where there are many shards those that go on
-// anyway are told at most every manyEvery: grants that come by the hundred each bring an acknowledgement.
+// anyway are told only after a pause: grants that come by the hundred each bring an acknowledgement.
 func (r *Region) covered(ev Covered) {
 	if ev.Revision.Index < r.coveredTo || ev.Until <= r.now {
 		return
@@ -147,7 +147,7 @@ func (r *Region) covered(ev Covered) {
 		r.until = ev.Until
 	}
 	r.coveredTo, r.lapsed, r.extendDue = ev.Revision.Index, false, true
-	if resume || r.cfg.NumShards <= fewShards || r.now >= r.extendedAt.Add(manyEvery) {
+	if resume || r.cfg.NumShards <= fewShards || r.now >= r.extendAt {
 		r.extend()
 	}
 	slices.Sort(r.briefed)
@@ -162,7 +162,8 @@ func (r *Region) covered(ev Covered) {
 
 // extend tells the started shards how long the lease holds, and has suspended ones go on.
 func (r *Region) extend() {
-	r.extendDue, r.extendedAt = false, r.now
+	pause := max(manyEvery, min(r.walkEvery(), r.until.Sub(r.now)/10)) // most of the lease is left after it
+	r.extendDue, r.extendAt = false, r.now.Add(pause)
 	if len(r.extended) > 0 {
 		r.emit(ExtendLocal{Shards: r.extended, Until: r.until})
 		return

@@ -32,9 +32,9 @@ type Region struct {
 	coveredTo uint64           // map index up to which grants are covered
 	until     sharding.Instant // … until then
 	lapsed    bool             // the lease has run out, and the started shards are suspended
-	// extendDue: the started shards are to be told that the lease has been extended since extendedAt.
-	extendDue  bool
-	extendedAt sharding.Instant
+	// extendDue: the started shards are to be told that the lease has been extended, from extendAt on.
+	extendDue bool
+	extendAt  sharding.Instant
 	// extended has all started shards, unless one has started, stopped or been suspended since the last extension.
 	extended []protocol.ShardEpoch
 	briefed  []sharding.ShardID // shards with a StartShard that wait for the lease to cover them
@@ -273,7 +273,7 @@ func (r *Region) finish() []Command {
 		r.renewNow = false
 		r.emit(RenewNow{})
 	}
-	if r.ownedChanged && (r.cfg.NumShards <= fewShards || r.started == 0 || r.now >= r.ownedAt.Add(manyEvery)) {
+	if r.ownedChanged && (r.cfg.NumShards <= fewShards || r.started == 0 || r.now >= r.ownedAt.Add(r.walkEvery())) {
 		r.ownedChanged, r.ownedAt = false, r.now
 		r.emit(OwnedChanged{Shards: r.Owned()})
 	}
@@ -288,6 +288,12 @@ const (
 	fewShards = 256
 	manyEvery = 50 * time.Millisecond
 )
+
+// walkEvery is manyEvery, or longer for so many shards that looking at all of them would be much of the region's work.
+func (r *Region) walkEvery() time.Duration {
+	const aShard = 4 * time.Microsecond
+	return max(manyEvery, time.Duration(r.cfg.NumShards)*aShard)
+}
 
 // shardsTogether is how many shards one message to the coordinator names.
 const shardsTogether = 4096
@@ -361,7 +367,7 @@ func (r *Region) tick() {
 			r.watch(sh, r.nextLook(sh))
 		}
 	}
-	if r.extendDue && !r.lapsed && r.now >= r.extendedAt.Add(manyEvery) {
+	if r.extendDue && !r.lapsed && r.now >= r.extendAt {
 		r.extend()
 	}
 	if r.endedAt > 0 && r.now >= r.endedAt.Add(r.cfg.AskHomeEvery) {
