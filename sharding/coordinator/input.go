@@ -194,11 +194,14 @@ func (m *Machine) loads(in *pluginapi.Snapshot, t *typeState, members []sharding
 			in.Load.Entities, in.Load.Rate = unknown(t.numShards), unknown(t.numShards)
 		}
 	}
-	for i, o := range t.owner {
-		if counts[o] {
-			column()
-			in.Load.Entities[i], in.Load.Rate[i] = 0, 0
+	if slices.ContainsFunc(t.owner, func(o uint32) bool { return counts[o] }) {
+		entities, rate := make([]uint32, t.numShards), make([]uint32, t.numShards)
+		for i, o := range t.owner {
+			if !counts[o] {
+				entities[i], rate[i] = pluginapi.UnknownLoad, pluginapi.UnknownLoad
+			}
 		}
+		in.Load.Entities, in.Load.Rate = entities, rate
 	}
 	for _, who := range members {
 		p := m.peers[who]
