@@ -140,7 +140,12 @@ var ErrEntityID = errors.New("entity id must have 1 to 1024 bytes")
 // CheckEntityID returns an error that wraps ErrEntityID and tells the length, or nil. Any bytes are legal.
 func CheckEntityID(id string) error {
 	if len(id) == 0 || len(id) > MaxEntityID {
-		return fmt.Errorf("%w, this one has %d", ErrEntityID, len(id))
+		return badEntityID(len(id))
 	}
 	return nil
 }
+
+// badEntityID stands apart so that CheckEntityID, which each message passes several times, is inlined.
+//
+//go:noinline
+func badEntityID(length int) error { return fmt.Errorf("%w, this one has %d", ErrEntityID, length) }

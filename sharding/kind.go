@@ -181,9 +181,9 @@ type Kind struct {
 
 // NewKind makes a kind. The factory is called with the context of the first message.
 func NewKind[M, R any](name string, factory func(Context) Entity[M, R], o Options[M, R]) Kind {
-	c := Codecs[M, R]{o.Messages, o.Replies}.filled()
+	shared := newCoding(o)
 	return Kind{name: name, passivateAfter: o.PassivateAfter, maxLive: o.MaxLive,
-		make: func(ctx Context) Behavior { return &behavior[M, R]{entity: factory(ctx), codecs: c} },
+		make: func(ctx Context) Behavior { return &behavior[M, R]{entity: factory(ctx), codecs: shared} },
 	}
 }
 
@@ -383,11 +383,11 @@ func (c Codecs[M, R]) EncodeReply(f Format, r R) ([]byte, error) {
 
 type behavior[M, R any] struct {
 	entity Entity[M, R]
-	codecs Codecs[M, R]
+	codecs *coding[M, R]
 }
 
 func (b *behavior[M, R]) Receive(ctx Context, payload []byte) ([]byte, error) {
-	m, f, err := b.codecs.decodeMessageTo(ctx.ID(), payload)
+	m, f, err := b.codecs.readMessage(ctx, payload)
 	if err != nil {
 		return nil, err
 	}
@@ -399,7 +399,7 @@ func (b *behavior[M, R]) Receive(ctx Context, payload []byte) ([]byte, error) {
 		seq == 0 { // the retry of a command may be an Ask
 		return nil, nil
 	}
-	return b.codecs.EncodeReply(f, r)
+	return b.codecs.writeReply(f, &r)
 }
 
 func (b *behavior[M, R]) EncodeLater(payload []byte, reply any) ([]byte, error) {

@@ -39,7 +39,7 @@ type System interface {
 type Region[M, R any] struct {
 	system  System
 	name    TypeName
-	codecs  Codecs[M, R]
+	codecs  *coding[M, R]
 	extract func(M) string
 }
 
@@ -50,7 +50,7 @@ func RegionOf[M, R any](s System, t TypeName, extractEntityID func(M) string, o 
 		system:  s,
 		name:    t,
 		extract: extractEntityID,
-		codecs:  Codecs[M, R]{o.Messages, o.Replies}.filled(),
+		codecs:  newCoding(o),
 	}
 }
 
@@ -102,7 +102,7 @@ func (goneError) Is(target error) bool { return target == context.Canceled }
 // not delivered), ErrNoType, ErrBadMessage, ErrEntityID, or ErrGone and the context's (the outcome is unknown).
 func (e Ref[M, R]) Ask(ctx context.Context, m M) (R, error) {
 	var zero R
-	payload, err := e.encode(m)
+	payload, err := e.region.codecs.messageTo(e.id, &m)
 	if err != nil {
 		return zero, err
 	}
@@ -110,7 +110,7 @@ func (e Ref[M, R]) Ask(ctx context.Context, m M) (R, error) {
 	if err != nil {
 		return zero, err
 	}
-	r, err := e.region.codecs.DecodeReply(reply)
+	r, err := e.region.codecs.readReply(reply)
 	if err != nil {
 		// The error is told as text alone: an ErrBadMessage would say that the message was not begun.
 		return zero, fmt.Errorf("the entity has handled the message, but its reply is no %T: %s", zero,
@@ -121,7 +121,7 @@ func (e Ref[M, R]) Ask(ctx context.Context, m M) (R, error) {
 
 // Tell sends a message and forgets it: at most once, in order with this node's other messages to the entity.
 func (e Ref[M, R]) Tell(m M) error {
-	payload, err := e.encode(m)
+	payload, err := e.region.codecs.messageTo(e.id, &m)
 	if err != nil {
 		return err
 	}
@@ -134,11 +134,4 @@ func (e Ref[M, R]) Start(ctx context.Context) error {
 		return err
 	}
 	return e.region.system.StartEntity(ctx, e.region.name, e.id)
-}
-
-func (e Ref[M, R]) encode(m M) ([]byte, error) {
-	if err := CheckEntityID(e.id); err != nil {
-		return nil, err
-	}
-	return e.region.codecs.EncodeMessage(m)
 }
