@@ -176,7 +176,7 @@ func (c *cell) run() (all int) {
 		} else {
 			return all
 		}
-		if int64(now) >= s.until.Load() {
+		if int64(now) >= s.until() {
 			c.park(now)
 			return all
 		}
@@ -232,7 +232,7 @@ func (c *cell) take() (now sharding.Instant, more bool) {
 			c.mu.Unlock()
 			return now, true
 		}
-		if c.retire && !c.stopping && c.behavior != nil && int64(s.rt.cfg.Now()) >= s.until.Load() {
+		if c.retire && !c.stopping && c.behavior != nil && int64(s.rt.cfg.Now()) >= s.until() {
 			c.retire = false // the lease has lapsed since it was found idle
 		}
 		if !c.stopping && !c.retire {
@@ -269,7 +269,7 @@ func (c *cell) park(now sharding.Instant) {
 	c.mu.Unlock()
 	s := c.shard
 	s.mu.Lock()
-	back := int64(now) < s.until.Load()
+	back := int64(now) < s.until()
 	if !back {
 		s.parked = append(s.parked, c)
 	}

@@ -24,7 +24,7 @@ type Loan struct {
 // leave the node.
 func (r *Runtime) Lend(ctx context.Context, id sharding.ShardID) (*Loan, error) {
 	s := r.shards.get(id)
-	if s == nil || s.shelf == nil || s.leaves() || int64(r.cfg.Now()) >= s.until.Load() {
+	if s == nil || s.shelf == nil || s.leaves() || int64(r.cfg.Now()) >= s.until() {
 		return nil, ErrNotHere
 	}
 	l := &Loan{shelf: s.shelf}

@@ -77,21 +77,22 @@ const DeadBadMessage = "bad_message"
 
 // Runtime runs the entities of one type on this node.
 type Runtime struct {
-	cfg     Config
-	shards  shards
-	lived   lived
-	fresh   fresh
-	quiet   quiet
-	effects effects
-	warned  loglimit.Limiter // of what entities do by themselves and fail with
-	recalls sync.Mutex       // held by the one who remembers entities
-	began   time.Time
-	offset  time.Duration // by which the clock was set since then; only Sweep touches it
-	live    atomic.Int64
-	sweepAt int
-	sender  *sharding.Member // of the last message
-	held    bool             // by Hold
-	woken   []*cell          // … those that Release submits
+	cfg      Config
+	shards   shards
+	extended atomic.Pointer[extension]
+	lived    lived
+	fresh    fresh
+	quiet    quiet
+	effects  effects
+	warned   loglimit.Limiter // of what entities do by themselves and fail with
+	recalls  sync.Mutex       // held by the one who remembers entities
+	began    time.Time
+	offset   time.Duration // by which the clock was set since then; only Sweep touches it
+	live     atomic.Int64
+	sweepAt  int
+	sender   *sharding.Member // of the last message
+	held     bool             // by Hold
+	woken    []*cell          // … those that Release submits
 }
 
 // New makes a runtime without shards.
@@ -114,8 +115,8 @@ type shard struct {
 	id     sharding.ShardID
 	killed atomic.Bool
 	epoch  sharding.Epoch
-	until  atomic.Int64 // sharding.Instant: no message begins from then on
-	since  atomic.Int64 // sharding.Instant: since when there has been a lease without a break; nobody was idle before
+	lease  atomic.Pointer[lease] // nil: it has none
+	since  atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
 	ctx    context.Context
 	cancel context.CancelFunc
 	shelf  *shelf // nil: the entities keep no state
@@ -146,6 +147,7 @@ func (r *Runtime) Start(id sharding.ShardID, epoch sharding.Epoch) {
 	if old := r.shards.set(s); old != nil {
 		old.kill()
 	}
+	r.extended.Store(nil)
 }
 
 // find gives the generation of a shard, or nil.
@@ -154,47 +156,6 @@ func (r *Runtime) find(id sharding.ShardID, epoch sharding.Epoch) *shard {
 		return s
 	}
 	return nil
-}
-
-// Extend lets the shards' entities begin messages until until.
-func (r *Runtime) Extend(shards []protocol.ShardEpoch, until sharding.Instant) {
-	now := int64(r.cfg.Now())
-	for _, se := range shards {
-		s := r.find(se.Shard, se.Epoch)
-		if s == nil {
-			continue
-		}
-		if now >= s.until.Load() {
-			s.since.Store(now)
-		}
-		s.until.Store(int64(until))
-	}
-	// Who parks after this look finds the lease extended.
-	for _, s := range r.lived.all() {
-		if now < s.until.Load() {
-			s.unpark()
-		}
-	}
-}
-
-// unpark has those go on that wait for the lease.
-func (s *shard) unpark() {
-	s.mu.Lock()
-	parked := s.parked
-	s.parked = nil
-	s.mu.Unlock()
-	for _, c := range parked {
-		c.unpark()
-	}
-}
-
-// Suspend lets nothing begin until the next Extend; what is in memory stays.
-func (r *Runtime) Suspend(shards []protocol.ShardEpoch) {
-	for _, se := range shards {
-		if s := r.find(se.Shard, se.Epoch); s != nil {
-			s.until.Store(0)
-		}
-	}
 }
 
 // Deliver queues a message for its entity, in order. For a generation that is not here, and beyond the bounds, it is
@@ -336,7 +297,7 @@ func (r *Runtime) Kill(id sharding.ShardID, epoch sharding.Epoch) {
 
 func (s *shard) kill() {
 	s.killed.Store(true)
-	s.until.Store(0)
+	s.lease.Store(nil)
 	s.cancel()
 	s.mu.Lock()
 	var unbegun []*protocol.Deliver
@@ -428,7 +389,7 @@ func (r *Runtime) Sweep() {
 	r.rest(now)
 	var part, all []*shard
 	for _, s := range r.lived.all() {
-		if int64(now) >= s.until.Load() {
+		if int64(now) >= s.until() {
 			continue
 		}
 		all = append(all, s)

@@ -198,7 +198,7 @@ func (r *Runtime) again(s *shard) {
 	if s.killed.Load() || r.shards.get(s.id) != s {
 		return
 	}
-	until := s.until.Load()
+	had := s.lease.Load()
 	s.mu.Lock()
 	stopping := s.stopping
 	s.mu.Unlock()
@@ -206,6 +206,6 @@ func (r *Runtime) again(s *shard) {
 	if stopping {
 		r.Stop(s.id, s.epoch)
 	} else if now := r.find(s.id, s.epoch); now != nil {
-		now.until.CompareAndSwap(0, until)
+		now.lease.CompareAndSwap(nil, had)
 	}
 }

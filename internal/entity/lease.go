@@ -1,0 +1,85 @@
+package entity
+
+import (
+	"sync/atomic"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// lease is the sharding.Instant from which on no message begins. Shards that were extended together share one, so a
+// renewal takes one store for all of them, however many they are.
+type lease struct{ until atomic.Int64 }
+
+// extension is the latest Extend. The runtime forgets it as soon as a shard starts or is suspended.
+type extension struct {
+	shards []protocol.ShardEpoch
+	lease  *lease
+}
+
+// isOf says that it was given this very list.
+func (e *extension) isOf(shards []protocol.ShardEpoch) bool {
+	return e != nil && len(shards) > 0 && len(e.shards) == len(shards) && &e.shards[0] == &shards[0]
+}
+
+// until gives the sharding.Instant at which the shard's lease ends; 0: it has none.
+func (s *shard) until() int64 {
+	if l := s.lease.Load(); l != nil {
+		return l.until.Load()
+	}
+	return 0
+}
+
+// Extend lets the shards' entities begin messages until until. The caller must not change the list afterwards.
+func (r *Runtime) Extend(shards []protocol.ShardEpoch, until sharding.Instant) {
+	now := int64(r.cfg.Now())
+	if last := r.extended.Load(); last.isOf(shards) && now < last.lease.until.Load() {
+		last.lease.until.Store(int64(until))
+	} else {
+		r.newLease(shards, now, int64(until))
+	}
+	// Who parks after this look finds the lease extended.
+	for _, s := range r.lived.all() {
+		if now < s.until() {
+			s.unpark()
+		}
+	}
+}
+
+// newLease gives the shards a lease that no other shard has.
+func (r *Runtime) newLease(shards []protocol.ShardEpoch, now, until int64) {
+	l := &lease{}
+	l.until.Store(until)
+	r.extended.Store(&extension{shards, l}) // first: a shard that is made anew meanwhile takes it back
+	for _, se := range shards {
+		s := r.find(se.Shard, se.Epoch)
+		if s == nil {
+			continue
+		}
+		if now >= s.until() {
+			s.since.Store(now)
+		}
+		s.lease.Store(l)
+	}
+}
+
+// unpark has those go on that wait for the lease.
+func (s *shard) unpark() {
+	s.mu.Lock()
+	parked := s.parked
+	s.parked = nil
+	s.mu.Unlock()
+	for _, c := range parked {
+		c.unpark()
+	}
+}
+
+// Suspend lets nothing begin until the next Extend; what is in memory stays.
+func (r *Runtime) Suspend(shards []protocol.ShardEpoch) {
+	r.extended.Store(nil)
+	for _, se := range shards {
+		if s := r.find(se.Shard, se.Epoch); s != nil {
+			s.lease.Store(nil)
+		}
+	}
+}
