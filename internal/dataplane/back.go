@@ -13,7 +13,8 @@ import (
 func (s *shell) answer(shard sharding.ShardID, epoch sharding.Epoch, to sharding.Member, r protocol.Reply) {
 	ready := region.EffectReady{Shard: shard, Epoch: epoch, To: to, Reply: r}
 	if !s.inbox.Enter() {
-		s.inbox.Put(regionItem{event: ready})
+		kept := ready
+		s.inbox.Put(regionItem{answer: &kept})
 		return
 	}
 	defer s.leave()

@@ -27,6 +27,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/cpu"
+
 	"github.com/droverhq/drover/internal/asks"
 	"github.com/droverhq/drover/internal/budget"
 	"github.com/droverhq/drover/internal/entity"
@@ -143,9 +145,12 @@ type Counters struct {
 	Panics      atomic.Uint64
 	BadFrames   atomic.Uint64
 	Claims      atomic.Uint64 // words about a sender's numbers that did not count, see region.DropClaim
-	Asks, Tells atomic.Uint64
 	SendErrors  atomic.Uint64
 	Suspended   atomic.Uint64 // shards, each time that their lease lapsed or was taken
+
+	_           cpu.CacheLinePad // each message writes here, and reads what lies around
+	Asks, Tells atomic.Uint64
+	_           cpu.CacheLinePad
 }
 
 const (

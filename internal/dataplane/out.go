@@ -141,8 +141,7 @@ func (p *Plane) Tell(t sharding.TypeName, id string, payload []byte, command pro
 // stopping.
 func (s *shell) submit(now sharding.Instant, m *region.Submitted) bool {
 	if !s.inbox.Enter() {
-		kept := *m
-		return s.inbox.PutWait(regionItem{submit: &kept}, len(m.Payload))
+		return s.inbox.PutWait(regionItem{submit: *m}, len(m.Payload))
 	}
 	defer s.leave()
 	s.do(s.region.Submit(now, m, s.out[:0]))

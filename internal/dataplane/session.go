@@ -31,10 +31,15 @@ func (p *Plane) own() {
 				p.step(it.event)
 			}
 		}
-		if a := p.session.Authority(); a.Heard > 0 {
-			p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
-			p.active.Store(uint32(a.Active))
-		}
+		p.noteAuthority()
+	}
+}
+
+// noteAuthority shows those who send what the session has heard from the leader.
+func (p *Plane) noteAuthority() {
+	if a := p.session.Authority(); a.Heard > 0 {
+		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
+		p.active.Store(uint32(a.Active))
 	}
 }
 
@@ -164,7 +169,13 @@ func (p *Plane) call(f func()) bool {
 // HandleControl takes a directive from an authenticated peer, and waits until it has been dealt with: so a peer that
 // floods waits for the session, and never has more than one directive in memory or in the way of the leader's.
 func (p *Plane) HandleControl(from sharding.Member, coordinator bool, m protocol.Directive) {
-	p.call(func() { p.step(region.DirectiveReceived{From: from, Coordinator: coordinator, Message: m}) })
+	step := func() {
+		p.step(region.DirectiveReceived{From: from, Coordinator: coordinator, Message: m})
+		p.noteAuthority()
+	}
+	if !p.inbox.Do(step) {
+		p.call(step)
+	}
 }
 
 // toAll hands an event to every region.

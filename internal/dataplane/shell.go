@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"golang.org/x/sys/cpu"
+
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/queue"
 	"github.com/droverhq/drover/sharding"
@@ -24,21 +26,29 @@ type shell struct {
 	region    *region.Region
 	runtime   *entity.Runtime
 	inbox     *queue.Queue[regionItem]
-	ticking   atomic.Bool              // a tick waits in the inbox: others must not pile up behind it
-	out       []region.Command         // reused
-	frame     []byte                   // reused
-	met       map[sharding.Member]bool // members of which the region knows whether there is a stream to them
+
+	_ cpu.CacheLinePad // all senders read what is above, while the one at work writes what is below
+
+	ticking atomic.Bool              // a tick waits in the inbox: others must not pile up behind it
+	out     []region.Command         // reused
+	frame   []byte                   // reused
+	met     map[sharding.Member]bool // members of which the region knows whether there is a stream to them
 }
 
-// regionItem is an event, or one of the two kinds of data that come by the million and skip the interface.
+// regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
 type regionItem struct {
 	event   region.Event
 	from    sharding.Member
 	deliver *protocol.Deliver
-	submit  *region.Submitted
+	submit  region.Submitted // there is one if it names an entity
+	answer  *region.EffectReady
 	call    func()
 	tick    bool
 }
+
+func (it *regionItem) submits() bool { return it.submit.Entity != "" }
+
+func (it *regionItem) isData() bool { return it.submits() || it.deliver != nil || it.answer != nil }
 
 // addRegion starts the region of a type, with the events that it begins with. It returns the one that is there
 // already, if any, and nil once the plane is closed.
@@ -103,17 +113,8 @@ func (s *shell) own() {
 		if !ok {
 			break
 		}
-		var now sharding.Instant
-		looked := 0 // messages ago; what is no message may take long
-		for i := range items {
-			message := items[i].deliver != nil || items[i].submit != nil
-			if !message || looked%glance == 0 {
-				now = s.p.cfg.Now()
-			}
-			s.handle(now, &items[i])
-			if looked++; !message {
-				looked = 0
-			}
+		for len(items) > 0 {
+			items = items[s.handleSome(items):]
 		}
 	}
 	if s.runtime != nil {
@@ -121,14 +122,34 @@ func (s *shell) own() {
 	}
 }
 
+// handleSome handles the first items, and says how many. Messages in a row share one look at the clock, and their
+// entities are woken together. Anything else may take long, and is handled alone.
+func (s *shell) handleSome(items []regionItem) (n int) {
+	if s.p.ctx.Err() != nil { // Close: what waits is worth nothing any more, and may take long
+		s.drop(&items[0])
+		return 1
+	}
+	now := s.p.cfg.Now()
+	if !items[0].isData() {
+		s.handle(now, &items[0])
+		return 1
+	}
+	s.hold()
+	for ; n < min(len(items), glance) && items[n].isData(); n++ {
+		s.handle(now, &items[n])
+	}
+	s.release()
+	return n
+}
+
 func (s *shell) handle(now sharding.Instant, it *regionItem) {
 	switch {
-	case s.p.ctx.Err() != nil: // Close: what waits is worth nothing any more, and may take long
-		s.drop(it)
 	case it.deliver != nil:
 		s.do(s.region.Arrive(now, it.from, it.deliver, s.out[:0]))
-	case it.submit != nil:
-		s.do(s.region.Submit(now, it.submit, s.out[:0]))
+	case it.submits():
+		s.do(s.region.Submit(now, &it.submit, s.out[:0]))
+	case it.answer != nil: // it leaves only after a look at the clock of its own
+		s.do(s.region.Answer(s.p.cfg.Now(), it.answer, s.out[:0]))
 	case it.call != nil:
 		it.call()
 	case it.tick:
@@ -194,7 +215,7 @@ func (s *shell) drop(it *regionItem) {
 	switch {
 	case it.deliver != nil:
 		s.p.refuse(it.deliver, protocol.StatusUnavailable, errStopping.Error())
-	case it.submit != nil && it.submit.Mode != protocol.Tell:
+	case it.submits() && it.submit.Mode != protocol.Tell:
 		s.p.asks.End(it.submit.Ask, protocol.Reply{
 			Ask:     it.submit.Ask,
 			Status:  protocol.StatusUnavailable,
@@ -207,10 +228,10 @@ func (s *shell) drop(it *regionItem) {
 
 // do runs the commands of one step, in order.
 func (s *shell) do(commands []region.Command) {
-	for _, c := range commands {
+	for i, c := range commands {
 		s.run(c)
+		commands[i] = nil
 	}
-	clear(commands)
 	s.out = commands
 }
 

@@ -50,7 +50,7 @@ func NewWeighed[T any](limit, mostWeight int) *Queue[T] {
 func (q *Queue[T]) Put(v T) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.add(v)
+	return q.add(&v)
 }
 
 // PutWait adds an item once there is room; it returns false once the queue is closed. An item of any weight fits where
@@ -61,18 +61,18 @@ func (q *Queue[T]) PutWait(v T, weight int) bool {
 	for (len(q.items) >= q.limit || q.weight >= q.mostWeight) && !q.closed {
 		q.room.Wait()
 	}
-	if !q.add(v) {
+	if !q.add(&v) {
 		return false
 	}
 	q.weight += weight
 	return true
 }
 
-func (q *Queue[T]) add(v T) bool {
+func (q *Queue[T]) add(v *T) bool {
 	if q.closed {
 		return false
 	}
-	q.items = append(q.items, v)
+	q.items = append(q.items, *v)
 	if len(q.items) == 1 {
 		q.want()
 	}
@@ -88,7 +88,7 @@ func (q *Queue[T]) want() {
 
 // Enter says that the caller is at work now, in the taker's place. It has to call Leave soon. It returns false while
 // somebody else is at work, while items wait, and once the queue is closed.
-func (q *Queue[T]) Enter() bool { return q.machine.CompareAndSwap(0, atWork) }
+func (q *Queue[T]) Enter() bool { return q.machine.Load() == 0 && q.machine.CompareAndSwap(0, atWork) }
 
 // Leave ends what Enter began. What has come meanwhile is the taker's.
 func (q *Queue[T]) Leave() {
@@ -104,6 +104,7 @@ func (q *Queue[T]) Leave() {
 // Take waits for items and takes them all, in order. They are the taker's, who is at work, until it calls Take again.
 // ok is false once the queue is closed and empty, and nobody is at work any more.
 func (q *Queue[T]) Take() (items []T, ok bool) {
+	clear(q.spare) // they are the taker's, so no sender need wait for this
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.taking {
@@ -113,7 +114,6 @@ func (q *Queue[T]) Take() (items []T, ok bool) {
 	for q.machine.Load() != wanted {
 		q.ready.Wait()
 	}
-	clear(q.spare)
 	items, q.items, q.spare, q.weight = q.items, q.spare[:0], q.items, 0
 	q.taking = true
 	if q.closed {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -128,7 +129,8 @@ func TestTakeWaitsForWhoIsAtWork(t *testing.T) {
 		var items []int
 		ended := false
 		go func() {
-			items, _ = q.Take()
+			taken, _ := q.Take()
+			items = slices.Clone(taken) // they last until the next Take
 			_, ok := q.Take()
 			ended = !ok
 		}()

@@ -15,7 +15,13 @@ func (t *Transport) SendControl(to sharding.Member, frame []byte) error {
 }
 
 // SendData queues a frame of class Data, as Send does.
-func (t *Transport) SendData(to sharding.Member, frame []byte) error { return t.Send(to, Data, frame) }
+func (t *Transport) SendData(to sharding.Member, frame []byte) error {
+	l := t.quickLink(&to, Data)
+	if l == nil || len(frame) > MaxFrame || t.cfg.Faults != nil {
+		return t.Send(to, Data, frame)
+	}
+	return l.send(func(q *queue) bool { return q.add(frame) }, false)
+}
 
 // ReachData begins to make the connection for class Data, as Reach does. Who needs it asks again.
 func (t *Transport) ReachData(to sharding.Member) { _ = t.Reach(to, Data) }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -343,24 +344,36 @@ func (t *Transport) link(to sharding.Member, class Class) *link {
 }
 
 // quickLinks are for those who need a link for each frame: without a lock, and by a key that is hashed at once.
-type quickLinks map[sharding.Incarnation]*link
+type quickLinks map[uint64]*link
+
+func quickKey(i *sharding.Incarnation) uint64 {
+	return binary.LittleEndian.Uint64(i[:8]) ^ binary.LittleEndian.Uint64(i[8:])
+}
 
 // relink makes the quick links of a class anew; the caller holds mu.
 func (t *Transport) relink(class Class) {
 	quick := quickLinks{}
-	for key, l := range t.links { // unordered: an incarnation that two members claim is looked up the slow way
+	for key, l := range t.links { // unordered: of two members with the same key one is looked up the slow way
 		if key.class == class {
-			quick[key.member.Incarnation] = l
+			quick[quickKey(&key.member.Incarnation)] = l
 		}
 	}
 	t.quick[class].Store(&quick)
 }
 
-func (t *Transport) ensureLink(to sharding.Member, class Class) (*link, error) {
+// quickLink gives the link to a member, or nil if it is not among the quick ones.
+func (t *Transport) quickLink(to *sharding.Member, class Class) *link {
 	if quick := t.quick[class].Load(); quick != nil {
-		if l := (*quick)[to.Incarnation]; l != nil && l.to == to {
-			return l, nil
+		if l := (*quick)[quickKey(&to.Incarnation)]; l != nil && l.to == *to {
+			return l
 		}
+	}
+	return nil
+}
+
+func (t *Transport) ensureLink(to sharding.Member, class Class) (*link, error) {
+	if l := t.quickLink(&to, class); l != nil {
+		return l, nil
 	}
 	key := linkKey{to, class}
 	t.mu.Lock()
