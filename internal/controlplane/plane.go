@@ -286,8 +286,16 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 			err = fmt.Errorf("raft cannot start on what is in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
 		}
 	}()
-	return raft.NewRaft(rc, fsm{p}, p.log, p.log, snaps, trans)
+	log, err := raft.NewLogCache(cachedEntries, p.log)
+	if err != nil {
+		return nil, err
+	}
+	return raft.NewRaft(rc, fsm{p}, log, p.log, snaps, trans)
 }
+
+// cachedEntries is how many of the newest entries stay in memory. A leader reads each entry once for each other server,
+// and a follower once to apply it. Each shard that moves has an entry, and a thousand move at once.
+const cachedEntries = 2048
 
 // nextStep says what to do about an error of the log's files.
 func nextStep(err error) string {
@@ -335,7 +343,11 @@ func (p *Plane) Post(ev coordinator.Event) { p.inbox.Put(item{event: ev}) }
 
 // Handle hands an event to the machine and waits until it has been dealt with: so a peer that
 // floods waits for the machine, and never has more than one event in the way of the others'.
-func (p *Plane) Handle(ev coordinator.Event) { p.View(func() { p.step(ev) }) }
+func (p *Plane) Handle(ev coordinator.Event) {
+	if step := func() { p.step(ev) }; !p.inbox.Do(step) {
+		p.View(step)
+	}
+}
 
 // View runs f on the owner goroutine, where the machine's state may be read. It
 // returns false, without having run f, once the plane is closed.
