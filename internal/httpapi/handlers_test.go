@@ -411,7 +411,8 @@ func TestSwapRequest(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	for _, r := range []struct{ target, body, contentType string }{
 		{"?shadow=1", `{"digest":"` + digest +
-			`","config":{"threshold":2},"limits":{"fuel":20000,"budget":"50ms","memory":"1MiB","max_failures":2,"moves_per_pass":9}}`, "text/plain"},
+			`","config":{"threshold":2},"limits":{"fuel":20000,"budget":"50ms",` +
+			`"memory":"1MiB","max_failures":2,"moves_per_pass":9}}`, "text/plain"},
 		{"", "\x00asm by its first bytes", "application/x-www-form-urlencoded"},
 		{"?source=x.wasm", "\x00asm", "application/wasm"},
 		{"", `{"module":"AGFzbQ==","config":null}`, "application/json"},

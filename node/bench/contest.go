@@ -41,7 +41,7 @@ func (c *contestant) prepare() error {
 			}
 			time.Sleep(span)
 			before := a.CPU
-			if a, err = p.do(request{}); err == nil && (a.CPU-before).Seconds() < busy*span.Seconds() {
+			if a, err = p.do(request{Look: true}); err == nil && (a.CPU-before).Seconds() < busy*span.Seconds() {
 				break
 			}
 		}

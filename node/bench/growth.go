@@ -69,7 +69,8 @@ func growth(o options, out table) error {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	out.headAlone("Growth", fmt.Sprintf("What is not done after %s counts as missed. Idle is the busiest node's "+
-		"part of a processor over %s, memory the largest node's.", patient, idleSpan))
+		"part of a processor over %s (a lone node's over %s), memory the largest node's.",
+		patient, idleSpan, loneSpan))
 	for _, shards := range []int{100, 10_000, 100_000} {
 		for _, nodes := range []int{1, 3, 12} {
 			what := fmt.Sprintf("%s shards, %d nodes", count(shards), nodes)
@@ -79,7 +80,8 @@ func growth(o options, out table) error {
 			if !o.only.MatchString("growth: " + what) {
 				continue
 			}
-			c := &fleet{program: program, cache: cache, dir: fmt.Sprintf("%s/%d-%d", dir, shards, nodes), shards: shards}
+			own := fmt.Sprintf("%s/%d-%d", dir, shards, nodes)
+			c := &fleet{program: program, cache: cache, dir: own, shards: shards}
 			err := c.grow(what, nodes, out)
 			if err = errors.Join(err, c.end()); err != nil {
 				return errors.Join(fmt.Errorf("%s: %w", what, err), os.RemoveAll(dir))
@@ -110,8 +112,12 @@ func compiled(program, dir string) (string, error) {
 	return d.cache, errors.Join(err, stopErr)
 }
 
-// idleSpan is how long a cluster is watched that has nothing to do.
-const idleSpan = 20 * time.Second
+// idleSpan is how long a cluster is watched that has nothing to do. A lone node takes so little that it needs longer:
+// the system counts processor time in steps of 10 ms.
+const (
+	idleSpan = 4 * time.Second
+	loneSpan = 20 * time.Second
+)
 
 // fleet is a cluster of daemons.
 type fleet struct {
@@ -205,18 +211,18 @@ func (f *fleet) idle(what string, out table) error {
 		}
 		before[i] = m["process_cpu_seconds_total"]
 	}
-	time.Sleep(idleSpan)
+	span, target := idleSpan, bound(0)
+	if len(f.nodes) == 1 {
+		span, target = loneSpan, -1
+	}
+	time.Sleep(span)
 	for i, d := range f.nodes {
 		m, err := d.metrics()
 		if err != nil {
 			return err
 		}
-		busy = max(busy, (m["process_cpu_seconds_total"]-before[i])/idleSpan.Seconds()*100)
+		busy = max(busy, (m["process_cpu_seconds_total"]-before[i])/span.Seconds()*100)
 		memory = max(memory, m["process_resident_memory_bytes"]/(1<<20))
-	}
-	target := bound(0)
-	if len(f.nodes) == 1 {
-		target = -1
 	}
 	out.figure(what+": idle, % of a processor", busy, target)
 	out.figure(what+": memory, MiB", memory, 0)

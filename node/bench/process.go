@@ -30,6 +30,7 @@ type request struct {
 	Load    *load  `json:",omitempty"` // send messages
 	Profile string `json:",omitempty"` // begin a CPU profile, to be written to this file
 	Written bool   `json:",omitempty"` // end the profile
+	Look    bool   `json:",omitempty"` // do nothing, not even collect garbage
 }
 
 type answer struct {
@@ -94,7 +95,7 @@ func serve(name string, in io.Reader, out io.Writer) error {
 		case r.Written:
 			pprof.StopCPUProfile()
 			err = profile.Close()
-		default:
+		case !r.Look:
 			runtime.GC() // what was left by an earlier turn is not this one's
 		}
 		if err != nil {
