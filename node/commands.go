@@ -43,7 +43,7 @@ func (n *Node) do(c coordinator.Command) {
 
 // sendControl sends a message that the coordinator repeats if it matters.
 func (n *Node) sendControl(to sharding.Member, m protocol.Message) {
-	frame, err := protocol.AppendFrame(nil, m)
+	frame, err := n.updates.frameOf(m)
 	if err == nil {
 		err = n.transport.Send(to, transport.Control, frame)
 	}
@@ -63,6 +63,21 @@ func (n *Node) sendControl(to sharding.Member, m protocol.Message) {
 type mapUpdates struct {
 	parts    []*protocol.ShardMapUpdate // of the update that is being sent
 	tooLarge loglimit.Limiter           // of warnings about messages that no queue takes
+	last     *protocol.ShardMapUpdate   // the latest one that was sent in one piece
+	frame    []byte                     // of last
+}
+
+// frameOf encodes a message. Most members get the same update one after the other, and it is encoded once for them.
+func (u *mapUpdates) frameOf(m protocol.Message) ([]byte, error) {
+	update, isUpdate := m.(*protocol.ShardMapUpdate)
+	if isUpdate && update == u.last {
+		return u.frame, nil
+	}
+	frame, err := protocol.AppendFrame(nil, m)
+	if isUpdate && err == nil {
+		u.last, u.frame = update, frame
+	}
+	return frame, err
 }
 
 // gather takes the parts of an update, which the coordinator gives one after the other, and gives all of them with the

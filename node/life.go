@@ -20,6 +20,7 @@ type life struct {
 	leaveOne sync.Once
 	leaving  atomic.Bool // its raft server is out, and its state moves away
 	stopping atomic.Bool // an orderly end has begun
+	serves   atomic.Bool // ready is closed and ended is not: each message asks
 	deadline time.Time   // of an orderly end; Run's, and zero without one
 	// ended is closed when the parts begin to be taken down, also after a start that failed: what still waits gives up.
 	ended  chan struct{}
@@ -108,6 +109,7 @@ func (n *Node) Run(ctx context.Context) error {
 		if orderly {
 			n.shutdown()
 		}
+		n.serves.Store(false)
 		close(n.ended)
 		return errors.Join(cause, parts.close())
 	})

@@ -43,6 +43,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 			return err
 		}
 	}
+	n.serves.Store(true)
 	close(n.ready)                        // what has come in until now is taken up
 	n.transport.OnData(n.data.HandleData) // from now on messages do not pass through this package
 	c.add("messages of other nodes", func() error { n.transport.OnData(nil); return nil })

@@ -28,6 +28,9 @@ func (n *Node) running() (*dataplane.Plane, error) {
 // serving gives the data plane to the program, until the node has ended. The node's own parts may need it until they
 // are closed, and ask running.
 func (n *Node) serving() (*dataplane.Plane, error) {
+	if n.serves.Load() {
+		return n.data, nil
+	}
 	select {
 	case <-n.ended:
 		return nil, fmt.Errorf("%w: the node has ended, and runs once: make another one with node.New",
