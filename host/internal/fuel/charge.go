@@ -53,7 +53,7 @@ type frame struct {
 	ifPend, ifUnseen int64
 	ifBlind          bool
 	// A wrapped loop's cold blocks: the label of the first, how many, how many
-	// are taken. See openLoop.
+	// are taken. See openLoop. Other loops count in taken the jumps back that look.
 	cold, colds, taken int
 	way                int // 1 + the block around a br_table that leads to the label
 }
@@ -184,7 +184,9 @@ func (b *body) jump(f *frame) {
 		b.leave()
 		b.br(0)
 	case f.wrapped():
-		b.chargeAndLook(b.pend - f.want)
+		b.chargeAndPush(b.pend - f.want)
+		b.i64(0)
+		b.op(wasmbin.OpI64LtS)
 		b.index(wasmbin.OpBrIf, uint32(b.depth-(f.cold-min(f.taken, f.colds-1))))
 		f.taken++
 		b.br(f.abs)
@@ -192,8 +194,12 @@ func (b *body) jump(f *frame) {
 		b.charge(b.pend - f.want)
 		b.br(f.abs)
 	case f.op == wasmbin.OpLoop:
-		b.chargeAndLook(b.pend - f.want)
-		b.ifEmpty()
+		b.chargeAndPush(b.pend - f.want)
+		b.unlessNegative()
+		if f.taken++; f.taken <= mostColds {
+			b.br(f.abs) // the two ways need not meet before the loop's start
+		}
+		b.op(wasmbin.OpElse)
 		b.refill()
 		b.end()
 		b.br(f.abs)
@@ -358,8 +364,8 @@ func (b *body) charge(cost int64) {
 	b.setCounter()
 }
 
-// chargeAndLook takes a fixed price and pushes whether fuel is owed.
-func (b *body) chargeAndLook(cost int64) {
+// chargeAndPush takes a fixed price and pushes the fuel left.
+func (b *body) chargeAndPush(cost int64) {
 	b.counter()
 	b.i64(cost)
 	b.op(wasmbin.OpI64Sub)
@@ -368,8 +374,6 @@ func (b *body) chargeAndLook(cost int64) {
 		b.index(wasmbin.OpGlobalSet, b.r.globalLeft)
 		b.index(wasmbin.OpLocalGet, b.left)
 	}
-	b.i64(0)
-	b.op(wasmbin.OpI64LtS)
 }
 
 // counter pushes the fuel left.
@@ -405,17 +409,20 @@ func (b *body) unshare() {
 	}
 }
 
-// negative pushes whether fuel is owed.
-func (b *body) negative() {
-	b.counter()
+// unlessNegative takes a counter from the stack, and opens an if whose second arm runs if it is negative. A call of the
+// host belongs in that arm, even if the first one stays empty. Where two ways meet, wazero keeps the registers of the
+// first, and a call leaves none: the usual way would have to read all its values from memory again.
+func (b *body) unlessNegative() {
 	b.i64(0)
-	b.op(wasmbin.OpI64LtS)
+	b.op(wasmbin.OpI64GeS)
+	b.ifEmpty()
 }
 
 // look calls the host if fuel is owed.
 func (b *body) look() {
-	b.negative()
-	b.ifEmpty()
+	b.counter()
+	b.unlessNegative()
+	b.op(wasmbin.OpElse)
 	b.refill()
 	b.end()
 }

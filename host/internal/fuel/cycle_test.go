@@ -88,16 +88,16 @@ func newFlow(c *wasmbin.Code, looks func(f uint32) bool) *flow {
 		default:
 			on()
 		}
-		// … counter; i64.const 0; i64.lt_s; then an if, or a br_if to a block,
-		// that begins with calling the host.
-		if i < 2 || c.Body[i-1].Op != wasmbin.OpI64LtS || c.Body[i-2] != (wasmbin.Instr{Op: wasmbin.OpI64Const}) {
+		// … counter; i64.const 0; then i64.ge_s and an if whose second arm begins with calling the host, or i64.lt_s
+		// and a br_if to a block that does.
+		if i < 2 || c.Body[i-2] != (wasmbin.Instr{Op: wasmbin.OpI64Const}) {
 			continue
 		}
 		asks := -1
-		switch in.Op {
-		case wasmbin.OpIf:
-			asks = i + 2
-		case wasmbin.OpBrIf:
+		switch compare := c.Body[i-1].Op; {
+		case in.Op == wasmbin.OpIf && compare == wasmbin.OpI64GeS && elses[i] > 0:
+			asks = elses[i] + 2
+		case in.Op == wasmbin.OpBrIf && compare == wasmbin.OpI64LtS:
 			asks = f.next[i][0] + 2
 		}
 		if asks > 0 && asks < len(c.Body) && c.Body[asks] == (wasmbin.Instr{Op: wasmbin.OpCall, A: refillFunc}) {

@@ -142,16 +142,13 @@ func (b *body) enter(weight int32) {
 		b.index(wasmbin.OpLocalTee, b.calls)
 		b.counter()
 		b.op(wasmbin.OpI64Or)
+		b.unlessNegative()
+		b.op(wasmbin.OpElse)
+		b.index(wasmbin.OpLocalGet, b.calls)
 	}
 	b.i64(0)
 	b.op(wasmbin.OpI64LtS)
 	b.ifEmpty()
-	if b.p.calls {
-		b.index(wasmbin.OpLocalGet, b.calls)
-		b.i64(0)
-		b.op(wasmbin.OpI64LtS)
-		b.ifEmpty()
-	}
 	b.index(wasmbin.OpCall, funcDepth)
 	b.op(wasmbin.OpUnreachable)
 	if b.p.calls {

@@ -14,6 +14,7 @@ type plan struct {
 	open   []int   // indices into blocks
 
 	shortcuts []shortcut // in order
+	lastCall  int        // where the latest call of a metered function is
 
 	loops   bool // a loop that code jumps back to
 	tight   bool // one of them calls nothing
@@ -48,7 +49,7 @@ type block struct {
 	outer   bool // contains loops
 	table   int  // 1 + where the last br_table to it is
 
-	at       int // where it begins
+	at, end  int // where it begins, and where it has ended: 0 while it is open
 	dispatch int // see dispatchBlocks
 }
 
@@ -70,7 +71,7 @@ func (p *plan) make(r *rewriter, i int) error {
 		}
 		r.ands.note(c.Body, at)
 		if live {
-			p.note(r, in)
+			p.note(r, in, at)
 		}
 		was := live
 		var err error
@@ -92,6 +93,7 @@ func (p *plan) make(r *rewriter, i int) error {
 			f.inElse, f.thenEnds, live = true, live, f.live
 		case wasmbin.OpEnd:
 			f := p.top()
+			f.end = at
 			r.nans.close(live, at)
 			p.open = p.open[:len(p.open)-1]
 			p.tight = p.tight || f.backs > 0 && !f.calls
@@ -105,9 +107,7 @@ func (p *plan) make(r *rewriter, i int) error {
 				r.nans.pop()
 			}
 			if in.Op == wasmbin.OpBr && live {
-				if label, ok := p.shortcut(c, at); ok {
-					in.A, p.shortcuts = label, append(p.shortcuts, shortcut{at, label})
-				}
+				in.A = p.follow(c, at)
 			}
 			err = p.branch(r, in, at, live)
 			live = live && in.Op == wasmbin.OpBrIf
@@ -258,10 +258,10 @@ func (p *plan) branchTable(r *rewriter, c *wasmbin.Code, at int, live bool) erro
 
 // note records which block calls metered functions, and what is priced by its
 // length.
-func (p *plan) note(r *rewriter, in wasmbin.Instr) {
+func (p *plan) note(r *rewriter, in wasmbin.Instr, at int) {
 	switch {
 	case in.Op == wasmbin.OpCallIndirect, in.Op == wasmbin.OpCall && !r.imported(in.A):
-		p.top().calls = true
+		p.top().calls, p.lastCall = true, at
 	case lengthPrice(in.Op) != 0:
 		p.lengths = true
 	}

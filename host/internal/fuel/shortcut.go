@@ -14,6 +14,9 @@ import "github.com/droverhq/drover/host/internal/wasmbin"
 // To the metering each of them would be a jump back, with a look at the counter. But most lead forward, to the end of
 // a block that is still open. The rewrite takes those straight there. It charges for the two operators that it leaves
 // out, and the local is set as before, so neither fuel nor results tell the difference.
+//
+// A jump that does lead back closes one of the source's loops. If no call stands in between, the function keeps its
+// counter in a local, like any other that has a loop without calls.
 
 // shortcutCost is the price of what a shortcut leaves out.
 var shortcutCost = int64(opCost(wasmbin.OpLocalGet) + opCost(wasmbin.OpBrTable))
@@ -45,28 +48,33 @@ func dispatchBlocks(body []wasmbin.Instr, at int) int {
 	return 0
 }
 
-// shortcut returns the label that the br at comes to by way of its loop's table, if that is known and lies ahead. All
+// follow notes where the br at comes to by way of its loop's table, and returns the label that it is to take. All
 // instructions before it have been checked, and so has the table.
-func (p *plan) shortcut(c *wasmbin.Code, at int) (label uint32, ok bool) {
+func (p *plan) follow(c *wasmbin.Code, at int) uint32 {
 	br := c.Body[at]
 	loop, err := p.label(br.A)
 	if err != nil || loop.dispatch == 0 {
-		return 0, false
+		return br.A
 	}
 	get, table := c.Body[loop.at+loop.dispatch+1], c.Body[loop.at+loop.dispatch+2]
 	value, set := c.Body[at-2], c.Body[at-1]
 	if value.Op != wasmbin.OpI32Const || set.Op != wasmbin.OpLocalSet || set.A != get.A {
-		return 0, false
+		return br.A
 	}
 	entry := min(uint64(uint32(value.B)), table.B-1) // the last one is the default
 	within := loop.dispatch - int(c.Targets[uint64(table.A)+entry])
-	if within < 1 || within > int(br.A) {
-		return 0, false
+	if within < 1 {
+		return br.A
 	}
-	// The block may have ended, and another one be open at its depth.
-	label = br.A - uint32(within)
-	target, err := p.label(label)
-	return label, err == nil && target.at == loop.at+within
+
+	target := p.blocks[p.open[len(p.open)-1-int(br.A)]+within] // the loop's blocks follow it
+	if target.end > 0 {
+		p.tight = p.tight || p.lastCall < target.end
+		return br.A
+	}
+	label := br.A - uint32(within)
+	p.shortcuts = append(p.shortcuts, shortcut{at, label})
+	return label
 }
 
 // takeShortcut returns the instruction at as it is to be emitted.
