@@ -1,11 +1,9 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -85,7 +83,14 @@ func (m *Module) instantiate(mem *memories) (*instance, error) {
 	return in, nil
 }
 
-func (in *instance) close() error { return in.mod.Close(in.ctx) }
+// close releases an instance whose guest does not run.
+func (in *instance) close() error {
+	err := in.mod.Close(in.ctx)
+	if in.memory != nil && in.memory.mapped != nil {
+		err = errors.Join(err, in.memory.mapped.close())
+	}
+	return err
+}
 
 // invoke calls one export with one or two i32 arguments, or none, and returns
 // its result, if it has one. The meter must have begun. The error is a
@@ -192,112 +197,4 @@ func guestError(err error) *CallError {
 		verdict = VerdictDepth
 	}
 	return &CallError{Verdict: verdict, Detail: text}
-}
-
-// imagePage is the unit in which an image is compared with a memory. A call
-// changes few of them; comparing reads what copying would read and write.
-const imagePage = 4096
-
-var zeroPage [imagePage]byte
-
-// image is what an instance is brought back to before each call: its memory,
-// mutable globals and clock after initialisation.
-type image struct {
-	bytes   uint32   // of memory
-	pages   [][]byte // of imagePage bytes each; all those of zeros are zeroPage, which stays in the processor's cache
-	globals []uint64
-	clock   uint64
-}
-
-func (in *instance) snapshot() *image {
-	mem := in.mod.Memory()
-	b, _ := mem.Read(0, mem.Size())
-	img := &image{bytes: mem.Size(), clock: in.clock, pages: make([][]byte, 0, len(b)/imagePage)}
-	n := 0
-	for page := range slices.Chunk(b, imagePage) {
-		if !bytes.Equal(page, zeroPage[:]) {
-			n++
-		}
-	}
-	room := make([]byte, 0, n*imagePage) // in one piece, for the sake of reading ahead
-	for page := range slices.Chunk(b, imagePage) {
-		if bytes.Equal(page, zeroPage[:]) {
-			img.pages = append(img.pages, zeroPage[:])
-			continue
-		}
-		room = append(room, page...)
-		img.pages = append(img.pages, room[len(room)-imagePage:])
-	}
-	for _, g := range in.globals {
-		img.globals = append(img.globals, g.Get())
-	}
-	return img
-}
-
-// restore brings the instance to the image; false if it cannot be.
-func (in *instance) restore(img *image) bool {
-	mem := in.mod.Memory()
-	if size := mem.Size(); size < img.bytes {
-		if _, ok := mem.Grow((img.bytes - size) / PageBytes); !ok {
-			return false
-		}
-	} else if size > img.bytes {
-		return false
-	}
-	b, ok := mem.Read(0, img.bytes)
-	if !ok {
-		return false
-	}
-	for i, want := range img.pages {
-		if got := b[i*imagePage:][:imagePage]; !bytes.Equal(got, want) {
-			copy(got, want)
-		}
-	}
-	if in.restored++; in.restored == settledAfter {
-		img.shareZeros(b)
-	}
-	for i, g := range in.globals {
-		g.Set(img.globals[i])
-	}
-	in.clock = img.clock
-	return true
-}
-
-// An instance that has been restored settledAfter times is likely to stay, and shares its empty pages: runs of at least
-// leastShared, and mostShared in all, since the next call pays for a page fault on each.
-const (
-	settledAfter = 4
-	leastShared  = 8
-	mostShared   = 1024
-)
-
-// shareZeros makes the empty pages of a memory that equals the image cheap to compare. They are most of the memory of a
-// guest in Go, and to read them takes longer than a small call.
-func (img *image) shareZeros(memory []byte) {
-	for from, left := 0, mostShared; from < len(img.pages); {
-		n := 0
-		for n < left && from+n < len(img.pages) && &img.pages[from+n][0] == &zeroPage[0] {
-			n++
-		}
-		if n >= leastShared {
-			shareZeros(memory[from*imagePage:][:n*imagePage])
-			left -= n
-		}
-		from += n + 1
-	}
-}
-
-// shrink takes from the instance what memory it has beyond so many bytes, and
-// tells whether it has as many then. wazero's API has no way to do so, but its
-// memory is whatever slice the allocator returns when it is to grow. Making
-// another instance instead costs 20 times as much for a guest in Go, which grows
-// at each call on a large cluster.
-func (in *instance) shrink(size uint32) bool {
-	mem := in.mod.Memory()
-	if mem.Size() > size {
-		in.memory.cut = uint64(size)
-		mem.Grow(1) // refused where memory is at its limit
-		in.memory.cut = 0
-	}
-	return mem.Size() == size
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -28,9 +29,9 @@ func (in *instance) hash() [sha256.Size]byte {
 	for _, g := range in.globals {
 		state = append(state, g.Get())
 	}
-	for _, x := range in.memory.buf[len(in.memory.buf):cap(in.memory.buf)] {
-		if x != 0 {
-			state = append(state, uint64(x))
+	for page := range slices.Chunk(in.memory.buf[len(in.memory.buf):cap(in.memory.buf)], imagePage) {
+		if !bytes.Equal(page, zeroPage[:]) {
+			h.Write(page)
 		}
 	}
 	_ = binary.Write(h, binary.LittleEndian, state) // a hash takes what it gets
@@ -69,6 +70,7 @@ func TestEveryCallStartsFromTheSameBits(t *testing.T) {
 					return in, hash
 				}
 				before, want := look()
+				before.restored = settledAfter - 4 // a large memory moves to a mapping on the way
 				snap := bitsSnapshot()
 				for range 4 {
 					_ = s.Allocate(ctx, snap, []uint32{0}) // the guest in C has none

@@ -38,10 +38,19 @@ type linearMemory struct {
 	most uint64
 	buf  []byte
 	cut  uint64 // unless 0, Reallocate cuts to so many bytes instead; see instance.shrink
+
+	next   *mapping // unless nil, Reallocate moves there instead; see instance.settle
+	mapped *mapping // what buf lies in; nil if that is Go's heap
 }
 
 // Reallocate implements experimental.LinearMemory.
 func (l *linearMemory) Reallocate(size uint64) []byte {
+	if l.next != nil {
+		moved := l.next.bytes[:len(l.buf)]
+		l.Free()
+		l.buf, l.mapped = moved, l.next
+		return l.buf
+	}
 	if l.cut > 0 {
 		clearInPieces(l.buf[l.cut:])
 		l.buf = l.buf[:l.cut]
@@ -66,9 +75,10 @@ func (l *linearMemory) Reallocate(size uint64) []byte {
 	return l.buf
 }
 
-// Free implements experimental.LinearMemory.
+// Free implements experimental.LinearMemory. It leaves a mapping to instance.close: wazero also frees the memory of a
+// guest that still runs, when its runtime is closed.
 func (l *linearMemory) Free() {
-	if l.buf == nil {
+	if l.buf == nil || l.mapped != nil {
 		return
 	}
 	l.from.mu.Lock()
