@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/host"
 )
 
-// A tiny assembler for modules that no compiler would write: compile bombs and
-// that cost a host seconds or gigabytes to compile.
+// A tiny assembler for modules that no compiler would write: compile bombs,
+// which cost a host seconds or gigabytes to compile.
 
 func uleb(n int) []byte { return binary.AppendUvarint(nil, uint64(n)) }
 
@@ -89,7 +89,7 @@ func (b bomb) wasm() []byte {
 		code = cat(code, uleb(len(f)), f)
 	}
 	for _, f := range b.bodies {
-		code = cat(code, uleb(len(f)), f)
+		code = append(append(code, uleb(len(f))...), f...)
 	}
 	out := cat("\x00asm", []byte{1, 0, 0, 0}, section(1, types))
 	if b.imports > 0 {
@@ -224,69 +224,87 @@ var shapes = map[string]func(n, k int) bomb{
 	},
 }
 
+// refusedShapes are bombs of one function, each with the rule that refuses it.
+var refusedShapes = []struct {
+	shape string
+	n, k  int
+	rule  host.Rule
+}{
+	{"br_table", 100_000, 0, host.RuleBrTable},
+	{"br_table spread", 100_000, 1000, host.RuleBrTable},
+	{"nested blocks", 20_000, 0, host.RuleNesting},
+	{"nested blocks", 5_001, 0, host.RuleNesting},
+	{"nested loops", 3_900, 0, host.RuleCompileCost},
+	{"nested branches", 4_990, 0, host.RuleCompileCost},
+	{"loops in a row", 10_000, 10, host.RuleBlocks},
+	{"loops in a row", 3_900, 10, host.RuleCompileCost},
+	{"ifs over locals", 1_500, 1_000, host.RuleCompileCost},
+	{"ifs over locals", 100, 5_000, host.RuleLocals},
+	{"locals in loops", 50, 1_000, host.RuleCompileCost}, // 15 s
+	{"locals in loops", 100, 300, host.RuleCompileCost},  // 5 s
+	{"locals in loops", 150, 150, host.RuleCompileCost},
+	{"ifs, then reads", 600, 4_000, host.RuleCompileCost},
+	{"branches, then reads", 1_900, 4_000, host.RuleCompileCost},
+	{"reads within loops", 1_000, 4_000, host.RuleCompileCost},
+	{"reads within loops", 900, 100, host.RuleCompileCost},
+	{"deep stack", 20_000, 0, host.RuleStack},
+	{"calls", 100, 1_000, host.RuleSignature},
+	{"calls over locals", 10_000, 4_000, host.RuleCompileCost}, // 2 s for 80 kB
+	{"indirect calls", 15_000, 0, host.RuleFunctionSize},       // 100 MB
+	{"divisions", 15_000, 0, host.RuleFunctionSize},
+	{"loads", 10_000, 0, host.RuleFunctionSize},
+	{"fills", 8_000, 0, host.RuleBlocks},
+	{"fills", 2_400, 0, host.RuleCompileCost},
+	{"grows", 8_000, 0, host.RuleBlocks},
+	{"float adds", 30_000, 0, host.RuleFunctionSize},
+}
+
+// manySmall is 1 MiB of small functions that do nothing but branch. It is a little too dear.
+var manySmall = bomb{bodies: repeatBody(2_500, body(12, times(30, func(i int) []byte {
+	return cat(0x20, i%12, 0x41, i, 0x46, 0x04, 0x40, 0x20, i*5%12, 0x2d, 0, 0, 0x21, (i*7+1)%12, 0x0b)
+})))}
+
+// refusedModules are bombs of other kinds.
+var refusedModules = map[string]struct {
+	bomb bomb
+	rule host.Rule
+}{
+	"42 bytes of table": {bomb{table: cat(1, 0x70, 0, uleb(10_000_000))}, host.RuleTableSize},
+	"many tables": {bomb{table: cat(100, times(100, func(int) []byte { return []byte{0x70, 0, 0} }))},
+		host.RuleTableSize},
+	"2^32-1 locals": {bomb{bodies: [][]byte{cat(1, uleb(1<<32-1), 0x7f, 0x0b)}}, host.RuleLocals},
+	"locals in runs": {bomb{bodies: [][]byte{cat(100,
+		times(100, func(int) []byte { return cat(uleb(1000), 0x7f) }), 0x0b)}}, host.RuleLocals},
+	"many functions": {bomb{bodies: repeatBody(20_000, body(0, nil))}, host.RuleFunctionCount},
+	"many imports":   {bomb{imports: 25_000}, host.RuleFunctionCount},
+	"many middling ones": {bomb{bodies: repeatBody(40, shapes["nested loops"](800, 0).bodies[0])},
+		host.RuleCompileCost},
+	"many that jump": {bomb{table: cat(1, 0x70, 0, 1),
+		bodies: repeatBody(60, shapes["indirect calls"](1_900, 0).bodies[0])}, host.RuleCompileCost},
+	"many that merge": {bomb{bodies: repeatBody(40, shapes["locals in loops"](40, 120).bodies[0])},
+		host.RuleCompileCost},
+	"many small ones": {manySmall, host.RuleCompileCost},
+	"many that pile a bit": {bomb{bodies: repeatBody(40, shapes["ifs over locals"](100, 300).bodies[0])},
+		host.RuleCompileCost},
+}
+
 // Each compile bomb is refused by its rule before wazero sees it, and in no
 // time.
 func TestBombsAreRefused(t *testing.T) {
-	for _, c := range []struct {
-		shape string
-		n, k  int
-		rule  host.Rule
-	}{
-		{"br_table", 100_000, 0, host.RuleBrTable},
-		{"br_table spread", 100_000, 1000, host.RuleBrTable},
-		{"nested blocks", 20_000, 0, host.RuleNesting},
-		{"nested blocks", 5_001, 0, host.RuleNesting},
-		{"nested loops", 3_900, 0, host.RuleCompileCost},
-		{"nested branches", 4_990, 0, host.RuleCompileCost},
-		{"loops in a row", 10_000, 10, host.RuleBlocks},
-		{"loops in a row", 3_900, 10, host.RuleCompileCost},
-		{"ifs over locals", 1_500, 1_000, host.RuleCompileCost},
-		{"ifs over locals", 100, 5_000, host.RuleLocals},
-		{"locals in loops", 50, 1_000, host.RuleCompileCost}, // 15 s
-		{"locals in loops", 100, 300, host.RuleCompileCost},  // 5 s
-		{"locals in loops", 150, 150, host.RuleCompileCost},
-		{"ifs, then reads", 600, 4_000, host.RuleCompileCost},
-		{"branches, then reads", 1_900, 4_000, host.RuleCompileCost},
-		{"reads within loops", 1_000, 4_000, host.RuleCompileCost},
-		{"reads within loops", 900, 100, host.RuleCompileCost},
-		{"deep stack", 20_000, 0, host.RuleStack},
-		{"calls", 100, 1_000, host.RuleSignature},
-		{"calls over locals", 10_000, 4_000, host.RuleCompileCost}, // 2 s for 80 kB
-		{"indirect calls", 15_000, 0, host.RuleFunctionSize},       // 100 MB
-		{"divisions", 15_000, 0, host.RuleFunctionSize},
-		{"loads", 10_000, 0, host.RuleFunctionSize},
-		{"fills", 8_000, 0, host.RuleBlocks},
-		{"fills", 2_400, 0, host.RuleCompileCost},
-		{"grows", 8_000, 0, host.RuleBlocks},
-		{"float adds", 30_000, 0, host.RuleFunctionSize},
-	} {
+	for _, c := range refusedShapes {
 		t.Run(fmt.Sprintf("%s %d %d", c.shape, c.n, c.k), func(t *testing.T) {
 			refusedBy(t, shapes[c.shape](c.n, c.k).wasm(), c.rule)
 		})
 	}
-	for name, c := range map[string]struct {
-		bomb bomb
-		rule host.Rule
-	}{
-		"42 bytes of table": {bomb{table: cat(1, 0x70, 0, uleb(10_000_000))}, host.RuleTableSize},
-		"many tables": {bomb{table: cat(100, times(100, func(int) []byte { return []byte{0x70, 0, 0} }))},
-			host.RuleTableSize},
-		"2^32-1 locals": {bomb{bodies: [][]byte{cat(1, uleb(1<<32-1), 0x7f, 0x0b)}}, host.RuleLocals},
-		"locals in runs": {bomb{bodies: [][]byte{cat(100,
-			times(100, func(int) []byte { return cat(uleb(1000), 0x7f) }), 0x0b)}}, host.RuleLocals},
-		"many functions": {bomb{bodies: repeatBody(20_000, body(0, nil))}, host.RuleFunctionCount},
-		"many imports":   {bomb{imports: 25_000}, host.RuleFunctionCount},
-		"many middling ones": {bomb{bodies: repeatBody(40, shapes["nested loops"](800, 0).bodies[0])},
-			host.RuleCompileCost},
-		"many that jump": {bomb{table: cat(1, 0x70, 0, 1),
-			bodies: repeatBody(60, shapes["indirect calls"](1_900, 0).bodies[0])}, host.RuleCompileCost},
-		"many that merge": {bomb{bodies: repeatBody(40, shapes["locals in loops"](40, 120).bodies[0])},
-			host.RuleCompileCost},
-		"many that pile a bit": {bomb{bodies: repeatBody(40, shapes["ifs over locals"](100, 300).bodies[0])},
-			host.RuleCompileCost},
-	} {
+	for name, c := range refusedModules {
 		t.Run(name, func(t *testing.T) { refusedBy(t, c.bomb.wasm(), c.rule) })
 	}
+}
+
+// A function is blamed for the cost of compiling only if it stands out.
+func TestMostOfTheCost(t *testing.T) {
+	require.NotContains(t, check(t, manySmall.wasm()).Findings[0].Message, "most of it")
+	require.Regexp(t, `most of it .* for function 4$`, check(t, shapes["fills"](2_400, 0).wasm()).Findings[0].Message)
 }
 
 // A few bytes are enough for a finding, and names may be long and hold
@@ -350,28 +368,46 @@ var measuredBombs = []struct {
 	n, k  int
 	took  float64
 }{
-	{"br_table", 8_000, 0, 30},
-	{"branches, then reads", 1_900, 4_000, 458},
-	{"calls", 900, 100, 114},
-	{"calls over locals", 2_500, 1_500, 60},
-	{"divisions", 11_000, 0, 67},
-	{"fills", 2_400, 0, 1160},
-	{"float adds", 3_900, 0, 64},
-	{"grows", 1_900, 0, 98},
-	{"ifs over locals", 110, 1_000, 119},
-	{"ifs over locals", 1_500, 1_000, 1460},
-	{"ifs, then reads", 600, 4_000, 9378},
-	{"indirect calls", 1_900, 0, 48},
-	{"locals in loops", 50, 1_000, 4548},
-	{"locals in loops", 150, 150, 1144},
-	{"loops in a row", 3_900, 10, 11775},
-	{"nested blocks", 4_000, 0, 59},
-	{"nested branches", 4_990, 0, 5270},
-	{"nested loops", 3_900, 0, 8576},
+	{"br_table spread", 8_000, 100, 75},
+	{"br_table", 8_000, 0, 108},
+	{"branches, then reads", 1_900, 4_000, 908},
+	{"calls over locals", 10_000, 4_000, 2_021},
+	{"calls over locals", 2_500, 1_500, 195},
+	{"calls", 900, 100, 235},
+	{"deep stack", 990, 0, 14},
+	{"divisions", 11_000, 0, 223},
+	{"fills", 2_400, 0, 2_427},
+	{"fills", 950, 0, 523},
+	{"float adds", 3_900, 0, 169},
+	{"grows", 1_900, 0, 200},
+	{"ifs over locals", 110, 1_000, 250},
+	{"ifs over locals", 1_200, 10, 63},
+	{"ifs over locals", 1_500, 1_000, 5_309},
+	{"ifs, then reads", 14, 4_000, 472},
+	{"ifs, then reads", 300, 350, 135},
+	{"ifs, then reads", 600, 4_000, 19_610},
+	{"indirect calls", 1_900, 0, 98},
+	{"loads", 9_000, 0, 33},
+	{"locals in loops", 10, 1_000, 367},
+	{"locals in loops", 100, 300, 2_850},
+	{"locals in loops", 150, 150, 1_843},
+	{"locals in loops", 50, 1_000, 7_844},
+	{"locals in loops", 60, 180, 428},
+	{"loops in a row", 1_550, 10, 1_071},
+	{"loops in a row", 3_900, 10, 7_134},
+	{"nested blocks", 4_000, 0, 117},
+	{"nested branches", 1_900, 0, 752},
+	{"nested branches", 4_990, 0, 5_473},
+	{"nested loops", 1_600, 0, 1_260},
+	{"nested loops", 3_900, 0, 7_618},
+	{"reads within loops", 200, 100, 917},
+	{"reads within loops", 4, 4_000, 817},
+	{"reads within loops", 900, 100, 19_821},
+	{"straight code over locals", 19_000, 4_000, 254},
 }
 
-// What compiling is thought to take is within a factor of two of what it took on an
-// idle processor of 2026, in milliseconds: for modules of each language, and for bombs.
+// What compiling is thought to take is within a factor of two of what it took on a
+// shared server of 2026, in milliseconds: for modules of each language, and for bombs.
 // Nothing is measured here: BenchmarkEstimate does that.
 func TestEstimatesFitWhatWasMeasured(t *testing.T) {
 	near := func(name string, wasm []byte, took float64) {
@@ -382,8 +418,8 @@ func TestEstimatesFitWhatWasMeasured(t *testing.T) {
 		require.True(t, ratio > 0.5 && ratio < 2, "%s: %s, measured were %v ms", name, estimate, took)
 	}
 	for name, took := range map[string]float64{
-		"load-aware/load-aware": 1007, "nearest/nearest": 1014, "zone-anti-affinity/zone-anti-affinity": 1065,
-		"c/zone-spread": 15, "rust/capacity": 39, "assemblyscript/role-pinning": 10,
+		"load-aware/load-aware": 2365, "nearest/nearest": 2199, "zone-anti-affinity/zone-anti-affinity": 2262,
+		"c/zone-spread": 40, "rust/capacity": 107, "assemblyscript/role-pinning": 29,
 	} {
 		near(name, example(t, name), took)
 	}
@@ -404,39 +440,42 @@ func refusedBy(t *testing.T, wasm []byte, rule host.Rule) {
 	require.NotEmpty(t, rep.Findings[0].Fix)
 }
 
+// admittedShapes are about as large as the rules allow.
+var admittedShapes = []struct {
+	shape string
+	n, k  int
+}{
+	{"br_table", 8_000, 0},
+	{"br_table spread", 8_000, 100},
+	{"nested blocks", 4_000, 0},
+	{"nested loops", 1_600, 0},
+	{"nested branches", 1_900, 0},
+	{"loops in a row", 1_550, 10},
+	{"ifs over locals", 110, 1_000},
+	{"ifs over locals", 1_200, 10},
+	{"locals in loops", 60, 180},
+	{"locals in loops", 10, 1_000},
+	{"ifs, then reads", 14, 4_000},
+	{"ifs, then reads", 300, 350},
+	{"branches, then reads", 40, 4_000},
+	{"reads within loops", 4, 4_000},
+	{"reads within loops", 200, 100},
+	{"deep stack", 990, 0},
+	{"calls", 900, 100},
+	{"calls over locals", 2_500, 1_500},
+	{"straight code over locals", 19_000, 4_000},
+	{"indirect calls", 1_900, 0},
+	{"divisions", 11_000, 0},
+	{"loads", 9_000, 0},
+	{"fills", 950, 0},
+	{"grows", 1_900, 0},
+	{"float adds", 3_900, 0},
+}
+
 // What stays below the caps is admitted, and compiles in a time that does not
 // hurt: the caps' own proof. What takes too long is refused, and -v tells the times.
 func TestJustBelowTheCaps(t *testing.T) {
-	for _, c := range []struct {
-		shape string
-		n, k  int
-	}{
-		{"br_table", 8_000, 0},
-		{"br_table spread", 8_000, 100},
-		{"nested blocks", 4_000, 0},
-		{"nested loops", 1_600, 0},
-		{"nested branches", 1_900, 0},
-		{"loops in a row", 1_550, 10},
-		{"ifs over locals", 110, 1_000},
-		{"ifs over locals", 1_200, 10},
-		{"locals in loops", 60, 180},
-		{"locals in loops", 10, 1_000},
-		{"ifs, then reads", 14, 4_000},
-		{"ifs, then reads", 300, 350},
-		{"branches, then reads", 40, 4_000},
-		{"reads within loops", 4, 4_000},
-		{"reads within loops", 200, 100},
-		{"deep stack", 990, 0},
-		{"calls", 900, 100},
-		{"calls over locals", 2_500, 1_500},
-		{"straight code over locals", 19_000, 4_000},
-		{"indirect calls", 1_900, 0},
-		{"divisions", 11_000, 0},
-		{"loads", 9_000, 0},
-		{"fills", 950, 0},
-		{"grows", 1_900, 0},
-		{"float adds", 3_900, 0},
-	} {
+	for _, c := range admittedShapes {
 		t.Run(fmt.Sprintf("%s %d %d", c.shape, c.n, c.k), func(t *testing.T) {
 			started := time.Now()
 			rep, err := runtimeFor(t, host.Compiler).Check(context.Background(), shapes[c.shape](c.n, c.k).wasm(),

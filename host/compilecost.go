@@ -14,12 +14,10 @@ import (
 // square of a br_table. Where loops nest it finds out that a local is not set in
 // them one level a pass, and each pass takes the square of the locals a loop.
 //
-// There are two estimates of that. estimate is the later one: it is within a factor
-// of two of the processor time that compiling took, for 44 modules of C, C++, Rust,
-// Go, TinyGo, Zig and AssemblyScript from 1 KiB to 5 MiB and for the bombs of
-// bomb_test.go that take more than 10 ms. cost is the first one: several times too
-// high for ordinary code. It stays because what a cluster has admitted once must
-// not be refused later: a module is too dear if both say so.
+// There are two estimates of that. estimate is the later one. Its prices are fitted to the processor time that real
+// modules and the bombs of bomb_test.go take, which BenchmarkEstimate measures. cost is the first one, and several
+// times too high for ordinary code. It stays because what a cluster has admitted once must not be refused later: a
+// module is too dear if both say so.
 //
 // These are the prices of cost, in nanoseconds on a busy machine.
 const (
@@ -62,12 +60,12 @@ const (
 )
 
 // What a module may have by either of them: a fixed part for the smallest, and so
-// much for each byte. Optimised code that has no data beside it is at 0.7 ms a KiB.
+// much for each byte. Standard Go needs about half of it.
 const (
 	compileCostBase     = 1_000_000_000
 	compileCostPerByte  = 1_500
-	compileTimeBase     = 100_000_000
-	compileTimePerKByte = 750_000
+	compileTimeBase     = 200_000_000
+	compileTimePerKByte = 1_400_000
 )
 
 // shape is what the caps and the estimate look at in one body.
@@ -323,30 +321,33 @@ func binaryOp(op wasmbin.Op) bool {
 		op >= wasmbin.OpF32Add && op <= wasmbin.OpF32Copysign || op >= wasmbin.OpF64Add && op <= wasmbin.OpF64Copysign
 }
 
-// estimate is the time that compiling the body takes on an idle machine, in
-// nanoseconds. The caps keep it far from overflow.
+// estimate is the processor time that compiling the body takes on a shared server, in nanoseconds. The caps keep it far
+// from overflow.
 func (s shape) estimate() int64 {
-	const function = 70_000 // each one, however small
+	const function = 180_000 // each one, however small
 	ifs, loops, locals := int64(s.ifs+s.asks+s.bulks), int64(s.loops), int64(s.locals)
 	branches := int64(s.branches)
 	blocks := int64(s.merges) + branches + loops
-	return function +
-		int64(s.instrs)*450 +
-		int64(s.divisions)*3_700 +
-		int64(s.indirect)*17_700 +
-		int64(s.floats)*10_700 +
-		s.callValues*550 +
-		s.tablePairs/3 +
-		blocks*blocks*60 +
-		ifs*ifs*60 +
-		int64(s.bulks)*int64(s.bulks)*150 +
-		int64(s.grows)*int64(s.grows)*26 +
-		int64(s.depth)*int64(s.depth)*4 +
+	square := func(n int) int64 { return int64(n) * int64(n) }
+
+	operators := int64(s.instrs)*1_000 +
+		int64(s.divisions)*9_000 +
+		int64(s.indirect)*28_000 +
+		int64(s.floats)*22_000 +
+		s.callValues*1_200 +
+		square(s.stack)*6
+	control := s.tablePairs +
+		blocks*blocks*85 +
+		ifs*(7_000+ifs*30) +
+		square(s.bulks)*340 +
+		square(s.grows)*41 +
+		square(s.depth)*6 +
 		int64(s.depth)*branches*branches/45 + // branches from deep within to one place
-		loops*loops*loops*2/25 +
-		int64(s.branches+s.merges)*locals*15 +
-		ifs*locals*(400+locals*2/5) +
-		loops*int64(s.loopDepth+1)*locals*locals*9/5
+		loops*(5_700+loops*loops/50)
+	lookups := int64(s.branches+s.merges)*locals*52 +
+		ifs*locals*(500+locals+ifs) +
+		loops*int64(s.loopDepth+1)*locals*locals*5/2
+	return function + operators + control + lookups
 }
 
 // cost is the first estimate, in nanoseconds. The caps keep it far from overflow.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -40,9 +41,21 @@ func BenchmarkEstimate(b *testing.B) {
 			b.Run("real/"+c.language, func(b *testing.B) { compareEstimate(b, buildCorpus(b, i, flags)) })
 		}
 	}
-	for _, c := range measuredBombs {
-		name := fmt.Sprintf("bomb/%s,%d,%d", c.shape, c.n, c.k)
+	for _, c := range admittedShapes {
+		name := fmt.Sprintf("admitted/%s,%d,%d", c.shape, c.n, c.k)
 		b.Run(name, func(b *testing.B) { compareEstimate(b, shapes[c.shape](c.n, c.k).wasm()) })
+	}
+	// What is over a cap is refused without an estimate.
+	for _, c := range refusedShapes {
+		if c.rule == host.RuleCompileCost {
+			name := fmt.Sprintf("refused/%s,%d,%d", c.shape, c.n, c.k)
+			b.Run(name, func(b *testing.B) { compareEstimate(b, shapes[c.shape](c.n, c.k).wasm()) })
+		}
+	}
+	for name, c := range refusedModules {
+		if c.rule == host.RuleCompileCost {
+			b.Run("refused/"+name, func(b *testing.B) { compareEstimate(b, c.bomb.wasm()) })
+		}
 	}
 }
 
@@ -54,7 +67,11 @@ func compareEstimate(b *testing.B, wasm []byte) {
 	}
 	estimate, err := host.EstimateOf(wasm)
 	require.NoError(b, err)
+	if estimate > 10*time.Minute {
+		b.Skipf("estimated at %s", estimate)
+	}
 	r := runtimeFor(b, host.Compiler)
+	runtime.GC()
 	before := used()
 	for b.Loop() {
 		require.NoError(b, r.CompileUnadmitted(b.Context(), wasm))

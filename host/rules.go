@@ -160,7 +160,7 @@ var ruleTexts = map[Rule]ruleText{
 	RuleStack: {SeverityError, fmt.Sprintf("a function piles up more than %d operands", maxStack),
 		"store intermediate results in locals"},
 	RuleCompileCost: {SeverityError, fmt.Sprintf("compiling it would take more than %.1f s and %.1f s a MiB, by an "+
-		"estimate for an idle machine", compileTimeBase/1e9, compileTimePerKByte*1024/1e9), fixSmaller},
+		"estimate for a shared server", compileTimeBase/1e9, compileTimePerKByte*1024/1e9), fixSmaller},
 
 	RuleReservedName: {SeverityError, "uses a name that the host keeps for itself", "rename the import or export"},
 	RuleImport: {SeverityError, "imports what a strategy cannot have", "remove the import: only drover.log " +
