@@ -2,9 +2,11 @@ package host
 
 import (
 	"bytes"
-	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,7 +17,7 @@ import (
 	"github.com/tetratelabs/wazero"
 )
 
-// sumSuffix marks the file that holds the SHA-256 of the one beside it, tempSuffix
+// sumSuffix marks the file that holds the checksum of the one beside it, tempSuffix
 // one that wazero is still writing, in this process or another.
 const (
 	sumSuffix  = ".sum"
@@ -178,10 +180,17 @@ func sealCache(dir string) error {
 	return errors.Join(errs...)
 }
 
-func sumOf(file string) ([]byte, error) {
-	b, err := os.ReadFile(file)
-	sum := sha256.Sum256(b)
-	return sum[:], err
+// sumOf returns a file's checksum. It is to find damage, and has to be quick: each command reads the whole cache.
+// Against forgery no sum would help that lies beside its file.
+func sumOf(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	size, err := io.Copy(sum, file)
+	return binary.BigEndian.AppendUint64(sum.Sum(nil), uint64(size)), err
 }
 
 // clearCache removes the machine code that is kept, so that it is made anew.
