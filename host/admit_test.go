@@ -243,6 +243,7 @@ func TestStrategysOwnWordsReachTheFinding(t *testing.T) {
 
 // A key that a strategy does not describe is most likely misspelt: a warning that names those that there are.
 func TestUnknownKeys(t *testing.T) {
+	builtin(t, host.Compiler, "leastshard") // which keeps the code for later tests
 	wasm, _, ok := strategies.Builtin("leastshard")
 	require.True(t, ok)
 	config, err := pluginapi.NewConfig(map[string]any{"treshold": int64(2), "max_moves": int64(1)})

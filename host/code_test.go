@@ -16,8 +16,7 @@ import (
 // wazero 1.12 panics where two compile it at a time. Run with -race.
 func TestLoadedAtOnce(t *testing.T) {
 	ctx := context.Background()
-	wasm, _, ok := strategies.Builtin("leastshard")
-	require.True(t, ok)
+	wasm := example(t, "rust/capacity")
 	dir := t.TempDir()
 	for range 4 {
 		rt, err := host.NewRuntime(ctx, host.Options{CacheDir: dir})

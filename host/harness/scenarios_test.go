@@ -24,7 +24,7 @@ func TestScenariosOfTheBuiltIns(t *testing.T) {
 	} {
 		dir := filepath.Join("..", "..", "strategies", name)
 		for kind, s := range map[string]*harness.Strategy{
-			"native": harness.Native(t, name, impl), "wasm": harness.Open(t, filepath.Join(dir, name+".wasm")),
+			"native": harness.Native(t, name, impl), "wasm": module(t, name),
 		} {
 			t.Run(name+"/"+kind,
 				func(t *testing.T) { harness.Scenarios(t, s, filepath.Join(dir, "scenarios", "*.toml")) })

@@ -131,7 +131,8 @@ func TestMoveShowsItsProgress(t *testing.T) {
 		_, err := waitMoved(t.Context(), c, &progress{w: &shown}, "counter", 1)
 		require.NoError(t, err)
 		assert.Contains(t, shown.String(),
-			"████░░░░░░░░░░░░ copying, 1.0 MiB of 4.0 MiB, 5.0 MiB/s, 3s left, slow\ufffd")
+			"████░░░░░░░░░░░░ copying, "+
+				"1.0 MiB of 4.0 MiB, 5.0 MiB/s, 3s left, slow\ufffd")
 	})
 }
 

@@ -24,7 +24,7 @@ import (
 func calls(t *testing.T, store *modules.Store) (out []*host.Record) {
 	t.Helper()
 	ctx := context.Background()
-	rt, err := host.NewRuntime(ctx, host.Options{})
+	rt, err := host.NewRuntime(ctx, host.Options{CacheDir: cacheDir()})
 	require.NoError(t, err)
 	for _, c := range []struct{ module, typ string }{{"well-behaved", "counter"}, {"loop", "cart"}} {
 		wasm, err := os.ReadFile(filepath.Join("..", "..", "host", "testdata", "attack", c.module+".wasm"))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/pagetest"
@@ -65,7 +66,8 @@ func runPage(t *testing.T, page, dir string) (files []string, commands int) {
 // language, so that one file of scenarios serves them all.
 func sameAsNative(t *testing.T, file string) {
 	t.Helper()
-	module, native := harness.Open(t, file), harness.Native(t, "native", project.Strategy{})
+	module := harness.Open(t, file).By(host.Options{CacheDir: cacheDir()}) // the page's commands have compiled it
+	native := harness.Native(t, "native", project.Strategy{})
 	clusters, moves := harness.AnyCluster(), 0
 	for i := range 200 {
 		c := clusters.Example(i)

@@ -251,7 +251,10 @@ func (d *differential) run(t *testing.T, m *wasmbin.Module, res *fuel.Result, co
 			}
 			require.Equal(t, want, got, "%s(%x) in %s", c.name, a, in.e.name)
 		}
-		made = append(made, past{c.index, given, a, c.name, want, ref.MadeNaN, hash(ref.Memory)})
+		made = append(made, past{c.index, given, a, c.name, want, ref.MadeNaN, 0})
+		if budget == nil { // only these calls are made again in plain code
+			made[i].memory = hash(ref.Memory)
+		}
 		if want.kind == "fuel" {
 			// How much was executed before the guest looked at its counter
 			// differs from the reference, but not between the engines.
@@ -319,8 +322,7 @@ func (d *differential) sameState(t *testing.T, instances []*instance, ref *refer
 	}
 	want := memory(instances[0])
 	if ref != nil {
-		require.True(t, bytes.Equal(ref.Memory, want), "memory differs from the reference's: %x, %x", hash(ref.Memory),
-			hash(want))
+		require.True(t, bytes.Equal(ref.Memory, want), "memory differs from the reference's")
 	}
 	require.True(t, bytes.Equal(want, memory(instances[1])), "the engines' memories differ")
 	for i, g := range m.AllGlobals() {
