@@ -86,15 +86,21 @@ shards = %d
 	return d, os.WriteFile(d.file, []byte(text), 0o600)
 }
 
+// given has the addresses that nodes were given. The system offers one again until its node listens on it.
+var given = map[string]bool{}
+
 // freeAddresses gives addresses on loopback that nobody listens on.
 func freeAddresses(n int) (all []string, err error) {
-	for range n {
+	for len(all) < n {
 		l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, err
 		}
 		defer func() { _ = l.Close() }() // when all are known, so that they differ
-		all = append(all, l.Addr().String())
+		if address := l.Addr().String(); !given[address] {
+			given[address] = true
+			all = append(all, address)
+		}
 	}
 	return all, nil
 }
