@@ -48,7 +48,7 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 	if n.isServer && n.dir.Renewed() && !n.dir.Cluster().IsZero() {
 		n.log.Warn("there is no raft log beside the node's identity: it joins its cluster as a new raft server, "+
 			"whose predecessor the leader takes out. If it was the only coordinator, the cluster's map is lost: "+
-			"start a new cluster with an empty data_dir",
+			"keep this data_dir, and make a new cluster as docs/quorum.md says, which brings the entities' state along",
 			"log", n.dir.Path(datadir.RaftDir), "server", n.server)
 	}
 	n.peers = peers.New(n.self)

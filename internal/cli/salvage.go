@@ -23,7 +23,7 @@ const nameDataDirs = "name the data_dir of each node of the cluster once, or a c
 
 func newSalvageCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "salvage DIR|FILE --from DATA_DIR...",
+		Use:   "salvage DIR|FILE --from DATA_DIR [--from DATA_DIR]...",
 		Short: "Make a backup from the disks of a cluster that cannot run any more",
 		Long: `Make a backup from the data_dirs of stopped nodes, when most voters have lost the replicated log.
 It has the newest copy of each shard with persistence = "embedded". The command changes nothing in the directories, and
@@ -99,7 +99,7 @@ func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
 	loss := holders(s.Missing) + " may have changes that these stores lack"
 	for _, t := range s.Types {
 		if n := s.Absent(t); n > 0 {
-			loss += fmt.Sprintf("; they have no copy of %d of the %s of %s", n, counted(int(t.Shards), "shard"), t.Name)
+			loss += fmt.Sprintf("; shards of %s that are only there, or were never used: %d of %d", t.Name, n, t.Shards)
 		}
 	}
 	if !accepted {

@@ -29,7 +29,7 @@ type Stopped struct {
 // OpenStopped finds out what a store has. No node can start on it before Close.
 func OpenStopped(dir string) (*Stopped, error) {
 	if d, err := pebble.Peek(dir, vfs.Default); err != nil || !d.Exists {
-		return nil, cmp.Or(err, fmt.Errorf("%q has no store", dir))
+		return nil, cmp.Or(err, fmt.Errorf(`%q has no store, which only nodes with persistence = "embedded" make`, dir))
 	}
 	lock, err := vfs.Default.Lock(vfs.Default.PathJoin(dir, "LOCK"))
 	if errors.Is(err, syscall.EROFS) {

@@ -133,7 +133,8 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 		RETURNING position`, string(p.Type), int64(p.Shard), int64(e)).Scan(&at)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return nil, journal.ErrFenced
+		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: docs/postgres.md says how "+
+			"a new one takes it over", journal.ErrFenced)
 	case err != nil:
 		return nil, s.unread(err)
 	}
