@@ -134,6 +134,9 @@ func (d *copyDisk) sync(n int) {
 			continue
 		}
 		s.copies[c.Place.Shard] = s.copies[c.Place.Shard].after(c)
+		if c.Wipe {
+			delete(s.behind, c.Place.Shard)
+		}
 		if !c.Lazy {
 			s.count.Records++
 		}
