@@ -51,7 +51,8 @@ func belongTogether(stores []*embedded.Stopped) error {
 				return fmt.Errorf("the stores in %q and %q belong to different clusters", a.Dir, b.Dir)
 			}
 			if a.Store == b.Store {
-				return fmt.Errorf("%q and %q have the same store, and only the newer one is needed", a.Dir, b.Dir)
+				return fmt.Errorf("%q and %q are two states of one store, with copies of %d and of %d shards: leave "+
+					"out the one that did not serve last", a.Dir, b.Dir, len(a.Copies), len(b.Copies))
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/backup"
+	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/journal/embedded"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -26,7 +27,7 @@ func newSalvageCommand() *cobra.Command {
 		Use:   "salvage DIR|FILE --from DATA_DIR [--from DATA_DIR]...",
 		Short: "Make a backup from the disks of a cluster that cannot run any more",
 		Long: `Make a backup from the data_dirs of stopped nodes, when most voters have lost the replicated log.
-It has the newest copy of each shard with persistence = "embedded". The command changes nothing in the directories, and
+It has the newest copy of each shard with persistence = "embedded". The command changes no data in the directories, and
 names the nodes whose directories are missing. drover cluster restore brings the backup into a new cluster.`,
 		Example: "  drover cluster salvage state.backup --from data-a --from data-b --from data-c",
 		Args:    wants("DIR|FILE"),
@@ -44,6 +45,9 @@ names the nodes whose directories are missing. drover cluster restore brings the
 				_ = store.Close() // nothing was written
 			}
 		}()
+		if errors.Is(err, journal.ErrDamaged) {
+			return withHint(err, "bring a whole copy of that store; or leave it out, and add --accept-data-loss")
+		}
 		if err != nil {
 			return withHint(err, nameDataDirs)
 		}
@@ -61,6 +65,9 @@ names the nodes whose directories are missing. drover cluster restore brings the
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		sum, err := writeSalvage(ctx, s, path, meterOf(cmd, "saved", 0))
+		if errors.Is(err, context.Canceled) {
+			return withHint(errors.New("the salvage was interrupted"), "no file is kept: run the same command again")
+		}
 		if err != nil {
 			return err
 		}

@@ -108,9 +108,13 @@ func (s *State) oldStore(m sharding.Member, at uint32, c *protocol.StoreCount) *
 	case c.Records >= known.count.Records:
 		what = "is a copy, and the other one was used since it was made"
 	}
+	but := ""
+	if s.wantsStandby(s.typeAt(t)) {
+		but = ". If all its shards have standbys, do nothing: those take over, and the node is let in"
+	}
 	return &protocol.Refusal{Code: protocol.RefusedOldStore, Detail: fmt.Sprintf("data_dir/store of node %s "+
 		"%s. Its shards wait. Stop the node, bring the right disk (is it mounted?) and start the node again; or "+
-		"give up what is missing: drover shard recover %s %d --accept-data-loss", m.Node, what, t, shard)}
+		"give up what is missing: drover shard recover %s %d --accept-data-loss%s", m.Node, what, t, shard, but)}
 }
 
 // kept counts the shards that have their state in a store, and names the first.

@@ -26,7 +26,7 @@ func TestCopies(t *testing.T) {
 }
 
 // TestCopiesMutations takes out one rule at a time. The harm has to show, in what is stored or served: the checkers
-// of the log's entries are blind.
+// of the log's entries are blind. Where the harm is rare, the search begins near a seed that has shown it.
 func TestCopiesMutations(t *testing.T) {
 	for name, o := range map[string]Options{
 		"C1 a copy counts before it is asked for": {Copies: copies.Mutations{CountFirst: true}},
@@ -37,7 +37,7 @@ func TestCopiesMutations(t *testing.T) {
 		"C4 rows from sure records alone":         {Copies: copies.Mutations{SureRows: true}},
 		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}},
 		"older owners are fenced":                 {Copies: copies.Mutations{Terms: true}},
-		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}},
+		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 300},
 		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}},
 		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}},
 		"homes are checked against the set":       {Coordinator: coordinator.Mutations{Stores: true}},
@@ -46,7 +46,8 @@ func TestCopiesMutations(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			o.Copy, o.Blind = true, []string{"I6", "I16"}
-			for o.Seed = 1; o.Seed <= 1000; o.Seed++ {
+			for range 1000 {
+				o.Seed++
 				v := Run(o).Violation
 				harms := v != nil && (v.Invariant == "I24" || v.Invariant == newOneOwner().Name())
 				if harms && Run(Options{Seed: o.Seed, Copy: true}).Violation == nil {

@@ -317,7 +317,7 @@ func TestNoLogIsMissedInVain(t *testing.T) {
 	g := newGuard(&eachMoment{fs, func() {
 		for range 50 {
 			crashed := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: random})
-			require.NoError(t, (&logList{fs: crashed, dir: "store"}).read())
+			require.NoError(t, (&logList{note: note{crashed, "store", listFile}}).read())
 		}
 		moments++
 	}}, "store", func() {})
@@ -333,7 +333,7 @@ func TestNoLogIsMissedInVain(t *testing.T) {
 		require.NoError(t, g.Remove(name(10*n+1)))
 	}
 	assert.Greater(t, moments, 50)
-	require.NoError(t, (&logList{fs: fs, dir: "store"}).read())
+	require.NoError(t, (&logList{note: note{fs, "store", listFile}}).read())
 	require.NoError(t, fs.Remove("store/000042.log"))
-	require.ErrorContains(t, (&logList{fs: fs, dir: "store"}).read(), "000042.log")
+	require.ErrorContains(t, (&logList{note: note{fs, "store", listFile}}).read(), "000042.log")
 }

@@ -20,11 +20,12 @@ import (
 // After a real error the database is given up, and another is opened over the same files. The former one has
 // goroutines that nobody can end, so its guard is shut: whatever it still wants to change fails.
 //
-// It notices that a log is missing: see logs.go.
+// It notices that a log is missing, or the manifest damaged: see logs.go and manifest.go.
 type guard struct {
 	vfs.FS
-	full func() // is called when a write begins to wait
-	logs *logList
+	full   func() // is called when a write begins to wait
+	logs   *logList
+	synced note
 
 	mu     sync.RWMutex // held for reading while something is changed
 	isShut bool
@@ -41,7 +42,21 @@ const roomEvery = 100 * time.Millisecond
 var errShut = errors.New("the database has been given up")
 
 func newGuard(fs vfs.FS, dir string, full func()) *guard {
-	return &guard{FS: fs, full: full, logs: &logList{fs: fs, dir: dir}, shut: make(chan struct{})}
+	return &guard{
+		FS:     fs,
+		full:   full,
+		logs:   &logList{note: note{fs, dir, listFile}},
+		synced: note{fs, dir, syncedFile},
+		shut:   make(chan struct{}),
+	}
+}
+
+// check looks for the damage that the database would overlook. It comes before the database is opened.
+func (g *guard) check() error {
+	if err := g.logs.read(); err != nil {
+		return err
+	}
+	return g.checkManifest()
 }
 
 // close has everything fail from now on. It waits for what is under way, which may take as long as the disk hangs.
@@ -100,6 +115,9 @@ func (g *guard) file(open func() (vfs.File, error)) (f vfs.File, err error) {
 // Create implements vfs.FS, as do the following.
 func (g *guard) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := g.file(func() (vfs.File, error) { return g.FS.Create(name, c) })
+	if base := g.PathBase(name); err == nil && isManifest(base) {
+		return &manifest{File: f, g: g, name: base}, nil
+	}
 	return g.listed(name, f, err)
 }
 

@@ -1,12 +1,13 @@
 package embedded
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"slices"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,7 +18,7 @@ import (
 	"github.com/droverhq/drover/sharding/copies"
 )
 
-// Stopped reads the store of a node that does not run. It changes none of the store's files.
+// Stopped reads the store of a node that does not run. It touches none of the store's files but the lock.
 type Stopped struct {
 	copies.Remains
 	Dir   string
@@ -28,8 +29,12 @@ type Stopped struct {
 
 // OpenStopped finds out what a store has. No node can start on it before Close.
 func OpenStopped(dir string) (*Stopped, error) {
-	if d, err := pebble.Peek(dir, vfs.Default); err != nil || !d.Exists {
-		return nil, cmp.Or(err, fmt.Errorf(`%q has no store, which only nodes with persistence = "embedded" make`, dir))
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(files, func(f os.DirEntry) bool { return isManifest(f.Name()) || f.Name() == listFile }) {
+		return nil, fmt.Errorf(`%q has no store, which only nodes with persistence = "embedded" make`, dir)
 	}
 	lock, err := vfs.Default.Lock(vfs.Default.PathJoin(dir, "LOCK"))
 	if errors.Is(err, syscall.EROFS) {
@@ -39,7 +44,7 @@ func OpenStopped(dir string) (*Stopped, error) {
 		return nil, fmt.Errorf("the store in %q cannot be locked (%w): its node has to be stopped", dir, err)
 	}
 	s := &Stopped{Dir: dir, lock: lock, db: newDatabase(newGuard(vfs.Default, dir, nil))}
-	if err = s.db.guard.logs.read(); err == nil {
+	if err = s.db.guard.check(); err == nil {
 		s.db.DB, err = pebble.Open(dir, &pebble.Options{
 			FS:            s.db.guard,
 			ReadOnly:      true,

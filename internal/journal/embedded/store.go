@@ -131,7 +131,7 @@ func newDatabase(g *guard) *database {
 // open opens the files.
 func (s *Store) open() (*database, error) {
 	d := newDatabase(newGuard(s.cfg.FS, s.cfg.Dir, s.fills))
-	if err := d.guard.logs.read(); err != nil {
+	if err := d.guard.check(); err != nil {
 		return nil, unopened(s.cfg.Dir, err)
 	}
 	o := &pebble.Options{

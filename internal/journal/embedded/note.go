@@ -1,0 +1,74 @@
+package embedded
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// note is a small file beside those of the database, which says what has to be in them. A note that is missing or
+// damaged says nothing. If there is no room for a note, it is removed: nobody could make room otherwise.
+type note struct {
+	fs        vfs.FS
+	dir, name string
+}
+
+func checksum(text string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(text))) }
+
+func (n note) text() (string, error) {
+	f, err := n.fs.Open(n.fs.PathJoin(n.dir, n.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(f)
+	if sum, text, _ := strings.Cut(string(b), "\n"); sum == checksum(text) {
+		return text, err
+	}
+	return "", err
+}
+
+// set makes a text durable.
+func (n note) set(text string) error {
+	path := n.fs.PathJoin(n.dir, n.name)
+	err := n.replace(path, checksum(text)+"\n"+text)
+	if noRoom(err) {
+		if err = n.fs.Remove(path); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return n.syncDir()
+}
+
+func (n note) replace(path, content string) error {
+	f, err := n.fs.Create(path+".new", vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if _, err = io.WriteString(f, content); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return n.fs.Rename(path+".new", path)
+}
+
+func (n note) syncDir() error {
+	d, err := n.fs.OpenDir(n.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
