@@ -23,11 +23,13 @@ type nothingLost struct {
 	died     map[sharding.Member]int64
 	// when it was taken out of the map: its holds ended, and to the others it is no live node for a while
 	fenced map[sharding.Member][]int64
+	taken  map[ShardKey]bool // from their owners, who may hear of it much later
 }
 
 type message struct {
 	Submitted
 	begun, expired bool
+	toTaken        bool            // its shard was fenced when it was sent
 	ended, reason  string          // how and why it was given up; "": that was not heard of
 	endedAt        int64           // when
 	in             sharding.Member // which process it was last seen in
@@ -42,13 +44,13 @@ type ownedSince struct {
 
 func newNothingLost(b Bounds) *nothingLost {
 	return &nothingLost{bounds: b, messages: map[protocol.Command]*message{}, owners: map[ShardKey][]ownedSince{},
-		died: map[sharding.Member]int64{}, fenced: map[sharding.Member][]int64{}}
+		died: map[sharding.Member]int64{}, fenced: map[sharding.Member][]int64{}, taken: map[ShardKey]bool{}}
 }
 func (c *nothingLost) Name() string { return "I11 nothing lost or doubled" }
 func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
 	case Submitted:
-		m := &message{Submitted: f, in: f.Member, seen: f.Global}
+		m := &message{Submitted: f, in: f.Member, seen: f.Global, toTaken: c.taken[f.Key]}
 		c.messages[f.Command] = m
 		c.order = append(c.order, m)
 	case Begun:
@@ -91,6 +93,7 @@ func (c *nothingLost) Observe(f Fact) error {
 			if ch.After.Owner != ch.Before.Owner && !ch.After.Owner.IsZero() {
 				c.owners[ch.Key] = append(c.owners[ch.Key], ownedSince{f.Global, ch.After.Owner})
 			}
+			c.taken[ch.Key] = ch.After.State == protocol.Fenced
 			lost := ch.After.State == protocol.Fenced || f.Entry.Kind == protocol.KindDeregister
 			if lost {
 				c.excuses = append(c.excuses, Disturbed{Global: f.Global, Kind: DisturbedShard, Key: ch.Key})
@@ -171,6 +174,9 @@ func (c *nothingLost) excused(m *message) bool {
 	case reasonNoStream:
 		kinds = []Disturbance{DisturbedStream, DisturbedProcess}
 	case reasonTaken:
+		if m.toTaken {
+			return true
+		}
 		kinds = []Disturbance{DisturbedShard}
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
 		kinds = []Disturbance{DisturbedShard}

@@ -183,6 +183,6 @@ func (w *world) mend(p *process) {
 		w.soon(w.upTo(2*time.Second), func() { w.giveUp(p.node) })
 		return
 	}
-	p.node.newest = nil
+	p.node.newest, right.isImage = nil, true // it is old itself, if an image has served since
 	p.do(func() { w.replace(p.node, right, w.upTo(time.Second)) })
 }
