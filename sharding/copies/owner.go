@@ -70,7 +70,8 @@ func (m *Machine) begin(s *shard) {
 	if o.begun {
 		return
 	}
-	if s.copies != nil && s.copies.Life != s.head.Life {
+	// Only an old image of a disk gives an owner half a snapshot. The shard has never had that state.
+	if s.copies != nil && (s.copies.Life != s.head.Life || !s.head.isWholeAt(s.end())) {
 		m.write(s, s.wipe(Head{Life: s.copies.Life}), writing{})
 	}
 	o.begun, s.head.Term = true, Term{o.epoch, m.turn}

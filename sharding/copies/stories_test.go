@@ -288,3 +288,15 @@ func TestOwnerWithAnOldDiskYields(t *testing.T) {
 		assert.Equal(t, "2", b.rows["x"])
 	}
 }
+
+// An operator goes on from an old image, which was made in the middle of a snapshot. Half a snapshot is not served.
+func TestOldDiskWithHalfASnapshot(t *testing.T) {
+	a, _, _ := sites(t)
+	a.head, a.rows["x"] = &Head{Term: Term{Epoch: 1}, Applied: Mark{At: 10}, Filling: true}, "1"
+	a.restart()
+	tell(2, protocol.Copies{Set: stores(a)}, a)
+	a.step(Opened{here, 2})
+	a.set("y", "2")
+	assert.Equal(t, map[string]string{"y": "2"}, a.rows)
+	assert.False(t, a.head.Filling)
+}

@@ -263,8 +263,9 @@ func (recheck) Observe(f Fact) error {
 				return bad("gets a home at %v, which is not registered for the type or is draining", n.Owner)
 			}
 		case n.State == protocol.Homed && b.State == protocol.Waiting: // its store is back, by this very entry: see I22
-		case n.State == protocol.Homed && n.Copies != nil && a.Members[n.Owner].Hosts[ch.Key.Type]:
-			// a copy takes over, though its node may drain: see I24
+		case n.State == protocol.Homed && a.Members[n.Owner].Hosts[ch.Key.Type] &&
+			(n.Copies != nil || a.Entry.Deregister != nil && n.Owner.Node == b.Owner.Node):
+			// a copy takes over, or the same store in a new process, though its node may drain: see I24
 		case n.State == protocol.Homed && n.Owner != b.Owner:
 			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.Draining {
 				return bad("goes to %v, which is not fit", n.Owner)
