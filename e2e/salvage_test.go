@@ -4,11 +4,13 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,6 +71,7 @@ func TestSalvage(t *testing.T) {
 	a.awaitWithout(early)
 	a.awaitStandbys()
 	a.countTo(3)
+	a.awaitStandbys()
 
 	dir := t.TempDir()
 	require.ErrorContains(t, salvage(dir, "--from", a.data()), "its node has to be stopped")
@@ -137,15 +140,25 @@ func TestDiskWithoutItsLastMoments(t *testing.T) {
 	oldStore := a.image("store")
 	a.resume()
 	a.countTo(2)
+	a.awaitStandbys()
 	for _, n := range c.nodes {
 		n.kill()
 	}
 	oldStore()
-	for _, n := range c.nodes {
+	for _, n := range c.nodes[1:] {
 		n.start()
 	}
 	for _, n := range c.others(a) {
 		n.awaitReady()
 	}
+	a.start() // last: an owner whose standby is away goes on alone
+	eventually(t, "it is refused, or gets shards from the strategy", func() error {
+		b := c.nodes[1]
+		if strings.Contains(a.log(), "has gone back to an old state") ||
+			a.get("/readyz", nil) == nil && b.shards().counts()[a.name] > 0 {
+			return nil
+		}
+		return errors.New("it has none")
+	})
 	c.nodes[1].countTo(3)
 }
