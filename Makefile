@@ -17,10 +17,9 @@ LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
 
-# Without -trimpath, which `make dist` has: the tests then find all libraries compiled.
 build: ## build bin/drover
 	@test -e bin/drover || echo "The first build compiles all libraries, which takes minutes. Later ones take seconds."
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/drover ./cmd/drover
+	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/drover ./cmd/drover
 
 run: build ## build and start one node from node.toml
 	bin/drover run --config node.toml
