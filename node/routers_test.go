@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -155,9 +156,14 @@ func TestRouters(t *testing.T) {
 	f.awaitRoutees("a", "b", "d")
 	assert.Len(t, f.route(a, "round-robin", 9, `{}`), 3)
 
-	text := scrape(t, a.addr.HTTP)
+	const idle = `drover_router_depth{node="b",router="smallest-mailbox"} 0` // the last report may be of a busy moment
+	var text string
+	require.Eventually(t, func() bool {
+		text = scrape(t, a.addr.HTTP)
+		return strings.Contains(text, idle)
+	}, patience, poll)
 	for _, line := range []string{`drover_router_sent_total{node="b",router="broadcast"} 2`,
-		`drover_router_depth{node="b",router="smallest-mailbox"} 0`, `drover_router_report_age_seconds{node="b",`,
+		`drover_router_report_age_seconds{node="b",`,
 		`drover_routee_handled_total{path="/echo"} `, `drover_routee_failed_total{path="/echo"} 0`,
 		`drover_routee_mailbox_depth{path="/echo"} 0`} {
 		assert.Contains(t, text, line)

@@ -182,6 +182,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"shard abort":          {at("counter", "0")},
 		"cluster backup":       {at(dir)},
 		"cluster restore":      {at(someBackup)},
+		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t)}},
 		"cluster drain":        {live},
 		"cluster leave":        {live},
 		"cluster forget":       {at("c")},
