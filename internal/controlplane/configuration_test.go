@@ -3,6 +3,7 @@ package controlplane
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 
@@ -54,6 +55,36 @@ func TestChangeIsTiedToItsConfiguration(t *testing.T) {
 	})
 	require.NoError(t, servers[0].Close())
 	require.NoError(t, servers[1].Close())
+}
+
+// A new leader has its predecessor's last change in its log before it has applied it. Until then it must not say that
+// a server has no vote, or no seat.
+func TestNothingIsJudgedByAnOldConfiguration(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config {
+		c.Heartbeat = calm
+		return c
+	})
+	leader, last := servers[0], servers[2].id
+	done, err := leader.takeTurn(t.Context())
+	require.NoError(t, err)
+	seats, index := leader.configured.read()
+	leader.configured.mu.Lock()
+	leader.configured.index = index - 1
+	leader.configured.seats = slices.DeleteFunc(slices.Clone(seats), func(s seat) bool { return s.ID == last })
+	leader.configured.mu.Unlock()
+	done()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*relieveEvery)
+	defer cancel()
+	assert.ErrorIs(t, leader.Relieve(ctx, last), context.DeadlineExceeded)
+	assert.ErrorIs(t, leader.Remove(t.Context(), last), ErrNotLeading)
+
+	leader.configured.note(index, leader.raft.GetConfiguration().Configuration())
+	assert.NoError(t, leader.Relieve(t.Context(), last))
+	assert.NoError(t, leader.Remove(t.Context(), last))
+	for _, s := range servers {
+		require.NoError(t, s.Close())
+	}
 }
 
 // whereabouts are where servers are now, as gossip knows it.

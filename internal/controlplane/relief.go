@@ -27,18 +27,19 @@ func (p *Plane) Relieve(ctx context.Context, id sharding.Incarnation) error {
 		if p.raft.State() != raft.Leader {
 			return ErrNotLeading
 		}
+		_, before := p.configured.read()
 		changed, err := p.adjust(ctx)
 		if err != nil && !errors.Is(err, errOutdated) {
 			return err
 		}
-		if changed && err == nil {
+		seats, index := p.configured.read()
+		if index != before || changed && err == nil { // the steward makes changes too, and one may call for the next
 			continue
 		}
-		seats, _ := p.configured.read()
 		p.mu.Lock()
 		known := p.known
 		p.mu.Unlock()
-		if !awaitsSpare(seats, known, id, id == p.cfg.Server) {
+		if err == nil && !awaitsSpare(seats, known, id, id == p.cfg.Server) {
 			return nil
 		}
 		select {

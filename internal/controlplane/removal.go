@@ -76,6 +76,13 @@ func (p *Plane) look() (seats []seat, known []Server, index uint64, err error) {
 	if index == 0 {
 		return nil, nil, 0, fmt.Errorf("%w: none is committed yet", errOutdated)
 	}
+	// Raft refuses a change that was planned for an old configuration. Nobody would refuse the finding that no change
+	// is due. A new leader has an old configuration here until it has applied its predecessor's entries.
+	if latest, err := p.seats(); err != nil {
+		return nil, nil, 0, err
+	} else if !slices.Equal(seats, latest) {
+		return nil, nil, 0, fmt.Errorf("%w: the newest one is not applied yet", errOutdated)
+	}
 	p.mu.Lock()
 	known = append([]Server(nil), p.known...)
 	p.mu.Unlock()
