@@ -98,6 +98,9 @@ func (s *State) Behind(version uint8, servers []sharding.Incarnation, seen Outlo
 // Next is the newest version that everybody reads, if it is not active yet; else the one after the active one, if
 // anybody reads it; else 0. Who is merely silent has said what it reads.
 func (s *State) Next(servers []sharding.Incarnation, seen Outlook) uint8 {
+	if !s.created { // the entry that creates the cluster names its first version
+		return 0
+	}
 	seen.Silent = nil
 	newest := protocol.Newest
 	for _, n := range s.members() {

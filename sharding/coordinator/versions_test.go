@@ -241,3 +241,8 @@ func TestLoweredTTLSettles(t *testing.T) {
 	pass(1200 * time.Millisecond)
 	assert.Equal(t, int64(1000), s.LongestTTL())
 }
+
+// The first leader looks before it has created the cluster. It has nothing to say of an upgrade then.
+func TestNoNextVersionBeforeTheClusterExists(t *testing.T) {
+	assert.Zero(t, NewState(Mutations{}).Next([]sharding.Incarnation{inc(1)}, Outlook{}))
+}
