@@ -18,7 +18,10 @@
               (i32.eq (i32.load16_u offset=4 align=1 (local.get $ptr)) (i32.const 0x7365))) ;; e s
           (then
             (if (i32.ge_u (i32.load8_u offset=6 (local.get $ptr)) (i32.const 0x83))
-              (then (loop $ever (br $ever))))
+              ;; The sum costs fuel and no time. So fuel ends the call long before the clock, on a busy machine too.
+              (then (loop $ever
+                (drop (i32.add (i32.add (local.get $ptr) (local.get $len)) (i32.add (local.get $ptr) (local.get $end))))
+                (br $ever))))
             (br $done)))
         (local.set $ptr (i32.add (local.get $ptr) (i32.const 1)))
         (br $next))))
