@@ -74,5 +74,5 @@ func tellReady(cmd *cobra.Command, c *client.Client, v httpapi.ReadyView, err er
 		}
 	}
 	return withHint(errors.New("the node does not serve yet\n  "+strings.Join(missing, "\n  ")),
-		"wait for it with --wait 2m; its log says more")
+		"wait for it with --wait 2m, unless a line above names another step; its log says more")
 }
