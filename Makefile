@@ -47,7 +47,7 @@ RACE_PACKAGES ?= $(shell $(GO) list ./... | grep -v -e /host/internal/ -e /host/
 RACE_FLAGS    ?=
 
 race: ## the tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
+	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
 
 sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
@@ -125,6 +125,7 @@ nightly: test race check lint verify-wasm ## everything, at length
 	$(MAKE) state
 	$(MAKE) failover
 	$(MAKE) packages
+	for s in darwin/arm64 windows/amd64 linux/arm64; do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m
 	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 30m -run Differential ./host/internal/fuel/

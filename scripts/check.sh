@@ -50,11 +50,12 @@ clean() {
 # The benchmarks against others are modules of their own. Without cgo, for which CI has no wasmtime.
 vet_bench() { (cd "$1" && CGO_ENABLED=0 go vet ./...); }
 
+vet_for() { go run -exec "env CGO_ENABLED=0 GOOS=${1%/*} GOARCH=${1#*/}" ./scripts/vet ./...; }
+
 step "gofmt" formatted
 step "go vet" go vet ./...
-# Nothing is run there, but everything is compiled on the way: go vet needs what a package imports.
 for system in linux/arm64 darwin/arm64 windows/amd64; do
-  step "go vet for $system" env CGO_ENABLED=0 GOOS="${system%/*}" GOARCH="${system#*/}" go vet ./...
+  step "go vet for $system" vet_for "$system"
 done
 step "go vet host/bench" vet_bench host/bench
 step "go vet router/bench" vet_bench router/bench
