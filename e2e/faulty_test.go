@@ -108,6 +108,9 @@ func serveFaults(f *transport.Faults, conn net.Conn) {
 		}
 		fmt.Fprintln(conn, reply)
 	}
+	if err := lines.Err(); err != nil {
+		fmt.Fprintln(conn, err)
+	}
 }
 
 func oneFault(f *transport.Faults, command string) error {

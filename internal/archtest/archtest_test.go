@@ -1,11 +1,7 @@
 package archtest
 
 import (
-	"go/ast"
-	"go/importer"
-	"go/parser"
 	"go/token"
-	"go/types"
 	"os"
 	"path"
 	"path/filepath"
@@ -45,7 +41,7 @@ func TestCore(t *testing.T) {
 	}
 	loaded, err := packages.Load(&packages.Config{
 		Dir:  root,
-		Mode: packages.NeedName | packages.NeedFiles | packages.NeedCompiledGoFiles | packages.NeedSyntax | packages.NeedTypes | packages.NeedTypesInfo | packages.NeedImports,
+		Mode: packages.LoadSyntax,
 	}, patterns...)
 	require.NoError(t, err)
 	checked := 0
@@ -148,14 +144,10 @@ func TestFilesOfFixture(t *testing.T) {
 
 // TestPurityFixture: each impurity of the fixture is found on its line, which a comment there names.
 func TestPurityFixture(t *testing.T) {
-	fset := token.NewFileSet()
-	file, err := parser.ParseFile(fset, filepath.Join("testdata", "impure", "impure.go"), nil, parser.ParseComments)
+	loaded, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax}, "./testdata/impure")
 	require.NoError(t, err)
-	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{},
-		Defs: map[*ast.Ident]types.Object{}}
-	_, err = (&types.Config{Importer: importer.ForCompiler(fset, "source", nil)}).Check("impure", fset,
-		[]*ast.File{file}, info)
-	require.NoError(t, err)
+	require.Empty(t, loaded[0].Errors)
+	fset, file, info := loaded[0].Fset, loaded[0].Syntax[0], loaded[0].TypesInfo
 
 	var want []string
 	for _, group := range file.Comments {

@@ -78,8 +78,8 @@ type Runner struct {
 // has compiled need not be compiled again, and all other caches are below a folder.
 func Offline(ctx context.Context, dir string) ([]string, error) {
 	compiled, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
-	return []string{"XDG_CACHE_HOME=" + dir, "GOCACHE=" + strings.TrimSpace(string(compiled)), "GOWORK=off", "GOFLAGS=",
-		"GOPROXY=off", "CARGO_NET_OFFLINE=true"}, err
+	return []string{"XDG_CACHE_HOME=" + dir, "GOCACHE=" + strings.TrimSpace(string(compiled)), "GOWORK=off",
+		"GOFLAGS=-trimpath", "GOPROXY=off", "CARGO_NET_OFFLINE=true"}, err
 }
 
 // HasBudget tells whether a command asks a strategy within the time that a node

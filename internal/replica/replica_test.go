@@ -93,8 +93,11 @@ func TestConformance(t *testing.T) {
 }
 
 // A standby joins while many write and read. Then its machine loses its power, and it takes over with all that was
-// acknowledged, the largest record too.
-func TestStandbyTakesOver(t *testing.T) {
+// acknowledged.
+func TestStandbyTakesOver(t *testing.T)           { takeOver(t, 300<<10) }
+func TestStandbyHasTheLargestRecord(t *testing.T) { takeOver(t, journal.MaxRecord-16) }
+
+func takeOver(t *testing.T, largest int) {
 	fs := vfs.NewCrashableMem()
 	a, b := open(t, "a", vfs.NewMem()), open(t, "b", fs)
 	defer a.Close()
@@ -134,7 +137,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	tell(1, &protocol.Copies{Set: ids, Standby: ids[1], Task: 2, Number: 2}, a, b)
 	joined.Store(true)
 	wg.Wait()
-	put("large", make([]byte, journal.MaxRecord-16))
+	put("large", make([]byte, largest))
 	assert.Greater(t, a.Sent(), int64(1<<20))
 
 	b = open(t, "b", fs.CrashClone(vfs.CrashCloneCfg{}))
