@@ -30,10 +30,13 @@ type guard struct {
 	mu     sync.RWMutex // held for reading while something is changed
 	isShut bool
 	shut   chan struct{}
+	shuts  sync.Once // the database may fail while the store is closed
 
 	// patient is set once the database is open: until then a full disk is an error, and whoever opens it says so.
 	patient atomic.Bool
 	waiting atomic.Int32 // writes that wait for room
+	// instead hears of a failure while the database must not. The database's call then never returns.
+	instead atomic.Pointer[func(error)]
 }
 
 // roomEvery is how often a write that waits for room tries again.
@@ -61,10 +64,19 @@ func (g *guard) check() error {
 
 // close has everything fail from now on. It waits for what is under way, which may take as long as the disk hangs.
 func (g *guard) close() {
-	close(g.shut)
+	g.shuts.Do(func() { close(g.shut) })
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.isShut = true
+}
+
+func (g *guard) isClosed() bool {
+	select {
+	case <-g.shut:
+		return true
+	default:
+		return false
+	}
 }
 
 // isFull says that something waits for room.
@@ -86,13 +98,24 @@ func (g *guard) change(do func() error) error {
 		case <-time.After(roomEvery):
 			err = g.once(do)
 		case <-g.shut:
-			return errShut
+			return g.tell(errShut)
 		}
 	}
 	return err
 }
 
-func (g *guard) once(do func() error) error {
+// tell gives an error to the database, unless that would end the process.
+func (g *guard) tell(err error) error {
+	if fail := g.instead.Load(); fail != nil && (errors.Is(err, errShut) || errors.Is(err, syscall.EIO)) {
+		(*fail)(err)
+		select {}
+	}
+	return err
+}
+
+func (g *guard) once(do func() error) error { return g.tell(g.unlessShut(do)) }
+
+func (g *guard) unlessShut(do func() error) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if g.isShut {

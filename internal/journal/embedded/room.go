@@ -48,6 +48,12 @@ func (s *Store) fills() {
 	go s.awaitRoom()
 }
 
+// waitsForRoom says that a write has found the disk full, and tries again.
+func (s *Store) waitsForRoom() bool {
+	db := s.db.Load()
+	return db != nil && db.guard.isFull()
+}
+
 func (s *Store) awaitRoom() {
 	for {
 		select {
@@ -55,8 +61,7 @@ func (s *Store) awaitRoom() {
 		case <-s.ctx.Done():
 			return
 		}
-		db := s.db.Load()
-		if enough, _ := s.room(); enough && (db == nil || !db.guard.isFull()) {
+		if enough, _ := s.room(); enough && !s.waitsForRoom() {
 			s.queue.Refuse(journal.Full, nil)
 			s.cfg.Logger.Info("entities that keep state take changes again: there is room on the disk")
 			return
@@ -68,6 +73,9 @@ func (s *Store) awaitRoom() {
 func (s *Store) hangs() {
 	s.queue.Refuse(journal.Slow, fmt.Errorf("%w: the disk of data_dir has not answered for %s", journal.ErrUnavailable,
 		hangsAfter))
+	if s.waitsForRoom() { // the log has said that the disk is full
+		return
+	}
 	s.cfg.Logger.Error("entities that keep state take no changes: the disk does not answer")
 }
 

@@ -220,13 +220,15 @@ func (s *Store) keep(d *database) {
 			s.using.Lock()
 			defer s.using.Unlock()
 			if err := d.Close(); err != nil {
-				s.cfg.Logger.Warn("the store was not closed in order", "error", err)
+				s.cfg.Logger.Warn("the store was not closed in order", "error", brief{err})
 			}
 			return
 		case <-d.failed:
 		}
-		s.cfg.Logger.Error("the store has failed and is opened anew: what was not acknowledged yet may be lost",
-			"error", d.why, "hint", "check the disk of data_dir")
+		if !d.guard.isClosed() { // else Close has given it up
+			s.cfg.Logger.Error("the store has failed and is opened anew: what was not acknowledged yet may be lost",
+				"error", d.why, "hint", "check the disk of data_dir")
+		}
 		s.db.Store(nil)
 		s.queue.Lose(fmt.Errorf("%w: the store has failed: %w", journal.ErrUnavailable, d.why))
 		d.guard.close()
@@ -261,6 +263,9 @@ func (s *Store) Close() error {
 	trouble := s.queue.Refuses()
 	s.queue.Close()
 	s.end()
+	if trouble == nil {
+		trouble = s.awaitEnd()
+	}
 	if trouble != nil {
 		db := s.db.Load()
 		go func() { // may take as long as the disk hangs
@@ -271,6 +276,22 @@ func (s *Store) Close() error {
 		}()
 		return trouble
 	}
-	s.done.Wait()
 	return s.lock.Close()
+}
+
+// awaitEnd waits for the last writes, unless they find the disk full.
+func (s *Store) awaitEnd() error {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.done.Wait()
+	}()
+	for !s.waitsForRoom() {
+		select {
+		case <-ended:
+			return nil
+		case <-time.After(lookEvery):
+		}
+	}
+	return fmt.Errorf("%w: %s", journal.ErrUnavailable, journal.DiskFull)
 }

@@ -201,6 +201,47 @@ func TestFullDisk(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// A store is closed on a full disk, whether a write has met that before or not. It says why, and keeps what it had.
+func TestClosedOnAFullDisk(t *testing.T) {
+	for _, known := range []bool{true, false} {
+		t.Run(fmt.Sprint("known ", known), func(t *testing.T) {
+			fs := newFaulty()
+			s := open(t, "store", fs)
+			l := journaltest.Own(t, s, place7, 1)
+			at, err := l.Append(rows(1))
+			require.NoError(t, err)
+			l.Settle(t, at)
+			fs.write.Store(fails(&os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}))
+			if known {
+				_, err = l.Append(rows(2))
+				require.NoError(t, err)
+				require.Eventually(t, func() bool { return s.Refuses() != nil }, patience, poll)
+			}
+			require.ErrorContains(t, s.Close(), journal.DiskFull)
+			s.done.Wait()
+
+			fs.write.Store(nil)
+			require.Eventually(t, func() bool { // once the lock is free
+				again, err := Open(s.cfg)
+				if err == nil {
+					s = again
+				}
+				return err == nil
+			}, patience, poll)
+			assert.Equal(t, at, journaltest.Own(t, s, place7, 1).Durable())
+			require.NoError(t, s.Close())
+		})
+	}
+}
+
+// The disk fails under the last writes of a store. The process goes on.
+func TestClosedOnAFailingDisk(t *testing.T) {
+	fs := newFaulty()
+	s := open(t, "store", fs)
+	fs.write.Store(fails(&os.PathError{Op: "write", Path: "x", Err: syscall.EIO}))
+	require.NoError(t, s.Close())
+}
+
 // The store stops before the disk is full, since the database needs room to make room.
 func TestReserve(t *testing.T) {
 	fs := newFaulty()

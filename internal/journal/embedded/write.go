@@ -60,7 +60,11 @@ const sortFor = 2 * time.Second
 // sort has the latest rows written in their place, so that the next opening need not read them all in the database's
 // own log. They are durable without it.
 func (d *database) sort() {
+	// If its log fails here, the database panics and then unlocks a mutex that it does not hold (2.1.7). No recover
+	// helps against that.
+	d.guard.instead.Store(new(d.fail))
 	sorted, err := d.AsyncFlush()
+	d.guard.instead.Store(nil)
 	if err != nil {
 		return
 	}
