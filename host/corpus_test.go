@@ -130,6 +130,9 @@ func TestOrdinaryStrategies(t *testing.T) {
 						require.NoError(t, homes.Err, flags)
 						plan := s.Call(t.Context(), pluginapi.OpRebalance, snap, nil, 0)
 						require.NoError(t, plan.Err, flags)
+						logged := words(homes.Record.Log) + words(plan.Record.Log)
+						require.Equal(t, strings.Count(logged, "whole\n"), strings.Count(logged, "unfinished\n"),
+							"a line has stayed in the library's buffer")
 						now = append(now, homes.Homes.Nodes, append([]pluginapi.Move{}, plan.Plan.Moves...))
 						fuel = append(fuel, *homes.Record.Fuel, *plan.Record.Fuel)
 					}

@@ -767,7 +767,12 @@ static u8 *drover_put_node(u8 *w, u32 node) {
 	return w;
 }
 
-static u64 drover_answer(const u8 *from, const u8 *upto) { return (u64)(u32)from << 32 | (u32)(upto - from); }
+static u64 drover_answer(const u8 *from, const u8 *upto) {
+#ifdef stdout // A strategy never exits, so nothing else would write an unfinished line.
+	fflush(0);
+#endif
+	return (u64)(u32)from << 32 | (u32)(upto - from);
+}
 
 // What a text and the heads around it take.
 static u64 drover_room(const char *s) { return s ? drover_len(s) + 32 : 32; }

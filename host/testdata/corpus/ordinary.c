@@ -41,7 +41,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	time_t now = time(0);
 	strftime(when, sizeof when, "%Y-%m-%d", gmtime(&now));
 	srand((unsigned)s->seed);
-	printf("%u shards on %u nodes, %.2f each, at %s, %d\n", s->shards.count, s->candidate_count, s->shards.count / (s->candidate_count + 1e-9), when, rand() >= 0);
+	printf("%u shards on %u nodes, %.2f each, at %s, %d whole\nunfinished", s->shards.count, s->candidate_count, s->shards.count / (s->candidate_count + 1e-9), when, rand() >= 0);
 	free(order);
 	return 0;
 }

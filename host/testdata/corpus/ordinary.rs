@@ -64,7 +64,7 @@ fn time_and_chance(seed: u64) -> Result<(), Error> {
         if from.elapsed() != pause {
             return Err("the clock does not show what was waited");
         }
-        println!("{:?}", SystemTime::now());
+        print!("{:?} whole\nunfinished", SystemTime::now());
     }
     Ok(())
 }

@@ -75,6 +75,8 @@ impl Writer {
     }
 
     fn answer(self) -> u64 {
+        #[cfg(target_os = "wasi")] // A strategy never exits, so nothing else would write an unfinished line.
+        let _ = std::io::Write::flush(&mut std::io::stdout());
         let out = self.0.into_slice();
         (out.as_ptr() as u64) << 32 | out.len() as u64
     }
