@@ -124,6 +124,7 @@ func newShardsCommand() *cobra.Command {
 		Use:   "shards [TYPE]",
 		Short: "Show the shards of a type and where they are",
 		Long: `Show how the shards of a type lie on the nodes; with --list, each shard. TYPE may be left out where there is one.
+ENTITIES counts those in memory: an entity that keeps state is read from its store by its next message.
 "?" is what a node did not tell in time.`,
 		Args: wants("[TYPE]"),
 	}
@@ -346,6 +347,13 @@ needs no leave: end it with SIGTERM. For a dead one there is forget.
 
 The node first moves its state to the others, which may take long. SIGTERM moves no state. The command returns once the
 leave has begun, or with --wait once the node has closed its port.`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			return usageError(fmt.Errorf("leave takes no name of a node, such as %q", args[0]),
+				"ask that node itself: drover cluster leave --address HOST:PORT")
+		},
 	}
 	wait := cmd.Flags().Bool("wait", false, "wait for the end of the node, and show the progress on a terminal")
 	asJSON := jsonFlag(cmd)
