@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -165,4 +166,29 @@ func TestRecoverFromAnOlderCopy(t *testing.T) {
 	})
 	a.awaitShards("it is back", func(s shardRow) bool { return s.State == "homed" && s.Node == b.name })
 	require.EqualValues(t, 5, a.valueOf("x"))
+}
+
+// SIGTERM moves no state. A node that ends with the only copy of shards says so, and the others count those shards.
+func TestEndWithTheOnlyCopy(t *testing.T) {
+	c := keepers(t, calm, nil)
+	c.nodes[0].valueOf("x")
+	var ending *node
+	eventually(t, "a node knows that it has the shard", func() error {
+		for _, ending = range c.nodes {
+			if slices.ContainsFunc(ending.shards().Shards, func(s shardRow) bool { return s.Node == ending.name }) {
+				return nil
+			}
+		}
+		return errors.New("none does")
+	})
+	other := c.others(ending)[0]
+	ending.terminate()
+	require.Contains(t, ending.log(), "this node has the only copy of")
+	require.NotContains(t, ending.log(), "every shard is handed off")
+	eventually(t, "the others count the shards that wait", func() error {
+		if other.metric("drover_shards_waiting", `type="counter"`) == 0 {
+			return fmt.Errorf("node %s counts none", other.name)
+		}
+		return nil
+	})
 }

@@ -106,6 +106,8 @@ var metricDocs = []struct {
 		"Bytes of snapshots that this node has sent, for moves and standbys.", nil},
 	{"drover_migrations",
 		"Shards of this node whose state is being copied or waits for that, by type.", []string{"type"}},
+	{"drover_shards_waiting",
+		"Shards of the whole cluster whose state is on a node that is away, by type.", []string{"type"}},
 	{"drover_shards_without_standby",
 		"Shards of this node that should have a standby and have none, by type.", []string{"type"}},
 	{"drover_records_bytes", "Size of the records in data_dir, in bytes.", nil},

@@ -44,6 +44,24 @@ func (names storeNames) standby(s *protocol.ShardRecord) sharding.NodeID {
 	return ""
 }
 
+// soleCopies counts the shards of this node whose state no other member has.
+func (n *Node) soleCopies() (count int) {
+	names := n.storeNames()
+	isElsewhere := func(store sharding.Incarnation) bool { return names[store] != "" && names[store] != n.self.Node }
+	for _, t := range n.cfg.Types {
+		if persistenceOf(t, n.kinds[t.Entity]) != protocol.PersistEmbedded {
+			continue
+		}
+		shards, _ := n.data.Records(sharding.TypeName(t.Name))
+		for s := range homes(shards) {
+			if s.Owner == n.self && (s.Copies == nil || !slices.ContainsFunc(s.Copies.Set, isElsewhere)) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
 // Migrations implements httpapi.Migrator. The map says which there are, and the owners how far they have come.
 func (a api) Migrations(ctx context.Context) (view httpapi.MigrationsView, _ error) {
 	names, owners := a.n.storeNames(), map[sharding.Member]bool{}
@@ -86,6 +104,10 @@ func showProgress(m *httpapi.MigrationView, p replica.Progress) {
 		m.Note = "writes outrun copying"
 	}
 	switch {
+	case p.Stage < copies.Offered && p.Refuses != "":
+		m.Note = "node " + string(m.From) + " cannot begin: " + p.Refuses
+	case p.Stage < copies.Offered:
+		m.Note = "node " + string(m.From) + " prepares it"
 	case p.Stage < copies.Filling:
 		m.Note = "node " + string(m.To) + " has yet to take it"
 	case p.Stage > copies.Filling:
@@ -146,7 +168,7 @@ func (n *Node) collectCopies(count func(string, uint64, ...string), gauge func(s
 	names := n.storeNames()
 	for _, t := range n.cfg.Types {
 		shards, _ := n.data.Records(sharding.TypeName(t.Name))
-		var joining, alone float64
+		var joining, alone, waiting float64
 		for s := range homes(shards) {
 			if s.Owner == n.self && !s.Copies.Joiner().IsZero() {
 				joining++
@@ -154,8 +176,12 @@ func (n *Node) collectCopies(count func(string, uint64, ...string), gauge func(s
 			if s.Owner == n.self && t.Standby > 0 && names.standby(s) == "" {
 				alone++
 			}
+			if s.State == protocol.Waiting {
+				waiting++
+			}
 		}
 		gauge("drover_migrations", joining, t.Name)
+		gauge("drover_shards_waiting", waiting, t.Name)
 		gauge("drover_shards_without_standby", alone, t.Name)
 	}
 }

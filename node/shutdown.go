@@ -65,7 +65,7 @@ func (n *Node) drain(ctx context.Context) {
 		n.data.Forsake()
 		return
 	}
-	began := time.Now()
+	began, sole := time.Now(), n.soleCopies()
 	err := errNoSuccessor
 	if n.hasSuccessor() {
 		handing, stop := context.WithCancelCause(ctx)
@@ -77,6 +77,9 @@ func (n *Node) drain(ctx context.Context) {
 		n.log.Info("no other node is left that could take a shard: those here end with it")
 		err = n.endHere(ctx)
 		n.data.Forsake()
+	} else if sole > 0 {
+		n.log.Warn("this node has the only copy of some shards: they wait until it is back", "shards", sole,
+			"hint", "keep its data_dir, and start it again; drover cluster leave moves its state away for good")
 	} else if err == nil {
 		n.log.Info("every shard is handed off", "took", time.Since(began).Round(time.Millisecond))
 	}

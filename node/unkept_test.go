@@ -16,7 +16,9 @@ import (
 	"github.com/droverhq/drover/internal/httpapi"
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/problem"
+	"github.com/droverhq/drover/internal/replica"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Whoever asks an entity of a node that the cluster does not take, since its disk is not mounted, hears just that. It
@@ -76,4 +78,11 @@ func TestStoreThatTakesNothing(t *testing.T) {
 		fmt.Errorf("%w: %w", sharding.ErrUnavailable, errFull)), &p)
 	assert.Equal(t, problem.Unavailable, p.Kind)
 	assert.Equal(t, "it was surely not done: make room on the disk of node a, then send it again", p.Hint)
+}
+
+// A move that waits for the disk of its source names that node, and not the target.
+func TestMoveOffAFullDisk(t *testing.T) {
+	m := httpapi.MigrationView{From: "a", To: "b"}
+	showProgress(&m, replica.Progress{Stage: copies.Starting, Refuses: journal.Cause(errFull)})
+	assert.Equal(t, "node a cannot begin: the disk of data_dir is full: free 129 MiB at least", m.Note)
 }

@@ -19,7 +19,7 @@ func Farewell(name sharding.NodeID, voters, up int, votes bool) (text, hint stri
 		return text, "start this node again, or another voter that is down; docs/quorum.md says what to do"
 	}
 	if spare > 0 {
-		return fmt.Sprintf("%s, and %d more may be lost", text, spare), "nothing needs to be done"
+		return fmt.Sprintf("%s, and %d more may be lost", text, spare), "the quorum needs nothing"
 	}
 	text += ", and the next loss costs the quorum"
 	if votes {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -131,6 +132,7 @@ type Progress struct {
 	Place        copies.Place
 	Stage        copies.Stage
 	Paused       string // why
+	Refuses      string // why this node's own store takes no changes
 	Bytes, Total int64  // Total is an estimate
 	Rate         int64
 	Left         *time.Duration // nil: nobody can tell
@@ -144,6 +146,9 @@ func (s *Store) Joins() (out []Progress) {
 	s.mu.Unlock()
 	for _, j := range joins {
 		p := Progress{Place: j.Place, Stage: j.Stage, Bytes: j.Bytes, Rate: int64(j.Rate), Outrun: j.Writes > j.Rate}
+		if why := s.Refuses(); why != nil {
+			p.Refuses = journal.Cause(why)
+		}
 		var rest int64
 		if j.Stage <= copies.Filling && (j.Bytes == 0 || j.Next != nil) {
 			_, p.Paused = s.pace.rate()
