@@ -29,7 +29,7 @@ type powered struct {
 	images string
 }
 
-// supplyPower gives the test mounts that nobody else sees. They go with its thread, however the test ends. It skips the
+// supplyPower gives the test mounts that nobody else sees. They go with the test, however it ends. It skips the
 // test where the machine has no such thing, and fails with ALL_NAMESPACES=1.
 func supplyPower(t *testing.T) *powered {
 	t.Helper()
@@ -48,10 +48,27 @@ func supplyPower(t *testing.T) *powered {
 		}
 	}
 	p := &powered{t: t, images: t.TempDir()}
-	runtime.LockOSThread() // for good: the thread ends with the test, and the nodes that it starts see its mounts
+	// The test keeps its thread, so that the nodes that it starts see its mounts. It must give the thread back. Go would
+	// end it otherwise, and Pdeathsig would kill each node that other tests have started on it.
+	runtime.LockOSThread()
+	keep := func(path string) int {
+		f, err := os.Open(path)
+		require.NoError(t, err)
+		t.Cleanup(func() { f.Close() })
+		return int(f.Fd())
+	}
+	mounts, root, dir := keep("/proc/thread-self/ns/mnt"), keep("/"), keep(".")
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		runtime.UnlockOSThread()
 		missing("no mounts of its own for the test: " + err.Error())
 	}
+	t.Cleanup(func() {
+		require.NoError(t, unix.Setns(mounts, unix.CLONE_NEWNS)) // which resets both directories
+		require.NoError(t, unix.Fchdir(root))
+		require.NoError(t, unix.Chroot("."))
+		require.NoError(t, unix.Fchdir(dir))
+		runtime.UnlockOSThread()
+	})
 	require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	require.NoError(t, unix.Mount("none", p.images, "tmpfs", 0, ""))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(p.images, unix.MNT_DETACH)) })
@@ -168,4 +185,17 @@ func TestPowerCut(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "synced", string(is))
 	require.NoFileExists(t, filepath.Join(n.data(), "unsynced"))
+}
+
+// A story with power cuts may get a thread that has started the nodes of another story. Those outlive it.
+func TestPowerCutsSpareOtherStories(t *testing.T) {
+	other := exec.Command("sleep", "1")
+	other.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL}
+	t.Run("story", func(t *testing.T) {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		require.NoError(t, other.Start())
+		supplyPower(t)
+	})
+	require.NoError(t, other.Wait())
 }
