@@ -48,8 +48,8 @@ func supplyPower(t *testing.T) *powered {
 		}
 	}
 	p := &powered{t: t, images: t.TempDir()}
-	// The test keeps its thread, so that the nodes that it starts see its mounts. It must give the thread back. Go would
-	// end it otherwise, and Pdeathsig would kill each node that other tests have started on it.
+	// The test keeps its thread, so that the nodes that it starts see its mounts.
+	// It must give the thread back, or Go ends it. Pdeathsig would then kill the nodes that other tests started on it.
 	runtime.LockOSThread()
 	keep := func(path string) int {
 		f, err := os.Open(path)
