@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -30,7 +31,7 @@ func TestSumFunctions(t *testing.T) {
 		{Index: 2, Name: "b", Flat: 10, Cum: 110}}, got)
 }
 
-// The file is a profile that pprof reads, whose samples sum to the fuel that strategy run tells.
+// The file is a profile that go tool pprof reads, whose samples sum to the fuel that strategy run tells.
 func TestProfileFile(t *testing.T) {
 	dir := t.TempDir()
 	input, file := filepath.Join(dir, "in.json"), filepath.Join(dir, "fuel.pb.gz")
@@ -68,7 +69,11 @@ func TestProfileFile(t *testing.T) {
 	}
 	require.Equal(t, ran.Fuel, sum)
 	require.Len(t, p.Function, len(told.Functions))
-	assert.Contains(t, p.String(), told.Functions[0].Name)
+
+	shown, err := exec.Command("go", "tool", "pprof", "-top", "-nodefraction=0", file).CombinedOutput()
+	require.NoError(t, err, "%s", shown)
+	assert.Contains(t, string(shown), told.Functions[0].Name)
+	assert.Regexp(t, `flat +flat% +sum% +cum +cum%`, string(shown))
 }
 
 // The flame graph is well-formed whatever the functions are called, and a box for each that can be seen.

@@ -93,11 +93,8 @@ func TestConformance(t *testing.T) {
 }
 
 // A standby joins while many write and read. Then its machine loses its power, and it takes over with all that was
-// acknowledged.
-func TestStandbyTakesOver(t *testing.T)           { takeOver(t, 300<<10) }
-func TestStandbyHasTheLargestRecord(t *testing.T) { takeOver(t, journal.MaxRecord-16) }
-
-func takeOver(t *testing.T, largest int) {
+// acknowledged, the largest record too.
+func TestStandbyTakesOver(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	a, b := open(t, "a", vfs.NewMem()), open(t, "b", fs)
 	defer a.Close()
@@ -137,7 +134,7 @@ func takeOver(t *testing.T, largest int) {
 	tell(1, &protocol.Copies{Set: ids, Standby: ids[1], Task: 2, Number: 2}, a, b)
 	joined.Store(true)
 	wg.Wait()
-	put("large", make([]byte, largest))
+	put("large", make([]byte, journal.MaxRecord-16))
 	assert.Greater(t, a.Sent(), int64(1<<20))
 
 	b = open(t, "b", fs.CrashClone(vfs.CrashCloneCfg{}))
