@@ -121,27 +121,6 @@ func (e *entity[S]) keepState(w *work, out *sharding.Outcome) error {
 	return nil
 }
 
-// look compares the state with what is kept, and has it kept if it has changed.
-func (e *entity[S]) look(w *work) (changed bool, err error) {
-	now, err := e.kind.encode(e.state)
-	switch {
-	case err != nil:
-	case bytes.Equal(now, e.kept.known), e.isNew() && len(w.events) == 0 && bytes.Equal(now, e.kind.empty):
-		return false, nil
-	default:
-		var all []byte
-		if all, err = merge("state", e.kept.all, e.kept.known, now); err != nil {
-			break
-		}
-		if len(all) > maxState {
-			return false, tooLarge(w, "the state", len(all), maxState)
-		}
-		e.kept = image{all: all, known: now}
-		return true, nil
-	}
-	return false, fmt.Errorf("the state of %s/%s cannot be kept: %w", w.entity.Type(), w.entity.ID(), err)
-}
-
 func tooLarge(w *work, what string, size, most int) error {
 	text := fmt.Sprintf("%s of %s/%s would have %d bytes, and an entity keeps at most %d: keep less, or divide it "+
 		"among more entities", what, w.entity.Type(), w.entity.ID(), size, most)

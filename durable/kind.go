@@ -148,21 +148,6 @@ func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error
 	}
 }
 
-func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte) ([]byte, error) {
-	codecs := sharding.Codecs[M, R]{}
-	return func(s *S, t *Turn, payload []byte) ([]byte, error) {
-		m, format, err := codecs.DecodeMessage(payload)
-		if err != nil {
-			return nil, err
-		}
-		r, err := do(s, t, m)
-		if err != nil {
-			return nil, err
-		}
-		return codecs.EncodeReply(format, r)
-	}
-}
-
 // Outside says how an effect is done. The function runs outside of the entity, which goes on meanwhile. It runs again,
 // with the same key, until it returns no error or an *Error: give the key to the service that it calls, so that the
 // service does it once.
@@ -171,51 +156,6 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 // waits. A function that ignores it is not tried again on its node before it has returned.
 func Outside[S, A, R any](e Effect[A, R], do func(ctx context.Context, key string, a A) (R, error)) Part[S] {
 	return func(k *kind[S]) error {
-		codecs := sharding.Codecs[A, R]{}
-		return named(k, "the effect", k.effects, e.Name,
-			func(ctx context.Context, key string, payload []byte) ([]byte, error) {
-				_, message, err := openCommand(payload)
-				if err != nil {
-					return nil, err
-				}
-				a, format, err := codecs.DecodeMessage(message)
-				if err != nil {
-					return nil, err
-				}
-				r, err := do(ctx, key, a)
-				if err != nil {
-					return nil, err
-				}
-				return codecs.EncodeReply(format, r)
-			})
+		return named(k, "the effect", k.effects, e.Name, typedEffect(do))
 	}
 }
-
-// image is a state as it is kept, in the present version.
-type image struct {
-	all   []byte // nil: nothing is kept
-	known []byte // what this program writes for it; all may have more
-}
-
-// decode reads a state of any version that there was.
-func (k *kind[S]) decode(kept []byte) (*S, image, error) {
-	version, b, err := openVersioned(kept)
-	if err != nil {
-		return nil, image{}, err
-	}
-	if b, err = k.states.present(version, b); err != nil {
-		return nil, image{}, err
-	}
-	s, whole, err := read[S](b)
-	if err != nil {
-		return nil, image{}, fmt.Errorf("%w: if its type has changed, raise Options.Version and add durable.From, or "+
-			"run the program that wrote it", err)
-	}
-	known := b
-	if !whole {
-		known, err = k.encode(&s)
-	}
-	return &s, image{all: b, known: known}, err
-}
-
-func (k *kind[S]) encode(s *S) ([]byte, error) { return sharding.CBOR[S]{}.Encode(*s) }

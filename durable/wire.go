@@ -16,14 +16,6 @@ import (
 
 // A command travels as a map with one entry: its name, and its message. In CBOR and in JSON that is the same.
 
-func encodeMessage[M any](name string, m M) ([]byte, error) {
-	body, err := sharding.CBOR[M]{}.Encode(m)
-	if err != nil {
-		return nil, fmt.Errorf("the message of %s cannot be encoded: %w", name, err)
-	}
-	return command(name, body), nil
-}
-
 const mapOfOne = majorMap<<5 | 1
 
 // command puts a name before an encoded message.
@@ -56,15 +48,6 @@ func appendHead(b []byte, major byte, n uint64) []byte {
 
 // maxName is how long the name of a command may be.
 const maxName = 200
-
-func decodeReply[R any](reply []byte) (R, error) {
-	r, err := sharding.Codecs[None, R]{}.DecodeReply(reply)
-	if err != nil {
-		// The error is told as text alone: an ErrBadMessage would say that the command was not begun.
-		err = fmt.Errorf("the entity has handled the command, but its answer is no %T: %s", r, err.Error())
-	}
-	return r, err
-}
 
 // openCommand takes a payload apart: the name of its command, and its message as a payload in the same format.
 func openCommand(payload []byte) (name string, message []byte, err error) {
