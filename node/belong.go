@@ -61,7 +61,7 @@ func (n *Node) createCluster(ctx context.Context) {
 func (n *Node) firstVersion() uint8 {
 	for _, t := range n.cfg.Types {
 		if persistenceOf(t, n.kinds[t.Entity]) != "" {
-			return min(protocol.VersionOfCopies, max(protocol.Newest, protocol.VersionOfStores))
+			return min(protocol.VersionOfDelivery, max(protocol.Newest, protocol.VersionOfStores))
 		}
 	}
 	return protocol.OldestVersion

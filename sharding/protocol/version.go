@@ -14,13 +14,16 @@ import (
 //	2  the activation of versions; a lease TTL that was lowered also counts for a new leader; shards whose state is in
 //	   a store of a node; frames go without gRPC between two nodes that both read it, whichever version is active
 //	3  copies of a shard's state: moves and standbys
+//	4  Sends between durable entities in numbered batches; idempotency records that are read on demand
 const (
-	Version       = 3
+	Version       = 4
 	OldestVersion = 1
 
 	VersionOfStores = 2
 	VersionOfChains = 2
 	VersionOfCopies = 3
+
+	VersionOfDelivery = 4
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X
