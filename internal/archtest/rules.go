@@ -108,6 +108,12 @@ var Rules = []Rule{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
 			"adapters, sharding",
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
+		Except: []string{"sharding/jsonvalue"},
+	},
+	{
+		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",
+		In:    []string{"sharding/jsonvalue", "internal/jsonscan"},
+		Allow: []string{"internal/jsonscan", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "only tests import the simulation", Reason: "it is a test bench, not a part of a node",
@@ -128,7 +134,7 @@ var Rules = []Rule{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable"},
-		Allow:  []string{"sharding", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
+		Allow:  []string{"sharding", "internal/jsonscan", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "only tests import pagetest", Reason: "it follows pages of the documentation, which nothing that is " +
