@@ -4,6 +4,8 @@ import (
 	"hash/maphash"
 	"slices"
 
+	"github.com/droverhq/drover/internal/jsonscan"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -26,6 +28,15 @@ type result struct {
 }
 
 var seed = maphash.MakeSeed()
+
+// fingerprint identifies the message in a payload. JSON is hashed by its value, because a client may serialize a retry
+// differently.
+func fingerprint(payload []byte) uint64 {
+	if len(payload) > 0 && sharding.Format(payload[0]) == sharding.FormatJSON {
+		return jsonscan.Hash(payload[1:])
+	}
+	return maphash.Bytes(seed, payload)
+}
 
 func (k known) find(id protocol.Command) *result {
 	for _, r := range k {
@@ -70,7 +81,7 @@ func (c *cell) again(x *call) bool {
 	if x.mode == protocol.Start || x.rare.command == (protocol.Command{}) {
 		return false
 	}
-	sum := maphash.Bytes(seed, x.payload)
+	sum := fingerprint(x.payload)
 	c.mu.Lock()
 	r := c.known.find(x.rare.command)
 	if r == nil {

@@ -288,3 +288,17 @@ func TestMessagesThatDoNotFitAreReported(t *testing.T) {
 		`"add" is of the kind string: want a whole number of 64 bits (the entity is of the kind probe)`)
 	assert.Len(t, w.misfits, 4)
 }
+
+// A retry may spell the same JSON value differently.
+func TestRetryWithReorderedJSON(t *testing.T) {
+	w := newWorld(t, sharding.Options[msg, int]{})
+	w.start(1, 1)
+	for _, text := range []string{`{"add":2,"reason":"a"}`, `{ "reason": "\u0061", "add": 2.0 }`} {
+		w.asks++
+		w.Deliver(1, 1, &protocol.Deliver{
+			Mode: protocol.Ask, Ask: w.asks, Entity: "a", Command: command(1), Payload: []byte("\x01" + text),
+		})
+		assert.Equal(t, "2", w.value(t, w.asks))
+	}
+	assert.Equal(t, 1, w.begun())
+}
