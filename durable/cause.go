@@ -49,9 +49,11 @@ func (k *kind[S]) allows(name string, by cause) error {
 	if least == byAnswer {
 		from = "as the answer to something that it has sent or started"
 	}
-	return fmt.Errorf("%w: only the entity itself can cause the command %q, %s: others may send %s",
-		sharding.ErrBadMessage, name, from, k.open())
+	return fmt.Errorf("%w: %s %q, %s: others may send %s", sharding.ErrBadMessage, forbiddenText, name, from, k.open())
 }
+
+// forbiddenText must not change: it tells a sender without batches that no later release will accept the command.
+const forbiddenText = "only the entity itself can cause the command"
 
 // open lists the commands that anybody may send.
 func (k *kind[S]) open() string {
@@ -61,12 +63,31 @@ func (k *kind[S]) open() string {
 }
 
 // canSend says why the kind could not do an effect, or take the answer to what is sent.
-func (k *kind[S]) canSend(s sending) error {
+func (k *kind[S]) canSend(s *sending) error {
+	if s.Effect == "" {
+		if err := checkReceiver(s.Type, s.ID, len(s.Payload)); err != nil {
+			return err
+		}
+	}
 	if s.Effect != "" && k.effects[s.Effect] == nil {
 		return fmt.Errorf("the kind %s has no effect %q: add durable.Outside", k.name, s.Effect)
 	}
 	if s.Then != "" && k.commands[s.Then].least != byAnswer {
 		return fmt.Errorf("the kind %s has no command %q that takes an answer: add durable.On", k.name, s.Then)
+	}
+	return nil
+}
+
+// checkReceiver refuses a message that could never be delivered.
+func checkReceiver(t sharding.TypeName, id string, size int) error {
+	switch err := sharding.CheckEntityID(id); {
+	case t == "":
+		return &Error{Code: codeBadMessage, Text: "the receiver has no type: make the Ref with Type.Ref"}
+	case err != nil:
+		return &Error{Code: codeBadMessage, Text: fmt.Sprintf("the receiver of type %s is invalid: %v", t, err)}
+	case size > maxSend:
+		return &Error{Code: "too-large", Text: fmt.Sprintf("the message to %s/%s has %d bytes, and a Send can have "+
+			"%d: send less at a time", t, id, size, maxSend)}
 	}
 	return nil
 }

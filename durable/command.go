@@ -55,18 +55,20 @@ func (c Command[S, M, R]) Tell(s sharding.System, to Ref[S], m M) error {
 	return s.TellEntity(to.Type, to.ID, payload)
 }
 
-// Send keeps the command with the changes of the turn, and sends it again and again until it is answered. The entity
-// does it once. Its answer comes back as the command then, which may be nil.
+// Send commits the command with the changes of the turn, and retries it until the receiver applies or refuses it. The
+// receiver does so exactly once, and in the order of this entity's Sends to it. The answer comes back as the command
+// then, which may be nil. An invalid receiver fails the turn.
 func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 	payload, err := encodeMessage(c.Name, m)
-	t.send(sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
+	t.send(&sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // At has the command come to this entity itself at a time, or as soon as possible after it, with the entity's other
-// changes. There is one such alarm for each command: setting it again replaces it.
+// changes. There is one such alarm for each command: setting it again replaces it. A time after the year 2262 means
+// never.
 func (c Command[S, M, R]) At(t *Turn, when time.Time, m M) {
 	payload, err := encodeMessage(c.Name, m)
-	t.alarm(c.Name, &alarm{When: when.UnixNano(), Payload: payload}, err)
+	t.alarm(c.Name, &alarm{When: nanos(when), Payload: payload}, err)
 }
 
 // Cancel takes the command's alarm away.
@@ -106,7 +108,7 @@ type Effect[A, R any] struct{ Name string }
 // or with an *Error. How it ended comes back as the command then, which may be nil.
 func (e Effect[A, R]) Start(t *Turn, a A, then Answer[R]) {
 	payload, err := encodeMessage(e.Name, a)
-	t.send(sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
+	t.send(&sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // WithKey names the request that is sent with the context. An entity that has done it already answers with its first

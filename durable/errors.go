@@ -45,7 +45,7 @@ func refusalIn(err error) error {
 
 // onTheWay is what travels of an entity's error.
 func onTheWay(err error) error {
-	if e, ok := errors.AsType[*Error](err); ok {
+	if e, ok := errors.AsType[*Error](err); ok && e != nil {
 		return &sharding.EntityError{Code: e.Code, Text: e.Text}
 	}
 	return err

@@ -113,7 +113,7 @@ func (e *entity[S]) past(after uint64) (events []happenedAt, more bool, err erro
 	if after >= last {
 		return nil, false, nil
 	}
-	rows, err := e.aside(keyOf(rowEvent, after+1), pageEvents)
+	rows, err := e.eventRows(after+1, pageEvents)
 	if err != nil {
 		return nil, false, err
 	}

@@ -6,71 +6,80 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
-// This file has what becomes of a command's changes: they are kept, or undone.
+// This file turns a command's changes into rows, or rolls them back.
 
-// undo makes the entity what it was before a command that has failed.
-func (e *entity[S]) undo(out sharding.Outcome, h handler[S], emitted bool) sharding.Outcome {
+// undo restores the state after a handler has returned an error, unless the handler cannot have changed it.
+func (e *entity[S]) undo(h handler[S], w *work, out *output) {
 	switch {
-	case !emitted && (h.reads || len(e.kind.events) > 0):
-		return out
+	case len(w.events) == 0 && (h.reads || len(e.kind.events) > 0):
+		return
 	case len(e.kind.events) == 0 && e.kept.all != nil:
 		if now, err := e.kind.encode(e.state); err == nil && bytes.Equal(now, e.kept.known) {
-			return out
+			return
 		}
 	}
-	return e.back(out)
+	e.rollBack(out)
 }
 
-// back gives the entity the state that it has kept.
-func (e *entity[S]) back(out sharding.Outcome) sharding.Outcome {
-	switch {
-	case len(e.kind.events) > 0:
-		out.Reload = true
-	case e.kept.all == nil:
-		e.state = new(S)
-	default:
-		before, _, err := read[S](e.kept.all)
-		e.state, out.Reload = &before, err != nil // it was read before
+// rollBack restores the state. Alarms, open work and their backoff stay as they are.
+func (e *entity[S]) rollBack(out *output) {
+	err := e.protect(func() (err error) {
+		e.state, err = e.rebuild(nil)
+		return err
+	})
+	if err != nil { // it was read before, so the program's code is not deterministic
+		e.stateErr, out.Reload = err, true
 	}
-	return out
 }
 
-// keep adds the rows of what a command has changed, and what it sends.
-func (e *entity[S]) keep(w *work, out *sharding.Outcome) error {
-	if w.deleted {
-		e.end(out)
-	} else if err := e.keepState(w, out); err != nil {
+// rebuild makes a state from the stored one, the events since then, and further events.
+func (e *entity[S]) rebuild(more []happened) (*S, error) {
+	var s S
+	if e.kept.all != nil {
+		var err error
+		if s, _, err = read[S](e.kept.all); err != nil {
+			return &s, err
+		}
+	}
+	for _, h := range slices.Concat(e.events, more) {
+		if err := e.kind.replay(&s, h); err != nil {
+			return &s, err
+		}
+	}
+	return &s, nil
+}
+
+// keep adds the rows of a command's changes. If it fails, it has changed nothing.
+func (e *entity[S]) keep(w *work, out *output) error {
+	change := stateChange{last: e.meta.Event}
+	if !w.deleted {
+		var err error
+		if change, err = e.changeOf(w); err != nil {
+			return err
+		}
+	}
+	if err := e.fits(w, change, out); err != nil {
 		return err
 	}
-	if len(w.alarms)+len(w.sends) == 0 {
-		return nil // even to sort nothing allocates
+	if w.deleted {
+		e.delete(out)
+	} else {
+		e.keepState(w, change, out)
 	}
-	for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
-		a := w.alarms[name]
-		if a == nil {
-			if e.alarms[name] != nil {
-				out.Rows = append(out.Rows, gone(alarmKey(name)))
-				delete(e.alarms, name)
-			}
-			continue
+	if len(w.alarms) > 0 { // sorting nothing allocates
+		for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
+			e.setAlarm(name, w.alarms[name], out)
 		}
-		a.Number, a.next = e.number(), a.When
-		e.alarms[name] = a
-		out.Rows = append(out.Rows, rowOf(alarmKey(name), a))
 	}
 	for _, s := range w.sends {
-		number := e.number()
-		e.open[number] = &s
-		out.Rows = append(out.Rows, rowOf(keyOf(rowOpen, number), s))
-		out.Start = append(out.Start, e.start(number, &s))
+		e.enqueue(w.entity.Epoch(), s, out)
 	}
 	return nil
 }
-
-func alarmKey(name string) []byte { return append([]byte{rowAlarm}, name...) }
 
 func (e *entity[S]) number() uint64 {
 	e.meta.Next++
@@ -92,33 +101,77 @@ func (e *entity[S]) writesState(events int) bool {
 	return events > max(fewEvents, min(size, maxState-size))
 }
 
-func (e *entity[S]) keepState(w *work, out *sharding.Outcome) error {
-	var rows []sharding.Row
-	last, size := e.meta.Event, e.eventSize
+// stateChange is what a command does to the stored state.
+type stateChange struct {
+	events   []sharding.Row
+	bytes    int    // of those
+	last     uint64 // number of the latest event
+	snapshot bool   // the stored state includes all events afterwards
+	changed  bool   // and differs from the one before
+	kept     image
+}
+
+// changeOf encodes a command's events and, if it is to be written, the state.
+func (e *entity[S]) changeOf(w *work) (c stateChange, err error) {
+	c.last = e.meta.Event
 	for _, h := range w.events {
-		last++
-		r := rowOf(keyOf(rowEvent, last), h)
+		c.last++
+		r := rowOf(keyOf(rowEvent, c.last), h)
 		if len(r.Value) > maxEvent {
-			return tooLarge(w, fmt.Sprintf("an event %q", h.Name), len(r.Value), maxEvent)
+			return c, tooLarge(w, fmt.Sprintf("an event %q", h.Name), len(r.Value), maxEvent)
 		}
-		size += len(r.Value)
-		rows = append(rows, r)
+		c.bytes += len(r.Value)
+		c.events = append(c.events, r)
 	}
-	if len(e.kind.events) == 0 || e.writesState(size) {
-		changed, err := e.look(w)
-		if err != nil {
-			return err
-		}
-		if changed {
-			state := versioned(e.kind.states.version, e.kept.all)
-			rows = append(rows, sharding.Row{Key: []byte{rowState}, Value: state})
-		}
-		e.meta.Stated, size = last, 0
+	if c.snapshot = len(e.kind.events) == 0 || e.writesState(e.eventSize+c.bytes); !c.snapshot {
+		return c, nil
 	}
-	e.meta.Event, e.eventSize = last, size
-	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, last-min(last, e.kind.history)))
-	out.Rows = append(out.Rows, rows...)
+	e.audit(w)
+	before := e.kept
+	c.changed, err = e.look(w)
+	c.kept, e.kept = e.kept, before
+	return c, err
+}
+
+// rowOverhead is an upper bound on the bytes of a row besides the id and the program's data.
+const rowOverhead = 96
+
+// fits checks that the store will accept the record, so that a command that is too large fails like any other.
+func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
+	rows := len(out.Rows) + len(c.events) + len(w.sends) + len(w.alarms) + 4
+	size := out.bytes + c.bytes + rows*(len(w.entity.ID())+rowOverhead)
+	if c.changed {
+		size += len(c.kept.all)
+	}
+	for _, s := range w.sends {
+		size += len(s.Type) + len(s.ID) + len(s.Effect) + len(s.Payload) + len(s.Then)
+	}
+	for name, a := range w.alarms { // unordered: only counts
+		if a != nil {
+			size += len(name) + len(a.Payload)
+		}
+	}
+	if size > keeper.MaxRecord {
+		return fmt.Errorf("%s/%s stays as it was: too large: one message changes about %d bytes, and at most %d are "+
+			"kept: do less with one message", w.entity.Type(), w.entity.ID(), size, keeper.MaxRecord)
+	}
 	return nil
+}
+
+func (e *entity[S]) keepState(w *work, c stateChange, out *output) {
+	for _, r := range c.events {
+		out.write(r)
+	}
+	if c.changed {
+		e.kept = c.kept
+		out.write(sharding.Row{Key: []byte{rowState}, Value: versioned(e.kind.states.version, e.kept.all)})
+	}
+	if e.meta.Event = c.last; c.snapshot {
+		e.meta.Stated, e.events, e.eventSize = c.last, nil, 0
+	} else {
+		e.events, e.eventSize = append(e.events, w.events...), e.eventSize+c.bytes
+	}
+	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, c.last-min(c.last, e.kind.history)))
 }
 
 func tooLarge(w *work, what string, size, most int) error {
@@ -127,31 +180,30 @@ func tooLarge(w *work, what string, size, most int) error {
 	return &Error{Code: "too-large", Text: text}
 }
 
-// sweepEvents is how many events are taken away together, at most. The rest follows by itself.
-const sweepEvents = 1000
+// sweepAtOnce is how many events one record removes at most.
+const sweepAtOnce = 1000
 
-// sweep takes away events that nobody needs any more.
-func (e *entity[S]) sweep() (rows []sharding.Row) {
-	for e.meta.Swept < e.meta.Over && len(rows) < sweepEvents {
+// sweepEvents removes events that neither the state nor the history needs.
+func (e *entity[S]) sweepEvents(out *output) {
+	for n := 0; e.meta.Swept < e.meta.Over && n < sweepAtOnce && out.bytes < batchBytes; n++ {
 		e.meta.Swept++
-		rows = append(rows, gone(keyOf(rowEvent, e.meta.Swept)))
+		out.write(gone(keyOf(rowEvent, e.meta.Swept)))
 	}
-	return rows
 }
 
-// end ends the entity's life.
-func (e *entity[S]) end(out *sharding.Outcome) {
-	if e.kept.all != nil {
-		out.Rows = append(out.Rows, gone([]byte{rowState}))
+// delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete, but
+// their answers are discarded. Counters, idempotency records and the rows of senders stay.
+func (e *entity[S]) delete(out *output) {
+	if e.kept.all != nil || e.Unreadable() != nil {
+		out.write(gone([]byte{rowState}))
 	}
-	e.meta.Stated, e.meta.Over, e.eventSize = e.meta.Event, e.meta.Event, 0
+	if e.meta.Over < e.meta.Event || len(e.outbox.open) > 0 {
+		e.meta.Stated, e.meta.Over, e.meta.Deleted = e.meta.Event, e.meta.Event, e.meta.Next
+		out.write(e.meta.row()) // it may be the only change
+	}
 	for _, name := range slices.Sorted(maps.Keys(e.alarms)) {
-		out.Rows = append(out.Rows, gone(alarmKey(name)))
+		e.setAlarm(name, nil, out)
 	}
-	for _, number := range slices.Sorted(maps.Keys(e.open)) {
-		out.Rows = append(out.Rows, gone(keyOf(rowOpen, number)))
-	}
-	clear(e.alarms)
-	clear(e.open)
-	e.state, e.kept = new(S), image{}
+	e.outbox.answers.wakeAll()
+	e.state, e.kept, e.stateErr, e.events, e.eventSize = new(S), image{}, nil, nil, 0
 }

@@ -29,7 +29,7 @@ type work struct {
 	emit    func(happened) error
 	past    func(after uint64) (events []happenedAt, more bool, err error)
 	deleted bool
-	sends   []sending
+	sends   []*sending
 	alarms  map[string]*alarm // nil: taken away
 	events  []happened
 	tells   []sharding.Tell
@@ -41,7 +41,7 @@ func (w *work) keeps() bool { return w.deleted || len(w.sends)+len(w.alarms)+len
 
 // known says of what a turn wants whether its kind has the parts for that.
 type known interface {
-	canSend(sending) error
+	canSend(*sending) error
 	canRing(command string) error
 }
 
@@ -64,8 +64,8 @@ func (t *Turn) Epoch() sharding.Epoch { return t.on.entity.Epoch() }
 // Logger adds type, shard and id.
 func (t *Turn) Logger() *slog.Logger { return t.on.entity.Logger() }
 
-// Delete ends the entity's life with this turn: its state, its alarms and what it has sent. The next command finds a
-// new entity. Requests that were answered are still known.
+// Delete removes the entity's state, events and alarms with this turn. The next command finds a new entity. Sends and
+// effects of earlier turns still complete, but their answers are discarded. Retries are still recognised.
 func (t *Turn) Delete() { t.on.deleted = true }
 
 // askFor is how long an Ask within a turn may take where nobody says so: the entity does nothing else meanwhile.
@@ -85,6 +85,9 @@ func (t *Turn) AskEntity(ctx context.Context, to sharding.TypeName, id string, p
 
 // TellEntity implements sharding.System: the message leaves once the turn has succeeded and is durable.
 func (t *Turn) TellEntity(to sharding.TypeName, id string, payload []byte) error {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
 	t.on.tells = append(t.on.tells, sharding.Tell{Type: to, ID: id, Payload: payload})
 	return nil
 }
@@ -94,7 +97,7 @@ func (t *Turn) StartEntity(ctx context.Context, to sharding.TypeName, id string)
 	return t.on.system.StartEntity(ctx, to, id)
 }
 
-func (t *Turn) send(s sending, err error) {
+func (t *Turn) send(s *sending, err error) {
 	t.on.fail(cmp.Or(err, t.on.kind.canSend(s)))
 	t.on.sends = append(t.on.sends, s)
 }

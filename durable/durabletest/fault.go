@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -15,15 +16,21 @@ import (
 type mishap int
 
 const (
-	crashBefore mishap = iota // the process ends before an entity's changes are durable
-	crashAfter                // and when they just are, but nothing has left
-	lost                      // a message or an answer is lost
-	doubled                   // a message arrives twice
+	crashBefore  mishap = iota // the process ends before an entity's changes are durable
+	crashAfter                 // and when they just are, but nothing has left
+	lost                       // a message or an answer is lost
+	doubled                    // a message arrives twice
+	outage                     // the process ends after a commit, and stays down for long
+	olderRelease               // a Send, an alarm or an answer reaches a release that does not know it, which is then upgraded
+	activation                 // the cluster starts at version 3, and version 4 is activated after a commit
 	mishaps
 )
 
 func (m mishap) String() string {
-	return [...]string{"crash before it is kept", "crash once it is kept", "lost", "doubled"}[m]
+	return [...]string{
+		"crash before it is kept", "crash once it is kept", "lost", "doubled", "long outage", "older release",
+		"cluster upgrade",
+	}[m]
 }
 
 // fault is one that happens, at the moment with a number.
@@ -32,6 +39,10 @@ type fault struct {
 	what  mishap
 	at    int // from 1 on; 0: none happens
 	count [mishaps]int
+
+	asking     bool // the story waits for an answer, and would have to retry
+	outdated   bool // entities run the older release
+	oldCluster bool // cluster version 4 is not active
 }
 
 // happens says that a mishap happens now.
@@ -43,18 +54,42 @@ func (s *System) happens(what mishap) bool {
 	return s.fault.what == what && s.fault.count[what] == s.fault.at
 }
 
-// crashed unwinds everything that was at work when the process ended.
-type crashed struct{}
+var errUnknown = errors.New("nobody has answered: it may have been done")
 
+// crashIf unwinds everything that is at work, if a mishap happens now.
 func (s *System) crashIf(when mishap) {
-	if s.happens(when) {
-		panic(crashed{})
+	if !s.happens(when) {
+		return
 	}
+	switch when {
+	case outage:
+		s.now = s.now.Add(s.longOutage())
+	case activation:
+		s.fault.oldCluster = false
+	}
+	panic(keeper.Crash{})
 }
 
-// EveryFault tells a story again and again, and each time something goes wrong at another moment: the process crashes
-// before or after something has become durable, a message or an answer is lost, a message arrives twice. The story
-// sends commands, calls Settle, and says what must be true then, whatever has gone wrong.
+// longOutage lasts a month, or half the time to the next alarm. An alarm that rings early in a story is no fault of
+// delivery, and would change what the story can expect.
+func (s *System) longOutage() time.Duration {
+	d := 30 * 24 * time.Hour
+	for _, c := range s.cells { // unordered: finds the minimum
+		if !c.alarm.IsZero() {
+			d = min(d, max(c.alarm.Sub(s.now)/2, 0))
+		}
+	}
+	return d
+}
+
+// EveryFault runs a story once for each fault at each moment. The story sends commands, calls Settle, and checks what
+// must be true then, whatever has gone wrong. The faults are:
+//
+//   - the process crashes before or after a commit;
+//   - a message or an answer is lost, or a message arrives twice;
+//   - the process stays down for 30 days, or half the time to the next alarm (use Away to pass an alarm);
+//   - a Send, an alarm or an answer reaches an older release of the program, which does not know its command;
+//   - the cluster is upgraded from a release of Drover that delivers Sends differently.
 //
 // What the story asks it asks as a careful client does: with a key, and again until there is an answer. A Tell may be
 // lost, as always.
@@ -68,7 +103,7 @@ func EveryFault(t *testing.T, kinds []sharding.Kind, story func(t *testing.T, s 
 	for what := range mishaps {
 		for at := 1; at <= moments[what]; at++ {
 			t.Run(fmt.Sprintf("%s, moment %d", what, at), func(t *testing.T) {
-				tell(t, kinds, fault{on: true, what: what, at: at}, story)
+				tell(t, kinds, fault{on: true, what: what, at: at, oldCluster: what == activation}, story)
 			})
 		}
 	}
@@ -90,6 +125,7 @@ func (s *System) persist(ctx context.Context, t sharding.TypeName, id string, pa
 	for {
 		reply, err := s.attempt(ctx, t, id, payload)
 		if !errors.Is(err, errUnknown) {
+			s.fault.asking = false
 			return reply, err
 		}
 		s.Advance(time.Second)
@@ -105,11 +141,13 @@ func (s *System) attempt(
 	answered := false
 	s.survive(func() {
 		s.outermost(func() {
+			s.fault.asking = true
 			reply, err = s.ask(ctx, t, id, payload)
 			answered = err != nil || !s.happens(lost)
+			s.fault.asking = !answered
 		})
 	})
-	if !answered {
+	if s.fault.asking = !answered; !answered {
 		return nil, errUnknown
 	}
 	return reply, err
@@ -121,7 +159,7 @@ func (s *System) survive(do func()) {
 	defer func() {
 		switch p := recover(); p.(type) {
 		case nil:
-		case crashed:
+		case keeper.Crash:
 			s.depth = depth
 			s.Restart()
 		default:

@@ -5,15 +5,16 @@ package durabletest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/google/btree"
+
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -23,36 +24,17 @@ type System struct {
 	t       testing.TB
 	kinds   map[sharding.TypeName]sharding.Kind
 	now     time.Time
+	run     uint64 // counts the starts
 	cells   map[name]*cell
-	waiting []func() // what has left an entity and has not arrived yet
-	turns   []*cell  // at work: each asks the next one, and waits
-	depth   int      // of calls into the system: the outermost does what waits
+	due     *btree.BTreeG[*cell] // by time, then by name
+	waiting []func()             // what has left an entity and has not arrived yet
+	turns   []*cell              // at work: each asks the next one, and waits
+	depth   int                  // of calls into the system: the outermost does what waits
 	fault   fault
 	keys    int
 }
 
 var _ sharding.System = (*System)(nil)
-
-type name struct {
-	kind sharding.TypeName
-	id   string
-}
-
-// cell is one entity: what it has kept, and what it has in memory.
-type cell struct {
-	name
-	rows   map[string][]byte
-	keeper sharding.Keeper // nil: not in memory
-	due    time.Time
-	open   bool
-	failed map[string]failure // by what has failed
-}
-
-// failure is the latest of something that an entity does by itself.
-type failure struct {
-	sharding.Failure
-	at time.Time
-}
 
 // New makes a system for the kinds. Each is there as a type of its own name; Host adds others.
 func New(t testing.TB, kinds ...sharding.Kind) *System {
@@ -60,7 +42,9 @@ func New(t testing.TB, kinds ...sharding.Kind) *System {
 		t:     t,
 		kinds: map[sharding.TypeName]sharding.Kind{},
 		now:   time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC),
+		run:   1,
 		cells: map[name]*cell{},
+		due:   btree.NewG(16, func(a, b *cell) bool { return cmp.Or(a.due.Compare(b.due), a.compare(b.name)) < 0 }),
 	}
 	for _, k := range kinds {
 		s.Host(sharding.TypeName(k.Name()), k)
@@ -71,7 +55,7 @@ func New(t testing.TB, kinds ...sharding.Kind) *System {
 // Host adds a type of a kind, as a [[type]] of node.toml does. If the type is there already, the system restarts with
 // the new kind, as a node does with a new version of the program.
 func (s *System) Host(t sharding.TypeName, k sharding.Kind) {
-	if k.NewKeeper() == nil {
+	if _, ok := k.NewKeeper().(entity); !ok {
 		s.t.Fatalf("the kind %s keeps no state: make it with durable.New", k.Name())
 	}
 	if _, there := s.kinds[t]; there {
@@ -87,8 +71,8 @@ func (s *System) Now() time.Time { return s.now }
 func (s *System) Advance(d time.Duration) {
 	until := s.now.Add(d)
 	for {
-		next := s.soonest()
-		if next == nil || next.due.After(until) {
+		next, there := s.due.Min()
+		if !there || next.due.After(until) {
 			break
 		}
 		if next.due.After(s.now) {
@@ -96,14 +80,17 @@ func (s *System) Advance(d time.Duration) {
 		}
 		s.survive(func() { s.outermost(func() { s.handle(next, sharding.Incoming{}) }) })
 	}
-	s.now = until
+	if until.After(s.now) { // an outage may have lasted longer
+		s.now = until
+	}
 }
 
 // Settle moves the clock until nothing is on its way: all that was sent or started has ended. Alarms further away than
 // that stay. It fails the test if something is still tried again after an hour.
 func (s *System) Settle() {
 	for range 3600 {
-		if !slices.ContainsFunc(slices.Collect(maps.Values(s.cells)), func(c *cell) bool { return c.open }) {
+		s.Advance(0)
+		if !slices.ContainsFunc(slices.Collect(maps.Values(s.cells)), func(c *cell) bool { return c.pending }) {
 			return
 		}
 		s.Advance(time.Second)
@@ -113,30 +100,17 @@ func (s *System) Settle() {
 
 // failing lists what entities that wait for an end still fail with.
 func (s *System) failing() (list string) {
-	byName := func(a, b name) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.id, b.id)) }
-	for _, n := range slices.SortedFunc(maps.Keys(s.cells), byName) {
+	for _, n := range slices.SortedFunc(maps.Keys(s.cells), name.compare) {
 		c := s.cells[n]
 		for _, what := range slices.Sorted(maps.Keys(c.failed)) {
 			f := c.failed[what]
-			if !c.open || s.now.Sub(f.at) > 2*time.Minute { // it would have been tried again
+			if !c.pending || s.now.Sub(f.at) > 2*time.Minute { // it would have been tried again
 				continue
 			}
 			list += fmt.Sprintf("\n%s/%s: %s has failed, at last with: %v", c.kind, c.id, what, f.Err)
 		}
 	}
 	return list
-}
-
-func (s *System) soonest() (next *cell) {
-	before := func(a, b *cell) bool {
-		return cmp.Or(a.due.Compare(b.due), cmp.Compare(a.kind, b.kind), cmp.Compare(a.id, b.id)) < 0
-	}
-	for _, c := range s.cells { // unordered: ties are decided by name
-		if !c.due.IsZero() && (next == nil || before(c, next)) {
-			next = c
-		}
-	}
-	return next
 }
 
 // Away ends the system as Restart does, and starts it again only later. What has become due meanwhile is done by the
@@ -149,10 +123,11 @@ func (s *System) Away(d time.Duration) {
 // Restart ends the system as a crash does, and starts it again: what entities have in memory alone is gone.
 func (s *System) Restart() {
 	s.waiting, s.turns = nil, nil
+	s.run++
 	for _, c := range s.cells { // unordered: each is changed alone
-		c.keeper = nil
+		c.entity = nil
 		if c.open {
-			c.due = s.now
+			c.schedule(s.now)
 		}
 	}
 }
@@ -160,12 +135,7 @@ func (s *System) Restart() {
 // State gives what an entity keeps. One that was never there has an empty state.
 func State[S any](s *System, of durable.Ref[S]) S {
 	s.t.Helper()
-	c := s.cell(name{of.Type, of.ID})
-	k, err := s.load(c)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	v, err := k.(interface{ State() (any, error) }).State()
+	v, err := s.cell(name{of.Type, of.ID}).load().State()
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -182,44 +152,19 @@ func (s *System) cell(n name) *cell {
 		if _, there := s.kinds[n.kind]; !there {
 			s.t.Fatalf("there is no type %q: give its kind to New, or to Host", n.kind)
 		}
-		c = &cell{name: n, rows: map[string][]byte{}}
+		c = &cell{name: n, system: s}
 		s.cells[n] = c
 	}
 	return c
 }
 
-// load has the entity in memory.
-func (s *System) load(c *cell) (sharding.Keeper, error) {
-	if c.keeper != nil {
-		return c.keeper, nil
+// checkMessage refuses what a node would not send.
+func checkMessage(id string, payload []byte) error {
+	if len(payload) > keeper.MaxPayload {
+		return fmt.Errorf("%w: it has %d bytes, at most %d are legal", sharding.ErrBadMessage, len(payload),
+			keeper.MaxPayload)
 	}
-	k, err := s.restored(c)
-	if err == nil {
-		c.keeper = k
-	}
-	return k, err
-}
-
-// restored makes the entity from what it has kept.
-func (s *System) restored(c *cell) (sharding.Keeper, error) {
-	k := s.kinds[c.kind].NewKeeper()
-	var rows []sharding.Row
-	for _, key := range slices.Sorted(maps.Keys(c.rows)) {
-		if key[0] != sharding.Aside {
-			rows = append(rows, sharding.Row{Key: []byte(key), Value: c.rows[key]})
-		}
-	}
-	return k, k.Restore(s.contextOf(context.Background(), c, false), rows, c.aside)
-}
-
-// aside implements sharding.ReadAside.
-func (c *cell) aside(from []byte, most int) (rows []sharding.Row, err error) {
-	for _, key := range slices.Sorted(maps.Keys(c.rows)) {
-		if key >= string(from) && (most == 0 || len(rows) < most) {
-			rows = append(rows, sharding.Row{Key: []byte(key), Value: c.rows[key]})
-		}
-	}
-	return rows, nil
+	return sharding.CheckEntityID(id)
 }
 
 // AskEntity implements sharding.System.
@@ -229,6 +174,9 @@ func (s *System) AskEntity(
 	id string,
 	payload []byte,
 ) (reply []byte, err error) {
+	if err := checkMessage(id, payload); err != nil {
+		return nil, err
+	}
 	if s.depth == 0 && s.fault.on {
 		return s.persist(ctx, t, id, payload)
 	}
@@ -238,13 +186,20 @@ func (s *System) AskEntity(
 
 // TellEntity implements sharding.System.
 func (s *System) TellEntity(t sharding.TypeName, id string, payload []byte) error {
-	s.waiting = append(s.waiting, func() {
-		if !s.happens(lost) {
-			s.handle(s.cell(name{t, id}), sharding.Incoming{Payload: payload})
-		}
-	})
+	if err := checkMessage(id, payload); err != nil {
+		return err
+	}
+	s.tell(sharding.Tell{Type: t, ID: id, Payload: payload})
 	s.survive(func() { s.outermost(func() {}) })
 	return nil
+}
+
+func (s *System) tell(m sharding.Tell) {
+	s.waiting = append(s.waiting, func() {
+		if !s.happens(lost) {
+			s.handle(s.cell(name{m.Type, m.ID}), sharding.Incoming{Payload: m.Payload})
+		}
+	})
 }
 
 // StartEntity implements sharding.System.
@@ -253,8 +208,7 @@ func (s *System) StartEntity(_ context.Context, t sharding.TypeName, id string) 
 	if err := s.waits(c); err != nil {
 		return err
 	}
-	_, err := s.load(c)
-	return err
+	return c.load().Unreadable()
 }
 
 // waits says that an entity can answer nobody, since it waits for the one at work.
@@ -281,6 +235,10 @@ func (s *System) outermost(do func()) {
 		s.waiting = s.waiting[1:]
 		next()
 	}
+	if s.depth == 1 && s.fault.outdated { // the upgrade ends
+		s.fault.outdated = false
+		panic(keeper.Crash{})
+	}
 }
 
 func (s *System) ask(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
@@ -291,134 +249,57 @@ func (s *System) ask(ctx context.Context, t sharding.TypeName, id string, payloa
 	if err := s.waits(c); err != nil {
 		return nil, err
 	}
-	in := sharding.Incoming{Payload: payload, Context: s.contextOf(ctx, c, true)}
+	in := sharding.Incoming{Payload: payload, Context: c.context(ctx, true)}
 	out := s.handle(c, in)
-	if _, seq := in.Context.Command(); seq != 0 && s.happens(doubled) {
+	if _, seq := in.Context.Command(); (seq != 0 || isBatch(payload)) && s.happens(doubled) {
 		out = s.handle(c, in)
 	}
 	return out.Reply, out.Err
 }
 
+func isBatch(payload []byte) bool { return len(payload) > 0 && payload[0] == byte(keeper.FormatBatch) }
+
 // handle has an entity handle something, keeps what it wants to keep, and lets the rest leave.
 func (s *System) handle(c *cell, in sharding.Incoming) sharding.Outcome {
 	s.t.Helper()
-	for away := in.Payload != nil && c.keeper == nil; away && !c.due.IsZero() && !c.due.After(s.now); {
+	for away := in.Payload != nil && c.entity == nil; away && c.load().AlarmDue(s.now); {
 		s.handle(c, sharding.Incoming{})
 	}
-	k, err := s.load(c)
-	if err != nil {
+	e := c.load()
+	isCommand := len(in.Payload) > 0 && in.Payload[0] <= byte(sharding.FormatJSON)
+	if err := e.Unreadable(); err != nil && isCommand {
 		s.t.Fatalf("%s/%s: %v", c.kind, c.id, err)
 	}
 	if in.Context == nil {
-		in.Context = s.contextOf(context.Background(), c, false)
+		in.Context = c.context(context.Background(), false)
 	}
 	in.Now, in.System = s.now, s
 	s.turns = append(s.turns, c)
-	out := k.Handle(in)
+	out := e.Handle(in)
 	s.turns = s.turns[:len(s.turns)-1]
 	if len(out.Rows) > 0 {
 		s.crashIf(crashBefore)
 	}
-	byEvents, err := k.(checked).ByEvents(out.Rows, func() (sharding.Keeper, error) { return s.restored(c) })
-	if err != nil {
-		s.t.Fatalf("%s/%s: %v", c.kind, c.id, err)
-	}
-	for _, r := range out.Rows {
-		if r.Value == nil {
-			delete(c.rows, string(r.Key))
-		} else {
-			c.rows[string(r.Key)] = r.Value
+	c.commit(out)
+	s.crashIf(crashAfter)
+	if len(out.Rows) > 0 {
+		s.crashIf(activation)
+		if !s.fault.asking { // a client must not retry after RetryFor
+			s.crashIf(outage)
 		}
 	}
-	c.due, c.open = k.Due()
-	c.note(out.Failed, s.now)
-	if out.Reload {
-		c.keeper = nil
-	}
-	s.compare(c, byEvents)
-	s.crashIf(crashAfter)
 	for _, m := range out.Tells {
-		s.waiting = append(s.waiting, func() {
-			if !s.happens(lost) {
-				s.handle(s.cell(name{m.Type, m.ID}), sharding.Incoming{Payload: m.Payload})
-			}
-		})
+		s.tell(m)
 	}
 	for _, start := range out.Start {
 		s.waiting = append(s.waiting, func() {
-			reply, err := start.Do(context.Background(), s)
+			ended := &sharding.Ended{Number: start.Number}
+			ended.Reply, ended.Err = c.attempt(start)
 			if s.happens(lost) {
-				reply, err = nil, errUnknown
+				ended.Reply, ended.Err = nil, errUnknown
 			}
-			s.handle(c, sharding.Incoming{Ended: &sharding.Ended{Number: start.Number, Reply: reply, Err: err}})
+			s.handle(c, sharding.Incoming{Ended: ended})
 		})
 	}
 	return out
 }
-
-// note remembers what an entity has failed with; nil: nothing.
-func (c *cell) note(f *sharding.Failure, now time.Time) {
-	if f == nil {
-		return
-	}
-	what := fmt.Sprintf("%q", f.Name)
-	if f.To != "" {
-		what += " to " + f.To
-	}
-	what += " (" + f.What + ")"
-	if c.failed == nil {
-		c.failed = map[string]failure{}
-	}
-	c.failed[what] = failure{*f, now}
-}
-
-// checked is what an entity says of itself to the test kit.
-type checked interface {
-	Same(as sharding.Keeper) (bool, error)
-	ByEvents(rows []sharding.Row, before func() (sharding.Keeper, error)) (bool, error)
-}
-
-// compare reads back what was kept. It has to be what the entity has in memory.
-func (s *System) compare(c *cell, byEvents bool) {
-	s.t.Helper()
-	if c.keeper == nil {
-		return
-	}
-	k, err := s.restored(c)
-	if err != nil {
-		s.t.Fatalf("%s/%s has kept what it cannot read back: %v", c.kind, c.id, err)
-	}
-	same, err := c.keeper.(checked).Same(k)
-	if err != nil {
-		s.t.Fatalf("%s/%s: %v", c.kind, c.id, err)
-	}
-	if !same || !byEvents {
-		s.t.Fatalf("%s/%s has a state in memory that it has not kept: a command made with Read has changed it, or "+
-			"one of a kind with events has changed it without an event", c.kind, c.id)
-	}
-}
-
-// entityContext is the context of a message.
-type entityContext struct {
-	context.Context
-	cell  *cell
-	isAsk bool
-}
-
-func (s *System) contextOf(ctx context.Context, c *cell, isAsk bool) sharding.Context {
-	return &entityContext{ctx, c, isAsk}
-}
-
-func (x *entityContext) ID() string              { return x.cell.id }
-func (x *entityContext) Type() sharding.TypeName { return x.cell.kind }
-func (x *entityContext) Shard() sharding.ShardID { return 0 }
-func (x *entityContext) Epoch() sharding.Epoch   { return 1 }
-func (x *entityContext) Command() (sharding.Incarnation, uint64) {
-	return sharding.CommandOf(x.Context)
-}
-func (x *entityContext) IsAsk() bool             { return x.isAsk }
-func (x *entityContext) Later() func(any, error) { return func(any, error) {} }
-func (x *entityContext) StopSelf()               {}
-func (x *entityContext) Logger() *slog.Logger    { return slog.New(slog.DiscardHandler) }
-
-var errUnknown = errors.New("nobody has answered: it may have been done")

@@ -134,7 +134,8 @@ var Rules = []Rule{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable"},
-		Allow:  []string{"sharding", "internal/jsonscan", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
+		Allow: []string{"sharding", "sharding/jsonvalue", "internal/jsonscan", "internal/keeper",
+			"github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "only tests import pagetest", Reason: "it follows pages of the documentation, which nothing that is " +

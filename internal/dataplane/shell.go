@@ -91,6 +91,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Store:    t.Store,
 			Habits:   t.Habits,
 			System:   system{p},
+			Version:  p.version,
 		})
 	}
 	for _, ev := range first {

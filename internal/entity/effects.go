@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"fmt"
+	"runtime/debug"
 	"sync"
 
 	"github.com/droverhq/drover/sharding"
@@ -100,9 +102,15 @@ func (k *keeping) do(s sharding.Start) *sharding.Ended {
 	if s.Effect != "" {
 		defer k.cell.watch(s).Stop()
 	}
-	if k.cell.guard(func() { ended.Reply, ended.Err = s.Do(ctx, k.cell.shard.rt.cfg.System) }) {
-		ended.Reply, ended.Err = nil, errPanicked
-	}
+	func() {
+		defer func() {
+			if p := recover(); p != nil {
+				k.Panicked(p, debug.Stack())
+				ended.Reply, ended.Err = nil, fmt.Errorf("panic: %v", p)
+			}
+		}()
+		ended.Reply, ended.Err = s.Do(ctx, k.cell.shard.rt.cfg.System)
+	}()
 	return ended
 }
 
@@ -110,5 +118,7 @@ func (k *keeping) hear(ended *sharding.Ended) {
 	k.mu.Lock()
 	k.ended = append(k.ended, ended)
 	k.mu.Unlock()
-	k.cell.shard.wake(k.cell.id, 0)
+	if !k.poked.Swap(true) {
+		k.cell.shard.wake(k.cell.id, 0)
+	}
 }

@@ -163,15 +163,12 @@ func TestEffectIsNeverBesideItself(t *testing.T) {
 	})
 }
 
-// An entity that was made anew hears the end of an effect once, and leaves memory then.
+// Commands that fail do not repeat a running effect. The entity hears its end once, and leaves memory then.
 func TestEndOfAnEffect(t *testing.T) {
-	for name, c := range map[string]struct {
-		panics []bool // of the commands that fail meanwhile
-		tries  int
-	}{
-		"after a failure":           {[]bool{false, false}, 1},
-		"after a panic":             {[]bool{true}, 2},
-		"after a panic and failure": {[]bool{true, false, false}, 2},
+	for name, failures := range map[string][]bool{ // true: the command panics
+		"after a failure":           {false, false},
+		"after a panic":             {true},
+		"after a panic and failure": {true, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -179,7 +176,7 @@ func TestEndOfAnEffect(t *testing.T) {
 				p := &payments{do: func(context.Context) error { <-end; return nil }}
 				s := newShopOf(t, p.kind(durable.Options[debt]{}), &disk{Memory: journal.NewMemory()}, 1)
 				s.want(s.ask("a", "settle", 5, 0), protocol.StatusOK, "")
-				for _, panics := range c.panics {
+				for _, panics := range failures {
 					s.want(s.ask("a", "fail", panics, 0), protocol.StatusFailed, "")
 					s.pass(time.Minute)
 					s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, `""`)
@@ -190,7 +187,7 @@ func TestEndOfAnEffect(t *testing.T) {
 				close(end)
 				s.pass(time.Minute)
 				s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "thanks")
-				assert.Equal(t, c.tries, p.tries())
+				assert.Equal(t, 1, p.tries())
 				s.pass(time.Hour)
 				assert.Zero(t, s.Live())
 			})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
+	"github.com/droverhq/drover/internal/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -16,26 +17,63 @@ import (
 // since 1970 (8 bytes, the highest first), and the entity's id. atOnce stands for an entity that waits for the end of
 // something: it is called as soon as its shard has come to this node. From then on what it waits for is in memory.
 //
-// A command that has failed comes again a little later. If its entity leaves memory meanwhile, that time is forgotten
-// and its row stays. An entity that is called by such a row takes it away.
+// An entity with idempotency records has a second row, for the time at which it removes the expired ones.
+//
+// A row may be out of date, for example if an older release has written it. The entity that it wakes then replaces it.
 const atOnce = 1
 
 func dueKey(at int64, id string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(id)), uint64(at)), id...)
 }
 
-// due changes the time of an entity in the index.
-func (f *shelf) due(id string, was, at int64) (rows []journal.Row) {
-	if was == at {
+// indexed are the times of an entity in the index; 0: it has no such row.
+type indexed struct{ due, expires int64 }
+
+func (i indexed) has(at int64) bool { return at == i.due || at == i.expires }
+
+// change returns the rows that replace earlier times with these.
+func (i indexed) change(id string, was indexed) (rows []journal.Row) {
+	if i == was {
 		return nil
 	}
-	if was != 0 {
-		rows = append(rows, journal.Row{Key: dueKey(was, id)})
+	for _, at := range [...]int64{was.due, was.expires} {
+		if at != 0 && !i.has(at) {
+			rows = append(rows, journal.Row{Key: dueKey(at, id)})
+		}
 	}
-	if at != 0 {
-		rows = append(rows, journal.Row{Key: dueKey(at, id), Value: []byte{}})
+	for _, at := range [...]int64{i.due, i.expires} {
+		if at != 0 && !was.has(at) {
+			rows = append(rows, journal.Row{Key: dueKey(at, id), Value: []byte{}})
+		}
 	}
 	return rows
+}
+
+// wants gives the entity's times for the index, from the results of Due.
+func (k *keeping) wants(at time.Time, open bool) (i indexed) {
+	switch {
+	case open:
+		i.due = atOnce
+	case !at.IsZero():
+		i.due = at.UnixNano()
+	}
+	if e, ok := k.keeper.(keeper.Keeper); ok {
+		i.expires = e.Expires()
+	}
+	return i
+}
+
+// repairIndex replaces the row that has woken the entity, if it is out of date. An entity that cannot be read keeps
+// its rows, for a release that can.
+func (k *keeping) repairIndex(x *call, at int64) error {
+	if at == 0 || k.indexed.has(at) || k.unreadable(x) != nil {
+		return nil
+	}
+	log, err := k.shelf.open(x)
+	if err != nil {
+		return err
+	}
+	return k.append(log, k.indexed.change(k.cell.id, indexed{due: at}))
 }
 
 // remind has the index looked at by a time.

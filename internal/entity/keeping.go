@@ -7,9 +7,11 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
+	"github.com/droverhq/drover/internal/keeper"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -18,17 +20,23 @@ import (
 // writes what each message has changed, and holds back what the entity says until that is durable. The entity goes on
 // with its next message meanwhile.
 type keeping struct {
-	cell   *cell
-	shelf  *shelf
-	keeper sharding.Keeper // nil: not read yet
-	last   journal.Position
-	due    int64 // as the index has it
-	clock  clock
+	cell    *cell
+	shelf   *shelf
+	keeper  sharding.Keeper // nil: not read yet
+	last    journal.Position
+	indexed indexed
+	recent  []recentRow // see Row
+	stuck   int         // as reported to the shelf
+	errors  int         // of wakes, in a row
+	clock   clock
+	poked   atomic.Bool // a wake for ended is under way
 
-	mu     sync.Mutex
-	starts int               // what it has started and has not heard the end of
-	ended  []*sharding.Ended // of that; the cell is woken for them
-	timer  *time.Timer
+	mu        sync.Mutex
+	starts    int               // what it has started and has not heard the end of
+	ended     []*sharding.Ended // of that; the cell is woken for them
+	timer     *time.Timer
+	held      []heldOutput // see release.go
+	releasing bool
 }
 
 var _ sharding.Behavior = (*keeping)(nil)
@@ -37,27 +45,49 @@ var _ sharding.Behavior = (*keeping)(nil)
 const wake protocol.Mode = 255
 
 // keeps has an entity handle a message that keeps state.
-func (c *cell) keeps(x *call) ([]byte, error) {
+func (c *cell) keeps(x *call) (reply []byte, err error) {
 	k, there := c.behavior.(*keeping)
 	if !there {
 		k = &keeping{cell: c, shelf: c.shard.shelf}
 		c.behavior = k
 	}
+	returned := false
+	defer func() {
+		if !returned { // the cell drops k after a panic, and the next load must see its records
+			k.Stop(x)
+		}
+	}()
 	switch x.mode {
 	case wake:
-		if err := k.woken(x); err != nil {
-			c.logger().Warn("an entity can not do what is due: it tries again", "error", err)
-			pause := lookAgain
-			if errors.Is(err, journal.ErrDamaged) {
-				pause = time.Minute
-			}
-			k.again(pause)
-		}
-		return nil, nil
+		k.wakeOrRetry(x)
 	case protocol.Start:
-		return nil, k.load(x)
+		if err = k.load(x); err == nil {
+			err = k.unreadable(x)
+		}
+	default:
+		reply, err = k.Receive(x, x.payload)
 	}
-	return k.Receive(x, x.payload)
+	returned = true
+	return reply, err
+}
+
+// wakeOrRetry backs off if the store fails, from a second up to a minute.
+func (k *keeping) wakeOrRetry(x *call) {
+	k.poked.Store(false)
+	err := k.woken(x)
+	if err == nil {
+		k.errors = 0
+		return
+	}
+	const what = "an entity can not do what is due: it tries again"
+	if ok, hidden := k.cell.shard.rt.warned.Pass(what); ok {
+		k.cell.logger().Warn(what, "error", err, "repeated", hidden)
+	}
+	pause := min(lookAgain<<min(k.errors/2, 6), time.Minute)
+	if k.errors++; errors.Is(err, journal.ErrDamaged) {
+		pause = time.Minute
+	}
+	k.again(pause)
 }
 
 // wake has an entity do what it wants to do by itself, in its turn. at is the time that the index has for it; 0: it is
@@ -113,9 +143,9 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 	if err := k.load(x); err != nil {
 		return nil, err
 	}
-	if away && k.overdue() {
+	if away && (len(payload) == 0 || payload[0] != byte(keeper.FormatAdmin)) {
 		// An alarm that became due while the entity was away comes before what is sent only now.
-		if _, err := k.act(x); err != nil {
+		if _, err := k.act(x, k.alarmDue); err != nil {
 			return nil, err
 		}
 	}
@@ -129,64 +159,6 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 	return out.Reply, out.Err
 }
 
-// load reads what the entity has kept, unless it is there.
-func (k *keeping) load(x *call) error {
-	if k.keeper != nil {
-		return nil
-	}
-	rows, err := k.rows(nil, 0)
-	if err != nil {
-		return err
-	}
-	keeper := k.cell.shard.rt.cfg.Kind.NewKeeper()
-	if err := keeper.Restore(x, rows, k.rows); err != nil {
-		if unread, ok := errors.AsType[refusal](err); ok {
-			return unread
-		}
-		// Nothing is written over it: a program that can read it may come.
-		return fmt.Errorf("the state of %s/%s is there, and cannot be read: %w", x.Type(), k.cell.id, err)
-	}
-	k.keeper = keeper
-	k.due = k.wants()
-	return nil
-}
-
-// rows reads what the entity has kept. It is a sharding.ReadAside.
-func (k *keeping) rows(from []byte, most int) ([]sharding.Row, error) {
-	ctx, id := k.cell.shard.ctx, k.cell.id
-	log, err := k.shelf.open(ctx)
-	if err == nil {
-		err = k.shelf.served(ctx, log)
-	}
-	if err != nil {
-		return nil, refusal{err}
-	}
-	kept, err := log.Rows(ctx, max(k.last, k.shelf.left(id)), id, from, most)
-	if errors.Is(err, journal.ErrDamaged) {
-		return nil, err // nobody is told to try it again
-	}
-	if err != nil {
-		return nil, refusal{err}
-	}
-	rows := make([]sharding.Row, len(kept))
-	for i, r := range kept {
-		rows[i] = sharding.Row{Key: r.Key, Value: r.Value}
-	}
-	return rows, nil
-}
-
-// wants gives the entity's time for the index of its shard.
-func (k *keeping) wants() int64 {
-	at, open := k.keeper.Due()
-	switch {
-	case open:
-		return atOnce
-	case !at.IsZero():
-		return at.UnixNano()
-	}
-	return 0
-}
-
 // handle has the entity handle what has come, and writes what that has changed.
 func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, err error) {
 	now, ahead := k.now()
@@ -194,12 +166,9 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 	out = k.keeper.Handle(in)
 	k.cell.warn(out.Failed)
 	at, open := k.keeper.Due()
-	due := k.wants()
-	if out.Reload {
-		k.keeper = nil
-	}
+	indexed := k.wants(at, open)
 	id := k.cell.id
-	rows := slices.Grow(k.shelf.due(id, k.due, due), len(out.Rows))
+	rows := slices.Grow(indexed.change(id, k.indexed), len(out.Rows))
 	for _, r := range out.Rows {
 		rows = append(rows, journal.Row{Entity: id, Key: r.Key, Value: r.Value})
 	}
@@ -209,18 +178,28 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 			err = k.append(log, rows)
 		}
 		if err != nil {
-			k.keeper = nil // it has changed in memory
+			if k.keeper = nil; open || !at.IsZero() { // it has changed in memory
+				k.again(lookAgain)
+			}
 			return out, k.unwritten(err)
 		}
-		k.due = due
+		k.noteRecent(log, out.Rows)
 	}
-	k.shelf.remind(due)
-	if (open || ahead) && !at.IsZero() {
+	k.shelf.remind(indexed.due)
+	if indexed.expires != k.indexed.expires {
+		k.shelf.remind(indexed.expires)
+	}
+	k.indexed = indexed
+	if !at.IsZero() && (open || ahead || !at.After(now)) {
 		k.again(at.Sub(now))
 	} else {
 		k.again(never)
 	}
-	k.leave(out)
+	k.reportStuck()
+	if out.Reload {
+		k.keeper = nil
+	}
+	k.hold(out)
 	return out, nil
 }
 
@@ -258,86 +237,82 @@ func (k *keeping) again(pause time.Duration) {
 
 const never time.Duration = math.MaxInt64
 
-// leave lets go what the entity sends and starts, once what it rests on is durable.
-func (k *keeping) leave(out sharding.Outcome) {
-	if len(out.Tells)+len(out.Start) == 0 {
-		return
-	}
-	k.mu.Lock()
-	k.starts += len(out.Start)
-	k.mu.Unlock()
-	system := k.cell.shard.rt.cfg.System
-	k.shelf.after(k.last, func(lost error) {
-		if lost != nil {
-			return // what was started is kept, if anything is, and begins anew
-		}
-		for _, t := range out.Tells {
-			if err := system.TellEntity(t.Type, t.ID, t.Payload); err != nil {
-				k.cell.logger().Warn("a message of an entity was not sent", "to", t.Type, "id", t.ID, "error", err)
-			}
-		}
-		for _, s := range out.Start {
-			go k.start(s)
-		}
-	})
-}
-
 // waits says that the entity is to hear the end of something. It stays in memory for that: made anew it would know of
-// no end, and start the same again.
+// no end, and start the same again. It also stays until its Tells have left, so that later ones do not overtake them.
 func (k *keeping) waits() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.starts > 0
+	return k.starts > 0 || len(k.held) > 0 || k.releasing
 }
 
 // woken does what the entity does by itself: it takes the ends of what it had started, and does what is due.
 func (k *keeping) woken(x *call) error {
+	away := k.keeper == nil
 	if err := k.load(x); err != nil {
 		return err
 	}
-	if at := int64(x.ask); at != 0 && at != k.due {
-		log, err := k.shelf.open(x)
-		if err == nil {
-			err = k.append(log, []journal.Row{{Key: dueKey(at, k.cell.id)}})
-		}
-		if err != nil {
-			return err
-		}
+	at := int64(x.ask)
+	if err := k.repairIndex(x, at); err != nil {
+		return err
 	}
-	k.mu.Lock()
-	ended := k.ended
-	k.ended = nil
-	k.starts -= len(ended)
-	k.mu.Unlock()
-	for _, e := range ended {
-		if _, err := k.handle(x, sharding.Incoming{Ended: e}); err != nil {
-			return err
-		}
-		if err := k.load(x); err != nil {
-			return err
-		}
+	onlyExpires := away && at != 0 && at == k.indexed.expires && k.indexed.due != atOnce
+	if err := k.takeEnded(x); err != nil {
+		return err
 	}
-	more, err := k.act(x)
+	if _, err := k.handle(x, sharding.Incoming{}); err != nil {
+		return err
+	}
+	more, err := k.act(x, k.overdue)
 	if more {
 		k.cell.shard.wake(k.cell.id, 0)
+	} else if err == nil && onlyExpires && k.indexed.expires == 0 && !k.waits() && !k.cell.shard.rt.cfg.Habits.Remember {
+		x.StopSelf() // nobody has asked for it
 	}
 	return err
 }
 
-// act has the entity do what is due. more says that there is still something after a batch of that.
-func (k *keeping) act(x *call) (more bool, err error) {
-	for range batch {
-		if _, err := k.handle(x, sharding.Incoming{}); err != nil {
-			return false, err
+// takeEnded hands the entity the ends of what it had started. Those that cannot be written stay, so that a store
+// that fails does not repeat effects.
+func (k *keeping) takeEnded(x *call) (err error) {
+	k.mu.Lock()
+	ended := k.ended
+	k.ended = nil
+	k.mu.Unlock()
+	taken := 0
+	for _, e := range ended {
+		if err = k.load(x); err == nil {
+			_, err = k.handle(x, sharding.Incoming{Ended: e})
 		}
+		if err != nil {
+			break
+		}
+		taken++
+	}
+	k.mu.Lock()
+	k.starts -= taken
+	if err != nil {
+		k.ended = append(ended[taken:], k.ended...)
+	}
+	k.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return k.load(x)
+}
+
+// act has the entity work while something is due. more says that there is still something after a batch of that.
+func (k *keeping) act(x *call, due func() bool) (more bool, err error) {
+	for n := 0; ; n++ {
 		if err := k.load(x); err != nil {
 			return false, err
 		}
-		if !k.overdue() {
-			return false, nil
+		if more = due(); !more || n == batch {
+			return more, nil
+		}
+		if _, err := k.handle(x, sharding.Incoming{}); err != nil {
+			return false, err
 		}
 	}
-	return true, nil
 }
 
 // overdue says that the entity wants to do something now.
@@ -345,6 +320,14 @@ func (k *keeping) overdue() bool {
 	now, _ := k.now()
 	at, _ := k.keeper.Due()
 	return !at.IsZero() && !at.After(now)
+}
+
+func (k *keeping) alarmDue() bool {
+	if e, ok := k.keeper.(keeper.Keeper); ok {
+		now, _ := k.now()
+		return e.AlarmDue(now)
+	}
+	return k.overdue()
 }
 
 // EncodeLater implements sharding.Behavior: no entity that keeps state answers later.

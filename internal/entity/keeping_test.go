@@ -464,14 +464,3 @@ func TestOneTimeAnEntity(t *testing.T) {
 		s.restart()
 	}
 }
-
-// An entity that can remember no more keys has not begun the message: whoever sent it may send it again.
-func TestTooManyKeysAreUnavailable(t *testing.T) {
-	s := newShop(t, nil)
-	const most = 10_000
-	for n := 1; n <= most; n++ {
-		s.want(s.ask("a", "plus", 1, uint64(n)), protocol.StatusOK, fmt.Sprint(n))
-	}
-	s.want(s.ask("a", "plus", 1, most+1), protocol.StatusUnavailable, "the entity remembers 10000 requests with a key")
-	s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, fmt.Sprint(most+1))
-}

@@ -55,6 +55,8 @@ type Config struct {
 	// System sends what such entities send.
 	System sharding.System
 	Habits Habits
+	// Version returns the active cluster version. Default: the newest.
+	Version func() uint8
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.
@@ -84,6 +86,7 @@ type Runtime struct {
 	fresh    fresh
 	quiet    quiet
 	effects  effects
+	stuck    stuck
 	warned   loglimit.Limiter // of what entities do by themselves and fail with
 	recalls  sync.Mutex       // held by the one who remembers entities
 	began    time.Time

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
@@ -20,6 +22,7 @@ type shelf struct {
 	shard *shard
 	store journal.Store
 	seal  seal
+	runID atomic.Uint64
 
 	opening sync.Mutex // one opens or closes it, the others wait
 
@@ -43,6 +46,14 @@ type held struct {
 }
 
 func (s *shard) place() journal.Place { return journal.Place{Type: s.rt.cfg.Type, Shard: s.id} }
+
+// run returns a random number that names this start of the shard.
+func (f *shelf) run() uint64 {
+	if f.runID.Load() == 0 {
+		f.runID.CompareAndSwap(0, rand.Uint64()|1)
+	}
+	return f.runID.Load()
+}
 
 // open gives the log. The first call may wait for a disk.
 func (f *shelf) open(ctx context.Context) (journal.Log, error) {
@@ -174,6 +185,7 @@ func (f *shelf) left(id string) journal.Position {
 
 // close gives the log back. What waits for it is lost to those who wait: they hear of no outcome.
 func (f *shelf) close() {
+	f.shard.rt.stuck.drop(f.shard)
 	f.mu.Lock()
 	f.closed = true
 	log, waiting := f.log, f.held

@@ -101,6 +101,14 @@ type Log interface {
 	Close()
 }
 
+// Lagging is a Log that applies records to its rows some time after they are durable. Its Rows waits for that.
+type Lagging interface {
+	// Applied is the position up to which the rows have all records.
+	Applied() Position
+	// AppliedRows is Rows, but waits only for the records up to after.
+	AppliedRows(ctx context.Context, after Position, entity string, from []byte, most int) ([]Row, error)
+}
+
 // IsAside says that a row with the key lies aside.
 func IsAside(key []byte) bool { return len(key) > 0 && key[0] == sharding.Aside }
 

@@ -169,7 +169,29 @@ func (l *shardLog) Durable() journal.Position { return journal.Position(l.durabl
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	[]journal.Row, error,
 ) {
-	if err := l.readable(ctx, after); err != nil {
+	return l.AppliedRows(ctx, max(after, l.Durable()), entity, from, most)
+}
+
+var _ journal.Lagging = (*shardLog)(nil)
+
+// Applied implements journal.Lagging.
+func (l *shardLog) Applied() journal.Position {
+	l.store.mu.Lock()
+	defer l.store.mu.Unlock()
+	return l.shown + l.shift
+}
+
+// AppliedRows implements journal.Lagging.
+func (l *shardLog) AppliedRows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
+	[]journal.Row, error,
+) {
+	l.store.mu.Lock()
+	if after > 0 {
+		after -= l.shift
+	}
+	err := l.await(ctx, after)
+	l.store.mu.Unlock()
+	if err != nil {
 		return nil, err
 	}
 	rows, err := l.rows.Rows(ctx, 0, entity, from, most)

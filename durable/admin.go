@@ -1,0 +1,98 @@
+package durable
+
+import (
+	"fmt"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/jsonvalue"
+)
+
+// administer carries out an operator's request, and replies with a report.
+func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
+	r, err := jsonvalue.Decode[keeper.Request](in.Payload[1:])
+	switch {
+	case err != nil:
+		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
+	case r.Op == keeper.Inspect, r.Op == keeper.Stuck:
+	case r.Op == keeper.Delete:
+		e.purge(out)
+	case e.damage != nil:
+		err = e.damage.err
+	case r.Op == keeper.Retry:
+		err = e.retry(r.Work)
+	case r.Op == keeper.Skip:
+		err = e.skip(in, r, out)
+	default:
+		err = fmt.Errorf("%w: this release does not know the operation %q", sharding.ErrBadMessage, r.Op)
+	}
+	if out.Err = err; err == nil {
+		out.Reply, out.Err = sharding.Codecs[None, keeper.Report]{}.EncodeReply(sharding.FormatJSON, e.report(r.Op))
+	}
+}
+
+// purge deletes the entity, and the rows that cannot be read.
+func (e *entity[S]) purge(out *output) {
+	e.delete(out)
+	if e.damage != nil {
+		for _, key := range e.damage.keys {
+			out.write(gone(key))
+		}
+		e.damage = nil
+	}
+	for number := range e.outbox.open { // unordered: finds the maximum
+		e.meta.Next = max(e.meta.Next, number) // the meta row may have been damaged
+		e.meta.Deleted = e.meta.Next
+	}
+}
+
+// retry ends the backoff of the work with a number, or of all work if that is 0.
+func (e *entity[S]) retry(number uint64) error {
+	found := number == 0
+	for _, a := range e.alarms { // unordered: each is changed alone
+		if number == 0 || a.Number == number {
+			a.next, found = 0, true
+		}
+	}
+	for _, s := range e.outbox.open { // unordered: the queues have an order of their own
+		if number == 0 || s.number == number {
+			e.outbox.wake(s)
+			found = true
+		}
+	}
+	if !found {
+		return noWork(number)
+	}
+	return nil
+}
+
+// skip gives up one piece of work. An alarm or an answer is discarded. A Send or an effect is answered with a refusal.
+//
+// Only the receiver knows whether it has applied a Send, so the skip travels there in place of the Send, unless the
+// operator forces it or the Send uses no batch.
+func (e *entity[S]) skip(in *sharding.Incoming, r keeper.Request, out *output) error {
+	for name, a := range e.alarms { // unordered: numbers are unique
+		if a.Number == r.Work {
+			e.setAlarm(name, nil, out)
+			return nil
+		}
+	}
+	switch s := e.outbox.open[r.Work]; {
+	case s == nil:
+		return noWork(r.Work)
+	case s.Answer != nil:
+		e.discard(s, out)
+	case s.Epoch != 0 && !r.Force:
+		s.Skip = true
+		e.outbox.wake(s)
+		out.write(s.row())
+	default:
+		e.answered(in, s, answer{Refused: skipped()}, out)
+	}
+	return nil
+}
+
+func noWork(number uint64) error {
+	return &sharding.EntityError{Code: keeper.CodeNoWork,
+		Text: fmt.Sprintf("the entity has no work with the number %d: it may have finished", number)}
+}

@@ -1,0 +1,202 @@
+package durable
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// A request with a key leaves an idempotency record, in the same journal record as its changes. Records stay on disk
+// and are read on demand; a filter in memory saves the read for most new keys.
+//
+// Expired records are removed by a scan, one page per timer, for which the entity is loaded if necessary. Scans are at
+// least half of RetryFor apart, so each record is scanned only a few times.
+
+// record is the final reply to a request.
+type record struct {
+	Sum     uint64 `cbor:"0,keyasint"` // of the payload: one key names one message
+	Until   int64  `cbor:"1,keyasint"` // ns since 1970
+	Reply   []byte `cbor:"2,keyasint,omitempty"`
+	Refused *Error `cbor:"3,keyasint,omitempty"`
+	Text    string `cbor:"4,keyasint,omitempty"` // of an error that was returned with Keep
+	// Canonical is the fingerprint of the payload, if that differs from Sum.
+	Canonical uint64 `cbor:"5,keyasint,omitempty"`
+}
+
+// records is what an entity knows in memory about its idempotency records.
+type records struct {
+	exist  bool
+	filter filter
+	scan   *scan // nil: none is under way
+}
+
+func (r *records) add(key []byte) {
+	r.exist = true
+	r.filter.add(key)
+}
+
+func recordKey(client sharding.Incarnation, seq uint64) []byte {
+	key := append(make([]byte, 0, 1+len(client)+8), rowRecord)
+	return binary.BigEndian.AppendUint64(append(key, client[:]...), seq)
+}
+
+// request runs the command of an ask or a tell, unless its key has a record.
+func (e *entity[S]) request(in *sharding.Incoming, out *output) {
+	client, seq := in.Context.Command()
+	if client.IsZero() && seq == 0 {
+		e.run(in, call{payload: in.Payload}, out).replyTo(out)
+		return
+	}
+	key := recordKey(client, seq)
+	switch first, err := e.findRecord(key); {
+	case err != nil:
+		out.Err, out.Unbegun = err, true
+		return
+	case first != nil:
+		out.Reply, out.Err = first.repeat(in.Payload)
+		return
+	}
+	r := e.run(in, call{payload: in.Payload, key: keyText(client, seq)}, out)
+	r.replyTo(out)
+	rec := record{Reply: r.reply, Refused: r.refusal()}
+	switch {
+	case rec.Refused != nil:
+	case !r.committed:
+		return // a retry runs it again
+	case r.err != nil:
+		rec.Text = errorText(r.err)
+	}
+	rec.Sum, rec.Until = xxhash.Sum64(in.Payload), after(e.meta.Now, e.kind.retryFor)
+	if canonical := fingerprint(in.Payload); canonical != rec.Sum {
+		rec.Canonical = canonical
+	}
+	out.write(rowOf(key, &rec))
+	e.meta.Keyed = e.meta.Now
+	if !e.records.exist {
+		e.meta.Expire = scanTime(rec.Until)
+	} else if s := e.records.scan; s != nil {
+		s.earliest = min(s.earliest, rec.Until)
+	}
+	e.records.add(key)
+}
+
+func (r result) replyTo(out *output) {
+	if out.Reply = r.reply; r.err != nil {
+		out.Reply, out.Err = nil, onTheWay(r.err)
+		_, out.Unbegun = errors.AsType[*backpressure](r.err)
+	}
+}
+
+// findRecord returns the record under a key, or nil if there is none or it has expired.
+func (e *entity[S]) findRecord(key []byte) (rec *record, err error) {
+	var value []byte
+	if e.records.filter.mayHave(key) {
+		value, err = e.host.Row(key)
+	}
+	if value != nil {
+		rec = &record{}
+		if err = rowDecoding.Unmarshal(value, rec); err == nil && rec.Until <= e.cutoff() {
+			rec = nil
+		}
+	}
+	return rec, err
+}
+
+// cutoff is the time up to which records have expired. Before cluster version 4 they also deduplicate Sends, whose
+// sender may be down for longer than RetryFor. So time passes for them only while requests with keys arrive.
+func (e *entity[S]) cutoff() int64 {
+	if e.usesBatches() {
+		return e.meta.Now
+	}
+	return e.meta.Keyed
+}
+
+// repeat replies to a retry.
+func (r *record) repeat(payload []byte) ([]byte, error) {
+	same := r.Sum == xxhash.Sum64(payload)
+	if !same {
+		canonical := fingerprint(payload)
+		same = canonical == r.Sum || canonical == r.Canonical
+	}
+	switch {
+	case !same:
+		return nil, fmt.Errorf("%w: the command id (Idempotency-Key) was given to another message of this entity "+
+			"before: take a new one", sharding.ErrBadMessage)
+	case r.Refused != nil:
+		return nil, onTheWay(r.Refused)
+	case r.Text != "":
+		return nil, errors.New(r.Text)
+	}
+	return r.Reply, nil
+}
+
+// after adds a duration to a time, without overflow.
+func after(t int64, d time.Duration) int64 { return t + min(int64(d), math.MaxInt64-max(t, 0)) }
+
+// scanTime rounds a time up to a second, so that one timer serves many entities.
+func scanTime(t int64) int64 {
+	return after(t, time.Second-1) / int64(time.Second) * int64(time.Second)
+}
+
+// scan is one pass over the records.
+type scan struct {
+	from     []byte
+	rows     int   // to read next; it adapts to the size of the replies
+	earliest int64 // expiry of the records that stay
+}
+
+const maxScanRows = 1024
+
+// Expires implements keeper.Keeper.
+func (e *entity[S]) Expires() int64 { return e.meta.Expire }
+
+// expire removes the expired records of one page, if it is time.
+func (e *entity[S]) expire(out *output) {
+	if e.meta.Expire == 0 || e.meta.Expire > e.meta.Now {
+		return
+	}
+	if e.records.scan == nil {
+		e.records.scan = &scan{from: []byte{rowRecord}, rows: firstRows, earliest: math.MaxInt64}
+	}
+	s := e.records.scan
+	rows, err := e.host.Rows(s.from, s.rows)
+	more, size := len(rows) == s.rows, 0
+	for _, r := range rows {
+		if r.Key[0] != rowRecord {
+			more = false
+			break
+		}
+		var rec struct {
+			Until int64 `cbor:"1,keyasint"`
+		}
+		if rowDecoding.Unmarshal(r.Value, &rec) == nil && rec.Until > e.cutoff() {
+			s.earliest = min(s.earliest, rec.Until)
+		} else {
+			out.write(gone(r.Key))
+		}
+		s.from, size = append(slices.Clip(r.Key), 0), size+len(r.Value)
+	}
+	switch {
+	case err != nil:
+		e.meta.Expire = after(e.meta.Now, maxBackoff)
+	case more:
+		s.rows = min(max(s.rows*batchBytes/max(size, 1), 1), 2*s.rows, maxScanRows)
+		e.meta.Expire = after(e.meta.Now, time.Millisecond) // messages go in between
+	case s.earliest == math.MaxInt64:
+		e.records, e.meta.Expire, e.meta.Keyed = records{}, 0, 0
+	default:
+		pause := e.kind.retryFor / 2
+		if s.earliest <= e.meta.Now { // they wait for cluster version 4
+			pause = max(pause, time.Hour)
+		}
+		e.records.scan, e.meta.Expire = nil, scanTime(max(s.earliest, after(e.meta.Now, pause)))
+	}
+	out.write(e.meta.row()) // it may be the only change
+}

@@ -1,0 +1,213 @@
+package durable
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// damage lists rows other than the state that cannot be decoded. The entity does nothing until they are deleted.
+type damage struct {
+	keys [][]byte
+	err  error // of the first
+}
+
+// firstRows is the size of the first read. It covers most entities, and few of the rows can be large replies.
+const firstRows = 8
+
+// Load implements keeper.Keeper. It seeks past the idempotency records, which sort between the alarms and the rest.
+func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
+	*e = entity[S]{kind: e.kind, host: host, state: new(S)}
+	for from, limit := []byte(nil), firstRows; ; {
+		rows, err := host.Rows(from, limit)
+		if err != nil {
+			return err
+		}
+		for _, r := range rows {
+			e.loadRow(r)
+		}
+		if limit == 0 || len(rows) < limit {
+			break
+		}
+		last := rows[len(rows)-1].Key
+		switch from = append(slices.Clip(last), 0); {
+		case last[0] == rowRecord:
+			e.records.filter.disable()
+			from, limit = []byte{rowRecord + 1}, 0
+		case last[0] > rowRecord:
+			limit = 0
+		}
+	}
+	if e.records.exist && e.meta.Keyed == 0 {
+		e.meta.Keyed = e.meta.Now
+	}
+	e.name(ctx)
+	return e.loadEvents()
+}
+
+// name derives the entity's identity as a sender. It includes the time of the first record, which distinguishes the
+// entity from one with the same id in another cluster, or from before its state was lost.
+func (e *entity[S]) name(ctx sharding.Context) {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%d", ctx.Type(), ctx.ID(), e.meta.Born))
+	e.self = sharding.Incarnation(sum[:16])
+}
+
+func (e *entity[S]) loadRow(r sharding.Row) {
+	if bytes.Equal(r.Key, []byte{rowState}) {
+		e.stateErr = e.protect(func() error {
+			state, kept, err := e.kind.decode(r.Value)
+			if err == nil {
+				e.state, e.kept = state, kept
+			}
+			return err
+		})
+		return
+	}
+	err := e.decodeRow(r)
+	if err == nil {
+		return
+	}
+	if e.damage == nil {
+		e.damage = &damage{err: fmt.Errorf("the row %q cannot be read: %w", r.Key, err)}
+	}
+	e.damage.keys = append(e.damage.keys, r.Key)
+}
+
+var errNewerRow = errors.New("a newer program has written it: run that one")
+
+func (e *entity[S]) decodeRow(r sharding.Row) error {
+	if len(r.Key) == 0 {
+		return errors.New("it has no key")
+	}
+	switch r.Key[0] {
+	case rowMeta:
+		return rowDecoding.Unmarshal(r.Value, &e.meta)
+	case rowRecord:
+		e.records.add(r.Key)
+		return nil
+	case rowFormat:
+		if e.batches = bytes.Equal(r.Value, []byte{batchFormat}); e.batches {
+			return nil
+		}
+	case rowAlarm:
+		a := &alarm{}
+		if err := rowDecoding.Unmarshal(r.Value, a); err != nil {
+			return err
+		}
+		a.When, a.next = unwrapped(a.When), a.Retry.resume(e.host.Run())
+		e.putAlarm(string(r.Key[1:]), a)
+		return nil
+	case rowOpen:
+		number, err := numberIn(r.Key)
+		if err != nil {
+			return err
+		}
+		s := &sending{number: number}
+		if err := rowDecoding.Unmarshal(r.Value, s); err != nil {
+			return err
+		}
+		s.next = s.Retry.resume(e.host.Run())
+		e.outbox.add(s)
+		return nil
+	}
+	return errNewerRow
+}
+
+// loadEvents applies the events that are newer than the stored state.
+func (e *entity[S]) loadEvents() error {
+	want := e.meta.Event - e.meta.Stated
+	if want == 0 || e.Unreadable() != nil {
+		return nil
+	}
+	rows, err := e.eventRows(e.meta.Stated+1, int(want))
+	if err != nil {
+		return err
+	}
+	if uint64(len(rows)) != want {
+		e.stateErr = fmt.Errorf("it has %d events since its state was written, and %d are there", want, len(rows))
+		return nil
+	}
+	for _, r := range rows {
+		number, h, err := eventIn(r)
+		if err == nil {
+			err = e.protect(func() error { return e.kind.replay(e.state, h) })
+		}
+		if err != nil {
+			e.stateErr = fmt.Errorf("event %d: %w", number, err)
+			return nil
+		}
+		e.events = append(e.events, h)
+		e.eventSize += len(r.Value)
+	}
+	return nil
+}
+
+// eventRows reads events from a number on, without the rows of senders that follow them.
+func (e *entity[S]) eventRows(from uint64, limit int) ([]sharding.Row, error) {
+	rows, err := e.host.Rows(keyOf(rowEvent, from), limit)
+	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err
+}
+
+// Unreadable implements keeper.Keeper.
+func (e *entity[S]) Unreadable() error {
+	if e.damage != nil {
+		return e.damage.err
+	}
+	return e.stateErr
+}
+
+// unreadable is the error for a command. It does not wrap the cause, which is neither a refusal nor a bad message.
+func unreadable(ctx sharding.Context, cause error) error {
+	return fmt.Errorf("the state of %s/%s is there, and cannot be read: %s", ctx.Type(), ctx.ID(), errorText(cause))
+}
+
+// Restore implements sharding.Keeper, for runtimes outside of Drover and for programs that wrap a Keeper.
+func (e *entity[S]) Restore(ctx sharding.Context, rows []sharding.Row, aside sharding.ReadAside) error {
+	h := &restored{aside: aside, run: rand.Uint64()}
+	for _, r := range rows {
+		h.table.Write(r)
+	}
+	if err := e.Load(ctx, h); err != nil {
+		return err
+	}
+	return e.Unreadable()
+}
+
+// restored is the host of an entity that Restore has made. It keeps a copy of the rows that are not aside.
+type restored struct {
+	table keeper.Table
+	aside sharding.ReadAside
+	run   uint64
+}
+
+func (h *restored) written(rows []sharding.Row) {
+	for _, r := range rows {
+		if !keeper.IsAside(r.Key) {
+			h.table.Write(r)
+		}
+	}
+}
+
+func (h *restored) Rows(from []byte, limit int) ([]sharding.Row, error) {
+	if keeper.IsAside(from) {
+		return h.aside(from, limit)
+	}
+	return h.table.Rows(from, limit)
+}
+
+func (h *restored) Row(key []byte) ([]byte, error) {
+	rows, err := h.Rows(key, 1)
+	return keeper.ValueOf(key, rows), err
+}
+
+func (h *restored) Batches() bool { return false }
+func (h *restored) Run() uint64   { return h.run }
+
+// Panicked leaves the panic to the runtime.
+func (h *restored) Panicked(value any, _ []byte) { panic(value) }

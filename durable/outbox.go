@@ -1,0 +1,221 @@
+package durable
+
+import (
+	"container/heap"
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// sending is a Send or an effect, from the commit of its turn until its answer has been handled.
+type sending struct {
+	Type    sharding.TypeName `cbor:"0,keyasint,omitempty"`
+	ID      string            `cbor:"1,keyasint,omitempty"`
+	Effect  string            `cbor:"2,keyasint,omitempty"`
+	Payload []byte            `cbor:"3,keyasint"`
+	Then    string            `cbor:"4,keyasint,omitempty"`
+	// Releases before cluster version 4 ignore the following fields.
+	Epoch  sharding.Epoch `cbor:"5,keyasint,omitempty"` // see position; 0: the Send is delivered without a batch
+	At     int64          `cbor:"6,keyasint,omitempty"`
+	Salt   uint64         `cbor:"7,keyasint,omitempty"` // see keyOfWork
+	Skip   bool           `cbor:"8,keyasint,omitempty"` // an operator wants the receiver to refuse it
+	Answer *answer        `cbor:"9,keyasint,omitempty"` // received, but not handled yet
+	Retry  *retry         `cbor:"10,keyasint,omitempty"`
+
+	number  uint64
+	next    int64 // time of the next attempt; 0: now
+	index   int   // in its queue's heap, plus one; 0: it is not there
+	running bool  // an attempt is in flight; of a batch, only the first Send is marked
+}
+
+func (s *sending) row() sharding.Row { return rowOf(keyOf(rowOpen, s.number), s) }
+
+// size estimates the memory that it takes.
+func (s *sending) size() int { return 256 + len(s.ID) + len(s.Payload) }
+
+// Limits of an outbox.
+const (
+	// maxInFlight bounds the receivers to which an entity has a batch in flight, and its running effects.
+	maxInFlight = 1024
+	// maxOutbox is the size above which requests may add no more Sends and effects. Sends, alarms and answers are
+	// exempt, so that two entities never wait for each other.
+	maxOutbox = 64 << 20
+)
+
+// backpressure is the error for a request that would add to a full outbox.
+type backpressure struct{ open int }
+
+func (b *backpressure) Error() string {
+	return fmt.Sprintf("%v: the entity has %d unfinished Sends and effects, and accepts no more above %d MiB: retry "+
+		"later; drover entity inspect shows what they wait for", sharding.ErrUnavailable, b.open, maxOutbox>>20)
+}
+
+func (*backpressure) Unwrap() error { return sharding.ErrUnavailable }
+
+// outbox indexes an entity's unfinished Sends and effects, so that no step scans them. The zero value is empty.
+//
+// The unanswered Sends to one receiver form a lane, in order. Only the first of a lane is in the queue of Sends.
+type outbox struct {
+	open                    map[uint64]*sending
+	lanes                   map[receiver][]*sending
+	sends, effects, answers queue
+	bytes, stuck            int
+}
+
+type receiver struct {
+	t  sharding.TypeName
+	id string
+}
+
+func (s *sending) receiver() receiver { return receiver{s.Type, s.ID} }
+
+func (o *outbox) queueOf(s *sending) *queue {
+	switch {
+	case s.Answer != nil:
+		return &o.answers
+	case s.Effect != "":
+		return &o.effects
+	}
+	return &o.sends
+}
+
+// add takes in new work. Sends must be added in the order of their numbers.
+func (o *outbox) add(s *sending) {
+	if o.open == nil {
+		o.open, o.lanes = map[uint64]*sending{}, map[receiver][]*sending{}
+	}
+	o.open[s.number] = s
+	o.bytes += s.size()
+	if s.Retry.stuck() {
+		o.stuck++
+	}
+	q := o.queueOf(s)
+	if q == &o.sends {
+		lane := append(o.lanes[s.receiver()], s)
+		if o.lanes[s.receiver()] = lane; len(lane) > 1 {
+			return
+		}
+	}
+	heap.Push(q, s)
+}
+
+// remove is the reverse of add. If s is the first of a lane, the next Send becomes ready.
+func (o *outbox) remove(s *sending) {
+	q := o.queueOf(s)
+	q.detach(s)
+	delete(o.open, s.number)
+	o.bytes -= s.size()
+	if s.Retry.stuck() {
+		o.stuck--
+	}
+	if q == &o.sends {
+		o.leaveLane(s)
+	}
+	if len(o.open) == 0 {
+		*o = outbox{} // maps do not shrink
+	}
+}
+
+func (o *outbox) leaveLane(s *sending) {
+	switch lane := o.lanes[s.receiver()]; {
+	case len(lane) == 1:
+		delete(o.lanes, s.receiver())
+	case lane[0] == s:
+		lane[0] = nil
+		o.lanes[s.receiver()] = lane[1:]
+		heap.Push(&o.sends, lane[1])
+	default:
+		o.lanes[s.receiver()] = slices.DeleteFunc(lane, func(other *sending) bool { return other == s })
+	}
+}
+
+// park schedules the next attempt of work that has failed.
+func (o *outbox) park(s *sending, r *retry) {
+	if r.stuck() && !s.Retry.stuck() {
+		o.stuck++
+	}
+	q := o.queueOf(s)
+	q.detach(s)
+	s.Retry, s.next = r, r.resume(r.Run)
+	heap.Push(q, s)
+}
+
+// wake ends the backoff of parked work.
+func (o *outbox) wake(s *sending) {
+	if s.next = 0; s.index > 0 {
+		heap.Fix(o.queueOf(s), s.index-1)
+	}
+}
+
+// queue is a heap of the work that waits for an attempt, by time and then by number.
+type queue struct {
+	heap    []*sending
+	running int
+}
+
+// first returns the work that is next, or nil if there is none or too much is in flight.
+func (q *queue) first() *sending {
+	if len(q.heap) == 0 || q.running >= maxInFlight {
+		return nil
+	}
+	return q.heap[0]
+}
+
+// ready returns the work that can be attempted now, or nil.
+func (q *queue) ready(now int64) *sending {
+	if s := q.first(); s != nil && reached(s.next, now) {
+		return s
+	}
+	return nil
+}
+
+func (q *queue) begin(s *sending) {
+	q.detach(s)
+	s.running = true
+	q.running++
+}
+
+// detach takes work out of the heap, or ends its attempt.
+func (q *queue) detach(s *sending) {
+	if s.index > 0 {
+		heap.Remove(q, s.index-1)
+	}
+	if s.running {
+		s.running = false
+		q.running--
+	}
+}
+
+func (q *queue) wakeAll() {
+	for _, s := range q.heap {
+		s.next = 0
+	}
+	heap.Init(q)
+}
+
+// Len implements heap.Interface, as do the following methods.
+func (q *queue) Len() int { return len(q.heap) }
+
+func (q *queue) Less(i, j int) bool {
+	a, b := q.heap[i], q.heap[j]
+	return a.next < b.next || a.next == b.next && a.number < b.number
+}
+
+func (q *queue) Swap(i, j int) {
+	q.heap[i], q.heap[j] = q.heap[j], q.heap[i]
+	q.heap[i].index, q.heap[j].index = i+1, j+1
+}
+
+func (q *queue) Push(x any) {
+	s := x.(*sending)
+	q.heap = append(q.heap, s)
+	s.index = len(q.heap)
+}
+
+func (q *queue) Pop() any {
+	last := len(q.heap) - 1
+	s := q.heap[last]
+	q.heap[last], q.heap, s.index = nil, q.heap[:last], 0
+	return s
+}

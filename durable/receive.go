@@ -1,0 +1,98 @@
+package durable
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// This file is the receiver's side of the protocol in batch.go.
+
+// sender is the row that a receiver has for each entity that has sent to it.
+type sender struct {
+	Applied position `cbor:"0,keyasint"`           // the highest
+	Answers []answer `cbor:"1,keyasint,omitempty"` // not acknowledged yet, except those with nothing to say
+}
+
+// repeat returns the answer to a Send that is not above Applied.
+func (s *sender) repeat(dup envelope) answer {
+	if i := slices.IndexFunc(s.Answers, func(a answer) bool { return a.Position == dup.Position }); i >= 0 {
+		return s.Answers[i]
+	}
+	return answer{Position: dup.Position, Lost: dup.Wanted}
+}
+
+// receive applies the new Sends of a batch, and replies with a receipt. No error of it wraps sharding.ErrBadMessage,
+// which tells the sender that the receiver reads no batches.
+func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
+	var b batch
+	if err := unframe(in.Payload, &b); err != nil {
+		out.Err = fmt.Errorf("a batch of Sends cannot be read: %w", err)
+		return
+	}
+	key := append([]byte(keeper.SenderPrefix), b.From[:]...)
+	var from sender
+	value, err := e.host.Row(key)
+	if value != nil {
+		err = rowDecoding.Unmarshal(value, &from)
+	}
+	if err != nil {
+		out.Err, out.Unbegun = err, true
+		return
+	}
+	var r receipt
+	before, size := from.Applied, 0
+	for _, s := range b.Sends {
+		var a answer
+		if s.Position.compare(from.Applied) <= 0 {
+			a = from.repeat(s)
+		} else if a, err = e.apply(in, b.From, s, out); err != nil {
+			r.Failure = errorText(err)
+			break
+		} else if from.Applied = s.Position; a.Reply != nil || a.Refused != nil {
+			from.Answers = append(from.Answers, a)
+		}
+		if size += a.size(); size <= batchBytes || len(r.Answers) == 0 {
+			r.Answers = append(r.Answers, a)
+		}
+		if size > batchBytes || out.full() {
+			break // the sender repeats the rest
+		}
+	}
+	if from.Applied != before {
+		first := b.Sends[0].Position
+		from.Answers = slices.DeleteFunc(from.Answers, func(a answer) bool { return a.Position.compare(first) < 0 })
+		e.markBatches(out)
+		out.write(rowOf(key, &from))
+	}
+	out.Reply = framed(r)
+}
+
+// apply runs the command of a Send. An error means that nothing has changed and the sender must retry. That includes a
+// command or a message that this release of the program does not know.
+func (e *entity[S]) apply(in *sharding.Incoming, from sharding.Incarnation, s envelope, out *output) (answer, error) {
+	a := answer{Position: s.Position}
+	if s.Skip {
+		a.Refused = skipped()
+		return a, nil
+	}
+	key := keyOfWork(from, s.Salt, s.Position.Number)
+	r := e.run(in, call{payload: s.Payload, key: key, cause: bySender, queued: true, wantsReply: s.Wanted}, out)
+	switch a.Refused = r.refusal(); {
+	case a.Refused != nil:
+	case r.forbidden:
+		a.Refused = newRefusal(codeBadMessage, r.err.Error())
+	case !r.committed:
+		return a, r.err
+	case r.err != nil: // Keep has committed the changes, so the Send must not run again
+		a.Refused = newRefusal(codeFailed, r.err.Error())
+	case s.Wanted:
+		a.Reply = r.reply
+	}
+	if a.Refused != nil {
+		a.Refused.Text = shorten(a.Refused.Text, batchBytes)
+	}
+	return a, nil
+}

@@ -1,0 +1,154 @@
+package durable
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Limits of a report, which has to fit into a reply.
+const (
+	reportState   = 2 << 20
+	reportText    = 64 << 10
+	reportMessage = 200
+	reportWork    = 1 << 20 // bytes of all work
+)
+
+// item is work that a report may list. Describing it is expensive, so that is left until the list is cut.
+type item struct {
+	number   uint64
+	retry    *retry
+	describe func() keeper.Work
+}
+
+func (e *entity[S]) report(op keeper.Op) keeper.Report {
+	r := keeper.Report{Kind: e.kind.name, Exists: !e.isNew(), Stuck: e.Stuck(), Work: []keeper.Work{}}
+	if err := e.Unreadable(); err != nil {
+		r.Exists, r.Unreadable = true, errorText(err)
+	}
+	if r.Exists && op != keeper.Stuck {
+		e.reportState(&r)
+	}
+	items := e.items()
+	r.Open = len(items)
+	var last int64
+	for _, it := range items {
+		if it.retry != nil && it.retry.Last >= last {
+			last, r.LastError = it.retry.Last, it.retry.Error
+		}
+	}
+	if op == keeper.Stuck {
+		items = slices.DeleteFunc(items, func(it item) bool { return !it.retry.stuck() })
+	}
+	size := 0
+	for _, it := range items[:min(len(items), keeper.MaxWork)] {
+		w := it.describe()
+		if w.Number = it.number; it.retry != nil {
+			w.Tries, w.Since, w.Error = it.retry.Tries, timeOf(it.retry.Since), it.retry.Error
+		}
+		if size += len(w.To) + len(w.Message) + len(w.Error); size > reportWork {
+			break
+		}
+		r.Work = append(r.Work, w)
+	}
+	return r
+}
+
+// items lists all work: parked work first, then by number.
+func (e *entity[S]) items() []item {
+	items := make([]item, 0, len(e.alarms)+len(e.outbox.open))
+	for name, a := range e.alarms { // unordered: sorted below
+		items = append(items, item{a.Number, a.Retry, func() keeper.Work { return a.describe(name) }})
+	}
+	for _, s := range e.outbox.open { // unordered: sorted below
+		items = append(items, item{s.number, s.Retry, s.describe})
+	}
+	rank := func(it item) int {
+		if it.retry != nil {
+			return 0
+		}
+		return 1
+	}
+	slices.SortFunc(items, func(a, b item) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.number, b.number)) })
+	return items
+}
+
+func (e *entity[S]) reportState(r *keeper.Report) {
+	var stored []byte
+	if e.Unreadable() == nil {
+		_ = e.protect(func() (err error) { // without JSON, the report has the text
+			if stored, err = e.kind.encode(e.state); err != nil {
+				return err
+			}
+			b, err := sharding.Codecs[None, *S]{}.EncodeReply(sharding.FormatJSON, e.state)
+			if err == nil && len(b) <= reportState {
+				r.State = b[1:]
+			}
+			return err
+		})
+	} else if rows, err := e.host.Rows([]byte{rowState}, 1); err == nil {
+		_, stored, _ = openVersioned(keeper.ValueOf([]byte{rowState}, rows))
+	}
+	if r.StateBytes = len(stored); r.State == nil && len(stored) > 0 {
+		r.StateText = diagnose(stored, reportText)
+	}
+}
+
+func (a *alarm) describe(name string) keeper.Work {
+	_, message, _ := openCommand(a.Payload)
+	w := keeper.Work{Kind: "alarm", Name: name, Message: preview(message), Status: "waiting", Due: timeOf(a.When)}
+	if a.Retry != nil {
+		w.Status, w.Due = "parked", timeOf(a.next)
+	}
+	return w
+}
+
+func (s *sending) describe() keeper.Work {
+	name, message, _ := openCommand(s.Payload)
+	w := keeper.Work{Kind: "effect", Name: name, Message: preview(message), Status: "waiting", Due: timeOf(s.next)}
+	if s.Effect == "" {
+		w.Kind, w.To = "send", strings.ToValidUTF8(string(s.Type)+"/"+s.ID, "\uFFFD")
+	}
+	if s.Answer != nil {
+		w.Kind, w.Name, w.Message = "answer", s.Then, diagnose(s.Answer.result(), reportMessage)
+	}
+	switch {
+	case s.Skip && s.Answer == nil:
+		w.Status = "skipping"
+	case s.running:
+		w.Status, w.Due = "running", time.Time{}
+	case s.Retry != nil:
+		w.Status = "parked"
+	}
+	return w
+}
+
+func preview(payload []byte) string {
+	if len(payload) == 0 {
+		return ""
+	}
+	return diagnose(payload[1:], reportMessage)
+}
+
+// diagnose shows the beginning of a CBOR value.
+func diagnose(b []byte, limit int) string {
+	text, err := cbor.Diagnose(b)
+	if err != nil {
+		text += " (" + err.Error() + ")"
+	}
+	return shorten(text, limit)
+}
+
+// timeOf returns the zero time for 0.
+func timeOf(ns int64) time.Time {
+	if ns == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, ns).UTC()
+}

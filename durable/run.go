@@ -1,0 +1,157 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// call is a command to run.
+type call struct {
+	payload []byte
+	key     string // Turn.Key
+	cause   cause
+	// queued is set for a Send, an alarm or an answer, which has been acknowledged and is retried if it fails.
+	queued bool
+	// wantsReply is set for a Send whose reply must fit into a receipt.
+	wantsReply bool
+}
+
+// result is how a command ended.
+type result struct {
+	reply     []byte
+	err       error
+	committed bool // its changes are in the output; with an error, the handler has used Keep
+	rejected  bool // the handler succeeded, but Drover could not accept its changes
+	forbidden bool // its cause may not run it
+}
+
+// refusal returns the error if it is a final reply, and nil if the command succeeded or may be retried.
+func (r result) refusal() *Error {
+	if r.err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*sharding.EntityError](onTheWay(r.err)); ok && e.Code != "" {
+		return newRefusal(e.Code, e.Text)
+	}
+	return nil
+}
+
+// newRefusal returns an Error that can be stored and decoded.
+func newRefusal(code, text string) *Error {
+	return &Error{Code: strings.ToValidUTF8(code, "\uFFFD"), Text: strings.ToValidUTF8(text, "\uFFFD")}
+}
+
+// run runs one command. It either adds all of the command's changes to the output, or leaves the entity as it was.
+func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
+	name, message, err := openCommand(c.payload)
+	if err != nil {
+		return result{err: err}
+	}
+	h, err := e.handlerOf(in.Context, name, c)
+	if err != nil {
+		return result{err: err}
+	}
+	if err := e.kind.allows(name, c.cause); err != nil {
+		return result{err: err, forbidden: true}
+	}
+	w := &work{
+		entity: in.Context,
+		system: in.System,
+		now:    time.Unix(0, e.meta.Now).UTC(),
+		isNew:  e.isNew(),
+		key:    c.key,
+		kind:   e.kind,
+		past:   e.past,
+	}
+	w.emit = func(h happened) error {
+		w.events = append(w.events, h)
+		return e.kind.replay(e.state, h)
+	}
+	panicked := e.protect(func() error {
+		r.reply, r.err = h.do(e.state, &Turn{Context: in.Context, on: w}, message)
+		if _, keeps := errors.AsType[*kept](r.err); r.err != nil && !keeps {
+			e.undo(h, w, out)
+			return nil
+		}
+		if err := e.commit(h, name, c, len(r.reply), w, out); err != nil {
+			r = result{err: err, rejected: true}
+			e.rollBack(out)
+			return nil
+		}
+		r.committed = true
+		return nil
+	})
+	if panicked != nil {
+		e.rollBack(out)
+		return result{err: panicked}
+	}
+	return r
+}
+
+// handlerOf finds the handler of a command, if the entity can run it.
+func (e *entity[S]) handlerOf(ctx sharding.Context, name string, c call) (handler[S], error) {
+	h, known := e.kind.commands[name]
+	if test, ok := e.host.(keeper.TestHost); ok && c.queued && test.Outdated() {
+		known = false
+	}
+	switch {
+	case e.stateErr != nil:
+		return h, unreadable(ctx, e.stateErr)
+	case known:
+		return h, nil
+	case name == historyName:
+		return h, fmt.Errorf("%w: the kind %s keeps no history: set Options.History", sharding.ErrBadMessage,
+			e.kind.name)
+	}
+	return h, fmt.Errorf("%w: the kind %s has no command %q: it has %s", sharding.ErrBadMessage, e.kind.name, name,
+		e.kind.open())
+}
+
+// commit accepts the changes of a handler that has succeeded.
+func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work, out *output) error {
+	switch {
+	case w.err != nil:
+		return w.err
+	case h.reads && w.keeps():
+		return fmt.Errorf("%q is declared with durable.Read, and so keeps nothing, and sends nothing but tells: "+
+			"declare it with durable.On", name)
+	case c.wantsReply && reply > maxSend:
+		return fmt.Errorf("the reply to %q has %d bytes, and the reply to a Send can have %d: reply with less",
+			name, reply, maxSend)
+	case !c.queued && len(w.sends) > 0 && e.outbox.bytes > maxOutbox:
+		return &backpressure{open: len(e.outbox.open)}
+	}
+	if !h.reads {
+		if err := e.keep(w, out); err != nil {
+			return err
+		}
+	}
+	out.Tells = append(out.Tells, w.tells...)
+	return nil
+}
+
+// protect calls the program's code, and turns a panic into an error.
+func (e *entity[S]) protect(f func() error) (err error) {
+	defer func() {
+		switch p := recover(); p.(type) {
+		case nil:
+		case keeper.Crash:
+			panic(p)
+		default:
+			e.host.Panicked(p, debug.Stack())
+			err = &panicError{fmt.Sprint(p)}
+		}
+	}()
+	return f()
+}
+
+// panicError does not show the panic's value to callers. The log and the operator's report have it.
+type panicError struct{ value string }
+
+func (*panicError) Error() string { return "the entity panicked; its state is unchanged" }

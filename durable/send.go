@@ -1,0 +1,240 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// This file is the sender's side of the protocol in batch.go. Effects take the same path, but have no order.
+
+// enqueue stores a Send or an effect of a turn.
+func (e *entity[S]) enqueue(epoch sharding.Epoch, s *sending, out *output) {
+	s.number, s.Salt = e.number(), e.salt(out)
+	if e.batches && s.Effect == "" {
+		e.meta.Epoch = max(e.meta.Epoch, epoch, 1)
+		s.Epoch, s.At = e.meta.Epoch, e.meta.Now
+	}
+	e.outbox.add(s)
+	out.write(s.row())
+}
+
+// startReady starts the attempts whose time has come. The runtime holds them until the output is committed.
+func (e *entity[S]) startReady(out *output) {
+	o := &e.outbox
+	for s := o.sends.ready(e.now); s != nil; s = o.sends.ready(e.now) {
+		o.sends.begin(s)
+		out.Start = append(out.Start, e.delivery(o.lanes[s.receiver()]))
+	}
+	for s := o.effects.ready(e.now); s != nil; s = o.effects.ready(e.now) {
+		o.effects.begin(s)
+		out.Start = append(out.Start, e.effect(s))
+	}
+}
+
+// then returns the command that takes the answer. There is none if the entity has deleted itself since.
+func (e *entity[S]) then(s *sending) string {
+	if s.number <= e.meta.Deleted {
+		return ""
+	}
+	return s.Then
+}
+
+// delivery sends the first Sends of a lane, and returns a receipt. After a failure the batch has only one.
+func (e *entity[S]) delivery(lane []*sending) sharding.Start {
+	first := lane[0]
+	b, size := batch{From: e.self}, 0
+	for i, s := range lane {
+		if size += len(s.Payload); i > 0 && (i == batchSends || size > batchBytes || first.Retry != nil) {
+			break
+		}
+		b.Sends = append(b.Sends, envelope{
+			Position: position{Epoch: s.Epoch, At: s.At, Number: s.number},
+			Payload:  s.Payload,
+			Salt:     s.Salt,
+			Wanted:   e.then(s) != "",
+			Skip:     s.Skip,
+		})
+	}
+	to, batched := first.receiver(), first.Epoch != 0
+	do := func(ctx context.Context, system sharding.System) ([]byte, error) {
+		if batched {
+			reply, err := system.AskEntity(ctx, to.t, to.id, framed(b))
+			if !errors.Is(err, sharding.ErrBadMessage) || b.Sends[0].Skip {
+				return reply, err
+			}
+			// The receiver reads no batches, so it has applied none: its kind is not durable.
+		}
+		return askWithKey(ctx, system, to, b.From, b.Sends[0])
+	}
+	return sharding.Start{Number: first.number, Do: do}
+}
+
+// askWithKey delivers one Send without a batch, and returns a receipt.
+func askWithKey(ctx context.Context, system sharding.System, to receiver, from sharding.Incarnation, s envelope) (
+	[]byte, error,
+) {
+	a := answer{Position: s.Position}
+	ctx = sharding.WithCommand(ctx, salted(from, s.Salt), s.Position.Number)
+	reply, err := system.AskEntity(ctx, to.t, to.id, s.Payload)
+	switch refusal := (result{err: err}).refusal(); {
+	case err == nil:
+		a.Reply = reply
+	case refusal != nil:
+		a.Refused = refusal
+	case errors.Is(err, sharding.ErrEntityID), len(s.Payload) > maxSend && errors.Is(err, sharding.ErrBadMessage),
+		errors.Is(err, sharding.ErrBadMessage) && strings.Contains(err.Error(), forbiddenText):
+		a.Refused = newRefusal(codeBadMessage, err.Error())
+	default:
+		return nil, err
+	}
+	return framed(receipt{Answers: []answer{a}}), nil
+}
+
+// effect makes one attempt at an effect.
+func (e *entity[S]) effect(s *sending) sharding.Start {
+	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
+	effect, timeout := e.kind.effects[name], e.kind.tryFor
+	do := func(ctx context.Context, _ sharding.System) ([]byte, error) {
+		if effect == nil {
+			return nil, fmt.Errorf("the kind has no effect %q any more: add durable.Outside", name)
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		reply, err := effect(ctx, key, payload)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
+		}
+		if err == nil && len(reply) > maxState {
+			err = fmt.Errorf("the effect has succeeded, but its result has %d bytes, and at most %d are kept: return "+
+				"less", len(reply), maxState)
+		}
+		return reply, err
+	}
+	return sharding.Start{Number: s.number, Do: do, Effect: name, Within: timeout}
+}
+
+// ended handles the completion of an attempt. It may be one that was started before the entity was last loaded.
+func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
+	s, err := e.outbox.open[in.Ended.Number], in.Ended.Err
+	switch {
+	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
+	case s.Effect == "":
+		e.delivered(in, s.receiver(), out)
+	case err == nil:
+		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
+	default:
+		if refusal, ok := errors.AsType[*Error](refusalIn(err)); ok && refusal != nil {
+			e.answered(in, s, answer{Refused: newRefusal(refusal.Code, refusal.Text)}, out)
+		} else {
+			e.park(s, s.failure(err), out)
+		}
+	}
+}
+
+// delivered handles the receipt for a batch. A Send that has failed is parked, and blocks the rest of its lane.
+func (e *entity[S]) delivered(in *sharding.Incoming, to receiver, out *output) {
+	var r receipt
+	err := in.Ended.Err
+	if err == nil {
+		err = unframe(in.Ended.Reply, &r)
+	}
+	switch {
+	case err != nil:
+		r.Answers = nil
+	case r.Failure != "" || len(r.Answers) == 0:
+		err = errors.New(r.Failure)
+	}
+	for _, a := range r.Answers {
+		if lane := e.outbox.lanes[to]; len(lane) > 0 && lane[0].number == a.Position.Number {
+			e.answered(in, lane[0], a, out)
+		}
+	}
+	if lane := e.outbox.lanes[to]; len(lane) > 0 && (err != nil || lane[0].number == in.Ended.Number) {
+		if err == nil {
+			err = errors.New("the receipt does not answer it")
+		}
+		e.park(lane[0], lane[0].failure(err), out)
+	}
+}
+
+// answered finishes a Send or an effect. Its answer is handled in the same record or stored in it, so neither the
+// receiver nor the effect is asked again.
+func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *output) {
+	e.outbox.remove(s)
+	if e.then(s) == "" {
+		if a.Refused != nil {
+			refused(s.Retry, s.failure(a.Refused), out)
+		}
+		out.write(gone(keyOf(rowOpen, s.number)))
+		return
+	}
+	if e.batches { // an older release would repeat the attempt, and needs the payload
+		s.Payload = nil
+	}
+	s.Answer, s.Retry, s.next = &a, nil, 0
+	e.outbox.add(s)
+	if out.full() || e.outbox.answers.ready(e.now) != s { // earlier answers go first
+		out.write(s.row())
+		return
+	}
+	e.takeAnswer(in, s, out)
+}
+
+var errAnswerLost = errors.New("the receiver has applied or refused the Send, but no longer has the answer, because " +
+	"this entity was restored from an older state: check the receiver, then skip the answer")
+
+// takeAnswer runs the command that takes an answer. An answer that fails blocks nothing else.
+func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
+	r := result{committed: true}
+	switch then := e.then(s); {
+	case then == "":
+	case s.Answer.Lost:
+		r = result{err: errAnswerLost}
+	default:
+		key := keyOfWork(e.self, s.Salt, s.number)
+		r = e.run(in, call{payload: command(then, s.Answer.result()), key: key, cause: byAnswer, queued: true}, out)
+	}
+	f := sharding.Failure{What: "an answer", Name: s.Then, Err: r.err}
+	if !r.settles() {
+		e.park(s, f, out)
+		return
+	}
+	if !r.committed {
+		refused(s.Retry, f, out)
+	}
+	e.discard(s, out)
+}
+
+// result encodes the answer as a Result.
+func (a *answer) result() []byte {
+	switch {
+	case a.Refused != nil:
+		return append(appendText([]byte{mapOfOne}, "refused"), encodeOwn(a.Refused)...)
+	case len(a.Reply) == 0:
+		return []byte{majorMap << 5}
+	}
+	return append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...)
+}
+
+func (e *entity[S]) park(s *sending, f sharding.Failure, out *output) {
+	e.outbox.park(s, e.failed(s.Retry, f, out))
+	out.write(s.row())
+}
+
+func (e *entity[S]) discard(s *sending, out *output) {
+	e.outbox.remove(s)
+	out.write(gone(keyOf(rowOpen, s.number)))
+}
+
+// failure describes a failed attempt for the log.
+func (s *sending) failure(err error) sharding.Failure {
+	if s.Effect != "" {
+		return sharding.Failure{What: "an effect", Name: s.Effect, Err: err}
+	}
+	name, _, _ := openCommand(s.Payload) // the entity has encoded it
+	return sharding.Failure{What: "a command to another entity", Name: name, To: string(s.Type) + "/" + s.ID, Err: err}
+}

@@ -1,0 +1,72 @@
+package durable
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// This file has the checks that only package durabletest runs.
+
+// audit checks, before a kind with events writes its state, that the events explain that state.
+func (e *entity[S]) audit(w *work) {
+	if len(e.kind.events) == 0 {
+		return
+	}
+	if test, ok := e.host.(keeper.TestHost); ok {
+		if replayed, err := e.rebuild(w.events); err == nil && !e.hasState(replayed) {
+			test.Unsaved()
+		}
+	}
+}
+
+func (e *entity[S]) hasState(other *S) bool {
+	mine, _ := e.kind.encode(e.state)
+	its, _ := e.kind.encode(other)
+	return bytes.Equal(mine, its)
+}
+
+// Stored reads the state back from the rows, and reports whether it equals the one in memory.
+func (e *entity[S]) Stored() (same bool, err error) {
+	if e.Unreadable() != nil {
+		return true, nil
+	}
+	back := entity[S]{kind: e.kind, host: e.host, state: new(S)}
+	for _, key := range [][]byte{{rowMeta}, {rowState}} {
+		rows, err := e.host.Rows(key, 1)
+		if err != nil {
+			return false, err
+		}
+		if value := keeper.ValueOf(key, rows); value != nil {
+			back.loadRow(sharding.Row{Key: key, Value: value})
+		}
+	}
+	if err := back.loadEvents(); err != nil {
+		return false, err
+	}
+	return e.hasState(back.state), back.Unreadable()
+}
+
+// State returns a copy of the state.
+func (e *entity[S]) State() (any, error) {
+	if err := e.Unreadable(); err != nil {
+		return nil, err
+	}
+	s, err := e.rebuild(nil)
+	return *s, err
+}
+
+// Pending reports whether a Send, an effect or an answer is not finished.
+func (e *entity[S]) Pending() bool { return len(e.outbox.open) > 0 }
+
+// NextAlarm returns the time of the earliest alarm, or the zero time.
+func (e *entity[S]) NextAlarm() (next time.Time) {
+	for _, a := range e.alarms { // unordered: finds the minimum
+		if at := time.Unix(0, a.When); next.IsZero() || at.Before(next) {
+			next = at
+		}
+	}
+	return next
+}

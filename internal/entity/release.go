@@ -1,0 +1,66 @@
+package entity
+
+import (
+	"github.com/droverhq/drover/internal/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// An entity's Tells leave in the order of its turns, each once its turn is committed. The shelf calls back on several
+// goroutines and in no fixed order. So outputs wait in a queue of the entity, which one goroutine at a time releases.
+
+// heldOutput is what one outcome sends and starts.
+type heldOutput struct {
+	at        journal.Position
+	committed bool
+	tells     []sharding.Tell
+	starts    []sharding.Start
+}
+
+// hold releases what the entity sends and starts, once all that it has written is committed.
+func (k *keeping) hold(out sharding.Outcome) {
+	if len(out.Tells)+len(out.Start) == 0 {
+		return
+	}
+	at := k.last
+	k.mu.Lock()
+	k.starts += len(out.Start)
+	k.held = append(k.held, heldOutput{at: at, tells: out.Tells, starts: out.Start})
+	k.mu.Unlock()
+	k.shelf.after(at, func(lost error) {
+		if lost == nil { // otherwise the shard restarts, and with it whatever was committed
+			k.release(at)
+		}
+	})
+}
+
+func (k *keeping) release(upTo journal.Position) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for i := 0; i < len(k.held) && k.held[i].at <= upTo; i++ {
+		k.held[i].committed = true
+	}
+	if k.releasing {
+		return
+	}
+	k.releasing = true
+	for len(k.held) > 0 && k.held[0].committed {
+		next := k.held[0]
+		k.held[0] = heldOutput{}
+		k.held = k.held[1:]
+		k.mu.Unlock()
+		k.send(next)
+		k.mu.Lock()
+	}
+	k.releasing = false
+}
+
+func (k *keeping) send(o heldOutput) {
+	for _, t := range o.tells {
+		if err := k.cell.shard.rt.cfg.System.TellEntity(t.Type, t.ID, t.Payload); err != nil {
+			k.cell.logger().Warn("a message of an entity was not sent", "to", t.Type, "id", t.ID, "error", err)
+		}
+	}
+	for _, s := range o.starts {
+		go k.start(s)
+	}
+}
