@@ -1,0 +1,282 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+var deliverySeeds = flag.Int("delivery.seeds", 100, "how many seeds TestDeliverySimulation runs")
+
+// relay numbers its Sends to each peer, and notes what it gets.
+type relay struct {
+	Sent     map[string]int
+	Got      map[string][]int
+	Answered []string
+}
+
+type note struct {
+	From, To string
+	N        int
+}
+
+var (
+	relayTo   = Command[relay, note, None]{Name: "to"}
+	relayNote = Command[relay, note, string]{Name: "note"}
+	relayDone = Command[relay, Result[string], None]{Name: "done"}
+)
+
+// relayKind fails its handlers at random, after they have changed the state.
+func relayKind(random *rand.Rand, faults *bool) sharding.Kind {
+	fail := func() error {
+		switch n := random.IntN(20); {
+		case !*faults || n > 1:
+			return nil
+		case n == 0:
+			panic("a bug")
+		}
+		return errors.New("a failure")
+	}
+	return New("relay", Options[relay]{},
+		On(relayTo, func(r *relay, t *Turn, m note) (None, error) {
+			if r.Sent == nil {
+				r.Sent = map[string]int{}
+			}
+			for range m.N {
+				r.Sent[m.To]++
+				relayNote.Send(t, Type[relay]("relay").Ref(m.To), note{t.ID(), m.To, r.Sent[m.To]}, relayDone)
+			}
+			return None{}, fail()
+		}),
+		On(relayNote, func(r *relay, _ *Turn, m note) (string, error) {
+			if r.Got == nil {
+				r.Got = map[string][]int{}
+			}
+			r.Got[m.From] = append(r.Got[m.From], m.N)
+			return fmt.Sprint(m.To, m.N), fail()
+		}),
+		On(relayDone, func(r *relay, _ *Turn, a Result[string]) (None, error) {
+			r.Answered = append(r.Answered, a.Value)
+			return None{}, fail()
+		}))
+}
+
+// simulated hosts one entity. Its latest outcomes may be uncommitted, and are lost in a crash.
+type simulated struct {
+	sharding.Context
+	keeper.Table
+	net         *network
+	id          string
+	entity      *entity[relay]
+	run         uint64
+	committed   keeper.Table
+	uncommitted []func()
+}
+
+func (s *simulated) ID() string                              { return s.id }
+func (s *simulated) Type() sharding.TypeName                 { return "relay" }
+func (s *simulated) Epoch() sharding.Epoch                   { return sharding.Epoch(s.run) }
+func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
+func (s *simulated) Batches() bool                           { return true }
+func (s *simulated) Run() uint64                             { return s.run }
+func (s *simulated) Panicked(any, []byte)                    {}
+
+func (s *simulated) load() {
+	s.entity = s.net.kind.NewKeeper().(*entity[relay])
+	require.NoError(s.net.t, s.entity.Load(s, s))
+}
+
+func (s *simulated) crash() {
+	s.Table, s.uncommitted = keeper.Table{}, nil
+	for _, from := range [][]byte{nil, {sharding.Aside}} {
+		rows, _ := s.committed.Rows(from, 0)
+		for _, r := range rows {
+			s.Write(r)
+		}
+	}
+	s.run++
+	s.load()
+}
+
+// handle runs the entity. What it sends and replies leaves with the commit.
+func (s *simulated) handle(in sharding.Incoming, reply func(sharding.Outcome)) {
+	in.Context, in.Now = s, s.net.now
+	out := s.entity.Handle(in)
+	for _, r := range out.Rows {
+		s.Write(r)
+	}
+	s.uncommitted = append(s.uncommitted, func() {
+		for _, r := range out.Rows {
+			s.committed.Write(r)
+		}
+		for _, start := range out.Start {
+			s.net.send(s, start)
+		}
+		if reply != nil {
+			reply(out)
+		}
+	})
+}
+
+// network delivers in any order and any number of times. Every attempt also ends in a timeout, sooner or later.
+type network struct {
+	sharding.System
+	t        testing.TB
+	kind     sharding.Kind
+	now      time.Time
+	entities map[string]*simulated
+	flight   []func()
+	to       string
+	payload  []byte
+}
+
+func (n *network) AskEntity(_ context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
+	n.to, n.payload = id, payload
+	return nil, context.DeadlineExceeded
+}
+
+func (n *network) send(from *simulated, start sharding.Start) {
+	_, timeout := start.Do(context.Background(), n)
+	to, payload, run, ended := n.entities[n.to], n.payload, from.run, false
+	end := func(reply []byte, err error) {
+		if !ended && from.run == run {
+			ended = true
+			from.handle(sharding.Incoming{Ended: &sharding.Ended{Number: start.Number, Reply: reply, Err: err}}, nil)
+		}
+	}
+	n.flight = append(n.flight, func() { end(nil, timeout) }, func() {
+		to.handle(sharding.Incoming{Payload: payload}, func(out sharding.Outcome) {
+			n.flight = append(n.flight, func() { end(out.Reply, out.Err) })
+		})
+	})
+}
+
+func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
+	n := &network{t: t, kind: kind, now: time.Unix(2e9, 0), entities: map[string]*simulated{}}
+	for _, id := range ids {
+		n.entities[id] = &simulated{net: n, id: id}
+		n.entities[id].crash()
+	}
+	return n
+}
+
+// Through crashes, reloads, clock jumps and handlers that fail, and a network that loses, repeats and delays, each
+// committed Send is applied once, in order, and answered once.
+func TestDeliverySimulation(t *testing.T) {
+	for seed := range uint64(*deliverySeeds) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { simulateDelivery(t, seed) })
+	}
+}
+
+func simulateDelivery(t *testing.T, seed uint64) {
+	ids := []string{"a", "b", "c"}
+	random, faults := rand.New(rand.NewPCG(seed, 0)), true
+	n := newNetwork(t, relayKind(random, &faults), ids...)
+	busy := func() bool {
+		return slices.ContainsFunc(ids, func(id string) bool {
+			return n.entities[id].entity.Pending() || len(n.entities[id].uncommitted) > 0
+		})
+	}
+	for step := 0; faults || busy() || len(n.flight) > 0; step++ {
+		require.Less(t, step, 200_000, "the Sends do not finish")
+		faults = step < 1500
+		s := n.entities[ids[random.IntN(len(ids))]]
+		switch dice := random.IntN(100); {
+		case dice < 40 && len(n.flight) > 0:
+			i := random.IntN(len(n.flight))
+			next := n.flight[i]
+			if !faults || random.IntN(4) > 0 { // otherwise it comes again
+				n.flight = slices.Delete(n.flight, i, i+1)
+			}
+			next()
+		case dice < 80:
+			for len(s.uncommitted) > 0 && random.IntN(4) > 0 {
+				next := s.uncommitted[0]
+				s.uncommitted = s.uncommitted[1:]
+				next()
+			}
+		case dice < 94 || !faults:
+			n.now = n.now.Add(time.Duration(random.Int64N(int64(5 * time.Second))))
+			s.handle(sharding.Incoming{}, nil)
+		case dice < 97:
+			payload, err := encodeMessage(relayTo.Name, note{To: ids[random.IntN(len(ids))], N: 1 + random.IntN(4)})
+			require.NoError(t, err)
+			s.handle(sharding.Incoming{Payload: payload}, nil)
+		case dice < 98:
+			s.crash()
+		case dice < 99:
+			s.load() // attempts stay in flight
+		default:
+			n.now = n.now.Add(time.Duration(random.IntN(100)-50) * time.Hour)
+		}
+	}
+	for _, from := range ids {
+		n.entities[from].crash()
+	}
+	for _, from := range ids {
+		var answers []string
+		for _, to := range ids {
+			var sent []int
+			for i := range n.entities[from].entity.state.Sent[to] {
+				sent, answers = append(sent, i+1), append(answers, fmt.Sprint(to, i+1))
+			}
+			assert.Equal(t, sent, n.entities[to].entity.state.Got[from], "from %s to %s", from, to)
+		}
+		assert.ElementsMatch(t, answers, n.entities[from].entity.state.Answered)
+	}
+}
+
+// No batch, receipt or operator's request makes an entity panic, or leaves rows that it cannot read.
+func FuzzOwnMessages(f *testing.F) {
+	message, _ := encodeMessage(relayNote.Name, note{"b", "a", 1})
+	f.Add(framed(batch{Sends: []envelope{{Position: position{Epoch: 1, Number: 1}, Payload: message, Wanted: true}}}))
+	f.Add(framed(receipt{Answers: []answer{{Position: position{Number: 1}, Reply: []byte("\x00\x61x")}}, Failure: "x"}))
+	f.Add(keeper.Request{Op: keeper.Skip, Work: 2, Force: true}.Payload())
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		s := newNetwork(t, relayKind(rand.New(rand.NewPCG(0, 0)), new(bool)), "a", "b").entities["a"]
+		start, _ := encodeMessage(relayTo.Name, note{To: "b", N: 3})
+		s.handle(sharding.Incoming{Payload: start}, nil)
+		if hasFormat(payload, keeper.FormatBatch) || hasFormat(payload, keeper.FormatAdmin) {
+			s.handle(sharding.Incoming{Payload: payload}, nil)
+		}
+		s.handle(sharding.Incoming{Ended: &sharding.Ended{Number: 1, Reply: payload}}, nil)
+		s.handle(sharding.Incoming{Payload: keeper.Request{Op: keeper.Inspect}.Payload()}, nil)
+		s.load()
+		require.NoError(t, s.entity.Unreadable())
+	})
+}
+
+// The filter has every key that was added, and few others, until it turns itself off.
+func TestFilter(t *testing.T) {
+	var f filter
+	key := func(i int) []byte { return keyOf(rowRecord, uint64(i)) }
+	const n = 100_000
+	for i := range n {
+		f.add(key(i))
+	}
+	others := 0
+	for i := range n {
+		if !f.mayHave(key(i)) {
+			t.Fatalf("key %d is missing", i)
+		}
+		if f.mayHave(key(n + i)) {
+			others++
+		}
+	}
+	assert.Less(t, others, n/50)
+	for i := range 2 * n {
+		f.add(key(n + i))
+	}
+	assert.True(t, f.off && f.layers == nil)
+}

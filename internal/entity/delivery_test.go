@@ -1,0 +1,171 @@
+package entity
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/journal"
+	"github.com/droverhq/drover/internal/keeper"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+func TestLimitsOfEntitiesFit(t *testing.T) {
+	assert.LessOrEqual(t, keeper.MaxPayload, protocol.MaxPayload)
+	assert.LessOrEqual(t, keeper.MaxRecord, journal.MaxRecord)
+}
+
+func (d *disk) rowsOf(t *testing.T, id string) int {
+	rows, err := d.log.Log.Rows(t.Context(), 0, id, nil, 0)
+	require.NoError(t, err)
+	return len(rows)
+}
+
+// Requests with keys do not wait for each other's commit. A retry does, and is not applied again.
+func TestKeyedRequestsShareACommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		for key := range uint64(20) {
+			s.want(s.ask("a", "plus", 0, key+1), protocol.StatusOK, "0")
+		}
+		s.restart() // from now on every key is looked up
+		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "0")
+		d.set(true, nil)
+		first, second := s.ask("a", "plus", 1, 100), s.ask("a", "plus", 1, 101)
+		retry := s.ask("a", "plus", 1, 100)
+		synctest.Wait()
+		assert.Len(t, d.log.waiting, 2)
+		d.set(false, nil)
+		d.sync(t)
+		s.want(first, protocol.StatusOK, "1")
+		s.want(second, protocol.StatusOK, "2")
+		s.want(retry, protocol.StatusOK, "1")
+	})
+}
+
+// The records of an entity that nobody uses again go away, across a restart, and it does not stay in memory for that.
+func TestRecordsOfAnIdleEntityExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		s.want(s.ask("a", "plus", 1, 1), protocol.StatusOK, "1")
+		s.restart()
+		s.pass(59 * time.Minute)
+		assert.Equal(t, 3, d.rowsOf(t, "a"))
+		s.pass(time.Minute + 2*time.Second)
+		assert.Equal(t, 2, d.rowsOf(t, "a"))
+		assert.Zero(t, d.rowsOf(t, ""), "the index")
+		assert.Zero(t, s.Live())
+	})
+}
+
+// An older release finds an alarm only by a row with its very time, also if records expire earlier.
+func TestIndexHasTheAlarmBesideTheExpiry(t *testing.T) {
+	d := &disk{Memory: journal.NewMemory()}
+	s := newShop(t, d)
+	at := time.Now().Add(48 * time.Hour)
+	s.want(s.ask("a", "later", fmt.Sprintf("%q", at.Format(time.RFC3339Nano)), 1), protocol.StatusOK, "")
+	rows, err := d.log.Rows(t.Context(), 0, "", nil, 0)
+	require.NoError(t, err)
+	require.Len(t, rows, 2)
+	assert.Equal(t, dueKey(at.UnixNano(), "a"), rows[1].Key)
+}
+
+// Backoff survives passivation, and stuck work stays counted. A restart retries at once.
+func TestParkedAlarmOutOfMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var runs atomic.Int64
+		var fixed atomic.Bool
+		kind := durable.New("total", durable.Options[total]{IdleAfter: time.Second},
+			durable.On(inTime, func(_ *total, t *durable.Turn, at time.Time) (durable.None, error) {
+				plus.At(t, at, 1)
+				return durable.None{}, nil
+			}),
+			durable.On(plus, func(*total, *durable.Turn, int) (int, error) {
+				if runs.Add(1); fixed.Load() {
+					return 0, nil
+				}
+				return 0, errors.New("broken")
+			}))
+		s := newShopOf(t, kind, &disk{Memory: journal.NewMemory()}, 1)
+		s.want(s.ask("a", "later", `"1999-01-01T00:00:00Z"`, 0), protocol.StatusOK, "")
+		s.pass(10 * time.Minute)
+		assert.Zero(t, s.Live())
+		assert.EqualValues(t, 19, runs.Load())
+		assert.Equal(t, []string{"a"}, s.StuckEntities("", 10))
+
+		s.restart()
+		s.pass(time.Second)
+		assert.EqualValues(t, 20, runs.Load())
+		work, entities := s.StuckWork()
+		assert.Equal(t, [2]int{1, 1}, [2]int{work, entities})
+		fixed.Store(true)
+		s.pass(time.Minute)
+		assert.Empty(t, s.StuckEntities("", 10))
+	})
+}
+
+// A command that panics does not make the entity forget changes that wait for their commit.
+func TestPanicBeforeTheCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "1")
+		d.set(true, nil)
+		s.ask("a", "plus", 1, 0)
+		s.ask("a", "plus", 666, 0)
+		last := s.ask("a", "plus", 1, 0)
+		s.pass(time.Minute)
+		d.set(false, nil)
+		d.sync(t)
+		s.want(last, protocol.StatusOK, "3")
+	})
+}
+
+// slowTells records Tells, and holds up the first.
+type slowTells struct {
+	sharding.System
+	gate chan struct{}
+	told chan string
+}
+
+func (s slowTells) TellEntity(_ sharding.TypeName, id string, _ []byte) error {
+	if id == "1" {
+		<-s.gate
+	}
+	s.told <- id
+	return nil
+}
+
+// A turn that is committed at once does not overtake the Tells of an earlier one that are still leaving.
+func TestTellsLeaveInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kind := durable.New("total", durable.Options[total]{},
+			durable.On(plus, func(s *total, t *durable.Turn, n int) (int, error) {
+				s.N += n
+				return 0, plus.Tell(t, totals.Ref(fmt.Sprint(n)), 0)
+			}))
+		d := &disk{Memory: journal.NewMemory(), slow: true}
+		s := newShopOf(t, kind, d, 1)
+		tells := slowTells{gate: make(chan struct{}), told: make(chan string, 2)}
+		s.cfg.System = tells
+		s.ask("a", "plus", 1, 0)
+		synctest.Wait()
+		d.set(false, nil)
+		go d.sync(t)
+		synctest.Wait()
+		s.ask("a", "plus", 2, 0)
+		synctest.Wait()
+		close(tells.gate)
+		assert.Equal(t, "12", <-tells.told+<-tells.told)
+	})
+}
