@@ -1,57 +1,28 @@
 package durable
 
 import (
-	"cmp"
-	"encoding"
-	"fmt"
+	"maps"
 	"reflect"
-	"time"
+	"slices"
 
-	"github.com/fxamacker/cbor/v2"
+	"github.com/droverhq/drover/internal/codec"
 )
 
-// canBeKept says what of a type would be lost if it were written and read back. The error names the field.
-func canBeKept(t reflect.Type) error { return look(t, t.String(), map[reflect.Type]bool{}) }
+// canBeKept returns an error, which names the field, for a type that cannot be a state or an event.
+func canBeKept(t reflect.Type) error { return codec.Of(t).Storable() }
 
-// encodesItself are types that know how they are written.
-var encodesItself = []reflect.Type{
-	reflect.TypeFor[cbor.Marshaler](),
-	reflect.TypeFor[encoding.BinaryMarshaler](),
-}
-
-func look(t reflect.Type, where string, seen map[reflect.Type]bool) error {
-	if seen[t] || t == reflect.TypeFor[time.Time]() {
-		return nil
-	}
-	seen[t] = true
-	for _, i := range encodesItself {
-		if t.Implements(i) || reflect.PointerTo(t).Implements(i) {
-			return nil
+// Warnings describes the fields of the state and of the events that are not stored, and those for which commands will
+// be refused. It depends on the kind alone, so the entity need not be restored.
+func (e *entity[S]) Warnings() []string {
+	var all []string
+	add := func(c *chain) {
+		for _, w := range codec.Of(c.is).Warnings() {
+			all = append(all, "in "+c.what+", "+w)
 		}
 	}
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return look(t.Elem(), where, seen)
-	case reflect.Map:
-		return cmp.Or(look(t.Key(), where+" (key)", seen), look(t.Elem(), where, seen))
-	case reflect.Struct:
-		for i := range t.NumField() {
-			f := t.Field(i)
-			name := where + "." + f.Name
-			if cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")) == "-" {
-				continue // whoever writes that knows
-			}
-			if !f.IsExported() && !f.Anonymous {
-				return fmt.Errorf(`%s would be lost, as it is not exported: export it, or mark it with cbor:"-"`, name)
-			}
-			if err := look(f.Type, name, seen); err != nil {
-				return err
-			}
-		}
-	case reflect.Interface:
-		return fmt.Errorf("%s is an interface, and nobody would know what to read it back as: take a type", where)
-	case reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64, reflect.Complex128:
-		return fmt.Errorf("%s is a %s, which cannot be kept", where, t.Kind())
+	add(&e.kind.states)
+	for _, name := range slices.Sorted(maps.Keys(e.kind.events)) {
+		add(&e.kind.events[name].chain)
 	}
-	return nil
+	return all
 }

@@ -3,15 +3,37 @@ package durable
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
 
+	"github.com/droverhq/drover/internal/codec"
 	"github.com/droverhq/drover/sharding"
 )
 
 // This file converts between a program's Go values and the bytes that are stored or sent.
+// A value that would not read back equal is refused.
+
+// encodeValue returns an error that wraps nothing. A marshaler may return an *Error, but a value that cannot be encoded
+// is a failure that a later release may correct, so an alarm or a Send that causes it must be retried.
+func encodeValue[T any](v *T, m codec.Mode) ([]byte, error) {
+	b, err := codec.Encode(nil, v, m)
+	return b, textOnly(err)
+}
+
+func textOnly(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errors.New(err.Error())
+}
+
+func codecsOf[M, R any]() sharding.Codecs[M, R] {
+	return sharding.Codecs[M, R]{Messages: codec.Durable[M]{}, Replies: codec.Durable[R]{}}
+}
 
 func encodeMessage[M any](name string, m M) ([]byte, error) {
-	body, err := sharding.CBOR[M]{}.Encode(m)
+	body, err := encodeValue(&m, codec.Message)
 	if err != nil {
 		return nil, fmt.Errorf("the message of %s cannot be encoded: %w", name, err)
 	}
@@ -19,7 +41,7 @@ func encodeMessage[M any](name string, m M) ([]byte, error) {
 }
 
 func decodeReply[R any](reply []byte) (R, error) {
-	r, err := sharding.Codecs[None, R]{}.DecodeReply(reply)
+	r, err := codecsOf[None, R]().DecodeReply(reply)
 	if err != nil {
 		// The error is told as text alone: an ErrBadMessage would say that the command was not begun.
 		err = fmt.Errorf("the entity has handled the command, but its answer is no %T: %s", r, err.Error())
@@ -28,7 +50,7 @@ func decodeReply[R any](reply []byte) (R, error) {
 }
 
 func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte) ([]byte, error) {
-	codecs := sharding.Codecs[M, R]{}
+	codecs := codecsOf[M, R]()
 	return func(s *S, t *Turn, payload []byte) ([]byte, error) {
 		m, format, err := codecs.DecodeMessage(payload)
 		if err != nil {
@@ -38,12 +60,13 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 		if err != nil {
 			return nil, err
 		}
-		return codecs.EncodeReply(format, r)
+		reply, err := codecs.EncodeReply(format, r)
+		return reply, textOnly(err)
 	}
 }
 
 func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effectFunc {
-	codecs := sharding.Codecs[A, R]{}
+	codecs := codecsOf[A, R]()
 	return func(ctx context.Context, key string, payload []byte) ([]byte, error) {
 		_, message, err := openCommand(payload)
 		if err != nil {
@@ -57,7 +80,12 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 		if err != nil {
 			return nil, err
 		}
-		return codecs.EncodeReply(format, r)
+		result, err := codecs.EncodeReply(format, r)
+		if err != nil {
+			return nil, fmt.Errorf("the effect has succeeded, but its result cannot be stored, so it will run again "+
+				"with the same key: %w", textOnly(err))
+		}
+		return result, nil
 	}
 }
 
@@ -85,23 +113,38 @@ func (k *kind[S]) decode(kept []byte) (*S, image, error) {
 	}
 	known := b
 	if !whole {
-		known, err = k.encode(&s)
+		known, err = encodeValue(&s, codec.Unchecked)
 	}
 	return &s, image{all: b, known: known}, err
 }
 
-func (k *kind[S]) encode(s *S) ([]byte, error) { return sharding.CBOR[S]{}.Encode(*s) }
+// encode returns the encoding of a state, to compare it with another one. It fails for a state that cannot be stored,
+// since that may differ from another with the same bytes. Two such states occur without ever being stored, and are
+// encoded all the same: the zero state, and one that was built by replaying events.
+func (k *kind[S]) encode(s *S) ([]byte, error) {
+	b, err := encodeValue(s, codec.Stored)
+	if err != nil && (len(k.events) > 0 || isZero(s)) {
+		return encodeValue(s, codec.Unchecked)
+	}
+	return b, err
+}
 
-// look compares the state with what is kept, and has it kept if it has changed.
+func isZero[S any](s *S) bool { return reflect.ValueOf(s).Elem().IsZero() }
+
+// look compares the state with what is kept, and has it kept if it has changed. The checks are part of encoding and
+// run even if the bytes turn out to be the same, since a change to a field that would be lost leaves them as they were.
 func (e *entity[S]) look(w *work) (changed bool, err error) {
-	now, err := e.kind.encode(e.state)
+	now, err := encodeValue(e.state, codec.Stored)
+	unwritten := e.isNew() && len(w.events) == 0
 	switch {
+	case err != nil && unwritten && isZero(e.state):
+		return false, nil
 	case err != nil:
-	case bytes.Equal(now, e.kept.known), e.isNew() && len(w.events) == 0 && bytes.Equal(now, e.kind.empty):
+	case bytes.Equal(now, e.kept.known), unwritten && bytes.Equal(now, e.kind.empty):
 		return false, nil
 	default:
 		var all []byte
-		if all, err = merge("state", e.kept.all, e.kept.known, now); err != nil {
+		if all, err = withUnknownFields[S](e.kept, now); err != nil {
 			break
 		}
 		if len(all) > maxState {

@@ -1,13 +1,13 @@
 package durable
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/codec"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -39,11 +39,12 @@ type event[S any] struct {
 
 // Emit has the event happen, at once. It is kept with the turn's other changes.
 func (e Event[S, E]) Emit(t *Turn, v E) {
-	b, err := sharding.CBOR[E]{}.Encode(v)
-	if err == nil {
-		err = t.on.emit(happened{Name: e.Name, Version: max(e.Version, 1), At: t.on.now.UnixNano(), Event: b})
+	b, err := encodeValue(&v, codec.Stored)
+	if err != nil {
+		t.on.fail(fmt.Errorf("the event %q cannot be stored: %w", e.Name, err))
+		return
 	}
-	t.on.fail(err)
+	t.on.fail(t.on.emit(happened{Name: e.Name, Version: max(e.Version, 1), At: t.on.now.UnixNano(), Event: b}))
 }
 
 // Apply says what an event does to the state. It must do the same each time: it looks at nothing else. A kind needs it
@@ -70,7 +71,10 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 			if err != nil {
 				return nil, err
 			}
-			return json.Marshal(v)
+			if b, err = codec.JSON(nil, &v); err != nil {
+				return nil, err
+			}
+			return b, codec.CheckJSON(&v, b)
 		}
 		return nil
 	}
@@ -135,7 +139,7 @@ func (k *kind[S]) replay(s *S, h happened) error {
 // eventIn reads an event that was kept.
 func eventIn(r sharding.Row) (number uint64, h happened, err error) {
 	if number, err = numberIn(r.Key); err == nil {
-		err = cbor.Unmarshal(r.Value, &h)
+		err = lenient.Unmarshal(r.Value, &h)
 	}
 	return number, h, err
 }

@@ -5,10 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/codec"
 )
 
 // A newer program may have written a state with fields that this one does not know: nodes are upgraded one after the
@@ -24,39 +25,52 @@ import (
 
 // read decodes what was kept. whole says that this program knows every field.
 func read[T any](b []byte) (v T, whole bool, err error) {
-	if err = strict.Unmarshal(b, &v); err == nil {
+	t := codec.For[T]()
+	if err = t.DecodeKnown(b, &v); err == nil {
 		return v, true, nil
 	}
 	if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); !unknown {
 		return v, false, err
 	}
 	var again T // the first attempt has left something in v
-	err = lenient.Unmarshal(b, &again)
+	err = t.Decode(b, &again, codec.Stored)
 	return again, false, err
 }
 
-// What was kept was written by Drover itself. So there is no bound but that of its size.
-var (
-	strict  = decMode(cbor.ExtraDecErrorUnknownField)
-	lenient = decMode(cbor.ExtraDecErrorNone)
-)
+// lenient decodes what Drover has written, without any limit but its size.
+var lenient = codec.Unbounded
 
-func decMode(extra cbor.ExtraDecErrorCond) cbor.DecMode {
-	m, err := cbor.DecOptions{
-		DupMapKey:         cbor.DupMapKeyEnforcedAPF,
-		MaxNestedLevels:   maxNested,
-		MaxArrayElements:  math.MaxInt32,
-		MaxMapPairs:       math.MaxInt32,
-		ExtraReturnErrors: extra,
-	}.DecMode()
-	if err != nil {
-		panic(err) // constant options
+// withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a field
+// from a map key whose encoding has changed, so it verifies that this program reads the result as now.
+func withUnknownFields[S any](stored image, now []byte) ([]byte, error) {
+	all, err := merge("state", stored.all, stored.known, now)
+	if err != nil || bytes.Equal(all, now) {
+		return all, err
 	}
-	return m
+	if s, _, err := read[S](all); err == nil {
+		if again, err := encodeValue(&s, codec.Unchecked); err == nil && sameState[S](again, now) {
+			return all, nil
+		}
+	}
+	return nil, errUnknownFields("state")
 }
 
-// maxNested is the most that the library can read.
-const maxNested = 65535
+// sameState reports whether now is, or reads back as, the encoded state. A marshaler may normalize what it reads.
+func sameState[S any](encoded, now []byte) bool {
+	if bytes.Equal(encoded, now) {
+		return true
+	}
+	s, _, err := read[S](now)
+	if err == nil {
+		now, err = encodeValue(&s, codec.Unchecked)
+	}
+	return err == nil && bytes.Equal(encoded, now)
+}
+
+func errUnknownFields(where string) error {
+	return fmt.Errorf("%s has fields that this program does not know, and would lose them by this change: run the "+
+		"newer program; or, if nobody needs the fields, raise Options.Version", where)
+}
 
 // merge gives now with the unknown fields of was. where names the place, for an error.
 func merge(where string, was, known, now []byte) ([]byte, error) {
@@ -72,6 +86,10 @@ func merge(where string, was, known, now []byte) ([]byte, error) {
 		return mergeMap(where, w, k, n)
 	case [3]byte{majorList, majorList, majorList}:
 		return mergeList(where, w, k, n)
+	case [3]byte{majorMap, majorMap, opaque}:
+		if now[0] != codec.Null { // the value is now written by its marshaler
+			return nil, errUnknownFields(where)
+		}
 	}
 	return now, nil
 }
@@ -79,10 +97,14 @@ func merge(where string, was, known, now []byte) ([]byte, error) {
 func mergeMap(where string, was, known, now value) ([]byte, error) {
 	for i, p := range now.parts {
 		k, there := known.at[string(p.key)]
-		if !there {
-			continue
+		w, stored := was.at[string(p.key)]
+		if there && !stored {
+			w, stored = was.find(p.key)
 		}
-		if w, there := was.find(p.key); there {
+		if !there { // a struct whose known fields were all empty may have been left out of known
+			k = []byte{majorMap << 5}
+		}
+		if stored && (there || w[0]>>5 == majorMap && p.value[0]>>5 == majorMap && len(p.value) > 1) {
 			var err error
 			if now.parts[i].value, err = merge(where+"."+nameIn(p.key), w, k, p.value); err != nil {
 				return nil, err

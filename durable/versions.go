@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/internal/codec"
 )
 
 // chain leads from each older version of something that is kept to the present one.
@@ -48,7 +48,11 @@ func add[Old, Next any](c *chain, version int, do func(Old) Next) error {
 			if err != nil {
 				return nil, err
 			}
-			return sharding.CBOR[Next]{}.Encode(do(old))
+			b, err = encodeValue(new(do(old)), codec.Stored)
+			if err != nil {
+				return nil, fmt.Errorf("the result of durable.%s cannot be stored: %w", c.part, err)
+			}
+			return b, nil
 		},
 	}
 	return nil

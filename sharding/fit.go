@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unsafe"
+
+	"github.com/droverhq/drover/internal/codec"
 )
 
 // A message travels as names and values, without the name of its Go type. So releases of a program can add fields, and
@@ -26,7 +28,7 @@ func decodeSent[T any](c Codec[T], b []byte, id string) (T, error) {
 	if own.flat != nil && own.flat.decode(b, unsafe.Pointer(&v)) {
 		return v, nil
 	}
-	other, err := own.decodeByLibrary(b)
+	other, err := own.decodeByReflection(b)
 	if err == nil {
 		err = own.misfit(b, id)
 	}
@@ -36,7 +38,7 @@ func decodeSent[T any](c Codec[T], b []byte, id string) (T, error) {
 // isNone says that a null was sent where the type has no value for it. It would decode as an empty message.
 func isNone[T any](c Codec[T], b []byte) bool {
 	own, ours := c.(ofShape[T])
-	if !ours || len(b) != 1 || b[0] != simpleNull {
+	if !ours || len(b) != 1 || b[0] != codec.Null {
 		return false
 	}
 	switch t := reflect.TypeFor[T](); t.Kind() {
@@ -55,8 +57,8 @@ func (s *shape) misfit(b []byte, id string) error {
 	if len(s.fields) == 0 {
 		return nil
 	}
-	major, n, b, ok := readHead(b)
-	if !ok || major != majorMap {
+	major, n, b, ok := codec.ReadHead(b)
+	if !ok || major != codec.MajorMap {
 		return nil
 	}
 	known := 0
@@ -97,36 +99,42 @@ func (s *shape) knows(name []byte) bool {
 // fieldsOf gives the names under which the fields of a struct travel; none for any other type. within are the structs
 // that embed it: a type may embed itself by a pointer.
 func fieldsOf(t reflect.Type, within ...reflect.Type) (names []string) {
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = indirect(t)
 	if t.Kind() != reflect.Struct || readsItself(t) || slices.Contains(within, t) {
 		return nil
 	}
 	within = append(within, t)
 	for i := range t.NumField() {
 		f := t.Field(i)
-		if !encoded(f) {
-			continue
-		}
-		name, _, _ := strings.Cut(cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")), ",")
-		if f.Anonymous && name == "" {
+		tag := cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json"))
+		name, _, _ := strings.Cut(tag, ",")
+		embeds := f.Anonymous && indirect(f.Type).Kind() == reflect.Struct
+		switch {
+		case tag == "-" || !f.IsExported() && !embeds:
+		case embeds && name == "":
 			names = append(names, fieldsOf(f.Type, within...)...)
-			continue
+		default:
+			names = append(names, cmp.Or(name, f.Name))
 		}
-		names = append(names, cmp.Or(name, f.Name))
 	}
 	return names
 }
 
+func indirect(t reflect.Type) reflect.Type {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t
+}
+
 // nameIn gives the name that a key stands for: a text, or a number as it is written in a tag.
 func nameIn(key []byte) []byte {
-	switch major, n, text, _ := readHead(key); major {
-	case majorUint:
+	switch major, n, text, _ := codec.ReadHead(key); major {
+	case codec.MajorUint:
 		return strconv.AppendUint(nil, n, 10)
-	case majorNegative:
+	case codec.MajorNegative:
 		return strconv.AppendInt(nil, ^int64(n), 10)
-	case majorText:
+	case codec.MajorText:
 		return text
 	}
 	return nil
@@ -137,8 +145,8 @@ func beginsWithText(b []byte, s string) bool {
 	if len(b) == 0 {
 		return false
 	}
-	major, n, rest, ok := readHead(b)
-	return ok && major == majorText && n == uint64(len(s)) && string(rest[:min(len(s), len(rest))]) == s
+	major, n, rest, ok := codec.ReadHead(b)
+	return ok && major == codec.MajorText && n == uint64(len(s)) && string(rest[:min(len(s), len(rest))]) == s
 }
 
 // cutItem cuts the first item off what the library has decoded. One of unknown length is not cut: Drover writes none.
@@ -146,18 +154,18 @@ func cutItem(b []byte) (item, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return nil, nil, false
 	}
-	major, n, rest, ok := readHead(b)
+	major, n, rest, ok := codec.ReadHead(b)
 	inside := uint64(0) // items within it
 	switch major {
-	case majorBytes, majorText:
+	case codec.MajorBytes, codec.MajorText:
 		if ok = ok && n <= uint64(len(rest)); ok {
 			rest = rest[n:]
 		}
-	case majorList:
+	case codec.MajorList:
 		inside = n
-	case majorMap:
+	case codec.MajorMap:
 		inside = 2 * n
-	case majorTag:
+	case codec.MajorTag:
 		inside = 1
 	}
 	for ; ok && inside > 0; inside-- {

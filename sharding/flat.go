@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding"
-	"encoding/binary"
 	"math"
 	"reflect"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"unsafe"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/codec"
 )
 
 // flat writes and reads values of a flat type: numbers, texts and truths under fixed names. Most messages are of such
@@ -35,11 +36,13 @@ type flatValue struct {
 
 // shape is what is known of a type before any of its values is seen.
 type shape struct {
-	flat  *flat   // nil: it is not
-	times bool    // it may hold a time
-	nests shallow // nil: its values have no rings
+	flat *flat // nil: it is not
+	typ  *codec.Type
+	mode codec.Mode
 	// fields are the names under which those of a struct travel.
 	fields []string
+	// durable is the shape for durable kinds. It encodes without flat, which does not check strings.
+	durable *shape
 }
 
 var shapes sync.Map // reflect.Type → *shape
@@ -49,7 +52,8 @@ func shapeOf[T any]() *shape {
 	if known, ok := shapes.Load(t); ok {
 		return known.(*shape)
 	}
-	s := &shape{flat: flatten(t), times: mayHoldTime(t), nests: shallowFor(t), fields: fieldsOf(t)}
+	s := &shape{flat: flatten(t), typ: codec.Of(t), mode: codec.Transient, fields: fieldsOf(t)}
+	s.durable = &shape{flat: s.flat, typ: s.typ, mode: codec.Reply, fields: s.fields}
 	shapes.Store(t, s)
 	return s
 }
@@ -100,10 +104,10 @@ func (f *flat) addFields(t reflect.Type, at uintptr) bool {
 			return false
 		}
 		name = cmp.Or(name, field.Name)
-		fields = append(fields, flatField{field, append(appendHead(nil, majorText, uint64(len(name))), name...)})
+		fields = append(fields, flatField{field, append(codec.AppendHead(nil, codec.MajorText, uint64(len(name))), name...)})
 	}
 	slices.SortFunc(fields, func(a, b flatField) int { return bytes.Compare(a.key, b.key) })
-	f.after = appendHead(f.after, majorMap, uint64(len(fields)))
+	f.after = codec.AppendHead(f.after, codec.MajorMap, uint64(len(fields)))
 	for i, field := range fields {
 		if i > 0 && bytes.Equal(field.key, fields[i-1].key) {
 			return false
@@ -116,16 +120,14 @@ func (f *flat) addFields(t reflect.Type, at uintptr) bool {
 	return true
 }
 
-var decodeSelf = [...]reflect.Type{reflect.TypeFor[cbor.Unmarshaler](), reflect.TypeFor[encoding.BinaryUnmarshaler]()}
+var marshalers = []reflect.Type{
+	reflect.TypeFor[cbor.Marshaler](), reflect.TypeFor[encoding.BinaryMarshaler](),
+	reflect.TypeFor[cbor.Unmarshaler](), reflect.TypeFor[encoding.BinaryUnmarshaler](),
+}
 
 // readsItself says that values of a type encode or decode themselves.
 func readsItself(t reflect.Type) bool {
-	for _, i := range decodeSelf {
-		if reflect.PointerTo(t).Implements(i) {
-			return true
-		}
-	}
-	return opaque(t)
+	return slices.ContainsFunc(marshalers, reflect.PointerTo(t).Implements)
 }
 
 // encode gives a slice of its own, with head and then the value at v, which must be of the type.
@@ -162,36 +164,36 @@ func (f *flatValue) append(b []byte, v unsafe.Pointer) []byte {
 	switch f.kind {
 	case reflect.Bool:
 		if *(*bool)(v) {
-			return append(b, simpleTrue)
+			return append(b, codec.True)
 		}
-		return append(b, simpleFalse)
+		return append(b, codec.False)
 	case reflect.String:
 		s := *(*string)(v)
-		return append(appendHead(b, majorText, uint64(len(s))), s...)
+		return append(codec.AppendHead(b, codec.MajorText, uint64(len(s))), s...)
 	case reflect.Float32:
-		return appendFloat(b, float64(*(*float32)(v)))
+		return codec.AppendFloat(b, float64(*(*float32)(v)))
 	case reflect.Float64:
-		return appendFloat(b, *(*float64)(v))
+		return codec.AppendFloat(b, *(*float64)(v))
 	case reflect.Int:
-		return appendInt(b, int64(*(*int)(v)))
+		return codec.AppendInt(b, int64(*(*int)(v)))
 	case reflect.Int8:
-		return appendInt(b, int64(*(*int8)(v)))
+		return codec.AppendInt(b, int64(*(*int8)(v)))
 	case reflect.Int16:
-		return appendInt(b, int64(*(*int16)(v)))
+		return codec.AppendInt(b, int64(*(*int16)(v)))
 	case reflect.Int32:
-		return appendInt(b, int64(*(*int32)(v)))
+		return codec.AppendInt(b, int64(*(*int32)(v)))
 	case reflect.Int64:
-		return appendInt(b, *(*int64)(v))
+		return codec.AppendInt(b, *(*int64)(v))
 	case reflect.Uint:
-		return appendHead(b, majorUint, uint64(*(*uint)(v)))
+		return codec.AppendHead(b, codec.MajorUint, uint64(*(*uint)(v)))
 	case reflect.Uint8:
-		return appendHead(b, majorUint, uint64(*(*uint8)(v)))
+		return codec.AppendHead(b, codec.MajorUint, uint64(*(*uint8)(v)))
 	case reflect.Uint16:
-		return appendHead(b, majorUint, uint64(*(*uint16)(v)))
+		return codec.AppendHead(b, codec.MajorUint, uint64(*(*uint16)(v)))
 	case reflect.Uint32:
-		return appendHead(b, majorUint, uint64(*(*uint32)(v)))
+		return codec.AppendHead(b, codec.MajorUint, uint64(*(*uint32)(v)))
 	}
-	return appendHead(b, majorUint, *(*uint64)(v))
+	return codec.AppendHead(b, codec.MajorUint, *(*uint64)(v))
 }
 
 // read reads one value from the front of b and gives the rest.
@@ -201,39 +203,39 @@ func (f *flatValue) read(b []byte, v unsafe.Pointer) (rest []byte, ok bool) {
 	}
 	switch f.kind {
 	case reflect.Bool:
-		*(*bool)(v) = b[0] == simpleTrue
-		return b[1:], b[0] == simpleTrue || b[0] == simpleFalse
+		*(*bool)(v) = b[0] == codec.True
+		return b[1:], b[0] == codec.True || b[0] == codec.False
 	case reflect.Float32, reflect.Float64:
-		x, rest, ok := readFloat(b)
+		x, rest, ok := codec.ReadFloat(b)
 		if f.kind == reflect.Float64 {
 			*(*float64)(v) = x
 			return rest, ok
 		}
 		*(*float32)(v) = float32(x)
-		return rest, ok && b[0] != float64Head // the library finds out whether it fits
+		return rest, ok && b[0] != codec.Float64Head // the library finds out whether it fits
 	}
-	major, n, rest, ok := readHead(b)
+	major, n, rest, ok := codec.ReadHead(b)
 	if !ok {
 		return nil, false
 	}
 	switch f.kind {
 	case reflect.String:
-		if major != majorText || n > uint64(len(rest)) || !utf8.Valid(rest[:n]) {
+		if major != codec.MajorText || n > uint64(len(rest)) || !utf8.Valid(rest[:n]) {
 			return nil, false
 		}
 		*(*string)(v) = string(rest[:n])
 		return rest[n:], true
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		if major > majorNegative || n > math.MaxInt64 {
+		if major > codec.MajorNegative || n > math.MaxInt64 {
 			return nil, false
 		}
 		x := int64(n)
-		if major == majorNegative {
+		if major == codec.MajorNegative {
 			x = ^x
 		}
 		return rest, f.setInt(v, x)
 	}
-	return rest, major == majorUint && f.setUint(v, n)
+	return rest, major == codec.MajorUint && f.setUint(v, n)
 }
 
 // setInt sets a number, and says whether it fits.
@@ -273,121 +275,4 @@ func (f *flatValue) setUint(v unsafe.Pointer, x uint64) bool {
 	}
 	*(*uint64)(v) = x
 	return true
-}
-
-// Heads of CBOR (RFC 8949): three bits say what follows, five how long the number is that comes with it.
-const (
-	majorUint     = 0 << 5
-	majorNegative = 1 << 5
-	majorBytes    = 2 << 5
-	majorText     = 3 << 5
-	majorList     = 4 << 5
-	majorMap      = 5 << 5
-	majorTag      = 6 << 5
-	majorMask     = 7 << 5
-
-	simpleFalse = 0xf4
-	simpleTrue  = 0xf5
-	simpleNull  = 0xf6
-	float16Head = 0xf9
-	float32Head = 0xfa
-	float64Head = 0xfb
-)
-
-// appendHead writes a number as short as can be.
-func appendHead(b []byte, major byte, n uint64) []byte {
-	switch {
-	case n < 24:
-		return append(b, major|byte(n))
-	case n <= math.MaxUint8:
-		return append(b, major|24, byte(n))
-	case n <= math.MaxUint16:
-		return binary.BigEndian.AppendUint16(append(b, major|25), uint16(n))
-	case n <= math.MaxUint32:
-		return binary.BigEndian.AppendUint32(append(b, major|26), uint32(n))
-	}
-	return binary.BigEndian.AppendUint64(append(b, major|27), n)
-}
-
-func readHead(b []byte) (major byte, n uint64, rest []byte, ok bool) {
-	major, short := b[0]&majorMask, b[0]&^majorMask
-	switch b = b[1:]; {
-	case short < 24:
-		return major, uint64(short), b, true
-	case short == 24 && len(b) >= 1:
-		return major, uint64(b[0]), b[1:], true
-	case short == 25 && len(b) >= 2:
-		return major, uint64(binary.BigEndian.Uint16(b)), b[2:], true
-	case short == 26 && len(b) >= 4:
-		return major, uint64(binary.BigEndian.Uint32(b)), b[4:], true
-	case short == 27 && len(b) >= 8:
-		return major, binary.BigEndian.Uint64(b), b[8:], true
-	}
-	return 0, 0, nil, false
-}
-
-func appendInt(b []byte, x int64) []byte {
-	if x < 0 {
-		return appendHead(b, majorNegative, uint64(^x))
-	}
-	return appendHead(b, majorUint, uint64(x))
-}
-
-// appendFloat writes a number in the shortest format that holds it exactly.
-func appendFloat(b []byte, x float64) []byte {
-	short := float32(x)
-	switch {
-	case math.IsNaN(x):
-		return append(b, float16Head, 0x7e, 0x00)
-	case float64(short) != x:
-		return binary.BigEndian.AppendUint64(append(b, float64Head), math.Float64bits(x))
-	}
-	if half, ok := halfOf(short); ok {
-		return binary.BigEndian.AppendUint16(append(b, float16Head), half)
-	}
-	return binary.BigEndian.AppendUint32(append(b, float32Head), math.Float32bits(short))
-}
-
-func readFloat(b []byte) (x float64, rest []byte, ok bool) {
-	switch {
-	case b[0] == float16Head && len(b) >= 3:
-		return ofHalf(binary.BigEndian.Uint16(b[1:])), b[3:], true
-	case b[0] == float32Head && len(b) >= 5:
-		return float64(math.Float32frombits(binary.BigEndian.Uint32(b[1:]))), b[5:], true
-	case b[0] == float64Head && len(b) >= 9:
-		return math.Float64frombits(binary.BigEndian.Uint64(b[1:])), b[9:], true
-	}
-	return 0, nil, false
-}
-
-// halfOf gives the 16 bits of a number, if they hold it exactly.
-func halfOf(x float32) (half uint16, exact bool) {
-	bits := math.Float32bits(x)
-	sign := uint16(bits >> 16 & 0x8000)
-	exponent, fraction := int(bits>>23&0xff)-127, bits&(1<<23-1)
-	switch {
-	case x == 0:
-		return sign, true
-	case exponent == 128:
-		return sign | 0x7c00, fraction == 0 // infinite
-	case exponent > 15 || exponent < -24:
-		return 0, false
-	case exponent >= -14:
-		return sign | uint16(exponent+15)<<10 | uint16(fraction>>13), fraction&(1<<13-1) == 0
-	}
-	fraction |= 1 << 23
-	lost := -1 - exponent // bits: the last one that is left counts 2^-24
-	return sign | uint16(fraction>>lost), fraction&(1<<lost-1) == 0
-}
-
-func ofHalf(half uint16) float64 {
-	exponent, fraction := int(half>>10&0x1f), uint64(half&0x3ff)
-	sign := uint64(half&0x8000) << 48
-	switch {
-	case exponent == 0x1f: // infinite, or no number
-		return math.Float64frombits(sign | 0x7ff<<52 | fraction<<42)
-	case exponent > 0:
-		return math.Float64frombits(sign | uint64(exponent-15+1023)<<52 | fraction<<42)
-	}
-	return math.Copysign(math.Ldexp(float64(fraction), -24), math.Float64frombits(sign))
 }

@@ -11,7 +11,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/droverhq/drover/internal/codec"
 )
+
+var cborDec, _ = cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: 64}.DecMode()
 
 var flatKinds = []reflect.Type{
 	reflect.TypeFor[bool](), reflect.TypeFor[string](), reflect.TypeFor[float32](), reflect.TypeFor[float64](),
@@ -68,7 +72,10 @@ func someFloat() *rapid.Generator[float64] {
 	return rapid.OneOf(
 		rapid.Float64(),
 		rapid.Map(rapid.Float32(), func(x float32) float64 { return float64(x) }),
-		rapid.Map(rapid.Uint16(), ofHalf),
+		rapid.Map(rapid.Uint16(), func(half uint16) float64 {
+			x, _, _ := codec.ReadFloat([]byte{0xf9, byte(half >> 8), byte(half)})
+			return x
+		}),
 		rapid.Map(rapid.Uint32(), func(bits uint32) float64 { return float64(math.Float32frombits(bits)) }),
 		rapid.SampledFrom([]float64{0, math.Copysign(0, -1), math.NaN(), math.Inf(1), math.Inf(-1), 65504, 65520}),
 	)

@@ -1,7 +1,6 @@
 package sharding
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,12 +9,12 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unsafe"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/codec"
 	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
@@ -69,16 +68,9 @@ type Codec[T any] interface {
 }
 
 // CBOR is the default codec. Struct tags are those of fxamacker/cbor: cbor, else json. A time keeps its nanoseconds
-// and its offset from UTC; the name of its zone does not travel.
+// and its offset from UTC; the name of its zone does not travel. A value whose fields would arrive as zero is encoded
+// by its text or JSON marshaler, or else refused. See docs/values.md.
 type CBOR[T any] struct{}
-
-var cborDec = func() cbor.DecMode {
-	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: 64}.DecMode()
-	if err != nil {
-		panic(err) // constant options
-	}
-	return m
-}()
 
 // Encode implements Codec.
 func (CBOR[T]) Encode(v T) ([]byte, error) { return ofShape[T]{shapeOf[T]()}.Encode(v) }
@@ -94,34 +86,15 @@ func (c ofShape[T]) Encode(v T) ([]byte, error) { return c.encodeBehind(nil, v) 
 
 // encodeBehind gives a slice of its own, with head and then the encoded value.
 func (c ofShape[T]) encodeBehind(head []byte, v T) ([]byte, error) {
-	if c.flat != nil {
+	if c.flat != nil && c.mode == codec.Transient {
 		return c.flat.encode(head, unsafe.Pointer(&v)), nil
 	}
-	return c.encodeByLibrary(head, v)
+	return c.encodeByReflection(head, v)
 }
 
-// encodeByLibrary is a function of its own, since it has its value allocated.
-func (c ofShape[T]) encodeByLibrary(head []byte, v T) ([]byte, error) {
-	if c.nests != nil && !c.nests(reflect.ValueOf(&v).Elem(), deepest) {
-		return nil, errTooDeep
-	}
-	times := asWritten
-	if c.times {
-		times = modeFor(reflect.ValueOf(&v).Elem(), 0)
-	}
-	b := encodeBuffers.Get().(*bytes.Buffer)
-	b.Reset()
-	b.Write(head)
-	err := timeModes[times].MarshalToBuffer(&v, b) // a pointer, since a value would be copied once more
-	var encoded []byte
-	if err == nil {
-		encoded = make([]byte, b.Len())
-		copy(encoded, b.Bytes())
-	}
-	if b.Cap() <= mostKept {
-		encodeBuffers.Put(b)
-	}
-	return encoded, err
+// encodeByReflection is a function of its own, since it has its value allocated.
+func (c ofShape[T]) encodeByReflection(head []byte, v T) ([]byte, error) {
+	return c.typ.Encode(head, &v, c.mode)
 }
 
 // Decode implements Codec.
@@ -129,21 +102,14 @@ func (c ofShape[T]) Decode(b []byte) (v T, err error) {
 	if c.flat != nil && c.flat.decode(b, unsafe.Pointer(&v)) {
 		return v, nil
 	}
-	return c.decodeByLibrary(b)
+	return c.decodeByReflection(b)
 }
 
-func (ofShape[T]) decodeByLibrary(b []byte) (T, error) {
+func (c ofShape[T]) decodeByReflection(b []byte) (T, error) {
 	var v T
-	err := cborDec.Unmarshal(b, &v)
+	err := c.typ.Decode(b, &v, c.mode)
 	return v, err
 }
-
-// encodeBuffers are those that values are encoded in. What has been encoded is copied out of them.
-var encodeBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
-// mostKept is how large a buffer may be that waits for its next use. A state is encoded after each command, and may
-// have 8 MiB.
-const mostKept = 16 << 20
 
 // framed encodes a value behind the format that payloads begin with.
 func framed[T any](c Codec[T], f Format, v T) ([]byte, error) {
@@ -260,6 +226,8 @@ func filled[T any](c Codec[T]) Codec[T] {
 	switch c.(type) {
 	case nil, CBOR[T]:
 		return ofShape[T]{shapeOf[T]()}
+	case codec.Durable[T]:
+		return ofShape[T]{shapeOf[T]().durable}
 	}
 	return c
 }
@@ -369,9 +337,7 @@ func (c Codecs[M, R]) EncodeReply(f Format, r R) ([]byte, error) {
 	var b []byte
 	var err error
 	if f == FormatJSON {
-		if b, err = json.Marshal(r); err == nil {
-			b = append([]byte{byte(f)}, b...)
-		}
+		b, err = c.replyInJSON(r)
 	} else {
 		b, err = framed(filled(c.Replies), f, r)
 	}
@@ -379,6 +345,15 @@ func (c Codecs[M, R]) EncodeReply(f Format, r R) ([]byte, error) {
 		return nil, fmt.Errorf("the reply cannot be encoded: %w", err)
 	}
 	return b, nil
+}
+
+// replyInJSON is a function of its own, since it has its value allocated.
+func (c Codecs[M, R]) replyInJSON(r R) ([]byte, error) {
+	b, err := codec.JSON([]byte{byte(FormatJSON)}, &r)
+	if _, durable := c.Replies.(codec.Durable[R]); durable && err == nil {
+		err = codec.CheckJSON(&r, b)
+	}
+	return b, err
 }
 
 type behavior[M, R any] struct {

@@ -1,0 +1,84 @@
+package codec
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"unicode/utf8"
+)
+
+// JSON returns a new slice with head followed by the JSON of *v, without HTML escaping. It takes a pointer so that
+// marshalers with pointer receivers, such as that of big.Int, are called.
+func JSON[T any](head []byte, v *T) ([]byte, error) {
+	b := bytes.NewBuffer(append(make([]byte, 0, 64), head...))
+	e := json.NewEncoder(b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		return nil, err
+	}
+	return b.Bytes()[:b.Len()-1], nil // without the newline
+}
+
+// CheckJSON reports what encoding/json has silently changed when it encoded *v as b. It replaces invalid UTF-8, and
+// writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a trace.
+func CheckJSON[T any](v *T, b []byte) error {
+	if !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
+		return nil
+	}
+	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); err != nil {
+		return err.in(nameOf(reflect.TypeFor[T]()))
+	}
+	return nil
+}
+
+var jsonMarshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()}
+
+func checkJSON(v reflect.Value, depth int) *valueError {
+	if !v.IsValid() || depth > maxDepth {
+		return nil
+	}
+	t := v.Type()
+	for _, marshaler := range jsonMarshalers {
+		switch byPointer := reflect.PointerTo(t).Implements(marshaler); {
+		case t.Implements(marshaler), byPointer && v.CanAddr():
+			return nil
+		case byPointer && v.Kind() == reflect.Struct && len(Of(t).fields) == 0 && !v.IsZero():
+			return errorf("would be written as {}, since its marshaler needs a pointer: use *%s", t)
+		}
+	}
+	switch v.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return errInvalidUTF8()
+		}
+	case reflect.Pointer, reflect.Interface:
+		return checkJSON(v.Elem(), depth+1)
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len() && t.Elem().Kind() != reflect.Uint8; i++ {
+			if err := checkJSON(v.Index(i), depth+1); err != nil {
+				return err.in(fmt.Sprintf("[%d]", i))
+			}
+		}
+	case reflect.Map:
+		for key, value := range v.Seq2() {
+			if err := checkJSON(key, depth+1); err != nil {
+				return err.in("[key]")
+			}
+			if err := checkJSON(value, depth+1); err != nil {
+				return err.in(keyStep(key))
+			}
+		}
+	case reflect.Struct:
+		for f, value := range v.Fields() {
+			if f.Tag.Get("json") == "-" || !f.IsExported() && !f.Anonymous {
+				continue
+			}
+			if err := checkJSON(value, depth+1); err != nil {
+				return err.in("." + f.Name)
+			}
+		}
+	}
+	return nil
+}
