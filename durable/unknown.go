@@ -43,7 +43,7 @@ var lenient = codec.Unbounded
 // withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a field
 // from a map key whose encoding has changed, so it verifies that this program reads the result as now.
 func withUnknownFields[S any](stored image, now []byte) ([]byte, error) {
-	all, err := merge("state", stored.all, stored.known, now)
+	all, err := merge(codec.For[S](), "state", stored.all, stored.known, now)
 	if err != nil || bytes.Equal(all, now) {
 		return all, err
 	}
@@ -73,7 +73,7 @@ func errUnknownFields(where string) error {
 }
 
 // merge gives now with the unknown fields of was. where names the place, for an error.
-func merge(where string, was, known, now []byte) ([]byte, error) {
+func merge(t *codec.Type, where string, was, known, now []byte) ([]byte, error) {
 	switch {
 	case bytes.Equal(was, known):
 		return now, nil
@@ -83,7 +83,7 @@ func merge(where string, was, known, now []byte) ([]byte, error) {
 	w, k, n := open(was), open(known), open(now)
 	switch [3]byte{w.major, k.major, n.major} {
 	case [3]byte{majorMap, majorMap, majorMap}:
-		return mergeMap(where, w, k, n)
+		return mergeMap(t, where, w, k, n)
 	case [3]byte{majorList, majorList, majorList}:
 		return mergeList(where, w, k, n)
 	case [3]byte{majorMap, majorMap, opaque}:
@@ -94,23 +94,32 @@ func merge(where string, was, known, now []byte) ([]byte, error) {
 	return now, nil
 }
 
-func mergeMap(where string, was, known, now value) ([]byte, error) {
+var emptyMap = []byte{majorMap << 5}
+
+func mergeMap(t *codec.Type, where string, was, known, now value) ([]byte, error) {
+	// omitempty and omitzero leave out a struct whose known fields are empty. It may still have unknown ones.
+	for _, p := range known.parts {
+		if _, permanent := t.Member(p.key); permanent && now.at[string(p.key)] == nil {
+			now.parts = append(now.parts, part{key: p.key})
+		}
+	}
 	for i, p := range now.parts {
+		member, permanent := t.Member(p.key)
 		k, there := known.at[string(p.key)]
-		w, stored := was.at[string(p.key)]
-		if there && !stored {
-			w, stored = was.find(p.key)
+		if !there && !permanent {
+			continue
 		}
-		if !there { // a struct whose known fields were all empty may have been left out of known
-			k = []byte{majorMap << 5}
-		}
-		if stored && (there || w[0]>>5 == majorMap && p.value[0]>>5 == majorMap && len(p.value) > 1) {
-			var err error
-			if now.parts[i].value, err = merge(where+"."+nameIn(p.key), w, k, p.value); err != nil {
+		if w, there := was.find(p.key); there {
+			merged, err := merge(member, where+"."+nameIn(p.key), w, orEmptyMap(k), orEmptyMap(p.value))
+			if err != nil {
 				return nil, err
+			}
+			if p.value != nil || !bytes.Equal(merged, emptyMap) {
+				now.parts[i].value = merged
 			}
 		}
 	}
+	now.parts = slices.DeleteFunc(now.parts, func(p part) bool { return p.value == nil })
 	for _, p := range was.parts {
 		if _, there := known.find(p.key); there {
 			continue
@@ -121,6 +130,13 @@ func mergeMap(where string, was, known, now value) ([]byte, error) {
 	}
 	slices.SortFunc(now.parts, func(a, b part) int { return bytes.Compare(a.key, b.key) })
 	return now.encode(), nil
+}
+
+func orEmptyMap(b []byte) []byte {
+	if b == nil {
+		return emptyMap
+	}
+	return b
 }
 
 func mergeList(where string, was, known, now value) ([]byte, error) {

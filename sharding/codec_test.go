@@ -1,8 +1,10 @@
 package sharding_test
 
 import (
+	"encoding/json"
 	"errors"
 	"math"
+	"math/big"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/codec"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -123,4 +126,29 @@ func TestPayloadsOfOwnCodecs(t *testing.T) {
 	require.ErrorContains(t, err, "the message cannot be encoded: no time")
 	_, err = codecs.EncodeReply(sharding.FormatCodec, time.Time{})
 	require.ErrorContains(t, err, "the reply cannot be encoded: no time")
+}
+
+// A message of a non-durable kind never silently arrives as zero.
+func TestMessagesAreNotZeroed(t *testing.T) {
+	type share struct{ Of *big.Rat }
+	type opaque struct{ n int }
+	fits(t, share{big.NewRat(1, 3)}, share{big.NewRat(1, 3)})
+	_, err := sharding.Codecs[opaque, int]{}.EncodeMessage(opaque{1})
+	require.ErrorContains(t, err, "opaque.n would be lost")
+}
+
+func TestJSONReplies(t *testing.T) {
+	type reply struct {
+		Text  string
+		Raw   json.RawMessage
+		Total big.Int
+	}
+	b, err := sharding.Codecs[int, reply]{}.EncodeReply(sharding.FormatJSON,
+		reply{"<a&b>", json.RawMessage(`"<&>"`), *big.NewInt(7)})
+	require.NoError(t, err)
+	assert.Equal(t, "\x01"+`{"Text":"<a&b>","Raw":"<&>","Total":7}`, string(b))
+
+	durable := sharding.Codecs[int, map[string]big.Int]{Replies: codec.Durable[map[string]big.Int]{}}
+	_, err = durable.EncodeReply(sharding.FormatJSON, map[string]big.Int{"a": *big.NewInt(7)})
+	require.ErrorContains(t, err, `["a"] would be written as {}, since its marshaler needs a pointer: use *big.Int`)
 }

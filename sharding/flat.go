@@ -41,7 +41,7 @@ type shape struct {
 	mode codec.Mode
 	// fields are the names under which those of a struct travel.
 	fields []string
-	// durable is the shape for durable kinds. It encodes without flat, which does not check strings.
+	// durable is the shape for durable kinds.
 	durable *shape
 }
 
@@ -143,6 +143,16 @@ func (f *flat) encode(head []byte, v unsafe.Pointer) []byte {
 	encoded := make([]byte, len(b))
 	copy(encoded, b)
 	return encoded
+}
+
+// validUTF8 reports whether all strings in the value at v can be decoded.
+func (f *flat) validUTF8(v unsafe.Pointer) bool {
+	for i := range f.values {
+		if one := &f.values[i]; one.kind == reflect.String && !utf8.ValidString(*(*string)(unsafe.Add(v, one.at))) {
+			return false
+		}
+	}
+	return true
 }
 
 // decode reads b into the value at v, which is of the type and zero. Where it gives false, v may hold some of it.

@@ -86,7 +86,7 @@ func (c ofShape[T]) Encode(v T) ([]byte, error) { return c.encodeBehind(nil, v) 
 
 // encodeBehind gives a slice of its own, with head and then the encoded value.
 func (c ofShape[T]) encodeBehind(head []byte, v T) ([]byte, error) {
-	if c.flat != nil && c.mode == codec.Transient {
+	if c.flat != nil && (c.mode == codec.Transient || c.flat.validUTF8(unsafe.Pointer(&v))) {
 		return c.flat.encode(head, unsafe.Pointer(&v)), nil
 	}
 	return c.encodeByReflection(head, v)

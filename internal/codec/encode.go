@@ -15,6 +15,7 @@ import (
 type encoder struct {
 	buf     []byte
 	entries []entry // of the maps that are being written
+	spare   spare
 	mode    Mode
 	depth   int
 	inKey   bool // within a map key
@@ -43,6 +44,9 @@ func (t *Type) Encode(head []byte, pointer any, m Mode) ([]byte, error) {
 	var out []byte
 	if err == nil {
 		out = bytes.Clone(e.buf)
+	}
+	if e.spare.typ != nil {
+		e.spare.typ.release(e.spare.value)
 	}
 	if cap(e.buf) <= maxPooled {
 		encoders.Put(e)
@@ -300,13 +304,13 @@ func (e *encoder) mapping(t *Type, v reflect.Value) *valueError {
 		value.SetIterValue(i)
 		at := entry{key: len(e.buf)}
 		e.inKey = true
-		err := e.value(t.key, key)
+		err := e.value(t.key, *key)
 		if e.inKey = false; err != nil {
 			return err.in("[key]")
 		}
 		at.value = len(e.buf)
-		if err := e.value(t.elem, value); err != nil {
-			return err.in(keyStep(key))
+		if err := e.value(t.elem, *value); err != nil {
+			return err.in(keyStep(*key))
 		}
 		at.end = len(e.buf)
 		e.entries = append(e.entries, at)

@@ -25,7 +25,7 @@ func isZero(v reflect.Value) bool {
 	case reflect.Slice, reflect.Map:
 		return v.Len() == 0
 	case reflect.Struct, reflect.Array:
-		return v.IsZero() || new(comparison).equal(v, reflect.New(v.Type()).Elem())
+		return v.IsZero() || (&comparison{withJSONSkipped: true}).equal(v, reflect.New(v.Type()).Elem())
 	}
 	return v.IsZero()
 }

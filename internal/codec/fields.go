@@ -38,6 +38,8 @@ type field struct {
 	direct              bool   // exported, and not promoted
 	tagged, keyAsInt    bool
 	omitEmpty, omitZero bool
+	quick               reflect.Kind // the kind, if quickField may write it
+	offset              uintptr
 }
 
 // hiddenField is a field that is not encoded although no tag says so. It must be zero.

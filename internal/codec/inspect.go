@@ -46,9 +46,18 @@ func storable(t reflect.Type, path string, seen map[reflect.Type]bool) error {
 			}
 		}
 	case reflect.Interface:
+		if isMarshalerInterface(t) {
+			return nil
+		}
 		return fmt.Errorf("%s is an interface, which does not record its type: declare the concrete type", path)
 	}
 	return nil
+}
+
+// isMarshalerInterface reports whether t is the one kind of interface that earlier releases accepted in a state.
+func isMarshalerInterface(t reflect.Type) bool {
+	return t.Kind() == reflect.Interface &&
+		(t.Implements(reflect.TypeFor[cbor.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()))
 }
 
 // Warnings describes the fields of a stored type that are not stored, and those for which Encode refuses values.
@@ -88,6 +97,9 @@ func (w *warnings) visit(t *Type, path string) {
 			w.add("a command that sets %s%s is refused, as %s", path, h.path, h.reason)
 		}
 	}
+	if isMarshalerInterface(t.typ) {
+		w.add("a command that sets %s is refused, as it is an interface: declare the concrete type", path)
+	}
 	if t.key != nil && t.key.contains(func(t *Type) bool { return t.kind == reflect.Pointer }) {
 		w.add("a command that adds to %s is refused, as its key %s", path, pointerKey)
 	}
@@ -117,4 +129,20 @@ func (w *warnings) marshaler(t *Type, path string) {
 		w.add("a command that sets %s.%s is refused if %s inherits the marshaler of the embedded %s: give the "+
 			"embedded field a name", path, fields[0].Name, nameOf(t.typ), t.embeds)
 	}
+}
+
+// Member returns the type of the struct field or map value under an encoded key, and whether it is a struct that
+// exists even when the key is omitted. It returns nil if the type is not known, and accepts a nil receiver.
+func (t *Type) Member(key []byte) (member *Type, permanent bool) {
+	for t != nil && t.kind == reflect.Pointer {
+		t = t.elem
+	}
+	if t == nil || t.toArray {
+		return nil, false
+	}
+	if at := t.find(key); at >= 0 {
+		f := t.fields[at]
+		return f.typ, f.typ.kind == reflect.Struct && !slices.ContainsFunc(t.pointers, f.within)
+	}
+	return t.elem, false
 }

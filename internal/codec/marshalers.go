@@ -69,19 +69,22 @@ func (e *encoder) fieldsOrFormat(t *Type, v reflect.Value) *valueError {
 	if e.inAny { // the receiver would not know which method to call
 		return e.builtin(t, v)
 	}
+	if t.typ == bigRatType && isZero(v) { // 0/1 has a denominator, but reads back equal without it
+		v = reflect.Zero(t.typ)
+	}
 	// A marshaler often writes a field that is tagged json:"-" in another form.
 	if slices.ContainsFunc(t.jsonSkipped, func(p place) bool { return p.isSet(v) }) && e.format(t, v, true) == nil {
 		return nil
 	}
 	before := *e
-	rewind := func() { before.buf = e.buf[:len(before.buf)]; *e = before }
 	e.mode, e.noAny = max(e.mode, Reply), e.noAny || e.mode == Stored || e.mode == Unchecked
 	err := e.builtin(t, v)
 	if err == nil || err.final {
 		e.mode, e.noAny = before.mode, before.noAny
 		return err
 	}
-	rewind()
+	before.buf, before.spare = e.buf[:len(before.buf)], e.spare
+	*e = before
 	if err = e.format(t, v, false); err == nil || e.exact() {
 		return err
 	}
@@ -113,6 +116,9 @@ func (e *encoder) custom(t *Type, v reflect.Value) *valueError {
 	if e.inAny && e.exact() && t.typ.Size() > 0 {
 		return errInInterface(t)
 	}
+	if t.binaryPair && (t.trusted || t.pointerFree) && e.exact() && v.CanAddr() && e.identical(t, v) {
+		return nil
+	}
 	start := len(e.buf)
 	method, data, err := e.marshal(t, v)
 	inherits := e.mode == Transient && t.embeds != nil && t.typ.NumField() > 1
@@ -137,6 +143,38 @@ func (e *encoder) custom(t *Type, v reflect.Value) *valueError {
 		}
 	}
 	return err
+}
+
+// spare is the value into which identical decodes.
+type spare struct {
+	typ         *Type
+	value       *reflect.Value
+	unmarshaler encoding.BinaryUnmarshaler
+}
+
+// identical is the fast path of custom for types such as UUIDs, of which a state may have thousands. It encodes the
+// value only if it reads back bit for bit.
+func (e *encoder) identical(t *Type, v reflect.Value) bool {
+	defer func() { _ = recover() }() // the general path reports it
+	data, err := v.Addr().Interface().(encoding.BinaryMarshaler).MarshalBinary()
+	if err != nil {
+		return false
+	}
+	if s := &e.spare; !t.trusted {
+		if s.typ != t {
+			if s.typ != nil {
+				s.typ.release(s.value)
+			}
+			s.typ, s.value = t, t.borrow()
+			s.unmarshaler = pointerTo(*s.value).(encoding.BinaryUnmarshaler)
+		}
+		s.value.SetZero()
+		if s.unmarshaler.UnmarshalBinary(data) != nil || !bytes.Equal(memoryOf(v), memoryOf(*s.value)) {
+			return false
+		}
+	}
+	e.buf = appendString(e.buf, MajorBytes, data)
+	return true
 }
 
 // marshal encodes a value as the library does. It returns the method that matters, and its output.
@@ -184,12 +222,12 @@ func (t *Type) verify(v reflect.Value, method string, withJSONSkipped bool, deco
 	}
 	got := t.borrow()
 	defer t.release(got)
-	if err := try(decode, pointerTo(got)); err != nil {
+	if err := try(decode, pointerTo(*got)); err != nil {
 		return errorf("cannot be decoded after %s (%v): %s", method, err,
 			t.advice("give "+nameOf(t.typ)+" a matching unmarshaler with a pointer receiver"))
 	}
 	c := comparison{withJSONSkipped: withJSONSkipped}
-	if c.equal(v, got) {
+	if c.equal(v, *got) {
 		return nil
 	}
 	err := errorf("does not read back equal through %s of %s: %s", method, nameOf(t.typ),

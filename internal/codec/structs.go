@@ -4,6 +4,8 @@ import (
 	"encoding"
 	"reflect"
 	"slices"
+	"unicode/utf8"
+	"unsafe"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -20,9 +22,12 @@ func (e *encoder) structure(t *Type, v reflect.Value) *valueError {
 			return errorf("would be lost, as %s", h.reason).in(h.path)
 		}
 	}
-	needed, err := e.embeddedPointers(t, v)
-	if err != nil {
-		return err
+	var needed []*field
+	if t.pointers != nil {
+		var err *valueError
+		if needed, err = e.embeddedPointers(t, v); err != nil {
+			return err
+		}
 	}
 	major := byte(MajorMap)
 	if t.toArray {
@@ -31,7 +36,17 @@ func (e *encoder) structure(t *Type, v reflect.Value) *valueError {
 	start := len(e.buf)
 	e.buf = AppendHead(e.buf, major, uint64(len(t.fields)))
 	body, written := len(e.buf), 0
+	var base unsafe.Pointer
+	if v.CanAddr() && !t.toArray {
+		base = unsafe.Pointer(v.UnsafeAddr())
+	}
 	for _, f := range t.fields {
+		if base != nil && f.quick != reflect.Invalid {
+			if n, ok := e.quickField(f, unsafe.Add(base, f.offset)); ok {
+				written += n
+				continue
+			}
+		}
 		var value reflect.Value
 		if f.direct {
 			value = v.Field(f.index[0])
@@ -55,6 +70,35 @@ func (e *encoder) structure(t *Type, v reflect.Value) *valueError {
 		e.buf = slices.Replace(e.buf, start, body, AppendHead(room[:0], major, uint64(written))...)
 	}
 	return nil
+}
+
+// quickField writes a field of one of the most common types without reflection, which pays for the UTF-8 check. It
+// returns the number of fields written, and leaves errors to the general path.
+func (e *encoder) quickField(f *field, p unsafe.Pointer) (written int, ok bool) {
+	var n int64
+	switch f.quick {
+	case reflect.String:
+		s := *(*string)(p)
+		if s == "" && f.omitEmpty {
+			return 0, true
+		}
+		if e.exact() && !utf8.ValidString(s) {
+			return 0, false
+		}
+		e.buf = append(AppendHead(append(e.buf, f.key...), MajorText, uint64(len(s))), s...)
+		return 1, true
+	case reflect.Int:
+		n = int64(*(*int)(p))
+	case reflect.Int64:
+		n = *(*int64)(p)
+	default:
+		return 0, false
+	}
+	if n == 0 && f.omitEmpty {
+		return 0, true
+	}
+	e.buf = AppendInt(append(e.buf, f.key...), n)
+	return 1, true
 }
 
 // embeddedPointers returns the fields that must be written even if they are empty. An embedded pointer is allocated
@@ -90,6 +134,9 @@ func (e *encoder) embeddedPointers(t *Type, v reflect.Value) (needed []*field, e
 
 // omits reports whether the field is left out: the library would omit it, and it would read back equal.
 func (f *field) omits(v reflect.Value) bool {
+	if k := f.typ.kind; k == reflect.Pointer || k == reflect.Interface {
+		return (f.omitEmpty || f.omitZero) && v.IsNil()
+	}
 	return (f.omitEmpty && f.typ.isEmpty(v) || f.omitZero && f.typ.claimsZero(v)) && isZero(v)
 }
 

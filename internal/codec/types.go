@@ -24,6 +24,8 @@ type Type struct {
 	custom bool
 	// binaryPair: these methods are MarshalBinary and UnmarshalBinary.
 	binaryPair bool
+	// pointerFree: equal values of the type usually have the same bits.
+	pointerFree bool
 	// trusted: the methods are known to be lossless.
 	trusted bool
 	// embeds is an embedded type whose marshaler this struct inherits, unless it declares its own.
@@ -37,7 +39,7 @@ type Type struct {
 	// zeroMethod: the type has an IsZero method.
 	zeroMethod bool
 
-	scratch sync.Pool // pointers to zero values
+	scratch sync.Pool // of *reflect.Value
 }
 
 // class says how a type is encoded.
@@ -108,12 +110,13 @@ func analyze(typ reflect.Type, added map[reflect.Type]*Type) *Type {
 	}
 	t := &Type{typ: typ, kind: typ.Kind(), class: classOf(typ), trusted: slices.Contains(trustedTypes, typ)}
 	added[typ], t.zeroMethod = t, has[zeroer](typ)
-	t.scratch.New = func() any { return reflect.New(typ).Interface() }
+	t.scratch.New = func() any { return new(reflect.New(typ).Elem()) }
 	if t.class == asTime || t.class == asBigInt {
 		return t
 	}
 	readsCBOR, readsBinary := has[cbor.Unmarshaler](typ), has[encoding.BinaryUnmarshaler](typ)
 	t.binaryPair = t.class == byBinaryMethod && readsBinary && !readsCBOR
+	t.pointerFree = pointerFree(typ)
 	t.custom = t.class == byCBORMethod || t.class == byBinaryMethod || t.class == asTag || readsCBOR ||
 		t.class == asBytes && readsBinary
 	t.formats, t.embeds = formatsOf(typ), embeddedMarshaler(typ)
@@ -128,7 +131,12 @@ func analyze(typ reflect.Type, added map[reflect.Type]*Type) *Type {
 	case reflect.Struct:
 		t.layout = layoutOf(typ)
 		for _, f := range t.fields {
-			f.typ = analyze(typ.FieldByIndex(f.index).Type, added)
+			declared := typ.FieldByIndex(f.index)
+			f.typ, f.offset = analyze(declared.Type, added), declared.Offset
+			if k := f.typ.kind; f.direct && !f.omitZero && !f.typ.custom &&
+				(k == reflect.String || k == reflect.Int || k == reflect.Int64) {
+				f.quick = k
+			}
 		}
 	}
 	return t
@@ -156,6 +164,18 @@ func classOf(t reflect.Type) class {
 		return unsupported
 	}
 	return byKind
+}
+
+func pointerFree(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Array:
+		return pointerFree(t.Elem())
+	case reflect.Struct:
+		return !slices.ContainsFunc(slices.Collect(t.Fields()), func(f reflect.StructField) bool {
+			return !pointerFree(f.Type)
+		})
+	}
+	return t.Kind() <= reflect.Complex128
 }
 
 // has reports whether t or *t has the methods of I. It is false for pointers and interfaces.
@@ -203,11 +223,11 @@ func (t *Type) contains(is func(*Type) bool) bool {
 }
 
 // borrow returns an addressable zero value, which release takes back.
-func (t *Type) borrow() reflect.Value { return reflect.ValueOf(t.scratch.Get()).Elem() }
+func (t *Type) borrow() *reflect.Value { return t.scratch.Get().(*reflect.Value) }
 
-func (t *Type) release(v reflect.Value) {
+func (t *Type) release(v *reflect.Value) {
 	v.SetZero()
-	t.scratch.Put(pointerTo(v))
+	t.scratch.Put(v)
 }
 
 // addressable returns v, or a copy if v has no address.
