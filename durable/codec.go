@@ -14,8 +14,8 @@ import (
 // This file converts between a program's Go values and the bytes that are stored or sent.
 // A value that would not read back equal is refused.
 
-// encodeValue returns an error that wraps nothing. A marshaler may return an *Error, but a value that cannot be encoded
-// is a failure that a later release may correct, so an alarm or a Send that causes it must be retried.
+// encodeValue returns an error that wraps nothing. A marshaler may return an *Error, but a value that cannot be
+// encoded is a failure that a later release may correct, so an alarm or a Send that causes it must be retried.
 func encodeValue[T any](v *T, m codec.Mode) ([]byte, error) {
 	b, err := codec.Encode(nil, v, m)
 	return b, textOnly(err)
@@ -132,7 +132,8 @@ func (k *kind[S]) encode(s *S) ([]byte, error) {
 func isZero[S any](s *S) bool { return reflect.ValueOf(s).Elem().IsZero() }
 
 // look compares the state with what is kept, and has it kept if it has changed. The checks are part of encoding and
-// run even if the bytes turn out to be the same, since a change to a field that would be lost leaves them as they were.
+// run even if the bytes turn out to be the same, since a change to a field that would be lost leaves them as they
+// were.
 func (e *entity[S]) look(w *work) (changed bool, err error) {
 	now, err := encodeValue(e.state, codec.Stored)
 	unwritten := e.isNew() && len(w.events) == 0

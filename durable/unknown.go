@@ -40,8 +40,8 @@ func read[T any](b []byte) (v T, whole bool, err error) {
 // lenient decodes what Drover has written, without any limit but its size.
 var lenient = codec.Unbounded
 
-// withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a field
-// from a map key whose encoding has changed, so it verifies that this program reads the result as now.
+// withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a
+// field from a map key whose encoding has changed, so it verifies that this program reads the result as now.
 func withUnknownFields[S any](stored image, now []byte) ([]byte, error) {
 	all, err := merge(codec.For[S](), "state", stored.all, stored.known, now)
 	if err != nil || bytes.Equal(all, now) {

@@ -57,6 +57,7 @@ func TestCBORWritesTheValueItself(t *testing.T) {
 	sameBytes(t, []string(nil))
 	sameBytes(t, map[string]int(nil))
 	sameBytes(t, map[string]int{"b": 1, "a": 2})
+	sameBytes(t, map[string]string{"bb": "1", "a": "2", "c": ""})
 	sameBytes(t, [2]byteArray{{1}, {2}})
 	sameBytes(t, math.Pi)
 	sameBytes(t, -1)

@@ -104,7 +104,8 @@ func (f *flat) addFields(t reflect.Type, at uintptr) bool {
 			return false
 		}
 		name = cmp.Or(name, field.Name)
-		fields = append(fields, flatField{field, append(codec.AppendHead(nil, codec.MajorText, uint64(len(name))), name...)})
+		head := codec.AppendHead(nil, codec.MajorText, uint64(len(name)))
+		fields = append(fields, flatField{field, append(head, name...)})
 	}
 	slices.SortFunc(fields, func(a, b flatField) int { return bytes.Compare(a.key, b.key) })
 	f.after = codec.AppendHead(f.after, codec.MajorMap, uint64(len(fields)))

@@ -1,8 +1,9 @@
 // Package codec converts Go values to CBOR and back without silently losing data. It imports nothing of Drover.
 //
-// The format is that of fxamacker/cbor in its deterministic mode, which every release reads. That library skips what it
-// cannot represent, and has no per-type hooks. So this package has its own encoder, which checks a value in the pass
-// that writes it. It writes the library's bytes for every value that the library preserves, and differs only here:
+// The format is that of fxamacker/cbor in its deterministic mode, which every release reads. That library skips what
+// it cannot represent, and has no per-type hooks. So this package has its own encoder, which checks a value in the
+// pass that writes it. It writes the library's bytes for every value that the library preserves, and differs only
+// here:
 //
 //   - A value whose fields cannot be encoded is written with its text or JSON marshaler, if it has one.
 //   - A non-nil pointer is never written as null, and omitempty and omitzero omit only what equals the zero value.

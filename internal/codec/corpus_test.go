@@ -169,11 +169,12 @@ var (
 	ordinaryTypes = append(typesOf(
 		int8(0), int64(0), uint64(0), float32(0), []byte{}, [3]byte{}, time.Time{}, time.Duration(0), big.Int{},
 		big.Rat{}, big.Float{}, url.URL{}, net.IP{}, netip.Prefix{}, json.RawMessage{}, json.Number(""), secret{},
-		renamed{}, pair{}, tree{}, embedsUnexported{}, embedsNamed{}, date{}, integer{}, tuple{}, struct{}{},
+		renamed{}, pair{}, tree{}, map[string]string{},
+		embedsUnexported{}, embedsNamed{}, date{}, integer{}, tuple{}, struct{}{},
 	), keyTypes...)
 	hazardousTypes = typesOf(
-		lossyText{}, lossyBinary{}, writeOnly{}, jsonOnly{}, byValue{}, readOnly{}, sameName{}, shadows{}, besideTime{},
-		besideURL{}, besideInt{}, besideIntPointer{}, twoMarshalers{}, embedsNumber{}, tupleWithPointer{},
-		map[*int]int{}, map[time.Time]int{}, new(*int), complex64(0),
+		lossyText{}, lossyBinary{}, writeOnly{}, jsonOnly{}, byValue{}, readOnly{}, sameName{}, shadows{},
+		besideTime{}, besideURL{}, besideInt{}, besideIntPointer{}, twoMarshalers{}, embedsNumber{},
+		tupleWithPointer{}, map[*int]int{}, map[time.Time]int{}, new(*int), complex64(0),
 	)
 )

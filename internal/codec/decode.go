@@ -234,7 +234,9 @@ func (t *Type) find(key []byte) int {
 	}
 	var room [64]byte
 	key = append(AppendHead(room[:0], major, n), name...) // in its shortest form
-	at, found := slices.BinarySearchFunc(t.fields, key, func(f *field, k []byte) int { return bytes.Compare(f.key, k) })
+	at, found := slices.BinarySearchFunc(t.fields, key, func(f *field, k []byte) int {
+		return bytes.Compare(f.key, k)
+	})
 	if found {
 		return at
 	}

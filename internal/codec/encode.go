@@ -295,6 +295,9 @@ func (e *encoder) mapping(t *Type, v reflect.Value) *valueError {
 	if err := e.head(MajorMap, v.Len()); err != nil || v.Len() == 0 {
 		return err
 	}
+	if t.typ == reflect.TypeFor[map[string]string]() && !e.exact() {
+		return e.stringMap(v.Interface().(map[string]string))
+	}
 	key, value := t.key.borrow(), t.elem.borrow()
 	defer t.key.release(key)
 	defer t.elem.release(value)
@@ -315,9 +318,21 @@ func (e *encoder) mapping(t *Type, v reflect.Value) *valueError {
 		at.end = len(e.buf)
 		e.entries = append(e.entries, at)
 	}
-	entries := e.entries[first:]
-	e.entries = e.entries[:first]
-	return e.sort(entries)
+	return e.sort(first)
+}
+
+// stringMap writes the entries without reflection or checks, for the messages of non-durable kinds.
+func (e *encoder) stringMap(m map[string]string) *valueError {
+	first := len(e.entries)
+	for key, value := range m {
+		at := entry{key: len(e.buf)}
+		e.buf = appendString(e.buf, MajorText, key)
+		at.value = len(e.buf)
+		e.buf = appendString(e.buf, MajorText, value)
+		at.end = len(e.buf)
+		e.entries = append(e.entries, at)
+	}
+	return e.sort(first)
 }
 
 func keyStep(key reflect.Value) string {
@@ -332,8 +347,10 @@ func keyStep(key reflect.Value) string {
 	return "[…]"
 }
 
-// sort orders the entries at the end of the buffer by their keys, so that equal maps have equal encodings.
-func (e *encoder) sort(entries []entry) *valueError {
+// sort pops the entries from first on and orders them by key in the buffer, so that equal maps have equal encodings.
+func (e *encoder) sort(first int) *valueError {
+	entries := e.entries[first:]
+	e.entries = e.entries[:first]
 	if len(entries) < 2 {
 		return nil
 	}

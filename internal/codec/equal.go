@@ -11,8 +11,8 @@ import (
 )
 
 // comparison decides whether a value has read back equal. Unlike reflect.DeepEqual it treats nil and empty as equal,
-// and NaN as equal to itself; it compares times and big numbers by value; it ignores fields that are excluded by a tag;
-// and it lets an Equal method judge unexported fields, which may be caches.
+// and NaN as equal to itself; it compares times and big numbers by value; it ignores fields that are excluded by a
+// tag; and it lets an Equal method judge unexported fields, which may be caches.
 type comparison struct {
 	withJSONSkipped bool     // compare fields tagged json:"-" too
 	path            []string // to the difference, innermost first

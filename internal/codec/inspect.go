@@ -9,8 +9,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Storable returns an error if the type is unsuitable for a state or an event whatever its values are. It accepts every
-// type that an earlier release accepted. What only some values lose is left to Encode and Warnings.
+// Storable returns an error if the type is unsuitable for a state or an event whatever its values are. It accepts
+// every type that an earlier release accepted. What only some values lose is left to Encode and Warnings.
 func (t *Type) Storable() error { return storable(t.typ, t.typ.String(), map[reflect.Type]bool{}) }
 
 func storable(t reflect.Type, path string, seen map[reflect.Type]bool) error {
@@ -117,7 +117,8 @@ func (w *warnings) visit(t *Type, path string) {
 func (w *warnings) marshaler(t *Type, path string) {
 	reads := has[cbor.Unmarshaler](t.typ) || has[encoding.BinaryUnmarshaler](t.typ)
 	if (t.class == byCBORMethod || t.class == byBinaryMethod) && !reads {
-		w.add("a command that stores %s may be refused, as %s has a marshaler but no unmarshaler: add one", path, t.typ)
+		w.add("a command that stores %s may be refused, as %s has a marshaler but no unmarshaler: add one",
+			path, t.typ)
 	}
 	if t.embeds == nil || !t.custom && len(t.hidden) == 0 {
 		return

@@ -22,7 +22,8 @@ func JSON[T any](head []byte, v *T) ([]byte, error) {
 }
 
 // CheckJSON reports what encoding/json has silently changed when it encoded *v as b. It replaces invalid UTF-8, and
-// writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a trace.
+// writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a
+// trace.
 func CheckJSON[T any](v *T, b []byte) error {
 	if !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
 		return nil
