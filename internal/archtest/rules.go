@@ -101,14 +101,20 @@ var Rules = []Rule{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",
 		In: []string{"sharding"}, Deny: []string{
 			"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/simulation/...",
-			"internal/...", "host/...", "node/...", "router/...", "cmd/...",
+			"host/...", "node/...", "router/...", "cmd/...",
 		},
+		Allow: []string{"sharding/jsonvalue", "internal/codec", "github.com/fxamacker/cbor/v2",
+			"github.com/cespare/xxhash/v2"},
+	},
+	{
+		Name: "codec imports no other part", Reason: "sharding and durable depend on it",
+		In: []string{"internal/codec"}, Allow: []string{"github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
 			"adapters, sharding",
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
-		Except: []string{"sharding/jsonvalue"},
+		Except: []string{"sharding", "sharding/jsonvalue"},
 	},
 	{
 		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",
@@ -134,7 +140,8 @@ var Rules = []Rule{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable"},
-		Allow: []string{"sharding", "sharding/jsonvalue", "internal/jsonscan", "internal/keeper",
+		Allow: []string{"sharding", "internal/codec",
+			"sharding/jsonvalue", "internal/jsonscan", "internal/keeper",
 			"github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
 	{
