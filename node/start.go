@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/buildinfo"
 	"github.com/droverhq/drover/internal/dataplane"
 	"github.com/droverhq/drover/internal/journal/embedded"
+	"github.com/droverhq/drover/internal/machine"
 	"github.com/droverhq/drover/internal/peers"
 	"github.com/droverhq/drover/internal/pki"
 )
@@ -24,6 +25,7 @@ type startup struct {
 // start opens the parts, each after those that it needs. To add a part, write its step in a file of its own and name
 // it here.
 func (n *Node) start(ctx context.Context, c *closers) error {
+	machine.FollowLimit(n.log)
 	s := &startup{closers: c}
 	for _, step := range []func(context.Context, *startup) error{
 		n.loadCredentials, // first: a data_dir would be given to a name that was a mistake
