@@ -89,6 +89,30 @@ func (s *Share) Take(bytes int, ahead bool) bool {
 	return fits
 }
 
+// The share of one destination, such as an entity, is a multiple of what is still free (a dynamic threshold, as in the
+// shared buffer of a network switch). A burst on an idle node can use most of the budget, several flooded destinations
+// converge to equal shares, and some space always remains for the others.
+const (
+	messagesPerFree = 15
+	bytesPerFree    = 4    // of the default budget, this leaves enough for two messages of the largest size
+	smallPart       = 1024 // of the budget: a destination with no more than this is not flooded
+)
+
+// Admits reports whether a destination for which messages and bytes are waiting may add a message of size bytes. The
+// first message is always admitted. The caller still has to Take.
+func (s *Share) Admits(messages, bytes, size int) bool {
+	if messages == 0 {
+		return true
+	}
+	b, m, n := s.of, int64(messages), int64(bytes)
+	ok := (m <= b.maxMessages/smallPart || m <= messagesPerFree*(b.fewMessages-b.all.messages.Load())) &&
+		(n <= b.maxBytes/smallPart || n <= bytesPerFree*(b.fewBytes-b.all.bytes.Load()-int64(size)))
+	if !ok {
+		b.refused.Add(1)
+	}
+	return ok
+}
+
 // Give gives back what Take took, for any number of messages.
 func (s *Share) Give(messages, bytes int, ahead bool) {
 	m, n := -int64(messages), -int64(bytes)

@@ -25,39 +25,32 @@ type waiting struct {
 	until sharding.Instant // an Ask's deadline; 0: none
 }
 
-// reserve takes room in the buffers; false: they are full (I14).
-func (r *Region) reserve(size int) bool { return r.take(size, false) }
+// reserve takes room in the buffers; false: they are full (I14), or the share of the entity or the shard is.
+func (r *Region) reserve(sh *shard, c charge) bool { return r.take(sh, c, false) }
 
-func (r *Region) take(size int, ahead bool) bool {
-	if !r.cfg.Budget.Take(size, ahead) {
+func (r *Region) take(sh *shard, c charge, ahead bool) bool {
+	if !r.admits(sh, c) || !r.cfg.Budget.Take(c.bytes, ahead) {
 		return false
 	}
+	sh.account(c, 1)
 	r.count++
-	r.bytes += size
+	r.bytes += c.bytes
 	return true
 }
 
-func (r *Region) free(size int) { r.give(size, false) }
+func (r *Region) free(sh *shard, c charge) { r.give(sh, c, false) }
 
-func (r *Region) give(size int, ahead bool) {
-	r.cfg.Budget.Give(1, size, ahead)
+func (r *Region) give(sh *shard, c charge, ahead bool) {
+	r.cfg.Budget.Give(1, c.bytes, ahead)
+	sh.account(c, -1)
 	r.count--
-	r.bytes -= size
+	r.bytes -= c.bytes
 }
-
-func sizeOf(d *protocol.Deliver) int {
-	if d == nil {
-		return 0
-	}
-	return len(d.Entity) + len(d.Payload) + len(d.Waiting)
-}
-
-func (m *Submitted) size() int { return len(m.Entity) + len(m.Payload) + len(m.Waiting) }
 
 // push puts a message or claim at the end of what has arrived. A message that finds no room is refused; a claim is
 // given up, and the hold that waits for it ends by HoldFor.
 func (r *Region) push(sh *shard, w waiting) {
-	if !r.reserve(sizeOf(w.d)) {
+	if !r.reserve(sh, chargeOf(w.d)) {
 		if w.d != nil {
 			r.refuse(sh, w, DeadBufferFull)
 		}
@@ -78,7 +71,7 @@ func (r *Region) ahead(sh *shard, believed sharding.Epoch) bool {
 // nothing that others send, has at most half of the buffers, and waits no longer than forgetAfter: a peer may name
 // any epoch.
 func (r *Region) pushAhead(sh *shard, w waiting) {
-	if !r.take(sizeOf(w.d), true) {
+	if !r.take(sh, chargeOf(w.d), true) {
 		if w.d != nil {
 			r.refuse(sh, w, DeadBufferFull)
 		}
@@ -95,7 +88,7 @@ func (r *Region) takeAhead(sh *shard, f func(*waiting) bool) (taken []waiting) {
 		if !f(&w) {
 			return false
 		}
-		r.give(sizeOf(w.d), true)
+		r.give(sh, chargeOf(w.d), true)
 		taken = append(taken, w)
 		return true
 	})
@@ -131,6 +124,6 @@ func (r *Region) pop(sh *shard) waiting {
 	if len(sh.arrived) == 0 {
 		sh.arrived = nil
 	}
-	r.free(sizeOf(w.d))
+	r.free(sh, chargeOf(w.d))
 	return w
 }

@@ -24,7 +24,7 @@ func (r *Region) reply(to sharding.Member, reply protocol.Reply) {
 
 func (r *Region) dropEffects(sh *shard) {
 	for _, e := range sh.effects {
-		r.free(len(e.reply.Payload))
+		r.free(sh, charge{bytes: len(e.reply.Payload)})
 		r.stats.Effects++
 	}
 	sh.effects = nil
@@ -59,7 +59,7 @@ func (r *Region) effectReady(ev *EffectReady) {
 	case !sh.started || sh.epoch != ev.Epoch:
 		r.stats.Effects++
 	case sh.suspended || !r.coversNow(sh):
-		if !r.reserve(len(ev.Reply.Payload)) {
+		if !r.reserve(sh, charge{bytes: len(ev.Reply.Payload)}) {
 			r.stats.Effects++ // the asker times out
 			return
 		}

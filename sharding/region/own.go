@@ -99,7 +99,7 @@ func (r *Region) grant(sh *shard) {
 		if w.d == nil || !overtaken(w.d, sh.chain) {
 			return false
 		}
-		r.free(sizeOf(w.d))
+		r.free(sh, chargeOf(w.d))
 		r.refuse(sh, w, DeadOvertaken)
 		return true
 	})
@@ -189,7 +189,7 @@ func (r *Region) extend() {
 	}
 	for _, sh := range resumed {
 		for _, e := range sh.effects {
-			r.free(len(e.reply.Payload))
+			r.free(sh, charge{bytes: len(e.reply.Payload)})
 			r.reply(e.to, e.reply)
 		}
 		sh.effects = nil

@@ -185,7 +185,7 @@ func (r *Region) holdBack(sh *shard, s *sender, w waiting) {
 		r.late(w.d)
 		return
 	}
-	if !r.reserve(sizeOf(w.d)) {
+	if !r.reserve(sh, chargeOf(w.d)) {
 		r.refuse(sh, w, DeadBufferFull)
 		return
 	}
@@ -211,7 +211,7 @@ func (r *Region) drain(sh *shard, s *sender) {
 			return
 		}
 		s.held = slices.Delete(s.held, 0, 1)
-		r.free(sizeOf(w.d))
+		r.free(sh, chargeOf(w.d))
 		if w.d.Seq <= s.last {
 			r.late(w.d)
 			continue

@@ -62,7 +62,7 @@ func (r *Region) expire(sh *shard) {
 		if !r.over(u.m.Deadline) {
 			return false
 		}
-		r.free(u.m.size())
+		r.free(sh, u.m.charge())
 		r.refuseUnsent(sh.home.Shard, &u.m, why)
 		return true
 	})
@@ -72,7 +72,7 @@ func (r *Region) expire(sh *shard) {
 			return false
 		}
 		expired = true
-		r.free(sizeOf(w.d))
+		r.free(sh, chargeOf(w.d))
 		r.refuse(sh, w, why)
 		return true
 	}

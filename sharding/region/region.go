@@ -107,6 +107,8 @@ type way struct {
 type shard struct {
 	home protocol.ShardRecord // newest that is known
 
+	shares *shares // nil: no message is buffered
+
 	// as a sender
 	seq uint64 // last number given
 	way way

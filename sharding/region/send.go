@@ -41,7 +41,7 @@ func (r *Region) submit(at sharding.Instant, m *Submitted, out []Command) []Comm
 			r.deliverOwn(sh, m)
 			break
 		}
-		if !r.reserve(m.size()) {
+		if !r.reserve(sh, m.charge()) {
 			r.refuseUnsent(sh.home.Shard, m, DeadBufferFull)
 			break
 		}
@@ -177,7 +177,7 @@ func (r *Region) sendUnsent(sh *shard) {
 		sh.unsent = nil
 		for i := range queue {
 			m := &queue[i].m
-			r.free(m.size())
+			r.free(sh, m.charge())
 			if sh.way.dest == r.cfg.Self {
 				r.deliverOwn(sh, m)
 			} else {

@@ -1,0 +1,76 @@
+package region
+
+import (
+	"strings"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// fairBudget is a Budget that also limits what one destination may take of it.
+type fairBudget interface {
+	// Admits reports whether a destination for which messages and bytes are buffered may add a message of size bytes.
+	Admits(messages, bytes, size int) bool
+}
+
+// usage is what is buffered for an entity or a shard.
+type usage struct{ messages, bytes int }
+
+// charge is what one buffered item takes of the budget.
+type charge struct {
+	entity string // empty for a reply or a claim
+	bytes  int
+}
+
+func chargeOf(d *protocol.Deliver) charge {
+	if d == nil {
+		return charge{}
+	}
+	return charge{d.Entity, len(d.Entity) + len(d.Payload) + len(d.Waiting)}
+}
+
+func (m *Submitted) charge() charge {
+	return charge{m.Entity, len(m.Entity) + len(m.Payload) + len(m.Waiting)}
+}
+
+// shares counts the buffered messages of a shard, in all and by entity. A shard has one only while any are buffered.
+type shares struct {
+	all      usage
+	entities map[string]*usage
+}
+
+// admits reports whether a message is within the shares of its entity and its shard. The shard's usage counts half,
+// so that one flooded entity does not exhaust the share of the others in its shard.
+func (r *Region) admits(sh *shard, c charge) bool {
+	b, fair := r.cfg.Budget.(fairBudget)
+	if !fair || sh.shares == nil || c.entity == "" {
+		return true
+	}
+	if u := sh.shares.entities[c.entity]; u != nil && !b.Admits(u.messages, u.bytes, c.bytes) {
+		return false
+	}
+	return b.Admits(sh.shares.all.messages/2, sh.shares.all.bytes/2, c.bytes)
+}
+
+// account adds a message to the shard's usage (n = 1) or removes it (n = -1).
+func (sh *shard) account(c charge, n int) {
+	if c.entity == "" {
+		return
+	}
+	if sh.shares == nil {
+		sh.shares = &shares{entities: map[string]*usage{}}
+	}
+	s := sh.shares
+	u := s.entities[c.entity]
+	if u == nil {
+		u = &usage{}
+		s.entities[strings.Clone(c.entity)] = u // the name may alias a frame
+	}
+	u.messages, u.bytes = u.messages+n, u.bytes+n*c.bytes
+	s.all.messages, s.all.bytes = s.all.messages+n, s.all.bytes+n*c.bytes
+	if u.messages == 0 {
+		delete(s.entities, c.entity)
+	}
+	if s.all.messages == 0 {
+		sh.shares = nil
+	}
+}
