@@ -26,7 +26,7 @@ import (
 // still begun by itself, after a look at the lease: the worker claims it with next. Whoever kills the shard claims all
 // that are left, and they count as never begun.
 //
-// Only the worker that runs it touches behavior and failures. Lock order: shard.mu, then cell.mu.
+// Only the worker that runs it touches behavior and failures. Lock order: shard.mu, then cell.mu, then Cache.mu.
 type cell struct {
 	// What the worker reads and writes with each message lies apart from what those who bring messages do: on two
 	// processors neither has to wait for the other's copy.
@@ -46,6 +46,9 @@ type cell struct {
 	mailbox  mailbox
 	known    known
 	named    sharding.Instant // the last for which the log has named it
+
+	weight atomic.Int32 // as the Cache has it
+	slot   int32        // 1 + its index in the Cache's queue, whose lock guards it; 0: not there
 }
 
 type state uint8
@@ -69,17 +72,25 @@ const together = 16
 // none is next of a cell whose messages are all claimed.
 const none = math.MaxInt32 / 2
 
-// push adds a message; the shard's lock is held. The payload is kept, the deliver is not. If it returns true the
-// caller has to submit the cell.
-func (c *cell) push(d *protocol.Deliver, sender *sharding.Member) (wake bool) {
+// push adds a message; the shard's lock is held. The payload is kept, the deliver is not. ok is false if the entity
+// has used up its share of the buffers. If wake is true the caller has to submit the cell.
+func (c *cell) push(d *protocol.Deliver, sender *sharding.Member) (wake, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	messages, bytes := c.mailbox.messages, c.mailbox.bytes
+	if messages > 0 && c.taken != nil {
+		messages, bytes = messages+len(c.taken.calls), bytes+c.taken.bytes
+	}
+	if !c.shard.rt.cfg.Room.Admits(messages, bytes, 0) { // the message has taken its room already
+		return false, false
+	}
 	c.mailbox.add().fill(c, d, sender)
+	c.mailbox.charge(sizeOf(d))
 	if c.state != idle {
-		return false
+		return false, true
 	}
 	c.state = queued
-	return true
+	return true, true
 }
 
 // stop makes the entity end once its mailbox is empty; the shard's lock is held.
@@ -157,6 +168,7 @@ func (c *cell) abandon() (unbegun []*protocol.Deliver) {
 		giveBack(b.calls)
 	}
 	c.state = dead
+	c.shard.rt.cfg.Cache.remove(c)
 	return unbegun
 }
 
@@ -299,6 +311,7 @@ func (c *cell) finish() bool {
 	}
 	c.state = dead
 	delete(s.cells, c.id)
+	s.rt.cfg.Cache.remove(c)
 	s.rt.live.Add(-1)
 	if len(s.cells) == 0 {
 		s.emptied()
@@ -319,6 +332,7 @@ func (c *cell) handle(x *call) bool {
 		return true
 	}
 	reply, panicked, err := c.receive(x)
+	c.weigh()
 	if panicked {
 		return c.failed(x)
 	}

@@ -5,10 +5,14 @@ package entity
 type bag struct {
 	calls []call
 	next  *bag
+	bytes int // of the calls
 }
 
 // mailbox is a queue of bags. The zero value is empty.
-type mailbox struct{ first, last *bag }
+type mailbox struct {
+	first, last     *bag
+	messages, bytes int
+}
 
 // add gives the room for one more call, which the caller has to fill. Most entities have one message at a time, so the
 // first bag has room for that alone. The next ones are larger, so that many messages take few allocations.
@@ -26,11 +30,18 @@ func (m *mailbox) add() *call {
 		b = &bag{calls: make([]call, 0, min(4*cap(b.calls), largestBag))}
 		m.last.next, m.last = b, b
 	}
+	m.messages++
 	b.calls = b.calls[:len(b.calls)+1]
 	return &b.calls[len(b.calls)-1]
 }
 
 const largestBag = 32
+
+// charge counts the bytes of the call that was added last.
+func (m *mailbox) charge(bytes int) {
+	m.last.bytes += bytes
+	m.bytes += bytes
+}
 
 // take takes the first bag out, if there is one.
 func (m *mailbox) take() *bag {
@@ -42,5 +53,7 @@ func (m *mailbox) take() *bag {
 		m.last = nil
 	}
 	b.next = nil
+	m.messages -= len(b.calls)
+	m.bytes -= b.bytes
 	return b
 }

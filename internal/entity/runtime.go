@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/droverhq/drover/internal/budget"
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/loglimit"
@@ -57,6 +59,8 @@ type Config struct {
 	Habits Habits
 	// Version returns the active cluster version. Default: the newest.
 	Version func() uint8
+	// Cache passivates entities that keep state when memory is short. The types of a node share it. Default: none.
+	Cache *Cache
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.
@@ -71,7 +75,7 @@ type Habits struct {
 // Why a message is Unbegun.
 const (
 	WhyTaken = "the shard was taken from its node"
-	WhyFull  = "mailbox_full" // as much waits as the node has room for
+	WhyFull  = "mailbox_full" // the node's buffers are full, or the entity's share of them
 )
 
 // DeadBadMessage begins the reason of a Misfit.
@@ -87,6 +91,7 @@ type Runtime struct {
 	quiet    quiet
 	effects  effects
 	stuck    stuck
+	loads    loads
 	warned   loglimit.Limiter // of what entities do by themselves and fail with
 	recalls  sync.Mutex       // held by the one who remembers entities
 	began    time.Time
@@ -108,7 +113,12 @@ func New(cfg Config) *Runtime {
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
 	}
-	return &Runtime{cfg: cfg, began: time.Now(), warned: loglimit.Limiter{Every: time.Minute}}
+	if !cfg.Kind.Keeps() {
+		cfg.Cache = nil
+	}
+	r := &Runtime{cfg: cfg, began: time.Now(), warned: loglimit.Limiter{Every: time.Minute}}
+	r.loads.units = semaphore.NewWeighted(loadUnits)
+	return r
 }
 
 // shard is one generation of a shard on this node. As in cell, what every message reads lies apart from what it
@@ -181,8 +191,12 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		r.cfg.Unbegun(d, WhyTaken)
 		return
 	}
-	switch c := s.cell(d.Entity); {
-	case !c.push(d, r.senderOf(d)):
+	c := s.cell(d.Entity)
+	switch wake, ok := c.push(d, r.senderOf(d)); {
+	case !ok:
+		r.left(1, size)
+		r.cfg.Unbegun(d, WhyFull)
+	case !wake:
 	case r.held:
 		r.woken = append(r.woken, c)
 	default:
