@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/machine"
 	"github.com/droverhq/drover/internal/strategist"
 	"github.com/droverhq/drover/internal/swap"
 	"github.com/droverhq/drover/internal/transport"
@@ -45,6 +46,8 @@ var metricDocs = []struct {
 		"Shards that stopped serving because their lease lapsed or was taken, each time.", nil},
 	{"drover_send_errors_total", "Frames that surely did not leave this node.", nil},
 	{"drover_entities", "Live entities on this node, by type.", []string{"type"}},
+	{"drover_entities_evicted_total", "Durable entities that were passivated to free memory.", nil},
+	{"drover_memory_limit_bytes", "The memory limit from which this node derives its budgets, in bytes.", nil},
 	{"drover_shards", "Shards that run on this node, by type.", []string{"type"}},
 	{"drover_members", "Members that gossip knows, by state.", []string{"state"}},
 	{"drover_versions",
@@ -183,6 +186,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge("drover_waiting_messages", float64(messages))
 	gauge("drover_waiting_bytes", float64(bytes))
 	count("drover_waiting_refused_total", n.data.Room().Refused())
+	count("drover_entities_evicted_total", n.data.Evicted())
+	gauge("drover_memory_limit_bytes", float64(machine.Limit()))
 	count("drover_dead_letters_total", c.DeadLetters.Load())
 	count("drover_entity_panics_total", c.Panics.Load())
 	count("drover_bad_frames_total", c.BadFrames.Load())

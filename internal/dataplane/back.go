@@ -8,9 +8,14 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
+var errReplyTooLarge = fmt.Errorf("at most %d are legal: ask for less at a time", protocol.MaxReply)
+
 // answer takes what an entity answers, on the goroutine that ran it. The region lets it out, keeps it while the lease
 // is away, or drops it once the shard has another owner.
 func (s *shell) answer(shard sharding.ShardID, epoch sharding.Epoch, to sharding.Member, r protocol.Reply) {
+	if len(r.Payload) > protocol.MaxReply { // here, so that it does not depend on which node asked
+		r = lost(r, errReplyTooLarge)
+	}
 	ready := region.EffectReady{Shard: shard, Epoch: epoch, To: to, Reply: r}
 	if !s.inbox.Enter() {
 		kept := ready
@@ -24,9 +29,6 @@ func (s *shell) answer(shard sharding.ShardID, epoch sharding.Epoch, to sharding
 // reply sends what this node itself answers: to a caller here, or on another node.
 func (p *Plane) reply(to sharding.Member, r protocol.Reply) {
 	if to == p.cfg.Session.Self {
-		if len(r.Payload) > protocol.MaxPayload { // as it would be from another node
-			r = lost(r, fmt.Errorf("at most %d are legal", protocol.MaxPayload))
-		}
 		p.asks.End(r.Ask, r)
 		return
 	}
@@ -35,7 +37,7 @@ func (p *Plane) reply(to sharding.Member, r protocol.Reply) {
 		err = p.cfg.Sender.SendData(to, frame)
 	}
 	if err != nil {
-		p.replyLost(to, r, err)
+		p.replyFailed(to, r, err)
 	}
 }
 

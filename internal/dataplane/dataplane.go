@@ -16,8 +16,8 @@
 // nothing waits, and else by the region's own. So a message wakes no goroutine but that of its entity.
 //
 // Goroutines, all ended by Close: one owns the Session; one a type has what waits for its Region; one ticks them
-// all; one a subscription to the map, which its context ends too. Handlers of the transport wait when too much
-// waits for a region, so that a slow node slows its senders down.
+// all; one a subscription to the map, which its context ends too; one a node whose replies are delayed (backlog.go).
+// Handlers of the transport wait when too much waits for a region, so that a slow node slows its senders down.
 package dataplane
 
 import (
@@ -34,13 +34,15 @@ import (
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/loglimit"
+	"github.com/droverhq/drover/internal/machine"
 	"github.com/droverhq/drover/internal/queue"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
 
-// Sender sends frames to members, this node included. An error means that the frame surely does not arrive.
+// Sender sends frames to members, this node included. An error means that the frame surely does not arrive. If it
+// has a method QueueFull, the frame may be accepted later.
 type Sender interface {
 	SendControl(to sharding.Member, frame []byte) error
 	SendData(to sharding.Member, frame []byte) error
@@ -127,6 +129,8 @@ type Plane struct {
 	hosts      atomic.Pointer[map[sharding.TypeName]bool] // types that some member hosts; nil before the first map
 	counts     Counters
 	room       *budget.Budget
+	cache      *entity.Cache
+	backlog    backlog
 	watches    watches
 	refused    loglimit.Limiter // what others sent and was dropped
 
@@ -178,12 +182,15 @@ func Open(cfg Config) *Plane {
 		inbox:   queue.New[sessionItem](0),
 		letters: newDeadLetters(cfg.DeadLetters),
 		room:    budget.New(cfg.MaxMessages, cfg.MaxBytes),
+		cache:   entity.NewCache(cfg.Now, machine.ReadHeap),
 		drained: make(chan struct{}),
 		regions: make(map[sharding.TypeName]*shell),
 		owned:   make(map[sharding.TypeName][]protocol.ShardEpoch),
 		linked:  make(map[sharding.Member]bool),
 		refused: loglimit.Limiter{Every: logEvery},
 	}
+	p.backlog.queues = make(map[sharding.Member][]delayedReply)
+	p.backlog.maxBytes = max(minBacklog, machine.Limit()/8)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for _, t := range cfg.Types {
 		p.addRegion(t)
@@ -197,7 +204,9 @@ func Open(cfg Config) *Plane {
 // Close ends everything at once: entities without Stop, and what waits for a region unhandled. Drain comes before, for
 // an orderly end.
 func (p *Plane) Close() {
+	p.backlog.mu.Lock() // no goroutine of the backlog starts after this
 	p.cancel()
+	p.backlog.mu.Unlock()
 	p.mu.Lock()
 	p.closed = true
 	for _, s := range p.regions {
@@ -211,6 +220,9 @@ func (p *Plane) Close() {
 
 // Room tells how much waits on this node, in buffers and mailboxes, and how often there was no room for more.
 func (p *Plane) Room() *budget.Budget { return p.room }
+
+// Evicted counts the durable entities that were passivated to free memory.
+func (p *Plane) Evicted() uint64 { return p.cache.Evicted() }
 
 // Counters gives the counters.
 func (p *Plane) Counters() *Counters { return &p.counts }

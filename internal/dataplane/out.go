@@ -182,11 +182,14 @@ func (s *shell) transmit(c *region.Transmit) {
 	if s.frame, err = protocol.AppendFrameUnder(s.p.version(), s.frame[:0], c.Message); err == nil {
 		err = s.p.cfg.Sender.SendData(c.To, s.frame)
 	}
+	if cap(s.frame) > protocol.MaxPayload {
+		s.frame = nil // too large to keep for each type
+	}
 	if err == nil {
 		return
 	}
 	if r, ok := c.Message.(*protocol.Reply); ok {
-		s.p.replyLost(c.To, *r, err)
+		s.p.replyFailed(c.To, *r, err)
 		return
 	}
 	s.p.counts.SendErrors.Add(1)

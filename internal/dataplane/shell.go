@@ -81,6 +81,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Kind:     t.Kind,
 			Pool:     p.cfg.Pool,
 			Room:     share,
+			Cache:    p.cache,
 			Now:      p.cfg.Now,
 			Logger:   p.cfg.Logger,
 			Reply:    s.answer,

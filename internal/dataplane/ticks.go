@@ -40,6 +40,9 @@ func (p *Plane) tick() {
 				s.runtime.Sweep()
 			}
 		}
+		if sweep {
+			p.cache.Trim()
+		}
 		if now >= loadAt {
 			loadAt = now.Add(loadEvery)
 			p.post(region.LoadMeasured{Load: p.load(loadedAt, now)})

@@ -15,7 +15,7 @@ import (
 
 // Bounds of what is carried, in bytes.
 const (
-	MaxFrame        = 8 << 20        // of class data
+	MaxFrame        = 16<<20 + 4<<10 // of class data: the largest reply fits. Before version 4, 8 MiB
 	MaxControlFrame = 16 << 20       // a registration names each shard that the node serves
 	MaxCopyFrame    = 64 << 20       // the largest record, though its rows are tiny
 	MaxCall         = 16<<20 + 8<<10 // body of a request or an answer: the largest row of an entity fits
@@ -46,13 +46,25 @@ type Config struct {
 	BackoffMin       time.Duration // default 50 ms
 	BackoffMax       time.Duration // default 2 s
 	QueueFrames      int           // a (peer, class), default 65 536
-	QueueBytes       int           // a (peer, class), default 16 MiB
+	QueueBytes       int           // a (peer, class), default 16 MiB; half as much again for class data
 
-	beat     time.Duration // between signs of life, default 5 s; see pulse
-	onlyGRPC bool          // in tests: as in nodes that read wire version 1 alone
+	beat      time.Duration // between signs of life, default 5 s; see pulse
+	dataBytes int           // default of QueueBytes for class data: the largest reply leaves space for other frames
+	onlyGRPC  bool          // in tests: as in nodes that read wire version 1 alone
+}
+
+// queueBytes bounds the queue of a class.
+func (cfg *Config) queueBytes(class Class) int {
+	if class == Data {
+		return max(cfg.QueueBytes, cfg.dataBytes)
+	}
+	return cfg.QueueBytes
 }
 
 func (cfg *Config) fill() {
+	if cfg.QueueBytes <= 0 {
+		cfg.dataBytes = 24 << 20
+	}
 	if cfg.Versions == (Versions{}) {
 		cfg.Versions = Versions{Oldest: 1, Newest: 1}
 	}

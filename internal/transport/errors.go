@@ -167,9 +167,16 @@ func (e *NameMismatchError) Error() string {
 var (
 	ErrClosed       = errors.New("the transport is closed")
 	ErrUnknownPeer  = errors.New("no address is known for this member")
-	ErrBackPressure = errors.New("the queue to this peer is full")
+	ErrBackPressure = error(queueFullError{})
 	ErrTooLarge     = errors.New("too large to send")
 )
+
+type queueFullError struct{}
+
+func (queueFullError) Error() string { return "the queue to this peer is full" }
+
+// QueueFull tells callers that do not import this package that a retry may succeed.
+func (queueFullError) QueueFull() {}
 
 // UnavailableError says that a peer cannot be reached just now; a connection is being tried again and again.
 type UnavailableError struct {

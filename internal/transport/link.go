@@ -38,7 +38,7 @@ type link struct {
 
 func newLink(t *Transport, to sharding.Member, class Class) *link {
 	l := &link{t: t, to: to, class: class, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	l.q.maxFrames, l.q.maxBytes = t.cfg.QueueFrames, t.cfg.QueueBytes
+	l.q.maxFrames, l.q.maxBytes = t.cfg.QueueFrames, t.cfg.queueBytes(class)
 	l.ctx, l.cancel = context.WithCancelCause(t.ctx)
 	return l
 }

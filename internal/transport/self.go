@@ -31,7 +31,7 @@ func (t *Transport) sendSelf(class Class, add func(*queue) bool) error {
 	if l == nil && !t.closed {
 		l = &selfLink{ended: make(chan struct{})}
 		l.cond.L = &l.mu
-		l.q.maxFrames, l.q.maxBytes = t.cfg.QueueFrames, t.cfg.QueueBytes
+		l.q.maxFrames, l.q.maxBytes = t.cfg.QueueFrames, t.cfg.queueBytes(class)
 		t.self[class] = l
 		t.work.Go(func() { t.runSelf(l, class) })
 	}

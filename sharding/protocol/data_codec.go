@@ -14,6 +14,9 @@ import (
 const (
 	MaxName    = 255     // bytes of a type or node name
 	MaxPayload = 5 << 20 // bytes; with the rest of its frame it has to fit into one of the transport
+	// MaxReply bounds the payload of a Reply from VersionOfDelivery on; MaxPayload does before. It is twice the largest
+	// state of a durable entity, which may be longer in JSON than it is in the store.
+	MaxReply = 16 << 20
 )
 
 // Body of each data frame, in order. uv: unsigned varint; name: uv length,
@@ -45,7 +48,12 @@ var (
 )
 
 // readable gives a data message without what members may not read yet that are older than its forms of version 2.
+// It refuses a reply that is too large for them.
 func readable(active uint8, m Message) (Message, error) {
+	if r, ok := m.(*Reply); ok && len(r.Payload) > MaxPayload && active < VersionOfDelivery {
+		return nil, fmt.Errorf("%w: a reply above the limit of %d bytes needs cluster version %d: upgrade every node",
+			ErrInactive, MaxPayload, VersionOfDelivery)
+	}
 	if active >= VersionOfChains {
 		return m, nil
 	}
@@ -168,8 +176,8 @@ func appendReply(dst []byte, m *Reply) ([]byte, error) {
 	if m.Status > StatusUnknown {
 		return nil, fmt.Errorf("reply: status %d is unknown", m.Status)
 	}
-	if len(m.Payload) > MaxPayload {
-		return nil, fmt.Errorf("reply: payload of %d bytes is above the limit of %d", len(m.Payload), MaxPayload)
+	if len(m.Payload) > MaxReply {
+		return nil, fmt.Errorf("reply: payload of %d bytes is above the limit of %d", len(m.Payload), MaxReply)
 	}
 	var flags byte
 	if m.Home != nil {
@@ -352,7 +360,7 @@ func decodeReply(r *dataReader) (m Reply, err error) {
 			Epoch: sharding.Epoch(r.uvarint()),
 		}
 	}
-	m.Payload = r.rest()
+	m.Payload = r.restUpTo(MaxReply)
 	if flags&^flagsReply != 0 || m.Status > StatusUnknown {
 		r.fail(fmt.Errorf("flags %#02x or status %d are unknown", flags, m.Status))
 	}
@@ -449,9 +457,11 @@ func (r *dataReader) member() sharding.Member {
 }
 
 // rest takes the payload, bounded and with no room to grow into what follows in the caller's buffer.
-func (r *dataReader) rest() []byte {
-	if r.left() > MaxPayload {
-		r.fail(fmt.Errorf("payload of %d bytes is above the limit of %d", r.left(), MaxPayload))
+func (r *dataReader) rest() []byte { return r.restUpTo(MaxPayload) }
+
+func (r *dataReader) restUpTo(limit int) []byte {
+	if r.left() > limit {
+		r.fail(fmt.Errorf("payload of %d bytes is above the limit of %d", r.left(), limit))
 	}
 	if r.left() == 0 {
 		return nil
