@@ -108,8 +108,7 @@ func (c *call) ask(what, name, late string, f func(ctx context.Context) ([]byte,
 	if len(reply) < 2 || sharding.Format(reply[0]) != sharding.FormatJSON {
 		return fmt.Errorf("the reply of %s%s is not in JSON, the format of the question", what, quote(name))
 	}
-	c.bytes(http.StatusOK, "application/json", append(reply[1:len(reply):len(reply)], '\n'))
-	return nil
+	return c.relay(reply[1:])
 }
 
 // withTypes adds the types that there are where the one asked for is not.
@@ -160,7 +159,7 @@ func commandOf(h http.Header) (protocol.Command, error) {
 	if len(values) == 0 {
 		return protocol.Command{}, nil
 	}
-	key := values[0]
+	key := unquoted(values[0])
 	if len(values) > 1 || key == "" || len(key) > maxKey ||
 		strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return protocol.Command{}, &problem.Error{
@@ -171,4 +170,26 @@ func commandOf(h http.Header) (protocol.Command, error) {
 	}
 	sum := sha256.Sum256([]byte(key))
 	return protocol.Command{Client: sharding.Incarnation(sum[:16]), Seq: 1}, nil
+}
+
+// unquoted returns the content of a structured-field string (RFC 9651, section 3.3.3), the form in which the
+// specification of Idempotency-Key writes a key. Any other value is the key as it stands.
+func unquoted(value string) string {
+	if len(value) < 2 || value[0] != '"' || value[len(value)-1] != '"' {
+		return value
+	}
+	text := value[1 : len(value)-1]
+	key := make([]byte, 0, len(text))
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '"':
+			return value
+		case '\\':
+			if i++; i == len(text) || text[i] != '"' && text[i] != '\\' {
+				return value
+			}
+		}
+		key = append(key, text[i])
+	}
+	return string(key)
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"sync/atomic"
@@ -98,7 +97,7 @@ func (c *call) sendEvents(list []*events.Event) bool {
 
 	var text []byte
 	for _, e := range list {
-		data, err := json.Marshal(e) // on one line, whatever users have written
+		data, err := marshal(e) // on one line, whatever users have written
 		if err != nil {
 			return false
 		}

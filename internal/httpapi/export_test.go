@@ -53,3 +53,18 @@ func Reply(w http.ResponseWriter, v any) error {
 	c := &call{w: w, r: httptest.NewRequest(http.MethodGet, "/", http.NoBody), turn: new(sync.Mutex)}
 	return c.json(http.StatusOK, v)
 }
+
+// SetLimits replaces the limits that a server has derived from the machine, before it serves.
+func (s *Server) SetLimits(connections, bodies, replies int64) {
+	s.conns.max, s.bodies.max, s.replies.max = connections, bodies, replies
+}
+
+// Usage gives the open connections, and the bytes of bodies and replies that count against the budgets.
+func (s *Server) Usage() (connections, bodies, replies int64) {
+	used := func(b *budget) int64 {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return b.used
+	}
+	return s.conns.open.Load(), used(s.bodies), used(s.replies)
+}

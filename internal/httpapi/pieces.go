@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -25,7 +24,7 @@ const (
 	pieceTimeout = time.Minute
 )
 
-// pieces is the body of one answer in JSON. The text is that of json.Marshal, with a line feed at its end.
+// pieces is the body of one answer in JSON. The text is that of marshal, with a line feed at its end.
 type pieces struct {
 	c      *call
 	status int
@@ -101,7 +100,7 @@ func (p *pieces) value(v reflect.Value) error {
 	}
 	switch t := v.Type(); {
 	case !grows(t):
-		text, err := json.Marshal(v.Interface())
+		text, err := marshal(v.Interface())
 		p.buf = append(p.buf, text...)
 		return err
 	case v.Kind() == reflect.Struct:

@@ -79,9 +79,11 @@ func TestAnswersInPieces(t *testing.T) {
 			if s, ok := v.Interface().(httpapi.ShardsView); ok && s.Shards == nil {
 				got = strings.Replace(got, `"shards":[]`, `"shards":null`, 1) // which no handler says
 			}
-			want, err := json.Marshal(v.Interface())
-			require.NoError(t, err)
-			require.Equal(t, string(want)+"\n", got)
+			var want strings.Builder
+			e := json.NewEncoder(&want)
+			e.SetEscapeHTML(false)
+			require.NoError(t, e.Encode(v.Interface()))
+			require.Equal(t, want.String(), got)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -140,7 +139,7 @@ func writeProblem(w http.ResponseWriter, p *problem.Error) {
 	if p.Kind == problem.Unauthorized {
 		h.Set("WWW-Authenticate", `Bearer realm="drover"`)
 	}
-	b, err := json.Marshal(Body{
+	b, err := marshal(Body{
 		Type:     p.Kind.Type(),
 		Title:    k.title,
 		Status:   k.status,

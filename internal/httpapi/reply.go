@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,6 +24,11 @@ type call struct {
 	params params
 	query  url.Values
 	turn   *sync.Mutex // see pieces
+
+	conn            *conn // nil without a listener
+	bodies, replies *budget
+	body            *reservation // nil: the body is small
+	skipped         bool         // see skipBody
 }
 
 // Values of headers that most answers have. They are shared, and not changed.
@@ -43,12 +47,26 @@ func valueOf(contentType string) []string {
 
 // bytes answers with a whole body. A client that is gone does not get it, and that is no error of ours.
 func (c *call) bytes(status int, contentType string, b []byte) {
+	c.writeHead(status, contentType, len(b))
+	c.w.Write(b)
+}
+
+func (c *call) writeHead(status int, contentType string, length int) {
 	h := c.w.Header()
 	h["Content-Type"] = valueOf(contentType)
-	h["Content-Length"] = []string{strconv.Itoa(len(b))}
+	h["Content-Length"] = []string{strconv.Itoa(length)}
 	h["Cache-Control"] = noStore
 	c.w.WriteHeader(status)
-	c.w.Write(b)
+}
+
+// marshal is json.Marshal without the escaping of HTML characters. No browser takes a reply for HTML: each has its
+// content type, and X-Content-Type-Options forbids sniffing.
+func marshal(v any) ([]byte, error) {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	err := e.Encode(v)
+	return bytes.TrimSuffix(b.Bytes(), []byte{'\n'}), err
 }
 
 // empty answers without a body.
@@ -58,48 +76,18 @@ func (c *call) empty(status int) error {
 	return nil
 }
 
-// read takes the body, at most limit bytes.
-func (c *call) read(limit int64, key string) ([]byte, error) { return c.readBehind(nil, limit, key) }
-
-// mostClaimed is for how much of a body there is room before any of it has come: its length is only what a client
-// says.
-const mostClaimed = 64 << 10
-
-// readBehind gives head, and behind it the body, of which it takes at most limit bytes.
-func (c *call) readBehind(head []byte, limit int64, key string) ([]byte, error) {
-	claimed := int(min(max(c.r.ContentLength, 0), mostClaimed))
-	whole := append(make([]byte, 0, len(head)+claimed+1), head...) // the last byte is room to see the end
-	body := http.MaxBytesReader(c.w, c.r.Body, limit)
-	var err error
-	for err == nil {
-		if len(whole) == cap(whole) {
-			whole = slices.Grow(whole, 512)
-		}
-		var n int
-		n, err = body.Read(whole[len(whole):cap(whole)])
-		whole = whole[:len(whole)+n]
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, &problem.Error{
-			Kind:   problem.TooLarge,
-			Detail: fmt.Sprintf("the body has more than %d bytes, the limit of %s", limit, key),
-		}
-	}
-	if err != nil {
-		return nil, &problem.Error{Kind: problem.BadRequest, Detail: "the body did not arrive whole"}
-	}
-	return whole, nil
-}
-
 // noBody refuses what nobody would read: who sends it means something by it.
 func (c *call) noBody() error {
+	if c.r.ContentLength == 0 {
+		return nil
+	}
+	c.conn.awaitClient(stallTimeout)
+	defer c.conn.protect()
 	var one [1]byte
 	if n, _ := io.ReadFull(c.r.Body, one[:]); n == 0 {
 		return nil
 	}
+	c.skipBody()
 	return &problem.Error{
 		Kind:   problem.BadRequest,
 		Detail: "this request takes no body",

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/machine"
 	"github.com/droverhq/drover/internal/problem"
 	"github.com/droverhq/drover/internal/reach"
 )
@@ -46,6 +47,9 @@ type Server struct {
 	retiring    atomic.Bool
 	silent      silent
 	streams     streams
+	conns       conns
+	bodies      *budget
+	replies     *budget
 	turn        sync.Mutex // held by the large answer whose next piece is worked out: see pieces
 }
 
@@ -72,6 +76,7 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 		}, []string{"route"}),
 	}
 	s.registry.MustRegister(s.requests, s.seconds)
+	s.setLimits(machine.MaxOpenFiles(), machine.Limit())
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: headerTimeout,
@@ -83,9 +88,31 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 		// Broken connections and the like are the clients' affair.
 		ErrorLog:                     slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		DisableGeneralOptionsHandler: true,
-		ConnState:                    s.silent.note,
+		ConnState:                    s.noteState,
+		ConnContext:                  withConn,
 	}
 	return s
+}
+
+// setLimits derives the cap on connections and the budgets from the limits of the process.
+func (s *Server) setLimits(files int, memory int64) {
+	evicted := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "drover_http_evicted_total",
+		Help: "Idle or stalled HTTP connections that were closed for others, by the limit that was reached.",
+	}, []string{"limit"})
+	s.conns.max, s.conns.all = maxConns(files, memory), map[*conn]struct{}{}
+	s.conns.evicted = evicted.WithLabelValues("connections").Inc
+	s.bodies = newBudget(max(memory/16, minBudget), evicted.WithLabelValues("bodies").Inc)
+	s.replies = newBudget(max(memory/4, minBudget), evicted.WithLabelValues("replies").Inc)
+	gauge := func(name, help string, value func() int64) prometheus.Collector {
+		opts := prometheus.GaugeOpts{Name: name, Help: help}
+		return prometheus.NewGaugeFunc(opts, func() float64 { return float64(value()) })
+	}
+	s.registry.MustRegister(
+		evicted,
+		gauge("drover_http_connections", "Open HTTP connections.", s.conns.open.Load),
+		gauge("drover_http_connections_limit", "The cap on HTTP connections.", func() int64 { return s.conns.max }),
+	)
 }
 
 // ListenError says that http.address cannot be listened on.
@@ -129,7 +156,7 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 
 // Serve answers until Shutdown, which makes it return nil at once; what is in flight then still ends.
 func (s *Server) Serve(l net.Listener) error {
-	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	if err := s.http.Serve(&cappedListener{Listener: l, conns: &s.conns}); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)
 	}
 	return nil
@@ -159,8 +186,13 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	began := time.Now()
 	rec := &recorder{ResponseWriter: w}
+	c := &call{w: rec, r: r, turn: &s.turn, conn: connOf(r), bodies: s.bodies, replies: s.replies}
 	var route *route
+	s.conns.requests.Add(1)
 	defer func() {
+		s.conns.requests.Add(-1)
+		c.body.release()
+		c.conn.awaitClient(stallTimeout) // net/http still flushes the reply, and reads what is left of the body
 		if p := recover(); p != nil {
 			if p == http.ErrAbortHandler {
 				panic(p)
@@ -181,7 +213,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.count(route, rec.status, time.Since(began))
 	}()
 	w.Header()["X-Content-Type-Options"] = noSniff
-	if s.retiring.Load() {
+	if s.retiring.Load() || s.conns.crowded() {
 		w.Header().Set("Connection", "close")
 	}
 
@@ -194,7 +226,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeProblem(rec, p)
 		return
 	}
-	c := &call{w: rec, r: r, params: ps, turn: &s.turn}
+	c.params = ps
+	if s.conns.overloaded() && !isProbe(route) {
+		c.skipBody()
+		err = errOverloaded
+	}
 	if err == nil {
 		c.query, err = route.checkQuery(r.URL.RawQuery)
 	}
@@ -223,6 +259,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
 	}
 	writeProblem(rec, p)
+	if c.skipped {
+		c.drain()
+	}
 }
 
 // writtenPath is the path as the client wrote it. EscapedPath alone would not do: where a path holds

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"net/http"
 
 	"github.com/droverhq/drover/sharding"
@@ -48,7 +47,7 @@ func (s *Server) mapText(t sharding.TypeName) ([]byte, error) {
 	m := s.node.Map(t)
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	return json.Marshal(m.view(t))
+	return marshal(m.view(t))
 }
 
 func (m ShardMap) view(t sharding.TypeName) MapView {

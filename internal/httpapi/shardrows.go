@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"reflect"
 	"strconv"
 
@@ -13,7 +12,7 @@ type shardsText struct{ view ShardsView }
 
 func (t shardsText) write(p *pieces) error {
 	v := t.view
-	head, err := json.Marshal(struct {
+	head, err := marshal(struct {
 		Type      sharding.TypeName `json:"type"`
 		Revision  sharding.Revision `json:"revision"`
 		NumShards uint32            `json:"numShards"`
@@ -51,7 +50,7 @@ func (t shardsText) write(p *pieces) error {
 	return nil
 }
 
-// append adds the text that json.Marshal makes of a shard, in a tenth of its time: there may be 100 000.
+// append adds the text that marshal makes of a shard, in a tenth of its time: there may be 100 000.
 func (v *ShardView) append(b []byte) []byte {
 	b = strconv.AppendUint(append(b, `{"shard":`...), uint64(v.Shard), 10)
 	b = appendText(append(b, `,"node":`...), string(v.Node))
@@ -76,8 +75,8 @@ func (v *ShardView) append(b []byte) []byte {
 // appendText adds a text in quotes.
 func appendText(b []byte, s string) []byte {
 	for i := range len(s) {
-		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
-			text, _ := json.Marshal(s) // a string always has a text
+		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
+			text, _ := marshal(s) // a string always has a text
 			return append(b, text...)
 		}
 	}

@@ -93,15 +93,22 @@ func (s *Server) swap(c *call) error {
 	if err := r.takeSignature(c.r.Header.Get(SignatureHeader)); err != nil {
 		return err
 	}
+	contentType, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type"))
+	limit, key := int64(maxSwapJSON), "a strategy"
+	if contentType == "application/wasm" {
+		limit, key = maxModule, "a module"
+	}
+	if err := c.checkLength(limit, key); err != nil {
+		return err
+	}
 	// A module is told by its first bytes where the content type does not: curl
 	// --data-binary says that everything is a form.
 	body := bufio.NewReader(c.r.Body)
 	head, err := body.Peek(len(wasmMagic))
 	if err != nil && !errors.Is(err, io.EOF) {
-		return &problem.Error{Kind: problem.BadRequest, Detail: "the body did not arrive whole"}
+		return errBodyCut
 	}
 	c.r.Body = io.NopCloser(body)
-	contentType, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type"))
 	if contentType == "application/wasm" || bytes.Equal(head, wasmMagic) {
 		if r.Module, err = c.read(maxModule, "a module"); err == nil && len(r.Module) == 0 {
 			err = &problem.Error{
