@@ -434,13 +434,15 @@ var tables = []table{
 				min:   0,
 				max:   1_000_000_000,
 				doc: "Most entities in memory on a node; the least recently used leave. Those that keep no state are lost " +
-					"then. 0: what their kind says, no limit for the built-in ones. 0 to 1_000_000_000.",
+					"then. 0: what their kind says, no limit for the built-in ones. Durable entities are also " +
+					"passivated when memory is short. 0 to 1_000_000_000.",
 			},
 			{
 				name:  "remember",
 				field: func(c *Config, i int) any { return &c.Types[i].Remember },
 				doc: "Whether entities that have kept state are in memory again as soon as their shard has come to " +
-					"a node, without waiting for a message: a few thousand a second, up to max_entities.",
+					"a node, without waiting for a message: a few thousand a second, until max_entities or " +
+					"the memory limit is reached.",
 			},
 			{
 				name:   "config",
