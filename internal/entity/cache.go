@@ -23,10 +23,11 @@ import (
 // A message does not touch the cache unless it changes the weight noticeably. The queue is therefore ordered by a
 // time of last use that may be stale, and an entry is corrected when it reaches the front.
 type Cache struct {
-	now     func() sharding.Instant
-	sample  func() machine.Heap
-	limit   atomic.Int64 // of the last sample
-	evicted atomic.Uint64
+	now      func() sharding.Instant
+	sample   func() machine.Heap
+	limit    atomic.Int64 // of the last sample
+	critical atomic.Bool  // in that sample, the collector had less than a quarter of the limit to work with
+	evicted  atomic.Uint64
 
 	mu       sync.Mutex // is taken last of all
 	queue    lru
@@ -92,6 +93,7 @@ func (m *Cache) measure() bool {
 	defer m.mu.Unlock()
 	h := m.sample()
 	m.limit.Store(h.Limit)
+	m.critical.Store(h.Enforced && h.Live > h.Limit-h.Limit/4)
 	m.grown = 0
 	if h.Cycle >= m.cycle {
 		m.capacity, m.cycle = capacityFor(m.weight, h), h.Cycle+1

@@ -48,7 +48,7 @@ func (h *fakeHeap) sample() machine.Heap {
 	}
 	h.cycle++
 	h.peak.Store(max(h.peak.Load(), live))
-	return machine.Heap{Limit: testLimit, Live: live, Allocated: live * 3 / 2, Cycle: h.cycle}
+	return machine.Heap{Limit: testLimit, Enforced: true, Live: live, Allocated: live * 3 / 2, Cycle: h.cycle}
 }
 
 type document struct{ Text string }
@@ -187,7 +187,8 @@ func TestRememberStopsWhenMemoryIsFull(t *testing.T) {
 // Only a few large entities are loaded at once, and loads that hang do not block the others for long.
 func TestLargeLoadsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newFakeHeap(1).cachedShop(t, documentKind, nil, 1)
+		h := newFakeHeap(1)
+		s := h.cachedShop(t, documentKind, nil, 1)
 		var begun atomic.Int32
 		begin := func(n int) {
 			begun.Store(0)
@@ -207,6 +208,14 @@ func TestLargeLoadsAreLimited(t *testing.T) {
 		<-time.After(loadTimeout)
 		synctest.Wait()
 		assert.EqualValues(t, 8, begun.Load())
+
+		<-time.After(loadTimeout)
+		s.loads.expected.Store(0)
+		h.other.Store(testLimit)
+		h.cache.Trim()
+		begin(8)
+		assert.EqualValues(t, 4, begun.Load(), "small ones while memory is critical")
+		<-time.After(2 * loadTimeout)
 	})
 }
 

@@ -85,7 +85,8 @@ func (c *cell) evict(now sharding.Instant) eviction {
 
 // loads limits how many large entities of a type are read from the store at once. Their memory cannot be evicted
 // yet, and the pool adds workers for as long as loads are slow. The size of an entity is unknown before it is read, so
-// each load is expected to be as large as the recent ones. Small entities pass without a lock.
+// each load is expected to be as large as the recent ones. Small entities pass without a lock, unless memory is
+// critical: even to find a small entity, the store may have to read the large rows next to it.
 type loads struct {
 	units    *semaphore.Weighted
 	expected atomic.Int32 // weight
@@ -112,6 +113,9 @@ func (c *cell) beginLoad() (end func()) {
 	}
 	unit := max(rt.cfg.Cache.limit.Load()/loadPart/loadUnits, 1)
 	n := min(int64(l.expected.Load())/unit, loadUnits/2)
+	if rt.cfg.Cache.critical.Load() {
+		n = max(n, loadUnits/4)
+	}
 	if n == 0 || l.units.Acquire(c.shard.ctx, n) != nil { // if the shard is gone, the load fails by itself
 		return loaded
 	}

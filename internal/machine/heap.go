@@ -9,6 +9,7 @@ import (
 // Heap is a sample of the Go runtime's memory statistics, in bytes.
 type Heap struct {
 	Limit     int64  // see Limit
+	Enforced  bool   // Limit is Go's memory limit
 	Live      int64  // reachable at the end of the last garbage collection, plus goroutine stacks
 	Allocated int64  // Live plus everything allocated since, garbage included
 	Cycle     uint64 // number of completed garbage collections
@@ -26,7 +27,7 @@ func ReadHeap() Heap {
 	metrics.Read(s[:])
 	value := func(i int) int64 { return int64(s[i].Value.Uint64()) }
 	h := Heap{Limit: value(0), Live: value(1) + value(3), Allocated: value(2) + value(3), Cycle: s[4].Value.Uint64()}
-	if h.Limit == math.MaxInt64 {
+	if h.Enforced = h.Limit != math.MaxInt64; !h.Enforced {
 		h.Limit = defaultLimit()
 	}
 	return h

@@ -23,6 +23,7 @@ func TestReadHeap(t *testing.T) {
 	runtime.GC()
 	h := ReadHeap()
 	assert.EqualValues(t, 3<<30, h.Limit)
+	assert.True(t, h.Enforced)
 	assert.Greater(t, h.Cycle, before.Cycle)
 	assert.Greater(t, h.Live, int64(len(held)))
 	assert.Greater(t, h.Allocated, int64(len(held)))
