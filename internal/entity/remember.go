@@ -10,8 +10,8 @@ import (
 
 // remember has the entities of shards that have come to this node in memory again, where a type asks for that: those
 // that have kept anything. It takes one shard after the other, and a few entities at a time, so that those who send
-// messages meanwhile find room and a worker. It ends at the bound of entities in memory, and once the cache has evicted
-// one: whoever came next would have another one leave.
+// messages meanwhile find room and a worker. It ends at the bound of entities in memory, and once the cache has
+// evicted one: whoever came next would have another one leave.
 func (r *Runtime) remember(came []sharding.ShardID) {
 	r.recalls.Lock()
 	defer r.recalls.Unlock()

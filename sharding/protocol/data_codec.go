@@ -14,8 +14,8 @@ import (
 const (
 	MaxName    = 255     // bytes of a type or node name
 	MaxPayload = 5 << 20 // bytes; with the rest of its frame it has to fit into one of the transport
-	// MaxReply bounds the payload of a Reply from VersionOfDelivery on; MaxPayload does before. It is twice the largest
-	// state of a durable entity, which may be longer in JSON than it is in the store.
+	// MaxReply bounds the payload of a Reply from VersionOfDelivery on; MaxPayload does before. It is twice the
+	// largest state of a durable entity, which may be longer in JSON than it is in the store.
 	MaxReply = 16 << 20
 )
 
