@@ -420,8 +420,9 @@ func TestMailboxesAreBounded(t *testing.T) {
 	w.start(1, 1)
 	w.send(1, 1, "slow", msg{Do: "block"})
 	eventually(t, func() bool { return w.begun() == 1 })
-	for range testMessages + 5 {
-		w.send(1, 1, "slow", msg{Add: 1})
+	w.Start(3, 1) // not covered: nothing begins
+	for i := range testMessages + 5 {
+		w.send(3, 1, fmt.Sprint(i), msg{Add: 1})
 	}
 	_, unbegun := w.snapshot()
 	assert.Len(t, unbegun, 5, "what is under way waits no more")
@@ -430,6 +431,7 @@ func TestMailboxesAreBounded(t *testing.T) {
 	_, unbegun = w.snapshot()
 	assert.Len(t, unbegun, 6)
 	close(w.gate)
+	w.extend(3, 1, time.Hour)
 	eventually(t, w.empty)
 	assert.Equal(t, "1", w.value(t, w.send(1, 1, "another", msg{Add: 1})))
 

@@ -194,7 +194,7 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 		"mode":     &Deliver{Mode: 3},
 		"deadline": &Deliver{Deadline: -1},
 		"status":   &Reply{Status: 9},
-		"reply":    &Reply{Payload: make([]byte, MaxPayload+1)},
+		"reply":    &Reply{Payload: make([]byte, MaxReply+1)},
 		"home":     &Reply{Home: &MovedTo{Type: sharding.TypeName(long)}},
 		"moved":    &SenderMoved{Type: sharding.TypeName(long)},
 		"done":     &SenderDone{Sender: sharding.Member{Node: sharding.NodeID(long)}},
@@ -239,7 +239,7 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 		"chain too long":   {FrameDeliver, chained(1, strings.Repeat("\x01t\x01e", MaxChain+1))},
 		"varint overflow":  {FrameReply, append([]byte{0}, bytes.Repeat([]byte{0xff}, 11)...)},
 		"shard too large":  {FrameSenderMoved, []byte{0, 0xff, 0xff, 0xff, 0xff, 0x7f, 0, 0, 0}},
-		"payload too long": {FrameReply, append([]byte{0, 0, 0}, make([]byte, MaxPayload+1)...)},
+		"payload too long": {FrameReply, append([]byte{0, 0, 0}, make([]byte, MaxReply+1)...)},
 	} {
 		if m, err := decodeData(c.kind, c.body); err == nil {
 			t.Errorf("%s: decoded %+v, want an error", name, m)
