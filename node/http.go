@@ -33,6 +33,7 @@ func (n *Node) listenHTTP(ctx context.Context, s *startup) error {
 // serveHTTP begins to answer.
 func (n *Node) serveHTTP(s *startup) {
 	n.http = httpapi.New(n.cfg.HTTP, api{n}, buildinfo.Version(), n.log)
+	n.http.KeepsQuotes = n.data.HasOlderRecords
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

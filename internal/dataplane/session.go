@@ -46,6 +46,12 @@ func (p *Plane) noteAuthority() {
 // version is the one under which frames are written.
 func (p *Plane) version() uint8 { return max(uint8(p.active.Load()), protocol.OldestVersion) }
 
+// HasOlderRecords reports whether nodes of a release before cluster version 4 may still store idempotency records.
+func (p *Plane) HasOlderRecords() bool {
+	v := p.version()
+	return v >= protocol.VersionOfStores && v < protocol.VersionOfDelivery
+}
+
 // routine says that an event comes again and again, also to a node on which nothing happens.
 func routine(ev region.Event) bool {
 	switch ev.(type) {

@@ -45,7 +45,7 @@ func (s *Server) entity(c *call) error {
 		return p
 	}
 	var err error
-	if m.Command, err = commandOf(c.r.Header); err != nil {
+	if m.Command, err = s.commandOf(c.r.Header); err != nil {
 		return err
 	}
 	if m.Payload, err = s.message(c); err != nil {
@@ -154,12 +154,15 @@ func timeoutOf(s string) (time.Duration, error) {
 
 // commandOf makes the command id of an Idempotency-Key: one key is one client
 // with one command, so that retries through any node are known.
-func commandOf(h http.Header) (protocol.Command, error) {
+func (s *Server) commandOf(h http.Header) (protocol.Command, error) {
 	values := h.Values("Idempotency-Key")
 	if len(values) == 0 {
 		return protocol.Command{}, nil
 	}
-	key := unquoted(values[0])
+	key := values[0]
+	if s.KeepsQuotes == nil || !s.KeepsQuotes() {
+		key = unquoted(key)
+	}
 	if len(values) > 1 || key == "" || len(key) > maxKey ||
 		strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return protocol.Command{}, &problem.Error{

@@ -33,6 +33,10 @@ const (
 
 // Server serves the API of one node. It is an http.Handler too.
 type Server struct {
+	// KeepsQuotes reports that the quotes are part of an Idempotency-Key, as they are for older nodes of the cluster.
+	// It may be nil, and is set before Serve.
+	KeepsQuotes func() bool
+
 	node        Node
 	log         *slog.Logger
 	guard       guard
