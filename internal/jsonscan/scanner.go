@@ -32,9 +32,6 @@ func Valid(text []byte) bool {
 // Offset returns the number of bytes read.
 func (s *Scanner) Offset() int { return s.pos }
 
-// Failed reports whether the scanner has met a syntax error.
-func (s *Scanner) Failed() bool { return s.failed }
-
 // Done reports whether the text was valid so far and only whitespace remains.
 func (s *Scanner) Done() bool {
 	s.Peek()

@@ -1,5 +1,5 @@
-// Package jsonvalue reads one JSON value into a Go type, as Drover does with what people and their programs send. It
-// imports the standard library alone.
+// Package jsonvalue reads one JSON value into a Go type, as Drover does with what people and their programs send.
+// encoding/json fills the value, after a check that it will not drop or replace any part of the input.
 package jsonvalue
 
 import (
@@ -7,39 +7,66 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"reflect"
 	"strconv"
 	"strings"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/jsonscan"
 )
 
-// Decode reads the one value that text holds. A key that T does not have is an error.
+// Decode reads the one value that text holds. These are errors:
+//   - a key that T does not have, a duplicate key, and two keys that name the same field or map entry;
+//   - null, except for a pointer, slice, map, interface, empty struct, or a json.Unmarshaler other than time.Time and
+//     big.Int;
+//   - a list whose length differs from that of its array;
+//   - invalid UTF-8, and an unpaired surrogate outside a json.RawMessage;
+//   - an integer that would be rounded to fit the float64 in an interface.
 //
-// Programs that know no other numbers than floats write 100.0 or 1e2. If such a number stands where T wants a whole
-// one, the text is read again with all its whole numbers written plainly.
+// Programs that know no other numbers than floats write 100.0 or 1e2. Such a number is accepted where T wants an
+// integer.
 func Decode[T any](text []byte) (T, error) {
-	v, err := strictly[T](text)
+	v, err := decode[T](text, false)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		if _, ok := whole(strings.TrimPrefix(e.Value, "number ")); ok {
-			return strictly[T](plainNumbers(text))
+			return decode[T](text, true)
 		}
 	}
 	return v, err
 }
 
-func strictly[T any](text []byte) (v T, err error) {
-	// Only a Decoder refuses unknown fields, but it costs more than a short message. Without an object there are none.
-	if bytes.IndexByte(text, '{') < 0 && json.Valid(text) {
-		err = json.Unmarshal(text, &v)
+func decode[T any](text []byte, retry bool) (v T, err error) {
+	if !utf8.Valid(text) {
+		return v, errors.New("the JSON is not valid UTF-8: send binary data as base64")
+	}
+	c := checker{Scanner: jsonscan.New(text), text: text, retry: retry}
+	if err := c.value(shapeOf(reflect.TypeFor[T]())); err != nil || !c.Done() {
+		if !jsonscan.Valid(text) {
+			err = syntaxError(text)
+		}
 		return v, err
 	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&v); err != nil {
+	text = c.result()
+	if raw, ok := any(&v).(*json.RawMessage); ok { // saves two passes over a document
+		*raw = bytes.Clone(bytes.TrimSpace(text))
+		return v, nil
+	}
+	if c.unknownKey { // only a Decoder reports it, and a Decoder is slower
+		d := json.NewDecoder(bytes.NewReader(text))
+		d.DisallowUnknownFields()
+		err = d.Decode(&v)
 		return v, err
 	}
-	if len(bytes.TrimLeft(text[d.InputOffset():], " \t\r\n")) > 0 {
-		return v, errors.New("there is something behind the JSON value")
+	err = json.Unmarshal(text, &v)
+	return v, err
+}
+
+// syntaxError says what is wrong with an invalid text.
+func syntaxError(text []byte) error {
+	if err := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)); err != nil {
+		return err
 	}
-	return v, nil
+	return errors.New("there is something behind the JSON value")
 }
 
 // plainNumbers writes the whole numbers of a text without fraction and exponent, and keeps all else.
