@@ -3,7 +3,7 @@ package durable
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -78,16 +79,17 @@ func cutCBOR(payload []byte) (name, message []byte, ok bool) {
 	return b[1:end], b[end:], isPlain(b[1:end]) && cbor.Wellformed(payload[1:]) == nil
 }
 
-// cutJSON does the same for a command in JSON that has no space around its name.
+// cutJSON does the same for a command in JSON that has one member.
 func cutJSON(payload []byte) (name, message []byte, ok bool) {
-	const space = " \t\r\n"
-	b, opens := bytes.CutPrefix(bytes.Trim(payload[1:], space), []byte(`{"`))
-	b, closes := bytes.CutSuffix(b, []byte("}"))
-	name, message, _ = bytes.Cut(b, []byte(`":`))
-	return name, bytes.Trim(message, space), opens && closes && isPlain(name) && json.Valid(message)
+	s := jsonscan.New(payload[1:])
+	if s.Peek() != '{' || !s.Open() {
+		return nil, nil, false
+	}
+	name, message = jsonscan.Unquote(s.Key()), s.Skip()
+	return name, message, !s.Next('}') && s.Done()
 }
 
-// isPlain says that a name is written as it is in both formats.
+// isPlain says that a name is printable ASCII without quotes or backslashes.
 func isPlain(name []byte) bool {
 	return !slices.ContainsFunc(name, func(c byte) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' })
 }
@@ -98,9 +100,9 @@ func openAsMap(payload []byte) (name string, message []byte, err error) {
 	var entries map[string][]byte
 	switch format {
 	case sharding.FormatCodec:
-		entries, err = entriesOf[cbor.RawMessage](payload[1:], cbor.Unmarshal)
+		entries, err = entriesOfCBOR(payload[1:])
 	case sharding.FormatJSON:
-		entries, err = entriesOf[json.RawMessage](payload[1:], json.Unmarshal)
+		entries, err = entriesOfJSON(payload[1:])
 	default:
 		err = fmt.Errorf("format %d is not known", format)
 	}
@@ -120,16 +122,50 @@ func openAsMap(payload []byte) (name string, message []byte, err error) {
 	panic("not reached")
 }
 
-func entriesOf[V ~[]byte](b []byte, unmarshal func([]byte, any) error) (map[string][]byte, error) {
-	var raw map[string]V
-	if err := unmarshal(b, &raw); err != nil || raw == nil {
-		return nil, fmt.Errorf(`want a command, {"NAME":MESSAGE}`)
+var errNoCommand = errors.New(`want a command, {"NAME":MESSAGE}`)
+
+func duplicateCommand(name any) error {
+	return fmt.Errorf("duplicate key %.100q: send one command per request", name)
+}
+
+var envelopeDecoder = func() cbor.DecMode {
+	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF}.DecMode()
+	if err != nil {
+		panic(err) // constant options
 	}
-	out := make(map[string][]byte, len(raw))
+	return m
+}()
+
+func entriesOfCBOR(b []byte) (map[string][]byte, error) {
+	var raw map[string]cbor.RawMessage
+	err := envelopeDecoder.Unmarshal(b, &raw)
+	if twice, ok := errors.AsType[*cbor.DupMapKeyError](err); ok {
+		return nil, duplicateCommand(twice.Key)
+	}
+	if err != nil || raw == nil {
+		return nil, errNoCommand
+	}
+	entries := make(map[string][]byte, len(raw))
 	for name, v := range raw { // unordered: a map again
-		out[name] = v
+		entries[name] = v
 	}
-	return out, nil
+	return entries, nil
+}
+
+func entriesOfJSON(b []byte) (map[string][]byte, error) {
+	s := jsonscan.New(b)
+	if s.Peek() != '{' || !jsonscan.Valid(b) {
+		return nil, errNoCommand
+	}
+	entries := map[string][]byte{}
+	for more := s.Open(); more; more = s.Next('}') {
+		name := string(jsonscan.Unquote(s.Key()))
+		if entries[name] != nil {
+			return nil, duplicateCommand(name)
+		}
+		entries[name] = s.Skip()
+	}
+	return entries, nil
 }
 
 func isNothing(f sharding.Format, v []byte) bool {

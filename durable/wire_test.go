@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
 )
 
-// The short ways of opening a command give what the libraries give.
+// The short ways of opening a command give what the general one gives.
 func FuzzOpenCommand(f *testing.F) {
 	for _, text := range []string{
 		`{"add":1}`, ` {"add": [1] } `, `{"add":1,"get":false}`, `{"a\u0064d":1}`, `{"a" :1,"b":2}`, `{"add":null}`,
@@ -37,4 +39,23 @@ func TestUsualCommandsNeedNoMap(t *testing.T) {
 	require.True(t, ok)
 	_, _, ok = cutJSON([]byte("\x01{\"add\": 1}\n"))
 	require.True(t, ok)
+}
+
+// Of two commands with one name, neither is run.
+func TestDuplicateCommandIsRefused(t *testing.T) {
+	for _, payload := range []string{
+		"\x01" + `{"add":1,"add":2}`, "\x01" + `{"add":null,"a\u0064d":2}`, "\x00\xa2cadd\x01cadd\x02",
+	} {
+		_, _, err := openCommand([]byte(payload))
+		require.ErrorIs(t, err, sharding.ErrBadMessage)
+		require.ErrorContains(t, err, `duplicate key "add"`)
+	}
+}
+
+// A command without a message takes null, true and {}.
+func TestNoneInJSON(t *testing.T) {
+	for text, valid := range map[string]bool{"null": true, "true": true, "{}": true, "false": false, "0": false} {
+		_, _, err := sharding.Codecs[None, None]{}.DecodeMessage([]byte("\x01" + text))
+		require.Equal(t, valid, err == nil, "%s: %v", text, err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"unicode/utf8"
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/sharding"
@@ -30,9 +31,10 @@ type KVReply struct {
 	Conflict *uint64  `json:"conflict,omitempty"`
 }
 
-// KVSwap puts a document in the place of the one with a version; 0: where there never was one.
+// KVSwap puts a document in the place of the one with a version; 0: where there never was one. Both fields are
+// required.
 type KVSwap struct {
-	Version uint64   `json:"version"`
+	Version *uint64  `json:"version"`
 	Put     Document `json:"put"`
 }
 
@@ -57,14 +59,20 @@ func kv() sharding.Kind {
 			}
 			return s.put(doc)
 		}),
-		durable.On(KVDelete, func(s *KVState, _ *durable.Turn, _ bool) (KVReply, error) {
+		durable.On(KVDelete, func(s *KVState, _ *durable.Turn, confirmed bool) (KVReply, error) {
+			if !confirmed {
+				return KVReply{}, errNoDelete
+			}
 			if s.Doc != nil {
 				s.Version, s.Doc = s.Version+1, nil
 			}
 			return s.reply(), nil
 		}),
 		durable.On(KVCas, func(s *KVState, _ *durable.Turn, swap KVSwap) (KVReply, error) {
-			if swap.Version != s.Version {
+			if swap.Version == nil || swap.Put == nil {
+				return KVReply{}, errPartialSwap
+			}
+			if *swap.Version != s.Version {
 				return KVReply{Conflict: new(s.Version)}, nil
 			}
 			return s.put(swap.Put)
@@ -72,7 +80,12 @@ func kv() sharding.Kind {
 	)
 }
 
-var errNoJSON = fmt.Errorf("%w: want a JSON document", sharding.ErrBadMessage)
+var (
+	errNoJSON      = fmt.Errorf("%w: want a JSON document", sharding.ErrBadMessage)
+	errNoDelete    = fmt.Errorf(`%w: delete is false: send {"delete":true} to delete`, sharding.ErrBadMessage)
+	errPartialSwap = fmt.Errorf(`%w: cas needs "version" and "put": send {"cas":{"version":N,"put":DOCUMENT}}`,
+		sharding.ErrBadMessage)
+)
 
 func (s *KVState) reply() KVReply {
 	doc := s.Doc
@@ -84,7 +97,7 @@ func (s *KVState) reply() KVReply {
 
 func (s *KVState) put(doc Document) (KVReply, error) {
 	var b bytes.Buffer
-	if json.Compact(&b, doc) != nil || b.Len() == 0 {
+	if json.Compact(&b, doc) != nil || b.Len() == 0 || !utf8.Valid(doc) {
 		return KVReply{}, errNoJSON
 	}
 	s.Version++

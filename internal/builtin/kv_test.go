@@ -67,7 +67,7 @@ func TestMergePatch(t *testing.T) {
 		{`{"a":"b"}`, `["c"]`, `["c"]`},
 		{`{"a":"foo"}`, `null`, `null`},
 		{`{"a":"foo"}`, `"bar"`, `"bar"`},
-		{`{"e":null}`, `{"a":1}`, `{"a":1,"e":null}`},
+		{`{"e":null}`, `{"a":1}`, `{"e":null,"a":1}`},
 		{`[1,2]`, `{"a":"b","c":null}`, `{"a":"b"}`},
 		{`{}`, `{"a":{"bb":{"ccc":null}}}`, `{"a":{"bb":{}}}`},
 	} {
@@ -82,7 +82,7 @@ func TestMergePatchKeepsTheRest(t *testing.T) {
 	doc := `{"z": [1.50, {"y":1,"b":2}], "a":{"q":1e400,"p":"\ud800"}, "m":{"k":{"y":1,"b":2}}}`
 	got, err := merged(Document(doc), Document(`{"m":{"l":1}}`))
 	require.NoError(t, err)
-	assert.Equal(t, `{"a":{"q":1e400,"p":"\ud800"},"m":{"k":{"y":1,"b":2},"l":1},"z":[1.50, {"y":1,"b":2}]}`,
+	assert.Equal(t, `{"z":[1.50, {"y":1,"b":2}],"a":{"q":1e400,"p":"\ud800"},"m":{"k":{"y":1,"b":2},"l":1}}`,
 		string(got))
 
 	deep := strings.Repeat(`{"a":`, 9900) + "1" + strings.Repeat("}", 9900)

@@ -2,14 +2,13 @@ package builtin
 
 import (
 	"bytes"
-	"encoding/json"
-	"maps"
-	"slices"
+
+	"github.com/droverhq/drover/internal/jsonscan"
 )
 
-// merged applies a merge patch (RFC 7386): null takes a member away, an object goes into an object, and anything else
-// takes the place of what was there. What the patch does not name stays as it is written, numbers and order included.
-// Both texts are read once, however deeply they are nested.
+// merged applies a merge patch (RFC 7386): null removes a member, an object is merged into an object, and anything else
+// replaces the value. Members keep their order and spelling, and new ones are appended. Both texts are read once,
+// however deeply they are nested.
 func merged(doc, patch Document) (Document, error) {
 	if doc == nil {
 		doc = Document("null")
@@ -29,72 +28,73 @@ func merged(doc, patch Document) (Document, error) {
 
 // value is a part of a JSON text.
 type value struct {
-	text    []byte            // as it is written; nil: it has changed
-	members map[string]*value // of an object; nil: it is none
+	text     []byte // as it is written; nil: it has changed
+	isObject bool
+	members  []member
 }
 
+type member struct {
+	key   []byte // as it is written
+	value *value // nil: it was removed
+}
+
+func (m member) name() string { return string(jsonscan.Unquote(m.key)) }
+
 func parse(text []byte) (*value, error) {
-	if !json.Valid(text) { // that is bounded in depth too
+	s := jsonscan.New(text)
+	v := next(&s, text)
+	if !s.Done() {
 		return nil, errNoJSON
 	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	return next(d, text)
+	return v, nil
 }
 
 // next reads the next value of a text.
-func next(d *json.Decoder, text []byte) (*value, error) {
-	start := int(d.InputOffset())
-	for start < len(text) && bytes.IndexByte([]byte(" \t\r\n:,"), text[start]) >= 0 {
-		start++
+func next(s *jsonscan.Scanner, text []byte) *value {
+	if s.Peek() != '{' {
+		return &value{text: s.Skip()}
 	}
-	t, err := d.Token()
-	if err != nil {
-		return nil, err
+	v, start := &value{isObject: true}, s.Offset()
+	for more := s.Open(); more; more = s.Next('}') {
+		v.members = append(v.members, member{s.Key(), next(s, text)})
 	}
-	v := &value{}
-	switch t {
-	case json.Delim('{'):
-		v.members = map[string]*value{}
-		for d.More() {
-			name, err := d.Token()
-			if err != nil {
-				return nil, err
-			}
-			if v.members[name.(string)], err = next(d, text); err != nil {
-				return nil, err
-			}
-		}
-		_, err = d.Token()
-	case json.Delim('['):
-		for depth := 1; depth > 0 && err == nil; {
-			t, err = d.Token()
-			switch t {
-			case json.Delim('['), json.Delim('{'):
-				depth++
-			case json.Delim(']'), json.Delim('}'):
-				depth--
-			}
-		}
-	}
-	v.text = text[start:d.InputOffset()]
-	return v, err
+	v.text = text[start:s.Offset()]
+	return v
 }
 
-// merge gives the value with the change. The value may be nil.
+// merge returns the value with the change applied. The value may be nil.
 func (v *value) merge(change *value) *value {
-	if change.members == nil {
+	if !change.isObject {
 		return change
 	}
-	if v == nil || v.members == nil {
-		v = &value{members: map[string]*value{}}
+	if v == nil || !v.isObject {
+		v = &value{isObject: true}
 	}
 	v.text = nil
-	for name, c := range change.members { // unordered: each has a member of its own
-		if string(c.text) == "null" {
-			delete(v.members, name)
+	index := make(map[string]int, len(change.members)) // in v.members, of the names in the change; -1: absent
+	for _, c := range change.members {
+		index[c.name()] = -1
+	}
+	for i, m := range v.members {
+		earlier, named := index[m.name()]
+		if !named {
+			continue
+		}
+		if earlier >= 0 { // a stored document may have duplicate keys: the last one counts
+			v.members[earlier].value = nil
+		}
+		index[m.name()] = i
+	}
+	for _, c := range change.members {
+		name := c.name()
+		if index[name] < 0 {
+			index[name] = len(v.members)
+			v.members = append(v.members, member{key: c.key})
+		}
+		if m := &v.members[index[name]]; string(c.value.text) == "null" {
+			m.value = nil
 		} else {
-			v.members[name] = v.members[name].merge(c)
+			m.value = m.value.merge(c.value)
 		}
 	}
 	return v
@@ -106,17 +106,16 @@ func (v *value) write(b *bytes.Buffer) {
 		return
 	}
 	b.WriteByte('{')
-	for i, name := range slices.Sorted(maps.Keys(v.members)) {
-		if i > 0 {
-			b.WriteByte(',')
+	separator := ""
+	for _, m := range v.members {
+		if m.value == nil {
+			continue
 		}
-		quoted, err := json.Marshal(name)
-		if err != nil {
-			panic("kv: " + err.Error()) // a string
-		}
-		b.Write(quoted)
+		b.WriteString(separator)
+		b.Write(m.key)
 		b.WriteByte(':')
-		v.members[name].write(b)
+		m.value.write(b)
+		separator = ","
 	}
 	b.WriteByte('}')
 }
