@@ -36,6 +36,8 @@ type Config struct {
 	Telemetry       Telemetry
 
 	warnings []string
+
+	defaultPersistence []string // names of the types that set no persistence
 }
 
 // Gossip is the membership layer. An Advertise, here and below, may lack its port: then it is that of the listener.
