@@ -15,6 +15,7 @@ import (
 
 // openStores opens the stores that this node's types need, each once, and gives them to the types.
 func (n *Node) openStores(ctx context.Context, s *startup) error {
+	n.warnOfDefaultPersistence()
 	open := map[string]journal.Store{}
 	for i := range s.types {
 		t := &s.types[i]
@@ -31,6 +32,7 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 			open[where] = store
 		}
 		t.Store = open[where]
+		n.warnOfChangedKind(ctx, t.Info.Type, t.Store, s)
 	}
 	return nil
 }

@@ -13,9 +13,11 @@ type Type = config.Type
 
 // NewType gives a type with the defaults of node.toml. entity names a kind: one that the program gives to New, or a
 // built-in one. Set further fields, and give the type to LoadConfigWithTypes.
+//
+// Persistence is empty, which means "memory". Set it for a durable kind, or the node logs a warning.
 func NewType(name, entity string) Type {
 	t := config.DefaultType()
-	t.Name, t.Entity = name, entity
+	t.Name, t.Entity, t.Persistence = name, entity, ""
 	return t
 }
 

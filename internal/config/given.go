@@ -19,6 +19,11 @@ const sourceProgram = "the program"
 func (l *loader) takeGiven(t Type, i int, path string) {
 	t.SigningKeys = slices.Clone(t.SigningKeys)
 	t.Config = tomldoc.Plain(t.Config).(map[string]any) // a copy: flags change what is in it
+	if t.Persistence == "" {
+		t.Persistence = PersistMemory
+	} else {
+		l.set[path+".persistence"] = sourceProgram
+	}
 	l.config.Types[i] = t
 	standard := &Config{Types: []Type{DefaultType()}}
 	for _, k := range schema().children["type"].table.keys {

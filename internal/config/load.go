@@ -40,6 +40,10 @@ type Options struct {
 // Load applies the layers in order, takes the host's name if none is given, and validates. The error is Errors with
 // everything that is wrong, or says why the file cannot be read.
 func Load(o Options) (*Config, error) {
+	var err error
+	if o.File, err = ExpandHome(o.File); err != nil {
+		return nil, &Error{File: o.File, Message: err.Error()}
+	}
 	l := &loader{config: Default(), file: o.File, set: map[string]string{}, given: o.Types}
 	if o.File != "" || o.Data != nil {
 		if err := l.readFile(o); err != nil {
@@ -55,6 +59,8 @@ func Load(o Options) (*Config, error) {
 		l.hostName(o.Hostname)
 	}
 	l.config.lowerDigests()
+	l.expandHomes()
+	l.notePersistence()
 	entities := o.Entities
 	if entities == nil {
 		entities = Entities

@@ -30,7 +30,7 @@ type finding struct {
 // type's entity may have; nil leaves entities unchecked.
 func (c *Config) Validate(entities []string) error {
 	var errs Errors
-	for _, f := range c.validate(entities) {
+	for _, f := range Resolve(c).validate(entities) {
 		errs = append(errs, &Error{Key: c.pretty(f.path), Message: f.message, NotYet: f.notYet})
 	}
 	return errs.orNil()

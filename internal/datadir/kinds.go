@@ -1,0 +1,38 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// kindsDir has a file for each type with state in data_dir, which names its entity kind. The record is not part of the
+// identity, because an earlier release would drop it when it rewrites that file.
+const kindsDir = "kinds"
+
+// KindFile returns the path of a type's record.
+func (d *Dir) KindFile(t sharding.TypeName) string { return d.Path(kindsDir, string(t)) }
+
+// RecordedKind returns the entity kind on record for a type, or "".
+func (d *Dir) RecordedKind(_ context.Context, t sharding.TypeName) (string, error) {
+	b, err := os.ReadFile(d.KindFile(t))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return strings.TrimSuffix(string(b), "\n"), err
+}
+
+// RecordKind records the entity kind of a type.
+func (d *Dir) RecordKind(_ context.Context, t sharding.TypeName, kind string) error {
+	if err := os.MkdirAll(d.Path(kindsDir), 0o700); err != nil {
+		return err
+	}
+	if err := WriteFile(d.KindFile(t), []byte(kind+"\n")); err != nil {
+		return err
+	}
+	return SyncDir(d.path)
+}
