@@ -38,7 +38,7 @@ The arrows scroll, and the space bar holds the picture. Without a terminal the c
 		}
 
 		view := top.View{Order: *order}
-		terminal, live := top.TerminalOf(cmd.InOrStdin(), cmd.OutOrStdout())
+		terminal, live := top.TerminalOf(cmd.InOrStdin(), unescaped(cmd.OutOrStdout()))
 		switch {
 		case *asJSON:
 			sample.Nodes = view.Sorted(sample.Nodes)

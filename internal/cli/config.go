@@ -87,7 +87,7 @@ func newConfigCheckCommand() *cobra.Command {
 this version cannot do yet, each with its place in the file; then whether a node would take what it names: the files of [tls], and
 the strategies, as "strategy check" says it. Nothing is started. Exit code 2 if anything is wrong.
 What would keep a node from starting on this machine, as a data_dir of another node or a port in use, is a warning.
-So is an entity that only your own program can have.`,
+So are an entity that only your own program can have, and a type that sets no persistence.`,
 	}
 	flags, asJSON := addConfigFlags(cmd), jsonFlag(cmd)
 	flags.foreign = true

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,7 +43,7 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		refused.list = append(refused.list, refusal{"tls", err.Error()})
 		hint = "drover tls cert makes the certificate of a node; docs/tls.md says how they fit together"
 	}
-	warnings = checkPlace(ctx, c)
+	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	err = withRuntime(ctx, host.Compiler, func(rt *host.Runtime) error {
 		for _, t := range c.Types {
 			key := "type." + t.Name + ".strategy"
@@ -73,6 +74,22 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		err = usageError(&refused, hint)
 	}
 	return warnings, err
+}
+
+// checkPersistence warns of the types that would lose their state because they name no persistence. The built-in kinds
+// are durable; of another program's kind that is not known here.
+func checkPersistence(c *config.Config) (warnings []string) {
+	for _, t := range c.Types {
+		warning := config.PersistenceWarning(c, t)
+		switch {
+		case warning == "":
+		case slices.Contains(config.Entities, t.Entity):
+			warnings = append(warnings, warning)
+		default:
+			warnings = append(warnings, fmt.Sprintf("if %q is a durable kind: %s", t.Entity, warning))
+		}
+	}
+	return warnings
 }
 
 // checkTLS loads the files of [tls] as a node does.

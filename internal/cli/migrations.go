@@ -59,7 +59,7 @@ func watchMigrations(ctx context.Context, cmd *cobra.Command, c *client.Client, 
 			err = json.NewEncoder(w).Encode(v)
 		default:
 			if last != nil {
-				fmt.Fprint(w, between)
+				fmt.Fprint(unescaped(w), between)
 			}
 			err = printMigrations(cmd, v)
 		}

@@ -15,7 +15,7 @@ type progress struct {
 }
 
 func progressOf(w io.Writer) *progress {
-	f, ok := w.(*os.File)
+	f, ok := unescaped(w).(*os.File)
 	if !ok {
 		return &progress{}
 	}

@@ -41,6 +41,7 @@ Exit codes: 0 done, 2 usage or configuration, 1 anything else; strategy check, d
 // run executes one command line and returns the exit code of the process. Output goes to stdout, errors and hints to
 // stderr.
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	stdout, stderr = escapeOnTerminal(stdout), escapeOnTerminal(stderr)
 	root := newRootCommand()
 	root.SetArgs(args)
 	root.SetIn(stdin)
@@ -88,11 +89,14 @@ func strictDefaults(root *cobra.Command) {
 	}
 }
 
-// prepare walks the tree once: a command that names no argument rule takes none, and entering a command's code is
-// noted.
+// prepare walks the tree once: a command that names no argument rule takes none, ~ is expanded in paths, and
+// entering a command's code is noted.
 func prepare(cmd *cobra.Command, started *bool) {
 	if inner := cmd.RunE; inner != nil {
 		cmd.RunE = func(c *cobra.Command, args []string) error {
+			if err := expandHomes(c, args); err != nil {
+				return err
+			}
 			*started = true
 			return inner(c, args)
 		}

@@ -34,6 +34,7 @@ FILE is short for --config FILE.
 	}
 	flags := addConfigFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		abortOnCrash()
 		hangups := make(chan os.Signal, 1) // first: a service manager may send one as soon as the process is there
 		signal.Notify(hangups, syscall.SIGHUP)
 		defer signal.Stop(hangups)

@@ -238,7 +238,8 @@ func watchShadow(ctx context.Context, w io.Writer, c *client.Client, t sharding.
 			text = string(line) + "\n"
 		}
 		if text != shown {
-			if _, err := io.WriteString(w, clear+text); err != nil {
+			fmt.Fprint(unescaped(w), clear)
+			if _, err := io.WriteString(w, text); err != nil {
 				return err
 			}
 			shown = text

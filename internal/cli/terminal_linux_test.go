@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+)
+
+// openTerminal returns a pseudoterminal, and what appears on its screen.
+func openTerminal(t *testing.T) (terminal *os.File, screen *bufio.Reader) {
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		t.Skip("no pseudoterminals:", err)
+	}
+	t.Cleanup(func() { master.Close() })
+	require.NoError(t, unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
+	n, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
+	require.NoError(t, err)
+	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	require.NoError(t, err)
+	t.Cleanup(func() { terminal.Close() })
+	return terminal, bufio.NewReader(master)
+}
+
+// A reply is escaped on a terminal and exact in a pipe. The progress line keeps its own escape sequences.
+func TestReplyOnTerminal(t *testing.T) {
+	const reply = "\"a\u202eb\u009b2J\""
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		io.WriteString(w, reply)
+	}))
+	defer server.Close()
+	terminal, screen := openTerminal(t)
+	nextLine := func() string {
+		line, err := screen.ReadString('\n')
+		require.NoError(t, err)
+		return line
+	}
+	for _, format := range []string{"--json=false", "--json"} {
+		args := []string{"entity", "ask", "kv", "x", `{"get":true}`, "--address", server.URL, format}
+		var pipe, stderr bytes.Buffer
+		require.Equal(t, exitOK, run(args, nil, &pipe, &stderr), "%s", &stderr)
+		require.Equal(t, reply+"\n", pipe.String())
+		require.Equal(t, exitOK, run(args, nil, terminal, terminal))
+		require.Equal(t, `"a\u202eb\u009b2J"`+"\r\n", nextLine())
+	}
+
+	progressOf(escapeOnTerminal(terminal)).draw("half")
+	fmt.Fprintln(terminal)
+	require.Contains(t, nextLine(), "\r\x1b[K")
+}
