@@ -64,7 +64,7 @@ package() { # folder of the program
   v=$(debian_version)
   install -D -m 755 "$1/drover" "$root/usr/bin/drover"
   install -D -m 644 packaging/drover.service "$root/lib/systemd/system/drover.service"
-  install -D -m 640 packaging/node.toml "$root/etc/drover/node.toml"
+  install -D -m 644 packaging/node.toml "$root/usr/share/drover/node.toml" # postinst copies it to /etc
   install -d -m 750 "$root/etc/drover" "$root/etc/drover/tls"
   install -D -m 644 "$parts/completions/drover.bash" "$root/usr/share/bash-completion/completions/drover"
   install -D -m 644 "$parts/completions/_drover" "$root/usr/share/zsh/vendor-completions/_drover"
@@ -76,7 +76,6 @@ package() { # folder of the program
   install -d "$root/DEBIAN"
   install -m 755 packaging/deb/{postinst,prerm,postrm} "$root/DEBIAN"
   sed "s/@VERSION@/$v/; s/@ARCH@/$GOARCH/; s/@SIZE@/$size/" packaging/deb/control >"$root/DEBIAN/control"
-  echo /etc/drover/node.toml >"$root/DEBIAN/conffiles"
   (cd "$root" && find usr lib -type f | sort | xargs -d '\n' md5sum) >"$root/DEBIAN/md5sums"
   find "$root" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
   dpkg-deb --root-owner-group -Zgzip --build "$root" "$out/drover_${v}_$GOARCH.deb" >/dev/null
