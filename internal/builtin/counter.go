@@ -38,7 +38,7 @@ func counter() sharding.Kind {
 			c.Value += n
 			return CounterReply(*c), nil
 		}),
-		durable.Read(CounterGet, func(c *CounterState, _ *durable.Turn, _ bool) (CounterReply, error) {
+		durable.Read(orNull(CounterGet), func(c *CounterState, _ *durable.Turn, _ *bool) (CounterReply, error) {
 			return CounterReply(*c), nil
 		}),
 	)

@@ -37,7 +37,7 @@ func TestUnclearMessagesAreRefused(t *testing.T) {
 	assert.ErrorIs(t, err, sharding.ErrBadMessage)
 	_, err = KVPut.Ask(t.Context(), s, ref, Document("\"\xff\""))
 	assert.ErrorIs(t, err, sharding.ErrBadMessage)
-	assert.Equal(t, `{"version":0,"doc":null}`, speak(t, s, KV, `{"get":true}`))
+	assert.Equal(t, `{"version":0,"doc":null}`, speak(t, s, KV, `{"get":null}`))
 
 	assert.Contains(t, speak(t, s, Counter, `{"add":null}`), "want a whole number")
 	assert.Contains(t, speak(t, s, Counter, `{"add":1,"add":2}`), `duplicate key "add"`)
@@ -57,7 +57,7 @@ func TestDocumentsKeepTheirSpelling(t *testing.T) {
 	}
 }
 
-// Earlier releases stored documents with duplicate keys. The last one counts, and a patch leaves the others out only if
+// Earlier releases stored documents with duplicate keys. The last one counts, and a patch removes the others only if
 // it names that key.
 func TestPatchOfDuplicateKeys(t *testing.T) {
 	doc := Document(`{"a":1,"b":2,"a":{"c":3},"b":4,"d":5,"d":6}`)

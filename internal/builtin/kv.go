@@ -50,7 +50,9 @@ var (
 
 func kv() sharding.Kind {
 	return durable.New(KV, durable.Options[KVState]{},
-		durable.Read(KVGet, func(s *KVState, _ *durable.Turn, _ bool) (KVReply, error) { return s.reply(), nil }),
+		durable.Read(orNull(KVGet), func(s *KVState, _ *durable.Turn, _ *bool) (KVReply, error) {
+			return s.reply(), nil
+		}),
 		durable.On(KVPut, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) { return s.put(doc) }),
 		durable.On(KVPatch, func(s *KVState, _ *durable.Turn, patch Document) (KVReply, error) {
 			doc, err := merged(s.Doc, patch)

@@ -6,8 +6,8 @@ import (
 	"github.com/droverhq/drover/internal/jsonscan"
 )
 
-// merged applies a merge patch (RFC 7386): null removes a member, an object is merged into an object, and anything else
-// replaces the value. Members keep their order and spelling, and new ones are appended. Both texts are read once,
+// merged applies a merge patch (RFC 7386): null removes a member, an object is merged into an object, and anything
+// else replaces the value. Members keep their order and spelling, and new ones are appended. Both texts are read once,
 // however deeply they are nested.
 func merged(doc, patch Document) (Document, error) {
 	if doc == nil {
