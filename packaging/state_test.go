@@ -15,7 +15,7 @@ import (
 // Every shipped type keeps its state on disk.
 func TestShippedTypesPersist(t *testing.T) {
 	for _, file := range []string{"node.toml", "../node.toml"} {
-		c, err := config.Load(config.Options{File: file, Set: []string{"name=a", "gossip.keys=MDEyMzQ1Njc4OWFiY2RlZg=="}})
+		c, err := config.Load(config.Options{File: file, Set: []string{"name=a", "gossip.keys=[]"}})
 		require.NoError(t, err)
 		require.NotEmpty(t, c.Types)
 		for _, ty := range c.Types {

@@ -26,7 +26,7 @@ func ExpandHome(path string) (string, error) {
 		}
 		u, err := user.Current()
 		if err != nil || u.HomeDir == "" {
-			return path, fmt.Errorf("%s begins with ~, and there is no home directory: set HOME, or write the full path",
+			return path, fmt.Errorf("%s begins with ~, but there is no home: set HOME, or write the full path",
 				tomldoc.QuoteText(path))
 		}
 		return u.HomeDir + rest, nil

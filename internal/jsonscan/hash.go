@@ -9,8 +9,8 @@ import (
 )
 
 // Hash returns a hash of the value of a JSON text, in linear time. It does not depend on whitespace, on the order of
-// members, or on the spelling of strings and numbers. Numbers are compared as exact decimals. An invalid text is hashed
-// as it is.
+// members, or on the spelling of strings and numbers. Numbers are compared as exact decimals. An invalid text is
+// hashed as it is.
 //
 // Idempotency records persist the result, so it must never change.
 func Hash(text []byte) uint64 {

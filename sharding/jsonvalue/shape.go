@@ -50,8 +50,8 @@ var (
 	textUnmarshalerType = reflect.TypeFor[encoding.TextUnmarshaler]()
 	stringType          = reflect.TypeFor[string]()
 
-	// ignoresNull lists the unmarshalers of the standard library that treat null as "leave the zero value", each with a
-	// type of the same JSON. Any other unmarshaler decides for itself.
+	// ignoresNull lists the unmarshalers of the standard library that treat null as "leave the zero value", each
+	// with a type of the same JSON. Any other unmarshaler decides for itself.
 	ignoresNull = map[reflect.Type]reflect.Type{
 		reflect.TypeFor[time.Time](): stringType,
 		reflect.TypeFor[big.Int]():   reflect.TypeFor[float64](),

@@ -40,7 +40,8 @@ func (s *Store) RecordKind(ctx context.Context, t sharding.TypeName, kind string
 			err = tx.QueryRow(ctx, `SELECT to_regclass('drover_kinds') IS NULL`).Scan(&missing)
 		}
 		if err == nil && missing { // only then does the role need the privilege to create
-			_, err = tx.Exec(ctx, `CREATE TABLE IF NOT EXISTS drover_kinds (type text PRIMARY KEY, kind text NOT NULL)`)
+			_, err = tx.Exec(ctx,
+				`CREATE TABLE IF NOT EXISTS drover_kinds (type text PRIMARY KEY, kind text NOT NULL)`)
 		}
 		if err != nil {
 			return err
