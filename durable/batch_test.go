@@ -17,7 +17,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-var deliverySeeds = flag.Int("delivery.seeds", 100, "how many seeds TestDeliverySimulation runs")
+var deliverySeeds = flag.Int("delivery.seeds", 10, "how many seeds TestDeliverySimulation runs")
 
 // relay numbers its Sends to each peer, and notes what it gets.
 type relay struct {

@@ -76,7 +76,7 @@ func cutCBOR(payload []byte) (name, message []byte, ok bool) {
 	if end >= len(b) || b[end]>>5 == majorTag { // the library judges tags
 		return nil, nil, false
 	}
-	return b[1:end], b[end:], isPlain(b[1:end]) && cbor.Wellformed(payload[1:]) == nil
+	return b[1:end], b[end:], isPlain(b[1:end]) && lenient.Wellformed(payload[1:]) == nil
 }
 
 // cutJSON does the same for a command in JSON that has one member.
@@ -128,17 +128,9 @@ func duplicateCommand(name any) error {
 	return fmt.Errorf("duplicate key %.100q: send one command per request", name)
 }
 
-var envelopeDecoder = func() cbor.DecMode {
-	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF}.DecMode()
-	if err != nil {
-		panic(err) // constant options
-	}
-	return m
-}()
-
 func entriesOfCBOR(b []byte) (map[string][]byte, error) {
 	var raw map[string]cbor.RawMessage
-	err := envelopeDecoder.Unmarshal(b, &raw)
+	err := lenient.Unmarshal(b, &raw)
 	if twice, ok := errors.AsType[*cbor.DupMapKeyError](err); ok {
 		return nil, duplicateCommand(twice.Key)
 	}

@@ -44,7 +44,8 @@ var tables = []table{
 			"and [[routee]]. Later layers win: the defaults, this file, the environment (DROVER_GOSSIP_BIND for\n" +
 			"gossip.bind), then --set gossip.bind=... on the command line.\n" +
 			"'drover config check' says what is wrong, 'drover config show' prints the result.\n" +
-			"Relative paths are relative to the directory in which the node is started.",
+			"Relative paths are relative to the directory in which the node is started. A leading ~ is the home " +
+			"directory.",
 		keys: []key{
 			{name: "cluster", field: func(c *Config, _ int) any { return &c.Cluster },
 				doc: "Label of the cluster, for people. What tells clusters apart is the cluster ID made at bootstrap."},
@@ -400,6 +401,7 @@ var tables = []table{
 				oneOf:  []string{string(PersistMemory), string(PersistEmbedded), string(PersistPostgres)},
 				doc: "Where entities that keep state have it: memory (lost on a move or restart), embedded (in " +
 					"data_dir, where it survives restarts and moves with its shard), or postgres (see [postgres]). " +
+					"A durable kind logs a warning if this is not set. " +
 					"The same on all nodes. Kinds that keep no state are in memory whatever this says.",
 			},
 			{

@@ -118,6 +118,7 @@ func New(cfg Config) *Runtime {
 	}
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: loglimit.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
+	r.warnOfKind()
 	return r
 }
 

@@ -9,6 +9,15 @@ import (
 // Nobody waits for what an entity does by itself, so the log alone can say that it fails. If a payment service is
 // away, it fails for every order: one of them is named once a minute, for each effect or command.
 
+// warnOfKind logs what the kind's types do not store.
+func (r *Runtime) warnOfKind() {
+	if k, ok := r.cfg.Kind.NewKeeper().(interface{ Warnings() []string }); ok {
+		for _, text := range k.Warnings() {
+			r.cfg.Logger.Warn(text, "type", r.cfg.Type)
+		}
+	}
+}
+
 // warn says what an entity has failed with; nil: nothing.
 func (c *cell) warn(f *sharding.Failure) {
 	if f == nil {

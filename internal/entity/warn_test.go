@@ -104,3 +104,16 @@ func TestEndlessEffectsAreLogged(t *testing.T) {
 		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "thanks")
 	})
 }
+
+// A field that is hidden from JSON is not stored either, which the log says at the start.
+func TestWarningOfAFieldThatIsNotStored(t *testing.T) {
+	type user struct {
+		Name     string
+		Password string `json:"-"`
+	}
+	var log strings.Builder
+	New(Config{Type: "users", Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Kind: durable.New("user", durable.Options[user]{}, durable.On(durable.Command[user, int, int]{Name: "n"},
+			func(*user, *durable.Turn, int) (int, error) { return 0, nil }))})
+	assert.Regexp(t, "level=WARN.*Password.*type=users", log.String())
+}
