@@ -13,7 +13,7 @@ const (
 	BadEntityID      Kind = "bad-entity-id"      // empty, or longer than 1 024 bytes
 	BadMessage       Kind = "bad-message"        // JSON, and no message of the entity or routee
 	Unauthorized     Kind = "unauthorized"       // no token, or an unknown one
-	Forbidden        Kind = "forbidden"          // the read token, for a change
+	Forbidden        Kind = "forbidden"          // the read token, where the admin token is needed
 	ForeignOrigin    Kind = "foreign-origin"     // Host or Origin is not this node's
 	NotFound         Kind = "not-found"          // no such path
 	UnknownType      Kind = "unknown-type"       // no node hosts the type
@@ -21,6 +21,8 @@ const (
 	UnknownShard     Kind = "unknown-shard"      // its number is out of range
 	UnknownModule    Kind = "unknown-module"     // no node has a module of that digest
 	UnknownRouter    Kind = "unknown-router"     // this node's file has no router of the name
+	UnknownWork      Kind = "unknown-work"       // the entity has no work with the number
+	NotDurable       Kind = "not-durable"        // the kind is not durable, or its owner runs an older release
 	MethodNotAllowed Kind = "method-not-allowed" //
 	Conflict         Kind = "conflict"           // the state of the cluster forbids it now
 	TooLarge         Kind = "too-large"          // body above http.max_body, or module above its limit
