@@ -17,7 +17,7 @@ import (
 )
 
 // api is what HTTP sees of the node. Each view stands in the file of its subject: members.go, shards.go, readyz.go,
-// operations.go, strategyviews.go, routers.go, upgrade.go and settings.go.
+// operations.go, strategyviews.go, routers.go, upgrade.go, settings.go and entityadmin.go.
 type api struct{ n *Node }
 
 var _ httpapi.Node = api{}

@@ -26,6 +26,7 @@ const (
 	callActivate   = "activate/1"   // nothing → upgradeRecord; to the leader, which first activates the next version
 	callSettings   = "settings/1"   // nothing → lease_ttl of the node's file, in ms
 	callJoins      = "joins/1"      // nothing → []replica.Progress
+	callStuck      = "stuck/1"      // entityadmin.Query → entityadmin.Summary
 )
 
 // answer answers one kind of call. The error of a call keeps its kind on its way back if it is a problem.
@@ -51,6 +52,7 @@ func (n *Node) callTable() map[string]answer {
 		callActivate:   n.serveActivate,
 		callSettings:   n.serveSettings,
 		callJoins:      n.serveJoins,
+		callStuck:      reading(n.serveStuck),
 
 		callSurvey:      n.serveSurvey,
 		callRestore:     reading(n.serveRestore),

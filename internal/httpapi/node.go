@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/droverhq/drover/internal/digest"
+	"github.com/droverhq/drover/internal/entityadmin"
 	"github.com/droverhq/drover/internal/problem"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,6 +34,8 @@ type Node interface {
 	Upgrader
 	Observer
 	Watcher
+	// EntityAdmin inspects and repairs durable entities.
+	EntityAdmin() entityadmin.Admin
 }
 
 // Entities sends to entities.

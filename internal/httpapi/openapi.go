@@ -257,6 +257,9 @@ func (s schemas) object(t reflect.Type) object {
 		if values, ok := f.Tag.Lookup("oneOf"); ok {
 			properties[name] = object{"type": "string", "enum": strings.Split(values, ",")}
 		}
+		if f.Tag.Get("schema") == "any" {
+			properties[name] = object{}
+		}
 		if !strings.Contains(options, "omit") {
 			required = append(required, name)
 		}

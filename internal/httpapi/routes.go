@@ -93,7 +93,9 @@ var (
 )
 
 // routes is the API. It is not changed after start.
-var routes = slices.Concat(baseRoutes, upgradeRoutes, migrationRoutes, backupRoutes, watchRoutes, uiRoutes)
+var routes = slices.Concat(
+	baseRoutes, entityAdminRoutes, stuckRoutes, upgradeRoutes, migrationRoutes, backupRoutes, watchRoutes, uiRoutes,
+)
 
 var baseRoutes = []route{
 	{
@@ -461,7 +463,11 @@ func match(method, escaped string) (*route, params, error) {
 		return nil, nil, &problem.Error{Kind: problem.BadEntityID, Detail: "the path is not /entities/{type}/{id}",
 			Hint: "the id is one segment: write a slash in it as %2F, an empty one does not exist"}
 	}
-	return nil, nil, &problem.Error{Kind: problem.NotFound, Detail: "there is no " + quote(escaped)}
+	p := &problem.Error{Kind: problem.NotFound, Detail: "there is no " + quote(escaped)}
+	if strings.HasPrefix(escaped, "/cluster/entities/") {
+		p.Hint = "the path is /cluster/entities/{type}/{id}, and the id is one segment: write a slash in it as %2F"
+	}
+	return nil, nil, p
 }
 
 // split takes an escaped path apart. There is at least one segment.
