@@ -1,0 +1,312 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/client"
+	"github.com/droverhq/drover/internal/httpapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// entityCall is one run of a command whose arguments are TYPE ID [NUMBER].
+type entityCall struct {
+	cmd     *cobra.Command
+	client  *client.Client
+	typ, id string
+	work    uint64 // 0: none was given
+	asJSON  bool
+}
+
+// entityFlags are the flags of such a command.
+type entityFlags struct{ escaped, asJSON *bool }
+
+func addEntityFlags(cmd *cobra.Command) entityFlags {
+	completeArgs(cmd, -1, completeTypes)
+	return entityFlags{
+		escaped: cmd.Flags().Bool("escaped", false, "ID is percent-encoded, so it can have any bytes"),
+		asJSON:  jsonFlag(cmd),
+	}
+}
+
+func (f entityFlags) parse(cmd *cobra.Command, c *client.Client, args []string) (e entityCall, err error) {
+	e = entityCall{cmd: cmd, client: c, typ: args[0], id: args[1], asJSON: *f.asJSON}
+	if e.typ == "" {
+		return e, usageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
+	}
+	if *f.escaped {
+		if e.id, err = url.PathUnescape(e.id); err != nil {
+			return e, usageError(fmt.Errorf("ID is not percent-encoded: %w", err), "write a percent sign as %25")
+		}
+	}
+	if err := sharding.CheckEntityID(e.id); err != nil {
+		return e, usageError(err, "drover entity stuck lists the entities that have stuck work")
+	}
+	if len(args) > 2 {
+		if e.work, err = strconv.ParseUint(args[2], 10, 64); err != nil || e.work == 0 {
+			return e, usageError(fmt.Errorf("NUMBER is %q: want a whole number from 1", args[2]),
+				"drover entity inspect shows the numbers of an entity's work")
+		}
+	}
+	return e, nil
+}
+
+func entityCommand(cmd *cobra.Command, run func(entityCall) error) *cobra.Command {
+	flags := addEntityFlags(cmd)
+	return clusterCommand(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		e, err := flags.parse(cmd, c, args)
+		if err != nil {
+			return err
+		}
+		return run(e)
+	})
+}
+
+// print writes v with --json, and otherwise the lines.
+func (e entityCall) print(v any, lines ...string) error {
+	if e.asJSON {
+		return writeJSON(e.cmd.OutOrStdout(), v)
+	}
+	return writeText(e.cmd.OutOrStdout(), strings.Join(lines, "\n")+"\n")
+}
+
+// plainID matches the ids that can be printed in a table and pasted into a shell as they are.
+var plainID = regexp.MustCompile(`^[\pL\pN_/.:@+,][\pL\pN_/.:@+,=-]*$`)
+
+// shownID returns the id if it is plain, and otherwise its escaped form.
+func shownID(n httpapi.EntityName) string {
+	if plainID.MatchString(n.ID) {
+		return n.ID
+	}
+	return n.EscapedID
+}
+
+// commandFor returns the command line of an operation on an entity.
+func commandFor(op string, n httpapi.EntityName) string {
+	if shownID(n) != n.ID {
+		op += " --escaped"
+	}
+	return fmt.Sprintf("drover entity %s %s %s", op, n.Type, shownID(n))
+}
+
+func newInspectCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "inspect TYPE ID",
+		Short: "Show the state and the unfinished work of a durable entity",
+		Long: `Show the state of a durable entity, its alarms, its unfinished Sends, effects and answers, and its
+last error. It also works if the entity cannot be read. It needs the admin token.`,
+		Example: "  drover entity inspect account ada",
+		Args:    wants("TYPE", "ID"),
+	}
+	return entityCommand(cmd, func(e entityCall) error {
+		v, err := e.client.InspectEntity(e.cmd.Context(), e.typ, e.id)
+		if err != nil {
+			return err
+		}
+		if e.asJSON {
+			return e.print(v)
+		}
+		return printEntity(e.cmd.OutOrStdout(), v)
+	})
+}
+
+func printEntity(w io.Writer, v httpapi.EntityView) error {
+	var b strings.Builder
+	field := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "%-12s%s\n", name, client.Printable(value))
+		}
+	}
+	field("entity", fmt.Sprintf("%s %s (kind %s)", v.Type, shownID(v.EntityName), v.Kind))
+	field("unreadable", v.Unreadable)
+	field("work", fmt.Sprintf("%d open, %d stuck", v.Open, v.Stuck))
+	field("last error", v.LastError)
+	var state bytes.Buffer
+	switch {
+	case !v.Exists:
+		field("state", "none: the entity is new or deleted")
+	case json.Indent(&state, v.State, "", "  ") == nil:
+		field("state", counted(v.StateBytes, "byte"))
+		fmt.Fprintln(&b, &state)
+	default:
+		field("state", counted(v.StateBytes, "byte")+", not available as JSON")
+		field("stored", v.StateText)
+	}
+	if len(v.Work) > 0 {
+		b.WriteByte('\n')
+		_ = table(&b, func(row func(...string)) { // a strings.Builder does not fail
+			row("NUMBER", "KIND", "NAME", "TO", "STATUS", "DUE", "TRIES", "MESSAGE", "ERROR")
+			for _, k := range v.Work {
+				row(fmt.Sprint(k.Number), k.Kind, k.Name, orDash(k.To), k.Status, timeCell(k.Due), fmt.Sprint(k.Tries),
+					textCell(k.Message, 40), textCell(k.Error, errorWidth))
+			}
+		})
+	}
+	if more := v.Open - len(v.Work); more > 0 {
+		fmt.Fprintf(&b, "and %d more\n", more)
+	}
+	switch {
+	case v.Unreadable != "":
+		fmt.Fprintf(&b, "\nnext: run a release that can read the entity, or delete it: %s --accept-data-loss\n",
+			commandFor("delete", v.EntityName))
+	case v.Stuck > 0:
+		fmt.Fprintf(&b, "\nnext: fix the cause, then: %s\n      or give the work up: %s NUMBER\n",
+			commandFor("retry", v.EntityName), commandFor("skip", v.EntityName))
+	}
+	return writeText(w, b.String())
+}
+
+const errorWidth = 120
+
+// textCell fits a user's text into one table cell. --json has all of it.
+func textCell(text string, width int) string {
+	runes := []rune(strings.Join(strings.Fields(text), " "))
+	if len(runes) > width {
+		runes = append(runes[:width-1], '…')
+	}
+	return orDash(string(runes))
+}
+
+func timeCell(rfc3339 string) string {
+	t, err := time.Parse(time.RFC3339, rfc3339)
+	if err != nil {
+		return "-"
+	}
+	return t.Format(time.RFC3339)
+}
+
+func findWork(v httpapi.EntityView, number uint64) (httpapi.WorkView, bool) {
+	if i := slices.IndexFunc(v.Work, func(w httpapi.WorkView) bool { return w.Number == number }); i >= 0 {
+		return v.Work[i], true
+	}
+	return httpapi.WorkView{}, false
+}
+
+func newRetryCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "retry TYPE ID [NUMBER] | --all [TYPE]",
+		Short: "Retry parked work now",
+		Long: `Retry one piece of an entity's parked work now, or all of it. With --all, do so for every entity that
+has stuck work. The command does not wait for the attempts. Parked work is also retried automatically.`,
+		Example: "  drover entity retry account ada 7\n  drover entity retry --all account",
+	}
+	all := cmd.Flags().Bool("all", false, "retry the stuck work of all entities, or of those of TYPE")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if *all {
+			return wants("[TYPE]")(cmd, args)
+		}
+		return wants("TYPE", "ID", "[NUMBER]")(cmd, args)
+	}
+	flags := addEntityFlags(cmd)
+	return clusterCommand(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if *all {
+			return retryAll(cmd, c, args, *flags.asJSON)
+		}
+		e, err := flags.parse(cmd, c, args)
+		if err != nil {
+			return err
+		}
+		v, err := c.RetryWork(cmd.Context(), e.typ, e.id, e.work)
+		if err != nil {
+			return err
+		}
+		what := "all parked work"
+		if e.work != 0 {
+			what = fmt.Sprint("work ", e.work)
+		}
+		if w, listed := findWork(v, e.work); listed && w.Tries == 0 {
+			return e.print(v, fmt.Sprintf("nothing to retry: %s is %s and has not failed", what, w.Status))
+		}
+		if len(v.Work) == 0 || v.Work[0].Tries == 0 { // parked work is listed first
+			return e.print(v, "nothing to retry: the entity has no parked work")
+		}
+		return e.print(v, "retrying "+what, "next: see the outcome: "+commandFor("inspect", v.EntityName))
+	})
+}
+
+func newSkipCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "skip TYPE ID NUMBER",
+		Short: "Give up one piece of an entity's work",
+		Long: `Give up one piece of an entity's work. An alarm or an answer is discarded. A Send or an effect is
+answered with a refusal whose code is "skipped".
+
+The skip of a Send goes to the receiver, which refuses the Send unless it has applied it. The command waits 3 s for
+that. If the skip is not confirmed by then, it stays in force, and the exit code is 1.`,
+		Example: "  drover entity skip account ada 7",
+		Args:    wants("TYPE", "ID", "NUMBER"),
+	}
+	force := cmd.Flags().Bool("force", false, "refuse a Send without its receiver, which may have applied it")
+	return entityCommand(cmd, func(e entityCall) error {
+		v, err := e.client.SkipWork(e.cmd.Context(), e.typ, e.id, e.work, *force)
+		if err != nil {
+			return err
+		}
+		w, open := findWork(v.EntityView, e.work)
+		lines := []string{fmt.Sprintf("done: work %d is skipped, unless it had already taken effect", e.work)}
+		switch {
+		case !v.Done:
+			why := cmp.Or(w.Error, "an earlier Send to the same receiver may block it")
+			err = exitWith(exitFailure)
+			lines = []string{
+				fmt.Sprintf("still skipping work %d: the receiver has not confirmed it: %s", e.work,
+					textCell(why, 2*errorWidth)),
+				"next: the skip stays in force; watch it: " + commandFor("inspect", v.EntityName),
+				fmt.Sprintf("      or refuse the Send, although it may have been applied: %s %d --force",
+					commandFor("skip", v.EntityName), e.work),
+			}
+		case open:
+			lines = append(lines,
+				fmt.Sprintf("its answer is still open under the same number, for the command %s", w.Name),
+				"next: "+commandFor("inspect", v.EntityName))
+		}
+		return cmp.Or(e.print(v, lines...), err)
+	})
+}
+
+func newDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete TYPE ID",
+		Short: "Delete the state of a durable entity",
+		Long: `Delete the state, events and alarms of a durable entity, even if they cannot be read. This cannot be
+undone. Its unfinished Sends and effects still complete, and their answers are discarded.`,
+		Example: "  drover entity delete account ada --accept-data-loss",
+		Args:    wants("TYPE", "ID"),
+	}
+	accept := cmd.Flags().Bool("accept-data-loss", false, "the state is lost for good")
+	return entityCommand(cmd, func(e entityCall) error {
+		v, err := e.client.InspectEntity(e.cmd.Context(), e.typ, e.id)
+		if err != nil {
+			return err
+		}
+		name := e.typ + " " + shownID(v.EntityName)
+		if !v.Exists && v.Open == 0 {
+			return e.print(v, "nothing to delete: "+name+" has no state and no work")
+		}
+		if !*accept {
+			return usageError(fmt.Errorf("this deletes the state (%s), events and alarms of %s for good",
+				counted(v.StateBytes, "byte"), name),
+				"check it with "+commandFor("inspect", v.EntityName)+", then add --accept-data-loss")
+		}
+		if v, err = e.client.DeleteEntity(e.cmd.Context(), e.typ, e.id); err != nil {
+			return err
+		}
+		if v.Open > 0 {
+			return e.print(v, "deleted "+name,
+				"its unfinished Sends and effects continue: "+commandFor("inspect", v.EntityName))
+		}
+		return e.print(v, "deleted "+name)
+	})
+}
