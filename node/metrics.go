@@ -48,6 +48,9 @@ var metricDocs = []struct {
 	{"drover_entities", "Live entities on this node, by type.", []string{"type"}},
 	{"drover_entities_evicted_total", "Durable entities that were passivated to free memory.", nil},
 	{"drover_memory_limit_bytes", "The memory limit from which this node derives its budgets, in bytes.", nil},
+	{"drover_stuck_work",
+		"Alarms, Sends, effects and answers on this node that have failed three times in a row, by type.",
+		[]string{"type"}},
 	{"drover_shards", "Shards that run on this node, by type.", []string{"type"}},
 	{"drover_members", "Members that gossip knows, by state.", []string{"state"}},
 	{"drover_versions",
@@ -200,6 +203,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		shards, entities := n.data.Size(t)
 		gauge("drover_entities", float64(entities), string(t))
 		gauge("drover_shards", float64(shards), string(t))
+		stuck, _ := n.data.StuckWork(t)
+		gauge("drover_stuck_work", float64(stuck), string(t))
 		calls, failures := n.strategies.Strategist.Totals(t)
 		count("drover_strategy_calls_total", calls, string(t))
 		count("drover_strategy_failures_total", failures, string(t))

@@ -18,9 +18,14 @@ import (
 const maxMessage = 4 << 20
 
 func newEntityCommand() *cobra.Command {
-	return newGroup("entity", "Talk to entities",
+	return newGroup("entity", "Talk to entities, and inspect and repair durable ones",
 		newAskCommand(),
 		newTellCommand(),
+		newInspectCommand(),
+		newStuckCommand(),
+		newRetryCommand(),
+		newSkipCommand(),
+		newDeleteCommand(),
 	)
 }
 

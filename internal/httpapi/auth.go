@@ -63,6 +63,8 @@ func (g guard) check(r *http.Request, need access) *problem.Error {
 			Detail: "the token is not known",
 			Hint:   "use the token of http.tokens in this node's configuration",
 		}
+	case need == admin && r.Method == http.MethodGet:
+		return &problem.Error{Kind: problem.Forbidden, Detail: "the read token may not see the data of entities"}
 	case need == admin:
 		return &problem.Error{Kind: problem.Forbidden, Detail: "the read token may change nothing"}
 	}
