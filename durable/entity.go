@@ -150,8 +150,11 @@ func (e *entity[S]) Due() (next time.Time, open bool) {
 	return next, open
 }
 
-// Stuck implements keeper.Keeper.
+// Stuck implements keeper.Keeper. A damaged entity attempts nothing, so all of its work is stuck.
 func (e *entity[S]) Stuck() int {
+	if e.damage != nil {
+		return len(e.alarms) + len(e.outbox.open)
+	}
 	n := e.outbox.stuck
 	for _, a := range e.alarms { // unordered: only counts
 		if a.Retry.stuck() {

@@ -43,7 +43,7 @@ func (e *entity[S]) report(op keeper.Op) keeper.Report {
 			last, r.LastError = it.retry.Last, it.retry.Error
 		}
 	}
-	if op == keeper.Stuck {
+	if op == keeper.Stuck && e.damage == nil {
 		items = slices.DeleteFunc(items, func(it item) bool { return !it.retry.stuck() })
 	}
 	size := 0

@@ -104,3 +104,20 @@ func TestUnreadableEntity(t *testing.T) {
 		})
 	}
 }
+
+// A forced skip that comes after the answer does not discard it.
+func TestForcedSkipOfAnAnsweredSend(t *testing.T) {
+	s := durabletest.New(t, (&post{fail: failsAt("receipt")}).kind())
+	do(t, s, postTo, "a", letters{"b", []string{"x"}})
+	_, err := s.AskEntity(t.Context(), "office", "a", keeper.Request{Op: keeper.Skip, Work: 1, Force: true}.Payload())
+	assert.ErrorContains(t, err, "has been answered meanwhile")
+	assert.Equal(t, 1, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Open)
+}
+
+func TestWorkOfADamagedEntityIsStuck(t *testing.T) {
+	s := durabletest.New(t, (&post{}).kind())
+	do(t, s, setBell, "a", s.Now().Add(time.Hour))
+	s.Write("office", "a", sharding.Row{Key: []byte("z"), Value: []byte{}})
+	r := admin(t, s, "a", keeper.Request{Op: keeper.Stuck})
+	assert.Equal(t, [2]int{1, 1}, [2]int{r.Stuck, len(r.Work)})
+}
