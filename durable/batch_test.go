@@ -280,3 +280,18 @@ func TestFilter(t *testing.T) {
 	}
 	assert.True(t, f.off && f.layers == nil)
 }
+
+// A receipt may answer a Send that an operator has skipped by force meanwhile. The next Send does not get that answer.
+func TestReceiptAfterAForcedSkip(t *testing.T) {
+	n := newNetwork(t, relayKind(rand.New(rand.NewPCG(0, 0)), new(bool)), "a", "b")
+	a, b := n.entities["a"], n.entities["b"]
+	start, err := encodeMessage(relayTo.Name, note{To: "b", N: 3})
+	require.NoError(t, err)
+	a.handle(sharding.Incoming{Payload: start}, nil)
+	a.uncommitted[0]()
+	a.handle(sharding.Incoming{Payload: keeper.Request{Op: keeper.Skip, Work: 2, Force: true}.Payload()}, nil)
+	n.flight[1]() // the batch
+	b.uncommitted[0]()
+	n.flight[2]() // the receipt
+	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.state.Answered)
+}

@@ -139,9 +139,11 @@ const rowOverhead = 96
 // fits checks that the store will accept the record, so that a command that is too large fails like any other.
 func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
 	rows := len(out.Rows) + len(c.events) + len(w.sends) + len(w.alarms) + 4
-	size := out.bytes + c.bytes + rows*(len(w.entity.ID())+rowOverhead)
+	size := w.reserve + out.bytes + c.bytes + rows*(len(w.entity.ID())+rowOverhead)
 	if c.changed {
 		size += len(c.kept.all)
+	} else if out.stateAt > 0 {
+		size += len(out.Rows[out.stateAt-1].Value)
 	}
 	for _, s := range w.sends {
 		size += len(s.Type) + len(s.ID) + len(s.Effect) + len(s.Payload) + len(s.Then)
@@ -204,6 +206,19 @@ func (e *entity[S]) delete(out *output) {
 	for _, name := range slices.Sorted(maps.Keys(e.alarms)) {
 		e.setAlarm(name, nil, out)
 	}
+	if !e.batches {
+		e.clearThen(out)
+	}
 	e.outbox.answers.wakeAll()
 	e.state, e.kept, e.stateErr, e.events, e.eventSize = new(S), image{}, nil, nil, 0
+}
+
+// clearThen discards answers in a way that older releases understand, as far as the record has room.
+func (e *entity[S]) clearThen(out *output) {
+	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
+		if s := e.outbox.open[number]; s.Then != "" && out.bytes+s.size() < batchBytes {
+			s.Then = ""
+			out.write(s.row())
+		}
+	}
 }

@@ -32,7 +32,13 @@ type sending struct {
 func (s *sending) row() sharding.Row { return rowOf(keyOf(rowOpen, s.number), s) }
 
 // size estimates the memory that it takes.
-func (s *sending) size() int { return 256 + len(s.ID) + len(s.Payload) }
+func (s *sending) size() int {
+	size := 256 + len(s.ID) + len(s.Payload)
+	if s.Answer != nil {
+		size += s.Answer.size()
+	}
+	return size
+}
 
 // Limits of an outbox.
 const (

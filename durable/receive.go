@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -30,6 +31,10 @@ func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
 	var b batch
 	if err := unframe(in.Payload, &b); err != nil {
 		out.Err = fmt.Errorf("a batch of Sends cannot be read: %w", err)
+		return
+	}
+	if len(b.Sends) == 1 && b.Sends[0].Position.Epoch == 0 {
+		out.Reply, out.Err = e.recordedRefusal(b.From, b.Sends[0].Position)
 		return
 	}
 	key := append([]byte(keeper.SenderPrefix), b.From[:]...)
@@ -68,6 +73,20 @@ func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
 		out.write(rowOf(key, &from))
 	}
 	out.Reply = framed(r)
+}
+
+// recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies nothing.
+func (e *entity[S]) recordedRefusal(from sharding.Incarnation, p position) ([]byte, error) {
+	rec, err := e.findRecord(recordKey(from, p.Number))
+	switch {
+	case err != nil:
+		return nil, err
+	case rec == nil || rec.Refused == nil && rec.Text == "":
+		return nil, errors.New("the Send has not been refused")
+	case rec.Refused == nil:
+		rec.Refused = newRefusal(codeFailed, rec.Text)
+	}
+	return framed(receipt{Answers: []answer{{Position: p, Refused: rec.Refused}}}), nil
 }
 
 // apply runs the command of a Send. An error means that nothing has changed and the sender must retry. That includes a

@@ -33,10 +33,7 @@ type result struct {
 
 // refusal returns the error if it is a final reply, and nil if the command succeeded or may be retried.
 func (r result) refusal() *Error {
-	if r.err == nil {
-		return nil
-	}
-	if e, ok := errors.AsType[*sharding.EntityError](onTheWay(r.err)); ok && e.Code != "" {
+	if e, ok := errors.AsType[*Error](refusalIn(r.err)); ok && e != nil {
 		return newRefusal(e.Code, e.Text)
 	}
 	return nil
@@ -126,6 +123,13 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 			name, reply, maxSend)
 	case !c.queued && len(w.sends) > 0 && e.outbox.bytes > maxOutbox:
 		return &backpressure{open: len(e.outbox.open)}
+	}
+	// Room for the error of parked work and the rows of a Delete, and in a batch for the answers that are stored.
+	if w.reserve = 4 * maxErrorText; w.deleted {
+		w.reserve += batchBytes
+	}
+	if c.queued {
+		w.reserve += 2*batchBytes + reply
 	}
 	if !h.reads {
 		if err := e.keep(w, out); err != nil {

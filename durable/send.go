@@ -78,8 +78,8 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 	[]byte, error,
 ) {
 	a := answer{Position: s.Position}
-	ctx = sharding.WithCommand(ctx, salted(from, s.Salt), s.Position.Number)
-	reply, err := system.AskEntity(ctx, to.t, to.id, s.Payload)
+	keyed := sharding.WithCommand(ctx, salted(from, s.Salt), s.Position.Number)
+	reply, err := system.AskEntity(keyed, to.t, to.id, s.Payload)
 	switch refusal := (result{err: err}).refusal(); {
 	case err == nil:
 		a.Reply = reply
@@ -89,6 +89,14 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 		errors.Is(err, sharding.ErrBadMessage) && strings.Contains(err.Error(), forbiddenText):
 		a.Refused = newRefusal(codeBadMessage, err.Error())
 	default:
+		if errors.Is(err, sharding.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || s.Position.Epoch != 0 {
+			return nil, err
+		}
+		// An error without a code may be final all the same. The receiver's record tells.
+		probe := batch{From: from, Sends: []envelope{{Position: s.Position}}}
+		if reply, unknown := system.AskEntity(ctx, to.t, to.id, framed(probe)); unknown == nil {
+			return reply, nil
+		}
 		return nil, err
 	}
 	return framed(receipt{Answers: []answer{a}}), nil
@@ -127,8 +135,8 @@ func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
 	case err == nil:
 		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
 	default:
-		if refusal, ok := errors.AsType[*Error](refusalIn(err)); ok && refusal != nil {
-			e.answered(in, s, answer{Refused: newRefusal(refusal.Code, refusal.Text)}, out)
+		if refusal := (result{err: err}).refusal(); refusal != nil {
+			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {
 			e.park(s, s.failure(err), out)
 		}
@@ -172,7 +180,7 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 		out.write(gone(keyOf(rowOpen, s.number)))
 		return
 	}
-	if e.batches { // an older release would repeat the attempt, and needs the payload
+	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
 		s.Payload = nil
 	}
 	s.Answer, s.Retry, s.next = &a, nil, 0

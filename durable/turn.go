@@ -29,6 +29,7 @@ type work struct {
 	emit    func(happened) error
 	past    func(after uint64) (events []happenedAt, more bool, err error)
 	deleted bool
+	reserve int // bytes of the record that other rows may need
 	sends   []*sending
 	alarms  map[string]*alarm // nil: taken away
 	events  []happened

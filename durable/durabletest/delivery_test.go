@@ -228,16 +228,20 @@ func TestResultThatCannotBeDecodedIsKept(t *testing.T) {
 
 // Refusals are answers. An error that keeps its changes is one too, or the Send would be applied again.
 func TestRefusedSends(t *testing.T) {
-	s := durabletest.New(t, (&post{fail: func(text string) error {
-		return map[string]error{
-			"refused": &durable.Error{Code: "no", Text: "not \xff"},
-			"kept":    durable.Keep(errors.New("counted")),
-		}[text]
-	}}).kind())
-	do(t, s, postTo, "a", letters{"b", []string{"refused", "kept", "fine"}})
-	s.Settle()
-	assert.Equal(t, []string{"kept", "fine"}, officeOf(s, "b").Got)
-	assert.Equal(t, []string{"refused: no", "refused: failed", "fine"}, officeOf(s, "a").Answers)
+	for _, old := range []bool{false, true} {
+		s := durabletest.New(t, (&post{fail: func(text string) error {
+			return map[string]error{
+				"refused": &durable.Error{Code: "no", Text: "not \xff"},
+				"no code": &durable.Error{Text: "no"},
+				"kept":    durable.Keep(errors.New("counted")),
+			}[text]
+		}}).kind())
+		s.OldCluster(old)
+		do(t, s, postTo, "a", letters{"b", []string{"refused", "no code", "kept", "fine"}})
+		s.Settle()
+		assert.Equal(t, []string{"kept", "fine"}, officeOf(s, "b").Got)
+		assert.Equal(t, []string{"refused: no", "refused: ", "refused: failed", "fine"}, officeOf(s, "a").Answers)
+	}
 }
 
 // A Send that could never be delivered fails its turn.
@@ -330,4 +334,30 @@ func TestOldClusterGetsNoNewRows(t *testing.T) {
 	for _, r := range slices.Concat(s.AllRows("office", "a"), s.AllRows("office", "b")) {
 		assert.Contains(t, "akmos", string(r.Key[:1]))
 	}
+}
+
+// An older release drops the fields of the meta row that it does not know. Delete must not depend on them.
+func TestDeleteSurvivesAnOlderRelease(t *testing.T) {
+	p := &post{fail: failsAt("x")}
+	s := durabletest.New(t, p.kind())
+	s.OldCluster(true)
+	do(t, s, postTo, "a", letters{"b", []string{"x"}})
+	before := s.AllRows("office", "a")[0]
+	require.Equal(t, "m", string(before.Key))
+	do(t, s, closeDown, "a", durable.None{})
+	s.Write("office", "a", before)
+	p.fail = nil
+	s.Settle()
+	assert.Equal(t, []string{"x"}, officeOf(s, "b").Got)
+	assert.Empty(t, officeOf(s, "a").Answers)
+}
+
+func TestParkedAnswersPushBack(t *testing.T) {
+	s := durabletest.New(t, (&post{fail: failsAt("receipt")}).kind())
+	large := letters{"b", []string{strings.Repeat("x", 4<<20)}}
+	for range 16 {
+		do(t, s, postTo, "a", large)
+	}
+	_, err := postTo.Ask(t.Context(), s, offices.Ref("a"), large)
+	assert.ErrorIs(t, err, sharding.ErrUnavailable)
 }

@@ -157,9 +157,9 @@ func TestCacheKeepsEntitiesThatWait(t *testing.T) {
 		s.fill(1, 10)
 		synctest.Wait()
 		c := s.find(0, 1).cells["0"]
-		c.behavior.(*keeping).starts++
+		c.behavior.(*keeping).claim(1)
 		assert.Equal(t, pinned, c.evict(testClock()))
-		c.behavior.(*keeping).starts--
+		c.behavior.(*keeping).forget(1)
 		assert.Equal(t, evicted, c.evict(testClock()))
 		assert.Zero(t, s.Live())
 	})

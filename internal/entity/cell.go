@@ -42,6 +42,7 @@ type cell struct {
 	mu       sync.Mutex
 	state    state
 	stopping bool
+	poked    bool  // a wake is in the mailbox
 	doing    Doing // what entity code is being called for, since last
 	mailbox  mailbox
 	known    known

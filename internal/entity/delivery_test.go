@@ -1,8 +1,10 @@
 package entity
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -168,4 +170,145 @@ func TestTellsLeaveInOrder(t *testing.T) {
 		close(tells.gate)
 		assert.Equal(t, "12", <-tells.told+<-tells.told)
 	})
+}
+
+// An effect whose result cannot be written does not run again, however often the entity is loaded meanwhile.
+func TestEffectIsNotRepeatedWhileTheDiskIsFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var runs atomic.Int64
+		goOn := make(chan struct{})
+		mail := durable.Effect[int, int]{Name: "mail"}
+		kind := durable.New("total", durable.Options[total]{},
+			durable.On(plus, func(_ *total, t *durable.Turn, n int) (int, error) { mail.Start(t, n, nil); return 0, nil }),
+			durable.Read(show, func(s *total, _ *durable.Turn, _ durable.None) (int, error) { return s.N, nil }),
+			durable.Outside[total](mail, func(context.Context, string, int) (int, error) {
+				runs.Add(1)
+				<-goOn
+				return 0, nil
+			}))
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShopOf(t, kind, d, 1)
+		s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "0")
+		synctest.Wait()
+		d.set(false, journal.ErrUnavailable)
+		close(goOn)
+		synctest.Wait()
+		for range 10 {
+			s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "0")
+			synctest.Wait()
+		}
+		d.set(false, nil)
+		s.pass(time.Minute)
+		assert.EqualValues(t, 1, runs.Load())
+		assert.Equal(t, 2, d.rowsOf(t, "a"), "the effect's row is gone")
+	})
+}
+
+// e9a7720 deletes an index row that is not the time of an alarm, and leaves the meta row as it is.
+func TestRecordsExpireWithoutTheirIndexRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		s.want(s.ask("a", "plus", 0, 1), protocol.StatusOK, "0")
+		rows, err := d.log.Rows(t.Context(), 0, "", nil, 0)
+		require.NoError(t, err)
+		require.Len(t, rows, 1)
+		_, err = d.log.Append([]journal.Row{{Key: rows[0].Key}})
+		require.NoError(t, err)
+		s.restart()
+		for key := range uint64(30) {
+			s.pass(20 * time.Minute)
+			s.want(s.ask("a", "plus", 0, key+2), protocol.StatusOK, "0")
+		}
+		assert.Less(t, d.rowsOf(t, "a"), 10)
+	})
+}
+
+type blob struct {
+	Text string
+}
+
+// Two answers of one receipt fit into a record each, but not into one together.
+func TestAnswersThatExceedOneRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type none = durable.None
+		blobs := durable.Type[blob]("t")
+		begin := durable.Command[blob, none, none]{Name: "begin"}
+		echo := durable.Command[blob, int, int]{Name: "echo"}
+		sink := durable.Command[blob, string, none]{Name: "sink"}
+		back := durable.Command[blob, durable.Result[int], none]{Name: "back"}
+		size := durable.Command[blob, none, int]{Name: "size"}
+		kind := durable.New("blob", durable.Options[blob]{},
+			durable.On(begin, func(_ *blob, t *durable.Turn, _ none) (none, error) {
+				echo.Send(t, blobs.Ref("b"), 1, back)
+				echo.Send(t, blobs.Ref("b"), 2, back)
+				return none{}, nil
+			}),
+			durable.On(echo, func(_ *blob, _ *durable.Turn, n int) (int, error) { return n, nil }),
+			durable.On(sink, func(*blob, *durable.Turn, string) (none, error) { return none{}, nil }),
+			durable.Read(size, func(b *blob, _ *durable.Turn, _ none) (int, error) { return len(b.Text), nil }),
+			durable.On(back, func(b *blob, t *durable.Turn, r durable.Result[int]) (none, error) {
+				if r.Value == 1 {
+					b.Text = strings.Repeat("x", 5<<20)
+					return none{}, nil
+				}
+				for _, id := range []string{"c", "d", "e"} {
+					sink.Send(t, blobs.Ref(id), b.Text[:4<<20], nil)
+				}
+				return none{}, nil
+			}))
+		s := newShopOf(t, kind, journal.NewMemory(), 1)
+		s.want(s.ask("a", "begin", "{}", 0), protocol.StatusOK, "")
+		s.pass(5 * time.Minute)
+		work, _ := s.StuckWork()
+		assert.Zero(t, work)
+		s.want(s.ask("a", "size", "{}", 0), protocol.StatusOK, "5242880")
+	})
+}
+
+func TestAlarmComesFirstAfterInspect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t, &disk{Memory: journal.NewMemory()})
+		at := fmt.Sprintf("%q", time.Now().Add(time.Hour).Format(time.RFC3339))
+		s.want(s.ask("a", "later", at, 0), protocol.StatusOK, "")
+		s.Stop(0, s.epoch)
+		<-s.stopped
+		time.Sleep(2 * time.Hour)
+		s.epoch++
+		s.begin()
+		s.Hold()
+		s.deliver("a", keeper.Request{Op: keeper.Inspect}.Payload(), protocol.Command{})
+		read := s.ask("a", "show", "{}", 0)
+		s.Release()
+		s.want(read, protocol.StatusOK, "100")
+	})
+}
+
+// A long job in steps, each of which sets the alarm for the next, does not fill its mailbox with wakes.
+func TestEntityThatIsAlwaysDueTakesCommands(t *testing.T) {
+	var steps atomic.Int64
+	busy := make(chan struct{})
+	kind := durable.New("total", durable.Options[total]{},
+		durable.On(plus, func(_ *total, t *durable.Turn, _ int) (int, error) {
+			if steps.Add(1) == 5000 {
+				close(busy)
+			}
+			plus.At(t, t.Now(), 1)
+			return 0, nil
+		}))
+	s := newShopOf(t, kind, journal.NewMemory(), 1)
+	s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "0")
+	<-busy
+	sh := s.shards.get(0)
+	sh.mu.Lock()
+	c := sh.cells["a"]
+	c.mu.Lock()
+	waiting := 0
+	for b := c.mailbox.first; b != nil; b = b.next {
+		waiting += len(b.calls)
+	}
+	c.mu.Unlock()
+	sh.mu.Unlock()
+	assert.LessOrEqual(t, waiting, 1)
+	s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "0")
 }

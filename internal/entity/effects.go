@@ -8,10 +8,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// An effect is done outside of its entity. The entity may be made anew meanwhile: a command has failed or panicked, or
-// the shard has left the node and is back. The new one knows of no end, and starts the effect again. The first try
-// may still be at work then, if it ignores its context. So the second waits for it to return. It needs no try of its
-// own if it hears the end of the first.
+// An effect runs outside of its entity. Meanwhile the shard may leave the node and come back. The entity then starts
+// the effect again, while the first attempt may still run if it ignores its context. So the second waits for it.
 
 // effects are those at work on this node, of one type.
 type effects struct {
@@ -31,27 +29,23 @@ type try struct {
 	next  *try // waits for this one to return; nil: none does
 }
 
-// begin says whether a try may begin now. If not, it waits, or hears the end of the one at work.
+// begin says whether a try may begin now. If not, it waits for the one at work.
 func (f *effects) begin(t *try) bool {
 	of := effect{t.by.cell.id, t.start.Number}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.atWork[of]
-	switch {
-	case now == nil:
+	if now == nil {
 		if f.atWork == nil {
 			f.atWork = map[effect]*try{}
 		}
 		f.atWork[of] = t
 		return true
-	case now.by == t.by:
-		t.by.hearsLess()
-	default:
-		if now.next != nil {
-			now.next.by.hearsLess()
-		}
-		now.next = t
 	}
+	if now.next != nil {
+		now.next.by.forget(of.number)
+	}
+	now.next = t
 	return false
 }
 
@@ -66,13 +60,6 @@ func (f *effects) end(t *try) (next *try) {
 		f.atWork[of] = t.next
 	}
 	return t.next
-}
-
-// hearsLess says that one of the starts has no end of its own.
-func (k *keeping) hearsLess() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.starts--
 }
 
 // start does what the entity has started, and tells it how that ended.
@@ -118,7 +105,5 @@ func (k *keeping) hear(ended *sharding.Ended) {
 	k.mu.Lock()
 	k.ended = append(k.ended, ended)
 	k.mu.Unlock()
-	if !k.poked.Swap(true) {
-		k.cell.shard.wake(k.cell.id, 0)
-	}
+	k.cell.shard.wake(k.cell.id, 0)
 }

@@ -32,7 +32,7 @@ func (k *keeping) load(x *call) error {
 	if err != nil {
 		return err
 	}
-	k.keeper = made
+	k.keeper, k.fresh = made, true
 	k.indexed, k.stuck = k.wants(made.Due()), k.cell.shard.rt.stuck.get(k.cell.shard, k.cell.id)
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/journal"
@@ -29,11 +28,11 @@ type keeping struct {
 	stuck   int         // as reported to the shelf
 	errors  int         // of wakes, in a row
 	clock   clock
-	poked   atomic.Bool // a wake for ended is under way
+	fresh   bool // no command has run since it was loaded
 
 	mu        sync.Mutex
-	starts    int               // what it has started and has not heard the end of
-	ended     []*sharding.Ended // of that; the cell is woken for them
+	started   map[uint64]struct{} // what it has started and has not handled the end of
+	ended     []*sharding.Ended   // of that; the cell is woken for them
 	timer     *time.Timer
 	held      []heldOutput // see release.go
 	releasing bool
@@ -73,18 +72,21 @@ func (c *cell) keeps(x *call) (reply []byte, err error) {
 
 // wakeOrRetry backs off if the store fails, from a second up to a minute.
 func (k *keeping) wakeOrRetry(x *call) {
-	k.poked.Store(false)
+	k.cell.mu.Lock()
+	k.cell.poked = false
+	k.cell.mu.Unlock()
+	failures := k.errors
+	k.errors = 0
 	err := k.woken(x)
 	if err == nil {
-		k.errors = 0
 		return
 	}
 	const what = "an entity can not do what is due: it tries again"
 	if ok, hidden := k.cell.shard.rt.warned.Pass(what); ok {
 		k.cell.logger().Warn(what, "error", err, "repeated", hidden)
 	}
-	pause := min(lookAgain<<min(k.errors/2, 6), time.Minute)
-	if k.errors++; errors.Is(err, journal.ErrDamaged) {
+	pause := min(lookAgain<<min(failures/2, 6), time.Minute)
+	if k.errors = failures + 1; errors.Is(err, journal.ErrDamaged) {
 		pause = time.Minute
 	}
 	k.again(pause)
@@ -99,11 +101,9 @@ func (s *shard) wake(id string, at int64) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.killed.Load() || s.stopping {
-		s.rt.left(1, len(id))
-		return // its index says when it is due, and who is to look
+	if s.killed.Load() || s.stopping || !s.cell(id).poke(at) {
+		s.rt.left(1, len(id)) // the index still says when it is due
 	}
-	s.cell(id).poke(at)
 }
 
 // nobody is the sender of a wake.
@@ -117,9 +117,15 @@ func (c *cell) seen() journal.Position {
 	return c.shard.shelf.latest() // it has lost what it had in memory
 }
 
-// poke adds a message that nobody has sent; the shard's lock is held.
-func (c *cell) poke(at int64) {
+// poke adds a message that nobody has sent, unless one waits already: each does all that is due, and an entity that is
+// always due must not fill its own mailbox. The shard's lock is held.
+func (c *cell) poke(at int64) (added bool) {
 	c.mu.Lock()
+	if c.poked {
+		c.mu.Unlock()
+		return false
+	}
+	c.poked = true
 	*c.mailbox.add() = call{cell: c, mode: wake, sender: &nobody, ask: uint64(at)}
 	idles := c.state == idle
 	if idles {
@@ -129,6 +135,7 @@ func (c *cell) poke(at int64) {
 	if idles {
 		c.shard.rt.cfg.Pool.submit(c)
 	}
+	return true
 }
 
 // refusal is why an entity could not take a message, which was surely not begun.
@@ -139,15 +146,15 @@ func (r refusal) Unwrap() error { return r.error }
 // Receive implements sharding.Behavior.
 func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) {
 	x := ctx.(*call)
-	away := k.keeper == nil
 	if err := k.load(x); err != nil {
 		return nil, err
 	}
-	if away && (len(payload) == 0 || payload[0] != byte(keeper.FormatAdmin)) {
+	if k.fresh && (len(payload) == 0 || payload[0] != byte(keeper.FormatAdmin)) {
 		// An alarm that became due while the entity was away comes before what is sent only now.
 		if _, err := k.act(x, k.alarmDue); err != nil {
 			return nil, err
 		}
+		k.fresh = false
 	}
 	out, err := k.handle(x, sharding.Incoming{Payload: payload})
 	if err != nil {
@@ -190,9 +197,13 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 		k.shelf.remind(indexed.expires)
 	}
 	k.indexed = indexed
-	if !at.IsZero() && (open || ahead || !at.After(now)) {
+	switch {
+	case k.errors > 0: // the timer repeats the wake that has failed
+	case indexed.expires != 0 && indexed.expires <= now.UnixNano() && out.Err == nil && len(rows) > 0:
+		k.again(0) // an older release may have removed the row from the index
+	case !at.IsZero() && (open || ahead || !at.After(now)):
 		k.again(at.Sub(now))
-	} else {
+	default:
 		k.again(never)
 	}
 	k.reportStuck()
@@ -242,7 +253,7 @@ const never time.Duration = math.MaxInt64
 func (k *keeping) waits() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.starts > 0 || len(k.held) > 0 || k.releasing
+	return len(k.started) > 0 || len(k.held) > 0 || k.releasing
 }
 
 // woken does what the entity does by itself: it takes the ends of what it had started, and does what is due.
@@ -259,8 +270,11 @@ func (k *keeping) woken(x *call) error {
 	if err := k.takeEnded(x); err != nil {
 		return err
 	}
-	if _, err := k.handle(x, sharding.Incoming{}); err != nil {
+	if out, err := k.handle(x, sharding.Incoming{}); err != nil {
 		return err
+	} else if out.Err != nil {
+		k.cell.warn(&sharding.Failure{What: "all work of an entity", Err: out.Err, Again: time.Minute})
+		k.again(time.Minute)
 	}
 	more, err := k.act(x, k.overdue)
 	if more {
@@ -278,24 +292,18 @@ func (k *keeping) takeEnded(x *call) (err error) {
 	ended := k.ended
 	k.ended = nil
 	k.mu.Unlock()
-	taken := 0
-	for _, e := range ended {
+	for i, e := range ended {
+		k.forget(e.Number) // handling the end may start the next attempt
 		if err = k.load(x); err == nil {
 			_, err = k.handle(x, sharding.Incoming{Ended: e})
 		}
 		if err != nil {
-			break
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			k.ended = append(ended[i:], k.ended...)
+			k.claim(e.Number)
+			return err
 		}
-		taken++
-	}
-	k.mu.Lock()
-	k.starts -= taken
-	if err != nil {
-		k.ended = append(ended[taken:], k.ended...)
-	}
-	k.mu.Unlock()
-	if err != nil {
-		return err
 	}
 	return k.load(x)
 }

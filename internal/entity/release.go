@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -23,7 +25,8 @@ func (k *keeping) hold(out sharding.Outcome) {
 	}
 	at := k.last
 	k.mu.Lock()
-	k.starts += len(out.Start)
+	// An entity that was loaded again does not know which attempts are under way, or have ended.
+	out.Start = slices.DeleteFunc(out.Start, func(s sharding.Start) bool { return !k.claim(s.Number) })
 	k.held = append(k.held, heldOutput{at: at, tells: out.Tells, starts: out.Start})
 	k.mu.Unlock()
 	k.shelf.after(at, func(lost error) {
@@ -31,6 +34,27 @@ func (k *keeping) hold(out sharding.Outcome) {
 			k.release(at)
 		}
 	})
+}
+
+// claim notes an attempt, and returns false if its number has one already; k.mu is held.
+func (k *keeping) claim(number uint64) bool {
+	if _, has := k.started[number]; has {
+		return false
+	}
+	if k.started == nil {
+		k.started = map[uint64]struct{}{}
+	}
+	k.started[number] = struct{}{}
+	return true
+}
+
+// forget undoes claim.
+func (k *keeping) forget(number uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if delete(k.started, number); len(k.started) == 0 {
+		k.started = nil
+	}
 }
 
 func (k *keeping) release(upTo journal.Position) {
