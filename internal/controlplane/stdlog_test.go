@@ -8,6 +8,9 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
+// stderr is read before the tests start, because `go test -json` replaces os.Stderr.
+var stderr = os.Stderr
+
 func TestStandardLoggerIsLeftAlone(t *testing.T) {
-	assert.Equal(t, []any{os.Stderr, log.LstdFlags, ""}, []any{log.Writer(), log.Flags(), log.Prefix()})
+	assert.Equal(t, []any{stderr, log.LstdFlags, ""}, []any{log.Writer(), log.Flags(), log.Prefix()})
 }
