@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // olderRelease builds this tree as a release that reads no version after newest.
@@ -68,6 +70,8 @@ func reads(through *node, want map[string]int) error {
 // Nothing that the older one can't read is written before an operator, with all nodes upgraded, activates the next
 // version; then the older release is refused, and says why.
 func TestUpgradeNodeByNode(t *testing.T) {
+	beside(t)
+	const newest = protocol.Version
 	older, newer := olderRelease(t, 1), drover
 	c := newCluster(t, append([]string{"raft.activate_after=0s"}, quick...)...)
 	for _, name := range []string{"a", "b", "c"} {
@@ -84,10 +88,11 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	l.progress(100)
 
 	a.install(newer)
-	eventually(t, "a reads version 3", func() error { return reads(b, map[string]int{"a": 3, "b": 1, "c": 1}) })
+	eventually(t, "a is upgraded", func() error { return reads(b, map[string]int{"a": newest, "b": 1, "c": 1}) })
 	l.progress(100)
 	b.install(newer)
-	eventually(t, "b reads version 3", func() error { return reads(third, map[string]int{"a": 3, "b": 3, "c": 1}) })
+	eventually(t, "b is upgraded",
+		func() error { return reads(third, map[string]int{"a": newest, "b": newest, "c": 1}) })
 	for _, through := range []*node{a, third} { // who leads may be of either release
 		err := through.do(http.MethodPost, "/cluster/upgrade", nil, nil)
 		p, ok := errors.AsType[*problem](err)
@@ -107,7 +112,7 @@ func TestUpgradeNodeByNode(t *testing.T) {
 		l.progress(50)
 	}
 	eventually(t, "all run the newer release",
-		func() error { return reads(a, map[string]int{"a": 3, "b": 3, "c": 3}) })
+		func() error { return reads(a, map[string]int{"a": newest, "b": newest, "c": newest}) })
 	var v upgradeView
 	a.must(http.MethodGet, "/cluster/upgrade", nil, &v)
 	require.Equal(t, 1, v.Active)
@@ -129,10 +134,10 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	})
 	spare.terminate()
 
-	eventually(t, "version 3 is active", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	for _, n := range []*node{a, b, third} {
 		eventually(t, n.name+" has heard of it", func() error {
-			if v := n.metric("drover_active_version"); v != 3 {
+			if v := n.metric("drover_active_version"); v != newest {
 				return fmt.Errorf("it has version %v", v)
 			}
 			return nil
@@ -147,13 +152,14 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	require.NotZero(t, third.awaitEnd())
 	// Whichever refusal it meets first.
 	require.Regexp(t, "this build reads 1 to 1; run the release that wrote it, or a later one|"+
-		"this node reads versions 1 to 1: install a release that reads version 3", third.log())
+		"this node reads versions 1 to 1: install a release that reads version "+fmt.Sprint(newest), third.log())
 	stranger := c.add("d")
 	stranger.binary = older
 	for _, n := range []*node{stranger, spare} {
 		n.start()
 		require.NotZero(t, n.awaitEnd())
-		require.Contains(t, n.log(), "the cluster's version is 3, and this node reads versions 1 to 1")
+		require.Contains(t, n.log(),
+			fmt.Sprintf("the cluster's version is %d, and this node reads versions 1 to 1", newest))
 	}
 
 	third.binary = newer

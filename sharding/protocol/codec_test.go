@@ -303,8 +303,8 @@ func TestBadFrames(t *testing.T) {
 		text string
 	}{
 		"empty":        {nil, nil, "shorter than its header"},
-		"old version":  {[]byte{0, 1, 0xa0}, ErrVersion, "reads 1 to 3"},
-		"next version": {[]byte{Version + 1, 1, 0xa0}, ErrVersion, "version 4"},
+		"old version":  {[]byte{0, 1, 0xa0}, ErrVersion, fmt.Sprint("reads 1 to ", Version)},
+		"next version": {[]byte{Version + 1, 1, 0xa0}, ErrVersion, fmt.Sprint("version ", Version+1)},
 		"unknown":      {[]byte{1, 63, 0xa0}, ErrUnknownKind, "63"},
 		"unknown data": {[]byte{1, 200, 0xa0}, ErrUnknownKind, "200"},
 		"cut":          {[]byte{1, byte(FrameRenew), 0xa3, 0}, nil, "decode Renew"},
