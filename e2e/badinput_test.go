@@ -66,6 +66,7 @@ func occupied(t *testing.T) string {
 
 // What a user gets wrong at the start ends in one clear error, and in the exit code for it.
 func TestBadStarts(t *testing.T) {
+	beside(t)
 	dir := t.TempDir()
 	file := func(name, content string) string {
 		path := filepath.Join(dir, name)
@@ -136,6 +137,7 @@ func TestFullDisk(t *testing.T) {
 
 // What a user gets wrong towards a cluster that runs. Nothing of it does harm: the counter counts on.
 func TestBadRequests(t *testing.T) {
+	beside(t)
 	c := newCluster(t, append(quick, "http.max_body=4KiB")...)
 	a := c.start("a")[0]
 	touch(t, a, []string{"steady"})
@@ -231,6 +233,7 @@ func rawPost(n *node, path, body string) (string, error) {
 // A node of another cluster, with another gossip key or with another number of
 // shards ends with one error, and the cluster goes on.
 func TestStrangers(t *testing.T) {
+	beside(t)
 	key := func(b string) string { return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(b, 32))) }
 	c := newCluster(t, append(quick, "gossip.keys="+quoted([]string{key("a")}))...)
 	a := c.start("a")[0]

@@ -48,6 +48,7 @@ func (n *node) unready(condition string) error {
 // The disk of the leader fills while it runs. It ends neither by itself nor by a panic; it is not ready and says
 // why; another node leads, and what clients were told is kept. Once there is room it takes part again by itself.
 func TestDiskFillsUp(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	c.start("a", "b", "c")
 	first, _ := c.leader()

@@ -73,10 +73,20 @@ type node struct {
 	paused bool
 }
 
-// beside lets a story run beside others. That is for stories that only wait, for a build or a start: where a cluster
-// has to keep its leader, another one on the same processors would spoil it. With the race detector, and where it is
-// judged how soon things recover, each runs alone.
+// skipIfShort leaves a test that starts processes to `make test-all`. beside and newCluster call it.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+}
+
+// beside runs a test in parallel with others. A test that pauses or isolates a node and depends on when timeouts
+// expire, or that runs a strategy within its time budget, does not call it. With -e2e.race or -e2e.bounds every test
+// runs alone.
 func beside(t *testing.T) {
+	t.Helper()
+	skipIfShort(t)
 	if !*bounds && !*raced {
 		t.Parallel()
 	}
@@ -85,6 +95,12 @@ func beside(t *testing.T) {
 // newCluster makes a cluster without nodes; set is for all of them.
 func newCluster(t *testing.T, set ...string) *cluster {
 	t.Helper()
+	skipIfShort(t)
+	return newSmokeCluster(t, set...)
+}
+
+// newSmokeCluster is newCluster for the one test that also runs under -short.
+func newSmokeCluster(t *testing.T, set ...string) *cluster {
 	c := &cluster{t: t, set: set}
 	t.TempDir() // its removal must come after end, which reads the logs
 	t.Cleanup(c.end)

@@ -83,6 +83,7 @@ func (n *node) awaitDrift(want ...string) {
 // without an error. A node that is down meanwhile runs the new one when it is back, and
 // shows that its own file is the old one. A bad file leaves what runs, and says why.
 func TestChangedFile(t *testing.T) {
+	beside(t)
 	c := newCluster(t, calm...)
 	one, first := small(t, 1)
 	two, second := small(t, 2)
@@ -151,6 +152,7 @@ func TestChangedFile(t *testing.T) {
 // SIGHUP reads node.toml again: the strategy's entry is proposed, a broken file changes
 // nothing and is named with its place, and neither ends the node, before it is ready either.
 func TestHangup(t *testing.T) {
+	beside(t)
 	c := newCluster(t, "sharding.lease_ttl=2s", "raft.heartbeat_timeout=500ms")
 	n := c.add("a")
 	n.cold = true
@@ -194,6 +196,7 @@ func TestHangup(t *testing.T) {
 // or somebody else, ends a start, and is taken at no door; one that is signed runs everywhere,
 // and a node that starts afterwards runs it by the signature that the cluster keeps.
 func TestSignedStrategies(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	dir := t.TempDir()
 	var key, stranger struct{ Key, Public string }

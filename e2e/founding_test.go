@@ -42,6 +42,7 @@ func oneCluster(t *testing.T, nodes ...*node) (id string) {
 // The first by name, which asks the others, crashes once it has promised, accepted or decided, and comes back; one
 // more coordinator starts at the same moment.
 func TestFounderCrashes(t *testing.T) {
+	beside(t)
 	for name, said := range map[string]string{
 		"promised": `"promised"`,
 		"accepted": `"address"`,
@@ -100,6 +101,7 @@ func TestLongFirstNodeWithoutDisk(t *testing.T) {
 // Nodes that name one another, and not themselves, with the shipped bootstrap_expect: nobody founds a cluster, and
 // the command line says why.
 func TestWhyThereIsNoLeader(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	a, b := c.add("a"), c.add("b")
 	a.join, b.join = []string{b.gossip}, []string{a.gossip}

@@ -24,6 +24,7 @@ expect.homes = ["b", "a", "b"]
 // In each language a new project takes a strategy that uses the language's ordinary library, with no change to its
 // Makefile. The strategy passes its test, is swapped in, and decides on a running node.
 func TestOrdinaryLibraryFromProjectToCluster(t *testing.T) {
+	beside(t)
 	c := newCluster(t, calm...)
 	n := c.start("a")[0]
 	n.awaitReady()

@@ -16,6 +16,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -43,13 +45,18 @@ func TestMain(m *testing.M) {
 	if os.Getenv(faultyEnv) != "" {
 		os.Exit(runFaulty())
 	}
+	// Tests mostly wait for their clusters, so more run at once than there are processors, unless -parallel is given.
+	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
+		panic(err)
+	}
 	flag.Parse()
 	os.Exit(run(m))
 }
 
 func run(m *testing.M) int {
-	if !*long && flag.Lookup("test.skip").Value.String() == "" {
-		if err := flag.Set("test.skip", "^TestLong"); err != nil {
+	if !*long {
+		skip := strings.TrimSuffix("^TestLong|"+flag.Lookup("test.skip").Value.String(), "|")
+		if err := flag.Set("test.skip", skip); err != nil {
 			fmt.Fprintln(os.Stderr, "e2e:", err)
 			return 1
 		}

@@ -37,6 +37,7 @@ func onlyOn(through *node, names ...string) error {
 // A drained node keeps running and hosts nothing until the drain ends; under
 // load nothing fails. Then it leaves for good, and a dead node is forgotten.
 func TestDrainLeaveAndForget(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	nodes := c.start("a", "b", "c")
 	a, b := nodes[0], nodes[1]
@@ -127,6 +128,7 @@ func (n *node) cli(args ...string) (string, int) {
 // With a voter dead no other voter leaves, whoever leads: what were left could not even forget the dead
 // one. The refusal names the next step, everything goes on, and after that step the leave is carried out.
 func TestLeaveNeedsAQuorum(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	nodes := c.start("a", "c", "d")
 	eventually(t, "three servers vote", func() error { return voters(nodes[0], 3) })
@@ -187,6 +189,7 @@ func TestLeaveNeedsAQuorum(t *testing.T) {
 // A spare takes the seat of a voter that was killed, after its grace, and that of one which ends by SIGTERM at once:
 // then one more may be lost.
 func TestSpareTakesADeadSeat(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	c.start("a", "b", "c", "d")
 	leader, _ := c.leader()

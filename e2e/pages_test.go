@@ -35,6 +35,7 @@ type checkout struct {
 // newCheckout starts three nodes as scripts/cluster.sh does, on free ports.
 func newCheckout(t *testing.T) *checkout {
 	t.Helper()
+	skipIfShort(t)
 	root, err := filepath.Abs("..")
 	require.NoError(t, err)
 	c := &checkout{t: t, dir: t.TempDir(), port: freePorts(t)}

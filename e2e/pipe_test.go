@@ -17,6 +17,7 @@ import (
 // With the log in a pipe Ctrl-C ends its reader too, and mostly first: the node drains and ends in order all the same,
 // though every line that it still logs fails.
 func TestCtrlCWithTheLogInAPipe(t *testing.T) {
+	beside(t)
 	cmd := exec.Command(drover, "run", "--config", shippedConfig, "--set", "name=piped",
 		"--set", "data_dir="+filepath.Join(t.TempDir(), "data"), "--set", "gossip.bind=127.0.0.1:0",
 		"--set", "transport.bind=127.0.0.1:0", "--set", "http.address=127.0.0.1:0")

@@ -68,8 +68,9 @@ func touch(t *testing.T, through *node, entities []string) {
 
 // Three nodes share 100 shards evenly; a fourth gets its share by as many moves and no more;
 // one that is told to end hands off what it has, and no add of anybody fails meanwhile.
+// This is the smoke test of `make test`.
 func TestThreeNodesAJoinAndAnEnd(t *testing.T) {
-	c := newCluster(t, calm...)
+	c := newSmokeCluster(t, calm...)
 	nodes := c.start("a", "b", "c")
 	a, b := nodes[0], nodes[1]
 	nodes[2].awaitMembers(map[string]string{"a": "up", "b": "up", "c": "up"})
@@ -130,6 +131,7 @@ func TestLongShippedDefaults(t *testing.T) {
 
 // Nodes that start together with bootstrap_expect = 3 found one cluster, whoever comes first.
 func TestFoundedTogether(t *testing.T) {
+	beside(t)
 	c := newCluster(t, append(quick, "raft.bootstrap_expect=3")...)
 	var nodes []*node
 	for _, name := range []string{"a", "b", "c"} {
@@ -155,6 +157,7 @@ func TestFoundedTogether(t *testing.T) {
 
 // A node without the type's role routes and hosts nothing; one without the coordinator role has no raft server.
 func TestProxyOnlyNode(t *testing.T) {
+	beside(t)
 	c := newCluster(t, calm...)
 	a := c.start("a")[0]
 	p := c.add("p", `roles=["gateway"]`)
@@ -178,6 +181,7 @@ func TestProxyOnlyNode(t *testing.T) {
 
 // Mutual TLS between all nodes; a certificate of another authority is refused, and the cluster does not mind.
 func TestTLS(t *testing.T) {
+	beside(t)
 	dir := t.TempDir()
 	ca, foreign := filepath.Join(dir, "ca"), filepath.Join(dir, "foreign")
 	cli(t, "tls", "ca", "--out", ca)

@@ -33,6 +33,7 @@ type powered struct {
 // test where the machine has no such thing, and fails with ALL_NAMESPACES=1.
 func supplyPower(t *testing.T) *powered {
 	t.Helper()
+	skipIfShort(t)
 	missing := func(why string) {
 		if os.Getenv("ALL_NAMESPACES") != "" {
 			t.Fatal(why)
@@ -189,6 +190,7 @@ func TestPowerCut(t *testing.T) {
 
 // A story with power cuts may get a thread that has started the nodes of another story. Those outlive it.
 func TestPowerCutsSpareOtherStories(t *testing.T) {
+	skipIfShort(t)
 	other := exec.Command("sleep", "1")
 	other.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL}
 	t.Run("story", func(t *testing.T) {

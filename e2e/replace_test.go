@@ -12,6 +12,7 @@ import (
 // SIGTERM. None of the first is left in the end, and the cluster bears the loss of one of the new ones. Then all end,
 // and come back at other addresses.
 func TestMachinesAreReplaced(t *testing.T) {
+	beside(t)
 	c := newCluster(t, quick...)
 	first := c.start("a", "b", "c")
 	leader, _ := c.leader()

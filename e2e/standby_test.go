@@ -170,6 +170,7 @@ func TestRecoverFromAnOlderCopy(t *testing.T) {
 
 // SIGTERM moves no state. A node that ends with the only copy of shards says so, and the others count those shards.
 func TestEndWithTheOnlyCopy(t *testing.T) {
+	beside(t)
 	c := keepers(t, calm, nil)
 	c.nodes[0].valueOf("x")
 	var ending *node

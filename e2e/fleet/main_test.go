@@ -66,6 +66,9 @@ func TestMain(m *testing.M) {
 // need ends a story that cannot be played here.
 func need(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts nodes")
+	}
 	if missing == "" {
 		return
 	}
@@ -77,6 +80,9 @@ func need(t *testing.T) {
 
 // outside builds drover, and runs the tests in new namespaces.
 func outside(m *testing.M) (int, error) {
+	if flag.Lookup("test.short").Value.String() == "true" { // need skips every test that starts a node
+		return m.Run(), nil
+	}
 	if missing = lacks(); missing != "" {
 		return m.Run(), nil
 	}
