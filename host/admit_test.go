@@ -243,6 +243,9 @@ func TestStrategysOwnWordsReachTheFinding(t *testing.T) {
 
 // A key that a strategy does not describe is most likely misspelt: a warning that names those that there are.
 func TestUnknownKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	builtin(t, host.Compiler, "leastshard") // which keeps the code for later tests
 	wasm, _, ok := strategies.Builtin("leastshard")
 	require.True(t, ok)

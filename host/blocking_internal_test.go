@@ -19,6 +19,9 @@ import (
 // strategy decides, a module that is compiled is loaded anew, Go's collector runs and unrelated goroutines
 // wake up. Progress is counted, not time: there has to be so much before the compilation is over.
 func TestCompilingBlocksNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	ctx := context.Background()
 	large, _, ok := strategies.Builtin("leastshard")

@@ -475,6 +475,9 @@ var admittedShapes = []struct {
 // What stays below the caps is admitted, and compiles in a time that does not
 // hurt: the caps' own proof. What takes too long is refused, and -v tells the times.
 func TestJustBelowTheCaps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	for _, c := range admittedShapes {
 		t.Run(fmt.Sprintf("%s %d %d", c.shape, c.n, c.k), func(t *testing.T) {
 			started := time.Now()

@@ -83,6 +83,9 @@ func (h hosted) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 
 // The table of right answers holds through wasm too, in both engines.
 func TestAnswersThroughWasm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	cases, err := answers.All()
 	require.NoError(t, err)
 	for _, e := range engines {
@@ -101,6 +104,9 @@ func TestAnswersThroughWasm(t *testing.T) {
 // The same call has the same answer and costs the same fuel in both engines and
 // in fresh instances, and the answer is the pure package's.
 func TestDeterministicAndEqualToNative(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	const seed, rounds = 7, 12
 	for _, name := range strategies.Names() {
 		t.Run(name, func(t *testing.T) {

@@ -45,6 +45,9 @@ func TestLoadedAtOnce(t *testing.T) {
 
 // One who gives up while a module is compiled takes nothing away from the others, and has not seen a refusal.
 func TestGivingUpWhileCompiling(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	wasm, _, ok := strategies.Builtin("leastshard")
 	require.True(t, ok)
 	ctx := context.Background()

@@ -108,6 +108,9 @@ func buildCorpus(t testing.TB, i int, flags string) []byte {
 // built with: it is admitted, and gives the same decisions for the same fuel in both
 // engines. Neither flags nor language change a decision. If it fails, it says where.
 func TestOrdinaryStrategies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	// The distribution's compilers come first, as in plugins-examples/build.sh.
 	t.Setenv("PATH", "/usr/bin"+string(os.PathListSeparator)+os.Getenv("PATH"))
 	var decided []any // by the first of them

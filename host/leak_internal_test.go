@@ -43,6 +43,9 @@ func (in *instance) hash() [sha256.Size]byte {
 // new instance each time; wazero has no way to look at those, and the fixtures
 // look themselves (TestNothingSurvivesACall).
 func TestEveryCallStartsFromTheSameBits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	files, err := filepath.Glob("testdata/leak/*.wasm")
 	require.NoError(t, err)
 	files = append(files, "testdata/guests/leastshard.wasm", "../strategies/leastshard/leastshard.wasm")

@@ -19,6 +19,9 @@ import (
 // The profile sums to the fuel of the call, which is that of an ordinary one, to the unit; no function has
 // a negative share, which charges that are not where they belong would give; and it is the same each time.
 func TestProfileSumsToTheFuelOfTheCall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	limits := host.Limits{Budget: time.Minute}
 	leastshard, _, _ := strategies.Builtin("leastshard")
 	for name, c := range map[string]struct {

@@ -78,6 +78,9 @@ func told(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
 // The SDKs count shards and read configuration as pluginapi does, and what they
 // write is well-formed whatever its length.
 func TestSDKsSayWhatPluginapiSays(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	// the distribution's first, as in plugins-examples/build.sh
 	t.Setenv("PATH", "/usr/bin"+string(os.PathListSeparator)+os.Getenv("PATH"))
 	for _, probe := range probes {

@@ -150,6 +150,9 @@ func TestSDKsSkipWhatTheyDoNotKnow(t *testing.T) {
 // An input that is not of the contract is answered with an error, whatever is wrong
 // with it: no trap, nothing read behind the end, no time that its bytes do not explain.
 func TestSDKsRefuseBrokenInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	for _, name := range sdkModules {
 		g := newBareGuest(t, name)
 		for export, op := range operations {
@@ -213,6 +216,9 @@ func TestSDKsRefuseBrokenInput(t *testing.T) {
 
 // What the input says of shards and nodes is checked before a strategy sees it.
 func TestSDKsCheckRanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	for want, wrong := range map[string]func(s *pluginapi.Snapshot){
 		"input: owners: out of range":     func(s *pluginapi.Snapshot) { s.Owners[3] = 2 },
 		"input: candidates: out of range": func(s *pluginapi.Snapshot) { s.Candidates = []int{0, 2} },

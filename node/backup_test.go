@@ -179,6 +179,9 @@ func (c neverDone) Advance(ctx context.Context, to protocol.Restore) error {
 
 // The state of two nodes goes through one cluster after the other.
 func TestBackupAndRestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes")
+	}
 	t.Parallel()
 	var file []byte
 	require.True(t, t.Run("two nodes make it", func(t *testing.T) {

@@ -25,6 +25,9 @@ func (f fees) Fee(done func(int64, error)) { go done(3, f.err) }
 
 // The example of docs/embedding.md runs, from a node.toml and through the public packages alone.
 func TestEmbedding(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes")
+	}
 	t.Parallel()
 	module, err := filepath.Abs("../host/testdata/attack/well-behaved.wasm")
 	require.NoError(t, err)
@@ -88,6 +91,9 @@ func TestEmbedding(t *testing.T) {
 
 // The bank of docs/embedding.md is a cluster of one, from no file and nothing but its own words.
 func TestEmbeddingWithoutFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes")
+	}
 	t.Parallel()
 	module, err := filepath.Abs("../host/testdata/attack/well-behaved.wasm")
 	require.NoError(t, err)

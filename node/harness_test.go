@@ -120,6 +120,9 @@ type member struct {
 }
 
 func newFleet(t *testing.T) *fleet {
+	if testing.Short() {
+		t.Skip("starts nodes")
+	}
 	owned(t)
 	t.TempDir() // the first one of a test registers that all of them are removed: after the nodes have ended
 	f := &fleet{

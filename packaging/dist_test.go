@@ -15,6 +15,9 @@ import (
 // One commit gives the same bytes in another place and time zone, from older files, and for users whose new files
 // nobody else may read. It is the last commit that is looked at: a clone has no other.
 func TestSameBytes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds releases")
+	}
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
 		require.Empty(t, os.Getenv(needEnv), "there is no dpkg-deb here: install dpkg")
 		t.Skip("there is no dpkg-deb here: install dpkg")

@@ -8,6 +8,7 @@ package packaging
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -45,7 +46,9 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(m.Run())
 	}
-	if missing = lacks(); missing != "" {
+	flag.Parse()
+	short := flag.Lookup("test.short").Value.String() == "true" // no test needs the namespaces then
+	if missing = lacks(); missing != "" || short {
 		os.Exit(m.Run())
 	}
 	code, err := outside()
@@ -101,6 +104,9 @@ func lacks() string {
 // need ends a test that needs computers where there can be none.
 func need(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("boots containers")
+	}
 	if missing == "" {
 		return
 	}

@@ -24,6 +24,9 @@ import (
 // The table of right answers goes through the harness, natively and as modules;
 // and the same with the strategy of another name fails.
 func TestRightAnswers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	cases, err := answers.All()
 	require.NoError(t, err)
 	for _, kind := range []func(testing.TB, string) *harness.Strategy{native, module} {
@@ -84,6 +87,9 @@ func assertAnswer(t testing.TB, s *harness.Strategy, c *answers.Case) {
 
 // Conformance takes what is right, for modules and native strategies alike.
 func TestConformanceTakesTheBuiltIns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	thresholds := []map[string]any{{}, {"threshold": 0, "max_moves": 50}, {"threshold": 4, "max_moves_share": 0.1}}
 	for _, name := range strategies.Names() {
 		configs := thresholds[:1]

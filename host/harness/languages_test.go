@@ -18,6 +18,9 @@ import (
 // Every example passes the suite, in whatever language it is written; and those
 // in Go decide as they do natively, also where floats come in.
 func TestConformanceTakesTheExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	files, err := filepath.Glob(filepath.Join("..", "..", "plugins-examples", "*", "*.wasm"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)

@@ -311,6 +311,9 @@ func (b *busy) Members(context.Context) (httpapi.MembersView, error) {
 // A node that has given all its shards away may still have messages of routers, which end with it: --wait waits for
 // them too.
 func TestDrainWaitsForRoutees(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for seconds")
+	}
 	for _, tc := range []struct {
 		want  string
 		state httpapi.MemberState

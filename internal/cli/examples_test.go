@@ -19,6 +19,9 @@ import (
 // the configuration that is shown is one that the strategy knows; and the table of plugins-examples/README.md has the
 // size and the fuel of each, give or take a tenth.
 func TestExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	root, err := filepath.Abs(filepath.Join("..", "..", "plugins-examples"))
 	require.NoError(t, err)
 	table, err := os.ReadFile(filepath.Join(root, "README.md"))

@@ -140,6 +140,9 @@ func (f full) Swap(ctx context.Context, r httpapi.SwapRequest) (httpapi.SwapView
 
 // TestJSONIsDocumented holds the table of docs/cli.md against what --json prints: scripts rely on the names.
 func TestJSONIsDocumented(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	server := httptest.NewServer(httpapi.New(config.Default().HTTP, full{&httpapitest.Node{Archive: archive(t)}}, "v1",
 		slog.New(slog.DiscardHandler)))
 	defer server.Close()

@@ -41,6 +41,9 @@ func ask(t *testing.T, name string, op pluginapi.Op, l host.Limits, cluster stri
 
 // Backtest runs another strategy over the records and reports where it would have decided otherwise.
 func TestBacktest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	dir := t.TempDir()
 	uneven := `{"nodes":["a","b","c"],"owners":["a","a","a","a","b","c"]%s}`
 	write(t, dir,
@@ -97,6 +100,9 @@ func TestBacktest(t *testing.T) {
 // A candidate that gives no decision is named first, and ends in the code of a verdict; a call on record that had none
 // is told apart.
 func TestBacktestOfFailures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	dir := t.TempDir()
 	// the attack spares small clusters, as those of the trial call
 	many := `{"nodes":["a","b","c","d","e","f","g","h","i","j","k","l"],"owners":["a","a",null,"b"]}`

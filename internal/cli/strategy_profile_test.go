@@ -33,6 +33,9 @@ func TestSumFunctions(t *testing.T) {
 
 // The file is a profile that go tool pprof reads, whose samples sum to the fuel that strategy run tells.
 func TestProfileFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds go tool pprof")
+	}
 	dir := t.TempDir()
 	input, file := filepath.Join(dir, "in.json"), filepath.Join(dir, "fuel.pb.gz")
 	require.NoError(t, os.WriteFile(input, []byte(`{"nodes":["a","b","c"],"owners":["a","a","a","a",null,"b"]}`),

@@ -16,6 +16,9 @@ import (
 // TestStrategyScripts runs the stories about strategy check, describe, run and test. $FIXTURES holds modules that
 // misbehave, $BUILTINS the built-in ones.
 func TestStrategyScripts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	fixtures, err := filepath.Abs(filepath.Join("..", "..", "host", "testdata"))
 	require.NoError(t, err)
 	builtins, err := filepath.Abs(filepath.Join("..", "..", "strategies"))

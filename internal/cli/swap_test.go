@@ -22,6 +22,9 @@ import (
 // TestSwapWaits: strategy swap --wait ends well only once the strategy has decided, or is active and was not asked;
 // why it failed is said.
 func TestSwapWaits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for seconds")
+	}
 	asked, before := "sha256:"+strings.Repeat("00", 32), "sha256:"+strings.Repeat("11", 32)
 	view := func(digest string, state httpapi.StrategyState, f *httpapi.FailureView) httpapi.StrategyView {
 		return httpapi.StrategyView{Type: "counter", Source: "mine.wasm", Digest: digest, State: state, LastFailure: f}

@@ -23,6 +23,9 @@ import (
 // TestWritingStrategies does what docs/writing-strategies.md says, in a module of its own: its files compile, its test
 // passes, and the commands print what the page shows.
 func TestWritingStrategies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	data, err := os.ReadFile(filepath.Join("..", "..", "docs", "writing-strategies.md"))
 	require.NoError(t, err)
 	root, err := filepath.Abs(filepath.Join("..", ".."))
@@ -94,6 +97,9 @@ func sameAsNative(t *testing.T, file string) {
 // needs one for a language that they don't write. With ALL_LANGUAGES set, as in CI, a compiler that is missing is a
 // failure. The files of a page are cut out of it everywhere.
 func TestStrategiesInOtherLanguages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
 	for _, lang := range []struct {
 		page, tool string
 		probe      string   // a shell command that fails where the tool cannot build for wasm

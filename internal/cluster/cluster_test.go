@@ -101,6 +101,9 @@ func TestMembershipLife(t *testing.T) {
 
 // After a crash a node comes back at another address once memberlist lets the name go.
 func TestRestartAtAnotherAddress(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for gossip")
+	}
 	a, wa := open(t, "a", func(c *Config) { c.ReclaimAfter = 200 * time.Millisecond })
 	defer a.Close()
 	b, _ := open(t, "b", func(c *Config) { c.Join = []string{a.Addr()} })

@@ -43,6 +43,9 @@ func trio(t *testing.T, change func(*Config)) (a, b, c *Cluster, wa, wb, wc *wat
 // A node that returns while the others are still told to forget it is up everywhere, by itself. Serf erases it from
 // the list some seconds after its return, though it lives.
 func TestForgottenMemberReturns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for gossip")
+	}
 	t.Parallel()
 	var log lockedBuffer
 	a, b, _, wa, _, wc := trio(t, func(cfg *Config) {
@@ -106,6 +109,9 @@ func gone(t *testing.T, w *watcher, name string) {
 // Serf gives up who has been away for a day, and nobody looks for it any more: both sides of a cut cluster would
 // stay alone for ever. Here a day is a moment. Who was forgotten meanwhile is not looked for.
 func TestMembersCutOffForDaysFindEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for gossip")
+	}
 	t.Parallel()
 	cut := &island{}
 	dir := t.TempDir()
@@ -167,6 +173,9 @@ func TestMembersCutOffForDaysFindEachOther(t *testing.T) {
 
 // A node that comes back at another address, and finds the others by its memory alone, is found there.
 func TestRememberingNodeMoves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for gossip")
+	}
 	t.Parallel()
 	a, wa := open(t, "a", func(cfg *Config) { cfg.ReclaimAfter = time.Second })
 	defer a.Close()

@@ -61,6 +61,9 @@ func (c deafConn) Write(b []byte) (int, error) {
 
 // raft refuses a barrier while it hands leadership over. Where that fails the leader still leads, and must get to act.
 func TestRefusedBarrierIsTriedAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	var stream deafTo
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat = calm

@@ -17,6 +17,9 @@ import (
 // was made a voter meanwhile would lose its vote, or one that was removed would be back. That holds for a server too
 // that has its configuration from a snapshot.
 func TestChangeIsTiedToItsConfiguration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	servers := threeVoters(t, func(_ int, c Config) Config {
 		c.Heartbeat = calm
 		return c

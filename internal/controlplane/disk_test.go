@@ -203,6 +203,9 @@ func (m modelLog) differs(l raft.LogStore) error {
 // as soon as that is over, and starts again after kill -9 at any point. It is held against a model through appends,
 // truncations at both ends, ends that are replaced, and files that fill up while there is no room for the next.
 func TestLogOnABadDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	seen := map[string]int{}
 	for seed := range uint64(15) {
 		synctest.Test(t, func(t *testing.T) { (&badDisk{t: t, seed: seed, seen: seen}).run() })
@@ -439,6 +442,9 @@ func (s *server) startTight(t *testing.T, r *room) {
 // A leader whose disk is full steps down, says why and asks for no vote; another
 // leads; nothing that was committed is lost, and once there is room it has everything.
 func TestLeaderOnAFullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	rooms := [3]room{}
 	servers := threeVoters(t, func(i int, c Config) Config { return rooms[i].config(c) })
 	c := &committer{t: t}
@@ -463,6 +469,9 @@ func TestLeaderOnAFullDisk(t *testing.T) {
 // A voter that refuses entries for a while, as on a full disk, gets them all
 // once it takes them again, from the same leader, whose end waits for nobody.
 func TestFollowerOnAFullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	var r room
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat = calm

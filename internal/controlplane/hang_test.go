@@ -48,6 +48,9 @@ func (c cutConn) Write(b []byte) (int, error) {
 // A server whose last entries a new leader replaces has room to delete them and none for the new ones. It
 // goes on once there is room, with everything, and so does its next start.
 func TestCutTailOnANearlyFullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	var disk room
 	var cut atomic.Bool
 	servers := threeVoters(t, func(i int, c Config) Config {
@@ -117,6 +120,9 @@ func TestGapDeletesNothing(t *testing.T) {
 // A leader whose disk neither takes an entry nor refuses it steps down and says why, though its
 // heartbeats go out. Another leads, and once the disk goes on the first one has everything.
 func TestLeaderOnAHangingDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	var disk room
 	servers := threeVoters(t, func(i int, c Config) Config {
 		if i == 0 {
@@ -156,6 +162,9 @@ func TestLeaderOnAHangingDisk(t *testing.T) {
 
 // The only voter of a cluster leads again once its disk goes on. A disk that hangs does not hold up its end.
 func TestOnlyVoterOnAHangingDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	disk, s := &room{}, &server{id: sharding.Incarnation{1}, dir: t.TempDir()}
 	s.change = func(c Config) Config {
 		c = disk.config(c)

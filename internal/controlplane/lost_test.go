@@ -14,6 +14,9 @@ import (
 // Of three voters one has lost what the cluster had decided, and one was away. Together they decide otherwise. The
 // third one does not go on from a state that nobody else has: it ends, says why, and starts again with theirs.
 func TestReplacedDecisionsEndTheServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	var cut atomic.Bool
 	told := make(chan error, 1)
 	servers := threeVoters(t, func(i int, c Config) Config {

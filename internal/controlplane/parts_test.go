@@ -42,6 +42,9 @@ func removeAll(t *testing.T, dir, pattern, but string) {
 // acknowledged, and how it had voted. Neither a snapshot nor the absence of one hides the loss, nor does a second
 // start, nor data of the first releases, which wrote no marks.
 func TestLostPartOfTheLogEndsTheStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for name, lose := range map[string]func(t *testing.T, dir string){
 		"the log's directory": func(t *testing.T, dir string) { removeAll(t, dir, "wal", "") },
 		"all in it":           func(t *testing.T, dir string) { removeAll(t, dir, "wal/*", "") },

@@ -51,6 +51,9 @@ func quorum(seats []seat, live map[sharding.Incarnation]bool) (all, up int) {
 // was before, also once the steward has made what it wants to; a removal that is refused would have
 // left none, and could not be helped by a spare. A dead server is never kept where there is a majority.
 func TestNoChangeCostsTheQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	const kinds = 6
 	type kind struct{ voter, up, ready, ended bool }
 	all := [kinds]kind{

@@ -100,6 +100,9 @@ func (l *logFiles) has(want []*raft.Log) error {
 // newer than that may be gone, where damage to it looks like a write that was torn. One of the two marks may be lost
 // as well.
 func TestDamageLosesNoEntryInSilence(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	refused := map[string]int{}
 	for seed := range uint64(150) {
 		l := newLogFiles(t, seed)
@@ -183,6 +186,9 @@ func used(t *testing.T, path string) int {
 // A log starts whatever is left of its last write, which was acknowledged to nobody: up to some byte after kill -9,
 // any of its sectors after a loss of power. It has every entry before that, takes new ones, and starts again.
 func TestTornWriteIsNoDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	full := 0
 	for seed := range uint64(150) {
 		l := newLogFiles(t, seed)

@@ -142,6 +142,9 @@ func TestTornEnd(t *testing.T) {
 
 // No flipped bit gives a wrong record, and none stops a node from writing.
 func TestFlippedBits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	const n = 2
 	r, _ := open(t, Config{})
 	for i := range n {

@@ -99,6 +99,9 @@ func TestSupersededWhileACallWaits(t *testing.T) {
 
 // A built-in strategy and its pure form decide the same, and so the pure one answers while the module is compiled.
 func TestBuiltinAnswersAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	b := newBench(t)
 	gate := make(chan struct{})
 	for _, name := range strategies.Names() {

@@ -19,6 +19,9 @@ import (
 
 // TestAllByGRPC runs every other test once more with nodes whose streams go by grpc.
 func TestAllByGRPC(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	if testVersions == released { // this is that run
 		return
 	}

@@ -16,6 +16,9 @@ import (
 // 50 000 shards that stop one by one, each told by a message of its own, are fenced, released and placed
 // anew, without a look at all 100 000 shards for each of these messages and entries: that would take minutes.
 func TestStopsOf50kShards(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	r, out := eager(t, Config{})
 	placed := map[sharding.ShardID]sharding.Epoch{}
 	var b []protocol.ShardEpoch

@@ -61,6 +61,9 @@ func (n *told) add(cmds []Command) {
 // ticks in between. A glance at all shards in each of these steps would take minutes; a message to the coordinator for
 // each shard, and again for each while the map does not show it, would keep the leader from its leases.
 func TestEndOf100kShards(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	r, at, records := many(t)
 	var n told
 	n.add(r.Step(at, RegionStopped{}))

@@ -10,6 +10,9 @@ import (
 
 // TestCopies runs seeds in which state moves and has standbys: nothing that was acknowledged is lost (I24).
 func TestCopies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	var failed, moves atomic.Int64
 	parallel(*simSeeds, func(i int) bool {
 		o := Options{Seed: *simFrom + uint64(i), Copy: true}
@@ -28,6 +31,9 @@ func TestCopies(t *testing.T) {
 // TestCopiesMutations takes out one rule at a time. The harm has to show, in what is stored or served: the checkers
 // of the log's entries are blind. Where the harm is rare, the search begins near a seed that has shown it.
 func TestCopiesMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	for name, o := range map[string]Options{
 		"C1 a copy counts before it is asked for": {Copies: copies.Mutations{CountFirst: true}},
 		"C1 a copy counts until it is out":        {Copies: copies.Mutations{CountLast: true}},

@@ -10,6 +10,9 @@ import (
 
 // Fewer than twice Expect coordinators found one cluster, whatever each of them sees, and whatever gets lost.
 func TestFoundingSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	t.Parallel()
 	wiped, commands := 0, 0
 	for i := range uint64(20 * *simSeeds) { // one takes little
@@ -46,6 +49,9 @@ func TestFoundingAtEachStep(t *testing.T) {
 
 // Without one of its rules a founding makes two clusters, and the check sees it.
 func TestFoundingMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	t.Parallel()
 	for name, mutations := range map[string]founding.Mutations{
 		"a promise is on disk before it is told": {Durable: true},

@@ -76,8 +76,24 @@ func report(o Options, r Result) string {
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
 }
 
+// TestTenSeeds is the simulation's part of `go test -short`. Its seeds follow the 100 that other tests run by default.
+func TestTenSeeds(t *testing.T) {
+	runs := []Options{{}, {}, {}, {}, {}, {Keep: true}, {Keep: true}, {Copy: true}, {Copy: true}, {Copy: true}}
+	parallel(len(runs), func(i int) bool {
+		o := runs[i]
+		o.Seed = uint64(101 + i)
+		if r := Run(o); r.Violation != nil {
+			t.Error(report(o, r))
+		}
+		return true
+	})
+}
+
 // TestSeeds runs seeds with their faults; every invariant of ADR 3 must hold.
 func TestSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	if *simSeed != 0 {
 		o := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy}
 		if *simTrace {
@@ -127,6 +143,9 @@ func TestSeeds(t *testing.T) {
 // TestMapInParts runs seeds in which no map update fits into one frame: parts get lost,
 // doubled and out of order, and every node has the whole map in the end (I8, I15).
 func TestMapInParts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	parallel(40, func(i int) bool {
 		if r := Run(Options{Seed: uint64(i + 1), MapPart: 3}); r.Violation != nil {
 			t.Errorf("seed %d: %v", r.Seed, r.Violation)
@@ -137,6 +156,9 @@ func TestMapInParts(t *testing.T) {
 
 // TestShardsWithState runs seeds in which one type keeps state on the disks of nodes: its shards follow it.
 func TestShardsWithState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	parallel(max(40, *simSeeds/4), func(i int) bool {
 		if o := (Options{Seed: uint64(i + 1), Keep: true}); Run(o).Violation != nil {
 			t.Error(report(o, Run(o)))
@@ -168,6 +190,9 @@ func parallel(n int, f func(i int) bool) {
 
 // TestSameSeedSameRun holds the simulation to its own promise.
 func TestSameSeedSameRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	for seed := uint64(1); seed <= 3; seed++ {
 		a, b := sha256.New(), sha256.New()
 		Run(Options{Seed: seed, Trace: a})
@@ -180,6 +205,9 @@ func TestSameSeedSameRun(t *testing.T) {
 
 // TestDeafShadow runs seeds with what shadows say and without it: both are the same run, to the last event.
 func TestDeafShadow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	asked := 0
 	for seed := uint64(1); seed <= 6; seed++ {
 		a, b := sha256.New(), sha256.New()
@@ -202,6 +230,9 @@ func TestDeafShadow(t *testing.T) {
 // harmless, but for one thing: from an old state it takes the longest lease for too short, and gives a
 // shard away that is still served (I1). That takes a TTL that has changed, so Raise has it raised.
 func TestMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	type mutation struct {
 		name    string
 		options Options

@@ -10,6 +10,9 @@ import (
 // invariant holds with two releases side by side, no server is given what it can't read, and the next version is
 // active in the end. So it is where the lease TTL is lowered and all servers restart.
 func TestUpgrades(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	for name, o := range map[string]Options{"upgrade": {Upgrade: true}, "lowered TTL": {Lower: true}} {
 		t.Run(name, func(t *testing.T) {
 			results := make([]Result, *simSeeds)
@@ -32,6 +35,9 @@ func TestUpgrades(t *testing.T) {
 // TestUpgradeMutations takes out what keeps releases apart: that all are asked before a version is activated, and
 // that a shorter TTL counts for a new leader only once the longer leases have lapsed.
 func TestUpgradeMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
 	for name, o := range map[string]Options{
 		"word of all members": {Upgrade: true, Coordinator: coordinator.Mutations{AskAll: true}},
 		"wait for long leases": {Lower: true, Coordinator: coordinator.Mutations{SettleTTL: true},

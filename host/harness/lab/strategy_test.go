@@ -14,6 +14,9 @@ import (
 
 // By: questions go to the engine that is asked for, which no answer shows, and machine code is kept where it says.
 func TestBy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	wasm, err := os.ReadFile(filepath.Join("..", "..", "..", "strategies", "hash", "hash.wasm"))
 	require.NoError(t, err)
 	cache := filepath.Join(t.TempDir(), "cache")

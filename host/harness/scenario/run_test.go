@@ -77,6 +77,9 @@ load.rate = [100, 100, 100, 100, 100, 100]
 // Each expectation holds where it should, and can fail. Every key that there is
 // has its row here and in the reference.
 func TestEachExpectationHoldsAndFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "scenario-files.md"))
 	require.NoError(t, err)
 	module, err := os.ReadFile(filepath.Join("..", "..", "..", "strategies", "leastshard", "leastshard.wasm"))

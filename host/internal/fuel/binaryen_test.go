@@ -51,6 +51,9 @@ func binaryenModules(t *testing.T) map[string]*wasmbin.Module {
 
 // TestBinaryen runs binaryen's modules like those of our own generator.
 func TestBinaryen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many generated modules")
+	}
 	t.Parallel()
 	d, all := newDifferential(t), binaryenModules(t)
 	for i, name := range slices.Sorted(maps.Keys(all)) {

@@ -155,6 +155,9 @@ func (f *flow) endless() int {
 // that does, so it is stopped whatever it is doing. Recursion looks in
 // functions that call, when they are entered.
 func TestEveryCycleLooks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many generated modules")
+	}
 	t.Parallel()
 	check := func(name string, m *wasmbin.Module) (loops int) {
 		res, err := fuel.Rewrite(m, fuel.Options{})

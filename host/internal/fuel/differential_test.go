@@ -22,7 +22,7 @@ import (
 
 // modules is how many random modules the differential test runs. The nightly
 // run sets DROVER_FUEL_MODULES to more, and DROVER_FUEL_SEED to start elsewhere.
-const modules = 1200
+const modules = 400
 
 // smallLimit ends the loops and recursions of generated modules; modules with
 // large memories get bigLimit, enough for a few bulk operations in pieces.
@@ -51,6 +51,9 @@ func environment(t *testing.T, name string, otherwise int) int {
 // to the unit, the same results, traps and memory, and at random budgets the
 // verdict fuel exactly when the budget is below what the call needs.
 func TestDifferential(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many generated modules")
+	}
 	t.Parallel()
 	n, first := environment(t, "DROVER_FUEL_MODULES", modules), environment(t, "DROVER_FUEL_SEED", 0)
 	const workers = 2

@@ -90,6 +90,9 @@ func files(t *testing.T, fs vfs.FS, ending string) (out []string) {
 // One bit of the store flips, anywhere. At most the entities fail whose rows lie beside it, and say why. No entity has
 // a wrong state, every shard opens, and the store goes on.
 func TestFlippedBit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	const entities, shards = 400, 200
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

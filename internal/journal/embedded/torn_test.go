@@ -31,6 +31,9 @@ func latestLog(t *testing.T, fs vfs.FS) (name string, content []byte) {
 // The machine ends while the last change is on its way to the disk, and any first part of it arrives. The store opens
 // with all changes before it, and with this one only if it is whole. The next change then lasts.
 func TestTornRecord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	fs := vfs.NewCrashableMem()
 	s := open(t, "store", fs)
 	l := journaltest.Own(t, s, place7, 1)

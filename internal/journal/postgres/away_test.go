@@ -16,6 +16,9 @@ import (
 // The database is down, and nobody gets as far as a change. The store knows all the same that it takes none, until the
 // database is back.
 func TestDatabaseAway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	server := pgtest.Start(t)
 	s := open(t, fresh(t, server))
 	server.Stop()

@@ -67,6 +67,9 @@ func resumed(t testing.TB, s *Store, l *journaltest.Owner, n int) {
 // open stay silent for ever. Whoever wants to change or to open something hears that within seconds, not when the
 // network is back. Then everything goes on.
 func TestNetworkGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	network := pgtest.NewProxy(t, fresh(t, pgtest.Start(t)))
 	s, log := openLoud(t, network.URL)
 	l := journaltest.Own(t, s, place, 1)
@@ -110,6 +113,9 @@ func TestNetworkGone(t *testing.T) {
 // The database has carried out a change, and its answer is lost on the way. The change is there once, and the store
 // takes more.
 func TestLostAnswer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	network := pgtest.NewProxy(t, fresh(t, pgtest.Start(t)))
 	s, _ := openLoud(t, network.URL)
 	l := journaltest.Own(t, s, place, 1)
@@ -126,6 +132,9 @@ func TestLostAnswer(t *testing.T) {
 // The database takes no more connections, and those that were open have ended. Changes are refused by that cause, and
 // go on once there are connections.
 func TestNoConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	server := pgtest.Start(t)
 	admin, err := pgx.Connect(t.Context(), server.URL)
 	require.NoError(t, err)
@@ -160,6 +169,9 @@ func TestNoConnections(t *testing.T) {
 // The database fails over to a replica that lacks the latest commits. That is told loudly; nobody goes on from what is
 // gone, and no position is used for two changes that one owner has seen.
 func TestFailover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	for name, lost := range map[string]func(t *testing.T, s *Store, l *journaltest.Owner) *journaltest.Owner{
 		"changes": func(t *testing.T, _ *Store, l *journaltest.Owner) *journaltest.Owner {
 			at, err := l.Append(change(2))

@@ -44,6 +44,9 @@ func fresh(t testing.TB, server *pgtest.Server) string {
 }
 
 func TestStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	server := pgtest.Start(t)
 	journaltest.Run(t, true, func(t testing.TB) journaltest.Opener {
 		url := fresh(t, server)
@@ -59,6 +62,9 @@ func change(n int) []journal.Row {
 
 // Two nodes believe that they own a shard. Only the newer owner's records count, however they interleave.
 func TestTwoOwners(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	url := fresh(t, pgtest.Start(t))
 	a, b := open(t, url), open(t, url)
 	old := journaltest.Own(t, a, place, 5)
@@ -83,6 +89,9 @@ func TestTwoOwners(t *testing.T) {
 // The server is restarted, in order and by a crash, while records are written. Changes are refused by cause meanwhile.
 // What was acknowledged is there, once, and writing goes on by itself.
 func TestServerRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	server := pgtest.Start(t)
 	s := open(t, server.URL)
 	l := journaltest.Own(t, s, place, 1)
@@ -120,6 +129,9 @@ func TestServerRestarts(t *testing.T) {
 
 // A database that has gone back, as after a failover to a copy that lagged, is told loudly: nobody goes on from it.
 func TestDatabaseGoesBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	url := fresh(t, pgtest.Start(t))
 	s := open(t, url)
 	l := journaltest.Own(t, s, place, 1)
@@ -138,6 +150,9 @@ func TestDatabaseGoesBack(t *testing.T) {
 
 // What is wrong with the database is said at the start, without the password.
 func TestBadDatabases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
 	server := pgtest.Start(t)
 	for bad, want := range map[string]string{
 		"nonsense://x": "postgres.url is no URL of a PostgreSQL database",
