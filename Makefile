@@ -10,9 +10,12 @@ VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null)
 LDFLAGS   := -s -w $(if $(VERSION),-X github.com/droverhq/drover/internal/buildinfo.version=$(VERSION))
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
+# Go compiles every library again for each set of flags, so builds, tests and the programs that tests build share one.
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster test fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	nightly soak state failover ui ui-test
+.PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
+	cross nightly soak state failover bank ui ui-test
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
@@ -27,13 +30,22 @@ run: build ## build and start one node from node.toml
 cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT=8080 DATA=. take others
 	scripts/cluster.sh bin/drover
 
-# Most of the time goes to tests that wait for clusters, not for a processor. The last package judges how soon its
-# clusters serve again: it runs alone. `make check` vets the code.
-test: ## all tests
-	@echo "Running all tests. On two cores that takes 9 minutes, as root 11, and the first time more: everything is compiled."
-	@echo "Each package has a line once it and those before it are through. The first one comes after some minutes."
-	$(GO) test -vet=off -timeout 60m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $$($(GO) list ./... | grep -v -e /e2e/fleet -e /packaging)
-	$(GO) test ./e2e/fleet $(FLEET_FLAGS)
+# TEST_FLAGS go to `go test` in test, test-all, race and packages. `make check` vets the code.
+TEST_FLAGS ?=
+TEST = $(GO) test -vet=off $(TEST_FLAGS)
+# Many tests wait for timers and disks, so two packages run per processor.
+JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+
+test: ## unit tests, ten simulation seeds and a three-node smoke test; two minutes once everything is compiled
+	$(TEST) -short -p $(JOBS) ./...
+
+# Clusters of processes have short timeouts, and e2e/fleet checks recovery times, so each gets the machine to itself.
+test-all: ## those and the slow tests: simulation, whole nodes, other languages; 15 minutes
+	status=0; \
+	$(TEST) -timeout 30m -p $(JOBS) $$($(GO) list ./... | grep -v -e /e2e -e /packaging) || status=1; \
+	$(TEST) -timeout 30m ./e2e || status=1; \
+	$(TEST) -timeout 30m ./e2e/fleet $(FLEET_FLAGS) || status=1; \
+	exit $$status
 
 # -fleet.slow=3 multiplies its bounds, for a machine that is busy.
 FLEET_FLAGS ?=
@@ -47,7 +59,7 @@ RACE_PACKAGES ?= $(shell $(GO) list ./... | grep -v -e /host/internal/ -e /host/
 RACE_FLAGS    ?=
 
 race: ## the tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -vet=off -race -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
+	CGO_ENABLED=1 $(TEST) -race -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
 
 sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
@@ -65,6 +77,9 @@ state: ## nodes with state are killed and lose their power under load, ROUNDS=50
 failover: ## standbys and moves through kills, losses of power and cuts, 200 rounds, and a move of 1 GiB; as root
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'Test(Standbys|Moves)Through' -e2e.rounds=200
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongLargeMove -e2e.long -e2e.bounds
+
+bank: ## a million transfers between accounts, through kills, an upgrade and a rollback
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
 
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
@@ -107,25 +122,34 @@ ui-test: ui ## the dashboard in a browser, over real nodes (needs Chromium and c
 	$(MAKE) build
 	cd $(WEB) && npm test
 
-check: ## what CI checks besides tests: format, vet, import rules, checksums, clean tree
+check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
+
+# SYSTEMS=windows/amd64 takes less.
+SYSTEMS ?= linux/arm64 darwin/arm64 windows/amd64
+
+cross: ## type-check and vet the code for other systems, without compiling it
+	for s in $(SYSTEMS); do \
+		$(GO) run -exec "env CGO_ENABLED=0 GOOS=$${s%/*} GOARCH=$${s#*/}" ./scripts/vet ./... || exit; \
+	done
 
 packages: ## installs the Debian package in containers, and starts the pods of Kubernetes' manifests; as root
 	$(GO) mod download
-	ALL_CONTAINERS=1 $(GO) test ./packaging -count=1 -timeout 30m $(PACKAGES_FLAGS)
-	cd packaging/schema && $(GO) test ./...
+	cd packaging/schema && $(TEST) ./...
+	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -timeout 30m $(PACKAGES_FLAGS)
 
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
-nightly: test race check lint verify-wasm ## everything, at length
+nightly: test-all race check cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race
 	$(MAKE) fleet
 	$(MAKE) state
 	$(MAKE) failover
+	$(MAKE) bank
 	$(MAKE) packages
-	for s in darwin/arm64 windows/amd64 linux/arm64; do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
+	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m
 	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 30m -run Differential ./host/internal/fuel/

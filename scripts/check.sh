@@ -50,20 +50,13 @@ clean() {
 # The benchmarks against others are modules of their own. Without cgo, for which CI has no wasmtime.
 vet_bench() { (cd "$1" && CGO_ENABLED=0 go vet ./...); }
 
-vet_for() { go run -exec "env CGO_ENABLED=0 GOOS=${1%/*} GOARCH=${1#*/}" ./scripts/vet ./...; }
-
 step "gofmt" formatted
 step "go vet" go vet ./...
-for system in linux/arm64 darwin/arm64 windows/amd64; do
-  step "go vet for $system" vet_for "$system"
-done
 step "go vet host/bench" vet_bench host/bench
 step "go vet router/bench" vet_bench router/bench
 step "go vet node/bench" vet_bench node/bench
 step "go vet packaging/schema" vet_bench packaging/schema
 step "go mod verify" go mod verify
-step "import rules and core purity" go test -count=1 ./internal/archtest
-step "node.toml and docs/config.md follow the key table" go test -count=1 -run 'TestShippedFile|TestReference' ./internal/config
 step "checksums of committed modules" checksums
 step "no paths of one machine" portable
 step "files under 800 lines" short_files

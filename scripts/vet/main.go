@@ -1,5 +1,5 @@
 // Vet runs the checks of go vet and compiles nothing. For each other system go vet itself would first compile all
-// libraries, which takes minutes. This program reads their sources instead. scripts/check.sh runs it.
+// libraries, which takes minutes. This program reads their sources instead. `make cross` runs it.
 package main
 
 import (
