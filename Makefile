@@ -63,6 +63,7 @@ race: ## the tests under the race detector (needs a C compiler)
 
 sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
+	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
 	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
 
 fuzz: ## every fuzz target for FUZZTIME=20s
@@ -78,8 +79,9 @@ failover: ## standbys and moves through kills, losses of power and cuts, 200 rou
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'Test(Standbys|Moves)Through' -e2e.rounds=200
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongLargeMove -e2e.long -e2e.bounds
 
-bank: ## a million transfers between accounts, through kills, an upgrade and a rollback
+bank: ## a million transfers between accounts, through kills, upgrades and a rollback; needs the git history
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestSendsThroughUpgrade -e2e.transfers=80000 -e2e.released=e9a7720
 
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
