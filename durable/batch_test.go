@@ -89,6 +89,7 @@ func (s *simulated) Type() sharding.TypeName                 { return "relay" }
 func (s *simulated) Epoch() sharding.Epoch                   { return sharding.Epoch(s.run) }
 func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
 func (s *simulated) Batches() bool                           { return true }
+func (s *simulated) Slow() bool                              { return s.run%3 == 0 }
 func (s *simulated) Run() uint64                             { return s.run }
 func (s *simulated) Panicked(any, []byte)                    {}
 

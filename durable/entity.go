@@ -57,7 +57,7 @@ func (o *output) write(r sharding.Row) {
 }
 
 // full reports whether no further command should be added to the record.
-func (o *output) full() bool { return o.bytes >= batchBytes || o.Reload }
+func (e *entity[S]) full(o *output) bool { return o.bytes >= batchBytes || o.Reload || e.host.Slow() }
 
 // Handle implements sharding.Keeper.
 func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome {

@@ -207,6 +207,7 @@ func (h *restored) Row(key []byte) ([]byte, error) {
 }
 
 func (h *restored) Batches() bool { return false }
+func (h *restored) Slow() bool    { return false }
 func (h *restored) Run() uint64   { return h.run }
 
 // Panicked leaves the panic to the runtime.

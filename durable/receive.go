@@ -62,7 +62,7 @@ func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
 		if size += a.size(); size <= batchBytes || len(r.Answers) == 0 {
 			r.Answers = append(r.Answers, a)
 		}
-		if size > batchBytes || out.full() {
+		if size > batchBytes || from.Applied != before && e.full(out) {
 			break // the sender repeats the rest
 		}
 	}

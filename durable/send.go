@@ -185,7 +185,7 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 	}
 	s.Answer, s.Retry, s.next = &a, nil, 0
 	e.outbox.add(s)
-	if out.full() || e.outbox.answers.ready(e.now) != s { // earlier answers go first
+	if e.full(out) || e.outbox.answers.ready(e.now) != s { // earlier answers go first
 		out.write(s.row())
 		return
 	}

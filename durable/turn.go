@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Turn is one command at work. It is a context, which ends when the asker's time is over or the shard leaves the node,
-// and a system to send through. It is valid until the command's function returns.
+// Turn is one command at work. It is a context, which ends when the shard leaves the node, and a system to send
+// through. It is valid until the command's function returns.
 type Turn struct {
 	context.Context
 	on *work
@@ -67,7 +67,7 @@ func (t *Turn) Logger() *slog.Logger { return t.on.entity.Logger() }
 
 // Delete removes the entity's state, events and alarms with this turn. The next command finds a new entity. Sends and
 // effects of earlier turns still complete, but their answers are discarded. Retries are still recognised.
-func (t *Turn) Delete() { t.on.deleted = true }
+func (t *Turn) Delete() { t.on.deleted, t.on.alarms = true, nil }
 
 // askFor is how long an Ask within a turn may take where nobody says so: the entity does nothing else meanwhile.
 const askFor = 5 * time.Second

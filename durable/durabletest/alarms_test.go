@@ -100,3 +100,18 @@ func TestAlarmThatIsTooLargeIsParked(t *testing.T) {
 	s.Advance(time.Second)
 	assert.Len(t, durabletest.State(s, ref).Data, 3)
 }
+
+// Delete also removes an alarm that its own turn has set before.
+func TestDeleteRemovesTheAlarmOfItsTurn(t *testing.T) {
+	rung := 0
+	s := durabletest.New(t, durable.New("office", durable.Options[office]{},
+		durable.On(bell, func(_ *office, t *durable.Turn, _ durable.None) (durable.None, error) {
+			rung++
+			bell.At(t, t.Now().Add(time.Minute), durable.None{})
+			t.Delete()
+			return durable.None{}, nil
+		})))
+	do(t, s, bell, "a", durable.None{})
+	s.Advance(time.Hour)
+	assert.Equal(t, 1, rung)
+}

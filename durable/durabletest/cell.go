@@ -55,6 +55,7 @@ type failure struct {
 // Batches implements keeper.TestHost, as do the following methods.
 func (c *cell) Batches() bool { return !c.system.fault.oldCluster }
 func (c *cell) Run() uint64   { return c.system.run }
+func (c *cell) Slow() bool    { return false }
 func (c *cell) Unsaved()      { c.unsaved = true }
 
 func (c *cell) Outdated() bool {

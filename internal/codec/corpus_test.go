@@ -95,7 +95,7 @@ type (
 		Tags []string `json:",omitempty"`
 	}
 	Other struct{ ID int }
-	count int
+	count int //nolint:unused // reflection reads it
 
 	tree struct {
 		Share *big.Rat
@@ -147,8 +147,8 @@ type (
 		netip.Addr
 	}
 	embedsNumber struct {
-		count
-		N int
+		count //nolint:unused // reflection reads it
+		N     int
 	}
 	tupleWithPointer struct {
 		_ struct{} `cbor:",toarray"`

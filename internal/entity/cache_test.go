@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -149,17 +150,25 @@ func TestCacheEvictsTheLeastRecentlyUsed(t *testing.T) {
 	})
 }
 
-// An entity that waits for an effect stays in memory: loaded again, it would start the effect a second time.
-func TestCacheKeepsEntitiesThatWait(t *testing.T) {
+// An entity that waits for an effect drops its state. Loaded again, it does not start the effect a second time.
+func TestCacheEvictsTheStateOfEntitiesThatWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newFakeHeap(1)
-		s := h.cachedShop(t, documentKind, nil, 1)
-		s.fill(1, 10)
+		end := make(chan struct{})
+		p := &payments{do: func(context.Context) error { <-end; return nil }}
+		s := newFakeHeap(1).cachedShop(t, p.kind(durable.Options[debt]{}), nil, 1)
+		s.want(s.ask("a", "settle", 5, 0), protocol.StatusOK, "")
 		synctest.Wait()
-		c := s.find(0, 1).cells["0"]
-		c.behavior.(*keeping).claim(1)
+		c := s.find(0, 1).cells["a"]
+		assert.Equal(t, evicted, c.evict(testClock()))
 		assert.Equal(t, pinned, c.evict(testClock()))
-		c.behavior.(*keeping).forget(1)
+		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, `""`)
+		synctest.Wait()
+		assert.Equal(t, evicted, c.evict(testClock()))
+		close(end)
+		synctest.Wait()
+		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "thanks")
+		synctest.Wait()
+		assert.Equal(t, 1, p.tries())
 		assert.Equal(t, evicted, c.evict(testClock()))
 		assert.Zero(t, s.Live())
 	})

@@ -312,3 +312,28 @@ func TestEntityThatIsAlwaysDueTakesCommands(t *testing.T) {
 	assert.LessOrEqual(t, waiting, 1)
 	s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "0")
 }
+
+// A batch of slow Sends does not keep other messages of the receiver waiting until its end.
+func TestSlowSendsLetOthersIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kind := durable.New("total", durable.Options[total]{},
+			durable.On(forward, func(_ *total, t *durable.Turn, id string) (durable.None, error) {
+				for range 60 {
+					plus.Send(t, totals.Ref(id), 1, nil)
+				}
+				return durable.None{}, nil
+			}),
+			durable.On(plus, func(s *total, _ *durable.Turn, n int) (int, error) {
+				<-time.After(time.Second)
+				s.N += n
+				return s.N, nil
+			}),
+			durable.Read(show, func(s *total, _ *durable.Turn, _ durable.None) (int, error) { return s.N, nil }))
+		s := newShopOf(t, kind, nil, 1)
+		s.want(s.ask("a", "forward", `"b"`, 0), protocol.StatusOK, "")
+		s.pass(1500 * time.Millisecond)
+		s.want(s.ask("b", "show", "{}", 0), protocol.StatusOK, "2")
+		s.pass(2 * time.Minute)
+		s.want(s.ask("b", "show", "{}", 0), protocol.StatusOK, "60")
+	})
+}

@@ -50,7 +50,7 @@ const (
 )
 
 // evict passivates a durable entity on the caller's goroutine: in the pool's queue it would wait behind the very
-// loads that need its memory. An entity with pending messages keeps its mailbox and only drops its state.
+// loads that need its memory. An entity with pending messages or attempts keeps those, and only drops its state.
 func (c *cell) evict(now sharding.Instant) eviction {
 	rt := c.shard.rt
 	c.mu.Lock()
@@ -59,7 +59,7 @@ func (c *cell) evict(now sharding.Instant) eviction {
 		return inUse
 	}
 	k, _ := c.behavior.(*keeping)
-	if int64(now) >= c.shard.until() || k != nil && k.waits() {
+	if int64(now) >= c.shard.until() {
 		c.mu.Unlock()
 		return pinned
 	}
@@ -67,10 +67,13 @@ func (c *cell) evict(now sharding.Instant) eviction {
 	if loaded {
 		k.keeper = nil // a pending timer keeps k reachable
 	}
-	if c.state == queued {
+	if c.state == queued || k != nil && k.waits() {
 		defer c.mu.Unlock()
-		if !loaded {
+		switch {
+		case !loaded && c.state == queued:
 			return inUse
+		case !loaded:
+			return pinned
 		}
 		rt.cfg.Cache.set(c, c.estimate())
 		return evicted

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/journal"
 	"github.com/droverhq/drover/internal/keeper"
@@ -147,6 +148,11 @@ func (k *keeping) Batches() bool {
 }
 
 func (k *keeping) Run() uint64 { return k.shelf.run() }
+
+// slowBatch is how long a batch of Sends or answers may keep other messages waiting.
+const slowBatch = 50 * time.Millisecond
+
+func (k *keeping) Slow() bool { return time.Since(k.clock.at) > slowBatch }
 
 func (k *keeping) Panicked(value any, stack []byte) {
 	const what = "an entity panicked"

@@ -310,11 +310,11 @@ func (k *keeping) takeEnded(x *call) (err error) {
 
 // act has the entity work while something is due. more says that there is still something after a batch of that.
 func (k *keeping) act(x *call, due func() bool) (more bool, err error) {
-	for n := 0; ; n++ {
+	for n, began := 0, time.Now(); ; n++ {
 		if err := k.load(x); err != nil {
 			return false, err
 		}
-		if more = due(); !more || n == batch {
+		if more = due(); !more || n == batch || x.mode == wake && time.Since(began) > slowBatch {
 			return more, nil
 		}
 		if _, err := k.handle(x, sharding.Incoming{}); err != nil {

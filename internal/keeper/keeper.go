@@ -53,6 +53,8 @@ type Host interface {
 	Batches() bool
 	// Run is a random number that changes whenever the entity's shard starts on a node.
 	Run() uint64
+	// Slow reports whether the present call of Handle has taken so long that it should run no further command.
+	Slow() bool
 	// Panicked reports a panic in the program's code, from which the entity has recovered.
 	Panicked(value any, stack []byte)
 }

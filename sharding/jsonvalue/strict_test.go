@@ -47,7 +47,7 @@ type everything struct {
 	Kind    string `json:"kind"`
 	Quoted  int    `json:",string"`
 	Ignored int    `json:"-"`
-	BadTag  int    `json:"a'b"`
+	BadTag  int    `json:"a'b"` //nolint:staticcheck // encoding/json ignores this name
 	Flag    bool
 	F       float64
 	Number  json.Number
