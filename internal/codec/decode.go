@@ -66,13 +66,26 @@ func (t *Type) DecodeKnown(b []byte, pointer any) error {
 type decoder struct {
 	library cbor.DecMode
 	mode    Mode
+	// retry is set after a mismatch. The value may be in a format that its type no longer writes.
+	retry bool
 }
 
 func (d decoder) walks(t *Type) bool {
-	return t.walkAlways || d.mode != Transient && t.walkDurable || t.hasAny && (d.mode == Reply || d.mode == Message)
+	return t.walkAlways || d.mode != Transient && t.walkDurable || d.retry && t.hasReadable ||
+		t.hasAny && (d.mode == Reply || d.mode == Message)
 }
 
 func (d decoder) all(t *Type, b []byte, pointer any) error {
+	err := d.attempt(t, b, pointer)
+	if _, mismatch := errors.AsType[*cbor.UnmarshalTypeError](err); mismatch && t.hasReadable {
+		reflect.ValueOf(pointer).Elem().SetZero()
+		d.retry = true
+		return d.attempt(t, b, pointer)
+	}
+	return err
+}
+
+func (d decoder) attempt(t *Type, b []byte, pointer any) error {
 	if !d.walks(t) {
 		return d.library.Unmarshal(b, pointer)
 	}
@@ -95,7 +108,7 @@ func (d decoder) value(t *Type, b []byte, v reflect.Value) (rest []byte, err err
 		}
 		return rest, d.library.Unmarshal(slices.Clip(item), pointerTo(v))
 	}
-	for _, f := range t.formats {
+	for _, f := range t.readable {
 		if tagged, ok := bytes.CutPrefix(b, f.tag); ok {
 			if major, n, data, ok := ReadHead(tagged); ok && major == f.major {
 				return data[n:], try(func(p any) error { return f.unmarshal(p, bytes.Clone(data[:n])) }, pointerTo(v))

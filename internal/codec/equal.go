@@ -12,11 +12,12 @@ import (
 
 // comparison decides whether a value has read back equal. Unlike reflect.DeepEqual it treats nil and empty as equal,
 // and NaN as equal to itself; it compares times and big numbers by value; it ignores fields that are excluded by a
-// tag; and it lets an Equal method judge unexported fields, which may be caches.
+// tag; and it lets an Equal method or the type's own marshaler judge unexported fields, which may be caches.
 type comparison struct {
 	withJSONSkipped bool     // compare fields tagged json:"-" too
 	path            []string // to the difference, innermost first
 	visited         map[[2]unsafe.Pointer]bool
+	depth           int // of pointers; a long linked list would overflow the stack
 }
 
 // isZero reports whether v equals the zero value of its type.
@@ -47,7 +48,10 @@ func (c *comparison) equal(a, b reflect.Value) bool {
 	case reflect.Map:
 		return a.Len() == b.Len() && (c.seen(a, b) || c.maps(a, b)) || equalByMethod(a, b)
 	case reflect.Pointer:
-		return !a.IsNil() && !b.IsNil() && (c.seen(a, b) || c.equal(a.Elem(), b.Elem()))
+		c.depth++
+		same := !a.IsNil() && !b.IsNil() && c.depth <= maxDepth && (c.seen(a, b) || c.equal(a.Elem(), b.Elem()))
+		c.depth--
+		return same
 	case reflect.Interface:
 		return !a.IsNil() && !b.IsNil() && a.Elem().Type() == b.Elem().Type() && c.equal(a.Elem(), b.Elem())
 	case reflect.Func, reflect.Chan:
@@ -87,7 +91,7 @@ func (c *comparison) structs(a, b reflect.Value) bool {
 	case t.ConvertibleTo(timeType):
 		return as[time.Time](a).Equal(*as[time.Time](b))
 	}
-	asked := false // Equal has accepted the unexported fields
+	asked := false // equalInternally has accepted the unexported fields
 	for i := range t.NumField() {
 		f := t.Field(i)
 		internal := !f.IsExported() && !f.Anonymous
@@ -97,7 +101,7 @@ func (c *comparison) structs(a, b reflect.Value) bool {
 		if c.equal(fieldOf(a, i), fieldOf(b, i)) {
 			continue
 		}
-		if !internal || !equalByMethod(a, b) {
+		if !internal || !equalInternally(a, b) {
 			c.path = append(c.path, "."+f.Name)
 			return false
 		}
@@ -137,9 +141,32 @@ func (c *comparison) maps(a, b reflect.Value) bool {
 	return true
 }
 
+// equalInternally judges two structs whose unexported fields differ. An Equal method decides. Without one, a type that
+// declares a CBOR or binary marshaler defines its data by what that writes. An inherited marshaler does not know the
+// fields.
+func equalInternally(a, b reflect.Value) bool {
+	if method, _ := equalMethod(a, b); method.IsValid() {
+		return equalByMethod(a, b)
+	}
+	t := Of(a.Type())
+	if t.class != byCBORMethod && t.class != byBinaryMethod || t.embeds != nil {
+		return false
+	}
+	var x, y encoder
+	_, _, errX := x.marshal(t, a)
+	_, _, errY := y.marshal(t, b)
+	return errX == nil && errY == nil && bytes.Equal(x.buf, y.buf)
+}
+
 // equalByMethod calls a.Equal(b) or a.Equals(b), if there is such a method for the type or a pointer to it.
 func equalByMethod(a, b reflect.Value) (equal bool) {
 	defer recoverTo(new(error)) // it may not expect a zero value
+	method, arg := equalMethod(a, b)
+	return method.IsValid() && method.Call([]reflect.Value{arg})[0].Bool()
+}
+
+// equalMethod returns that method of a, and b in the form that it takes.
+func equalMethod(a, b reflect.Value) (method, arg reflect.Value) {
 	// The names are constants, or the linker would have to keep every exported method of the program.
 	for _, m := range []reflect.Value{a.Addr().MethodByName("Equal"), a.Addr().MethodByName("Equals")} {
 		if !m.IsValid() || m.Type().NumIn() != 1 || m.Type().NumOut() != 1 || m.Type().Out(0).Kind() != reflect.Bool {
@@ -147,9 +174,9 @@ func equalByMethod(a, b reflect.Value) (equal bool) {
 		}
 		for _, arg := range []reflect.Value{b.Addr(), b} {
 			if arg.Type().AssignableTo(m.Type().In(0)) {
-				return m.Call([]reflect.Value{arg})[0].Bool()
+				return m, arg
 			}
 		}
 	}
-	return false
+	return method, arg
 }

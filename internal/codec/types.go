@@ -32,6 +32,10 @@ type Type struct {
 	embeds reflect.Type
 	// formats are tried for a value whose fields cannot be encoded.
 	formats []*format
+	// readable are the formats that can be decoded. An earlier version of the type may have needed them.
+	readable []*format
+	// hasReadable: the type contains one with readable formats.
+	hasReadable bool
 	// walkAlways and walkDurable: the library cannot decode the type on its own, in any mode or for durable kinds.
 	walkAlways, walkDurable bool
 	// hasAny: the type contains an interface.
@@ -86,12 +90,16 @@ func Of(t reflect.Type) *Type {
 	added := map[reflect.Type]*Type{}
 	root := analyze(t, added)
 	for _, t := range added {
-		if t.class != byKind && t.class != unsupported || t.custom || !t.contains((*Type).mayLose) {
-			t.formats = nil
+		if t.class != byKind && t.class != unsupported || t.custom {
+			t.readable = nil
+		}
+		if t.contains((*Type).mayLose) {
+			t.formats = t.readable
 		}
 	}
 	for _, t := range added {
 		t.hasAny = t.contains(func(t *Type) bool { return t.kind == reflect.Interface })
+		t.hasReadable = t.contains(func(t *Type) bool { return len(t.readable) > 0 })
 		t.walkAlways = t.contains(func(t *Type) bool { return len(t.formats) > 0 || t.unexportedPointer })
 		t.walkDurable = t.walkAlways || t.contains(func(t *Type) bool { return t.custom })
 	}
@@ -119,7 +127,7 @@ func analyze(typ reflect.Type, added map[reflect.Type]*Type) *Type {
 	t.pointerFree = pointerFree(typ)
 	t.custom = t.class == byCBORMethod || t.class == byBinaryMethod || t.class == asTag || readsCBOR ||
 		t.class == asBytes && readsBinary
-	t.formats, t.embeds = formatsOf(typ), embeddedMarshaler(typ)
+	t.readable, t.embeds = formatsOf(typ), embeddedMarshaler(typ)
 	if t.class != byKind {
 		return t
 	}
