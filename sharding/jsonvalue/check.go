@@ -108,7 +108,12 @@ func (c *checker) fields(s *shape) error {
 	return nil
 }
 
+// field accepts null for any field. It leaves the zero value, as omitting the field does.
 func (c *checker) field(f *field) error {
+	if c.Peek() == 'n' {
+		c.Skip()
+		return nil
+	}
 	if !f.quoted || c.Peek() != '"' {
 		return c.value(f.shape)
 	}

@@ -17,8 +17,8 @@ import (
 
 // Decode reads the one value that text holds. These are errors:
 //   - a key that T does not have, a duplicate key, and two keys that name the same field or map entry;
-//   - null, except for a pointer, slice, map, interface, empty struct, or a json.Unmarshaler other than time.Time and
-//     big.Int;
+//   - null as the whole value, a list element or a map value, except for a pointer, slice, map, interface, empty
+//     struct, or a json.Unmarshaler other than time.Time and big.Int (a struct field that is null counts as omitted);
 //   - a list whose length differs from that of its array;
 //   - invalid UTF-8, and an unpaired surrogate outside a json.RawMessage;
 //   - an integer that would be rounded to fit the float64 in an interface.

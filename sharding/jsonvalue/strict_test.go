@@ -80,17 +80,10 @@ var misread = map[string]string{
 	`{"any":[{"a":{"a":1},"a":2}]}`:     `duplicate key "a"`,
 	`{"raw":{"a":1,"a":2}}`:             `duplicate key "a"`,
 	`null`:                              `null`,
-	`{"next":{"n":null}}`:               `null into Go struct field .Next.n of type int`,
-	`{"kind":null}`:                     `null`,
-	`{"name":null}`:                     `null`,
-	`{"flag":null}`:                     `null`,
+	`{"next":{"list":[null]}}`:          `null into Go struct field .Next.List of type int`,
 	`{"quoted":"null"}`:                 `null`,
-	`{"pair":null}`:                     `null`,
 	`{"list":[1,null]}`:                 `null`,
 	`{"byName":{"a":null}}`:             `null`,
-	`{"addr":null}`:                     `null`,
-	`{"time":null}`:                     `null`,
-	`{"big":null}`:                      `null`,
 	`{"pair":[1,2,3]}`:                  `3 elements: want exactly 2`,
 	`{"pair":[1]}`:                      `1 elements: want exactly 2`,
 	"{\"kind\":\"\xff\"}":               `not valid UTF-8`,
@@ -124,6 +117,8 @@ func TestMisreadingIsRefused(t *testing.T) {
 		assert.ErrorContains(t, err, why, text)
 	}
 	_, err := Decode[int64]([]byte("null"))
+	assert.ErrorContains(t, err, "null")
+	_, err = Decode[[]time.Time]([]byte("[null]"))
 	assert.ErrorContains(t, err, "null")
 	_, err = Decode[json.RawMessage]([]byte(strings.Repeat("[", 1<<20)))
 	assert.ErrorContains(t, err, "exceeded max depth")
@@ -198,4 +193,12 @@ func benchmarkOf[T any](text string) func(*testing.B) {
 			}
 		}
 	}
+}
+
+// Many clients write null for a field that is not set. Like an omitted field, it leaves the zero value.
+func TestNullFieldIsOmittedField(t *testing.T) {
+	got, err := Decode[everything]([]byte(`{"n":null,"kind":null,"flag":null,"quoted":null,"pair":null,"addr":null,` +
+		`"time":null,"big":null,"f":1}`))
+	require.NoError(t, err)
+	assert.Equal(t, everything{F: 1}, got)
 }
