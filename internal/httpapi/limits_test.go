@@ -191,6 +191,23 @@ func TestBodiesOfRunningRequestsCount(t *testing.T) {
 	})
 }
 
+// A client that waits for space in the budget has not stalled, and keeps its connection.
+func TestWaitingUploadIsNotEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		for range 3 {
+			l.dial(askText("hang?timeout=4s", largeBody))
+		}
+		waiting := l.dial(askText("e", largeBody))
+		<-time.After(3 * time.Second)
+		for range testConns - testConns/8 - 2 {
+			l.dial(askText("hang", "1"))
+		}
+		status, _ := l.reply(waiting, 2*time.Second)
+		assert.Equal(t, 200, status)
+	})
+}
+
 // Replies that nobody reads stay within the budget, and are aborted for a client that does read.
 func TestStalledReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -105,6 +105,7 @@ func (c *call) receive(head []byte, limit int64) ([]byte, error) {
 	body := http.MaxBytesReader(c.w, c.r.Body, limit)
 	for reported := 0; ; {
 		if c.body == nil && len(whole)-len(head) > unbudgeted {
+			c.conn.protect() // the client is not to blame for this wait
 			c.body = c.bodies.reserve(c.r.Context(), size, bodyWait, func() {
 				_ = http.NewResponseController(c.w).SetReadDeadline(time.Now()) // a writer of tests has none
 			})
@@ -112,6 +113,7 @@ func (c *call) receive(head []byte, limit int64) ([]byte, error) {
 				c.skipBody()
 				return nil, errBodyBudget
 			}
+			c.conn.awaitClient(stallTimeout)
 			whole = slices.Grow(whole, max(len(head)+int(c.r.ContentLength)+1-len(whole), 0))
 		}
 		if len(whole) == cap(whole) {
