@@ -61,6 +61,9 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 			return nil, err
 		}
 		reply, err := codecs.EncodeReply(format, r)
+		if err != nil && !t.on.entity.IsAsk() { // nobody receives it
+			return nil, nil
+		}
 		return reply, textOnly(err)
 	}
 }
