@@ -61,7 +61,7 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 			return nil, err
 		}
 		reply, err := codecs.EncodeReply(format, r)
-		if err != nil && !t.on.entity.IsAsk() { // nobody receives it
+		if err != nil && (t.on.noReply || !t.on.entity.IsAsk()) { // nobody receives it
 			return nil, nil
 		}
 		return reply, textOnly(err)
@@ -85,12 +85,13 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 		}
 		result, err := codecs.EncodeReply(format, r)
 		if err != nil {
-			return nil, fmt.Errorf("the effect has succeeded, but its result cannot be stored, so it will run again "+
-				"with the same key: %w", textOnly(err))
+			return nil, fmt.Errorf("%w, so it will run again with the same key: %w", errUnstorableResult, textOnly(err))
 		}
 		return result, nil
 	}
 }
+
+var errUnstorableResult = errors.New("the effect has succeeded, but its result cannot be stored")
 
 type effectFunc = func(ctx context.Context, key string, payload []byte) ([]byte, error)
 

@@ -66,6 +66,7 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 		kind:   e.kind,
 		past:   e.past,
 	}
+	w.noReply = c.queued && !c.wantsReply
 	w.emit = func(h happened) error {
 		w.events = append(w.events, h)
 		return e.kind.replay(e.state, h)

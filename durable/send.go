@@ -106,6 +106,7 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 func (e *entity[S]) effect(s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
 	effect, timeout := e.kind.effects[name], e.kind.tryFor
+	wanted := e.then(s) != ""
 	do := func(ctx context.Context, _ sharding.System) ([]byte, error) {
 		if effect == nil {
 			return nil, fmt.Errorf("the kind has no effect %q any more: add durable.Outside", name)
@@ -113,6 +114,9 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		reply, err := effect(ctx, key, payload)
+		if !wanted && errors.Is(err, errUnstorableResult) {
+			return nil, nil
+		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
 		}

@@ -35,6 +35,7 @@ type work struct {
 	events  []happened
 	tells   []sharding.Tell
 	err     error // the first thing that could not be encoded
+	noReply bool  // a Send without a callback, an alarm or an answer
 }
 
 // keeps says that the turn wants something to be kept, beside the state.
