@@ -25,6 +25,7 @@ type shelf struct {
 	runID atomic.Uint64
 
 	opening sync.Mutex // one opens or closes it, the others wait
+	lost    bool       // the store went back while the log was closed, so the shard restarts
 
 	mu      sync.Mutex
 	log     journal.Log      // nil: not open
@@ -65,12 +66,23 @@ func (f *shelf) open(ctx context.Context) (journal.Log, error) {
 	switch {
 	case closed:
 		return nil, journal.ErrFenced
+	case f.lost:
+		return nil, journal.ErrLost
 	case log != nil:
 		return log, nil
 	}
 	log, err := f.store.Open(ctx, f.shard.place(), f.shard.epoch, f.hear)
 	if err != nil {
 		return nil, err
+	}
+	if at, was := log.Durable(), f.latest(); at < was { // readers would wait forever for the missing records
+		log.Close()
+		f.lost = true
+		rt := f.shard.rt
+		rt.cfg.Logger.Warn("the store has lost changes of an idle shard, which restarts from the stored state",
+			"type", rt.cfg.Type, "shard", f.shard.id, "position", at, "was", was)
+		go rt.again(f.shard)
+		return nil, journal.ErrLost
 	}
 	from := dueKey(atOnce+1, "")
 	f.mu.Lock()
