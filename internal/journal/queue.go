@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/droverhq/drover/sharding"
@@ -210,7 +212,14 @@ func (t *Tail) Close() {
 }
 
 // Await returns once the log is durable up to a position, or will never be.
-func (t *Tail) Await(ctx context.Context, after Position) error {
+func (t *Tail) Await(ctx context.Context, after Position) error { return t.await(ctx, after, false) }
+
+// AwaitAvailable is Await, but fails with ErrUnavailable instead of waiting while the store refuses changes.
+func (t *Tail) AwaitAvailable(ctx context.Context, after Position) error {
+	return t.await(ctx, after, true)
+}
+
+func (t *Tail) await(ctx context.Context, after Position, failFast bool) error {
 	q := t.queue
 	q.mu.Lock()
 	durable := t.ended == nil && !q.closed && t.durable >= after
@@ -227,6 +236,9 @@ func (t *Tail) Await(ctx context.Context, after Position) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for t.ended == nil && !q.closed && t.durable < after && ctx.Err() == nil {
+		if err := q.err(); failFast && err != nil {
+			return err
+		}
 		q.changed.Wait()
 	}
 	if t.ended != nil || ctx.Err() != nil {
@@ -275,6 +287,13 @@ func (q *Queue) Take(goOn func() bool) []*Record {
 		q.waiting = nil
 	}
 	return records
+}
+
+// Tails returns the open logs, in any order.
+func (q *Queue) Tails() []*Tail {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.Collect(maps.Values(q.tails))
 }
 
 // Wake has whoever waits look again.

@@ -11,6 +11,7 @@ import (
 // unread is what those hear who could not read, or open a shard. It has the store look whether the database is there:
 // while nobody gets as far as a change, no change finds out.
 func (s *Store) unread(err error) error {
+	s.leaveReadOnly(err)
 	if !s.seeking.Swap(true) {
 		go s.seek()
 	}

@@ -201,8 +201,9 @@ func TestFailover(t *testing.T) {
 			l = lost(t, s, l)
 			server.FailOver(replica)
 
-			_, err = l.Append(change(3))
-			require.NoError(t, err, "nobody knows yet")
+			if _, err = l.Append(change(3)); err != nil { // the store has noticed by itself
+				require.ErrorIs(t, err, journal.ErrLost)
+			}
 			require.ErrorIs(t, l.Ended(t), journal.ErrLost)
 			assert.Contains(t, log.String(), "the database has lost what it had acknowledged")
 			require.Eventually(t, func() bool { return s.queue.Refuses() == nil }, patience, time.Millisecond)

@@ -41,7 +41,7 @@ const (
 	// startFor is how long the first connection may take.
 	startFor = 10 * time.Second
 	// answerIn is how long one statement may take, or a new connection. A longer one is given up, and its outcome
-	// looked up.
+	// looked up. Large writes get more time: see timeout.
 	answerIn = 10 * time.Second
 	// aliveIn is how long a connection may take to show that it still leads to the database.
 	aliveIn = time.Second
@@ -62,6 +62,10 @@ type Store struct {
 	// writing is full while records are written. A new owner on this node waits for those of the former one.
 	writing chan struct{}
 	seeking atomic.Bool // see unread
+
+	connected atomic.Bool // a connection is new since the logs were last verified: see watch
+	watching  sync.WaitGroup
+	rejected  sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
 }
 
 var _ journal.Store = (*Store)(nil)
@@ -82,6 +86,11 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	where := fmt.Sprintf("the database %q at %s:%d", c.ConnConfig.Database, c.ConnConfig.Host, c.ConnConfig.Port)
 	ctx, cancel := context.WithTimeout(ctx, startFor)
 	defer cancel()
+	s := &Store{cfg: cfg, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
+	c.AfterConnect = func(context.Context, *pgx.Conn) error {
+		s.connected.Store(true)
+		return nil
+	}
 	pool, err := pgxpool.NewWithConfig(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", where, plain(err))
@@ -91,13 +100,14 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		pool.Close()
 		return nil, fmt.Errorf("%s: %w", where, plain(err))
 	}
-	s := &Store{cfg: cfg, pool: pool, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
+	s.pool = pool
 	if s.scans, err = scanPool(ctx, c); err != nil {
 		pool.Close()
 		return nil, fmt.Errorf("%s: %w", where, plain(err))
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.done.Go(s.write)
+	s.watching.Go(s.watch)
 	return s, nil
 }
 
@@ -118,6 +128,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	if err := s.queue.Refuses(); err != nil {
 		return nil, err
 	}
+	s.backOff(ctx, p)
 	t := s.queue.Tail(p, e, durable)
 	// What the former owner has not written when its turn is over comes too late: Hand ends its log.
 	if err := s.turn(ctx); err != nil {
@@ -203,6 +214,7 @@ func (s *Store) Close() error {
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
+		s.watching.Wait()
 		s.pool.Close()
 		s.scans.Close()
 	}()
@@ -223,7 +235,7 @@ type shardLog struct {
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	[]journal.Row, error,
 ) {
-	if err := l.Await(ctx, after); err != nil {
+	if err := l.AwaitAvailable(ctx, after); err != nil {
 		return nil, err
 	}
 	if from == nil {

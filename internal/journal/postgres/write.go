@@ -20,16 +20,21 @@ func (s *Store) write() {
 			return
 		}
 		s.writing <- struct{}{}
-		m := gather(records)
-		for len(m.shards) > 0 && s.ctx.Err() == nil {
-			s.attempt(m)
-		}
-		<-s.writing
+		s.commit(gather(records))
 		if s.ctx.Err() != nil {
+			<-s.writing
 			s.queue.Lose(fmt.Errorf("%w: the node is ending", journal.ErrUnavailable))
 			return
 		}
 		s.queue.Written(records, nil)
+		<-s.writing
+	}
+}
+
+// commit returns once every shard of m is written or has ended, or the store is closed.
+func (s *Store) commit(m *many) {
+	for len(m.shards) > 0 && s.ctx.Err() == nil {
+		s.attempt(m)
 	}
 }
 
@@ -49,6 +54,19 @@ type rowKey struct {
 type many struct {
 	shards map[journal.Place]*shardMove
 	rows   map[rowKey][]byte // nil: taken away
+
+	timeouts int  // attempts that ran out of time although the database was reachable
+	canceled bool // the database has canceled an attempt
+}
+
+// timeout is how long the statement may take. It grows with the size, and doubles whenever it proved too short.
+func (m *many) timeout() time.Duration {
+	const bytesPerSecond, maxDoublings = 512 << 10, 5
+	size := 0
+	for k, value := range m.rows { // unordered: only counts
+		size += len(k.entity) + len(k.key) + len(value)
+	}
+	return (answerIn + time.Duration(size/bytesPerSecond)*time.Second) << min(m.timeouts, maxDoublings)
 }
 
 // gather puts records together: of each shard the last position counts, and of each row the last value.
@@ -103,6 +121,8 @@ func (s *Store) attempt(m *many) {
 			delete(m.shards, p)
 		}
 		err = s.settle(m)
+	} else if m.isRejected(err) {
+		err = s.isolate(m, err)
 	} else if isKnown(err) {
 		s.repeat(err) // it was not carried out
 		return
@@ -110,6 +130,8 @@ func (s *Store) attempt(m *many) {
 		err = again
 	} else if len(m.shards) == 0 {
 		err = nil // it had been carried out, and its answer was lost
+	} else if errors.Is(err, context.DeadlineExceeded) {
+		m.timeouts++
 	}
 	if err != nil {
 		s.repeat(err)
@@ -122,6 +144,7 @@ func (s *Store) attempt(m *many) {
 
 // repeat waits before the next attempt.
 func (s *Store) repeat(why error) {
+	s.leaveReadOnly(why)
 	s.slow("the database takes nothing: " + plain(why).Error())
 	select {
 	case <-time.After(againAfter):
@@ -143,7 +166,7 @@ func isKnown(err error) bool {
 
 // send carries the statement out. It gives the shards whose logs have moved.
 func (s *Store) send(m *many) (moved []journal.Place, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, answerIn)
+	ctx, cancel := context.WithTimeout(s.ctx, m.timeout())
 	defer cancel()
 	var types, rowTypes, goneTypes []string
 	var shards, epochs, from, to, rowShards, goneShards []int64
@@ -215,10 +238,7 @@ func (s *Store) settle(m *many) error {
 		case err == nil && ours && now == move.from:
 			continue // it had not: once more
 		default:
-			s.cfg.Logger.Error("the database has lost what it had acknowledged", "type", p.Type, "shard", p.Shard,
-				"position", now, "was", move.from, "epoch", epoch, "was_epoch", move.tail.Epoch, "hint",
-				"it has failed over to a copy that lagged, or was restored")
-			s.queue.End(move.tail, journal.ErrLost)
+			s.endLost(move.tail, move.from, now, epoch)
 		}
 		delete(m.shards, p)
 	}
