@@ -80,7 +80,8 @@ func (f *shelf) open(ctx context.Context) (journal.Log, error) {
 		f.lost = true
 		rt := f.shard.rt
 		rt.cfg.Logger.Warn("the store has lost changes of an idle shard, which restarts from the stored state",
-			"type", rt.cfg.Type, "shard", f.shard.id, "position", at, "was", was)
+			"type", rt.cfg.Type, "shard", f.shard.id, "position", at, "was", was,
+			"hint", "the database was restored, or has failed over to a replica that lagged")
 		go rt.again(f.shard)
 		return nil, journal.ErrLost
 	}
