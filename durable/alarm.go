@@ -69,7 +69,7 @@ func (e *entity[S]) dueAlarm(now int64) (name string, first *alarm) {
 // AlarmDue implements keeper.Keeper.
 func (e *entity[S]) AlarmDue(now time.Time) bool {
 	_, a := e.dueAlarm(now.UnixNano())
-	return a != nil && e.damage == nil
+	return a != nil && a.When <= now.UnixNano() && e.damage == nil
 }
 
 // ring runs the command of an alarm.

@@ -57,7 +57,7 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 			return nil, err
 		}
 		r, err := do(s, t, m)
-		if err != nil {
+		if err = checked(err); err != nil {
 			return nil, err
 		}
 		reply, err := codecs.EncodeReply(format, r)
@@ -80,7 +80,7 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 			return nil, err
 		}
 		r, err := do(ctx, key, a)
-		if err != nil {
+		if err = checked(err); err != nil {
 			return nil, err
 		}
 		result, err := codecs.EncodeReply(format, r)

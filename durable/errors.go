@@ -25,10 +25,20 @@ func (e *Error) Is(target error) bool {
 
 // Keep answers with an error, and keeps what the turn has changed all the same: the third wrong PIN counts.
 func Keep(err error) error {
-	if err == nil {
+	if checked(err) == nil {
 		return nil
 	}
 	return &kept{err}
+}
+
+// checked takes an error of the program's code. A nil *Error, as from a function that returns that type, is no error.
+// If the Error method of another one panics, it does so here, where the panic is recovered.
+func checked(err error) error {
+	if e, ok := err.(*Error); err == nil || ok && e == nil { //nolint:errorlint // only the value itself can be nil
+		return nil
+	}
+	_ = err.Error()
+	return err
 }
 
 type kept struct{ error }

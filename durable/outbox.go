@@ -44,17 +44,21 @@ func (s *sending) size() int {
 const (
 	// maxInFlight bounds the receivers to which an entity has a batch in flight, and its running effects.
 	maxInFlight = 1024
-	// maxOutbox is the size above which requests may add no more Sends and effects. Sends, alarms and answers are
-	// exempt, so that two entities never wait for each other.
+	// maxOutbox is the size above which requests may add no more Sends and effects. Incoming Sends may up to twice that,
+	// so that entities which send to each other go on draining. Alarms and answers always may.
 	maxOutbox = 64 << 20
 )
+
+// full reports whether a request, or an incoming Send, may add no more work.
+func (o *outbox) full(send bool) bool { return o.bytes > maxOutbox && (!send || o.bytes > 2*maxOutbox) }
 
 // backpressure is the error for a request that would add to a full outbox.
 type backpressure struct{ open int }
 
 func (b *backpressure) Error() string {
-	return fmt.Sprintf("%v: the entity has %d unfinished Sends and effects, and accepts no more above %d MiB: retry "+
-		"later; drover entity inspect shows what they wait for", sharding.ErrUnavailable, b.open, maxOutbox>>20)
+	return fmt.Sprintf("%v: the entity has %d unfinished Sends and effects, of more than %d MiB, and accepts no "+
+		"more: retry later; drover entity inspect shows what they wait for", sharding.ErrUnavailable, b.open,
+		maxOutbox>>20)
 }
 
 func (*backpressure) Unwrap() error { return sharding.ErrUnavailable }

@@ -122,7 +122,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 	case c.wantsReply && reply > maxSend:
 		return fmt.Errorf("the reply to %q has %d bytes, and the reply to a Send can have %d: reply with less",
 			name, reply, maxSend)
-	case !c.queued && len(w.sends) > 0 && e.outbox.bytes > maxOutbox:
+	case len(w.sends) > 0 && c.cause == bySender && e.outbox.full(c.queued):
 		return &backpressure{open: len(e.outbox.open)}
 	}
 	// Room for the error of parked work and the rows of a Delete, and in a batch for the answers that are stored.

@@ -361,3 +361,40 @@ func TestParkedAnswersPushBack(t *testing.T) {
 	_, err := postTo.Ask(t.Context(), s, offices.Ref("a"), large)
 	assert.ErrorIs(t, err, sharding.ErrUnavailable)
 }
+
+// A nil *durable.Error is no error. Another error whose method panics fails the command like any panic.
+func TestNilErrors(t *testing.T) {
+	var refusal *durable.Error
+	var other *sharding.EntityError
+	s := durabletest.New(quiet{t}, (&post{fail: func(what string) error {
+		if what == "other" {
+			return other
+		}
+		return refusal
+	}}).kind())
+	assert.Equal(t, "x", do(t, s, letter, "a", "x"))
+	do(t, s, printOut, "a", "y")
+	_, err := letter.Ask(t.Context(), s, offices.Ref("a"), "other")
+	assert.ErrorContains(t, err, "the entity panicked")
+	assert.Equal(t, office{Got: []string{"x"}, Answers: []string{"y"}}, officeOf(s, "a"))
+}
+
+// An entity that relays Sends to a receiver that fails leaves the rest with their senders.
+func TestRelayPushesBack(t *testing.T) {
+	p := &post{fail: failsAt("first")}
+	s := durabletest.New(t, p.kind())
+	s.Host("front", durable.New("front", durable.Options[office]{},
+		durable.On(printOut, func(_ *office, t *durable.Turn, text string) (durable.None, error) {
+			postTo.Send(t, offices.Ref("hub"), letters{"b", []string{text}}, nil)
+			return durable.None{}, nil
+		})))
+	do(t, s, postTo, "hub", letters{"b", []string{"first"}})
+	for range 34 {
+		_, err := printOut.Ask(t.Context(), s, durable.Type[office]("front").Ref("a"), strings.Repeat("x", 4<<20))
+		require.NoError(t, err)
+	}
+	assert.Equal(t, 33, admin(t, s, "hub", keeper.Request{Op: keeper.Stuck}).Open)
+	p.fail = nil
+	s.Settle()
+	assert.Len(t, officeOf(s, "b").Got, 35)
+}

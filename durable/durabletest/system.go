@@ -262,7 +262,8 @@ func isBatch(payload []byte) bool { return len(payload) > 0 && payload[0] == byt
 // handle has an entity handle something, keeps what it wants to keep, and lets the rest leave.
 func (s *System) handle(c *cell, in sharding.Incoming) sharding.Outcome {
 	s.t.Helper()
-	for away := in.Payload != nil && c.entity == nil; away && c.load().AlarmDue(s.now); {
+	const alarmsFirst = 64 // as on a node
+	for n, away := 0, in.Payload != nil && c.entity == nil; away && n < alarmsFirst && c.load().AlarmDue(s.now); n++ {
 		s.handle(c, sharding.Incoming{})
 	}
 	e := c.load()

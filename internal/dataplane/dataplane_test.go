@@ -403,12 +403,13 @@ func TestDeadLetterRing(t *testing.T) {
 		Payload: make([]byte, 4<<20),
 	})
 	require.NoError(t, err)
+	before := heap() // earlier tests leave buffers behind
 	for range 3 {
 		m, err := protocol.DecodeFrame(append([]byte(nil), big...))
 		require.NoError(t, err)
 		l.add(m.(*protocol.Deliver), "why")
 	}
-	assert.Less(t, heap(), uint64(len(big))+8<<20, "dead letters keep the frames that brought them")
+	assert.Less(t, heap(), before+4<<20, "dead letters keep the frames that brought them")
 	runtime.KeepAlive(l)
 	runtime.KeepAlive(big)
 }

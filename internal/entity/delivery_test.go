@@ -337,3 +337,26 @@ func TestSlowSendsLetOthersIn(t *testing.T) {
 		s.want(s.ask("b", "show", "{}", 0), protocol.StatusOK, "60")
 	})
 }
+
+// An alarm that takes longer than its period delays a command by a few runs at most, also the first after a load.
+func TestSlowPeriodicAlarmLetsCommandsIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kind := durable.New("total", durable.Options[total]{},
+			durable.On(plus, func(s *total, t *durable.Turn, _ int) (int, error) {
+				select {
+				case <-time.After(2 * time.Second):
+				case <-t.Done():
+				}
+				plus.At(t, t.Now().Add(time.Second), 1)
+				return 0, nil
+			}),
+			durable.Read(show, func(s *total, _ *durable.Turn, _ durable.None) (int, error) { return s.N, nil }))
+		s := newShopOf(t, kind, &disk{Memory: journal.NewMemory()}, 1)
+		s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "0")
+		s.restart()
+		s.pass(time.Minute)
+		began := time.Now()
+		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "0")
+		assert.Less(t, time.Since(began), 15*time.Second, "on the bubble's clock")
+	})
+}

@@ -151,7 +151,7 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 	}
 	if k.fresh && (len(payload) == 0 || payload[0] != byte(keeper.FormatAdmin)) {
 		// An alarm that became due while the entity was away comes before what is sent only now.
-		if _, err := k.act(x, k.alarmDue); err != nil {
+		if _, err := k.act(x, k.alarmsDue(), time.Second); err != nil {
 			return nil, err
 		}
 		k.fresh = false
@@ -276,7 +276,7 @@ func (k *keeping) woken(x *call) error {
 		k.cell.warn(&sharding.Failure{What: "all work of an entity", Err: out.Err, Again: time.Minute})
 		k.again(time.Minute)
 	}
-	more, err := k.act(x, k.overdue)
+	more, err := k.act(x, k.overdue, slowBatch)
 	if more {
 		k.cell.shard.wake(k.cell.id, 0)
 	} else if err == nil && onlyExpires && k.indexed.expires == 0 && !k.waits() && !k.cell.shard.rt.cfg.Habits.Remember {
@@ -308,13 +308,13 @@ func (k *keeping) takeEnded(x *call) (err error) {
 	return k.load(x)
 }
 
-// act has the entity work while something is due. more says that there is still something after a batch of that.
-func (k *keeping) act(x *call, due func() bool) (more bool, err error) {
+// act has the entity work while something is due. more says that something is left after a batch or the time limit.
+func (k *keeping) act(x *call, due func() bool, limit time.Duration) (more bool, err error) {
 	for n, began := 0, time.Now(); ; n++ {
 		if err := k.load(x); err != nil {
 			return false, err
 		}
-		if more = due(); !more || n == batch || x.mode == wake && time.Since(began) > slowBatch {
+		if more = due(); !more || n == batch || time.Since(began) > limit {
 			return more, nil
 		}
 		if _, err := k.handle(x, sharding.Incoming{}); err != nil {
@@ -330,12 +330,15 @@ func (k *keeping) overdue() bool {
 	return !at.IsZero() && !at.After(now)
 }
 
-func (k *keeping) alarmDue() bool {
-	if e, ok := k.keeper.(keeper.Keeper); ok {
-		now, _ := k.now()
-		return e.AlarmDue(now)
+// alarmsDue returns a test for the alarms that are due now. Those that they set for later do not count.
+func (k *keeping) alarmsDue() func() bool {
+	now, _ := k.now()
+	return func() bool {
+		if e, ok := k.keeper.(keeper.Keeper); ok {
+			return e.AlarmDue(now)
+		}
+		return k.overdue()
 	}
-	return k.overdue()
 }
 
 // EncodeLater implements sharding.Behavior: no entity that keeps state answers later.

@@ -29,7 +29,7 @@ type Keeper interface {
 	Load(ctx sharding.Context, host Host) error
 	// Unreadable returns the reason why the entity refuses all commands, or nil.
 	Unreadable() error
-	// AlarmDue reports whether an alarm must run before the first message after Load.
+	// AlarmDue reports whether an alarm was due at a time, and so runs before the first command after Load.
 	AlarmDue(now time.Time) bool
 	// Expires returns when the entity next removes expired idempotency records, in ns since 1970, or 0. It is separate
 	// from Due because releases before cluster version 4 expect the index to hold the time of the next alarm.
