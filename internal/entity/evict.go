@@ -86,47 +86,66 @@ func (c *cell) evict(now sharding.Instant) eviction {
 	return evicted
 }
 
-// loads limits how many large entities of a type are read from the store at once. Their memory cannot be evicted
-// yet, and the pool adds workers for as long as loads are slow. The size of an entity is unknown before it is read, so
-// each load is expected to be as large as the recent ones. Small entities pass without a lock, unless memory is
-// critical: even to find a small entity, the store may have to read the large rows next to it.
+// loads limits the memory of entities that are being read from the store, or are handling the message for which they
+// were read. They cannot be evicted yet, and the pool adds workers for as long as the store is slow. The size of an
+// entity is unknown before it is read, so each is expected to be as large as the recent ones. Small entities pass
+// without a lock, unless memory is critical: even to find a small entity, the store may have to read the large rows
+// next to it.
 type loads struct {
 	units    *semaphore.Weighted
 	expected atomic.Int32 // weight
 }
 
 const (
-	loadPart  = 16   // of the memory limit, for the loads of a type
-	loadUnits = 1024 // into which that part is divided
+	loadPart  = 16         // of the memory limit, for the loads of a type
+	loadUnits = maxWorkers // into which that part is divided
 	// loadTimeout is how long a load holds its units at most, so that one shard that hangs does not block the others.
 	loadTimeout = time.Second
 )
 
-// beginLoad waits until the entity may be read from the store. The worker calls end once it has been read.
-func (c *cell) beginLoad() (end func()) {
-	rt := c.shard.rt
+// beginLoad waits until the entity may be read from the store. The worker calls loaded once it has been read, and
+// endTurn when it has handled its message.
+func (k *keeping) beginLoad() (loaded func()) {
+	c, rt := k.cell, k.cell.shard.rt
 	if rt.cfg.Cache == nil {
 		return func() {}
 	}
+	k.endTurn()
 	l := &rt.loads
-	loaded := func() {
+	unit := max(rt.cfg.Cache.limit.Load()/loadPart/loadUnits, 1)
+	turn := min(int64(l.expected.Load())/unit, loadUnits/2)
+	var read int64
+	if rt.cfg.Cache.critical.Load() {
+		read = max(loadUnits/4-turn, 0)
+	}
+	endRead := func() {}
+	if turn+read > 0 && l.units.Acquire(c.shard.ctx, turn+read) == nil { // if the shard is gone, the load fails by itself
+		endRead, k.units = l.hold(read), l.hold(turn)
+	}
+	return func() {
 		was := l.expected.Load()
 		l.expected.Store(max(c.estimate(), was-was/8))
 		c.weigh()
+		endRead()
 	}
-	unit := max(rt.cfg.Cache.limit.Load()/loadPart/loadUnits, 1)
-	n := min(int64(l.expected.Load())/unit, loadUnits/2)
-	if rt.cfg.Cache.critical.Load() {
-		n = max(n, loadUnits/4)
+}
+
+// hold returns the function that releases acquired units. They are released after loadTimeout at the latest.
+func (l *loads) hold(n int64) (release func()) {
+	if n == 0 {
+		return func() {}
 	}
-	if n == 0 || l.units.Acquire(c.shard.ctx, n) != nil { // if the shard is gone, the load fails by itself
-		return loaded
-	}
-	release := sync.OnceFunc(func() { l.units.Release(n) })
-	timer := time.AfterFunc(loadTimeout, release)
+	once := sync.OnceFunc(func() { l.units.Release(n) })
+	timer := time.AfterFunc(loadTimeout, once)
 	return func() {
-		loaded()
 		timer.Stop()
-		release()
+		once()
+	}
+}
+
+func (k *keeping) endTurn() {
+	if k.units != nil {
+		k.units()
+		k.units = nil
 	}
 }

@@ -22,7 +22,7 @@ func (k *keeping) load(x *call) error {
 	if k.keeper != nil {
 		return nil
 	}
-	defer k.cell.beginLoad()()
+	defer k.beginLoad()()
 	made := k.cell.shard.rt.cfg.Kind.NewKeeper()
 	var err error
 	if e, ok := made.(keeper.Keeper); ok {

@@ -104,6 +104,10 @@ func (f *shelf) arm() {
 const (
 	wakeTogether = 256
 	wakePause    = 50 * time.Millisecond
+	// While more than maxBacklog entities are at work, a shard wakes only one per backlogPause. Otherwise alarms that
+	// are due together would take a worker each.
+	maxBacklog   = 2048
+	backlogPause = 250 * time.Millisecond
 	// lookAgain is the pause after which a store is asked again that gave no rows.
 	lookAgain = time.Second
 )
@@ -171,6 +175,8 @@ func (f *shelf) wakeSome(log journal.Log, from []byte) (next []byte, pause time.
 			return nil, 0
 		case i == wakeTogether:
 			return r.Key, wakePause
+		case i > 0 && f.shard.rt.cfg.Pool.backlog() > maxBacklog:
+			return r.Key, backlogPause
 		}
 		f.shard.wake(string(r.Key[8:]), at)
 	}

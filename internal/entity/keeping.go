@@ -28,7 +28,8 @@ type keeping struct {
 	stuck   int         // as reported to the shelf
 	errors  int         // of wakes, in a row
 	clock   clock
-	fresh   bool // no command has run since it was loaded
+	units   func() // releases those of loads; nil: it holds none
+	fresh   bool   // no command has run since it was loaded
 
 	mu        sync.Mutex
 	started   map[uint64]struct{} // what it has started and has not handled the end of
@@ -52,7 +53,7 @@ func (c *cell) keeps(x *call) (reply []byte, err error) {
 	}
 	returned := false
 	defer func() {
-		if !returned { // the cell drops k after a panic, and the next load must see its records
+		if k.endTurn(); !returned { // the cell drops k after a panic, and the next load must see its records
 			k.Stop(x)
 		}
 	}()
@@ -169,7 +170,7 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 // handle has the entity handle what has come, and writes what that has changed.
 func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, err error) {
 	now, ahead := k.now()
-	in.Context, in.Now, in.System = x, now, &patient{k: k, turn: x}
+	in.Context, in.Now, in.System = x, now, &patient{k: k, turn: x, units: k.units}
 	out = k.keeper.Handle(in)
 	k.cell.warn(out.Failed)
 	at, open := k.keeper.Due()
@@ -352,9 +353,10 @@ func (k *keeping) Stop(sharding.Context) { k.shelf.leave(k.cell.id, k.last) }
 // patient is the system of an entity's turn: what leaves through it waits until all that the entity has seen is
 // durable.
 type patient struct {
-	k    *keeping
-	turn *call
-	asks int // that it waits for; the pool's lock guards it
+	k     *keeping
+	turn  *call
+	units func() // see keeping.units
+	asks  int    // that it waits for; the pool's lock guards it
 }
 
 // AskEntity implements sharding.System, as do the following.
@@ -362,6 +364,9 @@ func (p *patient) AskEntity(ctx context.Context, t sharding.TypeName, id string,
 	ctx, err := p.turn.asks(ctx, t, id)
 	if err != nil {
 		return nil, err
+	}
+	if p.units != nil { // the entity that is asked may need them
+		p.units()
 	}
 	p.k.cell.shard.rt.cfg.Pool.away(&p.asks)
 	defer p.k.cell.shard.rt.cfg.Pool.back(&p.asks)

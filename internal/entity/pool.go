@@ -100,6 +100,13 @@ func (p *Pool) submit(cells ...*cell) {
 	}
 }
 
+// backlog counts the cells that are running or waiting for a worker.
+func (p *Pool) backlog() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.workers - p.idle + len(p.queue) - p.head
+}
+
 // busy counts the workers that have a place: one whose entity waits for an answer leaves its own to another.
 func (p *Pool) busy() int { return p.workers - p.waiting }
 
