@@ -203,7 +203,7 @@ func TestLargeLoadsAreLimited(t *testing.T) {
 			begun.Store(0)
 			for range n {
 				go func() {
-					(&cell{shard: s.find(0, 1)}).beginLoad()
+					(&keeping{cell: &cell{shard: s.find(0, 1)}}).beginLoad()
 					begun.Add(1)
 				}()
 			}

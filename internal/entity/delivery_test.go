@@ -360,3 +360,27 @@ func TestSlowPeriodicAlarmLetsCommandsIn(t *testing.T) {
 		assert.Less(t, time.Since(began), 15*time.Second, "on the bubble's clock")
 	})
 }
+
+// Alarms that are due together do not take a worker each while their handlers wait. All of them ring.
+func TestAlarmsThatAreDueTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rung atomic.Int64
+		goOn := make(chan struct{})
+		kind := durable.New("total", durable.Options[total]{},
+			durable.On(inTime, func(_ *total, t *durable.Turn, at time.Time) (durable.None, error) {
+				plus.At(t, at, 1)
+				return durable.None{}, nil
+			}),
+			durable.On(plus, func(*total, *durable.Turn, int) (int, error) { rung.Add(1); <-goOn; return 0, nil }))
+		s := newShopOf(t, kind, nil, 1)
+		at := fmt.Sprintf("%q", time.Now().Add(time.Minute).Format(time.RFC3339))
+		for i := range maxBacklog + 500 {
+			s.want(s.ask(fmt.Sprint(i), "later", at, 0), protocol.StatusOK, "")
+		}
+		s.pass(time.Minute + 5*time.Second)
+		assert.InDelta(t, maxBacklog, rung.Load(), 50)
+		close(goOn)
+		s.pass(5 * time.Second)
+		assert.EqualValues(t, maxBacklog+500, rung.Load())
+	})
+}

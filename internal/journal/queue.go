@@ -282,7 +282,8 @@ func (q *Queue) Take(goOn func() bool) []*Record {
 	for ; n < len(q.waiting) && (n == 0 || size+q.waiting[n].size <= maxBatch); n++ {
 		size += q.waiting[n].size
 	}
-	records := q.waiting[:n:n]
+	records := slices.Clone(q.waiting[:n])
+	clear(q.waiting[:n]) // the array may stay in use for long
 	if q.waiting = q.waiting[n:]; len(q.waiting) == 0 {
 		q.waiting = nil
 	}

@@ -13,6 +13,7 @@ type log struct {
 	base    Mark // before the first of records
 	before  int64
 	records []Record
+	trimmed int64      // bytes of trimmed records that the array of records still refers to
 	logged  Position   // the disk has been given all up to here
 	stale   []Position // that were cut off, and are still on the disk
 }
@@ -72,10 +73,16 @@ func (l *log) cut(at Position) {
 	l.records = slices.Clip(l.span(l.base.At, at))
 }
 
-// trim forgets the records up to a position.
+// trim forgets the records up to a position. Commands may share them, so they cannot be cleared. Once they outweigh the
+// rest, the rest moves to a new array.
 func (l *log) trim(at Position) {
-	if at > l.base.At {
-		l.base, l.before, l.records = l.mark(at), l.upTo(at), l.span(at, l.end())
+	if at <= l.base.At {
+		return
+	}
+	l.trimmed += l.bytes(l.base.At, at)
+	l.base, l.before, l.records = l.mark(at), l.upTo(at), l.span(at, l.end())
+	if l.trimmed > l.bytes(at, l.end()) {
+		l.records, l.trimmed = append([]Record(nil), l.records...), 0
 	}
 }
 
