@@ -93,12 +93,21 @@ func (s *Store) Stirring(_ context.Context, t sharding.TypeName, shards []shardi
 	return out, nil
 }
 
+// readsPerCPU bounds the concurrent calls of Rows. Each holds a block of every level in memory, outside of the cache.
+const readsPerCPU = 8
+
 // Rows implements journal.Log.
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	out []journal.Row, err error,
 ) {
 	if err := l.Await(ctx, after); err != nil {
 		return nil, err
+	}
+	select {
+	case l.store.reads <- struct{}{}:
+		defer func() { <-l.store.reads }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 	db, done, err := l.store.hold()
 	if err != nil {

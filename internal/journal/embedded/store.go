@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +55,7 @@ const (
 
 // Store implements journal.Store.
 type Store struct {
+	reads chan struct{} // one element for each running read; see readsPerCPU
 	cfg   Config
 	id    sharding.Incarnation
 	ctx   context.Context // ends with Close
@@ -89,6 +91,7 @@ func Open(cfg Config) (*Store, error) {
 		cfg.FS = vfs.Default
 	}
 	s := &Store{cfg: cfg, queue: journal.NewQueue()}
+	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))
 	s.ctx, s.end = context.WithCancel(context.Background())
 	if err := s.claim(); err != nil {
 		return nil, err
