@@ -81,8 +81,8 @@ func (e *entity[S]) skip(in *sharding.Incoming, r keeper.Request, out *output) e
 	case s == nil:
 		return noWork(r.Work)
 	case s.Answer != nil && r.Force: // the operator means the Send
-		return fmt.Errorf("work %d has been answered meanwhile: inspect the entity; a skip without force discards the "+
-			"answer", r.Work)
+		return fmt.Errorf("work %d has been answered meanwhile: inspect the entity; a skip without force discards "+
+			"the answer", r.Work)
 	case s.Answer != nil:
 		e.discard(s, out)
 	case s.Epoch != 0 && !r.Force:

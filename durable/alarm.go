@@ -74,7 +74,8 @@ func (e *entity[S]) AlarmDue(now time.Time) bool {
 
 // ring runs the command of an alarm.
 func (e *entity[S]) ring(in *sharding.Incoming, name string, a *alarm, out *output) {
-	r := e.run(in, call{payload: a.Payload, key: keyOfWork(e.self, a.Salt, a.Number), cause: byAlarm, queued: true}, out)
+	key := keyOfWork(e.self, a.Salt, a.Number)
+	r := e.run(in, call{payload: a.Payload, key: key, cause: byAlarm, queued: true}, out)
 	f := sharding.Failure{What: "an alarm", Name: name, Err: r.err}
 	if !r.settles() {
 		a.Retry = e.failed(a.Retry, f, out)

@@ -16,7 +16,7 @@ import (
 //  2. It keeps one batch in flight per receiver. The batch holds its first unanswered Sends to that receiver.
 //  3. The receiver has one row per sender, with the highest position that it has applied. It applies the Sends above
 //     that position in order, stops at the first that fails, and writes the row in the same record as their changes.
-//  4. The receipt has the answers, including those to duplicates. The sender commits them before its next batch leaves.
+//  4. The receipt has the answers, also to duplicates. The sender commits them before its next batch leaves.
 //  5. So the first position of a batch acknowledges all earlier answers, and the receiver stores only the later ones.
 //
 // The receiver's row never expires and survives Delete, because a duplicate may arrive at any time.

@@ -242,7 +242,7 @@ func simulateDelivery(t *testing.T, seed uint64) {
 func FuzzOwnMessages(f *testing.F) {
 	message, _ := encodeMessage(relayNote.Name, note{"b", "a", 1})
 	f.Add(framed(batch{Sends: []envelope{{Position: position{Epoch: 1, Number: 1}, Payload: message, Wanted: true}}}))
-	f.Add(framed(receipt{Answers: []answer{{Position: position{Number: 1}, Reply: []byte("\x00\x61x")}}, Failure: "x"}))
+	f.Add(framed(receipt{Answers: []answer{{Position: position{Number: 1}, Reply: []byte{0, 0x60}}}, Failure: "x"}))
 	f.Add(keeper.Request{Op: keeper.Skip, Work: 2, Force: true}.Payload())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		s := newNetwork(t, relayKind(rand.New(rand.NewPCG(0, 0)), new(bool)), "a", "b").entities["a"]

@@ -85,7 +85,8 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 		}
 		result, err := codecs.EncodeReply(format, r)
 		if err != nil {
-			return nil, fmt.Errorf("%w, so it will run again with the same key: %w", errUnstorableResult, textOnly(err))
+			return nil, fmt.Errorf("%w, so it will run again with the same key: %w", errUnstorableResult,
+				textOnly(err))
 		}
 		return result, nil
 	}

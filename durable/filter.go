@@ -2,8 +2,8 @@ package durable
 
 import "github.com/cespare/xxhash/v2"
 
-// filter is a Bloom filter of the keys of an entity's idempotency records. It grows by adding a layer, and turns itself
-// off when the largest is full. The zero value is empty.
+// filter is a Bloom filter of the keys of an entity's idempotency records. It grows by adding a layer, and turns
+// itself off when the largest is full. The zero value is empty.
 type filter struct {
 	layers [][]uint64
 	keys   int  // in the last layer

@@ -193,8 +193,8 @@ func (e *entity[S]) sweepEvents(out *output) {
 	}
 }
 
-// delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete, but
-// their answers are discarded. Counters, idempotency records and the rows of senders stay.
+// delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete,
+// but their answers are discarded. Counters, idempotency records and the rows of senders stay.
 func (e *entity[S]) delete(out *output) {
 	if e.kept.all != nil || e.Unreadable() != nil {
 		out.write(gone([]byte{rowState}))

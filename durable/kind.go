@@ -15,8 +15,8 @@ type Options[S any] struct {
 	// Version is that of the type S. It grows by one when what was kept no longer fits, and From says how an older
 	// state becomes a newer one. Default 1.
 	Version int
-	// RetryFor is how long the reply to a request with a key is kept. A later retry runs the command again. It does not
-	// limit Sends. Default 1 h.
+	// RetryFor is how long the reply to a request with a key is kept. A later retry runs the command again. It does
+	// not limit Sends. Default 1 h.
 	RetryFor time.Duration
 	// EffectTimeout is how long one try of an effect may take. Its context ends then. Once the function has returned,
 	// it is tried again with the same key. Default 1 minute.

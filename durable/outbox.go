@@ -44,8 +44,8 @@ func (s *sending) size() int {
 const (
 	// maxInFlight bounds the receivers to which an entity has a batch in flight, and its running effects.
 	maxInFlight = 1024
-	// maxOutbox is the size above which requests may add no more Sends and effects. Incoming Sends may up to twice that,
-	// so that entities which send to each other go on draining. Alarms and answers always may.
+	// maxOutbox is the size above which requests may add no more Sends and effects. Incoming Sends may up to twice
+	// that, so that entities which send to each other go on draining. Alarms and answers always may.
 	maxOutbox = 64 << 20
 )
 

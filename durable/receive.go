@@ -75,7 +75,8 @@ func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
 	out.Reply = framed(r)
 }
 
-// recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies nothing.
+// recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies
+// nothing.
 func (e *entity[S]) recordedRefusal(from sharding.Incarnation, p position) ([]byte, error) {
 	rec, err := e.findRecord(recordKey(from, p.Number))
 	switch {

@@ -41,7 +41,8 @@ func (r *retry) resume(run uint64) int64 {
 
 func (r *retry) stuck() bool { return r != nil && r.Tries >= keeper.StuckAfter }
 
-// reached reports whether it is time for an attempt. One that is too far away was planned before the clock was set back.
+// reached reports whether it is time for an attempt. One that is too far away was planned before the clock was set
+// back.
 func reached(next, now int64) bool { return next <= now || next-now > int64(maxBackoff) }
 
 // failed counts a failed attempt, reports it for the log, and returns the new description.

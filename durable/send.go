@@ -89,7 +89,8 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 		errors.Is(err, sharding.ErrBadMessage) && strings.Contains(err.Error(), forbiddenText):
 		a.Refused = newRefusal(codeBadMessage, err.Error())
 	default:
-		if errors.Is(err, sharding.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || s.Position.Epoch != 0 {
+		unreachable := errors.Is(err, sharding.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+		if unreachable || s.Position.Epoch != 0 {
 			return nil, err
 		}
 		// An error without a code may be final all the same. The receiver's record tells.

@@ -71,7 +71,9 @@ func TestSendsThroughUpgrade(t *testing.T) {
 		func() { z.install(newer) },
 		func() { x.install(newer) },
 		func() {
-			eventually(t, "it is activated", func() error { return x.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+			eventually(t, "it is activated", func() error {
+				return x.do(http.MethodPost, "/cluster/upgrade", nil, nil)
+			})
 		},
 		func() { z.kill(); z.start(); z.awaitReady() },
 	})

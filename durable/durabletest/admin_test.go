@@ -55,7 +55,8 @@ func TestInspectRetryAndSkip(t *testing.T) {
 	s.Restart()
 	s.Settle()
 	assert.Equal(t, []string{"good", "next"}, officeOf(s, "b").Got)
-	assert.Equal(t, office{Answers: []string{"good", "refused: skipped", "next", "refused: skipped"}}, officeOf(s, "a"))
+	answers := []string{"good", "refused: skipped", "next", "refused: skipped"}
+	assert.Equal(t, office{Answers: answers}, officeOf(s, "a"))
 	assert.Zero(t, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Open)
 
 	_, err := s.AskEntity(t.Context(), "office", "a", keeper.Request{Op: keeper.Skip, Work: 2}.Payload())

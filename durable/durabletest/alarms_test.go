@@ -64,7 +64,10 @@ func TestFailureAfterEmitBacksOff(t *testing.T) {
 			added.Emit(t, r.Value)
 			return none{}, broken
 		}),
-		durable.Outside[tally](effect, func(_ context.Context, _ string, n int) (int, error) { effects++; return n, nil })))
+		durable.Outside[tally](effect, func(_ context.Context, _ string, n int) (int, error) {
+			effects++
+			return n, nil
+		})))
 	ref := durable.Type[tally]("tally").Ref("a")
 	_, err := start.Ask(t.Context(), s, ref, none{})
 	require.NoError(t, err)

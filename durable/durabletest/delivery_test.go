@@ -73,8 +73,14 @@ func (p *post) kind() sharding.Kind {
 			bell.At(t, at, none{})
 			return none{}, nil
 		}),
-		durable.On(noBell, func(_ *office, t *durable.Turn, _ none) (none, error) { bell.Cancel(t); return none{}, nil }),
-		durable.On(closeDown, func(_ *office, t *durable.Turn, _ none) (none, error) { t.Delete(); return none{}, nil }),
+		durable.On(noBell, func(_ *office, t *durable.Turn, _ none) (none, error) {
+			bell.Cancel(t)
+			return none{}, nil
+		}),
+		durable.On(closeDown, func(_ *office, t *durable.Turn, _ none) (none, error) {
+			t.Delete()
+			return none{}, nil
+		}),
 		durable.On(printOut, func(_ *office, t *durable.Turn, text string) (none, error) {
 			printer.Start(t, text, receiptFor)
 			return none{}, nil

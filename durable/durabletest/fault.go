@@ -21,7 +21,7 @@ const (
 	lost                       // a message or an answer is lost
 	doubled                    // a message arrives twice
 	outage                     // the process ends after a commit, and stays down for long
-	olderRelease               // a Send, an alarm or an answer reaches a release that does not know it, which is then upgraded
+	olderRelease               // a Send, an alarm or an answer reaches a release that does not know it
 	activation                 // the cluster starts at version 3, and version 4 is activated after a commit
 	mishaps
 )

@@ -179,7 +179,10 @@ func TestEffectIsNotRepeatedWhileTheDiskIsFull(t *testing.T) {
 		goOn := make(chan struct{})
 		mail := durable.Effect[int, int]{Name: "mail"}
 		kind := durable.New("total", durable.Options[total]{},
-			durable.On(plus, func(_ *total, t *durable.Turn, n int) (int, error) { mail.Start(t, n, nil); return 0, nil }),
+			durable.On(plus, func(_ *total, t *durable.Turn, n int) (int, error) {
+				mail.Start(t, n, nil)
+				return 0, nil
+			}),
 			durable.Read(show, func(s *total, _ *durable.Turn, _ durable.None) (int, error) { return s.N, nil }),
 			durable.Outside[total](mail, func(context.Context, string, int) (int, error) {
 				runs.Add(1)

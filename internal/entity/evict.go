@@ -119,7 +119,7 @@ func (k *keeping) beginLoad() (loaded func()) {
 		read = max(loadUnits/4-turn, 0)
 	}
 	endRead := func() {}
-	if turn+read > 0 && l.units.Acquire(c.shard.ctx, turn+read) == nil { // if the shard is gone, the load fails by itself
+	if turn+read > 0 && l.units.Acquire(c.shard.ctx, turn+read) == nil { // otherwise the load fails too
 		endRead, k.units = l.hold(read), l.hold(turn)
 	}
 	return func() {

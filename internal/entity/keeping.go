@@ -267,7 +267,8 @@ func (k *keeping) woken(x *call) error {
 	if err := k.repairIndex(x, at); err != nil {
 		return err
 	}
-	onlyExpires := away && at != 0 && at == k.indexed.expires && k.indexed.due != atOnce
+	onlyExpires := away && at != 0 && at == k.indexed.expires && k.indexed.due != atOnce &&
+		!k.cell.shard.rt.cfg.Habits.Remember
 	if err := k.takeEnded(x); err != nil {
 		return err
 	}
@@ -280,7 +281,7 @@ func (k *keeping) woken(x *call) error {
 	more, err := k.act(x, k.overdue, slowBatch)
 	if more {
 		k.cell.shard.wake(k.cell.id, 0)
-	} else if err == nil && onlyExpires && k.indexed.expires == 0 && !k.waits() && !k.cell.shard.rt.cfg.Habits.Remember {
+	} else if err == nil && onlyExpires && k.indexed.expires == 0 && !k.waits() {
 		x.StopSelf() // nobody has asked for it
 	}
 	return err

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// An operator's request is an ordinary ask whose payload is FormatAdmin followed by a Request in JSON. So it is routed,
-// fenced and committed like a command. The reply is sharding.FormatJSON followed by a Report, which describes the entity
-// after the operation. Kinds that are not durable, and releases before cluster version 4, reply sharding.ErrBadMessage.
+// An operator's request is an ordinary ask whose payload is FormatAdmin followed by a Request in JSON. So it is
+// routed, fenced and committed like a command. The reply is sharding.FormatJSON followed by a Report, which describes
+// the entity after the operation. Kinds that are not durable, and releases before cluster version 4, reply
+// sharding.ErrBadMessage.
 
 // Op is an operation on an entity.
 type Op string

@@ -46,8 +46,8 @@ type Host interface {
 	// Rows returns up to limit rows (0: all) in key order, starting at from. It leaves out the rows whose key begins
 	// with sharding.Aside, unless from does. It may wait for a commit.
 	Rows(from []byte, limit int) ([]sharding.Row, error)
-	// Row returns the value under a key for which OnDemand is true, or nil. It waits only for a commit of that key, and
-	// may return a value whose deletion is not committed yet.
+	// Row returns the value under a key for which OnDemand is true, or nil. It waits only for a commit of that key,
+	// and may return a value whose deletion is not committed yet.
 	Row(key []byte) ([]byte, error)
 	// Batches reports whether cluster version 4 is active, so that every node reads FormatBatch and its rows.
 	Batches() bool

@@ -2,9 +2,9 @@
 //
 //	go test -exec "testonce DIR" ...
 //
-// It runs a package's test binary without the tests that DIR lists as passed, and adds those that pass now. A test that
-// was skipped, filtered out, or had a skipped subtest is not listed, so a later command runs it. If the series ends
-// with a command that selects all tests, every test has run, whatever the earlier commands selected.
+// It runs a package's test binary without the tests that DIR lists as passed, and adds those that pass now. A test
+// that was skipped, filtered out, or had a skipped subtest is not listed, so a later command runs it. If the series
+// ends with a command that selects all tests, every test has run, whatever the earlier commands selected.
 //
 // DIR must be empty at the start of a series. It gets one file per package, with one test name per line.
 package main

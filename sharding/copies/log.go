@@ -73,8 +73,8 @@ func (l *log) cut(at Position) {
 	l.records = slices.Clip(l.span(l.base.At, at))
 }
 
-// trim forgets the records up to a position. Commands may share them, so they cannot be cleared. Once they outweigh the
-// rest, the rest moves to a new array.
+// trim forgets the records up to a position. Commands may share them, so they cannot be cleared. Once they outweigh
+// the rest, the rest moves to a new array.
 func (l *log) trim(at Position) {
 	if at <= l.base.At {
 		return
