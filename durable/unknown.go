@@ -21,7 +21,7 @@ import (
 //
 // What was has and known lacks is unknown, and goes into now at the same place. A place is the name of a field, or a
 // key of a map. An element of a list has none, since elements move: a change that could part an element from its
-// unknown fields is refused.
+// unknown fields is refused. So is a change that moves a value with unknown fields to another place (moved.go).
 
 // read decodes what was kept. whole says that this program knows every field.
 func read[T any](b []byte) (v T, whole bool, err error) {
@@ -43,6 +43,9 @@ var lenient = codec.Unbounded
 // withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a
 // field from a map key whose encoding has changed, so it verifies that this program reads the result as now.
 func withUnknownFields[S any](stored image, now []byte) ([]byte, error) {
+	if hasMoved(stored, now) {
+		return nil, errUnknownFields("a value that the command moves")
+	}
 	all, err := merge(codec.For[S](), "state", stored.all, stored.known, now)
 	if err != nil || bytes.Equal(all, now) {
 		return all, err
