@@ -44,7 +44,7 @@ func decodeInput(data []byte, alias bool) (*Input, error) {
 	if !slices.IsSorted(d.in.Snapshot.Candidates) {
 		slices.Sort(d.in.Snapshot.Candidates)
 	}
-	if err := d.in.Snapshot.validate(d.in.Shards, d.ownerLimit, d.standbyLimit); err != nil {
+	if err := d.in.Snapshot.validate(d.in.Shards, d.ownerLimit, d.standbyLimit, d.secondLimit); err != nil {
 		err.Offset = len(data)
 		return nil, err
 	}
@@ -64,9 +64,9 @@ func (s *Snapshot) another() *Node {
 
 type inputDecoder struct {
 	*reader
-	in                       *Input
-	got                      uint16
-	ownerLimit, standbyLimit uint32
+	in                                    *Input
+	got                                   uint16
+	ownerLimit, standbyLimit, secondLimit uint32
 }
 
 func (d *inputDecoder) field(key string) (err error) {
@@ -153,12 +153,11 @@ func (d *inputDecoder) field(key string) (err error) {
 			s.counted = counts
 		}
 	case "pinned":
-		s.Pinned = make([]Pin, 0, d.count(leastPair))
-		err = d.list(func() error {
-			shard, node, err := d.pair(false)
-			s.Pinned = append(s.Pinned, Pin{Shard: shard, Node: node})
-			return err
-		})
+		s.Pinned, err = d.pins()
+	case "joining":
+		s.Joining, err = d.pins()
+	case "standby2":
+		s.Standby2, _, d.secondLimit, err = d.owners(len(s.Nodes))
 	case "shards":
 		d.in.Shards, err = d.uint32s()
 	case "standby":
@@ -186,6 +185,16 @@ func (d *inputDecoder) field(key string) (err error) {
 		err = d.skip(0)
 	}
 	return err
+}
+
+func (r *reader) pins() ([]Pin, error) {
+	pins := make([]Pin, 0, r.count(leastPair))
+	err := r.list(func() error {
+		shard, node, err := r.pair(false)
+		pins = append(pins, Pin{Shard: shard, Node: node})
+		return err
+	})
+	return pins, err
 }
 
 // The fewest bytes that a node, and a pair of shard and node, can take.
@@ -370,6 +379,16 @@ func (d *inputDecoder) nodeLoad(l *NodeLoad) error {
 			f = &l.Shards
 		case "bytes":
 			f = &l.Bytes
+		case "rate_fast":
+			f = &l.RateFast
+		case "rate_slow":
+			f = &l.RateSlow
+		case "work":
+			f = &l.Work
+		case "other_rate":
+			f = &l.OtherRate
+		case "other_bytes":
+			f = &l.OtherBytes
 		default:
 			return d.skip(0)
 		}
@@ -392,6 +411,14 @@ func (d *inputDecoder) shardLoads(l *ShardLoads) error {
 			l.Read, err = d.uint32s()
 		case "write":
 			l.Write, err = d.uint32s()
+		case "rate_fast":
+			l.RateFast, err = d.uint32s()
+		case "rate_slow":
+			l.RateSlow, err = d.uint32s()
+		case "work":
+			l.Work, err = d.uint32s()
+		case "age":
+			l.Age, err = d.uint32s()
 		default:
 			err = d.skip(0)
 		}

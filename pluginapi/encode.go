@@ -13,6 +13,7 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	n := uint64(11)
 	for _, there := range [...]bool{
 		op == OpAllocate, len(s.Waiting) > 0, len(s.Pinned) > 0, s.Standby != nil, s.Load.any(), s.Config != nil,
+		len(s.Joining) > 0, s.Standby2 != nil,
 	} {
 		if there {
 			n++
@@ -47,14 +48,13 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	dst = appendUint(appendText(dst, "moves"), s.MaxMoves)
 	dst = appendColumn(appendText(dst, "owners"), s.Owners, len(s.Nodes))
 	if len(s.Pinned) > 0 {
-		dst = appendHead(appendText(dst, "pinned"), majorArray, uint64(len(s.Pinned)))
-		for _, p := range s.Pinned {
-			dst = appendUint(appendHead(dst, majorArray, 2), uint64(p.Shard))
-			dst = appendUint(dst, uint64(p.Node))
-		}
+		dst = appendPins(appendText(dst, "pinned"), s.Pinned)
 	}
 	if op == OpAllocate {
 		dst = appendUint32s(appendText(dst, "shards"), shards)
+	}
+	if len(s.Joining) > 0 {
+		dst = appendPins(appendText(dst, "joining"), s.Joining)
 	}
 	if s.Standby != nil {
 		dst = appendColumn(appendText(dst, "standby"), s.Standby, len(s.Nodes))
@@ -63,9 +63,21 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 		dst = appendUint32s(appendText(dst, "waiting"), s.Waiting)
 	}
 	dst = appendUint(appendText(dst, "revision"), s.Revision)
+	if s.Standby2 != nil {
+		dst = appendColumn(appendText(dst, "standby2"), s.Standby2, len(s.Nodes))
+	}
 	dst = appendHead(appendText(dst, "candidates"), majorArray, uint64(len(s.Candidates)))
 	for _, c := range s.Candidates {
 		dst = appendUint(dst, uint64(c))
+	}
+	return dst
+}
+
+func appendPins(dst []byte, pins []Pin) []byte {
+	dst = appendHead(dst, majorArray, uint64(len(pins)))
+	for _, p := range pins {
+		dst = appendUint(appendHead(dst, majorArray, 2), uint64(p.Shard))
+		dst = appendUint(dst, uint64(p.Node))
 	}
 	return dst
 }
@@ -139,11 +151,12 @@ type loadField struct {
 }
 
 // fields lists the figures in the order of their encoded keys.
-func (l *NodeLoad) fields() [11]loadField {
+func (l *NodeLoad) fields() [16]loadField {
 	return [...]loadField{
 		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"disk", &l.Disk}, {"rate", &l.Rate}, {"read", &l.Read},
-		{"bytes", &l.Bytes}, {"depth", &l.Depth}, {"write", &l.Write}, {"shards", &l.Shards},
-		{"diskfree", &l.DiskFree}, {"entities", &l.Entities},
+		{"work", &l.Work}, {"bytes", &l.Bytes}, {"depth", &l.Depth}, {"write", &l.Write}, {"shards", &l.Shards},
+		{"diskfree", &l.DiskFree}, {"entities", &l.Entities}, {"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow},
+		{"other_rate", &l.OtherRate}, {"other_bytes", &l.OtherBytes},
 	}
 }
 
@@ -158,32 +171,45 @@ func (c Coord) append(dst []byte) []byte {
 	return dst
 }
 
-func (l *ShardLoads) any() bool {
-	return l.Entities != nil || l.Rate != nil || l.Bytes != nil || l.Read != nil || l.Write != nil
+// loadColumn is a column of ShardLoads. Only one of narrow and wide is set.
+type loadColumn struct {
+	key    string
+	narrow []uint32
+	wide   []uint64
 }
 
-func (l *ShardLoads) append(dst []byte) []byte {
-	n := uint64(0)
-	for _, there := range [...]bool{l.Entities != nil, l.Rate != nil, l.Bytes != nil, l.Read != nil, l.Write != nil} {
-		if there {
+func (c *loadColumn) told() bool { return c.narrow != nil || c.wide != nil }
+
+// columns lists the columns in the order of their encoded keys.
+func (l *ShardLoads) columns() [9]loadColumn {
+	return [...]loadColumn{
+		{key: "age", narrow: l.Age}, {key: "rate", narrow: l.Rate}, {key: "read", narrow: l.Read},
+		{key: "work", narrow: l.Work}, {key: "bytes", wide: l.Bytes}, {key: "write", narrow: l.Write},
+		{key: "entities", narrow: l.Entities}, {key: "rate_fast", narrow: l.RateFast},
+		{key: "rate_slow", narrow: l.RateSlow},
+	}
+}
+
+func (l *ShardLoads) count() (n uint64) {
+	for _, c := range l.columns() {
+		if c.told() {
 			n++
 		}
 	}
-	dst = appendHead(dst, majorMap, n)
-	if l.Rate != nil {
-		dst = appendUint32s(appendText(dst, "rate"), l.Rate)
-	}
-	if l.Read != nil {
-		dst = appendUint32s(appendText(dst, "read"), l.Read)
-	}
-	if l.Bytes != nil {
-		dst = appendUint64s(appendText(dst, "bytes"), l.Bytes)
-	}
-	if l.Write != nil {
-		dst = appendUint32s(appendText(dst, "write"), l.Write)
-	}
-	if l.Entities != nil {
-		dst = appendUint32s(appendText(dst, "entities"), l.Entities)
+	return n
+}
+
+func (l *ShardLoads) any() bool { return l.count() > 0 }
+
+func (l *ShardLoads) append(dst []byte) []byte {
+	dst = appendHead(dst, majorMap, l.count())
+	for _, c := range l.columns() {
+		switch {
+		case c.wide != nil:
+			dst = appendUint64s(appendText(dst, c.key), c.wide)
+		case c.narrow != nil:
+			dst = appendUint32s(appendText(dst, c.key), c.narrow)
+		}
 	}
 	return dst
 }

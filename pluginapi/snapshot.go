@@ -85,6 +85,8 @@ type Snapshot struct {
 	Waiting    []uint32 // shards whose state is on a node that is away: no home needed now
 	Pinned     []Pin    // shards that the host keeps where they are
 	Standby    []uint32 // nil where not told, else one a shard: who holds the in-sync copy, or NoOwner
+	Standby2   []uint32 // likewise the second in-sync standby; NoOwner wherever Standby is
+	Joining    []Pin    // standbys that are being copied and are not in sync yet, by shard
 	Load       ShardLoads
 
 	MaxMoves uint64 // most moves that the host will take from this answer
@@ -117,7 +119,7 @@ type Busy struct {
 	Target int // node index, or NoTarget where not known
 }
 
-// Pin is a shard that the host keeps on a node.
+// Pin is a shard and a node: where the host keeps the shard, or where a standby of it is being copied.
 type Pin struct {
 	Shard uint32
 	Node  int
@@ -130,6 +132,12 @@ type ShardLoads struct {
 	Bytes    []uint64 // of state; UnknownBytes where not known
 	Read     []uint32 // bytes of state a second, at most UnknownLoad-1; UnknownLoad where not known
 	Write    []uint32 // bytes of state a second, at most UnknownLoad-1; UnknownLoad where not known
+
+	// The host keeps these across moves and changes of leader. Each is at most UnknownLoad-1, or UnknownLoad.
+	RateFast []uint32 // messages per 1000 seconds, averaged over about 5 s
+	RateSlow []uint32 // the same over about a minute
+	Work     []uint32 // microseconds per second in which handlers ran, averaged over about a minute
+	Age      []uint32 // seconds since the shard got its present owner
 }
 
 // Figure is a load figure that may be missing.
@@ -162,6 +170,12 @@ type NodeLoad struct {
 	Write    Figure // bytes a second
 	Shards   Figure // of all types, with those on their way to the node; the coordinator counts them
 	Bytes    Figure // of the state that it stores, of all types
+
+	RateFast   Figure // messages per 1000 seconds, of all types, averaged over about 5 s
+	RateSlow   Figure // the same over about a minute
+	Work       Figure // microseconds per second in which handlers of all types ran, averaged over about a minute
+	OtherRate  Figure // the part of RateSlow that belongs to other types
+	OtherBytes Figure // of the shards of other types that it owns
 }
 
 // HasRole tells whether the node has the role.

@@ -28,12 +28,25 @@ type Homes struct {
 	Nodes   []int    // one a shard asked for, in the same order: a candidate's index, or NoTarget for no home
 	Reasons []string // empty, or one a shard; "" says none
 	Reason  string   // of the answer as a whole
+	// Standbys is empty, or has for each shard the candidates that are to hold its standbys, at most two. The host
+	// chooses those that are not named.
+	Standbys [][]int
 }
 
 // Plan answers Rebalance.
 type Plan struct {
 	Moves  []Move // the most important first
 	Reason string // of the plan as a whole
+	// Standbys are moves of standbys, the most important first. If it is nil, the host balances the standbys. Otherwise,
+	// even if it is empty, the host only replaces those that are missing.
+	Standbys []StandbyMove
+}
+
+// StandbyMove proposes another node for an in-sync standby. The old replica stays until the new one is in sync.
+type StandbyMove struct {
+	Shard uint32
+	From  int // the node that holds the standby
+	To    int // a candidate that has no replica of the shard
 }
 
 // Move proposes another home for a shard.

@@ -14,7 +14,7 @@ func (s *Snapshot) Validate(shards []uint32) error {
 		}
 		return limit
 	}
-	if err := s.validate(shards, limit(s.Owners), limit(s.Standby)); err != nil {
+	if err := s.validate(shards, limit(s.Owners), limit(s.Standby), limit(s.Standby2)); err != nil {
 		return err
 	}
 	return nil
@@ -32,7 +32,7 @@ func outOf(kind string, got, n int) string {
 }
 
 // validate takes one more than the highest index of each column, which the decoder knows already.
-func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *DecodeError {
+func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit, secondLimit uint32) *DecodeError {
 	nodes, n := len(s.Nodes), len(s.Owners)
 	for i := 1; i < nodes; i++ {
 		if s.Nodes[i-1].Name < s.Nodes[i].Name {
@@ -57,10 +57,11 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *D
 	if uint64(standbyLimit) > uint64(nodes) {
 		return invalid("standby", -1, outOf("node", int(standbyLimit-1), nodes))
 	}
-	if s.Standby != nil || s.Load.any() {
-		if err := s.validateColumns(); err != nil {
-			return err
-		}
+	if uint64(secondLimit) > uint64(nodes) {
+		return invalid("standby2", -1, outOf("node", int(secondLimit-1), nodes))
+	}
+	if err := s.validateColumns(); err != nil {
+		return err
 	}
 	shardAt := func(path string, i int, shard uint32) *DecodeError {
 		if uint64(shard) < uint64(n) {
@@ -82,13 +83,22 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *D
 			return err
 		}
 	}
-	for i, p := range s.Pinned {
-		if err := shardAt("pinned", i, p.Shard); err != nil {
-			return err
+	pinsAt := func(path string, pins []Pin) *DecodeError {
+		for i, p := range pins {
+			if err := shardAt(path, i, p.Shard); err != nil {
+				return err
+			}
+			if p.Node < 0 || p.Node >= nodes {
+				return invalid(path, i, outOf("node", p.Node, nodes))
+			}
 		}
-		if p.Node < 0 || p.Node >= nodes {
-			return invalid("pinned", i, outOf("node", p.Node, nodes))
-		}
+		return nil
+	}
+	if err := pinsAt("pinned", s.Pinned); err != nil {
+		return err
+	}
+	if err := pinsAt("joining", s.Joining); err != nil {
+		return err
 	}
 	for i, shard := range shards {
 		if err := shardAt("shards", i, shard); err != nil {
@@ -100,21 +110,18 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit uint32) *D
 
 // validateColumns checks that each column that is told has one element a shard.
 func (s *Snapshot) validateColumns() *DecodeError {
-	n := len(s.Owners)
-	for _, c := range [...]struct {
-		path  string
-		there bool
-		len   int
-	}{
-		{"standby", s.Standby != nil, len(s.Standby)},
-		{"load.entities", s.Load.Entities != nil, len(s.Load.Entities)},
-		{"load.rate", s.Load.Rate != nil, len(s.Load.Rate)},
-		{"load.bytes", s.Load.Bytes != nil, len(s.Load.Bytes)},
-		{"load.read", s.Load.Read != nil, len(s.Load.Read)},
-		{"load.write", s.Load.Write != nil, len(s.Load.Write)},
-	} {
-		if c.there && c.len != n {
-			return invalid(c.path, -1, "has "+strconv.Itoa(c.len)+" elements, owners has "+strconv.Itoa(n))
+	wrong := func(path string, got int) *DecodeError {
+		return invalid(path, -1, "has "+strconv.Itoa(got)+" elements, owners has "+strconv.Itoa(len(s.Owners)))
+	}
+	if s.Standby != nil && len(s.Standby) != len(s.Owners) {
+		return wrong("standby", len(s.Standby))
+	}
+	if s.Standby2 != nil && len(s.Standby2) != len(s.Owners) {
+		return wrong("standby2", len(s.Standby2))
+	}
+	for _, c := range s.Load.columns() {
+		if n := len(c.narrow) + len(c.wide); c.told() && n != len(s.Owners) {
+			return wrong("load."+c.key, n)
 		}
 	}
 	return nil

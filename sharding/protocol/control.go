@@ -66,6 +66,8 @@ type NodeLoad struct {
 type StateLoad struct {
 	Bytes  uint64           `cbor:"0,keyasint,omitempty"`
 	Shards []ShardStateLoad `cbor:"1,keyasint,omitempty"`
+	// Refuses says that the embedded store takes no new data: its disk is at the reserve, or faulty.
+	Refuses bool `cbor:"2,keyasint,omitempty"`
 }
 
 // ShardStateLoad has the bytes of a shard's state, and how many a second are read and written.
