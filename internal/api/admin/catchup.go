@@ -19,7 +19,8 @@ const (
 )
 
 // catchUpGate keeps a node that has just started unready until its replicas are in sync, so that a rolling restart does
-// not stop the next node while shards still depend on it.
+// not stop the next node while shards still depend on it. For the same reason, it also waits for replicas on other
+// nodes, if their shards are at min_replicas without them.
 //
 // The gate opens once and stays open: a replica that falls behind later must not take the node out of a load balancer.
 // It also opens if the replicas make no progress for catchUpStallTimeout, or one broken shard would block a rollout.
@@ -27,6 +28,7 @@ type catchUpGate struct {
 	self       sharding.NodeID
 	hasMap     func() bool // the shard map includes this process, so recovering is meaningful
 	recovering func() int
+	atMinimum  func() int
 	migrations func(context.Context) (httpapi.MigrationsView, error)
 	log        *slog.Logger
 
@@ -44,6 +46,9 @@ func (g *catchUpGate) waitsFor() string {
 	if n := g.recovering(); n > 0 {
 		return counted(n, "replica on this node is", "replicas on this node are") + " still catching up"
 	}
+	if n := g.atMinimum(); n > 0 {
+		return counted(n, "shard is", "shards are") + " at min_replicas until another replica is in sync"
+	}
 	g.open.Store(true)
 	return ""
 }
@@ -55,14 +60,16 @@ func (g *catchUpGate) run(ctx context.Context) {
 	var transfers transferProgress
 	fewest, progressed := 0, time.Now()
 	for g.waitsFor() != "" {
-		if !g.hasMap() {
+		own, others := g.recovering(), g.atMinimum()
+		awaited := func(to sharding.NodeID) bool { return to == g.self || others > 0 }
+		if n := own + others; !g.hasMap() {
 			fewest, progressed = 0, time.Now()
-		} else if n := g.recovering(); fewest == 0 || n < fewest {
+		} else if fewest == 0 || n < fewest {
 			fewest, progressed = n, time.Now()
-		} else if v, err := g.migrations(ctx); err == nil && transfers.advance(v.Migrations, g.self) {
+		} else if v, err := g.migrations(ctx); err == nil && transfers.advance(v.Migrations, awaited) {
 			progressed = time.Now()
 		} else if time.Since(progressed) >= catchUpStallTimeout {
-			g.log.Warn("readiness no longer waits for this node's replicas, because they make no progress",
+			g.log.Warn("readiness no longer waits for replicas, because they make no progress",
 				"replicas", n, "for", catchUpStallTimeout, "hint", "drover cluster replication")
 			g.open.Store(true)
 		}
@@ -78,11 +85,11 @@ func (g *catchUpGate) run(ctx context.Context) {
 type transferProgress map[copies.Place]httpapi.MigrationView
 
 // advance records the migrations, and reports whether one has progressed. Only those of owners with a migration to
-// node count. That includes their migrations to other nodes, behind which it may be queued.
-func (p *transferProgress) advance(all []httpapi.MigrationView, node sharding.NodeID) (progressed bool) {
+// an awaited node count. That includes their migrations to other nodes, behind which it may be queued.
+func (p *transferProgress) advance(all []httpapi.MigrationView, awaited func(sharding.NodeID) bool) (progressed bool) {
 	var owners []sharding.NodeID
 	for _, m := range all {
-		if m.To == node && !slices.Contains(owners, m.From) {
+		if awaited(m.To) && !slices.Contains(owners, m.From) {
 			owners = append(owners, m.From)
 		}
 	}

@@ -16,12 +16,17 @@ import (
 )
 
 func TestCatchUpGateLatches(t *testing.T) {
-	hasMap, recovering := false, 0
-	g := &catchUpGate{hasMap: func() bool { return hasMap }, recovering: func() int { return recovering }}
+	hasMap, recovering, atMinimum := false, 0, 1
+	g := &catchUpGate{
+		hasMap: func() bool { return hasMap }, recovering: func() int { return recovering },
+		atMinimum: func() int { return atMinimum },
+	}
 	assert.Equal(t, "this node has no shard map yet", g.waitsFor())
 	hasMap, recovering = true, 2
 	assert.Equal(t, "2 replicas on this node are still catching up", g.waitsFor())
 	recovering = 0
+	assert.Equal(t, "1 shard is at min_replicas until another replica is in sync", g.waitsFor())
+	atMinimum = 0
 	assert.Empty(t, g.waitsFor())
 	recovering = 1
 	assert.Empty(t, g.waitsFor())
@@ -55,6 +60,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 				g := &catchUpGate{
 					self: "c", log: slog.New(slog.NewTextHandler(&log, nil)), hasMap: func() bool { return true },
 					recovering: func() int { n, _ := tc.at(int(step.Load())); return n },
+					atMinimum:  func() int { return 0 },
 					migrations: func(context.Context) (v httpapi.MigrationsView, _ error) {
 						_, v.Migrations = tc.at(int(step.Load()))
 						return v, nil

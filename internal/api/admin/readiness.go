@@ -37,6 +37,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
 		self: c.Self.Node, migrations: migrations.Migrations, log: c.Logger,
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
+		atMinimum:  func() int { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
 	return &readinessAPI{

@@ -1,0 +1,51 @@
+package admin
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// shardsAtMinimum counts the shards, on any node, for which awaitsReplica holds. Stopping a node that has one of their
+// replicas would block their writes.
+func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members []protocol.MemberRecord) (n int) {
+	for _, r := range regions {
+		if !r.Hosts || r.Standby == 0 {
+			continue
+		}
+		stores := hostStores(r.Type, members)
+		shards, _ := shardMap.Records(r.Type)
+		for s := range dataplane.Allocated(shards) {
+			if !s.Owner.IsZero() && awaitsReplica(s.Copies, int(r.Standby), stores) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// hostStores lists the stores that may get replicas of a type.
+func hostStores(t sharding.TypeName, members []protocol.MemberRecord) (stores []sharding.Incarnation) {
+	for _, m := range members {
+		if !m.Draining && slices.Contains(m.Hosts, t) {
+			stores = append(stores, m.Info.Store)
+		}
+	}
+	return stores
+}
+
+// awaitsReplica reports whether a shard has no more in-sync replicas than its min_replicas, and is about to get another.
+// It is not, while the leader waits for an absent replica or no host is left.
+func awaitsReplica(c *protocol.Copies, standby int, hosts []sharding.Incarnation) bool {
+	switch {
+	case c == nil || c.Min <= 1 || len(c.Set) > int(c.Min) || len(c.Set) > standby:
+		return false
+	case !c.Joiner().IsZero():
+		return true
+	}
+	return slices.ContainsFunc(hosts, func(store sharding.Incarnation) bool {
+		return !c.Has(store) && (len(c.Former) == 0 || slices.Contains(c.Former, store))
+	})
+}
