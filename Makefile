@@ -15,7 +15,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover bank ui ui-test
+	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -81,6 +81,9 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLastingFaults -e2e.rounds=200
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
+
+balance: ## five nodes balance skewed load, and then move nothing for ten minutes
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongBalance -e2e.long
 
 bank: ## a million transfers between accounts, through kills, upgrades and a rollback; needs the git history
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000

@@ -334,6 +334,7 @@ const (
 	NoteShadowSet        = "shadow_set"
 	NoteShadowEnded      = "shadow_ended"
 	NotePassPlanned      = "pass_planned"
+	NoteStandbysPlanned  = "standbys_planned"
 	NoteVersionActivated = "version_activated"
 	NoteSettingsChanged  = "settings_changed"
 	NoteEntryRefused     = "entry_refused" // a proposal of this leader changed nothing when it was applied

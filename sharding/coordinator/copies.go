@@ -89,6 +89,21 @@ func dropStandby(c *protocol.Copies, store sharding.Incarnation) {
 	replaceStandby(c, store, sharding.Incarnation{})
 }
 
+// dropJoiner gives up a standby that is not in the set yet. If it was to replace one that still is, that one gets its
+// place back in the same entry. Otherwise the owner could evict it as a spare before the leader names it again.
+func (s *State) dropJoiner(t *typeState, i uint32, c *protocol.Copies, store sharding.Incarnation,
+	set []sharding.Incarnation,
+) {
+	var spare sharding.Incarnation
+	for _, other := range set {
+		if s.movesStandbys() && !c.Has(store) && c.Has(other) && !c.IsStandby(other) && other != c.Target &&
+			s.numbers[other] != t.store[i] && other != s.storeAt(t.owner[i]) {
+			spare = other
+		}
+	}
+	replaceStandby(c, store, spare)
+}
+
 // noteFormer records a store that drops out of the set.
 func (s *State) noteFormer(c *protocol.Copies, store sharding.Incarnation) {
 	if s.hasMinimum() && c.Has(store) {
@@ -138,7 +153,7 @@ func (s *State) tidyCopies(t *typeState, i uint32) {
 	}
 	for _, store := range was.Standbys() {
 		if t.owner[i] == 0 && !c.Has(store) && !s.off.Inherit {
-			dropStandby(&c, store)
+			s.dropJoiner(t, i, &c, store, c.Set)
 		}
 	}
 	if c.Target != was.Target || c.Standby != was.Standby || c.Second != was.Second {
@@ -186,7 +201,7 @@ func (s *State) stopCopying(t *typeState, n uint32, why string) {
 		joins := drained || c.IsStandby(store) && !c.Has(store)
 		moves := t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.ends)
 		if joins {
-			if dropStandby(&c, store); drained {
+			if s.dropJoiner(t, i, &c, store, c.Set); drained {
 				c.Former = slices.Clip(without(c.Former, store))
 			}
 			s.setCopies(t, i, c)
@@ -269,7 +284,7 @@ func (s *State) changeSet(t *typeState, i uint32, ch *protocol.SetChange) {
 	for _, store := range c.Standbys() {
 		if leaves(store) {
 			s.noteFormer(&c, store)
-			dropStandby(&c, store)
+			s.dropJoiner(t, i, &c, store, ch.Set)
 		}
 	}
 	if leaves(c.Target) {

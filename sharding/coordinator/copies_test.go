@@ -71,6 +71,8 @@ func (k *keepers) settle() {
 				k.do(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Shard: s.Shard, Epoch: s.Epoch}})
 			case !joiner.IsZero():
 				k.do(request(s, append(slices.Clone(s.Copies.Set), joiner)...))
+			case s.Copies != nil && len(s.Copies.Set) > max(1+len(s.Copies.Standbys()), int(s.Copies.Min)):
+				k.do(request(s, append(s.Copies.Standbys(), diskOf(s.Owner.Node))...))
 			case k.m.state.types[0].busy(uint32(s.Shard)):
 				started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
 				k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})

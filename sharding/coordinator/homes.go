@@ -205,6 +205,9 @@ func (m *Machine) answered(ev StrategyAnswered) {
 			return
 		}
 		failure := ev.check(a)
+		if a.op == pluginapi.OpRebalance {
+			m.standbysPlanned(r, t, a, ev.Plan, failure == nil)
+		}
 		switch {
 		case a.op == pluginapi.OpRebalance && failure == nil:
 			m.planned(r, t, a, ev.Plan, ev.Record)
@@ -294,6 +297,9 @@ func (m *Machine) allocated(r *run, t *typeState, a *asking, homes pluginapi.Hom
 				Reason: reason(k),
 			})
 		case a.orders == "" && wished:
+			if k < len(homes.Standbys) && t.keepsState() {
+				r.copying.standbys.name(i, a, homes.Standbys[k])
+			}
 			byCause[w.cause] = append(byCause[w.cause], protocol.Home{
 				Shard:  sharding.ShardID(i),
 				Epoch:  t.epoch[i],

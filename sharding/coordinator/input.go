@@ -91,27 +91,6 @@ func (m *Machine) held(in *pluginapi.Snapshot, r *run, t *typeState, index []uin
 	}
 }
 
-// standbys shows who has a copy of each shard, so that a move there costs nothing.
-func (m *Machine) standbys(in *pluginapi.Snapshot, t *typeState, index []uint32) {
-	if len(t.copies) == 0 {
-		return
-	}
-	holders := m.state.holders(t)
-	for i, c := range t.copies { // unordered: each into its place
-		standby := c.Standby
-		if !c.Has(standby) {
-			standby = c.Second
-		}
-		if !c.Has(standby) {
-			continue
-		}
-		if in.Standby == nil {
-			in.Standby = slices.Repeat([]uint32{pluginapi.NoOwner}, int(t.numShards))
-		}
-		in.Standby[i] = index[holders[standby]]
-	}
-}
-
 // shardSet is a set of shards; an empty one has no memory.
 type shardSet []uint64
 

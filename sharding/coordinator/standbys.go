@@ -13,8 +13,9 @@ import (
 // The leader gives each shard as many standbys as its type asks for: in other zones than its other replicas where
 // possible, and else wherever a hash of shard and store says. So the shards of a lost node go to all the others.
 //
-// A standby stays until its owner drops it or reports it as stalled, an operator drains its node, or another zone can
-// have it. The place of one that is only absent stays vacant for a while, since catching up is cheaper than a copy.
+// A standby stays until its owner drops it or reports it as stalled, an operator drains its node, another zone can have
+// it, or it is moved for balance (see standbymoves.go). The place of one that is only absent stays vacant for a
+// while, since catching up is cheaper than a copy.
 
 // standbys is what the leader has yet to see to.
 type standbys struct {
@@ -26,6 +27,7 @@ type standbys struct {
 	stalled  map[link]sharding.Instant
 	faulty   map[sharding.Incarnation]sharding.Instant // stores that failed for another reason than absence
 	vacant   map[uint32]sharding.Instant               // since when a shard has had former replicas
+	standbyMoves
 }
 
 func newStandbys() standbys {
@@ -35,6 +37,9 @@ func newStandbys() standbys {
 		stalled: map[link]sharding.Instant{},
 		faulty:  map[sharding.Incarnation]sharding.Instant{},
 		vacant:  map[uint32]sharding.Instant{},
+		standbyMoves: standbyMoves{
+			moves: map[uint32]standbyMove{}, named: map[uint32][]sharding.Member{},
+		},
 	}
 }
 
@@ -74,6 +79,7 @@ func (m *Machine) driveStandbys(r *run, t *typeState) {
 	if b.again != 0 && m.at >= b.again {
 		b.all, b.again = true, 0
 	}
+	m.balanceStandbys(r, t)
 	if b.planning || !b.all && len(b.shards) == 0 || !t.keepsState() {
 		return
 	}
@@ -104,6 +110,7 @@ func (m *Machine) driveStandbys(r *run, t *typeState) {
 			break
 		}
 	}
+	clear(b.moves)
 	if b.planning = len(body.Standbys) > 0; b.planning {
 		m.proposeFor(r, &protocol.Entry{Kind: protocol.KindPlanStandbys, PlanStandbys: body}, func(res Result) {
 			b.planning, b.all = false, b.all || res.isOpen()
@@ -119,6 +126,7 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 	if wanted == 1 && !c.Has(plan[0]) && c.Has(plan[1]) {
 		plan[0] = plan[1]
 	}
+	m.chooseStandbys(r, t, i, c, &plan)
 	clear(plan[wanted:])
 	awaited := slices.DeleteFunc(m.awaited(r, t, i, c), c.IsStandby)
 	for k := range wanted {
@@ -201,7 +209,7 @@ func (m *Machine) standbyFor(
 				best = sharding.Incarnation{}
 			}
 		case c.Has(present) && m.isStalled(r, t, i, present):
-		case reg == nil || newZone(reg.info.Zone):
+		case reg == nil || newZone(reg.info.Zone) || m.strategyMayPlaceStandbys(r, t):
 			return present
 		default:
 			anyZone = false

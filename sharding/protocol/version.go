@@ -26,6 +26,8 @@ const (
 
 	VersionOfDelivery    = 4
 	VersionOfMinReplicas = 5
+
+	VersionOfStandbyMoves = 5
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

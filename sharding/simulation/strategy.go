@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -154,7 +155,23 @@ func (restless) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 			plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(shard), Target: target})
 		}
 	}
+	if len(s.Standby) > 0 && len(s.Candidates) > 0 && rng.IntN(2) == 0 {
+		plan.Standbys = randomStandbyMoves(s, plan.Moves, rng)
+	}
 	return plan, nil
+}
+
+func randomStandbyMoves(s *pluginapi.Snapshot, moves []pluginapi.Move, rng *rand.Rand) (out []pluginapi.StandbyMove) {
+	for i, from := range s.Standby {
+		shard, to := uint32(i), s.Candidates[rng.IntN(len(s.Candidates))]
+		hasReplica := to == s.OwnerOf(shard) || to == int(from) || s.Standby2 != nil && to == int(s.Standby2[i]) ||
+			slices.Contains(s.Joining, pluginapi.Pin{Shard: shard, Node: to})
+		moving := s.IsBusy(shard) || slices.ContainsFunc(moves, func(m pluginapi.Move) bool { return m.Shard == shard })
+		if from != pluginapi.NoOwner && s.Owners[i] != pluginapi.NoOwner && !hasReplica && !moving && rng.IntN(2) == 0 {
+			out = append(out, pluginapi.StandbyMove{Shard: shard, From: int(from), To: to})
+		}
+	}
+	return out
 }
 
 // broken always fails, so that the coordinator goes back to what worked.

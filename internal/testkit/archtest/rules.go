@@ -2,6 +2,7 @@ package archtest
 
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
+	"sharding/internal/...",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate",
 }

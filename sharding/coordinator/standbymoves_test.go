@@ -1,0 +1,145 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// lastStandby puts all shards on the first candidate, and all standbys on the last.
+type lastStandby struct{}
+
+func (lastStandby) Allocate(s *pluginapi.Snapshot, shards []uint32) (h pluginapi.Homes, _ error) {
+	for range shards {
+		h.Nodes, h.Standbys = append(h.Nodes, s.Candidates[0]), append(h.Standbys, s.Candidates[len(s.Candidates)-1:])
+	}
+	return h, nil
+}
+
+func (lastStandby) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	plan, last := pluginapi.Plan{Standbys: []pluginapi.StandbyMove{}}, s.Candidates[len(s.Candidates)-1]
+	for i, from := range s.Standby {
+		if from != pluginapi.NoOwner && int(from) != last {
+			plan.Standbys = append(plan.Standbys, pluginapi.StandbyMove{Shard: uint32(i), From: int(from), To: last})
+		}
+	}
+	return plan, nil
+}
+
+func (k *keepers) standbyCounts() map[sharding.NodeID]int {
+	counts := map[sharding.NodeID]int{}
+	for _, s := range k.shards() {
+		for _, store := range s.Copies.Standbys() {
+			counts[k.m.state.nodeOf(store)]++
+		}
+	}
+	return counts
+}
+
+// passes lets the strategy be asked several times, and the owners do what follows.
+func (k *keepers) passes(n int) {
+	for range n {
+		k.at = k.at.Add(time.Minute)
+		k.settle()
+	}
+}
+
+func TestStandbysAreBalancedAfterAJoin(t *testing.T) {
+	for standby := range 2 {
+		k := newKeepers(t, 60, uint8(standby+1), "a", "b", "c")
+		k.ask(Pause{On: true})
+		k.add("d")
+		k.add("e")
+		k.passes(2)
+		assert.Zero(t, k.standbyCounts()["e"], "rebalancing is paused")
+
+		k.ask(Pause{})
+		k.passes(6)
+		counts := k.standbyCounts()
+		require.Len(t, counts, 5)
+		for node, n := range counts {
+			assert.InDelta(t, 12*(standby+1), n, 2, "node %s", node)
+		}
+		before := k.shards()
+		k.passes(3)
+		assert.Equal(t, before, k.shards())
+	}
+}
+
+func TestStrategyPlacesStandbys(t *testing.T) {
+	k := newKeepers(t, 8, 1)
+	k.region.Strategy, k.region.Expect = specOf("last"), 3
+	k.ask(Pause{On: true})
+	for _, n := range []string{"a", "b", "c"} {
+		k.add(n)
+	}
+	k.passes(2)
+	assert.Equal(t, map[sharding.NodeID]int{"c": 8}, k.standbyCounts())
+
+	k.ask(Pause{})
+	k.add("d")
+	k.passes(4)
+	assert.Equal(t, map[sharding.NodeID]int{"d": 8}, k.standbyCounts(), "the leader does not balance them")
+
+	require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("fill")}).Err)
+	k.passes(4)
+	assert.Len(t, k.standbyCounts(), 3, "now it does")
+}
+
+// Whatever ends the copy, the replica that was to be replaced is a standby again in the same entry.
+func TestFailedStandbyMoveKeepsTheOldReplica(t *testing.T) {
+	b, c := diskOf("b"), diskOf("c")
+	for name, fail := range map[string]func(*State, protocol.ShardRecord){
+		"the owner gives up": func(s *State, r protocol.ShardRecord) {
+			e := request(r, r.Copies.Set...).Message.(*protocol.ChangeSets)
+			e.Changes[0].Failed = c
+			s.applyChangeSets(e)
+		},
+		"the new node goes": func(s *State, _ protocol.ShardRecord) { s.stopCopying(s.types[0], s.newest("c"), "goes") },
+		"the owner goes": func(s *State, _ protocol.ShardRecord) {
+			s.types[0].owner[0] = 0
+			s.tidyCopies(s.types[0], 0)
+		},
+	} {
+		k := newKeepers(t, 1, 1)
+		k.region.Strategy, k.region.Expect = specOf("last"), 2
+		k.add("a")
+		k.add("b")
+		k.passes(2)
+		k.add("c")
+		for range 3 {
+			k.at = k.at.Add(time.Minute)
+			k.do(Ticked{Wall: 1})
+		}
+		moving := k.shards()[0]
+		require.Equal(t, c, moving.Copies.Joiner(), name)
+		require.True(t, slices.Contains(moving.Copies.Set, b), name)
+
+		fail(k.m.state, moving)
+		assert.Equal(t, b, k.m.state.types[0].copies[0].Standby, name)
+	}
+}
+
+func TestStrategiesSeeAllReplicas(t *testing.T) {
+	k := newKeepers(t, 1, 2, "a", "b")
+	k.ask(Pause{On: true})
+	k.passes(1)
+	k.add("c")
+	for range 2 {
+		k.at = k.at.Add(3 * time.Second)
+		k.do(Ticked{Wall: 1})
+	}
+	input := func() *pluginapi.Snapshot { in, _ := k.m.input(k.m.runs["t"], k.m.state.types[0]); return in }
+	assert.Equal(t, []pluginapi.Pin{{Node: 2}}, input().Joining)
+	assert.Nil(t, input().Standby2)
+	k.settle()
+	assert.Empty(t, input().Joining)
+	assert.Equal(t, [][]uint32{{1}, {2}}, [][]uint32{input().Standby, input().Standby2})
+}
