@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -157,6 +158,34 @@ func rollingRestart(t *testing.T, set []string, size, perSecond int) {
 	require.Positive(t, copied, "the metric does not count the catch-up")
 	require.Less(t, copied, 0.05*float64(size))
 	readBack(a)
+}
+
+// One restart raises standby and min_replicas. The node is not ready while the second standby, on another node, is
+// missing: stopping the owner next would block the shard.
+func TestReadinessWaitsForShardsAtMinReplicas(t *testing.T) {
+	beside(t)
+	c := keepers(t, append(slices.Clone(calm), "type.kv.standby=1", "type.kv.shards=1"), func(n *node) { n.faulty = true })
+	c.nodes[0].must(http.MethodPost, "/entities/kv/x", []byte(`{"put":1}`), nil)
+	c.nodes[0].awaitStandbys()
+	var m shardMap
+	c.nodes[0].must(http.MethodGet, "/cluster/shards?type=kv", nil, &m)
+	owner, standby := c.node(m.Shards[0].Node), c.node(m.Shards[0].Standby)
+	third := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n != owner && n != standby })]
+	require.NoError(t, third.fault("partition class=snapshots"))
+
+	standby.set = []string{"type.kv.standby=2", "type.kv.min_replicas=2"}
+	standby.terminate()
+	standby.start()
+	eventually(t, "it waits for the third replica", func() error {
+		err := standby.get("/readyz", nil)
+		require.Error(t, err, "the node is ready")
+		if p := (*problem)(nil); errors.As(err, &p) && strings.Contains(p.Raw, "1 shard is at min_replicas") {
+			return nil
+		}
+		return err
+	})
+	require.NoError(t, third.fault("heal"))
+	standby.awaitReady()
 }
 
 // A cluster of the release before min_replicas is upgraded node by node under load. After the activation, a rolling

@@ -41,7 +41,7 @@ const (
 
 	maxMoves   = 32   // of one call
 	maxPerNode = 8    // moves to one node, so that a repair never waits behind many
-	maxSample  = 2048 // shards that one call considers
+	maxSample  = 1024 // shards that one call considers
 	maxTargets = 4    // nodes that one move considers, for each of count and bytes
 )
 
@@ -89,17 +89,18 @@ type Balance struct {
 	nodes        []Node
 	shards       []Shard
 	count, bytes measure
-	pairs        map[[2]int]float64 // standbys by owner and node
-	ofOwner      []float64          // standbys of the shards of each node
+	pairs        [][]float64 // standbys by owner and node
+	ofOwner      []float64   // standbys of the shards of each node
 	weight       float64
 }
 
 // New counts the replicas. Moves changes shards.
 func New(nodes []Node, shards []Shard) *Balance {
-	b := &Balance{nodes: nodes, shards: shards, pairs: map[[2]int]float64{}, ofOwner: make([]float64, len(nodes))}
+	b := &Balance{nodes: nodes, shards: shards, ofOwner: make([]float64, len(nodes))}
 	count, bytes := make([]float64, len(nodes)), make([]float64, len(nodes))
 	for _, n := range nodes {
 		b.weight += n.Weight
+		b.pairs = append(b.pairs, make([]float64, len(nodes)))
 	}
 	for _, s := range shards {
 		bytes[s.Owner] += s.Bytes
@@ -107,7 +108,7 @@ func New(nodes []Node, shards []Shard) *Balance {
 			if n != None {
 				count[n]++
 				bytes[n] += s.Bytes
-				b.pairs[[2]int{s.Owner, n}]++
+				b.pairs[s.Owner][n]++
 				b.ofOwner[s.Owner]++
 			}
 		}
@@ -129,10 +130,12 @@ func (b *Balance) uneven() bool {
 			return true
 		}
 	}
-	for pair, has := range b.pairs { // unordered: any one decides
-		// Placement by hash deviates by about the square root.
-		if share := b.pairShare(pair[0], pair[1]); has > 1.5*share+3*math.Sqrt(share)+countSlack {
-			return true
+	for owner, pairs := range b.pairs {
+		for n, has := range pairs {
+			// Placement by hash deviates by about the square root.
+			if share := b.pairShare(owner, n); has > 1.5*share+3*math.Sqrt(share)+countSlack {
+				return true
+			}
 		}
 	}
 	return false
@@ -222,7 +225,7 @@ func (b *Balance) fits(s *Shard, k, to int) bool {
 
 func (b *Balance) gain(s *Shard, margin float64, from, to int) float64 {
 	// A pair is measured in the share of its node, so that it weighs no more than the count.
-	pair := func(n int) float64 { return (b.pairs[[2]int{s.Owner, n}] - b.pairShare(s.Owner, n)) / b.count.share[n] }
+	pair := func(n int) float64 { return (b.pairs[s.Owner][n] - b.pairShare(s.Owner, n)) / b.count.share[n] }
 	return b.count.netGain(1, margin, from, to) + bytesWeight*b.bytes.netGain(s.Bytes, margin, from, to) +
 		b.count.gain(1, pair(from)-pair(to), from, to)
 }
@@ -232,6 +235,6 @@ func (b *Balance) apply(m Move) {
 	s.Standbys[slices.Index(s.Standbys[:], m.From)] = m.To
 	b.count.move(1, m.From, m.To)
 	b.bytes.move(s.Bytes, m.From, m.To)
-	b.pairs[[2]int{s.Owner, m.From}]--
-	b.pairs[[2]int{s.Owner, m.To}]++
+	b.pairs[s.Owner][m.From]--
+	b.pairs[s.Owner][m.To]++
 }

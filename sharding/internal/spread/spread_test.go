@@ -98,8 +98,8 @@ func TestStandbysOfOneOwnerAreSpread(t *testing.T) {
 		shards[i] = Shard{Owner: i % 5, Standbys: [2]int{(i + 1) % 5, None}}
 	}
 	converge(t, nodes, shards)
-	for pair, n := range New(nodes, shards).pairs {
-		assert.Less(t, n, 16.0, "%v", pair)
+	for owner, pairs := range New(nodes, shards).pairs {
+		assert.Less(t, slices.Max(pairs), 16.0, "owner %d", owner)
 	}
 }
 
