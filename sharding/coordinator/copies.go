@@ -89,19 +89,40 @@ func dropStandby(c *protocol.Copies, store sharding.Incarnation) {
 	replaceStandby(c, store, sharding.Incarnation{})
 }
 
-// dropJoiner gives up a standby that is not in the set yet. If it was to replace one that still is, that one gets its
-// place back in the same entry. Otherwise the owner could evict it as a spare before the leader names it again.
-func (s *State) dropJoiner(t *typeState, i uint32, c *protocol.Copies, store sharding.Incarnation,
-	set []sharding.Incarnation,
-) {
-	var spare sharding.Incarnation
-	for _, other := range set {
-		if s.movesStandbys() && !c.Has(store) && c.Has(other) && !c.IsStandby(other) && other != c.Target &&
-			s.numbers[other] != t.store[i] && other != s.storeAt(t.owner[i]) {
-			spare = other
+// spareOf returns a store that is in the set only until a standby is in sync, or zero.
+func (s *State) spareOf(t *typeState, i uint32, c *protocol.Copies) sharding.Incarnation {
+	for _, store := range c.Set {
+		if s.movesStandbys() && !c.IsStandby(store) && store != c.Target && s.numbers[store] != t.store[i] &&
+			store != s.storeAt(t.owner[i]) {
+			return store
 		}
 	}
+	return sharding.Incarnation{}
+}
+
+// dropJoiner gives up a standby that is not in the set yet. If it was to replace one that still is, that one gets its
+// place back in the same entry. Otherwise the owner could evict it as a spare before the leader names it again.
+func (s *State) dropJoiner(t *typeState, i uint32, c *protocol.Copies, store sharding.Incarnation) {
+	var spare sharding.Incarnation
+	if !c.Has(store) {
+		spare = s.spareOf(t, i, c)
+	}
 	replaceStandby(c, store, spare)
+}
+
+// endStandbyMoves gives up the moves that a failure has overtaken: one whose copy has failed, and any of a shard with
+// an absent replica, whose catch-up would have to wait for it. A move away from a stalled or drained replica goes on.
+func (s *State) endStandbyMoves(t *typeState, i uint32, c *protocol.Copies, ch *protocol.SetChange) {
+	for _, store := range c.Standbys() {
+		spare := s.spareOf(t, i, c)
+		if spare.IsZero() || c.Has(store) || slices.Contains(ch.Set, store) {
+			continue
+		}
+		healthy := !slices.Contains(ch.Stalled, spare) && s.fit(t, s.slots[s.bringer(spare, "")].member)
+		if store == ch.Failed || ch.Absent && c.Has(ch.Failed) && (healthy || spare == ch.Failed) {
+			replaceStandby(c, store, spare)
+		}
+	}
 }
 
 // noteFormer records a store that drops out of the set.
@@ -153,7 +174,7 @@ func (s *State) tidyCopies(t *typeState, i uint32) {
 	}
 	for _, store := range was.Standbys() {
 		if t.owner[i] == 0 && !c.Has(store) && !s.off.Inherit {
-			s.dropJoiner(t, i, &c, store, c.Set)
+			s.dropJoiner(t, i, &c, store)
 		}
 	}
 	if c.Target != was.Target || c.Standby != was.Standby || c.Second != was.Second {
@@ -201,7 +222,7 @@ func (s *State) stopCopying(t *typeState, n uint32, why string) {
 		joins := drained || c.IsStandby(store) && !c.Has(store)
 		moves := t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.ends)
 		if joins {
-			if s.dropJoiner(t, i, &c, store, c.Set); drained {
+			if s.dropJoiner(t, i, &c, store); drained {
 				c.Former = slices.Clip(without(c.Former, store))
 			}
 			s.setCopies(t, i, c)
@@ -281,10 +302,11 @@ func (s *State) changeSet(t *typeState, i uint32, ch *protocol.SetChange) {
 		return !store.IsZero() && (store == ch.Failed || c.Has(store)) && !slices.Contains(ch.Set, store)
 	}
 	own := s.storeAt(t.owner[i])
+	s.endStandbyMoves(t, i, &c, ch)
 	for _, store := range c.Standbys() {
 		if leaves(store) {
 			s.noteFormer(&c, store)
-			s.dropJoiner(t, i, &c, store, ch.Set)
+			dropStandby(&c, store)
 		}
 	}
 	if leaves(c.Target) {

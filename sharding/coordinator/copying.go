@@ -157,6 +157,7 @@ func (m *Machine) copyFailed(r *run, t *typeState, ch *protocol.SetChange) {
 	}
 	if !ch.Absent {
 		r.copying.standbys.faulty[l.copy] = m.at
+		r.copying.standbys.rests[uint32(ch.Shard)] = m.at.Add(restAfterFailure)
 	}
 	if m.mayWarn(r, warning{l, false}) {
 		node := m.state.nodeOf(l.copy)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -12,7 +13,7 @@ import (
 )
 
 // A standby moves when PlanStandbys names another store for its place. The owner keeps the old replica in the set until
-// the new one is in sync, and dropJoiner gives it its place back if the copy fails.
+// the new one is in sync. It gets its place back if the copy fails or any replica of the shard is absent.
 //
 // A strategy whose plans have the key "standbys" chooses these moves. Otherwise the leader does, in rounds between the
 // passes, once the owners and all replicas are settled. Nothing of this is replicated: a new leader learns from its
@@ -22,6 +23,7 @@ import (
 type standbyMoves struct {
 	moves map[uint32]standbyMove       // that the next PlanStandbys makes
 	named map[uint32][]sharding.Member // by the strategy, for shards that have no standbys yet
+	rests map[uint32]sharding.Instant  // until when the standbys of a shard do not move
 
 	heard      uint64 // the strategy that has answered a pass in this term
 	byStrategy bool   // it places the standbys
@@ -35,8 +37,15 @@ type standbyMoves struct {
 
 type standbyMove struct{ from, to sharding.Incarnation }
 
-// maxDeferred is how many passes standbys wait for a strategy that never stops moving owners.
-const maxDeferred = 30
+const (
+	// maxDeferred is how many passes standbys wait for a strategy that never stops moving owners.
+	maxDeferred = 30
+	// maxJoiners is how many standbys an owner may be building when a strategy gives it another. Repairs and drains
+	// share its queue.
+	maxJoiners = 8
+	// restAfterFailure is how long a failed copy keeps moves away from its shard and its target.
+	restAfterFailure = 5 * time.Minute
+)
 
 // movesStandbys says that the cluster's version moves standbys that are healthy.
 func (s *State) movesStandbys() bool { return s.version >= protocol.VersionOfStandbyMoves }
@@ -76,10 +85,17 @@ func (m *Machine) standbysPlanned(r *run, t *typeState, a *asking, plan pluginap
 	}
 	// Like moves of owners, those under way count against the limit.
 	room, planned := int(a.input.MaxMoves)-len(a.input.Joining), 0
-	for _, mv := range plan.Standbys[:max(min(len(plan.Standbys), room), 0)] {
-		from, to := s.storeAt(s.lookup[a.members[mv.From]]), s.storeAt(s.lookup[a.members[mv.To]])
-		if _, taken := b.moves[mv.Shard]; !taken && m.mayMoveStandby(r, t, mv.Shard, standbyMove{from, to}) {
-			b.moves[mv.Shard], b.shards[mv.Shard] = standbyMove{from, to}, struct{}{}
+	joiners := map[uint32]int{} // by owner
+	for _, j := range a.input.Joining {
+		joiners[t.owner[j.Shard]]++
+	}
+	for _, mv := range plan.Standbys {
+		i := mv.Shard
+		move := standbyMove{s.storeAt(s.lookup[a.members[mv.From]]), s.storeAt(s.lookup[a.members[mv.To]])}
+		_, taken := b.moves[i]
+		if !taken && planned < room && joiners[t.owner[i]] < maxJoiners && m.mayMoveStandby(r, t, i, move) {
+			b.moves[i], b.shards[i] = move, struct{}{}
+			joiners[t.owner[i]]++
 			planned++
 		}
 	}
@@ -103,8 +119,15 @@ func (t *typeState) isSettled(i uint32) bool {
 func (m *Machine) mayMoveStandby(r *run, t *typeState, i uint32, mv standbyMove) bool {
 	s, c := m.state, t.copies[i]
 	return t.isSettled(i) && c.IsStandby(mv.from) && !c.Has(mv.to) && !mv.to.IsZero() &&
-		m.isCandidate(r, s.slots[s.bringer(mv.to, "")].member) &&
-		!m.shuns(r, link{s.storeAt(t.owner[i]), mv.to}, shunFor)
+		m.isCandidate(r, s.slots[s.bringer(mv.to, "")].member) && !m.avoids(r, t, i, mv.to)
+}
+
+// avoids says that a copy of the shard, or any copy to the store, has failed lately.
+func (m *Machine) avoids(r *run, t *typeState, i uint32, to sharding.Incarnation) bool {
+	b := &r.copying.standbys
+	at, faulty := b.faulty[to]
+	return m.at < b.rests[i] || faulty && m.at < at.Add(restAfterFailure) ||
+		m.shuns(r, link{m.state.storeAt(t.owner[i]), to}, shunFor)
 }
 
 // chooseStandbys puts what has been chosen for a shard into its plan.
@@ -143,8 +166,8 @@ func (m *Machine) balanceStandbys(r *run, t *typeState) {
 	if !settled || len(shards) == 0 {
 		return
 	}
-	moves := spread.New(nodes, shards).Moves(b.uneven, mix(s.index), func(owner, to int) bool {
-		return !m.shuns(r, link{stores[owner], stores[to]}, shunFor)
+	moves := spread.New(nodes, shards).Moves(b.uneven, mix(s.index), func(mv spread.Move) bool {
+		return !m.avoids(r, t, numbers[mv.Shard], stores[mv.To])
 	})
 	for _, mv := range moves {
 		i := numbers[mv.Shard]

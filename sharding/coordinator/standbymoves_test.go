@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -93,6 +92,50 @@ func TestStrategyPlacesStandbys(t *testing.T) {
 	assert.Len(t, k.standbyCounts(), 3, "now it does")
 }
 
+// newStandbyMove has one shard on node a, whose standby is being moved from b to c.
+func newStandbyMove(t *testing.T) (*keepers, protocol.ShardRecord) {
+	k := newKeepers(t, 1, 1)
+	k.region.Strategy, k.region.Expect = specOf("last"), 2
+	k.add("a")
+	k.add("b")
+	k.passes(2)
+	k.add("c")
+	k.tick(3, time.Minute)
+	moving := k.shards()[0]
+	require.Equal(t, diskOf("c"), moving.Copies.Joiner())
+	require.True(t, moving.Copies.Has(diskOf("b")))
+	return k, moving
+}
+
+func (k *keepers) tick(n int, every time.Duration) {
+	for range n {
+		k.at = k.at.Add(every)
+		k.do(Ticked{Wall: 1})
+	}
+}
+
+// The old standby's node restarts. It must keep its replica and catch up, and be unready until then.
+func TestAbsentReplicaEndsAStandbyMove(t *testing.T) {
+	k, moving := newStandbyMove(t)
+	evict := request(moving, diskOf("a"))
+	change := &evict.Message.(*protocol.ChangeSets).Changes[0]
+	change.Failed, change.Absent = diskOf("b"), true
+	k.do(evict)
+	assert.Equal(t, []sharding.Incarnation{diskOf("b")}, k.shards()[0].Copies.Former)
+	assert.NotEqual(t, diskOf("c"), k.shards()[0].Copies.Joiner())
+}
+
+func TestFailedStandbyMoveIsNotRepeatedAtOnce(t *testing.T) {
+	k, moving := newStandbyMove(t)
+	giveUp := request(moving, moving.Copies.Set...)
+	giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = diskOf("c")
+	k.do(giveUp)
+	k.tick(4, time.Minute)
+	assert.Zero(t, k.shards()[0].Copies.Joiner())
+	k.tick(2, time.Minute)
+	assert.Equal(t, diskOf("c"), k.shards()[0].Copies.Joiner())
+}
+
 // Whatever ends the copy, the replica that was to be replaced is a standby again in the same entry.
 func TestFailedStandbyMoveKeepsTheOldReplica(t *testing.T) {
 	b, c := diskOf("b"), diskOf("c")
@@ -108,20 +151,7 @@ func TestFailedStandbyMoveKeepsTheOldReplica(t *testing.T) {
 			s.tidyCopies(s.types[0], 0)
 		},
 	} {
-		k := newKeepers(t, 1, 1)
-		k.region.Strategy, k.region.Expect = specOf("last"), 2
-		k.add("a")
-		k.add("b")
-		k.passes(2)
-		k.add("c")
-		for range 3 {
-			k.at = k.at.Add(time.Minute)
-			k.do(Ticked{Wall: 1})
-		}
-		moving := k.shards()[0]
-		require.Equal(t, c, moving.Copies.Joiner(), name)
-		require.True(t, slices.Contains(moving.Copies.Set, b), name)
-
+		k, moving := newStandbyMove(t)
 		fail(k.m.state, moving)
 		assert.Equal(t, b, k.m.state.types[0].copies[0].Standby, name)
 	}
@@ -132,10 +162,7 @@ func TestStrategiesSeeAllReplicas(t *testing.T) {
 	k.ask(Pause{On: true})
 	k.passes(1)
 	k.add("c")
-	for range 2 {
-		k.at = k.at.Add(3 * time.Second)
-		k.do(Ticked{Wall: 1})
-	}
+	k.tick(2, 3*time.Second)
 	input := func() *pluginapi.Snapshot { in, _ := k.m.input(k.m.runs["t"], k.m.state.types[0]); return in }
 	assert.Equal(t, []pluginapi.Pin{{Node: 2}}, input().Joining)
 	assert.Nil(t, input().Standby2)

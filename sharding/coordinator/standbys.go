@@ -39,6 +39,7 @@ func newStandbys() standbys {
 		vacant:  map[uint32]sharding.Instant{},
 		standbyMoves: standbyMoves{
 			moves: map[uint32]standbyMove{}, named: map[uint32][]sharding.Member{},
+			rests: map[uint32]sharding.Instant{},
 		},
 	}
 }

@@ -78,7 +78,11 @@ func (m *Machine) Recovering() (n int) {
 			if m.mustCompare(s) {
 				n++
 			}
-		case c.Has(own) && !s.current, !c.Has(own) && (c.IsStandby(own) || slices.Contains(c.Former, own)):
+		case c.Has(own):
+			if !s.current {
+				n++
+			}
+		case slices.Contains(c.Former, own), c.IsStandby(own) && len(c.Set) <= len(c.Standbys()): // else it only moves
 			n++
 		}
 	}

@@ -5,12 +5,15 @@ import (
 
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// shardsAtMinimum counts the shards, on any node, for which awaitsReplica holds. Stopping a node that has one of their
+// shardsAtMinimum lists the shards, on any node, for which awaitsReplica holds. Stopping a node that has one of their
 // replicas would block their writes.
-func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members []protocol.MemberRecord) (n int) {
+func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members []protocol.MemberRecord) (
+	places []copies.Place,
+) {
 	for _, r := range regions {
 		if !r.Hosts || r.Standby == 0 {
 			continue
@@ -19,11 +22,11 @@ func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members [
 		shards, _ := shardMap.Records(r.Type)
 		for s := range dataplane.Allocated(shards) {
 			if !s.Owner.IsZero() && awaitsReplica(s.Copies, int(r.Standby), stores) {
-				n++
+				places = append(places, copies.Place{Type: r.Type, Shard: s.Shard})
 			}
 		}
 	}
-	return n
+	return places
 }
 
 // hostStores lists the stores that may get replicas of a type.

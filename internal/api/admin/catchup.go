@@ -28,7 +28,7 @@ type catchUpGate struct {
 	self       sharding.NodeID
 	hasMap     func() bool // the shard map includes this process, so recovering is meaningful
 	recovering func() int
-	atMinimum  func() int
+	atMinimum  func() []copies.Place
 	migrations func(context.Context) (httpapi.MigrationsView, error)
 	log        *slog.Logger
 
@@ -46,7 +46,7 @@ func (g *catchUpGate) waitsFor() string {
 	if n := g.recovering(); n > 0 {
 		return counted(n, "replica on this node is", "replicas on this node are") + " still catching up"
 	}
-	if n := g.atMinimum(); n > 0 {
+	if n := len(g.atMinimum()); n > 0 {
 		return counted(n, "shard is", "shards are") + " at min_replicas until another replica is in sync"
 	}
 	g.open.Store(true)
@@ -57,12 +57,14 @@ func (g *catchUpGate) waitsFor() string {
 func (g *catchUpGate) run(ctx context.Context) {
 	tick := time.NewTicker(catchUpPollInterval)
 	defer tick.Stop()
-	var transfers transferProgress
+	transfers := transferProgress{}
 	fewest, progressed := 0, time.Now()
 	for g.waitsFor() != "" {
 		own, others := g.recovering(), g.atMinimum()
-		awaited := func(to sharding.NodeID) bool { return to == g.self || others > 0 }
-		if n := own + others; !g.hasMap() {
+		awaited := func(m httpapi.MigrationView) bool {
+			return m.To == g.self || slices.Contains(others, copies.Place{Type: m.Type, Shard: m.Shard})
+		}
+		if n := own + len(others); !g.hasMap() {
 			fewest, progressed = 0, time.Now()
 		} else if fewest == 0 || n < fewest {
 			fewest, progressed = n, time.Now()
@@ -81,30 +83,39 @@ func (g *catchUpGate) run(ctx context.Context) {
 	}
 }
 
-// transferProgress is the previous state of the migrations that a node waits for.
-type transferProgress map[copies.Place]httpapi.MigrationView
+// transferProgress is how far each migration that a node waits for has ever come. A retry makes no progress until it
+// gets further, or a copy that always fails would keep the node unready.
+type transferProgress map[transfer]struct{ bytes, backlog uint64 }
 
-// advance records the migrations, and reports whether one has progressed. Only those of owners with a migration to
-// an awaited node count. That includes their migrations to other nodes, behind which it may be queued.
-func (p *transferProgress) advance(all []httpapi.MigrationView, awaited func(sharding.NodeID) bool) (progressed bool) {
+type transfer struct {
+	place copies.Place
+	to    sharding.NodeID
+}
+
+// advance records the migrations, and reports whether one has progressed. Only those of owners with an awaited
+// migration count. That includes their other migrations, behind which it may be queued.
+func (p transferProgress) advance(all []httpapi.MigrationView, awaited func(httpapi.MigrationView) bool) (is bool) {
 	var owners []sharding.NodeID
 	for _, m := range all {
-		if awaited(m.To) && !slices.Contains(owners, m.From) {
+		if !slices.Contains(owners, m.From) && awaited(m) {
 			owners = append(owners, m.From)
 		}
 	}
-	next := transferProgress{}
 	for _, m := range all {
 		if m.Phase == httpapi.PhaseWaiting || !slices.Contains(owners, m.From) {
 			continue
 		}
-		place := copies.Place{Type: m.Type, Shard: m.Shard}
-		last := (*p)[place]
-		backlogShrank := m.Phase == httpapi.PhaseCatchingUp && m.Total < last.Total
-		next[place], progressed = m, progressed || m.Bytes > last.Bytes || backlogShrank
+		key := transfer{copies.Place{Type: m.Type, Shard: m.Shard}, m.To}
+		best := p[key]
+		if m.Bytes > best.bytes {
+			best.bytes, is = m.Bytes, true
+		}
+		if m.Phase == httpapi.PhaseCatchingUp && m.Total > 0 && (best.backlog == 0 || m.Total < best.backlog) {
+			best.backlog, is = m.Total, true
+		}
+		p[key] = best
 	}
-	*p = next
-	return progressed
+	return is
 }
 
 // counted formats a count with the singular or the plural.

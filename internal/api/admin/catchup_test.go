@@ -13,20 +13,21 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 func TestCatchUpGateLatches(t *testing.T) {
-	hasMap, recovering, atMinimum := false, 0, 1
+	hasMap, recovering, atMinimum := false, 0, make([]copies.Place, 1)
 	g := &catchUpGate{
 		hasMap: func() bool { return hasMap }, recovering: func() int { return recovering },
-		atMinimum: func() int { return atMinimum },
+		atMinimum: func() []copies.Place { return atMinimum },
 	}
 	assert.Equal(t, "this node has no shard map yet", g.waitsFor())
 	hasMap, recovering = true, 2
 	assert.Equal(t, "2 replicas on this node are still catching up", g.waitsFor())
 	recovering = 0
 	assert.Equal(t, "1 shard is at min_replicas until another replica is in sync", g.waitsFor())
-	atMinimum = 0
+	atMinimum = nil
 	assert.Empty(t, g.waitsFor())
 	recovering = 1
 	assert.Empty(t, g.waitsFor())
@@ -51,7 +52,11 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 		}, true},
 		"queued behind another": {func(i int) (int, list) { return 1, list{copying("a", "d", i), queued} }, true},
 		"an unrelated snapshot": {func(i int) (int, list) { return 1, list{copying("b", "d", i), queued} }, false},
-		"a flapping replica":    {func(i int) (int, list) { return 1 + i%2, nil }, false},
+		"a shard at its minimum": {func(i int) (int, list) {
+			return 0, list{{Shard: 7, From: "a", To: "d", Phase: httpapi.PhaseCopying, Bytes: uint64(i)}}
+		}, true},
+		"a snapshot that restarts": {func(i int) (int, list) { return 1, list{copying("a", "c", i%20)} }, false},
+		"a flapping replica":       {func(i int) (int, list) { return 1 + i%2, nil }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -60,7 +65,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 				g := &catchUpGate{
 					self: "c", log: slog.New(slog.NewTextHandler(&log, nil)), hasMap: func() bool { return true },
 					recovering: func() int { n, _ := tc.at(int(step.Load())); return n },
-					atMinimum:  func() int { return 0 },
+					atMinimum:  func() []copies.Place { return []copies.Place{{Shard: 7}} },
 					migrations: func(context.Context) (v httpapi.MigrationsView, _ error) {
 						_, v.Migrations = tc.at(int(step.Load()))
 						return v, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -37,7 +38,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
 		self: c.Self.Node, migrations: migrations.Migrations, log: c.Logger,
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
-		atMinimum:  func() int { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
+		atMinimum:  func() []copies.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
 	return &readinessAPI{

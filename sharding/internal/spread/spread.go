@@ -39,10 +39,13 @@ const (
 	leastShare     = 4 << 20 // bytes; a smaller share counts as this, so nearly empty shards go by their number
 	margin         = 0.04    // of a share: the difference between two nodes that a move must leave unused
 
-	maxMoves   = 32   // of one call
-	maxPerNode = 8    // moves to one node, so that a repair never waits behind many
-	maxSample  = 1024 // shards that one call considers
-	maxTargets = 4    // nodes that one move considers, for each of count and bytes
+	maxMoves = 256 // of one call
+	// A node gets further moves only below one of these limits, so that a repair never waits long behind them.
+	movesPerNode = 8
+	bytesPerNode = 32 << 20
+	window       = 64   // shards of a large type among which one move is chosen, if there is any
+	maxSample    = 1024 // shards that one call considers
+	maxTargets   = 4    // nodes that one move considers, for each of count and bytes
 )
 
 // measure is a quantity that is divided among the nodes.
@@ -141,12 +144,12 @@ func (b *Balance) uneven() bool {
 	return false
 }
 
-// Moves returns the best moves, at most one for a shard. The seed chooses the sample of a large type. allowed is asked
-// whether an owner can copy to a node.
+// Moves returns the best moves, at most one for a shard. The seed chooses the sample of a large type. allowed may veto
+// a move.
 //
 // Balancing begins only outside the tolerance, and only if a move clears twice the margin. Once begun, it goes on as far
 // as it can: ongoing says that the previous call has found moves.
-func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(owner, to int) bool) (moves []Move) {
+func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(Move) bool) (moves []Move) {
 	if !ongoing && !b.uneven() {
 		return nil
 	}
@@ -158,21 +161,29 @@ func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(owner, to int) b
 	if _, found := b.best(sample, 2*margin, allowed); !ongoing && !found {
 		return nil
 	}
-	received := make([]int, len(b.nodes))
-	for len(moves) < maxMoves {
-		best, found := b.best(sample, margin, allowed)
+	received, bytes := make([]int, len(b.nodes)), make([]float64, len(b.nodes))
+	for len(moves) < maxMoves && len(sample) > 0 {
+		best, found := Move{}, false
+		if stride > 1 {
+			first := len(moves) * window % len(sample)
+			best, found = b.best(sample[first:min(first+window, len(sample))], margin, allowed)
+		}
+		if !found {
+			best, found = b.best(sample, margin, allowed)
+		}
 		// A worse move to another node would have to be corrected later.
-		if !found || received[best.To] == maxPerNode {
+		if !found || received[best.To] >= movesPerNode && bytes[best.To] >= bytesPerNode {
 			break
 		}
 		b.apply(best)
 		received[best.To]++
+		bytes[best.To] += b.shards[best.Shard].Bytes
 		moves, sample = append(moves, best), slices.DeleteFunc(sample, func(i int) bool { return i == best.Shard })
 	}
 	return moves
 }
 
-func (b *Balance) best(sample []int, margin float64, allowed func(owner, to int) bool) (best Move, found bool) {
+func (b *Balance) best(sample []int, margin float64, allowed func(Move) bool) (best Move, found bool) {
 	var most float64
 	targets := b.targets()
 	for _, i := range sample {
@@ -182,7 +193,7 @@ func (b *Balance) best(sample []int, margin float64, allowed func(owner, to int)
 				if from == None || !b.fits(s, k, to) {
 					continue
 				}
-				if gain := b.gain(s, margin, from, to); gain > most && allowed(s.Owner, to) {
+				if gain := b.gain(s, margin, from, to); gain > most && allowed(Move{i, from, to}) {
 					best, most, found = Move{i, from, to}, gain, true
 				}
 			}

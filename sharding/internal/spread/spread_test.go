@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func anyLink(int, int) bool { return true }
+func anyLink(Move) bool { return true }
 
 // converge runs rounds as the leader does, and returns the number of moves.
 func converge(t *testing.T, nodes []Node, shards []Shard) (total int) {
@@ -106,9 +106,20 @@ func TestStandbysOfOneOwnerAreSpread(t *testing.T) {
 func TestNoMoveOverALinkThatFails(t *testing.T) {
 	shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 5, 50, 1)
 	nodes := slices.Repeat([]Node{{Weight: 1}}, 5)
-	moves := New(nodes, shards).Moves(false, 0, func(_, to int) bool { return to != 3 })
+	moves := New(nodes, shards).Moves(false, 0, func(m Move) bool { return m.To != 3 })
 	require.NotEmpty(t, moves)
 	assert.False(t, slices.ContainsFunc(moves, func(m Move) bool { return m.To == 3 }))
+}
+
+func TestARoundIsBoundedByBytes(t *testing.T) {
+	nodes := slices.Repeat([]Node{{Weight: 1}}, 4)
+	for bytes, want := range map[float64]int{0: maxMoves, 1 << 30: movesPerNode} {
+		shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 3, 5000, 1)
+		for i := range shards {
+			shards[i].Bytes = bytes
+		}
+		assert.Len(t, New(nodes, shards).Moves(false, 0, anyLink), want)
+	}
 }
 
 func BenchmarkRound(b *testing.B) {
