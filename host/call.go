@@ -102,7 +102,7 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 	if err != nil {
 		rec.fail(err)
 	}
-	if err != nil || len(plan.Moves) > 0 || len(homes.Nodes) > 0 {
+	if err != nil || len(plan.Moves) > 0 || len(plan.Standbys) > 0 || len(homes.Nodes) > 0 {
 		rec.DigestInput() // what follows from the call tells by it what it followed from
 	}
 	if s.recorder != nil {
@@ -223,6 +223,9 @@ func badAnswer(err error) *CallError {
 func readPlan(check *placement.Checker, snap *pluginapi.Snapshot, out []byte) (pluginapi.Plan, error) {
 	// More moves than shards must move one twice; there is no need to read on.
 	plan, err := pluginapi.DecodePlanUpTo(out, len(snap.Owners))
+	if err == nil { // against all moves, so before the limit drops some
+		plan.Standbys, err = check.StandbyMoves(snap, plan)
+	}
 	if err == nil {
 		plan.Moves, err = check.Plan(snap, plan.Moves)
 	}
@@ -241,6 +244,9 @@ func readHomes(check *placement.Checker, snap *pluginapi.Snapshot, shards []uint
 	homes, err := pluginapi.DecodeHomes(out, len(shards))
 	if err == nil {
 		err = check.Homes(snap, shards, homes.Nodes)
+	}
+	if err == nil {
+		err = check.StandbyHomes(snap, shards, homes)
 	}
 	if err != nil {
 		return pluginapi.Homes{}, badAnswer(err)

@@ -86,12 +86,14 @@ func TestRoundTrip(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, slices.Equal(homes.Nodes, backHomes.Nodes) && slices.Equal(homes.Reasons, backHomes.Reasons))
 		require.Equal(t, homes.Reason, backHomes.Reason)
+		require.Equal(t, homes.Standbys, backHomes.Standbys)
 
 		plan := anyPlan(t)
 		backPlan, err := pluginapi.DecodePlan(pluginapi.AppendPlan(nil, &plan))
 		require.NoError(t, err)
 		require.True(t, slices.Equal(plan.Moves, backPlan.Moves))
 		require.Equal(t, plan.Reason, backPlan.Reason)
+		require.Equal(t, plan.Standbys, backPlan.Standbys, "nil and empty differ")
 
 		d := anyDescription(t)
 		data, err = pluginapi.AppendDescription(nil, &d)
@@ -117,6 +119,7 @@ func normal(s pluginapi.Snapshot) string {
 	}
 	text := fmt.Sprintf("%s %d %d %d %d cand%v own%v busy%v wait%v pin%v sb%v/%t load%v config%x", s.Type, s.Revision, s.Now, s.Seed,
 		s.MaxMoves, s.Candidates, s.Owners, s.Busy, s.Waiting, s.Pinned, s.Standby, s.Standby == nil, s.Load, []byte(s.Config))
+	text += fmt.Sprintf(" second%v/%t joining%v", s.Standby2, s.Standby2 == nil, s.Joining)
 	for _, n := range s.Nodes {
 		bits := []uint64{}
 		for _, f := range append(slices.Clone(n.Coord.Vec), n.Coord.Error, n.Coord.Adjustment, n.Coord.Height) {
@@ -139,14 +142,18 @@ func full() []byte {
 				CPU: pluginapi.Known(1), Mem: pluginapi.Known(2), Entities: pluginapi.Known(3), Rate: pluginapi.Known(4),
 				Depth: pluginapi.Known(5), Disk: pluginapi.Known(6), DiskFree: pluginapi.Known(7), Read: pluginapi.Known(8),
 				Write: pluginapi.Known(9), Shards: pluginapi.Known(10), Bytes: pluginapi.Known(11),
+				RateFast: pluginapi.Known(12), RateSlow: pluginapi.Known(13), Work: pluginapi.Known(14),
+				OtherRate: pluginapi.Known(15), OtherBytes: pluginapi.Known(16),
 			},
 		}},
 		Candidates: []int{0}, Owners: []uint32{0, pluginapi.NoOwner},
 		Busy: []pluginapi.Busy{{Shard: 0, Target: 0}}, Waiting: []uint32{1}, Pinned: []pluginapi.Pin{{Shard: 0, Node: 0}},
-		Standby: []uint32{pluginapi.NoOwner, 0},
+		Standby: []uint32{pluginapi.NoOwner, 0}, Standby2: []uint32{pluginapi.NoOwner, 0},
+		Joining: []pluginapi.Pin{{Shard: 1, Node: 0}},
 		Load: pluginapi.ShardLoads{
 			Entities: []uint32{1, 2}, Rate: []uint32{3, 4}, Bytes: []uint64{5, 6},
 			Read: []uint32{7, 8}, Write: []uint32{9, 10},
+			RateFast: []uint32{11, 12}, RateSlow: []uint32{13, 14}, Work: []uint32{15, 16}, Age: []uint32{17, 18},
 		},
 		Config: pluginapi.Config{0xa0},
 	}
@@ -215,7 +222,7 @@ func TestMutationsAreRefused(t *testing.T) {
 			assert.Error(t, err, "decoder")
 		})
 	}
-	optional := []any{"waiting", "pinned", "standby", "load", "config"}
+	optional := []any{"waiting", "pinned", "standby", "standby2", "joining", "load", "config"}
 	for key := range generic(t, full()).(map[any]any) {
 		if !slices.Contains(optional, key) {
 			mutate(fmt.Sprintf("without %v", key), func(m map[any]any) { delete(m, key) })
@@ -248,6 +255,7 @@ func TestMutationsAreRefused(t *testing.T) {
 	mutate("busy without a target", func(m map[any]any) { m["busy"] = []any{[]any{0}} })
 	mutate("busy with a reason", func(m map[any]any) { m["busy"] = []any{[]any{0, 0, "r"}} })
 	mutate("pinned to nothing", func(m map[any]any) { m["pinned"] = []any{[]any{0, nil}} })
+	mutate("joining nothing", func(m map[any]any) { m["joining"] = []any{[]any{0, nil}} })
 	mutate("candidates by name", func(m map[any]any) { m["candidates"] = []any{"a"} })
 	mutate("limits without moves", func(m map[any]any) { m["limits"] = map[any]any{} })
 	mutate("a tag's value is a number", func(m map[any]any) { node(m)["tags"] = map[any]any{"k": 1} })
@@ -264,6 +272,9 @@ func TestOutputMutationsAreRefused(t *testing.T) {
 		"a negative home":   map[any]any{"homes": []any{-1}},
 		"a reason number":   map[any]any{"homes": []any{0}, "reason": 1},
 		"reasons of number": map[any]any{"homes": []any{0}, "reasons": []any{1}},
+		"standbys flat":     map[any]any{"homes": []any{0}, "standbys": []any{1}},
+		"a null standby":    map[any]any{"homes": []any{0}, "standbys": []any{[]any{nil}}},
+		"three standbys":    map[any]any{"homes": []any{0}, "standbys": []any{[]any{1, 2, 3}}},
 		"an error number":   map[any]any{"error": 1},
 	} {
 		data, err := cbor.Marshal(v)
@@ -282,6 +293,10 @@ func TestOutputMutationsAreRefused(t *testing.T) {
 		"a move of four":      map[any]any{"moves": []any{[]any{1, 2, "r", 4}}},
 		"a negative shard":    map[any]any{"moves": []any{[]any{-1, 2}}},
 		"a target by name":    map[any]any{"moves": []any{[]any{1, "b"}}},
+		"null standbys":       map[any]any{"moves": []any{}, "standbys": nil},
+		"a standby of two":    map[any]any{"moves": []any{}, "standbys": []any{[]any{1, 2}}},
+		"a standby of four":   map[any]any{"moves": []any{}, "standbys": []any{[]any{1, 2, 3, 4}}},
+		"a standby to null":   map[any]any{"moves": []any{}, "standbys": []any{[]any{1, 2, nil}}},
 		"a reason that is no": map[any]any{"moves": []any{[]any{1, 2, nil}}},
 	} {
 		data, err := cbor.Marshal(v)

@@ -44,7 +44,7 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 			l := &n.Load
 			for _, f := range []*pluginapi.Figure{
 				&l.CPU, &l.Mem, &l.Entities, &l.Rate, &l.Depth, &l.Disk, &l.DiskFree, &l.Read, &l.Write, &l.Shards,
-				&l.Bytes,
+				&l.Bytes, &l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes,
 			} {
 				if rapid.Bool().Draw(t, "known") {
 					*f = pluginapi.Known(rapid.Uint64().Draw(t, "figure"))
@@ -67,6 +67,9 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 		s.Owners = column("owner")
 		if rapid.Bool().Draw(t, "has standby") {
 			s.Standby = column("standby")
+			if rapid.Bool().Draw(t, "has standby2") {
+				s.Standby2 = column("standby2")
+			}
 		}
 		figures := func() []uint32 { return rapid.SliceOfN(rapid.Uint32(), shards, shards).Draw(t, "figures") }
 		if rapid.Bool().Draw(t, "has load") {
@@ -78,7 +81,15 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 		if rapid.Bool().Draw(t, "has writes") {
 			s.Load.Write = figures()
 		}
+		for _, c := range []*[]uint32{&s.Load.RateFast, &s.Load.RateSlow, &s.Load.Work, &s.Load.Age} {
+			if rapid.Bool().Draw(t, "has column") {
+				*c = figures()
+			}
+		}
 		for shard := range shards {
+			if n := node("joining"); n >= 0 && n%2 == 0 {
+				s.Joining = append(s.Joining, pluginapi.Pin{Shard: uint32(shard), Node: n})
+			}
 			switch rapid.IntRange(0, 5).Draw(t, "special") {
 			case 0:
 				s.Busy = append(s.Busy, pluginapi.Busy{Shard: uint32(shard), Target: node("target")})
@@ -157,6 +168,12 @@ func anyHomes(t *rapid.T) pluginapi.Homes {
 			h.Reasons = append(h.Reasons, anyText(t))
 		}
 	}
+	if rapid.Bool().Draw(t, "has standbys") {
+		for range h.Nodes {
+			nodes := rapid.SliceOfN(rapid.IntRange(0, 300), 0, 2).Draw(t, "standbys")
+			h.Standbys = append(h.Standbys, append([]int(nil), nodes...))
+		}
+	}
 	return h
 }
 
@@ -166,6 +183,15 @@ func anyPlan(t *rapid.T) pluginapi.Plan {
 		p.Moves = append(p.Moves, pluginapi.Move{
 			Shard: rapid.Uint32().Draw(t, "shard"), Target: rapid.IntRange(-1, 1<<31-1).Draw(t, "target"), Reason: anyText(t),
 		})
+	}
+	if n := rapid.IntRange(-1, 4).Draw(t, "standby moves"); n >= 0 {
+		p.Standbys = make([]pluginapi.StandbyMove, n)
+		node := rapid.IntRange(0, 1<<31-1)
+		for i := range p.Standbys {
+			p.Standbys[i] = pluginapi.StandbyMove{
+				Shard: rapid.Uint32().Draw(t, "shard"), From: node.Draw(t, "from"), To: node.Draw(t, "to"),
+			}
+		}
 	}
 	return p
 }

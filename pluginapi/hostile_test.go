@@ -169,6 +169,7 @@ func TestLongAnswersCostLittle(t *testing.T) {
 	const n = 3_000_000
 	moves := []byte("\xa1\x65moves\x9a\x00\x2d\xc6\xc0" + strings.Repeat("\x82\x00\x00", n))
 	homes := []byte("\xa1\x65homes\x9a\x00\x2d\xc6\xc0" + strings.Repeat("\x00", n))
+	standbys := []byte("\xa1\x68standbys\x9a\x00\x2d\xc6\xc0" + strings.Repeat("\x83\x00\x00\x00", n))
 	keys := []byte("\xba\x00\x2d\xc6\xc0")
 	for i := range n { // from the last to the first, each another
 		keys = append(keys, '\x64', '0'+byte((n-i)>>18), '0'+byte((n-i)>>12&63), '0'+byte((n-i)>>6&63), '0'+byte((n-i)&63), 0)
@@ -179,6 +180,7 @@ func TestLongAnswersCostLittle(t *testing.T) {
 	}{
 		"moves":                 {func() error { _, err := pluginapi.DecodePlanUpTo(moves, 16); return err }, "more than 16 moves"},
 		"homes":                 {func() error { _, err := pluginapi.DecodeHomes(homes, 16); return err }, "one for each of 16 shards is wanted, got more"},
+		"standby moves":         {func() error { _, err := pluginapi.DecodePlanUpTo(standbys, 16); return err }, "more than 32 standby moves"},
 		"keys of a plan":        {func() error { _, err := pluginapi.DecodePlanUpTo(keys, 16); return err }, "a map of more than 1000 keys"},
 		"keys of homes":         {func() error { _, err := pluginapi.DecodeHomes(keys, 16); return err }, "a map of more than 1000 keys"},
 		"keys of configure":     {func() error { return pluginapi.DecodeConfigured(keys) }, "a map of more than 1000 keys"},
@@ -221,6 +223,8 @@ func FuzzDecodeInput(f *testing.F) {
 func FuzzDecodeOutput(f *testing.F) {
 	f.Add(pluginapi.AppendHomes(nil, &pluginapi.Homes{Nodes: []int{1, pluginapi.NoTarget}, Reasons: []string{"", "r"}, Reason: "all"}))
 	f.Add(pluginapi.AppendPlan(nil, &pluginapi.Plan{Moves: []pluginapi.Move{{Shard: 1, Target: 2, Reason: "r"}}, Reason: "all"}))
+	f.Add(pluginapi.AppendHomes(nil, &pluginapi.Homes{Nodes: []int{1, 0}, Standbys: [][]int{{0, 2}, nil}}))
+	f.Add(pluginapi.AppendPlan(nil, &pluginapi.Plan{Standbys: []pluginapi.StandbyMove{{Shard: 1, From: 2, To: 3}}}))
 	f.Add(pluginapi.AppendFailure(nil, "no"))
 	f.Add(pluginapi.AppendConfigured(nil))
 	description, err := pluginapi.AppendDescription(nil, &pluginapi.Description{Name: "n", Config: []pluginapi.ConfigKey{{Key: "k", Type: "uint", Default: 1}}})
@@ -236,6 +240,7 @@ func FuzzDecodeOutput(f *testing.F) {
 			again, err := pluginapi.DecodePlan(pluginapi.AppendPlan(nil, &p))
 			require.NoError(t, err)
 			require.Equal(t, len(p.Moves), len(again.Moves))
+			require.Equal(t, p.Standbys, again.Standbys)
 		}
 		_, _ = pluginapi.DecodeDescription(data)
 		_ = pluginapi.DecodeConfigured(data)

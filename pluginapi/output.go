@@ -9,6 +9,9 @@ func AppendHomes(dst []byte, h *Homes) []byte {
 	if len(h.Reasons) > 0 {
 		n++
 	}
+	if len(h.Standbys) > 0 {
+		n++
+	}
 	dst = appendHead(dst, majorMap, n)
 	dst = appendHead(appendText(dst, "homes"), majorArray, uint64(len(h.Nodes)))
 	for _, node := range h.Nodes {
@@ -27,6 +30,15 @@ func AppendHomes(dst []byte, h *Homes) []byte {
 			dst = appendText(dst, reason)
 		}
 	}
+	if len(h.Standbys) > 0 {
+		dst = appendHead(appendText(dst, "standbys"), majorArray, uint64(len(h.Standbys)))
+		for _, nodes := range h.Standbys {
+			dst = appendHead(dst, majorArray, uint64(len(nodes)))
+			for _, node := range nodes {
+				dst = appendTarget(dst, node)
+			}
+		}
+	}
 	return dst
 }
 
@@ -34,6 +46,9 @@ func AppendHomes(dst []byte, h *Homes) []byte {
 func AppendPlan(dst []byte, p *Plan) []byte {
 	n := uint64(1)
 	if p.Reason != "" {
+		n++
+	}
+	if p.Standbys != nil {
 		n++
 	}
 	dst = appendHead(dst, majorMap, n)
@@ -52,6 +67,13 @@ func AppendPlan(dst []byte, p *Plan) []byte {
 	}
 	if p.Reason != "" {
 		dst = appendText(appendText(dst, "reason"), p.Reason)
+	}
+	if p.Standbys != nil {
+		dst = appendHead(appendText(dst, "standbys"), majorArray, uint64(len(p.Standbys)))
+		for _, m := range p.Standbys {
+			dst = appendUint(appendHead(dst, majorArray, 3), uint64(m.Shard))
+			dst = appendTarget(appendTarget(dst, m.From), m.To)
+		}
 	}
 	return dst
 }

@@ -15,7 +15,7 @@ type outputReader struct {
 }
 
 // mostKeys bounds the keys of a map in an output, known and unknown: telling whether one of them comes twice takes
-// memory for each, and the contract has five.
+// memory for each, and the contract has six.
 const mostKeys = 1000
 
 // few counts the keys of a map that the host reads.
@@ -91,6 +91,9 @@ func DecodeHomes(data []byte, n int) (Homes, error) {
 		case "reason":
 			h.Reason, err = r.text()
 			return err
+		case "standbys":
+			h.Standbys, err = r.standbyHomes(n)
+			return err
 		}
 		return r.skip(0)
 	})
@@ -98,6 +101,31 @@ func DecodeHomes(data []byte, n int) (Homes, error) {
 		return Homes{}, err
 	}
 	return h, nil
+}
+
+// maxStandbys is how many standbys a shard can have.
+const maxStandbys = 2
+
+// standbyHomes reads an array that is empty, or has a list of nodes for each of n shards.
+func (r *reader) standbyHomes(n int) (lists [][]int, err error) {
+	ahead := *r
+	if it, err := ahead.array(); err == nil && !ahead.next(&it) {
+		return nil, r.skip(0)
+	}
+	err = r.column(n, func() error {
+		var nodes []int
+		err := r.list(func() error {
+			if len(nodes) == maxStandbys {
+				return r.fail("more than " + strconv.Itoa(maxStandbys) + " standbys")
+			}
+			node, err := r.index()
+			nodes = append(nodes, node)
+			return err
+		})
+		lists = append(lists, nodes)
+		return err
+	})
+	return lists, err
 }
 
 // column reads an array of exactly n elements.
@@ -122,8 +150,8 @@ func (r *reader) column(n int, element func() error) error {
 // *DecodeError otherwise. Whether moves are allowed is for the host to check.
 func DecodePlan(data []byte) (Plan, error) { return DecodePlanUpTo(data, math.MaxInt) }
 
-// DecodePlanUpTo is DecodePlan for at most so many moves: it stops at the first one beyond, so that an answer cannot
-// cost its reader more than an honest one would.
+// DecodePlanUpTo is DecodePlan for at most so many moves, and twice as many standby moves: it stops at the first one
+// beyond, so that an answer cannot cost its reader more than an honest one would.
 func DecodePlanUpTo(data []byte, most int) (Plan, error) {
 	r := &outputReader{reader: reader{data: data}}
 	var p Plan
@@ -141,6 +169,9 @@ func DecodePlanUpTo(data []byte, most int) (Plan, error) {
 			})
 		case "reason":
 			p.Reason, err = r.text()
+			return err
+		case "standbys":
+			p.Standbys, err = r.standbyMoves(min(most, math.MaxInt/maxStandbys) * maxStandbys)
 			return err
 		}
 		return r.skip(0)
@@ -176,6 +207,44 @@ func (r *reader) move() (m Move, err error) {
 		return Move{}, r.fail("a move is shard, target and maybe a reason, got " + strconv.Itoa(n) + " elements")
 	}
 	return m, nil
+}
+
+// standbyMoves reads at most so many moves. The list is never nil.
+func (r *reader) standbyMoves(most int) ([]StandbyMove, error) {
+	moves := make([]StandbyMove, 0, min(most, r.count(leastPair+1)))
+	err := r.list(func() error {
+		if len(moves) == most {
+			return r.fail("more than " + strconv.Itoa(most) + " standby moves")
+		}
+		m, err := r.standbyMove()
+		moves = append(moves, m)
+		return err
+	})
+	return moves, err
+}
+
+func (r *reader) standbyMove() (m StandbyMove, err error) {
+	const want = "a standby move is shard, from and to, got "
+	n := 0
+	err = r.list(func() (err error) {
+		switch n++; n {
+		case 1:
+			var shard uint64
+			shard, err = r.bounded(1<<32, "shard")
+			m.Shard = uint32(shard)
+		case 2:
+			m.From, err = r.index()
+		case 3:
+			m.To, err = r.index()
+		default:
+			err = r.fail(want + "more")
+		}
+		return err
+	})
+	if err == nil && n < 3 {
+		err = r.fail(want + strconv.Itoa(n) + " elements")
+	}
+	return m, err
 }
 
 // DecodeConfigured reads the output of a configure: nil if the strategy took its configuration, a *Failure if it did

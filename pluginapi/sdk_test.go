@@ -116,6 +116,13 @@ func TestOutputsThatAreNone(t *testing.T) {
 		_, err := DecodeHomes(AppendHomes(nil, &h), n)
 		assert.ErrorContains(t, err, want)
 	}
+	_, err = DecodeHomes(AppendHomes(nil, &Homes{Nodes: h.Nodes, Standbys: [][]int{{1}}}), 3)
+	assert.ErrorContains(t, err, "standbys: one for each of 3 shards is wanted, got 1")
+	for _, empty := range []string{"\x80", "\x9f\xff"} {
+		got, err := DecodeHomes([]byte("\xa2\x68standbys"+empty+"\x65homes\x81\x01"), 1)
+		assert.NoError(t, err)
+		assert.Equal(t, Homes{Nodes: []int{1}}, got)
+	}
 	_, err = AppendDescription(nil, &Description{Config: []ConfigKey{{Key: "k", Default: struct{}{}}}})
 	assert.EqualError(t, err, "config.k.default: want nil, bool, int, int64, uint64, float64, string, []any or map[string]any")
 	_, err = AppendDescription(nil, &Description{Config: []ConfigKey{{Key: "k"}, {Key: "k"}}})

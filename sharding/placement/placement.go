@@ -25,10 +25,13 @@ const (
 	PresentOwner                 // the shard is there already
 	Duplicate                    // the shard is moved twice in one answer
 	WrongLength                  // not one home a shard asked for
+	NotStandby                   // the node holds no in-sync standby of the shard
+	HasReplica                   // the node has a replica of the shard, or gets one from the same answer
+	OwnerMoved                   // the answer moves both the owner and a standby of the shard
 )
 
 var ruleNames = [...]string{"", "unknown-shard", "unknown-node", "not-a-candidate", "busy", "waiting", "pinned",
-	"homeless", "present-owner", "duplicate", "wrong-length"}
+	"homeless", "present-owner", "duplicate", "wrong-length", "not-a-standby", "has-replica", "owner-moved"}
 
 // String returns the rule's stable name.
 func (r Rule) String() string {
@@ -127,6 +130,8 @@ func CheckHomes(s *pluginapi.Snapshot, shards []uint32, homes []int) error {
 type Checker struct {
 	board board
 	seen  bits
+	// The replicas that an answer's standby moves give up, and those that are being copied or are to be.
+	left, joining map[pluginapi.Pin]bool
 }
 
 // Plan checks every move of an answer to rebalance, and returns those that

@@ -118,7 +118,7 @@ func TestHomes(t *testing.T) {
 
 func TestRuleNames(t *testing.T) {
 	seen := map[string]bool{}
-	for r := placement.UnknownShard; r <= placement.WrongLength; r++ {
+	for r := placement.UnknownShard; r <= placement.OwnerMoved; r++ {
 		require.NotContains(t, r.String(), "(")
 		require.False(t, seen[r.String()])
 		seen[r.String()] = true
