@@ -72,7 +72,46 @@ func told(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
 		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(bit[p.Movable(uint32(shard))]), Target: node})
 	}
 	plan.Moves = plan.Moves[:min(uint64(len(plan.Moves)), s.MaxMoves)]
+	plan.Standbys = toldAsStandbys(s)
 	return plan, nil
+}
+
+// toldAsStandbys is what a probe should tell of replicas and smoothed load.
+func toldAsStandbys(s *pluginapi.Snapshot) []pluginapi.StandbyMove {
+	if len(s.Standby) == 0 {
+		return nil
+	}
+	moves := []pluginapi.StandbyMove{}
+	if len(s.Standby2) == 0 {
+		return moves
+	}
+	tell := func(shard, from, to uint32) {
+		moves = append(moves, pluginapi.StandbyMove{Shard: shard, From: int(from), To: int(to)})
+	}
+	for _, j := range s.Joining {
+		tell(j.Shard, uint32(j.Node), 0)
+	}
+	low := func(f pluginapi.Figure) uint32 { return uint32(f.Or(math.MaxUint64)) }
+	for _, n := range s.Nodes {
+		tell(low(n.Load.RateFast), low(n.Load.RateSlow)>>1, low(n.Load.Work)>>1)
+		tell(low(n.Load.OtherRate), low(n.Load.OtherBytes)>>1, 0)
+	}
+	for i, second := range s.Standby2 {
+		tell(second, s.Load.Age[i], s.Load.Work[i])
+		tell(uint32(i), s.Load.RateFast[i], s.Load.RateSlow[i])
+	}
+	return moves[:min(uint64(len(moves)), s.MaxMoves)]
+}
+
+// placesStandbys checks that a probe names each shard's standbys as its input has them: none, either one, or both.
+func placesStandbys(t *testing.T, g *bareGuest) {
+	const none = pluginapi.NoOwner
+	s := cluster(30, 4)
+	s.Standby, s.Standby2 = []uint32{none, 2, none, 29}, []uint32{none, none, 1, 0}
+	homes, err := pluginapi.DecodeHomes(g.ask("drover_allocate",
+		pluginapi.AppendInput(nil, pluginapi.OpAllocate, s, []uint32{0, 1, 2, 3})), 4)
+	require.NoError(t, err)
+	require.Equal(t, [][]int{nil, {2}, {1}, {29, 0}}, homes.Standbys)
 }
 
 // The SDKs count shards and read configuration as pluginapi does, and what they
@@ -114,6 +153,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, want.Reason, got.Reason)
 				require.True(t, slices.Equal(want.Moves, got.Moves), "%+v", s)
+				require.Equal(t, want.Standbys, got.Standbys)
 			}
 			for _, value := range []any{
 				nil, 0, 7, -1, int64(math.MinInt64), uint64(math.MaxUint64), 1 << 40, 1.5, 3.0, true, false, "", "x",
@@ -134,6 +174,10 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				s.MaxMoves *= 10
 				if r.IntN(3) == 0 {
 					answers.AddState(r, s)
+					if r.IntN(3) > 0 {
+						s = withLaterKeys(r, s)
+						s.Nodes[0].Load = pluginapi.NodeLoad{}
+					}
 				}
 				for range min(r.IntN(9), len(s.Owners)) { // some shards are several of these, or twice one
 					shard, node := uint32(r.IntN(len(s.Owners))), r.IntN(len(s.Nodes))
@@ -144,6 +188,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				}
 				same(s)
 			}
+			placesStandbys(t, g)
 			for _, n := range []int{0, 23, 24, 255, 256, 65535, 65536} {
 				s := cluster(3, n)
 				s.MaxMoves = math.MaxUint64
@@ -155,6 +200,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				homes, err := pluginapi.DecodeHomes(g.ask("drover_allocate",
 					pluginapi.AppendInput(nil, pluginapi.OpAllocate, s, shards)), n)
 				require.NoError(t, err)
+				require.Nil(t, homes.Standbys)
 				for i, node := range homes.Nodes {
 					require.Equal(t, i, node)
 				}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -96,7 +97,9 @@ func everything(op pluginapi.Op) []byte {
 	if op == pluginapi.OpAllocate {
 		shards = []uint32{5, 3, 2}
 	}
-	return pluginapi.AppendInput(nil, op, s, shards)
+	later := withLaterKeys(rand.New(rand.NewPCG(1, 0)), s)
+	copy(later.Nodes, s.Nodes[:3]) // one node with them will do: each byte is mutated
+	return pluginapi.AppendInput(nil, op, later, shards)
 }
 
 var operations = map[string]pluginapi.Op{"drover_allocate": pluginapi.OpAllocate,
@@ -219,6 +222,10 @@ func TestSDKsCheckRanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs the compilers of guest languages")
 	}
+	guests := map[string]*bareGuest{}
+	for _, name := range sdkModules {
+		guests[name] = newBareGuest(t, name)
+	}
 	for want, wrong := range map[string]func(s *pluginapi.Snapshot){
 		"input: owners: out of range":     func(s *pluginapi.Snapshot) { s.Owners[3] = 2 },
 		"input: candidates: out of range": func(s *pluginapi.Snapshot) { s.Candidates = []int{0, 2} },
@@ -238,18 +245,25 @@ func TestSDKsCheckRanges(t *testing.T) {
 		"input: load.read: want one":   func(s *pluginapi.Snapshot) { s.Load.Read = []uint32{0} },
 		"input: load.write: want one":  func(s *pluginapi.Snapshot) { s.Load.Write = []uint32{0} },
 		"input: load.rate: want one":   func(s *pluginapi.Snapshot) { s.Load.Rate = []uint32{0} },
+
+		"input: standby2: out of range":   func(s *pluginapi.Snapshot) { s.Standby2 = []uint32{0, 1, 2, 0} },
+		"input: standby2: want one":       func(s *pluginapi.Snapshot) { s.Standby2 = []uint32{0} },
+		"input: joining: out of range":    func(s *pluginapi.Snapshot) { s.Joining = []pluginapi.Pin{{Node: 2}} },
+		"input: load.rate_fast: want one": func(s *pluginapi.Snapshot) { s.Load.RateFast = []uint32{0} },
+		"input: load.rate_slow: want one": func(s *pluginapi.Snapshot) { s.Load.RateSlow = []uint32{0} },
+		"input: load.work: want one":      func(s *pluginapi.Snapshot) { s.Load.Work = []uint32{0} },
+		"input: load.age: want one":       func(s *pluginapi.Snapshot) { s.Load.Age = []uint32{0} },
 	} {
 		s := cluster(2, 4)
 		wrong(s)
 		for _, name := range sdkModules {
-			answer := newBareGuest(t, name).ask("drover_rebalance", pluginapi.AppendInput(nil, pluginapi.OpRebalance, s,
-				nil))
+			answer := guests[name].ask("drover_rebalance", pluginapi.AppendInput(nil, pluginapi.OpRebalance, s, nil))
 			require.True(t, failure(answer), "%s: %s", name, want)
 			require.Contains(t, string(answer), want, name)
 		}
 	}
 	for _, name := range sdkModules {
-		answer := newBareGuest(t, name).ask("drover_allocate", pluginapi.AppendInput(nil, pluginapi.OpAllocate,
+		answer := guests[name].ask("drover_allocate", pluginapi.AppendInput(nil, pluginapi.OpAllocate,
 			cluster(2, 4), []uint32{4}))
 		require.Contains(t, string(answer), "input: shards: out of range", name)
 	}

@@ -18,6 +18,11 @@ export abstract class Strategy {
   abstract configure(config: Config): string | null; // refuses a configuration that is no good, when the strategy is loaded
   abstract allocate(s: Snapshot, homes: StaticArray<u32>): string | null; // sets homes[i] for the i-th of s.shards; they come as NONE: left without
   abstract rebalance(s: Snapshot, plan: Plan): string | null; // calls plan.move for each move
+  // Runs after allocate, and may set first[i] and second[i] to candidates other than homes[i]. The host chooses those
+  // that stay NONE.
+  placeStandbys(s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>): string | null {
+    return null;
+  }
 }
 
 let strategy: Strategy | null = null;
@@ -294,10 +299,10 @@ export enum State { Other, Up, Joining, Leaving, Draining, Unreachable, Away } /
 
 const states: StaticArray<string> = ["", "up", "joining", "leaving", "draining", "unreachable", "away"];
 const figures: StaticArray<string> = ["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write",
-  "shards", "bytes"];
+  "shards", "bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes"];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
-  "pinned", "standby", "load", "config"];
+  "pinned", "standby", "load", "config", "standby2", "joining"];
 
 export class Node {
   name: Text = new Text();
@@ -325,8 +330,8 @@ export class Node {
     return null;
   }
 
-  // figure returns cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards or bytes (both of all types);
-  // UNKNOWN where not told.
+  // figure returns cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes, rate_fast, rate_slow or
+  // work, all of all types, or other_rate or other_bytes, of the other types; UNKNOWN where not told.
   figure(name: string): u64 {
     const load = this.load;
     if (load !== null) for (let i = 0; i < figures.length; i++) if (figures[i] == name) return load[i];
@@ -439,11 +444,17 @@ export class Snapshot {
   pinned: Pair[] = [];
   waiting: Column = new Column(); // shards whose state is on a node that is away
   standby: Column = new Column(); // as owners: who holds the in-sync copy
+  standby2: Column = new Column(); // likewise the second in-sync standby
+  joining: Pair[] = []; // standbys that are being copied and are not in sync yet
   loadEntities: Column = new Column();
   loadRate: Column = new Column();
   loadBytes: Column = new Column();
   loadRead: Column = new Column(); // bytes of state a second
   loadWrite: Column = new Column();
+  loadRateFast: Column = new Column(); // messages per 1000 seconds, averaged over about 5 s
+  loadRateSlow: Column = new Column(); // the same over about a minute
+  loadWork: Column = new Column(); // microseconds per second in which handlers ran, averaged over about a minute
+  loadAge: Column = new Column(); // seconds since a shard got its present owner
   maxMoves: u64 = 0; // most moves that the host will take
   config: Config = new Config();
   shards: Column = new Column(); // of allocate: those that need a home
@@ -509,7 +520,7 @@ export class Snapshot {
       case 13: this.pinned = pairs(r, false); break;
       case 14: this.standby = r.typed(69, 70); break;
       case 15: {
-        const got = new Keys(["entities", "rate", "bytes", "read", "write"]);
+        const got = new Keys(["entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age"]);
         for (const list = r.open(MAP); r.next(list);) {
           switch (got.take(r)) {
             case 0: this.loadEntities = r.typed(70, 70); break;
@@ -517,6 +528,10 @@ export class Snapshot {
             case 2: this.loadBytes = r.typed(71, 71); break;
             case 3: this.loadRead = r.typed(70, 70); break;
             case 4: this.loadWrite = r.typed(70, 70); break;
+            case 5: this.loadRateFast = r.typed(70, 70); break;
+            case 6: this.loadRateSlow = r.typed(70, 70); break;
+            case 7: this.loadWork = r.typed(70, 70); break;
+            case 8: this.loadAge = r.typed(70, 70); break;
             default: r.skip();
           }
         }
@@ -528,6 +543,8 @@ export class Snapshot {
         this.config = new Config(from, r.at);
         break;
       }
+      case 17: this.standby2 = r.typed(69, 70); break;
+      case 18: this.joining = pairs(r, false); break;
       default: r.skip();
     }
   }
@@ -539,16 +556,23 @@ export class Snapshot {
       if (c[i] >= nodes || (i > 0 && c[i] <= c[i - 1])) r.fail("candidates: out of range, not ascending, or there twice");
     below(r, "owners", this.owners, nodes, true);
     below(r, "standby", this.standby, nodes, true);
+    below(r, "standby2", this.standby2, nodes, true);
     below(r, "waiting", this.waiting, shards, false);
     below(r, "shards", this.shards, shards, false);
     for (let i = 0; i < this.busy.length; i++) this.pairBelow(r, "busy", this.busy[i]);
     for (let i = 0; i < this.pinned.length; i++) this.pairBelow(r, "pinned", this.pinned[i]);
+    for (let i = 0; i < this.joining.length; i++) this.pairBelow(r, "joining", this.joining[i]);
     this.oneAShard(r, "standby", this.standby);
+    this.oneAShard(r, "standby2", this.standby2);
     this.oneAShard(r, "load.entities", this.loadEntities);
     this.oneAShard(r, "load.rate", this.loadRate);
     this.oneAShard(r, "load.bytes", this.loadBytes);
     this.oneAShard(r, "load.read", this.loadRead);
     this.oneAShard(r, "load.write", this.loadWrite);
+    this.oneAShard(r, "load.rate_fast", this.loadRateFast);
+    this.oneAShard(r, "load.rate_slow", this.loadRateSlow);
+    this.oneAShard(r, "load.work", this.loadWork);
+    this.oneAShard(r, "load.age", this.loadAge);
   }
 
   private pairBelow(r: Reader, key: string, p: Pair): void {
@@ -644,8 +668,13 @@ class Move {
   constructor(public shard: u32, public target: u32, public reason: string | null) {}
 }
 
+class StandbyMove {
+  constructor(public shard: u32, public from: u32, public to: u32) {}
+}
+
 export class Plan {
   moves: Move[] = [];
+  standbys: StandbyMove[] | null = null; // null leaves the balancing of standbys to the host
   reason: string | null = null; // of the whole plan
   constructor(private limit: u64) {}
 
@@ -653,6 +682,19 @@ export class Plan {
   move(shard: u32, target: u32, reason: string | null = null): bool {
     if (<u64>this.moves.length >= this.limit) return false;
     this.moves.push(new Move(shard, target, reason));
+    return true;
+  }
+
+  // keepStandbys takes over the balancing of standbys for this round: the host only replaces those that are missing.
+  keepStandbys(): void { if (this.standbys === null) this.standbys = new Array<StandbyMove>(); }
+
+  // moveStandby moves an in-sync standby to a candidate without a replica of the shard, and implies keepStandbys. It
+  // returns false, and adds nothing, where the host would take no more.
+  moveStandby(shard: u32, from: u32, to: u32): bool {
+    this.keepStandbys();
+    const standbys = this.standbys!;
+    if (<u64>standbys.length >= this.limit) return false;
+    standbys.push(new StandbyMove(shard, from, to));
     return true;
   }
 }
@@ -718,14 +760,26 @@ export function drover_allocate(at: usize, len: u32): u64 {
   const s = new Snapshot(), wrong = s.read(at, len, "allocate");
   if (wrong !== null) return failure(wrong);
   begin(s);
-  const homes = new StaticArray<u32>(s.shards.count);
-  for (let i = 0; i < homes.length; i++) homes[i] = NONE;
-  const error = strategy!.allocate(s, homes);
+  const n = <i32>s.shards.count, homes = new StaticArray<u32>(n);
+  const first = new StaticArray<u32>(n), second = new StaticArray<u32>(n);
+  for (let i = 0; i < n; i++) homes[i] = first[i] = second[i] = NONE;
+  let error = strategy!.allocate(s, homes), placed = false;
+  if (error === null) error = strategy!.placeStandbys(s, homes, first, second);
   if (error !== null) return failure(error);
-  const w = new Writer(1);
+  for (let i = 0; i < n && !placed; i++) placed = first[i] != NONE || second[i] != NONE;
+  const w = new Writer(placed ? 2 : 1);
   w.text("homes");
   w.head(ARRAY, homes.length);
   for (let i = 0; i < homes.length; i++) w.node(homes[i]);
+  if (placed) {
+    w.text("standbys");
+    w.head(ARRAY, n);
+    for (let i = 0; i < n; i++) {
+      w.head(ARRAY, u64(first[i] != NONE) + u64(second[i] != NONE));
+      if (first[i] != NONE) w.head(UINT, first[i]);
+      if (second[i] != NONE) w.head(UINT, second[i]);
+    }
+  }
   return w.answer();
 }
 
@@ -735,7 +789,8 @@ export function drover_rebalance(at: usize, len: u32): u64 {
   begin(s);
   const plan = new Plan(s.maxMoves), error = strategy!.rebalance(s, plan);
   if (error !== null) return failure(error);
-  const reason = plan.reason, w = new Writer(reason === null ? 1 : 2);
+  const reason = plan.reason, standbys = plan.standbys;
+  const w = new Writer(1 + u64(reason !== null) + u64(standbys !== null));
   w.text("moves");
   w.head(ARRAY, plan.moves.length);
   for (let i = 0; i < plan.moves.length; i++) {
@@ -748,6 +803,16 @@ export function drover_rebalance(at: usize, len: u32): u64 {
   if (reason !== null) {
     w.text("reason");
     w.text(reason);
+  }
+  if (standbys !== null) {
+    w.text("standbys");
+    w.head(ARRAY, standbys.length);
+    for (let i = 0; i < standbys.length; i++) {
+      w.head(ARRAY, 3);
+      w.head(UINT, standbys[i].shard);
+      w.head(UINT, standbys[i].from);
+      w.head(UINT, standbys[i].to);
+    }
   }
   return w.answer();
 }

@@ -52,7 +52,11 @@ typedef struct {
 	drover_value roles, tags;                           // see drover_has_role, drover_tag
 	drover_column coord;                                // float64: vector, error, adjustment, height; see drover_float
 	// Each figure is DROVER_UNKNOWN where it is not told.
-	struct { u64 cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes; } load;
+	struct {
+		u64 cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes;
+		u64 rate_fast, rate_slow, work; // of all types, in the units of a shard's load
+		u64 other_rate, other_bytes;    // of other types: their part of rate_slow, and the size of their shards
+	} load;
 } drover_node;
 
 typedef struct { u32 shard, node; } drover_pair; // node: DROVER_NONE where not known
@@ -71,10 +75,18 @@ typedef struct {
 	u32 pinned_count;
 	drover_column waiting;    // shards whose state is on a node that is away
 	drover_column standby;    // as owners: who holds the in-sync copy
-	struct { drover_column entities, rate, bytes, read, write; } load; // one a shard
+	struct {                  // one a shard
+		drover_column entities, rate, bytes, read, write;
+		drover_column rate_fast, rate_slow; // messages per 1000 seconds, averaged over about 5 s and a minute
+		drover_column work;                 // microseconds per second in which handlers ran, over about a minute
+		drover_column age;                  // seconds since the shard got its present owner
+	} load;
 	u64 max_moves;            // most moves that the host will take
 	drover_value config;      // see drover_config_uint and its like
 	drover_column shards;     // of allocate: those that need a home
+	drover_column standby2;   // as standby: the second in-sync standby
+	const drover_pair *joining; // standbys that are being copied and are not in sync yet
+	u32 joining_count;
 } drover_snapshot;
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text). help and text may be 0.
@@ -96,8 +108,9 @@ static const drover_description strategy_description;
 // configure refuses a configuration that is no good, when the strategy is loaded.
 static const char *strategy_configure(drover_value config);
 // allocate sets homes[i] for the i-th of s->shards. They come as DROVER_NONE: left without a home.
+// It may call drover_place_standbys.
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes);
-// rebalance calls drover_move for each move.
+// rebalance calls drover_move for each move, and drover_move_standby for each move of a standby.
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan);
 
 // ---- What a compiler calls by itself, where there is neither a libc nor -mbulk-memory
@@ -430,7 +443,9 @@ static void drover_read_node_load(drover_reader *r, drover_node *n) {
 	const struct { const char *key; u64 *value; } figures[] = {
 		{"cpu", &n->load.cpu}, {"mem", &n->load.mem}, {"entities", &n->load.entities}, {"rate", &n->load.rate}, {"depth", &n->load.depth},
 		{"disk", &n->load.disk}, {"diskfree", &n->load.diskfree}, {"read", &n->load.read}, {"write", &n->load.write},
-		{"shards", &n->load.shards}, {"bytes", &n->load.bytes}};
+		{"shards", &n->load.shards}, {"bytes", &n->load.bytes},
+		{"rate_fast", &n->load.rate_fast}, {"rate_slow", &n->load.rate_slow}, {"work", &n->load.work},
+		{"other_rate", &n->load.other_rate}, {"other_bytes", &n->load.other_bytes}};
 	enum { FIGURES = sizeof figures / sizeof *figures };
 	u32 got = 0;
 	drover_items it = drover_open(r, DROVER_MAP);
@@ -473,6 +488,7 @@ DROVER_CALL void drover_read_node(drover_input *in, drover_node *n) {
 	*n = (drover_node)DROVER_NOTHING;
 	n->load.cpu = n->load.mem = n->load.entities = n->load.rate = n->load.depth = n->load.disk = DROVER_UNKNOWN;
 	n->load.diskfree = n->load.read = n->load.write = n->load.shards = n->load.bytes = DROVER_UNKNOWN;
+	n->load.rate_fast = n->load.rate_slow = n->load.work = n->load.other_rate = n->load.other_bytes = DROVER_UNKNOWN;
 	drover_items it = drover_open(r, DROVER_MAP);
 	while (drover_next(r, &it)) {
 		drover_text key = drover_string(r, DROVER_STRING);
@@ -529,6 +545,10 @@ static void drover_read_shard_load(drover_reader *r, drover_snapshot *s) {
 		else if (drover_is(key, "bytes")) drover_once(r, &got, 4), s->load.bytes = drover_typed(r, 71, 71);
 		else if (drover_is(key, "read")) drover_once(r, &got, 8), s->load.read = drover_typed(r, 70, 70);
 		else if (drover_is(key, "write")) drover_once(r, &got, 16), s->load.write = drover_typed(r, 70, 70);
+		else if (drover_is(key, "rate_fast")) drover_once(r, &got, 32), s->load.rate_fast = drover_typed(r, 70, 70);
+		else if (drover_is(key, "rate_slow")) drover_once(r, &got, 64), s->load.rate_slow = drover_typed(r, 70, 70);
+		else if (drover_is(key, "work")) drover_once(r, &got, 128), s->load.work = drover_typed(r, 70, 70);
+		else if (drover_is(key, "age")) drover_once(r, &got, 256), s->load.age = drover_typed(r, 70, 70);
 		else drover_skip(r);
 	}
 }
@@ -556,7 +576,7 @@ static void drover_one_a_shard(drover_input *in, const char *key, drover_column 
 // drover_read reads an input into s, and returns 0 or what is wrong with it.
 static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocate) {
 	static const char *const keys[] = {"v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates",
-		"shards", "waiting", "pinned", "standby", "load", "config"};
+		"shards", "waiting", "pinned", "standby", "load", "config", "standby2", "joining"};
 	enum { KEYS = sizeof keys / sizeof *keys, REQUIRED = 11 };
 	drover_input in = {{(const u8 *)ptr, (const u8 *)ptr + len, 0}, "", ""};
 	drover_reader *r = &in.r;
@@ -619,6 +639,8 @@ static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocat
 		case 14: s->standby = drover_typed(r, 69, 70); break;
 		case 15: drover_read_shard_load(r, s); break;
 		case 16: s->config = drover_raw(r); break;
+		case 17: s->standby2 = drover_typed(r, 69, 70); break;
+		case 18: s->joining = drover_pairs(r, &s->joining_count, 0); break;
 		default: drover_skip(r);
 		}
 	}
@@ -631,16 +653,23 @@ static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocat
 			in.key = "candidates", drover_fail(r, "out of range, not ascending, or there twice");
 	if (!r->error) drover_below(&in, "owners", s->owners, s->node_count, 1);
 	if (!r->error) drover_below(&in, "standby", s->standby, s->node_count, 1);
+	if (!r->error) drover_below(&in, "standby2", s->standby2, s->node_count, 1);
 	if (!r->error) drover_below(&in, "waiting", s->waiting, s->owners.count, 0);
 	if (!r->error) drover_below(&in, "shards", s->shards, s->owners.count, 0);
 	drover_pairs_below(&in, "busy", s->busy, s->busy_count, s);
 	drover_pairs_below(&in, "pinned", s->pinned, s->pinned_count, s);
+	drover_pairs_below(&in, "joining", s->joining, s->joining_count, s);
 	drover_one_a_shard(&in, "standby", s->standby, s);
+	drover_one_a_shard(&in, "standby2", s->standby2, s);
 	drover_one_a_shard(&in, "load.entities", s->load.entities, s);
 	drover_one_a_shard(&in, "load.rate", s->load.rate, s);
 	drover_one_a_shard(&in, "load.bytes", s->load.bytes, s);
 	drover_one_a_shard(&in, "load.read", s->load.read, s);
 	drover_one_a_shard(&in, "load.write", s->load.write, s);
+	drover_one_a_shard(&in, "load.rate_fast", s->load.rate_fast, s);
+	drover_one_a_shard(&in, "load.rate_slow", s->load.rate_slow, s);
+	drover_one_a_shard(&in, "load.work", s->load.work, s);
+	drover_one_a_shard(&in, "load.age", s->load.age, s);
 	if (!r->error) return 0;
 	return drover_say("input", *in.key ? ": " : "", in.key, *in.field ? "." : "", in.field, ": ", r->error);
 }
@@ -725,10 +754,16 @@ typedef struct drover_moves {
 	struct drover_moves *next;
 } drover_moves;
 
+typedef struct drover_standby_move {
+	u32 shard, from, to;
+	struct drover_standby_move *next;
+} drover_standby_move;
+
 struct drover_plan {
 	drover_moves *first, *last;
 	u64 count, limit;
 	const char *reason; // of the whole plan; 0 for none
+	struct { drover_standby_move *first, *last; u64 count; int kept; } standbys;
 };
 
 // drover_move adds a move; a target of DROVER_NONE asks allocate once the shard is free, and reason, which has to stay, may be 0. It returns 0, and adds nothing, where the
@@ -745,6 +780,36 @@ DROVER_API int drover_move(drover_plan *plan, u32 shard, u32 target, const char 
 	u32 i = plan->last->count++;
 	plan->last->of[i].shard = shard, plan->last->of[i].target = target, plan->last->of[i].reason = reason;
 	plan->count++;
+	return 1;
+}
+
+// drover_keep_standbys takes over the balancing of standbys for this round: the host only replaces missing ones.
+DROVER_API void drover_keep_standbys(drover_plan *plan) { plan->standbys.kept = 1; }
+
+// drover_move_standby moves an in-sync standby to a candidate without a replica of the shard, and implies
+// drover_keep_standbys. It returns 0, and adds nothing, where the host would take no more.
+DROVER_API int drover_move_standby(drover_plan *plan, u32 shard, u32 from, u32 to) {
+	drover_keep_standbys(plan);
+	if (plan->standbys.count == plan->limit) return 0;
+	drover_standby_move *m = drover_alloc(sizeof *m);
+	m->shard = shard, m->from = from, m->to = to, m->next = 0;
+	if (plan->standbys.last) plan->standbys.last->next = m;
+	else plan->standbys.first = m;
+	plan->standbys.last = m, plan->standbys.count++;
+	return 1;
+}
+
+static u32 *drover_placed; // two standbys for each of the shards of this allocate; 0 until one is named
+
+// drover_place_standbys names the standbys of the i-th of s->shards, in allocate: candidates other than its home, or
+// DROVER_NONE, for which the host chooses. It returns 0, and does nothing, where there is no such shard.
+DROVER_API int drover_place_standbys(const drover_snapshot *s, u32 i, u32 first, u32 second) {
+	if (i >= s->shards.count) return 0;
+	if (!drover_placed) {
+		drover_placed = drover_alloc(2 * (u64)s->shards.count * sizeof *drover_placed);
+		for (u32 k = 0; k < 2 * s->shards.count; k++) drover_placed[k] = DROVER_NONE;
+	}
+	drover_placed[2 * i] = first, drover_placed[2 * i + 1] = second;
 	return 1;
 }
 
@@ -789,10 +854,19 @@ DROVER_EXPORT("drover_allocate") u64 drover_allocate(u32 ptr, u32 len) {
 	if (error) return drover_failure(error);
 	u32 n = s.shards.count, *homes = drover_alloc((u64)n * sizeof *homes);
 	for (u32 i = 0; i < n; i++) homes[i] = DROVER_NONE;
+	drover_placed = 0;
 	if ((error = strategy_allocate(&s, homes))) return drover_failure(error);
-	u8 *out = drover_alloc(32 + 5 * (u64)n), *w = drover_put_text(drover_put(out, DROVER_MAP, 1), "homes");
+	u8 *out = drover_alloc(64 + (drover_placed ? 16 : 5) * (u64)n);
+	u8 *w = drover_put_text(drover_put(out, DROVER_MAP, drover_placed ? 2 : 1), "homes");
 	w = drover_put(w, DROVER_ARRAY, n);
 	for (u32 i = 0; i < n; i++) w = drover_put_node(w, homes[i]);
+	if (drover_placed) w = drover_put(drover_put_text(w, "standbys"), DROVER_ARRAY, n);
+	for (u32 i = 0; drover_placed && i < n; i++) {
+		u32 first = drover_placed[2 * i], second = drover_placed[2 * i + 1];
+		w = drover_put(w, DROVER_ARRAY, (first != DROVER_NONE) + (second != DROVER_NONE));
+		if (first != DROVER_NONE) w = drover_put(w, DROVER_UINT, first);
+		if (second != DROVER_NONE) w = drover_put(w, DROVER_UINT, second);
+	}
 	return drover_answer(out, w);
 }
 
@@ -800,12 +874,13 @@ DROVER_EXPORT("drover_rebalance") u64 drover_rebalance(u32 ptr, u32 len) {
 	drover_snapshot s;
 	const char *error = drover_read(&s, ptr, len, 0);
 	if (error) return drover_failure(error);
-	drover_plan plan = {0, 0, 0, s.max_moves, 0};
+	drover_plan plan = {0, 0, 0, s.max_moves, 0, {0, 0, 0, 0}};
 	if ((error = strategy_rebalance(&s, &plan))) return drover_failure(error);
-	u64 room = 64 + drover_room(plan.reason);
+	u64 room = 96 + drover_room(plan.reason) + 16 * plan.standbys.count;
 	for (drover_moves *m = plan.first; m; m = m->next)
 		for (u32 i = 0; i < m->count; i++) room += drover_room(m->of[i].reason);
-	u8 *out = drover_alloc(room), *w = drover_put_text(drover_put(out, DROVER_MAP, plan.reason ? 2 : 1), "moves");
+	u8 *out = drover_alloc(room);
+	u8 *w = drover_put_text(drover_put(out, DROVER_MAP, 1 + (plan.reason != 0) + plan.standbys.kept), "moves");
 	w = drover_put(w, DROVER_ARRAY, plan.count);
 	for (drover_moves *m = plan.first; m; m = m->next)
 		for (u32 i = 0; i < m->count; i++) {
@@ -814,6 +889,11 @@ DROVER_EXPORT("drover_rebalance") u64 drover_rebalance(u32 ptr, u32 len) {
 			if (m->of[i].reason) w = drover_put_text(w, m->of[i].reason);
 		}
 	if (plan.reason) w = drover_put_text(drover_put_text(w, "reason"), plan.reason);
+	if (plan.standbys.kept) w = drover_put(drover_put_text(w, "standbys"), DROVER_ARRAY, plan.standbys.count);
+	for (drover_standby_move *m = plan.standbys.first; m; m = m->next) {
+		w = drover_put(drover_put(w, DROVER_ARRAY, 3), DROVER_UINT, m->shard);
+		w = drover_put(drover_put(w, DROVER_UINT, m->from), DROVER_UINT, m->to);
+	}
 	return drover_answer(out, w);
 }
 

@@ -12,6 +12,9 @@ static const char *strategy_configure(drover_value config) {
 
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	for (u32 i = 0; i < s->shards.count; i++) homes[i] = drover_at(s->shards, i);
+	for (u32 i = 0; i < s->shards.count && s->standby2.count; i++)
+		drover_place_standbys(s, i, drover_at(s->standby, i), drover_at(s->standby2, i));
+	if (drover_place_standbys(s, s->shards.count, 0, 0)) return "a shard that is not there";
 	return 0;
 }
 
@@ -42,6 +45,17 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	for (u32 i = 0; i < s->owners.count; i++) {
 		u32 kept = drover_kept(&p, i);
 		drover_move(plan, (u32)drover_movable(&p, i), kept == DROVER_FREE ? 99999 : kept, 0);
+	}
+	if (s->standby.count) drover_keep_standbys(plan);
+	if (!s->standby2.count) return 0;
+	for (u32 i = 0; i < s->joining_count; i++) drover_move_standby(plan, s->joining[i].shard, s->joining[i].node, 0);
+	for (const drover_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
+		drover_move_standby(plan, (u32)n->load.rate_fast, (u32)n->load.rate_slow >> 1, (u32)n->load.work >> 1);
+		drover_move_standby(plan, (u32)n->load.other_rate, (u32)n->load.other_bytes >> 1, 0);
+	}
+	for (u32 i = 0; i < s->owners.count; i++) {
+		drover_move_standby(plan, drover_at(s->standby2, i), drover_at(s->load.age, i), drover_at(s->load.work, i));
+		drover_move_standby(plan, i, drover_at(s->load.rate_fast, i), drover_at(s->load.rate_slow, i));
 	}
 	return 0;
 }

@@ -1,7 +1,7 @@
 //! What the SDK says of a snapshot, as moves: see sdk_probe_test.go.
 #![no_std]
 
-use drover::{say, Config, ConfigKey, Description, Error, Move, Placement, Plan, Snapshot, Strategy, Value};
+use drover::{say, Column, Config, ConfigKey, Description, Error, Move, Placement, Plan, Snapshot, Strategy, Value};
 
 struct Probe;
 
@@ -33,6 +33,13 @@ impl Strategy for Probe {
         Ok(())
     }
 
+    fn place_standbys(s: &Snapshot, _: &[Option<u32>], standbys: &mut [[Option<u32>; 2]]) -> Result<(), Error> {
+        for (i, nodes) in standbys.iter_mut().enumerate() {
+            *nodes = [s.standby.at(i), s.standby2.at(i)];
+        }
+        Ok(())
+    }
+
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
         let (u, b) = (s.config.uint("u", 7)?, s.config.bool("b", true)?);
         plan.reason = Some(say(&[s.config.text("größe", "default")?]));
@@ -53,6 +60,25 @@ impl Strategy for Probe {
         }
         for i in 0..s.shard_count() {
             push(p.movable(i) as u32, p.kept(i).unwrap_or(Some(99999)));
+        }
+        if !s.standby.is_empty() {
+            plan.keep_standbys();
+        }
+        if s.standby2.is_empty() {
+            return Ok(());
+        }
+        for j in s.joining {
+            plan.move_standby(j.shard, j.node.unwrap(), 0);
+        }
+        let low = |figure: Option<u64>| figure.unwrap_or(u64::MAX) as u32;
+        for l in s.nodes.iter().map(|n| n.load) {
+            plan.move_standby(low(l.rate_fast), low(l.rate_slow) >> 1, low(l.work) >> 1);
+            plan.move_standby(low(l.other_rate), low(l.other_bytes) >> 1, 0);
+        }
+        for i in 0..s.shard_count() {
+            let at = |c: Column| c.at(i).unwrap_or(u32::MAX);
+            plan.move_standby(at(s.standby2), at(s.load_age), at(s.load_work));
+            plan.move_standby(i as u32, at(s.load_rate_fast), at(s.load_rate_slow));
         }
         Ok(())
     }

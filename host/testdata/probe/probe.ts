@@ -14,6 +14,14 @@ class Probe extends Strategy {
     return null;
   }
 
+  placeStandbys(s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>): string | null {
+    for (let i = 0; i < homes.length; i++) {
+      first[i] = s.standby.at(i);
+      second[i] = s.standby2.at(i);
+    }
+    return null;
+  }
+
   rebalance(s: Snapshot, plan: Plan): string | null {
     const u = s.config.uint("u", 7), b = s.config.bool("b", true), reason = s.config.text("größe", "default").toString();
     if (s.config.error !== null) return s.config.error;
@@ -32,6 +40,18 @@ class Probe extends Strategy {
     for (let i: u32 = 0; i < s.owners.count; i++) {
       const kept = p.keptAt(i);
       plan.move(p.movable(i) ? 1 : 0, kept == FREE ? 99999 : kept);
+    }
+    if (s.standby.count) plan.keepStandbys();
+    if (!s.standby2.count) return null;
+    for (let i = 0; i < s.joining.length; i++) plan.moveStandby(s.joining[i].shard, s.joining[i].node, 0);
+    for (let i = 0; i < s.nodes.length; i++) {
+      const n = s.nodes[i];
+      plan.moveStandby(<u32>n.figure("rate_fast"), <u32>n.figure("rate_slow") >> 1, <u32>n.figure("work") >> 1);
+      plan.moveStandby(<u32>n.figure("other_rate"), <u32>n.figure("other_bytes") >> 1, 0);
+    }
+    for (let i: u32 = 0; i < s.owners.count; i++) {
+      plan.moveStandby(s.standby2.at(i), s.loadAge.at(i), s.loadWork.at(i));
+      plan.moveStandby(i, s.loadRateFast.at(i), s.loadRateSlow.at(i));
     }
     return null;
   }

@@ -62,6 +62,7 @@ class MyStrategy extends Strategy {
   }
 
   // rebalance moves shards from the node that is loaded most to the one that is loaded least.
+  // The host balances standbys, unless this calls plan.moveStandby or plan.keepStandbys.
   rebalance(s: Snapshot, plan: Plan): string | null {
     const set = new Settings(s.config), p = new Placement(s);
     if (s.mixedVersions()) {

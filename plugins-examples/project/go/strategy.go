@@ -87,6 +87,7 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 }
 
 // Rebalance moves shards from the node that is loaded most to the one that is loaded least.
+// The host balances standbys, unless this sets Plan.Standbys.
 func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	set, err := read(s.Config)
 	if err != nil {

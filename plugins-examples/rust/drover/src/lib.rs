@@ -33,7 +33,11 @@ pub trait Strategy {
     fn configure(config: Config) -> Result<(), Error>;
     /// Sets `homes[i]` for the i-th of `s.shards`. They come as `None`: left without a home.
     fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error>;
-    /// Calls [`Plan::push`] for each move.
+    /// Runs after `allocate`, and may set `standbys[i]` to candidates other than `homes[i]`. The host chooses the rest.
+    fn place_standbys(_s: &Snapshot, _homes: &[Option<u32>], _standbys: &mut [[Option<u32>; 2]]) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Calls [`Plan::push`] for each move, and [`Plan::move_standby`] for each move of a standby.
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error>;
 }
 

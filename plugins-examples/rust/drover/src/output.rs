@@ -20,6 +20,8 @@ pub struct Move {
 /// The moves of a rebalance.
 pub struct Plan {
     moves: List<Move>,
+    /// Shard, from and to. None leaves the balancing of standbys to the host.
+    standbys: Option<List<[u32; 3]>>,
     limit: u64,
     /// Of the whole plan.
     pub reason: Option<&'static str>,
@@ -37,6 +39,22 @@ impl Plan {
 
     pub fn moves(&self) -> &[Move] {
         &self.moves
+    }
+
+    /// Takes over the balancing of standbys for this round: the host only replaces those that are missing.
+    pub fn keep_standbys(&mut self) {
+        self.standbys.get_or_insert_with(List::new);
+    }
+
+    /// Moves an in-sync standby to a candidate without a replica of the shard, and implies [`Plan::keep_standbys`].
+    /// It returns false, and adds nothing, where the host would take no more.
+    pub fn move_standby(&mut self, shard: u32, from: u32, to: u32) -> bool {
+        let standbys = self.standbys.get_or_insert_with(List::new);
+        let room = (standbys.len() as u64) < self.limit;
+        if room {
+            standbys.push([shard, from, to]);
+        }
+        room
     }
 }
 
@@ -97,11 +115,22 @@ pub fn answer_allocate<S: Strategy>(input: &[u8]) -> u64 {
         let s = Snapshot::read(input, "allocate")?;
         let homes = filled(s.shards.len(), None);
         S::allocate(&s, homes)?;
-        let mut w = Writer::map(1);
+        let standbys = filled(homes.len(), [None; 2]);
+        S::place_standbys(&s, homes, standbys)?;
+        let placed = standbys.iter().any(|nodes| *nodes != [None; 2]);
+        let mut w = Writer::map(1 + placed as u64);
         w.text("homes");
         w.head(ARRAY, homes.len() as u64);
         for home in homes {
             w.node(*home);
+        }
+        if placed {
+            w.text("standbys");
+            w.head(ARRAY, standbys.len() as u64);
+            for nodes in standbys {
+                w.head(ARRAY, nodes.iter().flatten().count() as u64);
+                nodes.iter().flatten().for_each(|node| w.head(UINT, *node as u64));
+            }
         }
         Ok(w)
     };
@@ -111,9 +140,9 @@ pub fn answer_allocate<S: Strategy>(input: &[u8]) -> u64 {
 pub fn answer_rebalance<S: Strategy>(input: &[u8]) -> u64 {
     let decide = || {
         let s = Snapshot::read(input, "rebalance")?;
-        let mut plan = Plan { moves: List::new(), limit: s.max_moves, reason: None };
+        let mut plan = Plan { moves: List::new(), standbys: None, limit: s.max_moves, reason: None };
         S::rebalance(&s, &mut plan)?;
-        let mut w = Writer::map(1 + plan.reason.is_some() as u64);
+        let mut w = Writer::map(1 + plan.reason.is_some() as u64 + plan.standbys.is_some() as u64);
         w.text("moves");
         w.head(ARRAY, plan.moves.len() as u64);
         for m in plan.moves() {
@@ -127,6 +156,14 @@ pub fn answer_rebalance<S: Strategy>(input: &[u8]) -> u64 {
         if let Some(reason) = plan.reason {
             w.text("reason");
             w.text(reason);
+        }
+        if let Some(standbys) = &plan.standbys {
+            w.text("standbys");
+            w.head(ARRAY, standbys.len() as u64);
+            for m in standbys.iter() {
+                w.head(ARRAY, 3);
+                m.iter().for_each(|n| w.head(UINT, *n as u64));
+            }
         }
         Ok(w)
     };

@@ -88,6 +88,14 @@ pub struct NodeLoad {
     pub shards: Option<u64>,
     /// Bytes of the state that it stores, of all types.
     pub bytes: Option<u64>,
+    /// Of all types, in the units of [`Snapshot::load_rate_fast`] and the two columns after it.
+    pub rate_fast: Option<u64>,
+    pub rate_slow: Option<u64>,
+    pub work: Option<u64>,
+    /// The part of `rate_slow` that belongs to other types.
+    pub other_rate: Option<u64>,
+    /// Bytes of the shards of other types that it owns.
+    pub other_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -135,6 +143,10 @@ pub struct Snapshot<'a> {
     pub waiting: Column<'a>,
     /// As owners: who holds the in-sync copy.
     pub standby: Column<'a>,
+    /// Likewise the second in-sync standby.
+    pub standby2: Column<'a>,
+    /// Standbys that are being copied and are not in sync yet.
+    pub joining: &'a [Pair],
     pub load_entities: Column<'a>,
     pub load_rate: Column<'a>,
     pub load_bytes: Column<'a>,
@@ -142,6 +154,14 @@ pub struct Snapshot<'a> {
     pub load_read: Column<'a>,
     /// Bytes of state that a shard writes in a second.
     pub load_write: Column<'a>,
+    /// Messages per 1000 seconds, averaged over about 5 s.
+    pub load_rate_fast: Column<'a>,
+    /// The same over about a minute.
+    pub load_rate_slow: Column<'a>,
+    /// Microseconds per second in which handlers ran, averaged over about a minute.
+    pub load_work: Column<'a>,
+    /// Seconds since a shard got its present owner.
+    pub load_age: Column<'a>,
     /// Most moves that the host will take.
     pub max_moves: u64,
     pub config: Config<'a>,
@@ -235,20 +255,26 @@ impl<'a> Snapshot<'a> {
         }
         self.owners.check("owners", nodes, true)?;
         self.standby.check("standby", nodes, true)?;
+        self.standby2.check("standby2", nodes, true)?;
         self.waiting.check("waiting", shards, false)?;
         self.shards.check("shards", shards, false)?;
-        for (key, pairs) in [("busy", self.busy), ("pinned", self.pinned)] {
+        for (key, pairs) in [("busy", self.busy), ("pinned", self.pinned), ("joining", self.joining)] {
             if pairs.iter().any(|p| p.shard as usize >= shards || p.node.map_or(false, |n| n as usize >= nodes)) {
                 return fail(key, "out of range");
             }
         }
         for (key, column) in [
             ("standby", self.standby),
+            ("standby2", self.standby2),
             ("load.entities", self.load_entities),
             ("load.rate", self.load_rate),
             ("load.bytes", self.load_bytes),
             ("load.read", self.load_read),
             ("load.write", self.load_write),
+            ("load.rate_fast", self.load_rate_fast),
+            ("load.rate_slow", self.load_rate_slow),
+            ("load.work", self.load_work),
+            ("load.age", self.load_age),
         ] {
             if column.width > 0 && column.len() != shards {
                 return fail(key, "want one a shard");
@@ -287,7 +313,7 @@ impl Keys {
 fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapshot<'a>, Error> {
     let names = &[
         "v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting", "pinned", "standby", "load",
-        "config",
+        "config", "standby2", "joining",
     ];
     let mut keys = Keys { names, got: 0 };
     let none = Column::default();
@@ -303,11 +329,17 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         pinned: &[],
         waiting: none,
         standby: none,
+        standby2: none,
+        joining: &[],
         load_entities: none,
         load_rate: none,
         load_bytes: none,
         load_read: none,
         load_write: none,
+        load_rate_fast: none,
+        load_rate_slow: none,
+        load_work: none,
+        load_age: none,
         max_moves: 0,
         config: Config(&[]),
         shards: none,
@@ -366,8 +398,11 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
             "waiting" => s.waiting = Column::read(r, &[70])?,
             "pinned" => s.pinned = pairs(r, false)?,
             "standby" => s.standby = Column::read(r, &[69, 70])?,
+            "standby2" => s.standby2 = Column::read(r, &[69, 70])?,
+            "joining" => s.joining = pairs(r, false)?,
             "load" => {
-                let mut keys = Keys { names: &["entities", "rate", "bytes", "read", "write"], got: 0 };
+                let names = &["entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age"];
+                let mut keys = Keys { names, got: 0 };
                 let mut list = r.open(MAP)?;
                 while r.more(&mut list) {
                     match keys.take(r.text()?)? {
@@ -375,6 +410,10 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
                         Some("rate") => s.load_rate = Column::read(r, &[70])?,
                         Some("read") => s.load_read = Column::read(r, &[70])?,
                         Some("write") => s.load_write = Column::read(r, &[70])?,
+                        Some("rate_fast") => s.load_rate_fast = Column::read(r, &[70])?,
+                        Some("rate_slow") => s.load_rate_slow = Column::read(r, &[70])?,
+                        Some("work") => s.load_work = Column::read(r, &[70])?,
+                        Some("age") => s.load_age = Column::read(r, &[70])?,
                         Some(_) => s.load_bytes = Column::read(r, &[71])?,
                         None => drop(r.skip()?),
                     }
@@ -491,7 +530,10 @@ fn field<'a>(r: &mut Reader<'a>, n: &mut Node<'a>, key: &str) -> Result<(), Erro
 }
 
 fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
-    let names = &["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards", "bytes"];
+    let names = &[
+        "cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards", "bytes",
+        "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
+    ];
     let mut keys = Keys { names, got: 0 };
     let mut l = NodeLoad::default();
     let mut items = r.open(MAP)?;
@@ -507,6 +549,11 @@ fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
             Some("read") => &mut l.read,
             Some("write") => &mut l.write,
             Some("bytes") => &mut l.bytes,
+            Some("rate_fast") => &mut l.rate_fast,
+            Some("rate_slow") => &mut l.rate_slow,
+            Some("work") => &mut l.work,
+            Some("other_rate") => &mut l.other_rate,
+            Some("other_bytes") => &mut l.other_bytes,
             Some(_) => &mut l.shards,
             None => {
                 r.skip()?;

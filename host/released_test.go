@@ -1,0 +1,68 @@
+package host_test
+
+import (
+	"encoding/hex"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/strategies"
+	"github.com/droverhq/drover/strategies/answers"
+)
+
+// largest is 100 000 shards on 100 nodes, the last of which has just joined, with all that release e9a7720 tells.
+func largest() *pluginapi.Snapshot {
+	r := rand.New(rand.NewPCG(5, 0))
+	s := cluster(100, 100_000)
+	for i := range s.Owners {
+		s.Owners[i] = uint32(i % 99)
+		s.Load.Entities = append(s.Load.Entities, r.Uint32N(1000))
+		s.Load.Rate = append(s.Load.Rate, r.Uint32N(100))
+	}
+	answers.AddState(r, s)
+	return s
+}
+
+// withLaterKeys returns s with every key that release e9a7720 does not know.
+func withLaterKeys(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
+	later := *s
+	later.Nodes = append([]pluginapi.Node(nil), s.Nodes...)
+	for i := range later.Nodes {
+		l := &later.Nodes[i].Load
+		for _, f := range []*pluginapi.Figure{&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes} {
+			*f = pluginapi.Known(r.Uint64N(1 << 32))
+		}
+	}
+	for shard := range s.Owners {
+		l := &later.Load
+		for _, c := range []*[]uint32{&l.RateFast, &l.RateSlow, &l.Work, &l.Age} {
+			*c = append(*c, r.Uint32N(1<<20))
+		}
+		later.Standby2 = append(later.Standby2, uint32(r.IntN(len(s.Nodes)+1)-1))
+		if shard%100 == 1 {
+			later.Joining = append(later.Joining, pluginapi.Pin{Shard: uint32(shard), Node: r.IntN(len(s.Nodes))})
+		}
+	}
+	return &later
+}
+
+// A module of release e9a7720 skips the keys that came later, within the default limits at the largest size.
+func TestReleasedModuleSkipsLaterKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a Go module")
+	}
+	digest, err := hex.DecodeString("43798f44e77c786aee021647a427fdb29050d0fc73597f931f266dc68a5f4c52") // leastshard
+	require.NoError(t, err)
+	wasm, ok := strategies.Module([32]byte(digest))
+	require.True(t, ok)
+	s, snap := load(t, host.Compiler, wasm, host.Limits{}), largest()
+	want := s.Rebalance(t.Context(), snap)
+	require.NoError(t, want.Err)
+	require.NotEmpty(t, want.Plan.Moves)
+	got := s.Rebalance(t.Context(), withLaterKeys(rand.New(rand.NewPCG(6, 0)), snap))
+	require.NoError(t, got.Err)
+	require.Equal(t, want.Plan, got.Plan)
+}
