@@ -78,6 +78,12 @@ func Moves(t testing.TB, s *Strategy, c *Cluster, want ...Move) bool {
 	return report(t, s.DecidesMoves(t.Context(), c, want...))
 }
 
+// StandbyMoves asserts that a rebalance answers these standby moves in this order.
+func StandbyMoves(t testing.TB, s *Strategy, c *Cluster, want ...Move) bool {
+	t.Helper()
+	return report(t, s.DecidesStandbyMoves(t.Context(), c, want...))
+}
+
 // Homes asserts that an allocate of these shards answers these homes.
 func Homes(t testing.TB, s *Strategy, c *Cluster, want ...Home) bool {
 	t.Helper()

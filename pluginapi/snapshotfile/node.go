@@ -150,7 +150,8 @@ func nodeLoad(path string, v any, l *pluginapi.NodeLoad) error {
 	figures := map[string]*pluginapi.Figure{
 		"cpu": &l.CPU, "mem": &l.Mem, "entities": &l.Entities, "rate": &l.Rate, "depth": &l.Depth,
 		"disk": &l.Disk, "diskfree": &l.DiskFree, "read": &l.Read, "write": &l.Write, "shards": &l.Shards,
-		"bytes": &l.Bytes,
+		"bytes": &l.Bytes, "rate_fast": &l.RateFast, "rate_slow": &l.RateSlow, "work": &l.Work,
+		"other_rate": &l.OtherRate, "other_bytes": &l.OtherBytes,
 	}
 	err = keys(path, m, loadKeys...)
 	if err != nil {

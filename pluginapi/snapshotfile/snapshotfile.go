@@ -100,7 +100,7 @@ func (f *File) complete() error {
 		for _, b := range s.Busy {
 			n = max(n, min(b.Shard, MostShards)+1)
 		}
-		for _, p := range s.Pinned {
+		for _, p := range slices.Concat(s.Pinned, s.Joining) {
 			n = max(n, min(p.Shard, MostShards)+1)
 		}
 		if n > MostShards {
@@ -172,11 +172,11 @@ func keys(path string, m map[string]any, known ...string) error {
 // The keys of an input and of a node.
 var (
 	inputKeys = []string{"v", "op", "type", "revision", "now", "seed", "nodes", "candidates", "owners", "busy",
-		"waiting", "pinned", "standby", "load", "limits", "config", "shards"}
+		"waiting", "pinned", "standby", "standby2", "joining", "load", "limits", "config", "shards"}
 	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags",
 		"coord", "load"}
 	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
-		"bytes"}
+		"bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes"}
 )
 
 // elsewhere names the map that has a key of that name, or of nearly that.
@@ -250,6 +250,11 @@ func (p *parser) input(m map[string]any) error {
 			s.Standby, err = p.column("standby", v)
 			return err
 		}},
+		{"standby2", func(v any) error {
+			s.Standby2, err = p.column("standby2", v)
+			return err
+		}},
+		{"joining", p.joining},
 		{"busy", p.busy},
 		{"pinned", p.pinned},
 		{"waiting", func(v any) error {
@@ -388,8 +393,8 @@ func (p *parser) column(path string, v any) ([]uint32, error) {
 	return column, nil
 }
 
-// pairs reads a list of [shard, node] and refuses a shard that comes twice.
-func (p *parser) pairs(path string, v any, add func(shard uint32, node any, at string) error) error {
+// pairs reads a list of [shard, node] and, with once, refuses a shard that comes twice.
+func (p *parser) pairs(path string, v any, once bool, add func(shard uint32, node any, at string) error) error {
 	list, err := listOf(path, v)
 	if err != nil {
 		return err
@@ -404,7 +409,7 @@ func (p *parser) pairs(path string, v any, add func(shard uint32, node any, at s
 		if err != nil {
 			return err
 		}
-		if seen[shard] {
+		if once && seen[shard] {
 			return fault(at(path, i), "shard %d is there twice", shard)
 		}
 		seen[shard] = true
@@ -417,7 +422,7 @@ func (p *parser) pairs(path string, v any, add func(shard uint32, node any, at s
 
 func (p *parser) busy(v any) error {
 	s := &p.file.Snapshot
-	return p.pairs("busy", v, func(shard uint32, v any, path string) error {
+	return p.pairs("busy", v, true, func(shard uint32, v any, path string) error {
 		target := pluginapi.NoTarget
 		if v != nil {
 			var err error
@@ -432,10 +437,29 @@ func (p *parser) busy(v any) error {
 
 func (p *parser) pinned(v any) error {
 	s := &p.file.Snapshot
-	return p.pairs("pinned", v, func(shard uint32, v any, path string) error {
+	return p.pairs("pinned", v, true, func(shard uint32, v any, path string) error {
 		node, err := p.ref(path, v)
 		s.Pinned = append(s.Pinned, pluginapi.Pin{Shard: shard, Node: node})
 		return err
+	})
+}
+
+// joining reads pairs in which a shard may come with several nodes.
+func (p *parser) joining(v any) error {
+	s := &p.file.Snapshot
+	seen := map[pluginapi.Pin]bool{}
+	return p.pairs("joining", v, false, func(shard uint32, v any, path string) error {
+		node, err := p.ref(path, v)
+		if err != nil {
+			return err
+		}
+		replica := pluginapi.Pin{Shard: shard, Node: node}
+		if seen[replica] {
+			return fault(path, "shard %d is there twice with the node %q", shard, s.Nodes[node].Name)
+		}
+		seen[replica] = true
+		s.Joining = append(s.Joining, replica)
+		return nil
 	})
 }
 
@@ -444,14 +468,18 @@ func (p *parser) loads(v any) error {
 	if err != nil {
 		return err
 	}
-	if err := keys("load", m, "entities", "rate", "bytes", "read", "write"); err != nil {
+	err = keys("load", m, "entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age")
+	if err != nil {
 		return err
 	}
 	l := &p.file.Snapshot.Load
 	for _, c := range []struct {
 		key    string
 		column *[]uint32
-	}{{"entities", &l.Entities}, {"rate", &l.Rate}, {"read", &l.Read}, {"write", &l.Write}} {
+	}{
+		{"entities", &l.Entities}, {"rate", &l.Rate}, {"read", &l.Read}, {"write", &l.Write},
+		{"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow}, {"work", &l.Work}, {"age", &l.Age},
+	} {
 		if v, found := m[c.key]; found {
 			if *c.column, err = uint32s("load."+c.key, v, true); err != nil {
 				return err

@@ -180,19 +180,22 @@ func TestErrors(t *testing.T) {
 		`{"nodes":[{"name":"a","cpu":1}]}`:     `nodes[0].cpu: unknown key here: did you mean "cpu" of a node's load?`,
 		`{"nodes":["a"],}`: "the input is not good JSON: line 1, column 16: " +
 			"leave out the comma before it",
-		`{"colour":1}`:                         `colour: unknown key: known here are v, op, type,`,
-		`{"v":2}`:                              "v: contract version 2 is not known here, only 1",
-		`{"op":"move"}`:                        `op: want allocate or rebalance, got "move"`,
-		`{"op":1}`:                             "op: want text, got the number 1",
-		`{"type":null}`:                        "type: want text, got null",
-		`{"seed":-1}`:                          "seed: want a whole number of at least 0, got the number -1",
-		`{"seed":1.5}`:                         "seed: want a whole number of at least 0, got the number 1.5",
-		`{"nodes":{}}`:                         "nodes: want a list, got a map",
-		`{"nodes":[1]}`:                        "nodes[0]: want a node's name or a map with a name, got the number 1",
-		`{"nodes":[""]}`:                       "nodes[0]: a node's name is empty",
-		`{"nodes":[{}]}`:                       "nodes[0].name: the key is missing",
-		`{"nodes":["a","b","a"]}`:              `nodes[2]: the name "a" is that of nodes[0] already`,
-		`{"nodes":[{"name":"a","stat":"up"}]}`: `nodes[0].stat: unknown key: did you mean "state"?`,
+		`{"colour":1}`: `colour: unknown key: known here are v, op, type,`,
+		`{"nodes":["a"],"joining":[[0,"a"],[0,0]]}`:         `joining[1][1]: shard 0 is there twice with the node "a"`,
+		`{"owners":[null],"standby2":[]}`:                   "standby2: has 0 elements, owners has 1",
+		`{"owners":[null],"load":{"age":[1,2]}}`:            "load.age: has 2 elements, owners has 1",
+		`{"v":2}`:                                           "v: contract version 2 is not known here, only 1",
+		`{"op":"move"}`:                                     `op: want allocate or rebalance, got "move"`,
+		`{"op":1}`:                                          "op: want text, got the number 1",
+		`{"type":null}`:                                     "type: want text, got null",
+		`{"seed":-1}`:                                       "seed: want a whole number of at least 0, got the number -1",
+		`{"seed":1.5}`:                                      "seed: want a whole number of at least 0, got the number 1.5",
+		`{"nodes":{}}`:                                      "nodes: want a list, got a map",
+		`{"nodes":[1]}`:                                     "nodes[0]: want a node's name or a map with a name, got the number 1",
+		`{"nodes":[""]}`:                                    "nodes[0]: a node's name is empty",
+		`{"nodes":[{}]}`:                                    "nodes[0].name: the key is missing",
+		`{"nodes":["a","b","a"]}`:                           `nodes[2]: the name "a" is that of nodes[0] already`,
+		`{"nodes":[{"name":"a","stat":"up"}]}`:              `nodes[0].stat: unknown key: did you mean "state"?`,
 		`{"nodes":[{"name":"a","state":"down"}]}`:           `nodes[0].state: want up, joining, leaving, draining, unreachable or away, got "down"`,
 		`{"nodes":[{"name":"a","weight":-1}]}`:              "nodes[0].weight: want a whole number of at least 0",
 		`{"nodes":[{"name":"a","roles":[1]}]}`:              "nodes[0].roles[0]: want text, got the number 1",
@@ -271,6 +274,7 @@ a = 2
 
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"nodes":["b",{"name":"a"}],"owners":[0,null,"a"],"busy":[[1,1]],"shards":[1],"config":{"x":1}}`))
+	f.Add([]byte(`{"nodes":["b","a"],"owners":[0],"standby2":[1],"joining":[[0,1]],"load":{"age":[null],"work":[1]}}`))
 	f.Add(pluginapi.AppendInput(nil, pluginapi.OpAllocate, &pluginapi.Snapshot{
 		Nodes: []pluginapi.Node{{Name: "a", State: pluginapi.StateUp}}, Candidates: []int{0}, Owners: []uint32{0, none},
 	}, []uint32{1}))

@@ -58,6 +58,8 @@ type Backtested struct {
 	Recorded    *Answer // nil for NotCompared; what had been decided, if anything
 	Candidate   *Answer // likewise
 	Divergences []Divergence
+	// The standby moves, or placements, that only the one or the other answer has.
+	RecordedStandbys, CandidateStandbys []Move
 	// Imbalance is the shards of the fullest candidate less those of the emptiest once each decision is carried out, a
 	// failed one too: of rebalance.
 	RecordedImbalance, CandidateImbalance int
@@ -100,6 +102,8 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 		return b, err
 	}
 	b.Divergences = diverge(snap, in.Shards, b.Recorded, b.Candidate)
+	b.RecordedStandbys = without(b.Recorded.Standbys, b.Candidate.Standbys)
+	b.CandidateStandbys = without(b.Candidate.Standbys, b.Recorded.Standbys)
 	b.RecordedImbalance, b.CandidateImbalance = imbalanceAfter(snap, b.Recorded), imbalanceAfter(snap, b.Candidate)
 	was, is := b.Recorded.Err == nil, b.Candidate.Err == nil
 	switch {
@@ -109,7 +113,7 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 		b.Judgement = Mends
 	case !is:
 		b.Judgement = Fails
-	case len(b.Divergences) > 0:
+	case len(b.Divergences)+len(b.RecordedStandbys)+len(b.CandidateStandbys) > 0:
 		b.Judgement = Disagrees
 	}
 	return b, nil
@@ -127,8 +131,13 @@ func recorded(rec *host.Record, snap *pluginapi.Snapshot, shards []uint32) (*Ans
 		if r.Homes, err = pluginapi.DecodeHomes(rec.Output, len(shards)); err == nil {
 			err = placement.CheckHomes(snap, shards, r.Homes.Nodes)
 		}
+		if err == nil {
+			err = placement.CheckStandbyHomes(snap, shards, r.Homes)
+		}
 	} else if r.Plan, err = pluginapi.DecodePlan(rec.Output); err == nil {
-		r.Plan.Moves, err = placement.CheckPlan(snap, r.Plan.Moves)
+		if r.Plan.Standbys, err = placement.CheckStandbyMoves(snap, r.Plan); err == nil {
+			r.Plan.Moves, err = placement.CheckPlan(snap, r.Plan.Moves)
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -72,6 +72,12 @@ func allowed(p *placement.Error, c *Cluster) string {
 		return fmt.Sprintf("no move of shard %d: it is on %s already", p.Shard, c.Owner(p.Shard))
 	case placement.Duplicate:
 		return fmt.Sprintf("one move of shard %d", p.Shard)
+	case placement.NotStandby:
+		return fmt.Sprintf("to move a standby of shard %d from a node that standby or standby2 names", p.Shard)
+	case placement.HasReplica:
+		return fmt.Sprintf("for a standby of shard %d a candidate without a replica of it", p.Shard)
+	case placement.OwnerMoved:
+		return fmt.Sprintf("to move the owner of shard %d or its standbys, not both", p.Shard)
 	}
 	return "one home for each shard asked for, in the same order; null for none"
 }
@@ -261,7 +267,8 @@ func (s *Strategy) OrderFree(ctx context.Context, c *Cluster) error {
 		if err != nil {
 			return err
 		}
-		if a.Verdict != b.Verdict || !sameMoves(a.Moves, b.Moves) || !slices.Equal(a.Homes, b.Homes) {
+		if a.Verdict != b.Verdict || !sameMoves(a.Moves, b.Moves) || !slices.Equal(a.Homes, b.Homes) ||
+			!sameMoves(a.Standbys, b.Standbys) {
 			return s.fault(CheckOrder, c, a, "the same decision: the order of these lists means nothing",
 				"with its lists of busy, waiting and pinned shards and of roles turned round it decides otherwise: %s",
 				b)

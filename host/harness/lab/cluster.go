@@ -58,8 +58,11 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 		Nodes: slices.Clone(s.Nodes), Owners: slices.Clone(s.Owners), Busy: slices.Clone(s.Busy),
 		Waiting: slices.Clone(s.Waiting),
 		Pinned:  slices.Clone(s.Pinned), Standby: slices.Clone(s.Standby),
+		Standby2: slices.Clone(s.Standby2), Joining: slices.Clone(s.Joining),
 		Load: pluginapi.ShardLoads{Entities: slices.Clone(s.Load.Entities), Rate: slices.Clone(s.Load.Rate),
-			Bytes: slices.Clone(s.Load.Bytes), Read: slices.Clone(s.Load.Read), Write: slices.Clone(s.Load.Write)},
+			Bytes: slices.Clone(s.Load.Bytes), Read: slices.Clone(s.Load.Read), Write: slices.Clone(s.Load.Write),
+			RateFast: slices.Clone(s.Load.RateFast), RateSlow: slices.Clone(s.Load.RateSlow),
+			Work: slices.Clone(s.Load.Work), Age: slices.Clone(s.Load.Age)},
 		MaxMoves: s.MaxMoves, Config: s.Config,
 	}
 }
@@ -188,6 +191,7 @@ func (c *Cluster) Remove(names ...string) *Cluster {
 		}
 		c.s.Busy = slices.DeleteFunc(c.s.Busy, func(b pluginapi.Busy) bool { return c.s.OwnerOf(b.Shard) == at })
 		c.s.Pinned = slices.DeleteFunc(c.s.Pinned, func(p pluginapi.Pin) bool { return p.Node == at })
+		c.s.Joining = slices.DeleteFunc(c.s.Joining, func(p pluginapi.Pin) bool { return p.Node == at })
 		c.s.Nodes = slices.Delete(c.s.Nodes, at, at+1)
 		c.candidate = slices.Delete(c.candidate, at, at+1)
 		c.reindex(func(i int) int {
@@ -205,7 +209,7 @@ func (c *Cluster) Remove(names ...string) *Cluster {
 
 // reindex puts other indices in the place of all that the snapshot holds.
 func (c *Cluster) reindex(to func(int) int) {
-	for _, column := range [...][]uint32{c.s.Owners, c.s.Standby} {
+	for _, column := range [...][]uint32{c.s.Owners, c.s.Standby, c.s.Standby2} {
 		for i, n := range column {
 			if n != pluginapi.NoOwner {
 				column[i] = uint32(to(int(n))) // NoTarget becomes NoOwner
@@ -220,6 +224,9 @@ func (c *Cluster) reindex(to func(int) int) {
 	for i := range c.s.Pinned {
 		c.s.Pinned[i].Node = to(c.s.Pinned[i].Node)
 	}
+	for i := range c.s.Joining {
+		c.s.Joining[i].Node = to(c.s.Joining[i].Node)
+	}
 }
 
 // Shards sets the number of shards, none of which has a home; what was said of shards before is forgotten.
@@ -230,6 +237,7 @@ func (c *Cluster) Shards(n int) *Cluster {
 	}
 	c.s.Owners = slices.Repeat([]uint32{pluginapi.NoOwner}, n)
 	c.s.Busy, c.s.Waiting, c.s.Pinned, c.s.Standby, c.s.Load = nil, nil, nil, nil, pluginapi.ShardLoads{}
+	c.s.Standby2, c.s.Joining = nil, nil
 	c.s.MaxMoves = uint64(n)
 	return c
 }
@@ -397,6 +405,26 @@ func (c *Cluster) Reads(n uint32, shards ...uint32) *Cluster {
 // Writes sets the bytes of state that shards write in a second.
 func (c *Cluster) Writes(n uint32, shards ...uint32) *Cluster {
 	return setLoad(c, &c.s.Load.Write, pluginapi.UnknownLoad, n, shards)
+}
+
+// RateFast sets the messages per 1000 seconds of shards, averaged over about 5 s.
+func (c *Cluster) RateFast(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.RateFast, pluginapi.UnknownLoad, n, shards)
+}
+
+// RateSlow sets the messages per 1000 seconds of shards, averaged over about a minute.
+func (c *Cluster) RateSlow(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.RateSlow, pluginapi.UnknownLoad, n, shards)
+}
+
+// Work sets the handler time of shards, in microseconds per second.
+func (c *Cluster) Work(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.Work, pluginapi.UnknownLoad, n, shards)
+}
+
+// Age sets the seconds since shards got their present owner.
+func (c *Cluster) Age(n uint32, shards ...uint32) *Cluster {
+	return setLoad(c, &c.s.Load.Age, pluginapi.UnknownLoad, n, shards)
 }
 
 func setLoad[T uint32 | uint64](c *Cluster, column *[]T, unknown, value T, shards []uint32) *Cluster {

@@ -114,6 +114,8 @@ func Corners() []*Cluster {
 		three().Limit(0), three().Limit(1), three().Limit(math.MaxUint64),
 		three().Load(full, "a").Rate(100), three().Load(full).Rate(0).Entities(0).Bytes(math.MaxUint64 - 1),
 		three().Zone("z1", "a", "b").Zone("z2", "c").Standby("b", 0, 1, 2),
+		three().Join("d").Standby("b", all[:8]...).Standby2("c", all[:4]...).Joining("d", 2, 6, 10).
+			RateFast(math.MaxUint32-1, 0).RateSlow(math.MaxUint32-1).Work(0).Age(math.MaxUint32-1, all[1:]...),
 		three().Coord(pluginapi.Coord{Vec: []float64{0.1, 0.2}, Error: 0.5},
 			"a").Coord(pluginapi.Coord{Vec: []float64{1e300}, Error: 1}, "b"),
 		three().Role("store", "a").Role("web", "a", "b").Tag("rack", "7", "c"),

@@ -145,7 +145,7 @@ func (c *Cluster) unpin(shards []uint32) *Cluster {
 	return c
 }
 
-// After returns the cluster once the moves and homes of an answer are made, as
+// After returns the cluster once the moves, homes and standbys of an answer are made, as
 // the simulator makes them: a shard takes its share of the load along.
 func (c *Cluster) After(a *Answer) *Cluster {
 	w := newWorld(c.Clone())
@@ -157,6 +157,7 @@ func (c *Cluster) After(a *Answer) *Cluster {
 			w.put(h.Shard, to)
 		}
 	}
+	w.c.placeStandbys(a.Standbys)
 	w.tally()
 	return w.c
 }

@@ -163,6 +163,10 @@ type Answer struct {
 	Verdict host.Verdict
 	Err     error // nil for VerdictOK
 
+	// Standbys are the standby moves that the host takes, nil if it is to balance them itself. Of allocate they are the
+	// standbys that were named, without From.
+	Standbys []Move
+
 	// Planned is the number of moves before the host cut them to its limit.
 	Planned int
 	Output  []byte // as the strategy gave it; nil unless it returned
@@ -260,6 +264,7 @@ func answer(r host.Result, op pluginapi.Op, snap *pluginapi.Snapshot, shards []u
 	for i, node := range r.Homes.Nodes {
 		a.Homes, a.Reason = append(a.Homes, Home{Shard: shards[i], Node: name(node)}), r.Homes.Reason
 	}
+	a.Standbys = standbysOf(&r.Plan, &r.Homes, snap, shards)
 	if plan, err := pluginapi.DecodePlan(a.Output); err == nil {
 		a.Planned = len(plan.Moves)
 	}

@@ -76,15 +76,20 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 	if len(s.Waiting) > 0 {
 		m["waiting"] = s.Waiting
 	}
-	if len(s.Pinned) > 0 {
-		pinned := make([][2]any, len(s.Pinned))
-		for i, p := range s.Pinned {
-			pinned[i] = [2]any{p.Shard, name(p.Node)}
+	for key, pins := range map[string][]pluginapi.Pin{"pinned": s.Pinned, "joining": s.Joining} {
+		pairs := make([][2]any, len(pins))
+		for i, p := range pins {
+			pairs[i] = [2]any{p.Shard, name(p.Node)}
 		}
-		m["pinned"] = pinned
+		if len(pairs) > 0 {
+			m[key] = pairs
+		}
 	}
 	if s.Standby != nil {
 		m["standby"] = column(s.Standby)
+	}
+	if s.Standby2 != nil {
+		m["standby2"] = column(s.Standby2)
 	}
 	load := map[string]any{}
 	known(load, "entities", s.Load.Entities, pluginapi.UnknownLoad)
@@ -92,6 +97,10 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 	known(load, "bytes", s.Load.Bytes, pluginapi.UnknownBytes)
 	known(load, "read", s.Load.Read, pluginapi.UnknownLoad)
 	known(load, "write", s.Load.Write, pluginapi.UnknownLoad)
+	known(load, "rate_fast", s.Load.RateFast, pluginapi.UnknownLoad)
+	known(load, "rate_slow", s.Load.RateSlow, pluginapi.UnknownLoad)
+	known(load, "work", s.Load.Work, pluginapi.UnknownLoad)
+	known(load, "age", s.Load.Age, pluginapi.UnknownLoad)
 	if len(load) > 0 {
 		m["load"] = load
 	}
@@ -163,7 +172,8 @@ func figures(l *pluginapi.NodeLoad) []figure {
 	return []figure{
 		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"entities", &l.Entities}, {"rate", &l.Rate}, {"depth", &l.Depth},
 		{"disk", &l.Disk}, {"diskfree", &l.DiskFree}, {"read", &l.Read}, {"write", &l.Write},
-		{"shards", &l.Shards}, {"bytes", &l.Bytes},
+		{"shards", &l.Shards}, {"bytes", &l.Bytes}, {"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow},
+		{"work", &l.Work}, {"other_rate", &l.OtherRate}, {"other_bytes", &l.OtherBytes},
 	}
 }
 
@@ -191,17 +201,27 @@ func (c *Cluster) String() string {
 	if homeless := on[len(c.s.Nodes)]; len(homeless) > 0 {
 		fmt.Fprintf(&b, "  without a home: %s\n", shardsText(homeless))
 	}
-	var busy, pinned []string
+	var busy, pinned, standbys, joining []string
 	for _, x := range c.s.Busy {
 		busy = append(busy, Move{Shard: x.Shard, From: c.Owner(x.Shard), To: c.name(x.Target)}.String())
 	}
 	for _, x := range c.s.Pinned {
 		pinned = append(pinned, Home{Shard: x.Shard, Node: c.name(x.Node)}.String())
 	}
+	for shard := range c.s.Owners {
+		for _, column := range [...][]uint32{c.s.Standby, c.s.Standby2} {
+			if shard < len(column) && column[shard] != pluginapi.NoOwner {
+				standbys = append(standbys, Home{Shard: uint32(shard), Node: c.name(int(column[shard]))}.String())
+			}
+		}
+	}
+	for _, x := range c.s.Joining {
+		joining = append(joining, Home{Shard: x.Shard, Node: c.name(x.Node)}.String())
+	}
 	for _, l := range []struct {
 		what string
 		list []string
-	}{{"busy", busy}, {"pinned", pinned}} {
+	}{{"busy", busy}, {"pinned", pinned}, {"standbys", standbys}, {"joining", joining}} {
 		if len(l.list) > 0 {
 			fmt.Fprintf(&b, "  %s: %s\n", l.what, listText(l.list))
 		}
@@ -281,6 +301,9 @@ func (a *Answer) String() string {
 		if a.Planned > len(a.Moves) {
 			fmt.Fprintf(&b, " (the first of %d)", a.Planned)
 		}
+	}
+	if a.Standbys != nil {
+		b.WriteString("; standbys: " + listText(texts(a.Standbys)))
 	}
 	if a.Reason != "" {
 		fmt.Fprintf(&b, "; because: %s", a.Reason)

@@ -15,9 +15,8 @@ import (
 )
 
 // inputKeys are those of an input of `drover strategy run` (docs/strategies/scenarios.md), which mean the same here.
-var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pinned", "standby", "load", "limits",
-	"config",
-	"type", "revision", "now", "seed"}
+var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pinned", "standby", "standby2", "joining",
+	"load", "limits", "config", "type", "revision", "now", "seed"}
 
 // clusterKeys are all that say what the cluster is.
 var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random"})
@@ -124,12 +123,16 @@ func (w *world) path(input string) string {
 	return w.t.child(key)
 }
 
+// columnKeys are those with one element a shard.
+var columnKeys = []string{"owners", "standby", "standby2", "rate", "entities", "bytes", "read", "write", "rate_fast",
+	"rate_slow", "work", "age"}
+
 // withNull puts null where a file has "", for which TOML has no word: a shard without a home, a target or a figure.
 func withNull(key string, v any) any {
 	list, isList := v.([]any)
 	table, isTable := v.(map[string]any)
 	switch {
-	case isList && slices.Contains([]string{"owners", "standby", "rate", "entities", "bytes", "read", "write"}, key):
+	case isList && slices.Contains(columnKeys, key):
 		out := slices.Clone(list)
 		for i, e := range out {
 			if e == "" {
@@ -372,7 +375,7 @@ func (w *world) shardsFrom0(input map[string]any) {
 			input["waiting"] = list
 		}
 	}
-	for _, key := range []string{"busy", "pinned"} {
+	for _, key := range []string{"busy", "pinned", "joining"} {
 		v, ok := input[key]
 		if !ok {
 			continue
@@ -394,7 +397,7 @@ func (w *world) shardsFrom0(input map[string]any) {
 			if !ok {
 				continue
 			}
-			if seen[shard] {
+			if seen[shard] && key != "joining" {
 				w.p.fail(at, "shard %d is there twice", shard+w.first)
 			}
 			seen[shard] = true

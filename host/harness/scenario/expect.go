@@ -61,6 +61,8 @@ var expectations = []expectation{
 	{"moves", []Op{Rebalance}, (*parser).moves},
 	{"moved", []Op{Rebalance}, (*parser).moved},
 	{"homes", []Op{Allocate}, (*parser).homes},
+	{"standby_moves", []Op{Rebalance}, (*parser).standbyMoves},
+	{"standby_homes", []Op{Allocate}, (*parser).standbyHomes},
 	{"moves_at_most", []Op{Rebalance, Play}, bound(lab.CheckMostMoves, "move", 1, movesOf)},
 	{"moves_at_least", []Op{Rebalance, Play}, bound(lab.CheckLeastMoves, "move", -1, movesOf)},
 	{"homes_at_most", []Op{Play}, bound(lab.CheckHomes, "home", 1, homesOf)},

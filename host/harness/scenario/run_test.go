@@ -61,6 +61,20 @@ func (f flawed) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	return pluginapi.Plan{Moves: []pluginapi.Move{{Shard: 1, Target: to}}}, nil
 }
 
+// movesSecondStandby moves the standby of shard 1 to the node that shard 0 is being copied to.
+type movesSecondStandby struct{}
+
+func (movesSecondStandby) Allocate(*pluginapi.Snapshot, []uint32) (pluginapi.Homes, error) {
+	return pluginapi.Homes{Nodes: []int{0}, Standbys: [][]int{{2, 1}}}, nil
+}
+
+func (movesSecondStandby) Rebalance(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
+	if s.Joining[0].Shard == 0 && s.Load.Age[1] == 9 && s.Standby2[1] == pluginapi.NoOwner {
+		plan.Standbys = []pluginapi.StandbyMove{{Shard: 1, From: int(s.Standby[1]), To: s.Joining[0].Node}}
+	}
+	return plan, nil
+}
+
 const (
 	cluster = `nodes = [{ name = "a", zone = "z1" }, { name = "b", zone = "z1" }, { name = "c", zone = "z2" }]
 owners = ["a", "a", "a", "a", "b", ""]
@@ -175,6 +189,21 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 				lab.CheckZones, lab.Native("still", still{}), nil},
 		)
 	}
+
+	second := lab.Native("second", movesSecondStandby{})
+	replicas := `nodes = 3
+first = 1
+counts = [6, 0, 0]
+standby = ["b", "b", "", "", "", ""]
+standby2 = ["", "", "", "", "", ""]
+joining = [[1, "c"], [3, "b"], [3, "c"]]
+load.age = [0, 9, "", "", "", ""]
+`
+	rows = append(rows,
+		row{replicas + "op = \"rebalance\"\n", "standby_moves", `[[2, "b", "c"]]`, `[]`, lab.CheckMoves, second, second},
+		row{replicas + "op = \"allocate\"\nask = [4]\n", "standby_homes", `[[4, "c"], [4, "b"]]`, `[[4, "c"]]`,
+			lab.CheckHomes, second, second},
+	)
 
 	covered := map[string]bool{}
 	for _, r := range rows {
