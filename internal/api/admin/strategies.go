@@ -127,6 +127,9 @@ func shadowView(s *swap.Shadow) *httpapi.ShadowView {
 			Shadow: movesView(c.Moves[1]),
 			Counts: httpapi.BothCounts{Active: uint64(c.Count[0]), Shadow: uint64(c.Count[1])},
 		}
+		if only := c.Standbys; only != nil {
+			v.Last.Standbys = &httpapi.StandbyDifferenceView{Active: movesView(only[0]), Shadow: movesView(only[1])}
+		}
 	}
 	return v
 }

@@ -362,6 +362,14 @@ type DifferenceView struct {
 	Counts BothCounts `json:"counts"` // how many each has; the lists hold at most 1 000
 	Active []MoveView `json:"active"`
 	Shadow []MoveView `json:"shadow"`
+	// Standbys is there if the answers differ in standbys.
+	Standbys *StandbyDifferenceView `json:"standbys,omitempty"`
+}
+
+// StandbyDifferenceView has the standby moves, or placements, that only one of the two answers has: at most 1 000 each.
+type StandbyDifferenceView struct {
+	Active []MoveView `json:"active"`
+	Shadow []MoveView `json:"shadow"`
 }
 
 // MoveView is a move that a strategy asks for.

@@ -26,6 +26,8 @@ type backtestFinding struct {
 	Verdict       *host.Verdict    `json:"verdict"`         // the candidate's; null where it was not asked
 	Recorded      *host.Verdict    `json:"recordedVerdict"` // of the recorded call; null as well
 	Shards        []lab.Divergence `json:"shards"`          // those that go elsewhere
+
+	Standbys *standbyFinding `json:"standbys,omitempty"`
 }
 
 // decidedFigures sum up one side's decisions on the records that were compared.
@@ -36,6 +38,8 @@ type decidedFigures struct {
 	Fuel      *figurePair `json:"fuel"`     // units; null: never known
 	TimeUs    *figurePair `json:"timeUs"`   // of the recorded side as that machine had it
 	Imbalance *figurePair `json:"imbalance"`
+
+	StandbyMoves int `json:"standbyMoves,omitempty"`
 
 	fuel, time, spread []int64
 }
@@ -169,6 +173,9 @@ func (res *BacktestResult) take(ctx context.Context, s *lab.Strategy, e records.
 	if f.Shards == nil {
 		f.Shards = []lab.Divergence{}
 	}
+	if len(got.RecordedStandbys)+len(got.CandidateStandbys) > 0 {
+		f.Standbys = &standbyFinding{got.RecordedStandbys, got.CandidateStandbys}
+	}
 	if got.Judgement != lab.NotCompared {
 		f.Verdict, f.Recorded = &got.Candidate.Verdict, &got.Recorded.Verdict
 		res.Recorded.take(got.Recorded, got.RecordedImbalance)
@@ -202,6 +209,7 @@ func (d *decidedFigures) take(a *lab.Answer, imbalance int) {
 		d.time = append(d.time, a.Elapsed.Microseconds())
 	}
 	if a.Op == pluginapi.OpRebalance {
+		d.StandbyMoves += len(a.Standbys)
 		d.spread = append(d.spread, int64(imbalance))
 	}
 }
@@ -251,6 +259,9 @@ func (res *BacktestResult) print(w io.Writer, name string) error {
 		row("", "ON RECORD", name)
 		a, c := &res.Recorded, &res.Candidate
 		row("moves", fmt.Sprint(a.Moves), fmt.Sprint(c.Moves))
+		if a.StandbyMoves+c.StandbyMoves > 0 {
+			row("standby moves", fmt.Sprint(a.StandbyMoves), fmt.Sprint(c.StandbyMoves))
+		}
 		row("homes given", fmt.Sprint(a.Homes), fmt.Sprint(c.Homes))
 		row("calls without a decision", fmt.Sprint(a.Failures), fmt.Sprint(c.Failures))
 		row("fuel, median and p99", a.Fuel.text(units), c.Fuel.text(units))
@@ -301,6 +312,9 @@ func (res *BacktestResult) printFindings(w io.Writer, name string) error {
 		}
 		if n := len(f.Shards) - mostShards; n > 0 {
 			fmt.Fprintf(&b, "  and %s more\n", command.Counted(n, "shard"))
+		}
+		if f.Standbys != nil {
+			f.Standbys.print(&b, name)
 		}
 	}
 	if n := len(shown) - mostBacktested; n > 0 {

@@ -85,9 +85,10 @@ type runResult struct {
 
 // decision holds moves or homes; the other list is nil and left out.
 type decision struct {
-	Moves  *[]decidedMove `json:"moves,omitempty"`
-	Homes  *[]decidedHome `json:"homes,omitempty"`
-	Reason *string        `json:"reason"`
+	Moves    *[]decidedMove        `json:"moves,omitempty"`
+	Homes    *[]decidedHome        `json:"homes,omitempty"`
+	Reason   *string               `json:"reason"`
+	Standbys *[]decidedStandbyMove `json:"standbys,omitempty"`
 }
 
 type decidedMove struct {
@@ -98,9 +99,10 @@ type decidedMove struct {
 }
 
 type decidedHome struct {
-	Shard  uint32  `json:"shard"`
-	Node   *string `json:"node"`
-	Reason *string `json:"reason"`
+	Shard    uint32   `json:"shard"`
+	Node     *string  `json:"node"`
+	Reason   *string  `json:"reason"`
+	Standbys []string `json:"standbys,omitempty"`
 }
 
 func newStrategyRunCommand() *cobra.Command {
@@ -329,7 +331,7 @@ func decideMoves(snap *pluginapi.Snapshot, plan pluginapi.Plan) *decision {
 		moves[i] = decidedMove{m.Shard, snap.Nodes[snap.OwnerOf(m.Shard)].Name, nodeName(snap, m.Target),
 			orNull(m.Reason)}
 	}
-	return &decision{Moves: &moves, Reason: orNull(plan.Reason)}
+	return &decision{Moves: &moves, Reason: orNull(plan.Reason), Standbys: decideStandbyMoves(snap, plan)}
 }
 
 func decideHomes(snap *pluginapi.Snapshot, shards []uint32, h pluginapi.Homes) *decision {
@@ -338,6 +340,11 @@ func decideHomes(snap *pluginapi.Snapshot, shards []uint32, h pluginapi.Homes) *
 		homes[i] = decidedHome{Shard: shards[i], Node: nodeName(snap, node)}
 		if i < len(h.Reasons) {
 			homes[i].Reason = orNull(h.Reasons[i])
+		}
+		if i < len(h.Standbys) {
+			for _, standby := range h.Standbys[i] {
+				homes[i].Standbys = append(homes[i].Standbys, snap.Nodes[standby].Name)
+			}
 		}
 	}
 	return &decision{Homes: &homes, Reason: orNull(h.Reason)}
@@ -432,10 +439,20 @@ func (d *decision) print(b *strings.Builder) {
 			fmt.Fprintf(b, "  shard %d  %s → %s%s\n", m.Shard, m.From, or(m.To, "(to be allocated)"), because(m.Reason))
 		}
 	}
+	if d.Standbys != nil {
+		fmt.Fprintf(b, "\n%s\n", command.Counted(len(*d.Standbys), "standby move"))
+		for _, m := range *d.Standbys {
+			fmt.Fprintf(b, "  shard %d  %s → %s\n", m.Shard, m.From, m.To)
+		}
+	}
 	if d.Homes != nil {
 		fmt.Fprintf(b, "\n%s%s\n", command.Counted(len(*d.Homes), "home"), because(d.Reason))
 		for _, h := range *d.Homes {
-			fmt.Fprintf(b, "  shard %d  %s%s\n", h.Shard, or(h.Node, "(none)"), because(h.Reason))
+			standbys := ""
+			if len(h.Standbys) > 0 {
+				standbys = " (standbys: " + strings.Join(h.Standbys, ", ") + ")"
+			}
+			fmt.Fprintf(b, "  shard %d  %s%s%s\n", h.Shard, or(h.Node, "(none)"), standbys, because(h.Reason))
 		}
 	}
 }

@@ -350,6 +350,15 @@ func differenceText(b *strings.Builder, d *httpapi.DifferenceView) {
 		fmt.Fprintf(b, "where they last differed, asked for moves at %s, %d of the active one and %d of the shadow:\n",
 			clock(d.At), d.Counts.Active, d.Counts.Shadow)
 	}
+	if len(d.Active)+len(d.Shadow) > 0 {
+		ownerDifferenceText(b, d, unmoved, nowhere)
+	}
+	if d.Standbys != nil {
+		standbyDifferenceText(b, d.Standbys)
+	}
+}
+
+func ownerDifferenceText(b *strings.Builder, d *httpapi.DifferenceView, unmoved, nowhere string) {
 	type row struct {
 		from sharding.NodeID
 		to   [2]string

@@ -59,6 +59,8 @@ type Difference struct {
 	// of the strategy in force and of the shadow, at most MostMoves; of an allocate the homes that differ
 	Moves [2][]Move
 	Count [2]int // how many there were
+	// Standbys are the standby moves, or placements, that only the one or the other has; at most MostMoves.
+	Standbys [2][]Move
 }
 
 // Move is one of a Difference.
@@ -204,6 +206,9 @@ func (h *shadow) ended(d *host.Decision, diff *Difference) {
 
 // differs says that something else would have come of it. The order of moves is none of it.
 func (d *Difference) differs() bool {
+	if len(d.Standbys[0])+len(d.Standbys[1]) > 0 {
+		return true
+	}
 	if d.Op == pluginapi.OpAllocate {
 		return d.Count[0] > 0
 	}
@@ -212,7 +217,7 @@ func (d *Difference) differs() bool {
 
 // compare gives both answers to a question. The lists of answers that are alike are empty.
 func compare(a coordinator.AskStrategy, active, other *host.Decision) *Difference {
-	out := &Difference{Op: a.Op, At: time.Now()}
+	out := &Difference{Op: a.Op, At: time.Now(), Standbys: compareStandbys(a, active, other)}
 	in := a.Input
 	name := func(node int) string {
 		if node < 0 || node >= len(in.Nodes) {

@@ -86,6 +86,8 @@ type Comparison struct {
 	At    int64        `cbor:"1,keyasint"` // ns since 1970
 	Moves [2][]Move    `cbor:"2,keyasint"`
 	Count [2]int       `cbor:"3,keyasint"`
+	// Standbys are the standby moves, or placements, that only the one or the other has; nil if there are none.
+	Standbys *[2][]Move `cbor:"4,keyasint,omitempty"`
 }
 
 // Move is a move that a strategy has asked for.
@@ -232,11 +234,18 @@ func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *coordinator.Stra
 		out.Failure = &Failure{v.Shadow.Spec.Digest, v.Shadow.Spec.Source, f.Verdict, []byte(f.Detail)}
 	}
 	if d := c.Last; d != nil {
-		out.Last = &Comparison{Op: d.Op, At: d.At.UnixNano(), Count: d.Count}
-		for i, moves := range d.Moves {
-			for _, m := range moves {
-				out.Last.Moves[i] = append(out.Last.Moves[i], Move{m.Shard, m.From, m.To, []byte(m.Reason)})
-			}
+		out.Last = &Comparison{Op: d.Op, At: d.At.UnixNano(), Moves: wireMoves(d.Moves), Count: d.Count}
+		if len(d.Standbys[0])+len(d.Standbys[1]) > 0 {
+			out.Last.Standbys = new(wireMoves(d.Standbys))
+		}
+	}
+	return out
+}
+
+func wireMoves(both [2][]runner.Move) (out [2][]Move) {
+	for i, moves := range both {
+		for _, m := range moves {
+			out[i] = append(out[i], Move{m.Shard, m.From, m.To, []byte(m.Reason)})
 		}
 	}
 	return out
