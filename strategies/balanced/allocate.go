@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// shortlist is how many of the least loaded nodes are tried for a shard, besides its standby.
+	// shortlist is how many of the least loaded nodes are tried for a shard, besides its standbys.
 	shortlist = 7
 	// minCountPart is how much shard counts matter at least, so that shards without load are spread too.
 	minCountPart = 0.1
@@ -87,16 +87,24 @@ func (c *cluster) emphasiseCounts(shards []uint32) {
 	}
 }
 
-// home chooses a shard's node: its standby if that has the capacity, else the one whose penalty rises least. A node
+// home chooses a shard's node: a standby if that has the capacity, else the one whose penalty rises least. A node
 // without room on its disk is the last resort, since the shard has to go somewhere.
 func (c *cluster) home(p *piece, indices []int) (best *node, reason string) {
 	l := &p.load[whole]
-	if p.standby != pluginapi.NoOwner {
-		if n := c.byIndex[p.standby]; n != nil && n.room >= 0 && n.takes(l) {
-			return n, "the standby takes over"
+	least, fits := 0.0, false
+	for _, index := range &p.standbys {
+		if index == pluginapi.NoOwner {
+			continue
+		}
+		if n := c.byIndex[index]; n != nil && n.room >= 0 && n.takes(l) {
+			if rise := n.penaltyWith(whole, l, 1) - n.penalty[whole]; best == nil || rise < least {
+				best, least = n, rise
+			}
 		}
 	}
-	least, fits := 0.0, false
+	if best != nil {
+		return best, "the standby takes over"
+	}
 	for _, index := range indices {
 		n := c.byIndex[index]
 		rise, roomy := n.penaltyWith(whole, l, 1)-n.penalty[whole], n.fits(p)

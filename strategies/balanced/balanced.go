@@ -1,8 +1,9 @@
 // Package balanced keeps every node near its fair share of a type's traffic and bytes, in proportion to capacity, and
 // copies as little as it can. Without load it balances shard counts. It imports pluginapi alone.
 //
-// A call has three steps. signals.go reads each shard's load from the input, cluster.go and shares.go compute how far
-// each node is from its share, and rebalance.go or allocate.go decides. DESIGN.md gives the reasons.
+// A call has three steps. signals.go and trend.go read each shard's load from the input, shares.go and slack.go compute
+// how far each node is from its share and may be, and rebalance.go or allocate.go decides.
+// DESIGN.md gives the reasons.
 //
 // Every floating-point product that feeds a sum is wrapped in float64(), which forbids fused multiply-add: the native
 // package then gives the same answers as the module on every architecture.
@@ -17,7 +18,7 @@ type Strategy struct{}
 const (
 	defaultTolerance   = 0.1
 	minTolerance       = 0.01
-	defaultMinRate     = 50
+	defaultMinRate     = 10
 	defaultMinBytes    = 4 << 20
 	defaultMinDiskFree = 4 << 30
 )
@@ -27,6 +28,7 @@ type settings struct {
 	minRate     uint64
 	minBytes    uint64
 	minDiskFree uint64
+	weighWork   bool
 	limits      pluginapi.MoveLimits
 }
 
@@ -44,6 +46,9 @@ func read(c pluginapi.Config) (set settings, err error) {
 		return set, err
 	}
 	if set.minDiskFree, err = c.Uint("min_disk_free", defaultMinDiskFree); err != nil {
+		return set, err
+	}
+	if set.weighWork, err = c.Bool("weigh_work", false); err != nil {
 		return set, err
 	}
 	set.limits, err = c.MoveLimitsOr(pluginapi.NoMoveLimits)
@@ -71,6 +76,8 @@ func (Strategy) Describe() pluginapi.Description {
 				Help: "a node within this many bytes of its share counts as balanced"},
 			{Key: "min_disk_free", Type: "uint", Default: uint64(defaultMinDiskFree),
 				Help: "bytes to keep free on each disk, or a tenth of the disk if that is less; 0 ignores disks"},
+			{Key: "weigh_work", Type: "bool", Default: false,
+				Help: "measure traffic by the time that handlers run, for types whose messages differ in cost"},
 		}, pluginapi.NoMoveLimits.Keys()...),
 	}
 }

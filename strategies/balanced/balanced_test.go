@@ -21,7 +21,7 @@ func TestScenarios(t *testing.T) {
 func TestConfigure(t *testing.T) {
 	for key, values := range map[string][]any{
 		"tolerance": {0, 0.001, 1.5, math.NaN(), "0.1"}, "min_rate": {-1, 0.5}, "min_bytes": {"4MiB"},
-		"min_disk_free": {true}, "max_moves": {-1}, "max_moves_share": {2},
+		"min_disk_free": {true}, "weigh_work": {1}, "max_moves": {-1}, "max_moves_share": {2},
 	} {
 		for _, value := range values {
 			s := cluster(2, 4)

@@ -32,9 +32,12 @@ type node struct {
 
 	share  load // what it should hold, in the input's units
 	slack  load // the excess that it may have, above or below its share
+	goal   load // the excess that a rebalance leaves it with
 	excess [layers]load
 	// knee is the excess above which the penalty is steep.
 	knee [layers]float64
+	// floor is the excess below which it is steep too, in the whole layer.
+	floor float64
 	// penalty is what penaltyWith returns for no change.
 	penalty [layers]float64
 
@@ -42,9 +45,10 @@ type node struct {
 	shards [layers][]uint32 // those that may still move, as far as the search has found out
 	next   [layers]int      // where the search goes on in shards
 
-	active bool // it was outside its slack in this call, and is being brought to its goal
-	stuck  bool // the last search found no move for it
-	others uint64
+	active  bool // it was outside its slack in this call, and is being brought to its goal
+	doubted bool // its excess of traffic may be a burst, or may be over
+	stuck   bool // the last search found no move for it
+	others  uint64
 }
 
 // cluster is the state of one call. An excess is a node's load less its share, multiplied by unit: with enough load,
@@ -62,11 +66,14 @@ type cluster struct {
 	unit  load
 	hot   load // a shard above this is too hot for any node
 	large load // a shard above this counts in the bulky layer
+
+	moving bool // shards have just moved
+	alert  bool // that, or the load has just changed: nodes have less slack
 }
 
 // newCluster measures the candidates. incoming are the shards that are being allocated.
 func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster {
-	c := &cluster{signals: readSignals(s), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
+	c := &cluster{signals: readSignals(s, set.weighWork), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
 	c.tally = c.tallies(len(s.Nodes))
 	nodes, weights := make([]node, len(s.Candidates)), 0.0
 	c.nodes = make([]*node, len(nodes))
@@ -113,7 +120,7 @@ func (c *cluster) roomOn(l *pluginapi.NodeLoad) float64 {
 
 // copied returns how many bytes a move of the shard to n copies.
 func (c *cluster) copied(shard uint32, n *node) float64 {
-	if c.standbyOf(shard) == uint32(n.index) {
+	if c.hasStandby(n.index, shard) {
 		return 0
 	}
 	_, bytes := c.figures(shard)
@@ -149,19 +156,20 @@ func (c *cluster) held(n *node) load {
 
 // piece is a shard as the search sees it.
 type piece struct {
-	shard   uint32
-	standby uint32
-	bytes   float64
-	load    [layers]load // multiplied by unit
-	large   bool
-	hot     bool
+	shard    uint32
+	standbys standbys
+	bytes    float64
+	load     [layers]load // multiplied by unit
+	large    bool
+	hot      bool
 }
 
 // weigh fills p in for a shard.
 func (c *cluster) weigh(p *piece, shard uint32) {
 	r, b := c.figures(shard)
 	rate, bytes := float64(r), float64(b)
-	p.shard, p.standby, p.bytes, p.hot = shard, c.standbyOf(shard), bytes, false
+	p.shard, p.bytes, p.hot = shard, bytes, false
+	c.findStandbys(&p.standbys, shard)
 	p.large = rate > c.large[traffic] || bytes > c.large[storage]
 	p.load[bulky][traffic], p.load[bulky][storage] = 0, 0
 	if p.large {
@@ -178,7 +186,7 @@ func (c *cluster) weigh(p *piece, shard uint32) {
 }
 
 // penaltyWith returns the node's penalty with a load added (sign 1) or removed (sign -1). Every move lowers the sum of
-// the penalties. In the whole layer any deviation counts, and overload counts most; in the bulky layer only overload.
+// the penalties. In the whole layer any deviation counts, a large one most; in the bulky layer only overload.
 func (n *node) penaltyWith(in layer, l *load, sign float64) float64 {
 	e, knee := &n.excess[in], n.knee[in]
 	x := e[traffic] + float64(sign*l[traffic])
@@ -188,6 +196,8 @@ func (n *node) penaltyWith(in layer, l *load, sign float64) float64 {
 	if in == bulky {
 		return over / n.weight
 	}
+	underX, underY := positive(n.floor-x), positive(n.floor-y)
+	over += float64(underX*underX) + float64(underY*underY)
 	z := e[count] + float64(sign*l[count])
 	return (float64(x*x) + float64(y*y) + float64(z*z) + float64(steepness*over)) / n.weight
 }

@@ -12,8 +12,11 @@ func (r *search) exchange(t task, others []int) bool {
 	if t.in != whole || r.limit-len(r.moves) < 2 || t.node.room < 0 {
 		return false
 	}
-	if e, slack := &t.node.excess[whole], &t.node.slack; math.Abs(e[traffic]) <= slack[traffic] &&
-		math.Abs(e[storage]) <= slack[storage] {
+	e, slack := &t.node.excess[whole], t.node.slack
+	if r.smoothed && len(r.moves) > 0 {
+		slack[traffic], slack[storage] = t.node.knee[whole], t.node.knee[whole]
+	}
+	if math.Abs(e[traffic]) <= slack[traffic] && math.Abs(e[storage]) <= slack[storage] {
 		return false // within its slack, it is not worth two copies
 	}
 	var buffer [offers]piece

@@ -43,6 +43,9 @@ func TestSteadyLoadConverges(t *testing.T) {
 	all, back := 0, 0
 	for seed := range uint64(seeds) {
 		s := loaded(rand.New(rand.NewPCG(seed, 1)))
+		if seed%2 == 0 {
+			smooth(s)
+		}
 		moves, undone := settle(t, s)
 		all, back = all+len(moves), back+undone
 		for _, share := range append(shares(s, s.Load.Rate), shares(s, s.Load.Bytes)...) {
@@ -99,6 +102,17 @@ func TestAnyInput(t *testing.T) {
 			if s.Nodes[i].Load.Rate = pluginapi.Known(1); r.IntN(8) == 0 {
 				s.Nodes[i].Load.Disk = pluginapi.Known(990)
 			}
+		}
+		if seed%2 == 0 {
+			smooth(s)
+			for i := range s.Owners {
+				s.Load.RateFast[i], s.Load.Age[i] = s.Load.RateSlow[r.IntN(len(s.Owners))], r.Uint32()>>r.IntN(32)
+			}
+			for i := range s.Nodes {
+				l := &s.Nodes[i].Load
+				l.OtherRate, l.OtherBytes = pluginapi.Known(r.Uint64()>>r.IntN(64)), pluginapi.Known(r.Uint64()>>r.IntN(64))
+			}
+			configure(t, s, map[string]any{"weigh_work": seed%4 == 0})
 		}
 		homes, err := balanced.Strategy{}.Allocate(s, homeless)
 		require.NoError(t, err)

@@ -12,9 +12,13 @@ const (
 	// doubtDeviations is how many standard deviations of noise a gain must exceed. It is high, because the search
 	// picks the luckiest of many shards.
 	doubtDeviations = 6
+	// With smoothed rates, it is higher for the move that ends a quiet time, and lower for those that follow it.
+	calmDeviations, alertDeviations = 12, 2
 	// The costs of a move, where 1 is that of copying an average shard. Even an empty one pauses for its handoff.
 	handoffCost = 1.0
 	standbyCost = handoffCost / 16
+	// A shard that has just moved costs restCost times more, which fades over restSeconds.
+	restCost, restSeconds = 7, 300
 	// partners is how many nodes are tried as the other end of a move.
 	partners = 5
 )
@@ -105,7 +109,8 @@ func (r *search) run(in layer) {
 }
 
 // nextTask finds the worst deviation. This is the hysteresis: a node becomes active outside its slack, and stays so
-// until it is within its goal, which is much closer to its share.
+// until it is within its goal, which is much closer to its share. With smoothed rates, the first move makes all nodes
+// active, so that none is left at the edge of its slack.
 func (r *search) nextTask(in layer) (t task, found bool) {
 	r.fuel -= len(r.nodes) * fuelToRank
 	worst := 0.0
@@ -115,7 +120,7 @@ func (r *search) nextTask(in layer) (t task, found bool) {
 		}
 		for res := range resources {
 			e := n.excess[in][res]
-			if math.Abs(e) <= n.slack[res]*goalPart || !r.open(task{in, n, res, e > 0}) {
+			if math.Abs(e) <= n.goal[res] || !r.open(task{in, n, res, e > 0}) {
 				continue
 			}
 			urgency := e / n.weight
@@ -137,8 +142,11 @@ func (r *search) nextTask(in layer) (t task, found bool) {
 func (r *search) open(t task) bool {
 	n := t.node
 	e, slack := n.excess[t.in][t.resource], n.slack[t.resource]
-	if n.active {
-		slack *= goalPart
+	switch {
+	case n.active || r.smoothed && len(r.moves) > 0 && t.in == whole:
+		slack = n.goal[t.resource]
+	case n.doubted && t.resource == traffic:
+		return false
 	}
 	if t.over {
 		return e > slack
@@ -229,8 +237,11 @@ func (r *search) try(best *option, t task, from *node, targets []int, fuel int) 
 		for _, to := range targets {
 			r.consider(best, t, &p, from, r.byIndex[to], relief, margin)
 		}
-		if t.over && p.standby != pluginapi.NoOwner {
-			if to := r.byIndex[p.standby]; to != nil && to != from {
+		for _, index := range &p.standbys {
+			if !t.over || index == pluginapi.NoOwner {
+				break
+			}
+			if to := r.byIndex[index]; to != nil && to != from {
 				r.consider(best, t, &p, from, to, relief, margin)
 			}
 		}
@@ -259,26 +270,45 @@ func (r *search) margin(l *load) float64 {
 	return float64(marginPart * r.tolerance * (l[traffic] + l[storage] + l[count] + 0.1/(r.level[count]+1)))
 }
 
-// doubt returns how much of a move's gain can be noise in the shard's rate. That matters on a node above its knee,
-// where the penalty is steep.
+// doubt returns how much of a move's gain can be noise in the shard's figures. That matters on a node where the penalty
+// is steep.
 func (r *search) doubt(p *piece, from, to *node) float64 {
 	r.fuel -= fuelToDoubt
-	steep := func(n *node) float64 { return positive(n.excess[whole][traffic]-n.knee[whole]) / n.weight }
-	deviation := math.Sqrt((p.load[whole][traffic] + r.unit[traffic]) * r.unit[traffic])
-	return float64(2 * steepness * (steep(from) + steep(to)) * doubtDeviations * deviation)
+	l, steep := &p.load[whole], from.steep(traffic)+to.steep(traffic)
+	if !r.smoothed {
+		deviation := math.Sqrt((l[traffic] + r.unit[traffic]) * r.unit[traffic])
+		return float64(2 * steepness * steep * doubtDeviations * deviation)
+	}
+	deviations := float64(calmDeviations)
+	if r.alert || len(r.moves) > 0 {
+		deviations = alertDeviations
+	}
+	ofRate := float64(steep * r.deviation(r.trend.variance(), l[traffic]*r.unit[traffic]))
+	ofSize := float64((from.steep(storage) + to.steep(storage)) * sizeNoise * l[storage])
+	return float64(2 * steepness * deviations * (ofRate + ofSize))
+}
+
+// steep returns how far the node is into the steep part of its penalty.
+func (n *node) steep(res resource) float64 {
+	e := n.excess[whole][res]
+	return (positive(e-n.knee[whole]) + positive(n.floor-e)) / n.weight
 }
 
 // cost returns the cost of moving a shard to a node.
 func (r *search) cost(p *piece, to *node) float64 {
-	if p.standby == uint32(to.index) {
-		return standbyCost
+	cost := standbyCost
+	if !p.standbys.on(to.index) {
+		cost = handoffCost + p.bytes/float64(r.meanBytes+1)
 	}
-	return handoffCost + p.bytes/float64(r.meanBytes+1)
+	if r.age != nil && r.age[p.shard] < restSeconds {
+		cost *= 1 + float64(restCost*float64(restSeconds-r.age[p.shard])/restSeconds)
+	}
+	return float64(cost)
 }
 
 // fits reports whether the node's disk has room for a shard.
 func (n *node) fits(p *piece) bool {
-	return p.bytes <= n.room || p.standby == uint32(n.index) && n.room >= 0
+	return p.bytes <= n.room || p.standbys.on(n.index) && n.room >= 0
 }
 
 // accepts reports whether the node may take a shard in the whole layer. It refuses one that adds to its bulky overload,

@@ -3,12 +3,14 @@ package balanced
 import "math"
 
 const (
-	// goalPart is the part of the tolerance that a node is brought within, once it was outside of it.
-	goalPart = 0.5
 	// largePart is the part of a fair share above which a shard is large.
 	largePart = 0.25
 	// noiseDeviations is how many standard deviations of a message count are taken for noise.
 	noiseDeviations = 4
+	// minCountNoise is the least noise of a rate that is not smoothed, in messages a second.
+	minCountNoise = 50
+	// dearMessage is the most handler time, in microseconds, that a message of min_rate stands for.
+	dearMessage = 1000
 	// refinements bounds the iterations that look for a level. Each gets closer, and two are usually exact.
 	refinements = 6
 )
@@ -26,14 +28,14 @@ func (c *cluster) setShares(total load) {
 	for r := range resources {
 		c.divide(r, held, pinned)
 	}
+	c.moving = c.smoothed && c.justMoved()
+	c.alert = c.moving || c.trend.fresh
 	for i, n := range c.nodes {
-		tolerance := float64(c.tolerance * n.weight)
-		n.knee[bulky], n.knee[whole] = tolerance, goalPart*tolerance
 		for r := range resources {
 			n.excess[whole][r] = (held[i][r] - n.share[r]) * c.unit[r]
 			n.excess[bulky][r] = (large[i][r] - n.share[r]) * c.unit[r]
-			n.slack[r] = max(tolerance, c.noise(r, n.weight)*c.unit[r])
 		}
+		c.setSlack(n)
 		n.add(&piece{}, 1) // sets the penalties
 	}
 }
@@ -86,13 +88,17 @@ func (c *cluster) findHot(r resource, total float64) {
 	}
 }
 
-// noise returns the deviation from its share that means nothing on a node of that weight. A rate is a count over one
-// second, so it varies by its square root, and each shard's is rounded down.
+// noise returns the deviation from its share that means nothing on a node of that weight. A rate that is not smoothed
+// is a count over one second, so it varies by its square root, and each shard's is rounded down.
 func (c *cluster) noise(r resource, weight float64) float64 {
 	switch r {
 	case traffic:
+		if c.smoothed {
+			chance := noiseDeviations * c.deviation(slowVariance, c.level[traffic]*weight)
+			return float64(max(float64(c.minRate)*min(c.perMessage, dearMessage), chance))
+		}
 		chance := noiseDeviations * math.Sqrt(c.level[traffic]*weight)
-		return max(float64(c.minRate), chance) + float64(c.level[count]*weight)
+		return max(float64(c.minRate), minCountNoise, chance) + float64(c.level[count]*weight)
 	case storage:
 		return float64(c.minBytes)
 	default:
@@ -153,21 +159,22 @@ func (c *cluster) sumLayers() (held, pinned, large []load) {
 	return held, pinned, large
 }
 
-// divide sets the shares of one resource in proportion to weight. A node cannot get below its pinned load, nor above
-// what it holds if its disk is nearly full, so the others make up the difference.
+// divide sets the shares of one resource in proportion to the parts. A node cannot get below its pinned load, nor
+// above what it holds if its disk is nearly full, so the others make up the difference.
 func (c *cluster) divide(r resource, held, pinned []load) {
 	level, total := c.level[r], float64(c.level[r]*float64(len(c.nodes)))
+	parts := c.parts(r)
 	for range refinements {
 		rest, weight, bound := total, 0.0, false
 		for i, n := range c.nodes {
-			n.share[r] = level * n.weight
+			n.share[r] = level * parts[i]
 			switch {
 			case pinned[i][r] > n.share[r]:
 				n.share[r], rest, bound = pinned[i][r], rest-pinned[i][r], true
 			case n.room < 0 && held[i][r] < n.share[r]:
 				n.share[r], rest, bound = held[i][r], rest-held[i][r], true
 			default:
-				weight += n.weight
+				weight += parts[i]
 			}
 		}
 		if !bound || weight == 0 || positive(rest)/weight == level {

@@ -6,7 +6,7 @@ import "github.com/droverhq/drover/pluginapi"
 type resource int
 
 const (
-	traffic   resource = iota // messages a second
+	traffic   resource = iota // messages, or handler time
 	storage                   // bytes of state
 	count                     // shards
 	resources                 // how many there are
@@ -23,10 +23,16 @@ const maxBytes = 1 << 43
 
 // signals is what the input says about single shards. The rest of the package sees shards only through it.
 type signals struct {
-	rate     []uint32
-	bytes    []uint64
-	standby  []uint32
-	stateful bool // the type stores state on its nodes
+	rate              []uint32 // the traffic to balance
+	bytes             []uint64
+	standby, standby2 []uint32
+	age               []uint32
+	stateful          bool // the type stores state on its nodes
+
+	smoothed   bool    // rate is an average
+	timed      bool    // rate is handler time
+	perMessage float64 // one message a second in the unit of rate
+	trend      trend
 
 	owners    []uint32 // where each shard is, or is going
 	pinned    bitset
@@ -38,18 +44,31 @@ type signals struct {
 	detours int
 }
 
-func readSignals(s *pluginapi.Snapshot) signals {
-	g := signals{rate: s.Load.Rate, bytes: s.Load.Bytes, standby: s.Standby, stateful: s.Load.Bytes != nil,
-		owners: s.Owners, placement: s.Placement()}
+func readSignals(s *pluginapi.Snapshot, weighWork bool) signals {
+	g := signals{rate: s.Load.Rate, bytes: s.Load.Bytes, standby: s.Standby, standby2: s.Standby2, age: s.Load.Age,
+		stateful: s.Load.Bytes != nil, perMessage: 1, owners: s.Owners, placement: s.Placement()}
+	if len(s.Busy)+len(s.Pinned) > 0 {
+		g.anticipate(s)
+	}
+	if s.Load.RateSlow != nil {
+		g.smoothed, g.perMessage, g.trend = true, smoothedUnit, readTrend(s, g.owners)
+		if g.timed = weighWork && s.Load.Work != nil; g.timed {
+			g.rate, g.trend.lead, g.trend.fresh = s.Load.Work, 0, false
+		} else {
+			g.rate = g.trend.heading(&s.Load)
+		}
+	}
 	if g.rate == nil {
 		g.rate = make([]uint32, len(s.Owners))
 	}
 	if g.bytes == nil {
 		g.bytes = make([]uint64, len(s.Owners))
 	}
-	if len(s.Busy)+len(s.Pinned) == 0 {
-		return g
-	}
+	return g
+}
+
+// anticipate counts busy and pinned shards where they are going.
+func (g *signals) anticipate(s *pluginapi.Snapshot) {
 	g.owners, g.pinned = append([]uint32(nil), s.Owners...), make(bitset, (len(s.Owners)+63)/64)
 	for _, pin := range s.Pinned {
 		g.pinned.set(pin.Shard)
@@ -62,7 +81,6 @@ func readSignals(s *pluginapi.Snapshot) signals {
 			g.owners[b.Shard] = uint32(b.Target)
 		}
 	}
-	return g
 }
 
 // figures returns a shard's traffic and size, or estimates where they are unknown.
@@ -88,12 +106,27 @@ func (g *signals) estimated(shard uint32) bool {
 // movable reports whether a rebalance may move the shard.
 func (g *signals) movable(shard uint32) bool { return g.placement.Movable(shard) }
 
-// standbyOf returns the index of the node with the shard's in-sync standby, or pluginapi.NoOwner.
-func (g *signals) standbyOf(shard uint32) uint32 {
-	if g.standby == nil {
-		return pluginapi.NoOwner
+// standbys are the indices of the nodes with a shard's in-sync standbys, or pluginapi.NoOwner.
+type standbys [2]uint32
+
+func (s *standbys) on(index int) bool { return s[0] == uint32(index) || s[1] == uint32(index) }
+
+// findStandbys fills s in for a shard.
+func (g *signals) findStandbys(s *standbys, shard uint32) {
+	s[0], s[1] = pluginapi.NoOwner, pluginapi.NoOwner
+	if int(shard) < len(g.standby) {
+		s[0] = g.standby[shard]
 	}
-	return g.standby[shard]
+	if int(shard) < len(g.standby2) {
+		s[1] = g.standby2[shard]
+	}
+}
+
+// hasStandby reports whether a node holds an in-sync standby of a shard.
+func (g *signals) hasStandby(index int, shard uint32) bool {
+	var s standbys
+	g.findStandbys(&s, shard)
+	return s.on(index)
 }
 
 // tally sums up the shards of one node.
@@ -151,6 +184,13 @@ func (g *signals) estimate(all []tally) {
 		bytes, sized = bytes+t.bytes, sized+t.shards-t.unknownBytes
 	}
 	g.meanRate, g.meanBytes = rate/max(rated, 1), bytes/max(sized, 1)
+	if g.timed {
+		messages := 0.0
+		for i := range g.trend.nodes {
+			messages += g.trend.nodes[i].slow
+		}
+		g.perMessage = max(float64(rate)*smoothedUnit/max(messages, smoothedUnit), 1)
+	}
 	for i := range all {
 		t := &all[i]
 		if t.unknownRate > 0 {

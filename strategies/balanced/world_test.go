@@ -41,6 +41,18 @@ func even(s *pluginapi.Snapshot, rate uint32, bytes uint64) *pluginapi.Snapshot 
 	return s
 }
 
+// smooth adds the averages of a load that has been steady for long, and of shards that have not moved.
+func smooth(s *pluginapi.Snapshot) *pluginapi.Snapshot {
+	s.Load.RateSlow, s.Load.Age = slices.Clone(s.Load.Rate), slices.Repeat([]uint32{3600}, len(s.Owners))
+	for i, rate := range s.Load.Rate {
+		if rate != pluginapi.UnknownLoad {
+			s.Load.RateSlow[i] = uint32(min(1000*uint64(rate), uint64(pluginapi.UnknownLoad-1)))
+		}
+	}
+	s.Load.RateFast, s.Load.Work = slices.Clone(s.Load.RateSlow), slices.Clone(s.Load.RateSlow)
+	return s
+}
+
 // skew gives the shards independent log-normal rates and sizes.
 func skew(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
 	even(s, 0, 0)
@@ -52,7 +64,7 @@ func skew(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
 }
 
 // shares returns each candidate's load as a multiple of its fair share.
-func shares[T uint32 | uint64](s *pluginapi.Snapshot, column []T) []float64 {
+func shares[T uint32 | uint64 | float64](s *pluginapi.Snapshot, column []T) []float64 {
 	held, total, weights := make([]float64, len(s.Nodes)), 0.0, 0.0
 	for i, owner := range s.Owners {
 		held[owner] += float64(column[i])
@@ -71,8 +83,10 @@ func shares[T uint32 | uint64](s *pluginapi.Snapshot, column []T) []float64 {
 // apply makes the moves. A standby that takes over changes places with the owner.
 func apply(s *pluginapi.Snapshot, moves []pluginapi.Move) {
 	for _, m := range moves {
-		if s.Standby != nil && s.Standby[m.Shard] == uint32(m.Target) {
-			s.Standby[m.Shard] = s.Owners[m.Shard]
+		for _, column := range [...][]uint32{s.Standby, s.Standby2} {
+			if column != nil && column[m.Shard] == uint32(m.Target) {
+				column[m.Shard] = s.Owners[m.Shard]
+			}
 		}
 		s.Owners[m.Shard] = uint32(m.Target)
 	}
