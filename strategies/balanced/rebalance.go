@@ -143,7 +143,7 @@ func (r *search) open(t task) bool {
 	n := t.node
 	e, slack := n.excess[t.in][t.resource], n.slack[t.resource]
 	switch {
-	case n.active || r.smoothed && len(r.moves) > 0 && t.in == whole:
+	case n.active || r.smoothed && len(r.moves) > 0 && t.in == whole && !r.trend.unsettled:
 		slack = n.goal[t.resource]
 	case n.doubted && t.resource == traffic:
 		return false

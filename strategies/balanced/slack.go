@@ -59,15 +59,21 @@ func (c *cluster) setSlack(n *node) {
 	for _, r := range measured {
 		noise := float64(c.noise(r, n.weight) * c.unit[r])
 		n.slack[r], n.goal[r] = max(allowed, noise), max(closeGoalPart*tolerance, goalPart*noise)
-		if c.holdsHot(r, n) { // the hotter its shard, the less the node should add to it
-			surplus := float64((c.peak(r, n) - c.hot[r]) * c.unit[r])
-			n.excess[whole][r] += float64(min(surplus, surplusPart*tolerance))
-			n.floor -= float64(surplus / 2)
-		}
 	}
+	// The hotter its shard, the less a node should add to it. A size is too noisy to heed a small surplus.
+	n.excess[whole][traffic] += float64(min(c.surplus(traffic, n), surplusPart*tolerance))
+	n.floor -= float64((c.surplus(traffic, n) + positive(c.surplus(storage, n)-float64(2*tolerance))) / 2)
 	n.slack[storage] += float64(sizeDeviations * sizeNoise * min(c.peak(storage, n), c.hot[storage]) * c.unit[storage])
 	n.slack[traffic] += c.rateMargin(n, c.trend.variance())
 	n.doubted = !c.confirmed(n, allowed)
+}
+
+// surplus returns how far a node's largest shard is above the share of any node.
+func (c *cluster) surplus(r resource, n *node) float64 {
+	if !c.holdsHot(r, n) {
+		return 0
+	}
+	return float64((c.peak(r, n) - c.hot[r]) * c.unit[r])
 }
 
 // deviation returns the standard deviation that chance gives to a measure of that much traffic.
@@ -99,5 +105,10 @@ func (c *cluster) confirmed(n *node, allowed float64) bool {
 	if c.trend.fresh { // once shards have moved for the new load, the old one says nothing about the balance
 		return c.moving || slow > n.goal[traffic]
 	}
-	return fast > allowed+c.rateMargin(n, fastVariance) && slow > max(allowed, slowPart*fast) && last > lastPart*e
+	part := slowPart
+	if c.trend.unsettled {
+		last -= c.rateMargin(n, 1)
+		part *= 2
+	}
+	return fast > allowed+c.rateMargin(n, fastVariance) && slow > max(allowed, part*fast) && last > lastPart*max(e, fast)
 }

@@ -30,10 +30,11 @@ type rates struct{ last, fast, slow float64 }
 
 // trend is what the averages say about a change in the distribution of traffic.
 type trend struct {
-	lead  float64 // the weight of the fast average in the estimate
-	fresh bool    // the change is about a minute old at most
-	scale float64 // gives the fast averages the total of the slow ones
-	nodes []rates // by node index
+	lead      float64 // the weight of the fast average in the estimate
+	fresh     bool    // the change is about a minute old at most
+	unsettled bool    // the last second is far from the fast averages
+	scale     float64 // gives the fast averages the total of the slow ones
+	nodes     []rates // by node index
 }
 
 // variance returns that of the estimate, where that of one second's count is 1.
@@ -112,15 +113,11 @@ func (t *trend) measure(l *pluginapi.ShardLoads, owners []uint32, scale rates) {
 	}
 	unit := smoothedUnit * max(scale.fast, 1)
 	chance := float64((fastVariance + slowVariance - 2*covariance) * unit * total)
-	switch {
-	case change <= likelyChange*chance:
+	beyond := float64(maxOvershoot*change) + float64(overshootDeviations*math.Sqrt(unit*spread))
+	t.unsettled = math.Abs(overshoot) > beyond ||
+		scatter > float64(2*maxOvershoot*maxOvershoot*change)+float64(likelyChange*unit*total)
+	if t.unsettled || change <= likelyChange*chance || risen < minProgress*rising {
 		return
-	case risen < minProgress*rising:
-		return // too early to tell
-	case math.Abs(overshoot) > float64(maxOvershoot*change)+float64(overshootDeviations*math.Sqrt(unit*spread)):
-		return // the changes are not over, or are reverting
-	case scatter > float64(2*maxOvershoot*maxOvershoot*change)+float64(likelyChange*unit*total):
-		return // other shards have a burst
 	}
 	t.lead, t.scale = 1-likelyChange*chance/change, scale.fast
 	t.fresh = change > certainChange*chance && risen < maxProgress*rising
