@@ -45,7 +45,7 @@ var largeCases = []struct {
 	}},
 	{"hot shards on one node", 10, func(s *pluginapi.Snapshot) {
 		for i := range 60 {
-			s.Load.Rate[100*i], s.Load.Bytes[100*i+6000] = 1<<31>>(i/6), 1<<42>>(i/10)
+			s.Load.Rate[100*i], s.Load.Bytes[100*i+6000] = 1<<22>>(i/6), 1<<42>>(i/10)
 		}
 	}},
 	{"large shards on one node", 10, func(s *pluginapi.Snapshot) {
@@ -57,7 +57,7 @@ var largeCases = []struct {
 	{"nothing helps", 0, func(s *pluginapi.Snapshot) {
 		even(s, 1, 1)
 		for i := range 150 {
-			s.Load.Rate[i], s.Load.Bytes[i+150] = 1e7, 1<<40
+			s.Load.Rate[i], s.Load.Bytes[i+150] = 4e6, 1<<40
 		}
 	}},
 	{"busy, waiting and pinned", 100, func(s *pluginapi.Snapshot) {
@@ -70,7 +70,7 @@ var largeCases = []struct {
 	}},
 	// With fewer shards the search has most of the fuel, and a wrong estimate weighs more.
 	{"24,000 shards on 15 nodes", 300, func(s *pluginapi.Snapshot) { shrink(s, 24_000, 15) }},
-	{"10,000 shards on all but five nodes", 100, func(s *pluginapi.Snapshot) { shrink(s, 10_000, 95) }},
+	{"16,000 shards on all but five nodes", 100, func(s *pluginapi.Snapshot) { shrink(s, 16_000, 95) }},
 	{"three shards on each node", 0, func(s *pluginapi.Snapshot) { shrink(s, 300, 100) }},
 	{"300 shards on one node", 30, func(s *pluginapi.Snapshot) { shrink(s, 300, 1) }},
 }
@@ -80,6 +80,7 @@ func shrink(s *pluginapi.Snapshot, shards, nodes int) {
 	rate := s.Load.Rate[:shards]
 	s.Load = pluginapi.ShardLoads{Entities: rate, Rate: rate, Read: rate, Write: rate, Bytes: s.Load.Bytes[:shards]}
 	s.Owners, s.Standby, s.MaxMoves = s.Owners[:shards], s.Standby[:shards], 4096
+	s.Standby2 = s.Standby2[:shards]
 	own(s, func(i int) int { return i % nodes })
 }
 
@@ -95,15 +96,24 @@ func large(change func(*pluginapi.Snapshot)) *pluginapi.Snapshot {
 	s := skew(r, cluster(100, 100_000))
 	s.Load.Entities, s.Load.Read, s.Load.Write = s.Load.Rate, s.Load.Rate, s.Load.Rate
 	for range s.Owners {
-		s.Standby = append(s.Standby, r.Uint32N(100))
+		s.Standby, s.Standby2 = append(s.Standby, r.Uint32N(100)), append(s.Standby2, r.Uint32N(100))
+	}
+	for shard := range uint32(100) {
+		s.Joining = append(s.Joining, pluginapi.Pin{Shard: shard})
 	}
 	for i := range s.Nodes {
 		s.Nodes[i].Name += strings.Repeat("x", 59) // every reason repeats it
-		some := pluginapi.Known(500)
-		s.Nodes[i].Load = pluginapi.NodeLoad{CPU: some, Mem: some, Entities: some, Rate: some, Depth: some, Disk: some,
-			DiskFree: pluginapi.Known(1 << 50), Read: some, Write: some, Shards: some, Bytes: some}
+		some, much := pluginapi.Known(500), pluginapi.Known(500e6)
+		s.Nodes[i].Load = pluginapi.NodeLoad{CPU: some, Mem: some, Entities: some, Depth: some, Disk: some,
+			DiskFree: pluginapi.Known(1 << 50), Read: some, Write: some, Shards: some, Bytes: much,
+ RateFast: much, RateSlow: much, Work: much, OtherRate: much, OtherBytes: pluginapi.Known(r.Uint64N(1 << 35))}
+ s.Nodes[i].Load.Rate = pluginapi.Known(500e3)
 	}
 	change(s)
+	smooth(s)
+	if len(s.Owners) < 20_000 { // its traffic has just changed, so each shard is compared
+		slices.Reverse(s.Load.RateSlow)
+	}
 	return s
 }
 

@@ -2,7 +2,6 @@ package lab
 
 import (
 	"fmt"
-	"hash/fnv"
 	"math"
 	"slices"
 
@@ -18,7 +17,7 @@ type RoundLoad struct {
 	Bytes   float64 `json:"bytes"`
 
 	Stored  uint64 `json:"stored"`  // bytes of all shards
-	Copied  uint64 `json:"copied"`  // bytes of the shards that arrived on a node without their standby
+	Copied  uint64 `json:"copied"`  // bytes of the owners and standbys that went to a node without a replica
 	Undone  int    `json:"undone"`  // moves back to a node that a move left at most 15 rounds earlier
 	Unowned int    `json:"unowned"` // shards that allocate left without an owner, or on a node that drains or leaves
 }
@@ -26,6 +25,7 @@ type RoundLoad struct {
 const (
 	undoneWithin  = 15   // rounds
 	workloadRound = 2000 // milliseconds: the default rebalance_interval
+	initialAge    = 3600 // seconds, of a shard that has an owner at the start
 )
 
 // meter gives a cluster the load of a workload, and measures the placement.
@@ -36,7 +36,8 @@ type meter struct {
 	load             *RoundLoad // of this round
 
 	holder []string          // by shard, the node with its state; it outlasts the owner in a move without a target
-	fresh  map[uint32]bool   // shards whose new owner has not reported yet
+	known  []bool            // by shard: an owner has reported its load
+	since  []int             // by shard, the second in which it got its owner
 	moving map[uint32]bool   // shards that a rebalance has sent off and that have not arrived
 	left   map[departure]int // the round in which a rebalance took a shard from a node
 }
@@ -47,11 +48,19 @@ type departure struct {
 }
 
 func newMeter(c *Cluster) *meter {
-	m := &meter{c: c, holder: make([]string, len(c.s.Owners)), fresh: map[uint32]bool{}, moving: map[uint32]bool{},
-		left: map[departure]int{}}
+	n := len(c.s.Owners)
+	m := &meter{c: c, holder: make([]string, n), known: make([]bool, n), since: slices.Repeat([]int{-initialAge}, n),
+		moving: map[uint32]bool{}, left: map[departure]int{}}
 	for shard := range m.holder {
 		m.holder[shard] = c.Owner(uint32(shard))
+		m.known[shard] = m.holder[shard] != ""
 	}
+	for shard, age := range c.s.Load.Age {
+		if age != pluginapi.UnknownLoad {
+			m.since[shard] = m.second(1) - int(min(age, math.MaxInt32))
+		}
+	}
+	c.s.Joining = nil
 	m.replaceStandbys()
 	return m
 }
@@ -59,7 +68,8 @@ func newMeter(c *Cluster) *meter {
 // begin takes the load of a round, whose events have happened.
 func (m *meter) begin(r *Round, actual, reported pluginapi.ShardLoads) error {
 	for _, l := range []pluginapi.ShardLoads{actual, reported} {
-		for _, n := range []int{len(l.Entities), len(l.Rate), len(l.Bytes), len(l.Read), len(l.Write)} {
+		for _, n := range []int{len(l.Entities), len(l.Rate), len(l.Bytes), len(l.Read), len(l.Write),
+			len(l.RateFast), len(l.RateSlow), len(l.Work)} {
 			if n != 0 && n != len(m.holder) {
 				return fmt.Errorf("the workload has %d shards, the cluster has %d", n, len(m.holder))
 			}
@@ -70,55 +80,6 @@ func (m *meter) begin(r *Round, actual, reported pluginapi.ShardLoads) error {
 	m.failOver()
 	m.replaceStandbys()
 	return nil
-}
-
-// failOver promotes the standbys of shards whose owner has crashed. A node does not ask its strategy about those.
-func (m *meter) failOver() {
-	s := &m.c.s
-	for shard, node := range m.holder {
-		if node == "" || s.Owners[shard] != pluginapi.NoOwner || s.NodeIndex(node) != pluginapi.NoTarget {
-			continue
-		}
-		m.holder[shard] = ""
-		delete(m.moving, uint32(shard))
-		if s.Standby != nil && s.Standby[shard] != pluginapi.NoOwner {
-			s.Owners[shard], s.Standby[shard] = s.Standby[shard], pluginapi.NoOwner
-			m.holder[shard] = m.c.Owner(uint32(shard))
-		}
-	}
-}
-
-// replaceStandbys gives each shard that lacks one a standby, if the cluster has standbys at all. Like a node, it
-// prefers another zone, picks by hash, and does not move standbys to a node that joins.
-func (m *meter) replaceStandbys() {
-	s := &m.c.s
-	for shard, standby := range s.Standby {
-		owner := s.Owners[shard]
-		if owner == pluginapi.NoOwner || standby != pluginapi.NoOwner && standby != owner && !m.c.goes(int(standby)) {
-			continue
-		}
-		s.Standby[shard] = pluginapi.NoOwner
-		var best uint64
-		for i := range s.Nodes {
-			if !m.c.candidate[i] || uint32(i) == owner {
-				continue
-			}
-			score := mix(s.Nodes[i].Name, shard)>>2 | 1
-			if s.Nodes[i].Zone != s.Nodes[owner].Zone {
-				score |= 1 << 63
-			}
-			if score > best {
-				best, s.Standby[shard] = score, uint32(i)
-			}
-		}
-	}
-}
-
-func mix(node string, shard int) uint64 {
-	h := fnv.New64a()
-	h.Write([]byte(node))
-	x := (h.Sum64() + uint64(shard)) * 0x9e3779b97f4a7c15
-	return (x ^ x>>29) * 0xbf58476d1ce4e5b9
 }
 
 // sent notes a move of a rebalance.
@@ -136,79 +97,34 @@ func (m *meter) put(shard uint32, to int) {
 	from, name := s.NodeIndex(m.holder[shard]), m.c.name(to)
 	switch {
 	case from == pluginapi.NoTarget || from == to:
-	case s.Standby != nil && s.Standby[shard] == uint32(to):
-		s.Standby[shard] = uint32(from)
-	case len(m.actual.Bytes) > 0:
-		m.load.Copied += min(m.actual.Bytes[shard], math.MaxUint64-m.load.Copied)
+	case m.standbyOn(shard, to) != nil:
+		*m.standbyOn(shard, to) = uint32(from)
+	default:
+		m.copy(shard)
 	}
 	if round, ok := m.left[departure{shard, name}]; ok && m.moving[shard] && m.round-round <= undoneWithin {
 		m.load.Undone++
 	}
 	delete(m.moving, shard)
-	m.holder[shard], m.fresh[shard] = name, true
+	m.holder[shard], m.since[shard] = name, m.second(m.round)
 }
 
-// report fills in the load as the coordinator does from the nodes' reports: it is unknown for a shard without an
-// owner, and 0 for one whose owner has not reported it yet. A node's figures are sums, and its bytes include standbys.
-func (m *meter) report() {
-	s := &m.c.s
-	s.Load = pluginapi.ShardLoads{
-		Entities: column(m, m.reported.Entities, pluginapi.UnknownLoad,
-			func(l *pluginapi.NodeLoad) *pluginapi.Figure { return &l.Entities }),
-		Rate: column(m, m.reported.Rate, pluginapi.UnknownLoad,
-			func(l *pluginapi.NodeLoad) *pluginapi.Figure { return &l.Rate }),
-		Bytes: column(m, m.reported.Bytes, pluginapi.UnknownBytes,
-			func(l *pluginapi.NodeLoad) *pluginapi.Figure { return &l.Bytes }),
-		Read: column(m, m.reported.Read, pluginapi.UnknownLoad,
-			func(l *pluginapi.NodeLoad) *pluginapi.Figure { return &l.Read }),
-		Write: column(m, m.reported.Write, pluginapi.UnknownLoad,
-			func(l *pluginapi.NodeLoad) *pluginapi.Figure { return &l.Write }),
-	}
-	for shard, standby := range s.Standby {
-		if standby != pluginapi.NoOwner && len(m.reported.Bytes) > 0 {
-			s.Nodes[standby].Load.Bytes.Value += m.reported.Bytes[shard]
-		}
-	}
-	for i, count := range s.Placement().Counts {
-		if all := &s.Nodes[i].Load.Shards; !all.Known { // tally keeps it up to date from now on
-			*all = pluginapi.Known(uint64(count))
-		}
-	}
-}
+func (*meter) second(round int) int { return round * workloadRound / 1000 }
 
-// column returns one column as the strategy sees it, and sets the nodes' sums of it.
-func column[T uint32 | uint64](m *meter, reported []T, unknown T,
-	sum func(*pluginapi.NodeLoad) *pluginapi.Figure) []T {
-	if len(reported) == 0 {
-		return nil
+// copy counts a shard's bytes as copied.
+func (m *meter) copy(shard uint32) {
+	if len(m.actual.Bytes) > 0 {
+		m.load.Copied += min(m.actual.Bytes[shard], math.MaxUint64-m.load.Copied)
 	}
-	s := &m.c.s
-	for i := range s.Nodes {
-		*sum(&s.Nodes[i].Load) = pluginapi.Known(0)
-	}
-	out := slices.Clone(reported)
-	for shard := range m.fresh {
-		out[shard] = 0
-	}
-	for shard, owner := range s.Owners {
-		if owner == pluginapi.NoOwner || s.Nodes[owner].State == pluginapi.StateAway {
-			out[shard] = unknown
-		} else {
-			sum(&s.Nodes[owner].Load).Value += uint64(out[shard])
-		}
-	}
-	return out
-}
-
-// settle lets the pause after a move pass, in which the new owners report.
-func (m *meter) settle() {
-	clear(m.fresh)
-	m.report()
 }
 
 // measure judges the placement by the actual load.
 func (m *meter) measure(unowned int) {
-	m.load.Traffic, m.load.Bytes = loadImbalance(m.c, m.actual.Rate), loadImbalance(m.c, m.actual.Bytes)
+	rate := m.actual.RateFast
+	if len(rate) == 0 {
+		rate = m.actual.Rate
+	}
+	m.load.Traffic, m.load.Bytes = loadImbalance(m.c, rate), loadImbalance(m.c, m.actual.Bytes)
 	for _, bytes := range m.actual.Bytes {
 		m.load.Stored += bytes
 	}

@@ -14,7 +14,9 @@ import (
 // scripted makes the moves of each round, allocates to the first candidate, and keeps its inputs.
 type scripted struct {
 	moves                 map[int][]pluginapi.Move
-	strands               bool // it allocates to no node
+	standbys              map[int][]pluginapi.StandbyMove
+	named                 []int // the standbys of each shard that it allocates
+	strands               bool  // it allocates to no node
 	rebalanced, allocated []*pluginapi.Snapshot
 }
 
@@ -28,12 +30,16 @@ func (s *scripted) Allocate(in *pluginapi.Snapshot, shards []uint32) (pluginapi.
 	if s.strands {
 		return pluginapi.Homes{Nodes: slices.Repeat([]int{pluginapi.NoTarget}, len(shards))}, nil
 	}
-	return pluginapi.Homes{Nodes: slices.Repeat(in.Candidates[:1], len(shards))}, nil
+	homes := pluginapi.Homes{Nodes: slices.Repeat(in.Candidates[:1], len(shards))}
+	if s.named != nil {
+		homes.Standbys = slices.Repeat([][]int{s.named}, len(shards))
+	}
+	return homes, nil
 }
 
 func (s *scripted) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	s.rebalanced = append(s.rebalanced, keep(in))
-	return pluginapi.Plan{Moves: s.moves[len(s.rebalanced)]}, nil
+	return pluginapi.Plan{Moves: s.moves[len(s.rebalanced)], Standbys: s.standbys[len(s.rebalanced)]}, nil
 }
 
 // play runs a steady load that is reported exactly.
@@ -106,17 +112,18 @@ func TestCostOfMoves(t *testing.T) {
 	}
 }
 
-// After a crash, the strategy knows nothing of the lost shards, and then sees them idle until their owner reports.
+// The load of a shard outlasts its owner, and its age starts again.
 func TestReportedLoadAfterACrash(t *testing.T) {
 	s, load := new(scripted), pluginapi.ShardLoads{Rate: []uint32{5, 7}, Bytes: []uint64{50, 70}}
 	crash := lab.Options{Rounds: 3, Events: []lab.Event{{Round: 2, Kind: lab.Crash, Node: "b"}}}
 	run := s.play(t, lab.NewCluster(2, 2).Even(), load, crash)
 	require.Len(t, s.allocated, 1)
-	assert.Equal(t, []uint32{5, pluginapi.UnknownLoad}, s.allocated[0].Load.Rate)
-	assert.Equal(t, []uint64{50, 0}, s.rebalanced[1].Load.Bytes)
-	assert.Equal(t, load, s.rebalanced[2].Load)
+	assert.Equal(t, load.Rate, s.allocated[0].Load.Rate)
+	assert.Equal(t, []uint32{3604, pluginapi.UnknownLoad}, s.allocated[0].Load.Age)
+	assert.Equal(t, load.Bytes, s.rebalanced[1].Load.Bytes)
+	assert.Equal(t, []uint32{3606, 2}, s.rebalanced[2].Load.Age)
 	assert.Equal(t, pluginapi.NodeLoad{Rate: pluginapi.Known(12), Bytes: pluginapi.Known(120),
-		Shards: pluginapi.Known(2)}, s.rebalanced[2].Nodes[0].Load)
+		Shards: pluginapi.Known(2), OtherBytes: pluginapi.Known(0)}, s.rebalanced[2].Nodes[0].Load)
 	assert.EqualValues(t, 2000, s.rebalanced[2].Now-s.rebalanced[1].Now)
 	assert.Zero(t, run.Rounds[1].Load.Copied)
 
@@ -141,4 +148,44 @@ func TestStrandedShardsAreUnowned(t *testing.T) {
 	o := lab.Options{Rounds: 3, Events: []lab.Event{{Round: 2, Kind: lab.Drain, Node: "a"}}}
 	assert.Zero(t, new(scripted).play(t, lab.NewCluster(2, 2).Even(), load, o).Rounds[1].Load.Unowned)
 	assert.Equal(t, 1, (&scripted{strands: true}).play(t, lab.NewCluster(2, 2).Even(), load, o).Rounds[1].Load.Unowned)
+}
+
+func TestAveragesFollowAMove(t *testing.T) {
+	s := &scripted{moves: map[int][]pluginapi.Move{2: {{Shard: 0, Target: 1}}}}
+	load := pluginapi.ShardLoads{RateFast: []uint32{5, 7}, RateSlow: []uint32{50, 70}, Work: []uint32{1, 2}}
+	c := lab.NewCluster(2, 2).Load(pluginapi.NodeLoad{OtherRate: pluginapi.Known(1000)}, "b")
+	s.play(t, c, load, lab.Options{Rounds: 3})
+	assert.Equal(t, []uint32{pluginapi.UnknownLoad, pluginapi.UnknownLoad}, s.rebalanced[0].Load.RateSlow)
+	load.Age = []uint32{2, 4}
+	assert.Equal(t, load, s.rebalanced[2].Load)
+	k := pluginapi.Known
+	assert.Equal(t, pluginapi.NodeLoad{RateFast: k(1005), RateSlow: k(1050), Work: k(1), OtherRate: k(1000),
+		Shards: k(1)}, s.rebalanced[2].Nodes[1].Load)
+}
+
+func TestStrategyPlacesStandbys(t *testing.T) {
+	load := pluginapi.ShardLoads{Bytes: []uint64{100}}
+	s := &scripted{named: []int{3, 2}, standbys: map[int][]pluginapi.StandbyMove{2: {{Shard: 0, From: 2, To: 1}}},
+		moves: map[int][]pluginapi.Move{3: {{Shard: 0, Target: 1}}}}
+	crash := lab.Options{Rounds: 5, Events: []lab.Event{{Round: 5, Kind: lab.Crash, Node: "b"}}}
+	run := s.play(t, lab.NewCluster(4, 1).Standby("").Standby2(""), load, crash)
+	var replicas []string
+	for _, in := range s.rebalanced {
+		replicas = append(replicas, in.Nodes[in.Owners[0]].Name+in.Nodes[in.Standby[0]].Name+in.Nodes[in.Standby2[0]].Name)
+	}
+	assert.Equal(t, []string{"adc", "adc", "adb", "bda", "dac"}, replicas)
+	assert.Equal(t, []lab.Move{{From: "c", To: "b"}}, run.Rounds[1].Standbys)
+	assert.Equal(t, []uint64{100, 0}, []uint64{run.Rounds[1].Load.Copied, run.Rounds[2].Load.Copied})
+
+	// The type decides how many standbys there are.
+	s = &scripted{named: []int{3, 2}}
+	s.play(t, lab.NewCluster(4, 1).Standby(""), load, lab.Options{Rounds: 1})
+	assert.Equal(t, [][]uint32{{3}, nil}, [][]uint32{s.rebalanced[0].Standby, s.rebalanced[0].Standby2})
+
+	// Without a workload, a standby that goes back and forth is a cycle.
+	s = &scripted{standbys: map[int][]pluginapi.StandbyMove{1: {{From: 1, To: 2}}, 2: {{From: 2, To: 1}}}}
+	run, err := lab.Simulate(t.Context(), lab.Native("scripted", s), lab.NewCluster(3, 1).Even().Standby("b", 0),
+		lab.Options{})
+	require.NoError(t, err)
+	assert.Equal(t, []lab.Cycle{{Length: 2}}, run.Cycles)
 }

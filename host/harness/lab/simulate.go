@@ -91,8 +91,9 @@ type Options struct {
 	Watch func(round, most int) // is told of each round before it is played, and how many there are at most; may be nil
 
 	// Workload, if not nil, replaces the load of the shards in each round, from round 1 on: with what it actually is,
-	// and with what their owners report of it. No figure may be unknown. All Rounds are then played, each has a Load,
-	// and no cycles are reported. If the cluster has standbys, they take over after a crash and are replaced.
+	// and with what their owners report of it. No figure may be unknown, and Age is the simulator's. Traffic is judged
+	// by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no cycles
+	// are reported. If the cluster has standbys, they take over after a crash and are replaced.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
 }
 
@@ -112,10 +113,11 @@ type Round struct {
 	Events    []Event     `json:"events"`
 	Homes     []Home      `json:"homes"` // given to shards without one, to those of leaving nodes, and by pins
 	Moves     []Move      `json:"moves"`
-	Nodes     []NodeShare `json:"nodes"`     // by name
-	Imbalance int         `json:"imbalance"` // shards of the fullest candidate less those of the emptiest
-	Homeless  int         `json:"homeless"`  // shards that need a home and have none
-	Fuel      *int64      `json:"fuel"`      // of the round's calls; nil where not known
+	Standbys  []Move      `json:"standbys,omitempty"` // moves of standbys
+	Nodes     []NodeShare `json:"nodes"`              // by name
+	Imbalance int         `json:"imbalance"`          // shards of the fullest candidate less those of the emptiest
+	Homeless  int         `json:"homeless"`           // shards that need a home and have none
+	Fuel      *int64      `json:"fuel"`               // of the round's calls; nil where not known
 	Failures  []string    `json:"failures"`
 	Load      *RoundLoad  `json:"load,omitempty"` // nil without a workload
 }
@@ -257,6 +259,11 @@ func (w *world) round(ctx context.Context, n int) error {
 	if w.meter != nil {
 		s.Now += workloadRound - 1000
 	}
+	for shard, age := range s.Load.Age {
+		if age < pluginapi.UnknownLoad-1 {
+			s.Load.Age[shard]++
+		}
+	}
 	for _, e := range w.o.Events {
 		if e.Round == n {
 			w.happen(e)
@@ -279,7 +286,7 @@ func (w *world) round(ctx context.Context, n int) error {
 	w.c.measure(&r)
 	w.run.Rounds = append(w.run.Rounds, r)
 	w.run.Moves, w.run.Homes = w.run.Moves+len(r.Moves), w.run.Homes+len(r.Homes)
-	if len(r.Events) == 0 && len(r.Moves) == 0 && len(r.Homes) == 0 && !arrived {
+	if len(r.Events) == 0 && len(r.Moves)+len(r.Homes)+len(r.Standbys) == 0 && !arrived {
 		return nil
 	}
 	w.run.Settled = n
@@ -287,7 +294,7 @@ func (w *world) round(ctx context.Context, n int) error {
 		return nil
 	}
 	key := w.key()
-	if from, ok := w.seen[key]; ok && !w.cycles && len(r.Moves)+len(r.Homes) > 0 {
+	if from, ok := w.seen[key]; ok && !w.cycles && len(r.Moves)+len(r.Homes)+len(r.Standbys) > 0 {
 		w.cycles, w.run.Cycles = true, append(w.run.Cycles, Cycle{From: from, Length: n - from})
 	} else if !ok {
 		w.seen[key] = n
@@ -330,8 +337,10 @@ func (w *world) key() [32]byte {
 		binary.LittleEndian.PutUint32(buf[4:], b)
 		h.Write(buf[:])
 	}
-	for _, o := range w.c.s.Owners {
-		put(o, 0)
+	for _, column := range [...][]uint32{w.c.s.Owners, w.c.s.Standby, w.c.s.Standby2} {
+		for _, o := range column {
+			put(o, 0)
+		}
 	}
 	for _, d := range w.due { // of two handoffs the one that ends later is another arrangement
 		put(d.shard, uint32(d.round-len(w.run.Rounds)))
@@ -371,6 +380,11 @@ func (w *world) demand(e Event) {
 			old = uint64(s.Load.Rate[shard])
 		}
 		w.c.Rate(e.Rate, shard)
+		for _, average := range [...][]uint32{s.Load.RateFast, s.Load.RateSlow} {
+			if average != nil {
+				average[shard] = uint32(min(1000*uint64(e.Rate), uint64(pluginapi.UnknownLoad-1)))
+			}
+		}
 		if owner := s.OwnerOf(shard); owner != pluginapi.NoTarget && s.Nodes[owner].Load.Rate.Known {
 			rate := &s.Nodes[owner].Load.Rate.Value
 			*rate = *rate - min(old, *rate) + uint64(e.Rate)
@@ -414,6 +428,9 @@ func (w *world) put(shard uint32, to int) {
 	if to == pluginapi.NoTarget {
 		return
 	}
+	if s.Load.Age != nil {
+		s.Load.Age[shard] = 0
+	}
 	share, ok := w.loose[shard]
 	if !ok { // it comes from a node that is gone, or from nowhere
 		share = stored(s, shard)
@@ -435,13 +452,14 @@ func (w *world) put(shard uint32, to int) {
 	}
 }
 
-// stored returns what is known of a shard's state, by the names of the node's figures that it is a part of.
+// stored returns what is known of a shard's state and averages, by the names of the node's figures.
 func stored(s *pluginapi.Snapshot, shard uint32) map[string]float64 {
 	share := map[string]float64{}
 	if s.Load.Bytes != nil && s.Load.Bytes[shard] != pluginapi.UnknownBytes {
 		share["bytes"] = float64(s.Load.Bytes[shard])
 	}
-	for name, column := range map[string][]uint32{"read": s.Load.Read, "write": s.Load.Write} {
+	for name, column := range map[string][]uint32{"read": s.Load.Read, "write": s.Load.Write,
+		"rate_fast": s.Load.RateFast, "rate_slow": s.Load.RateSlow, "work": s.Load.Work} {
 		if column != nil && column[shard] != pluginapi.UnknownLoad {
 			share[name] = float64(column[shard])
 		}
@@ -473,7 +491,7 @@ func (w *world) unload(shard uint32, node int) map[string]float64 {
 	}
 	share := stored(s, shard)
 	for _, f := range load {
-		if !f.Known || f.name == "disk" || f.name == "diskfree" || f.name == "shards" { // which tally counts
+		if !f.Known || f.stays() {
 			continue
 		}
 		taken := uint64(float64(f.Value) * part)
@@ -487,6 +505,11 @@ func (w *world) unload(shard uint32, node int) map[string]float64 {
 		}
 	}
 	return share
+}
+
+// stays tells whether a figure is unchanged by a move. Shards are counted by tally.
+func (f figure) stays() bool {
+	return slices.Contains([]string{"disk", "diskfree", "shards", "other_rate", "other_bytes"}, f.name)
 }
 
 // scaled tells of a figure that it is a part of the node's capacity.
@@ -599,7 +622,17 @@ func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
 			r.Homes = append(r.Homes, h)
 		}
 	}
+	// A pin may have given a shard the home that was meant for its standby.
+	w.placeStandbys(slices.DeleteFunc(a.Standbys, func(m Move) bool { return m.To == w.c.Owner(m.Shard) }))
 	return nil
+}
+
+func (w *world) placeStandbys(moves []Move) {
+	if w.meter != nil {
+		w.meter.placeStandbys(moves)
+	} else {
+		w.c.placeStandbys(moves)
+	}
 }
 
 // leave takes the nodes away that have left and hold nothing any more.
@@ -623,7 +656,8 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 		return err
 	}
 	w.run.note(r, a, w.c)
-	r.Moves = append(r.Moves, a.Moves...)
+	r.Moves, r.Standbys = append(r.Moves, a.Moves...), a.Standbys
+	w.placeStandbys(a.Standbys)
 	for _, m := range a.Moves {
 		to := w.c.node(m.To)
 		if w.meter != nil {

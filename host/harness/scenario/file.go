@@ -62,7 +62,7 @@ type Step struct {
 
 	Expects []Expectation
 
-	standby bool // of Play: its workload gives every shard a standby
+	standbys int // of Play: how many its workload gives every shard
 }
 
 // Expectation is one key of a step's table expect.

@@ -111,8 +111,11 @@ func (step *Step) make(ctx context.Context, strategy *lab.Strategy, c *lab.Clust
 	o := &outcome{strategy: strategy, step: step, before: c}
 	var err error
 	if step.Op == Play {
-		if step.standby {
+		if step.standbys > 0 {
 			c = c.Clone().Standby("")
+		}
+		if step.standbys > 1 {
+			c = c.Standby2("")
 		}
 		if o.run, err = lab.Simulate(ctx, strategy, c, step.Play); err == nil {
 			o.after = o.run.End

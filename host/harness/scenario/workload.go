@@ -43,8 +43,8 @@ func (p *parser) workload(step *table, s *Step) {
 			}
 		}
 	}
-	if n, ok := t.number("standby", 0, 1); ok {
-		s.standby = n == 1
+	if n, ok := t.number("standby", 0, 2); ok {
+		s.standbys = int(n)
 	}
 	s.Play.Workload = spec.For(p.world.shards)
 }

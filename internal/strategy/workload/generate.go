@@ -12,18 +12,23 @@ type Func = func(round int) (actual, reported pluginapi.ShardLoads)
 
 const (
 	entitiesPerShard = 100
-	bytesPerMessage  = 256      // that a message writes
-	mostBytes        = 1 << 40  // of a shard, so that sums do not overflow
-	smallShard       = 64 << 10 // below which a node reports no size for an idle shard
+	bytesPerMessage  = 256     // that a message writes
+	mostBytes        = 1 << 40 // of a shard, so that sums do not overflow
+	workPerMessage   = 100     // microseconds
 )
 
-// generator holds what is the same in every round.
+// generator holds what is the same in every round, and the averages up to the last one that was asked for.
 type generator struct {
 	Spec
 
 	entities []uint32
 	share    []float64 // of the traffic, without hot spots and bursts
 	size     []float64 // at the start
+
+	mu       sync.Mutex
+	round    int
+	counts   []float64 // of the round's last second
+	averages averages
 }
 
 // For returns the workload for a number of shards. Its load depends on the round alone, so every strategy meets the
@@ -90,27 +95,50 @@ func (g *generator) expected(round int) []float64 {
 	return rates
 }
 
-func (g *generator) load(round int) (actual, reported pluginapi.ShardLoads) {
-	shards := len(g.share)
-	actual.Rate, reported.Rate, reported.Entities = make([]uint32, shards), make([]uint32, shards), g.entities
-	r := newRandom(g.seed, arrivalStream, round)
-	for shard, mean := range g.expected(round) {
-		// A node divides its count by slightly more than a second and rounds down, which loses one message.
-		actual.Rate[shard] = uint32(min(r.poisson(mean), math.MaxUint32-1))
-		reported.Rate[shard] = max(actual.Rate[shard], 1) - 1
+// play counts the messages of both seconds of each round up to the given one.
+func (g *generator) play(round int) {
+	if round < g.round || g.round == 0 {
+		g.round, g.counts, g.averages = 0, make([]float64, len(g.share)), newAverages(len(g.share))
 	}
+	for g.round < round {
+		g.round++
+		means := g.expected(g.round)
+		for _, second := range [...]stream{earlierArrivalStream, arrivalStream} {
+			r := newRandom(g.seed, second, g.round)
+			for shard, mean := range means {
+				g.counts[shard] = r.poisson(mean)
+			}
+			g.averages.add(g.counts)
+		}
+	}
+}
+
+func (g *generator) load(round int) (actual, reported pluginapi.ShardLoads) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.play(round)
+	shards := len(g.share)
+	actual.Rate = column(g.counts, 1)
+	reported = pluginapi.ShardLoads{Entities: g.entities, Rate: actual.Rate, RateFast: column(g.averages.fast, 1000),
+		RateSlow: column(g.averages.slow, 1000), Work: column(g.averages.slow, workPerMessage)}
 	if g.sizeMiB == 0 {
 		return actual, reported
 	}
-	actual.Bytes, reported.Bytes = make([]uint64, shards), make([]uint64, shards)
-	reported.Read, reported.Write = make([]uint32, shards), make([]uint32, shards)
+	actual.Bytes = make([]uint64, shards)
+	reported.Bytes = actual.Bytes
+	reported.Read, reported.Write = make([]uint32, shards), column(g.counts, bytesPerMessage)
 	grown := g.initialBytes() * g.growth * float64(round-1)
 	for shard, size := range g.size {
 		actual.Bytes[shard] = uint64(min(size+float64(grown*g.share[shard]), mostBytes))
-		if actual.Bytes[shard] >= smallShard || actual.Rate[shard] > 0 {
-			reported.Bytes[shard] = actual.Bytes[shard]
-		}
-		reported.Write[shard] = uint32(min(uint64(actual.Rate[shard])*bytesPerMessage, math.MaxUint32-1))
 	}
 	return actual, reported
+}
+
+// column converts figures to a unit, and keeps them below the value that means unknown.
+func column(figures []float64, factor float64) []uint32 {
+	out := make([]uint32, len(figures))
+	for i, x := range figures {
+		out[i] = uint32(min(math.Round(x*factor), math.MaxUint32-1))
+	}
+	return out
 }

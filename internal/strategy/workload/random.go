@@ -17,7 +17,8 @@ const (
 	sizeStream
 	hotStream
 	burstStream
-	arrivalStream
+	arrivalStream // the last second of a round
+	earlierArrivalStream
 )
 
 type random struct{ *rand.PCG }

@@ -40,6 +40,9 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 		if start.Standby == nil && s.Standby != nil { // they were not in sync yet
 			start.Standby = slices.Repeat([]uint32{pluginapi.NoOwner}, len(s.Owners))
 		}
+		if start.Standby2 == nil && s.Standby2 != nil {
+			start.Standby2 = slices.Repeat([]uint32{pluginapi.NoOwner}, len(s.Owners))
+		}
 		start.MaxMoves, start.Config, previous = max(start.MaxMoves, s.MaxMoves), s.Config, s
 	}
 	o.Workload = (&recording{inputs: inputs}).load
@@ -153,6 +156,9 @@ func (r *recording) load(round int) (actual, reported pluginapi.ShardLoads) {
 		Bytes:    fill(s.Load.Bytes, r.last.Bytes, moved, pluginapi.UnknownBytes),
 		Read:     fill(s.Load.Read, r.last.Read, moved, pluginapi.UnknownLoad),
 		Write:    fill(s.Load.Write, r.last.Write, moved, pluginapi.UnknownLoad),
+		RateFast: fill(s.Load.RateFast, r.last.RateFast, moved, pluginapi.UnknownLoad),
+		RateSlow: fill(s.Load.RateSlow, r.last.RateSlow, moved, pluginapi.UnknownLoad),
+		Work:     fill(s.Load.Work, r.last.Work, moved, pluginapi.UnknownLoad),
 	}
 	return r.last, r.last
 }

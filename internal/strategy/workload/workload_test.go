@@ -41,10 +41,11 @@ func TestPresetsAreStable(t *testing.T) {
 		load := preset(t, name, nil).For(500)
 		for _, round := range []int{1, 5, 21} {
 			actual, reported := load(round)
-			fmt.Fprint(h, actual.Rate, actual.Bytes, reported.Rate, reported.Bytes, reported.Entities, reported.Write)
+			fmt.Fprint(h, actual.Rate, actual.Bytes, reported.Rate, reported.Bytes, reported.Entities, reported.Write,
+				reported.RateFast, reported.RateSlow, reported.Work)
 		}
 	}
-	assert.Equal(t, "9ffef45fdd0734ae", fmt.Sprintf("%x", h.Sum(nil)[:8]))
+	assert.Equal(t, "74cb69b295278f7c", fmt.Sprintf("%x", h.Sum(nil)[:8]))
 }
 
 func TestPow(t *testing.T) {
@@ -101,11 +102,27 @@ func TestPresets(t *testing.T) {
 	assert.Nil(t, at("zipf", 1, map[string]any{"size_mib": int64(0)}).Bytes)
 }
 
-// Nodes round rates down, so light traffic hardly reaches a strategy.
-func TestLightLoadIsUnderreported(t *testing.T) {
-	actual, reported := preset(t, "uniform", map[string]any{"rate": int64(20), "size_mib": 0.01}).For(100)(1)
-	assert.Less(t, 3*sum(reported.Rate), sum(actual.Rate))
-	assert.Less(t, 2*sum(reported.Bytes), sum(actual.Bytes))
+// The averages are right from the first round, are as noisy as a node's, and follow a shift at their own pace.
+func TestAverages(t *testing.T) {
+	light := preset(t, "uniform", map[string]any{"rate": int64(2000), "entities": int64(1_000_000)}).For(1000)
+	_, first := light(1)
+	assert.InEpsilon(t, 2000_000, sum(first.RateFast), 0.05)
+	assert.InEpsilon(t, 2000_000, sum(first.RateSlow), 0.05)
+	assert.InEpsilon(t, 2000*workPerMessage, sum(first.Work), 0.05)
+	_, late := light(40)
+	variance := 0.0
+	for _, rate := range late.RateFast {
+		variance += math.Pow(float64(rate)/1000-2, 2) / 1000
+	}
+	assert.InEpsilon(t, 2.0/10, variance, 0.15)
+	_, again := light(1)
+	assert.Equal(t, first, again)
+
+	hot := preset(t, "hotspot", map[string]any{"hot_share": 1.0, "hot_shards": int64(1), "shift_every": int64(200)})
+	_, shifted := hot.For(50)(205)
+	shard := slices.Index(shifted.Rate, slices.Max(shifted.Rate))
+	assert.InEpsilon(t, 20e6*(1-math.Exp(-10.0/5)), shifted.RateFast[shard], 0.01)
+	assert.InEpsilon(t, 20e6*(1-math.Exp(-10.0/60)), shifted.RateSlow[shard], 0.01)
 }
 
 // No combination of limits gives a figure that means "unknown", and the manual has every key and preset.
@@ -123,9 +140,11 @@ func TestKeys(t *testing.T) {
 		require.NoError(t, s.Set(k.name, int64(k.most)))
 	}
 	require.NoError(t, s.Set("entities", int64(1)))
-	actual, reported := s.For(2)(100_000)
+	require.NoError(t, s.Set("burst_every", int64(100)))
+	actual, reported := s.For(2)(100)
 	assert.EqualValues(t, pluginapi.UnknownLoad-1, slices.Max(actual.Rate))
 	assert.EqualValues(t, pluginapi.UnknownLoad-1, slices.Max(reported.Write))
+	assert.EqualValues(t, pluginapi.UnknownLoad-1, slices.Max(reported.RateSlow))
 	assert.EqualValues(t, uint64(mostBytes), slices.Max(actual.Bytes))
 }
 
@@ -204,4 +223,20 @@ func TestRecorded(t *testing.T) {
 	assert.EqualError(t, err, "input 2 of 2: it has 2 shards, the one before has 1")
 	_, _, err = Recorded([][]byte{{0xff}})
 	assert.ErrorContains(t, err, "input 1 of 1: ")
+}
+
+// Rates below one message a second are judged by the fast average, and strategies see the recorded averages.
+func TestRecordedAverages(t *testing.T) {
+	const input = `{"nodes":["a","b"],"owners":["a","b"],
+		"load":{"rate":[0,1],"rate_fast":[300,100],"rate_slow":[250,150],"work":[7,8],"age":[50,60]}}`
+	c, o, err := Recorded(encode(t, input, input))
+	require.NoError(t, err)
+	c.Limit(0)
+	run, err := lab.Simulate(t.Context(), lab.Native("leastshard", leastshard.Strategy{}), c.Capacity(300, "a"), o)
+	require.NoError(t, err)
+	assert.Equal(t, 1.0, run.Rounds[1].Load.Traffic)
+	end, err := run.End.Snapshot()
+	require.NoError(t, err)
+	assert.Equal(t, pluginapi.ShardLoads{Rate: []uint32{0, 1}, RateFast: []uint32{300, 100},
+		RateSlow: []uint32{250, 150}, Work: []uint32{7, 8}, Age: []uint32{52, 62}}, end.Load)
 }
