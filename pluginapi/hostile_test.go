@@ -178,9 +178,10 @@ func TestLongAnswersCostLittle(t *testing.T) {
 		decode func() error
 		says   string
 	}{
-		"moves":                 {func() error { _, err := pluginapi.DecodePlanUpTo(moves, 16); return err }, "more than 16 moves"},
-		"homes":                 {func() error { _, err := pluginapi.DecodeHomes(homes, 16); return err }, "one for each of 16 shards is wanted, got more"},
-		"standby moves":         {func() error { _, err := pluginapi.DecodePlanUpTo(standbys, 16); return err }, "more than 32 standby moves"},
+		"moves": {func() error { _, err := pluginapi.DecodePlanUpTo(moves, 16); return err }, "more than 16 moves"},
+		"homes": {func() error { _, err := pluginapi.DecodeHomes(homes, 16); return err }, "one for each of 16 shards is wanted, got more"},
+		"standby moves": {func() error { _, err := pluginapi.DecodePlanUpTo(standbys, 16); return err },
+			"more than 32 standby moves"},
 		"keys of a plan":        {func() error { _, err := pluginapi.DecodePlanUpTo(keys, 16); return err }, "a map of more than 1000 keys"},
 		"keys of homes":         {func() error { _, err := pluginapi.DecodeHomes(keys, 16); return err }, "a map of more than 1000 keys"},
 		"keys of configure":     {func() error { return pluginapi.DecodeConfigured(keys) }, "a map of more than 1000 keys"},

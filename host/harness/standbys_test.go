@@ -63,3 +63,26 @@ func TestAfterPlacesStandbys(t *testing.T) {
 		{Shard: 1, To: "d"}, {Shard: 2, To: "d"}, {Shard: 2, To: "c"}, {Shard: 3, To: "d"}}}))
 	require.Equal(t, [][]uint32{{1, 1, 3, none}, {2, none, 2, none}}, [][]uint32{s.Standby, s.Standby2})
 }
+
+// The simulator carries out standby moves and counts their bytes, and a standby that goes back and forth is a cycle.
+func TestSimulationMovesStandbys(t *testing.T) {
+	s := harness.Native(t, "restless", funcs{rebalance: func(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+		from := int(s.Standby[0])
+		return pluginapi.Plan{Standbys: []pluginapi.StandbyMove{{Shard: 0, From: from, To: 3 - from}}}, nil
+	}})
+	c := harness.NewCluster(3, 1).AllOn("a").Standby("b", 0)
+	run := harness.Simulate(t, s, c, lab.Options{Rounds: 6})
+	require.Equal(t, -1, run.Settled)
+	require.Equal(t, []lab.Cycle{{From: 0, Length: 2}}, run.Cycles)
+	require.Contains(t, run.Trail()[1], "standbys: 0 c→b")
+
+	load := pluginapi.ShardLoads{Bytes: []uint64{70}}
+	run = harness.Simulate(t, s, c, lab.Options{Rounds: 1,
+		Workload: func(int) (_, _ pluginapi.ShardLoads) { return load, load }})
+	require.EqualValues(t, 70, run.Rounds[0].Load.Copied)
+}
+
+func TestSecondStandbyTakesThePlaceOfTheFirst(t *testing.T) {
+	s := snapshotOf(t, harness.NewCluster(3, 1).AllOn("a").Standby("c", 0).Standby2("b", 0).Remove("c"))
+	require.Equal(t, [][]uint32{{1}, {pluginapi.NoOwner}}, [][]uint32{s.Standby, s.Standby2})
+}

@@ -343,13 +343,17 @@ func (r *Run) Trail() []string {
 	const most = 8
 	var lines []string
 	for _, round := range r.Rounds {
-		if len(round.Moves)+len(round.Homes) == 0 || len(r.Cycles) > 0 && (round.Number <= r.Cycles[0].From ||
+		changes := len(round.Moves) + len(round.Homes) + len(round.Standbys)
+		if changes == 0 || len(r.Cycles) > 0 && (round.Number <= r.Cycles[0].From ||
 			round.Number > r.Cycles[0].From+r.Cycles[0].Length) {
 			continue
 		}
 		line := fmt.Sprintf("round %d: moves: %s", round.Number, listText(texts(round.Moves)))
 		if len(round.Homes) > 0 {
 			line += "; homes: " + listText(texts(round.Homes))
+		}
+		if len(round.Standbys) > 0 {
+			line += "; standbys: " + listText(texts(round.Standbys))
 		}
 		shares := make([]string, len(round.Nodes))
 		for i, n := range round.Nodes {

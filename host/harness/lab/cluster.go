@@ -203,6 +203,7 @@ func (c *Cluster) Remove(names ...string) *Cluster {
 			}
 			return i
 		})
+		c.compactStandbys()
 	}
 	return c
 }

@@ -46,7 +46,8 @@ func standbysOf(plan *pluginapi.Plan, homes *pluginapi.Homes, snap *pluginapi.Sn
 	return out
 }
 
-// placeStandbys carries out Answer.Standbys at once. Those of an allocate go to shards that have a home and no standby.
+// placeStandbys carries out Answer.Standbys at once. Those of an allocate go to shards that have a home and no standby,
+// as far as the cluster has a first and a second standby at all.
 func (c *Cluster) placeStandbys(moves []Move) {
 	holder := func(column []uint32, shard uint32) string {
 		if int(shard) >= len(column) || column[shard] == pluginapi.NoOwner {
@@ -58,12 +59,21 @@ func (c *Cluster) placeStandbys(moves []Move) {
 	for _, m := range moves {
 		first, second := holder(c.s.Standby, m.Shard), holder(c.s.Standby2, m.Shard)
 		switch {
-		case c.Owner(m.Shard) == "":
+		case c.s.Standby == nil || c.Owner(m.Shard) == "" || c.Owner(m.Shard) == m.To:
 		case m.From == first:
 			c.Standby(m.To, m.Shard)
 			placed[m.Shard] = true
-		case m.From == second && (m.From != "" || placed[m.Shard]):
+		case c.s.Standby2 != nil && m.From == second && (m.From != "" || placed[m.Shard]):
 			c.Standby2(m.To, m.Shard)
+		}
+	}
+}
+
+// compactStandbys makes the second standby the first where the first is gone, as the contract has it.
+func (c *Cluster) compactStandbys() {
+	for shard, second := range c.s.Standby2 {
+		if c.s.Standby != nil && c.s.Standby[shard] == pluginapi.NoOwner {
+			c.s.Standby[shard], c.s.Standby2[shard] = second, pluginapi.NoOwner
 		}
 	}
 }

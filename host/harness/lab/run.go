@@ -1,6 +1,10 @@
 package lab
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
 
 // Begin returns a run of no rounds yet, about a copy of a cluster. The error is about the cluster.
 func Begin(s *Strategy, c *Cluster) (*Run, error) {
@@ -51,6 +55,9 @@ func (r *Run) Asked(events []Event, before *Cluster, a *Answer, after *Cluster) 
 		round.Events = append(round.Events, e)
 	}
 	round.Moves = append(round.Moves, a.Moves...)
+	if a.Op == pluginapi.OpRebalance {
+		round.Standbys = append(round.Standbys, a.Standbys...)
+	}
 	for _, h := range a.Homes {
 		if h.Node != "" {
 			round.Homes = append(round.Homes, h)
@@ -59,7 +66,7 @@ func (r *Run) Asked(events []Event, before *Cluster, a *Answer, after *Cluster) 
 	next := &Run{Moves: len(round.Moves), Homes: len(round.Homes), End: after}
 	next.note(&round, a, before)
 	after.measure(&round)
-	if next.Rounds = []Round{round}; len(round.Events)+next.Moves+next.Homes > 0 {
+	if next.Rounds = []Round{round}; len(round.Events)+next.Moves+next.Homes+len(round.Standbys) > 0 {
 		next.Settled = -1
 	}
 	r.Then(next)

@@ -149,8 +149,8 @@ func (r *simulateResult) stretches() (all []stretch) {
 		}
 		s := &all[len(all)-1]
 		s.moves, s.homes, s.last, s.settled, s.to = s.moves+len(round.Moves), s.homes+len(round.Homes), round,
-			len(round.Moves) == 0, round.Number
-		if len(round.Moves)+len(round.Homes) > 0 {
+			len(round.Moves)+len(round.Standbys) == 0, round.Number
+		if len(round.Moves)+len(round.Homes)+len(round.Standbys) > 0 {
 			s.rounds = round.Number - s.from + 1
 		}
 		for j := range r.Cycles {
@@ -195,14 +195,18 @@ func (r *simulateResult) ending() string {
 		end = fmt.Sprintf("OSCILLATES: after round %d the shards are where they were after round %d, and nothing has "+
 			"happened in between", c.From+c.Length, c.From)
 	}
-	failed := 0
+	failed, standbys := 0, 0
 	for _, round := range r.Rounds {
-		failed += len(round.Failures)
+		failed, standbys = failed+len(round.Failures), standbys+len(round.Standbys)
 	}
 	if failed > 0 {
 		end = fmt.Sprintf("FAILED: %s; %s", command.Counted(failed, "call"), end)
 	}
-	return fmt.Sprintf("%s; %s, %s given", end, command.Counted(r.Moves, "move"), command.Counted(r.Homes, "home"))
+	moves := command.Counted(r.Moves, "move")
+	if standbys > 0 {
+		moves += ", " + command.Counted(standbys, "standby move")
+	}
+	return fmt.Sprintf("%s; %s, %s given", end, moves, command.Counted(r.Homes, "home"))
 }
 
 // print writes the result for people.

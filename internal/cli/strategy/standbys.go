@@ -58,10 +58,10 @@ func standbyDifferenceText(b *strings.Builder, d *httpapi.StandbyDifferenceView)
 	_ = command.Table(b, func(write func(...string)) {
 		write("STANDBY OF", "FROM", "TO", "ONLY BY")
 		for i, moves := range [2][]httpapi.MoveView{d.Active, d.Shadow} {
-			shown := moves[:min(len(moves), mostRows/2)]
+			who, shown := [2]string{"active", "shadow"}[i], moves[:min(len(moves), mostRows/2)]
 			more += len(moves) - len(shown)
 			for _, m := range shown {
-				write(fmt.Sprint(m.Shard), command.OrDash(string(m.From)), string(m.To), [2]string{"active", "shadow"}[i])
+				write(fmt.Sprint(m.Shard), command.OrDash(string(m.From)), string(m.To), who)
 			}
 		}
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 )
 
-// The bounds of a node's ring. A cluster of 100 shards writes about 1 kB each
-// interval of 2 s: more than a day; one of 100 000 shards some 250 kB: ten minutes.
+// The bounds of a node's ring. A cluster of 100 shards writes up to 6 kB each
+// interval of 2 s: hours; one of 100 000 shards up to 4.6 MB: a dozen calls.
 const (
 	defaultBytes   = 64 << 20
 	defaultRecords = 100_000
