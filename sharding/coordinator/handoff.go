@@ -150,6 +150,7 @@ func (m *Machine) order(t *typeState, i uint32, kind workKind, owner sharding.Me
 			Shard:   m.state.record(t, i),
 			Senders: senders,
 			Handed:  handed,
+			Load:    m.history(t, i),
 		})
 	case workHandOff:
 		m.send(owner, &protocol.HandOff{Term: m.term, Type: t.name, Shard: shard, Epoch: epoch})

@@ -57,8 +57,7 @@ func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members [
 	}
 	m.held(in, r, t, index)
 	m.standbys(in, t, index)
-	m.loads(in, t, members)
-	m.stateLoads(in, t, members)
+	m.showLoads(in, t, members, index)
 	return in, members
 }
 
@@ -181,53 +180,6 @@ func figure(v *uint64) pluginapi.Figure {
 		return pluginapi.Figure{}
 	}
 	return pluginapi.Known(*v)
-}
-
-// loads fills the shards' columns with what their present owners have reported. A shard that its owner does not name is
-// empty, where the owner counts entities at all.
-func (m *Machine) loads(in *pluginapi.Snapshot, t *typeState, members []sharding.Member) {
-	counts := make([]bool, len(m.state.slots))
-	for _, who := range members {
-		if p := m.peers[who]; p != nil && p.load != nil && p.load.Entities != nil {
-			n, _ := m.state.registered(who)
-			counts[n] = n != 0
-		}
-	}
-	column := func() {
-		if in.Load.Entities == nil {
-			in.Load.Entities, in.Load.Rate = unknown(t.numShards), unknown(t.numShards)
-		}
-	}
-	if slices.ContainsFunc(t.owner, func(o uint32) bool { return counts[o] }) {
-		entities, rate := make([]uint32, t.numShards), make([]uint32, t.numShards)
-		for i, o := range t.owner {
-			if !counts[o] {
-				entities[i], rate[i] = pluginapi.UnknownLoad, pluginapi.UnknownLoad
-			}
-		}
-		in.Load.Entities, in.Load.Rate = entities, rate
-	}
-	for _, who := range members {
-		p := m.peers[who]
-		if p == nil || p.load == nil {
-			continue
-		}
-		for _, l := range p.load.Shards {
-			if l.Type != t.name || uint32(l.Shard) >= t.numShards || m.state.slots[t.owner[l.Shard]].member != who {
-				continue
-			}
-			column()
-			in.Load.Entities[l.Shard], in.Load.Rate[l.Shard] = l.Entities, l.Rate
-		}
-	}
-}
-
-func unknown(n uint32) []uint32 {
-	out := make([]uint32, n)
-	for i := range out {
-		out[i] = pluginapi.UnknownLoad
-	}
-	return out
 }
 
 // room is how many moves may be planned now: moves_per_pass, the host's own cap, less those in flight; and what an

@@ -27,6 +27,8 @@ type peer struct {
 	renewal  *renewal         // waits for the next GrantLeases
 	acks     []ack            // those that may still be good
 	load     *protocol.NodeLoad
+	loadAt   sharding.Instant     // when that came
+	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
 }
 
@@ -79,8 +81,11 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 	p.hears(msg.Count)
 	p.arrived = m.at
 	p.renewal = &renewal{msg, m.at}
+	if msg.Backup != nil {
+		m.restoreLoads(msg.Backup)
+	}
 	if msg.Load != nil {
-		p.load = msg.Load
+		m.reported(from, p, msg.Load)
 	}
 }
 
@@ -153,7 +158,7 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	}
 	p.acks = append(live, ack{m.state.revision.Index, lapse})
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.revision,
-		TTL: ttl, Active: m.state.activeWord()})
+		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p)})
 }
 
 // uncovered says that no acknowledgement can cover what the entry at index fenced at this member.

@@ -30,9 +30,11 @@ type Machine struct {
 	floor   sharding.Instant // leases that earlier leaders acknowledged have lapsed after this (I7)
 
 	seen map[sharding.Member]sight // Serf's view; kept without leadership too
+	ages ages                      // likewise
 
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
+	loads      loadTable
 	runs       map[sharding.TypeName]*run
 	starts     []*starts               // by slot
 	pending    map[uint64]pending      // by command number
@@ -114,7 +116,7 @@ func (m *Machine) reset() {
 	m.peers = map[sharding.Member]*peer{}
 	m.runs = map[sharding.TypeName]*run{}
 	m.pending = map[uint64]pending{}
-	m.starts = nil
+	m.starts, m.loads = nil, loadTable{}
 	m.placing, m.turn = nil, 0
 	m.coming = map[sharding.NodeID]int{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
@@ -293,6 +295,7 @@ func (m *Machine) committed(ev Committed) {
 	}
 	r := m.state.Apply(ev.Index, ev.Term, ev.Entry)
 	m.lastResult = r
+	m.followOwners(r.Touched)
 	if r.Strategy != "" {
 		m.prepare(m.state.typeAt(r.Strategy))
 	}

@@ -727,6 +727,9 @@ func BenchmarkInput(b *testing.B) {
 	for i := range uint32(4) {
 		t.handovers[1000*i] = nil
 	}
+	for who, p := range m.peers {
+		m.reported(who, p, &protocol.NodeLoad{Entities: new(uint64), Averaged: true})
+	}
 	b.ReportAllocs()
 	for b.Loop() {
 		if in, _ := m.input(m.run(t), t); len(in.Busy) != 4 {

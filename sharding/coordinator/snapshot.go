@@ -465,6 +465,6 @@ func (m *Machine) Restore(b []byte) error {
 	}
 	waiting := m.pending
 	m.reset()
-	m.pending = waiting
+	m.pending, m.ages = waiting, ages{restored: m.state.now}
 	return nil
 }

@@ -33,6 +33,7 @@ type Renew struct {
 	Applied sharding.Revision `cbor:"2,keyasint"`
 	Load    *NodeLoad         `cbor:"3,keyasint,omitempty"`
 	Count   *StoreCount       `cbor:"4,keyasint,omitempty"` // as in Register
+	Backup  *LoadBackup       `cbor:"5,keyasint,omitempty"` // of an earlier leader, in the first renewal of a term
 }
 
 // StoreCount says how far the store of a node has come. It only grows, so a store that comes back with less has an old
@@ -60,6 +61,10 @@ type NodeLoad struct {
 	DiskFree *uint64     `cbor:"6,keyasint,omitempty"`
 	Shards   []ShardLoad `cbor:"7,keyasint,omitempty"`
 	State    *StateLoad  `cbor:"8,keyasint,omitempty"`
+	// Averaged says that Shards have Traffic. Older releases report only Rate.
+	Averaged bool `cbor:"9,keyasint,omitempty"`
+	// Hottest are the entities with the most messages. They are for operators, never for strategies or metrics.
+	Hottest []EntityLoad `cbor:"10,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.
@@ -85,6 +90,9 @@ type ShardLoad struct {
 	Shard    sharding.ShardID  `cbor:"1,keyasint"`
 	Entities uint32            `cbor:"2,keyasint"`
 	Rate     uint32            `cbor:"3,keyasint"`
+	Traffic  Traffic           `cbor:"4,keyasint,omitzero"`
+	Age      uint32            `cbor:"5,keyasint,omitempty"` // seconds since it started on this node; 0 if it is idle
+	Bytes    uint64            `cbor:"6,keyasint,omitempty"` // under its previous owner; only just after a move
 }
 
 // Stopping says that regions stop (Types empty: all) and will be asked to hand nothing
@@ -165,6 +173,7 @@ type LeaseAck struct {
 	Revision sharding.Revision `cbor:"3,keyasint"`
 	TTL      int64             `cbor:"4,keyasint"`           // ms
 	Active   uint8             `cbor:"5,keyasint,omitempty"` // the cluster's version; 0: the first
+	Backup   *LoadBackup       `cbor:"6,keyasint,omitempty"` // to be kept for the next leader
 }
 
 // ShardMapUpdate brings the map from revision From to To; with Full it replaces
@@ -301,6 +310,8 @@ type StartShard struct {
 	Senders []SenderSeq       `cbor:"3,keyasint,omitempty"`
 	// Handed says that a handoff from Shard.Source preceded: hold each sender's direct messages.
 	Handed bool `cbor:"4,keyasint,omitempty"`
+	// Load is the last that a previous owner reported.
+	Load *ShardLoad `cbor:"5,keyasint,omitempty"`
 }
 
 // HandOff orders the owner of (Shard, Epoch) to stop its entities and answer HandOffComplete.

@@ -11,6 +11,7 @@ import (
 const (
 	defaultRegisterEvery = 5 * time.Second
 	retryEvery           = 500 * time.Millisecond // a Register, Stopping or resync that was not answered
+	keepBackup           = time.Minute            // after that its figures are out of date
 	openRenewals         = 16                     // renewals kept that may still be acknowledged
 )
 
@@ -37,14 +38,18 @@ type Session struct {
 	active       uint8 // see Authority
 	renewAt      sharding.Instant
 	seq          uint64
-	open         []renewal        // sent to the present leader in its term, oldest first
-	unanswered   bool             // the newest of them is
-	renewNext    bool             // a renewal was wanted meanwhile
-	heard        sharding.Instant // see Authority
-	leaseUntil   sharding.Instant // what the newest acknowledgement grants
-	renewApplied uint64           // an ack named this map index, which was not applied: renew as soon as it is
-	renewedAt    sharding.Instant // when the last renewal was sent
-	load         *protocol.NodeLoad
+	open         []renewal            // sent to the present leader in its term, oldest first
+	unanswered   bool                 // the newest of them is
+	renewNext    bool                 // a renewal was wanted meanwhile
+	heard        sharding.Instant     // see Authority
+	leaseUntil   sharding.Instant     // what the newest acknowledgement grants
+	renewApplied uint64               // an ack named this map index, which was not applied: renew as soon as it is
+	renewedAt    sharding.Instant     // when the last renewal was sent
+	load         *protocol.NodeLoad   // the last measurement
+	loadSent     bool                 // to the present leader
+	backup       *protocol.LoadBackup // that a leader has left here
+	backupAt     sharding.Instant     // when it came
+	backupDue    bool                 // the present leader has not been sent it
 	owned        []protocol.TypeShards
 	count        *protocol.StoreCount // of the node's store; nil: it has none
 	start        uint64               // under which the store has to begin
@@ -88,7 +93,7 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		s.strategyFiled(ev)
 	case LoadMeasured:
 		load := ev.Load
-		s.load = &load
+		s.load, s.loadSent = &load, false
 	case StoreCounted:
 		begins := s.storeBegins()
 		s.count = &ev.Count
@@ -213,12 +218,15 @@ func (s *Session) renew() {
 	s.open = append(s.open, renewal{s.seq, s.now})
 	s.unanswered, s.renewNext, s.renewedAt = true, false, s.now
 	s.renewAt = s.now.Add(s.ttl / 3)
-	s.emit(SendLeader{
-		To:      s.leader,
-		Message: &protocol.Renew{Seq: s.seq, SentAt: s.now, Applied: s.revision, Load: s.load, Count: s.count},
-	})
-	// the leader keeps it until the next measurement: it names every shard, and a renewal follows each grant
-	s.load = nil
+	m := &protocol.Renew{Seq: s.seq, SentAt: s.now, Applied: s.revision, Count: s.count}
+	if !s.loadSent { // the leader keeps it until the next measurement: it can be long, and a renewal follows each grant
+		m.Load = s.load
+	}
+	if s.backupDue && s.now < s.backupAt.Add(keepBackup) {
+		m.Backup = s.backup
+	}
+	s.loadSent, s.backupDue = true, false
+	s.emit(SendLeader{To: s.leader, Message: m})
 }
 
 func (s *Session) drop(ev DirectiveReceived, why DropReason) {
@@ -263,6 +271,9 @@ func (s *Session) directive(ev DirectiveReceived) {
 	case *protocol.RegisterAck:
 		s.acknowledged(m)
 	case *protocol.LeaseAck:
+		if m.Backup != nil {
+			s.backup, s.backupAt = m.Backup, s.now
+		}
 		s.leased(ev, m)
 	case *protocol.ShardMapUpdate:
 		s.mapUpdated(m)
@@ -297,6 +308,7 @@ func (s *Session) follow(leader sharding.Member, term uint64) {
 	s.registered, s.open = false, nil
 	s.unanswered, s.renewNext = false, false
 	s.renewApplied = 0
+	s.loadSent, s.backupDue = false, true
 	s.emit(LeaderChanged{Leader: leader, Term: term})
 }
 

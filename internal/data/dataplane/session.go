@@ -83,6 +83,7 @@ func (p *Plane) do(c region.Command) {
 		p.sendControl(c.To, c.Message)
 	case region.ToRegion:
 		p.tellCopies(c)
+		p.inherit(c)
 		p.toRegions(c)
 	case region.DropDirective:
 		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)
@@ -153,9 +154,9 @@ func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
 		err = p.cfg.Sender.SendControl(to, frame)
 	}
 	// the lease must not lapse for want of room for a hint
-	if r, ok := m.(*protocol.Renew); ok && err != nil && r.Load != nil {
+	if r, ok := m.(*protocol.Renew); ok && err != nil && (r.Load != nil || r.Backup != nil) {
 		bare := *r
-		bare.Load = nil
+		bare.Load, bare.Backup = nil, nil
 		p.sendControl(to, &bare)
 		return
 	}

@@ -1,9 +1,13 @@
 package dataplane
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -13,7 +17,7 @@ func (p *Plane) tick() {
 	defer p.wg.Done()
 	tick := time.NewTimer(sys.UntilNext(tickEvery))
 	defer tick.Stop()
-	var loadAt, sweepAt, loadedAt sharding.Instant
+	var loadAt, sweepAt sharding.Instant
 	for {
 		select {
 		case <-p.ctx.Done():
@@ -45,8 +49,7 @@ func (p *Plane) tick() {
 		}
 		if now >= loadAt {
 			loadAt = now.Add(loadEvery)
-			p.post(region.LoadMeasured{Load: p.load(loadedAt, now)})
-			loadedAt = now
+			p.post(region.LoadMeasured{Load: p.load()})
 		}
 	}
 }
@@ -57,35 +60,34 @@ func (p *Plane) rests() bool {
 	return !p.stirred.Swap(false) && messages == 0 && p.asks.Len() == 0
 }
 
-// load measures this node since the instant before: entities and messages here, the rest by Config.Measure. It names
-// the shards that have entities, or had some since; all others are empty.
-func (p *Plane) load(before, now sharding.Instant) protocol.NodeLoad {
-	var load protocol.NodeLoad
-	var entities, rate, depth uint64
-	perSecond := func(begun uint64) uint64 {
-		if before == 0 || now <= before {
-			return 0
+// inherit passes the load of a shard that moves here to its runtime.
+func (p *Plane) inherit(c region.ToRegion) {
+	ordered, _ := c.Event.(region.Ordered)
+	if start, ok := ordered.Directive.(*protocol.StartShard); ok && start.Load != nil {
+		if s := p.shell(c.Type); s != nil && s.runtime != nil {
+			s.runtime.Inherit(start.Shard.Epoch, start.Load)
 		}
-		return uint64(float64(begun) / now.Sub(before).Seconds())
 	}
+}
+
+// load measures this node since the last call: entities and messages here, the rest by Config.Measure. It lists the
+// shards that have entities or recent traffic; all others are idle and empty.
+func (p *Plane) load() protocol.NodeLoad {
+	load := protocol.NodeLoad{Averaged: true}
+	var entities, depth uint64
+	var rate float64
 	for _, info := range p.cfg.Session.Regions {
 		s := p.shell(info.Type)
 		if s == nil || s.runtime == nil {
 			continue
 		}
-		depth += uint64(s.inbox.Len())
-		for _, m := range s.runtime.Measure() {
-			entities += uint64(m.Entities)
-			rate += perSecond(m.Begun)
-			load.Shards = append(load.Shards, protocol.ShardLoad{
-				Type:     info.Type,
-				Shard:    m.Shard,
-				Entities: uint32(m.Entities),
-				Rate:     uint32(perSecond(m.Begun)),
-			})
-		}
+		r := s.runtime.Report()
+		entities, rate, depth = entities+uint64(r.Entities), rate+r.Rate, depth+uint64(s.inbox.Len())
+		load.Shards, load.Hottest = append(load.Shards, r.Shards...), append(load.Hottest, r.Hottest...)
 	}
-	load.Entities, load.Rate, load.Depth = &entities, &rate, &depth
+	slices.SortStableFunc(load.Hottest, func(a, b protocol.EntityLoad) int { return cmp.Compare(b.Rate, a.Rate) })
+	load.Hottest = load.Hottest[:min(len(load.Hottest), entity.MostHot)]
+	load.Entities, load.Rate, load.Depth = &entities, new(uint64(math.Round(rate))), &depth
 	if p.cfg.Measure != nil {
 		p.cfg.Measure(&load)
 	}

@@ -1,12 +1,15 @@
 package dataplane
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
 
@@ -23,4 +26,16 @@ func TestRoutineLetsTheNodeRest(t *testing.T) {
 	}
 	p.step(region.MembershipChanged{})
 	require.False(t, p.rests())
+}
+
+func TestReportsContinueTheLoadOfAStartOrder(t *testing.T) {
+	now := func() sharding.Instant { return 1 }
+	runtime := entity.New(entity.Config{Type: "t", Now: now, Logger: slog.New(slog.DiscardHandler)})
+	p := &Plane{cfg: Config{Now: now, Session: region.SessionConfig{Regions: []protocol.RegionInfo{{Type: "t"}}}}}
+	p.regions = map[sharding.TypeName]*shell{"t": {runtime: runtime, inbox: queue.New[regionItem](0)}}
+	p.byType.Store(&byType{all: p.regions})
+
+	before := protocol.ShardLoad{Type: "t", Shard: 3, Rate: 2, Traffic: protocol.Traffic{Fast: 2000, Span: 60}}
+	p.do(region.ToRegion{Type: "t", Event: region.Ordered{Directive: &protocol.StartShard{Load: &before}}})
+	require.Equal(t, []protocol.ShardLoad{before}, p.load().Shards)
 }

@@ -206,7 +206,7 @@ func (c *cell) run() (all int) {
 			s.left(begun, bytes)
 			begun, bytes = 0, 0
 		}
-		if !c.handle(x) {
+		if !c.handleSampled(x, now) {
 			return all + 1
 		}
 	}

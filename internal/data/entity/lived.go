@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -45,7 +46,8 @@ func (l *lived) all() []*shard {
 type Measured struct {
 	Shard    sharding.ShardID
 	Entities int
-	Begun    uint64 // messages
+	Begun    uint64        // messages
+	Work     time.Duration // estimated, of the handlers that have returned
 }
 
 // Measure gives, in order, the shards that have entities or had some since it was last called. All others are idle and
@@ -57,7 +59,8 @@ func (r *Runtime) Measure() []Measured {
 		s.mu.Lock()
 		begun := s.count.Load()
 		m := Measured{Shard: s.id, Entities: len(s.cells), Begun: begun - s.measured}
-		s.measured = begun
+		s.measured, m.Work = begun, time.Duration(s.work.Swap(0))
+		s.adaptTiming(m.Begun, m.Work)
 		if m.Entities == 0 {
 			s.lives = false
 			r.lived.remove(s)

@@ -90,6 +90,7 @@ type Runtime struct {
 	lived    lived
 	fresh    fresh
 	quiet    quiet
+	meter    *meter // nil only in the benchmark of its cost
 	effects  effects
 	stuck    stuck
 	loads    loads
@@ -119,6 +120,7 @@ func New(cfg Config) *Runtime {
 	}
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
+	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
 	r.warnOfKind()
 	return r
 }
@@ -129,6 +131,8 @@ type shard struct {
 	rt      *Runtime
 	id      sharding.ShardID
 	killed  atomic.Bool
+	timing  atomic.Uint32 // mask of the messages that are timed, see sample.go
+	started sharding.Instant
 	epoch   sharding.Epoch
 	lease   atomic.Pointer[lease] // nil: it has none
 	since   atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
@@ -145,6 +149,7 @@ type shard struct {
 	spot     *list.Element    // there
 	measured uint64           // count at the last Measure
 	count    atomic.Uint64    // messages begun
+	work     atomic.Int64     // estimated time.Duration of handlers since the last Measure
 }
 
 // Start makes a shard ready; its entities begin nothing before Extend.
@@ -159,7 +164,7 @@ func (r *Runtime) Start(id sharding.ShardID, epoch sharding.Epoch) {
 }
 
 func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
-	s := &shard{rt: r, id: id, epoch: epoch}
+	s := &shard{rt: r, id: id, epoch: epoch, started: r.cfg.Now()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if r.cfg.Kind.Keeps() {
 		s.storage = &shardStorage{shard: s, store: r.cfg.Store}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -112,7 +113,7 @@ func TestWarningOfAFieldThatIsNotStored(t *testing.T) {
 		Password string `json:"-"`
 	}
 	var log strings.Builder
-	New(Config{Type: "users", Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	New(Config{Type: "users", Now: sys.Now, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Kind: durable.New("user", durable.Options[user]{}, durable.On(durable.Command[user, int, int]{Name: "n"},
 			func(*user, *durable.Turn, int) (int, error) { return 0, nil }))})
 	assert.Regexp(t, "level=WARN.*Password.*type=users", log.String())

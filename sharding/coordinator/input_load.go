@@ -1,0 +1,102 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// showLoads fills in the last known load of the type's shards, and the sums over each node's shards. A node's sums
+// follow a move at once. index gives the node of each slot.
+func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []sharding.Member, index []uint32) {
+	loads := m.loads.types[t]
+	if loads == nil {
+		return
+	}
+	m.showAges(&in.Load, t)
+	loads.showTraffic(&in.Load)
+	loads.showState(&in.Load)
+
+	all, others := make([]loadTotal, len(members)), make([]loadTotal, len(members))
+	for slot, total := range m.loads.totals {
+		if slot < len(index) && index[slot] != pluginapi.NoOwner {
+			all[index[slot]].add(total)
+		}
+	}
+	if len(m.state.types) > 1 {
+		copy(others, all)
+		for i := range loads.shards {
+			if l := &loads.shards[i]; in.Owners[i] != pluginapi.NoOwner {
+				others[in.Owners[i]].subtract(l.total())
+			}
+		}
+	}
+	for k, who := range members {
+		p, node := m.peers[who], &in.Nodes[k].Load
+		if p == nil || p.load == nil {
+			continue
+		}
+		if p.load.Entities != nil {
+			node.RateFast, node.RateSlow = pluginapi.Known(all[k].fast), pluginapi.Known(all[k].slow)
+			node.OtherRate = pluginapi.Known(others[k].slow)
+		}
+		if p.load.Averaged {
+			node.Work = pluginapi.Known(all[k].work)
+		}
+		if state := p.load.State; state != nil {
+			var read, write uint64
+			for _, s := range state.Shards {
+				read, write = read+uint64(s.Read), write+uint64(s.Write)
+			}
+			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
+			node.Read, node.Write = pluginapi.Known(read), pluginapi.Known(write)
+		}
+	}
+}
+
+func (m *Machine) showAges(out *pluginapi.ShardLoads, t *typeState) {
+	out.Age = unknown(len(t.owner))
+	for i, g := range m.ages.of(t) {
+		if t.owner[i] != 0 {
+			out.Age[i] = m.age(g)
+		}
+	}
+}
+
+func (tl *typeLoads) showTraffic(out *pluginapi.ShardLoads) {
+	n := len(tl.shards)
+	for i := range tl.shards {
+		l := &tl.shards[i]
+		if !l.hasTraffic {
+			continue
+		}
+		if out.Rate == nil {
+			out.Entities, out.Rate, out.RateFast, out.RateSlow = unknown(n), unknown(n), unknown(n), unknown(n)
+		}
+		out.Entities[i], out.Rate[i] = l.entities, l.rate
+		out.RateFast[i], out.RateSlow[i] = rounded(l.fast), rounded(l.slow)
+		if !l.hasWork {
+			continue
+		}
+		if out.Work == nil {
+			out.Work = unknown(n)
+		}
+		out.Work[i] = rounded(l.work)
+	}
+}
+
+func (tl *typeLoads) showState(out *pluginapi.ShardLoads) {
+	if !tl.sized {
+		return
+	}
+	n := len(tl.shards)
+	out.Bytes, out.Read, out.Write = slices.Repeat([]uint64{pluginapi.UnknownBytes}, n), unknown(n), unknown(n)
+	for i := range tl.shards {
+		if l := &tl.shards[i]; l.hasBytes {
+			out.Bytes[i], out.Read[i], out.Write[i] = l.bytes, l.read, l.write
+		}
+	}
+}
+
+func unknown(n int) []uint32 { return slices.Repeat([]uint32{pluginapi.UnknownLoad}, n) }
