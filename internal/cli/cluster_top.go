@@ -22,6 +22,7 @@ terminal, print the view once.
 
 %FAIR is a node's rate or bytes as a percentage of its fair share, which follows from its capacity.
 A "!" marks a hot node. Sorting by bytes lists the largest shards instead of the busiest.
+Rates are averages over about 5 seconds. With the admin token, the busiest entities are listed too.
 
 Keys:
   N, S, E, R, B, P, M   sort nodes by name, shards, entities, rate, bytes, CPU or memory

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,23 +83,12 @@ func (e entityCall) print(v any, lines ...string) error {
 	return command.WriteText(e.cmd.OutOrStdout(), strings.Join(lines, "\n")+"\n")
 }
 
-// plainID matches the ids that can be printed in a table and pasted into a shell as they are.
-var plainID = regexp.MustCompile(`^[\pL\pN_/.:@+,][\pL\pN_/.:@+,=-]*$`)
-
-// shownID returns the id if it is plain, and otherwise its escaped form.
-func shownID(n httpapi.EntityName) string {
-	if plainID.MatchString(n.ID) {
-		return n.ID
-	}
-	return n.EscapedID
-}
-
 // commandFor returns the command line of an operation on an entity.
 func commandFor(op string, n httpapi.EntityName) string {
-	if shownID(n) != n.ID {
+	if n.Shown() != n.ID {
 		op += " --escaped"
 	}
-	return fmt.Sprintf("drover entity %s %s %s", op, n.Type, shownID(n))
+	return fmt.Sprintf("drover entity %s %s %s", op, n.Type, n.Shown())
 }
 
 func newInspectCommand() *cobra.Command {
@@ -131,7 +119,7 @@ func printEntity(w io.Writer, v httpapi.EntityView) error {
 			fmt.Fprintf(&b, "%-12s%s\n", name, client.Printable(value))
 		}
 	}
-	field("entity", fmt.Sprintf("%s %s (kind %s)", v.Type, shownID(v.EntityName), v.Kind))
+	field("entity", fmt.Sprintf("%s %s (kind %s)", v.Type, v.Shown(), v.Kind))
 	field("unreadable", v.Unreadable)
 	field("work", fmt.Sprintf("%d open, %d stuck", v.Open, v.Stuck))
 	field("last error", v.LastError)
@@ -297,7 +285,7 @@ undone. The entity's pending Sends and effects still complete, but their replies
 		if err != nil {
 			return err
 		}
-		name := e.typ + " " + shownID(v.EntityName)
+		name := e.typ + " " + v.Shown()
 		if !v.Exists && v.Open == 0 {
 			return e.print(v, "nothing to delete: "+name+" has no state and no work")
 		}

@@ -80,7 +80,7 @@ func printStuck(w io.Writer, v httpapi.StuckView, typ string, limit int) error {
 		_ = command.Table(&b, func(row func(...string)) { // a strings.Builder does not fail
 			row("TYPE", "ID", "NUMBER", "KIND", "NAME", "TO", "STATUS", "TRIES", "SINCE", "ERROR")
 			for _, e := range v.Entities {
-				t, id := string(e.Type), shownID(e.EntityName)
+				t, id := string(e.Type), e.Shown()
 				for _, k := range e.Work {
 					row(t, id, fmt.Sprint(k.Number), k.Kind, k.Name, command.OrDash(k.To), k.Status,
 						fmt.Sprint(k.Tries), timeCell(k.FailingSince), textCell(k.Error, errorWidth))
@@ -95,7 +95,7 @@ func printStuck(w io.Writer, v httpapi.StuckView, typ string, limit int) error {
 	for _, t := range v.Totals {
 		fmt.Fprintf(&b, "%s: %d stuck in %s\n", t.Type, t.Work, countedEntities(t.Entities))
 	}
-	if slices.ContainsFunc(v.Entities, func(e httpapi.StuckEntityView) bool { return shownID(e.EntityName) != e.ID }) {
+	if slices.ContainsFunc(v.Entities, func(e httpapi.StuckEntityView) bool { return e.Shown() != e.ID }) {
 		b.WriteString("an ID with % is percent-encoded: pass it with --escaped\n")
 	}
 	if typ != "" {
@@ -128,7 +128,7 @@ func warnSilent(cmd *cobra.Command, s httpapi.Silent, asJSON bool) error {
 	}
 	for _, e := range s.SilentEntities {
 		warnings = append(warnings, fmt.Sprintf("the stuck work of %s %s is not included: %s", e.Type,
-			shownID(e.EntityName), e.Reason))
+			e.Shown(), e.Reason))
 	}
 	if len(warnings) == 0 {
 		return nil

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	callEvents = "events/1" // event ID → events.Page, in JSON; to a Raft server
-	callLoad   = "load/1"   // httpapi.LoadQuery or nothing → httpapi.LoadView, in JSON; to the leader
+	callEvents  = "events/1"  // event ID → events.Page, in JSON; to a Raft server
+	callLoad    = "load/1"    // httpapi.LoadQuery or nothing → httpapi.LoadView, in JSON; to the leader
+	callHottest = "hottest/1" // node name or nothing → httpapi.HottestView, in JSON; to the leader
 )
 
 // dashboardAPI provides the views that the dashboard and drover top poll.
@@ -49,6 +50,7 @@ func newDashboardAPI(c Config, types catalog) *dashboardAPI {
 	}
 	c.Mux.Handle(callEvents, a.serveEvents)
 	c.Mux.Handle(callLoad, a.serveLoad)
+	c.Mux.Handle(callHottest, a.serveHottest)
 	return a
 }
 
@@ -85,14 +87,42 @@ func (a *dashboardAPI) Load(ctx context.Context, q httpapi.LoadQuery) (v httpapi
 	if err != nil {
 		return v, err
 	}
-	if leader, _ := a.session.Leader(); leader.IsZero() || !a.queryJSON(ctx, leader, callLoad, body, &v) {
+	err = a.queryReports(ctx, callLoad, body, &v)
+	return v, err
+}
+
+// Hottest implements httpapi.Watcher.
+func (a *dashboardAPI) Hottest(ctx context.Context, node sharding.NodeID) (v httpapi.HottestView, err error) {
+	if _, known := a.peers.Named(node); node != "" && !known {
 		return v, &problem.Error{
+			Kind:   problem.UnknownNode,
+			Detail: fmt.Sprintf("there is no node %.100q", node),
+			Hint:   "list the nodes with drover cluster members",
+		}
+	}
+	err = a.queryReports(ctx, callHottest, []byte(node), &v)
+	return v, err
+}
+
+// queryReports asks the leader for a view of the nodes' load reports.
+func (a *dashboardAPI) queryReports(ctx context.Context, method string, body []byte, v any) error {
+	if leader, _ := a.session.Leader(); leader.IsZero() || !a.queryJSON(ctx, leader, method, body, v) {
+		return &problem.Error{
 			Kind:   problem.Unavailable,
 			Detail: "no leader reports the load of the nodes",
 			Hint:   "check that there is one, and that it runs this release: drover cluster members",
 		}
 	}
-	return v, nil
+	return nil
+}
+
+func (a *dashboardAPI) serveHottest(_ context.Context, _ transport.Peer, node []byte) ([]byte, error) {
+	if !a.raft.Leads() {
+		return nil, rpc.ErrNotLeader
+	}
+	var reports httpapi.Reports
+	a.raft.View(func() { reports = a.raft.Machine.Loads() })
+	return json.Marshal(httpapi.HottestOf(reports, sharding.NodeID(node)))
 }
 
 func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byte) ([]byte, error) {

@@ -24,6 +24,11 @@ func (c *Client) Load(ctx context.Context) (httpapi.LoadView, error) {
 	return get[httpapi.LoadView](ctx, c, "/cluster/load", nil)
 }
 
+// Hottest is GET /cluster/load/entities.
+func (c *Client) Hottest(ctx context.Context) (httpapi.HottestView, error) {
+	return get[httpapi.HottestView](ctx, c, "/cluster/load/entities", nil)
+}
+
 // Stream is an open answer of GET /cluster/events.
 type Stream struct {
 	client *Client

@@ -30,8 +30,9 @@ func TestTokens(t *testing.T) {
 		method, path, _ := strings.Cut(route, " ")
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
-		if strings.HasPrefix(path, "/cluster/entities/") || path == "/cluster/stuck" { // they show entities' data
-			reads = false
+		if strings.HasPrefix(path, "/cluster/entities/") || path == "/cluster/stuck" ||
+			path == "/cluster/load/entities" {
+			reads = false // they show entities' data
 		}
 		for _, tc := range []struct {
 			name     string

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -21,6 +22,17 @@ type EntityName struct {
 	ID   string            `json:"id"` // bytes that are not UTF-8 are replaced
 	// EscapedID is the exact id, percent-encoded for use in a path.
 	EscapedID string `json:"escapedId"`
+}
+
+// plainID matches the ids that can be printed in a table and pasted into a shell as they are.
+var plainID = regexp.MustCompile(`^[\pL\pN_/.:@+,][\pL\pN_/.:@+,=-]*$`)
+
+// Shown returns the id if it is plain, and otherwise its escaped form.
+func (n EntityName) Shown() string {
+	if plainID.MatchString(n.ID) {
+		return n.ID
+	}
+	return n.EscapedID
 }
 
 // EntityView describes a durable entity.

@@ -37,7 +37,7 @@ func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
 			continue
 		}
 		for _, s := range l.Shards {
-			note(s.Type, s.Shard, uint64(s.Rate))
+			note(s.Type, s.Shard, wholeMessages(rateOf(l, &s)))
 		}
 	}
 

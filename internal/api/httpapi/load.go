@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// LoadView is GET /cluster/load. Strategies see the same figures.
+// LoadView is GET /cluster/load. Its rates are the averages over about 5 s that strategies see too.
 type LoadView struct {
 	Nodes   []NodeLoadView  `json:"nodes"`   // by name
 	Busiest []ShardLoadView `json:"busiest"` // by rate, then by entities
@@ -40,8 +40,9 @@ type ShardLoadView struct {
 	Shard    sharding.ShardID  `json:"shard"`
 	Node     sharding.NodeID   `json:"node"`
 	Entities uint32            `json:"entities"`
-	Rate     uint32            `json:"rate"`
+	Rate     uint32            `json:"rate"` // MeanRate, rounded
 	Bytes    uint64            `json:"bytes"`
+	MeanRate float64           `json:"meanRate"` // messages a second
 }
 
 // Resource is a kind of load.
@@ -64,6 +65,8 @@ type Reports map[sharding.NodeID]*protocol.NodeLoad
 
 const (
 	mostRanked = 50
+	// perMessage is one message a second in the unit of protocol.Traffic.
+	perMessage = 1000
 	// smallShard is the size below which a node reports a shard only while it is in use. Such shards always count as
 	// empty here, or bytes would follow traffic.
 	smallShard = 64 << 10
@@ -76,6 +79,21 @@ func sizeOf(s *protocol.ShardStateLoad) uint64 {
 	return s.Bytes
 }
 
+// rateOf returns the average rate of a shard of a report, or that of the last second if the node runs an older release.
+func rateOf(l *protocol.NodeLoad, s *protocol.ShardLoad) uint64 {
+	if l.Averaged {
+		return uint64(s.Traffic.Fast)
+	}
+	return perMessage * uint64(s.Rate)
+}
+
+func wholeMessages(rate uint64) uint64 { return (rate + perMessage/2) / perMessage }
+
+func (v *ShardLoadView) setTraffic(l *protocol.NodeLoad, s *protocol.ShardLoad) {
+	rate := rateOf(l, s)
+	v.Entities, v.Rate, v.MeanRate = s.Entities, uint32(wholeMessages(rate)), float64(rate)/perMessage
+}
+
 func stateOf(l *protocol.NodeLoad) []protocol.ShardStateLoad {
 	if l.State == nil {
 		return nil
@@ -86,7 +104,8 @@ func stateOf(l *protocol.NodeLoad) []protocol.ShardStateLoad {
 // LoadOf makes the view of the reports, without levels. It takes time in proportion to the reported shards, and
 // allocates nothing per shard.
 func LoadOf(reports Reports, members []protocol.MemberRecord) (v LoadView) {
-	rates, sizes := newUsage(), newUsage()
+	rates, sizes := newUsage(perMessage), newUsage(1)
+	noise := averageNoise
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		l := reports[node]
 		row := NodeLoadView{
@@ -98,14 +117,22 @@ func LoadOf(reports Reports, members []protocol.MemberRecord) (v LoadView) {
 		if l.State != nil {
 			sizes.byNode[node] = 0
 		}
-		for _, s := range l.Shards {
-			rates.add(node, s.Type, uint64(s.Rate))
-			v.Busiest = rank(v.Busiest, ShardLoadView{s.Type, s.Shard, node, s.Entities, s.Rate, 0}, busier)
+		for i := range l.Shards {
+			s := &l.Shards[i]
+			rates.add(node, s.Type, rateOf(l, s))
+			shard := ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node}
+			shard.setTraffic(l, s)
+			v.Busiest = rank(v.Busiest, shard, busier)
+		}
+		if l.Averaged {
+			row.Rate = new(wholeMessages(rates.byNode[node]))
+		} else {
+			noise = rateNoise
 		}
 		for _, s := range stateOf(l) {
 			if size := sizeOf(&s); size > 0 {
 				sizes.add(node, s.Type, size)
-				v.Largest = rank(v.Largest, ShardLoadView{s.Type, s.Shard, node, 0, 0, size}, larger)
+				v.Largest = rank(v.Largest, ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node, Bytes: size}, larger)
 			}
 		}
 		if l.State != nil {
@@ -114,7 +141,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord) (v LoadView) {
 		v.Nodes = append(v.Nodes, row)
 	}
 
-	rateShares, bytesShares := rates.shares(members, rateNoise), sizes.shares(members, bytesNoise)
+	rateShares, bytesShares := rates.shares(members, noise), sizes.shares(members, bytesNoise)
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		n.RateShare, n.BytesShare = rateShares[n.Node], bytesShares[n.Node]
@@ -138,7 +165,7 @@ func (v *LoadView) complete(reports Reports) {
 		row := &v.Largest[i]
 		for _, s := range reports[row.Node].Shards {
 			if s.Shard == row.Shard && s.Type == row.Type {
-				row.Entities, row.Rate = s.Entities, s.Rate
+				row.setTraffic(reports[row.Node], &s)
 				break
 			}
 		}
@@ -155,7 +182,7 @@ func rank(list []ShardLoadView, row ShardLoadView, order func(a, b ShardLoadView
 }
 
 func busier(a, b ShardLoadView) int {
-	return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(b.Entities, a.Entities), byShard(a, b))
+	return cmp.Or(cmp.Compare(b.MeanRate, a.MeanRate), cmp.Compare(b.Entities, a.Entities), byShard(a, b))
 }
 
 func larger(a, b ShardLoadView) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), byShard(a, b)) }

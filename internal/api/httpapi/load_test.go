@@ -118,7 +118,7 @@ func TestFairSharesOfBytes(t *testing.T) {
 	assert.Equal(t, new(uint64(8<<20)), v.Nodes[0].Bytes)
 	assert.Nil(t, v.Nodes[2].Bytes)
 
-	large := httpapi.ShardLoadView{Type: "t", Node: "a", Rate: 1, Bytes: 8 << 20}
+	large := httpapi.ShardLoadView{Type: "t", Node: "a", Rate: 1, MeanRate: 1, Bytes: 8 << 20}
 	assert.Equal(t, []httpapi.ShardLoadView{large}, v.Largest)
 	assert.Equal(t, large, v.Busiest[2])
 
@@ -187,6 +187,44 @@ func TestLoadQueries(t *testing.T) {
 	} {
 		assert.Equal(t, kind, kindOf(problemIn(t, send(s, "GET", "/cluster/load?"+query, ""))), query)
 	}
+}
+
+// Light traffic over many shards adds up, and a burst in the last second does not show in full.
+func TestViewsUseAverages(t *testing.T) {
+	reports, members := spread(2, 400, func(int) uint32 { return 0 })
+	for node, fast := range map[sharding.NodeID]uint32{"n0": 600, "n1": 400} {
+		reports[node].Averaged = true
+		for i := range reports[node].Shards {
+			reports[node].Shards[i].Traffic.Fast = fast
+		}
+	}
+	reports["n1"].Shards[0].Rate = 500
+	reports["n0"].Shards[1].Traffic.Fast = 700
+
+	v := httpapi.LoadOf(reports, members)
+	assert.Equal(t, new(uint64(120)), v.Nodes[0].Rate)
+	assert.Equal(t, "120% of 100 hot", shareText(v.Nodes[0].RateShare))
+	assert.Equal(t, httpapi.ShardLoadView{Type: "t", Shard: 2, Node: "n0", Rate: 1, MeanRate: 0.7}, v.Busiest[0])
+	assert.Equal(t, "1010", httpapi.LevelsOf(reports, httpapi.LoadQuery{Type: "t", Levels: httpapi.ByRate}, 4).Shards)
+}
+
+func TestHottestEntities(t *testing.T) {
+	reports := httpapi.Reports{}
+	for i := range uint32(60) {
+		reports[sharding.NodeID(fmt.Sprint("n", i))] = &protocol.NodeLoad{Hottest: []protocol.EntityLoad{
+			{ID: []byte("e"), Rate: 500 * i},
+		}}
+	}
+	all := httpapi.HottestOf(reports, "").Entities
+	require.Len(t, all, 50)
+	name := httpapi.EntityName{ID: "e", EscapedID: "e"}
+	assert.Equal(t, httpapi.EntityLoadView{EntityName: name, Node: "n59", Rate: 29.5}, all[0])
+	assert.Equal(t, []httpapi.EntityLoadView{{EntityName: name, Node: "n1", Rate: 0.5}},
+		httpapi.HottestOf(reports, "n1").Entities)
+
+	s := open(t, &httpapitest.Node{})
+	assert.Contains(t, send(s, "GET", "/cluster/load/entities", "").Body.String(), `"escapedId":"%3Cb%3E%1B%5B2J%FF"`)
+	assert.JSONEq(t, `{"entities":[]}`, send(s, "GET", "/cluster/load/entities?node=b", "").Body.String())
 }
 
 func BenchmarkLoad(b *testing.B) {

@@ -239,6 +239,8 @@ func (s schemas) of(t reflect.Type) object {
 		return object{"type": "integer"}
 	case reflect.Uint, reflect.Uint64, reflect.Uint32:
 		return object{"type": "integer", "minimum": 0}
+	case reflect.Float64:
+		return object{"type": "number"}
 	}
 	panic(fmt.Sprintf("openapi: no schema for %s", t)) // the types are those of routes
 }

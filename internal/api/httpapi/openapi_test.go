@@ -167,7 +167,7 @@ func violations(doc, schema object, v any, at string) []string {
 	case bool:
 		is["boolean"] = true
 	case float64:
-		is["integer"] = v == float64(int64(v))
+		is["number"], is["integer"] = true, v == float64(int64(v))
 	case []any:
 		is["array"] = true
 	case object:

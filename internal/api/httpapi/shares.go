@@ -20,8 +20,11 @@ const (
 	defaultCapacity = 100
 )
 
-// rateNoise is three standard deviations of the random arrivals in one second, which is what a report covers.
+// rateNoise is three standard deviations of the random arrivals in one second, which older releases report.
 func rateNoise(fair float64) float64 { return max(3*math.Sqrt(fair), 10) }
+
+// averageNoise is the same for averages over 5 s, whose variance is a tenth.
+func averageNoise(fair float64) float64 { return max(math.Sqrt(fair), 10) }
 
 // bytesNoise keeps a nearly empty cluster from having hot nodes.
 func bytesNoise(float64) float64 { return 1 << 20 }
@@ -30,10 +33,11 @@ func bytesNoise(float64) float64 { return 1 << 20 }
 type usage struct {
 	byNode map[sharding.NodeID]uint64 // has every node that measures the resource
 	byType map[sharding.TypeName]uint64
+	unit   float64 // of the shares, in that of the sums
 }
 
-func newUsage() usage {
-	return usage{map[sharding.NodeID]uint64{}, map[sharding.TypeName]uint64{}}
+func newUsage(unit float64) usage {
+	return usage{map[sharding.NodeID]uint64{}, map[sharding.TypeName]uint64{}, unit}
 }
 
 func (u usage) add(node sharding.NodeID, t sharding.TypeName, n uint64) {
@@ -64,9 +68,9 @@ func (u usage) shares(
 
 	shares := make(map[sharding.NodeID]*FairShareView, len(u.byNode))
 	for node, n := range u.byNode {
-		used, fair, m := float64(n), 0.0, hosts[node]
+		used, fair, m := float64(n)/u.unit, 0.0, hosts[node]
 		for _, t := range m.Hosts {
-			fair += float64(u.byType[t]) * capacityOf(m) / capacities[t]
+			fair += float64(u.byType[t]) / u.unit * capacityOf(m) / capacities[t]
 		}
 		share := &FairShareView{Fair: uint64(math.Round(fair))}
 		if fair > 0 {

@@ -17,6 +17,8 @@ type Watcher interface {
 	Overview() OverviewView
 	// Load gives what the nodes have last reported to the leader.
 	Load(ctx context.Context, q LoadQuery) (LoadView, error)
+	// Hottest gives the entities with the most traffic on a node, or on all if node is empty.
+	Hottest(ctx context.Context, node sharding.NodeID) (HottestView, error)
 	// Map gives this node's map of a type, which has no shards until the node has registered.
 	Map(t sharding.TypeName) ShardMap
 }
@@ -88,6 +90,17 @@ var watchRoutes = []route{
 		reply:    LoadView{},
 		problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
 		handle:   (*Server).load,
+	},
+	{
+		method:   http.MethodGet,
+		pattern:  "/cluster/load/entities",
+		access:   admin,
+		summary:  "List the entities with the most traffic",
+		query:    []param{{name: "node", doc: "default: all nodes"}},
+		status:   200,
+		reply:    HottestView{},
+		problems: []problem.Kind{problem.UnknownNode, problem.Unavailable},
+		handle:   (*Server).hottest,
 	},
 	{
 		method:   http.MethodGet,

@@ -24,6 +24,8 @@ const (
 	footing = "30;46"
 )
 
+const mostEntities = 5
+
 const help = "q quit  sort: Name Shards Entities Rate Bytes Proc Memory  Invert  space hold"
 
 // Draw gives the lines of a picture.
@@ -36,12 +38,20 @@ func (v *View) Draw(s Sample) []string {
 	if v.height > 0 {
 		room = v.height - len(lines) - len(story) - 3
 	}
-	shards := s.Busiest
+	shards, entities := s.Busiest, s.Hottest[:min(len(s.Hottest), mostEntities)]
 	if v.Order == "bytes" {
-		shards = s.Largest
+		shards, entities = s.Largest, nil
+	}
+	if v.height > 0 && len(entities) > 0 { // the two tables share the room
+		if entities = entities[:max(min((room-2)/2, len(entities)), 0)]; len(entities) > 0 {
+			room -= len(entities) + 2
+		}
 	}
 	if shards = shards[:max(min(room, len(shards)), 0)]; len(shards) > 0 {
 		lines = append(append(lines, ""), v.shards(shards)...)
+	}
+	if len(entities) > 0 {
+		lines = append(append(lines, ""), v.entities(entities)...)
 	}
 	lines = append(lines, story...)
 	if v.height == 0 {
@@ -64,7 +74,7 @@ func (v *View) line(style, text string) string {
 }
 
 func (v *View) summary(s Sample) []string {
-	var up, shards, entities, rate uint64
+	var up, shards, entities, messages uint64
 	leader := "no leader"
 	for _, n := range s.Nodes {
 		if n.State == httpapi.MemberUp || n.State == httpapi.MemberDraining {
@@ -73,10 +83,10 @@ func (v *View) summary(s Sample) []string {
 		if n.Leader {
 			leader = "leader " + string(n.Node)
 		}
-		shards, entities, rate = shards+uint64(n.Shards), entities+orZero(n.Entities), rate+orZero(n.Rate)
+		shards, entities, messages = shards+uint64(n.Shards), entities+orZero(n.Entities), messages+orZero(n.Rate)
 	}
 	lines := []string{v.line(bold, fmt.Sprintf("%s  nodes %d/%d up  %s  shards %d  entities %d  messages %d/s",
-		s.Time.Format(time.TimeOnly), up, len(s.Nodes), leader, shards, entities, rate))}
+		s.Time.Format(time.TimeOnly), up, len(s.Nodes), leader, shards, entities, messages))}
 	for _, text := range hotNodes(s.Nodes) {
 		lines = append(lines, v.line(yellow, text))
 	}
@@ -167,10 +177,23 @@ func (v *View) shards(shards []httpapi.ShardLoadView) []string {
 	rows := [][]string{{"TYPE", "SHARD", "NODE", "ENTITIES", "RATE", "BYTES"}}
 	for _, s := range shards {
 		rows = append(rows, []string{
-			string(s.Type), fmt.Sprint(s.Shard), string(s.Node), fmt.Sprint(s.Entities), fmt.Sprint(s.Rate),
+			string(s.Type), fmt.Sprint(s.Shard), string(s.Node), fmt.Sprint(s.Entities),
+			rate(cmp.Or(s.MeanRate, float64(s.Rate))), // an older release has no MeanRate
 			size(&s.Bytes),
 		})
 	}
+	return v.table(rows)
+}
+
+func (v *View) entities(entities []httpapi.EntityLoadView) []string {
+	rows := [][]string{{"TYPE", "SHARD", "NODE", "RATE", "ENTITY"}} // an id can be long, so it comes last
+	for _, e := range entities {
+		rows = append(rows, []string{string(e.Type), fmt.Sprint(e.Shard), string(e.Node), rate(e.Rate), e.Shown()})
+	}
+	return v.table(rows)
+}
+
+func (v *View) table(rows [][]string) []string {
 	lines, style := align(rows), heading
 	for i := range lines {
 		lines[i], style = v.line(style, lines[i]), plain
@@ -195,6 +218,14 @@ func figure(n *uint64) string {
 		return "?"
 	}
 	return fmt.Sprint(*n)
+}
+
+// rate shows a decimal where it matters.
+func rate(r float64) string {
+	if r > 0 && r < 9.95 {
+		return fmt.Sprintf("%.1f", r)
+	}
+	return fmt.Sprintf("%.0f", r)
 }
 
 func size(n *uint64) string {

@@ -21,12 +21,13 @@ const (
 
 // Sample is a cluster at one moment.
 type Sample struct {
-	Time     time.Time               `json:"time"`
-	Nodes    []Node                  `json:"nodes"`
-	Busiest  []httpapi.ShardLoadView `json:"busiest"`
-	Largest  []httpapi.ShardLoadView `json:"largest"`
-	Paused   bool                    `json:"paused"`
-	Warnings []string                `json:"warnings"`
+	Time     time.Time                `json:"time"`
+	Nodes    []Node                   `json:"nodes"`
+	Busiest  []httpapi.ShardLoadView  `json:"busiest"`
+	Largest  []httpapi.ShardLoadView  `json:"largest"`
+	Paused   bool                     `json:"paused"`
+	Warnings []string                 `json:"warnings"`
+	Hottest  []httpapi.EntityLoadView `json:"hottest"` // empty without the admin token
 
 	events  []*events.Event // the latest, oldest first
 	failure error           // why there is no newer sample
@@ -57,6 +58,12 @@ func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) 
 	}
 	s.Busiest = append([]httpapi.ShardLoadView{}, load.Busiest...)
 	s.Largest = append([]httpapi.ShardLoadView{}, load.Largest...)
+	s.Hottest = []httpapi.EntityLoadView{}
+	if err == nil {
+		// It fails for the read token and on older releases, which is no cause for a warning.
+		hottest, _ := c.Hottest(ctx)
+		s.Hottest = append(s.Hottest, hottest.Entities...)
+	}
 	loads := map[sharding.NodeID]httpapi.NodeLoadView{}
 	for _, l := range load.Nodes {
 		loads[l.Node] = l

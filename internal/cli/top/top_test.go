@@ -20,6 +20,9 @@ func thirtyNodes() (s Sample) {
 		s.Nodes = append(s.Nodes, Node{NodeLoadView: load, State: httpapi.MemberUp, Zone: "z\x1b[2J\n"})
 		s.Busiest = append(s.Busiest, httpapi.ShardLoadView{Type: "cart"})
 	}
+	s.Hottest = []httpapi.EntityLoadView{
+		{EntityName: httpapi.EntityName{ID: "e\x1b[2J\n", EscapedID: "e%1B"}, Rate: 0.5},
+	}
 	s.events = []*events.Event{{Text: "a\x1b[2J\nb"}}
 	return s
 }
@@ -72,6 +75,7 @@ func TestHotNodesStandOutInEightyColumns(t *testing.T) {
 	assert.Regexp(t, `^n00 .* 13000 +130! +130.0 MiB +32 .* 100% *$`, lines[4])
 	assert.Regexp(t, `^n01 .* 8000 +80 +80.0 MiB`, lines[5])
 	assert.NotContains(t, strings.Join(lines, "\n"), "blob")
+	assert.Regexp(t, `RATE +ENTITY\n.* 0.5 +e%1B\n`, strings.Join(new(View).Draw(s), "\n"))
 
 	v.press("b")
 	lines = v.Draw(s)

@@ -53,6 +53,12 @@ func (n *Node) Load(_ context.Context, q httpapi.LoadQuery) (httpapi.LoadView, e
 	return v, n.Err
 }
 
+// Hottest implements httpapi.Watcher.
+func (n *Node) Hottest(_ context.Context, node sharding.NodeID) (httpapi.HottestView, error) {
+	hottest := []protocol.EntityLoad{{Type: "counter", Shard: 1, ID: []byte("<b>\x1b[2J\xff"), Rate: 31_500}}
+	return httpapi.HottestOf(httpapi.Reports{"a": {Hottest: hottest}}, node), n.Err
+}
+
 // Map implements httpapi.Watcher.
 func (n *Node) Map(sharding.TypeName) httpapi.ShardMap {
 	a, b, c := sharding.Member{Node: "a"}, sharding.Member{Node: "b"}, sharding.Member{Node: "c"}

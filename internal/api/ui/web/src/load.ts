@@ -1,6 +1,6 @@
 // Load in words. The leader computes the shares and levels.
 
-import type { ClusterLoad, Levels, Load, Resource } from "./views";
+import type { ClusterLoad, Levels, Load, Resource, ShardLoad } from "./views";
 import { bytes, figure } from "./words";
 
 export const RESOURCES = {
@@ -11,6 +11,7 @@ export const RESOURCES = {
 export const EACH_RESOURCE: Resource[] = ["rate", "bytes"];
 
 export const shareOf = (load: Load | undefined, by: Resource) => load?.[RESOURCES[by].share];
+export const loadOf = (row: ShardLoad, by: Resource) => (by === "rate" && row.meanRate) || row[by];
 export const isHot = (load?: Load) => EACH_RESOURCE.some((by) => shareOf(load, by)?.hot);
 
 /** levelText names the values of a level. */
@@ -27,5 +28,5 @@ export function levelText({ by, bounds }: Levels, level: number): string {
 export function shardText(load: ClusterLoad | undefined, levels: Levels, shard: number): string {
   const { amount, ranking } = RESOURCES[levels.by];
   const row = load?.[ranking].find((row) => row.type === levels.type && row.shard === shard);
-  return row ? amount(row[levels.by]) : levelText(levels, Number(levels.shards[shard] ?? 0));
+  return row ? amount(loadOf(row, levels.by)) : levelText(levels, Number(levels.shards[shard] ?? 0));
 }

@@ -56,6 +56,17 @@ export interface ShardLoad {
   entities: number;
   rate: number;
   bytes: number;
+  /** Absent if an older release answers. */
+  meanRate?: number;
+}
+
+export interface EntityLoad {
+  type: string;
+  id: string;
+  escapedId: string;
+  shard: number;
+  node: string;
+  rate: number;
 }
 
 export interface Levels {

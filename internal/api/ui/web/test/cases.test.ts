@@ -94,10 +94,14 @@ test("with stored state, seen from a node without the log", async (t) => {
       largest: [],
       levels: { type: "counter", by: "rate", bounds: [1, 16, 32, 64, 128], shards: "5".padEnd(100, "01") },
     });
+    await pretend("load/entities", {
+      entities: [{ type: "counter", id: "<b>cart-7", escapedId: "%3Cb%3Ecart-7", shard: 0, node: "a", rate: 150.5 }],
+    });
     await visitor.button("Traffic").click();
     await visitor.reads("Summary", "Hot nodea Traffic 240%");
     await visitor.reads("Node a", /hot.*240 msg\/s240% of fair share/);
     await visitor.reads("Busiest shards", /counter 0a 200 msg\/s/);
+    await visitor.reads("Busiest entities", /<b>cart-7counter 0a 150.5 msg\/s/);
     await visitor.reads("Colour scale", /1 to 15 msg\/s.*128 msg\/s or more/);
     const text = await visitor.part("Shards of node a").getAttribute("aria-valuetext");
     assert.match(text ?? "", /^Shard 0 .*, 200 msg\/s$/);

@@ -1,9 +1,12 @@
 import { usePage } from "../cluster";
-import { EACH_RESOURCE, RESOURCES } from "../load";
+import { usePoll } from "../live";
+import { EACH_RESOURCE, loadOf, RESOURCES } from "../load";
 import { Bar, NodeName, Panel, ShardLink, Table } from "../parts";
-import type { Resource } from "../views";
+import type { EntityLoad, Resource } from "../views";
 
 const MOST = 5;
+const LEAST = 0.05; // less would be shown as 0
+const LONGEST_ID = 80;
 const TITLES = { rate: "Busiest shards", bytes: "Largest shards" };
 const NONE = {
   rate: "No shard reports any traffic.",
@@ -13,8 +16,9 @@ const NONE = {
 function Ranking({ by }: { by: Resource }) {
   const { load, hueOf } = usePage();
   const { name, amount, ranking } = RESOURCES[by];
-  const rows = load?.[ranking].filter((row) => row[by] > 0).slice(0, MOST) ?? [];
-  if (!rows.length) return <p class="dim">{NONE[by]}</p>;
+  const rows = load?.[ranking].filter((row) => loadOf(row, by) >= LEAST).slice(0, MOST) ?? [];
+  const [first] = rows;
+  if (!first) return <p class="dim">{NONE[by]}</p>;
   return (
     <Table label={TITLES[by]} heads={[TITLES[by], "Node", name]}>
       {rows.map((row) => (
@@ -26,7 +30,39 @@ function Ranking({ by }: { by: Resource }) {
             <NodeName name={row.node} />
           </td>
           <td>
-            <Bar share={row[by] / (rows[0]?.[by] ?? 1)} /> {amount(row[by])}
+            <Bar share={loadOf(row, by) / loadOf(first, by)} /> {amount(loadOf(row, by))}
+          </td>
+        </tr>
+      ))}
+    </Table>
+  );
+}
+
+function Entities() {
+  const { overview, hueOf } = usePage();
+  const { data, problem } = usePoll<{ entities: EntityLoad[] }>(
+    overview.admin ? "cluster/load/entities" : undefined,
+    1500,
+  );
+  if (!overview.admin) return <p class="dim">The admin token also shows the busiest entities.</p>;
+  const rows = data?.entities.slice(0, MOST) ?? [];
+  const [first] = rows;
+  if (!first || problem) return null;
+  return (
+    <Table label="Busiest entities" heads={["Busiest entities", "Shard", "Node", RESOURCES.rate.name]}>
+      {rows.map((row) => (
+        <tr key={`${row.type} ${row.escapedId} ${row.node}`} data-hue={hueOf(row.node)}>
+          <td class="text" title={row.escapedId}>
+            <bdi>{row.id.length > LONGEST_ID ? `${row.id.slice(0, LONGEST_ID)}…` : row.id}</bdi>
+          </td>
+          <td>
+            {row.type} <ShardLink type={row.type} shard={row.shard} />
+          </td>
+          <td>
+            <NodeName name={row.node} />
+          </td>
+          <td>
+            <Bar share={row.rate / first.rate} /> {RESOURCES.rate.amount(row.rate)}
           </td>
         </tr>
       ))}
@@ -43,6 +79,7 @@ export function Hottest() {
           <Ranking key={by} by={by} />
         ))}
       </div>
+      <Entities />
     </Panel>
   );
 }
