@@ -55,7 +55,8 @@ func (k *loaded) input() *pluginapi.Snapshot {
 func (k *loaded) figures() [6]uint64 {
 	l := k.input().Load
 	return [6]uint64{
-		uint64(l.Rate[0]), uint64(l.RateFast[0]), uint64(l.RateSlow[0]), uint64(l.Work[0]), l.Bytes[0], uint64(l.Age[0]),
+		uint64(l.Rate[0]), uint64(l.RateFast[0]), uint64(l.RateSlow[0]), uint64(l.Work[0]),
+		l.Bytes[0], uint64(l.Age[0]),
 	}
 }
 

@@ -132,7 +132,8 @@ func LoadOf(reports Reports, members []protocol.MemberRecord) (v LoadView) {
 		for _, s := range stateOf(l) {
 			if size := sizeOf(&s); size > 0 {
 				sizes.add(node, s.Type, size)
-				v.Largest = rank(v.Largest, ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node, Bytes: size}, larger)
+				shard := ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node, Bytes: size}
+				v.Largest = rank(v.Largest, shard, larger)
 			}
 		}
 		if l.State != nil {

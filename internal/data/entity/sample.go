@@ -7,8 +7,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Messages are counted exactly, but handler time and the hottest entities come from samples. A mask of 2ⁿ-1 selects one
-// message in 2ⁿ, which then counts 2ⁿ times. The random number is a hash of the clock reading that the lease check has
+// Messages are counted exactly, but handler time and the hottest entities come from samples. A mask of n-1 selects one
+// message in n, which then counts n times. The random number is a hash of the clock reading that the lease check has
 // taken, so a message that is not selected costs no clock reading and no write.
 
 const (
