@@ -233,9 +233,11 @@ func (ev *StrategyAnswered) check(a *asking) *StrategyFailure {
 	}
 	var err error
 	if a.op == pluginapi.OpRebalance {
-		ev.Plan.Moves, err = placement.CheckPlan(a.input, ev.Plan.Moves)
-	} else {
-		err = placement.CheckHomes(a.input, a.shards, ev.Homes.Nodes)
+		if ev.Plan.Standbys, err = placement.CheckStandbyMoves(a.input, ev.Plan); err == nil {
+			ev.Plan.Moves, err = placement.CheckPlan(a.input, ev.Plan.Moves)
+		}
+	} else if err = placement.CheckHomes(a.input, a.shards, ev.Homes.Nodes); err == nil {
+		err = placement.CheckStandbyHomes(a.input, a.shards, ev.Homes)
 	}
 	if err != nil {
 		return &StrategyFailure{Verdict: verdictOutput, Detail: err.Error()}
