@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
@@ -89,6 +90,8 @@ type loading struct {
 	superseded bool
 	// ignoresCapacity is what the module says of itself.
 	ignoresCapacity bool
+	// reduced is set once the module has needed a reduced input.
+	reduced atomic.Bool
 }
 
 const (
@@ -416,15 +419,9 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 		return out, host.Decision{Err: err}
 	}
 	s.warnOfCapacity(a, l)
-	var d host.Decision
-	if a.Op == pluginapi.OpAllocate {
-		d = strategy.Allocate(s.ctx, a.Input, a.Shards)
-	} else {
-		d = strategy.Rebalance(s.ctx, a.Input)
-	}
+	d := s.decide(l, strategy, a)
 	out.Homes, out.Plan = d.Homes, d.Plan
 	out.Record = d.InputDigest
-	s.count(a.Type, a.Spec, d.Calls())
 	out.Failure = failureOf(d.Err)
 	return out, d
 }

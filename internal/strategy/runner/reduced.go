@@ -1,0 +1,65 @@
+package runner
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+// A module pays fuel and memory even for keys that it skips. In a large cluster, the keys that came after release
+// e9a7720 could push a module over limits that it has always kept. So a call that fails for that reason is repeated
+// without them, and if that helps, the module does not get them any more. Each call is recorded with its own input.
+
+// Below both of these sizes, those keys cost a few per cent of the default fuel at most.
+const (
+	largeShards = 10_000
+	largeNodes  = 20
+)
+
+// decide calls a strategy, with a reduced input if necessary.
+func (s *Strategist) decide(l *loading, strategy *host.Strategy, a coordinator.AskStrategy) host.Decision {
+	call := func(in *pluginapi.Snapshot) (d host.Decision) {
+		if a.Op == pluginapi.OpAllocate {
+			d = strategy.Allocate(s.ctx, in, a.Shards)
+		} else {
+			d = strategy.Rebalance(s.ctx, in)
+		}
+		s.count(a.Type, a.Spec, d.Calls())
+		return d
+	}
+	large := len(a.Input.Owners) >= largeShards || len(a.Input.Nodes) >= largeNodes
+	if large && l.reduced.Load() {
+		return call(reduced(a.Input))
+	}
+	full := call(a.Input)
+	// A guest that is refused memory traps.
+	if !large || !errors.Is(full.Err, host.ErrFuel) && !errors.Is(full.Err, host.ErrTrap) {
+		return full
+	}
+	d := call(reduced(a.Input))
+	if d.Err != nil {
+		return full
+	}
+	l.reduced.Store(true)
+	s.cfg.Logger.Warn("a strategy fails with the full input, and now gets no averages, ages or second standbys",
+		"type", a.Type, "strategy", a.Spec.Source, "error", full.Err, "hint", "raise the type's fuel or memory")
+	return d
+}
+
+// reduced returns an input with only the keys of release e9a7720.
+func reduced(full *pluginapi.Snapshot) *pluginapi.Snapshot {
+	in := *full
+	in.Standby2, in.Joining = nil, nil
+	in.Load.RateFast, in.Load.RateSlow, in.Load.Work, in.Load.Age = nil, nil, nil, nil
+	in.Nodes = slices.Clone(in.Nodes)
+	for i := range in.Nodes {
+		l := &in.Nodes[i].Load
+		for _, f := range [...]*pluginapi.Figure{&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes} {
+			*f = pluginapi.Figure{}
+		}
+	}
+	return &in
+}

@@ -1,0 +1,45 @@
+package runner
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+// A module whose fuel is just enough for the input of an older release keeps deciding, and the same.
+func TestNewKeysPushNoModuleOverItsFuel(t *testing.T) {
+	b := newBench(t)
+	var log strings.Builder
+	b.cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	wasm, err := os.ReadFile("../../../plugins-examples/c/zone-spread.wasm")
+	require.NoError(t, err)
+	_, err = b.store.Put(wasm)
+	require.NoError(t, err)
+	ask := coordinator.AskStrategy{
+		Type: "t", Spec: specOf(wasm), Op: pluginapi.OpAllocate, Input: input(largeNodes), Shards: []uint32{0, 1, 2},
+	}
+	before, d := b.answer(ask)
+	require.Nil(t, before.Failure)
+
+	ask.Spec.Fuel = d.Calls()[0].Fuel + 100
+	for i := range ask.Input.Nodes {
+		ask.Input.Nodes[i].Load.RateSlow = pluginapi.Known(1000)
+	}
+	for range 2 {
+		after, _ := b.answer(ask)
+		assert.Equal(t, before, after)
+	}
+	assert.Equal(t, 1, strings.Count(log.String(), "fails with the full input"))
+
+	ask.Spec.Fuel -= 1000
+	after, _ := b.answer(ask)
+	require.NotNil(t, after.Failure)
+	assert.Equal(t, "fuel", after.Failure.Verdict)
+}
