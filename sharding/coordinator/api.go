@@ -158,6 +158,12 @@ type (
 		Node sharding.NodeID
 		On   bool
 	}
+	// DrainType starts or ends a drain of one type from a node. The node's other types are not affected.
+	DrainType struct {
+		Node sharding.NodeID
+		Type sharding.TypeName
+		On   bool
+	}
 	// SwapStrategy activates Spec. The shell has stored the module on a majority of the
 	// voters before. Expect is the number (Seq) of the strategy to replace, nil: whichever
 	// is in force when the request comes in. A swap that was overtaken answers conflict.
@@ -230,6 +236,7 @@ type (
 
 func (CreateCluster) request()   {}
 func (DrainNode) request()       {}
+func (DrainType) request()       {}
 func (SwapStrategy) request()    {}
 func (SetShadow) request()       {}
 func (PromoteShadow) request()   {}

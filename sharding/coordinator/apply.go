@@ -101,6 +101,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applyActivateVersion(e.ActivateVersion)
 	case protocol.KindSetDrain:
 		return s.applySetDrain(e.SetDrain)
+	case protocol.KindSetTypeDrain:
+		return s.applySetTypeDrain(e.SetTypeDrain)
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore)
 	case protocol.KindChangeSets:

@@ -127,12 +127,12 @@ func (b board) Owner(shard uint32) int {
 func (b board) Pinned(shard uint32) bool {
 	pin, pinned := b.t.pins[shard]
 	reg := b.s.slots[b.t.owner[shard]].reg
-	return pinned && pin != b.to && (reg == nil || !reg.draining)
+	return pinned && pin != b.to && (reg == nil || !reg.drains(b.t.name))
 }
 
 func (b board) Candidate(node int) bool {
 	reg := b.s.slots[node].reg
-	return reg != nil && !reg.draining && reg.hosts(b.t.name)
+	return reg != nil && !reg.drains(b.t.name) && reg.hosts(b.t.name)
 }
 
 func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {

@@ -182,7 +182,7 @@ func (s *State) stopCopying(t *typeState, n uint32, why string) {
 	store, reg := s.storeAt(n), s.slots[n].reg
 	for _, i := range sortedKeys(t.copies) {
 		c := *t.copies[i]
-		drained := reg.draining && !reg.ends && slices.Contains(c.Former, store)
+		drained := reg.drains(t.name) && !reg.ends && slices.Contains(c.Former, store)
 		joins := drained || c.IsStandby(store) && !c.Has(store)
 		moves := t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.ends)
 		if joins {

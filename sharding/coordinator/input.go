@@ -30,7 +30,7 @@ func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members [
 		current[n] = newest == n
 		if last := len(members) - 1; last < 0 || members[last].Node != who.Node {
 			members = append(members, s.slots[newest].member)
-			in.Nodes = append(in.Nodes, m.node(s.slots[newest].member))
+			in.Nodes = append(in.Nodes, m.node(t, s.slots[newest].member))
 			all = append(all, m.coming[who.Node])
 		}
 		index[n] = uint32(len(members) - 1)
@@ -136,7 +136,7 @@ func (t *typeState) handed() shardSet {
 }
 
 // node describes a member from its registration, Serf's view and its last load report.
-func (m *Machine) node(who sharding.Member) pluginapi.Node {
+func (m *Machine) node(t *typeState, who sharding.Member) pluginapi.Node {
 	_, reg := m.state.registered(who)
 	p, seen := m.peers[who], m.seen[who]
 	n := pluginapi.Node{
@@ -152,7 +152,7 @@ func (m *Machine) node(who sharding.Member) pluginapi.Node {
 	}
 	pluginapi.SortTags(n.Tags)
 	switch {
-	case reg.draining:
+	case reg.drains(t.name):
 		n.State = pluginapi.StateDraining
 	case p == nil || p.dropping || seen.status == MemberLeft:
 		n.State = pluginapi.StateLeaving

@@ -44,7 +44,7 @@ func (s *State) MinReplicas(name sharding.TypeName) (value, ofNewShard int) {
 func (s *State) hostsOf(t *typeState, except uint32) (hosts int) {
 	for _, n := range s.members() {
 		if reg := s.slots[n].reg; n != except && s.newest(s.slots[n].member.Node) == n && reg.hosts(t.name) &&
-			(!reg.draining || reg.ends) {
+			(!reg.drains(t.name) || reg.ends) {
 			hosts++
 		}
 	}
@@ -130,12 +130,20 @@ func (s *State) applySetMinReplicas(e *protocol.SetMinReplicas) Result {
 // mayDrain refuses a drain that would leave a type with fewer hosts than its minimum.
 func (s *State) mayDrain(n uint32) Result {
 	for _, t := range s.types {
-		least, left := int(t.minimum.ofNewShard()), s.hostsOf(t, n)
-		if least > 1 && left < least && s.slots[n].reg.hosts(t.name) && !s.slots[n].reg.draining {
-			return refuse(CodeConflict, "draining node %s would leave %s with %s, and its min_replicas is %d: add a "+
-				"node first, or lower min_replicas with drover cluster set", s.slots[n].member.Node, t.name,
-				count(left, "host"), least)
+		if r := s.keepsMinimum(t, n); r.Code != "" {
+			return r
 		}
+	}
+	return Result{}
+}
+
+// keepsMinimum does that for one type.
+func (s *State) keepsMinimum(t *typeState, n uint32) Result {
+	least, left := int(t.minimum.ofNewShard()), s.hostsOf(t, n)
+	if least > 1 && left < least && s.slots[n].reg.hosts(t.name) && !s.slots[n].reg.drains(t.name) {
+		return refuse(CodeConflict, "draining node %s would leave %s with %s, and its min_replicas is %d: add a "+
+			"node first, or lower min_replicas with drover cluster set", s.slots[n].member.Node, t.name,
+			count(left, "host"), least)
 	}
 	return Result{}
 }

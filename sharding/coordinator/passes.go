@@ -166,7 +166,7 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 		return
 	}
 	s := m.state
-	draining := s.draining()
+	draining := s.draining(t)
 	room, leave := m.room(r, t), m.leaveRoom(r, t)
 	if room == 0 && draining == nil || leave == 0 && draining != nil || !m.mayPlace() {
 		return // the end of a move looks again, and so does the answer to the question for homes that is open
@@ -228,10 +228,10 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 	}
 }
 
-// draining says which slots' members drain; nil: none does.
-func (s *State) draining() (which []bool) {
+// draining says which slots' members drain a type; nil: none does.
+func (s *State) draining(t *typeState) (which []bool) {
 	for n := range s.slots {
-		if reg := s.slots[n].reg; reg != nil && reg.draining {
+		if reg := s.slots[n].reg; reg != nil && reg.drains(t.name) {
 			if which == nil {
 				which = make([]bool, len(s.slots))
 			}

@@ -58,6 +58,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			Kind:     protocol.KindSetDrain,
 			SetDrain: &protocol.SetDrain{Member: m.state.slots[n].member, On: q.On},
 		}, Result{}
+	case DrainType:
+		return m.drainType(q)
 	case ForgetNode:
 		return m.forget(q.Node)
 	case PinShard:

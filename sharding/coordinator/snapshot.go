@@ -54,6 +54,8 @@ type slotForm struct {
 	Regions    []protocol.RegionInfo `cbor:"4,keyasint,omitempty"`
 	Draining   bool                  `cbor:"5,keyasint,omitempty"`
 	Ends       bool                  `cbor:"6,keyasint,omitempty" since:"3"`
+
+	DrainingTypes []sharding.TypeName `cbor:"7,keyasint,omitempty" since:"6"`
 }
 
 type goneForm struct {
@@ -198,7 +200,7 @@ func (s *State) Snapshot() ([]byte, error) {
 	for i, sl := range s.slots {
 		f.Slots[i].Member = sl.member
 		if r := sl.reg; r != nil {
-			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining, r.ends}
+			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining, r.ends, r.drainingTypes}
 		}
 	}
 	for _, at := range s.stores {
@@ -300,7 +302,8 @@ func (s *State) Restore(b []byte) error {
 	for i, sl := range f.Slots {
 		n.slots[i].member = sl.Member
 		if sl.Registered != 0 {
-			n.slots[i].reg = &registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining, sl.Ends}
+			n.slots[i].reg = &registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining, sl.Ends,
+				sl.DrainingTypes}
 		}
 		if i > 0 {
 			n.lookup[sl.Member] = uint32(i)

@@ -177,7 +177,7 @@ func (m *Machine) awaited(r *run, t *typeState, i uint32, c *protocol.Copies) []
 		at, faulty := b.faulty[store]
 		reg := s.slots[s.newest(s.nodeOf(store))].reg
 		return faulty && m.at < at.Add(shunFor) ||
-			reg != nil && (reg.info.Store != store || !reg.hosts(t.name) || reg.draining && !reg.ends)
+			reg != nil && (reg.info.Store != store || !reg.hosts(t.name) || reg.drains(t.name) && !reg.ends)
 	})
 }
 
@@ -196,7 +196,7 @@ func (m *Machine) standbyFor(
 	best, bestRank, anyZone := present, uint64(0), true
 	if !present.IsZero() {
 		switch reg := s.slots[s.bringer(present, "")].reg; {
-		case reg != nil && (reg.draining && !reg.ends || !reg.hosts(t.name)):
+		case reg != nil && (reg.drains(t.name) && !reg.ends || !reg.hosts(t.name)):
 			if s.hasMinimum() { // its owner keeps it in the set for as long as the minimum needs it
 				best = sharding.Incarnation{}
 			}

@@ -58,6 +58,8 @@ type registration struct {
 	regions  []protocol.RegionInfo // sorted by type
 	draining bool
 	ends     bool // it drains because its process ends
+
+	drainingTypes []sharding.TypeName // sorted: see drain.go
 }
 
 type departed struct {
@@ -372,6 +374,7 @@ func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) {
 func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	r := s.slots[n].reg
 	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining}
+	rec.DrainingTypes = append(rec.DrainingTypes, r.drainingTypes...)
 	for _, g := range r.regions {
 		if g.Hosts {
 			rec.Hosts = append(rec.Hosts, g.Type)

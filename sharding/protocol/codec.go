@@ -219,6 +219,7 @@ func (e *Entry) check() error {
 		{KindDeregister, e.Deregister != nil},
 		{KindGrantLeases, e.GrantLeases != nil},
 		{KindSetDrain, e.SetDrain != nil},
+		{KindSetTypeDrain, e.SetTypeDrain != nil},
 		{KindBeginPass, e.BeginPass != nil},
 		{KindPlanMoves, e.PlanMoves != nil},
 		{KindAssignHomes, e.AssignHomes != nil},

@@ -198,6 +198,7 @@ func entries() []*Entry {
 		e(KindGiveUpStore, func(e *Entry) { e.GiveUpStore = &GiveUpStore{Store: incA} }),
 		e(KindChangeSets, func(e *Entry) { e.ChangeSets = setChanges }),
 		e(KindAbortMove, func(e *Entry) { e.AbortMove = &AbortMove{Type: "counter", Shard: 7, Task: 40} }),
+		e(KindSetTypeDrain, func(e *Entry) { e.SetTypeDrain = &SetTypeDrain{Member: memA, Type: "counter", On: true} }),
 		e(KindEvictStore, func(e *Entry) { e.EvictStore = &EvictStore{Store: incA} }),
 		e(KindSetMinReplicas, func(e *Entry) { e.SetMinReplicas = &SetMinReplicas{Type: "counter", Min: 2} }),
 		e(KindPlanStandbys, func(e *Entry) {

@@ -220,6 +220,8 @@ type MemberRecord struct {
 	Draining bool                `cbor:"2,keyasint,omitempty"`
 	Hosts    []sharding.TypeName `cbor:"3,keyasint,omitempty"`
 	Proxies  []sharding.TypeName `cbor:"4,keyasint,omitempty"`
+	// DrainingTypes are drained one by one, whatever Draining says. They are sorted, and stay in Hosts.
+	DrainingTypes []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 }
 
 // TypeDelta is the change of one type.

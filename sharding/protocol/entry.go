@@ -18,6 +18,7 @@ const (
 	KindGrantLeases      Kind = 12
 	KindSetDrain         Kind = 13
 	KindGiveUpStore      Kind = 14
+	KindSetTypeDrain     Kind = 15
 	KindBeginPass        Kind = 20
 	KindPlanMoves        Kind = 21
 	KindAssignHomes      Kind = 22
@@ -81,6 +82,7 @@ type Entry struct {
 	ActivateVersion  *ActivateVersion  `cbor:"33,keyasint,omitempty"`
 	SettleTTL        *SettleTTL        `cbor:"34,keyasint,omitempty"`
 	GiveUpStore      *GiveUpStore      `cbor:"35,keyasint,omitempty"`
+	SetTypeDrain     *SetTypeDrain     `cbor:"36,keyasint,omitempty"`
 	ChangeSets       *ChangeSets       `cbor:"40,keyasint,omitempty"`
 	AbortMove        *AbortMove        `cbor:"41,keyasint,omitempty"`
 	PlanStandbys     *PlanStandbys     `cbor:"60,keyasint,omitempty"`

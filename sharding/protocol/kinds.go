@@ -50,6 +50,7 @@ var entryKinds = [256]kind{
 	KindPlanStandbys:     {"plan_standbys", 3},
 	KindEvictStore:       {"evict_store", 5},
 	KindSetMinReplicas:   {"set_min_replicas", 5},
+	KindSetTypeDrain:     {"set_type_drain", 6},
 }
 
 // String gives the kind's name.

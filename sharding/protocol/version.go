@@ -16,8 +16,9 @@ import (
 //	3  copies of a shard's state: moves and standbys
 //	4  Sends between durable entities in numbered batches; idempotency records that are read on demand
 //	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
+//	6  drains of a single type
 const (
-	Version       = 5
+	Version       = 6
 	OldestVersion = 1
 
 	VersionOfStores = 2
@@ -26,6 +27,7 @@ const (
 
 	VersionOfDelivery    = 4
 	VersionOfMinReplicas = 5
+	VersionOfTypeDrains  = 6
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

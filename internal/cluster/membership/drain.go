@@ -139,11 +139,11 @@ func (d *Drainer) hasSuccessor() bool {
 		}
 	}
 	for _, m := range members {
-		if m.Member.Node == d.self.Node || m.Draining || !d.peers.IsUp(m.Member) {
+		if m.Member.Node == d.self.Node || !d.peers.IsUp(m.Member) {
 			continue
 		}
 		for _, t := range m.Hosts {
-			if mine[t] {
+			if mine[t] && !m.Drains(t) {
 				return true
 			}
 		}

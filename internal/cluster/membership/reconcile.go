@@ -129,7 +129,7 @@ func (r *reconciler) createCluster(ctx context.Context) {
 func (r *reconciler) initialVersion() uint8 {
 	for _, t := range r.types {
 		if t.Persistence != "" {
-			return min(protocol.VersionOfMinReplicas, max(protocol.Newest, protocol.VersionOfStores))
+			return max(protocol.Newest, protocol.VersionOfStores)
 		}
 	}
 	return protocol.OldestVersion

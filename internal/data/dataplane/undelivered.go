@@ -143,7 +143,7 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 				continue
 			}
 			hosts++
-			if m.Draining {
+			if m.Drains(t) {
 				draining++
 			}
 		}

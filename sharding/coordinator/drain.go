@@ -1,0 +1,79 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A member drains as a whole, or single types. Placement treats both alike (registration.drains), and the member's
+// region knows of neither: it hands shards off when asked, and routes as before. Each drain is set and canceled on
+// its own, and all of them end with the registration.
+
+// drains says that the member gives up its shards and standbys of a type, and gets no new ones.
+func (r *registration) drains(t sharding.TypeName) bool {
+	return r.draining || slices.Contains(r.drainingTypes, t)
+}
+
+// drainType turns a request into its entry; without one the Result is the answer.
+func (m *Machine) drainType(q DrainType) (*protocol.Entry, Result) {
+	n := m.state.newest(q.Node)
+	if n == 0 {
+		return nil, unknownNode(q.Node)
+	}
+	body := &protocol.SetTypeDrain{Member: m.state.slots[n].member, Type: q.Type, On: q.On}
+	if r := m.state.mayDrainType(body); r.Code != "" {
+		return nil, r
+	}
+	return &protocol.Entry{Kind: protocol.KindSetTypeDrain, SetTypeDrain: body}, Result{}
+}
+
+// mayDrainType is checked again at apply, so that concurrent drains cannot take too many hosts between them.
+func (s *State) mayDrainType(d *protocol.SetTypeDrain) Result {
+	if s.version < protocol.VersionOfTypeDrains {
+		return refuse(CodeConflict, "draining one type needs cluster version %d, and version %d is active: run "+
+			"drover cluster upgrade", protocol.VersionOfTypeDrains, s.version)
+	}
+	t, r := s.entryType(d.Type)
+	if t == nil {
+		return r
+	}
+	n, reg := s.registered(d.Member)
+	switch {
+	case reg == nil:
+		return refuse(CodeUnknownNode, "%s is not registered", d.Member)
+	case slices.Contains(reg.drainingTypes, t.name):
+		return Result{}
+	case !reg.hosts(t.name):
+		return refuse(CodeConflict, "node %s does not host %s, so there is nothing to drain: drover cluster shards "+
+			"%[2]s lists the nodes that do", d.Member.Node, t.name)
+	case !d.On:
+		return Result{}
+	case s.hostsOf(t, n) == 0:
+		return refuse(CodeConflict, "no other node can take the shards of %s from node %s: add a node first, or "+
+			"cancel another drain with drover cluster drain --undo", t.name, d.Member.Node)
+	}
+	return s.keepsMinimum(t, n)
+}
+
+func (s *State) applySetTypeDrain(d *protocol.SetTypeDrain) Result {
+	if r := s.mayDrainType(d); r.Code != "" {
+		return r
+	}
+	n, reg := s.registered(d.Member)
+	i, was := slices.BinarySearch(reg.drainingTypes, d.Type)
+	if was == d.On {
+		return Result{}
+	}
+	c := *reg
+	c.changed, s.slots[n].reg = s.index, &c
+	if d.On {
+		c.drainingTypes = slices.Insert(slices.Clone(reg.drainingTypes), i, d.Type)
+		s.stopCopying(s.typeAt(d.Type), n, "drains")
+	} else {
+		c.drainingTypes = slices.Delete(slices.Clone(reg.drainingTypes), i, i+1)
+	}
+	s.mapChanged()
+	return Result{Members: true}
+}

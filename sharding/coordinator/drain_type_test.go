@@ -1,0 +1,129 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// twoTypes is a cluster of three whose nodes host the in-memory type u besides t. Only drains and pins move shards.
+func twoTypes(t *testing.T) *keepers {
+	k := newKeepers(t, 12, 1, "a", "b", "c")
+	k.ask(Pause{On: true})
+	for _, n := range []string{"a", "b", "c"} {
+		k.addBoth(who(n))
+	}
+	k.settle()
+	return k
+}
+
+func (k *keepers) addBoth(m sharding.Member, supersedes ...sharding.Incarnation) {
+	u := protocol.RegionInfo{Type: "u", NumShards: 6, Hosts: true, Place: "eager", Strategy: specOf("leastshard")}
+	info := protocol.NodeInfo{Zone: string(m.Node), Store: diskOf(m.Node), MaxWire: protocol.Version}
+	regions := []protocol.RegionInfo{k.region, u}
+	k.do(Received{m, &protocol.Register{Info: info, Regions: regions, Supersedes: supersedes}})
+}
+
+// holds counts the shards of t that a node owns, and those for which it is the standby.
+func (k *keepers) holds(node sharding.NodeID) (shards, standbys int) {
+	for _, s := range k.shards() {
+		if s.Owner.Node == node {
+			shards++
+		} else if s.Copies.IsStandby(diskOf(node)) {
+			standbys++
+		}
+	}
+	return shards, standbys
+}
+
+func (k *keepers) drainingTypes(n string) []sharding.TypeName {
+	m, _ := k.m.State().Member(who(n))
+	return m.DrainingTypes
+}
+
+// The type's shards and standbys leave, pinned ones too. The other type stays, and the undo brings the pin back.
+func TestDrainOfAType(t *testing.T) {
+	k := twoTypes(t)
+	require.Empty(t, k.ask(PinShard{Type: "t", Shard: 0, Node: "b"}).Err)
+	k.settle()
+	shards, standbys := k.holds("b")
+	require.Positive(t, shards*standbys)
+	others := k.m.State().Shards("u")
+
+	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
+	k.settle()
+	shards, standbys = k.holds("b")
+	assert.Zero(t, shards+standbys)
+	for _, s := range k.shards() {
+		assert.True(t, s.State == protocol.Homed && s.Copies.Has(s.Copies.Standby), "%+v", s)
+	}
+	assert.Equal(t, others, k.m.State().Shards("u"))
+	assert.Contains(t, k.ask(MoveShard{Type: "t", Shard: 1, To: "b"}).Err, "draining")
+	for i, want := range []pluginapi.NodeState{pluginapi.StateDraining, pluginapi.StateUp} {
+		typ := k.m.state.types[i]
+		in, _ := k.m.input(k.m.run(typ), typ)
+		assert.Equal(t, want, in.Nodes[1].State)
+		assert.Len(t, in.Candidates, 2+i)
+	}
+
+	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t"}).Err)
+	k.settle()
+	assert.Equal(t, who("b"), k.shards()[0].Owner)
+}
+
+func TestDrainOfATypeIsRefused(t *testing.T) {
+	k := twoTypes(t)
+	k.add("d") // hosts only t
+	drain := func(node sharding.NodeID, typ sharding.TypeName) Answer {
+		return k.ask(DrainType{Node: node, Type: typ, On: true})
+	}
+	assert.Equal(t, CodeUnknownNode, drain("e", "t").Code)
+	assert.Equal(t, CodeUnknownType, drain("a", "v").Code)
+	assert.Contains(t, drain("d", "u").Err, "does not host u")
+
+	require.Empty(t, drain("a", "u").Err)
+	require.Empty(t, k.ask(DrainNode{Node: "b", On: true}).Err)
+	assert.Contains(t, drain("c", "u").Err, "no other node can take the shards of u")
+	late := &protocol.SetTypeDrain{Member: who("c"), Type: "u", On: true}
+	assert.Equal(t, CodeConflict, k.m.state.applySetTypeDrain(late).Code, "one that was proposed before the others")
+
+	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
+	require.Empty(t, drain("a", "t").Err)
+	assert.Contains(t, drain("c", "t").Err, "its min_replicas is 2")
+	assert.Contains(t, k.ask(DrainNode{Node: "c", On: true}).Err, "its min_replicas is 2")
+	assert.Empty(t, drain("a", "t").Err, "a retry")
+	assert.Equal(t, []sharding.TypeName{"t", "u"}, k.drainingTypes("a"))
+
+	k.m.state.version = protocol.VersionOfTypeDrains - 1
+	assert.Contains(t, drain("d", "t").Err, "needs cluster version 6, and version 5 is active")
+}
+
+// It outlasts a drain of the whole node, a changed registration and the leader, but not its node's process.
+func TestHowLongADrainOfATypeLasts(t *testing.T) {
+	k := twoTypes(t)
+	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
+	require.Empty(t, k.ask(DrainNode{Node: "b", On: true}).Err)
+	require.Empty(t, k.ask(DrainNode{Node: "b"}).Err)
+	k.add("b")
+	snapshot, err := k.m.Snapshot()
+	require.NoError(t, err)
+	k.step(Deposed{})
+	require.NoError(t, k.m.Restore(snapshot))
+	k.lead(2)
+	for _, n := range []string{"a", "b", "c"} {
+		k.addBoth(who(n))
+	}
+	k.settle()
+	require.Equal(t, []sharding.TypeName{"t"}, k.drainingTypes("b"))
+	shards, standbys := k.holds("b")
+	assert.Zero(t, shards+standbys)
+
+	restarted := sharding.Member{Node: "b", Incarnation: inc(2)}
+	k.addBoth(restarted, who("b").Incarnation)
+	assert.True(t, k.m.state.fit(k.m.state.types[0], restarted))
+}

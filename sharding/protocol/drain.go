@@ -1,0 +1,19 @@
+package protocol
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// SetTypeDrain starts or ends draining one type from a member. It is independent of SetDrain.
+type SetTypeDrain struct {
+	Member sharding.Member   `cbor:"0,keyasint"`
+	Type   sharding.TypeName `cbor:"1,keyasint"`
+	On     bool              `cbor:"2,keyasint"`
+}
+
+// Drains reports whether the member gives up its shards of a type, alone or with those of all other types.
+func (m *MemberRecord) Drains(t sharding.TypeName) bool {
+	return m.Draining || slices.Contains(m.DrainingTypes, t)
+}
