@@ -22,6 +22,8 @@ type Member struct {
 	Zone   string
 	Roles  []string
 	Tags   map[string]string // the [tags] of its node.toml
+	// DrainingTypes are the types that it drains one by one, sorted: see Node.DrainType. They do not affect Status.
+	DrainingTypes []sharding.TypeName
 }
 
 // Members lists the nodes of the cluster, this one among them, by name. The error is ErrUnavailable before the node
@@ -30,7 +32,12 @@ func (n *Node) Members() ([]Member, error) {
 	if _, err := n.serving(); err != nil {
 		return nil, err
 	}
-	known, states := n.gossip.Members(), admin.MemberStates(n.self, n.peers.Registered())
+	registered := n.peers.Registered()
+	known, states := n.gossip.Members(), admin.MemberStates(n.self, registered)
+	draining := map[sharding.Member][]sharding.TypeName{}
+	for _, r := range registered {
+		draining[r.Member] = slices.Clone(r.DrainingTypes)
+	}
 	members := make([]Member, len(known))
 	for i, m := range known {
 		members[i] = Member{
@@ -40,6 +47,8 @@ func (n *Node) Members() ([]Member, error) {
 			Zone:    m.Zone,
 			Roles:   m.Roles,
 			Tags:    m.Tags,
+
+			DrainingTypes: draining[m.Identity()],
 		}
 	}
 	return members, nil
@@ -79,7 +88,7 @@ func (n *Node) MembersChanged(ctx context.Context) <-chan []Member {
 
 func sameMember(a, b Member) bool {
 	return a.Member == b.Member && a.Address == b.Address && a.Status == b.Status && a.Zone == b.Zone &&
-		slices.Equal(a.Roles, b.Roles) && maps.Equal(a.Tags, b.Tags)
+		slices.Equal(a.Roles, b.Roles) && maps.Equal(a.Tags, b.Tags) && slices.Equal(a.DrainingTypes, b.DrainingTypes)
 }
 
 // bell wakes all who wait for its next ring.

@@ -69,6 +69,9 @@ func newMembersCommand() *cobra.Command {
 					command.OrDash(m.Zone), command.OrDash(strings.Join(m.Roles, ",")), command.OrDash(m.Version))
 			}
 		})
+		if err == nil {
+			err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
+		}
 		if err == nil && v.Paused {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "rebalancing is paused; to continue, run drover cluster resume")
 		}
@@ -270,7 +273,7 @@ contains only the messages that the node at --address discarded.`,
 func newDrainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain [NODE]",
-		Short: "Move all shards off a node",
+		Short: "Move all shards, or those of one type, off a node",
 		Long: `Move all shards off a node. The node receives no new shards until you cancel the drain with --undo
 or restart it. NODE defaults to the node at --address.
 
@@ -278,12 +281,19 @@ Shards move with their state, and standbys on the node are replaced, or dropped 
 take them. The drain is rejected if it would leave a type with fewer hosts than its min_replicas.
 Before cluster version 3, state stays on the node and its shards wait for it.
 
+With --type, only that type is drained. The node goes on routing messages for it, and keeps its other
+types and its routees. This needs cluster version 6 and another node that hosts the type. Drains of
+types and of the whole node are independent: cancel each with the flags that started it, plus --undo.
+
 The command returns as soon as the drain is recorded. With --wait, it returns when the node has no
-shards and no standbys, and its routees have processed the messages already sent to them.
-The timeout restarts whenever the state transfer makes progress.`,
+shards and no standbys, and its routees have processed the messages already sent to them. With
+--type, only the shards and standbys of that type count. The timeout restarts whenever the state
+transfer makes progress.`,
 		Args: command.Wants("[NODE]"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteNodes)
+	typ := cmd.Flags().String("type", "", "drain only this `type`")
+	command.CompleteFlag(cmd, "type", command.CompleteTypes)
 	undo := cmd.Flags().Bool("undo", false, "cancel the drain")
 	wait := cmd.Flags().Duration("wait", 0, "wait up to this `time` for the drain to complete; requires NODE")
 	asJSON := command.JSONFlag(cmd)
@@ -296,23 +306,47 @@ The timeout restarts whenever the state transfer makes progress.`,
 			return command.UsageError(errors.New("--wait needs a time above 0, a NODE and no --undo"),
 				"drover cluster drain b --wait 1m")
 		}
-		if err := c.Drain(cmd.Context(), node, !*undo); err != nil {
+		var err error
+		switch {
+		case *typ != "":
+			err = c.DrainType(cmd.Context(), node, *typ, !*undo)
+		case cmd.Flags().Changed("type"): // such as an unset variable, which must not drain everything
+			err = command.UsageError(errors.New("--type is empty"), "name a type, or omit it to drain the whole node")
+		default:
+			err = c.Drain(cmd.Context(), node, !*undo)
+		}
+		if err == nil && *wait > 0 {
+			err = waitDrained(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), node, *typ, *wait)
+		}
+		if err != nil {
 			return err
 		}
-		if *wait > 0 {
-			if err := waitDrained(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), node, *wait); err != nil {
-				return err
-			}
-		}
-		text := "is draining"
-		switch {
-		case *undo:
-			text = "is no longer draining"
-		case *wait > 0:
-			text = "has no shards and no messages"
-		}
-		return done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+text)
+		return done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+drainResult(*typ, *undo, *wait > 0))
 	})
+}
+
+func drainResult(typ string, undone, waited bool) string {
+	switch {
+	case undone:
+		return strings.TrimSpace("is no longer draining " + typ)
+	case !waited:
+		return strings.TrimSpace("is draining " + typ)
+	case typ != "":
+		return "has no shards and no standbys of " + typ
+	}
+	return "has no shards and no messages"
+}
+
+// tellTypeDrains lists the drains of single types, which a member's state does not show.
+func tellTypeDrains(w io.Writer, members []httpapi.MemberView) (err error) {
+	for _, m := range members {
+		for _, d := range m.DrainingTypes {
+			_, failed := fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s is draining %s: %s and %s left", m.Name,
+				d.Type, command.Counted(d.Shards, "shard"), command.Counted(d.Standbys, "standby"))))
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
 }
 
 // done says that a request was carried out.

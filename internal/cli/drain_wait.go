@@ -24,15 +24,17 @@ type draining struct {
 	client *client.Client
 	show   *command.Progress
 	node   sharding.NodeID
+	typ    sharding.TypeName // empty: the whole node drains
 
+	seen   bool   // the drain of typ has been listed
 	left   string // what it still holds; empty: it has not told
 	most   int    // shards that it was seen with
 	copied uint64 // bytes of the migrations under way, at the last look
 }
 
 // waitDrained returns once the node holds no shard, no standby that it can give up, and no message for its routees.
-// The limit begins anew whenever state has been copied.
-func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, node string,
+// With a type, only its shards and standbys count. The limit begins anew whenever state has been copied.
+func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, node, typ string,
 	limit time.Duration) error {
 	defer show.End()
 	ctx, cancel := context.WithCancel(ctx)
@@ -40,7 +42,7 @@ func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, 
 	timeUp := time.AfterFunc(limit, cancel)
 	defer timeUp.Stop()
 
-	d := draining{client: c, show: show, node: sharding.NodeID(node)}
+	d := draining{client: c, show: show, node: sharding.NodeID(node), typ: sharding.TypeName(typ)}
 	// The pause comes first: messages may be on their way from nodes that have not heard of the drain yet.
 	for rested(ctx, min(movePoll, limit/2)) {
 		before := d.copied
@@ -73,6 +75,9 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 		return true, nil
 	}
 	m := v.Members[i]
+	if d.typ != "" {
+		return d.lookAtType(ctx, m.DrainingTypes)
+	}
 	if m.Shards > 0 {
 		d.left, d.most = command.Counted(m.Shards, "shard"), max(d.most, m.Shards)
 	}
@@ -93,11 +98,9 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 
 	switch {
 	case m.Shards > 0:
-		gone := d.most - m.Shards
-		d.show.Draw(t.line(uint64(gone), uint64(d.most), fmt.Sprintf("%d of %d shards handed over", gone, d.most)))
+		d.drawShards(t, m.Shards)
 	case held > 0:
-		d.left = command.Counted(held, "standby")
-		d.show.Draw(t.line(t.bytes, t.total, d.left+" to replace"))
+		d.drawStandbys(t, held)
 	case m.State == httpapi.MemberFailed || m.State == httpapi.MemberLeft && m.Messages == nil:
 		return true, nil // its messages have gone with it
 	case m.Messages == nil:
@@ -108,6 +111,48 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 		d.left = command.Counted(int(*m.Messages), "message")
 	}
 	return false, nil
+}
+
+// lookAtType is look for the drain of one type.
+func (d *draining) lookAtType(ctx context.Context, drains []httpapi.TypeDrainView) (empty bool, err error) {
+	i := slices.IndexFunc(drains, func(v httpapi.TypeDrainView) bool { return v.Type == d.typ })
+	switch {
+	case i < 0 && d.seen:
+		return false, command.WithHint(fmt.Errorf("the drain of %s ended early: it was canceled, or %s stopped or "+
+			"lost its lease", d.typ, d.node), "see where the shards are: drover cluster shards "+string(d.typ))
+	case i < 0: // the node that answers has not heard of it yet
+		return false, nil
+	}
+	held := drains[i]
+	if d.seen = true; held.Shards+held.Standbys == 0 {
+		return true, nil
+	}
+	d.left, d.most = command.Counted(held.Shards, "shard"), max(d.most, held.Shards)
+	if held.Shards == 0 {
+		d.left = command.Counted(held.Standbys, "standby")
+	}
+	moves, standbys, err := migrationsOff(ctx, d.client, d.node)
+	if err != nil {
+		return false, err
+	}
+	t := transferOf(slices.DeleteFunc(slices.Concat(moves, standbys),
+		func(m httpapi.MigrationView) bool { return m.Type != d.typ })...)
+	if d.copied = t.bytes; held.Shards > 0 {
+		d.drawShards(t, held.Shards)
+	} else {
+		d.drawStandbys(t, held.Standbys)
+	}
+	return false, nil
+}
+
+func (d *draining) drawShards(t transfer, left int) {
+	gone := d.most - left
+	d.show.Draw(t.line(uint64(gone), uint64(d.most), fmt.Sprintf("%d of %d shards handed over", gone, d.most)))
+}
+
+func (d *draining) drawStandbys(t transfer, left int) {
+	d.left = command.Counted(left, "standby")
+	d.show.Draw(t.line(t.bytes, t.total, d.left+" to replace"))
 }
 
 // isUnavailable reports whether an error may pass by itself, as during an election.

@@ -145,12 +145,13 @@ func TestDrainWaitsWhileBytesAdvance(t *testing.T) {
 	} {
 		withClock(t, &copying{steps: 50, purpose: tc.purpose}, func(t *testing.T, c *client.Client) {
 			var shown bytes.Buffer
-			require.NoError(t, waitDrained(t.Context(), c, command.NewProgress(&shown), tc.node, time.Second))
+			require.NoError(t, waitDrained(t.Context(), c, command.NewProgress(&shown), tc.node, "", time.Second))
 			assert.Contains(t, shown.String(), "49.0 MiB of 50.0 MiB")
 		})
 		withClock(t, &copying{steps: 50, purpose: tc.purpose, stalls: true}, func(t *testing.T, c *client.Client) {
-			require.ErrorContains(t, waitDrained(t.Context(), c, &command.Progress{}, tc.node, time.Second), tc.holds)
-			assert.NoError(t, waitDrained(t.Context(), c, &command.Progress{}, "c", time.Second),
+			require.ErrorContains(t, waitDrained(t.Context(), c, &command.Progress{}, tc.node, "", time.Second),
+				tc.holds)
+			assert.NoError(t, waitDrained(t.Context(), c, &command.Progress{}, "c", "", time.Second),
 				"c has no part in it")
 		})
 	}

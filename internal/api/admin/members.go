@@ -72,7 +72,8 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 		id := m.Identity()
 		v := httpapi.MemberView{Name: m.Name, Address: m.Transport, HTTP: m.HTTP, Incarnation: m.Incarnation,
 			Roles: m.Roles, Zone: m.Zone, Version: m.Version, Reads: reads[id],
-			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m)}
+			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m),
+			DrainingTypes: a.typeDrains(id)}
 		if v.Roles == nil {
 			v.Roles = []string{}
 		}

@@ -52,6 +52,7 @@ const (
 	opSetTTL  = "set-lease-ttl"
 
 	opSetMinReplicas = "set-min-replicas"
+	opDrainType      = "drain-type" // not opDrain with a Type: an older leader would drain the whole node
 )
 
 // policy says how to treat the operation if its outcome is unknown.
@@ -80,6 +81,7 @@ type operationAPI struct {
 	voters  *membership.Voters
 	remover *membership.Remover
 	leaver  *membership.Leaver
+	session Session
 	calls   *rpc.Client
 	life    Lifecycle
 	log     *slog.Logger
@@ -88,7 +90,7 @@ type operationAPI struct {
 func newOperationAPI(c Config) *operationAPI {
 	a := &operationAPI{
 		self: c.Self, raft: c.Raft, peers: c.Peers, voters: c.Membership.Voters, remover: c.Membership.Remover,
-		leaver: c.Membership.Leaver, calls: c.Calls, life: c.Life, log: c.Logger,
+		leaver: c.Membership.Leaver, session: c.Session, calls: c.Calls, life: c.Life, log: c.Logger,
 	}
 	c.Mux.Handle(callOperate, rpc.Decoded(a.serveOperation))
 	return a
@@ -207,6 +209,8 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 	switch op.Op {
 	case opDrain:
 		req = coordinator.DrainNode{Node: op.Node, On: op.On}
+	case opDrainType:
+		req = coordinator.DrainType{Node: op.Node, Type: op.Type, On: op.On}
 	case opPause:
 		req = coordinator.Pause{On: op.On}
 	case opSetTTL:
@@ -265,6 +269,10 @@ func (a *operationAPI) logDone(op operation) {
 		}
 	case op.Op == opDrain:
 		text = fmt.Sprintf("node %s is no longer draining: it may get shards again", op.Node)
+	case op.Op == opDrainType && op.On:
+		text = fmt.Sprintf("node %s is draining %s: those shards move to other nodes", op.Node, op.Type)
+	case op.Op == opDrainType:
+		text = fmt.Sprintf("the drain of %s from node %s is canceled", op.Type, op.Node)
 	case op.Op == opPause && op.On:
 		text = "rebalancing is paused: no strategy moves a shard; allocations, " +
 			"drains, pins and manual moves continue"
@@ -297,9 +305,9 @@ func (a *operationAPI) typesWithoutHost(drained sharding.NodeID) (types []shardi
 		switch {
 		case m.Member.Node == drained:
 			mine = append(mine, m.Hosts...)
-		case !m.Draining && a.peers.IsUp(m.Member):
+		case a.peers.IsUp(m.Member):
 			for _, t := range m.Hosts {
-				elsewhere[t] = true
+				elsewhere[t] = elsewhere[t] || !m.Drains(t)
 			}
 		}
 	}

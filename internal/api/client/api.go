@@ -151,7 +151,15 @@ func (c *Client) Swap(ctx context.Context, typ, source string, shadow bool, b ht
 
 // Drain begins (on) or ends a drain; the empty node is the one that answers.
 func (c *Client) Drain(ctx context.Context, node string, on bool) error {
-	query := url.Values{}
+	return c.drain(ctx, url.Values{}, node, on)
+}
+
+// DrainType does the same for one type.
+func (c *Client) DrainType(ctx context.Context, node, typ string, on bool) error {
+	return c.drain(ctx, url.Values{"type": {typ}}, node, on)
+}
+
+func (c *Client) drain(ctx context.Context, query url.Values, node string, on bool) error {
 	if node != "" {
 		query.Set("node", node)
 	}

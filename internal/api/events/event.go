@@ -26,6 +26,8 @@ const (
 	NodeLost         Kind = "node_lost"
 	DrainBegun       Kind = "drain_begun"
 	DrainEnded       Kind = "drain_ended"
+	TypeDrainBegun   Kind = "type_drain_begun"
+	TypeDrainEnded   Kind = "type_drain_ended"
 	Paused           Kind = "paused"
 	Resumed          Kind = "resumed"
 	ShardsHomed      Kind = "shards_homed"

@@ -129,6 +129,8 @@ func (n *Narrator) tellMember(e *protocol.Entry, r coordinator.Result) {
 		} else {
 			n.tell(ofNode(DrainEnded, who, "Node %s accepts shards again.", byOperator))
 		}
+	case protocol.KindSetTypeDrain:
+		n.tell(typeDrain(e.SetTypeDrain))
 	}
 }
 

@@ -37,6 +37,15 @@ func ofNode(kind Kind, who sharding.Member, format, why string) Event {
 	return Event{Kind: kind, Node: who.Node, Text: fmt.Sprintf(format, who.Node), Why: why}
 }
 
+func typeDrain(d *protocol.SetTypeDrain) Event {
+	e := Event{Kind: TypeDrainBegun, Node: d.Member.Node, Type: d.Type, Why: byOperator}
+	e.Text = fmt.Sprintf("Node %s is draining %s.", e.Node, e.Type)
+	if !d.On {
+		e.Kind, e.Text = TypeDrainEnded, fmt.Sprintf("The drain of %s from node %s was canceled.", e.Type, e.Node)
+	}
+	return e
+}
+
 func departure(d *protocol.Deregister, ttl time.Duration) Event {
 	switch d.Cause {
 	case protocol.CauseLapsed:

@@ -136,8 +136,19 @@ func (s *Server) deadLetters(c *call) error {
 }
 
 func (s *Server) drain(c *call) error {
-	on := c.query.Get("on") != "false"
-	return c.done(http.StatusAccepted, s.node.Drain(c.r.Context(), sharding.NodeID(c.query.Get("node")), on))
+	node, on := sharding.NodeID(c.query.Get("node")), c.query.Get("on") != "false"
+	if !c.query.Has("type") {
+		return c.done(http.StatusAccepted, s.node.Drain(c.r.Context(), node, on))
+	}
+	t := sharding.TypeName(c.query.Get("type"))
+	if t == "" { // such as an unset variable, which must not drain everything
+		return &problem.Error{Kind: problem.BadRequest, Detail: "parameter type is empty",
+			Hint: "name a type, or leave the parameter out to drain the whole node"}
+	}
+	if _, err := s.oneType(t); err != nil {
+		return err
+	}
+	return c.done(http.StatusAccepted, s.node.DrainType(c.r.Context(), node, t, on))
 }
 
 func (s *Server) leave(c *call) error {

@@ -165,6 +165,8 @@ func TestOperator(t *testing.T) {
 		{"/cluster/drain", "drain  true", 202},
 		{"/cluster/drain?node=b", "drain b true", 202},
 		{"/cluster/drain?node=b&on=false", "drain b false", 202},
+		{"/cluster/drain?node=b&type=counter", "drain b counter true", 202},
+		{"/cluster/drain?type=counter&on=false", "drain  counter false", 202},
 		{"/cluster/leave", "leave", 202},
 		{"/cluster/forget?node=c", "forget c", 204},
 		{"/cluster/pause", "pause true", 204},
@@ -214,6 +216,8 @@ func TestRefusedRequests(t *testing.T) {
 		{"POST", "/cluster/forget", "", problem.BadRequest, 400, "node is missing"},
 		{"POST", "/cluster/forget?node=a", "", problem.Conflict, 409, "node a is up"},
 		{"POST", "/cluster/drain?on=maybe", "", problem.BadRequest, 400, "true or false"},
+		{"POST", "/cluster/drain?type=", "", problem.BadRequest, 400, "type is empty"},
+		{"POST", "/cluster/drain?type=nope", "", problem.UnknownType, 404, `"nope"`},
 
 		{"POST", "/routers/nope", `{}`, problem.UnknownRouter, 404, `"nope"`},
 		{"POST", "/routers/nope?mode=tell", `{}`, problem.UnknownRouter, 404, `"nope"`},

@@ -101,6 +101,8 @@ type Operator interface {
 	// Drain begins (on) or ends a drain of a node; the empty name is this node.
 	// It returns once that is recorded, not when the node is empty.
 	Drain(ctx context.Context, node sharding.NodeID, on bool) error
+	// DrainType does the same for one type. The node goes on hosting its other types.
+	DrainType(ctx context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error
 	// Leave removes this node from raft, and after the answer drains it, takes it out of Serf and
 	// ends its process. It returns once no raft server of this node is left. Where the voters
 	// that would be left are no live majority it is problem.Conflict, and nothing is changed.
@@ -172,6 +174,15 @@ type MemberView struct {
 	// have yet, waiting or in hand; nil: it does neither, or did not tell in time.
 	Messages *uint64 `json:"messages"`
 	Reads    uint32  `json:"reads"` // the newest version that it reads; 0: not known, it has not registered
+	// DrainingTypes are the types that it drains one by one, whatever State says.
+	DrainingTypes []TypeDrainView `json:"drainingTypes,omitempty"`
+}
+
+// TypeDrainView is what a member still holds of a type that it drains.
+type TypeDrainView struct {
+	Type     sharding.TypeName `json:"type"`
+	Shards   int               `json:"shards"`
+	Standbys int               `json:"standbys"`
 }
 
 // LeaderView is GET /cluster/leader.

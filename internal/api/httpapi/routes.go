@@ -303,10 +303,11 @@ var baseRoutes = []route{
 		summary: "Drain a node: move its shards away and allocate no new ones to it",
 		query: []param{
 			{name: "node", doc: "default: this node"},
+			{name: "type", doc: "drain only this type; default: the whole node"},
 			{name: "on", doc: "false cancels the drain", oneOf: []string{"true", "false"}},
 		},
 		status:   202,
-		problems: operating,
+		problems: append([]problem.Kind{problem.UnknownType}, operating...),
 		handle:   (*Server).drain,
 	},
 	{

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -51,6 +52,7 @@ func (u usage) shares(
 	hosts := map[sharding.NodeID]protocol.MemberRecord{} // a restarted node can be registered twice, and counts once
 	for _, m := range members {
 		if _, measures := u.byNode[m.Member.Node]; measures && !m.Draining {
+			m.Hosts = slices.DeleteFunc(slices.Clone(m.Hosts), m.Drains)
 			hosts[m.Member.Node] = m
 		}
 	}

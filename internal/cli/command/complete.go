@@ -28,20 +28,33 @@ func CompleteArgs(cmd *cobra.Command, files int, by ...completer) {
 		if len(args) >= len(by) || by[len(args)] == nil {
 			return nil, directive
 		}
-		parent := cmd.Context()
-		if parent == nil {
-			parent = context.Background()
-		}
-		ctx, cancel := context.WithTimeout(parent, completePatience)
-		defer cancel()
-		var out []string
-		for _, s := range by[len(args)](ctx, completeClient(cmd), args) {
-			if strings.HasPrefix(s, begun) {
-				out = append(out, s)
-			}
-		}
-		return out, directive
+		return complete(cmd, by[len(args)], args, begun), directive
 	}
+}
+
+// CompleteFlag completes the value of a flag that cmd has.
+func CompleteFlag(cmd *cobra.Command, name string, by completer) {
+	values := func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		return complete(cmd, by, args, begun), cobra.ShellCompDirectiveNoFileComp
+	}
+	if err := cmd.RegisterFlagCompletionFunc(name, values); err != nil {
+		panic(err) // name is a constant
+	}
+}
+
+func complete(cmd *cobra.Command, by completer, args []string, begun string) (out []string) {
+	parent := cmd.Context()
+	if parent == nil {
+		parent = context.Background()
+	}
+	ctx, cancel := context.WithTimeout(parent, completePatience)
+	defer cancel()
+	for _, s := range by(ctx, completeClient(cmd), args) {
+		if strings.HasPrefix(s, begun) {
+			out = append(out, s)
+		}
+	}
+	return out
 }
 
 // completeClient is the client that the command line so far asks for.

@@ -432,6 +432,11 @@ func (n *Node) Drain(_ context.Context, node sharding.NodeID, on bool) error {
 	return n.note("drain %s %t", node, on)
 }
 
+// DrainType implements httpapi.Operator.
+func (n *Node) DrainType(_ context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error {
+	return n.note("drain %s %s %t", node, t, on)
+}
+
 // Leave implements httpapi.Operator.
 func (n *Node) Leave(context.Context) error { return n.note("leave") }
 

@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const drainPollInterval = 100 * time.Millisecond
+
+// DrainType implements httpapi.Operator.
+func (a *operationAPI) DrainType(ctx context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error {
+	err := a.submit(ctx, operation{Op: opDrainType, Node: cmp.Or(node, a.self.Node), Type: t, On: on})
+	_, unexplained := errors.AsType[*transport.RemoteError](err) // as from a leader that does not know the operation
+	if active := a.session.Authority().Active; unexplained && active < protocol.VersionOfTypeDrains {
+		return &problem.Error{Kind: problem.Conflict,
+			Detail: fmt.Sprintf("draining one type needs cluster version %d, and version %d is active",
+				protocol.VersionOfTypeDrains, active),
+			Hint: "drover cluster upgrade shows what the next version waits for"}
+	}
+	return err
+}
+
+// typeDrains counts what a member still holds of each type that it drains.
+func (a *memberAPI) typeDrains(who sharding.Member) (drains []httpapi.TypeDrainView) {
+	members := a.peers.Registered()
+	i := slices.IndexFunc(members, func(m protocol.MemberRecord) bool { return m.Member == who })
+	if i < 0 {
+		return nil
+	}
+	var standbys []sharding.NodeID
+	for _, t := range members[i].DrainingTypes {
+		v, names := httpapi.TypeDrainView{Type: t}, a.peers.Volumes()
+		shards, _ := a.shardMap.Records(t)
+		for s := range dataplane.Allocated(shards) {
+			if standbys = names.AppendStandbys(standbys[:0], s); s.Owner == who {
+				v.Shards++
+			} else if slices.Contains(standbys, who.Node) {
+				v.Standbys++
+			}
+		}
+		drains = append(drains, v)
+	}
+	return drains
+}
+
+// AwaitDrained follows DrainType. It returns once this node has no shard and no standby of the type.
+func (a *memberAPI) AwaitDrained(ctx context.Context, t sharding.TypeName) error {
+	tick := time.NewTicker(drainPollInterval)
+	defer tick.Stop()
+	shownBy := time.Now().Add(applyTimeout) // the shard map may show the drain a moment after the log
+	for seen := false; ; {
+		drains := a.typeDrains(a.self)
+		i := slices.IndexFunc(drains, func(d httpapi.TypeDrainView) bool { return d.Type == t })
+		switch {
+		case i >= 0 && drains[i].Shards+drains[i].Standbys == 0:
+			return nil
+		case i < 0 && (seen || time.Now().After(shownBy)):
+			return &problem.Error{Kind: problem.Conflict,
+				Detail: "it ended early: it was canceled, or this node stopped or lost its lease"}
+		}
+		seen = i >= 0
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

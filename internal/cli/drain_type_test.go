@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/config"
+)
+
+// typeDrainer is a cluster in which b keeps shards of other types, and lists the next drains each time it is asked.
+type typeDrainer struct {
+	*httpapitest.Node
+	drains [][]httpapi.TypeDrainView
+	asked  atomic.Int64
+}
+
+func (d *typeDrainer) Members(context.Context) (httpapi.MembersView, error) {
+	drains := d.drains[min(int(d.asked.Add(1)), len(d.drains))-1]
+	b := httpapi.MemberView{Name: "b", State: httpapi.MemberUp, Shards: 9, DrainingTypes: drains}
+	return httpapi.MembersView{Members: []httpapi.MemberView{b}}, nil
+}
+
+// --wait follows the shards and standbys of its type alone, and does not take a canceled drain for a complete one.
+func TestDrainOfAType(t *testing.T) {
+	type drains = []httpapi.TypeDrainView
+	other := httpapi.TypeDrainView{Type: "cart", Shards: 1}
+	standby := httpapi.TypeDrainView{Type: "counter", Standbys: 1}
+	const wait = "cluster drain b --type counter --wait 1m"
+	for _, tc := range []struct {
+		line, want string
+		drains     []drains
+	}{
+		{wait, "b has no shards and no standbys of counter\n", []drains{nil, {standby}, {other, {Type: "counter"}}}},
+		{wait, "the drain of counter ended early", []drains{{standby}, {other}}},
+		{"cluster members", "\nb is draining counter: 0 shards and 1 standby left\n", []drains{{standby}}},
+	} {
+		t.Run(tc.line, func(t *testing.T) {
+			t.Parallel()
+			node := &typeDrainer{Node: &httpapitest.Node{}, drains: tc.drains}
+			server := httptest.NewServer(httpapi.New(config.Default().HTTP, node, "v1", slog.New(slog.DiscardHandler)))
+			defer server.Close()
+			var out bytes.Buffer
+			run(append(strings.Fields(tc.line), "--address", server.URL), strings.NewReader(""), &out, &out)
+			assert.Contains(t, out.String(), tc.want)
+			assert.EqualValues(t, len(tc.drains), node.asked.Load())
+		})
+	}
+}
