@@ -242,7 +242,8 @@ func (recheck) Observe(f Fact) error {
 				return bad("moves from %v of %v epoch %d while it is %v of %v epoch %d", n.State, n.Owner, n.Epoch,
 					b.State, b.Owner, b.Epoch)
 			}
-			if pin, pinned := a.Pins[ch.Key]; pinned && n.Target.Node != pin && !a.Members[b.Owner].Draining {
+			if pin, pinned := a.Pins[ch.Key]; pinned && n.Target.Node != pin &&
+				!a.Members[b.Owner].drains(ch.Key.Type) {
 				return bad("is pinned to %s and moves away", pin)
 			}
 			if err := fitTarget(a, ch.Key, n); err != nil {
@@ -260,7 +261,7 @@ func (recheck) Observe(f Fact) error {
 			if b.State != protocol.Unassigned {
 				return bad("gets a home while %v at %v", b.State, b.Owner)
 			}
-			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.Draining {
+			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.drains(ch.Key.Type) {
 				return bad("gets a home at %v, which is not registered for the type or is draining", n.Owner)
 			}
 		case n.State == protocol.Homed && b.State == protocol.Waiting: // its store is back, by this very entry: see I22
@@ -268,7 +269,7 @@ func (recheck) Observe(f Fact) error {
 			(n.Copies != nil || a.Entry.Deregister != nil && n.Owner.Node == b.Owner.Node):
 			// a copy takes over, or the same store in a new process, though its node may drain: see I24
 		case n.State == protocol.Homed && n.Owner != b.Owner:
-			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.Draining {
+			if m, ok := a.Members[n.Owner]; !ok || !m.Hosts[ch.Key.Type] || m.drains(ch.Key.Type) {
 				return bad("goes to %v, which is not fit", n.Owner)
 			}
 		}
@@ -325,7 +326,7 @@ func fitTarget(a Applied, key ShardKey, n protocol.ShardRecord) error {
 	if !ok || !m.Hosts[key.Type] {
 		return fmt.Errorf("moves to %v, which is not registered for the type", n.Target)
 	}
-	if m.Draining {
+	if m.drains(key.Type) {
 		return fmt.Errorf("moves to %v, which is draining", n.Target)
 	}
 	return nil

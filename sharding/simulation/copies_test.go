@@ -11,8 +11,10 @@ import (
 // TestCopies runs seeds in which state moves and has standbys: nothing that was acknowledged is lost (I24).
 func TestCopies(t *testing.T) { runCopies(t, Options{Copy: true}, "copy") }
 
-// TestReplicas does so under cluster version 5, with a minimum of replicas and faulty disks (I26, I27).
-func TestReplicas(t *testing.T) { runCopies(t, Options{Replicate: true}, "replicate") }
+// TestReplicas does so under cluster version 6, with a minimum of replicas and faulty disks (I26, I27).
+func TestReplicas(t *testing.T) {
+	runCopies(t, Options{Replicate: true, DrainTypes: true}, "replicate")
+}
 
 func runCopies(t *testing.T, options Options, flag string) {
 	if testing.Short() {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -29,6 +30,12 @@ type Change struct {
 type MemberView struct {
 	Draining bool
 	Hosts    map[sharding.TypeName]bool
+
+	drainingTypes []sharding.TypeName
+}
+
+func (m MemberView) drains(t sharding.TypeName) bool {
+	return m.Draining || slices.Contains(m.drainingTypes, t)
 }
 
 type (

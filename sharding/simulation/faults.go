@@ -111,6 +111,9 @@ func faultKinds() []faultKind {
 // plan draws the whole schedule.
 func (w *world) plan() {
 	kinds := faultKinds()
+	if w.drainsTypes() {
+		kinds = append(kinds, faultKind{"drain of a type", 16, false, (*world).drainAnyType})
+	}
 	total := 0
 	for _, k := range kinds {
 		total += k.weight

@@ -72,6 +72,9 @@ func (w *world) tidy(ends int64) {
 			if m.Draining {
 				w.ask(coordinator.DrainNode{Node: m.Member.Node}, nil)
 			}
+			for _, t := range m.DrainingTypes {
+				w.ask(coordinator.DrainType{Node: m.Member.Node, Type: t}, nil)
+			}
 		}
 		for _, t := range w.types {
 			for _, pin := range s.Pins(t.name) {

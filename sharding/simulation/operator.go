@@ -34,7 +34,7 @@ func (w *world) createCluster() {
 		body.Version = protocol.VersionOfCopies
 	}
 	if w.opts.Replicate {
-		body.Version = protocol.VersionOfMinReplicas
+		body.Version = protocol.VersionOfTypeDrains
 	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)
@@ -83,6 +83,14 @@ func (w *world) raise() {
 func (w *world) drainFor(n *node, d time.Duration) {
 	w.ask(coordinator.DrainNode{Node: n.name, On: true}, nil)
 	w.soon(d, func() { w.ask(coordinator.DrainNode{Node: n.name}, nil) })
+}
+
+func (w *world) drainsTypes() bool { return w.opts.DrainTypes && (w.opts.Seed+1)%4 >= 2 }
+
+func (w *world) drainAnyType() {
+	q := coordinator.DrainType{Node: w.anyNode().name, Type: w.anyType()}
+	w.ask(coordinator.DrainType{Node: q.Node, Type: q.Type, On: true}, nil)
+	w.soon(w.upTo(5*time.Second), func() { w.ask(q, nil) })
 }
 
 func (w *world) pinFor(k ShardKey, n *node, d time.Duration) {

@@ -26,7 +26,7 @@ var (
 	simFrom      = flag.Uint64("sim.from", 1, "first seed")
 	simKeep      = flag.Bool("sim.keep", false, "with sim.seed: one type keeps state")
 	simCopy      = flag.Bool("sim.copy", false, "with sim.seed: that state moves, and has standbys")
-	simReplicate = flag.Bool("sim.replicate", false, "with sim.seed: under cluster version 5, with a minimum")
+	simReplicate = flag.Bool("sim.replicate", false, "with sim.seed: under cluster version 6, with a minimum")
 	simTrace     = flag.Bool("sim.trace", false, "with sim.seed: print every event and command")
 )
 
@@ -99,14 +99,16 @@ func TestSeeds(t *testing.T) {
 		t.Skip("runs many seeds")
 	}
 	if *simSeed != 0 {
-		o := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
+		plain := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
+		plain.DrainTypes = plain.Replicate
+		o := plain
 		if *simTrace {
 			o.Trace = os.Stdout
 		}
 		r := Run(o)
 		t.Logf("%+v", r)
 		if r.Violation != nil {
-			t.Fatal(report(Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}, r))
+			t.Fatal(report(plain, r))
 		}
 		return
 	}

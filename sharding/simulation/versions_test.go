@@ -13,7 +13,8 @@ func TestUpgrades(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
-	for name, o := range map[string]Options{"upgrade": {Upgrade: true}, "lowered TTL": {Lower: true}} {
+	runs := map[string]Options{"upgrade": {Upgrade: true, DrainTypes: true}, "lowered TTL": {Lower: true}}
+	for name, o := range runs {
 		t.Run(name, func(t *testing.T) {
 			results := make([]Result, *simSeeds)
 			parallel(len(results), func(i int) bool {

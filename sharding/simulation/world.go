@@ -51,9 +51,11 @@ type Options struct {
 	Keep bool
 	// Copy is Keep in a smaller cluster whose version lets that state move: see copies.go.
 	Copy bool
-	// Replicate is Copy under cluster version 5, with up to two standbys and a minimum: see replicas.go.
+	// Replicate is Copy under cluster version 6, with up to two standbys and a minimum: see replicas.go.
 	Replicate bool
 	Copies    copies.Mutations
+	// DrainTypes has operators drain single types too, in half of the seeds. It is for Replicate and Upgrade.
+	DrainTypes bool
 }
 
 // Result is what a run came to.
@@ -502,7 +504,7 @@ func strategyOf(s *coordinator.State, e *protocol.Entry) (uint64, [32]byte) {
 func viewMembers(s *coordinator.State) map[sharding.Member]MemberView {
 	out := map[sharding.Member]MemberView{}
 	for _, m := range s.Members() {
-		v := MemberView{Draining: m.Draining, Hosts: map[sharding.TypeName]bool{}}
+		v := MemberView{Draining: m.Draining, Hosts: map[sharding.TypeName]bool{}, drainingTypes: m.DrainingTypes}
 		for _, t := range m.Hosts {
 			v.Hosts[t] = true
 		}
