@@ -54,6 +54,24 @@ export function drain(c: Cluster, { name, state, shards }: ClusterNode): Action 
   return { verb: "Drain", title: `Drain node ${name}`, effects, path };
 }
 
+export const drainsType = (node: ClusterNode, type: ShardedType) =>
+  !!node.drainingTypes?.some((drained) => drained.type === type.name);
+
+export function drainType(node: ClusterNode, type: ShardedType): Action {
+  const path = url`cluster/drain?node=${node.name}&type=${type.name}`;
+  if (drainsType(node, type)) {
+    const title = `Stop draining ${type.name} from node ${node.name}`;
+    const effects = [`Node ${node.name} can receive shards of ${type.name} again, unless the whole node is draining.`];
+    return { verb: "Stop type drain", title, effects, path: `${path}&on=false` };
+  }
+  const effects = [
+    `Node ${node.name} hands off its shards and standbys of ${type.name}, and receives no new ones.`,
+    "It still routes messages for the type, and keeps its other types.",
+    stateOnMove(type),
+  ];
+  return { verb: "Drain type", title: `Drain ${type.name} from node ${node.name}`, effects, path };
+}
+
 export function move(type: ShardedType, shard: number, from: string, to: string): Action {
   return {
     verb: "Move",

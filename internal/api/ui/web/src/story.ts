@@ -166,6 +166,13 @@ function troubles(c: Cluster): Notice[] {
     const lines = [`It has ${count(shards, "shard")} left and receives no new ones.`];
     notices.push({ tone: "busy", title: `Node ${name} is draining.`, lines });
   }
+  for (const { name, drainingTypes = [] } of c.nodes) {
+    for (const { type, shards, standbys } of drainingTypes) {
+      const left = `${count(shards, "shard")} and ${count(standbys, "standby")}`;
+      const lines = [`It has ${left} of that type left and receives no new ones.`];
+      notices.push({ tone: "busy", title: `Node ${name} is draining ${type}.`, lines });
+    }
+  }
   return notices;
 }
 

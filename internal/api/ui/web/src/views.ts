@@ -27,6 +27,7 @@ export interface Member {
   leader: boolean;
   voter: boolean;
   shards: number;
+  drainingTypes?: { type: string; shards: number; standbys: number }[];
 }
 
 export interface Load {

@@ -50,11 +50,13 @@ export function sceneOf(map: ShardMap, standbys: Map<number, string[]>, migratio
 }
 
 const TURNS = ["gap", "node_joined", "node_lost", "drain_begun", "drain_ended", "strategy_set"];
+const TURNS_OF_TYPE = ["type_drain_begun", "type_drain_ended"];
 
 /** originsOf says from which node shards have come since the nodes or a strategy last changed. */
 export function originsOf(events: ClusterEvent[], type: string): Map<number, string> {
   const origins = new Map<number, string>();
-  for (const e of events.slice(events.findLastIndex((e) => TURNS.includes(e.kind)) + 1)) {
+  const turns = (e: ClusterEvent) => TURNS.includes(e.kind) || (e.type === type && TURNS_OF_TYPE.includes(e.kind));
+  for (const e of events.slice(events.findLastIndex(turns) + 1)) {
     if (e.type !== type || (e.kind !== "shards_homed" && e.kind !== "shards_moved")) continue;
     if (e.count !== e.shards?.length) return new Map(); // to mark some of them would mislead
     for (const { shard, from, to } of e.shards ?? []) if (from && from !== to) origins.set(shard, from);

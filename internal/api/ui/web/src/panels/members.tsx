@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { drain } from "../actions";
+import { drain, drainsType, drainType } from "../actions";
 import { serves, usePage } from "../cluster";
 import { Act, Bar, Health, NodeName, Panel, Rest, Table } from "../parts";
 import { figure } from "../words";
@@ -23,7 +23,7 @@ function Share({ of }: { of?: number | null }) {
 export function MemberList() {
   const page = usePage();
   const [most, setMost] = useState(AT_ONCE);
-  const { admin } = page.overview;
+  const { admin, types } = page.overview;
   const heads = [
     "Node",
     "Health",
@@ -56,7 +56,10 @@ export function MemberList() {
             </td>
             {admin && (
               <td>
-                <Act action={drain(page, node)} disabled={!serves(node)} />
+                <Act action={drain(page, node)} disabled={!serves(node)} />{" "}
+                {page.type && (types.length > 1 || drainsType(node, page.type)) && (
+                  <Act action={drainType(node, page.type)} disabled={!serves(node)} />
+                )}
               </td>
             )}
           </tr>
