@@ -28,7 +28,7 @@ func TestNewKeysPushNoModuleOverItsFuel(t *testing.T) {
 	before, d := b.answer(ask)
 	require.Nil(t, before.Failure)
 
-	ask.Spec.Fuel = d.Calls()[0].Fuel + 100
+	ask.Spec.Fuel = uint64(d.Calls()[0].Fuel) + 100
 	for i := range ask.Input.Nodes {
 		ask.Input.Nodes[i].Load.RateSlow = pluginapi.Known(1000)
 	}
