@@ -108,6 +108,11 @@ func (r *reader) uint() (uint64, error) {
 	if b := r.peek(); b < 24 { // the short form first: a call costs much in a guest
 		r.pos++
 		return uint64(b), nil
+	} else if b <= 26 && len(r.data)-r.pos > 4 { // up to 32 bits, without a loop
+		at, width := (*[4]byte)(r.data[r.pos+1:]), 1<<((b-24)&3)
+		r.pos += 1 + width
+		word := uint64(at[0])<<24 | uint64(at[1])<<16 | uint64(at[2])<<8 | uint64(at[3])
+		return word >> (uint(32-8*width) & 31), nil
 	}
 	if r.pos >= len(r.data) || r.data[r.pos]&0xe0 != majorUint {
 		return 0, r.want("an unsigned integer")
@@ -351,8 +356,9 @@ func (r *reader) typed(what string, tags ...uint64) (tag uint64, b []byte, err e
 }
 
 // owners reads a column of node indices and returns it with one more than the highest of them. As far as it is known
-// that there are so many nodes the limit may be 0 instead, and counts tell how often there is none, and then of each.
-func (r *reader) owners(nodes int) (column []uint32, counts []int, limit uint32, err error) {
+// that there are so many nodes the limit may be 0 instead, and counts, if wanted, tell how often there is none, and
+// then of each.
+func (r *reader) owners(nodes int, count bool) (column []uint32, counts []int, limit uint32, err error) {
 	tag, b, err := r.typed("a typed array of uint16 or uint32 (tag 69 or 70)", tagUint16, tagUint32)
 	if err != nil {
 		return nil, nil, 0, err
@@ -365,6 +371,11 @@ func (r *reader) owners(nodes int) (column []uint32, counts []int, limit uint32,
 			}
 		}
 		return column, nil, limit, nil
+	}
+	if !count {
+		if column, ok := widenUncounted(b, nodes); ok {
+			return column, nil, 0, nil
+		}
 	}
 	if column, counts, ok := widen16(b, nodes); ok {
 		return column, counts, 0, nil

@@ -56,3 +56,41 @@ func widen16(b []byte, n int) (column []uint32, counts []int, ok bool) {
 	}
 	return column, counts, true
 }
+
+// widenUncounted is widen16 without the counts, at less than half its fuel. It extends the sign, so n must be below 2¹⁵.
+func widenUncounted(b []byte, n int) (column []uint32, ok bool) {
+	const (
+		quads = 0x0001_0001_0001_0001 // a 1 in each quarter of a word
+		tops  = 0x8000 * quads
+		signs = 0x8000 * lanes
+		fill  = 0xffff_0000 / 0x8000 // times a sign, it gives the upper half
+	)
+	if n > math.MaxInt16 {
+		return nil, false
+	}
+	column = make([]uint32, len(b)/2)
+	from, to := unsafe.Pointer(unsafe.SliceData(b)), unsafe.Pointer(unsafe.SliceData(column))
+	past, wrong := uint64(math.MaxInt16-n)*quads, uint64(0)
+	whole := len(column) &^ 7
+	for i := 0; i < whole; i += 8 {
+		in, out := (*[16]byte)(unsafe.Add(from, 2*i)), (*[32]byte)(unsafe.Add(to, 4*i))
+		v, w := getLE64(in[:8]), getLE64(in[8:])
+		// Each index plus 1, where none becomes 0, must be at most n.
+		v1, w1 := (v&^tops+quads)^v&tops, (w&^tops+quads)^w&tops
+		wrong |= v1 | w1 | (v1 + past) | (w1 + past)
+		v0, w0 := v&low16|v&(low16<<16)<<16, w&low16|w&(low16<<16)<<16
+		v, w = v>>32&low16|v>>48<<32, w>>32&low16|w>>48<<32
+		putLE64(out[:8], v0|v0&signs*fill)
+		putLE64(out[8:16], v|v&signs*fill)
+		putLE64(out[16:24], w0|w0&signs*fill)
+		putLE64(out[24:], w|w&signs*fill)
+	}
+	for i := whole; i < len(column); i++ {
+		v := getLE16(b[2*i:])
+		if int(v+1) > n {
+			return nil, false
+		}
+		column[i] = uint32(int16(v))
+	}
+	return column, wrong&tops == 0
+}

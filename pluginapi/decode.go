@@ -148,7 +148,7 @@ func (d *inputDecoder) field(key string) (err error) {
 	case "owners":
 		d.got |= 1 << 8
 		var counts []int
-		s.Owners, counts, d.ownerLimit, err = d.owners(len(s.Nodes))
+		s.Owners, counts, d.ownerLimit, err = d.owners(len(s.Nodes), true)
 		if d.alias { // only a guest's snapshot is sure to stay as it is
 			s.counted = counts
 		}
@@ -157,11 +157,11 @@ func (d *inputDecoder) field(key string) (err error) {
 	case "joining":
 		s.Joining, err = d.pins()
 	case "standby2":
-		s.Standby2, _, d.secondLimit, err = d.owners(len(s.Nodes))
+		s.Standby2, _, d.secondLimit, err = d.owners(len(s.Nodes), false)
 	case "shards":
 		d.in.Shards, err = d.uint32s()
 	case "standby":
-		s.Standby, _, d.standbyLimit, err = d.owners(len(s.Nodes))
+		s.Standby, _, d.standbyLimit, err = d.owners(len(s.Nodes), false)
 	case "waiting":
 		s.Waiting, err = d.uint32s()
 	case "revision":
@@ -240,6 +240,15 @@ func (r *reader) index() (int, error) {
 
 // pair reads [shard, node], where null stands for NoTarget if orNull.
 func (r *reader) pair(orNull bool) (shard uint32, node int, err error) {
+	if start := r.pos; r.peek() == majorArray|2 { // the usual form first; the loop below explains what is wrong
+		r.pos++
+		if n, err := r.uint(); err == nil && n < 1<<32 && r.peek() != simpleNull {
+			if node, err := r.index(); err == nil {
+				return uint32(n), node, nil
+			}
+		}
+		r.pos = start
+	}
 	it, err := r.array()
 	if err != nil {
 		return 0, 0, err

@@ -69,7 +69,7 @@ func TestWiden16(t *testing.T) {
 	for range 20_000 {
 		n := r.IntN(5) * r.IntN(1+r.IntN(200))
 		if r.IntN(50) == 0 {
-			n = 0xfff0 + r.IntN(20)
+			n = 0xfff0>>r.IntN(2) + r.IntN(20)
 		}
 		column := make([]uint32, r.IntN(20))
 		want, counts := true, make([]int, n+1)
@@ -89,6 +89,11 @@ func TestWiden16(t *testing.T) {
 		data := appendUint16s(nil, column)
 		got, gotCounts, ok := widen16(data[len(data)-2*len(column):], n)
 		require.Equal(t, want && n < 0xffff, ok, "%d nodes: %v", n, column)
+		uncounted, valid := widenUncounted(data[len(data)-2*len(column):], n)
+		require.Equal(t, want && n < 0x8000, valid, "%d nodes: %v", n, column)
+		if valid {
+			require.Equal(t, column, uncounted)
+		}
 		if !ok {
 			bad++
 			continue
