@@ -92,7 +92,7 @@ func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster
 		}
 	}
 	total := c.total(incoming)
-	c.drawSamples(total)
+	c.drawSamples(total, len(incoming) > 0)
 	c.setShares(total)
 	return c
 }

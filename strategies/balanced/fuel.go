@@ -6,36 +6,40 @@ package balanced
 // A large input starts a garbage collection that stays open for the whole call, and each pointer stored in the heap
 // then costs hundreds of units. That is why the inner loops keep node indices.
 const (
-	callFuel = 45_000_000
+	callFuel = 44_000_000
 	// minSearchFuel is for types so large that the fuel has to be raised anyway.
 	minSearchFuel = 4_000_000
 	// maxSearchFuel leaves a third in reserve, for the error of the estimate grows with the search.
 	maxSearchFuel = 32_000_000
 
 	// Decoding and measuring the input.
-	fuelPerShard  = 280
+	fuelPerShard  = 265
+	fuelPerTrend  = 550 // a shard whose averages are compared
 	fuelPerDetour = 30
 	fuelPerVisit  = 200
-	fuelPerNode   = 35_000
-	fuelPerListed = 2200 // a busy or pinned shard
+	fuelPerNode   = 45_000
+	fuelPerListed = 1500 // a busy, pinned or joining shard
 
 	// The steps of the search.
 	fuelToRank     = 450  // a node
 	fuelToCompare  = 150  // a node
 	fuelToSkip     = 200  // a shard
-	fuelToWeigh    = 1000 // a shard
-	fuelToConsider = 640  // a target
-	fuelToDoubt    = 150
-	fuelToExchange = 900 // a pair of shards
+	fuelToWeigh    = 1250 // a shard
+	fuelToConsider = 800  // a target
+	fuelToDoubt    = 400
+	fuelToExchange = 1100 // a pair of shards
 	fuelToMove     = 10_000
 )
 
 // searchFuel returns what is left for the search once the input has been read.
 func (c *cluster) searchFuel() int {
 	s := c.s
+	listed := len(s.Busy) + len(s.Pinned) + len(s.Joining) + len(s.Waiting)/8
 	used := int64(len(s.Owners))*fuelPerShard + int64(min(len(s.Owners), maxVisits))*fuelPerVisit +
-		int64(len(s.Nodes))*fuelPerNode + int64(len(s.Busy)+len(s.Pinned)+len(s.Waiting)/8)*fuelPerListed +
-		int64(c.detours)*fuelPerDetour
+		int64(len(s.Nodes))*fuelPerNode + int64(listed)*fuelPerListed + int64(c.detours)*fuelPerDetour
+	if c.smoothed && len(s.Owners) <= maxTrendShards {
+		used += int64(len(s.Owners)) * fuelPerTrend
+	}
 	return int(min(max(callFuel-used, minSearchFuel), maxSearchFuel))
 }
 

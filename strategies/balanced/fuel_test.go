@@ -106,8 +106,8 @@ func large(change func(*pluginapi.Snapshot)) *pluginapi.Snapshot {
 		some, much := pluginapi.Known(500), pluginapi.Known(500e6)
 		s.Nodes[i].Load = pluginapi.NodeLoad{CPU: some, Mem: some, Entities: some, Depth: some, Disk: some,
 			DiskFree: pluginapi.Known(1 << 50), Read: some, Write: some, Shards: some, Bytes: much,
- RateFast: much, RateSlow: much, Work: much, OtherRate: much, OtherBytes: pluginapi.Known(r.Uint64N(1 << 35))}
- s.Nodes[i].Load.Rate = pluginapi.Known(500e3)
+			RateFast: much, RateSlow: much, Work: much, OtherRate: much, OtherBytes: much}
+		s.Nodes[i].Load.Rate = pluginapi.Known(500e3)
 	}
 	change(s)
 	smooth(s)
@@ -157,6 +157,7 @@ func TestLargeClustersFitTheDefaultFuel(t *testing.T) {
 				continue
 			}
 			t.Logf("%s, %s: %d fuel, %d moves", c.name, in.Op, *got.Record.Fuel, len(got.Plan.Moves))
+			assert.Less(t, *got.Record.Fuel, int64(47e6), "%s, %s: a margin to the default fuel", c.name, in.Op)
 			want := native.Call(t.Context(), in.Op, &in.Snapshot, in.Shards, 0)
 			assert.True(t, slices.Equal(want.Record.Output, got.Record.Output),
 				"%s, %s: the answers differ", c.name, in.Op)

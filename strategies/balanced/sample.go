@@ -12,7 +12,8 @@ const (
 )
 
 // drawSamples chooses the shards that the call considers: more of them on the nodes that have more to give away.
-func (c *cluster) drawSamples(total load) {
+// An allocation needs only the large ones, so in a large type it makes do with each node's largest.
+func (c *cluster) drawSamples(total load, allocating bool) {
 	surplus, all := make([]float64, len(c.nodes)), 0.0
 	for i, n := range c.nodes {
 		for r, held := range c.held(n) {
@@ -28,7 +29,9 @@ func (c *cluster) drawSamples(total load) {
 		}
 		samplers[n.index] = newSampler(&c.tally[n.index], size, max(float64(len(c.owners))/maxVisits, 1))
 	}
-	c.sample(samplers, c.s.Seed)
+	if !allocating || len(c.owners) <= maxVisits {
+		c.sample(samplers, c.s.Seed)
+	}
 	for _, n := range c.nodes {
 		n.sample = samplers[n.index].shards
 		t := &c.tally[n.index]
