@@ -46,6 +46,6 @@ func (c *cluster) searchFuel() int {
 // stepFuel returns what the search for one move may use. The first moves matter most, so they get a part of all that
 // the remaining moves can spare.
 func stepFuel(left, moves int) int {
-	const least, part = 6000, 24
+	const least, part = 7500, 24
 	return least + max(left-min(moves, 4096)*(least+fuelToMove), left/16)/part
 }

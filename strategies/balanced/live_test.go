@@ -18,6 +18,8 @@ type live struct {
 
 	rate, size []float64 // the truth
 	fast, slow []float64
+	stalls     bool      // each second, a node puts off a part of its messages, and at times most of them
+	late       []float64 // those put off
 	second     int
 	arrives    map[uint32]int // by busy shard
 	moves      int
@@ -26,8 +28,8 @@ type live struct {
 
 func newLive(t testing.TB, r *rand.Rand, nodes, standbys int, rate, size []float64) *live {
 	n := len(rate)
-	l := &live{Snapshot: even(cluster(nodes, n), 0, 0), t: t, r: r, rate: rate, size: size,
-		fast: make([]float64, n), slow: make([]float64, n), arrives: map[uint32]int{}}
+	l := &live{Snapshot: even(cluster(nodes, n), 0, 0), t: t, r: r, rate: rate, size: size, stalls: *stalls,
+		fast: make([]float64, n), slow: make([]float64, n), late: make([]float64, n), arrives: map[uint32]int{}}
 	l.Load.RateFast, l.Load.RateSlow, l.Load.Age = make([]uint32, n), make([]uint32, n), make([]uint32, n)
 	for _, owner := range l.Owners {
 		others := r.Perm(nodes - 1)
@@ -61,8 +63,16 @@ func (l *live) tick() {
 	l.second++
 	weight := func(period float64) float64 { return math.Expm1(-1/period) / math.Expm1(-float64(l.second)/period) }
 	fast, slow := weight(5), weight(60)
+	delayed := make([]float64, len(l.Nodes))
+	for i := 0; l.stalls && i < len(delayed); i++ {
+		if delayed[i] = l.r.Float64() / 4; l.r.IntN(30) == 0 {
+			delayed[i] = 0.8
+		}
+	}
 	for i, mean := range l.rate {
-		count := poisson(l.r, mean)
+		late := mean * delayed[l.Owners[i]]
+		count := poisson(l.r, mean-late+l.late[i])
+		l.late[i] = late
 		l.fast[i] += fast * (count - l.fast[i])
 		l.slow[i] += slow * (count - l.slow[i])
 		l.Load.Rate[i], l.Load.RateFast[i], l.Load.RateSlow[i] = uint32(count), uint32(1000*l.fast[i]),

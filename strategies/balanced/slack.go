@@ -94,6 +94,9 @@ func (c *cluster) confirmed(n *node, allowed float64) bool {
 	if estimate == 0 {
 		return true
 	}
+	if r.last > maxStall*r.fast || r.fast > maxStall*r.last {
+		return false // a stall or a burst distorts its fast average too
+	}
 	e := n.excess[whole][traffic]
 	if n.excess[bulky][traffic] > n.slack[traffic] {
 		e = n.excess[bulky][traffic]
@@ -103,12 +106,13 @@ func (c *cluster) confirmed(n *node, allowed float64) bool {
 	last, fast := e+float64((r.last-estimate)*scale), e+float64((r.fast-estimate)*scale)
 	slow := e + float64((r.slow-estimate)*scale)
 	if c.trend.fresh { // once shards have moved for the new load, the old one says nothing about the balance
-		return c.moving || slow > n.goal[traffic]
+		return (c.moving || slow > max(n.goal[traffic], slowPart*fast)) && last > lastPart*e
 	}
 	part := slowPart
 	if c.trend.unsettled {
 		last -= c.rateMargin(n, 1)
 		part *= 2
 	}
-	return fast > allowed+c.rateMargin(n, fastVariance) && slow > max(allowed, part*fast) && last > lastPart*max(e, fast)
+	return fast > max(allowed+c.rateMargin(n, fastVariance), lastPart*e) && slow > max(allowed, part*fast) &&
+		last > lastPart*max(e, fast)
 }

@@ -21,6 +21,8 @@ const (
 	maxOvershoot = 0.15
 	// overshootDeviations is how many standard deviations of the last second's counts come on top of that.
 	overshootDeviations = 3
+	// maxStall is the factor by which all counts of a node may be off in one second, as it stalls and catches up.
+	maxStall = 1.4
 	// The slow average of a shard that was idle is at these parts of the fast one after 12 s and after 70 s.
 	minProgress, maxProgress = 0.2, 0.7
 )
@@ -98,12 +100,16 @@ func (t *trend) normalise() rates {
 // last second agrees with the fast averages: it is beyond them while a burst begins, and short of them once it is over.
 func (t *trend) measure(l *pluginapi.ShardLoads, owners []uint32, scale rates) {
 	var change, total, overshoot, spread, scatter, risen, rising float64
+	ofLast := make([]float64, len(t.nodes))
+	for i, n := range t.nodes {
+		ofLast[i] = scale.last * min(max(n.fast/max(n.last, 1), 1/maxStall), maxStall)
+	}
 	for shard, owner := range owners {
 		r, known := ratesOf(l, shard)
 		if !known || owner == pluginapi.NoOwner {
 			continue
 		}
-		last, fast := float64(r.last*scale.last), float64(r.fast*scale.fast)
+		last, fast := float64(r.last*ofLast[owner]), float64(r.fast*scale.fast)
 		d := fast - r.slow
 		square, up := float64(d*d), float64(positive(d)*d)
 		change, total = change+square, total+fast
