@@ -57,7 +57,7 @@ func widen16(b []byte, n int) (column []uint32, counts []int, ok bool) {
 	return column, counts, true
 }
 
-// widenUncounted is widen16 without the counts, at less than half its fuel. It extends the sign, so n must be below 2¹⁵.
+// widenUncounted is widen16 without the counts, at under half its fuel. It extends the sign, so n is below 2¹⁵.
 func widenUncounted(b []byte, n int) (column []uint32, ok bool) {
 	const (
 		quads = 0x0001_0001_0001_0001 // a 1 in each quarter of a word

@@ -111,7 +111,8 @@ func TestAnyInput(t *testing.T) {
 			}
 			for i := range s.Nodes {
 				l := &s.Nodes[i].Load
-				l.OtherRate, l.OtherBytes = pluginapi.Known(r.Uint64()>>r.IntN(64)), pluginapi.Known(r.Uint64()>>r.IntN(64))
+				l.OtherRate = pluginapi.Known(r.Uint64() >> r.IntN(64))
+				l.OtherBytes = pluginapi.Known(r.Uint64() >> r.IntN(64))
 			}
 			configure(t, s, map[string]any{"weigh_work": seed%4 == 0})
 		}

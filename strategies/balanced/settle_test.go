@@ -14,7 +14,7 @@ import (
 var (
 	firstSeed = flag.Uint64("first-seed", 1, "the first seed of TestSettlesAndStaysQuiet")
 	seedCount = flag.Uint64("seeds", 6, "how many seeds it plays")
-	stalls    = flag.Bool("stalls", false, "let the nodes of a cluster in closed loop stall, as on an overloaded machine")
+	stalls    = flag.Bool("stalls", false, "let nodes in closed loop stall, as on an overloaded machine")
 	trace     = flag.Bool("moves", false, "log each move of a cluster in closed loop")
 )
 

@@ -7,8 +7,8 @@ import (
 )
 
 // report fills in the load as the coordinator does from the nodes' reports: a shard's figures are unknown until its
-// first owner has reported, and from then on outlast moves and crashes. A node's figures are sums, and its bytes include
-// standbys.
+// first owner has reported, and from then on outlast moves and crashes. A node's figures are sums, and its bytes
+// include standbys.
 func (m *meter) report() {
 	type load = pluginapi.NodeLoad
 	type figure = pluginapi.Figure

@@ -171,7 +171,8 @@ func TestStrategyPlacesStandbys(t *testing.T) {
 	run := s.play(t, lab.NewCluster(4, 1).Standby("").Standby2(""), load, crash)
 	var replicas []string
 	for _, in := range s.rebalanced {
-		replicas = append(replicas, in.Nodes[in.Owners[0]].Name+in.Nodes[in.Standby[0]].Name+in.Nodes[in.Standby2[0]].Name)
+		name := func(column []uint32) string { return in.Nodes[column[0]].Name }
+		replicas = append(replicas, name(in.Owners)+name(in.Standby)+name(in.Standby2))
 	}
 	assert.Equal(t, []string{"adc", "adc", "adb", "bda", "dac"}, replicas)
 	assert.Equal(t, []lab.Move{{From: "c", To: "b"}}, run.Rounds[1].Standbys)

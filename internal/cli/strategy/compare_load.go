@@ -159,10 +159,11 @@ func (f *compareFlags) recordedCalls(cmd *cobra.Command) (typ string, calls []ho
 	return typ, byType[typ], nil
 }
 
-// unsized counts the shards of an input that have entities, and those of them that have 0 bytes.
+// unsized counts the shards of an input that have entities, and those of them that have 0 bytes. Nodes that report
+// averages also count unflushed data, so there 0 bytes is true.
 func unsized(input []byte) (empty, active int) {
 	in, err := pluginapi.DecodeInput(input)
-	if err != nil || in.Snapshot.Load.Bytes == nil {
+	if err != nil || in.Snapshot.Load.Bytes == nil || in.Snapshot.Load.RateSlow != nil {
 		return 0, 0
 	}
 	for shard, n := range in.Snapshot.Load.Entities {
@@ -203,7 +204,7 @@ func (f *compareFlags) recorded(cmd *cobra.Command) (*comparedLoad, error) {
 	// In a small cluster, the few shards that happen to have a size would decide the ranking.
 	if empty, active := unsized(newest.Input); 4*empty > active {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: ranking by traffic only: %d of %d shards with entities "+
-			"were recorded with 0 bytes, because nodes count only flushed data\n", empty, active)
+			"were recorded with 0 bytes, because older nodes count only flushed data\n", empty, active)
 		options.Workload = withoutBytes(options.Workload)
 	}
 	return &comparedLoad{
