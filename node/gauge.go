@@ -1,22 +1,47 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/storage/postgres"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// gauge measures the load of what the process may use of its machine, and the disk that holds its data_dir.
+// gauge measures the load of what the process may use of its machine, the disk that holds its data_dir, and its shards
+// in PostgreSQL. The embedded store measures its own.
 type gauge struct {
 	dir     string
 	machine sys.Machine
 	at      time.Time
 	cpu     time.Duration
+
+	self       sharding.Member
+	database   *postgres.Store // nil: no type has one
+	inDatabase []sharding.TypeName
 }
 
 func newGauge(dir string) *gauge {
 	return &gauge{dir: dir, machine: sys.This(), at: time.Now(), cpu: sys.ProcessorTime()}
+}
+
+func (g *gauge) watchDatabase(self sharding.Member, types []dataplane.Type) {
+	g.self = self
+	for i := range types {
+		if store, is := types[i].Store.(*postgres.Store); is {
+			g.database, g.inDatabase = store, append(g.inDatabase, types[i].Info.Type)
+		}
+	}
+}
+
+// follow takes the changed records of a type.
+func (g *gauge) follow(t sharding.TypeName, records []protocol.ShardRecord) {
+	if slices.Contains(g.inDatabase, t) {
+		g.database.Follow(t, records, g.self)
+	}
 }
 
 // measure fills in CPU, memory and disk, in thousandths of what the process may use, and the bytes free on the disk.
@@ -35,5 +60,8 @@ func (g *gauge) measure(l *protocol.NodeLoad) {
 	if disk, ok := sys.DiskOf(g.dir); ok {
 		used := uint64(1000 * float64(disk.Used) / float64(disk.Total))
 		l.Disk, l.DiskFree = &used, &disk.Free
+	}
+	if g.database != nil {
+		g.database.Measure(l, sys.Now())
 	}
 }

@@ -60,6 +60,8 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 			n.stores[t.Info.Persistence] = t.Store
 		}
 	}
+	gauge := newGauge(n.cfg.DataDir)
+	gauge.watchDatabase(n.self, s.types)
 	n.data = dataplane.Open(dataplane.Config{
 		Session: region.SessionConfig{
 			Self:       n.self,
@@ -80,7 +82,8 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		OnLeader:     n.leaderChanged,
 		OnMembers:    func(all []protocol.MemberRecord) { n.peers.HearCoordinator(all); n.heard.ring() },
 		OnRoute:      n.routing.Hub.Handle,
-		Measure:      newGauge(n.cfg.DataDir).measure,
+		OnShards:     gauge.follow,
+		Measure:      gauge.measure,
 		Disk:         disk,
 		Copies:       copies,
 	})

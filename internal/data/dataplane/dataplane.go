@@ -92,6 +92,8 @@ type Config struct {
 	OnRefused    func(protocol.Refusal)
 	OnLeader     func(leader sharding.Member, term uint64)
 	OnMembers    func([]protocol.MemberRecord) // those of the map, whenever it has advanced; nil: nobody asks
+	// OnShards takes the changed records of a type before its region does. It may be nil.
+	OnShards func(sharding.TypeName, []protocol.ShardRecord)
 	// OnRoute takes the frames of routers and routees, which are valid during the call only. It must not block; nil:
 	// they are dropped.
 	OnRoute func(from sharding.Member, frame []byte) error

@@ -31,6 +31,9 @@ type Copies interface {
 // tellCopies passes on a change of the map, before the region hears of it and opens a log.
 func (p *Plane) tellCopies(c region.ToRegion) {
 	changed, is := c.Event.(region.MapChanged)
+	if is && p.cfg.OnShards != nil {
+		p.cfg.OnShards(c.Type, changed.Records)
+	}
 	if !is || p.cfg.Copies == nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -120,6 +121,7 @@ func (w *writing) change(c *copies.Write) {
 	p := w.placeOf(c.Place)
 	if c.Wipe {
 		w.wipe(p)
+		w.db.changes = append(w.db.changes, gauge.Change{Place: c.Place, Wipe: true})
 	}
 	for _, at := range c.Unlog {
 		must(w.batch.Delete(p.record(at), nil))
@@ -128,6 +130,7 @@ func (w *writing) change(c *copies.Write) {
 	for _, r := range c.Apply {
 		if hasRows(r) {
 			w.rows(p, r.Rows)
+			w.db.changes = append(w.db.changes, gauge.Change{Place: c.Place, Rows: r.Rows})
 			g, h, shards := w.db.garbage, w.head(p), len(w.heads)
 			h.at++
 			if w.heads[p] = h; len(w.heads) > shards {
@@ -230,16 +233,6 @@ func (s *Store) Size(p journal.Place, from []byte) int64 {
 	at, _ := db.find(p)
 	prefix := at.key(keyRow)
 	return int64(db.size(span{slices.Concat(prefix, from), end(prefix)}))
-}
-
-// Used gives the bytes of the files with rows.
-func (s *Store) Used() int64 {
-	db, done, err := s.hold()
-	if err != nil {
-		return 0
-	}
-	defer done()
-	return int64(db.size(prefixSpan([]byte{keyRow})))
 }
 
 // Tight says why the store takes no new copies; nil: it does. Copies stop at twice the reserve, so that they never

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -35,7 +36,8 @@ type database struct {
 	kinds    map[sharding.TypeName]uint32 // the numbers of the types
 	heads    map[place]head               // the writer's: of the logs that it has written to
 
-	repairRefused time.Time // the writer's
+	repairRefused time.Time      // the writer's
+	changes       []gauge.Change // the writer's: of the batch
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken

@@ -56,11 +56,18 @@ func (p place) entity(id string) []byte {
 
 // idIn gives the entity in the key of a row.
 func idIn(key []byte) (string, error) {
+	id, _, err := splitRow(key)
+	return string(id), err
+}
+
+// splitRow gives the entity in the key of a row, and the row's key within the entity.
+func splitRow(key []byte) (id, rest []byte, err error) {
 	n, used := binary.Uvarint(key[shardPrefix:])
 	if used <= 0 || n > uint64(len(key)-shardPrefix-used) {
-		return "", fmt.Errorf("the key %x names no entity", key)
+		return nil, nil, fmt.Errorf("the key %x names no entity", key)
 	}
-	return string(key[shardPrefix+used:][:n]), nil
+	rest = key[shardPrefix+used:]
+	return rest[:n], rest[n:], nil
 }
 
 // end gives the least key behind all that begin with a prefix.

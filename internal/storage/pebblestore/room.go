@@ -47,10 +47,23 @@ func (s *Store) scarce() bool {
 
 // look has the store refuse records when the disk is nearly full. The writer and tend call it every now and then.
 func (s *Store) look() {
-	if enough, _ := s.room(); !enough {
+	u, err := s.cfg.FS.GetDiskUsage(s.cfg.Dir)
+	reserve := min(mostReserve, u.TotalBytes/16)
+	if s.tight.Store(err == nil && u.AvailBytes < 2*reserve); err == nil && u.AvailBytes < reserve {
 		s.fills(false)
 	}
 }
+
+// Notice takes the free bytes that somebody else has found in data_dir. If they are few, the store looks at once, so
+// that one report never shows a full disk and a store that takes shards.
+func (s *Store) Notice(free uint64) {
+	if free < mostReserve {
+		s.look()
+	}
+}
+
+// Space says whether the store is at its reserve, and whether it was too tight for new copies at its last look.
+func (s *Store) Space() (full, tight bool) { return s.full.Load() != nil, s.tight.Load() }
 
 // fills has the store refuse records until there is room: all of them if a write is blocked, or else those that Admits
 // does not exempt.

@@ -25,6 +25,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -70,10 +71,12 @@ type Store struct {
 	count atomic.Pointer[protocol.StoreCount]
 	db    atomic.Pointer[database] // nil while there is none
 	swap  sync.RWMutex             // held to replace db, and for reading to become its user
-	known heads                    // as they are durable
+	gauge *gauge.Gauge
+	known heads // as they are durable
 
 	filling sync.Mutex            // orders the changes of full and of journal.Full
 	full    atomic.Pointer[error] // set from when the store reaches its reserve
+	tight   atomic.Bool           // at the last look, it had no room for new copies
 
 	upgraded atomic.Bool
 	damaged  sync.Map           // the paths of tables in which damage was found
@@ -92,6 +95,7 @@ type Store struct {
 func openStore(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), wiped: map[place][]string{}}
 	s.replicatedChanged, s.repaired = make(chan struct{}, 1), make(chan struct{}, 1)
+	s.gauge = gauge.New(s.readPage)
 	s.repairs.tables = map[string]*repairState{}
 	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))
 	s.ctx, s.end = context.WithCancel(context.Background())
@@ -154,6 +158,7 @@ func (s *Store) keep(d *database) {
 			}
 		}
 		s.use(d)
+		s.gauge.RescanAll() // the last writes may or may not be there
 		s.queue.Refuse(journal.Broken, nil)
 		s.cfg.Logger.Info("the store is back")
 	}

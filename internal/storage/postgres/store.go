@@ -23,8 +23,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Config opens a Store.
@@ -58,6 +60,8 @@ type Store struct {
 	end   context.CancelFunc
 	done  sync.WaitGroup
 	queue *journal.Queue
+	gauge *gauge.Gauge
+	owned map[journal.Place]sharding.Epoch // Follow's
 
 	// writing is full while records are written. A new owner on this node waits for those of the former one.
 	writing chan struct{}
@@ -106,6 +110,8 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("%s: %w", where, plain(err))
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
+	s.gauge, s.owned = gauge.New(s.readPage), map[journal.Place]sharding.Epoch{}
+	s.watching.Go(func() { s.gauge.Run(s.ctx) })
 	s.done.Go(s.write)
 	s.watching.Go(s.watch)
 	return s, nil
@@ -151,7 +157,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 		return nil, s.unread(err)
 	}
 	s.queue.Hand(t, journal.Position(at))
-	return &shardLog{Tail: t, store: s}, nil
+	return &shardLog{Tail: t, store: s, use: s.gauge.Shard(p)}, nil
 }
 
 // turn waits until no records are being written. That is never long while the database answers, and who waits hears
@@ -200,6 +206,7 @@ func (s *Store) Refuses() error { return s.queue.Refuses() }
 // Drop implements journal.Store.
 func (s *Store) Drop(ctx context.Context, p journal.Place) error {
 	_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`, string(p.Type), int64(p.Shard))
+	s.gauge.Rescan(p)
 	return plain(err)
 }
 
@@ -230,6 +237,7 @@ func (s *Store) Close() error {
 type shardLog struct {
 	*journal.Tail
 	store *Store
+	use   *gauge.Shard
 }
 
 // Rows implements journal.Log.
@@ -255,10 +263,12 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (journal.Row, error) {
+	found, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (journal.Row, error) {
 		out := journal.Row{Entity: entity}
 		return out, r.Scan(&out.Key, &out.Value)
 	})
+	l.use.Read(copies.Size(found))
+	return found, err
 }
 
 // Entities implements journal.Log.

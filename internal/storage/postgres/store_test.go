@@ -48,6 +48,7 @@ func TestStore(t *testing.T) {
 		t.Skip("starts PostgreSQL")
 	}
 	server := pgtest.Start(t)
+	t.Run("gauge", func(t *testing.T) { testGauge(t, fresh(t, server)) })
 	journaltest.Run(t, true, func(t testing.TB) journaltest.Opener {
 		url := fresh(t, server)
 		return func() journal.Store { return open(t, url) }

@@ -26,6 +26,7 @@ func (s *Store) write() {
 			s.queue.Lose(fmt.Errorf("%w: the node is ending", journal.ErrUnavailable))
 			return
 		}
+		s.measure(records)
 		s.queue.Written(records, nil)
 		<-s.writing
 	}

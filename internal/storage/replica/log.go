@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/storage/commitgate"
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -23,7 +24,7 @@ type shardLog struct {
 	place   journal.Place
 	epoch   sharding.Epoch
 	told    func(journal.Position, error)
-	use     *use
+	use     *gauge.Shard
 	durable atomic.Uint64
 	closed  atomic.Bool
 
@@ -42,7 +43,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	if err := s.cfg.Disk.Admits(p, nil); err != nil {
 		return nil, err
 	}
-	l := &shardLog{store: s, place: p, epoch: e, told: durable, use: s.gauge.of(p)}
+	l := &shardLog{store: s, place: p, epoch: e, told: durable, use: s.gauge.Shard(p)}
 	end, err := s.take(l)
 	if err != nil {
 		return nil, err
@@ -170,7 +171,7 @@ func (l *shardLog) Append(rows []journal.Row) (journal.Position, error) {
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()
 	}
-	s.gauge.count(l.use, &l.use.written, int64(size))
+	l.use.Wrote(int64(size))
 	return l.cursor.Outer(end + 1), nil
 }
 
@@ -214,7 +215,7 @@ func (l *shardLog) AppliedRows(ctx context.Context, after journal.Position, enti
 		return nil, err
 	}
 	rows, err := l.rows.Rows(ctx, 0, entity, from, most)
-	l.store.gauge.count(l.use, &l.use.read, copies.Size(rows))
+	l.use.Read(copies.Size(rows))
 	return rows, l.readError(err)
 }
 

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding"
@@ -43,7 +44,8 @@ type Store struct {
 	ctx      context.Context // ends with Close
 	end      context.CancelFunc
 	pace     pace
-	gauge    gauge
+	gauge    *gauge.Gauge
+	refusal  refusal // Measure's
 	scrubber scrubber
 
 	retired atomic.Bool
@@ -87,7 +89,7 @@ func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, machine: copies.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
 	s.changed.L = &s.mu
 	s.pace.Limits = cfg.Limits
-	s.gauge.open()
+	s.gauge = cfg.Disk.Gauge()
 	s.redundancy.exposed = map[journal.Place]struct{}{}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.scrubber.replicated = map[journal.Place]bool{}
@@ -96,6 +98,7 @@ func Open(cfg Config) (*Store, error) {
 		return s, err
 	}
 	go s.runScrubs()
+	go s.gauge.Run(s.ctx)
 	return s, nil
 }
 
@@ -183,7 +186,7 @@ func (s *Store) Retire() { s.retired.Store(true) }
 // region hears of them.
 func (s *Store) MapChanged(ev copies.MapChanged) {
 	s.followReplicas(ev)
-	s.gauge.follow(ev.Type, ev.Records, s.cfg.Machine.Self)
+	s.followSizes(ev)
 	s.mu.Lock()
 	defer s.unlock()
 	s.redundancy.follow(ev, s.cfg.Machine)

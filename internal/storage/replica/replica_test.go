@@ -182,28 +182,28 @@ func TestLoadOfState(t *testing.T) {
 	fs := vfs.NewMem()
 	a := open(t, "a", fs)
 	tell(1, nil, a)
-	var load protocol.NodeLoad
-	a.Measure(&load)
-	assert.Empty(t, load.State.Shards, "an idle small shard is not named")
+	assert.Empty(t, measure(a).Shards, "an idle empty shard is not named")
 	log, err := a.Open(t.Context(), here, 1, ignore)
 	require.NoError(t, err)
 	at, err := log.Append([]journal.Row{{Entity: "x", Value: make([]byte, 8<<20)}})
 	require.NoError(t, err)
+	require.Eventually(t, func() bool { return len(measure(a).Shards) == 1 }, patience, poll)
+	_, err = log.Append([]journal.Row{{Entity: "y"}})
+	require.NoError(t, err)
 	_, err = log.Rows(t.Context(), at, "x", nil, 0)
 	require.NoError(t, err)
-	a.Measure(&load)
-	require.Len(t, load.State.Shards, 1)
-	assert.NotZero(t, load.State.Shards[0].Read)
-	assert.NotZero(t, load.State.Shards[0].Write)
+	shard := measure(a).Shards[0]
+	assert.NotZero(t, shard.Read)
+	assert.NotZero(t, shard.Write)
 	require.NoError(t, a.Close())
 
 	a = open(t, "a", fs)
 	defer a.Close()
 	tell(2, nil, a)
 	require.Eventually(t, func() bool {
-		a.Measure(&load)
-		return len(load.State.Shards) == 1 && load.State.Shards[0].Bytes >= smallShard && load.State.Bytes >= smallShard
-	}, patience, poll, "an idle large one is")
+		state := measure(a)
+		return len(state.Shards) == 1 && state.Shards[0].Bytes == 8<<20+1 && state.Bytes == 8<<20+1
+	}, patience, poll, "after a restart, an idle shard with rows is")
 }
 
 func TestPace(t *testing.T) {

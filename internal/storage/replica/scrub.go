@@ -116,9 +116,7 @@ func (s *Store) scrub() {
 	s.mu.Lock()
 	places, _ := s.machine.Replicas()
 	s.mu.Unlock()
-	s.gauge.mu.Lock()
-	places = sortedPlaces(slices.AppendSeq(places, maps.Keys(s.gauge.shards)))
-	s.gauge.mu.Unlock()
+	places = sortedPlaces(append(places, s.gauge.Owned()...))
 
 	c := &s.scrubber
 	update := func(change func(*ScrubStatus)) {
