@@ -192,7 +192,7 @@ func (m *Machine) parting(r *run, t *typeState, i uint32) protocol.Move {
 		Epoch:  t.epoch[i],
 		Reason: "its state stays here: it waits for this node",
 	}
-	for _, who := range r.candidates {
+	for _, who := range slices.Concat(r.candidates, m.refusing) { // a full disk still serves reads
 		if t.copies[i].Has(s.storeAt(s.lookup[who])) && s.fit(t, who) {
 			move.Target, move.Reason = who, "a copy of its state is there"
 			break

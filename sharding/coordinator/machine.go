@@ -50,6 +50,7 @@ type Machine struct {
 	joined     bool                           // look at candidates again
 	changed    bool                           // registrations or drains have changed: whatever the look shows
 	live       []sharding.Member              // at the last look
+	refusing   []sharding.Member              // those of live whose store takes no new data
 	gathering  bool                           // some type is: look again though nothing has changed
 }
 
