@@ -42,10 +42,11 @@ type Shard struct {
 	read, written atomic.Int64 // since the last report
 
 	// The gauge's lock guards what follows.
-	owned  bool
-	bytes  int64
-	sample *sample // nil until the first scan is complete
-	scan   *scan   // nil: none is under way
+	owned    bool
+	complete bool // sample is that of all rows; until then there is a scan
+	bytes    int64
+	scan     *scan // nil: none is under way
+	sample   sample
 }
 
 const (
@@ -150,18 +151,15 @@ func (g *Gauge) Apply(changes []Change) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	limit := g.limit()
-	var s *Shard
 	for i := range changes {
 		c := &changes[i]
-		if s == nil || s.place != c.Place {
-			s = g.shards[c.Place]
-		}
+		s := g.shards[c.Place]
 		if c.Wipe { // a copy begins like this, so a new replica needs no scan
 			if s == nil {
 				s = &Shard{gauge: g, place: c.Place}
 				g.shards[c.Place] = s
 			}
-			s.sample, s.scan = &sample{}, nil
+			s.sample, s.complete, s.scan = sample{}, true, nil
 		}
 		if s == nil {
 			continue
@@ -178,7 +176,7 @@ func (s *Shard) put(change *journal.Row, limit int) {
 	if change.Value == nil {
 		r.size = 0
 	}
-	if s.sample != nil {
+	if s.complete {
 		s.sample.put(r, limit)
 	}
 	if s.scan != nil {
@@ -189,7 +187,7 @@ func (s *Shard) put(change *journal.Row, limit int) {
 // update follows a change of a shard's samples.
 func (g *Gauge) update(s *Shard, limit int) {
 	var bytes int64
-	if s.sample == nil {
+	if !s.complete {
 		bytes = max(s.scan.sample.bytes, s.scan.estimate)
 	} else if bytes = s.sample.bytes; s.scan == nil && s.sample.isSparse(limit) {
 		g.startScan(s)
@@ -243,7 +241,7 @@ func (g *Gauge) Report(load *protocol.NodeLoad, now sharding.Instant) {
 			delete(g.listed, s)
 			continue
 		}
-		if s.sample == nil && s.scan.estimate == 0 { // no figure yet: the leader keeps that of the previous owner
+		if !s.complete && s.scan.estimate == 0 { // no figure yet: the leader keeps that of the previous owner
 			continue
 		}
 		load.State.Shards = append(load.State.Shards, protocol.ShardStateLoad{

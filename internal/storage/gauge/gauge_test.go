@@ -99,7 +99,7 @@ func (e *engine) report() []protocol.ShardStateLoad {
 }
 
 func TestAccuracy(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	var random *rand.Rand
 	for name, size := range map[string]func() int{
 		"tiny":       func() int { return 0 },
 		"equal":      func() int { return 200 },
@@ -118,11 +118,34 @@ func TestAccuracy(t *testing.T) {
 			}
 			off := float64(s.bytes)/live - 1
 			squares, worst = squares+off*off, max(worst, math.Abs(off))
-			require.LessOrEqual(t, len(s.sizes), maxSample)
+			require.LessOrEqual(t, int(s.rows), maxSample)
 		}
 		t.Logf("%s: standard error %.1f %%, worst %.1f %%", name, 100*math.Sqrt(squares/shards), 100*worst)
 		assert.Less(t, math.Sqrt(squares/shards), 0.05, name)
 		assert.Less(t, worst, 0.15, name)
+	}
+}
+
+// After any writes, the estimate is the one that its definition gives for the rows that are left.
+func TestSampleAgainstItsDefinition(t *testing.T) {
+	random := rand.New(rand.NewPCG(5, 6))
+	var s sample
+	rows := map[uint32]uint32{}
+	for range 5000 {
+		r := rowOf(strconv.Itoa(random.IntN(200)), nil, random.IntN(1<<random.IntN(12)))
+		if random.IntN(3) == 0 {
+			r.size = 0
+		}
+		s.put(r, 40)
+		rows[r.hash] = r.size
+		var want int64
+		threshold := int64(1) << s.shift
+		for hash, size := range rows {
+			if float64(hash)/(1<<32) < float64(size)/float64(threshold) {
+				want += max(int64(size), threshold)
+			}
+		}
+		require.Equal(t, want, s.bytes)
 	}
 }
 

@@ -22,10 +22,13 @@ func rowOf(entity string, key []byte, value int) row {
 // The hash of a row's key takes the place of the random number. So a write finds the row that it replaces here, if
 // that one counted, and the estimate depends only on the threshold and on the rows as they are now.
 type sample struct {
-	sizes   map[uint32]uint32 // by hash
-	shift   uint8             // the threshold is 1<<shift; at 0 every row is in the sample
-	largest uint32            // no row of the sample is larger
-	bytes   int64             // the estimate
+	// slots is a hash table with linear probing, whose length is a power of two. A free slot has size 0. A Go map costs
+	// each write several cache misses, and this costs one.
+	slots   []row
+	bytes   int64  // the estimate
+	rows    int32  // in slots
+	largest uint32 // no row of the sample is larger
+	shift   uint8  // the threshold is 1<<shift; at 0 every row is in the sample
 }
 
 // bar is the size that a row must exceed to be in the sample.
@@ -39,38 +42,62 @@ func (s *sample) put(r row, limit int) {
 	if max(r.size, s.largest) <= bar { // most rows of a large shard: not even a lookup
 		return
 	}
-	was, had := s.sizes[r.hash]
-	if had && was == r.size {
-		return
+	if 4*int(s.rows+1) > 3*len(s.slots) {
+		s.rebuild(max(2*len(s.slots), 4))
 	}
-	if had {
-		s.bytes -= s.weight(was)
+	i := s.find(r.hash)
+	switch was := s.slots[i].size; {
+	case was == r.size:
+	case was == 0 && r.size > bar:
+		s.insert(r)
+	case was == 0:
+	case r.size > bar:
+		s.slots[i], s.largest, s.bytes = r, max(s.largest, r.size), s.bytes+s.weight(r.size)-s.weight(was)
+	default:
+		s.remove(i)
 	}
-	if r.size <= bar {
-		delete(s.sizes, r.hash)
-		return
-	}
-	if s.sizes == nil {
-		s.sizes = map[uint32]uint32{}
-	}
-	s.sizes[r.hash], s.largest, s.bytes = r.size, max(s.largest, r.size), s.bytes+s.weight(r.size)
-	for len(s.sizes) > limit && s.shift < 32 {
-		s.thin()
+	for int(s.rows) > limit && s.shift < 32 {
+		s.shift++
+		s.rebuild(len(s.slots))
 	}
 }
 
-// thin doubles the threshold.
-func (s *sample) thin() {
-	s.shift++
-	s.bytes, s.largest = 0, 0
-	for hash, size := range s.sizes {
-		if size <= s.bar(hash) {
-			delete(s.sizes, hash)
-		} else {
-			s.bytes, s.largest = s.bytes+s.weight(size), max(s.largest, size)
+// find returns the slot of a hash, or the free one where it belongs.
+func (s *sample) find(hash uint32) uint32 {
+	mask := uint32(len(s.slots) - 1)
+	i := hash & mask
+	for s.slots[i].size != 0 && s.slots[i].hash != hash {
+		i = (i + 1) & mask
+	}
+	return i
+}
+
+func (s *sample) insert(r row) {
+	s.slots[s.find(r.hash)] = r
+	s.rows, s.largest, s.bytes = s.rows+1, max(s.largest, r.size), s.bytes+s.weight(r.size)
+}
+
+// remove frees a slot, and moves up the rows that find would no longer reach.
+func (s *sample) remove(i uint32) {
+	s.rows, s.bytes, s.slots[i] = s.rows-1, s.bytes-s.weight(s.slots[i].size), row{}
+	mask := uint32(len(s.slots) - 1)
+	for i = (i + 1) & mask; s.slots[i].size != 0; i = (i + 1) & mask {
+		r := s.slots[i]
+		s.slots[i] = row{}
+		s.slots[s.find(r.hash)] = r
+	}
+}
+
+// rebuild moves the rows that pass the threshold into a new table.
+func (s *sample) rebuild(slots int) {
+	old := s.slots
+	*s = sample{slots: make([]row, slots), shift: s.shift}
+	for _, r := range old {
+		if r.size > s.bar(r.hash) {
+			s.insert(r)
 		}
 	}
 }
 
 // isSparse says that deletions have left too few rows for a good estimate. Only a scan can lower the threshold.
-func (s *sample) isSparse(limit int) bool { return s.shift > 0 && len(s.sizes) < limit/4 }
+func (s *sample) isSparse(limit int) bool { return s.shift > 0 && int(s.rows) < limit/4 }

@@ -127,7 +127,7 @@ func (g *Gauge) next() (c *scan, urgent bool) {
 			c, (*queue)[0] = (*queue)[0], nil
 			if *queue = (*queue)[1:]; c.shard.scan == c {
 				c.reading = true
-				return c, queue == &g.fresh && c.shard.sample == nil
+				return c, queue == &g.fresh && !c.shard.complete
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func (g *Gauge) advance(ctx context.Context, c *scan) error {
 	case err != nil || !done:
 		g.begun = append(g.begun, c)
 	default:
-		s.sample, s.scan = new(c.sample), nil
+		s.sample, s.complete, s.scan = c.sample, true, nil
 	}
 	g.update(s, limit)
 	return err
