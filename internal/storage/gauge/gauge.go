@@ -31,6 +31,7 @@ type Gauge struct {
 	listed map[*Shard]struct{} // owned, and large or used since the last report
 	fresh  []*scan             // that have yet to give an estimate
 	begun  []*scan
+	loaded uint32           // see Apply
 	bytes  int64            // of all shards
 	at     sharding.Instant // of the last report
 }
@@ -136,51 +137,6 @@ func (g *Gauge) own(s *Shard, owned bool) {
 	}
 	if g.owned[s.place] = s; s.bytes >= smallShard {
 		g.listed[s] = struct{}{}
-	}
-}
-
-// Change is a committed change of a shard's rows.
-type Change struct {
-	Place journal.Place
-	Wipe  bool // all rows are deleted first
-	Rows  []journal.Row
-}
-
-// Apply takes changes in the order of their commit, once reads of the engine show them.
-func (g *Gauge) Apply(changes []Change) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	limit := g.limit()
-	for i := range changes {
-		c := &changes[i]
-		s := g.shards[c.Place]
-		if c.Wipe { // a copy begins like this, so a new replica needs no scan
-			if s == nil {
-				s = &Shard{gauge: g, place: c.Place}
-				g.shards[c.Place] = s
-			}
-			s.sample, s.complete, s.scan = sample{}, true, nil
-		}
-		if s == nil {
-			continue
-		}
-		for k := range c.Rows {
-			s.put(&c.Rows[k], limit)
-		}
-		g.update(s, limit)
-	}
-}
-
-func (s *Shard) put(change *journal.Row, limit int) {
-	r := rowOf(change.Entity, change.Key, len(change.Value))
-	if change.Value == nil {
-		r.size = 0
-	}
-	if s.complete {
-		s.sample.put(r, limit)
-	}
-	if s.scan != nil {
-		s.scan.put(r, limit)
 	}
 }
 

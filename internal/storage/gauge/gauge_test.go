@@ -2,7 +2,6 @@ package gauge
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -63,7 +62,15 @@ func (e *engine) write(n, size int) {
 	if delete(e.values, r.Entity); size != deleted {
 		r.Value, e.values[r.Entity] = zeros[:size], size
 	}
-	e.Apply([]Change{{Place: here, Rows: []journal.Row{r}}})
+	var b Batch
+	b.Add(here, []journal.Row{r})
+	e.Apply(&b)
+}
+
+func (e *engine) wipe() {
+	var b Batch
+	b.Wipe(here)
+	e.Apply(&b)
 }
 
 func (e *engine) live() (bytes uint64) {
@@ -182,7 +189,7 @@ func TestFigureFollowsTheRows(t *testing.T) {
 	require.Equal(t, rows, e.scanned, "a shard that has lost most of its bytes is scanned, once")
 	require.InEpsilon(t, e.live(), e.Bytes(), 0.1)
 
-	e.Apply([]Change{{Place: here, Wipe: true}})
+	e.wipe()
 	require.Zero(t, e.Bytes())
 }
 
@@ -204,7 +211,7 @@ func TestWritesDuringAScan(t *testing.T) {
 	e.finish()
 	require.Equal(t, e.replica(), e.Bytes())
 
-	e.meantime = func() { e.Apply([]Change{{Place: here, Wipe: true}}) }
+	e.meantime = e.wipe
 	e.Rescan(here)
 	e.finish()
 	require.Zero(t, e.Bytes(), "a page from before a wipe is dropped")
@@ -255,7 +262,7 @@ func TestScansArePaced(t *testing.T) {
 
 func TestReports(t *testing.T) {
 	e := newEngine()
-	e.Apply([]Change{{Place: here, Wipe: true}})
+	e.wipe()
 	e.write(1, 99)
 	require.Empty(t, e.report(), "a standby is not named")
 	require.EqualValues(t, 100, e.Bytes(), "but counts on its node")
@@ -274,22 +281,4 @@ func TestReports(t *testing.T) {
 	require.Empty(t, e.report())
 	e.Forget(here)
 	require.Zero(t, e.Bytes())
-}
-
-// BenchmarkApply is what the gauge adds to a write of one row, in 256 shards with full samples.
-func BenchmarkApply(b *testing.B) {
-	const shards, rows = 256, 1 << 20
-	g, changes := New(nil), make([]Change, rows)
-	for i := range changes {
-		changes[i] = Change{Place: journal.Place{Type: "cart", Shard: sharding.ShardID(i % shards)}, Wipe: i < shards,
-			Rows: []journal.Row{{Entity: fmt.Sprint("user-", i), Key: []byte("s"), Value: zeros[:200]}}}
-	}
-	g.Apply(changes)
-	const batch = 64
-	for i := 0; i < b.N; i += batch {
-		if i == 0 {
-			b.ResetTimer()
-		}
-		g.Apply(changes[shards+i%(rows-shards):][:batch])
-	}
 }

@@ -72,6 +72,14 @@ func (s *sample) find(hash uint32) uint32 {
 	return i
 }
 
+// peek loads the slot at which find begins.
+func (s *sample) peek(hash uint32) uint32 {
+	if len(s.slots) == 0 {
+		return 0
+	}
+	return s.slots[hash&uint32(len(s.slots)-1)].size
+}
+
 func (s *sample) insert(r row) {
 	s.slots[s.find(r.hash)] = r
 	s.rows, s.largest, s.bytes = s.rows+1, max(s.largest, r.size), s.bytes+s.weight(r.size)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -121,7 +120,7 @@ func (w *writing) change(c *copies.Write) {
 	p := w.placeOf(c.Place)
 	if c.Wipe {
 		w.wipe(p)
-		w.db.changes = append(w.db.changes, gauge.Change{Place: c.Place, Wipe: true})
+		w.db.changes.Wipe(c.Place)
 	}
 	for _, at := range c.Unlog {
 		must(w.batch.Delete(p.record(at), nil))
@@ -130,7 +129,7 @@ func (w *writing) change(c *copies.Write) {
 	for _, r := range c.Apply {
 		if hasRows(r) {
 			w.rows(p, r.Rows)
-			w.db.changes = append(w.db.changes, gauge.Change{Place: c.Place, Rows: r.Rows})
+			w.db.changes.Add(c.Place, r.Rows)
 			g, h, shards := w.db.garbage, w.head(p), len(w.heads)
 			h.at++
 			if w.heads[p] = h; len(w.heads) > shards {

@@ -36,8 +36,8 @@ type database struct {
 	kinds    map[sharding.TypeName]uint32 // the numbers of the types
 	heads    map[place]head               // the writer's: of the logs that it has written to
 
-	repairRefused time.Time      // the writer's
-	changes       []gauge.Change // the writer's: of the batch
+	repairRefused time.Time   // the writer's
+	changes       gauge.Batch // the writer's: of the batch
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken

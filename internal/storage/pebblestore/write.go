@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -117,7 +116,7 @@ func (w *writing) add(r *journal.Record) {
 	p := w.placeOf(r.Tail.Place)
 	if r.Order == journal.Drop {
 		w.wipe(p)
-		w.db.changes = append(w.db.changes, gauge.Change{Place: r.Tail.Place, Wipe: true})
+		w.db.changes.Wipe(r.Tail.Place)
 		return
 	}
 	h := w.head(p) // journal.Begin
@@ -215,9 +214,7 @@ func (w *writing) commit() error {
 	if err = cmp.Or(w.db.guard.err(), err); err != nil {
 		return err
 	}
-	w.store.gauge.Apply(w.db.changes)
-	clear(w.db.changes)
-	w.db.changes = w.db.changes[:0]
+	w.store.gauge.Apply(&w.db.changes)
 	w.db.lost.Store(new(w.lost))
 	maps.Copy(w.store.wiped, w.wiped)
 	maps.Copy(w.db.heads, w.heads)

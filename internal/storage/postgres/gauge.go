@@ -35,15 +35,14 @@ func (s *Store) Measure(load *protocol.NodeLoad, now sharding.Instant) { s.gauge
 
 // measure tells the gauge of records that are settled. Those of a log that has ended may or may not be written.
 func (s *Store) measure(records []*journal.Record) {
-	changes := make([]gauge.Change, 0, len(records))
 	for _, r := range records {
 		if r.Tail.Ended() {
 			s.gauge.Rescan(r.Tail.Place)
 		} else {
-			changes = append(changes, gauge.Change{Place: r.Tail.Place, Rows: r.Rows})
+			s.changes.Add(r.Tail.Place, r.Rows)
 		}
 	}
-	s.gauge.Apply(changes)
+	s.gauge.Apply(&s.changes)
 }
 
 // Append implements journal.Log.

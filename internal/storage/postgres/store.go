@@ -60,8 +60,10 @@ type Store struct {
 	end   context.CancelFunc
 	done  sync.WaitGroup
 	queue *journal.Queue
-	gauge *gauge.Gauge
-	owned map[journal.Place]sharding.Epoch // Follow's
+
+	gauge   *gauge.Gauge
+	changes gauge.Batch                      // the writer's
+	owned   map[journal.Place]sharding.Epoch // Follow's
 
 	// writing is full while records are written. A new owner on this node waits for those of the former one.
 	writing chan struct{}

@@ -1,0 +1,64 @@
+package gauge
+
+import "github.com/droverhq/drover/internal/storage/journal"
+
+// Batch collects the changes of one commit. It keeps no reference to the rows.
+type Batch struct{ changes []change }
+
+type change struct {
+	place journal.Place
+	shard *Shard
+	row   row
+	wipe  bool
+}
+
+// Add notes rows that are written or deleted.
+func (b *Batch) Add(p journal.Place, rows []journal.Row) {
+	for i := range rows {
+		r := rowOf(rows[i].Entity, rows[i].Key, len(rows[i].Value))
+		if rows[i].Value == nil {
+			r.size = 0
+		}
+		b.changes = append(b.changes, change{place: p, row: r})
+	}
+}
+
+// Wipe notes that all rows of a shard are deleted. The shard is measured from then on, so a copy needs no scan.
+func (b *Batch) Wipe(p journal.Place) { b.changes = append(b.changes, change{place: p, wipe: true}) }
+
+// Apply takes batches in the order of their commit, once reads of the engine show them. It empties the batch.
+func (g *Gauge) Apply(b *Batch) {
+	changes := b.changes
+	b.changes = changes[:0]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for i := range changes {
+		c := &changes[i]
+		if c.shard = g.shards[c.place]; c.shard == nil && c.wipe {
+			c.shard = &Shard{gauge: g, place: c.place}
+			g.shards[c.place] = c.shard
+		}
+	}
+	// Nearly all of the cost is in cache misses. In this short loop the processor overlaps them.
+	for i := range changes {
+		if s := changes[i].shard; s != nil {
+			g.loaded += s.sample.peek(changes[i].row.hash)
+		}
+	}
+	limit := g.limit()
+	for i := range changes {
+		c, s := &changes[i], changes[i].shard
+		switch {
+		case s == nil:
+			continue
+		case c.wipe:
+			s.sample, s.complete, s.scan = sample{}, true, nil
+		case s.complete:
+			s.sample.put(c.row, limit)
+		}
+		if s.scan != nil {
+			s.scan.put(c.row, limit)
+		}
+		g.update(s, limit)
+	}
+}
