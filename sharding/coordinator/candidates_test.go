@@ -11,7 +11,8 @@ import (
 
 func (k *keepers) refuse(on bool, nodes ...string) {
 	for _, n := range nodes {
-		k.do(Received{who(n), &protocol.Renew{Seq: 1, Load: &protocol.NodeLoad{State: &protocol.StateLoad{Refuses: on}}}})
+		load := &protocol.NodeLoad{State: &protocol.StateLoad{Refuses: on}}
+		k.do(Received{who(n), &protocol.Renew{Seq: 1, Load: load}})
 	}
 	k.settle()
 }

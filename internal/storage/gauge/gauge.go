@@ -1,9 +1,9 @@
 // Package gauge measures the state of shards for strategies: their live bytes, and the bytes read and written.
 //
-// A storage engine cannot tell what a write replaces without reading it, and its files hold garbage and lack the latest
-// writes. So each shard has a small sample of its rows in memory (sample.go), which every committed write updates. A
-// scan fills the sample when a shard is first followed, and again when most of it has been deleted (scan.go). Nothing
-// is persisted.
+// A storage engine cannot tell what a write replaces without reading it, and its files hold garbage and lack the
+// latest writes. So each shard has a small sample of its rows in memory (sample.go), which every commit updates
+// (batch.go). A scan fills the sample when a shard is first followed, and again when most of it has been deleted
+// (scan.go). Nothing is persisted.
 //
 // The package knows no engine. Its only goroutine is the caller's, in Run.
 package gauge

@@ -22,8 +22,8 @@ func rowOf(entity string, key []byte, value int) row {
 // The hash of a row's key takes the place of the random number. So a write finds the row that it replaces here, if
 // that one counted, and the estimate depends only on the threshold and on the rows as they are now.
 type sample struct {
-	// slots is a hash table with linear probing, whose length is a power of two. A free slot has size 0. A Go map costs
-	// each write several cache misses, and this costs one.
+	// slots is a hash table with linear probing, whose length is a power of two. A free slot has size 0. A Go map
+	// costs each write several cache misses, and this costs one.
 	slots   []row
 	bytes   int64  // the estimate
 	rows    int32  // in slots

@@ -31,8 +31,8 @@ func (p *Page) Add(entity string, key []byte, value int) {
 	p.Entity, p.Key, p.Bytes, p.rows = entity, append(p.Key[:0], key...), p.Bytes+int64(r.size), append(p.rows, r)
 }
 
-// scan builds a shard's sample from its rows, a page at a time, while writes go on. A page may be older than the writes
-// that were applied while it was read, so these are applied once more after it.
+// scan builds a shard's sample from its rows, a page at a time, while writes go on. A page may be older than the
+// writes that were applied while it was read, so these are applied once more after it.
 type scan struct {
 	shard *Shard
 	page  Page // Run's own

@@ -203,7 +203,7 @@ func TestLoadOfState(t *testing.T) {
 	require.Eventually(t, func() bool {
 		state := measure(a)
 		return len(state.Shards) == 1 && state.Shards[0].Bytes == 8<<20+1 && state.Bytes == 8<<20+1
-	}, patience, poll, "after a restart, an idle shard with rows is")
+	}, patience, poll, "an idle one with rows is")
 }
 
 func TestPace(t *testing.T) {
