@@ -116,6 +116,7 @@ func (w *writing) add(r *journal.Record) {
 	p := w.placeOf(r.Tail.Place)
 	if r.Order == journal.Drop {
 		w.wipe(p)
+		w.db.changes.Wipe(r.Tail.Place)
 		return
 	}
 	h := w.head(p) // journal.Begin
@@ -213,6 +214,7 @@ func (w *writing) commit() error {
 	if err = cmp.Or(w.db.guard.err(), err); err != nil {
 		return err
 	}
+	w.store.gauge.Apply(&w.db.changes)
 	w.db.lost.Store(new(w.lost))
 	maps.Copy(w.store.wiped, w.wiped)
 	maps.Copy(w.db.heads, w.heads)
