@@ -173,6 +173,12 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	if reg.draining == d.On && reg.ends == ends {
 		return Result{}
 	}
+	rechecks := s.version >= protocol.VersionOfTypeDrains
+	if rechecks && d.On && !ends { // another drain may have been applied since the request
+		if r := s.mayDrain(n); r.Code != "" {
+			return r
+		}
+	}
 	c := *reg
 	c.draining, c.ends, c.changed = d.On, ends, s.index
 	s.slots[n].reg = &c
@@ -181,6 +187,8 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 			s.stopCopying(t, n, "ends")
 		} else if d.On {
 			s.stopCopying(t, n, "drains")
+		} else if rechecks {
+			s.countHosts(t)
 		}
 	}
 	s.mapChanged()

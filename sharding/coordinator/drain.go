@@ -26,6 +26,13 @@ func (m *Machine) drainType(q DrainType) (*protocol.Entry, Result) {
 	if r := m.state.mayDrainType(body); r.Code != "" {
 		return nil, r
 	}
+	// Only the leader knows the reports, so this is not checked again at apply.
+	t := m.state.typeAt(q.Type)
+	hasRoom := func(who sharding.Member) bool { return who.Node != q.Node && m.state.fit(t, who) && !m.refuses(who) }
+	if q.On && t.keepsState() && len(m.refusing) > 0 && !slices.ContainsFunc(m.living(), hasRoom) {
+		return nil, refuse(CodeConflict, "every other node that hosts %s has a full or faulty disk: add a node first, "+
+			"or see drover cluster replication", q.Type)
+	}
 	return &protocol.Entry{Kind: protocol.KindSetTypeDrain, SetTypeDrain: body}, Result{}
 }
 
@@ -73,6 +80,7 @@ func (s *State) applySetTypeDrain(d *protocol.SetTypeDrain) Result {
 		s.stopCopying(s.typeAt(d.Type), n, "drains")
 	} else {
 		c.drainingTypes = slices.Delete(slices.Clone(reg.drainingTypes), i, i+1)
+		s.countHosts(s.typeAt(d.Type))
 	}
 	s.mapChanged()
 	return Result{Members: true}

@@ -127,3 +127,43 @@ func TestHowLongADrainOfATypeLasts(t *testing.T) {
 	k.addBoth(restarted, who("b").Incarnation)
 	assert.True(t, k.m.state.fit(k.m.state.types[0], restarted))
 }
+
+func TestDrainOfATypeNeedsANodeWithRoom(t *testing.T) {
+	k := newKeepers(t, 2, 1, "a", "b")
+	k.refuse(true, "a")
+	assert.Contains(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err, "full or faulty disk")
+	assert.Empty(t, k.ask(DrainType{Node: "a", Type: "t", On: true}).Err)
+}
+
+func TestDrainsKeepTheMinimum(t *testing.T) {
+	k := newKeepers(t, 2, 1, "a", "b", "c")
+	for _, on := range []bool{true, false} {
+		require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: on}).Err)
+		require.Empty(t, k.ask(DrainType{Node: "c", Type: "t", On: on}).Err)
+		require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
+	}
+	_, ofNewShard := k.m.State().MinReplicas("t")
+	assert.Equal(t, 2, ofNewShard)
+
+	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
+	late := k.m.state.applySetDrain(&protocol.SetDrain{Member: who("c"), On: true})
+	assert.Equal(t, CodeConflict, late.Code, "it was requested before the other drain was applied")
+}
+
+func TestDrainedStandbyOutlastsAFailedCopy(t *testing.T) {
+	k := newKeepers(t, 1, 1, "a", "b")
+	k.passes(1)
+	k.ask(Pause{On: true})
+	k.add("c")
+	k.passes(1)
+	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
+	k.tick(1, 0)
+	s := k.shards()[0]
+	require.Equal(t, diskOf("c"), s.Copies.Joiner())
+	giveUp := request(s, s.Copies.Set...)
+	giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = diskOf("c")
+	k.do(giveUp)
+	assert.Equal(t, diskOf("b"), k.shards()[0].Copies.Standby)
+	k.passes(1)
+	assert.Equal(t, diskOf("c"), k.shards()[0].Copies.Standby)
+}

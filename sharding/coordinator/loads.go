@@ -152,6 +152,8 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 func (m *Machine) unlisted(t *typeState, r report) {
 	loads, grants := m.loads.of(t), m.ages.of(t)
 	loads.sized = loads.sized || r.State != nil && t.keepsState()
+	// An older release lists no shard that is in PostgreSQL.
+	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.keepsState())
 	for i, owner := range t.owner {
 		if owner != r.slot {
 			continue
@@ -161,7 +163,7 @@ func (m *Machine) unlisted(t *typeState, r report) {
 		if l.named != r.number && r.Entities != nil {
 			next = m.withTraffic(next, t, &grants[i], &protocol.ShardLoad{Shard: id}, r)
 		}
-		if l.sized != r.number && r.State != nil && !m.awaitsSize(l, t, id, grants[i]) {
+		if l.sized != r.number && listsAll && !m.awaitsSize(l, t, id, grants[i]) {
 			next = m.withState(next, t, grants[i], &protocol.ShardStateLoad{Shard: id})
 		}
 		m.loads.set(l, next, owner)

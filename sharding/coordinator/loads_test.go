@@ -195,3 +195,11 @@ func TestLoadOfOtherTypes(t *testing.T) {
 	assert.Equal(t, []uint64{9001, 8002, 73, 2, 50},
 		[]uint64{l.RateFast.Value, l.RateSlow.Value, l.Work.Value, l.OtherRate.Value, l.OtherBytes.Value})
 }
+
+func TestPartialReportEmptiesNoShard(t *testing.T) {
+	k := newLoaded(t)
+	partial := &protocol.NodeLoad{Averaged: true, State: &protocol.StateLoad{Partial: true}}
+	k.do(Received{who("a"), &protocol.Renew{Load: partial}})
+	assert.Equal(t, []uint32{8000, 0}, k.input().Load.RateSlow)
+	assert.Equal(t, []uint64{900, 0}, k.input().Load.Bytes)
+}

@@ -231,6 +231,9 @@ func (m *Machine) standbyFor(
 			m.lookAgain(r)
 		}
 		if shunned && !anyZone || m.shuns(r, l, pauseFor) {
+			if best.IsZero() && c.Has(present) { // a drained replica stays while its replacement is to be tried again
+				best = present
+			}
 			continue
 		}
 		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>4 | 1

@@ -73,6 +73,8 @@ type StateLoad struct {
 	Shards []ShardStateLoad `cbor:"1,keyasint,omitempty"`
 	// Refuses says that the embedded store takes no new data: its disk is at the reserve, or faulty.
 	Refuses bool `cbor:"2,keyasint,omitempty"`
+	// Partial says that Shards leaves out some whose size is not known, so none that it leaves out counts as empty.
+	Partial bool `cbor:"3,keyasint,omitempty"`
 }
 
 // ShardStateLoad has the bytes of a shard's state, and how many a second are read and written.

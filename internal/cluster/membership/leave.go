@@ -179,8 +179,9 @@ func (l *Leaver) hasStateToMove() bool {
 	}
 	names := l.peers.Volumes()
 	for _, name := range l.embedded {
+		// A node that drains only this type counts: it stays in the cluster, so the state waits for that drain to end.
 		takes := func(m protocol.MemberRecord) bool {
-			return m.Member.Node != l.self.Node && !m.Drains(name) && slices.Contains(m.Hosts, name)
+			return m.Member.Node != l.self.Node && !m.Draining && slices.Contains(m.Hosts, name)
 		}
 		if !slices.ContainsFunc(l.peers.Registered(), takes) {
 			continue

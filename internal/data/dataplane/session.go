@@ -156,7 +156,7 @@ func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
 	// the lease must not lapse for want of room for a hint
 	if r, ok := m.(*protocol.Renew); ok && err != nil && (r.Load != nil || r.Backup != nil) {
 		bare := *r
-		bare.Load, bare.Backup = nil, nil
+		bare.Load, bare.Backup = withoutShards(r.Load), nil
 		p.sendControl(to, &bare)
 		return
 	}
@@ -164,6 +164,19 @@ func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
 		p.counts.SendErrors.Add(1)
 		p.cfg.Logger.Debug("a control message could not be sent", "to", to, "kind", m.FrameKind(), "error", err)
 	}
+}
+
+// withoutShards returns the node's own figures of a report that lists shards, and nil for any other.
+func withoutShards(l *protocol.NodeLoad) *protocol.NodeLoad {
+	if l == nil || len(l.Shards) == 0 && (l.State == nil || len(l.State.Shards) == 0) {
+		return nil
+	}
+	short := *l
+	short.Shards, short.Entities = nil, nil // without a count of entities, no shard that is left out counts as idle
+	if l.State != nil {
+		short.State = &protocol.StateLoad{Bytes: l.State.Bytes, Refuses: l.State.Refuses, Partial: true}
+	}
+	return &short
 }
 
 // call runs f on the session's goroutine; it returns false, without having run it, once the plane is closed.

@@ -25,15 +25,16 @@ type Gauge struct {
 	read Reader
 	wake chan struct{}
 
-	mu     sync.Mutex
-	shards map[journal.Place]*Shard
-	owned  map[journal.Place]*Shard
-	listed map[*Shard]struct{} // owned, and large or used since the last report
-	fresh  []*scan             // that have yet to give an estimate
-	begun  []*scan
-	loaded uint32           // see Apply
-	bytes  int64            // of all shards
-	at     sharding.Instant // of the last report
+	mu      sync.Mutex
+	shards  map[journal.Place]*Shard
+	owned   map[journal.Place]*Shard
+	listed  map[*Shard]struct{} // owned, and large or used since the last report
+	fresh   []*scan             // that have yet to give an estimate
+	begun   []*scan
+	current *scan            // that next has taken last
+	loaded  uint32           // see Apply
+	bytes   int64            // of all shards
+	at      sharding.Instant // of the last report
 }
 
 // Shard is the measure of one shard.
@@ -197,7 +198,7 @@ func (g *Gauge) Report(load *protocol.NodeLoad, now sharding.Instant) {
 			delete(g.listed, s)
 			continue
 		}
-		if !s.complete && s.scan.estimate == 0 { // no figure yet: the leader keeps that of the previous owner
+		if s.isUnknown() { // no figure yet: the leader keeps that of the previous owner
 			continue
 		}
 		load.State.Shards = append(load.State.Shards, protocol.ShardStateLoad{
@@ -205,4 +206,8 @@ func (g *Gauge) Report(load *protocol.NodeLoad, now sharding.Instant) {
 		})
 	}
 	g.at = now
+	unknown := func(c *scan) bool { return c != nil && c.shard.owned && c.shard.scan == c && c.shard.isUnknown() }
+	load.State.Partial = load.State.Partial || unknown(g.current) || slices.ContainsFunc(g.fresh, unknown)
 }
+
+func (s *Shard) isUnknown() bool { return !s.complete && s.scan.estimate == 0 }

@@ -282,3 +282,14 @@ func TestReports(t *testing.T) {
 	e.Forget(here)
 	require.Zero(t, e.Bytes())
 }
+
+func TestReportIsPartialUntilTheFirstPage(t *testing.T) {
+	g := New(func(context.Context, journal.Place, *Page) (bool, error) { return true, nil })
+	partial := func() bool { var l protocol.NodeLoad; g.Report(&l, 1); return l.State.Partial }
+	g.Follow(journal.Place{Type: "t"}, true)
+	assert.True(t, partial())
+	c, _ := g.next()
+	assert.True(t, partial())
+	require.NoError(t, g.advance(t.Context(), c))
+	assert.False(t, partial())
+}

@@ -3,6 +3,7 @@ package gauge
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -99,10 +100,11 @@ func (g *Gauge) Run(ctx context.Context) {
 			}
 			continue
 		}
-		began := time.Now()
+		began, most := time.Now(), maxRest
 		switch err := g.advance(ctx, c); {
 		case err != nil && !errors.Is(err, journal.ErrDamaged):
-			rest += retryAfter // the engine logs its troubles
+			// The engine logs its troubles. One that times out gets at least as long to recover.
+			rest, most = rest+retryAfter+time.Since(began), math.MaxInt64
 		case urgent:
 			rest += restAfterFirst * time.Since(began)
 		default:
@@ -110,7 +112,7 @@ func (g *Gauge) Run(ctx context.Context) {
 		}
 		if rest >= minRest {
 			select {
-			case <-time.After(min(rest, maxRest)):
+			case <-time.After(min(rest, most)):
 			case <-ctx.Done():
 			}
 			rest = 0
@@ -126,7 +128,7 @@ func (g *Gauge) next() (c *scan, urgent bool) {
 		for len(*queue) > 0 {
 			c, (*queue)[0] = (*queue)[0], nil
 			if *queue = (*queue)[1:]; c.shard.scan == c {
-				c.reading = true
+				c.reading, g.current = true, c
 				return c, queue == &g.fresh && !c.shard.complete
 			}
 		}

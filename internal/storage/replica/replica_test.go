@@ -188,7 +188,7 @@ func TestLoadOfState(t *testing.T) {
 	at, err := log.Append([]journal.Row{{Entity: "x", Value: make([]byte, 8<<20)}})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return len(measure(a).Shards) == 1 }, patience, poll)
-	_, err = log.Append([]journal.Row{{Entity: "y"}})
+	_, err = log.Append([]journal.Row{{Entity: "y", Value: make([]byte, 1000)}})
 	require.NoError(t, err)
 	_, err = log.Rows(t.Context(), at, "x", nil, 0)
 	require.NoError(t, err)

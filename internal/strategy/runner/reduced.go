@@ -19,15 +19,19 @@ const (
 	largeNodes  = 20
 )
 
-// decide calls a strategy, with a reduced input if necessary.
-func (s *Strategist) decide(l *loading, strategy *host.Strategy, a coordinator.AskStrategy) host.Decision {
+// decide calls a strategy, with a reduced input if necessary. called gets the decision of each call.
+func (s *Strategist) decide(
+	l *loading, strategy *host.Strategy, a coordinator.AskStrategy, called func(*host.Decision),
+) host.Decision {
 	call := func(in *pluginapi.Snapshot) (d host.Decision) {
 		if a.Op == pluginapi.OpAllocate {
 			d = strategy.Allocate(s.ctx, in, a.Shards)
 		} else {
 			d = strategy.Rebalance(s.ctx, in)
 		}
-		s.count(a.Type, a.Spec, d.Calls())
+		if called(&d); in != a.Input {
+			d.Plan.Standbys = nil // it has not seen all replicas
+		}
 		return d
 	}
 	large := len(a.Input.Owners) >= largeShards || len(a.Input.Nodes) >= largeNodes

@@ -114,13 +114,9 @@ func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) 
 	if l == nil {
 		return
 	}
-	strategy := l.strategy.AsShadow()
-	var d host.Decision
-	if a.Op == pluginapi.OpAllocate {
-		d = strategy.Allocate(s.ctx, q.Input, a.Shards)
-	} else {
-		d = strategy.Rebalance(s.ctx, q.Input)
-	}
+	asked := a
+	asked.Spec, asked.Input = q.Spec, q.Input
+	d := s.decide(l, l.strategy.AsShadow(), asked, func(*host.Decision) {})
 	var diff *Difference
 	if d.Err == nil && active.Err == nil {
 		diff = compare(a, &active, &d)
