@@ -321,7 +321,13 @@ transfer makes progress.`,
 		if err != nil {
 			return err
 		}
-		return done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+drainResult(*typ, *undo, *wait > 0))
+		err = done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+drainResult(*typ, *undo, *wait > 0))
+		if err == nil && *undo && *typ == "" && !*asJSON { // drains of single types go on
+			if v, unknown := c.Members(cmd.Context()); unknown == nil {
+				err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
+			}
+		}
+		return err
 	})
 }
 

@@ -112,6 +112,9 @@ func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders prot
 			}
 		}
 	}
+	if orders == protocol.CauseDrain {
+		in.Candidates = m.drainTargets(r, in.Candidates, members)
+	}
 	in.Seed = mix(m.state.index ^ uint64(shards[0])<<32 ^ uint64(len(shards)))
 	a := &asking{
 		op:      pluginapi.OpAllocate,

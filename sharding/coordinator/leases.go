@@ -192,6 +192,7 @@ func (m *Machine) dropLapsed() {
 			Node:  who.Node,
 			Text:  fmt.Sprintf("the lease of %s has lapsed: its shards get new homes", nodeText(who)),
 		})
+		m.noteLapse(who)
 		m.deregister(who, nil, protocol.CauseLapsed)
 	}
 }

@@ -46,6 +46,7 @@ type Machine struct {
 	placing    *asking                 // the last question for homes, until it is answered; see mayPlace
 	turn       int                     // the place in state.types of who comes first; see mayPlace
 	coming     map[sharding.NodeID]int // shards that decisions on their way into the log bring, or take
+	lapses     map[sharding.Member]lapse
 	hinted     map[sharding.Member]sharding.Instant
 	offers     map[sharding.Incarnation]offer // by store
 	evicting   bool                           // an EvictStore is on its way
@@ -119,7 +120,7 @@ func (m *Machine) reset() {
 	m.pending = map[uint64]pending{}
 	m.starts, m.loads = nil, loadTable{}
 	m.placing, m.turn = nil, 0
-	m.coming = map[sharding.NodeID]int{}
+	m.coming, m.lapses = map[sharding.NodeID]int{}, map[sharding.Member]lapse{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
 	m.offers = map[sharding.Incarnation]offer{}
 }

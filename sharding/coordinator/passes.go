@@ -105,7 +105,7 @@ func (m *Machine) planned(r *run, t *typeState, a *asking, plan pluginapi.Plan, 
 			Reason: clip(mv.Reason),
 		}
 		switch {
-		case m.isResting(r, i):
+		case m.isResting(r, i), m.postpones(r, t, p):
 		case m.state.movable(t, i, p):
 			moves = append(moves, p)
 		case p.Target.IsZero() && t.storeOf(i) != 0 && m.state.hasCopies():

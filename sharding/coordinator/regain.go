@@ -86,7 +86,7 @@ func (m *Machine) regainMoves(r *run, t *typeState) (moves []protocol.Move, away
 	s := m.state
 	back := map[sharding.Incarnation]sharding.Member{}
 	for _, who := range r.candidates {
-		if s.fit(t, who) {
+		if s.fit(t, who) && !m.flaps(who) {
 			back[s.storeAt(s.lookup[who])] = who
 		}
 	}

@@ -180,7 +180,9 @@ func (m *Machine) balanceStandbys(r *run, t *typeState) {
 func (m *Machine) standbyNodes(r *run) (nodes []spread.Node, stores []sharding.Incarnation) {
 	for _, who := range r.candidates {
 		if _, reg := m.state.registered(who); reg != nil {
-			nodes = append(nodes, spread.Node{Weight: float64(cmp.Or(reg.info.Capacity, 100)), Zone: reg.info.Zone})
+			nodes = append(nodes, spread.Node{
+				Weight: float64(cmp.Or(reg.info.Capacity, 100)), Zone: reg.info.Zone, Room: m.diskRoom(who),
+			})
 			stores = append(stores, reg.info.Store)
 		}
 	}

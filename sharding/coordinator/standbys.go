@@ -236,11 +236,13 @@ func (m *Machine) standbyFor(
 			}
 			continue
 		}
-		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>4 | 1
-		merits := [...]bool{slices.Contains(c.Former, store), c.Has(store), newZone(reg.info.Zone), !shunned}
+		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>5 | 1
+		merits := [...]bool{ // the least important first
+			m.diskRoom(who) > 0, slices.Contains(c.Former, store), c.Has(store), newZone(reg.info.Zone), !shunned,
+		}
 		for bit, is := range merits {
 			if is {
-				rank |= 1 << (60 + bit)
+				rank |= 1 << (59 + bit)
 			}
 		}
 		if rank > bestRank {

@@ -171,6 +171,8 @@ func TestNearlyFullDisks(t *testing.T) {
 		"room for three":     {load: disk(990, 4*gib+350*mib), want: 3},
 		"one is on its way": {load: disk(990, 4*gib+350*mib), want: 2,
 			change: func(s *pluginapi.Snapshot) { s.Busy = []pluginapi.Busy{{Shard: 0, Target: 2}} }},
+		"a standby is on its way": {load: disk(990, 4*gib+350*mib), want: 2,
+			change: func(s *pluginapi.Snapshot) { s.Joining = []pluginapi.Pin{{Shard: 29, Node: 2}} }},
 		"no state": {load: disk(990, gib), want: 10, change: func(s *pluginapi.Snapshot) { s.Load.Bytes = nil }},
 		"disabled": {load: disk(990, 0), want: 10,
 			change: func(s *pluginapi.Snapshot) { configure(t, s, map[string]any{"min_disk_free": 0}) }},
@@ -183,6 +185,18 @@ func TestNearlyFullDisks(t *testing.T) {
 		}
 		assert.Len(t, plan(t, s).Moves, c.want, name)
 	}
+}
+
+func TestNearlyFullNodesHideNoEmptyOne(t *testing.T) {
+	s := even(cluster(3, 120), 1000, 1024*mib)
+	for range 7 {
+		join(s)
+	}
+	for n := 3; n < 9; n++ {
+		s.Nodes[n].Load = pluginapi.NodeLoad{Disk: pluginapi.Known(950), DiskFree: pluginapi.Known(4<<30 + 100*mib)}
+	}
+	settle(t, s)
+	assert.InDelta(t, 30, len(slices.DeleteFunc(s.Owners, func(n uint32) bool { return n != 9 })), 3)
 }
 
 // A new leader must not mistake missing reports for an idle cluster, and even out the counts.

@@ -91,6 +91,11 @@ func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster
 			c.byIndex[b.Target].room -= c.copied(b.Shard, c.byIndex[b.Target])
 		}
 	}
+	for _, j := range s.Joining {
+		if n := c.byIndex[j.Node]; n != nil {
+			n.room -= c.copied(j.Shard, n)
+		}
+	}
 	total := c.total(incoming)
 	c.drawSamples(total, len(incoming) > 0)
 	c.setShares(total)

@@ -22,7 +22,7 @@ func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
 	}
 	values, least := make([]uint64, shards), uint64(1)
 	if q.Levels == ByBytes {
-		least = smallShard
+		least = 1 << 10
 	}
 	note := func(t sharding.TypeName, shard sharding.ShardID, n uint64) {
 		if t == q.Type && uint32(shard) < shards {
@@ -32,7 +32,7 @@ func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
 	for _, l := range reports {
 		if q.Levels == ByBytes {
 			for _, s := range stateOf(l) {
-				note(s.Type, s.Shard, sizeOf(&s))
+				note(s.Type, s.Shard, s.Bytes)
 			}
 			continue
 		}

@@ -67,17 +67,7 @@ const (
 	mostRanked = 50
 	// perMessage is one message a second in the unit of protocol.Traffic.
 	perMessage = 1000
-	// smallShard is the size below which a node reports a shard only while it is in use. Such shards always count as
-	// empty here, or bytes would follow traffic.
-	smallShard = 64 << 10
 )
-
-func sizeOf(s *protocol.ShardStateLoad) uint64 {
-	if s.Bytes < smallShard {
-		return 0
-	}
-	return s.Bytes
-}
 
 // rateOf returns the average rate of a shard of a report, or that of the last second if the node runs an older release.
 func rateOf(l *protocol.NodeLoad, s *protocol.ShardLoad) uint64 {
@@ -130,7 +120,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord) (v LoadView) {
 			noise = rateNoise
 		}
 		for _, s := range stateOf(l) {
-			if size := sizeOf(&s); size > 0 {
+			if size := s.Bytes; size > 0 {
 				sizes.add(node, s.Type, size)
 				shard := ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node, Bytes: size}
 				v.Largest = rank(v.Largest, shard, larger)
@@ -157,7 +147,7 @@ func (v *LoadView) complete(reports Reports) {
 		row := &v.Busiest[i]
 		for _, s := range stateOf(reports[row.Node]) {
 			if s.Shard == row.Shard && s.Type == row.Type {
-				row.Bytes = sizeOf(&s)
+				row.Bytes = s.Bytes
 				break
 			}
 		}

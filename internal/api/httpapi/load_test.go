@@ -112,18 +112,18 @@ func TestFairSharesOfTraffic(t *testing.T) {
 
 func TestFairSharesOfBytes(t *testing.T) {
 	v := loadOf(loaded{rates: rate(1), bytes: 8 << 20}, loaded{rates: rate(9), bytes: 60 << 10}, loaded{rates: rate(5)})
-	assert.Equal(t, "200% of 4194304 hot", shareText(v.Nodes[0].BytesShare))
-	assert.Equal(t, "0% of 4194304", shareText(v.Nodes[1].BytesShare), "a small shard counts as empty")
+	assert.Equal(t, "199% of 4225024 hot", shareText(v.Nodes[0].BytesShare))
+	assert.Equal(t, "1% of 4225024", shareText(v.Nodes[1].BytesShare), "a small shard counts too")
 	assert.Equal(t, "unknown", shareText(v.Nodes[2].BytesShare))
 	assert.Equal(t, new(uint64(8<<20)), v.Nodes[0].Bytes)
 	assert.Nil(t, v.Nodes[2].Bytes)
 
 	large := httpapi.ShardLoadView{Type: "t", Node: "a", Rate: 1, MeanRate: 1, Bytes: 8 << 20}
-	assert.Equal(t, []httpapi.ShardLoadView{large}, v.Largest)
+	assert.Equal(t, []httpapi.ShardLoadView{large, v.Busiest[0]}, v.Largest)
 	assert.Equal(t, large, v.Busiest[2])
 
 	v = loadOf(loaded{rates: rate(0), bytes: 1 << 20}, loaded{rates: rate(0), bytes: 1})
-	assert.Equal(t, "200% of 524288", shareText(v.Nodes[0].BytesShare), "too little to be hot")
+	assert.Equal(t, "200% of 524289", shareText(v.Nodes[0].BytesShare), "too little to be hot")
 }
 
 // spread deals shards to nodes. Shard i has value(i) messages a second, and as many times 64 KiB.

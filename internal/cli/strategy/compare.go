@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
+	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/workload"
 	"github.com/droverhq/drover/pluginapi"
@@ -183,6 +184,7 @@ func (f *compareFlags) compare(cmd *cobra.Command, args []string) (*compareResul
 	for _, c := range res.Strategies {
 		s, err := compileForLab(cmd, c.Strategy, c.wasm, engine, limits)
 		if err == nil {
+			c.warnOfUnknownKeys(cmd, s)
 			err = errors.Join(c.play(cmd.Context(), s, load.plays, watch),
 				s.Close(context.WithoutCancel(cmd.Context())))
 		}
@@ -242,6 +244,18 @@ func (f *compareFlags) contenders(cmd *cobra.Command, args []string) ([]*contend
 		}
 	}
 	return all, nil
+}
+
+// warnOfUnknownKeys names the keys of a configuration that the strategy would ignore.
+func (c *contender) warnOfUnknownKeys(cmd *cobra.Command, s *lab.Strategy) {
+	if c.settings == "" {
+		return
+	}
+	if d, err := s.Describe(cmd.Context()); err == nil { // a module need not describe itself
+		for _, f := range host.UnknownKeys(d, c.config) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", client.Printable(c.Label+": "+f.Message))
+		}
+	}
 }
 
 // play runs every workload. It returns the refusal of a configuration as an error, like that of a module.

@@ -16,6 +16,7 @@ import (
 type Node struct {
 	Weight float64
 	Zone   string
+	Room   float64 // bytes that it may still get
 }
 
 // None stands for a place in Shard.Standbys that is empty.
@@ -97,7 +98,7 @@ type Balance struct {
 	weight       float64
 }
 
-// New counts the replicas. Moves changes shards.
+// New counts the replicas. Moves changes nodes and shards.
 func New(nodes []Node, shards []Shard) *Balance {
 	b := &Balance{nodes: nodes, shards: shards, ofOwner: make([]float64, len(nodes))}
 	count, bytes := make([]float64, len(nodes)), make([]float64, len(nodes))
@@ -190,7 +191,7 @@ func (b *Balance) best(sample []int, margin float64, allowed func(Move) bool) (b
 		s := &b.shards[i]
 		for k, from := range s.Standbys {
 			for _, to := range targets {
-				if from == None || !b.fits(s, k, to) {
+				if from == None || !b.fits(s, k, to) || s.Bytes > b.nodes[to].Room {
 					continue
 				}
 				if gain := b.gain(s, margin, from, to); gain > most && allowed(Move{i, from, to}) {
@@ -244,6 +245,7 @@ func (b *Balance) gain(s *Shard, margin float64, from, to int) float64 {
 func (b *Balance) apply(m Move) {
 	s := &b.shards[m.Shard]
 	s.Standbys[slices.Index(s.Standbys[:], m.From)] = m.To
+	b.nodes[m.To].Room -= s.Bytes
 	b.count.move(1, m.From, m.To)
 	b.bytes.move(s.Bytes, m.From, m.To)
 	b.pairs[s.Owner][m.From]--

@@ -13,6 +13,8 @@ import (
 
 func anyLink(Move) bool { return true }
 
+func equal(n int) []Node { return slices.Repeat([]Node{{Weight: 100, Room: math.Inf(1)}}, n) }
+
 // converge runs rounds as the leader does, and returns the number of moves.
 func converge(t *testing.T, nodes []Node, shards []Shard) (total int) {
 	for round := uint64(0); ; round++ {
@@ -39,7 +41,8 @@ func afterJoin(rng *rand.Rand, nodes, count, standbys int) []Shard {
 func TestStandbysBecomeEvenAndStay(t *testing.T) {
 	for seed := range uint64(20) {
 		rng, standbys := rand.New(rand.NewPCG(seed, 0)), int(1+seed%2)
-		nodes := []Node{{Weight: 100}, {Weight: 100}, {Weight: 100}, {Weight: 100}, {Weight: 100}, {Weight: 150}}
+		nodes := equal(6)
+		nodes[5].Weight = 150
 		shards := afterJoin(rng, len(nodes), 200, standbys)
 		moved := converge(t, nodes, shards)
 		assert.Less(t, moved, 200*standbys*3/4, "seed %d: a little over half must move", seed)
@@ -75,7 +78,7 @@ func TestStandbysBecomeEvenAndStay(t *testing.T) {
 func TestStandbysKeepTheirZones(t *testing.T) {
 	var nodes []Node
 	for _, zone := range "xyzxxxxxz" {
-		nodes = append(nodes, Node{Weight: 1, Zone: string(zone)})
+		nodes = append(nodes, Node{Weight: 1, Room: math.Inf(1), Zone: string(zone)})
 	}
 	shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 3, 90, 2)
 	assert.NotZero(t, converge(t, nodes, shards))
@@ -92,7 +95,7 @@ func TestStandbysKeepTheirZones(t *testing.T) {
 
 // Counts and bytes are even, but each node's failure would double the load of its neighbour.
 func TestStandbysOfOneOwnerAreSpread(t *testing.T) {
-	nodes := slices.Repeat([]Node{{Weight: 1}}, 5)
+	nodes := equal(5)
 	shards := make([]Shard, 200)
 	for i := range shards {
 		shards[i] = Shard{Owner: i % 5, Standbys: [2]int{(i + 1) % 5, None}}
@@ -105,14 +108,14 @@ func TestStandbysOfOneOwnerAreSpread(t *testing.T) {
 
 func TestNoMoveOverALinkThatFails(t *testing.T) {
 	shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 5, 50, 1)
-	nodes := slices.Repeat([]Node{{Weight: 1}}, 5)
+	nodes := equal(5)
 	moves := New(nodes, shards).Moves(false, 0, func(m Move) bool { return m.To != 3 })
 	require.NotEmpty(t, moves)
 	assert.False(t, slices.ContainsFunc(moves, func(m Move) bool { return m.To == 3 }))
 }
 
 func TestARoundIsBoundedByBytes(t *testing.T) {
-	nodes := slices.Repeat([]Node{{Weight: 1}}, 4)
+	nodes := equal(4)
 	for bytes, want := range map[float64]int{0: maxMoves, 1 << 30: movesPerNode} {
 		shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 3, 5000, 1)
 		for i := range shards {
@@ -122,10 +125,22 @@ func TestARoundIsBoundedByBytes(t *testing.T) {
 	}
 }
 
+func TestASmallDiskIsNotFilled(t *testing.T) {
+	nodes, shards := equal(4), afterJoin(rand.New(rand.NewPCG(1, 0)), 3, 100, 1)
+	nodes[3].Room = 5 << 20
+	received := 0.0
+	for _, m := range New(nodes, shards).Moves(false, 0, anyLink) {
+		if m.To == 3 {
+			received += shards[m.Shard].Bytes
+		}
+	}
+	assert.InDelta(t, 4<<20, received, 1<<20)
+}
+
 func BenchmarkRound(b *testing.B) {
 	nodes := make([]Node, 100)
 	for n := range nodes {
-		nodes[n] = Node{Weight: 1, Zone: fmt.Sprint(n % 3)}
+		nodes[n] = Node{Weight: 1, Room: math.Inf(1), Zone: fmt.Sprint(n % 3)}
 	}
 	shards := afterJoin(rand.New(rand.NewPCG(1, 0)), 100, 100_000, 2)
 	for b.Loop() {
