@@ -96,6 +96,11 @@ func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster
 			n.room -= c.copied(j.Shard, n)
 		}
 	}
+	for _, n := range c.nodes {
+		if n.room < float64(c.meanBytes) { // as good as full: a share that it cannot take would be lost to the others
+			n.room = -1
+		}
+	}
 	total := c.total(incoming)
 	c.drawSamples(total, len(incoming) > 0)
 	c.setShares(total)

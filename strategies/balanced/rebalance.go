@@ -185,8 +185,6 @@ func (r *search) partnersFor(t task, list []int) []int {
 		key := (n.excess[t.in][t.resource] + float64(arriving)) / n.weight
 		if !t.over {
 			key = -key
-		} else if n.room < float64(r.meanBytes) { // it must not hide the nodes that can take any shard
-			key = max(key, 0)
 		}
 		if len(list) == partners && key >= keys[partners-1] {
 			continue
