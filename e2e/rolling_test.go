@@ -164,7 +164,8 @@ func rollingRestart(t *testing.T, set []string, size, perSecond int) {
 // missing: stopping the owner next would block the shard.
 func TestReadinessWaitsForShardsAtMinReplicas(t *testing.T) {
 	beside(t)
-	c := keepers(t, append(slices.Clone(calm), "type.kv.standby=1", "type.kv.shards=1"), func(n *node) { n.faulty = true })
+	set := append(slices.Clone(calm), "type.kv.standby=1", "type.kv.shards=1")
+	c := keepers(t, set, func(n *node) { n.faulty = true })
 	c.nodes[0].must(http.MethodPost, "/entities/kv/x", []byte(`{"put":1}`), nil)
 	c.nodes[0].awaitStandbys()
 	var m shardMap

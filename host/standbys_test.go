@@ -38,7 +38,9 @@ func TestDecisionsHoldStandbys(t *testing.T) {
 	require.NotZero(t, d.InputDigest, "the moves name the record that they follow from")
 	require.Nil(t, rebalance(pluginapi.Plan{}).Plan.Standbys)
 	require.NotNil(t, rebalance(pluginapi.Plan{Standbys: moves[:0]}).Plan.Standbys)
-	d = rebalance(pluginapi.Plan{Standbys: moves, Moves: []pluginapi.Move{{Shard: 2, Target: 3}, {Shard: 1, Target: 0}}})
+	d = rebalance(pluginapi.Plan{
+		Standbys: moves, Moves: []pluginapi.Move{{Shard: 2, Target: 3}, {Shard: 1, Target: 0}},
+	})
 	require.ErrorIs(t, d.Err, host.ErrOutput)
 	require.ErrorContains(t, d.Err, "standby move 1: the owner of shard 1 is moved")
 

@@ -179,7 +179,8 @@ func TestLongAnswersCostLittle(t *testing.T) {
 		says   string
 	}{
 		"moves": {func() error { _, err := pluginapi.DecodePlanUpTo(moves, 16); return err }, "more than 16 moves"},
-		"homes": {func() error { _, err := pluginapi.DecodeHomes(homes, 16); return err }, "one for each of 16 shards is wanted, got more"},
+		"homes": {func() error { _, err := pluginapi.DecodeHomes(homes, 16); return err },
+			"one for each of 16 shards is wanted, got more"},
 		"standby moves": {func() error { _, err := pluginapi.DecodePlanUpTo(standbys, 16); return err },
 			"more than 32 standby moves"},
 		"keys of a plan":        {func() error { _, err := pluginapi.DecodePlanUpTo(keys, 16); return err }, "a map of more than 1000 keys"},

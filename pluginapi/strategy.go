@@ -37,7 +37,7 @@ type Homes struct {
 type Plan struct {
 	Moves  []Move // the most important first
 	Reason string // of the plan as a whole
-	// Standbys are moves of standbys, the most important first. If it is nil, the host balances the standbys. Otherwise,
+	// Standbys are moves of standbys, most important first. If it is nil, the host balances the standbys. Otherwise,
 	// even if it is empty, the host only replaces those that are missing.
 	Standbys []StandbyMove
 }

@@ -20,7 +20,9 @@ export abstract class Strategy {
   abstract rebalance(s: Snapshot, plan: Plan): string | null; // calls plan.move for each move
   // Runs after allocate, and may set first[i] and second[i] to candidates other than homes[i]. The host chooses those
   // that stay NONE.
-  placeStandbys(s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>): string | null {
+  placeStandbys(
+    s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>,
+  ): string | null {
     return null;
   }
 }

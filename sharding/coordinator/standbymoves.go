@@ -189,8 +189,8 @@ func (m *Machine) standbyNodes(r *run) (nodes []spread.Node, stores []sharding.I
 	return nodes, stores
 }
 
-// standbyShards lists the shards that have a standby and all replicas on candidates, and their numbers. settled is false
-// while a replica is being copied or awaited, or a size is unknown: the balance would be temporary.
+// standbyShards lists the shards that have a standby and all replicas on candidates, and their numbers. settled is
+// false while a replica is being copied or awaited, or a size is unknown: the balance would be temporary.
 func (m *Machine) standbyShards(t *typeState, stores []sharding.Incarnation, sizes []uint64) (
 	shards []spread.Shard, numbers []uint32, settled bool,
 ) {

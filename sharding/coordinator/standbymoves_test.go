@@ -145,7 +145,9 @@ func TestFailedStandbyMoveKeepsTheOldReplica(t *testing.T) {
 			e.Changes[0].Failed = c
 			s.applyChangeSets(e)
 		},
-		"the new node goes": func(s *State, _ protocol.ShardRecord) { s.stopCopying(s.types[0], s.newest("c"), "goes") },
+		"the new node goes": func(s *State, _ protocol.ShardRecord) {
+			s.stopCopying(s.types[0], s.newest("c"), "goes")
+		},
 		"the owner goes": func(s *State, _ protocol.ShardRecord) {
 			s.types[0].owner[0] = 0
 			s.tidyCopies(s.types[0], 0)

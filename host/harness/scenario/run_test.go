@@ -200,7 +200,8 @@ joining = [[1, "c"], [3, "b"], [3, "c"]]
 load.age = [0, 9, "", "", "", ""]
 `
 	rows = append(rows,
-		row{replicas + "op = \"rebalance\"\n", "standby_moves", `[[2, "b", "c"]]`, `[]`, lab.CheckMoves, second, second},
+		row{replicas + "op = \"rebalance\"\n", "standby_moves", `[[2, "b", "c"]]`, `[]`, lab.CheckMoves,
+			second, second},
 		row{replicas + "op = \"allocate\"\nask = [4]\n", "standby_homes", `[[4, "c"], [4, "b"]]`, `[[4, "c"]]`,
 			lab.CheckHomes, second, second},
 	)

@@ -14,7 +14,9 @@ class Probe extends Strategy {
     return null;
   }
 
-  placeStandbys(s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>): string | null {
+  placeStandbys(
+    s: Snapshot, homes: StaticArray<u32>, first: StaticArray<u32>, second: StaticArray<u32>,
+  ): string | null {
     for (let i = 0; i < homes.length; i++) {
       first[i] = s.standby.at(i);
       second[i] = s.standby2.at(i);

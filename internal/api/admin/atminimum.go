@@ -39,7 +39,7 @@ func hostStores(t sharding.TypeName, members []protocol.MemberRecord) (stores []
 	return stores
 }
 
-// awaitsReplica reports whether a shard has no more in-sync replicas than its min_replicas, and is about to get another.
+// awaitsReplica reports whether a shard has no more in-sync replicas than min_replicas, and is about to get another.
 // It is not, while the leader waits for an absent replica or no host is left.
 func awaitsReplica(c *protocol.Copies, standby int, hosts []sharding.Incarnation) bool {
 	switch {

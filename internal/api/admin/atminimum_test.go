@@ -22,7 +22,7 @@ func TestAwaitsReplica(t *testing.T) {
 		"a second standby is copied":  {protocol.Copies{Set: two, Min: 2, Standby: b, Second: c}, 2, two, true},
 		"it is not planned yet":       {protocol.Copies{Set: two, Min: 2, Standby: b}, 2, stores{a, b, c}, true},
 		"a former replica is back":    {protocol.Copies{Set: two, Min: 2, Former: stores{c}}, 2, stores{a, b, c}, true},
-		"a former replica is awaited": {protocol.Copies{Set: two, Min: 2, Former: stores{c}}, 2, stores{a, b, d}, false},
+		"a former replica is awaited": {protocol.Copies{Set: two, Min: 2, Former: stores{c}}, 2, stores{d}, false},
 		"no host is left":             {protocol.Copies{Set: two, Min: 2, Standby: b}, 2, two, false},
 		"the only standby moves":      {protocol.Copies{Set: two, Min: 2, Standby: c}, 1, stores{a, b, c}, false},
 		"one replica may stop":        {protocol.Copies{Set: two, Min: 1, Second: c}, 2, stores{a, b, c}, false},

@@ -148,8 +148,8 @@ func (b *Balance) uneven() bool {
 // Moves returns the best moves, at most one for a shard. The seed chooses the sample of a large type. allowed may veto
 // a move.
 //
-// Balancing begins only outside the tolerance, and only if a move clears twice the margin. Once begun, it goes on as far
-// as it can: ongoing says that the previous call has found moves.
+// Balancing begins only outside the tolerance, and only if a move clears twice the margin. Once begun, it goes on as
+// far as it can: ongoing says that the previous call has found moves.
 func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(Move) bool) (moves []Move) {
 	if !ongoing && !b.uneven() {
 		return nil
