@@ -208,12 +208,13 @@ func TestRenewalWithoutRoomForTheLoad(t *testing.T) {
 	s.sent = nil
 	before := n.Counters().SendErrors.Load()
 	n.sendControl(w.node("a").self, &protocol.Renew{Seq: 7, SentAt: 8, Load: &protocol.NodeLoad{
-		Shards: make([]protocol.ShardLoad, 1000),
+		Shards: make([]protocol.ShardLoad, 1000), Entities: new(uint64), State: &protocol.StateLoad{Refuses: true},
 	}})
 	require.Len(t, s.sent, 1)
 	m, err := protocol.DecodeFrame(s.sent[0])
 	require.NoError(t, err)
-	assert.Equal(t, &protocol.Renew{Seq: 7, SentAt: 8}, m)
+	short := &protocol.NodeLoad{State: &protocol.StateLoad{Refuses: true, Partial: true}}
+	assert.Equal(t, &protocol.Renew{Seq: 7, SentAt: 8, Load: short}, m)
 	assert.Equal(t, before, n.Counters().SendErrors.Load())
 	n.sendControl(w.node("a").self, &protocol.Register{Regions: make([]protocol.RegionInfo, 1000)})
 	assert.Len(t, s.sent, 1)

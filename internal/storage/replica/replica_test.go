@@ -202,7 +202,7 @@ func TestLoadOfState(t *testing.T) {
 	tell(2, nil, a)
 	require.Eventually(t, func() bool {
 		state := measure(a)
-		return len(state.Shards) == 1 && state.Shards[0].Bytes == 8<<20+1 && state.Bytes == 8<<20+1
+		return len(state.Shards) == 1 && state.Shards[0].Bytes == 8<<20+1002 && state.Bytes == 8<<20+1002
 	}, patience, poll, "an idle one with rows is")
 }
 
