@@ -255,6 +255,8 @@ func TestRouters(t *testing.T) {
 	gone.awaitReady()
 	a.awaitRoutees("a", "b", "c")
 	gone.awaitRoutees("a", "b", "c")
+	// Only a leader gives a node up, and between the promotions of b and c the loss of b would cost the quorum.
+	eventually(t, "all vote", func() error { return voters(a, 3) })
 
 	load = s.start(t, 1_000_000, "5m", a, gone)
 	load.progress(300)

@@ -79,7 +79,7 @@ test("with stored state, seen from a node without the log", async (t) => {
 
   await t.test("a hot node and its hottest shard are found", async () => {
     await visitor.button("Bytes").click();
-    await visitor.reads("Colour scale", /under 64 KiB.*or more/);
+    await visitor.reads("Colour scale", /under 1 KiB.*or more/);
 
     // Real traffic would depend on the speed of the machine.
     const nodes = Object.entries({ a: 240, b: 40, c: 20 }).map(([node, rate]) => ({
