@@ -10,7 +10,7 @@ const LONGEST_ID = 80;
 const TITLES = { rate: "Busiest shards", bytes: "Largest shards" };
 const NONE = {
   rate: "No shard reports any traffic.",
-  bytes: "No shard reports 64 KiB or more. Recent writes are not counted.",
+  bytes: "No shard reports any stored state.",
 };
 
 function Ranking({ by }: { by: Resource }) {
