@@ -16,7 +16,7 @@ import (
 //	3  copies of a shard's state: moves and standbys
 //	4  Sends between durable entities in numbered batches; idempotency records that are read on demand
 //	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
-//	6  drains of a single type; moves of standbys
+//	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
 const (
 	Version       = 6
 	OldestVersion = 1
@@ -30,6 +30,7 @@ const (
 
 	VersionOfTypeDrains   = 6
 	VersionOfStandbyMoves = 6
+	VersionOfServices     = 6
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

@@ -24,6 +24,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -61,6 +62,8 @@ type Config struct {
 	Version func() uint8
 	// Cache passivates entities that keep state when memory is short. The types of a node share it. Default: none.
 	Cache *Cache
+	// Service runs the commands of a kind that builtin.Service has made, and is nil for every other kind.
+	Service contract.Service
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.

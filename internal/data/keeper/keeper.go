@@ -13,6 +13,9 @@ import (
 const (
 	FormatBatch sharding.Format = 0x80 // Sends from one entity to another
 	FormatAdmin sharding.Format = 0x81 // a Request from an operator
+	// FormatRead is followed by the payload of a command. The entity runs it only if it is declared to change nothing,
+	// and replies sharding.ErrBadMessage otherwise. Its tells are dropped.
+	FormatRead sharding.Format = 0x82
 )
 
 // Limits of the transport and the stores. An entity checks them before it accepts work that could never be completed.

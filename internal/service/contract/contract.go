@@ -1,0 +1,182 @@
+// Package contract is the protocol between a node and the code of a service, over HTTP or in a module.
+// docs/services/protocol.md specifies it.
+//
+// A turn makes a new state, a reply and follow-up work out of a state and a command. The service keeps nothing, so a
+// turn may run twice or in vain: only the outcome that the shard's owner commits counts.
+//
+// The json tags are the wire format, for the side of the service. The node uses AppendTurns and DecodeResults, which
+// pass states and messages on as text and refuse unknown keys. The package also compiles for wasip1.
+package contract
+
+import (
+	"context"
+	"encoding/json"
+)
+
+// Version is the value of "v" in every request.
+const Version = 1
+
+// The values of "op".
+const (
+	OpTurns    = "turns"
+	OpDescribe = "describe"
+	OpEffect   = "effect"
+)
+
+// The values of entity in node.toml.
+const (
+	KindHTTP = "http"
+	KindWasm = "wasm"
+)
+
+// IsKind reports whether the entity of a type is a service.
+func IsKind(entity string) bool { return entity == KindHTTP || entity == KindWasm }
+
+// Limits of the protocol.
+const (
+	MaxState       = 1 << 20 // bytes of a state
+	MaxBody        = 8 << 20 // bytes of a request or an answer
+	MaxName        = 200     // bytes of the name of a command, an alarm or an effect
+	MaxVersion     = 1 << 30 // of a state
+	MaxEntityTurns = 64      // turns of one entity in a call
+	MaxCallTurns   = 256     // turns in a call
+	CallBytes      = 1 << 20 // no further entity or turn is added to a call of this size
+)
+
+// Request is any request. The fields after Type depend on Op.
+type Request struct {
+	V        int             `json:"v"`
+	Op       string          `json:"op"`
+	Type     string          `json:"type"`
+	Entities []*Entity       `json:"entities,omitempty"`
+	ID       string          `json:"id,omitempty"`
+	Name     string          `json:"name,omitempty"`
+	Message  json.RawMessage `json:"message,omitempty"`
+	Key      string          `json:"key,omitempty"`
+}
+
+// Entity is a state and the turns to run on it, in order.
+type Entity struct {
+	ID      string          `json:"id"`
+	Epoch   uint64          `json:"epoch"`
+	Version int             `json:"version,omitempty"` // of the state; 0: the entity is new
+	State   json.RawMessage `json:"state,omitempty"`
+	Turns   []Turn          `json:"turns"`
+}
+
+// Turn is a command, an alarm or an answer. Exactly one of the three names is set.
+type Turn struct {
+	Command string          `json:"command,omitempty"`
+	Alarm   string          `json:"alarm,omitempty"`
+	Answer  string          `json:"answer,omitempty"`
+	Message json.RawMessage `json:"message"`
+	Now     int64           `json:"now"` // ms since 1970
+	Key     string          `json:"key,omitempty"`
+}
+
+// Name returns the name of the command, the alarm or the answer.
+func (t *Turn) Name() string { return t.Command + t.Alarm + t.Answer }
+
+// Results is the answer to OpTurns. It matches Request.Entities by position.
+type Results struct {
+	Entities []*Result `json:"entities"`
+}
+
+// Result has the outcomes of an entity's first turns, at least one, and the state after the last of them.
+type Result struct {
+	Version int             `json:"version,omitempty"`
+	State   json.RawMessage `json:"state,omitempty"` // nil: unchanged
+	Turns   []Outcome       `json:"turns"`
+}
+
+// Outcome is how a turn has ended. Exactly one of Reply, Refused, Bad and Failed is set. The fields after Keep need
+// Reply, or Refused with Keep.
+type Outcome struct {
+	Reply   json.RawMessage `json:"reply,omitempty"`
+	Refused *Refusal        `json:"refused,omitempty"`
+	Bad     *string         `json:"bad,omitempty"`
+	Failed  *string         `json:"failed,omitempty"`
+	Keep    bool            `json:"keep,omitempty"`
+
+	Alarms  map[string]*Alarm `json:"alarms,omitempty"` // nil cancels one
+	Sends   []Send            `json:"sends,omitempty"`
+	Tells   []Send            `json:"tells,omitempty"`
+	Effects []Effect          `json:"effects,omitempty"`
+	Delete  bool              `json:"delete,omitempty"` // only in the last outcome of a Result
+}
+
+// Commits reports whether the turn's changes are kept.
+func (o *Outcome) Commits() bool { return o.Reply != nil || o.Refused != nil && o.Keep }
+
+// HasWork reports whether the turn asks for something to be stored besides the state.
+func (o *Outcome) HasWork() bool { return o.Delete || len(o.Alarms)+len(o.Sends)+len(o.Effects) > 0 }
+
+// Failure returns the result of an entity whose first turn has failed.
+func Failure(text string) *Result { return &Result{Turns: []Outcome{{Failed: &text}}} }
+
+// Refusal is a final, negative reply.
+type Refusal struct {
+	Code string `json:"code"`
+	Text string `json:"text"`
+}
+
+// Alarm comes back to the entity under its name.
+type Alarm struct {
+	At      int64           `json:"at"` // ms since 1970
+	Message json.RawMessage `json:"message"`
+}
+
+// Send is a command to another entity. A tell has no Then.
+type Send struct {
+	Type    string          `json:"type"`
+	ID      string          `json:"id"`
+	Command string          `json:"command"`
+	Message json.RawMessage `json:"message"`
+	Then    string          `json:"then,omitempty"`
+}
+
+// Effect is outside work, which the node requests with OpEffect once the turn is committed.
+type Effect struct {
+	Name    string          `json:"name"`
+	Message json.RawMessage `json:"message"`
+	Then    string          `json:"then,omitempty"`
+}
+
+// Answer is the answer to OpEffect, and the message of a turn that takes an answer. Exactly one field is set.
+type Answer struct {
+	Value   json.RawMessage `json:"value,omitempty"`
+	Refused *Refusal        `json:"refused,omitempty"`
+}
+
+// Description is the answer to OpDescribe.
+type Description struct {
+	V       int      `json:"v"`
+	Name    string   `json:"name"`
+	Release string   `json:"release"` // free text
+	Version int      `json:"version"` // of the state
+	Reads   []string `json:"reads"`   // the commands that change nothing
+}
+
+// Code is one release of a service: a URL or a module. It is safe for concurrent use.
+type Code interface {
+	// Call sends one request and returns the answer, which the caller may keep. The error is a *Fault if this request
+	// has caused it. Any other error means that the code is unavailable.
+	Call(ctx context.Context, request []byte) ([]byte, error)
+}
+
+// Fault is a failure that the same request would cause again: a module has trapped or run out of fuel or memory, or the
+// answer is too large. A request with fewer turns may succeed.
+type Fault struct{ Text string }
+
+func (f *Fault) Error() string { return f.Text }
+
+// Service is the code of a type, as its entities call it. It is safe for concurrent use.
+type Service interface {
+	// Turns runs the first turns of an entity, at least one. It does not change e. An error means that the service is
+	// unavailable, and says why; a turn that the code cannot handle has the outcome Failed.
+	Turns(ctx context.Context, e *Entity) (*Result, error)
+	// Effect makes one attempt at an effect. After an error it is tried again under the same key.
+	Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (Answer, error)
+	// Describe returns the description of the active code. It calls the code only if there is none yet.
+	Describe(ctx context.Context) (*Description, error)
+}

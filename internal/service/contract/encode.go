@@ -1,0 +1,101 @@
+package contract
+
+import (
+	"encoding/json"
+	"strconv"
+)
+
+// AppendTurns appends a request for turns. States and messages must be valid JSON, and strings valid UTF-8.
+func AppendTurns(b []byte, typeName string, entities []*Entity) []byte {
+	b = append(appendHead(b, OpTurns, typeName), `,"entities":[`...)
+	for i, e := range entities {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = AppendString(append(b, `{"id":`...), e.ID)
+		b = strconv.AppendUint(append(b, `,"epoch":`...), e.Epoch, 10)
+		if e.State != nil {
+			b = strconv.AppendInt(append(b, `,"version":`...), int64(e.Version), 10)
+			b = append(append(b, `,"state":`...), e.State...)
+		}
+		b = append(b, `,"turns":[`...)
+		for j := range e.Turns {
+			if j > 0 {
+				b = append(b, ',')
+			}
+			b = appendTurn(b, &e.Turns[j])
+		}
+		b = append(b, "]}"...)
+	}
+	return append(b, "]}"...)
+}
+
+func appendTurn(b []byte, t *Turn) []byte {
+	switch {
+	case t.Alarm != "":
+		b = append(b, `{"alarm":`...)
+	case t.Answer != "":
+		b = append(b, `{"answer":`...)
+	default:
+		b = append(b, `{"command":`...)
+	}
+	b = appendMessage(AppendString(b, t.Name()), t.Message)
+	b = strconv.AppendInt(append(b, `,"now":`...), t.Now, 10)
+	if t.Key != "" {
+		b = AppendString(append(b, `,"key":`...), t.Key)
+	}
+	return append(b, '}')
+}
+
+// AppendDescribe appends a request for the description.
+func AppendDescribe(b []byte, typeName string) []byte {
+	return append(appendHead(b, OpDescribe, typeName), '}')
+}
+
+// AppendEffect appends a request for an effect.
+func AppendEffect(b []byte, typeName, id, name string, message json.RawMessage, key string) []byte {
+	b = AppendString(append(appendHead(b, OpEffect, typeName), `,"id":`...), id)
+	b = appendMessage(AppendString(append(b, `,"name":`...), name), message)
+	return append(AppendString(append(b, `,"key":`...), key), '}')
+}
+
+func appendHead(b []byte, op, typeName string) []byte {
+	b = strconv.AppendInt(append(b, `{"v":`...), Version, 10)
+	return AppendString(append(AppendString(append(b, `,"op":`...), op), `,"type":`...), typeName)
+}
+
+func appendMessage(b []byte, message json.RawMessage) []byte {
+	if message == nil {
+		return append(b, `,"message":null`...)
+	}
+	return append(append(b, `,"message":`...), message...)
+}
+
+// AppendString appends valid UTF-8 as a JSON string.
+func AppendString(b []byte, s string) []byte {
+	const hex = "0123456789abcdef"
+	b = append(b, '"')
+	for i := range len(s) {
+		switch c := s[i]; {
+		case c == '"' || c == '\\':
+			b = append(b, '\\', c)
+		case c < ' ':
+			b = append(b, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
+		default:
+			b = append(b, c)
+		}
+	}
+	return append(b, '"')
+}
+
+// Size estimates the bytes that the entity adds to a request.
+func (e *Entity) Size() int {
+	size := 64 + len(e.ID) + len(e.State)
+	for i := range e.Turns {
+		size += e.Turns[i].Size()
+	}
+	return size
+}
+
+// Size estimates the bytes that the turn adds to a request.
+func (t *Turn) Size() int { return 64 + len(t.Name()) + len(t.Message) + len(t.Key) }
