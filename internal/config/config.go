@@ -80,8 +80,12 @@ type HTTP struct {
 	InsecureBind bool
 	AdminToken   Secret
 	ReadToken    Secret
+	ClientToken  Secret
 	MaxBody      Bytes
 }
+
+// HasTokens reports whether any token is set, so that requests need one.
+func (h HTTP) HasTokens() bool { return h.AdminToken != "" || h.ReadToken != "" || h.ClientToken != "" }
 
 // Sharding holds what applies to every sharded type.
 type Sharding struct {

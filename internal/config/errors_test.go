@@ -210,6 +210,12 @@ func TestBadFiles(t *testing.T) {
 		{"key no base64", "[gossip]\nkeys = [\"hunter2!\"]\n", `node.toml:2:9: gossip.keys[0]: key 1 is not base64`},
 		{"key length", "[gossip]\nkeys = [\"AAAA\"]\n",
 			`node.toml:2:9: gossip.keys[0]: key 1 is 3 bytes long (want 16, 24 or 32)`},
+		{"client token that is the admin's", "[http]\ntokens.admin = \"0123456789abcdef\"\n" +
+			"tokens.client = \"0123456789abcdef\"\n",
+			`node.toml:3:17: http.tokens.client: is the same as http.tokens.admin: every application could operate the cluster`},
+		{"client token that is the reader's", "[http]\ntokens.read = \"0123456789abcdef\"\n" +
+			"tokens.client = \"0123456789abcdef\"\n",
+			`node.toml:3:17: http.tokens.client: is the same as http.tokens.read: whoever may look could change entities`},
 		{"short token", "[http]\ntokens.read = \"hunter2\"\n",
 			`node.toml:2:15: http.tokens.read: want at least 16 characters of printable ASCII without spaces, or nothing`},
 		{"token in the place of the table", "[http]\ntokens = \"hunter2hunter2hunter2\"\n",

@@ -41,6 +41,7 @@ func FuzzLoad(f *testing.F) {
 			assert.NotEmpty(t, err.Error())
 			return
 		}
+		c.HTTP.ClientToken = ""
 		c.Gossip.Keys, c.HTTP.AdminToken, c.HTTP.ReadToken, c.HTTP.InsecureBind, c.warnings = nil, "", "", true, nil
 		back, err := Load(Options{Data: []byte(c.Show()), Hostname: host})
 		require.NoError(t, err, c.Show())

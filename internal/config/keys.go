@@ -171,6 +171,9 @@ var tables = []table{
 				doc: "Bearer token with full access, at least 16 characters. Empty disables it."},
 			{name: "tokens.read", field: func(c *Config, _ int) any { return &c.HTTP.ReadToken }, secret: true,
 				doc: "Read-only bearer token, at least 16 characters. Empty disables it."},
+			{name: "tokens.client", field: func(c *Config, _ int) any { return &c.HTTP.ClientToken }, secret: true,
+				doc: "Bearer token for applications, at least 16 characters. It allows only /entities and the " +
+					"shard map for routing. Empty disables it."},
 			{
 				name:  "max_body",
 				field: func(c *Config, _ int) any { return &c.HTTP.MaxBody },

@@ -338,7 +338,10 @@ func (k *checks) security() {
 	for _, t := range []struct {
 		path  string
 		token Secret
-	}{{"http.tokens.admin", c.HTTP.AdminToken}, {"http.tokens.read", c.HTTP.ReadToken}} {
+	}{
+		{"http.tokens.admin", c.HTTP.AdminToken}, {"http.tokens.read", c.HTTP.ReadToken},
+		{"http.tokens.client", c.HTTP.ClientToken},
+	} {
 		if s := t.token.Reveal(); s != "" &&
 			(len(s) < 16 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })) {
 			k.add(t.path, "want at least 16 characters of printable ASCII without spaces, or nothing")
@@ -346,6 +349,13 @@ func (k *checks) security() {
 	}
 	if c.HTTP.AdminToken != "" && c.HTTP.AdminToken == c.HTTP.ReadToken {
 		k.add("http.tokens.read", "is the same as http.tokens.admin: whoever may look could do everything")
+	}
+	switch token := c.HTTP.ClientToken; {
+	case token == "":
+	case token == c.HTTP.AdminToken:
+		k.add("http.tokens.client", "is the same as http.tokens.admin: every application could operate the cluster")
+	case token == c.HTTP.ReadToken:
+		k.add("http.tokens.client", "is the same as http.tokens.read: whoever may look could change entities")
 	}
 	files := map[string]string{"tls.ca": c.TLS.CA, "tls.cert": c.TLS.Cert, "tls.key": c.TLS.Key}
 	if set := len(files) - count(files, ""); set != 0 && set != len(files) {
@@ -357,7 +367,7 @@ func (k *checks) security() {
 	}
 	k.beyondLoopback("gossip", c.Gossip.Bind, c.Gossip.Advertise, false)
 	k.beyondLoopback("transport", c.Transport.Bind, c.Transport.Advertise, true)
-	if c.HTTP.AdminToken == "" && c.HTTP.ReadToken == "" && !c.HTTP.InsecureBind {
+	if !c.HTTP.HasTokens() && !c.HTTP.InsecureBind {
 		if a, message := parseBind(c.HTTP.Address); message == "" && !a.loopback {
 			k.add("http.address", "%s is not loopback and no token is set: set http.tokens.admin, or "+
 				"http.insecure_bind = "+
@@ -544,8 +554,7 @@ func (c *Config) oddities() []string {
 		out = append(out, "transport.insecure_bind is true and [tls] is not set: anybody on the way can read messages "+
 			"between nodes")
 	}
-	if a, message := parseBind(c.HTTP.Address); message == "" && !a.loopback && c.HTTP.AdminToken == "" &&
-		c.HTTP.ReadToken == "" {
+	if a, message := parseBind(c.HTTP.Address); message == "" && !a.loopback && !c.HTTP.HasTokens() {
 		out = append(out, "http.insecure_bind is true and no token is set: anybody who "+
 			"reaches "+c.HTTP.Address+" can do anything")
 	}

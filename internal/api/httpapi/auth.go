@@ -16,10 +16,25 @@ import (
 
 // guard decides who may do what.
 type guard struct {
-	admin, read       [sha256.Size]byte // digests, so that a comparison tells nothing of a token's length either
-	hasAdmin, hasRead bool
-	loopback          bool   // the listener is on loopback only
-	host              string // of http.address
+	admin, read, client token
+	hasTokens           bool
+	loopback            bool   // the listener is on loopback only
+	host                string // of http.address
+}
+
+// token is the digest of a configured token, so that a comparison tells nothing of its length either.
+type token struct {
+	digest [sha256.Size]byte
+	set    bool
+}
+
+func tokenOf(s config.Secret) token {
+	return token{digest: sha256.Sum256([]byte(s.Reveal())), set: s != ""}
+}
+
+// is compares in constant time.
+func (t token) is(digest [sha256.Size]byte) bool {
+	return subtle.ConstantTimeCompare(digest[:], t.digest[:]) == 1 && t.set
 }
 
 func newGuard(c config.HTTP) guard {
@@ -28,47 +43,52 @@ func newGuard(c config.HTTP) guard {
 		host = c.Address
 	}
 	return guard{
-		admin: sha256.Sum256([]byte(c.AdminToken.Reveal())), hasAdmin: c.AdminToken != "",
-		read: sha256.Sum256([]byte(c.ReadToken.Reveal())), hasRead: c.ReadToken != "",
-		loopback: isLoopback(host), host: host,
+		admin: tokenOf(c.AdminToken), read: tokenOf(c.ReadToken), client: tokenOf(c.ClientToken),
+		hasTokens: c.HasTokens(), loopback: isLoopback(host), host: host,
 	}
 }
 
 // check returns the problem of a request that may not use a route.
 func (g guard) check(r *http.Request, need access) *problem.Error {
-	if !g.hasAdmin && !g.hasRead {
+	if !g.hasTokens {
 		return g.checkSite(r)
 	}
 	if need == public {
 		return nil
 	}
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "bearer") || token == "" {
+	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "bearer") || bearer == "" {
 		return &problem.Error{
 			Kind:   problem.Unauthorized,
 			Detail: "the request carries no bearer token",
 			Hint:   "send Authorization: Bearer …, or give the command line --token or DROVER_TOKEN",
 		}
 	}
-	// Both are always compared, in constant time.
-	given := sha256.Sum256([]byte(strings.TrimSpace(token)))
-	isAdmin := subtle.ConstantTimeCompare(given[:], g.admin[:]) == 1
-	isRead := subtle.ConstantTimeCompare(given[:], g.read[:]) == 1
+	given := sha256.Sum256([]byte(strings.TrimSpace(bearer)))
+	isAdmin, isRead, isClient := g.admin.is(given), g.read.is(given), g.client.is(given) // always all three
 	switch {
-	case isAdmin && g.hasAdmin:
-		return nil
-	case !(isRead && g.hasRead):
+	case !isAdmin && !isRead && !isClient:
 		return &problem.Error{
 			Kind:   problem.Unauthorized,
 			Detail: "the token is not known",
 			Hint:   "use the token of http.tokens in this node's configuration",
 		}
-	case need == admin && r.Method == http.MethodGet:
-		return &problem.Error{Kind: problem.Forbidden, Detail: "the read token may not see the data of entities"}
-	case need == admin:
-		return &problem.Error{Kind: problem.Forbidden, Detail: "the read token may change nothing"}
+	case isAdmin, need == anyToken, isRead && need == read, isClient && need == client:
+		return nil
+	case isClient:
+		return &problem.Error{
+			Kind:   problem.Forbidden,
+			Detail: "the client token allows only /entities and /cluster/map/{type}",
+		}
 	}
-	return nil
+	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token may change nothing"}
+	if r.Method == http.MethodGet {
+		p.Detail = "the read token may not see the data of entities"
+	}
+	if need == client {
+		p.Hint = "use the client token or the admin token"
+	}
+	return p
 }
 
 // checkSite keeps other sites' pages out where no token does. A page of another site

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	adminToken = "admin-0123456789abcdef"
-	readToken  = "read-0123456789abcdef"
+	adminToken  = "admin-0123456789abcdef"
+	readToken   = "read-0123456789abcdef"
+	clientToken = "client-0123456789abcdef"
 )
 
 // TestTokens: who may do what. Every route is tried, so that a new one cannot be forgotten.
@@ -30,7 +31,7 @@ func TestTokens(t *testing.T) {
 		method, path, _ := strings.Cut(route, " ")
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
-		if strings.HasPrefix(path, "/cluster/entities/") || path == "/cluster/stuck" ||
+		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" ||
 			path == "/cluster/load/entities" {
 			reads = false // they show entities' data
 		}
@@ -83,6 +84,33 @@ func TestTokens(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The client token allows entities and the map for routing, and no other route that needs a token.
+func TestClientToken(t *testing.T) {
+	s := open(t, &httpapitest.Node{}, func(c *config.HTTP) { c.ClientToken = clientToken })
+	for _, route := range httpapi.Routes() {
+		method, pattern, _ := strings.Cut(route, " ")
+		path := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(pattern)
+		isPublic := send(s, method, path, "{}").Code != 401
+		allowed := strings.HasPrefix(pattern, "/entities/") || pattern == "/cluster/map/{type}"
+		assert.False(t, isPublic && allowed, "%s needs a token even if only the client token is set", route)
+		w := send(s, method, path, "{}", "Authorization", "Bearer "+clientToken)
+		assert.NotEqual(t, 401, w.Code, route)
+		assert.Equal(t, isPublic || allowed, w.Code != 403, route)
+	}
+	w := send(s, "POST", "/entities/counter/a/b", "{}", "Authorization", "Bearer "+clientToken)
+	assert.Equal(t, problem.BadEntityID, kindOf(problemIn(t, w)), "a mistake in the path is named")
+}
+
+func TestReadTokenSeesNoIDsInDeadLetters(t *testing.T) {
+	s := open(t, &httpapitest.Node{}, func(c *config.HTTP) { c.AdminToken, c.ReadToken = adminToken, readToken })
+	letters := func(token string) string {
+		return send(s, "GET", "/cluster/dead-letters", "", "Authorization", "Bearer "+token).Body.String()
+	}
+	assert.Regexp(t, `"entity": ?"[^"]`, letters(adminToken))
+	assert.NotRegexp(t, `"entity": ?"[^"]`, letters(readToken))
+	assert.Regexp(t, `"entity": ?""`, letters(readToken))
 }
 
 // TestForeignSites: without a token a page of another site can neither send (Origin) nor read (Host, DNS rebinding).

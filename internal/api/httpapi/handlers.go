@@ -132,6 +132,11 @@ func (s *Server) strategies(c *call) error {
 func (s *Server) deadLetters(c *call) error {
 	v := s.node.DeadLetters()
 	v.Letters = orEmpty(v.Letters)
+	if s.guard.check(c.r, admin) != nil { // the read token sees no entity
+		for i := range v.Letters {
+			v.Letters[i].Entity = ""
+		}
+	}
 	return c.json(http.StatusOK, v)
 }
 

@@ -472,7 +472,7 @@ type DeadLetterView struct {
 	Time   string            `json:"time"` // RFC 3339, UTC
 	Type   sharding.TypeName `json:"type"`
 	Shard  *sharding.ShardID `json:"shard"`
-	Entity string            `json:"entity"` // bytes that are no UTF-8 are replaced
+	Entity string            `json:"entity"` // bytes that are no UTF-8 are replaced; empty for the read token
 	Path   string            `json:"path"`   // of a router's message
 	From   sharding.NodeID   `json:"from"`   // the node that sent it
 	Reason string            `json:"reason"`

@@ -20,7 +20,7 @@ func common(a access) []problem.Kind {
 	if a != public {
 		kinds = append(kinds, problem.Unauthorized)
 	}
-	if a == admin {
+	if a != public && a != anyToken {
 		kinds = append(kinds, problem.Forbidden)
 	}
 	return kinds

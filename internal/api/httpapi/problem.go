@@ -29,7 +29,7 @@ var kinds = map[problem.Kind]struct {
 		"correct the message, or take another Idempotency-Key"},
 	problem.Unauthorized: {http.StatusUnauthorized, "A token is needed", "send Authorization: Bearer …, with a " +
 		"token of http.tokens"},
-	problem.Forbidden: {http.StatusForbidden, "The token may only look", "use the admin token"},
+	problem.Forbidden: {http.StatusForbidden, "The token does not allow this", "use the admin token"},
 	problem.ForeignOrigin: {http.StatusForbidden, "The request comes from another site",
 		"use http://127.0.0.1 or http://localhost, or set http.tokens.admin"},
 	problem.NotFound: {http.StatusNotFound, "There is nothing here", "GET /openapi.json lists what there is"},

@@ -13,17 +13,23 @@ import (
 type access uint8
 
 const (
-	public access = iota // everybody: probes have no token
-	read                 // either token
-	admin                // the admin token
+	public   access = iota // everybody: probes have no token
+	anyToken               // any of the three tokens
+	read                   // the read token or the admin token
+	client                 // the client token or the admin token
+	admin                  // the admin token
 )
 
 func (a access) String() string {
 	switch a {
 	case public:
 		return "public"
+	case anyToken:
+		return "client, read or admin"
 	case read:
 		return "read"
+	case client:
+		return "client"
 	case admin:
 		return "admin"
 	}
@@ -351,7 +357,7 @@ var baseRoutes = []route{
 	{
 		method:  http.MethodPost,
 		pattern: "/entities/{type}/{id}",
-		access:  admin,
+		access:  client,
 		summary: "Send a message to an entity and return its reply; mode=tell returns 202 without waiting. The id " +
 			"is one escaped path segment: write a slash as %2F",
 		query:   []param{{name: "mode", doc: "default ask", oneOf: []string{"ask", "tell"}}, timeoutParam},

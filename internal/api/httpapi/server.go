@@ -222,7 +222,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	found, ps, err := match(r.Method, writtenPath(r.URL))
-	need := read // what is not there is no secret, and yet nobody's to probe
+	need := anyToken // what is not there is no secret, and yet nobody's to probe
 	if err == nil {
 		route, need = found, found.access
 	}

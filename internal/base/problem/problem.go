@@ -13,7 +13,7 @@ const (
 	BadEntityID      Kind = "bad-entity-id"      // empty, or longer than 1 024 bytes
 	BadMessage       Kind = "bad-message"        // JSON, and no message of the entity or routee
 	Unauthorized     Kind = "unauthorized"       // no token, or an unknown one
-	Forbidden        Kind = "forbidden"          // the read token, where the admin token is needed
+	Forbidden        Kind = "forbidden"          // a known token that does not allow the route
 	ForeignOrigin    Kind = "foreign-origin"     // Host or Origin is not this node's
 	NotFound         Kind = "not-found"          // no such path
 	UnknownType      Kind = "unknown-type"       // no node hosts the type
