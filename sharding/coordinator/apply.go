@@ -103,6 +103,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetDrain(e.SetDrain)
 	case protocol.KindSetTypeDrain:
 		return s.applySetTypeDrain(e.SetTypeDrain)
+	case protocol.KindSetService:
+		return s.applySetService(e.SetService)
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore)
 	case protocol.KindChangeSets:

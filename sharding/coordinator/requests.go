@@ -60,6 +60,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		}, Result{}
 	case DrainType:
 		return m.drainType(q)
+	case SetService:
+		return m.setService(q)
 	case ForgetNode:
 		return m.forget(q.Node)
 	case PinShard:

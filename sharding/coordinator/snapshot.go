@@ -94,6 +94,8 @@ type typeForm struct {
 	Copies []copiesForm `cbor:"24,keyasint,omitempty" since:"3"`
 
 	Minimum minimum `cbor:"25,keyasint,omitzero" since:"5"`
+
+	Service protocol.ServiceRecord `cbor:"26,keyasint,omitzero" since:"6"`
 }
 
 type copiesForm struct {
@@ -248,6 +250,7 @@ func (t *typeState) form() typeForm {
 
 		Persistence: t.persistence,
 		Minimum:     t.minimum,
+		Service:     t.service,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -336,7 +339,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t := newType(f.Name, f.NumShards, f.Created)
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
-	t.minimum = f.Minimum
+	t.minimum, t.service = f.Minimum, f.Service
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

@@ -107,6 +107,7 @@ type typeState struct {
 	decisions map[uint64]*decision
 
 	strategy strategyState
+	service  protocol.ServiceRecord
 	pass     pass
 }
 

@@ -220,6 +220,7 @@ func (e *Entry) check() error {
 		{KindGrantLeases, e.GrantLeases != nil},
 		{KindSetDrain, e.SetDrain != nil},
 		{KindSetTypeDrain, e.SetTypeDrain != nil},
+		{KindSetService, e.SetService != nil},
 		{KindBeginPass, e.BeginPass != nil},
 		{KindPlanMoves, e.PlanMoves != nil},
 		{KindAssignHomes, e.AssignHomes != nil},

@@ -199,6 +199,13 @@ func entries() []*Entry {
 		e(KindChangeSets, func(e *Entry) { e.ChangeSets = setChanges }),
 		e(KindAbortMove, func(e *Entry) { e.AbortMove = &AbortMove{Type: "counter", Shard: 7, Task: 40} }),
 		e(KindSetTypeDrain, func(e *Entry) { e.SetTypeDrain = &SetTypeDrain{Member: memA, Type: "counter", On: true} }),
+		e(KindSetService, func(e *Entry) {
+			e.SetService = &SetService{Type: "cart", Activates: true, Record: ServiceRecord{
+				Seq: 2, Changed: 7, Cause: CauseRollback, Failure: "boom",
+				Active:   ServiceCode{URL: "http://127.0.0.1:9000/", Name: "cart", Release: "1.1", Version: 2},
+				Previous: &ServiceCode{}, Shadow: &ServiceCode{Module: [32]byte{1}, Source: "cart.wasm"},
+			}}
+		}),
 		e(KindEvictStore, func(e *Entry) { e.EvictStore = &EvictStore{Store: incA} }),
 		e(KindSetMinReplicas, func(e *Entry) { e.SetMinReplicas = &SetMinReplicas{Type: "counter", Min: 2} }),
 		e(KindPlanStandbys, func(e *Entry) {

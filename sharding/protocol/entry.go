@@ -33,6 +33,7 @@ const (
 	KindSetShadow        Kind = 32
 	KindPromote          Kind = 33
 	KindRollback         Kind = 34
+	KindSetService       Kind = 35
 	KindChangeSets       Kind = 40
 	KindAbortMove        Kind = 41
 	KindPlanStandbys     Kind = 60
@@ -83,6 +84,7 @@ type Entry struct {
 	SettleTTL        *SettleTTL        `cbor:"34,keyasint,omitempty"`
 	GiveUpStore      *GiveUpStore      `cbor:"35,keyasint,omitempty"`
 	SetTypeDrain     *SetTypeDrain     `cbor:"36,keyasint,omitempty"`
+	SetService       *SetService       `cbor:"37,keyasint,omitempty"`
 	ChangeSets       *ChangeSets       `cbor:"40,keyasint,omitempty"`
 	AbortMove        *AbortMove        `cbor:"41,keyasint,omitempty"`
 	PlanStandbys     *PlanStandbys     `cbor:"60,keyasint,omitempty"`

@@ -51,6 +51,7 @@ var entryKinds = [256]kind{
 	KindEvictStore:       {"evict_store", 5},
 	KindSetMinReplicas:   {"set_min_replicas", 5},
 	KindSetTypeDrain:     {"set_type_drain", 6},
+	KindSetService:       {"set_service", 6},
 }
 
 // String gives the kind's name.

@@ -47,6 +47,9 @@ const (
 	StrategyReverted Kind = "strategy_reverted"
 	ShadowSet        Kind = "shadow_set"
 	ShadowEnded      Kind = "shadow_ended"
+	ServiceSet       Kind = "service_set"
+	ServiceReverted  Kind = "service_reverted"
+	ServiceShadow    Kind = "service_shadow"
 	StoreGivenUp     Kind = "store_given_up"
 	SettingsChanged  Kind = "settings_changed"
 	VersionActivated Kind = "version_activated"
@@ -59,7 +62,7 @@ func (k Kind) warns() bool {
 	switch k {
 	case NodeLost, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
 		ShardsBlocked, OwnerResigned, ReplicasDropped,
-		StrategyFailed, StrategyReverted, StoreGivenUp:
+		StrategyFailed, StrategyReverted, ServiceReverted, StoreGivenUp:
 		return true
 	}
 	return false

@@ -160,6 +160,8 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 		set := e.SetMinReplicas
 		text := fmt.Sprintf("Type %s now has min_replicas = %d.", set.Type, set.Min)
 		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
+	case protocol.KindSetService:
+		n.tell(serviceChange(e.SetService))
 	case protocol.KindActivateVersion:
 		text := fmt.Sprintf("Cluster version %d was activated.", e.ActivateVersion.Version)
 		n.tell(Event{Kind: VersionActivated, Text: text})
