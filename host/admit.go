@@ -59,7 +59,7 @@ var decodeRules = map[wasmbin.Rule]Rule{
 // admit checks all that can be checked without an engine: size, format,
 // features, caps, imports and exports. The module is nil if it could not be
 // decoded. Its maxima of memory and tables are lowered to the limits.
-func admit(wasm []byte, l Limits) (*wasmbin.Module, []Finding) {
+func admit(wasm []byte, l Limits, as *abi) (*wasmbin.Module, []Finding) {
 	if !bytes.HasPrefix(wasm, []byte("\x00asm")) {
 		return nil, []Finding{notWasm(wasm)}
 	}
@@ -69,7 +69,7 @@ func admit(wasm []byte, l Limits) (*wasmbin.Module, []Finding) {
 		f.Fix = "build it without -c, so that the compiler links it"
 		return nil, []Finding{f}
 	}
-	m, findings := judge(wasm, l, outline)
+	m, findings := judge(wasm, l, as, outline)
 	var imports []wasmbin.Import
 	if m != nil {
 		imports = m.Imports
@@ -79,26 +79,22 @@ func admit(wasm []byte, l Limits) (*wasmbin.Module, []Finding) {
 		if fix := made.fix(findings[i].Rule); fix != "" {
 			findings[i].Fix = fix
 		}
+		findings[i] = as.advise(findings[i])
 	}
 	return m, findings
-}
-
-// isStrategy tells whether a module exports anything of the contract.
-func isStrategy(o wasmbin.Outline) bool {
-	return !o.Complete ||
-		slices.ContainsFunc(o.Exports, func(name string) bool { return strings.HasPrefix(name, "drover_") })
 }
 
 // judge does what admit does, for a module whose outline is known. What is no
 // strategy is told so first: whatever else is wrong with it matters to nobody who
 // took the wrong file.
-func judge(wasm []byte, l Limits, o wasmbin.Outline) (*wasmbin.Module, []Finding) {
-	m, findings := examine(wasm, l, toolchainOf(o, nil))
-	if isStrategy(o) || len(findings) > 0 && findings[0].Rule == RuleComponent {
+func judge(wasm []byte, l Limits, as *abi, o wasmbin.Outline) (*wasmbin.Module, []Finding) {
+	m, findings := examine(wasm, l, as, toolchainOf(o, nil))
+	mismatch := as.mismatch(o)
+	if mismatch == "" || len(findings) > 0 && findings[0].Rule == RuleComponent {
 		return m, findings
 	}
 	const most = maxFindings - 1
-	none := finding(RuleExportABI, "this module is no strategy: it exports no function of the contract")
+	none := finding(RuleExportABI, "%s", mismatch)
 	findings = slices.DeleteFunc(findings, func(f Finding) bool {
 		return strings.HasPrefix(string(f.Rule), "export-") &&
 			f.Rule != RuleExportCount
@@ -107,9 +103,9 @@ func judge(wasm []byte, l Limits, o wasmbin.Outline) (*wasmbin.Module, []Finding
 }
 
 // examine finds what is wrong with a module.
-func examine(wasm []byte, l Limits, made toolchain) (*wasmbin.Module, []Finding) {
-	if len(wasm) > MaxModuleBytes {
-		return nil, []Finding{finding(RuleModuleSize, "%d bytes: at most %d", len(wasm), MaxModuleBytes)}
+func examine(wasm []byte, l Limits, as *abi, made toolchain) (*wasmbin.Module, []Finding) {
+	if len(wasm) > as.maxBytes {
+		return nil, []Finding{finding(RuleModuleSize, "%d bytes: at most %d", len(wasm), as.maxBytes)}
 	}
 	m, err := wasmbin.Decode(wasm)
 	if err != nil {
@@ -127,7 +123,7 @@ func examine(wasm []byte, l Limits, made toolchain) (*wasmbin.Module, []Finding)
 	a.spaces()
 	a.code(len(wasm))
 	a.imports()
-	a.contract()
+	a.contract(as.exports)
 	return m, a.all()
 }
 
@@ -301,7 +297,7 @@ var contractExports = []contractExport{
 }
 
 // contract checks the exports.
-func (a *admission) contract() {
+func (a *admission) contract(want []contractExport) {
 	exports := make(map[string]wasmbin.Export, len(a.m.Exports))
 	for _, e := range a.m.Exports {
 		exports[e.Name] = e
@@ -315,7 +311,7 @@ func (a *admission) contract() {
 	} else if e.Kind != wasmbin.KindMemory {
 		a.add(RuleExportMemory, "export %s is a %s, not a memory", exportMemory, e.Kind)
 	}
-	for _, c := range contractExports {
+	for _, c := range want {
 		e, ok := exports[c.name]
 		switch {
 		case !ok && c.optional:

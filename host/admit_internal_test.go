@@ -13,9 +13,9 @@ import (
 func TestDataSize(t *testing.T) {
 	m := &wasmbin.Module{Data: []wasmbin.Data{{Mode: wasmbin.Passive, Init: make([]byte, 2*PageBytes)}}}
 	encoded := wasmbin.Encode(m)
-	_, findings := admit(encoded, Limits{MemoryPages: 2}.WithDefaults())
+	_, findings := admit(encoded, Limits{MemoryPages: 2}.WithDefaults(), strategyABI)
 	require.NotContains(t, rulesOf(findings), RuleDataSize)
-	_, findings = admit(encoded, Limits{MemoryPages: 1}.WithDefaults())
+	_, findings = admit(encoded, Limits{MemoryPages: 1}.WithDefaults(), strategyABI)
 	require.Contains(t, rulesOf(findings), RuleDataSize)
 }
 
@@ -40,7 +40,7 @@ func TestMaximaAreLowered(t *testing.T) {
 		Tables: []wasmbin.TableType{{Elem: wasmbin.FuncRef, Limits: wasmbin.Limits{Min: 1}},
 			{Elem: wasmbin.FuncRef, Limits: wasmbin.Limits{Min: 1, Max: 5, HasMax: true}}},
 	}
-	got, _ := admit(wasmbin.Encode(m), Limits{MemoryPages: 7}.WithDefaults())
+	got, _ := admit(wasmbin.Encode(m), Limits{MemoryPages: 7}.WithDefaults(), strategyABI)
 	require.Equal(t, wasmbin.Limits{Min: 1, Max: 7, HasMax: true}, got.Mems[0])
 	require.Equal(t, wasmbin.Limits{Min: 1, Max: maxTableSize, HasMax: true}, got.Tables[0].Limits)
 	require.Equal(t, wasmbin.Limits{Min: 1, Max: 5, HasMax: true}, got.Tables[1].Limits)

@@ -183,10 +183,10 @@ func (sc *scratch) spent(used, limit int64, err error) *int64 {
 
 // giveBack returns an instance to the pool, or closes it: one whose call failed,
 // one that has to be new for each call, one whose memory cannot be had back.
-func (w *wasmStrategy) giveBack(in *instance, ended bool) {
+func (w *prepared) giveBack(in *instance, ended bool) {
 	reusable := ended && w.image != nil && in.shrink(w.image.bytes)
 	if err := w.pool.put(in, reusable); err != nil {
-		w.mod.rt.log.Warn("an instance of a strategy could not be closed", "digest", w.mod.Digest(), "error", err)
+		w.mod.rt.log.Warn("an instance of a module could not be closed", "digest", w.mod.Digest(), "error", err)
 	}
 }
 

@@ -28,6 +28,7 @@ type codeKey struct {
 	digest Digest
 	memory uint32 // pages
 	depth  int32
+	abi    *abi
 }
 
 // code is a module that is admitted and compiled, for all who ask for it under
@@ -53,11 +54,11 @@ const keepIdle = 4
 
 // acquire returns the code of a module, compiled if it is not there, and counts
 // a user. The compilation ends early only if all who wait for it give up.
-func (r *Runtime) acquire(ctx context.Context, wasm []byte, l Limits) (*code, error) {
+func (r *Runtime) acquire(ctx context.Context, wasm []byte, l Limits, as *abi) (*code, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
-	k := codeKey{DigestOf(wasm), l.MemoryPages, l.Depth}
+	k := codeKey{DigestOf(wasm), l.MemoryPages, l.Depth, as}
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
@@ -141,7 +142,7 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	decoded, findings := admit(wasm, l)
+	decoded, findings := admit(wasm, l, c.key.abi)
 	if refused(findings) {
 		return &RefusedError{Findings: findings}
 	}

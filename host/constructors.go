@@ -76,9 +76,13 @@ func (f functions) exported(name string) (uint32, bool) {
 // which does nothing: no other compiler writes that.
 func (f functions) unwrap() (constructors uint32, ok bool) {
 	exports := slices.Clone(f.m.Exports)
+	known := strategyABI
+	if _, ok := f.exported(exportServiceABI); ok {
+		known = serviceABI
+	}
 	marked := false
 	for i, e := range exports {
-		if !slices.ContainsFunc(contractExports, func(c contractExport) bool { return c.name == e.Name }) {
+		if !known.has(e.Name) {
 			continue
 		}
 		first, within, wrapped := f.wrapper(e.Index)

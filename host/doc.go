@@ -7,6 +7,8 @@
 // and returns a [Strategy], which answers allocate and rebalance, is safe for
 // concurrent use and returns a [Record] of every call.
 //
+// [Runtime.LoadService] loads the module of a service into the same sandbox.
+//
 // # Goroutines
 //
 // One for each module that is being compiled, which uses wazero's workers and

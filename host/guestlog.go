@@ -124,13 +124,16 @@ type logRelay struct {
 	log *slog.Logger
 	now func() time.Time
 
+	says, tooMuch string // the messages
+
 	mu     sync.Mutex
 	tokens float64
 	last   time.Time
 }
 
 func newLogRelay(log *slog.Logger) *logRelay {
-	return &logRelay{log: log, now: time.Now, tokens: maxLogBurst}
+	return &logRelay{log: log, now: time.Now, tokens: maxLogBurst, says: "strategy says",
+		tooMuch: "strategy logs too much"}
 }
 
 // relay logs what the rate admits, and one line about what it did not.
@@ -140,10 +143,10 @@ func (r *logRelay) relay(ctx context.Context, lines []LogLine, dropped int) {
 	}
 	n := r.admit(len(lines))
 	for _, line := range lines[:n] {
-		r.log.LogAttrs(ctx, line.Level, "strategy says", slog.String("message", line.Message))
+		r.log.LogAttrs(ctx, line.Level, r.says, slog.String("message", line.Message))
 	}
 	if dropped += len(lines) - n; dropped > 0 && r.admit(1) == 1 {
-		r.log.LogAttrs(ctx, slog.LevelWarn, "strategy logs too much", slog.Int("dropped", dropped))
+		r.log.LogAttrs(ctx, slog.LevelWarn, r.tooMuch, slog.Int("dropped", dropped))
 	}
 }
 

@@ -30,6 +30,7 @@ type instance struct {
 	buffer      api.Function
 	allocate    api.Function
 	rebalance   api.Function
+	call        api.Function // of a service
 	logs        guestLog
 	randomState uint64
 	clock       uint64 // what the guest's clock says; see wasi_clock.go
@@ -78,6 +79,10 @@ func (m *Module) instantiate(mem *memories) (*instance, error) {
 	in.limit = uint64(m.rewrite.Depth)
 	in.meter.slice = maxSlice
 	in.buffer = mod.ExportedFunction(exportBuffer)
+	if m.key.abi == serviceABI {
+		in.call = mod.ExportedFunction(exportCall)
+		return in, nil
+	}
 	in.allocate = mod.ExportedFunction(exportAllocate)
 	in.rebalance = mod.ExportedFunction(exportRebalance)
 	return in, nil

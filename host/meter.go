@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/tetratelabs/wazero/api"
@@ -64,6 +65,8 @@ type meter struct {
 	looked   time.Time // at the clock, the last time
 	granted  int64     // what the guest could spend then
 	size     int64     // of the slice that the pace allows
+	yields   bool      // the call gives way to other goroutines; see yield
+	resumed  time.Time // when it last did, or began
 }
 
 // begin starts a call with the given limit of fuel, and a budget from since on.
@@ -75,6 +78,7 @@ func (m *meter) begin(ctx context.Context, fuel int64, budget time.Duration, sin
 		first = min(fuel, m.slice)
 	} else {
 		m.looked, m.deadline = time.Now(), since.Add(budget)
+		m.resumed = m.looked
 		if remaining := m.deadline.Sub(m.looked); remaining > 0 {
 			first = min(fuel, m.nextSlice(remaining))
 		}
@@ -106,6 +110,9 @@ func (m *meter) refill(left int64) int64 {
 		slice := m.slice
 		if m.budget > 0 {
 			m.pace(m.granted-left, now.Sub(m.looked))
+			if m.yields && now.Sub(m.resumed) >= yieldAfter {
+				now = m.yield(now)
+			}
 			slice = m.nextSlice(m.deadline.Sub(now))
 		}
 		grant := min(m.rest, slice-left)
@@ -114,6 +121,19 @@ func (m *meter) refill(left int64) int64 {
 	}
 	m.looked, m.granted = now, left
 	return left
+}
+
+// yieldAfter is how long a service's guest keeps its processor. Go's scheduler would leave it 10 to 20 ms, a large part
+// of the budget of a strategy that waits.
+const yieldAfter = 500 * time.Microsecond
+
+// yield lets other goroutines run, and returns the time after that. The budget does not pay for the wait: on a busy
+// node an endless loop must still run out of fuel, which fails one turn, before it runs out of time.
+func (m *meter) yield(now time.Time) time.Time {
+	runtime.Gosched()
+	m.resumed = time.Now()
+	m.deadline = m.deadline.Add(m.resumed.Sub(now))
+	return m.resumed
 }
 
 // pace notes that so many units took so long.

@@ -39,11 +39,15 @@ type Module struct {
 // is not compiled again; wasm must not be changed meanwhile. The error is a
 // *RefusedError if the module is at fault.
 func (r *Runtime) Compile(ctx context.Context, wasm []byte, l Limits) (*Module, error) {
+	return r.compileAs(ctx, wasm, l, strategyABI)
+}
+
+func (r *Runtime) compileAs(ctx context.Context, wasm []byte, l Limits, as *abi) (*Module, error) {
 	l = l.WithDefaults()
 	if err := l.Validate(); err != nil {
 		return nil, fmt.Errorf("limits: %w", err)
 	}
-	c, err := r.acquire(ctx, wasm, l)
+	c, err := r.acquire(ctx, wasm, l, as)
 	if err != nil {
 		return nil, err
 	}

@@ -144,6 +144,12 @@ func runtimeConfig(e Engine) wazero.RuntimeConfig {
 	return c.WithCoreFeatures(features).WithMemoryLimitPages(MaxMemoryPages).WithDebugInfoEnabled(false)
 }
 
+func (r *Runtime) isClosed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.closed
+}
+
 // Close releases the runtime, and ends what it is compiling. Modules and
 // strategies made with it are unusable afterwards.
 func (r *Runtime) Close(ctx context.Context) error {

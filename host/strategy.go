@@ -24,11 +24,11 @@ type Strategy struct {
 
 	// One of the two is set.
 	native pluginapi.Strategy
-	wasm   *wasmStrategy
+	wasm   *prepared
 }
 
-// wasmStrategy is what a Strategy has beside a module.
-type wasmStrategy struct {
+// prepared is an initialised module and its instances.
+type prepared struct {
 	mod     *Module
 	ownsMod bool
 	image   *image // nil if each call needs a new instance
@@ -94,7 +94,7 @@ func (m *Module) prepare(ctx context.Context, config pluginapi.Config, timeout t
 	for _, o := range opts {
 		o(s)
 	}
-	w := &wasmStrategy{mod: m, relay: newLogRelay(m.rt.log.With("strategy", s.name))}
+	w := &prepared{mod: m, relay: newLogRelay(m.rt.log.With("strategy", s.name))}
 	s.wasm = w
 	w.pool = newPool(s.ready)
 	in, err := m.instantiate(&w.memory)
@@ -179,6 +179,7 @@ func (m *Module) refusal(rule Rule, err error) error {
 		findings = slices.Delete(findings, i, i+1)
 		findings[0] = command
 	}
+	findings[0] = m.key.abi.advise(findings[0])
 	return &RefusedError{Findings: findings, Cause: err}
 }
 
