@@ -1,0 +1,222 @@
+// Package remote calls the code of a service over HTTP.
+//
+// A call writes its request and reads the answer on the caller's goroutine. http.Transport would hand both to
+// goroutines of the connection, and a single caller would wait for those on every turn. The package starts no
+// goroutine, follows no redirect and uses no proxy.
+package remote
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Config describes the endpoint of a service.
+type Config struct {
+	URL      string
+	Secrets  func() [][]byte // each signs a call; nil: calls are not signed
+	CA       string          // path of a PEM file; empty: the system's roots
+	Insecure bool            // permits plain HTTP and unsigned calls beyond loopback
+	Conns    int             // idle connections to keep; 0: 4
+}
+
+// Client is a contract.Code. It opens as many connections as it has concurrent calls.
+type Client struct {
+	address string // host:port
+	head    string // of every request, up to the value of Content-Length
+	tls     *tls.Config
+	secrets func() [][]byte
+	maxIdle int
+
+	mu     sync.Mutex
+	idle   []*conn
+	closed bool
+}
+
+// New checks the configuration. It does not connect.
+func New(cfg Config) (*Client, error) {
+	u, err := url.Parse(cfg.URL)
+	switch { // The URL is not quoted, since it may hold a password.
+	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || u.Fragment != "" ||
+		strings.Contains(u.RequestURI(), " "):
+		return nil, errors.New(`the URL of the service is invalid: want one such as "http://127.0.0.1:9000/"`)
+	case u.User != nil:
+		return nil, errors.New("the URL of the service has a user or password: remove it, and use a secret file")
+	case cfg.Insecure || isLoopback(u.Hostname()):
+	case u.Scheme != "https":
+		return nil, fmt.Errorf("%s is not loopback: use https, or set insecure to permit plain HTTP", u.Host)
+	case cfg.Secrets == nil || len(cfg.Secrets()) == 0:
+		return nil, fmt.Errorf("%s is not loopback: set a secret file, or set insecure to permit unsigned calls",
+			u.Host)
+	}
+	c := &Client{secrets: cfg.Secrets, maxIdle: cfg.Conns}
+	if c.maxIdle <= 0 {
+		c.maxIdle = 4
+	}
+	c.head = "POST " + u.RequestURI() + " HTTP/1.1\r\nHost: " + u.Host +
+		"\r\nUser-Agent: drover\r\nContent-Type: application/json\r\nContent-Length: "
+	port := "80"
+	if u.Scheme == "https" {
+		port = "443"
+		c.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
+		if c.tls.RootCAs, err = LoadCA(cfg.CA); err != nil {
+			return nil, err
+		}
+	}
+	if u.Port() != "" {
+		port = u.Port()
+	}
+	c.address = net.JoinHostPort(u.Hostname(), port)
+	return c, nil
+}
+
+func isLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+}
+
+// LoadCA reads a PEM file of certificates. An empty path gives nil, which stands for the system's roots.
+func LoadCA(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
+	}
+	pem, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the CA of the service: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("%s has no certificate: want the service's CA in PEM format", path)
+	}
+	return pool, nil
+}
+
+// Call posts a request and returns the answer. A status other than 200 is a *StatusError, and an answer of more than
+// contract.MaxBody bytes is a *contract.Fault. If ctx ends first, the error wraps ctx.Err().
+func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
+	answer, err := c.call(ctx, request)
+	if err != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("no answer from %s: %w", c.address, ctx.Err())
+	}
+	return answer, err
+}
+
+func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if cn := c.take(); cn != nil {
+		answer, unanswered, err := c.exchange(ctx, cn, request)
+		if !unanswered || ctx.Err() != nil {
+			return answer, err
+		}
+		// The service has probably closed the idle connection. Every request may be repeated.
+	}
+	cn, err := c.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	answer, _, err := c.exchange(ctx, cn, request)
+	return answer, err
+}
+
+func (c *Client) dial(ctx context.Context) (*conn, error) {
+	dial := (&net.Dialer{}).DialContext
+	if c.tls != nil {
+		dial = (&tls.Dialer{Config: c.tls}).DialContext
+	}
+	nc, err := dial(ctx, "tcp", c.address)
+	if err != nil {
+		return nil, fmt.Errorf("cannot connect to %s: %w", c.address, cause(err))
+	}
+	return newConn(nc), nil
+}
+
+// cause strips the addresses from a network error, so that equal failures have equal texts.
+func cause(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op != "remote error" {
+		return op.Err
+	}
+	return err
+}
+
+// maxIdleTime is below the time after which NAT gateways and load balancers forget a connection without notice.
+const maxIdleTime = 50 * time.Second
+
+// take returns the connection that was used last, or nil.
+func (c *Client) take() *conn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.idle) > 0 {
+		last := len(c.idle) - 1
+		cn := c.idle[last]
+		c.idle[last], c.idle = nil, c.idle[:last]
+		if time.Since(cn.idleSince) < maxIdleTime {
+			return cn
+		}
+		cn.close()
+	}
+	return nil
+}
+
+func (c *Client) put(cn *conn) {
+	cn.idleSince = time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || len(c.idle) >= c.maxIdle {
+		cn.close()
+		return
+	}
+	c.idle = append(c.idle, cn)
+}
+
+// Close closes the idle connections. Calls under way finish, and then close theirs.
+func (c *Client) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, cn := range c.idle {
+		cn.close()
+	}
+	c.idle, c.closed = nil, true
+	return nil
+}
+
+// StatusError is an HTTP status other than 200. It omits the body, in which a framework may have echoed a state.
+type StatusError struct {
+	Address string
+	Code    int
+}
+
+func (e *StatusError) Error() string {
+	text := strings.TrimSpace(fmt.Sprintf("%s answered %d %s", e.Address, e.Code, http.StatusText(e.Code)))
+	switch {
+	case e.Code == http.StatusUnauthorized || e.Code == http.StatusForbidden:
+		return text + ": check that node and service share a secret, and that their clocks agree"
+	case e.Code == http.StatusNotFound || e.Code == http.StatusMethodNotAllowed:
+		return text + ": check the path of the URL"
+	case e.Code/100 == 3:
+		return text + ": redirects are not followed, so use the final URL"
+	}
+	return text
+}
+
+// Transient reports whether the status says nothing about the turns in the request, as with overload or a gateway's
+// failure.
+func (e *StatusError) Transient() bool {
+	switch e.Code {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusRequestTimeout,
+		http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return false
+}
