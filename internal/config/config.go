@@ -138,6 +138,7 @@ type Type struct {
 	ShardIdleTimeout time.Duration
 	MaxEntities      int
 	Remember         bool
+	Service          Service
 
 	// Config is handed to the strategy. It holds nothing but bool, int64, float64, string, []any and map[string]any:
 	// what CBOR can carry. TOML dates are text.
@@ -294,11 +295,8 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 // Builtins are the strategies that the binary carries, as builtin:NAME.
 var Builtins = []string{"balanced", "hash", "leastshard", "rendezvous"}
 
-// Entities are the entities that a node offers without any Go code, as far as they are there yet.
+// Entities are the built-in kinds. A type may also be a service: see service.go.
 var Entities = []string{"counter", "kv"}
-
-// laterEntities are kept names of entities that are not there yet.
-var laterEntities = []string{"http"}
 
 // Default returns the configuration of a node whose file is empty: no types, and no name (Load takes the host's).
 func Default() *Config {
@@ -353,6 +351,7 @@ func DefaultType() Type {
 		Config:      map[string]any{},
 
 		ShardIdleTimeout: 10 * time.Minute,
+		Service:          defaultService(),
 	}
 }
 

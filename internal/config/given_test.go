@@ -66,10 +66,12 @@ func TestFieldsOfTypesAreNamedAsTheirKeys(t *testing.T) {
 	c := &Config{Types: []Type{DefaultType()}}
 	v := reflect.ValueOf(&c.Types[0]).Elem()
 	keys := schema().children["type"].table.keys
-	assert.Len(t, keys, v.NumField())
+	assert.Equal(t, v.NumField()-1+reflect.TypeFor[Service]().NumField(), len(keys))
 	for _, k := range keys {
-		name := strings.ReplaceAll(k.name, "_", "")
-		f := v.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, name) })
+		f := v
+		for name := range strings.SplitSeq(strings.ReplaceAll(k.name, "_", ""), ".") {
+			f = f.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, name) })
+		}
 		if assert.True(t, f.IsValid(), k.name) {
 			assert.Equal(t, f.Addr().Interface(), k.field(c, 0), k.name)
 			assert.Equal(t, f.Addr().Pointer(), reflect.ValueOf(k.field(c, 0)).Pointer(), k.name)

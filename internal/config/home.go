@@ -59,6 +59,7 @@ func (c *Config) paths() map[string]*string {
 		if _, ok := t.StrategyPath(); ok {
 			paths[tomldoc.Index("type", i)+".strategy"] = &c.Types[i].Strategy
 		}
+		c.servicePaths(i, paths)
 	}
 	return paths
 }

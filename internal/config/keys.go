@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"time"
 )
 
@@ -336,19 +337,17 @@ var tables = []table{
 		count: func(c *Config) int { return len(c.Types) },
 		add:   func(c *Config) { c.Types = append(c.Types, DefaultType()) },
 		clear: func(c *Config) { c.Types = nil },
-		keys: []key{
+		keys: slices.Concat([]key{
 			{name: "name", field: func(c *Config, i int) any { return &c.Types[i].Name }, sample: `"counter"`,
 				doc: "Unique type name: up to 64 letters, digits, '-' and '_'. Required."},
 			{name: "entity", field: func(c *Config, i int) any { return &c.Types[i].Entity }, sample: `"counter"`,
 				doc: "The entity kind. counter accepts {\"add\":n} and {\"get\":true}. kv stores a JSON document " +
 					"and accepts {\"get\":true}, {\"put\":...}, {\"patch\":...}, {\"delete\":true} and " +
-					"{\"cas\":{\"version\":n,\"put\":...}}. http is not available yet. Required."},
-			{
-				name:   "url",
-				field:  func(c *Config, i int) any { return &c.Types[i].URL },
-				notYet: "entities outside the node come with entity = \"http\"",
-				doc:    "Endpoint for entity = \"http\". Not available yet.",
-			},
+					"{\"cas\":{\"version\":n,\"put\":...}}. http calls your service at url, and wasm runs your " +
+					"service.module; see docs/services/README.md. Required."},
+			{name: "url", field: func(c *Config, i int) any { return &c.Types[i].URL },
+				doc: "Address of the service for entity = \"http\", such as http://127.0.0.1:9000/. For wasm, the " +
+					"service that runs the module's effects, if it has any."},
 			{name: "shards", field: func(c *Config, i int) any { return &c.Types[i].Shards }, min: 1, max: 100_000,
 				doc: "Number of shards. Must match on all nodes, and can never change. Range: 1 to 100_000."},
 			{
@@ -466,6 +465,7 @@ var tables = []table{
 				doc: "Loads persisted entities when their shard starts, without waiting for a message: a few " +
 					"thousand per second, up to max_entities or the memory limit.",
 			},
+		}, serviceKeys, []key{
 			{
 				name:   "config",
 				field:  func(c *Config, i int) any { return &c.Types[i].Config },
@@ -474,7 +474,7 @@ var tables = []table{
 					"reduce churn: try 3 and 10 for 100 shards with frequent membership changes. Keep both low for " +
 					"a few large shards.",
 			},
-		},
+		}),
 	},
 	{
 		name: "router", list: true,

@@ -98,6 +98,13 @@ func (l *loader) files() {
 		if path, ok := t.StrategyPath(); ok && strategyProblem(t.Strategy) == "" {
 			need[tomldoc.Index("type", i)+".strategy"] = path
 		}
+		if t.Role == "" || slices.Contains(l.config.Roles, t.Role) { // other nodes never call the service
+			paths := map[string]*string{}
+			l.config.servicePaths(i, paths)
+			for key, path := range paths {
+				need[key] = *path
+			}
+		}
 	}
 	for path, file := range need {
 		if file == "" {

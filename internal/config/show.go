@@ -27,6 +27,9 @@ func (c *Config) showTable(b *strings.Builder, t table, i int) {
 	b.WriteString(header(t))
 	var own *key // a table of the user's own has to come last
 	for j, k := range t.keys {
+		if c.omits(k, i) {
+			continue
+		}
 		field := k.field(c, i)
 		if isTable(field) {
 			own = &t.keys[j]
@@ -111,6 +114,9 @@ func (c *Config) Tree() map[string]any {
 
 func (c *Config) fillTree(into map[string]any, t table, i int) {
 	for _, k := range t.keys {
+		if c.omits(k, i) {
+			continue
+		}
 		at, name := into, k.name
 		if head, tail, ok := strings.Cut(name, "."); ok {
 			inner, _ := at[head].(map[string]any)

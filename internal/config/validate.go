@@ -55,6 +55,7 @@ func (c *Config) validate(entities []string) []finding {
 	k.leases()
 	for i := range c.Types {
 		k.sharded(i, entities)
+		k.service(i, entities)
 	}
 	for i := range c.Routers {
 		k.router(i)
@@ -80,7 +81,9 @@ func (k *checks) table() {
 		for i := range t.count(k.c) {
 			path := tomldoc.Index(t.name, i)
 			for _, key := range t.keys {
-				k.key(key, path+"."+key.name, key.field(k.c, i), key.field(defaults, 0))
+				if !key.ofService() {
+					k.key(key, path+"."+key.name, key.field(k.c, i), key.field(defaults, 0))
+				}
 			}
 		}
 	}
@@ -409,7 +412,7 @@ func (k *checks) leases() {
 // lowerDigests writes digests as Drover does everywhere else. Tools on Windows print theirs in capitals.
 func (c *Config) lowerDigests() {
 	for i := range c.Types {
-		for _, text := range []*string{&c.Types[i].Digest, &c.Types[i].Strategy} {
+		for _, text := range []*string{&c.Types[i].Digest, &c.Types[i].Strategy, &c.Types[i].Service.Module} {
 			if lower := strings.ToLower(*text); digest.MatchString(lower) {
 				*text = lower
 			}
@@ -430,13 +433,16 @@ func (k *checks) sharded(i int, entities []string) {
 			"names apart)", tomldoc.QuoteText(t.Name), tomldoc.QuoteText(k.c.Types[j].Name))
 	}
 	if entities != nil {
+		entities := slices.Clone(entities)
+		for _, name := range []string{entityHTTP, entityWasm} {
+			if isService(name, entities) {
+				entities = append(entities, name)
+			}
+		}
 		switch {
 		case slices.Contains(entities, t.Entity):
 		case t.Entity == "":
 			k.add(path+".entity", "not set (one of %s)", strings.Join(entities, ", "))
-		case slices.Contains(laterEntities, t.Entity):
-			k.findings = append(k.findings, finding{path + ".entity", tomldoc.QuoteText(t.Entity) +
-				" is not available yet; there is " + strings.Join(entities, ", "), true, false})
 		default:
 			k.add(path+".entity", "%s runs only if your own program hosts it; this one "+
 				"has %s%s", tomldoc.QuoteText(t.Entity), strings.Join(entities, ", "),
