@@ -69,13 +69,16 @@ func (e *entity[S]) dueAlarm(now int64) (name string, first *alarm) {
 // AlarmDue implements keeper.Keeper.
 func (e *entity[S]) AlarmDue(now time.Time) bool {
 	_, a := e.dueAlarm(now.UnixNano())
-	return a != nil && a.When <= now.UnixNano() && e.damage == nil
+	return a != nil && a.When <= now.UnixNano() && e.damage == nil && e.pausedUntil() == 0
 }
 
 // ring runs the command of an alarm.
 func (e *entity[S]) ring(in *sharding.Incoming, name string, a *alarm, out *output) {
 	key := keyOfWork(e.self, a.Salt, a.Number)
 	r := e.run(in, call{payload: a.Payload, key: key, cause: byAlarm, queued: true}, out)
+	if e.postpone(r) {
+		return
+	}
 	f := sharding.Failure{What: "an alarm", Name: name, Err: r.err}
 	if !r.settles() {
 		a.Retry = e.failed(a.Retry, f, out)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // This file converts between a program's Go values and the bytes that are stored or sent.
@@ -40,8 +41,12 @@ func encodeMessage[M any](name string, m M) ([]byte, error) {
 	return command(name, body), nil
 }
 
-func decodeReply[R any](reply []byte) (R, error) {
-	r, err := codecsOf[None, R]().DecodeReply(reply)
+func decodeReply[R any](reply []byte) (r R, err error) {
+	if hasFormat(reply, sharding.FormatJSON) { // from a service
+		r, err = jsonvalue.Decode[R](reply[1:])
+	} else {
+		r, err = codecsOf[None, R]().DecodeReply(reply)
+	}
 	if err != nil {
 		// The error is told as text alone: an ErrBadMessage would say that the command was not begun.
 		err = fmt.Errorf("the entity has handled the command, but its answer is no %T: %s", r, err.Error())

@@ -11,11 +11,12 @@ import (
 // entity is the state machine of one entity: a message, a completion or a timer goes in, and the rows to write and the
 // messages to send come out. It has no clock, goroutine or network, and reads its rows through the host.
 type entity[S any] struct {
-	kind *kind[S]
-	host keeper.Host
-	self sharding.Incarnation // its identity as a sender
-	meta meta
-	now  int64 // the host's time, which paces retries; meta.Now may be ahead of it
+	kind   *kind[S]
+	host   keeper.Host
+	remote *remote              // nil unless a service runs its commands
+	self   sharding.Incarnation // its identity as a sender
+	meta   meta
+	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
 	state    *S
 	kept     image    // the state as it was last written
@@ -59,7 +60,9 @@ func (o *output) write(r sharding.Row) {
 func (e *entity[S]) full(o *output) bool { return o.bytes >= batchBytes || o.Reload || e.host.Slow() }
 
 // Handle implements sharding.Keeper.
-func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome {
+func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome { return e.handle(&in, nil) }
+
+func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	e.now = in.Now.UnixNano()
 	e.meta.Now = max(e.meta.Now, e.now)
 	if e.meta.Born == 0 {
@@ -69,18 +72,21 @@ func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome {
 	var out output
 	switch {
 	case hasFormat(in.Payload, keeper.FormatAdmin):
-		e.administer(&in, &out)
+		e.administer(in, &out)
 	case e.damage != nil:
 		out.Err = unreadable(in.Context, e.damage.err)
 	case in.Ended != nil:
-		e.ended(&in, &out)
-	case hasFormat(in.Payload, keeper.FormatBatch):
-		e.receive(&in, &out)
-	case in.Payload != nil:
-		e.request(&in, &out)
-	default:
+		e.ended(in, &out)
+	case in.Payload == nil:
 		e.expire(&out)
-		e.runDue(&in, &out)
+		e.runDue(in, &out)
+	case !e.catchUp(in, &out):
+	case hasFormat(in.Payload, keeper.FormatBatch):
+		e.receive(in, &out)
+	case hasFormat(in.Payload, keeper.FormatRead):
+		e.run(in, call{payload: in.Payload[1:], read: true}, &out).replyTo(&out)
+	case !e.requestBatch(in, w, &out):
+		e.request(in, &out)
 	}
 	if e.damage != nil {
 		return out.Outcome
@@ -88,6 +94,9 @@ func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome {
 	e.startReady(&out)
 	e.sweepEvents(&out)
 	if len(out.Rows) > 0 {
+		if e.remote != nil {
+			e.markBatches(&out)
+		}
 		if e.records.exist && e.meta.Expire == 0 { // an older release wrote them
 			e.meta.Expire = e.meta.Now
 		}
@@ -105,6 +114,9 @@ func hasFormat(payload []byte, f sharding.Format) bool {
 
 // runDue runs one alarm or answer whose time has come.
 func (e *entity[S]) runDue(in *sharding.Incoming, out *output) {
+	if !reached(e.pausedUntil(), e.now) {
+		return
+	}
 	if name, a := e.dueAlarm(e.now); a != nil {
 		e.ring(in, name, a, out)
 	} else if s := e.outbox.answers.ready(e.now); s != nil {
@@ -124,18 +136,22 @@ func (e *entity[S]) Due() (next time.Time, open bool) {
 	at, found := int64(math.MaxInt64), false
 	consider := func(t int64) { at, found = min(at, t), true }
 	open = len(e.outbox.open) > 0
+	paused := e.pausedUntil()
 	for _, a := range e.alarms { // unordered: finds the minimum
 		if a.Retry == nil {
-			consider(a.When)
+			consider(max(a.When, paused))
 		} else {
-			consider(a.next)
-			open = true
+			consider(max(a.next, paused))
 		}
+		open = open || a.Retry != nil || a.When < paused
 	}
-	for _, q := range [...]*queue{&e.outbox.sends, &e.outbox.effects, &e.outbox.answers} {
+	for _, q := range [...]*queue{&e.outbox.sends, &e.outbox.effects} {
 		if s := q.first(); s != nil {
 			consider(s.next)
 		}
+	}
+	if s := e.outbox.answers.first(); s != nil {
+		consider(max(s.next, paused))
 	}
 	if e.meta.Swept < e.meta.Over {
 		consider(soonest)
@@ -173,6 +189,6 @@ func (e *entity[S]) usesBatches() bool { return e.batches || e.host.Batches() }
 func (e *entity[S]) markBatches(out *output) {
 	if !e.batches {
 		e.batches = true
-		out.write(sharding.Row{Key: []byte{rowFormat}, Value: []byte{batchFormat}})
+		out.write(sharding.Row{Key: []byte{rowFormat}, Value: []byte{e.kind.format()}})
 	}
 }

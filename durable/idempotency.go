@@ -49,22 +49,33 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 
 // request runs the command of an ask or a tell, unless its key has a record.
 func (e *entity[S]) request(in *sharding.Incoming, out *output) {
-	client, seq := in.Context.Command()
-	if client.IsZero() && seq == 0 {
-		e.run(in, call{payload: in.Payload}, out).replyTo(out)
-		return
+	if client, seq := in.Context.Command(); !client.IsZero() || seq != 0 {
+		switch first, err := e.findRecord(recordKey(client, seq)); {
+		case err != nil:
+			out.Err, out.Unbegun = err, true
+			return
+		case first != nil:
+			out.Reply, out.Err = first.repeat(in.Payload)
+			return
+		}
 	}
-	key := recordKey(client, seq)
-	switch first, err := e.findRecord(key); {
-	case err != nil:
-		out.Err, out.Unbegun = err, true
-		return
-	case first != nil:
-		out.Reply, out.Err = first.repeat(in.Payload)
-		return
+	e.execute(in, out)
+}
+
+// execute runs the command of a request that has no record.
+func (e *entity[S]) execute(in *sharding.Incoming, out *output) (r result) {
+	if client, seq := in.Context.Command(); client.IsZero() && seq == 0 {
+		r = e.run(in, call{payload: in.Payload}, out)
+	} else {
+		r = e.run(in, call{payload: in.Payload, key: keyText(client, seq)}, out)
+		e.record(recordKey(client, seq), in, r, out)
 	}
-	r := e.run(in, call{payload: in.Payload, key: keyText(client, seq)}, out)
 	r.replyTo(out)
+	return r
+}
+
+// record stores the reply to a request, if it is final.
+func (e *entity[S]) record(key []byte, in *sharding.Incoming, r result, out *output) {
 	rec := record{Reply: r.reply, Refused: r.refusal()}
 	switch {
 	case rec.Refused != nil:
@@ -90,7 +101,9 @@ func (e *entity[S]) request(in *sharding.Incoming, out *output) {
 func (r result) replyTo(out *output) {
 	if out.Reply = r.reply; r.err != nil {
 		out.Reply, out.Err = nil, onTheWay(r.err)
-		_, out.Unbegun = errors.AsType[*backpressure](r.err)
+		_, full := errors.AsType[*backpressure](r.err)
+		_, down := errors.AsType[*unavailable](r.err)
+		out.Unbegun = full || down
 	}
 }
 

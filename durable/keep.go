@@ -16,7 +16,7 @@ import (
 // undo restores the state after a handler has returned an error, unless the handler cannot have changed it.
 func (e *entity[S]) undo(h handler[S], w *work, out *output) {
 	switch {
-	case len(w.events) == 0 && (h.reads || len(e.kind.events) > 0):
+	case w.sameState, len(w.events) == 0 && (h.reads || len(e.kind.events) > 0):
 		return
 	case len(e.kind.events) == 0 && e.kept.all != nil:
 		if now, err := e.kind.encode(e.state); err == nil && bytes.Equal(now, e.kept.known) {
@@ -57,7 +57,7 @@ func (e *entity[S]) rebuild(more []happened) (*S, error) {
 // keep adds the rows of a command's changes. If it fails, it has changed nothing.
 func (e *entity[S]) keep(w *work, out *output) error {
 	change := stateChange{last: e.meta.Event}
-	if !w.deleted {
+	if !w.deleted && !w.sameState {
 		var err error
 		if change, err = e.changeOf(w); err != nil {
 			return err

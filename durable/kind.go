@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -51,6 +52,7 @@ type kind[S any] struct {
 	effects  map[string]func(ctx context.Context, key string, payload []byte) ([]byte, error)
 	empty    []byte // the state of a new entity
 	schema   schema // of S
+	service  bool   // S is keeper.ServiceState: a service runs its commands
 }
 
 // handler does a command: it takes a payload and gives one, in the same format.
@@ -108,7 +110,7 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind[S], error
 			return nil, err
 		}
 	}
-	if k.open() == "" {
+	if _, k.service = any(new(S)).(*keeper.ServiceState); k.open() == "" && !k.service {
 		return nil, fmt.Errorf("it has no command that others may send: add durable.On")
 	}
 	if err := cmp.Or(k.states.check(), k.checkEvents(), k.addHistory()); err != nil {

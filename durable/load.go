@@ -24,6 +24,9 @@ const firstRows = 8
 // Load implements keeper.Keeper. It seeks past the idempotency records, which sort between the alarms and the rest.
 func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
 	*e = entity[S]{kind: e.kind, host: host, state: new(S)}
+	if err := e.attach(ctx); err != nil {
+		return err
+	}
 	for from, limit := []byte(nil), firstRows; ; {
 		rows, err := host.Rows(from, limit)
 		if err != nil {
@@ -46,6 +49,9 @@ func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
 	}
 	if e.records.exist && e.meta.Keyed == 0 {
 		e.meta.Keyed = e.meta.Now
+	}
+	if e.remote != nil && !e.batches && e.meta != (meta{}) && e.damage == nil {
+		e.damage = &damage{err: errOtherKind}
 	}
 	e.name(ctx)
 	return e.loadEvents()
@@ -81,6 +87,9 @@ func (e *entity[S]) loadRow(r sharding.Row) {
 
 var errNewerRow = errors.New("a newer program has written it: run that one")
 
+var errOtherKind = errors.New("the type has changed between a compiled-in kind and a service, which cannot read " +
+	"each other's state: restore its entity in node.toml, and use a new type for the other")
+
 func (e *entity[S]) decodeRow(r sharding.Row) error {
 	if len(r.Key) == 0 {
 		return errors.New("it has no key")
@@ -92,8 +101,11 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 		e.records.add(r.Key)
 		return nil
 	case rowFormat:
-		if e.batches = bytes.Equal(r.Value, []byte{batchFormat}); e.batches {
+		if e.batches = bytes.Equal(r.Value, []byte{e.kind.format()}); e.batches {
 			return nil
+		}
+		if len(r.Value) == 1 && (r.Value[0] == batchFormat || r.Value[0] == serviceFormat) {
+			return errOtherKind
 		}
 	case rowAlarm:
 		a := &alarm{}

@@ -81,7 +81,10 @@ func (e *entity[S]) items() []item {
 
 func (e *entity[S]) reportState(r *keeper.Report) {
 	var stored []byte
-	if e.Unreadable() == nil {
+	if e.Unreadable() == nil && e.remote != nil {
+		stored = e.serviceState().JSON
+		r.State = stored
+	} else if e.Unreadable() == nil {
 		_ = e.protect(func() (err error) { // without JSON, the report has the text
 			if stored, err = e.kind.encode(e.state); err != nil {
 				return err
@@ -116,7 +119,8 @@ func (s *sending) describe() keeper.Work {
 		w.Kind, w.To = "send", strings.ToValidUTF8(string(s.Type)+"/"+s.ID, "\uFFFD")
 	}
 	if s.Answer != nil {
-		w.Kind, w.Name, w.Message = "answer", s.Then, diagnose(s.Answer.result(), reportMessage)
+		_, result, _ := openCommand(s.Answer.command(s.Then))
+		w.Kind, w.Name, w.Message = "answer", s.Then, preview(result)
 	}
 	switch {
 	case s.Skip && s.Answer == nil:
@@ -132,6 +136,9 @@ func (s *sending) describe() keeper.Work {
 func preview(payload []byte) string {
 	if len(payload) == 0 {
 		return ""
+	}
+	if hasFormat(payload, sharding.FormatJSON) {
+		return shorten(string(payload[1:]), reportMessage)
 	}
 	return diagnose(payload[1:], reportMessage)
 }

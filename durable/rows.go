@@ -18,7 +18,7 @@ import (
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
 //	s                  the version of the state's type (uvarint), then the state
-//	v                  batchFormat; older releases refuse an entity with this row
+//	v                  batchFormat or serviceFormat; older releases refuse an entity with this row
 //	0xff number (8)    an event; those after the stored state are read by Load
 //	0xff p sender      what a sender has delivered; read on demand
 //
@@ -32,8 +32,16 @@ const (
 	rowFormat = 'v'
 	rowEvent  = sharding.Aside
 
-	batchFormat = 1
+	batchFormat   = 1
+	serviceFormat = 2 // like batchFormat, but the state and the messages are a service's
 )
+
+func (k *kind[S]) format() byte {
+	if k.service {
+		return serviceFormat
+	}
+	return batchFormat
+}
 
 // rowDecoding reads Drover's own rows and messages. Entity ids in them may be any bytes.
 var rowDecoding = func() cbor.DecMode {

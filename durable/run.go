@@ -20,6 +20,8 @@ type call struct {
 	queued bool
 	// wantsReply is set for a Send whose reply must fit into a receipt.
 	wantsReply bool
+	// read is set for keeper.FormatRead.
+	read bool
 }
 
 // result is how a command ended.
@@ -56,6 +58,10 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 	}
 	if err := e.kind.allows(name, c.cause); err != nil {
 		return result{err: err, forbidden: true}
+	}
+	if c.read && !h.reads {
+		return result{err: fmt.Errorf("%w: %.200q is not declared as a read: only such a command can be watched",
+			sharding.ErrBadMessage, name)}
 	}
 	w := &work{
 		entity: in.Context,
@@ -101,6 +107,8 @@ func (e *entity[S]) handlerOf(ctx sharding.Context, name string, c call) (handle
 	switch {
 	case e.stateErr != nil:
 		return h, unreadable(ctx, e.stateErr)
+	case e.remote != nil:
+		return e.serviceHandler(ctx, name, c)
 	case known:
 		return h, nil
 	case name == historyName:
@@ -138,7 +146,9 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 			return err
 		}
 	}
-	out.Tells = append(out.Tells, w.tells...)
+	if !c.read {
+		out.Tells = append(out.Tells, w.tells...)
+	}
 	return nil
 }
 

@@ -107,7 +107,10 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 func (e *entity[S]) effect(s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
 	effect, timeout := e.kind.effects[name], e.kind.tryFor
-	wanted := e.then(s) != ""
+	wanted, option := e.then(s) != "", "Options.EffectTimeout"
+	if e.remote != nil {
+		effect, option = e.remote.effect, "service.effect_timeout"
+	}
 	do := func(ctx context.Context, _ sharding.System) ([]byte, error) {
 		if effect == nil {
 			return nil, fmt.Errorf("the kind has no effect %q any more: add durable.Outside", name)
@@ -119,7 +122,7 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 			return nil, nil
 		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
+			err = fmt.Errorf("%w: a try may take %s (%s)", err, timeout, option)
 		}
 		if err == nil && len(reply) > maxState {
 			err = fmt.Errorf("the effect has succeeded, but its result has %d bytes, and at most %d are kept: return "+
@@ -190,7 +193,8 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 	}
 	s.Answer, s.Retry, s.next = &a, nil, 0
 	e.outbox.add(s)
-	if e.full(out) || e.outbox.answers.ready(e.now) != s { // earlier answers go first
+	// Earlier answers go first. A service may be unavailable, so its answers are always stored.
+	if e.remote != nil || e.full(out) || e.outbox.answers.ready(e.now) != s {
 		out.write(s.row())
 		return
 	}
@@ -209,7 +213,10 @@ func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 		r = result{err: errAnswerLost}
 	default:
 		key := keyOfWork(e.self, s.Salt, s.number)
-		r = e.run(in, call{payload: command(then, s.Answer.result()), key: key, cause: byAnswer, queued: true}, out)
+		r = e.run(in, call{payload: s.Answer.command(then), key: key, cause: byAnswer, queued: true}, out)
+	}
+	if e.postpone(r) {
+		return
 	}
 	f := sharding.Failure{What: "an answer", Name: s.Then, Err: r.err}
 	if !r.settles() {
@@ -222,15 +229,17 @@ func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 	e.discard(s, out)
 }
 
-// result encodes the answer as a Result.
-func (a *answer) result() []byte {
+// command returns the payload of the command that takes the answer. Its message is a Result, in the reply's format.
+func (a *answer) command(name string) []byte {
 	switch {
 	case a.Refused != nil:
-		return append(appendText([]byte{mapOfOne}, "refused"), encodeOwn(a.Refused)...)
+		return command(name, append(appendText([]byte{mapOfOne}, "refused"), encodeOwn(a.Refused)...))
 	case len(a.Reply) == 0:
-		return []byte{majorMap << 5}
+		return command(name, []byte{majorMap << 5})
+	case hasFormat(a.Reply, sharding.FormatJSON):
+		return jsonCommand(name, jsonCommand("value", a.Reply[1:])[1:])
 	}
-	return append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...)
+	return command(name, append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...))
 }
 
 func (e *entity[S]) park(s *sending, f sharding.Failure, out *output) {

@@ -20,24 +20,25 @@ var _ sharding.System = (*Turn)(nil)
 
 // work is what a turn wants to be done if it succeeds.
 type work struct {
-	entity  sharding.Context
-	system  sharding.System
-	now     time.Time
-	isNew   bool
-	key     string
-	kind    known
-	emit    func(happened) error
-	past    func(after uint64) (events []happenedAt, more bool, err error)
-	deleted bool
-	direct  bool // it changes the state of an event-sourced kind without an event
-	reserve int  // bytes of the record that other rows may need
-	sends   []*sending
-	alarms  map[string]*alarm // nil: taken away
-	events  []happened
-	tells   []sharding.Tell
-	err     error // the first thing that could not be encoded
-	queued  bool  // see call
-	noReply bool  // a Send without a callback, an alarm or an answer
+	entity    sharding.Context
+	system    sharding.System
+	now       time.Time
+	isNew     bool
+	key       string
+	kind      known
+	emit      func(happened) error
+	past      func(after uint64) (events []happenedAt, more bool, err error)
+	deleted   bool
+	direct    bool // it changes the state of an event-sourced kind without an event
+	sameState bool // a service has left the state as it was
+	reserve   int  // bytes of the record that other rows may need
+	sends     []*sending
+	alarms    map[string]*alarm // nil: taken away
+	events    []happened
+	tells     []sharding.Tell
+	err       error // the first thing that could not be encoded
+	queued    bool  // see call
+	noReply   bool  // a Send without a callback, an alarm or an answer
 }
 
 // keeps says that the turn wants something to be kept, beside the state.

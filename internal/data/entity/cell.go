@@ -19,7 +19,7 @@ import (
 //	idle ──push──▶ queued ──worker──▶ running ──▶ idle     (its mailbox is empty)
 //	                                          ──▶ queued   (a batch is done)
 //	                                          ──▶ parked   (there is no lease)
-//	                                          ──▶ waiting  (for Later's function)
+//	                                          ──▶ waiting  (for Later's function, or for admission to a service)
 //	                                          ──▶ resting  (after a panic)
 //
 // A worker takes all messages out of the mailbox together, so that it waits seldom for those who bring more. Each is
@@ -179,10 +179,19 @@ func (c *cell) run() (all int) {
 	// Room is given back a few messages at a time, since workers share the counters; and before the last one begins,
 	// which may hang.
 	var begun, bytes int
-	defer func() { s.left(begun, bytes) }()
+	var slot *slots
+	admission := s.rt.admission
+	if admission != nil && c.taken != nil {
+		slot, c.taken.slot = c.taken.slot, nil
+	}
+	defer func() {
+		if s.left(begun, bytes); slot != nil {
+			slot.release()
+		}
+	}()
 	for ; all < batch; all++ {
 		var now sharding.Instant
-		if all > 0 && c.left() > 0 {
+		if all > 0 && c.left() > 0 && admission == nil {
 			now = s.rt.cfg.Now()
 		} else if at, more := c.take(); more {
 			now = at
@@ -192,6 +201,12 @@ func (c *cell) run() (all int) {
 		if int64(now) >= s.until() {
 			c.park(now)
 			return all
+		}
+		if admission != nil && slot == nil {
+			var admitted bool
+			if slot, admitted = admission.admit(c); !admitted {
+				return all
+			}
 		}
 		next := int(c.next.Add(1)) - 1
 		if next >= len(c.taken.calls) {
@@ -235,6 +250,9 @@ func (c *cell) take() (now sharding.Instant, more bool) {
 			return 0, false
 		}
 		c.state, c.doing = running, Nothing
+		if s.rt.admission != nil {
+			c.gather()
+		}
 		if c.left() <= 0 {
 			c.taken = c.mailbox.take()
 			c.next.Store(0)

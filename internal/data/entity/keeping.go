@@ -171,7 +171,13 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, err error) {
 	now, ahead := k.now()
 	in.Context, in.Now, in.System = x, now, &patient{k: k, turn: x, units: k.units}
-	out = k.keeper.Handle(in)
+	if in.Payload != nil && k.cell.shard.rt.cfg.Service != nil {
+		with := &riders{}
+		defer func() { with.answer(err) }()
+		out = k.handleBatch(in, with)
+	} else {
+		out = k.keeper.Handle(in)
+	}
 	k.cell.warn(out.Failed)
 	at, open := k.keeper.Due()
 	indexed := k.wants(at, open)

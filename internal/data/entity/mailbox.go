@@ -5,7 +5,8 @@ package entity
 type bag struct {
 	calls []call
 	next  *bag
-	bytes int // of the calls
+	bytes int    // of the calls
+	slot  *slots // that was passed to the cell while it waited with this bag; see admission
 }
 
 // mailbox is a queue of bags. The zero value is empty.

@@ -86,26 +86,27 @@ const DeadBadMessage = "bad_message"
 
 // Runtime runs the entities of one type on this node.
 type Runtime struct {
-	cfg      Config
-	shards   shards
-	changing sync.Mutex // held to start, stop, kill or restart a shard, or to replace its lease; never in a callback
-	extended *extension
-	lived    lived
-	fresh    fresh
-	quiet    quiet
-	meter    *meter // nil only in the benchmark of its cost
-	effects  effects
-	stuck    stuck
-	loads    loads
-	warned   logging.Limiter // of what entities do by themselves and fail with
-	recalls  sync.Mutex      // held by the one who remembers entities
-	began    time.Time
-	offset   time.Duration // by which the clock was set since then; only Sweep touches it
-	live     atomic.Int64
-	sweepAt  int
-	sender   *sharding.Member // of the last message
-	held     bool             // by Hold
-	woken    []*cell          // … those that Release submits
+	cfg       Config
+	shards    shards
+	changing  sync.Mutex // held to start, stop, kill or restart a shard, or to replace its lease; never in a callback
+	extended  *extension
+	lived     lived
+	fresh     fresh
+	quiet     quiet
+	meter     *meter // nil only in the benchmark of its cost
+	effects   effects
+	admission *admission // nil unless the type is a service
+	stuck     stuck
+	loads     loads
+	warned    logging.Limiter // of what entities do by themselves and fail with
+	recalls   sync.Mutex      // held by the one who remembers entities
+	began     time.Time
+	offset    time.Duration // by which the clock was set since then; only Sweep touches it
+	live      atomic.Int64
+	sweepAt   int
+	sender    *sharding.Member // of the last message
+	held      bool             // by Hold
+	woken     []*cell          // … those that Release submits
 }
 
 // New makes a runtime without shards.
@@ -124,6 +125,9 @@ func New(cfg Config) *Runtime {
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
 	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
+	if cfg.Service != nil {
+		r.admission = newAdmission()
+	}
 	r.warnOfKind()
 	return r
 }
@@ -142,6 +146,9 @@ type shard struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	storage *shardStorage // nil: the entities keep no state
+	// calls is the context of calls to the type's service, if it has one.
+	calls    context.Context
+	endCalls context.CancelFunc
 
 	mu       sync.Mutex
 	cells    map[string]*cell
@@ -169,6 +176,9 @@ func (r *Runtime) Start(id sharding.ShardID, epoch sharding.Epoch) {
 func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 	s := &shard{rt: r, id: id, epoch: epoch, started: r.cfg.Now()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	if r.cfg.Service != nil {
+		s.calls, s.endCalls = context.WithCancel(s.ctx)
+	}
 	if r.cfg.Kind.Keeps() {
 		s.storage = &shardStorage{shard: s, store: r.cfg.Store}
 		if r.cfg.Store == nil {
@@ -306,6 +316,8 @@ func (r *Runtime) Stop(id sharding.ShardID, epoch sharding.Epoch) {
 	s.mu.Unlock()
 	if empty {
 		s.ended()
+	} else if s.calls != nil {
+		time.AfterFunc(handoffGrace, s.abandonCalls)
 	}
 }
 

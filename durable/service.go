@@ -1,0 +1,231 @@
+package durable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A service's entity is an entity[keeper.ServiceState] with a single handler. That handler calls the service, and
+// repeats its outcome on the Turn. Idempotency keys, alarms, Sends and effects are therefore the same code as for a
+// compiled-in kind. The call changes nothing, so it may be abandoned or repeated.
+
+// remote is what such an entity has in addition.
+type remote struct {
+	service contract.Service
+	id      string
+	next    *decision // made in advance for the next command that runs; see service_batch.go
+	pause   pause
+}
+
+// decision is the outcome of a turn, and the state to store with it.
+type decision struct {
+	outcome *contract.Outcome
+	state   keeper.ServiceState // zero: unchanged
+}
+
+// attach connects the entity of a service to its code.
+func (e *entity[S]) attach(ctx sharding.Context) error {
+	if !e.kind.service {
+		return nil
+	}
+	host, ok := e.host.(keeper.ServiceHost)
+	if !ok || host.Service() == nil {
+		return errors.New("the runtime has no service for the type")
+	}
+	e.remote = &remote{service: host.Service(), id: ctx.ID()}
+	return nil
+}
+
+func (e *entity[S]) serviceState() *keeper.ServiceState { return any(e.state).(*keeper.ServiceState) }
+
+// unavailable is the error of a turn that was not run, because its service could not be called.
+type unavailable struct{ cause error }
+
+func (u *unavailable) Error() string { return u.cause.Error() }
+func (*unavailable) Unwrap() error   { return sharding.ErrUnavailable }
+
+// serviceHandler returns the handler that has the service run a command.
+func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h handler[S], err error) {
+	if c.read {
+		d, err := e.remote.service.Describe(ctx)
+		if err != nil {
+			return h, &unavailable{err}
+		}
+		h.reads = slices.Contains(d.Reads, name)
+	}
+	h.do = func(_ *S, t *Turn, message []byte) ([]byte, error) {
+		t.on.sameState = true
+		d := e.remote.next
+		if e.remote.next = nil; d == nil {
+			turn, err := e.turnOf(name, message, c)
+			if err != nil {
+				return nil, err
+			}
+			result, err := e.callService(ctx, []contract.Turn{turn})
+			if err != nil {
+				return nil, err
+			}
+			d = &decisionsOf(result)[0]
+		}
+		return e.follow(t, d, c.read)
+	}
+	return h, nil
+}
+
+// turnOf converts a command for the service.
+func (e *entity[S]) turnOf(name string, message []byte, c call) (t contract.Turn, err error) {
+	t = contract.Turn{Message: message[1:], Now: e.meta.Now / int64(time.Millisecond), Key: c.key}
+	switch c.cause {
+	case bySender:
+		t.Command = name
+	case byAlarm:
+		t.Alarm = name
+	case byAnswer:
+		t.Answer = name
+	}
+	switch {
+	case !utf8.ValidString(e.remote.id):
+		err = errors.New("the id of a service's entity must be UTF-8")
+	case name == "" || len(name) > contract.MaxName || !utf8.ValidString(name):
+		err = fmt.Errorf("the name of a command must be 1 to %d bytes of UTF-8", contract.MaxName)
+	case hasFormat(message, sharding.FormatCodec):
+		t.Message, err = codec.ToJSON(t.Message)
+	case !utf8.Valid(t.Message):
+		err = errors.New("the message must be UTF-8")
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
+	}
+	return t, err
+}
+
+func (e *entity[S]) callService(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
+	s := e.serviceState()
+	result, err := e.remote.service.Turns(ctx, &contract.Entity{
+		ID: e.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
+	})
+	if err != nil {
+		return nil, &unavailable{err}
+	}
+	return result, nil
+}
+
+// decisionsOf gives the new state to the last turn that commits. The states before it are not known.
+func decisionsOf(result *contract.Result) []decision {
+	decisions, last := make([]decision, len(result.Turns)), -1
+	for i := range decisions {
+		if decisions[i].outcome = &result.Turns[i]; result.Turns[i].Commits() {
+			last = i
+		}
+	}
+	if last >= 0 && result.State != nil {
+		decisions[last].state = keeper.ServiceState{Version: result.Version, JSON: result.State}
+	}
+	return decisions
+}
+
+// follow does on a Turn what the service has decided.
+func (e *entity[S]) follow(t *Turn, d *decision, read bool) (reply []byte, err error) {
+	o := d.outcome
+	switch {
+	case o.Bad != nil:
+		return nil, fmt.Errorf("%w: %s", sharding.ErrBadMessage, shorten(*o.Bad, maxErrorText))
+	case o.Failed != nil:
+		return nil, errors.New("the turn has failed: " + shorten(*o.Failed, maxErrorText))
+	case read && o.HasWork():
+		return nil, errors.New("the service describes the command as a read, and so it must not delete the entity, " +
+			"or start alarms, Sends or effects")
+	case o.Refused != nil:
+		if err = newRefusal(o.Refused.Code, shorten(o.Refused.Text, batchBytes)); !o.Keep || read {
+			return nil, err
+		}
+		err = Keep(err)
+	default:
+		reply = jsonPayload(o.Reply)
+	}
+	if read {
+		return reply, nil
+	}
+	if t.on.fail(checkDecision(t.on, d)); t.on.err != nil {
+		return reply, err
+	}
+	if t.on.deleted = o.Delete; d.state.JSON != nil && !o.Delete {
+		t.on.sameState = false
+		*e.serviceState() = keeper.ServiceState{Version: d.state.Version, JSON: slices.Clone(d.state.JSON)}
+	}
+	queueWork(t.on, o)
+	return reply, err
+}
+
+// checkDecision refuses what could never be stored or delivered.
+func checkDecision(w *work, d *decision) error {
+	if size := len(d.state.JSON); size > contract.MaxState && !d.outcome.Delete {
+		return tooLarge(w, "the state", size, contract.MaxState)
+	}
+	for _, sends := range [...][]contract.Send{d.outcome.Sends, d.outcome.Tells} {
+		for _, s := range sends {
+			size := len(jsonCommand(s.Command, nil)) + len(s.Message)
+			if err := checkReceiver(sharding.TypeName(s.Type), s.ID, size); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func queueWork(w *work, o *contract.Outcome) {
+	if len(o.Alarms) > 0 {
+		w.alarms = make(map[string]*alarm, len(o.Alarms))
+	}
+	for name, a := range o.Alarms { // unordered: a map again
+		if w.alarms[name] = nil; a != nil {
+			w.alarms[name] = &alarm{When: nanos(time.UnixMilli(a.At)), Payload: jsonCommand(name, a.Message)}
+		}
+	}
+	for _, s := range o.Sends {
+		payload := jsonCommand(s.Command, s.Message)
+		w.sends = append(w.sends, &sending{Type: sharding.TypeName(s.Type), ID: s.ID, Payload: payload, Then: s.Then})
+	}
+	for _, f := range o.Effects {
+		w.sends = append(w.sends, &sending{Effect: f.Name, Payload: jsonCommand(f.Name, f.Message), Then: f.Then})
+	}
+	for _, s := range o.Tells {
+		payload := jsonCommand(s.Command, s.Message)
+		w.tells = append(w.tells, sharding.Tell{Type: sharding.TypeName(s.Type), ID: s.ID, Payload: payload})
+	}
+}
+
+// effect makes one attempt at an effect. It runs outside of the entity, and reads only fields that never change.
+func (r *remote) effect(ctx context.Context, key string, payload []byte) ([]byte, error) {
+	name, message, err := openCommand(payload)
+	if err != nil {
+		return nil, err
+	}
+	switch a, err := r.service.Effect(ctx, r.id, name, message[1:], key); {
+	case err != nil:
+		return nil, err
+	case a.Refused != nil:
+		return nil, newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes))
+	default:
+		return jsonPayload(a.Value), nil
+	}
+}
+
+func jsonPayload(value []byte) []byte {
+	return append(append(make([]byte, 0, 1+len(value)), byte(sharding.FormatJSON)), value...)
+}
+
+// jsonCommand puts a name before a message in JSON.
+func jsonCommand(name string, message []byte) []byte {
+	b := append(make([]byte, 0, len(name)+len(message)+6), byte(sharding.FormatJSON), '{')
+	return append(append(append(contract.AppendString(b, name), ':'), message...), '}')
+}

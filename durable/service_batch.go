@@ -1,0 +1,136 @@
+package durable
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// One call of a service runs the requests that wait for an entity, and their outcomes are written as one record.
+//
+//  1. The batch takes requests in order. It ends before the first one that needs no call, or repeats a key.
+//  2. The service answers its first turns, and returns only the state after the last of them.
+//  3. So the node must accept all of those outcomes or none. If it might refuse one, it discards the answer and runs
+//     the first request alone.
+//  4. It claims the requests that were answered, and handles each like a single one. The others stay in the mailbox.
+
+var _ keeper.Batcher = (*entity[keeper.ServiceState])(nil)
+
+// waiting is the requests behind the message that is being handled, and the replies to those that were handled too.
+type waiting struct {
+	following []keeper.Following
+	claim     func(n int) bool
+	replies   []keeper.Reply
+}
+
+// HandleBatch implements keeper.Batcher.
+func (e *entity[S]) HandleBatch(in sharding.Incoming, following []keeper.Following, claim func(n int) bool) (
+	sharding.Outcome, []keeper.Reply,
+) {
+	w := waiting{following: following, claim: claim}
+	out := e.handle(&in, &w)
+	return out, w.replies
+}
+
+var errTaken = errors.New("the shard was taken from its node")
+
+// requestBatch handles a request with those that follow it. It returns false if the request has to be handled alone.
+func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output) bool {
+	if e.remote == nil || w == nil || len(w.following) == 0 || e.stateErr != nil || e.outbox.full(false) {
+		return false
+	}
+	requests := append([]keeper.Following{{Context: in.Context, Payload: in.Payload}}, w.following...)
+	turns := e.plan(requests)
+	if len(turns) < 2 {
+		return false
+	}
+	answer, err := e.callService(in.Context, turns)
+	if err != nil {
+		result{err: err}.replyTo(out)
+		return true
+	}
+	decisions := decisionsOf(answer)
+	if len(decisions) > 1 && !e.acceptsAll(in.Context, decisions, out) {
+		return false
+	}
+	if !w.claim(len(decisions) - 1) {
+		out.Err, out.Unbegun = errTaken, true
+		return true
+	}
+	replies := make([]keeper.Reply, len(decisions))
+	for i := range decisions {
+		one := *in
+		one.Context, one.Payload, e.remote.next = requests[i].Context, requests[i].Payload, &decisions[i]
+		r := e.execute(&one, out)
+		if len(decisions) > 1 && r.committed != decisions[i].outcome.Commits() {
+			panic("durable: a turn of a batch was not accepted: " + errorText(r.err)) // nothing has been written
+		}
+		replies[i] = keeper.Reply{Reply: out.Reply, Err: out.Err, Unbegun: out.Unbegun}
+		out.Reply, out.Err, out.Unbegun = nil, nil, false
+	}
+	out.Reply, out.Err, out.Unbegun = replies[0].Reply, replies[0].Err, replies[0].Unbegun
+	w.replies = replies[1:]
+	return true
+}
+
+// plan returns the turns of the first requests.
+func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
+	turns, size := make([]contract.Turn, 0, min(len(requests), contract.MaxEntityTurns)), 0
+	for _, r := range requests[:cap(turns)] {
+		if !hasFormat(r.Payload, sharding.FormatJSON) && !hasFormat(r.Payload, sharding.FormatCodec) {
+			break
+		}
+		var c call
+		if client, seq := r.Context.Command(); !client.IsZero() || seq != 0 {
+			c.key = keyText(client, seq)
+			if slices.ContainsFunc(turns, func(t contract.Turn) bool { return t.Key == c.key }) {
+				break
+			}
+			if known, err := e.findRecord(recordKey(client, seq)); known != nil || err != nil {
+				break
+			}
+		}
+		name, message, err := openCommand(r.Payload)
+		if err != nil {
+			break
+		}
+		t, err := e.turnOf(name, message, c)
+		if size += t.Size(); err != nil || size > contract.CallBytes {
+			break
+		}
+		turns = append(turns, t)
+	}
+	return turns
+}
+
+// acceptsAll reports whether commit is sure to accept each of the decisions. It overestimates their sizes.
+func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
+	// A name can grow sixfold when it is escaped.
+	perRow := len(ctx.ID()) + rowOverhead + 256
+	w := &work{entity: ctx}
+	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes
+	for i := range decisions {
+		o := decisions[i].outcome
+		if checkDecision(w, &decisions[i]) != nil {
+			return false
+		}
+		if other += 2*perRow + len(o.Reply); o.Refused != nil {
+			other += len(o.Refused.Code) + len(o.Refused.Text)
+		}
+		for name, a := range o.Alarms { // unordered: only counts
+			if other += perRow + 7*len(name); a != nil {
+				other += len(a.Message)
+			}
+		}
+		for _, s := range o.Sends {
+			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then)
+		}
+		for _, f := range o.Effects {
+			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then)
+		}
+	}
+	return queued+other < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
+}

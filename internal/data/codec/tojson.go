@@ -1,0 +1,70 @@
+package codec
+
+import (
+	"fmt"
+	"math/big"
+	"strconv"
+	"time"
+)
+
+// ToJSON converts an encoded value to JSON without knowing its Go type. Integers stay exact, byte strings become
+// base64, and times and the keys of maps become strings, as in encoding/json.
+func ToJSON(encoded []byte) ([]byte, error) {
+	var v any
+	err := Unbounded.Unmarshal(encoded, &v)
+	if err == nil {
+		v, err = forJSON(v)
+	}
+	var b []byte
+	if err == nil {
+		b, err = JSON(nil, &v)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("JSON cannot represent the value: %w", err)
+	}
+	return b, nil
+}
+
+func forJSON(v any) (_ any, err error) {
+	switch v := v.(type) {
+	case nil, bool, string, []byte, uint64, int64, float64, time.Time, *big.Int:
+		return v, nil
+	case big.Int:
+		return &v, nil
+	case []any:
+		for i := 0; i < len(v) && err == nil; i++ {
+			v[i], err = forJSON(v[i])
+		}
+		return v, err
+	case map[any]any:
+		object := make(map[string]any, len(v))
+		for key, value := range v { // unordered: a map again
+			name, err := jsonKey(key)
+			if _, twice := object[name]; twice && err == nil {
+				err = fmt.Errorf("a map has the key %.40q twice", name)
+			}
+			if err == nil {
+				object[name], err = forJSON(value)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		return object, nil
+	}
+	return nil, fmt.Errorf("it contains a %T", v)
+}
+
+func jsonKey(key any) (string, error) {
+	switch key := key.(type) {
+	case string:
+		return key, nil
+	case uint64:
+		return strconv.FormatUint(key, 10), nil
+	case int64:
+		return strconv.FormatInt(key, 10), nil
+	case time.Time:
+		return key.Format(time.RFC3339Nano), nil
+	}
+	return "", fmt.Errorf("a map has a key of type %T: use strings or integers", key)
+}

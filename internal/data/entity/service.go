@@ -1,0 +1,164 @@
+package entity
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The entity of a service blocks its worker while the service is called, and the pool starts another worker. The
+// requests behind the present one are sent along, but stay in the mailbox until the service has answered them. So a
+// shard that is killed meanwhile reports them as not begun.
+
+var _ keeper.ServiceHost = (*keeping)(nil)
+
+// Service implements keeper.ServiceHost.
+func (k *keeping) Service() contract.Service {
+	if k.cell.shard.rt.cfg.Service == nil {
+		return nil
+	}
+	return shardService{k.cell.shard}
+}
+
+// shardService is the service of a type, as the entities of one shard call it.
+type shardService struct{ shard *shard }
+
+// handoffGrace is how long a shard that leaves the node goes on calling its service. That is enough for a healthy one
+// to empty the mailboxes. After it, open calls are abandoned and messages are answered as not done.
+const handoffGrace = time.Second
+
+var errHandoff = errors.New("the shard is leaving its node, and the service has not answered in time")
+
+func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.Result, err error) {
+	err = s.wait(func(ctx context.Context, service contract.Service) error {
+		r, err = service.Turns(ctx, e)
+		return err
+	})
+	return r, err
+}
+
+func (s shardService) Describe(context.Context) (d *contract.Description, err error) {
+	err = s.wait(func(ctx context.Context, service contract.Service) error {
+		d, err = service.Describe(ctx)
+		return err
+	})
+	return d, err
+}
+
+func (s shardService) Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (
+	contract.Answer, error,
+) {
+	return s.shard.rt.cfg.Service.Effect(ctx, id, name, message, key)
+}
+
+// wait makes a call on a worker's goroutine.
+func (s shardService) wait(call func(context.Context, contract.Service) error) error {
+	cfg, ctx := &s.shard.rt.cfg, s.shard.calls
+	if cfg.Version != nil && cfg.Version() < protocol.VersionOfServices {
+		return fmt.Errorf("a service needs cluster version %d: upgrade all nodes, and run drover cluster upgrade",
+			protocol.VersionOfServices)
+	}
+	if ctx.Err() != nil {
+		return errHandoff
+	}
+	var calls int
+	cfg.Pool.away(&calls)
+	defer cfg.Pool.back(&calls)
+	err := call(ctx, cfg.Service)
+	if err != nil && ctx.Err() != nil {
+		return errHandoff
+	}
+	return err
+}
+
+// abandonCalls ends the calls of a shard that is stopping.
+func (s *shard) abandonCalls() {
+	s.endCalls()
+	s.rt.admission.releaseShard(s)
+}
+
+// riders are the requests that one call of a service has run behind the present message.
+type riders struct {
+	calls   []call
+	replies []keeper.Reply
+}
+
+// handleBatch is Handle for a request, which takes along those behind it.
+func (k *keeping) handleBatch(in sharding.Incoming, with *riders) (out sharding.Outcome) {
+	c := k.cell
+	next := int(c.next.Load())
+	var following []keeper.Following
+	for i := next; i < len(c.taken.calls) && len(following) < contract.MaxEntityTurns-1; i++ {
+		x := &c.taken.calls[i]
+		if x.mode != protocol.Ask && x.mode != protocol.Tell {
+			break
+		}
+		following = append(following, keeper.Following{Context: x, Payload: x.payload})
+	}
+	out, with.replies = k.keeper.(keeper.Batcher).HandleBatch(in, following, func(n int) bool {
+		if !c.next.CompareAndSwap(int32(next), int32(next+n)) {
+			return false // the shard was killed
+		}
+		with.calls = c.taken.calls[next : next+n]
+		c.begin(with.calls)
+		return true
+	})
+	return out
+}
+
+// begin counts messages that were claimed together.
+func (c *cell) begin(calls []call) {
+	bytes := 0
+	for i := range calls {
+		bytes += calls[i].size()
+	}
+	c.shard.left(len(calls), bytes)
+	if m := c.shard.rt.meter; m != nil && len(calls) > 0 {
+		m.hot.add(c.shard.id, c.id, float64(len(calls)))
+	}
+}
+
+// answer replies to the riders. err is why their record was not written, if it was not.
+func (r *riders) answer(err error) {
+	for i := range r.calls {
+		x := &r.calls[i]
+		switch {
+		case err != nil:
+			x.answer(nil, err)
+		case r.replies == nil: // the entity has not returned
+			x.answer(nil, errPanicked)
+		case r.replies[i].Unbegun:
+			x.answer(nil, refusal{r.replies[i].Err})
+		default:
+			x.answer(r.replies[i].Reply, r.replies[i].Err)
+		}
+		x.end()
+	}
+}
+
+// gather moves messages from the mailbox behind those that the worker has left, until they fill a call; c.mu is held.
+func (c *cell) gather() {
+	left := max(c.left(), 0)
+	if c.mailbox.first == nil || left >= contract.MaxEntityTurns || left == 0 && c.mailbox.first.next == nil {
+		return
+	}
+	all := &bag{calls: make([]call, 0, min(left+c.mailbox.messages, contract.MaxEntityTurns+largestBag))}
+	if left > 0 {
+		all.calls = append(all.calls, c.taken.calls[c.next.Load():]...)
+	}
+	for c.mailbox.first != nil && len(all.calls) < contract.MaxEntityTurns {
+		all.calls = append(all.calls, c.mailbox.take().calls...)
+	}
+	for i := range all.calls {
+		all.bytes += all.calls[i].size()
+	}
+	c.taken = all
+	c.next.Store(0)
+}
