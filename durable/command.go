@@ -48,7 +48,7 @@ func (c Command[S, M, R]) Ask(ctx context.Context, s sharding.System, to Ref[S],
 // Tell sends the command and forgets it. It arrives at most once. In a Turn it leaves when the turn has succeeded and
 // is durable.
 func (c Command[S, M, R]) Tell(s sharding.System, to Ref[S], m M) error {
-	payload, err := encodeMessage(c.Name, m)
+	payload, err := encodeFrom(s, c.Name, m)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (c Command[S, M, R]) Tell(s sharding.System, to Ref[S], m M) error {
 // receiver does so exactly once, and in the order of this entity's Sends to it. The answer comes back as the command
 // then, which may be nil. An invalid receiver fails the turn.
 func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
-	payload, err := encodeMessage(c.Name, m)
+	payload, err := encodeFrom(t, c.Name, m)
 	t.send(&sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
 }
 
@@ -67,7 +67,7 @@ func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 // changes. There is one such alarm for each command: setting it again replaces it. A time after the year 2262 means
 // never.
 func (c Command[S, M, R]) At(t *Turn, when time.Time, m M) {
-	payload, err := encodeMessage(c.Name, m)
+	payload, err := encodeFrom(t, c.Name, m)
 	t.alarm(c.Name, &alarm{When: nanos(when), Payload: payload}, err)
 }
 
@@ -107,7 +107,7 @@ type Effect[A, R any] struct{ Name string }
 // Start keeps the effect with the changes of the turn and does it then, again and again until it ends without an error
 // or with an *Error. How it ended comes back as the command then, which may be nil.
 func (e Effect[A, R]) Start(t *Turn, a A, then Answer[R]) {
-	payload, err := encodeMessage(e.Name, a)
+	payload, err := encodeFrom(t, e.Name, a)
 	t.send(&sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
 }
 

@@ -1,0 +1,231 @@
+package durable
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// This file converts the state of a served kind to JSON and back.
+
+// load decodes the state of a request, and upgrades an older one.
+func (b *servedBatch[S]) load(e *contract.Entity) (err error) {
+	b.state, b.known, b.stored = new(S), b.empty, e.State
+	switch version := b.kind.states.version; {
+	case e.State == nil:
+		return nil
+	case e.Version > version || e.Version < 1:
+		return fmt.Errorf("it has version %d, and this program knows versions 1 to %d", e.Version, version)
+	case e.Version < version:
+		err = b.upgrade(e)
+	default:
+		err = json.Unmarshal(e.State, b.state)
+	}
+	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its text may quote a value of the state
+		return fmt.Errorf("the field %q is no %s: if the type has changed, raise Options.Version and add durable.From",
+			mismatch.Field, mismatch.Type)
+	} else if err != nil {
+		return err
+	}
+	if b.known, err = checkedJSON(b.state); err != nil {
+		return err
+	}
+	if e.Version == b.kind.states.version && !bytes.Equal(b.known, e.State) {
+		strict := json.NewDecoder(bytes.NewReader(e.State))
+		strict.DisallowUnknownFields()
+		b.unknown = strict.Decode(new(S)) != nil
+	}
+	return nil
+}
+
+// upgrade passes an older state through the kind's From functions, which take and give CBOR.
+func (b *servedBatch[S]) upgrade(e *contract.Entity) error {
+	from := b.kind.states.older[e.Version].from
+	old := reflect.New(from).Interface()
+	if err := json.Unmarshal(e.State, old); err != nil {
+		return err
+	}
+	encoded, err := codec.Of(from).Encode(nil, old, codec.Stored)
+	if err == nil {
+		encoded, err = b.kind.states.present(e.Version, encoded)
+	}
+	if err == nil {
+		*b.state, _, err = read[S](encoded)
+	}
+	return err
+}
+
+// record takes note of the state after a turn.
+func (b *servedBatch[S]) record(w *work) error {
+	now, err := checkedJSON(b.state)
+	if err != nil {
+		return fmt.Errorf("the state cannot be kept: %w", err)
+	}
+	if bytes.Equal(now, b.known) {
+		return nil
+	}
+	all := now
+	if b.unknown {
+		all = mergeJSON(b.stored, b.known, now)
+		if !readsAs[S](all, now) {
+			return errUnknownFields("the state")
+		}
+	}
+	if len(all) > contract.MaxState {
+		return tooLarge(w, "the state", len(all), contract.MaxState)
+	}
+	b.known, b.stored, b.changed = now, all, true
+	return nil
+}
+
+func checkedJSON[T any](v *T) ([]byte, error) {
+	b, err := codec.JSON(nil, v)
+	if err == nil {
+		err = codec.CheckJSON(v, b)
+	}
+	return b, textOnly(err)
+}
+
+// readsAs reports whether this program reads text as the state that it writes as want.
+func readsAs[S any](text, want []byte) bool {
+	s := new(S)
+	if json.Unmarshal(text, s) != nil {
+		return false
+	}
+	got, err := codec.JSON(nil, s)
+	return err == nil && bytes.Equal(got, want)
+}
+
+// mergeJSON returns now with the fields that stored has and known lacks, so that a rollback does not erase what a newer
+// release has added. An element of a list keeps them if it is unchanged, or changed in place.
+func mergeJSON(stored, known, now json.RawMessage) json.RawMessage {
+	if bytes.Equal(known, now) {
+		return stored
+	}
+	var merged any = now
+	if objects, ok := decodeThree[map[string]json.RawMessage](stored, known, now); ok && objects[2] != nil {
+		folded := map[string]bool{} // encoding/json matches names without regard to case
+		for key := range objects[1] {
+			folded[strings.ToLower(key)] = true
+		}
+		for key, value := range objects[0] { // unordered: a map again
+			switch before, after := objects[1][key], objects[2][key]; {
+			case before != nil && after != nil:
+				objects[2][key] = mergeJSON(value, before, after)
+			case after == nil && !folded[strings.ToLower(key)]:
+				objects[2][key] = value
+			}
+		}
+		merged = objects[2]
+	} else if lists, ok := decodeThree[[]json.RawMessage](stored, known, now); ok && len(lists[0]) == len(lists[1]) {
+		merged = mergeJSONLists(lists[0], lists[1], lists[2])
+	}
+	b, _ := codec.JSON(nil, &merged) // the caller verifies the result
+	return b
+}
+
+func mergeJSONLists(stored, known, now []json.RawMessage) []json.RawMessage {
+	unmatched := map[string][]int{}
+	for i, element := range known {
+		unmatched[string(element)] = append(unmatched[string(element)], i)
+	}
+	merged, changed := slices.Clone(now), []int{}
+	for i, element := range now {
+		if at := unmatched[string(element)]; len(at) > 0 {
+			merged[i], unmatched[string(element)] = stored[at[0]], at[1:]
+		} else {
+			changed = append(changed, i)
+		}
+	}
+	for _, i := range changed {
+		if len(now) == len(known) && slices.Contains(unmatched[string(known[i])], i) {
+			merged[i] = mergeJSON(stored[i], known[i], now[i])
+		}
+	}
+	return merged
+}
+
+func decodeThree[T any](a, b, c []byte) (v [3]T, ok bool) {
+	ok = json.Unmarshal(a, &v[0]) == nil && json.Unmarshal(b, &v[1]) == nil && json.Unmarshal(c, &v[2]) == nil
+	return v, ok
+}
+
+// fitsJSON returns an error, which names the field, if JSON cannot hold some version of the state.
+func (c *chain) fitsJSON() error {
+	types := []reflect.Type{c.is}
+	for _, version := range slices.Sorted(maps.Keys(c.older)) {
+		types = append(types, c.older[version].from)
+	}
+	for _, t := range types {
+		if problem := jsonProblem(t, t.String(), map[reflect.Type]bool{}); problem != "" {
+			return fmt.Errorf("JSON cannot hold its state: %s", problem)
+		}
+	}
+	return nil
+}
+
+func jsonProblem(t reflect.Type, path string, seen map[reflect.Type]bool) string {
+	if seen[t] || marshalsText(t) || implements[json.Marshaler](t) && implements[json.Unmarshaler](t) {
+		return ""
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Interface:
+		return path + " is an interface, whose type would be lost: use a concrete type or json.RawMessage"
+	case reflect.Complex64, reflect.Complex128, reflect.Chan, reflect.Func, reflect.UnsafePointer:
+		return fmt.Sprintf("%s is a %s: use another type", path, t)
+	case reflect.Pointer:
+		if t.Elem().Kind() == reflect.Pointer {
+			return path + " is a pointer to a pointer, and there is only one null: use a single pointer"
+		}
+		return jsonProblem(t.Elem(), path, seen)
+	case reflect.Slice, reflect.Array:
+		return jsonProblem(t.Elem(), path+"[]", seen)
+	case reflect.Map:
+		key := reflect.Zero(t.Key())
+		if key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() && !marshalsText(t.Key()) {
+			return fmt.Sprintf("%s has keys of type %s: use strings, integers or a type with MarshalText and "+
+				"UnmarshalText", path, t.Key())
+		}
+		return jsonProblem(t.Elem(), path+"[]", seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if problem := jsonFieldProblem(f, path+"."+f.Name, seen); problem != "" {
+				return problem
+			}
+		}
+	}
+	return ""
+}
+
+func jsonFieldProblem(f reflect.StructField, path string, seen map[reflect.Type]bool) string {
+	skipped, cborTag := f.Tag.Get("json") == "-", f.Tag.Get("cbor")
+	switch {
+	case skipped && cborTag != "" && cborTag != "-":
+		return path + ` is stored, but tagged json:"-": give it a JSON name`
+	case skipped, f.Name == "_", f.Type.PkgPath() == "sync" && f.Type.Name() != "Map":
+		return ""
+	case f.IsExported(), f.Anonymous && f.Type.Kind() == reflect.Struct:
+		return jsonProblem(f.Type, path, seen)
+	case cborTag == "-":
+		return ""
+	}
+	return path + ` is not exported: export it, or tag it json:"-" if it may be lost`
+}
+
+func marshalsText(t reflect.Type) bool {
+	return implements[encoding.TextMarshaler](t) && implements[encoding.TextUnmarshaler](t)
+}
+
+func implements[I any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
+}

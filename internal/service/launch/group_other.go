@@ -1,0 +1,12 @@
+//go:build !unix
+
+package launch
+
+import (
+	"os"
+	"os/exec"
+)
+
+func inOwnGroup(*exec.Cmd) {}
+
+func kill(p *os.Process) { _ = p.Kill() } // it may have ended

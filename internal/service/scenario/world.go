@@ -1,0 +1,322 @@
+// Package scenario runs the code of services without a node, for "drover service run" and "drover service test".
+//
+// A World keeps what a node would keep, on a simulated clock. A Scenario plays steps in a World and checks
+// expectations. Replay sends the recorded turns again in other ways, to find code that is not a function of its input.
+// docs/services/testing.md specifies the files.
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// DefaultStart is the time at which a scenario begins. It is far from the real time, so a service that reads its own
+// clock gives different answers.
+var DefaultStart = time.Date(2100, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// maxTurns bounds the turns that one command or wait causes.
+const maxTurns = 10_000
+
+// Service is the code of one type.
+type Service struct {
+	Code        contract.Code
+	Description *contract.Description
+	Module      bool // it takes one entity a call
+}
+
+// Describe asks code for its description.
+func Describe(ctx context.Context, code contract.Code, typ string) (*contract.Description, error) {
+	answer, err := code.Call(ctx, contract.AppendDescribe(nil, typ))
+	if err != nil {
+		return nil, err
+	}
+	return contract.DecodeDescription(answer)
+}
+
+// Turns makes one call. As on a node, a fault or an invalid answer fails a single turn. For a larger call a fault is
+// returned.
+func (s *Service) Turns(ctx context.Context, typ string, entities ...*contract.Entity) ([]*contract.Result, error) {
+	answer, err := s.Code.Call(ctx, contract.AppendTurns(nil, typ, entities))
+	if fault, ok := errors.AsType[*contract.Fault](err); ok && len(entities) == 1 && len(entities[0].Turns) == 1 {
+		return []*contract.Result{contract.Failure(fault.Text)}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	results, _, err := contract.DecodeResults(answer, entities)
+	return results, err
+}
+
+// Address names an entity.
+type Address struct {
+	Type string `json:"type"`
+	ID   string `json:"id"`
+}
+
+func (a Address) String() string { return a.Type + "/" + a.ID }
+
+// State is what an entity has stored. JSON is nil for a new entity.
+type State struct {
+	Version int
+	JSON    json.RawMessage
+}
+
+// after returns the state after a result.
+func (s State) after(r *contract.Result) State {
+	switch {
+	case r.Turns[len(r.Turns)-1].Delete:
+		return State{}
+	case r.State != nil:
+		return State{r.Version, r.State}
+	}
+	return s
+}
+
+// Record is one turn that has run.
+type Record struct {
+	Address
+	Turn          contract.Turn
+	Outcome       contract.Outcome
+	Before, After State
+}
+
+// String names the turn.
+func (r *Record) String() string {
+	switch t := &r.Turn; {
+	case t.Alarm != "":
+		return fmt.Sprintf("%s: alarm %s", r.Address, t.Alarm)
+	case t.Answer != "":
+		return fmt.Sprintf("%s: answer %s", r.Address, t.Answer)
+	}
+	return fmt.Sprintf("%s: %s", r.Address, r.Turn.Command)
+}
+
+// request returns the entity as it was sent, with the given turns.
+func (r *Record) request(turns ...contract.Turn) *contract.Entity {
+	return &contract.Entity{ID: r.ID, Epoch: 1, Version: r.Before.Version, State: r.Before.JSON, Turns: turns}
+}
+
+// Stub answers an effect, or a Send to a type. Without a Command it matches every command.
+type Stub struct {
+	Effect, Type, Command string
+	Answer                contract.Answer
+}
+
+// World is a set of entities and a clock. Follow-up work runs at once, in the order in which it was requested. A Send
+// or an effect that nothing answers stays open, and a turn that fails is not repeated.
+type World struct {
+	Services map[string]*Service // by type
+	Stubs    []Stub              // the last one that matches counts, and goes before a service
+	Effects  bool                // effects without a stub go to the service
+	Now      time.Time
+	Records  []*Record
+
+	entities map[Address]*entity
+	queue    []func(context.Context) error
+	keys     int
+	limit    int // of len(Records)
+}
+
+type entity struct {
+	state   State
+	alarms  map[string]alarm
+	deletes int // answers to work from before a delete are discarded
+}
+
+type alarm struct {
+	contract.Alarm
+	order int // among alarms of the same time
+}
+
+func (w *World) entity(a Address) *entity {
+	if w.entities[a] == nil {
+		if w.entities == nil {
+			w.entities = map[Address]*entity{}
+		}
+		w.entities[a] = &entity{alarms: map[string]alarm{}}
+	}
+	return w.entities[a]
+}
+
+// Store gives an entity a state.
+func (w *World) Store(a Address, s State) error {
+	if newest := w.Services[a.Type].Description.Version; s.Version > newest {
+		return fmt.Errorf("the state of %s has version %d, and the service describes version %d: a node would not "+
+			"pass it on", a, s.Version, newest)
+	}
+	w.entity(a).state = s
+	return nil
+}
+
+// Ask runs a command and all work that it causes.
+func (w *World) Ask(ctx context.Context, to Address, command string, message json.RawMessage) error {
+	w.limit = len(w.Records) + maxTurns
+	if _, err := w.run(ctx, to, contract.Turn{Command: command, Message: message}); err != nil {
+		return err
+	}
+	return w.advance(ctx, w.Now)
+}
+
+// Wait moves the clock forward, and runs each alarm at its time.
+func (w *World) Wait(ctx context.Context, d time.Duration) error {
+	w.limit = len(w.Records) + maxTurns
+	return w.advance(ctx, w.Now.Add(d))
+}
+
+func (w *World) advance(ctx context.Context, until time.Time) error {
+	for {
+		for len(w.queue) > 0 {
+			next := w.queue[0]
+			w.queue = w.queue[1:]
+			if err := next(ctx); err != nil {
+				return err
+			}
+		}
+		at, name, due := w.firstAlarm()
+		if name == "" || due.At > until.UnixMilli() {
+			w.Now = until
+			return nil
+		}
+		w.Now = time.UnixMilli(max(due.At, w.Now.UnixMilli())).UTC()
+		delete(w.entities[at].alarms, name)
+		if _, err := w.run(ctx, at, contract.Turn{Alarm: name, Message: due.Message}); err != nil {
+			return err
+		}
+	}
+}
+
+func (w *World) firstAlarm() (at Address, name string, first alarm) {
+	for address, e := range w.entities { // unordered: finds the minimum
+		for n, a := range e.alarms {
+			if name == "" || cmp.Or(cmp.Compare(a.At, first.At), cmp.Compare(a.order, first.order)) < 0 {
+				at, name, first = address, n, a
+			}
+		}
+	}
+	return at, name, first
+}
+
+func (w *World) nextKey() string {
+	w.keys++
+	return fmt.Sprintf("key-%d", w.keys)
+}
+
+// run runs one turn, stores its changes and queues its work.
+func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract.Outcome, error) {
+	service, e := w.Services[at.Type], w.entity(at)
+	t.Now, t.Key = w.Now.UnixMilli(), w.nextKey()
+	r := &Record{Address: at, Turn: t, Before: e.state}
+	if len(w.Records) >= w.limit {
+		return nil, fmt.Errorf("%s: one step has caused %d turns: end the loop, or wait for less time", r, maxTurns)
+	}
+	results, err := service.Turns(ctx, at.Type, r.request(t))
+	if err == nil {
+		err = service.checkResult(&t, results[0])
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", r, err)
+	}
+	r.Outcome, r.After = results[0].Turns[0], e.state.after(results[0])
+	w.Records, e.state = append(w.Records, r), r.After
+	if r.Outcome.Delete {
+		clear(e.alarms)
+		e.deletes++
+	}
+	w.start(at, e, &r.Outcome)
+	return &r.Outcome, nil
+}
+
+// checkResult finds results of a single turn that are well-formed but wrong.
+func (s *Service) checkResult(t *contract.Turn, r *contract.Result) error {
+	switch o := &r.Turns[0]; {
+	case r.State != nil && r.Version != s.Description.Version:
+		return fmt.Errorf("the state has version %d, and the service describes version %d: return that version",
+			r.Version, s.Description.Version)
+	case len(r.State) > contract.MaxState:
+		return fmt.Errorf("the state has %d bytes, and a node keeps at most 1 MiB: keep less", len(r.State))
+	case r.State != nil && !o.Commits():
+		return errors.New("the turn was not kept, but has returned a state: undo its changes")
+	case slices.Contains(s.Description.Reads, t.Command) && (r.State != nil || o.HasWork()):
+		return errors.New("it is described as a read, but has changed something: make it a command")
+	}
+	return nil
+}
+
+// start sets the alarms of an outcome and queues its other work.
+func (w *World) start(at Address, e *entity, o *contract.Outcome) {
+	for _, name := range slices.Sorted(maps.Keys(o.Alarms)) {
+		if delete(e.alarms, name); o.Alarms[name] != nil {
+			w.keys++
+			e.alarms[name] = alarm{*o.Alarms[name], w.keys}
+		}
+	}
+	deletes := e.deletes
+	queue := func(then string, do func(context.Context) (*contract.Answer, error)) {
+		w.queue = append(w.queue, func(ctx context.Context) error {
+			answer, err := do(ctx)
+			if answer != nil && then != "" {
+				w.queue = append(w.queue, func(ctx context.Context) (err error) {
+					if e.deletes == deletes {
+						_, err = w.run(ctx, at, contract.Turn{Answer: then, Message: jsonOf(answer)})
+					}
+					return err
+				})
+			}
+			return err
+		})
+	}
+	for _, s := range slices.Concat(o.Sends, o.Tells) {
+		queue(s.Then, func(ctx context.Context) (*contract.Answer, error) { return w.deliver(ctx, s) })
+	}
+	for _, effect := range o.Effects {
+		queue(effect.Then, func(ctx context.Context) (*contract.Answer, error) { return w.effect(ctx, at, effect) })
+	}
+}
+
+// deliver returns the answer to a Send, or nil if there is none.
+func (w *World) deliver(ctx context.Context, s contract.Send) (*contract.Answer, error) {
+	for _, stub := range slices.Backward(w.Stubs) {
+		if stub.Type == s.Type && (stub.Command == "" || stub.Command == s.Command) {
+			return &stub.Answer, nil
+		}
+	}
+	if w.Services[s.Type] == nil {
+		return nil, nil
+	}
+	o, err := w.run(ctx, Address{s.Type, s.ID}, contract.Turn{Command: s.Command, Message: s.Message})
+	if err != nil || o.Reply == nil && o.Refused == nil {
+		return nil, err
+	}
+	return &contract.Answer{Value: o.Reply, Refused: o.Refused}, nil
+}
+
+// effect returns the answer to an effect, or nil if there is none.
+func (w *World) effect(ctx context.Context, at Address, e contract.Effect) (*contract.Answer, error) {
+	for _, stub := range slices.Backward(w.Stubs) {
+		if stub.Effect == e.Name {
+			return &stub.Answer, nil
+		}
+	}
+	service := w.Services[at.Type]
+	if !w.Effects || service.Module {
+		return nil, nil
+	}
+	// The outside world remembers keys, so they must differ from those of an earlier run.
+	body, err := service.Code.Call(ctx, contract.AppendEffect(nil, at.Type, at.ID, e.Name, e.Message, rand.Text()))
+	var answer contract.Answer
+	if err == nil {
+		answer, err = contract.DecodeAnswer(body)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: effect %s: %w", at, e.Name, err)
+	}
+	return &answer, nil
+}

@@ -1,0 +1,248 @@
+// Package conformance_test runs cases.json against the conformance service of every library. See README.md.
+package conformance_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/service/launch"
+	"github.com/droverhq/drover/internal/service/module"
+	"github.com/droverhq/drover/internal/service/remote"
+	"github.com/droverhq/drover/internal/service/scenario"
+	"github.com/droverhq/drover/sdk/go/conformance"
+)
+
+var (
+	target     = flag.String("service", "", "test only this URL or .wasm file")
+	secretFile = flag.String("secrets", "", "the secret file of the service at the URL")
+	goModule   = flag.Bool("go-module", false, "also build and test the Go service for wasip1")
+)
+
+var testSecrets = [][]byte{[]byte("the first secret of the test"), []byte("the second secret of the test")}
+
+func TestGivenService(t *testing.T) {
+	switch {
+	case *target == "":
+		t.Skip("no -service")
+	case !strings.Contains(*target, "://"):
+		testModule(t, *target)
+	case *secretFile == "":
+		testURL(t, *target, nil)
+	default:
+		secrets, err := remote.ReadSecrets(*secretFile)
+		require.NoError(t, err)
+		testURL(t, *target, secrets)
+	}
+}
+
+func TestLibraries(t *testing.T) {
+	if *target != "" {
+		t.Skip("-service is set")
+	}
+	t.Run("go", func(t *testing.T) {
+		handler, err := service.NewHandler(conformance.Kind(), service.WithRelease(conformance.Release),
+			service.WithSecrets(testSecrets...), service.WithLogger(slog.New(slog.DiscardHandler)))
+		require.NoError(t, err)
+		server := httptest.NewServer(handler)
+		defer server.Close()
+		testURL(t, server.URL, testSecrets)
+	})
+	t.Run("go-module", func(t *testing.T) {
+		if !*goModule {
+			t.Skip("no -go-module: it takes long to build and to compile")
+		}
+		path := filepath.Join(t.TempDir(), "conformance.wasm")
+		build := exec.Command("go", "build", "-buildmode=c-shared", "-o", path, "../go/conformance/guest")
+		build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
+		out, err := build.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		testModule(t, path)
+	})
+	t.Run("typescript", func(t *testing.T) { testProcess(t, "../typescript", nil, "node", "conformance/service.js") })
+}
+
+func testProcess(t *testing.T, dir string, env []string, command ...string) {
+	if os.Getenv("ALL_LANGUAGES") == "" {
+		t.Skip("ALL_LANGUAGES is not set")
+	}
+	file := filepath.Join(t.TempDir(), "secrets")
+	require.NoError(t, os.WriteFile(file, append(bytes.Join(testSecrets, []byte("\n")), '\n'), 0o600))
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	var output bytes.Buffer
+	process, err := launch.Start(ctx,
+		launch.Config{Command: command, Dir: dir, Env: append(env, "DROVER_SECRET_FILE="+file), Output: &output})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, &output)
+	}
+	defer func() {
+		if process.Stop(); t.Failed() {
+			t.Logf("output of the service:\n%s", &output)
+		}
+	}()
+	testURL(t, process.URL, testSecrets)
+}
+
+func testModule(t *testing.T, path string) {
+	wasm, err := os.ReadFile(path)
+	require.NoError(t, err)
+	runtime, err := host.NewRuntime(t.Context(), host.Options{})
+	require.NoError(t, err)
+	defer runtime.Close(t.Context())
+	code, err := module.Open(t.Context(), runtime, wasm, module.Limits{Budget: time.Minute})
+	require.NoError(t, err)
+	defer code.Close()
+	testCases(t, code, true)
+}
+
+func testURL(t *testing.T, url string, secrets [][]byte) {
+	code, err := remote.New(remote.Config{URL: url, Secrets: func() [][]byte { return secrets }})
+	require.NoError(t, err)
+	defer code.Close()
+	t.Run("invalid requests", func(t *testing.T) { testInvalidRequests(t, url, secrets) })
+	if secrets != nil {
+		t.Run("signatures", func(t *testing.T) { testSignatures(t, url, secrets) })
+	}
+	testCases(t, code, false)
+}
+
+func testCases(t *testing.T, code contract.Code, isModule bool) {
+	text, err := os.ReadFile("cases.json")
+	require.NoError(t, err)
+	var cases []struct {
+		Name            string
+		Request, Answer json.RawMessage
+		HTTP, Error     bool
+	}
+	require.NoError(t, json.Unmarshal(text, &cases))
+	require.NotEmpty(t, cases)
+	for _, c := range cases {
+		if c.HTTP && isModule {
+			continue
+		}
+		t.Run(c.Name, func(t *testing.T) {
+			answer, err := code.Call(t.Context(), c.Request)
+			if c.Error {
+				require.ErrorAs(t, err, new(*remote.StatusError), "answer: %s", answer)
+				return
+			}
+			require.NoError(t, err)
+			want, got := normal(t, c.Request, c.Answer), normal(t, c.Request, answer)
+			assert.True(t, scenario.EqualJSON(want, got), "want: %s\n got: %s", want, answer)
+		})
+	}
+}
+
+// normal decodes an answer as a node does, and removes what the comparison ignores.
+func normal(t *testing.T, request, answer []byte) []byte {
+	var r contract.Request
+	require.NoError(t, json.Unmarshal(request, &r))
+	if r.Op != contract.OpTurns {
+		return answer
+	}
+	results, invalid, err := contract.DecodeResults(answer, r.Entities)
+	require.NoError(t, err, "%s", answer)
+	require.Empty(t, invalid, "%s", answer)
+	var entities []any
+	for _, result := range results {
+		if result.State == nil || result.Turns[len(result.Turns)-1].Delete {
+			result.Version, result.State = 0, nil
+		}
+		var turns []json.RawMessage
+		for _, o := range result.Turns {
+			turns = append(turns, scenario.Comparable(o))
+		}
+		entities = append(entities, map[string]any{"version": result.Version, "state": result.State, "turns": turns})
+	}
+	text, err := json.Marshal(entities)
+	require.NoError(t, err)
+	return text
+}
+
+const describe = `{"v":1,"op":"describe","type":"conformance"}`
+
+func testSignatures(t *testing.T, url string, secrets [][]byte) {
+	other := []byte("a secret that the service does not have")
+	const accepted, refused = http.StatusOK, http.StatusUnauthorized
+	for _, c := range []struct {
+		name, header string
+		status       int
+	}{
+		{"first secret", sign(describe, 0, secrets[0]), accepted},
+		{"last secret", sign(describe, 0, secrets[len(secrets)-1]), accepted},
+		{"second signature", sign(describe, 0, other, secrets[0]), accepted},
+		{"two minutes old", sign(describe, -2*time.Minute, secrets[0]), accepted},
+		{"missing", "", refused},
+		{"only a time", sign(describe, 0), refused},
+		{"empty", sign(describe, 0) + ",s=", refused},
+		{"malformed", "t=soon,s=xyz", refused},
+		{"wrong secret", sign(describe, 0, other), refused},
+		{"other body", sign(describe+" ", 0, secrets[0]), refused},
+		{"seven minutes old", sign(describe, -7*time.Minute, secrets[0]), refused},
+		{"seven minutes ahead", sign(describe, 7*time.Minute, secrets[0]), refused},
+	} {
+		status, err := post(t, url, c.header, describe)
+		require.NoError(t, err, c.name)
+		assert.Equal(t, c.status, status, c.name)
+	}
+}
+
+func testInvalidRequests(t *testing.T, url string, secrets [][]byte) {
+	for _, body := range []string{"", "garbage", "null", "[]", "{}", describe[:20], "\xff\xfe"} {
+		status, err := post(t, url, sign(body, 0, secrets...), body)
+		require.NoError(t, err, "%q", body)
+		assert.Equal(t, http.StatusBadRequest, status, "%q", body)
+	}
+	large := describe + strings.Repeat(" ", contract.MaxBody+1-len(describe))
+	if status, err := post(t, url, sign(large, 0, secrets...), large); err == nil { // or it has closed the connection
+		assert.Equal(t, http.StatusRequestEntityTooLarge, status)
+	}
+}
+
+func sign(body string, offset time.Duration, secrets ...[]byte) string {
+	at := time.Now().Add(offset).Unix()
+	header := fmt.Sprintf("t=%d", at)
+	for _, secret := range secrets {
+		mac := hmac.New(sha256.New, secret)
+		fmt.Fprintf(mac, "%d.%s", at, body)
+		header += fmt.Sprintf(",s=%x", mac.Sum(nil))
+	}
+	return header
+}
+
+func post(t *testing.T, url, signature, body string) (status int, err error) {
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
+	require.NoError(t, err)
+	request.Header.Set("Content-Type", "application/json")
+	if signature != "" {
+		request.Header.Set(remote.Header, signature)
+	}
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	_, err = io.Copy(io.Discard, response.Body)
+	return response.StatusCode, err
+}
