@@ -1,0 +1,126 @@
+"""The service that sdk/conformance/README.md specifies. Run it with python3; it needs no installation."""
+
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from drover import Effect, Refused, Service, Turn
+
+
+@dataclass
+class State:
+    count: int = 0
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass
+class StateV1:
+    n: int
+
+
+service = Service("conformance", State, version=2, release="1")
+
+
+@service.upgrade(1)
+def rename_n(old: StateV1) -> State:
+    return State(count=old.n)
+
+
+@service.command
+def add(state: State, turn: Turn, n: int) -> int:
+    state.count += n
+    return state.count
+
+
+@service.read
+def get(state: State) -> int:
+    return state.count
+
+
+@service.command
+def note(state: State, turn: Turn, text: str) -> int:
+    state.notes.append(text)
+    return len(state.notes)
+
+
+@service.command
+def info(state: State, turn: Turn) -> dict[str, object]:
+    return {"id": turn.id, "now": turn.now_ms, "key": turn.key or "", "epoch": turn.epoch, "new": turn.new}
+
+
+@service.command
+def refuse(state: State) -> None:
+    state.count += 1
+    raise Refused("no", "refused")
+
+
+@service.command
+def keep(state: State) -> None:
+    state.count += 1
+    raise Refused("no", "refused", keep=True)
+
+
+@service.command
+def fail(state: State, turn: Turn) -> None:
+    state.count += 1
+    state.notes.append("failed")
+    turn.tell("other", "b", "add", 1)
+    raise RuntimeError("boom")
+
+
+@service.command
+def arm(state: State, turn: Turn, at: int) -> None:
+    turn.set_alarm("ring", at, 7)
+
+
+@service.command
+def disarm(state: State, turn: Turn) -> None:
+    turn.cancel_alarm("ring")
+
+
+@service.alarm
+def ring(state: State, turn: Turn, n: int) -> None:
+    state.count += n
+
+
+@service.command
+def send(state: State, turn: Turn, id: str) -> None:
+    turn.send("other", id, "add", 1, then="sent")
+
+
+@service.command
+def tell(state: State, turn: Turn, id: str) -> None:
+    turn.tell("other", id, "add", 1)
+
+
+@service.command
+def charge(state: State, turn: Turn, n: int) -> None:
+    turn.effect("charge", n, then="sent")
+
+
+@service.command
+def delete(state: State, turn: Turn) -> None:
+    turn.delete()
+
+
+@service.answer
+def sent(state: State, turn: Turn, answer: int | Refused) -> None:
+    if isinstance(answer, Refused):
+        state.notes.append(answer.code)
+    else:
+        state.count += answer
+
+
+@service.effect(name="charge")
+def run_charge(effect: Effect, n: int) -> int:
+    if n == 0:
+        raise Refused("zero", "nothing to charge")
+    if n < 0:
+        raise RuntimeError("cannot charge a negative amount")
+    return 2 * n
+
+
+if __name__ == "__main__":
+    service.serve()

@@ -1,0 +1,152 @@
+"""Runs batches of turns.
+
+Each turn gets its own state object, decoded from the JSON form that the last committed turn has left. Undoing a turn
+therefore costs nothing, and a turn sees the same state in a batch as it would see alone.
+"""
+
+import dataclasses
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from ._codec import codec
+from ._handler import Handler
+from ._json import Mismatch, dumps, printable, to_json
+from ._turn import Turn
+from .errors import BadMessage, Refused
+
+log = logging.getLogger("drover")
+
+FULL_ANSWER = 4 << 20  # bytes; the remaining entities then get one turn each
+
+Report = Callable[[str, Exception], None]
+"""Gets the description of a turn that has failed, and the exception."""
+
+
+def log_failure(what: str, error: Exception) -> None:
+    log.error("%s failed", what, exc_info=error)
+
+
+def refusal(error: Refused) -> dict[str, str]:
+    return {"code": error.code, "text": printable(error.text)}
+
+
+class Engine:
+    """The handlers of a service and the format of its state."""
+
+    def __init__(self, name: str, state: type, version: int, release: str) -> None:
+        if not (isinstance(state, type) and dataclasses.is_dataclass(state)):
+            raise TypeError("the state of a service must be a dataclass")
+        self.name, self.version, self.release = name, version, release
+        self.new_state: Callable[[], Any] = state
+        self.decode, self.encode = codec(state, "keep")
+        self.handlers: dict[str, dict[str, Handler]] = {"command": {}, "alarm": {}, "answer": {}, "effect": {}}
+        self.upgrades: dict[int, Callable[[Any], Any]] = {}
+        try:
+            self.encode(state())
+        except (TypeError, Mismatch) as error:
+            raise TypeError(f"{state.__name__}() must be the state of a new entity: {error}") from None
+
+    def describe(self) -> bytes:
+        reads = sorted(name for name, handler in self.handlers["command"].items() if handler.read)
+        return dumps({"v": 1, "name": self.name, "release": self.release, "version": self.version, "reads": reads})
+
+    def load(self, stored: Any, version: int) -> Any:
+        """Upgrades and decodes a stored state."""
+        if version > self.version:
+            raise ValueError(f"the state has version {version}, and this code knows only up to {self.version}")
+        try:
+            for old in range(version, self.version):
+                if old not in self.upgrades:
+                    raise ValueError(f"the state has version {old}: declare @service.upgrade({old})")
+                stored = self.upgrades[old](stored)
+            return self.decode(stored)
+        except Mismatch as error:
+            raise error.within("the stored state at $") from None
+
+    def turns(self, type: str, entities: list[dict[str, Any]], report: Report = log_failure) -> bytes:
+        """Returns the answer to a request for turns."""
+        parts = []
+        room = FULL_ANSWER
+        for entity in entities:
+            parts.append(part := self._entity(type, entity, room, report))
+            room -= len(part)
+        return b'{"entities":[%b]}' % b",".join(parts)
+
+    def _entity(self, type: str, entity: dict[str, Any], room: int, report: Report) -> bytes:
+        new = "state" not in entity
+        try:
+            state = self.new_state() if new else self.load(entity["state"], entity["version"])
+            committed = self.encode(state)
+        except Exception as error:
+            report(f"loading {type} {entity['id']!r}", error)
+            return b'{"turns":[%b]}' % _failure(error)
+        changed = False
+        outcomes = []
+        for request in entity["turns"]:
+            turn = Turn(self.handlers, type, entity, request, new and not changed)
+            kind = "command" if "command" in request else "alarm" if "alarm" in request else "answer"
+            name = request[kind]
+            deleted = False
+            try:
+                if state is None:
+                    state = self.decode(committed)
+                outcome, after = self._turn(kind, name, request.get("message"), state, turn)
+                if after is not None:
+                    deleted = "delete" in turn._work
+                    # Python finds 1, 1.0 and True equal, and ignores the order of keys.
+                    if after != committed or dumps(after) != dumps(committed):
+                        committed, changed = after, True
+            except BadMessage as error:
+                outcome = dumps({"bad": printable(str(error))})
+            except Exception as error:
+                report(f"{kind} {name!r} of {type} {entity['id']!r}", error)
+                outcome = _failure(error)
+            outcomes.append(outcome)
+            state = None
+            room -= len(outcome)
+            if deleted:
+                changed = False
+            if deleted or room <= 0:
+                break
+        if changed:
+            return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
+        return b'{"turns":[%b]}' % b",".join(outcomes)
+
+    def _turn(self, kind: str, name: str, message: Any, state: Any, turn: Turn) -> tuple[bytes, Any]:
+        """Returns the outcome, and the JSON form of the state if the turn commits."""
+        handler = self.handlers[kind].get(name)
+        if handler is None:
+            raise BadMessage(f"unknown {kind} {name!r:.60}: want {', '.join(sorted(self.handlers[kind])) or 'none'}")
+        if handler.decode is not None:
+            try:
+                message = handler.decode(message)
+            except Mismatch as error:
+                raise BadMessage(str(error.within(name))) from None
+            except RecursionError:
+                raise BadMessage(f"{name}: the message is nested too deeply") from None
+        work = turn._work
+        try:
+            reply = handler.call((state, turn), message)
+        except Refused as error:
+            if not error.keep or handler.read:
+                return dumps({"refused": refusal(error)}), None
+            outcome = dumps({"refused": refusal(error), "keep": True, **work})
+        else:
+            try:
+                reply = to_json(reply)
+            except Mismatch as error:
+                raise error.within("reply") from None
+            outcome = b'{"reply":%d}' % reply if type(reply) is int and not work else dumps({"reply": reply, **work})
+        if handler.read:
+            if work:
+                raise TypeError("a read cannot set alarms, send, request effects or delete: use @service.command")
+            return outcome, None
+        try:
+            return outcome, self.encode(state)
+        except Mismatch as error:
+            raise error.within("state") from None
+
+
+def _failure(error: Exception) -> bytes:
+    return dumps({"failed": printable(str(error) if type(error) is Mismatch else f"{type(error).__name__}: {error}")})

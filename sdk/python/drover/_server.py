@@ -1,0 +1,202 @@
+"""A small HTTP/1.1 server with a thread for each connection.
+
+A node keeps a few connections for turns and opens others for effects, so a slow effect holds up only its own thread.
+"""
+
+import contextlib
+import ipaddress
+import re
+import selectors
+import signal
+import socket
+import struct
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+
+from ._engine import log
+
+Response = tuple[int, bytes]
+
+MAX_BODY = 8 << 20
+MAX_HEAD = 32 << 10
+MAX_CONNECTIONS = 1024
+IDLE_SECONDS = 300
+STOP_SECONDS = 10
+
+TOO_LARGE: Response = 413, b"a call has at most 8 MiB\n"
+
+_REQUEST_LINE = re.compile(rb"([A-Z]+) (\S+) HTTP/1\.([01])(?:\r\n|$)")
+_HEADERS = re.compile(rb"\r\n(content-length|drover-call|connection|origin|expect|transfer-encoding)[ \t]*:([^\r]*)")
+
+
+def content_type(body: bytes) -> str:
+    return "application/json" if body.startswith(b"{") else "text/plain; charset=utf-8"
+
+
+def screen(method: str, path: str, has_origin: bool) -> Response | None:
+    """Returns the response to a request that is not a call."""
+    if method == "GET" and path == "/healthz":
+        return 200, b"ok\n"
+    if method != "POST":
+        return 405, b"" if method == "HEAD" else b"this is a Drover service: send commands to a node\n"
+    if has_origin:  # a web page must not run effects on a developer's machine
+        return 403, b"a service takes no calls from browsers\n"
+    return None
+
+
+def content_length(header: bytes) -> int | Response:
+    header = header.strip()
+    if not header:
+        return 411, b"a call needs Content-Length\n"
+    if not header.isdigit():
+        return 400, b"Content-Length is not a number\n"
+    return TOO_LARGE if len(header) > 18 or (length := int(header)) > MAX_BODY else length
+
+
+def _format(response: Response, close: bool) -> bytes:
+    status, body = response
+    if status == 200 and not close and body.startswith(b"{"):
+        return b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
+    head = f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Type: {content_type(body)}\r\n"
+    head += "Allow: POST\r\n" * (status == 405) + "Connection: close\r\n" * close
+    return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
+
+
+class Server:
+    """Listens at once. `respond` takes a body and its Drover-Call header."""
+
+    def __init__(self, respond: Callable[[bytes, bytes], Response], host: str, port: int) -> None:
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        self._listener = socket.create_server((host, port), family=family, backlog=MAX_CONNECTIONS)
+        self._listener.setblocking(False)
+        address, port = self._listener.getsockname()[:2]
+        self.url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+        self.is_loopback = ipaddress.ip_address(address).is_loopback
+        self._respond = respond
+        self._stopping = False
+        self._wake, self._waker = socket.socketpair()
+        self._connections: dict[socket.socket, threading.Thread] = {}
+
+    def stop(self) -> None:
+        """Makes `run` return once the calls in progress are answered."""
+        self._stopping = True
+        with contextlib.suppress(OSError):
+            self._waker.send(b".")
+
+    @contextlib.contextmanager
+    def stop_on_signals(self) -> Iterator[None]:
+        def handle(*_: object) -> None:
+            if self._stopping:
+                raise SystemExit(1)
+            self.stop()
+
+        numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+        before = {number: signal.signal(number, handle) for number in numbers}
+        try:
+            yield
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler)
+
+    def run(self) -> None:
+        with self._listener, self._wake, self._waker, selectors.DefaultSelector() as selector:
+            selector.register(self._listener, selectors.EVENT_READ)
+            selector.register(self._wake, selectors.EVENT_READ)
+            while not self._stopping:
+                # The timeout lets the handler run if another thread has received the signal.
+                if selector.select(1) and not self._stopping:
+                    self._accept()
+        connections = self._connections.copy()
+        for connection in connections:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RD)
+        deadline = time.monotonic() + STOP_SECONDS
+        for thread in connections.values():
+            thread.join(max(0, deadline - time.monotonic()))
+
+    def _accept(self) -> None:
+        try:
+            connection, _ = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return
+        except OSError as error:
+            log.warning("cannot accept a connection: %s", error)
+            time.sleep(0.1)
+            return
+        if len(self._connections) < MAX_CONNECTIONS:
+            thread = threading.Thread(target=self._serve, args=(connection,), name="drover-connection", daemon=True)
+            self._connections[connection] = thread
+            try:
+                thread.start()
+            except RuntimeError:  # the system has no more threads
+                del self._connections[connection]
+            else:
+                return
+        with connection, contextlib.suppress(OSError):
+            connection.send(_format((503, b"too many connections\n"), True))
+
+    def _serve(self, connection: socket.socket) -> None:
+        try:
+            with connection, contextlib.suppress(OSError):
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if sys.platform == "linux" and sys.maxsize > 2**32:  # settimeout costs a poll for each read and write
+                    for option in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
+                        connection.setsockopt(socket.SOL_SOCKET, option, struct.pack("ll", IDLE_SECONDS, 0))
+                else:
+                    connection.settimeout(IDLE_SECONDS)
+                rest: bytes | None = b""
+                while rest is not None:
+                    rest = self._exchange(connection, rest)
+        finally:
+            del self._connections[connection]
+
+    def _exchange(self, connection: socket.socket, data: bytes) -> bytes | None:
+        """Answers one request. Returns the bytes after it, or None to close the connection."""
+        while (end := data.find(b"\r\n\r\n", 0, MAX_HEAD)) < 0:
+            if len(data) >= MAX_HEAD:
+                return _reject(connection, (431, b"the headers are too large\n"))
+            if not (chunk := connection.recv(65536)):
+                return None
+            data += chunk
+        line = _REQUEST_LINE.match(data, 0, end)
+        if line is None:
+            return _reject(connection, (400, b"want HTTP/1.1\n"))
+        found = _HEADERS.findall(data[:end].lower())
+        headers = dict(found)
+        if response := screen(line[1].decode(), line[2].decode("latin-1"), b"origin" in headers):
+            return _reject(connection, response)
+        if len(found) != len(headers):
+            return _reject(connection, (400, b"a header is repeated\n"))
+        length = content_length(b"" if b"transfer-encoding" in headers else headers.get(b"content-length", b""))
+        if not isinstance(length, int):
+            return _reject(connection, length)
+        start = end + 4
+        end = start + length
+        if len(data) < end:
+            if b"expect" in headers:
+                connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
+            chunks, missing = [data], end - len(data)
+            while missing > 0:
+                if not (chunk := connection.recv(min(missing, 1 << 18))):
+                    return None
+                chunks.append(chunk)
+                missing -= len(chunk)
+            data = b"".join(chunks)
+        response = self._respond(data[start:end], headers.get(b"drover-call", b""))
+        close = self._stopping or line[3] == b"0" or b"close" in headers.get(b"connection", b"")
+        connection.sendall(_format(response, close))
+        return None if close else data[end:]
+
+
+def _reject(connection: socket.socket, response: Response) -> bytes | None:
+    """Responds, then discards some input: closing a socket with unread data could destroy the response."""
+    connection.sendall(_format(response, True))
+    connection.shutdown(socket.SHUT_WR)
+    connection.settimeout(1)
+    for _ in range(256):
+        if not connection.recv(65536):
+            break
+    return None

@@ -1,0 +1,136 @@
+"""What a handler knows about its turn, and the follow-up work that it can request."""
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from ._json import Mismatch, check_str, to_json
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+MILLISECOND = timedelta(milliseconds=1)
+
+
+def check_name(what: str, name: str, limit: int = 200) -> str:
+    if not isinstance(name, str) or not 0 < len(check_str(name).encode()) <= limit:
+        raise ValueError(f"{what} must be a string of 1 to {limit} bytes")
+    return name
+
+
+def outgoing(message: object) -> Any:
+    try:
+        return to_json(message)
+    except Mismatch as error:
+        raise error.within("message") from None
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """One attempt at outside work. All attempts have the same `key`: pass it on as an idempotency key."""
+
+    type: str
+    id: str
+    key: str
+
+
+class Turn:
+    """One run of a handler. The work that it requests starts only once the turn is committed."""
+
+    __slots__ = ("_declared", "_entity", "_request", "_type", "_work", "new")
+
+    def __init__(
+        self,
+        declared: Mapping[str, Container[str]],
+        type: str,
+        entity: dict[str, Any],
+        request: dict[str, Any],
+        new: bool,
+    ) -> None:
+        self._declared = declared
+        self._type = type
+        self._entity = entity
+        self._request = request
+        self._work: dict[str, Any] = {}
+        self.new = new
+        """Whether the entity has no stored state yet."""
+
+    @property
+    def type(self) -> str:
+        """The name of the entity's type in node.toml."""
+        return self._type
+
+    @property
+    def id(self) -> str:
+        """The ID of the entity."""
+        return str(self._entity["id"])
+
+    @property
+    def epoch(self) -> int:
+        """The epoch of the shard's owner. It grows when the shard moves."""
+        return int(self._entity["epoch"])
+
+    @property
+    def key(self) -> str | None:
+        """The idempotency key of the command, if it has one."""
+        return self._request.get("key")
+
+    @property
+    def now(self) -> datetime:
+        """The node's time, in UTC. Use it instead of the clock, so that tests and shadows see the same time."""
+        return EPOCH + self.now_ms * MILLISECOND
+
+    @property
+    def now_ms(self) -> int:
+        """The same time, in milliseconds since 1970."""
+        return int(self._request["now"])
+
+    def set_alarm(self, name: str, when: timedelta | datetime | int, message: object = None) -> None:
+        """Sets or replaces an alarm: after a timedelta, at a datetime, or at milliseconds since 1970."""
+        if isinstance(when, timedelta):
+            when = self.now_ms + when // MILLISECOND
+        elif isinstance(when, datetime) and when.utcoffset() is not None:
+            when = (when - EPOCH) // MILLISECOND
+        elif type(when) is not int or not -(2**63) <= when < 2**63:
+            raise ValueError("an alarm needs a timedelta, a datetime with a time zone, or milliseconds since 1970")
+        alarm = {"at": when, "message": outgoing(message)}
+        self._work.setdefault("alarms", {})[self._handled("alarm", name)] = alarm
+
+    def cancel_alarm(self, name: str) -> None:
+        """Cancels an alarm, if it is set."""
+        self._work.setdefault("alarms", {})[check_name("the name of an alarm", name)] = None
+
+    def send(self, type: str, id: str, command: str, message: object = None, *, then: str | None = None) -> None:
+        """Sends a command that takes effect exactly once. The answer handler `then` gets the reply or refusal."""
+        self._request_work("sends", _command(type, id, command, message), then)
+
+    def tell(self, type: str, id: str, command: str, message: object = None) -> None:
+        """Sends a command at most once, without an answer."""
+        self._request_work("tells", _command(type, id, command, message), None)
+
+    def effect(self, name: str, message: object = None, *, then: str | None = None) -> None:
+        """Requests an effect, which runs until it returns or refuses. The answer handler `then` gets the result."""
+        self._request_work("effects", {"name": self._handled("effect", name), "message": outgoing(message)}, then)
+
+    def delete(self) -> None:
+        """Deletes the state and the alarms, except those set afterwards. Sends and effects still complete."""
+        self._work.pop("alarms", None)
+        self._work["delete"] = True
+
+    def _request_work(self, kind: str, work: dict[str, Any], then: str | None) -> None:
+        if then is not None:
+            work["then"] = self._handled("answer", then)
+        self._work.setdefault(kind, []).append(work)
+
+    def _handled(self, kind: str, name: str) -> str:
+        if name not in self._declared[kind]:
+            raise ValueError(f"the service has no {kind} {name!r}: declare it with @service.{kind}")
+        return name
+
+
+def _command(type: str, id: str, command: str, message: object) -> dict[str, Any]:
+    return {
+        "type": check_name("a type", type),
+        "id": check_name("an ID", id, 1024),
+        "command": check_name("a command", command),
+        "message": outgoing(message),
+    }

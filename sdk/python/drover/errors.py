@@ -1,0 +1,53 @@
+"""The exceptions that services raise and that clients get."""
+
+from typing import Any
+
+
+class DroverError(Exception):
+    """The base of the exceptions below."""
+
+    problem: dict[str, Any] | None = None
+    """The error response of the node (RFC 9457), if there was one."""
+
+
+class Refused(DroverError):
+    """A final, negative reply. Raise it in a handler; the changes of the turn are undone unless `keep` is set."""
+
+    def __init__(self, code: str, text: str = "", *, keep: bool = False) -> None:
+        if not isinstance(code, str) or not 0 < len(code.encode()) <= 200:
+            raise ValueError("the code of a refusal must be a string of 1 to 200 bytes")
+        super().__init__(code, text)
+        self.code = code
+        self.text = str(text) or code
+        self.keep = keep
+
+    def __str__(self) -> str:
+        return self.code if self.text == self.code else f"{self.code}: {self.text}"
+
+
+class Failed(DroverError):
+    """The handler has failed. A durable entity has kept nothing, and runs a retry with the same key again."""
+
+
+class NotDone(DroverError):
+    """The command has certainly not run."""
+
+
+class BadMessage(NotDone):
+    """The entity does not understand the command or its message. A handler may raise it too."""
+
+
+class Rejected(NotDone):
+    """The node has rejected the request, for example for its token, type or size. A retry will not help."""
+
+
+class Unavailable(NotDone):
+    """No node could take the request before the deadline. It is safe to send it again."""
+
+
+class UnknownOutcome(DroverError):
+    """The command may or may not have run. To find out, send it again with `key`."""
+
+    def __init__(self, text: str, key: str | None = None) -> None:
+        super().__init__(text)
+        self.key = key

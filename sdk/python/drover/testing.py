@@ -1,0 +1,218 @@
+"""Runs services in a test, with no node and no sockets, on a clock that only the test moves."""
+
+import asyncio
+import itertools
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+
+from ._app import EffectCall
+from ._engine import Engine
+from ._handler import adapt
+from ._json import dumps, loads, to_json
+from ._service import Service
+from ._turn import EPOCH, MILLISECOND
+from .errors import BadMessage, Failed, Refused
+
+__all__ = ["Sent", "Simulator"]
+
+S = TypeVar("S")
+_Address = tuple[str, str]
+_Sender = tuple[_Address, int]  # and how often it had been deleted
+
+_START = datetime(2030, 1, 1, tzinfo=UTC)
+_RETRY_FOR = 3_600_000  # ms
+_MAX_STEPS = 100_000
+_MAX_STATE = 1 << 20
+
+
+class Sent(NamedTuple):
+    """A command that an entity has sent or told."""
+
+    type: str
+    id: str
+    command: str
+    message: Any
+
+
+class Simulator:
+    """Plays the node for some services. States and messages pass through JSON, as they do in production.
+
+    `ask` and `advance` return once all Sends, tells, effects and due alarms are done. If one of them fails, they raise
+    its error; as on a node, the work stays pending, and `settle` tries it again.
+    """
+
+    def __init__(self, *services: Service[Any], now: datetime = _START) -> None:
+        self.sent: list[Sent] = []
+        """All Sends and tells so far."""
+        self._engines = {service.name: service._engine for service in services}
+        self._now = (now - EPOCH) // MILLISECOND
+        self._states: dict[_Address, dict[str, Any]] = {}
+        self._alarms: dict[tuple[_Address, str], dict[str, Any]] = {}
+        self._keys: dict[tuple[_Address, str], tuple[int, Any, dict[str, Any]]] = {}
+        self._work: deque[Callable[[], object]] = deque()
+        self._stubs: dict[tuple[str, str], Callable[[str, Any], object]] = {}
+        self._effects = {name: dict(engine.handlers["effect"]) for name, engine in self._engines.items()}
+        self._deletions: Counter[_Address] = Counter()
+        self._numbers = itertools.count(1)
+
+    @property
+    def now(self) -> datetime:
+        return EPOCH + self._now * MILLISECOND
+
+    def ask(self, type: str, id: str, command: str, message: object = None, *, key: str | None = None) -> Any:
+        """Returns the JSON form of the reply, or raises Refused, BadMessage or Failed, as a client does."""
+        outcome = self._command((type, id), command, to_json(message), key)
+        self.settle()
+        if "refused" in outcome:
+            raise Refused(**outcome["refused"])
+        return outcome["reply"]
+
+    def advance(self, duration: timedelta) -> None:
+        """Moves the clock, and runs each alarm on the way at its own time."""
+        if duration < timedelta(0):
+            raise ValueError("the clock cannot go back")
+        self._run_until(self._now + duration // MILLISECOND)
+
+    def settle(self) -> None:
+        """Does all pending work, without moving the clock."""
+        self._run_until(self._now)
+
+    def state(self, service: Service[S], id: str) -> S | None:
+        """Returns a copy of the stored state, or None if there is none."""
+        stored = self._states.get((service.name, id))
+        state: S | None = service._engine.load(stored["state"], stored["version"]) if stored else None
+        return state
+
+    def set_state(self, service: Service[Any], id: str, state: object, *, version: int | None = None) -> None:
+        """Stores a state. Give an older `version` to test an upgrade."""
+        self._states[service.name, id] = {"state": to_json(state), "version": version or service._engine.version}
+
+    def alarms(self, service: Service[Any], id: str) -> dict[str, datetime]:
+        """Returns the alarms of an entity, with their times."""
+        return {
+            name: EPOCH + alarm["at"] * MILLISECOND
+            for (address, name), alarm in self._alarms.items()
+            if address == (service.name, id)
+        }
+
+    def stub_command(self, type: str, command: str, function: Callable[[str, Any], object]) -> None:
+        """Lets `function(id, message)` answer a command of any type. It may raise Refused."""
+        self._stubs[type, command] = function
+
+    def stub_effect(self, service: Service[Any], name: str, function: Callable[..., object]) -> None:
+        """Runs `function(effect, message)` instead of an effect. Effects without a stub really run."""
+        if name not in self._effects[service.name]:
+            raise LookupError(f"{service.name} has no effect {name!r}")
+        self._effects[service.name][name] = adapt("effect", function)
+
+    def _run_until(self, end: int) -> None:
+        for _ in range(_MAX_STEPS):
+            if self._work:
+                self._work[0]()
+                self._work.popleft()
+                continue
+            first = min(self._alarms, key=lambda each: self._alarms[each]["at"], default=None)
+            if first is None or self._alarms[first]["at"] > end:
+                self._now = end
+                return
+            alarm = self._alarms[first]
+            self._now = max(self._now, alarm["at"])
+            self._turn(first[0], {"alarm": first[1], "message": alarm["message"]})
+            if self._alarms.get(first) is alarm:
+                del self._alarms[first]
+        raise RuntimeError(f"there is still work after {_MAX_STEPS} steps: do alarms or Sends form a loop?")
+
+    def _engine(self, type: str) -> Engine:
+        if type not in self._engines:
+            raise LookupError(f"no service for the type {type!r}: pass it to Simulator, or use stub_command")
+        return self._engines[type]
+
+    def _command(self, address: _Address, command: str, message: Any, key: str | None) -> dict[str, Any]:
+        if stub := self._stubs.get((address[0], command)):
+            try:
+                return {"reply": to_json(stub(address[1], message))}
+            except Refused as error:
+                return {"refused": {"code": error.code, "text": error.text}}
+        if key is None:
+            return self._turn(address, {"command": command, "message": message})
+        known = self._keys.get((address, key))
+        if known is None or known[0] <= self._now:
+            outcome = self._turn(address, {"command": command, "message": message, "key": key})
+            known = self._keys[address, key] = self._now + _RETRY_FOR, (command, message), outcome
+        if known[1] != (command, message):
+            raise BadMessage(f"the key {key!r} was used for a different message")
+        return dict(to_json(known[2]))
+
+    def _turn(self, address: _Address, turn: dict[str, Any]) -> dict[str, Any]:
+        entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [{**turn, "now": self._now}]}
+        errors: list[Exception] = []
+        answer = self._engine(address[0]).turns(address[0], [entity], lambda _, error: errors.append(error))
+        result = loads(answer)["entities"][0]
+        outcome: dict[str, Any] = result.pop("turns")[0]
+        if "failed" in outcome:
+            raise Failed(outcome["failed"]) from errors[0]
+        if "bad" in outcome:
+            raise BadMessage(outcome["bad"])
+        if "state" in result:
+            if len(dumps(result["state"])) > _MAX_STATE:
+                raise Failed("the state has more than 1 MiB")
+            self._states[address] = result
+        self._commit(address, outcome)
+        return outcome
+
+    def _commit(self, address: _Address, outcome: dict[str, Any]) -> None:
+        if outcome.get("delete"):
+            self._states.pop(address, None)
+            self._alarms = {key: alarm for key, alarm in self._alarms.items() if key[0] != address}
+            self._deletions[address] += 1
+        sender = address, self._deletions[address]
+        for name, alarm in outcome.get("alarms", {}).items():
+            if alarm is None:
+                self._alarms.pop((address, name), None)
+            else:
+                self._alarms[address, name] = alarm
+        for kind in ("sends", "tells"):
+            for send in outcome.get(kind, ()):
+                self.sent.append(Sent(send["type"], send["id"], send["command"], send["message"]))
+                self._work.append(partial(self._send, sender, send))
+        for effect in outcome.get("effects", ()):
+            self._work.append(partial(self._effect, sender, effect, f"effect-{next(self._numbers)}"))
+
+    def _send(self, sender: _Sender, send: dict[str, Any]) -> None:
+        outcome = self._command((send["type"], send["id"]), send["command"], send["message"], None)
+        answer = {"value": outcome["reply"]} if "reply" in outcome else {"refused": outcome["refused"]}
+        self._answer(sender, send, answer)
+
+    def _effect(self, sender: _Sender, effect: dict[str, Any], key: str) -> None:
+        address = sender[0]
+        errors: list[Exception] = []
+        request = {**effect, "type": address[0], "id": address[1], "key": key}
+        call = EffectCall(self._effects[address[0]][effect["name"]], request, lambda _, error: errors.append(error))
+        result = call.start()
+        _, body = result if isinstance(result, tuple) else _wait(result)
+        if errors:
+            raise Failed(f"effect {effect['name']!r}: {body.decode().strip()}") from errors[0]
+        self._answer(sender, effect, loads(body))
+
+    def _answer(self, sender: _Sender, work: dict[str, Any], answer: dict[str, Any]) -> None:
+        def deliver() -> None:
+            address, deletions = sender
+            if self._deletions[address] == deletions:  # a delete discards the answers to earlier turns
+                self._turn(address, {"answer": work["then"], "message": answer})
+
+        if "then" in work:
+            self._work.append(deliver)
+
+
+def _wait(awaitable: Awaitable[S]) -> S:
+    """Uses a thread, because the test itself may be running in an event loop."""
+
+    async def wait() -> S:
+        return await awaitable
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(asyncio.run, wait()).result()
