@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -204,6 +205,12 @@ func newShop(t *testing.T, store journal.Store, habits ...Habits) *shop {
 }
 
 func newShopOf(t *testing.T, kind sharding.Kind, store journal.Store, epoch sharding.Epoch, habits ...Habits) *shop {
+	return newShopWith(t, kind, nil, store, epoch, append(habits, Habits{})[0])
+}
+
+func newShopWith(
+	t *testing.T, kind sharding.Kind, service contract.Service, store journal.Store, epoch sharding.Epoch, habits Habits,
+) *shop {
 	s := &shop{t: t, epoch: epoch, replies: map[uint64]chan protocol.Reply{}, stopped: make(chan struct{}, 1)}
 	s.disk, _ = store.(*disk)
 	pool, began := NewPool(), time.Now()
@@ -219,7 +226,8 @@ func newShopOf(t *testing.T, kind sharding.Kind, store journal.Store, epoch shar
 		Unbegun:  func(*protocol.Deliver, string) {},
 		Misfit:   func(*protocol.Deliver, string) {},
 		Panicked: func() {},
-		Habits:   append(habits, Habits{})[0],
+		Habits:   habits,
+		Service:  service,
 	})
 	t.Cleanup(func() { s.Close(); pool.Close() })
 	s.begin()
