@@ -466,6 +466,33 @@ func TestLeaderOnAFullDisk(t *testing.T) {
 	}
 }
 
+// A full disk may still take a vote, which overwrites the last one. A leader that has stepped down for it would then
+// win the next election too, since it is the first to know that there is no leader.
+func TestFullDiskWinsNoElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	var full room
+	servers := threeVoters(t, func(i int, c Config) Config {
+		if i == 0 {
+			return full.config(c)
+		}
+		c.Heartbeat = c.Heartbeat * 5 / 2 // they never time out first
+		return c
+	})
+	c := &committer{t: t}
+	first := c.commit(1, servers...)
+	full.create.Store(true)
+	full.append.Store(true)
+	first.Post(coordinator.Requested{ID: 1_000_000})
+	eventually(t, "another leads", func() bool { return leaderOf(servers[1:]) != nil })
+	c.commit(1, servers[1:]...)
+	full.set(false)
+	for _, s := range servers {
+		require.NoError(t, s.Close())
+	}
+}
+
 // A voter that refuses entries for a while, as on a full disk, gets them all
 // once it takes them again, from the same leader, whose end waits for nobody.
 func TestFollowerOnAFullDisk(t *testing.T) {

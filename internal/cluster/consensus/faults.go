@@ -19,6 +19,7 @@ type faults struct {
 	closing  <-chan struct{} // closed when raft is about to end: from then on nobody waits for the disk
 	limit    logging.Limiter
 	now      [faultKinds]atomic.Pointer[error]
+	failedAt atomic.Pointer[time.Time] // of the latest logFault
 }
 
 type faultKind uint8
@@ -67,6 +68,9 @@ func (f *faults) note(k faultKind, err error) error {
 			f.logger.Info(k.String() + " can be written again")
 		}
 		return nil
+	}
+	if k == logFault {
+		f.failedAt.Store(new(time.Now()))
 	}
 	f.now[k].Store(&err)
 	hint := "make room on the disk of data_dir"

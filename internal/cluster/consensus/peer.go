@@ -25,6 +25,7 @@ import (
 type addressed struct {
 	*raft.NetworkTransport
 	insistence
+	candidacy
 }
 
 func at(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
@@ -43,11 +44,17 @@ func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft
 
 func (t addressed) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest,
 	r *raft.RequestVoteResponse) error {
+	if err := t.mayStand(); err != nil {
+		return err
+	}
 	return t.NetworkTransport.RequestVote(id, at(id, a), q, r)
 }
 
 func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	r *raft.RequestPreVoteResponse) error {
+	if err := t.mayStand(); err != nil {
+		return err
+	}
 	return t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
 }
 

@@ -201,7 +201,8 @@ func Open(cfg Config) (*Plane, error) {
 	rc.BatchApplyCh, rc.MaxAppendEntries = true, together
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
-		MaxRPCsInFlight: inFlight, Timeout: 10 * time.Second, Logger: logger}), insistence{p.ctx, p.replicates}}
+		MaxRPCsInFlight: inFlight, Timeout: 10 * time.Second, Logger: logger}), insistence{p.ctx, p.replicates},
+		candidacy{p.faults, abstainFor * cfg.Heartbeat}}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
