@@ -6,7 +6,8 @@
 // that was skipped, filtered out, or had a skipped subtest is not listed, so a later command runs it. If the series
 // ends with a command that selects all tests, every test has run, whatever the earlier commands selected.
 //
-// DIR must be empty at the start of a series. It gets one file per package, with one test name per line.
+// DIR must be empty at the start of a series. It gets one file per package, with one test name per line. The file
+// DIR.slow lists the slow tests.
 package main
 
 import (
@@ -63,6 +64,9 @@ func run(out io.Writer, list, binary string, args []string) error {
 		return errors.Join(failure, err)
 	}
 	results.print(out)
+	if err := results.noteSlow(filepath.Dir(list)+".slow", filepath.Base(binary)); err != nil {
+		return errors.Join(failure, err)
+	}
 	if failure != nil || selectsSubtests {
 		return failure
 	}
@@ -81,7 +85,10 @@ func flagValue(args []string, name string) (value string) {
 }
 
 // event is one line of test2json's output.
-type event struct{ Action, Test, Output string }
+type event struct {
+	Action, Test, Output string
+	Elapsed              float64 // seconds
+}
 
 func (e event) topLevel() string {
 	name, _, _ := strings.Cut(e.Test, "/")
@@ -111,6 +118,25 @@ func (all events) with(action string) map[string]bool {
 		}
 	}
 	return tests
+}
+
+// noteSlow appends the tests that took five seconds or more to a file, each with its time and its binary.
+func (all events) noteSlow(file, binary string) error {
+	var lines []byte
+	for _, e := range all {
+		if e.Test != "" && e.Test == e.topLevel() && e.Elapsed >= 5 {
+			lines = fmt.Appendf(lines, "%5.0f s  %s %s\n", e.Elapsed, binary, e.Test)
+		}
+	}
+	if lines == nil {
+		return nil
+	}
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(lines)
+	return errors.Join(err, f.Close())
 }
 
 // complete returns the top-level tests that passed and skipped no subtest.
