@@ -76,6 +76,9 @@ type Entities interface {
 	entityadmin.Local
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
 	Tell(t sharding.TypeName, id string, payload []byte, c protocol.Command) error
+	Start(ctx context.Context, t sharding.TypeName, id string) error
+	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
+	Routes(sharding.TypeName) (*dataplane.Routes, error)
 	DeadLetters() *dataplane.DeadLetters
 	Stats(sharding.TypeName) []entity.Stats
 	EntityIDs(sharding.TypeName, sharding.ShardID) []string

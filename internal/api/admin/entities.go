@@ -31,6 +31,7 @@ type entityAPI struct {
 	entities Entities
 	shardMap ShardMap
 	cluster  *entityCluster
+	durable  map[sharding.TypeName]*bool // for the types whose kind this node knows
 }
 
 func newEntityAPI(c Config) *entityAPI {
@@ -38,7 +39,9 @@ func newEntityAPI(c Config) *entityAPI {
 		self: c.Self, entities: c.Entities, shardMap: c.ShardMap, session: c.Session, peers: c.Peers, calls: c.Calls,
 	}
 	c.Mux.Handle(callStuck, rpc.Decoded(cluster.serveStuck))
-	return &entityAPI{cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster}
+	return &entityAPI{
+		cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster, durable: durableTypes(c),
+	}
 }
 
 // Ask implements httpapi.Entities.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +22,11 @@ const (
 	minTimeout     = time.Millisecond
 	maxTimeout     = 5 * time.Minute
 	maxKey         = 255
+
+	// codecType is the content type of a payload in sharding.FormatCodec.
+	codecType = "application/vnd.drover.codec"
+	// commandHeader carries a protocol.Command as it is, whereas an Idempotency-Key is hashed.
+	commandHeader = "Drover-Command-Id"
 )
 
 // entity asks or tells an entity.
@@ -48,10 +54,28 @@ func (s *Server) entity(c *call) error {
 	if m.Command, err = s.commandOf(c.r.Header); err != nil {
 		return err
 	}
-	if m.Payload, err = s.message(c); err != nil {
+	mode := c.query.Get("mode")
+	switch {
+	case mode == "start":
+		err = c.noBody()
+	case isCodec(c.r.Header):
+		m.Payload, err = s.payload(c, sharding.FormatCodec)
+	default:
+		m.Payload, err = s.message(c)
+	}
+	if err != nil {
 		return err
 	}
-	if c.query.Get("mode") == "tell" {
+	routing, err := s.directRouting(c.r.Header, m.Type)
+	if err == nil {
+		err = routing.check(m.Entity)
+	}
+	switch {
+	case err != nil:
+		return err
+	case mode == "start":
+		return s.start(c, m)
+	case mode == "tell":
 		return c.done(http.StatusAccepted, s.withTypes(m.Type, s.node.Tell(m)))
 	}
 	return c.ask("", m.Entity, "", func(ctx context.Context) ([]byte, error) {
@@ -60,12 +84,43 @@ func (s *Server) entity(c *call) error {
 	})
 }
 
-// message reads the one JSON value that a request carries, as a payload.
-func (s *Server) message(c *call) ([]byte, error) {
+func (s *Server) start(c *call, m Message) error {
+	timeout, err := timeoutOf(c.query.Get("timeout"))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
+	defer cancel()
+	return c.done(http.StatusNoContent, s.withTypes(m.Type, s.node.Start(ctx, m.Type, m.Entity)))
+}
+
+func isCodec(h http.Header) bool {
+	mediaType, _, _ := strings.Cut(h.Get("Content-Type"), ";")
+	return strings.EqualFold(strings.TrimSpace(mediaType), codecType)
+}
+
+// payload reads the body behind its format. The client never writes that byte, so it cannot reach internal formats.
+func (s *Server) payload(c *call, f sharding.Format) ([]byte, error) {
 	if _, err := timeoutOf(c.query.Get("timeout")); err != nil { // before a body of megabytes
 		return nil, err
 	}
-	payload, err := c.readBehind([]byte{byte(sharding.FormatJSON)}, s.maxBody, "http.max_body")
+	return c.readBehind([]byte{byte(f)}, s.maxBody, "http.max_body")
+}
+
+// replyType returns the content type of a reply.
+func replyType(reply []byte) (string, error) {
+	switch {
+	case len(reply) > 1 && sharding.Format(reply[0]) == sharding.FormatJSON:
+		return "application/json", nil
+	case len(reply) > 0 && sharding.Format(reply[0]) == sharding.FormatCodec:
+		return codecType, nil
+	}
+	return "", errors.New("the reply is in no format that HTTP carries")
+}
+
+// message reads the one JSON value that a request carries, as a payload.
+func (s *Server) message(c *call) ([]byte, error) {
+	payload, err := s.payload(c, sharding.FormatJSON)
 	if err != nil {
 		return nil, err
 	}
@@ -105,10 +160,11 @@ func (c *call) ask(what, name, late string, f func(ctx context.Context) ([]byte,
 	if err != nil {
 		return err
 	}
-	if len(reply) < 2 || sharding.Format(reply[0]) != sharding.FormatJSON {
+	contentType, err := replyType(reply)
+	if err != nil || contentType == codecType && !isCodec(c.r.Header) {
 		return fmt.Errorf("the reply of %s%s is not in JSON, the format of the request", what, quote(name))
 	}
-	return c.relay(reply[1:])
+	return c.relay(contentType, reply[1:])
 }
 
 // withTypes adds the types that there are where the one asked for is not.
@@ -155,24 +211,53 @@ func timeoutOf(s string) (time.Duration, error) {
 // commandOf makes the command id of an Idempotency-Key: one key is one client
 // with one command, so that retries through any node are known.
 func (s *Server) commandOf(h http.Header) (protocol.Command, error) {
-	values := h.Values("Idempotency-Key")
-	if len(values) == 0 {
-		return protocol.Command{}, nil
-	}
-	key := values[0]
-	if s.KeepsQuotes == nil || !s.KeepsQuotes() {
-		key = unquoted(key)
-	}
-	if len(values) > 1 || key == "" || len(key) > maxKey ||
-		strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
+	keys, ids := h["Idempotency-Key"], h[commandHeader]
+	switch {
+	case len(keys) > 1:
+		return commandOfKey("Idempotency-Key", "")
+	case len(keys)+len(ids) > 1:
 		return protocol.Command{}, &problem.Error{
 			Kind:   problem.BadRequest,
-			Detail: "Idempotency-Key is not usable: want it once, with 1 to 255 characters of printable ASCII",
+			Detail: "the request has more than one of Idempotency-Key and " + commandHeader,
+			Hint:   "send one of them, once",
+		}
+	case len(ids) == 1:
+		return commandOfID(commandHeader, ids[0])
+	case len(keys) == 0:
+		return protocol.Command{}, nil
+	case s.KeepsQuotes == nil || !s.KeepsQuotes():
+		return commandOfKey("Idempotency-Key", unquoted(keys[0]))
+	}
+	return commandOfKey("Idempotency-Key", keys[0])
+}
+
+// commandOfKey hashes a key as durable.WithKey does. An error calls it what.
+func commandOfKey(what, key string) (protocol.Command, error) {
+	if key == "" || len(key) > maxKey || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return protocol.Command{}, &problem.Error{
+			Kind:   problem.BadRequest,
+			Detail: what + " is not usable: want it once, with 1 to 255 characters of printable ASCII",
 			Hint:   "a UUID does",
 		}
 	}
 	sum := sha256.Sum256([]byte(key))
 	return protocol.Command{Client: sharding.Incarnation(sum[:16]), Seq: 1}, nil
+}
+
+// commandOfID parses UUID-NUMBER, the form in which a turn sees its key.
+func commandOfID(what, id string) (c protocol.Command, err error) {
+	dash := strings.LastIndexByte(id, '-')
+	if c.Client, err = sharding.ParseIncarnation(id[:max(dash, 0)]); err == nil {
+		c.Seq, err = strconv.ParseUint(id[dash+1:], 10, 64)
+	}
+	if err != nil || c == (protocol.Command{}) {
+		return c, &problem.Error{
+			Kind:   problem.BadRequest,
+			Detail: what + " is " + quote(id) + ": want a UUID, a dash and a number, not all zero",
+			Hint:   "for any other text, use a key",
+		}
+	}
+	return c, nil
 }
 
 // unquoted returns the content of a structured-field string (RFC 9651, section 3.3.3), the form in which the

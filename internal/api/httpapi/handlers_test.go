@@ -247,7 +247,7 @@ func TestRefusedRequests(t *testing.T) {
 		{"POST", "/entities//a", `{}`, problem.BadRequest, 400, "type is empty"},
 		{"POST", "/entities/nope/a", `{}`, problem.UnknownType, 404, `"nope"`},
 		{"POST", "/entities/nope/a?mode=tell", `{}`, problem.UnknownType, 404, `"nope"`},
-		{"POST", "/entities/counter/a?mode=shout", `{}`, problem.BadRequest, 400, "ask or tell"},
+		{"POST", "/entities/counter/a?mode=shout", `{}`, problem.BadRequest, 400, "ask or tell or start"},
 		{"POST", "/entities/counter/a?timeout=soon", `{}`, problem.BadRequest, 400, "1ms to 5m"},
 		{"POST", "/entities/counter/a?timeout=1h", `{}`, problem.BadRequest, 400, "1ms to 5m"},
 		{"POST", "/entities/counter/a?timeout=-1s", `{}`, problem.BadRequest, 400, "1ms to 5m"},

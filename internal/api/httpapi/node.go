@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"iter"
+	"time"
 
 	"github.com/droverhq/drover/internal/api/entityadmin"
 	"github.com/droverhq/drover/internal/base/digest"
@@ -46,6 +47,17 @@ type Entities interface {
 	Ask(ctx context.Context, m Message) (reply []byte, err error)
 	// Tell sends a message, at most once. An error says that it surely was not sent.
 	Tell(m Message) error
+	// Start places an entity's shard and starts the entity.
+	Start(ctx context.Context, t sharding.TypeName, entity string) error
+	// AskBatch sends messages to entities of type t, in order, and does not wait for the replies. deliver gets at most
+	// one result for each, on any goroutine, and must not block. If a message has failed, failure returns its error and
+	// may block. A caller that stops waiting for results calls abandon. After an error nothing was sent.
+	AskBatch(
+		t sharding.TypeName, messages []Message, timeout time.Duration,
+		deliver func(index int, payload []byte, failure func() error),
+	) (abandon func(), err error)
+	// Routing returns the owners of a type's shards. It is called for every direct request.
+	Routing(t sharding.TypeName) (Routing, error)
 }
 
 // Message is a message for one entity. The payload begins with a sharding.Format.

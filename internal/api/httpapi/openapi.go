@@ -95,7 +95,7 @@ func (r *route) operation(s schemas) object {
 			schema := object{"description": m.doc}
 			if m.of != nil {
 				schema = object{"allOf": []object{s.of(reflect.TypeOf(m.of))}, "description": m.doc}
-			} else if m.contentType == "application/wasm" || m.contentType == BackupType {
+			} else if m.contentType == "application/wasm" || m.contentType == BackupType || m.contentType == codecType {
 				schema["type"], schema["format"] = "string", "binary"
 			}
 			content[m.contentType] = object{"schema": schema}

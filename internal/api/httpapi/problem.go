@@ -52,6 +52,10 @@ var kinds = map[problem.Kind]struct {
 		"check the cluster's state, then retry: drover cluster members, cluster shards, strategy list"},
 	problem.TooLarge: {http.StatusRequestEntityTooLarge, "The body is too large",
 		"send less: docs/reference/http.md lists the limits"},
+	problem.Moved: {http.StatusMisdirectedRequest, "Another node owns the shard",
+		"update your map, and send the request to the address in http"},
+	problem.Ask: {http.StatusMisdirectedRequest, "The shard is being handed to another node",
+		"send this request to the address in http, and keep your map"},
 	problem.EntityError: {http.StatusUnprocessableEntity, "The entity answered with an error", ""},
 	problem.RouteeError: {http.StatusUnprocessableEntity, "The routee answered with an error", ""},
 	problem.NoRoutees: {http.StatusServiceUnavailable, "No node can take the message",
@@ -83,6 +87,11 @@ type Body struct {
 	Hint     string            `json:"hint,omitempty"`
 	Findings []problem.Finding `json:"findings,omitempty"`
 	Known    []string          `json:"known,omitempty"`
+	// Only a redirect has these.
+	Shard *sharding.ShardID `json:"shard,omitempty"`
+	Node  sharding.NodeID   `json:"node,omitempty"`
+	HTTP  string            `json:"http,omitempty"`
+	Epoch sharding.Epoch    `json:"epoch,omitempty"`
 }
 
 // problemOf turns any error into what the client is told. Only a *problem.Error
@@ -92,6 +101,9 @@ func problemOf(err error) *problem.Error {
 		if _, known := kinds[p.Kind]; known {
 			return p
 		}
+	}
+	if r, ok := errors.AsType[*redirect](err); ok {
+		return &problem.Error{Kind: r.kind, Detail: r.Error()}
 	}
 	if e, ok := errors.AsType[*sharding.EntityError](err); ok {
 		return &problem.Error{Kind: problem.EntityError, Detail: e.Text, Code: e.Code}
@@ -127,9 +139,9 @@ func detailOf(p *problem.Error) string {
 	return strings.ToValidUTF8(p.Detail[:maxDetail], "") + "…"
 }
 
-// writeProblem sends p as an application/problem+json body (RFC 9457).
-func writeProblem(w http.ResponseWriter, p *problem.Error) {
-	k := kinds[p.Kind]
+// writeProblem sends the problem of an error as an application/problem+json body (RFC 9457).
+func writeProblem(w http.ResponseWriter, err error) {
+	p := problemOf(err)
 	h := w.Header()
 	h.Set("Content-Type", "application/problem+json")
 	h.Set("Cache-Control", "no-store")
@@ -143,7 +155,18 @@ func writeProblem(w http.ResponseWriter, p *problem.Error) {
 	if p.Kind == problem.Unauthorized {
 		h.Set("WWW-Authenticate", `Bearer realm="drover"`)
 	}
-	b, err := marshal(Body{
+	body := bodyOf(err)
+	b := body.text()
+	h.Set("Content-Length", strconv.Itoa(len(b)+1))
+	w.WriteHeader(body.Status)
+	w.Write(append(b, '\n')) // the client may be gone
+}
+
+// bodyOf returns the problem of an error as it is sent.
+func bodyOf(err error) Body {
+	p := problemOf(err)
+	k := kinds[p.Kind]
+	body := Body{
 		Type:     p.Kind.Type(),
 		Title:    k.title,
 		Status:   k.status,
@@ -152,11 +175,18 @@ func writeProblem(w http.ResponseWriter, p *problem.Error) {
 		Hint:     cmp.Or(p.Hint, k.hint),
 		Findings: p.Findings,
 		Known:    p.Known,
-	})
-	if err != nil { // text, numbers and slices of them: cannot be
-		b = []byte(`{}`)
 	}
-	h.Set("Content-Length", strconv.Itoa(len(b)+1))
-	w.WriteHeader(k.status)
-	w.Write(append(b, '\n')) // the client may be gone
+	if r, ok := errors.AsType[*redirect](err); ok {
+		body.Shard, body.Node, body.HTTP, body.Epoch = &r.shard, r.to.Name, r.to.HTTP, r.epoch
+	}
+	return body
+}
+
+// text returns the body as one line of JSON.
+func (b Body) text() []byte {
+	text, err := marshal(b)
+	if err != nil { // text, numbers and slices of them: cannot be
+		return []byte(`{}`)
+	}
+	return text
 }

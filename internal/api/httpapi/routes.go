@@ -88,6 +88,10 @@ var (
 			"applied again. Durable entities remember a key for an hour by default; other entities remember their " +
 			"latest 64 keys while they are in memory",
 	}
+	commandParam = param{
+		name: commandHeader,
+		doc:  "UUID-NUMBER: a client and its request, as in sharding.WithCommand; an alternative to Idempotency-Key",
+	}
 	anyJSON   = []media{{"application/json", nil, "one JSON value, regardless of content type"}}
 	operating = []problem.Kind{
 		problem.UnknownNode, problem.Conflict, problem.Unavailable, problem.UnknownOutcome, problem.NotYet,
@@ -101,7 +105,7 @@ var (
 // routes is the API. It is not changed after start.
 var routes = slices.Concat(
 	baseRoutes, entityAdminRoutes, stuckRoutes, upgradeRoutes, migrationRoutes, replicationRoutes, backupRoutes,
-	watchRoutes, uiRoutes,
+	watchRoutes, uiRoutes, directRoutes, batchRoutes,
 )
 
 var baseRoutes = []route{
@@ -360,16 +364,27 @@ var baseRoutes = []route{
 		access:  client,
 		summary: "Send a message to an entity and return its reply; mode=tell returns 202 without waiting. The id " +
 			"is one escaped path segment: write a slash as %2F",
-		query:   []param{{name: "mode", doc: "default ask", oneOf: []string{"ask", "tell"}}, timeoutParam},
-		headers: []param{keyHeader},
-		body:    anyJSON,
-		status:  200,
-		reply:   nil,
-		also:    []int{202},
-		ownTime: true,
+		query: []param{
+			{
+				name:  "mode",
+				doc:   "default ask; start takes no body, starts the entity and returns 204",
+				oneOf: []string{"ask", "tell", "start"},
+			},
+			timeoutParam,
+		},
+		headers: []param{keyHeader, commandParam, routeParam},
+		body: []media{
+			{"application/json", nil, "one JSON value; any other content type is read as JSON too"},
+			{codecType, nil, "a message in the codec of the entity's kind, by default CBOR"},
+		},
+		mayLackBody: true,
+		status:      200,
+		reply:       nil,
+		also:        []int{202, 204},
+		ownTime:     true,
 		problems: []problem.Kind{
 			problem.BadEntityID, problem.BadMessage, problem.TooLarge, problem.UnknownType,
-			problem.EntityError, problem.Unavailable, problem.UnknownOutcome,
+			problem.EntityError, problem.Unavailable, problem.UnknownOutcome, problem.Moved, problem.Ask,
 		},
 		handle: (*Server).entity,
 	},

@@ -262,7 +262,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rec.status != 0 {
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
 	}
-	writeProblem(rec, p)
+	writeProblem(rec, err)
 	if c.skipped {
 		c.drain()
 	}

@@ -138,13 +138,17 @@ func (c *call) receive(head []byte, limit int64) ([]byte, error) {
 	}
 }
 
-// relay replies with the JSON that an entity or a routee has returned.
+// relay replies with what an entity or a routee has returned. JSON gets a final newline.
 //
 // A reply cannot wait for space in the budget, because it is in memory already. If aborting stalled readers does not
 // make enough, it is dropped.
-func (c *call) relay(text []byte) error {
+func (c *call) relay(contentType string, text []byte) error {
+	end := []byte{'\n'}
+	if contentType == codecType {
+		end = nil
+	}
 	if len(text) <= unbudgeted {
-		c.bytes(http.StatusOK, "application/json", append(slices.Clip(text), '\n'))
+		c.bytes(http.StatusOK, contentType, append(slices.Clip(text), end...))
 		return nil
 	}
 	control := http.NewResponseController(c.w)
@@ -152,15 +156,10 @@ func (c *call) relay(text []byte) error {
 		_ = control.SetWriteDeadline(time.Now()) // a writer of tests has none
 	})
 	if held == nil {
-		return &problem.Error{
-			Kind: problem.UnknownOutcome,
-			Detail: fmt.Sprintf("the message was handled, but its reply of %d bytes was dropped: "+
-				"this node is sending as many replies as its memory limit allows", len(text)),
-			Hint: "retry a read later; retry a change only with the same Idempotency-Key",
-		}
+		return replyDropped(len(text))
 	}
 	defer held.release()
-	c.writeHead(http.StatusOK, "application/json", len(text)+1)
+	c.writeHead(http.StatusOK, contentType, len(text)+len(end))
 	for chunk := range slices.Chunk(text, stallBytes) {
 		c.conn.awaitClient(stallTimeout)
 		if _, err := c.w.Write(chunk); err != nil {
@@ -168,6 +167,15 @@ func (c *call) relay(text []byte) error {
 		}
 		held.progress()
 	}
-	c.w.Write([]byte{'\n'})
+	c.w.Write(end)
 	return nil
+}
+
+func replyDropped(size int) error {
+	return &problem.Error{
+		Kind: problem.UnknownOutcome,
+		Detail: fmt.Sprintf("the message was handled, but its reply of %d bytes was dropped: "+
+			"this node is sending as many replies as its memory limit allows", size),
+		Hint: "retry a read later; retry a change only with the same Idempotency-Key",
+	}
 }

@@ -26,6 +26,8 @@ const (
 	MethodNotAllowed Kind = "method-not-allowed" //
 	Conflict         Kind = "conflict"           // the state of the cluster forbids it now
 	TooLarge         Kind = "too-large"          // body above http.max_body, or module above its limit
+	Moved            Kind = "moved"              // not done: another node owns the shard
+	Ask              Kind = "ask"                // not done: send this one request to the shard's next owner
 	EntityError      Kind = "entity-error"       // the entity answered with an error
 	RouteeError      Kind = "routee-error"       // the routee answered with an error
 	NoRoutees        Kind = "no-routees"         // surely not done: no node is up that the router may take

@@ -27,10 +27,35 @@ type part[R, W any] struct {
 
 type ask[R, W any] struct {
 	reply chan R
+	to    Receiver[R] // in place of reply, see BeginFor
+	index int
 	of    sharding.Member // zero: anybody
 	lost  bool            // by Lose: reply holds what it said
 	noted bool            // note is set
 	note  W               // see Note
+}
+
+// Receiver takes the replies to many asks, each with the index that it was begun with. ok is false after FailAll.
+// Receive must not block, or call a method of Asks.
+type Receiver[R any] interface {
+	Receive(index int, r R, ok bool)
+}
+
+func (one *ask[R, W]) end(r R) {
+	if one.to != nil {
+		one.to.Receive(one.index, r, true)
+		return
+	}
+	one.reply <- r
+}
+
+func (one *ask[R, W]) fail() {
+	if one.to != nil {
+		var none R
+		one.to.Receive(one.index, none, false)
+		return
+	}
+	close(one.reply)
 }
 
 func (a *Asks[R, W]) part(id uint64) *part[R, W] { return &a.parts[id%numParts] }
@@ -45,21 +70,28 @@ func (a *Asks[R, W]) Begin() (uint64, <-chan R) {
 
 // BeginOn is Begin with a channel of the caller's, which is empty and has room for one reply. Once that has come the
 // channel may serve another ask, unless Lose is used. After Forget it may not: a reply may be on its way into it.
-func (a *Asks[R, W]) BeginOn(ch chan R) uint64 {
+func (a *Asks[R, W]) BeginOn(ch chan R) uint64 { return a.number(ask[R, W]{reply: ch}) }
+
+// BeginFor is Begin with a receiver in place of a channel. Of and Lose do not apply to such an ask.
+func (a *Asks[R, W]) BeginFor(to Receiver[R], index int) uint64 {
+	return a.number(ask[R, W]{to: to, index: index})
+}
+
+func (a *Asks[R, W]) number(one ask[R, W]) uint64 {
 	for {
 		id := rand.Uint64()
-		if id != 0 && a.begin(id, ch) {
+		if id != 0 && a.begin(id, one) {
 			return id
 		}
 	}
 }
 
-func (a *Asks[R, W]) begin(id uint64, ch chan R) bool {
+func (a *Asks[R, W]) begin(id uint64, one ask[R, W]) bool {
 	p := a.part(id)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		close(ch)
+		one.fail()
 		return true
 	}
 	if _, taken := p.waiting[id]; taken {
@@ -68,7 +100,7 @@ func (a *Asks[R, W]) begin(id uint64, ch chan R) bool {
 	if p.waiting == nil {
 		p.waiting = map[uint64]ask[R, W]{}
 	}
-	p.waiting[id] = ask[R, W]{reply: ch}
+	p.waiting[id] = one
 	a.count.Add(1)
 	return true
 }
@@ -106,7 +138,7 @@ func (a *Asks[R, W]) LoseIf(lost func(way W) bool, r R) {
 	a.each(func(p *part[R, W], id uint64, one ask[R, W]) {
 		if one.noted && !one.lost && lost(one.note) {
 			a.drop(p, id)
-			one.reply <- r
+			one.end(r)
 		}
 	})
 }
@@ -143,7 +175,7 @@ func (a *Asks[R, W]) drop(p *part[R, W], id uint64) {
 // End hands a reply to whoever waits; a second one, or one that comes too late, is nobody's.
 func (a *Asks[R, W]) End(id uint64, r R) {
 	if one, waits := a.take(id); waits && !one.lost {
-		one.reply <- r
+		one.end(r)
 	}
 }
 
@@ -171,7 +203,7 @@ func (a *Asks[R, W]) FailAll() {
 		p.closed = true
 		for id, one := range p.waiting { // unordered: each by itself
 			a.drop(p, id)
-			close(one.reply)
+			one.fail()
 		}
 		p.mu.Unlock()
 	}

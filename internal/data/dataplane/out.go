@@ -62,7 +62,7 @@ func (p *Plane) ask(
 		p.asks.Forget(n)
 		return nil, fmt.Errorf("no reply from %s in time, the outcome is unknown: %w", t, err)
 	case !open:
-		return nil, fmt.Errorf("the node stopped before the reply came, the outcome is unknown: %w", context.Canceled)
+		return nil, errStoppedUnanswered
 	}
 	p.waits.Put(w) // only here: in all other cases a reply may still come, or the channel is closed
 	if r.Status == protocol.StatusOK {
@@ -150,14 +150,26 @@ func (s *shell) submit(now sharding.Instant, m *region.Submitted) bool {
 
 // route finds the region of a message. What no other node could be sent is refused whoever has the shard: it may move.
 func (p *Plane) route(t sharding.TypeName, id string, payload []byte) (*shell, error) {
-	if err := sharding.CheckEntityID(id); err != nil {
+	if err := checkMessage(id, payload); err != nil {
 		return nil, err
 	}
+	return p.hostedRegion(t)
+}
+
+func checkMessage(id string, payload []byte) error {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
 	if len(payload) > protocol.MaxPayload {
-		return nil, fmt.Errorf(
+		return fmt.Errorf(
 			"%w: it has %d bytes, at most %d are legal", sharding.ErrBadMessage, len(payload), protocol.MaxPayload,
 		)
 	}
+	return nil
+}
+
+// hostedRegion is region for a type that some member hosts.
+func (p *Plane) hostedRegion(t sharding.TypeName) (*shell, error) {
 	s, err := p.region(t)
 	if err == nil && !s.hosts && !s.hosted() {
 		err = fmt.Errorf("%w: %s", sharding.ErrNoType, t)

@@ -22,6 +22,7 @@ type shell struct {
 	typ       sharding.TypeName
 	hosts     bool
 	hostedIn  atomic.Pointer[map[sharding.TypeName]bool] // see hosted
+	routes    atomic.Pointer[Routes]
 	numShards uint32
 	region    *region.Region
 	runtime   *entity.Runtime

@@ -28,6 +28,8 @@ type Node struct {
 	// OnAsk, where set, answers asks. Otherwise {"add":n} and {"get":true}
 	// count, an id at a time, for the type counter.
 	OnAsk func(ctx context.Context, m httpapi.Message) ([]byte, error)
+	// OnRouting, where set, gives the owners of the shards of every type.
+	OnRouting func() httpapi.Routing
 	// Known are the types; default counter alone.
 	Known []sharding.TypeName
 	// SwapView, where set, answers swaps.

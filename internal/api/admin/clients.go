@@ -1,0 +1,55 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/sharding"
+)
+
+// durableTypes says for each type whose kind this node knows whether its entities store their idempotency keys.
+func durableTypes(c Config) map[sharding.TypeName]*bool {
+	durable := map[sharding.TypeName]*bool{}
+	for _, t := range c.File.Types {
+		if kind, ok := c.Kinds[t.Entity]; ok {
+			durable[sharding.TypeName(t.Name)] = new(kind.Keeps())
+		}
+	}
+	return durable
+}
+
+// Routing implements httpapi.Entities.
+func (a *entityAPI) Routing(t sharding.TypeName) (httpapi.Routing, error) {
+	r, err := a.entities.Routes(t)
+	if err != nil {
+		return httpapi.Routing{}, err
+	}
+	return httpapi.Routing{
+		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP, Durable: a.durable[t],
+	}, nil
+}
+
+// Start implements httpapi.Entities.
+func (a *entityAPI) Start(ctx context.Context, t sharding.TypeName, entity string) error {
+	return a.entities.Start(ctx, t, entity)
+}
+
+// AskBatch implements httpapi.Entities.
+func (a *entityAPI) AskBatch(
+	t sharding.TypeName, messages []httpapi.Message, timeout time.Duration, deliver dataplane.Deliver,
+) (abandon func(), err error) {
+	requests := make([]dataplane.Request, len(messages))
+	for i, m := range messages {
+		requests[i] = dataplane.Request{Entity: m.Entity, Payload: m.Payload, Command: m.Command}
+	}
+	return a.entities.AskBatch(t, requests, timeout, func(i int, payload []byte, failure func() error) {
+		if failure == nil {
+			deliver(i, payload, nil)
+			return
+		}
+		m := httpapi.Message{Type: t, Entity: messages[i].Entity}
+		deliver(i, payload, func() error { return a.withHint(m, failure()) })
+	})
+}

@@ -1,0 +1,302 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A batch is read completely before any of it is sent, so a client may write its whole body before it reads. Results
+// arrive on the data plane's goroutines and wait in a resultQueue. The handler writes all that wait at once.
+
+const (
+	linesType     = "application/x-ndjson"
+	maxBatchLines = 10_000
+)
+
+var batchRoutes = []route{{
+	method:  http.MethodPost,
+	pattern: "/entities/{type}",
+	access:  client,
+	summary: "Send up to 10000 messages as JSON lines, and stream one line with index, status and reply or problem " +
+		"for each, in any order",
+	query:    []param{timeoutParam},
+	headers:  []param{routeParam},
+	body:     []media{{linesType, nil, `lines of {"id":…,"message":…,"key":…}; key is optional`}},
+	status:   200,
+	reply:    textOf(linesType),
+	ownTime:  true,
+	problems: []problem.Kind{problem.TooLarge, problem.UnknownType, problem.Unavailable},
+	handle:   (*Server).batch,
+}}
+
+func (s *Server) batch(c *call) error {
+	t := sharding.TypeName(c.params[0])
+	timeout, err := timeoutOf(c.query.Get("timeout"))
+	if err != nil {
+		return err
+	}
+	lines, err := s.readLines(c)
+	if err != nil {
+		return err
+	}
+	// One snapshot judges all lines, so the lines of an entity are either all redirected or all sent.
+	routing, err := s.directRouting(c.r.Header, t)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
+	defer cancel()
+	w := &resultWriter{
+		server: s, call: c, typ: t, control: http.NewResponseController(c.w),
+		answered: make([]bool, len(lines)), missing: len(lines),
+	}
+	w.queue = newResultQueue(c.replies, func() {
+		_ = w.control.SetWriteDeadline(time.Now()) // a writer of tests has none
+	})
+	defer w.queue.close()
+
+	messages, indexes := make([]Message, 0, len(lines)), make([]int, 0, len(lines))
+	for i, line := range lines {
+		m, err := parseLine(line)
+		if err == nil {
+			err = routing.check(m.Entity)
+		}
+		if refusal := err; refusal != nil {
+			w.queue.add(i, nil, func() error { return refusal })
+			continue
+		}
+		messages, indexes = append(messages, m), append(indexes, i)
+	}
+	abandon, err := s.node.AskBatch(t, messages, timeout, func(i int, payload []byte, failure func() error) {
+		w.queue.add(indexes[i], payload, failure)
+	})
+	if err != nil {
+		return s.withTypes(t, err)
+	}
+	if !w.stream(ctx, timeout) {
+		abandon()
+	}
+	return nil
+}
+
+// result is the outcome of one line.
+type result struct {
+	index   int
+	payload []byte
+	failure func() error // nil: payload is the reply
+}
+
+// resultQueue holds the results of a batch until they are written, within the budget of replies.
+type resultQueue struct {
+	ready  chan struct{} // has a token if results wait
+	budget *budget
+	abort  func()
+
+	mu      sync.Mutex
+	results []result
+	bytes   int64 // of the payloads that wait or are being written
+	held    *reservation
+	closed  bool
+}
+
+func newResultQueue(b *budget, abort func()) *resultQueue {
+	return &resultQueue{ready: make(chan struct{}, 1), budget: b, abort: abort}
+}
+
+// add never blocks. A payload for which there is no memory is dropped, as that of a single request would be.
+func (q *resultQueue) add(index int, payload []byte, failure func() error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return
+	}
+	if size := len(payload); size > 0 && !q.reserve(q.bytes+int64(size)) {
+		payload, failure = nil, func() error { return replyDropped(size) }
+	}
+	q.bytes += int64(len(payload))
+	if q.results = append(q.results, result{index, payload, failure}); len(q.results) == 1 {
+		select {
+		case q.ready <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// reserve makes the reservation cover size bytes. One batch may take a quarter of the budget.
+func (q *resultQueue) reserve(size int64) bool {
+	if size <= unbudgeted || q.held != nil && size <= q.held.size {
+		return true
+	}
+	limit := q.budget.max / 4
+	if size > limit {
+		return false
+	}
+	larger := q.budget.reserve(context.Background(), min(2*size, limit), 0, q.abort)
+	if larger == nil {
+		return false
+	}
+	q.held.release()
+	q.held = larger
+	return true
+}
+
+// take returns the results that wait, and reuses the memory of spare.
+func (q *resultQueue) take(spare []result) []result {
+	clear(spare)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken := q.results
+	q.results = spare[:0]
+	return taken
+}
+
+// written records the client's progress, and that payloads of so many bytes are no longer held.
+func (q *resultQueue) written(bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.held.progress()
+	if q.bytes -= int64(bytes); q.bytes <= unbudgeted {
+		q.held.release()
+		q.held = nil
+	}
+}
+
+// close discards later results. abort is not called afterwards.
+func (q *resultQueue) close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.held.release()
+	q.closed, q.held, q.results = true, nil, nil
+}
+
+// resultWriter writes the response to a batch.
+type resultWriter struct {
+	server  *Server
+	call    *call
+	typ     sharding.TypeName
+	control *http.ResponseController
+	queue   *resultQueue
+
+	answered []bool // by index
+	missing  int
+	taken    []result
+	text     []byte // lines that are not written yet
+	covered  int    // bytes of the payloads in text
+	broken   bool   // the client is gone
+}
+
+// stream writes results until ctx ends, and reports whether every line had one by then.
+func (w *resultWriter) stream(ctx context.Context, timeout time.Duration) bool {
+	h := w.call.w.Header()
+	h["Content-Type"], h["Cache-Control"] = []string{linesType}, noStore
+	w.call.w.WriteHeader(http.StatusOK)
+	for w.missing > 0 && !w.broken {
+		select {
+		case <-w.queue.ready:
+		case <-ctx.Done():
+			w.giveUp(timeout)
+			return false
+		}
+		runtime.Gosched() // the other replies of the same commit are usually about to arrive
+		w.writeQueued()
+		if w.missing > 0 {
+			w.call.conn.awaitClient(stallTimeout)
+			w.broken = w.control.Flush() != nil || w.broken
+		}
+		w.call.conn.protect()
+	}
+	return w.missing == 0
+}
+
+// giveUp reports an unknown outcome for the lines that have no result.
+func (w *resultWriter) giveUp(timeout time.Duration) {
+	w.writeQueued()
+	w.queue.close()
+	late := &problem.Error{
+		Kind:   problem.UnknownOutcome,
+		Detail: fmt.Sprintf("the entity did not reply within %s; the message may have been handled", timeout),
+	}
+	for index, answered := range w.answered {
+		if !answered && !w.broken {
+			w.put(result{index: index, failure: func() error { return late }})
+		}
+	}
+	w.write()
+}
+
+func (w *resultWriter) writeQueued() {
+	w.taken = w.queue.take(w.taken)
+	for i := 0; i < len(w.taken) && !w.broken; i++ {
+		w.put(w.taken[i])
+		w.taken[i] = result{}
+	}
+	w.write()
+}
+
+// put adds the line of a result.
+func (w *resultWriter) put(r result) {
+	w.answered[r.index] = true
+	w.missing--
+	w.covered += len(r.payload)
+	w.text = strconv.AppendInt(append(w.text, `{"index":`...), int64(r.index), 10)
+	var err error
+	if r.failure != nil {
+		err = w.server.withTypes(w.typ, r.failure())
+	} else {
+		w.text, err = appendReply(w.text, r.payload)
+	}
+	if err != nil {
+		body := bodyOf(err)
+		if body.Status == http.StatusInternalServerError {
+			w.server.log.Error("a line of a batch failed", "type", w.typ, "error", err)
+		}
+		w.text = fmt.Appendf(w.text, `,"status":%d,"problem":%s`, body.Status, body.text())
+	}
+	if w.text = append(w.text, '}', '\n'); len(w.text) >= stallBytes {
+		w.write()
+	}
+}
+
+func appendReply(text, reply []byte) ([]byte, error) {
+	contentType, err := replyType(reply)
+	if err != nil {
+		return text, err
+	}
+	if contentType == codecType {
+		text = base64.StdEncoding.AppendEncode(append(text, `,"status":200,"codec":"`...), reply[1:])
+		return append(text, '"'), nil
+	}
+	text = append(append(text, `,"status":200,"reply":`...), reply[1:]...)
+	added := text[len(text)-len(reply)+1:]
+	for i, c := range added {
+		if c == '\n' || c == '\r' { // in JSON they can only be whitespace
+			added[i] = ' '
+		}
+	}
+	return text, nil
+}
+
+func (w *resultWriter) write() {
+	for chunk := range slices.Chunk(w.text, stallBytes) {
+		w.call.conn.awaitClient(stallTimeout)
+		if _, err := w.call.w.Write(chunk); err != nil {
+			w.broken = true
+			break
+		}
+		w.queue.written(0)
+	}
+	w.queue.written(w.covered)
+	if w.text, w.covered = w.text[:0], 0; cap(w.text) > 2*stallBytes {
+		w.text = nil
+	}
+}

@@ -1,0 +1,169 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// routeHeader with the value "direct" asks for a redirect in place of forwarding.
+const routeHeader = "Drover-Route"
+
+// Routing is what a node knows about the owners of a type's shards. Its contents are shared, and not changed.
+type Routing struct {
+	Self    sharding.NodeID
+	Shards  uint32
+	Pages   [][]protocol.ShardRecord // all shards, in order; empty until the node has a map
+	HTTP    map[sharding.NodeID]string
+	Durable *bool // nil: the type is not in this node's file
+}
+
+// RoutingView is GET /cluster/map/{type}.
+type RoutingView struct {
+	Type   sharding.TypeName `json:"type"`
+	Shards uint32            `json:"shards"`
+	Nodes  []OwnerView       `json:"nodes"`
+	Owners []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
+	Epochs []sharding.Epoch  `json:"epochs"` // by shard
+	// Durable says whether the entities store their idempotency keys. It is absent if this node cannot tell.
+	Durable *bool `json:"durable,omitempty"`
+}
+
+// OwnerView is a node that owns shards.
+type OwnerView struct {
+	Name sharding.NodeID `json:"name"`
+	HTTP string          `json:"http"`
+}
+
+var routeParam = param{
+	name:  routeHeader,
+	doc:   "a node that does not own the shard answers 421 instead of forwarding",
+	oneOf: []string{"direct"},
+}
+
+var directRoutes = []route{{
+	method:   http.MethodGet,
+	pattern:  "/cluster/map/{type}",
+	access:   anyToken,
+	summary:  "Show the owners of a type's shards with their HTTP addresses, for clients that route",
+	status:   200,
+	reply:    RoutingView{},
+	problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
+	handle:   (*Server).routingMap,
+}}
+
+func (s *Server) routingMap(c *call) error {
+	t := sharding.TypeName(c.params[0])
+	r, err := s.node.Routing(t)
+	if err != nil {
+		return s.withTypes(t, err)
+	}
+	s.turn.Lock() // as in mapText
+	text, err := marshal(r.view(t))
+	s.turn.Unlock()
+	if err == nil {
+		c.bytes(http.StatusOK, "application/json", append(text, '\n'))
+	}
+	return err
+}
+
+func (r *Routing) view(t sharding.TypeName) RoutingView {
+	v := RoutingView{
+		Type: t, Shards: r.Shards, Nodes: []OwnerView{}, Durable: r.Durable,
+		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards),
+	}
+	indexes := map[sharding.NodeID]int{"": -1}
+	for shard := range v.Owners {
+		record := r.record(sharding.ShardID(shard))
+		owner := r.owner(record)
+		index, listed := indexes[owner]
+		if !listed {
+			index = len(v.Nodes)
+			indexes[owner], v.Nodes = index, append(v.Nodes, OwnerView{Name: owner, HTTP: r.HTTP[owner]})
+		}
+		v.Owners[shard], v.Epochs[shard] = index, record.Epoch
+	}
+	return v
+}
+
+var unallocated protocol.ShardRecord
+
+func (r *Routing) record(shard sharding.ShardID) *protocol.ShardRecord {
+	if len(r.Pages) == 0 {
+		return &unallocated
+	}
+	size := len(r.Pages[0])
+	return &r.Pages[int(shard)/size][int(shard)%size]
+}
+
+// owner returns the node that serves a shard, or "" if there is none that a client could be sent to.
+func (r *Routing) owner(record *protocol.ShardRecord) sharding.NodeID {
+	if record.State != protocol.Homed && record.State != protocol.Moving || r.HTTP[record.Owner.Node] == "" {
+		return ""
+	}
+	return record.Owner.Node
+}
+
+// redirect is a problem that names the node to which the client should send the request.
+type redirect struct {
+	kind  problem.Kind // Moved or Ask
+	shard sharding.ShardID
+	to    OwnerView
+	epoch sharding.Epoch
+}
+
+func (r *redirect) Error() string {
+	if r.kind == problem.Ask {
+		return fmt.Sprintf("shard %d is being handed to node %s", r.shard, r.to.Name)
+	}
+	return fmt.Sprintf("shard %d is on node %s", r.shard, r.to.Name)
+}
+
+// check returns nil if this node should take a direct request for an entity. A nil Routing takes everything.
+func (r *Routing) check(entity string) error {
+	if r == nil {
+		return nil
+	}
+	shard := sharding.ShardOf(entity, r.Shards)
+	record := r.record(shard)
+	if record.Owner.Node == r.Self {
+		return nil
+	}
+	if record.State == protocol.Fenced {
+		return &problem.Error{
+			Kind:   problem.Unavailable,
+			Detail: fmt.Sprintf("shard %d is being taken away from node %s", shard, record.Owner.Node),
+		}
+	}
+	kind, to := problem.Moved, r.owner(record)
+	if record.State == protocol.Moving && r.HTTP[record.Target.Node] != "" {
+		kind, to = problem.Ask, record.Target.Node
+	}
+	if to == "" || to == r.Self {
+		return nil
+	}
+	return &redirect{kind: kind, shard: shard, to: OwnerView{Name: to, HTTP: r.HTTP[to]}, epoch: record.Epoch}
+}
+
+// directRouting returns the routing of a type if the request asks for redirects, and nil otherwise.
+func (s *Server) directRouting(h http.Header, t sharding.TypeName) (*Routing, error) {
+	values := h[routeHeader]
+	if len(values) == 0 {
+		return nil, nil
+	}
+	if len(values) > 1 || values[0] != "direct" {
+		return nil, &problem.Error{
+			Kind:   problem.BadRequest,
+			Detail: "header " + routeHeader + " is " + quote(values[0]) + ": want direct, once",
+			Hint:   "leave it out to have the request forwarded",
+		}
+	}
+	r, err := s.node.Routing(t)
+	if err != nil {
+		return nil, s.withTypes(t, err)
+	}
+	return &r, nil
+}

@@ -1,0 +1,109 @@
+package dataplane
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
+)
+
+// Request is one ask of a batch.
+type Request struct {
+	Entity  string
+	Payload []byte
+	Command protocol.Command
+}
+
+// Deliver takes the result of the request with an index. It runs on any goroutine, and must not block. If the request
+// has failed, failure returns the error that Ask would; it may block, so Deliver must not call it. payload is then
+// only what failure keeps in memory.
+type Deliver = func(index int, payload []byte, failure func() error)
+
+// batch receives the replies to the asks of AskBatch.
+type batch struct {
+	p       *Plane
+	typ     sharding.TypeName
+	shards  []sharding.ShardID // by index
+	deliver Deliver
+}
+
+// AskBatch sends requests in order, and returns without waiting for their replies. It needs no goroutine or timer:
+// deliver is called at most once for each request, and the caller calls abandon when it stops waiting, after timeout
+// at the latest. A call of deliver that has already begun may outlast abandon. After an error nothing was sent.
+func (p *Plane) AskBatch(
+	t sharding.TypeName, requests []Request, timeout time.Duration, deliver Deliver,
+) (abandon func(), err error) {
+	s, err := p.hostedRegion(t)
+	if err != nil {
+		return nil, err
+	}
+	p.counts.Asks.Add(uint64(len(requests)))
+	b := &batch{p: p, typ: t, shards: make([]sharding.ShardID, len(requests)), deliver: deliver}
+	asks := make([]uint64, 0, len(requests))
+	deadline := p.deadline(p.cfg.Now(), timeout)
+	group := make([]region.Submitted, 0, min(len(requests), glance))
+	for i, r := range requests {
+		if err := checkMessage(r.Entity, r.Payload); err != nil {
+			deliver(i, nil, func() error { return err })
+			continue
+		}
+		b.shards[i] = s.shardOf(r.Entity)
+		n := p.asks.BeginFor(b, i)
+		asks = append(asks, n)
+		group = append(group, region.Submitted{
+			Mode: protocol.Ask, Ask: n, Deadline: deadline, Command: r.Command, Entity: r.Entity, Payload: r.Payload,
+		})
+		if len(group) == cap(group) {
+			s.submitAsks(group)
+			group = group[:0]
+		}
+	}
+	s.submitAsks(group)
+	return func() {
+		for _, n := range asks {
+			p.asks.Forget(n)
+		}
+	}, nil
+}
+
+// submitAsks hands asks to the region together, so that their entities are woken once.
+func (s *shell) submitAsks(asks []region.Submitted) {
+	if !s.inbox.Enter() {
+		for i := range asks {
+			if item := (regionItem{submit: asks[i]}); !s.inbox.PutWait(item, len(asks[i].Payload)) {
+				s.drop(&item)
+			}
+		}
+		return
+	}
+	defer s.leave()
+	now := s.p.cfg.Now()
+	s.hold()
+	for i := range asks {
+		s.do(s.region.Submit(now, &asks[i], s.out[:0]))
+	}
+	s.release()
+}
+
+var errStoppedUnanswered = fmt.Errorf(
+	"the node stopped before the reply came, the outcome is unknown: %w", context.Canceled,
+)
+
+// Receive implements queue.Receiver.
+func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
+	switch {
+	case !ok:
+		b.deliver(index, nil, func() error { return errStoppedUnanswered })
+	case r.Status == protocol.StatusOK:
+		b.deliver(index, r.Payload, nil)
+	default:
+		failed := r // so that only a failure is moved to the heap
+		b.deliver(index, r.Payload, func() error {
+			_, err := b.p.outcome(b.typ, b.shards[index], failed)
+			return err
+		})
+	}
+}

@@ -1,0 +1,42 @@
+package dataplane
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/region"
+)
+
+// Routes is a snapshot of a type's map, for clients that send to owners directly. It is shared, and never changed.
+type Routes struct {
+	Shards  uint32
+	Records region.Records             // empty until the node has a map of the type
+	HTTP    map[sharding.NodeID]string // the advertised address of each member
+
+	hosts *map[sharding.TypeName]bool // Plane.hosts, which is replaced whenever the map advances
+}
+
+// Routes returns the current snapshot. It is cheap enough for every request, because only the first call after a
+// change of the map waits for the session. Errors: ErrNoType, ErrUnavailable.
+func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
+	s, err := p.hostedRegion(t)
+	if err != nil {
+		return nil, err
+	}
+	if r := s.routes.Load(); r != nil && r.hosts == p.hosts.Load() {
+		return r, nil
+	}
+	r := &Routes{Shards: s.numShards, HTTP: map[sharding.NodeID]string{}}
+	running := p.call(func() {
+		r.hosts = p.hosts.Load()
+		if p.session.NumShards(t) == s.numShards {
+			r.Records = p.session.Lend(t)
+		}
+		for _, m := range p.session.Members() {
+			r.HTTP[m.Member.Node] = m.Info.HTTP
+		}
+		s.routes.Store(r)
+	})
+	if !running {
+		return nil, errStopping
+	}
+	return r, nil
+}
