@@ -1,0 +1,78 @@
+// The service that sdk/conformance/cases.json tests. It is JavaScript, so that `node service.js` needs no build.
+
+import { BadMessage, defineService, Refusal, serve } from "@droverhq/drover";
+
+/** @typedef {{ count: number | bigint, notes: string[] }} State */
+
+/** @param {unknown} message */
+function int64(message) {
+  if (typeof message === "bigint" && BigInt.asIntN(64, message) === message) return message;
+  if (typeof message === "number" && Number.isSafeInteger(message)) return BigInt(message);
+  throw new BadMessage("want an integer of 64 bits");
+}
+
+/** @param {unknown} message */
+function string(message) {
+  if (typeof message === "string") return message;
+  throw new BadMessage("want a string");
+}
+
+/**
+ * @param {State} state
+ * @param {unknown} amount
+ */
+function add(state, amount) {
+  state.count = BigInt(state.count) + int64(amount);
+  return state.count;
+}
+
+const conformance = defineService({
+  name: "conformance",
+  release: "1",
+  version: 2,
+  state: () => /** @type {State} */ ({ count: 0, notes: [] }),
+  upgrade: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }),
+  commands: {
+    add: ({ state }, amount) => add(state, amount),
+    note: ({ state }, note) => state.notes.push(string(note)),
+    info: ({ id, now, key = "", epoch, isNew }) => ({ id, now, key, epoch, new: isNew }),
+    refuse({ state }) {
+      add(state, 1);
+      throw new Refusal("no", "refused");
+    },
+    keep({ state }) {
+      add(state, 1);
+      throw new Refusal("no", "refused", { keep: true });
+    },
+    fail(turn) {
+      add(turn.state, 1);
+      turn.state.notes.push("failing");
+      turn.tell("other", "a", "add", 1);
+      throw new Error("boom");
+    },
+    arm: (turn, at) => turn.setAlarm("ring", Number(int64(at)), 7),
+    disarm: (turn) => turn.cancelAlarm("ring"),
+    send: (turn, id) => turn.send("other", string(id), "add", 1, { answer: "sent" }),
+    tell: (turn, id) => turn.tell("other", string(id), "add", 1),
+    charge: (turn, amount) => turn.effect("charge", int64(amount), { answer: "sent" }),
+    delete: (turn) => turn.delete(),
+  },
+  reads: { get: ({ state }) => state.count },
+  alarms: { ring: ({ state }, amount) => void add(state, amount) },
+  answers: {
+    sent({ state }, { value, refused }) {
+      if (refused) state.notes.push(refused.code);
+      else add(state, value);
+    },
+  },
+  effects: {
+    charge(message) {
+      const amount = int64(message);
+      if (amount < 0n) throw new Error("cannot charge a negative amount");
+      if (amount === 0n) throw new Refusal("zero", "nothing to charge");
+      return 2n * amount;
+    },
+  },
+});
+
+await serve(conformance);

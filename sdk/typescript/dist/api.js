@@ -1,0 +1,2 @@
+// The types of messages and replies, as callers see them.
+export {};

@@ -1,0 +1,39 @@
+// How a call can end without a reply.
+export class DroverError extends Error {
+    /** The node's response, if there has been one. */
+    problem;
+    constructor(message, { problem, cause } = {}) {
+        super(message, cause === undefined ? undefined : { cause });
+        this.problem = problem;
+    }
+}
+/** The entity has refused the command. That is final: the same key gets the same refusal. */
+export class RefusedError extends DroverError {
+    name = "RefusedError";
+    code;
+    constructor(code, text, details) {
+        super(text, details);
+        this.code = code;
+    }
+}
+/** The entity has answered with an error that has no code, as after an exception. A service has kept nothing. */
+export class FailedError extends DroverError {
+    name = "FailedError";
+}
+/** The command has certainly not been applied. */
+export class NotDoneError extends DroverError {
+    name = "NotDoneError";
+}
+/** Not done, and sending it again will not help: the message, the type or the token is wrong. */
+export class BadRequestError extends NotDoneError {
+    name = "BadRequestError";
+}
+/** The command may have been applied. Send it again with `key` to find out. */
+export class UnknownOutcomeError extends DroverError {
+    name = "UnknownOutcomeError";
+    key;
+    constructor(message, key, details) {
+        super(message, details);
+        this.key = key;
+    }
+}

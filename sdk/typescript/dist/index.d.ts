@@ -1,0 +1,9 @@
+export type { CommandName, MessageOf, ReadName, ReplyOf } from "./api.ts";
+export * from "./errors.ts";
+export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
+export type { Answer, Definition, EffectContext, ReadTurn, Service, Turn } from "./service/definition.ts";
+export { BadMessage, defineService, Refusal } from "./service/definition.ts";
+export type { HandlerOptions, Services } from "./service/endpoint.ts";
+export type { ServeOptions, ServiceServer } from "./service/server.ts";
+export { createHandler, createListener, serve } from "./service/server.ts";
+export { type Schema, validated } from "./service/validate.ts";

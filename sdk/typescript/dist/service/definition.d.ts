@@ -1,0 +1,114 @@
+/** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
+export declare class Refusal extends Error {
+    readonly name = "Refusal";
+    readonly code: string;
+    readonly keep: boolean;
+    constructor(code: string, text?: string, options?: {
+        keep?: boolean;
+    });
+}
+/** Throw it if a message is not understood. Nothing is kept, and the caller gets status 400. */
+export declare class BadMessage extends Error {
+    readonly name = "BadMessage";
+}
+/** What a read gets. */
+export interface ReadTurn<State> {
+    readonly type: string;
+    readonly id: string;
+    /** The node's time in milliseconds since 1970. Use it instead of Date.now(). */
+    readonly now: number;
+    /** The command's idempotency key, if it has one. */
+    readonly key: string | undefined;
+    /** The epoch of the shard's owner. It grows when the shard moves. */
+    readonly epoch: number;
+    /** Whether the entity has no stored state yet. */
+    readonly isNew: boolean;
+    readonly state: Readonly<State>;
+}
+/** What a command, an alarm or an answer gets. All that it does here is committed together, or not at all. */
+export interface Turn<State, AlarmName extends string = string, AnswerName extends string = string, EffectName extends string = string> extends ReadTurn<State> {
+    /** Change it in place, or replace it. */
+    state: State;
+    /** Sets or replaces an alarm. `at` is in milliseconds since 1970. */
+    setAlarm(name: AlarmName, at: number, message?: unknown): void;
+    cancelAlarm(name: AlarmName): void;
+    /** Sends a command to an entity, exactly once and in order. The handler named by `answer` gets the result. */
+    send(type: string, id: string, command: string, message?: unknown, options?: {
+        answer?: AnswerName;
+    }): void;
+    /** Sends a command to an entity at most once. */
+    tell(type: string, id: string, command: string, message?: unknown): void;
+    /** Runs an effect after the commit, at least once. The handler named by `answer` gets the result. */
+    effect(name: EffectName, message?: unknown, options?: {
+        answer?: AnswerName;
+    }): void;
+    /** Deletes the entity's state and alarms when the turn ends. */
+    delete(): void;
+}
+/** The result of a Send or an effect. */
+export type Answer<Value = unknown> = {
+    value: Value;
+    refused?: undefined;
+} | {
+    value?: undefined;
+    refused: {
+        code: string;
+        text: string;
+    };
+};
+export interface EffectContext {
+    readonly type: string;
+    readonly id: string;
+    /** The same in every attempt at this effect. Pass it on as an idempotency key. */
+    readonly key: string;
+}
+/** Anything but a promise: turns are synchronous. */
+export type Reply = void | null | string | number | bigint | boolean | (object & {
+    then?: never;
+});
+type Handler<First, Second, Result> = {
+    handle(first: First, second: Second): Result;
+}["handle"];
+type Handlers<T, Message = unknown> = Record<string, Handler<T, Message, Reply>>;
+export interface Definition<State, Commands, Reads, AlarmName extends string, AnswerName extends string, EffectName extends string> {
+    name: string;
+    /** Free text that tells one build from another in `drover service list`. */
+    release?: string;
+    /** The version of the state, 1 by default. A higher one needs `upgrade`. */
+    version?: number;
+    /** Returns the state of a new entity. */
+    state: () => State;
+    /** Converts a state that has been stored under an older version. */
+    upgrade?(old: unknown, version: number): NoInfer<State>;
+    commands: Commands;
+    /** Commands that change nothing. They can be watched. */
+    reads?: Reads;
+    alarms?: Record<AlarmName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, unknown, Reply>>;
+    /** Handlers for the results of Sends and effects. */
+    answers?: Record<AnswerName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, Answer, Reply>>;
+    /** The only place for outside work. After any error but a Refusal, an effect runs again. */
+    effects?: Record<EffectName, Handler<unknown, EffectContext, unknown>>;
+}
+type Table<H> = ReadonlyMap<string, H>;
+export type TurnHandler = Handler<Turn<unknown>, unknown, unknown>;
+/** A checked definition. Give it to `serve`, and its type to `Client.entity`. */
+export interface Service<State = unknown, Api = unknown> {
+    readonly name: string;
+    readonly release: string;
+    readonly version: number;
+    readonly state: () => State;
+    readonly upgrade: ((old: unknown, version: number) => State) | undefined;
+    readonly commands: Table<TurnHandler>;
+    readonly reads: Table<TurnHandler>;
+    readonly alarms: Table<TurnHandler>;
+    readonly answers: Table<TurnHandler>;
+    readonly effects: Table<Handler<unknown, EffectContext, unknown>>;
+    /** Only a type, from which clients infer messages and replies. */
+    readonly api?: Api;
+}
+/** Checks a definition and infers its types. */
+export declare function defineService<State, Commands extends Handlers<Turn<State, AlarmName, AnswerName, EffectName>>, Reads extends Handlers<ReadTurn<State>> | undefined, AlarmName extends string = never, AnswerName extends string = never, EffectName extends string = never>(definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName>): Service<State, {
+    commands: Commands;
+    reads: undefined extends Reads ? unknown : Reads;
+}>;
+export {};

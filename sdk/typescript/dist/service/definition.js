@@ -1,0 +1,60 @@
+// What the author of a service writes, and the types that follow from it.
+import { copy } from "../json.js";
+import { checkName, MAX_NAME } from "./protocol.js";
+/** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
+export class Refusal extends Error {
+    name = "Refusal";
+    code;
+    keep;
+    constructor(code, text = code, options = {}) {
+        super(text);
+        this.code = checkName(code, "the code of a refusal");
+        this.keep = options.keep ?? false;
+    }
+}
+/** Throw it if a message is not understood. Nothing is kept, and the caller gets status 400. */
+export class BadMessage extends Error {
+    name = "BadMessage";
+}
+/** Checks a definition and infers its types. */
+export function defineService(definition) {
+    const { name, release = "", version = 1, state, upgrade } = definition;
+    checkName(name, "the name of a service");
+    if (Buffer.byteLength(release) > MAX_NAME)
+        throw new TypeError(`release must have at most ${MAX_NAME} bytes`);
+    if (!Number.isInteger(version) || version < 1 || version > 2 ** 30) {
+        throw new TypeError("version must be an integer from 1 to 2^30");
+    }
+    if (version > 1 && !upgrade)
+        throw new TypeError(`version ${version} needs an upgrade function for older states`);
+    if (typeof state !== "function")
+        throw new TypeError("state must be a function that returns a new entity's state");
+    copy(state(), "state");
+    const commands = table("commands", definition.commands);
+    const reads = table("reads", definition.reads);
+    for (const read of reads.keys()) {
+        if (commands.has(read))
+            throw new TypeError(`${read} is in both commands and reads: remove one`);
+    }
+    return {
+        name,
+        release,
+        version,
+        state,
+        upgrade,
+        commands,
+        reads,
+        alarms: table("alarms", definition.alarms),
+        answers: table("answers", definition.answers),
+        effects: table("effects", definition.effects),
+    };
+}
+function table(section, handlers = {}) {
+    const entries = Object.entries(handlers);
+    for (const [name, handler] of entries) {
+        checkName(name, `a name in ${section}`);
+        if (typeof handler !== "function")
+            throw new TypeError(`${section}.${name} must be a function`);
+    }
+    return new Map(entries);
+}

@@ -1,0 +1,90 @@
+// Answers a node's request, whatever server has received it.
+import { isObject, parse } from "../json.js";
+import { MAX_BODY, PROTOCOL_VERSION } from "./protocol.js";
+import { describe, errorText, runEffect, runTurns } from "./run.js";
+import { secretsFromEnvironment, signatureProblem } from "./signature.js";
+export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
+export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
+export function contentType({ status }) {
+    return status === 200 ? "application/json" : "text/plain; charset=utf-8";
+}
+const utf8 = new TextDecoder("utf-8", { fatal: true });
+function logError(error, where) {
+    // Only the stack: the other properties of an error may hold a state.
+    console.error("%s failed: %s", where, (error instanceof Error && error.stack) || errorText(error));
+}
+export class Endpoint {
+    #find;
+    #secrets;
+    #onError;
+    constructor(services, { secrets = secretsFromEnvironment(), onError = logError }) {
+        if (secrets.some((secret) => !secret))
+            throw new TypeError("a secret must not be empty");
+        this.#secrets = secrets;
+        this.#onError = onError;
+        if ("name" in services) {
+            this.#find = () => services;
+        }
+        else {
+            const byName = indexByName(services);
+            this.#find = (type) => byName.get(type);
+        }
+    }
+    get checksSignatures() {
+        return this.#secrets.length > 0;
+    }
+    /** Only an effect is answered with a promise, which never rejects. */
+    answer(body, signature, origin) {
+        if (this.checksSignatures) {
+            const problem = signatureProblem(signature, body, this.#secrets, Date.now());
+            if (problem)
+                return { status: 401, body: problem };
+        }
+        else if (origin !== undefined) {
+            return { status: 403, body: "a web page may not call a service: send commands to a node" };
+        }
+        let request;
+        try {
+            request = parse(utf8.decode(body));
+        }
+        catch {
+            return { status: 400, body: "the request is not valid JSON" };
+        }
+        if (!isObject(request) || request.v !== PROTOCOL_VERSION) {
+            return { status: 400, body: `this library speaks version ${PROTOCOL_VERSION} of the protocol: check "v"` };
+        }
+        const type = typeof request.type === "string" ? request.type : "";
+        const service = this.#find(type);
+        if (!service)
+            return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
+        if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
+            return { status: 200, body: runTurns(service, type, request.entities, this.#onError) };
+        }
+        if (request.op === "describe")
+            return { status: 200, body: describe(service) };
+        if (request.op === "effect" && isEffect(request))
+            return this.#effect(service, request);
+        return { status: 400, body: "the request is not a valid turns, describe or effect request" };
+    }
+    async #effect(service, input) {
+        try {
+            return { status: 200, body: await runEffect(service, input) };
+        }
+        catch (error) {
+            this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
+            return { status: 500, body: errorText(error) };
+        }
+    }
+}
+export function indexByName(services) {
+    const byName = new Map(services.map((service) => [service.name, service]));
+    if (byName.size < services.length)
+        throw new TypeError("two services have the same name: rename one");
+    return byName;
+}
+function isEntity(value) {
+    return isObject(value) && typeof value.id === "string" && Array.isArray(value.turns) && value.turns.every(isObject);
+}
+function isEffect(value) {
+    return isObject(value) && [value.id, value.name, value.key].every((member) => typeof member === "string");
+}

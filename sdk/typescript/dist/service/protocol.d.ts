@@ -1,0 +1,66 @@
+export declare const PROTOCOL_VERSION = 1;
+export declare const MAX_BODY: number;
+export declare const MAX_STATE: number;
+export declare const MAX_NAME = 200;
+/** Once an answer has this size, each entity gets no more than its first turn. */
+export declare const FULL_ANSWER: number;
+export interface TurnInput {
+    command?: string;
+    alarm?: string;
+    answer?: string;
+    message?: unknown;
+    now: number;
+    key?: string;
+}
+export interface EntityInput {
+    id: string;
+    epoch: number;
+    version?: number;
+    state?: unknown;
+    turns: TurnInput[];
+}
+export interface EffectInput {
+    type: string;
+    id: string;
+    name: string;
+    message?: unknown;
+    key: string;
+}
+export interface Send {
+    type: string;
+    id: string;
+    command: string;
+    message: unknown;
+    then?: string;
+}
+export interface Outcome {
+    reply?: unknown;
+    refused?: {
+        code: string;
+        text: string;
+    };
+    keep?: boolean;
+    bad?: string;
+    failed?: string;
+    alarms?: Record<string, {
+        at: number;
+        message: unknown;
+    } | null>;
+    sends?: Send[];
+    tells?: Send[];
+    effects?: {
+        name: string;
+        message: unknown;
+        then?: string;
+    }[];
+    delete?: boolean;
+}
+export interface EntityResult {
+    version?: number;
+    state?: unknown;
+    turns: Outcome[];
+}
+/** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
+export declare function checkName(name: string, what: string): string;
+/** Returns `id` if it is a valid entity ID. */
+export declare function checkId(id: string): string;

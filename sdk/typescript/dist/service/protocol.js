@@ -1,0 +1,21 @@
+// The wire format between a node and a service. docs/services/protocol.md specifies it.
+export const PROTOCOL_VERSION = 1;
+export const MAX_BODY = 8 << 20;
+export const MAX_STATE = 1 << 20;
+export const MAX_NAME = 200;
+/** Once an answer has this size, each entity gets no more than its first turn. */
+export const FULL_ANSWER = 4 << 20;
+/** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
+export function checkName(name, what) {
+    if (typeof name !== "string" || name === "" || Buffer.byteLength(name) > MAX_NAME) {
+        throw new TypeError(`${what} must be a string of 1 to ${MAX_NAME} bytes`);
+    }
+    return name;
+}
+/** Returns `id` if it is a valid entity ID. */
+export function checkId(id) {
+    if (typeof id !== "string" || id === "" || Buffer.byteLength(id) > 1024 || /\p{Surrogate}/u.test(id)) {
+        throw new TypeError("an entity ID must be a string of 1 to 1024 bytes of UTF-8");
+    }
+    return id;
+}

@@ -1,0 +1,9 @@
+import { type Service } from "./definition.ts";
+import { type EffectInput, type EntityInput } from "./protocol.ts";
+/** Gets each exception of a handler. `where` names the handler and the entity. */
+export type ErrorHandler = (error: unknown, where: string) => void;
+export declare function describe({ name, release, version, reads }: Service): string;
+export declare function runTurns(service: Service, type: string, entities: EntityInput[], onError: ErrorHandler): string;
+/** Rejects if the effect has to be tried again. */
+export declare function runEffect(service: Service, { type, id, name, message, key }: EffectInput): Promise<string>;
+export declare function errorText(error: unknown): string;

@@ -1,0 +1,114 @@
+// Serves services with node:http, or as a fetch handler.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { contentType, Endpoint, NOT_POST, TOO_LARGE, } from "./endpoint.js";
+import { MAX_BODY } from "./protocol.js";
+const SIGNALS = ["SIGINT", "SIGTERM"];
+/** Listens for the calls of nodes. */
+export async function serve(services, options = {}) {
+    const { host = process.env.HOST || "127.0.0.1", port = Number(process.env.PORT || 9000) } = options;
+    if (!Number.isInteger(port) || port < 0 || port > 65535)
+        throw new TypeError("PORT must be from 0 to 65535");
+    const endpoint = new Endpoint(services, options);
+    let closed;
+    const server = createServer({ keepAlive: true, keepAliveInitialDelay: 60_000 });
+    // Only the node closes idle connections. If the service did, it could close one that the node is about to use.
+    server.keepAliveTimeout = 0;
+    server.on("request", listener(endpoint, () => closed !== undefined));
+    try {
+        await once(server.listen(port, host), "listening");
+    }
+    catch (cause) {
+        throw new Error(`cannot listen (${cause.message}): set PORT or HOST to another value`);
+    }
+    function close(graceMs = 10_000) {
+        closed ??= new Promise((resolve) => {
+            for (const signal of SIGNALS)
+                process.off(signal, onSignal);
+            const timer = setTimeout(() => server.closeAllConnections(), graceMs);
+            server.close(() => resolve(clearTimeout(timer)));
+            server.closeIdleConnections();
+        });
+        return closed;
+    }
+    async function onSignal(signal) {
+        await close();
+        if (process.listenerCount(signal) === 0)
+            process.exit(); // otherwise the program has its own shutdown
+    }
+    if (options.signals ?? true)
+        for (const signal of SIGNALS)
+            process.on(signal, onSignal);
+    const bound = server.address();
+    const url = `http://${bound.family === "IPv6" ? `[${bound.address}]` : bound.address}:${bound.port}`;
+    if (!endpoint.checksSignatures && !/^(127\.|::1$)/.test(bound.address)) {
+        console.error(`warning: anyone who reaches ${url} can run effects: set DROVER_SECRET_FILE`);
+    }
+    if (!options.quiet)
+        console.log(`listening on ${url}`);
+    return { url, close };
+}
+/** Returns a listener for your own node:http or node:https server. It reads the body itself. */
+export function createListener(services, options = {}) {
+    return listener(new Endpoint(services, options), () => false);
+}
+function listener(endpoint, isClosing) {
+    function respond(response, answer) {
+        if (isClosing() || answer === TOO_LARGE)
+            response.setHeader("Connection", "close");
+        if (answer === NOT_POST)
+            response.setHeader("Allow", "POST");
+        const length = Buffer.byteLength(answer.body);
+        response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
+        response.end(answer.body);
+    }
+    return (request, response) => {
+        const { headers } = request;
+        if (request.method !== "POST")
+            return respond(response, NOT_POST);
+        if (Number(headers["content-length"]) > MAX_BODY)
+            return respond(response, TOO_LARGE);
+        const chunks = [];
+        let size = 0;
+        request.on("data", (chunk) => {
+            size += chunk.length;
+            if (size <= MAX_BODY)
+                chunks.push(chunk);
+            else if (!response.headersSent)
+                respond(response, TOO_LARGE);
+        });
+        request.on("end", () => {
+            if (size > MAX_BODY)
+                return;
+            const body = chunks.length === 1 ? chunks[0] : Buffer.concat(chunks);
+            const answer = endpoint.answer(body, headers["drover-call"]?.toString(), headers.origin);
+            if (answer instanceof Promise)
+                answer.then((late) => respond(response, late));
+            else
+                respond(response, answer);
+        });
+    };
+}
+/** Returns a function from Request to Response, for frameworks and runtimes that use the Fetch API. */
+export function createHandler(services, options = {}) {
+    const endpoint = new Endpoint(services, options);
+    async function answer({ method, headers, body }) {
+        if (method !== "POST")
+            return NOT_POST;
+        const chunks = [];
+        let size = 0;
+        for await (const chunk of body ?? []) {
+            size += chunk.length;
+            if (size > MAX_BODY)
+                return TOO_LARGE;
+            chunks.push(chunk);
+        }
+        const signature = headers.get("Drover-Call") ?? undefined;
+        return endpoint.answer(Buffer.concat(chunks), signature, headers.get("Origin") ?? undefined);
+    }
+    return async (request) => {
+        const result = await answer(request);
+        const headers = { "Content-Type": contentType(result), ...(result === NOT_POST && { Allow: "POST" }) };
+        return new Response(result.body, { status: result.status, headers });
+    };
+}

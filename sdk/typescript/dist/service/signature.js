@@ -1,0 +1,34 @@
+// The Drover-Call header, which shows that a request comes from a node.
+import { createHmac, timingSafeEqual } from "node:crypto";
+import { readFileSync } from "node:fs";
+const MAX_SKEW_SECONDS = 300;
+/** Returns the secrets in the file DROVER_SECRET_FILE, or none if that variable is not set. */
+export function secretsFromEnvironment() {
+    const file = process.env.DROVER_SECRET_FILE;
+    if (!file)
+        return [];
+    const lines = readFileSync(file, "utf8").split("\n");
+    const secrets = lines.map((line) => line.trim()).filter((line) => line !== "");
+    if (secrets.length === 0)
+        throw new Error(`DROVER_SECRET_FILE ${file} is empty: write one secret a line`);
+    return secrets;
+}
+/** Returns what is wrong with the signature, or undefined if it is valid. `now` is in milliseconds. */
+export function signatureProblem(header, body, secrets, now) {
+    if (!header)
+        return "the call is not signed: set secret_file in the node's [type.service]";
+    const fields = header.split(",").map((field) => field.trim());
+    const time = fields.find((field) => /^t=\d{1,15}$/.test(field))?.slice(2);
+    if (time === undefined)
+        return "Drover-Call must have the form t=SECONDS,s=HEX";
+    if (Math.abs(now / 1000 - Number(time)) > MAX_SKEW_SECONDS) {
+        return "the time of the call is more than five minutes off: check the clocks of the node and the service";
+    }
+    const signatures = fields.filter((field) => /^s=[0-9a-f]{64}$/i.test(field));
+    for (const secret of secrets) {
+        const expected = createHmac("sha256", secret).update(`${time}.`).update(body).digest();
+        if (signatures.some((field) => timingSafeEqual(Buffer.from(field.slice(2), "hex"), expected)))
+            return undefined;
+    }
+    return "the signature is wrong: give the node and the service the same secret";
+}

@@ -1,0 +1,26 @@
+import type { Service, Turn } from "./definition.ts";
+import { type EntityInput, type TurnInput } from "./protocol.ts";
+export declare class RecordingTurn implements Turn<unknown> {
+    #private;
+    readonly type: string;
+    readonly id: string;
+    readonly now: number;
+    readonly key: string | undefined;
+    readonly epoch: number;
+    readonly isNew: boolean;
+    state: unknown;
+    deleted: boolean;
+    constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean);
+    setAlarm(name: string, at: number, message?: unknown): void;
+    cancelAlarm(name: string): void;
+    send(type: string, id: string, command: string, message?: unknown, options?: {
+        answer?: string;
+    }): void;
+    tell(type: string, id: string, command: string, message?: unknown): void;
+    effect(name: string, message?: unknown, options?: {
+        answer?: string;
+    }): void;
+    delete(): void;
+    /** Returns the members that the work adds to the outcome, each after a comma. */
+    workMembers(): string;
+}

@@ -1,0 +1,45 @@
+import type { Arguments, CommandName, ReplyOf } from "./api.ts";
+import type { EffectContext, Service } from "./service/definition.ts";
+export interface TestKitOptions {
+    /** The time at the start, in milliseconds since 1970. */
+    now?: number;
+    /** Replacements for effects, by name. The others run as they are. */
+    effects?: Record<string, {
+        run(message: unknown, context: EffectContext): unknown;
+    }["run"]>;
+}
+export interface TestEntity<S extends Service> {
+    /** Runs a command, and then all Sends, tells, effects and due alarms that follow. It throws as a client does. */
+    ask<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, {
+        key?: string;
+    }>): Promise<ReplyOf<S, Name>>;
+    /** A copy of the stored state, or undefined if there is none. */
+    readonly state: ReturnType<S["state"]> | undefined;
+    /** The times of the alarms that are set, by name. */
+    readonly alarms: Record<string, number>;
+    /** Stores a state, such as one of an older version. */
+    seed(state: unknown, version?: number): void;
+}
+/** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
+export declare class TestKit {
+    #private;
+    /** All Sends and tells so far. Those for a type that is not in the kit are only recorded. */
+    readonly sent: {
+        type: string;
+        id: string;
+        command: string;
+        message: unknown;
+    }[];
+    /** All effects so far. */
+    readonly effects: {
+        type: string;
+        id: string;
+        name: string;
+        message: unknown;
+    }[];
+    constructor(services: Service | readonly Service[], { now, effects }?: TestKitOptions);
+    get now(): number;
+    entity<S extends Service>(service: S, id: string): TestEntity<S>;
+    /** Moves the clock forward, and runs each alarm on the way at its time. */
+    advance(ms: number): Promise<void>;
+}

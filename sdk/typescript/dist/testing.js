@@ -1,0 +1,174 @@
+// Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
+import { BadRequestError, FailedError, RefusedError } from "./errors.js";
+import { parse, stringify } from "./json.js";
+import { indexByName } from "./service/endpoint.js";
+import { checkId, MAX_STATE } from "./service/protocol.js";
+import { runEffect, runTurns } from "./service/run.js";
+const MAX_STEPS = 100_000;
+/** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
+export class TestKit {
+    /** All Sends and tells so far. Those for a type that is not in the kit are only recorded. */
+    sent = [];
+    /** All effects so far. */
+    effects = [];
+    #services;
+    #entities = new Map();
+    #queue = [];
+    #now;
+    #lastStep = Promise.resolve();
+    constructor(services, { now = Date.UTC(2030, 0), effects = {} } = {}) {
+        const all = [services].flat();
+        for (const name of Object.keys(effects)) {
+            if (!all.some((service) => service.effects.has(name)))
+                throw new TypeError(`no service has the effect ${name}`);
+        }
+        this.#services = indexByName(all.map((service) => ({ ...service, effects: new Map([...service.effects, ...Object.entries(effects)]) })));
+        this.#now = now;
+    }
+    get now() {
+        return this.#now;
+    }
+    entity(service, id) {
+        const entity = this.#find(service.name, checkId(id));
+        if (!entity)
+            throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
+        return {
+            ask: (command, ...[message, options]) => this.#inOrder(() => this.#ask(entity, command, message, options?.key)),
+            get state() {
+                return entity.stored && parse(entity.stored.text);
+            },
+            get alarms() {
+                return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
+            },
+            seed(state, version = service.version) {
+                entity.stored = { version, text: stringify(state, "state") };
+            },
+        };
+    }
+    /** Moves the clock forward, and runs each alarm on the way at its time. */
+    async advance(ms) {
+        if (!Number.isSafeInteger(ms) || ms < 0)
+            throw new TypeError("advance takes a whole number of milliseconds");
+        await this.#inOrder(() => this.#settle(this.#now + ms));
+    }
+    #inOrder(step) {
+        const result = this.#lastStep.then(step, step);
+        this.#lastStep = result;
+        return result;
+    }
+    #find(type, id) {
+        const service = this.#services.get(type);
+        if (!service)
+            return undefined;
+        const address = JSON.stringify([type, id]);
+        const entity = this.#entities.get(address) ?? {
+            service,
+            id,
+            stored: undefined,
+            alarms: new Map(),
+            keys: new Map(),
+        };
+        this.#entities.set(address, entity);
+        return entity;
+    }
+    async #ask(entity, command, message, key) {
+        const request = stringify({ command, message });
+        const known = key === undefined ? undefined : entity.keys.get(key);
+        if (known && known.request !== request)
+            throw new BadRequestError("the key has been used for another message");
+        const outcome = known?.outcome ?? this.#turn(entity, { command, message, key });
+        if (key !== undefined)
+            entity.keys.set(key, { request, outcome });
+        await this.#settle(this.#now);
+        if (outcome.refused)
+            throw new RefusedError(outcome.refused.code, outcome.refused.text);
+        return outcome.reply;
+    }
+    /** Runs and commits a turn. It throws if the turn is bad or fails. */
+    #turn(entity, input) {
+        const { service, id, stored } = entity;
+        const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
+        const request = { id, epoch: 1, turns, ...(stored && { version: stored.version, state: parse(stored.text) }) };
+        let cause;
+        const answer = runTurns(service, service.name, [request], (error) => {
+            cause = error;
+        });
+        const [result] = parse(answer).entities;
+        const [outcome] = result.turns;
+        if (outcome.bad !== undefined)
+            throw new BadRequestError(outcome.bad);
+        if (outcome.failed !== undefined)
+            throw new FailedError(outcome.failed, { cause });
+        if (result.state !== undefined) {
+            const text = stringify(result.state);
+            if (Buffer.byteLength(text) > MAX_STATE)
+                throw new FailedError("the state has more than 1 MiB: split the entity");
+            entity.stored = { version: service.version, text };
+        }
+        this.#schedule(entity, outcome);
+        return outcome;
+    }
+    #schedule(entity, outcome) {
+        for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
+            if (alarm)
+                entity.alarms.set(name, alarm);
+            else
+                entity.alarms.delete(name);
+        }
+        if (outcome.delete) {
+            entity.stored = undefined;
+            entity.alarms.clear();
+        }
+        for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
+            this.#queue.push(() => this.#deliver(entity, send));
+        }
+        for (const { name, message, then } of outcome.effects ?? []) {
+            this.#queue.push(async () => {
+                const effect = { type: entity.service.name, id: entity.id, name, message };
+                const key = `effect-${this.effects.push(effect)}`;
+                this.#answer(entity, then, parse(await runEffect(entity.service, { ...effect, key })));
+            });
+        }
+    }
+    #deliver(sender, { type, id, command, message, then }) {
+        this.sent.push({ type, id, command, message });
+        const receiver = this.#find(type, id);
+        if (!receiver)
+            return;
+        const { reply, refused } = this.#turn(receiver, { command, message });
+        this.#answer(sender, then, refused ? { refused } : { value: reply });
+    }
+    #answer(entity, answer, message) {
+        if (answer !== undefined)
+            this.#queue.push(() => void this.#turn(entity, { answer, message }));
+    }
+    /** Runs all queued work, and the alarms up to the time `until`. */
+    async #settle(until) {
+        for (let steps = 0; steps < MAX_STEPS; steps++) {
+            const work = this.#queue.shift() ?? this.#nextAlarm(until);
+            if (!work) {
+                this.#now = until;
+                return;
+            }
+            await work();
+        }
+        throw new Error(`the entities are still busy after ${MAX_STEPS} steps: look for a loop of Sends or alarms`);
+    }
+    #nextAlarm(until) {
+        let first;
+        for (const entity of this.#entities.values()) {
+            for (const [alarm, { at, message }] of entity.alarms) {
+                if (at <= until && (!first || at < first.at))
+                    first = { entity, alarm, at, message };
+            }
+        }
+        if (!first)
+            return undefined;
+        const { entity, alarm, at, message } = first;
+        return () => {
+            this.#now = Math.max(this.#now, at);
+            entity.alarms.delete(alarm);
+            this.#turn(entity, { alarm, message });
+        };
+    }
+}

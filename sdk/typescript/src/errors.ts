@@ -1,0 +1,63 @@
+// How a call can end without a reply.
+
+/** A node's error response (RFC 9457). */
+export interface Problem {
+  type?: string;
+  title?: string;
+  status: number;
+  detail?: string;
+  hint?: string;
+  code?: string;
+}
+
+interface Details {
+  problem?: Problem | undefined;
+  cause?: unknown;
+}
+
+export class DroverError extends Error {
+  /** The node's response, if there has been one. */
+  readonly problem: Problem | undefined;
+
+  constructor(message: string, { problem, cause }: Details = {}) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.problem = problem;
+  }
+}
+
+/** The entity has refused the command. That is final: the same key gets the same refusal. */
+export class RefusedError extends DroverError {
+  override readonly name: string = "RefusedError";
+  readonly code: string;
+
+  constructor(code: string, text: string, details?: Details) {
+    super(text, details);
+    this.code = code;
+  }
+}
+
+/** The entity has answered with an error that has no code, as after an exception. A service has kept nothing. */
+export class FailedError extends DroverError {
+  override readonly name: string = "FailedError";
+}
+
+/** The command has certainly not been applied. */
+export class NotDoneError extends DroverError {
+  override readonly name: string = "NotDoneError";
+}
+
+/** Not done, and sending it again will not help: the message, the type or the token is wrong. */
+export class BadRequestError extends NotDoneError {
+  override readonly name: string = "BadRequestError";
+}
+
+/** The command may have been applied. Send it again with `key` to find out. */
+export class UnknownOutcomeError extends DroverError {
+  override readonly name: string = "UnknownOutcomeError";
+  readonly key: string | undefined;
+
+  constructor(message: string, key: string | undefined, details?: Details) {
+    super(message, details);
+    this.key = key;
+  }
+}

@@ -1,0 +1,144 @@
+// JSON that neither rounds an integer nor changes a value silently.
+
+const MAX_DEPTH = 1000;
+const LONG_NUMBER = /\d{16}/;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const INTEGER = /^-?\d+$/;
+
+/** The prototype of copies. It is empty, so "__proto__" and "constructor" are ordinary keys in them. */
+const BARE: object = Object.freeze(Object.create(null));
+
+type Members = Record<string, unknown>;
+
+export function isObject(value: unknown): value is Members {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** Like JSON.parse, but an integer beyond ±(2^53 - 1) becomes a bigint. */
+export function parse(text: string): unknown {
+  const rounded: unknown = JSON.parse(text);
+  if (!LONG_NUMBER.test(text)) return rounded;
+  const quoted = text.replace(STRING_OR_NUMBER, (token) =>
+    token.length >= 16 && INTEGER.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token,
+  );
+  return quoted.length === text.length ? rounded : restore(rounded, JSON.parse(quoted));
+}
+
+/** Replaces each number in `rounded` for which `quoted` has a string of digits. */
+function restore(rounded: unknown, quoted: unknown): unknown {
+  if (typeof rounded === "number" && typeof quoted === "string") return BigInt(quoted);
+  if (typeof rounded === "object" && rounded !== null) {
+    const members = rounded as Members;
+    for (const key of Object.keys(members)) members[key] = restore(members[key], (quoted as Members)[key]);
+  }
+  return rounded;
+}
+
+/** Thrown inside a copy, which adds to the path on its way out. */
+class Unsupported {
+  path = "";
+  readonly problem: string;
+
+  constructor(problem: string) {
+    this.problem = problem;
+  }
+}
+
+/** Whether the latest copy has met a number beyond the safe integers. */
+let metLargeNumber = false;
+
+/**
+ * Returns what `value` is after a round trip through JSON, in objects that inherit nothing. Properties that are
+ * undefined are left out. Any other value that would not survive causes a TypeError, whose path starts with `name`.
+ */
+export function copy<T>(value: T, name: string): T {
+  metLargeNumber = false;
+  try {
+    return copyValue(value, 0) as T;
+  } catch (error) {
+    if (!(error instanceof Unsupported)) throw error;
+    throw new TypeError(`${name}${error.path.slice(0, 200)} ${error.problem}`);
+  }
+}
+
+function copyValue(value: unknown, depth: number): unknown {
+  switch (typeof value) {
+    case "string":
+    case "boolean":
+      return value;
+    case "number":
+      if (Math.abs(value) <= Number.MAX_SAFE_INTEGER) return value === 0 ? 0 : value; // JSON.stringify drops -0
+      if (!Number.isFinite(value)) throw new Unsupported(`is ${value}, which JSON cannot hold: check the arithmetic`);
+      metLargeNumber = true;
+      return value;
+    case "bigint":
+      if (Number.isSafeInteger(Number(value))) return Number(value);
+      metLargeNumber = true;
+      return value;
+    case "object":
+      return value === null ? null : copyObject(value, depth + 1);
+    case "undefined":
+      throw new Unsupported("is undefined, which JSON cannot hold: use null");
+    default:
+      throw new Unsupported(`is a ${typeof value}, which JSON cannot hold: use plain data`);
+  }
+}
+
+function copyObject(value: object, depth: number): unknown {
+  if (depth > MAX_DEPTH) throw new Unsupported(`contains itself, or is nested more than ${MAX_DEPTH} deep`);
+  let key: string | number | undefined;
+  try {
+    if (Array.isArray(value)) {
+      const elements: unknown[] = [];
+      for (key = 0; key < value.length; key++) elements.push(copyValue(value[key], depth));
+      return elements;
+    }
+    const prototype: object | null = Object.getPrototypeOf(value);
+    // The last test admits Object.prototype of any realm: some test runners have their own.
+    if (prototype !== BARE && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
+      const kind = prototype.constructor?.name || "a class";
+      throw new Unsupported(
+        `is an instance of ${kind}, which JSON cannot hold: use plain objects, arrays, strings and numbers`,
+      );
+    }
+    const members: Members = Object.create(BARE);
+    for (key of Object.keys(value)) {
+      const member = (value as Members)[key];
+      if (member !== undefined) members[key] = copyValue(member, depth);
+    }
+    return members;
+  } catch (error) {
+    if (error instanceof Unsupported && key !== undefined) error.path = pathStep(key) + error.path;
+    throw error;
+  }
+}
+
+function pathStep(key: string | number): string {
+  return typeof key === "string" && /^[a-z_]\w*$/i.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+}
+
+/** Like JSON.stringify, with bigints and the checks of `copy`. A `value` that is undefined becomes null. */
+export function stringify(value: unknown, name = "value"): string {
+  const checked = copy(value ?? null, name);
+  return metLargeNumber ? stringifyLarge(checked) : JSON.stringify(checked);
+}
+
+function stringifyLarge(value: unknown): string {
+  if (typeof value === "bigint") return String(value);
+  // With an exponent it is parsed as a number again, and not as a bigint.
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
+  if (Array.isArray(value)) return `[${value.map(stringifyLarge).join(",")}]`;
+  if (!isObject(value)) return JSON.stringify(value);
+  const members = Object.keys(value).map((key) => `${JSON.stringify(key)}:${stringifyLarge(value[key])}`);
+  return `{${members.join(",")}}`;
+}
+
+/** Reports whether two copies have the same JSON text. */
+export function equal(a: unknown, b: unknown): boolean {
+  if (a === b) return true;
+  if (Array.isArray(a)) return Array.isArray(b) && a.length === b.length && a.every((item, i) => equal(item, b[i]));
+  if (!isObject(a) || !isObject(b)) return false;
+  const keys = Object.keys(a);
+  const others = Object.keys(b);
+  return keys.length === others.length && keys.every((key, i) => key === others[i] && equal(a[key], b[key]));
+}

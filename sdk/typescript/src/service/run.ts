@@ -1,0 +1,163 @@
+// Runs turns and effects, and returns their answers as JSON text.
+
+import { copy, equal, stringify } from "../json.ts";
+import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
+import { type EffectInput, type EntityInput, FULL_ANSWER, PROTOCOL_VERSION, type TurnInput } from "./protocol.ts";
+import { RecordingTurn } from "./turn.ts";
+import { synchronous } from "./validate.ts";
+
+/** Gets each exception of a handler. `where` names the handler and the entity. */
+export type ErrorHandler = (error: unknown, where: string) => void;
+
+const quote = JSON.stringify;
+const MAX_TEXT = 2000;
+const ASYNC_TURN = "a turn must be synchronous: remove async from its handler, and move outside work to an effect";
+
+export function describe({ name, release, version, reads }: Service): string {
+  return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()] });
+}
+
+export function runTurns(service: Service, type: string, entities: EntityInput[], onError: ErrorHandler): string {
+  const results: string[] = [];
+  let room = FULL_ANSWER;
+  for (const entity of entities) {
+    const result = new EntityRun(service, type, entity, onError).run(room);
+    room -= Buffer.byteLength(result);
+    results.push(result);
+  }
+  return `{"entities":[${results}]}`;
+}
+
+/** Rejects if the effect has to be tried again. */
+export async function runEffect(service: Service, { type, id, name, message, key }: EffectInput): Promise<string> {
+  const handler = service.effects.get(name);
+  if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
+  try {
+    return `{"value":${stringify(await handler(message ?? null, { type, id, key }))}}`;
+  } catch (error) {
+    if (error instanceof Refusal) return `{${refusedMember(error)}}`;
+    throw error;
+  }
+}
+
+/**
+ * The turns of one entity in one call.
+ *
+ * A handler changes #working in place. After a turn that commits, that object becomes #committed and the next turn
+ * gets a copy. So one walk over the state checks it, makes it what storage would make it, and provides the undo.
+ */
+class EntityRun {
+  readonly #service: Service;
+  readonly #type: string;
+  readonly #entity: EntityInput;
+  readonly #onError: ErrorHandler;
+  #committed: unknown;
+  /** Undefined if it has to be copied from #committed. */
+  #working: unknown;
+  #changed = false;
+  #deleted = false;
+
+  constructor(service: Service, type: string, entity: EntityInput, onError: ErrorHandler) {
+    this.#service = service;
+    this.#type = type;
+    this.#entity = entity;
+    this.#onError = onError;
+  }
+
+  /** Stops once the outcomes have `room` bytes. */
+  run(room: number): string {
+    const outcomes: string[] = [];
+    for (const input of this.#entity.turns) {
+      const outcome = this.#turn(input);
+      outcomes.push(outcome);
+      room -= outcome.length < 256 ? outcome.length : Buffer.byteLength(outcome);
+      if (this.#deleted || room <= 0) break;
+    }
+    if (!this.#changed || this.#deleted) return `{"turns":[${outcomes}]}`;
+    return `{"version":${this.#service.version},"state":${stringify(this.#committed)},"turns":[${outcomes}]}`;
+  }
+
+  #turn(input: TurnInput): string {
+    try {
+      return this.#attempt(input);
+    } catch (error) {
+      this.#working = undefined;
+      if (error instanceof Refusal) return `{${refusedMember(error)}}`;
+      if (error instanceof BadMessage) return `{"bad":${quote(errorText(error))}}`;
+      const name = input.command ?? input.alarm ?? input.answer;
+      this.#onError(error, `${quote(name)} of ${this.#type} ${quote(this.#entity.id)}`);
+      return `{"failed":${quote(errorText(error))}}`;
+    }
+  }
+
+  #attempt(input: TurnInput): string {
+    const handler = findHandler(this.#service, input);
+    if (this.#committed === undefined) this.#committed = this.#load();
+    if (this.#working === undefined) this.#working = copy(this.#committed, "state");
+    const isNew = this.#entity.state === undefined && !this.#changed;
+    const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, this.#working, isNew);
+
+    let result: string;
+    try {
+      result = `"reply":${stringify(synchronous(handler(turn, input.message ?? null), ASYNC_TURN), "reply")}`;
+    } catch (error) {
+      if (!(error instanceof Refusal && error.keep)) throw error;
+      result = `${refusedMember(error)},"keep":true`;
+    }
+
+    const work = turn.workMembers();
+    const next = copy(turn.state, "state");
+    if (input.command !== undefined && this.#service.reads.has(input.command)) {
+      // #committed may still have what a copy drops, such as undefined properties.
+      const unchanged = equal(next, this.#committed) || equal(next, copy(this.#committed, "state"));
+      if (work !== "" || !unchanged) {
+        throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
+      }
+    } else if (this.#changed || !equal(next, this.#committed)) {
+      this.#changed = true;
+      this.#committed = turn.state;
+    }
+    this.#deleted = turn.deleted;
+    this.#working = next;
+    return `{${result}${work}}`;
+  }
+
+  #load(): unknown {
+    const { state, version = 1 } = this.#entity;
+    const service = this.#service;
+    if (state === undefined) return copy(service.state(), "state");
+    if (version === service.version) return state;
+    if (version > service.version || !service.upgrade) {
+      throw new Error(`the state has version ${version}, but this code has ${service.version}: run the newer code`);
+    }
+    const upgraded = service.upgrade(copy(state, "state"), version);
+    return copy(synchronous(upgraded, "upgrade must be synchronous"), "the upgraded state");
+  }
+}
+
+function findHandler({ commands, reads, alarms, answers }: Service, input: TurnInput): TurnHandler {
+  const { command, alarm, answer = "" } = input;
+  if (command !== undefined) {
+    return commands.get(command) ?? reads.get(command) ?? missing("command", command, commands, reads);
+  }
+  if (alarm !== undefined) return alarms.get(alarm) ?? missing("alarm", alarm, alarms);
+  return answers.get(answer) ?? missing("answer", answer, answers);
+}
+
+function missing(kind: string, name: string, ...tables: ReadonlyMap<string, unknown>[]): never {
+  const known = tables.flatMap((table) => [...table.keys()]);
+  throw new BadMessage(unknownName(kind, name, known));
+}
+
+function unknownName(kind: string, name: string, known: string[]): string {
+  return `unknown ${kind} ${quote(name)}: the service has ${known.join(", ") || "none"}`;
+}
+
+function refusedMember({ code, message }: Refusal): string {
+  return `"refused":${quote({ code, text: message })}`;
+}
+
+export function errorText(error: unknown): string {
+  const text = error instanceof Error ? error.message || error.name : error;
+  return typeof text === "string" ? text.slice(0, MAX_TEXT) : "the handler has thrown a value that is not an Error";
+}

@@ -1,0 +1,139 @@
+// Serves services with node:http, or as a fetch handler.
+
+import { once } from "node:events";
+import { createServer, type RequestListener, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import {
+  contentType,
+  Endpoint,
+  type EndpointResponse,
+  type HandlerOptions,
+  NOT_POST,
+  type Services,
+  TOO_LARGE,
+} from "./endpoint.ts";
+import { MAX_BODY } from "./protocol.ts";
+
+export interface ServeOptions extends HandlerOptions {
+  /** By default $HOST, or 127.0.0.1. */
+  host?: string;
+  /** By default $PORT, or 9000. 0 picks a free port. */
+  port?: number;
+  /** Whether to leave out the line "listening on URL". */
+  quiet?: boolean;
+  /** Whether SIGINT and SIGTERM close the server and then end the process. True by default. */
+  signals?: boolean;
+}
+
+export interface ServiceServer {
+  readonly url: string;
+  /** Stops listening and lets open calls finish. After `graceMs` (10 s) it breaks them off. */
+  close(graceMs?: number): Promise<void>;
+}
+
+const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+
+/** Listens for the calls of nodes. */
+export async function serve(services: Services, options: ServeOptions = {}): Promise<ServiceServer> {
+  const { host = process.env.HOST || "127.0.0.1", port = Number(process.env.PORT || 9000) } = options;
+  if (!Number.isInteger(port) || port < 0 || port > 65535) throw new TypeError("PORT must be from 0 to 65535");
+  const endpoint = new Endpoint(services, options);
+  let closed: Promise<void> | undefined;
+  const server = createServer({ keepAlive: true, keepAliveInitialDelay: 60_000 });
+  // Only the node closes idle connections. If the service did, it could close one that the node is about to use.
+  server.keepAliveTimeout = 0;
+  server.on(
+    "request",
+    listener(endpoint, () => closed !== undefined),
+  );
+  try {
+    await once(server.listen(port, host), "listening");
+  } catch (cause) {
+    throw new Error(`cannot listen (${(cause as Error).message}): set PORT or HOST to another value`);
+  }
+
+  function close(graceMs = 10_000): Promise<void> {
+    closed ??= new Promise((resolve) => {
+      for (const signal of SIGNALS) process.off(signal, onSignal);
+      const timer = setTimeout(() => server.closeAllConnections(), graceMs);
+      server.close(() => resolve(clearTimeout(timer)));
+      server.closeIdleConnections();
+    });
+    return closed;
+  }
+  async function onSignal(signal: NodeJS.Signals): Promise<void> {
+    await close();
+    if (process.listenerCount(signal) === 0) process.exit(); // otherwise the program has its own shutdown
+  }
+  if (options.signals ?? true) for (const signal of SIGNALS) process.on(signal, onSignal);
+
+  const bound = server.address() as AddressInfo;
+  const url = `http://${bound.family === "IPv6" ? `[${bound.address}]` : bound.address}:${bound.port}`;
+  if (!endpoint.checksSignatures && !/^(127\.|::1$)/.test(bound.address)) {
+    console.error(`warning: anyone who reaches ${url} can run effects: set DROVER_SECRET_FILE`);
+  }
+  if (!options.quiet) console.log(`listening on ${url}`);
+  return { url, close };
+}
+
+/** Returns a listener for your own node:http or node:https server. It reads the body itself. */
+export function createListener(services: Services, options: HandlerOptions = {}): RequestListener {
+  return listener(new Endpoint(services, options), () => false);
+}
+
+function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener {
+  function respond(response: ServerResponse, answer: EndpointResponse): void {
+    if (isClosing() || answer === TOO_LARGE) response.setHeader("Connection", "close");
+    if (answer === NOT_POST) response.setHeader("Allow", "POST");
+    const length = Buffer.byteLength(answer.body);
+    response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
+    response.end(answer.body);
+  }
+
+  return (request, response) => {
+    const { headers } = request;
+    if (request.method !== "POST") return respond(response, NOT_POST);
+    if (Number(headers["content-length"]) > MAX_BODY) return respond(response, TOO_LARGE);
+    const chunks: Buffer[] = [];
+    let size = 0;
+    request.on("data", (chunk: Buffer) => {
+      size += chunk.length;
+      if (size <= MAX_BODY) chunks.push(chunk);
+      else if (!response.headersSent) respond(response, TOO_LARGE);
+    });
+    request.on("end", () => {
+      if (size > MAX_BODY) return;
+      const body = chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);
+      const answer = endpoint.answer(body, headers["drover-call"]?.toString(), headers.origin);
+      if (answer instanceof Promise) answer.then((late) => respond(response, late));
+      else respond(response, answer);
+    });
+  };
+}
+
+/** Returns a function from Request to Response, for frameworks and runtimes that use the Fetch API. */
+export function createHandler(
+  services: Services,
+  options: HandlerOptions = {},
+): (request: Request) => Promise<Response> {
+  const endpoint = new Endpoint(services, options);
+
+  async function answer({ method, headers, body }: Request): Promise<EndpointResponse> {
+    if (method !== "POST") return NOT_POST;
+    const chunks: Uint8Array[] = [];
+    let size = 0;
+    for await (const chunk of body ?? []) {
+      size += chunk.length;
+      if (size > MAX_BODY) return TOO_LARGE;
+      chunks.push(chunk);
+    }
+    const signature = headers.get("Drover-Call") ?? undefined;
+    return endpoint.answer(Buffer.concat(chunks), signature, headers.get("Origin") ?? undefined);
+  }
+
+  return async (request) => {
+    const result = await answer(request);
+    const headers = { "Content-Type": contentType(result), ...(result === NOT_POST && { Allow: "POST" }) };
+    return new Response(result.body, { status: result.status, headers });
+  };
+}

@@ -1,0 +1,104 @@
+// One turn, which records the work that its handler asks for as JSON text.
+
+import { stringify } from "../json.ts";
+import type { Service, Turn } from "./definition.ts";
+import { checkId, checkName, type EntityInput, type TurnInput } from "./protocol.ts";
+
+const quote = JSON.stringify;
+
+/** Allocated only for the turns that have any. */
+class Work {
+  readonly alarms = new Map<string, string>();
+  readonly sends: string[] = [];
+  readonly tells: string[] = [];
+  readonly effects: string[] = [];
+}
+
+export class RecordingTurn implements Turn<unknown> {
+  readonly type: string;
+  readonly id: string;
+  readonly now: number;
+  readonly key: string | undefined;
+  readonly epoch: number;
+  readonly isNew: boolean;
+  state: unknown;
+  deleted = false;
+  readonly #service: Service;
+  #work: Work | undefined;
+
+  constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean) {
+    this.#service = service;
+    this.type = type;
+    this.id = entity.id;
+    this.now = input.now;
+    this.key = input.key;
+    this.epoch = entity.epoch;
+    this.isNew = isNew;
+    this.state = state;
+  }
+
+  setAlarm(name: string, at: number, message?: unknown): void {
+    this.#requireHandler("alarms", name);
+    if (typeof at !== "number" || !Number.isSafeInteger(Math.ceil(at))) {
+      throw new TypeError("the time of an alarm must be a number of milliseconds since 1970, such as turn.now + 1000");
+    }
+    this.#record().alarms.set(name, `{"at":${Math.ceil(at)},"message":${stringify(message, "message")}}`);
+  }
+
+  cancelAlarm(name: string): void {
+    this.#record().alarms.set(checkName(name, "the name of an alarm"), "null");
+  }
+
+  send(type: string, id: string, command: string, message?: unknown, options?: { answer?: string }): void {
+    const send = `{${commandMembers(type, id, command, message)}${this.#answerMember(options?.answer)}}`;
+    this.#record().sends.push(send);
+  }
+
+  tell(type: string, id: string, command: string, message?: unknown): void {
+    const tell = `{${commandMembers(type, id, command, message)}}`;
+    this.#record().tells.push(tell);
+  }
+
+  effect(name: string, message?: unknown, options?: { answer?: string }): void {
+    this.#requireHandler("effects", name);
+    const answer = this.#answerMember(options?.answer);
+    this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${answer}}`);
+  }
+
+  delete(): void {
+    this.deleted = true;
+  }
+
+  /** Returns the members that the work adds to the outcome, each after a comma. */
+  workMembers(): string {
+    let text = this.deleted ? ',"delete":true' : "";
+    if (!this.#work) return text;
+    const { alarms, sends, tells, effects } = this.#work;
+    if (alarms.size > 0) text += `,"alarms":{${Array.from(alarms, ([name, alarm]) => `${quote(name)}:${alarm}`)}}`;
+    if (sends.length > 0) text += `,"sends":[${sends}]`;
+    if (tells.length > 0) text += `,"tells":[${tells}]`;
+    if (effects.length > 0) text += `,"effects":[${effects}]`;
+    return text;
+  }
+
+  #record(): Work {
+    this.#work ??= new Work();
+    return this.#work;
+  }
+
+  #answerMember(name: string | undefined): string {
+    if (name === undefined) return "";
+    this.#requireHandler("answers", name);
+    return `,"then":${quote(name)}`;
+  }
+
+  /** Work without a handler would be committed, and then be parked. */
+  #requireHandler(section: "alarms" | "answers" | "effects", name: string): void {
+    if (!this.#service[section].has(name)) throw new TypeError(`${quote(name)} has no handler: add it to ${section}`);
+  }
+}
+
+function commandMembers(type: string, id: string, command: string, message: unknown): string {
+  const receiver = `"type":${quote(checkName(type, "an entity type"))},"id":${quote(checkId(id))}`;
+  return `${receiver},"command":${quote(checkName(command, "a command"))},"message":${stringify(message, "message")}`;
+}

@@ -1,0 +1,210 @@
+// Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
+
+import type { Arguments, CommandName, ReplyOf } from "./api.ts";
+import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
+import { parse, stringify } from "./json.ts";
+import type { Answer, EffectContext, Service } from "./service/definition.ts";
+import { indexByName } from "./service/endpoint.ts";
+import { checkId, type EntityResult, MAX_STATE, type Outcome, type Send, type TurnInput } from "./service/protocol.ts";
+import { runEffect, runTurns } from "./service/run.ts";
+
+const MAX_STEPS = 100_000;
+
+export interface TestKitOptions {
+  /** The time at the start, in milliseconds since 1970. */
+  now?: number;
+  /** Replacements for effects, by name. The others run as they are. */
+  effects?: Record<string, { run(message: unknown, context: EffectContext): unknown }["run"]>;
+}
+
+export interface TestEntity<S extends Service> {
+  /** Runs a command, and then all Sends, tells, effects and due alarms that follow. It throws as a client does. */
+  ask<Name extends CommandName<S>>(
+    command: Name,
+    ...rest: Arguments<S, Name, { key?: string }>
+  ): Promise<ReplyOf<S, Name>>;
+  /** A copy of the stored state, or undefined if there is none. */
+  readonly state: ReturnType<S["state"]> | undefined;
+  /** The times of the alarms that are set, by name. */
+  readonly alarms: Record<string, number>;
+  /** Stores a state, such as one of an older version. */
+  seed(state: unknown, version?: number): void;
+}
+
+interface Entity {
+  service: Service;
+  id: string;
+  stored: { version: number; text: string } | undefined;
+  alarms: Map<string, { at: number; message: unknown }>;
+  keys: Map<string, { request: string; outcome: Outcome }>;
+}
+
+/** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
+export class TestKit {
+  /** All Sends and tells so far. Those for a type that is not in the kit are only recorded. */
+  readonly sent: { type: string; id: string; command: string; message: unknown }[] = [];
+  /** All effects so far. */
+  readonly effects: { type: string; id: string; name: string; message: unknown }[] = [];
+
+  readonly #services: Map<string, Service>;
+  readonly #entities = new Map<string, Entity>();
+  readonly #queue: (() => void | Promise<void>)[] = [];
+  #now: number;
+  #lastStep: Promise<unknown> = Promise.resolve();
+
+  constructor(services: Service | readonly Service[], { now = Date.UTC(2030, 0), effects = {} }: TestKitOptions = {}) {
+    const all = [services].flat();
+    for (const name of Object.keys(effects)) {
+      if (!all.some((service) => service.effects.has(name))) throw new TypeError(`no service has the effect ${name}`);
+    }
+    this.#services = indexByName(
+      all.map((service) => ({ ...service, effects: new Map([...service.effects, ...Object.entries(effects)]) })),
+    );
+    this.#now = now;
+  }
+
+  get now(): number {
+    return this.#now;
+  }
+
+  entity<S extends Service>(service: S, id: string): TestEntity<S> {
+    const entity = this.#find(service.name, checkId(id));
+    if (!entity) throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
+    return {
+      ask: (command, ...[message, options]) =>
+        this.#inOrder(() => this.#ask(entity, command, message, options?.key)) as Promise<never>,
+      get state() {
+        return entity.stored && (parse(entity.stored.text) as never);
+      },
+      get alarms() {
+        return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
+      },
+      seed(state, version = service.version) {
+        entity.stored = { version, text: stringify(state, "state") };
+      },
+    };
+  }
+
+  /** Moves the clock forward, and runs each alarm on the way at its time. */
+  async advance(ms: number): Promise<void> {
+    if (!Number.isSafeInteger(ms) || ms < 0) throw new TypeError("advance takes a whole number of milliseconds");
+    await this.#inOrder(() => this.#settle(this.#now + ms));
+  }
+
+  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastStep.then(step, step);
+    this.#lastStep = result;
+    return result;
+  }
+
+  #find(type: string, id: string): Entity | undefined {
+    const service = this.#services.get(type);
+    if (!service) return undefined;
+    const address = JSON.stringify([type, id]);
+    const entity = this.#entities.get(address) ?? {
+      service,
+      id,
+      stored: undefined,
+      alarms: new Map(),
+      keys: new Map(),
+    };
+    this.#entities.set(address, entity);
+    return entity;
+  }
+
+  async #ask(entity: Entity, command: string, message: unknown, key: string | undefined): Promise<unknown> {
+    const request = stringify({ command, message });
+    const known = key === undefined ? undefined : entity.keys.get(key);
+    if (known && known.request !== request) throw new BadRequestError("the key has been used for another message");
+    const outcome = known?.outcome ?? this.#turn(entity, { command, message, key });
+    if (key !== undefined) entity.keys.set(key, { request, outcome });
+    await this.#settle(this.#now);
+    if (outcome.refused) throw new RefusedError(outcome.refused.code, outcome.refused.text);
+    return outcome.reply;
+  }
+
+  /** Runs and commits a turn. It throws if the turn is bad or fails. */
+  #turn(entity: Entity, input: Omit<TurnInput, "now">): Outcome {
+    const { service, id, stored } = entity;
+    const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
+    const request = { id, epoch: 1, turns, ...(stored && { version: stored.version, state: parse(stored.text) }) };
+    let cause: unknown;
+    const answer = runTurns(service, service.name, [request], (error) => {
+      cause = error;
+    });
+    const [result] = (parse(answer) as { entities: [EntityResult] }).entities;
+    const [outcome] = result.turns as [Outcome];
+    if (outcome.bad !== undefined) throw new BadRequestError(outcome.bad);
+    if (outcome.failed !== undefined) throw new FailedError(outcome.failed, { cause });
+    if (result.state !== undefined) {
+      const text = stringify(result.state);
+      if (Buffer.byteLength(text) > MAX_STATE)
+        throw new FailedError("the state has more than 1 MiB: split the entity");
+      entity.stored = { version: service.version, text };
+    }
+    this.#schedule(entity, outcome);
+    return outcome;
+  }
+
+  #schedule(entity: Entity, outcome: Outcome): void {
+    for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
+      if (alarm) entity.alarms.set(name, alarm);
+      else entity.alarms.delete(name);
+    }
+    if (outcome.delete) {
+      entity.stored = undefined;
+      entity.alarms.clear();
+    }
+    for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
+      this.#queue.push(() => this.#deliver(entity, send));
+    }
+    for (const { name, message, then } of outcome.effects ?? []) {
+      this.#queue.push(async () => {
+        const effect = { type: entity.service.name, id: entity.id, name, message };
+        const key = `effect-${this.effects.push(effect)}`;
+        this.#answer(entity, then, parse(await runEffect(entity.service, { ...effect, key })) as Answer);
+      });
+    }
+  }
+
+  #deliver(sender: Entity, { type, id, command, message, then }: Send): void {
+    this.sent.push({ type, id, command, message });
+    const receiver = this.#find(type, id);
+    if (!receiver) return;
+    const { reply, refused } = this.#turn(receiver, { command, message });
+    this.#answer(sender, then, refused ? { refused } : { value: reply });
+  }
+
+  #answer(entity: Entity, answer: string | undefined, message: Answer): void {
+    if (answer !== undefined) this.#queue.push(() => void this.#turn(entity, { answer, message }));
+  }
+
+  /** Runs all queued work, and the alarms up to the time `until`. */
+  async #settle(until: number): Promise<void> {
+    for (let steps = 0; steps < MAX_STEPS; steps++) {
+      const work = this.#queue.shift() ?? this.#nextAlarm(until);
+      if (!work) {
+        this.#now = until;
+        return;
+      }
+      await work();
+    }
+    throw new Error(`the entities are still busy after ${MAX_STEPS} steps: look for a loop of Sends or alarms`);
+  }
+
+  #nextAlarm(until: number): (() => void) | undefined {
+    let first: { entity: Entity; alarm: string; at: number; message: unknown } | undefined;
+    for (const entity of this.#entities.values()) {
+      for (const [alarm, { at, message }] of entity.alarms) {
+        if (at <= until && (!first || at < first.at)) first = { entity, alarm, at, message };
+      }
+    }
+    if (!first) return undefined;
+    const { entity, alarm, at, message } = first;
+    return () => {
+      this.#now = Math.max(this.#now, at);
+      entity.alarms.delete(alarm);
+      this.#turn(entity, { alarm, message });
+    };
+  }
+}

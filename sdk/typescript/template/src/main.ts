@@ -1,0 +1,4 @@
+import { serve } from "@droverhq/drover";
+import { cart } from "./service.ts";
+
+await serve(cart);

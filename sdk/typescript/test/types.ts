@@ -1,0 +1,72 @@
+// Checked by tsc and never run: what the compiler infers from a definition, and what it refuses.
+
+import { type Answer, defineService, type Schema, validated } from "../src/index.ts";
+import { TestKit } from "../src/testing.ts";
+
+type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<Actual>(value: Actual): {
+  is<Want>(...proof: Same<Actual, Want> extends true ? [] : [never]): void;
+};
+declare const date: Schema<string, Date>;
+
+export const order = defineService({
+  name: "order",
+  version: 2,
+  state: () => ({ cents: 0 }),
+  upgrade: (old: { euros: number }) => ({ cents: old.euros * 100 }),
+  commands: {
+    place(turn, cents: number) {
+      typeOf(turn.state).is<{ cents: number }>();
+      turn.setAlarm("remind", turn.now);
+      turn.effect("charge", cents, { answer: "paid" });
+      // @ts-expect-error: no such alarm
+      turn.setAlarm("remnid", turn.now);
+      // @ts-expect-error: no such effect
+      turn.effect("refund");
+      // @ts-expect-error: no such answer
+      turn.send("stock", "tea", "reserve", 1, { answer: "reserved" });
+      return { total: turn.state.cents };
+    },
+    deliver: validated(date, (turn, day) => {
+      typeOf(turn.state).is<{ cents: number }>();
+      typeOf(day).is<Date>();
+      turn.setAlarm("remind", day.getTime());
+    }),
+    untyped: (_turn, message) => typeOf(message).is<unknown>(),
+    cancel: (turn) => turn.delete(),
+  },
+  reads: {
+    total(turn) {
+      // @ts-expect-error: a read changes nothing
+      turn.state.cents = 0;
+      return turn.state.cents;
+    },
+    above: validated(Number, (turn, cents) => turn.state.cents > cents),
+  },
+  alarms: { remind: (turn) => turn.setAlarm("remind", turn.now + turn.state.cents) },
+  answers: {
+    paid(turn, answer: Answer<number>) {
+      if (!answer.refused) turn.state.cents -= answer.value;
+    },
+  },
+  effects: { charge: async (cents: number, { key }) => cents + key.length },
+});
+
+const entity = new TestKit([order]).entity(order, "o-7");
+typeOf(await entity.ask("place", 1)).is<{ total: number }>();
+typeOf(await entity.ask("deliver", "2030-01-01")).is<null>();
+typeOf(await entity.ask("cancel")).is<null>();
+typeOf(await entity.ask("total")).is<number>();
+typeOf(await entity.ask("above", 1)).is<boolean>();
+typeOf(entity.state).is<{ cents: number } | undefined>();
+// @ts-expect-error: the message is missing
+entity.ask("place");
+// @ts-expect-error: the message has the wrong type
+entity.ask("place", "1");
+// @ts-expect-error: an alarm is not a command
+entity.ask("remind");
+
+// @ts-expect-error: a turn is synchronous
+defineService({ name: "a", state: () => 0, commands: { wait: async () => 1 } });
+// @ts-expect-error: the result is not the state
+defineService({ name: "a", state: () => ({ cents: 0 }), upgrade: () => ({ euros: 0 }), commands: {} });
