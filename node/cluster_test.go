@@ -513,7 +513,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for name := range labels {
 		_, known := documented[name]
 		assert.True(t, known, "%s is not in docs/reference/metrics.md", name)
-		if !strings.Contains(name, "refused") { // only shown once a connection was refused
+		// Some are only shown once a connection was refused, or on a node that hosts a service.
+		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_service_") {
 			assert.True(t, seen[name], "%s is never shown", name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
@@ -21,6 +22,8 @@ type hosting struct {
 	kinds map[string]sharding.Kind // by name
 	pool  *entity.Pool
 	data  *dataplane.Plane
+
+	batchers map[string]*batcher.Batcher // of the service types that this node hosts
 
 	copies  *replica.Store // nil: no type keeps state in data_dir
 	backups *backup.Service

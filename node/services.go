@@ -71,6 +71,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 			}
 			return nil
 		},
+		Warnings:   n.serviceWarnings,
 		Session:    n.data,
 		ShardMap:   n.data,
 		Entities:   n.data,
@@ -96,6 +97,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Data:       n.data,
 		Stores:     n.stores,
 		Replicas:   n.copies,
+		Batchers:   n.batchers,
 		Strategist: n.strategies.Strategist,
 		Records:    n.records,
 		Hub:        n.routing.Hub,

@@ -49,6 +49,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.listenHTTP,
 		n.openRaftServer,
 		n.openStores,
+		n.openServices,
 		n.openDataPlane,
 		n.openMembership,
 		n.openBackups,

@@ -32,7 +32,9 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 			open[where] = store
 		}
 		t.Store = open[where]
-		n.warnOfChangedKind(ctx, t.Info.Type, t.Store, s)
+		if err := n.checkKind(ctx, t.Info.Type, t.Store, s); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 			return nil, &StrategyError{Type: sharding.TypeName(t.Name), Strategy: t.Strategy, Err: err}
 		}
 		out = append(out, dataplane.Type{
-			Kind: n.kinds[t.Entity],
+			Kind: n.kindOf(t),
 			Habits: entity.Habits{
 				IdleAfter: t.IdleTimeout,
 				MaxLive:   t.MaxEntities,
@@ -93,7 +93,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Expect:    uint32(max(n.cfg.Raft.BootstrapExpect, 1)),
 				Strategy:  spec,
 
-				Persistence: persistenceOf(t, n.kinds[t.Entity]),
+				Persistence: persistenceOf(t, n.kindOf(t)),
 				Standby:     uint8(t.Standby),
 				MinReplicas: minReplicasOf(t),
 			},

@@ -98,6 +98,7 @@ type Config struct {
 	// Refusal returns why the coordinator refuses to register this node, or nil.
 	Refusal func() error
 
+	Warnings   func() []string // further warnings for /readyz; may be nil
 	Session    Session
 	ShardMap   ShardMap
 	Entities   Entities

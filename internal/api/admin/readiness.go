@@ -24,6 +24,7 @@ import (
 type readinessAPI struct {
 	clusterID func() sharding.Incarnation
 	refusal   func() error
+	warnings  func() []string
 	session   Session
 	stores    map[string]journal.Store
 	raft      *control.Server
@@ -43,7 +44,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
 	gate.open.Store(c.Replicas == nil)
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
-		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate,
+		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
 	}
 }
 
@@ -77,6 +78,9 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 		{Name: "storage", OK: !isIOFault(fault), Why: "this node cannot store state: " + fault},
 	}
 	warnings := append(a.storageWarnings(), healthWarnings("this node", health)...)
+	if a.warnings != nil {
+		warnings = append(warnings, a.warnings()...)
+	}
 	view := httpapi.ReadyView{Ready: true, Warnings: warnings}
 	for _, c := range conditions {
 		if c.OK {

@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/strategy/records"
@@ -34,8 +35,9 @@ type Sources struct {
 	Configured []config.Type              // the types of this node's file
 	Types      func() []sharding.TypeName // those and the cluster's
 	Data       *dataplane.Plane
-	Stores     map[string]journal.Store // by persistence
-	Replicas   *replica.Store           // nil if no type uses the embedded storage engine
+	Stores     map[string]journal.Store    // by persistence
+	Replicas   *replica.Store              // nil if no type uses the embedded storage engine
+	Batchers   map[string]*batcher.Batcher // by type
 	Strategist *runner.Strategist
 	Records    *records.Ring
 	Hub        *router.Hub

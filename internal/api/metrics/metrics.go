@@ -87,6 +87,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.storage(health)
 		s.replication(health)
 		s.strategies()
+		s.services()
 		s.routing()
 		s.cluster()
 		s.raft()

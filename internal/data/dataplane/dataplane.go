@@ -33,6 +33,7 @@ import (
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -56,6 +57,8 @@ type Type struct {
 	Store journal.Store
 	// Habits of its entities, where they are not to be those of the kind.
 	Habits entity.Habits
+	// Service runs the commands of a kind that builtin.Service has made.
+	Service contract.Service
 }
 
 // system sends what entities send.

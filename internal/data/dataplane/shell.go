@@ -92,6 +92,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Panicked: p.panicked,
 			Store:    t.Store,
 			Habits:   t.Habits,
+			Service:  t.Service,
 			System:   system{p},
 			Version:  p.version,
 		})
