@@ -21,11 +21,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	goservice "github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sdk/go/conformance"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -171,6 +173,10 @@ func TestJSONIsDocumented(t *testing.T) {
 	at := func(args ...string) []string { return append(args, live...) }
 	signer, module := filepath.Join(dir, "signer.pem"), file("signed.wasm", "module")
 	require.Zero(t, run([]string{"strategy", "keygen", "--out", signer}, strings.NewReader(""), io.Discard, io.Discard))
+	handler, err := goservice.NewHandler(conformance.Kind())
+	require.NoError(t, err)
+	counter := httptest.NewServer(handler)
+	defer counter.Close()
 	lines := map[string][][]string{
 		"version":              {{}},
 		"config check":         {{bad, "--set", "gosip=1"}, {"../../node.toml", "--set", "name=a"}},
@@ -206,6 +212,10 @@ func TestJSONIsDocumented(t *testing.T) {
 		"shard pin":            {at("counter", "1", "b")},
 		"shard recover":        {at("counter", "2", "--accept-data-loss")},
 		"shard unpin":          {at("counter", "1")},
+		"service new":          {{filepath.Join(dir, "cart"), "--lang", "python"}},
+		"service check":        {{counter.URL}},
+		"service run":          {{counter.URL, `{"get":1}`}},
+		"service test":         {{counter.URL, file("service.toml", "[[step]]\nexpect.exists = false\n")}},
 		"strategy new":         {{filepath.Join(dir, "mine"), "--lang", "c"}},
 		"strategy check":       {{fixture}, {"builtin:hash"}},
 		"strategy describe":    {{"builtin:leastshard"}},

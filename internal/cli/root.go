@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cli/service"
 	"github.com/droverhq/drover/internal/cli/strategy"
 )
 
@@ -20,6 +21,7 @@ func newRootCommand() *cobra.Command {
 		newShardCommand(),
 		newEntityCommand(),
 		newRouterCommand(),
+		service.NewCommand(),
 		strategy.NewCommand(),
 		newVersionCommand(),
 	)

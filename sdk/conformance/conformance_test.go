@@ -79,6 +79,9 @@ func TestLibraries(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 		testModule(t, path)
 	})
+	t.Run("python", func(t *testing.T) {
+		testProcess(t, "../python", []string{"PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1"}, "python3", "conformance/service.py")
+	})
 	t.Run("typescript", func(t *testing.T) { testProcess(t, "../typescript", nil, "node", "conformance/service.js") })
 }
 

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -30,9 +28,6 @@ type newResult struct {
 
 	title, source string
 }
-
-// strategyName is a name that stands in file names, Makefiles and sources of all languages as it is.
-var strategyName = regexp.MustCompile(`^[a-z][a-z0-9]*(-[a-z0-9]+)*$`)
 
 func newStrategyNewCommand() *cobra.Command {
 	var names []string
@@ -71,7 +66,7 @@ modified.`,
 		language := examples.Languages()[at]
 		res := newResult{Name: filepath.Base(args[0]), Lang: *lang, Dir: filepath.Clean(args[0]), title: language.Title,
 			source: language.Source}
-		if len(res.Name) > 64 || !strategyName.MatchString(res.Name) {
+		if !command.IsProjectName(res.Name) {
 			return command.UsageError(fmt.Errorf("%q is not a valid strategy name", res.Name),
 				"use lowercase letters, digits and single hyphens, at most 64, starting with a letter: my-strategy")
 		}
@@ -79,7 +74,7 @@ modified.`,
 		if err != nil {
 			return err
 		}
-		if err := writeProject(res.Dir, files); err != nil {
+		if err := command.WriteProject(res.Dir, files); err != nil {
 			return err
 		}
 		res.Files = slices.Sorted(maps.Keys(files))
@@ -107,27 +102,6 @@ func thisProgram() string {
 		}
 	}
 	return path
-}
-
-// writeProject writes files to a folder that must not be there yet: all, or none.
-func writeProject(dir string, files map[string]string) error {
-	err := os.Mkdir(dir, 0o755)
-	switch {
-	case errors.Is(err, fs.ErrExist):
-		return command.WithHint(err, "it is left as it is: take another name, or remove it yourself")
-	case err != nil:
-		return command.WithHint(err, "check the folder above it and who may write there")
-	}
-	for name, data := range files { // unordered: each is a file of its own
-		path := filepath.Join(dir, filepath.FromSlash(name))
-		if err = os.MkdirAll(filepath.Dir(path), 0o755); err == nil {
-			err = os.WriteFile(path, []byte(data), 0o644)
-		}
-		if err != nil {
-			return errors.Join(err, os.RemoveAll(dir))
-		}
-	}
-	return nil
 }
 
 // missing says what has to be installed before a project can be built, which its Makefile knows; nothing where all is

@@ -1,0 +1,100 @@
+// Package sdk holds the projects that "drover service new" writes. Its directories have the service libraries.
+package sdk
+
+import (
+	"embed"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"strings"
+
+	"github.com/droverhq/drover"
+)
+
+// The patterns name sources by their extension, so that what a build leaves in these directories stays out of the
+// binary. A test compares the result with the files that git tracks.
+//
+//go:embed project/*.toml
+//go:embed go/template/*.go go/template/*.in go/template/*.md go/template/.gitignore go/template/drover/*.in
+//go:embed python/template/*.py python/template/*.md python/template/VENDOR python/template/.gitignore
+//go:embed python/drover/*.py python/drover/py.typed
+var files embed.FS
+
+// Language is one that a new project can be in.
+type Language struct {
+	Name   string // the value of --lang
+	Title  string
+	Source string // the project's file with the service
+	Build  string // the command that builds the project, if it needs one
+	Start  string // the command that serves it over HTTP; empty for a module
+}
+
+// Languages returns those that a new project can be in.
+func Languages() []Language {
+	return []Language{
+		{"python", "Python", "service.py", "", "python3 service.py"},
+		{"go", "Go", "cart.go", "", "go run ."},
+	}
+}
+
+// Module returns the file that a project without Start builds.
+func (Language) Module(name string) string { return name + ".wasm" }
+
+// Project returns the files of a new project by their paths, with slashes.
+func (l Language) Project(name string) (map[string]string, error) {
+	code := "entity = \"http\"\nurl = \"http://127.0.0.1:9000/\""
+	if l.Start == "" {
+		code = fmt.Sprintf("entity = \"wasm\"\nservice.module = %q", l.Module(name))
+	}
+	p := project{}
+	for from, to := range map[string]string{ // unordered: they do not overlap
+		l.Name + "/template": "", "project/node.toml": "node.toml", "project/cart.toml": "scenarios/cart.toml",
+	} {
+		if err := p.copy(files, from, to); err != nil {
+			return nil, err
+		}
+	}
+	fill := strings.NewReplacer("__NAME__", name, "__CODE__", code)
+	for at, text := range p {
+		p[at] = fill.Replace(text)
+	}
+	return p, p.addLibrary(l.Name)
+}
+
+type project map[string]string
+
+// copy adds a file or a directory. It drops the suffix .in, which keeps a go.mod from hiding its directory.
+func (p project) copy(source fs.FS, from, to string) error {
+	return fs.WalkDir(source, from, func(at string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(source, at)
+		within := strings.TrimPrefix(at+"/", from+"/")
+		p[strings.TrimSuffix(path.Join(to, within), ".in")] = string(data)
+		return err
+	})
+}
+
+// addLibrary copies what the template's file VENDOR lists: on each line a source in the language's directory, and its
+// place in the project. Go's library is part of this module instead.
+func (p project) addLibrary(language string) error {
+	if language == "go" {
+		err := p.copy(drover.ServiceSource, ".", "drover")
+		maps.DeleteFunc(p, func(at, _ string) bool {
+			return strings.HasPrefix(at, "drover/") && strings.HasSuffix(at, "_test.go")
+		})
+		return err
+	}
+	list := p["VENDOR"]
+	delete(p, "VENDOR")
+	for line := range strings.Lines(list) {
+		if pair := strings.Fields(line); len(pair) == 2 {
+			if err := p.copy(files, path.Join(language, pair[0]), pair[1]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

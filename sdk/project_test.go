@@ -1,0 +1,96 @@
+package sdk
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/service/scenario"
+)
+
+// The binary has exactly the tracked files of the templates and their libraries: none is missing, and no build output
+// has slipped in.
+func TestEmbeddedFiles(t *testing.T) {
+	roots := []string{"project"}
+	for _, l := range Languages() {
+		roots = append(roots, l.Name+"/template")
+		list, _ := os.ReadFile(l.Name + "/template/VENDOR")
+		for line := range strings.Lines(string(list)) {
+			require.Len(t, strings.Fields(line), 2, l.Name)
+			roots = append(roots, path.Join(l.Name, strings.Fields(line)[0]))
+		}
+	}
+	tracked, err := exec.Command("git", append([]string{"ls-files", "-co", "--exclude-standard"}, roots...)...).Output()
+	if err != nil {
+		t.Skip("not a git checkout")
+	}
+	embedded := project{}
+	require.NoError(t, fs.WalkDir(files, ".", func(at string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			embedded[at] = ""
+		}
+		return err
+	}))
+	for _, file := range strings.Fields(string(tracked)) {
+		_, ok := embedded[file]
+		assert.True(t, ok, "add a pattern for %s to project.go", file)
+		delete(embedded, file)
+	}
+	assert.Empty(t, embedded, "embedded, but in no template")
+}
+
+func TestProjects(t *testing.T) {
+	for _, l := range Languages() {
+		p, err := l.Project("my-cart")
+		require.NoError(t, err, l.Name)
+		for _, file := range []string{l.Source, "README.md", "node.toml"} {
+			assert.True(t, strings.Contains(p[file], "my-cart") || file == l.Source && p[file] != "", "%s: %s", l.Name,
+				file)
+		}
+		assert.Contains(t, p[".gitignore"], "data/", l.Name)
+		for at, text := range p {
+			assert.False(t, strings.Contains(at+text, "__NAME__") || at == "VENDOR", "%s: %s", l.Name, at)
+		}
+		_, err = scenario.Parse("cart.toml", p["scenarios/cart.toml"])
+		assert.NoError(t, err)
+	}
+}
+
+// A Go project builds without the rest of this module, and with the versions that it is tested with.
+func TestGoProjectHasItsImports(t *testing.T) {
+	p, err := Language{Name: "go"}.Project("cart")
+	require.NoError(t, err)
+	has := map[string]bool{}
+	for at := range p {
+		has["github.com/droverhq/"+path.Dir(at)] = true
+	}
+	sums, err := os.ReadFile("../go.sum")
+	require.NoError(t, err)
+	for line := range strings.Lines(p["go.sum"]) {
+		module, version := strings.Fields(line)[0], strings.TrimSuffix(strings.Fields(line)[1], "/go.mod")
+		assert.True(t, strings.Contains(string(sums), line), "update go/template/go.sum.in: %s", line)
+		assert.Contains(t, p["go.mod"], module+" "+version)
+		has[module] = true
+	}
+	for at, text := range p {
+		if path.Ext(at) != ".go" {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), at, text, parser.ImportsOnly)
+		require.NoError(t, err)
+		for _, spec := range file.Imports {
+			imported, _ := strconv.Unquote(spec.Path.Value)
+			assert.True(t, has[imported] || !strings.Contains(imported, "."), "%s imports %s: add it to source.go "+
+				"or to go/template/go.mod.in", at, imported)
+		}
+	}
+}
