@@ -1,0 +1,8 @@
+// Durable services for Drover, as WebAssembly modules. docs/services/assemblyscript.md is the manual.
+
+export { Fields, fromJson, toJson } from "./convert";
+export { Level, log } from "./host";
+export { Json, Kind } from "./json";
+export { parse } from "./reader";
+export { Answer, Refusal, Service, serve } from "./service";
+export { Outcome, Turn } from "./turn";

@@ -1,0 +1,261 @@
+import { Decoder, Fields, fromJson, toJson } from "./convert";
+import { Json, MAX_DEPTH } from "./json";
+import { parseBytes } from "./reader";
+import { Outcome, Turn } from "./turn";
+import { Writer } from "./writer";
+
+// An entity's remaining turns are left for the next call once the answer has this many bytes, or once the memory has
+// grown by this many pages: the stub runtime frees nothing.
+const FULL_ANSWER = 4 << 20;
+const FULL_PAGES = 128;
+
+/** The levels of a request around a message. */
+const ENVELOPE = 5;
+
+/** A final, negative reply. */
+export class Refusal {
+  code: string = "";
+  text: string = "";
+
+  fields(f: Fields): void {
+    this.code = f.field("code", this.code);
+    this.text = f.optional("text", this.text);
+  }
+}
+
+/** The answer to a send or an effect. */
+export class Answer<T> {
+  refused: Refusal | null = null;
+  private values: T[] = [];
+
+  /** It aborts if the answer is a refusal. */
+  get value(): T {
+    assert(this.refused === null, "the answer is a refusal: check `refused` first");
+    return this.values[0];
+  }
+
+  fields(f: Fields): void {
+    this.refused = f.field<Refusal | null>("refused", this.refused);
+    if (this.refused === null) this.values.push(f.field<T>("value", zero<T>()));
+  }
+}
+
+function zero<T>(): T {
+  if (isReference<T>()) return changetype<T>(0);
+  else return <T>0;
+}
+
+abstract class Handler<S> {
+  constructor(
+    /** "command", "alarm" or "answer". Each has its own names, so a caller cannot forge an alarm or an answer. */
+    readonly cause: string,
+    readonly name: string,
+    readonly reads: bool,
+  ) {}
+
+  abstract run(state: S, message: Json, turn: Turn): Outcome;
+}
+
+class TypedHandler<S, M> extends Handler<S> {
+  constructor(
+    cause: string,
+    name: string,
+    reads: bool,
+    private handler: (state: S, message: M, turn: Turn) => Outcome,
+  ) {
+    super(cause, name, reads);
+  }
+
+  run(state: S, json: Json, turn: Turn): Outcome {
+    const decoder = new Decoder();
+    const message = decoder.decode<M>(json);
+    return decoder.failed ? turn.bad(`${this.name}: ${decoder.error}`) : this.handler(state, message, turn);
+  }
+}
+
+abstract class Loader<S> {
+  abstract load(state: Json, decoder: Decoder): S;
+}
+
+class Upgrade<S, Old> extends Loader<S> {
+  constructor(private convert: (old: Old) => S) {
+    super();
+  }
+
+  load(state: Json, decoder: Decoder): S {
+    const old = decoder.decode<Old>(state);
+    return decoder.failed ? instantiate<S>() : this.convert(old);
+  }
+}
+
+/** A service of any state type. */
+export abstract class AnyService {
+  abstract handle(request: usize, length: i32, out: Writer): void;
+}
+
+let current: AnyService | null = null;
+
+/** Makes the service the one that the module exports. Call it at the top level of the entry file. */
+export function serve(service: AnyService): void {
+  current = service;
+}
+
+export function served(): AnyService {
+  return assert(current, "there is no service: call serve(service) at the top level of the entry file");
+}
+
+/**
+ * The handlers of an entity type. `S` is its state: a class with `fields`, of which a new entity has a new instance.
+ * A message that does not convert to the type that its handler takes is `bad`.
+ */
+export class Service<S> extends AnyService {
+  private handlers: Handler<S>[] = [];
+  private upgrades: Map<i32, Loader<S>> = new Map();
+
+  constructor(
+    readonly name: string,
+    /** The text by which operators tell releases apart. */
+    readonly release: string = "",
+    /** The version of the state. Each older version that may still be stored needs an `upgrade`. */
+    readonly version: i32 = 1,
+  ) {
+    super();
+  }
+
+  /** Converts a state of an older version to the current one. The result is stored with the next change. */
+  upgrade<Old>(from: i32, convert: (old: Old) => S): void {
+    this.upgrades.set(from, new Upgrade<S, Old>(convert));
+  }
+
+  /** Adds a command. */
+  command<M>(name: string, handler: (state: S, message: M, turn: Turn) => Outcome): void {
+    this.add(new TypedHandler<S, M>("command", name, false, handler));
+  }
+
+  /** Adds a command that changes nothing. Clients can watch it. */
+  read<M>(name: string, handler: (state: S, message: M, turn: Turn) => Outcome): void {
+    this.add(new TypedHandler<S, M>("command", name, true, handler));
+  }
+
+  /** Adds the handler of an alarm. */
+  alarm<M>(name: string, handler: (state: S, message: M, turn: Turn) => Outcome): void {
+    this.add(new TypedHandler<S, M>("alarm", name, false, handler));
+  }
+
+  /** Adds the handler of the answers to sends and effects that name it as `then`. */
+  answer<T>(name: string, handler: (state: S, answer: Answer<T>, turn: Turn) => Outcome): void {
+    this.add(new TypedHandler<S, Answer<T>>("answer", name, false, handler));
+  }
+
+  private add(handler: Handler<S>): void {
+    if (this.find(handler.cause, handler.name)) throw new Error(`the ${handler.cause} ${handler.name} is added twice`);
+    this.handlers.push(handler);
+  }
+
+  private find(cause: string, name: string): Handler<S> | null {
+    for (let i = 0; i < this.handlers.length; i++) {
+      const handler = this.handlers[i];
+      if (handler.name === name && handler.cause === cause) return handler;
+    }
+    return null;
+  }
+
+  /** Answers a request of the protocol. */
+  handle(start: usize, length: i32, out: Writer): void {
+    const request = assert(parseBytes(start, length, ENVELOPE + MAX_DEPTH), "want JSON of at most 128 levels");
+    const op = request.get("op").text;
+    assert(request.get("v").text === "1" && (op === "turns" || op === "describe"), "want v 1, and describe or turns");
+    if (op === "describe") {
+      this.describe().write(out);
+      return;
+    }
+    const entities = request.get("entities").values;
+    out.ascii('{"entities":[');
+    for (let i = 0; i < entities.length; i++) {
+      out.ascii(i === 0 ? "{" : ",{");
+      this.runEntity(entities[i], out);
+      out.ascii("}");
+    }
+    out.ascii("]}");
+  }
+
+  private describe(): Json {
+    const reads = Json.array();
+    for (let i = 0; i < this.handlers.length; i++) {
+      if (this.handlers[i].reads) reads.push(toJson(this.handlers[i].name));
+    }
+    const json = Json.object().set("v", toJson(1)).set("name", toJson(this.name));
+    return json.set("release", toJson(this.release)).set("version", toJson(this.version)).set("reads", reads);
+  }
+
+  /** Reads the stored state of an entity. If it cannot, it returns null after writing the failure. */
+  private load(entity: Json, out: Writer): S | null {
+    if (!entity.has("state")) return instantiate<S>();
+    const version = fromJson<i32>(entity.get("version"));
+    const current = version === this.version;
+    let problem = "the code has no upgrade from it";
+    if (current || (version < this.version && this.upgrades.has(version))) {
+      const decoder = new Decoder();
+      const json = entity.get("state");
+      const state = current ? decoder.decode<S>(json) : this.upgrades.get(version).load(json, decoder);
+      if (!decoder.failed) return state;
+      problem = decoder.error;
+    }
+    out.ascii('"turns":[{"failed":').string(`cannot read the state of version ${version}: ${problem}`).ascii("}]");
+    return null;
+  }
+
+  private runEntity(entity: Json, out: Writer): void {
+    const loaded = this.load(entity, out);
+    if (loaded === null) return;
+    let state = changetype<S>(loaded);
+    let committed = new Writer();
+    let scratch = new Writer();
+    toJson<S>(state).write(committed);
+    let changed = false;
+
+    const id = entity.get("id").text;
+    const epoch = fromJson<u64>(entity.get("epoch"));
+    const inputs = entity.get("turns").values;
+    const fullPages = memory.size() + FULL_PAGES;
+    out.ascii('"turns":[');
+    for (let i = 0; i < inputs.length; i++) {
+      if (i > 0 && (out.length >= FULL_ANSWER || memory.size() > fullPages)) break;
+      if (i > 0) out.ascii(",");
+      const input = inputs[i];
+      const key = input.has("key") ? input.get("key").text : "";
+      const turn = new Turn(id, epoch, fromJson<i64>(input.get("now")), key, !changed && !entity.has("state"));
+      const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
+      const name = input.get(cause).text;
+      const handler = this.find(cause, name);
+      if (handler === null) {
+        turn.bad(`unknown ${cause} "${name.substring(0, 200)}"`).json.write(out);
+        continue;
+      }
+
+      let outcome = handler.run(state, input.get("message"), turn);
+      if (outcome.commits) {
+        scratch.length = 0;
+        toJson<S>(state).write(scratch);
+        const differs = !scratch.equals(committed);
+        if (handler.reads && (differs || turn.outcome.keys.length > 1)) {
+          outcome = turn.fail(`${name} is a read, but it changes the state or requests work`);
+        } else if (differs) {
+          const previous = committed;
+          committed = scratch;
+          scratch = previous;
+          changed = true;
+        }
+      }
+      outcome.json.write(out);
+      if (!outcome.commits) {
+        state = fromJson<S>(assert(parseBytes(committed.start, committed.length)));
+      } else if (outcome.json.has("delete")) {
+        changed = false;
+        break;
+      }
+    }
+    out.ascii("]");
+    if (changed) out.ascii(',"version":').ascii(this.version.toString()).ascii(',"state":').append(committed);
+  }
+}

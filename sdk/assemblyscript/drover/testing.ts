@@ -1,0 +1,124 @@
+// Runs a service in a test, without a node. run.mjs runs the compiled test.
+
+import { fromJson, toJson } from "./convert";
+import { Json, Kind } from "./json";
+import { parseBytes } from "./reader";
+import { AnyService } from "./service";
+import { Writer } from "./writer";
+
+export { served } from "./service";
+
+/** The time at which a test starts, in milliseconds since 1970. */
+export const START: i64 = 1_800_000_000_000;
+
+/** Aborts unless the value, written as JSON, is the given text. */
+export function expect<T>(value: T, json: string): void {
+  const got = toJson<T>(value).toString();
+  if (got !== json) throw new Error(`got ${got}, want ${json}`);
+}
+
+/** One entity with its own clock. Every turn goes through JSON, as on a node. */
+export class Entity {
+  now: i64 = START;
+  /** The stored state and its version, which is 0 if there is none. Set both to test an upgrade. */
+  state: Json = Json.null();
+  version: i32 = 0;
+  /** Each alarm that is set, as `{"at","message"}`. */
+  alarms: Map<string, Json> = new Map();
+  /** The work of all committed turns. */
+  sends: Json[] = [];
+  tells: Json[] = [];
+  effects: Json[] = [];
+
+  constructor(
+    private service: AnyService,
+    private id: string,
+  ) {}
+
+  /** Runs a command and returns its reply. It aborts on any other outcome. */
+  ask<M>(command: string, message: M): Json {
+    return replyOf(command, this.attempt<M>(command, message));
+  }
+
+  /** Runs a command and returns its outcome, which has one of the keys reply, refused, bad and failed. */
+  attempt<M>(command: string, message: M): Json {
+    return this.turn("command", command, toJson<M>(message));
+  }
+
+  /** Delivers the value that a send or an effect has returned, and returns the outcome. */
+  answer<T>(then: string, value: T): Json {
+    return this.turn("answer", then, Json.object().set("value", toJson<T>(value)));
+  }
+
+  /** Delivers the refusal of a send or an effect, and returns the outcome. */
+  answerRefused(then: string, code: string): Json {
+    const refusal = Json.object().set("code", toJson(code)).set("text", toJson(code));
+    return this.turn("answer", then, Json.object().set("refused", refusal));
+  }
+
+  /** Advances the clock, and runs each alarm at its time. It aborts if one has no reply. */
+  advance(milliseconds: i64): void {
+    const end = this.now + milliseconds;
+    for (let name = this.due(end); name !== ""; name = this.due(end)) {
+      const alarm = this.alarms.get(name);
+      this.alarms.delete(name);
+      this.now = max(this.now, fromJson<i64>(alarm.get("at")));
+      replyOf(name, this.turn("alarm", name, alarm.get("message")));
+    }
+    this.now = end;
+  }
+
+  /** Returns the name of the earliest alarm up to a time, or "". */
+  private due(end: i64): string {
+    const names = this.alarms.keys();
+    let first = "";
+    let earliest = end + 1;
+    for (let i = 0; i < names.length; i++) {
+      const at = fromJson<i64>(this.alarms.get(names[i]).get("at"));
+      if (at >= earliest) continue;
+      first = names[i];
+      earliest = at;
+    }
+    return first;
+  }
+
+  private turn(cause: string, name: string, message: Json): Json {
+    const turn = Json.object().set(cause, toJson(name)).set("message", message).set("now", toJson(this.now));
+    const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1));
+    if (this.version > 0) entity.set("version", toJson(this.version)).set("state", this.state);
+    const request = new Writer().ascii('{"v":1,"op":"turns","entities":[');
+    entity.set("turns", Json.array().push(turn)).write(request);
+    request.ascii("]}");
+    const answer = new Writer();
+    this.service.handle(request.start, request.length, answer);
+    const result = assert(parseBytes(answer.start, answer.length)).get("entities").values[0];
+    if (result.has("state")) {
+      this.state = result.get("state");
+      this.version = fromJson<i32>(result.get("version"));
+    }
+    const outcome = result.get("turns").values[0];
+    this.commit(outcome);
+    return outcome;
+  }
+
+  private commit(outcome: Json): void {
+    const alarms = outcome.get("alarms");
+    for (let i = 0; i < alarms.keys.length; i++) {
+      if (alarms.values[i].kind === Kind.Null) this.alarms.delete(alarms.keys[i]);
+      else this.alarms.set(alarms.keys[i], alarms.values[i]);
+    }
+    this.sends = this.sends.concat(outcome.get("sends").values);
+    this.tells = this.tells.concat(outcome.get("tells").values);
+    this.effects = this.effects.concat(outcome.get("effects").values);
+    if (outcome.has("delete")) {
+      this.state = Json.null();
+      this.version = 0;
+      this.alarms.clear();
+    }
+  }
+}
+
+function replyOf(name: string, outcome: Json): Json {
+  if (!outcome.has("reply")) throw new Error(`${name} has no reply: ${outcome.toString()}`);
+  return outcome.get("reply");
+}

@@ -1,0 +1,103 @@
+import { toJson } from "./convert";
+import { Json } from "./json";
+
+/**
+ * What a handler knows about its turn, and the work that it requests. The node does that work once the turn is
+ * committed.
+ */
+export class Turn {
+  /** The outcome so far, as the protocol has it. Only the library uses it. */
+  outcome: Json = Json.object();
+
+  constructor(
+    /** The id of the entity. */
+    readonly id: string,
+    /** The epoch of the shard's owner, which can serve as a fencing token. */
+    readonly epoch: u64,
+    /** The time of the turn, in milliseconds since 1970. A module has no other clock. */
+    readonly now: i64,
+    /** The idempotency key of the command, or "". */
+    readonly key: string,
+    /** Whether no turn has changed the state yet. */
+    readonly isNew: bool,
+  ) {}
+
+  /** Ends the turn with a reply: `return turn.reply(value)`. */
+  reply<T>(value: T): Outcome {
+    return new Outcome(this.outcome.set("reply", toJson<T>(value)), true);
+  }
+
+  /** Ends the turn with the reply null. */
+  done(): Outcome {
+    return this.reply(Json.null());
+  }
+
+  /** The caller gets 422 with the code, also when it repeats its key. The turn's changes are undone unless `keep`. */
+  refuse(code: string, text: string, keep: bool = false): Outcome {
+    const json = keep ? this.outcome.set("keep", toJson(true)) : Json.object();
+    return new Outcome(json.set("refused", Json.object().set("code", toJson(code)).set("text", toJson(text))), keep);
+  }
+
+  /** The message is not understood. The caller gets 400, and nothing is kept. */
+  bad(text: string): Outcome {
+    return new Outcome(Json.object().set("bad", toJson(text)), false);
+  }
+
+  /** The caller gets 422 without a code. Nothing is kept, and the same key runs again. */
+  fail(text: string): Outcome {
+    return new Outcome(Json.object().set("failed", toJson(text)), false);
+  }
+
+  /** Sets an alarm for a time in milliseconds since 1970. It replaces an alarm of the same name. */
+  setAlarm<T>(name: string, at: i64, message: T): void {
+    this.alarms().set(name, Json.object().set("at", toJson(at)).set("message", toJson<T>(message)));
+  }
+
+  /** Cancels an alarm, if it is set. */
+  cancelAlarm(name: string): void {
+    this.alarms().set(name, Json.null());
+  }
+
+  /** Sends a command to another entity, which handles it exactly once. `then` names the handler of the answer. */
+  send<T>(type: string, id: string, command: string, message: T, then: string = ""): void {
+    this.request("sends", address(type, id, command), toJson<T>(message), then);
+  }
+
+  /** Sends a command to another entity at most once, without an answer. */
+  tell<T>(type: string, id: string, command: string, message: T): void {
+    this.request("tells", address(type, id, command), toJson<T>(message), "");
+  }
+
+  /** Requests outside work, which is tried until it has an answer. `then` names the handler of that answer. */
+  effect<T>(name: string, message: T, then: string = ""): void {
+    this.request("effects", Json.object().set("name", toJson(name)), toJson<T>(message), then);
+  }
+
+  /** Deletes the entity at the end of the turn. */
+  delete(): void {
+    this.outcome.set("delete", toJson(true));
+  }
+
+  private alarms(): Json {
+    if (!this.outcome.has("alarms")) this.outcome.set("alarms", Json.object());
+    return this.outcome.get("alarms");
+  }
+
+  private request(list: string, work: Json, message: Json, then: string): void {
+    if (then !== "") work.set("then", toJson(then));
+    if (!this.outcome.has(list)) this.outcome.set(list, Json.array());
+    this.outcome.get(list).push(work.set("message", message));
+  }
+}
+
+/** How a turn ends. `reply`, `done`, `refuse`, `bad` and `fail` of the turn make one. */
+export class Outcome {
+  constructor(
+    readonly json: Json,
+    readonly commits: bool,
+  ) {}
+}
+
+function address(type: string, id: string, command: string): Json {
+  return Json.object().set("type", toJson(type)).set("id", toJson(id)).set("command", toJson(command));
+}

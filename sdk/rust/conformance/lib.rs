@@ -1,0 +1,77 @@
+//! The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
+
+use drover_service::{export, record, Answer, Error, Result, Service, Turn};
+
+record! {
+    #[derive(Clone, Default, PartialEq)]
+    struct State {
+        count: i64,
+        notes: Vec<String>,
+    }
+
+    struct StateV1 {
+        n: i64,
+    }
+
+    struct Info {
+        id: String,
+        now: i64,
+        key: String,
+        epoch: u64,
+        new: bool,
+    }
+}
+
+fn info(_: &mut State, _: (), turn: &mut Turn) -> Result<Info> {
+    let key = turn.key().unwrap_or_default().into();
+    Ok(Info { id: turn.id().into(), now: turn.now(), key, epoch: turn.epoch(), new: turn.is_new() })
+}
+
+fn add(state: &mut State, n: i64) -> Result<i64> {
+    state.count = state.count.checked_add(n).ok_or_else(|| Error::failed("the count overflows"))?;
+    Ok(state.count)
+}
+
+fn fail(state: &mut State, _: (), turn: &mut Turn) -> Result<()> {
+    add(state, 1)?;
+    state.notes.push("lost".into());
+    turn.tell("other", "lost", "add", 1);
+    Err(Error::failed("boom"))
+}
+
+fn sent(state: &mut State, answer: Answer<i64>, _: &mut Turn) -> Result<()> {
+    match answer {
+        Ok(n) => return add(state, n).map(drop),
+        Err(refusal) => state.notes.push(refusal.code),
+    }
+    Ok(())
+}
+
+#[allow(clippy::unit_arg)]
+fn conformance() -> Service<State> {
+    Service::new("conformance")
+        .release("1")
+        .version(2)
+        .upgrade(1, |old: StateV1| State { count: old.n, notes: Vec::new() })
+        .command("add", |state, n, _| add(state, n))
+        .read("get", |state, (), _| Ok(state.count))
+        .command("note", |state, note, _| {
+            state.notes.push(note);
+            Ok(state.notes.len())
+        })
+        .command("info", info)
+        .command("refuse", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused("no", "refused"))))
+        .command("keep", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused_and_kept("no", "refused"))))
+        .command("fail", fail)
+        .command("arm", |_, at, turn| Ok(turn.alarm_at("ring", at, 7)))
+        .command("disarm", |_, (), turn| Ok(turn.cancel_alarm("ring")))
+        .command("send", |_, id: String, turn| Ok(turn.send("other", &id, "add", 1, Some("sent"))))
+        .command("tell", |_, id: String, turn| Ok(turn.tell("other", &id, "add", 1)))
+        .command("charge", |_, n: i64, turn| Ok(turn.effect("charge", n, Some("sent"))))
+        .command("delete", |_, (), turn| Ok(turn.delete()))
+        .command("panic", |state, i: usize, _| Ok(state.notes[i].clone()))
+        .alarm("ring", |state, n, _| add(state, n).map(drop))
+        .answer("sent", sent)
+}
+
+export!(conformance);

@@ -1,0 +1,125 @@
+//! Runs a service in an ordinary `cargo test`, without a node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::json::{self, FromJson, ToJson, Value};
+use crate::service::Cause;
+use crate::turn::{after, Alarm};
+use crate::{Answer, Effect, Error, Outgoing, Result, Service, State};
+
+/// The time at which a test starts, in milliseconds since 1970.
+pub const START: i64 = 1_800_000_000_000;
+
+/// One entity with its own clock. Every turn goes through JSON, as on a node.
+pub struct Entity<S> {
+    /// The sends of all committed turns.
+    pub sends: Vec<Outgoing>,
+    /// Their tells.
+    pub tells: Vec<Outgoing>,
+    /// Their effects.
+    pub effects: Vec<Effect>,
+    service: Service<S>,
+    id: String,
+    now: i64,
+    stored: Option<(u32, Value)>,
+    alarms: BTreeMap<String, Alarm>,
+}
+
+impl<S: State> Entity<S> {
+    /// Returns a new entity.
+    pub fn new(service: Service<S>, id: &str) -> Self {
+        let (sends, tells, effects, alarms) = Default::default();
+        Self { sends, tells, effects, service, id: id.into(), now: START, stored: None, alarms }
+    }
+
+    /// Sets the stored state, for example to one of an older version.
+    pub fn with_state(mut self, version: u32, state: impl ToJson) -> Self {
+        self.stored = Some((version, state.to_json()));
+        self
+    }
+
+    /// Runs a command. Panics if the reply is not an `R`.
+    #[track_caller]
+    pub fn ask<R: FromJson>(&mut self, command: &str, message: impl ToJson) -> Result<R> {
+        let reply = self.turn(Cause::Command, command, message.to_json())?;
+        Ok(R::from_json(reply).expect("the reply has another type"))
+    }
+
+    /// Delivers the answer to a send or an effect.
+    pub fn answer(&mut self, then: &str, answer: Answer<impl ToJson>) -> Result<()> {
+        self.turn(Cause::Answer, then, answer.to_json()).map(drop)
+    }
+
+    /// Advances the clock, and runs each alarm at its time. It stops at the first alarm without a reply.
+    pub fn advance(&mut self, time: Duration) -> Result<()> {
+        let end = after(self.now, time);
+        while let Some((name, alarm)) = self.take_due(end) {
+            self.now = self.now.max(alarm.at);
+            if let Err(error) = self.turn(Cause::Alarm, &name, alarm.message.clone()) {
+                if matches!(error, Error::Bad(_) | Error::Failed(_)) {
+                    self.alarms.insert(name, alarm);
+                }
+                return Err(error);
+            }
+        }
+        self.now = end;
+        Ok(())
+    }
+
+    /// The stored state, if there is one. Panics if the service cannot read it.
+    pub fn state(&self) -> Option<S> {
+        let (version, state) = self.stored.as_ref()?;
+        Some(self.service.load(*version, &state.to_string()).expect("unreadable state"))
+    }
+
+    /// The time of an alarm, if it is set.
+    pub fn alarm(&self, name: &str) -> Option<i64> {
+        self.alarms.get(name).map(|alarm| alarm.at)
+    }
+
+    fn take_due(&mut self, end: i64) -> Option<(String, Alarm)> {
+        let (name, _) = self.alarms.iter().filter(|(_, alarm)| alarm.at <= end).min_by_key(|(_, alarm)| alarm.at)?;
+        self.alarms.remove_entry(&name.clone())
+    }
+
+    fn turn(&mut self, cause: Cause, name: &str, message: Value) -> Result<Value> {
+        let turn = Value::object([(cause.key(), name.to_json()), ("message", message), ("now", self.now.to_json())]);
+        let mut entity = vec![("id", self.id.to_json()), ("epoch", 1.to_json()), ("turns", Value::Array(vec![turn]))];
+        if let Some((version, state)) = &self.stored {
+            entity.extend([("version", version.to_json()), ("state", state.clone())]);
+        }
+        let request = format!(r#"{{"v":1,"op":"turns","entities":[{}]}}"#, Value::object(entity));
+        let mut answer: Value = self.service.handle(&request)?.parse()?;
+        let mut result = answer.take::<Vec<Value>>("entities")?.remove(0);
+        if let Some(version) = result.take("version")? {
+            self.stored = Some((version, result.take("state")?));
+        }
+        let mut outcome = result.take::<Vec<Value>>("turns")?.remove(0);
+        self.commit(&mut outcome)?;
+        match (outcome.take("refused")?, outcome.take("bad")?, outcome.take("failed")?) {
+            (Some(refusal), ..) if outcome.take_or("keep", || false)? => Err(Error::RefusedAndKept(refusal)),
+            (Some(refusal), ..) => Err(Error::Refused(refusal)),
+            (_, Some(text), _) => Err(Error::Bad(text)),
+            (.., Some(text)) => Err(Error::Failed(text)),
+            _ => Ok(outcome.take("reply")?),
+        }
+    }
+
+    fn commit(&mut self, outcome: &mut Value) -> json::Result<()> {
+        for (name, alarm) in outcome.take_or("alarms", BTreeMap::<String, Option<Alarm>>::new)? {
+            match alarm {
+                Some(alarm) => self.alarms.insert(name, alarm),
+                None => self.alarms.remove(&name),
+            };
+        }
+        self.sends.extend(outcome.take_or("sends", Vec::<Outgoing>::new)?);
+        self.tells.extend(outcome.take_or("tells", Vec::<Outgoing>::new)?);
+        self.effects.extend(outcome.take_or("effects", Vec::<Effect>::new)?);
+        if outcome.take_or("delete", || false)? {
+            self.stored = None;
+            self.alarms.clear();
+        }
+        Ok(())
+    }
+}
