@@ -1,3 +1,4 @@
+export { Client, } from "./client/client.js";
 export * from "./errors.js";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.js";
 export { BadMessage, defineService, Refusal } from "./service/definition.js";

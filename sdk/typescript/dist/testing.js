@@ -33,7 +33,7 @@ export class TestKit {
         if (!entity)
             throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
         return {
-            ask: (command, ...[message, options]) => this.#inOrder(() => this.#ask(entity, command, message, options?.key)),
+            ask: (command, ...[message = {}, options]) => this.#inOrder(() => this.#ask(entity, command, message, options?.key)),
             get state() {
                 return entity.stored && parse(entity.stored.text);
             },
@@ -72,7 +72,7 @@ export class TestKit {
         return entity;
     }
     async #ask(entity, command, message, key) {
-        const request = stringify({ command, message });
+        const request = stringify({ command, message }, "the command");
         const known = key === undefined ? undefined : entity.keys.get(key);
         if (known && known.request !== request)
             throw new BadRequestError("the key has been used for another message");

@@ -1,4 +1,14 @@
 export type { CommandName, MessageOf, ReadName, ReplyOf } from "./api.ts";
+export type { CallOptions } from "./client/call.ts";
+export {
+  type AskOptions,
+  Client,
+  type ClientOptions,
+  type Entity,
+  type ListOptions,
+  type Page,
+} from "./client/client.ts";
+export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
 export type { Answer, Definition, EffectContext, ReadTurn, Service, Turn } from "./service/definition.ts";

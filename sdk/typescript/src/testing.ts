@@ -71,7 +71,7 @@ export class TestKit {
     const entity = this.#find(service.name, checkId(id));
     if (!entity) throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
     return {
-      ask: (command, ...[message, options]) =>
+      ask: (command, ...[message = {}, options]) =>
         this.#inOrder(() => this.#ask(entity, command, message, options?.key)) as Promise<never>,
       get state() {
         return entity.stored && (parse(entity.stored.text) as never);
@@ -113,7 +113,7 @@ export class TestKit {
   }
 
   async #ask(entity: Entity, command: string, message: unknown, key: string | undefined): Promise<unknown> {
-    const request = stringify({ command, message });
+    const request = stringify({ command, message }, "the command");
     const known = key === undefined ? undefined : entity.keys.get(key);
     if (known && known.request !== request) throw new BadRequestError("the key has been used for another message");
     const outcome = known?.outcome ?? this.#turn(entity, { command, message, key });

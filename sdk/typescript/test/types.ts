@@ -1,6 +1,6 @@
 // Checked by tsc and never run: what the compiler infers from a definition, and what it refuses.
 
-import { type Answer, defineService, type Schema, validated } from "../src/index.ts";
+import { type Answer, Client, defineService, type Schema, validated } from "../src/index.ts";
 import { TestKit } from "../src/testing.ts";
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -70,3 +70,11 @@ entity.ask("remind");
 defineService({ name: "a", state: () => 0, commands: { wait: async () => 1 } });
 // @ts-expect-error: the result is not the state
 defineService({ name: "a", state: () => ({ cents: 0 }), upgrade: () => ({ euros: 0 }), commands: {} });
+
+const client = new Client({ addresses: "127.0.0.1:8080" });
+const remote = client.entity<typeof order>("order", "o-7");
+typeOf(await remote.ask("place", 1, { key: "k" })).is<{ total: number }>();
+for await (const total of remote.watch("total")) typeOf(total).is<number>();
+// @ts-expect-error: only a read can be watched
+remote.watch("cancel");
+typeOf(await client.entity("counter", "a").ask("add", 1)).is<unknown>();

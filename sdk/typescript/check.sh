@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Rebuilds dist/, lints, type-checks and tests the library. Then it installs the packed library outside the checkout,
+# and builds, tests and calls the cart template there. It needs `npm ci` first, and no network.
+set -euo pipefail
+cd "$(dirname "$0")"
+export PATH="$PWD/node_modules/.bin:$PATH" npm_config_update_notifier=false
+
+npm run -s build
+npm run -s check
+npm run -s test
+
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+tarball=$(npm pack --silent --pack-destination "$tmp")
+types=$PWD/node_modules/@types
+cp -R template/src template/tsconfig.json test/installed.js "$tmp"
+cd "$tmp"
+echo '{"type":"module"}' >package.json
+npm install --silent --offline --no-audit --no-fund "./$tarball"
+tsc --typeRoots "$types" --skipLibCheck false
+node build/service.test.js
+node installed.js

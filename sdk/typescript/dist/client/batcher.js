@@ -1,0 +1,125 @@
+// Sends one type's commands to one node: singly while there are few, and on the batch route when there are many.
+import { isObject, parse } from "../json.js";
+import { asProblem, readLines, segment } from "./transport.js";
+/** With this many commands in flight, further ones are batched. */
+const MAX_SINGLES = 8;
+const MAX_LINES = 1000;
+const MAX_BYTES = 256 << 10;
+/** How long commands go singly after the node has rejected a batch, as an older release does. */
+const PAUSE_MS = 60_000;
+export class Batcher {
+    #transport;
+    #peer;
+    #path;
+    #headers;
+    #waiting = [];
+    #inFlight = 0;
+    #maxBytes = MAX_BYTES;
+    #pausedUntil = 0;
+    constructor(transport, peer, type, direct) {
+        this.#transport = transport;
+        this.#peer = peer;
+        this.#path = `/entities/${segment(type)}`;
+        this.#headers = direct ? { "Drover-Route": "direct" } : {};
+    }
+    send(command, timeoutMs, mayBatch) {
+        const batch = mayBatch && !command.tell && this.#inFlight >= MAX_SINGLES && this.#pausedUntil <= performance.now();
+        const exchange = batch ? this.#enqueue(command, timeoutMs) : this.#sendSingle(command, timeoutMs);
+        this.#inFlight++;
+        void exchange.result.then(() => this.#inFlight--);
+        return exchange;
+    }
+    #sendSingle({ id, body, key, tell }, timeoutMs) {
+        const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
+        const headers = { ...this.#headers, "Content-Type": "application/json", ...(key && { "Idempotency-Key": key }) };
+        return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
+    }
+    #enqueue(command, timeoutMs) {
+        const key = command.key === undefined ? "" : `,"key":${JSON.stringify(command.key)}`;
+        const entry = {
+            command,
+            line: `{"id":${JSON.stringify(command.id)},"message":${command.body}${key}}\n`,
+            timeoutMs,
+            resolve: undefined,
+            cancel: (cause) => settle(entry, { kind: "lost", sent: false, cause }),
+        };
+        const result = new Promise((resolve) => {
+            entry.resolve = resolve;
+        });
+        // A batch is what one pass of the event loop has produced. No command waits for one to fill.
+        if (this.#waiting.push(entry) === 1)
+            setImmediate(() => this.#flush(this.#waiting.splice(0)));
+        return { result, cancel: (cause) => entry.cancel(cause) };
+    }
+    #flush(entries) {
+        let batch = [];
+        let bytes = 0;
+        for (const entry of entries) {
+            if (!entry.resolve)
+                continue;
+            const size = Buffer.byteLength(entry.line);
+            if (batch.length === MAX_LINES || bytes + size > this.#maxBytes) {
+                void this.#sendBatch(batch, bytes);
+                batch = [];
+                bytes = 0;
+            }
+            batch.push(entry);
+            bytes += size;
+        }
+        void this.#sendBatch(batch, bytes);
+    }
+    async #sendBatch(batch, bytes) {
+        if (batch.length <= 1 || this.#pausedUntil > performance.now()) {
+            for (const entry of batch) {
+                const { result, cancel } = this.#sendSingle(entry.command, entry.timeoutMs);
+                entry.cancel = cancel;
+                void result.then((outcome) => settle(entry, outcome));
+            }
+            return;
+        }
+        const path = `${this.#path}?timeout=${Math.max(...batch.map((entry) => entry.timeoutMs))}ms`;
+        const headers = { ...this.#headers, "Content-Type": "application/x-ndjson" };
+        const body = batch.map((entry) => entry.line).join("");
+        const request = { method: "POST", path, headers, body };
+        const exchange = this.#transport.exchange(this.#peer, request, (response) => readResults(response, batch));
+        for (const entry of batch) {
+            entry.cancel = (cause) => {
+                settle(entry, { kind: "lost", sent: true, cause });
+                if (batch.every((other) => !other.resolve))
+                    exchange.cancel(cause);
+            };
+        }
+        let result = await exchange.result;
+        if (result.kind === "problem" && [400, 404, 405, 413].includes(result.problem.status)) {
+            if (result.problem.status === 413)
+                this.#maxBytes = Math.min(this.#maxBytes, bytes >> 1);
+            else
+                this.#pausedUntil = performance.now() + PAUSE_MS;
+            return this.#flush(batch);
+        }
+        if (result.kind === "reply")
+            result = { kind: "lost", sent: true, cause: new Error("its batch has ended early") };
+        for (const entry of batch)
+            settle(entry, result);
+    }
+}
+function settle(entry, result) {
+    entry.resolve?.(result);
+    entry.resolve = undefined;
+}
+async function readResults(response, batch) {
+    for await (const lines of readLines(response)) {
+        for (const text of lines) {
+            const line = text.trim() === "" ? undefined : parse(text);
+            if (!isObject(line) || typeof line.index !== "number" || typeof line.status !== "number")
+                continue;
+            const entry = batch[line.index];
+            if (!entry)
+                continue;
+            if (line.status === 200)
+                settle(entry, { kind: "reply", value: line.reply ?? null });
+            else
+                settle(entry, { kind: "problem", problem: asProblem(line.problem, line.status) });
+        }
+    }
+}

@@ -1,0 +1,29 @@
+import { type Problem } from "../errors.ts";
+import { type Exchange, type Peer, type Result } from "./transport.ts";
+export type Failure = Exclude<Result, {
+    kind: "reply";
+}>;
+export interface CallOptions {
+    /** The deadline for all attempts together, in milliseconds: 1 to 300 000. */
+    timeout?: number | undefined;
+    signal?: AbortSignal | undefined;
+}
+export declare function checkTimeout(timeout: number): number;
+/** Returns a growing pause with jitter, of at most a second. */
+export declare function backoffMs(failures: number): number;
+/** Calls `listener` on abort. It returns a function that removes it. */
+export declare function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
+/** Waits for `ms`, or until one of the signals aborts. */
+export declare function pause(ms: number, signals: (AbortSignal | undefined)[]): Promise<void>;
+export declare function problemText({ status, title, detail, hint }: Problem): string;
+export declare function failureText(failure: Failure): string;
+/** Reports whether another attempt would get the same response. */
+export declare function isFinal({ status }: Problem): boolean;
+export declare class Call {
+    #private;
+    constructor(timeout: number, signal: AbortSignal | undefined, closed: AbortSignal, key: string | undefined, readOnly?: boolean);
+    /** Makes one attempt. It throws if the call is over before that. */
+    attempt(peer: Peer, send: (timeoutMs: number) => Exchange): Promise<Result>;
+    /** Waits until the next attempt is due, or throws if there must be none. */
+    recover(peer: Peer, failure: Failure): Promise<void>;
+}

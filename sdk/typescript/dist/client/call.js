@@ -1,0 +1,142 @@
+// One call: its deadline, the pauses between its attempts, and the error that it ends with.
+import { setMaxListeners } from "node:events";
+import { BadRequestError, FailedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
+import { avoid } from "./transport.js";
+const MAX_TIMEOUT_MS = 300_000;
+/** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
+const FIRST_ATTEMPT_MS = 5000;
+export function checkTimeout(timeout) {
+    if (timeout >= 1 && timeout <= MAX_TIMEOUT_MS)
+        return timeout;
+    throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
+}
+/** Returns a growing pause with jitter, of at most a second. */
+export function backoffMs(failures) {
+    return Math.min(1000, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
+}
+/** Calls `listener` on abort. It returns a function that removes it. */
+export function onAbort(signal, listener) {
+    if (!signal)
+        return () => { };
+    setMaxListeners(0, signal); // many calls may share one signal
+    signal.addEventListener("abort", listener);
+    return () => signal.removeEventListener("abort", listener);
+}
+/** Waits for `ms`, or until one of the signals aborts. */
+export function pause(ms, signals) {
+    return new Promise((resolve) => {
+        if (signals.some((signal) => signal?.aborted))
+            return resolve();
+        const timer = setTimeout(finish, ms);
+        const removers = signals.map((signal) => onAbort(signal, finish));
+        function finish() {
+            clearTimeout(timer);
+            for (const remove of removers)
+                remove();
+            resolve();
+        }
+    });
+}
+export function problemText({ status, title, detail, hint }) {
+    return `${detail ?? title ?? `status ${status}`}${hint ? ` (${hint})` : ""}`;
+}
+export function failureText(failure) {
+    if (failure.kind === "problem")
+        return problemText(failure.problem);
+    const { cause } = failure;
+    return cause instanceof Error ? cause.message || String(cause.code) : String(cause);
+}
+/** Reports whether another attempt would get the same response. */
+export function isFinal({ status }) {
+    return (status < 500 && ![408, 421, 429].includes(status)) || status === 501;
+}
+export class Call {
+    #deadline;
+    #signal;
+    #closed;
+    /** What makes the call safe to repeat: its key, or that it only reads. */
+    #key;
+    #readOnly;
+    #attemptMs;
+    /** The nodes that have failed it. */
+    #failed = [];
+    #last;
+    /** Whether some attempt may have been applied. No later failure takes that back. */
+    #uncertain = false;
+    constructor(timeout, signal, closed, key, readOnly = false) {
+        this.#deadline = performance.now() + checkTimeout(timeout);
+        this.#signal = signal;
+        this.#closed = closed;
+        this.#key = key;
+        this.#readOnly = readOnly;
+        this.#attemptMs = readOnly || key !== undefined ? FIRST_ATTEMPT_MS : MAX_TIMEOUT_MS;
+    }
+    /** Makes one attempt. It throws if the call is over before that. */
+    async attempt(peer, send) {
+        const remaining = Math.ceil(this.#deadline - performance.now());
+        if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted)
+            throw this.#error();
+        const limit = Math.min(remaining, this.#attemptMs);
+        const { result, cancel } = send(limit);
+        const expire = () => {
+            if (limit >= FIRST_ATTEMPT_MS)
+                avoid(peer);
+            cancel(new Error(`${peer.address} has not answered in time`));
+        };
+        // The extra second lets a node that is alive report the timeout itself.
+        const timer = setTimeout(expire, Math.min(remaining, limit + 1000));
+        const removeListener = onAbort(this.#signal, () => cancel(this.#signal?.reason));
+        const outcome = await result;
+        clearTimeout(timer);
+        removeListener();
+        return outcome;
+    }
+    /** Waits until the next attempt is due, or throws if there must be none. */
+    async recover(peer, failure) {
+        const problem = failure.kind === "problem" ? failure.problem : undefined;
+        // An attempt that the deadline cuts short says less about the cause than the one before it.
+        if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1)
+            this.#last = failure;
+        if (problem && isFinal(problem))
+            throw this.#finalError(problem);
+        if (!this.#readOnly && mayBeApplied(failure)) {
+            this.#uncertain = true;
+            if (this.#key === undefined)
+                throw this.#error();
+        }
+        if (mayBeApplied(failure))
+            this.#attemptMs *= 2;
+        // Retry-After counts once a node fails the call for the second time: until then another one may do better.
+        const asked = failure.kind === "problem" && this.#failed.includes(peer) ? (failure.retryAfterMs ?? 0) : 0;
+        const wait = Math.max(asked, backoffMs(this.#failed.length));
+        this.#failed.push(peer);
+        if (performance.now() + wait >= this.#deadline)
+            throw this.#error();
+        await pause(wait, [this.#signal, this.#closed]);
+    }
+    #finalError(problem) {
+        if (problem.status === 422) {
+            const text = problem.detail ?? problemText(problem);
+            return problem.code ? new RefusedError(problem.code, text, { problem }) : new FailedError(text, { problem });
+        }
+        return this.#uncertain ? this.#error() : new BadRequestError(problemText(problem), { problem });
+    }
+    #error() {
+        const last = this.#last;
+        const aborted = [this.#signal, this.#closed].find((signal) => signal?.aborted);
+        const failure = aborted ? { kind: "lost", sent: false, cause: aborted.reason } : last;
+        const reason = failure ? failureText(failure) : "the deadline has passed";
+        const details = failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
+        if (!this.#uncertain)
+            return new NotDoneError(`not done: ${reason}`, details);
+        const next = this.#key === undefined ? "read the entity before you resend it" : "resend it with this error's key";
+        return new UnknownOutcomeError(`the command may have been applied: ${reason}; ${next}`, this.#key, details);
+    }
+}
+function mayBeApplied(failure) {
+    if (failure.kind === "lost")
+        return failure.sent;
+    // A proxy's 503 carries no promise.
+    const { status, type } = failure.problem;
+    return status === 503 ? !String(type).startsWith("urn:drover:problem:") : status >= 500;
+}

@@ -1,0 +1,57 @@
+import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
+import { type CallOptions } from "./call.ts";
+import { type WatchOptions } from "./watch.ts";
+export interface ClientOptions {
+    /** One or more nodes, such as "http://127.0.0.1:8080". */
+    addresses: string | readonly string[];
+    /** The value of http.tokens.client. */
+    token?: string | undefined;
+    /** The default deadline of a call in milliseconds: 30 000. */
+    timeout?: number;
+    /** Whether commands go straight to the shard's owner. True by default. Turn it off behind a load balancer. */
+    direct?: boolean;
+    /** Whether concurrent commands share requests. True by default. */
+    batch?: boolean;
+    /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
+    ca?: string | Buffer;
+}
+export interface AskOptions extends CallOptions {
+    /** The idempotency key. By default each call gets a new one. With null, an unknown outcome is not retried. */
+    key?: string | null | undefined;
+}
+export interface ListOptions extends CallOptions {
+    prefix?: string;
+    /** The `next` of an earlier page. */
+    after?: string | undefined;
+    /** The size of a page, at most 1000. */
+    limit?: number;
+    /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
+    onSkipped?: (shards: number[]) => void;
+}
+export interface Page {
+    ids: string[];
+    /** Absent on the last page. */
+    next?: string;
+}
+/** A handle of one entity. `S` is the type of its service. */
+export interface Entity<S = unknown> {
+    readonly type: string;
+    readonly id: string;
+    /** Sends a command and returns the reply. */
+    ask<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, AskOptions>): Promise<ReplyOf<S, Name>>;
+    /** Returns once a node has accepted the command, which is then applied at most once. */
+    tell<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, CallOptions>): Promise<void>;
+    /** Yields the answer of a read: at once, whenever it changes, and after each reconnect. */
+    watch<Name extends ReadName<S>>(command: Name, ...rest: Arguments<S, Name, WatchOptions>): AsyncGenerator<ReplyOf<S, Name>, void>;
+}
+export declare class Client {
+    #private;
+    constructor(options: ClientOptions);
+    /** Returns a handle, without any request. `entity<typeof cart>(…)` types its messages and replies. */
+    entity<S = unknown>(type: string, id: string): Entity<S>;
+    /** Yields the IDs of a type's entities that have a state. The timeout applies to each page. */
+    list(type: string, options?: ListOptions): AsyncGenerator<string, void>;
+    listPage(type: string, options?: ListOptions): Promise<Page>;
+    /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
+    close(): void;
+}

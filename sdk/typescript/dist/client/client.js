@@ -1,0 +1,104 @@
+// The client of a cluster's entities.
+import { randomUUID } from "node:crypto";
+import { stringify } from "../json.js";
+import { checkId, checkName } from "../service/protocol.js";
+import { Call, checkTimeout } from "./call.js";
+import { Router } from "./router.js";
+import { segment, Transport } from "./transport.js";
+import { watch } from "./watch.js";
+export class Client {
+    #transport;
+    #timeout;
+    #routing;
+    #routers = new Map();
+    #closing = new AbortController();
+    #keyPrefix = randomUUID();
+    #keys = 0;
+    constructor(options) {
+        const { timeout = 30_000, direct = true, batch = true } = options;
+        this.#transport = new Transport(options);
+        this.#timeout = checkTimeout(timeout);
+        this.#routing = { direct, batch };
+    }
+    /** Returns a handle, without any request. `entity<typeof cart>(…)` types its messages and replies. */
+    entity(type, id) {
+        checkName(type, "an entity type");
+        checkId(id);
+        const entity = {
+            type,
+            id,
+            ask: (command, message, options = {}) => this.#send(type, id, command, message, options, false),
+            tell: async (command, message, options) => {
+                await this.#send(type, id, command, message, { ...options, key: null }, true);
+            },
+            watch: (command, message, options = {}) => {
+                const query = encodeURIComponent(commandBody(command, message));
+                const path = `/entities/${segment(type)}/${segment(id)}/watch?command=${query}`;
+                return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
+            },
+        };
+        return entity;
+    }
+    /** Yields the IDs of a type's entities that have a state. The timeout applies to each page. */
+    async *list(type, options = {}) {
+        let { after } = options;
+        do {
+            const page = await this.listPage(type, { ...options, after });
+            yield* page.ids;
+            after = page.next;
+        } while (after);
+    }
+    async listPage(type, options = {}) {
+        const { prefix, after, limit, onSkipped, timeout = this.#timeout, signal } = options;
+        const query = new URLSearchParams();
+        if (prefix)
+            query.set("prefix", prefix);
+        if (after)
+            query.set("after", after);
+        if (limit !== undefined)
+            query.set("limit", String(limit));
+        if (onSkipped)
+            query.set("partial", "1");
+        const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
+        const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+        for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
+            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+            if (result.kind === "reply") {
+                const { ids, next, skipped } = result.value;
+                if (skipped?.length)
+                    onSkipped?.(skipped);
+                return next ? { ids, next } : { ids };
+            }
+            await call.recover(peer, result);
+        }
+    }
+    /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
+    close() {
+        this.#closing.abort(new Error("the client is closed"));
+        this.#transport.close();
+    }
+    async #send(type, id, command, message, options, tell) {
+        const key = this.#key(options.key);
+        const call = new Call(options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+        let router = this.#routers.get(type);
+        if (!router) {
+            router = new Router(this.#transport, type, this.#routing);
+            this.#routers.set(type, router);
+        }
+        return router.send({ id, body: commandBody(command, message), key, tell }, call);
+    }
+    #key(given) {
+        if (given === null)
+            return undefined;
+        if (given === undefined)
+            return `${this.#keyPrefix}-${(this.#keys++).toString(36)}`;
+        // In a header, the node would drop outer spaces and quotes. In a batch it would not.
+        if (/^[ -~]{1,255}$/.test(given) && !/^[ "]| $/.test(given))
+            return given;
+        throw new TypeError("a key must have 1 to 255 printable ASCII characters, and no spaces or quotes around it");
+    }
+}
+/** A missing message is sent as {}: compiled-in kinds do not accept null. */
+function commandBody(command, message = {}) {
+    return `{${JSON.stringify(checkName(command, "a command"))}:${stringify(message, "message")}}`;
+}

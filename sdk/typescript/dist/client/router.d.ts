@@ -1,0 +1,12 @@
+import { type Command } from "./batcher.ts";
+import type { Call } from "./call.ts";
+import { type Transport } from "./transport.ts";
+export declare class Router {
+    #private;
+    constructor(transport: Transport, type: string, { direct, batch }: {
+        direct: boolean;
+        batch: boolean;
+    });
+    /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
+    send(command: Command, call: Call): Promise<unknown>;
+}

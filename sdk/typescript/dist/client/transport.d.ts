@@ -1,0 +1,59 @@
+import { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
+import type { Problem } from "../errors.ts";
+export interface Peer {
+    /** host:port */
+    readonly address: string;
+    readonly hostname: string;
+    readonly port: string;
+    avoidUntil: number;
+}
+export interface Request {
+    method: "GET" | "POST";
+    path: string;
+    headers?: OutgoingHttpHeaders;
+    body?: string;
+}
+export type Result = {
+    kind: "reply";
+    value: unknown;
+} | {
+    kind: "problem";
+    problem: Problem;
+    retryAfterMs?: number;
+}
+/** There is no response. If `sent` is false, the node has not seen the request. */
+ | {
+    kind: "lost";
+    sent: boolean;
+    cause: unknown;
+};
+/** A request under way. */
+export interface Exchange {
+    readonly result: Promise<Result>;
+    /** Ends it with the result "lost". */
+    cancel(cause: unknown): void;
+}
+/** Reads a successful response. Its value becomes the reply. */
+export type BodyReader = (response: IncomingMessage) => Promise<unknown>;
+export interface TransportOptions {
+    addresses: string | readonly string[];
+    token?: string | undefined;
+    ca?: string | Buffer | undefined;
+}
+export declare class Transport {
+    #private;
+    constructor({ addresses, token, ca }: TransportOptions);
+    /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
+    peer(address: unknown): Peer | undefined;
+    /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
+    anyPeer(previous?: Peer): Peer;
+    exchange(peer: Peer, { method, path, headers, body }: Request, read?: BodyReader): Exchange;
+    close(): void;
+}
+export declare function avoid(peer: Peer): void;
+export declare function isReachable(peer: Peer): boolean;
+/** Escapes one segment of a path. Dots are escaped too, for proxies that would resolve them. */
+export declare function segment(text: string): string;
+export declare function asProblem(body: unknown, status: number): Problem;
+/** Yields the complete lines of a response, as many at a time as have arrived. */
+export declare function readLines(response: IncomingMessage): AsyncGenerator<string[]>;

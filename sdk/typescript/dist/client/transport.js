@@ -1,0 +1,174 @@
+// HTTP to the nodes. It uses node:http because fetch normalises paths, in which ".." is a valid ID, and does not
+// tell whether a failed request has been sent.
+import http from "node:http";
+import https from "node:https";
+import { isObject, parse } from "../json.js";
+const CONNECT_TIMEOUT_MS = 2000;
+/** Shorter than the node's two minutes, so that no request meets a connection that the node is closing. */
+const IDLE_TIMEOUT_MS = 60_000;
+/** How long other nodes are preferred to one that could not be reached. */
+const AVOID_MS = 5000;
+const CLOSED = "the client is closed";
+export class Transport {
+    #scheme;
+    #agent;
+    #headers;
+    #peers = new Map();
+    #seeds;
+    #requests = new Set();
+    #next = 0;
+    #closed = false;
+    constructor({ addresses, token, ca }) {
+        const urls = [addresses].flat().map(parseAddress);
+        if (!urls[0])
+            throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
+        this.#scheme = urls[0].protocol;
+        if (urls.some((url) => url.protocol !== this.#scheme))
+            throw new TypeError("use one scheme for all addresses");
+        if (token && !/^[ -~]+$/.test(token))
+            throw new TypeError("the token must be printable ASCII, without a line end");
+        const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
+        this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
+        this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
+        this.#seeds = urls.map((url) => this.#intern(url));
+    }
+    /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
+    peer(address) {
+        if (typeof address !== "string")
+            return undefined;
+        try {
+            return this.#peers.get(address) ?? this.#intern(parseAddress(`${this.#scheme}//${address}`));
+        }
+        catch {
+            return undefined;
+        }
+    }
+    /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
+    anyPeer(previous) {
+        const reachable = this.#seeds.filter(isReachable);
+        const pool = reachable.length > 0 ? reachable : this.#seeds;
+        const candidates = pool.length > 1 ? pool.filter((peer) => peer !== previous) : pool;
+        return candidates[this.#next++ % candidates.length] ?? pool[0];
+    }
+    exchange(peer, { method, path, headers, body }, read = readJSON) {
+        if (this.#closed)
+            return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() { } };
+        const request = (this.#scheme === "https:" ? https : http).request({
+            agent: this.#agent,
+            hostname: peer.hostname,
+            port: peer.port,
+            method,
+            path,
+            headers: { ...this.#headers, ...headers },
+        });
+        let sent = false;
+        let cancelled = false;
+        let lose;
+        const result = new Promise((resolve) => {
+            lose = (cause) => {
+                if (!cancelled)
+                    avoid(peer);
+                resolve({ kind: "lost", sent, cause });
+            };
+            request.on("error", lose);
+            request.on("response", (response) => readResult(response, read).then(resolve, lose));
+        });
+        request.on("socket", (socket) => {
+            sent = request.reusedSocket || !socket.connecting;
+            if (sent)
+                return;
+            const timer = setTimeout(() => request.destroy(new Error("connecting has timed out")), CONNECT_TIMEOUT_MS);
+            request.once("close", () => clearTimeout(timer));
+            socket.once(this.#scheme === "https:" ? "secureConnect" : "connect", () => {
+                clearTimeout(timer);
+                sent = true;
+            });
+        });
+        this.#requests.add(request);
+        request.on("close", () => this.#requests.delete(request));
+        request.end(body);
+        return {
+            result,
+            cancel(cause) {
+                cancelled = true;
+                lose(cause);
+                request.destroy();
+            },
+        };
+    }
+    close() {
+        this.#closed = true;
+        for (const request of this.#requests)
+            request.destroy(new Error(CLOSED));
+        this.#agent.destroy();
+    }
+    #intern({ host, hostname, port }) {
+        const peer = this.#peers.get(host) ?? {
+            address: host,
+            hostname: hostname.replace(/[[\]]/g, ""),
+            port,
+            avoidUntil: 0,
+        };
+        this.#peers.set(host, peer);
+        return peer;
+    }
+}
+export function avoid(peer) {
+    peer.avoidUntil = performance.now() + AVOID_MS;
+}
+export function isReachable(peer) {
+    return peer.avoidUntil <= performance.now();
+}
+function parseAddress(address) {
+    try {
+        const url = new URL(address.includes("://") ? address : `http://${address}`);
+        if (/^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)
+            return url;
+    }
+    catch {
+        // Reported below. The address is not quoted, because it may contain a password.
+    }
+    throw new TypeError("an address must be HOST:PORT, http://HOST:PORT or https://HOST:PORT, without a path or a user");
+}
+/** Escapes one segment of a path. Dots are escaped too, for proxies that would resolve them. */
+export function segment(text) {
+    return text === "." || text === ".." ? text.replaceAll(".", "%2E") : encodeURIComponent(text);
+}
+async function readResult(response, read) {
+    const status = response.statusCode ?? 0;
+    if (status >= 200 && status < 300)
+        return { kind: "reply", value: await read(response) };
+    const text = await readText(response);
+    const retryAfterMs = Number(response.headers["retry-after"]) * 1000 || 0;
+    try {
+        return { kind: "problem", problem: asProblem(parse(text), status), retryAfterMs };
+    }
+    catch {
+        return { kind: "problem", problem: { status }, retryAfterMs };
+    }
+}
+export function asProblem(body, status) {
+    return { ...(isObject(body) && body), status };
+}
+async function readJSON(response) {
+    const text = await readText(response);
+    return response.statusCode === 202 ? null : parse(text);
+}
+function readText(response) {
+    return new Promise((resolve, reject) => {
+        const chunks = [];
+        response.on("data", (chunk) => chunks.push(chunk));
+        response.on("end", () => resolve(Buffer.concat(chunks).toString()));
+        response.on("error", reject);
+    });
+}
+/** Yields the complete lines of a response, as many at a time as have arrived. */
+export async function* readLines(response) {
+    let rest = "";
+    for await (const chunk of response.setEncoding("utf8")) {
+        const lines = chunk.split("\n");
+        lines[0] = rest + lines[0];
+        rest = lines.pop() ?? "";
+        yield lines;
+    }
+}

@@ -1,0 +1,159 @@
+// The client of a cluster's entities.
+
+import { randomUUID } from "node:crypto";
+import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
+import { stringify } from "../json.ts";
+import { checkId, checkName } from "../service/protocol.ts";
+import { Call, type CallOptions, checkTimeout } from "./call.ts";
+import { Router } from "./router.ts";
+import { type Peer, segment, Transport } from "./transport.ts";
+import { type WatchOptions, watch } from "./watch.ts";
+
+export interface ClientOptions {
+  /** One or more nodes, such as "http://127.0.0.1:8080". */
+  addresses: string | readonly string[];
+  /** The value of http.tokens.client. */
+  token?: string | undefined;
+  /** The default deadline of a call in milliseconds: 30 000. */
+  timeout?: number;
+  /** Whether commands go straight to the shard's owner. True by default. Turn it off behind a load balancer. */
+  direct?: boolean;
+  /** Whether concurrent commands share requests. True by default. */
+  batch?: boolean;
+  /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
+  ca?: string | Buffer;
+}
+
+export interface AskOptions extends CallOptions {
+  /** The idempotency key. By default each call gets a new one. With null, an unknown outcome is not retried. */
+  key?: string | null | undefined;
+}
+
+export interface ListOptions extends CallOptions {
+  prefix?: string;
+  /** The `next` of an earlier page. */
+  after?: string | undefined;
+  /** The size of a page, at most 1000. */
+  limit?: number;
+  /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
+  onSkipped?: (shards: number[]) => void;
+}
+
+export interface Page {
+  ids: string[];
+  /** Absent on the last page. */
+  next?: string;
+}
+
+/** A handle of one entity. `S` is the type of its service. */
+export interface Entity<S = unknown> {
+  readonly type: string;
+  readonly id: string;
+  /** Sends a command and returns the reply. */
+  ask<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, AskOptions>): Promise<ReplyOf<S, Name>>;
+  /** Returns once a node has accepted the command, which is then applied at most once. */
+  tell<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, CallOptions>): Promise<void>;
+  /** Yields the answer of a read: at once, whenever it changes, and after each reconnect. */
+  watch<Name extends ReadName<S>>(
+    command: Name,
+    ...rest: Arguments<S, Name, WatchOptions>
+  ): AsyncGenerator<ReplyOf<S, Name>, void>;
+}
+
+export class Client {
+  readonly #transport: Transport;
+  readonly #timeout: number;
+  readonly #routing: { direct: boolean; batch: boolean };
+  readonly #routers = new Map<string, Router>();
+  readonly #closing = new AbortController();
+  readonly #keyPrefix = randomUUID();
+  #keys = 0;
+
+  constructor(options: ClientOptions) {
+    const { timeout = 30_000, direct = true, batch = true } = options;
+    this.#transport = new Transport(options);
+    this.#timeout = checkTimeout(timeout);
+    this.#routing = { direct, batch };
+  }
+
+  /** Returns a handle, without any request. `entity<typeof cart>(…)` types its messages and replies. */
+  entity<S = unknown>(type: string, id: string): Entity<S> {
+    checkName(type, "an entity type");
+    checkId(id);
+    const entity: Entity = {
+      type,
+      id,
+      ask: (command, message, options = {}) => this.#send(type, id, command, message, options, false),
+      tell: async (command, message, options) => {
+        await this.#send(type, id, command, message, { ...options, key: null }, true);
+      },
+      watch: (command, message, options = {}) => {
+        const query = encodeURIComponent(commandBody(command, message));
+        const path = `/entities/${segment(type)}/${segment(id)}/watch?command=${query}`;
+        return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
+      },
+    };
+    return entity as Entity<S>;
+  }
+
+  /** Yields the IDs of a type's entities that have a state. The timeout applies to each page. */
+  async *list(type: string, options: ListOptions = {}): AsyncGenerator<string, void> {
+    let { after } = options;
+    do {
+      const page = await this.listPage(type, { ...options, after });
+      yield* page.ids;
+      after = page.next;
+    } while (after);
+  }
+
+  async listPage(type: string, options: ListOptions = {}): Promise<Page> {
+    const { prefix, after, limit, onSkipped, timeout = this.#timeout, signal } = options;
+    const query = new URLSearchParams();
+    if (prefix) query.set("prefix", prefix);
+    if (after) query.set("after", after);
+    if (limit !== undefined) query.set("limit", String(limit));
+    if (onSkipped) query.set("partial", "1");
+    const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
+
+    const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+    for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
+      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+      if (result.kind === "reply") {
+        const { ids, next, skipped } = result.value as Page & { skipped?: number[] };
+        if (skipped?.length) onSkipped?.(skipped);
+        return next ? { ids, next } : { ids };
+      }
+      await call.recover(peer, result);
+    }
+  }
+
+  /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
+  close(): void {
+    this.#closing.abort(new Error("the client is closed"));
+    this.#transport.close();
+  }
+
+  async #send(type: string, id: string, command: string, message: unknown, options: AskOptions, tell: boolean) {
+    const key = this.#key(options.key);
+    const call = new Call(options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+    let router = this.#routers.get(type);
+    if (!router) {
+      router = new Router(this.#transport, type, this.#routing);
+      this.#routers.set(type, router);
+    }
+    return router.send({ id, body: commandBody(command, message), key, tell }, call);
+  }
+
+  #key(given: AskOptions["key"]): string | undefined {
+    if (given === null) return undefined;
+    if (given === undefined) return `${this.#keyPrefix}-${(this.#keys++).toString(36)}`;
+    // In a header, the node would drop outer spaces and quotes. In a batch it would not.
+    if (/^[ -~]{1,255}$/.test(given) && !/^[ "]| $/.test(given)) return given;
+    throw new TypeError("a key must have 1 to 255 printable ASCII characters, and no spaces or quotes around it");
+  }
+}
+
+/** A missing message is sent as {}: compiled-in kinds do not accept null. */
+function commandBody(command: string, message: unknown = {}): string {
+  return `{${JSON.stringify(checkName(command, "a command"))}:${stringify(message, "message")}}`;
+}

@@ -1,0 +1,66 @@
+// Takes one type's commands to their owners.
+
+import type { Problem } from "../errors.ts";
+import { Batcher, type Command } from "./batcher.ts";
+import type { Call } from "./call.ts";
+import { ShardMap } from "./shardmap.ts";
+import { isReachable, type Peer, type Transport } from "./transport.ts";
+
+const MAX_REDIRECTS = 5;
+
+export class Router {
+  readonly #transport: Transport;
+  readonly #type: string;
+  readonly #batch: boolean;
+  readonly #map: ShardMap | undefined;
+  readonly #direct = new Map<Peer, Batcher>();
+  readonly #forwarding = new Map<Peer, Batcher>();
+
+  constructor(transport: Transport, type: string, { direct, batch }: { direct: boolean; batch: boolean }) {
+    this.#transport = transport;
+    this.#type = type;
+    this.#batch = batch;
+    this.#map = direct ? new ShardMap(transport, type) : undefined;
+  }
+
+  /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
+  async send(command: Command, call: Call): Promise<unknown> {
+    const visited: Peer[] = [];
+    let owner = this.#map?.owner(command.id);
+    let peer: Peer | undefined;
+    for (;;) {
+      peer = owner ?? this.#transport.anyPeer(peer);
+      const batcher = this.#batcher(peer, owner !== undefined);
+      const result = await call.attempt(peer, (timeoutMs) => batcher.send(command, timeoutMs, this.#batch));
+      if (result.kind === "reply") return result.value;
+      if (owner && result.kind === "problem" && result.problem.status === 421) {
+        visited.push(owner);
+        owner = this.#redirect(result.problem, visited);
+      } else {
+        owner = undefined;
+        await call.recover(peer, result);
+      }
+    }
+  }
+
+  /** Returns the node to try next, or undefined if the command is to be forwarded. */
+  #redirect(
+    problem: Problem & { shard?: unknown; http?: unknown; epoch?: unknown },
+    visited: Peer[],
+  ): Peer | undefined {
+    const target = this.#transport.peer(problem.http);
+    if (problem.type === "urn:drover:problem:moved") this.#map?.update(problem.shard, target, problem.epoch);
+    const follow = target && isReachable(target) && !visited.includes(target) && visited.length <= MAX_REDIRECTS;
+    return follow ? target : undefined;
+  }
+
+  #batcher(peer: Peer, direct: boolean): Batcher {
+    const batchers = direct ? this.#direct : this.#forwarding;
+    let batcher = batchers.get(peer);
+    if (!batcher) {
+      batcher = new Batcher(this.#transport, peer, this.#type, direct);
+      batchers.set(peer, batcher);
+    }
+    return batcher;
+  }
+}

@@ -1,0 +1,63 @@
+// Nodes on loopback that answer as a test tells them to.
+
+import { once } from "node:events";
+import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import type { TestContext } from "node:test";
+import { Client, type ClientOptions } from "../src/index.ts";
+
+export interface Seen {
+  url: string;
+  headers: IncomingHttpHeaders;
+  body: string;
+}
+
+type Responder = (response: ServerResponse, request: Seen) => unknown;
+
+export const reply = (value: unknown) => (response: ServerResponse) => response.end(JSON.stringify(value));
+export const hangUp = (response: ServerResponse) => response.destroy();
+export const problem =
+  (status: number, type: string, members: object = {}) =>
+  (response: ServerResponse) =>
+    response.writeHead(status).end(JSON.stringify({ type: `urn:drover:problem:${type}`, status, ...members }));
+
+export class MockNode {
+  address = "";
+  /** The requests so far, except those for the map. */
+  readonly seen: Seen[] = [];
+  map: Responder = problem(404, "not-found");
+  #script: Responder[] = [];
+  readonly #server = createServer(async (request, response) => {
+    const seen = { url: request.url ?? "", headers: request.headers, body: await text(request) };
+    if (seen.url.startsWith("/cluster/map/")) return this.map(response, seen);
+    this.seen.push(seen);
+    return (this.#script.length > 1 ? this.#script.shift() : this.#script[0])?.(response, seen);
+  });
+
+  static async start(t: TestContext, ...script: Responder[]): Promise<MockNode> {
+    const node = new MockNode();
+    node.answers(...script);
+    await once(node.#server.listen(0, "127.0.0.1"), "listening");
+    node.address = `127.0.0.1:${(node.#server.address() as AddressInfo).port}`;
+    t.after(() => node.stop());
+    return node;
+  }
+
+  /** Each responder takes one request, and the last takes all further ones. */
+  answers(...script: Responder[]): void {
+    this.#script = script;
+    this.seen.length = 0;
+  }
+
+  stop(): void {
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+}
+
+export function connect(t: TestContext, nodes: MockNode[], options: Partial<ClientOptions> = {}): Client {
+  const client = new Client({ addresses: nodes.map((node) => node.address), direct: false, ...options });
+  t.after(() => client.close());
+  return client;
+}

@@ -1,0 +1,71 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Answer, defineService, Refusal } from "../src/index.ts";
+import { TestKit } from "../src/testing.ts";
+
+const stock = defineService({
+  name: "stock",
+  version: 2,
+  state: () => ({ left: 1 }),
+  upgrade: (old: number) => ({ left: old }),
+  commands: {
+    reserve({ state }) {
+      if (state.left-- === 0) throw new Refusal("sold-out");
+    },
+  },
+});
+
+const order = defineService({
+  name: "order",
+  state: () => [] as string[],
+  commands: {
+    place(turn) {
+      turn.send("stock", "tea", "reserve", null, { answer: "reserved" });
+      turn.tell("stats", "all", "add", 1);
+    },
+    plan(turn) {
+      turn.setAlarm("late", turn.now + 20);
+      turn.setAlarm("early", turn.now + 10);
+    },
+  },
+  alarms: {
+    early: ({ state, now }) => state.push(`early at ${now}`),
+    late: ({ state, now }) => state.push(`late at ${now}`),
+  },
+  answers: {
+    reserved(turn, { refused }) {
+      if (refused) turn.state.push(refused.code);
+      else turn.effect("charge", 900, { answer: "paid" });
+    },
+    paid: ({ state }, { value }: Answer<string>) => state.push(`paid ${value}`),
+  },
+  effects: { charge: () => assert.fail("the bank is down") },
+});
+
+test("Sends, effects and their answers run before ask returns, and a key applies once", async () => {
+  const kit = new TestKit([order, stock], { effects: { charge: async (cents: number) => `${cents} cents` } });
+  const entity = kit.entity(order, "a");
+  await Promise.all(["k", "k", "other"].map((key) => entity.ask("place", null, { key })));
+  assert.deepEqual(entity.state, ["paid 900 cents", "sold-out"]);
+  assert.deepEqual(kit.entity(stock, "tea").state, { left: 0 });
+  assert.deepEqual(kit.sent[1], { type: "stats", id: "all", command: "add", message: 1 });
+  assert.deepEqual(kit.effects, [{ type: "order", id: "a", name: "charge", message: 900 }]);
+  await assert.rejects(entity.ask("plan", null, { key: "k" }), { name: "BadRequestError" });
+});
+
+test("alarms run in order, each at its time", async () => {
+  const kit = new TestKit(order, { now: 100 });
+  const entity = kit.entity(order, "a");
+  await entity.ask("plan");
+  await kit.advance(9);
+  assert.deepEqual(entity.alarms, { early: 110, late: 120 });
+  await kit.advance(50);
+  assert.deepEqual([entity.state, entity.alarms, kit.now], [["early at 110", "late at 120"], {}, 159]);
+});
+
+test("an older state is upgraded, and a failing effect fails the test", async () => {
+  const kit = new TestKit([order, stock]);
+  kit.entity(stock, "tea").seed(5, 1);
+  await assert.rejects(kit.entity(order, "a").ask("place"), /the bank is down/);
+  assert.deepEqual(kit.entity(stock, "tea").state, { left: 4 });
+});
