@@ -1,17 +1,22 @@
 """Write durable services for Drover, and call them. See docs/services/python.md in Drover's repository."""
 
 from ._app import App
+from ._blocking import Client
+from ._client import AsyncClient, Page
 from ._service import Service
 from ._turn import Effect, Turn
 from .errors import BadMessage, DroverError, Failed, NotDone, Refused, Rejected, Unavailable, UnknownOutcome
 
 __all__ = [
     "App",
+    "AsyncClient",
     "BadMessage",
+    "Client",
     "DroverError",
     "Effect",
     "Failed",
     "NotDone",
+    "Page",
     "Refused",
     "Rejected",
     "Service",

@@ -1,12 +1,19 @@
 """An event loop in a thread, for blocking code that needs to run coroutines."""
 
 import asyncio
+import concurrent.futures
+import contextlib
 import os
 import threading
-from collections.abc import Awaitable
-from typing import TypeVar
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from typing import Any, TypeVar
 
 T = TypeVar("T")
+
+
+class Stopped(RuntimeError):
+    def __init__(self) -> None:
+        super().__init__("the client is closed")
 
 
 class BackgroundLoop:
@@ -15,8 +22,8 @@ class BackgroundLoop:
     def __init__(self, name: str) -> None:
         self._name = name
         self._lock = threading.Lock()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._pid = 0
+        self._running: dict[int, tuple[asyncio.AbstractEventLoop, threading.Thread]] = {}  # by process
+        self._stopped = False
 
     def run(self, awaitable: Awaitable[T]) -> T:
         """Waits for the result."""
@@ -25,12 +32,51 @@ class BackgroundLoop:
             return await awaitable
 
         with self._lock:
-            if self._loop is None or self._pid != os.getpid():
-                self._loop, self._pid = asyncio.new_event_loop(), os.getpid()
-                threading.Thread(target=self._loop.run_forever, name=self._name, daemon=True).start()
-            future = asyncio.run_coroutine_threadsafe(wait(), self._loop)
+            if self._stopped:
+                if asyncio.iscoroutine(awaitable):
+                    awaitable.close()
+                raise Stopped
+            if os.getpid() not in self._running:
+                loop = asyncio.new_event_loop()
+                thread = threading.Thread(target=loop.run_forever, name=self._name, daemon=True)
+                thread.start()
+                self._running[os.getpid()] = loop, thread
+            future = asyncio.run_coroutine_threadsafe(wait(), self._running[os.getpid()][0])
         try:
             return future.result()
+        except concurrent.futures.CancelledError:
+            raise Stopped from None
         except BaseException:
             future.cancel()  # after KeyboardInterrupt
             raise
+
+    def discard(self, generator: AsyncGenerator[Any, None]) -> None:
+        """Closes a generator. It takes no lock and does not wait, because the garbage collector may call it."""
+
+        async def close() -> None:
+            with contextlib.suppress(RuntimeError):  # it is running, and was cancelled
+                await generator.aclose()
+
+        if not self._stopped and (running := self._running.get(os.getpid())):
+            running[0].call_soon_threadsafe(lambda: asyncio.ensure_future(close()))
+
+    def stop(self, last: Callable[[], Awaitable[None]]) -> None:
+        """Runs `last`, which must make all other tasks end, then waits for them and ends the thread."""
+
+        async def finish() -> None:
+            await last()
+            if others := asyncio.all_tasks() - {asyncio.current_task()}:
+                for task in (await asyncio.wait(others, timeout=5))[1]:
+                    task.cancel()
+                await asyncio.wait(others)
+            await loop.shutdown_asyncgens()
+
+        with self._lock:
+            self._stopped = True
+            running = self._running.pop(os.getpid(), None)
+        if running:
+            loop, thread = running
+            asyncio.run_coroutine_threadsafe(finish(), loop).result()
+            loop.call_soon_threadsafe(loop.stop)
+            thread.join()
+            loop.close()

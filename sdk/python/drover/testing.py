@@ -2,7 +2,7 @@
 
 import asyncio
 import itertools
-from collections import Counter, deque
+from collections import ChainMap, Counter, deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -55,7 +55,7 @@ class Simulator:
         self._keys: dict[tuple[_Address, str], tuple[int, Any, dict[str, Any]]] = {}
         self._work: deque[Callable[[], object]] = deque()
         self._stubs: dict[tuple[str, str], Callable[[str, Any], object]] = {}
-        self._effects = {name: dict(engine.handlers["effect"]) for name, engine in self._engines.items()}
+        self._effects = {name: ChainMap({}, engine.handlers["effect"]) for name, engine in self._engines.items()}
         self._deletions: Counter[_Address] = Counter()
         self._numbers = itertools.count(1)
 

@@ -1,0 +1,200 @@
+"""The blocking client. It runs an AsyncClient in a thread, so the calls of many threads share batches."""
+
+import functools
+import os
+import ssl
+from collections.abc import AsyncGenerator, Generator, Iterable
+from typing import Any, Self, TypeVar, overload
+
+from ._background import BackgroundLoop, Stopped
+from ._client import AsyncClient, Page
+from .errors import Refused
+
+T = TypeVar("T")
+
+
+class Client:
+    """Calls entities, with the arguments and methods of `AsyncClient`. Threads may share it, and it survives a fork.
+
+    Close it with `close` or `with`.
+    """
+
+    def __init__(
+        self,
+        addresses: str | Iterable[str] = "127.0.0.1:8080",
+        *,
+        token: str | None = None,
+        timeout: float = 30,
+        direct: bool = True,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        nodes = [addresses] if isinstance(addresses, str) else list(addresses)
+        self._create = functools.partial(AsyncClient, nodes, token=token, timeout=timeout, direct=direct, tls=tls)
+        self._clients = {os.getpid(): self._create()}  # a child must neither use nor close its parent's connections
+        self._loop = BackgroundLoop("drover-client")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections. Calls in flight end with UnknownOutcome or Unavailable, and watches end."""
+        self._loop.stop(self._client.aclose)
+
+    @property
+    def _client(self) -> AsyncClient:
+        return self._clients.get(os.getpid()) or self._clients.setdefault(os.getpid(), self._create())
+
+    @overload
+    def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> T: ...
+    @overload
+    def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> Any: ...
+    def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Any:
+        """Runs a command and returns its reply, as JSON or converted to the type `returns`.
+
+        It runs at most once however often it is retried, under `key` or a random idempotency key. Raises Refused,
+        Failed, a subclass of NotDone, or UnknownOutcome.
+        """
+        return self._loop.run(self._client.ask(type, id, command, message, key=key, timeout=timeout, returns=returns))
+
+    @overload
+    def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> T: ...
+    @overload
+    def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> Any: ...
+    def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Any:
+        """Like `ask`, for a command that changes nothing. It has no key, and its outcome is never unknown."""
+        return self._loop.run(self._client.read(type, id, command, message, timeout=timeout, returns=returns))
+
+    def tell(self, type: str, id: str, command: str, message: object = None, *, timeout: float | None = None) -> None:
+        """Hands a command to a node, and does not wait for it to run. It runs at most once."""
+        self._loop.run(self._client.tell(type, id, command, message, timeout=timeout))
+
+    @overload
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> Generator[T | Refused, None, None]: ...
+    @overload
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> Generator[Any, None, None]: ...
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Generator[Any, None, None]:
+        """Yields the reply or the refusal of a read, at once and whenever it changes.
+
+        `timeout` is for the first answer. After that it reconnects for as long as it takes.
+        """
+        return self._iterate(self._client.watch(type, id, command, message, timeout=timeout, returns=returns))
+
+    def list_ids(self, type: str, *, prefix: str = "") -> Generator[str, None, None]:
+        """Yields the IDs of the entities that have a state, by shard and then by ID."""
+        after = None
+        while True:
+            ids, after, _ = self.list_page(type, prefix=prefix, after=after)
+            yield from ids
+            if after is None:
+                return
+
+    def list_page(
+        self,
+        type: str,
+        *,
+        prefix: str = "",
+        after: str | None = None,
+        limit: int = 1000,
+        partial: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        """Returns up to `limit` IDs. With `partial`, it skips shards that are unavailable instead of waiting."""
+        return self._loop.run(
+            self._client.list_page(type, prefix=prefix, after=after, limit=limit, partial=partial, timeout=timeout)
+        )
+
+    def _iterate(self, values: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+        try:
+            while True:
+                yield self._loop.run(anext(values))
+        except (StopAsyncIteration, Stopped):
+            return
+        finally:
+            self._loop.discard(values)

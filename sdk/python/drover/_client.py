@@ -1,0 +1,390 @@
+"""The asyncio client. It performs the I/O that the routing core decides on."""
+
+import asyncio
+import contextlib
+import functools
+import math
+import os
+import re
+import ssl
+from collections.abc import AsyncGenerator, Callable, Iterable
+from typing import Any, NamedTuple, Self, TypeVar, overload
+from urllib.parse import quote, urlencode
+
+from ._codec import codec
+from ._http import Broken, Pool, Response
+from ._json import Mismatch, dumps, loads
+from ._routing import NO_RESPONSE, Call, Result, Router, backoff, problem, split_address
+from ._sender import Command, Sender, entity_path
+from ._turn import check_name, outgoing
+from .errors import Refused, Unavailable
+
+T = TypeVar("T")
+
+MAP_TIMEOUT = 2.0
+WATCH_SILENCE = 45.0  # a node writes a comment every 15 s
+
+_TYPE = re.compile(r"[\w-]{1,64}", re.ASCII)
+_KEY = re.compile(r'(?![" ])[ -~]{1,255}(?<! )')  # a header would lose the quotes and spaces
+
+
+class Page(NamedTuple):
+    ids: list[str]
+    next: str | None
+    """The value of `after` for the next page, or None on the last."""
+    skipped: list[int]
+    """With `partial`, the shards that could not be listed."""
+
+
+class AsyncClient:
+    """Calls entities. Use it within one event loop, and close it with `aclose` or `async with`.
+
+    `addresses` are those of one or more nodes, as `host:port` or URLs. `timeout` is the deadline of a call in seconds,
+    with all its retries. With `direct`, commands go straight to the node that owns the entity, if it can be reached.
+    """
+
+    def __init__(
+        self,
+        addresses: str | Iterable[str] = "127.0.0.1:8080",
+        *,
+        token: str | None = None,
+        timeout: float = 30,
+        direct: bool = True,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
+        if token is not None and not re.fullmatch(r"[!-~]+", token):
+            raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
+        self._timeout = _check_timeout(timeout)
+        self._router = Router(nodes, direct)
+        self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
+        self._senders: dict[tuple[str, str, bool], Sender] = {}
+        self._refreshes: dict[str, asyncio.Task[None]] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._closed = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Closes the connections. Calls in flight end with UnknownOutcome or Unavailable, and watches end."""
+        self._closed = True
+        refreshes = list(self._refreshes.values())
+        for task in refreshes:
+            task.cancel()
+        await asyncio.gather(*refreshes, *(each.close() for each in self._senders.values()), return_exceptions=True)
+        self._pool.close()
+        await asyncio.sleep(0)  # transports close their sockets in the next iteration
+
+    @overload
+    async def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> T: ...
+    @overload
+    async def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> Any: ...
+    async def ask(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Any:
+        """Runs a command and returns its reply, as JSON or converted to the type `returns`.
+
+        It runs at most once however often it is retried, under `key` or a random idempotency key. Raises Refused,
+        Failed, a subclass of NotDone, or UnknownOutcome.
+        """
+        if key is not None and not _KEY.fullmatch(key):
+            raise ValueError("a key must be 1 to 255 printable ASCII characters, with no quote or space around it")
+        decode = _reply_decoder(returns)
+        request = Command(id, _body(command, message), key or os.urandom(16).hex(), False)
+        return decode(await self._send(type, request, timeout, False))
+
+    @overload
+    async def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> T: ...
+    @overload
+    async def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> Any: ...
+    async def read(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Any:
+        """Like `ask`, for a command that changes nothing. It has no key, and its outcome is never unknown."""
+        decode = _reply_decoder(returns)
+        return decode(await self._send(type, Command(id, _body(command, message), None, False), timeout, True))
+
+    async def tell(
+        self, type: str, id: str, command: str, message: object = None, *, timeout: float | None = None
+    ) -> None:
+        """Hands a command to a node, and does not wait for it to run. It runs at most once."""
+        await self._send(type, Command(id, _body(command, message), None, True), timeout, False)
+
+    @overload
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: type[T],
+    ) -> AsyncGenerator[T | Refused, None]: ...
+    @overload
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: object = None,
+    ) -> AsyncGenerator[Any, None]: ...
+    def watch(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> AsyncGenerator[Any, None]:
+        """Yields the reply or the refusal of a read, at once and whenever it changes.
+
+        `timeout` is for the first answer. After that it reconnects for as long as it takes.
+        """
+        return self._watch(type, id, _body(command, message), timeout, _reply_decoder(returns))
+
+    async def list_ids(self, type: str, *, prefix: str = "") -> AsyncGenerator[str, None]:
+        """Yields the IDs of the entities that have a state, by shard and then by ID."""
+        after = None
+        while True:
+            ids, after, _ = await self.list_page(type, prefix=prefix, after=after)
+            for id in ids:
+                yield id
+            if after is None:
+                return
+
+    async def list_page(
+        self,
+        type: str,
+        *,
+        prefix: str = "",
+        after: str | None = None,
+        limit: int = 1000,
+        partial: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        """Returns up to `limit` IDs. With `partial`, it skips shards that are unavailable instead of waiting."""
+        query = {"prefix": prefix, "after": after, "limit": str(limit), "partial": "1" * partial}
+        path = f"/entities/{type}?" + urlencode({name: text for name, text in query.items() if text}, quote_via=quote)
+        page = await self._get(self._begin(type, None, timeout, None, True), path)
+        return Page(page["ids"], page.get("next") or None, page.get("skipped") or [])
+
+    def _begin(self, type: str, id: str | None, timeout: float | None, key: str | None, harmless: bool) -> Call:
+        if self._closed:
+            raise RuntimeError("the client is closed")
+        loop = asyncio.get_running_loop()
+        self._loop = self._loop or loop
+        if loop is not self._loop:
+            raise RuntimeError("an AsyncClient belongs to one event loop: create another, or use Client")
+        if not _TYPE.fullmatch(type):
+            raise ValueError("a type must have 1 to 64 letters, digits, '-' and '_'")
+        deadline = loop.time() + (self._timeout if timeout is None else _check_timeout(timeout))
+        encoded = None if id is None else check_name("an ID", id, 1024).encode()
+        return Call(self._router, type, encoded, deadline, key, harmless)
+
+    async def _send(self, type: str, command: Command, timeout: float | None, harmless: bool) -> Any:
+        call = self._begin(type, command.id or "", timeout, command.key, harmless)
+        now = asyncio.get_running_loop().time
+        while not self._closed:
+            if self._router.claim_refresh(type, now()) and type not in self._refreshes:
+                self._refreshes[type] = asyncio.create_task(self._refresh(type))
+            if type in self._refreshes and not self._router.map(type).owners:
+                await asyncio.wait([self._refreshes[type]], timeout=(call.deadline - now()) / 4)
+                if self._closed:
+                    break
+            target = call.target(now())
+            route = target.address, type, target.direct
+            sender = self._senders.get(route) or self._senders.setdefault(route, Sender(self._pool, *route))
+            result = await sender.send(command, target.timeout)
+            if result.status == 200:
+                self._router.observe(target.address, True, 0)
+                return result.value
+            await asyncio.sleep(call.failed(target, result, now()))
+        raise call.final(Unavailable("the client was closed"))
+
+    async def _get(self, call: Call, path: str) -> Any:
+        now = asyncio.get_running_loop().time
+        while not self._closed:
+            target = call.target(now())
+            result = await self._pool.get(target.address, path, target.timeout)
+            if result.status == 200:
+                return result.value
+            await asyncio.sleep(call.failed(target, result, now()))
+        raise Unavailable("the client was closed")
+
+    async def _refresh(self, type: str) -> None:
+        """Tries each address once. Without a map, commands are forwarded, and report the error themselves."""
+        now = asyncio.get_running_loop().time
+        try:
+            for _ in self._router.addresses:
+                address = self._router.any_node(now())
+                result = await self._pool.get(address, f"/cluster/map/{type}", MAP_TIMEOUT)
+                self._router.observe(address, result.status > NO_RESPONSE, now())
+                if result.status == 200:
+                    self._router.merge(type, result.value, now())
+                if 200 <= result.status < 500:
+                    return
+        finally:
+            del self._refreshes[type]
+
+    async def _watch(
+        self, type: str, id: str, body: bytes, timeout: float | None, decode: Callable[[Any], Any]
+    ) -> AsyncGenerator[Any, None]:
+        path = f"{entity_path(type, check_name('an ID', id, 1024))}/watch?command={quote(body, safe='')}"
+        call = self._begin(type, None, timeout, None, True)
+        now = asyncio.get_running_loop().time
+        last = None
+        while not self._closed:
+            target = call.target(now())
+            try:
+                async with contextlib.aclosing(self._events(target.address, path, target.timeout)) as events:
+                    async for event in events:
+                        call = Call(self._router, type, None, math.inf, None, True)
+                        if event != last:  # a new connection begins with the present answer
+                            last = event
+                            value = loads(event[1])
+                            yield Refused(value["code"], value.get("text", "")) if event[0] else decode(value)
+            except Broken as error:
+                await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
+
+    async def _events(self, address: str, path: str, timeout: float) -> AsyncGenerator[tuple[bool, bytes], None]:
+        """Yields whether each answer is a refusal, and its JSON. It always ends with Broken."""
+        deadline = asyncio.get_running_loop().time() + timeout
+        connection = await self._pool.connect(address, timeout / 2)
+        accept = "Accept: text/event-stream\r\n"
+        async with self._pool.exchange(address, connection, path, accept, None, deadline) as response:
+            if response.status != 200:
+                async with asyncio.timeout_at(deadline):
+                    raise Broken(await response.result())
+            async with contextlib.aclosing(_server_sent_events(response)) as events:
+                async for name, data in events:
+                    if name == b"problem":
+                        match loads(data):
+                            case {"status": int(status)} as body if status >= 400:
+                                raise Broken(Result(status, body))
+                        break
+                    if name in (b"message", b"refused"):
+                        yield name == b"refused", data
+        raise Broken(problem(NO_RESPONSE, f"{address} has ended the stream"))
+
+
+async def _server_sent_events(response: Response) -> AsyncGenerator[tuple[bytes, bytes], None]:
+    name, data = b"message", list[bytes]()
+    async with contextlib.aclosing(response.lines()) as lines:
+        while True:
+            async with asyncio.timeout(WATCH_SILENCE):
+                line = await anext(lines, None)
+            if line is None:
+                return
+            field, _, value = line.partition(b":")
+            if field == b"event":
+                name = value.strip()
+            elif field == b"data":
+                data.append(value.removeprefix(b" "))
+            elif not line:
+                if data:
+                    yield name, b"\n".join(data)
+                name, data = b"message", []
+
+
+def _body(command: str, message: object) -> bytes:
+    return dumps({check_name("a command", command): outgoing(message)})
+
+
+@functools.lru_cache(256)
+def _reply_decoder(hint: Any) -> Callable[[Any], Any]:
+    if hint is None:
+        return lambda reply: reply
+    decode = codec(hint, "ignore").decode
+
+    def convert(reply: Any) -> Any:
+        try:
+            return decode(reply)
+        except Mismatch as error:
+            raise TypeError(f"the command has run, but its reply does not fit: {error.within('reply')}") from None
+
+    return convert
+
+
+def _check_timeout(timeout: float) -> float:
+    if not 0 < timeout < math.inf:
+        raise ValueError("a timeout must be a positive number of seconds")
+    return timeout
+
+
+def _parse_addresses(addresses: Iterable[str], tls: bool) -> tuple[bool, list[str]]:
+    """Returns whether to use TLS, and each address as host:port."""
+    schemes, nodes = {"https"} if tls else set(), []
+    for address in addresses:
+        scheme, _, node = address.removesuffix("/").rpartition("://")
+        if scheme and not split_address(node):
+            node += ":443" if scheme == "https" else ":80"
+        if scheme not in ("", "http", "https") or not split_address(node):
+            raise ValueError("an address must look like host:8080, http://host:8080 or https://host:8080")
+        schemes.add(scheme or ("https" if tls else "http"))
+        nodes.append(node)
+    if not nodes or len(schemes) > 1:
+        raise ValueError("give at least one address, and use either HTTP or HTTPS for all")
+    return "https" in schemes, nodes

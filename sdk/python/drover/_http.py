@@ -1,0 +1,172 @@
+"""An HTTP/1.1 client on asyncio streams. It tells a request that was not sent from one that has no response."""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncGenerator, AsyncIterator
+
+from ._json import loads, printable
+from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
+
+CONNECT_TIMEOUT = 2.0
+IDLE_TIMEOUT = 60.0  # a node closes an idle connection after two minutes
+MAX_RESPONSE = 64 << 20  # bytes of a body, or of one line of a stream
+
+_Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Broken(Exception):
+    """An exchange has failed. `result` says whether the request was sent."""
+
+    def __init__(self, result: Result) -> None:
+        self.result = result
+
+
+class Response:
+    def __init__(self, reader: asyncio.StreamReader, head: bytes) -> None:
+        first, *lines = head.decode("latin-1").lower().split("\r\n")
+        if not first.startswith("http/1."):
+            raise ValueError("the response is not HTTP/1")
+        self.status = int(first[9:12])
+        self.headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        self.reusable = False
+        self._keep_alive = first.startswith("http/1.1") and "close" not in self.headers.get("connection", "")
+        self._reader = reader
+
+    async def chunks(self) -> AsyncGenerator[bytes, None]:
+        reader = self._reader
+        if "chunked" in self.headers.get("transfer-encoding", ""):
+            while size := int((await reader.readuntil(b"\r\n")).partition(b";")[0], 16):
+                yield (await reader.readexactly(_limit(size) + 2))[:-2]
+            while await reader.readuntil(b"\r\n") != b"\r\n":
+                pass
+        elif "content-length" in self.headers:
+            yield await reader.readexactly(_limit(int(self.headers["content-length"])))
+        elif self.status != 204:
+            while chunk := await reader.read(65536):
+                yield chunk
+            return
+        self.reusable = self._keep_alive
+
+    async def lines(self) -> AsyncGenerator[bytes, None]:
+        """Yields the complete lines of the body."""
+        rest = bytearray()
+        async with contextlib.aclosing(self.chunks()) as chunks:
+            async for chunk in chunks:
+                *complete, last = chunk.split(b"\n")
+                for line in complete:
+                    yield (bytes(rest) + line).removesuffix(b"\r")
+                    rest.clear()
+                rest += last
+                _limit(len(rest))
+
+    async def result(self) -> Result:
+        """Reads the whole body."""
+        body = b""
+        async for chunk in self.chunks():
+            body += chunk
+            _limit(len(body))
+        if self.status == 200:
+            return Result(200, loads(body))
+        if self.status == 202:
+            return Result(200, None)
+        wait = self.headers.get("retry-after", "")
+        value = loads(body) if "problem+json" in self.headers.get("content-type", "") else None
+        if not isinstance(value, dict):
+            value = {"detail": f"status {self.status}: {body[:200].decode(errors='replace').strip()!r}"}
+        return Result(self.status, value, int(wait) if wait.isdecimal() else 0)
+
+
+def _limit(size: int) -> int:
+    if not 0 <= size <= MAX_RESPONSE:
+        raise ValueError("the response has more than 64 MiB")
+    return size
+
+
+class Pool:
+    """Keeps connections for reuse. It follows no redirect and uses no proxy."""
+
+    def __init__(self, tls: ssl.SSLContext | None, token: str | None) -> None:
+        self._tls = tls
+        self._authorization = f"Authorization: Bearer {token}\r\n" if token else ""
+        self._idle: dict[str, list[tuple[float, _Connection]]] = {}
+        self._open: set[asyncio.StreamWriter] = set()
+        self._closed = False
+
+    async def connect(self, address: str, timeout: float) -> _Connection:
+        """Returns a connection to pass to `exchange` or `release`, or raises Broken."""
+        idle, now = self._idle.get(address), asyncio.get_running_loop().time()
+        while idle:
+            since, (reader, writer) = idle.pop()
+            if now - since < IDLE_TIMEOUT and not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            self._discard(writer)
+        host, port = split_address(address) or ("", 0)
+        try:
+            async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
+                reader, writer = await asyncio.open_connection(host, port, ssl=self._tls)
+        except (OSError, UnicodeError) as error:
+            raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_reason(error)}")) from None
+        if self._closed:
+            self._discard(writer)
+            raise Broken(problem(NOT_SENT, "the client was closed"))
+        self._open.add(writer)
+        return reader, writer
+
+    def release(self, address: str, connection: _Connection) -> None:
+        self._idle.setdefault(address, []).append((asyncio.get_running_loop().time(), connection))
+
+    @contextlib.asynccontextmanager
+    async def exchange(
+        self, address: str, connection: _Connection, path: str, headers: str, body: bytes | None, deadline: float
+    ) -> AsyncIterator[Response]:
+        """Sends a POST, or a GET if there is no body. The deadline is for the response's headers.
+
+        Errors of reading within the block become Broken too.
+        """
+        reader, writer = connection
+        if body is not None:
+            headers += f"Content-Length: {len(body)}\r\n"
+        head = f"{'GET' if body is None else 'POST'} {path} HTTP/1.1\r\nHost: {address}\r\n"
+        response = None
+        try:
+            writer.write(f"{head}{self._authorization}{headers}\r\n".encode() + (body or b""))
+            async with asyncio.timeout_at(deadline):
+                while response is None or 100 <= response.status < 200:
+                    response = Response(reader, await reader.readuntil(b"\r\n\r\n"))
+            yield response
+        except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
+            raise Broken(problem(NO_RESPONSE, f"no response from {address}: {_reason(error)}")) from None
+        finally:
+            if response is not None and response.reusable:
+                self.release(address, connection)
+            else:
+                self._discard(writer)
+
+    async def get(self, address: str, path: str, timeout: float) -> Result:
+        deadline = asyncio.get_running_loop().time() + timeout
+        try:
+            connection = await self.connect(address, timeout / 2)
+            async with (
+                self.exchange(address, connection, path, "", None, deadline) as response,
+                asyncio.timeout_at(deadline),
+            ):
+                return await response.result()
+        except Broken as error:
+            return error.result
+
+    def close(self) -> None:
+        self._closed = True
+        self._idle.clear()
+        for writer in list(self._open):
+            self._discard(writer)
+
+    def _discard(self, writer: asyncio.StreamWriter) -> None:
+        self._open.discard(writer)
+        writer.transport.abort()
+
+
+def _reason(error: Exception) -> str:
+    if isinstance(error, EOFError):
+        return "the connection was closed"
+    return printable(str(error)) or ("timed out" if isinstance(error, TimeoutError) else type(error).__name__)

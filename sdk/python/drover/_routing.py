@@ -1,0 +1,266 @@
+"""Decides where a request goes, and whether and when it is repeated. It does no I/O and reads no clock."""
+
+import ipaddress
+import random
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from ._xxh64 import xxh64
+from .errors import BadMessage, DroverError, Failed, Refused, Rejected, Unavailable, UnknownOutcome
+
+MAX_REDIRECTS = 5
+MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
+MIN_ATTEMPT = 0.05
+MAP_LIFETIME = 30.0
+MAP_INTERVAL = 1.0  # between two requests for a map
+
+# Statuses that no node sends.
+NOT_SENT = 0
+NO_RESPONSE = 1
+
+PROBLEM = "urn:drover:problem:"
+
+_ADDRESS = re.compile(r"(?:([\w.-]{1,253})|\[([0-9a-fA-F:.]+)\]):([0-9]{1,5})", re.ASCII)
+
+
+class Result(NamedTuple):
+    """How one attempt has ended."""
+
+    status: int
+    value: Any  # the reply, or else the problem as a dict
+    retry_after: float = 0
+
+
+def problem(status: int, detail: str) -> Result:
+    return Result(status, {"detail": detail})
+
+
+def error_of(result: Result) -> DroverError:
+    """Returns the exception for an attempt that has not succeeded."""
+    status, body, _ = result
+    text = str(body.get("detail") or body.get("title") or f"status {status}")
+    hinted = f"{text} ({body['hint']})" if body.get("hint") else text
+    error: DroverError
+    if status == 422 and body.get("code"):
+        error = Refused(str(body["code"])[:200], text)
+    elif status == 422:
+        error = Failed(hinted)
+    elif body.get("type") == PROBLEM + "bad-message":
+        error = BadMessage(hinted)
+    elif status in (NOT_SENT, 408, 421, 429) or (status == 503 and "type" in body):  # a proxy's 503 proves nothing
+        error = Unavailable(hinted)
+    elif 300 <= status < 500 or status == 501:
+        error = Rejected(hinted)
+    else:
+        error = UnknownOutcome(hinted)
+    error.problem = body if "type" in body else None
+    return error
+
+
+def backoff(retries: int) -> float:
+    return min(1.0, 0.01 * (1 << min(retries, 7))) * random.uniform(0.5, 1)
+
+
+def split_address(address: object) -> tuple[str, int] | None:
+    """Parses host:port."""
+    match = _ADDRESS.fullmatch(address) if isinstance(address, str) else None
+    return (match[1] or match[2], int(match[3])) if match and 0 < int(match[3]) < 65536 else None
+
+
+def _is_local(host: str) -> bool:
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return host == "localhost"
+    return ip.is_loopback or ip.is_unspecified
+
+
+@dataclass(slots=True)
+class ShardMap:
+    owners: list[str | None]  # empty until a node has sent the map
+    epochs: list[int]
+    durable: bool = True
+    requested: float = float("-inf")
+    expires: float = float("-inf")
+
+
+class Router:
+    """What a client knows: its addresses, which ones have failed lately, and the shard maps."""
+
+    def __init__(self, addresses: Sequence[str], direct: bool) -> None:
+        self.direct = direct
+        self.addresses = addresses
+        self._next = 0
+        self._local = any(_is_local(parts[0]) for parts in map(split_address, addresses) if parts)
+        self._down: dict[str, tuple[float, float]] = {}  # until when, and for how long
+        self._maps: dict[str, ShardMap] = {}
+
+    def map(self, type: str) -> ShardMap:
+        return self._maps.get(type) or self._maps.setdefault(type, ShardMap([], []))
+
+    def claim_refresh(self, type: str, now: float) -> bool:
+        """Reports whether the caller should request the map now."""
+        known = self.map(type)
+        if now < known.expires or now < known.requested + MAP_INTERVAL:
+            return False
+        known.requested = now
+        return True
+
+    def merge(self, type: str, view: Any, now: float) -> None:
+        """Takes in a node's map. An older epoch never overwrites a newer one, and a malformed map is ignored."""
+        try:
+            nodes = [self.usable(node["http"]) for node in view["nodes"]]
+            owners = [nodes[index] if index >= 0 else None for index in view["owners"]]
+            epochs = [int(epoch) for epoch in view["epochs"]]
+            if not 0 < len(owners) == len(epochs) == view["shards"]:
+                return
+        except (LookupError, TypeError, ValueError):
+            return
+        known = self.map(type)
+        if len(known.epochs) == len(epochs):
+            for shard, epoch in enumerate(known.epochs):
+                if epoch > epochs[shard]:
+                    owners[shard], epochs[shard] = known.owners[shard], epoch
+        known.owners, known.epochs, known.expires = owners, epochs, now + MAP_LIFETIME
+        known.durable = bool(view.get("durable", known.durable))
+
+    def moved(self, type: str, redirect: dict[str, Any]) -> None:
+        known = self.map(type)
+        match redirect:
+            case {"shard": int(shard), "epoch": int(epoch)} if 0 <= shard < len(known.epochs):
+                if epoch >= known.epochs[shard]:
+                    known.owners[shard], known.epochs[shard] = self.usable(redirect.get("http")), epoch
+        known.expires = float("-inf")  # shards seldom move alone
+
+    def usable(self, address: Any) -> str | None:
+        """Returns an advertised address, unless it is malformed or the loopback address of another machine."""
+        parts = split_address(address)
+        return str(address) if parts and (self._local or not _is_local(parts[0])) else None
+
+    def owner(self, type: str, id: bytes) -> str | None:
+        known = self.map(type)
+        if not known.owners:
+            return None
+        owner = known.owners[xxh64(id) % len(known.owners)]
+        if owner is None:
+            known.expires = float("-inf")  # this request allocates the shard
+        return owner
+
+    def any_node(self, now: float) -> str:
+        """Returns the given addresses in turn, and skips those that are down unless all are."""
+        count = len(self.addresses)
+        step = next((i for i in range(count) if self.is_up(self.addresses[(self._next + i) % count], now)), 0)
+        index = (self._next + step) % count
+        self._next = index + 1
+        return self.addresses[index]
+
+    def is_up(self, address: str, now: float) -> bool:
+        return address not in self._down or now >= self._down[address][0]
+
+    def observe(self, address: str, reached: bool, now: float) -> None:
+        """Avoids an address that fails for a second, and for twice as long each time, up to a minute."""
+        if reached:
+            self._down.pop(address, None)
+        elif self.is_up(address, now):
+            pause = min(60.0, 2 * self._down.get(address, (0, 0.5))[1])
+            self._down[address] = now + pause, pause
+
+
+class Target(NamedTuple):
+    address: str
+    direct: bool
+    timeout: float
+
+
+class Call:
+    """One request through its redirects and retries. Call `target`, send, pass the result to `failed`, and repeat.
+
+    `id` is None if any node will do. A call is `harmless` if it changes nothing.
+    """
+
+    def __init__(
+        self, router: Router, type: str, id: bytes | None, deadline: float, key: str | None, harmless: bool
+    ) -> None:
+        self.deadline = deadline
+        self._router, self._type, self._id, self._key, self._harmless = router, type, id, key, harmless
+        self._forward = id is None or not router.direct
+        self._redirect: str | None = None
+        self._redirects = 0
+        self._visited: list[str] = []
+        self._retries = 0
+        self._started = 0.0  # the latest attempt
+        self._unknown: DroverError | None = None  # an attempt that may have run
+
+    def _repeatable(self) -> bool:
+        # Other entities forget their keys when they move.
+        return self._harmless or (self._key is not None and self._router.map(self._type).durable)
+
+    def target(self, now: float) -> Target:
+        self._started = now
+        timeout = self.deadline - now
+        if timeout > 1 and self._repeatable():  # leaves time for another node, if this one hangs
+            timeout = min(max(timeout / 2, 1), MAX_ATTEMPT)
+        if not self._forward and self._id is not None:
+            owner = self._redirect or self._router.owner(self._type, self._id)
+            if owner and self._router.is_up(owner, now):
+                return Target(owner, True, timeout)
+        return Target(self._router.any_node(now), False, timeout)
+
+    def failed(self, target: Target, result: Result, now: float) -> float:
+        """Returns the seconds to wait before the next attempt, or raises the call's error."""
+        error = error_of(result)
+        self._redirect = None
+        if isinstance(error, Refused):
+            raise error
+        if isinstance(error, UnknownOutcome):
+            if self._harmless:
+                error = Unavailable(str(error))
+            else:
+                self._unknown = error
+            if not self._repeatable():
+                raise self.final(error)
+        elif not isinstance(error, Unavailable):
+            raise self.final(error)
+        delay = 0.0
+        if result.status == 421 and target.direct:
+            self._follow(target, result.value)
+        else:
+            delay = self._back_off(target, result, now)
+        # A retry that is cut short would only turn "not done" into "unknown".
+        needed = MIN_ATTEMPT + (now - self._started if result.status == 503 else 0)
+        if now + delay + needed > self.deadline:
+            raise self.final(error)
+        return delay
+
+    def _follow(self, target: Target, redirect: dict[str, Any]) -> None:
+        if redirect.get("type") == PROBLEM + "moved":
+            self._router.moved(self._type, redirect)
+        self._visited.append(target.address)
+        self._redirect = self._router.usable(redirect.get("http"))
+        self._redirects += 1
+        self._forward = self._redirect is None or self._redirect in self._visited or self._redirects > MAX_REDIRECTS
+
+    def _back_off(self, target: Target, result: Result, now: float) -> float:
+        self._visited.clear()
+        self._retries += 1
+        gone = result.status in (NOT_SENT, NO_RESPONSE) or result.value.get("type") == PROBLEM + "left"
+        if gone:
+            self._router.observe(target.address, False, now)
+        if target.direct:
+            self._router.map(self._type).expires = float("-inf")
+        if gone and self._retries == 1:
+            return 0
+        delay = backoff(self._retries)
+        return delay if gone else max(delay, result.retry_after)
+
+    def final(self, error: DroverError) -> DroverError:
+        """Returns the exception for a call whose last attempt has ended with this error."""
+        if self._unknown is None:
+            return error
+        # A later "not done" says nothing about the earlier attempt.
+        later = "" if error is self._unknown else f"; then: {error}"
+        final = UnknownOutcome(f"the command may have run: {self._unknown}{later}", self._key)
+        final.problem = self._unknown.problem
+        return final

@@ -1,0 +1,175 @@
+"""Sends the commands for one type to one node: singly while they are few, and otherwise in batches.
+
+Nothing waits for a batch to fill. A batch has the commands that arrived in one iteration of the event loop, or while
+all connections were busy.
+"""
+
+import asyncio
+import contextlib
+from collections import deque
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from ._http import Broken, Pool, Response
+from ._json import dumps, loads
+from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, problem
+
+BATCH_FROM = 8  # commands in flight
+BATCH_LINES = 1000
+BATCH_BYTES = 256 << 10
+MAX_REQUESTS = 64
+
+
+def entity_path(type: str, id: str) -> str:
+    # A proxy might resolve the segments "." and "..".
+    return f"/entities/{type}/{id.replace('.', '%2E') if id in ('.', '..') else quote(id, safe='')}"
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    id: str
+    body: bytes
+    key: str | None
+    tell: bool
+
+    def line(self) -> bytes:
+        key = b',"key":' + dumps(self.key) if self.key else b""
+        return b'{"id":%b,"message":%b%b}\n' % (dumps(self.id), self.body, key)
+
+
+@dataclass(slots=True)
+class _Attempt:
+    command: Command
+    deadline: float
+    future: asyncio.Future[Result]
+    sent: bool = False
+
+    def finish(self, result: Result) -> None:
+        if not self.future.done():
+            self.future.set_result(result)
+
+
+class Sender:
+    def __init__(self, pool: Pool, address: str, type: str, direct: bool) -> None:
+        self._pool, self._address, self._type = pool, address, type
+        self._headers = "Drover-Route: direct\r\n" if direct else ""
+        self._loop = asyncio.get_running_loop()
+        self._queue: deque[_Attempt] = deque()
+        self._requests: dict[asyncio.Task[None], list[_Attempt]] = {}
+        self._in_flight = 0
+        self._scheduled = False
+        self._batch_bytes = BATCH_BYTES
+
+    async def send(self, command: Command, timeout: float) -> Result:
+        """Makes one attempt."""
+        attempt = _Attempt(command, self._loop.time() + timeout, self._loop.create_future())
+        timer = self._loop.call_at(attempt.deadline, self._abandon, attempt, "timed out")
+        self._queue.append(attempt)
+        self._in_flight += 1
+        if not self._scheduled:
+            self._scheduled = True
+            self._loop.call_soon(self._flush)
+        try:
+            return await attempt.future
+        finally:
+            self._in_flight -= 1
+            timer.cancel()
+
+    async def close(self) -> None:
+        for attempts in (self._queue, *self._requests.values()):
+            for attempt in attempts:
+                self._abandon(attempt, "the client was closed")
+        for task in self._requests:
+            task.cancel()
+        await asyncio.gather(*self._requests, return_exceptions=True)
+
+    def _abandon(self, attempt: _Attempt, reason: str) -> None:
+        if attempt.sent:
+            attempt.finish(problem(NO_RESPONSE, f"no response from {self._address}: {reason}"))
+        else:
+            attempt.finish(problem(NOT_SENT, f"not sent to {self._address}: {reason}"))
+
+    def _flush(self) -> None:
+        self._scheduled = False
+        while len(self._requests) < MAX_REQUESTS and (attempts := self._take()):
+            task = self._loop.create_task(self._request(attempts))
+            self._requests[task] = attempts
+            task.add_done_callback(self._done)
+
+    def _done(self, task: asyncio.Task[None]) -> None:
+        del self._requests[task]
+        self._flush()
+
+    def _take(self) -> list[_Attempt]:
+        """Removes the attempts for one request from the queue."""
+        taken: list[_Attempt] = []
+        room = self._batch_bytes if self._in_flight >= BATCH_FROM else 0
+        while self._queue and len(taken) < BATCH_LINES:
+            attempt = self._queue[0]
+            if not attempt.future.done():
+                command = attempt.command
+                room = -1 if command.tell else room - len(command.body) - len(command.id) - 64
+                if taken and room < 0:
+                    break
+                taken.append(attempt)
+            self._queue.popleft()
+        return taken
+
+    async def _request(self, attempts: list[_Attempt]) -> None:
+        deadline = max(attempt.deadline for attempt in attempts)
+        try:
+            connection = await self._pool.connect(self._address, (deadline - self._loop.time()) / 2)
+            attempts = [attempt for attempt in attempts if not attempt.future.done()]
+            if not attempts:
+                self._pool.release(self._address, connection)
+                return
+            for attempt in attempts:
+                attempt.sent = True
+            path, headers, body = self._format(attempts, deadline - self._loop.time())
+            async with (
+                self._pool.exchange(self._address, connection, path, headers, body, deadline) as response,
+                asyncio.timeout_at(deadline),
+            ):
+                if len(attempts) > 1 and response.status == 200:
+                    await _read_batch(response, attempts)
+                    result = problem(NO_RESPONSE, f"the response of {self._address} to a batch is incomplete")
+                else:
+                    result = await response.result()
+        except Broken as error:
+            result = error.result
+        too_large = result.status == 413
+        no_route = result.status == 405 or (result.status == 404 and result.value.get("type") == PROBLEM + "not-found")
+        if len(attempts) > 1 and (too_large or no_route):  # a low http.max_body, or an older node
+            self._batch_bytes = min(self._batch_bytes, len(body)) // 2 if too_large else 0
+            for attempt in reversed(attempts):
+                attempt.sent = False
+                self._queue.appendleft(attempt)
+            return
+        for attempt in attempts:
+            attempt.finish(result)
+
+    def _format(self, attempts: list[_Attempt], timeout: float) -> tuple[str, str, bytes]:
+        # The node gets less time, so that its reason arrives before the client gives up.
+        query = f"?timeout={min(max(int(1000 * max(timeout * 0.9, timeout - 0.25)), 1), 300_000)}ms"
+        if len(attempts) > 1:
+            body = b"".join(attempt.command.line() for attempt in attempts)
+            return f"/entities/{self._type}{query}", self._headers + "Content-Type: application/x-ndjson\r\n", body
+        command = attempts[0].command
+        headers = self._headers + "Content-Type: application/json\r\n"
+        if command.key:
+            headers += f"Idempotency-Key: {command.key}\r\n"
+        return entity_path(self._type, command.id) + ("?mode=tell" if command.tell else query), headers, command.body
+
+
+async def _read_batch(response: Response, attempts: list[_Attempt]) -> None:
+    async with contextlib.aclosing(response.lines()) as lines:
+        async for line in lines:
+            member: Any = loads(line) if line else None
+            match member:
+                case {"index": int(index), "status": 200, "reply": reply} if 0 <= index < len(attempts):
+                    attempts[index].finish(Result(200, reply))
+                case {"index": int(index), "status": int(status), "problem": dict(body)} if (
+                    0 <= index < len(attempts) and status >= 400
+                ):
+                    attempts[index].finish(Result(status, body))
