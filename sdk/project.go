@@ -19,6 +19,15 @@ import (
 //go:embed go/template/*.go go/template/*.in go/template/*.md go/template/.gitignore go/template/drover/*.in
 //go:embed python/template/*.py python/template/*.md python/template/VENDOR python/template/.gitignore
 //go:embed python/drover/*.py python/drover/py.typed
+//go:embed typescript/template/*.md typescript/template/VENDOR typescript/template/.gitignore
+//go:embed typescript/template/package.json typescript/template/tsconfig.json typescript/template/drover/package.json
+//go:embed typescript/template/src/*.ts typescript/dist/*.js typescript/dist/*.ts typescript/dist/*/*.js
+//go:embed typescript/dist/*/*.ts
+//go:embed rust/template/*.md rust/template/VENDOR rust/template/.gitignore rust/template/Makefile rust/template/*.toml
+//go:embed rust/template/.cargo/*.toml rust/template/src/*.rs rust/*.toml rust/src/*.rs rust/src/*/*.rs
+//go:embed assemblyscript/template/*.md assemblyscript/template/VENDOR assemblyscript/template/.gitignore
+//go:embed assemblyscript/template/package.json assemblyscript/template/tsconfig.json assemblyscript/template/*.ts
+//go:embed assemblyscript/asconfig.json assemblyscript/drover/*.ts assemblyscript/drover/*.mjs
 var files embed.FS
 
 // Language is one that a new project can be in.
@@ -33,8 +42,11 @@ type Language struct {
 // Languages returns those that a new project can be in.
 func Languages() []Language {
 	return []Language{
+		{"typescript", "TypeScript", "src/service.ts", "npm install", "npm start"},
 		{"python", "Python", "service.py", "", "python3 service.py"},
 		{"go", "Go", "cart.go", "", "go run ."},
+		{"rust", "Rust", "src/lib.rs", "make", ""},
+		{"assemblyscript", "AssemblyScript", "service.ts", "npm install && npm run build", ""},
 	}
 }
 

@@ -79,8 +79,10 @@ func TestLibraries(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 		testModule(t, path)
 	})
+	t.Run("rust", func(t *testing.T) { testModule(t, "../rust/conformance/conformance.wasm") })
+	t.Run("assemblyscript", func(t *testing.T) { testModule(t, "../assemblyscript/conformance/conformance.wasm") })
 	t.Run("python", func(t *testing.T) {
-		testProcess(t, "../python", []string{"PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1"}, "python3", "conformance/service.py")
+		testProcess(t, "../python", []string{"PYTHONPATH=."}, "python3", "-B", "conformance/service.py")
 	})
 	t.Run("typescript", func(t *testing.T) { testProcess(t, "../typescript", nil, "node", "conformance/service.js") })
 }

@@ -75,7 +75,7 @@ existing directory is never modified.`,
 func nextSteps(r newResult, l sdk.Language) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: a service in %s, whose code is in %s\n\nIn that directory:\n\n", r.Dir, l.Title, l.Source)
-	step := func(line, remark string) { fmt.Fprintf(&b, "  %-44s # %s\n", line, remark) }
+	step := func(line, remark string) { fmt.Fprintf(&b, "  %-46s # %s\n", line, remark) }
 	if l.Build != "" {
 		step(l.Build, "build")
 	}
