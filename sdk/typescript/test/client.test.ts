@@ -108,13 +108,14 @@ test("a deadline, a signal and close end a call that gets no response", async (t
 test("a refused connection is not done, so another address is tried even without a key", async (t) => {
   const [down, up] = [await MockNode.start(t), await MockNode.start(t, reply(1))];
   down.stop();
-  assert.equal(await connect(t, [down, up]).entity("t", "a").ask("add", 1, { key: null }), 1);
+  const entity = connect(t, [up, down]).entity("t", "a"); // the first address gets the request for the map
+  assert.equal(await entity.ask("add", 1, { key: null }), 1);
 });
 
 /** Returns an entity whose client has learnt from `seed` that `owner` has the only shard, at epoch 5. */
-async function routed(t: TestContext) {
+async function routed(t: TestContext, durable = true) {
   const [seed, owner] = [await MockNode.start(t, reply("seed")), await MockNode.start(t, reply("owner"))];
-  seed.map = reply({ shards: 1, nodes: [{ name: "b", http: owner.address }], owners: [0], epochs: [5] });
+  seed.map = reply({ shards: 1, nodes: [{ name: "b", http: owner.address }], owners: [0], epochs: [5], durable });
   const entity = connect(t, [seed], { direct: true }).entity("t", "a");
   while ((await entity.ask("get")) !== "owner");
   seed.map = problem(503, "unavailable");
@@ -158,6 +159,13 @@ test("a command is forwarded after a loop, five redirects, a fenced shard or a d
   assert.deepEqual([await entity.ask("get"), await entity.ask("get")], ["seed", "seed"]);
   assert.equal(owner.seen.length, 1);
   assert.deepEqual(routes(seed), Array(5).fill("forward"));
+});
+
+test("an unknown outcome is not retried if the entity may have forgotten the key", async (t) => {
+  const { seed, owner, entity } = await routed(t, false);
+  owner.answers(hangUp);
+  await assert.rejects(entity.ask("add", 1), { name: "UnknownOutcomeError", key: undefined });
+  assert.equal(seed.seen.length, 0);
 });
 
 const isBatch = ({ url }: Seen) => url.startsWith("/entities/t?");

@@ -23,7 +23,7 @@ export declare class Call {
     #private;
     constructor(timeout: number, signal: AbortSignal | undefined, closed: AbortSignal, key: string | undefined, readOnly?: boolean);
     /** Makes one attempt. It throws if the call is over before that. */
-    attempt(peer: Peer, send: (timeoutMs: number) => Exchange): Promise<Result>;
+    attempt(peer: Peer, send: (timeoutMs: number) => Exchange, keepsKeys?: boolean): Promise<Result>;
     /** Waits until the next attempt is due, or throws if there must be none. */
-    recover(peer: Peer, failure: Failure): Promise<void>;
+    recover(peer: Peer, failure: Failure, keepsKeys?: boolean): Promise<void>;
 }

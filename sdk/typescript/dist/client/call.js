@@ -72,11 +72,11 @@ export class Call {
         this.#attemptMs = readOnly || key !== undefined ? FIRST_ATTEMPT_MS : MAX_TIMEOUT_MS;
     }
     /** Makes one attempt. It throws if the call is over before that. */
-    async attempt(peer, send) {
+    async attempt(peer, send, keepsKeys = true) {
         const remaining = Math.ceil(this.#deadline - performance.now());
         if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted)
             throw this.#error();
-        const limit = Math.min(remaining, this.#attemptMs);
+        const limit = keepsKeys ? Math.min(remaining, this.#attemptMs) : remaining;
         const { result, cancel } = send(limit);
         const expire = () => {
             if (limit >= FIRST_ATTEMPT_MS)
@@ -92,7 +92,7 @@ export class Call {
         return outcome;
     }
     /** Waits until the next attempt is due, or throws if there must be none. */
-    async recover(peer, failure) {
+    async recover(peer, failure, keepsKeys = true) {
         const problem = failure.kind === "problem" ? failure.problem : undefined;
         // An attempt that the deadline cuts short says less about the cause than the one before it.
         if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1)
@@ -101,6 +101,8 @@ export class Call {
             throw this.#finalError(problem);
         if (!this.#readOnly && mayBeApplied(failure)) {
             this.#uncertain = true;
+            if (!keepsKeys)
+                this.#key = undefined;
             if (this.#key === undefined)
                 throw this.#error();
         }

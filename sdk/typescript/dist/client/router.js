@@ -7,6 +7,7 @@ export class Router {
     #transport;
     #type;
     #batch;
+    #routesDirectly;
     #map;
     #direct = new Map();
     #forwarding = new Map();
@@ -14,17 +15,23 @@ export class Router {
         this.#transport = transport;
         this.#type = type;
         this.#batch = batch;
-        this.#map = direct ? new ShardMap(transport, type) : undefined;
+        this.#routesDirectly = direct;
+        this.#map = new ShardMap(transport, type);
     }
     /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
     async send(command, call) {
         const visited = [];
-        let owner = this.#map?.owner(command.id);
+        let owner;
+        if (this.#routesDirectly)
+            owner = this.#map.owner(command.id);
+        else
+            this.#map.load();
         let peer;
         for (;;) {
             peer = owner ?? this.#transport.anyPeer(peer);
             const batcher = this.#batcher(peer, owner !== undefined);
-            const result = await call.attempt(peer, (timeoutMs) => batcher.send(command, timeoutMs, this.#batch));
+            const send = (timeoutMs) => batcher.send(command, timeoutMs, this.#batch);
+            const result = await call.attempt(peer, send, this.#map.keepsKeys);
             if (result.kind === "reply")
                 return result.value;
             if (owner && result.kind === "problem" && result.problem.status === 421) {
@@ -33,7 +40,7 @@ export class Router {
             }
             else {
                 owner = undefined;
-                await call.recover(peer, result);
+                await call.recover(peer, result, this.#map.keepsKeys);
             }
         }
     }
@@ -41,7 +48,7 @@ export class Router {
     #redirect(problem, visited) {
         const target = this.#transport.peer(problem.http);
         if (problem.type === "urn:drover:problem:moved")
-            this.#map?.update(problem.shard, target, problem.epoch);
+            this.#map.update(problem.shard, target, problem.epoch);
         const follow = target && isReachable(target) && !visited.includes(target) && visited.length <= MAX_REDIRECTS;
         return follow ? target : undefined;
     }

@@ -7,6 +7,8 @@ const MAX_AGE_MS = 30_000;
 const MIN_AGE_MS = 1000;
 const TIMEOUT_MS = 5000;
 export class ShardMap {
+    /** False once a node has said that the type's entities forget their keys when they move or restart. */
+    keepsKeys = true;
     #transport;
     #type;
     #shards = [];
@@ -22,6 +24,11 @@ export class ShardMap {
         if (performance.now() - this.#requestedAt > (owner ? MAX_AGE_MS : MIN_AGE_MS))
             void this.#refresh();
         return owner;
+    }
+    /** Fetches the map until it has arrived once, for a client that needs no owners. */
+    load() {
+        if (this.#shards.length === 0 && performance.now() - this.#requestedAt > MAX_AGE_MS)
+            void this.#refresh();
     }
     /** Records an owner, unless a newer one is known. */
     update(shard, owner, epoch) {
@@ -40,7 +47,9 @@ export class ShardMap {
         clearTimeout(timer);
         if (response.kind !== "reply" || !isObject(response.value))
             return; // nodes forward in the meantime
-        const { nodes, owners, epochs } = response.value;
+        const { nodes, owners, epochs, durable } = response.value;
+        if (typeof durable === "boolean")
+            this.keepsKeys = durable;
         if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs))
             return;
         if (owners.length !== this.#shards.length)

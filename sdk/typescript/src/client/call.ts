@@ -75,7 +75,7 @@ export class Call {
   readonly #signal: AbortSignal | undefined;
   readonly #closed: AbortSignal;
   /** What makes the call safe to repeat: its key, or that it only reads. */
-  readonly #key: string | undefined;
+  #key: string | undefined;
   readonly #readOnly: boolean;
   #attemptMs: number;
   /** The nodes that have failed it. */
@@ -100,10 +100,10 @@ export class Call {
   }
 
   /** Makes one attempt. It throws if the call is over before that. */
-  async attempt(peer: Peer, send: (timeoutMs: number) => Exchange): Promise<Result> {
+  async attempt(peer: Peer, send: (timeoutMs: number) => Exchange, keepsKeys = true): Promise<Result> {
     const remaining = Math.ceil(this.#deadline - performance.now());
     if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted) throw this.#error();
-    const limit = Math.min(remaining, this.#attemptMs);
+    const limit = keepsKeys ? Math.min(remaining, this.#attemptMs) : remaining;
     const { result, cancel } = send(limit);
     const expire = () => {
       if (limit >= FIRST_ATTEMPT_MS) avoid(peer);
@@ -119,13 +119,14 @@ export class Call {
   }
 
   /** Waits until the next attempt is due, or throws if there must be none. */
-  async recover(peer: Peer, failure: Failure): Promise<void> {
+  async recover(peer: Peer, failure: Failure, keepsKeys = true): Promise<void> {
     const problem = failure.kind === "problem" ? failure.problem : undefined;
     // An attempt that the deadline cuts short says less about the cause than the one before it.
     if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1) this.#last = failure;
     if (problem && isFinal(problem)) throw this.#finalError(problem);
     if (!this.#readOnly && mayBeApplied(failure)) {
       this.#uncertain = true;
+      if (!keepsKeys) this.#key = undefined;
       if (this.#key === undefined) throw this.#error();
     }
     if (mayBeApplied(failure)) this.#attemptMs *= 2;

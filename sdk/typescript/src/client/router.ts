@@ -12,7 +12,8 @@ export class Router {
   readonly #transport: Transport;
   readonly #type: string;
   readonly #batch: boolean;
-  readonly #map: ShardMap | undefined;
+  readonly #routesDirectly: boolean;
+  readonly #map: ShardMap;
   readonly #direct = new Map<Peer, Batcher>();
   readonly #forwarding = new Map<Peer, Batcher>();
 
@@ -20,25 +21,29 @@ export class Router {
     this.#transport = transport;
     this.#type = type;
     this.#batch = batch;
-    this.#map = direct ? new ShardMap(transport, type) : undefined;
+    this.#routesDirectly = direct;
+    this.#map = new ShardMap(transport, type);
   }
 
   /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
   async send(command: Command, call: Call): Promise<unknown> {
     const visited: Peer[] = [];
-    let owner = this.#map?.owner(command.id);
+    let owner: Peer | undefined;
+    if (this.#routesDirectly) owner = this.#map.owner(command.id);
+    else this.#map.load();
     let peer: Peer | undefined;
     for (;;) {
       peer = owner ?? this.#transport.anyPeer(peer);
       const batcher = this.#batcher(peer, owner !== undefined);
-      const result = await call.attempt(peer, (timeoutMs) => batcher.send(command, timeoutMs, this.#batch));
+      const send = (timeoutMs: number) => batcher.send(command, timeoutMs, this.#batch);
+      const result = await call.attempt(peer, send, this.#map.keepsKeys);
       if (result.kind === "reply") return result.value;
       if (owner && result.kind === "problem" && result.problem.status === 421) {
         visited.push(owner);
         owner = this.#redirect(result.problem, visited);
       } else {
         owner = undefined;
-        await call.recover(peer, result);
+        await call.recover(peer, result, this.#map.keepsKeys);
       }
     }
   }
@@ -49,7 +54,7 @@ export class Router {
     visited: Peer[],
   ): Peer | undefined {
     const target = this.#transport.peer(problem.http);
-    if (problem.type === "urn:drover:problem:moved") this.#map?.update(problem.shard, target, problem.epoch);
+    if (problem.type === "urn:drover:problem:moved") this.#map.update(problem.shard, target, problem.epoch);
     const follow = target && isReachable(target) && !visited.includes(target) && visited.length <= MAX_REDIRECTS;
     return follow ? target : undefined;
   }

@@ -10,6 +10,8 @@ const MIN_AGE_MS = 1000;
 const TIMEOUT_MS = 5000;
 
 export class ShardMap {
+  /** False once a node has said that the type's entities forget their keys when they move or restart. */
+  keepsKeys = true;
   readonly #transport: Transport;
   readonly #type: string;
   #shards: { owner: Peer | undefined; epoch: number }[] = [];
@@ -28,6 +30,11 @@ export class ShardMap {
     return owner;
   }
 
+  /** Fetches the map until it has arrived once, for a client that needs no owners. */
+  load(): void {
+    if (this.#shards.length === 0 && performance.now() - this.#requestedAt > MAX_AGE_MS) void this.#refresh();
+  }
+
   /** Records an owner, unless a newer one is known. */
   update(shard: unknown, owner: Peer | undefined, epoch: unknown): void {
     const entry = typeof shard === "number" ? this.#shards[shard] : undefined;
@@ -44,7 +51,8 @@ export class ShardMap {
     const response = await result;
     clearTimeout(timer);
     if (response.kind !== "reply" || !isObject(response.value)) return; // nodes forward in the meantime
-    const { nodes, owners, epochs } = response.value;
+    const { nodes, owners, epochs, durable } = response.value;
+    if (typeof durable === "boolean") this.keepsKeys = durable;
     if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs)) return;
     if (owners.length !== this.#shards.length) this.#shards = owners.map(() => ({ owner: undefined, epoch: 0 }));
     const peers = nodes.map((node) => this.#transport.peer(node?.http));
