@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -13,8 +15,10 @@ import (
 func durableTypes(c Config) map[sharding.TypeName]*bool {
 	durable := map[sharding.TypeName]*bool{}
 	for _, t := range c.File.Types {
-		if kind, ok := c.Kinds[t.Entity]; ok {
-			durable[sharding.TypeName(t.Name)] = new(kind.Keeps())
+		kind, compiled := c.Kinds[t.Entity]
+		if compiled || contract.IsKind(t.Entity) {
+			keeps := !compiled || kind.Keeps()
+			durable[sharding.TypeName(t.Name)] = new(keeps && t.Persistence != config.PersistMemory)
 		}
 	}
 	return durable

@@ -178,6 +178,11 @@ var Rules = []Rule{
 			"internal/base/logging", "github.com/cespare/xxhash/v2"},
 	},
 	{
+		Name:   "client imports sharding and jsonscan alone",
+		Reason: "applications link it, and must not get a node's dependencies with it",
+		In:     []string{"client"}, Allow: []string{"sharding", "internal/base/jsonscan"},
+	},
+	{
 		Name: "node does not import cmd", Reason: "it is public, for people who embed a node",
 		In: []string{"node/..."}, Deny: []string{"internal/cli/...", "cmd/..."}, Tests: true,
 	},

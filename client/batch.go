@@ -1,0 +1,241 @@
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	batchAbove      = 8 // calls in flight to one node
+	maxBatchLines   = 1024
+	maxBatchBytes   = 256 << 10
+	maxBatchPayload = 16 << 10
+	linesType       = "application/x-ndjson"
+)
+
+// lane batches the calls of one type to one node. It writes one batch at a time, and the next takes whatever has been
+// queued meanwhile. It never waits for more calls or for results, so a slow entity delays no other.
+type lane struct {
+	node     *node
+	typ      sharding.TypeName
+	isDirect bool
+
+	inFlight atomic.Int64
+	maxBytes atomic.Int64 // 0: maxBatchBytes; it shrinks if the node's http.max_body is smaller
+
+	mu      sync.Mutex
+	queue   []*pending
+	running bool // a goroutine empties the queue
+}
+
+// pending is a call in a lane.
+type pending struct {
+	line     []byte
+	deadline time.Time
+	claimed  atomic.Bool // by a batch, or by the caller who gives up first
+	done     chan lineResult
+}
+
+// lineResult with neither field set says that the batch was rejected, and the call should be sent singly.
+type lineResult struct {
+	reply   []byte
+	failure *failure
+}
+
+func (l *lane) limit() int { return int(cmp.Or(l.maxBytes.Load(), maxBatchBytes)) }
+
+// accepts reports whether a message can be a line.
+func (l *lane) accepts(m *message) bool {
+	if m.mode != modeAsk || len(m.payload) > min(maxBatchPayload, l.limit()/2) || !utf8.ValidString(m.id) {
+		return false
+	}
+	text := m.payload[1:]
+	return sharding.Format(m.payload[0]) == sharding.FormatCodec ||
+		bytes.IndexByte(text, '\n') < 0 && jsonscan.Valid(text)
+}
+
+func lineOf(m *message) []byte {
+	b := append(make([]byte, 0, 48+len(m.id)+len(m.key)+len(m.payload)*4/3), `{"id":"`...)
+	for i := range len(m.id) {
+		if c := m.id[i]; c < ' ' || c == '"' || c == '\\' {
+			b = fmt.Appendf(b, `\u%04x`, c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	if m.key != "" {
+		b = append(append(b, `","commandId":"`...), m.key...)
+	}
+	if sharding.Format(m.payload[0]) == sharding.FormatJSON {
+		return append(append(append(b, `","message":`...), m.payload[1:]...), "}\n"...)
+	}
+	return append(base64.StdEncoding.AppendEncode(append(b, `","codec":"`...), m.payload[1:]), "\"}\n"...)
+}
+
+// ask queues a message and waits for its result; the batch enforces the deadline. Unless batched, nothing was done.
+func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply []byte, f *failure, batched bool) {
+	p := &pending{line: lineOf(m), deadline: deadline, done: make(chan lineResult, 1)}
+	l.mu.Lock()
+	if l.queue = append(l.queue, p); !l.running {
+		l.running = true
+		go l.run()
+	}
+	l.mu.Unlock()
+	select {
+	case r := <-p.done:
+		return r.reply, r.failure, r.reply != nil || r.failure != nil
+	case <-ctx.Done():
+	}
+	if !p.claimed.Swap(true) {
+		return nil, notSent("not sent to %s: %v", l.node.host, ctx.Err()), true
+	}
+	return nil, l.node.noAnswer(ctx.Err()), true
+}
+
+func (l *lane) run() {
+	for {
+		runtime.Gosched() // callers that are ready to run join this batch
+		b := l.take()
+		if b == nil {
+			return
+		}
+		written := make(chan struct{})
+		go l.send(b, sync.OnceFunc(func() { close(written) }))
+		select {
+		case <-written:
+		case <-time.After(connectTimeout):
+		}
+	}
+}
+
+// batch is the calls of one request. A call that has its result is set to nil.
+type batch struct {
+	calls    []*pending
+	size     int
+	deadline time.Time // the earliest
+}
+
+// take removes the next batch from the queue, or ends the lane's goroutine if that is empty. A request has one timeout,
+// so only calls with about the same deadline share it.
+func (l *lane) take() *batch {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b, rest := &batch{calls: make([]*pending, 0, min(len(l.queue), maxBatchLines))}, l.queue[:0]
+	var first time.Time
+	var tolerance time.Duration
+	for _, p := range l.queue {
+		if len(b.calls) == 0 {
+			first, tolerance, b.deadline = p.deadline, time.Until(p.deadline)/32, p.deadline
+		} else if len(b.calls) == maxBatchLines || b.size+len(p.line) > l.limit() ||
+			p.deadline.Sub(first).Abs() > tolerance {
+			rest = append(rest, p)
+			continue
+		}
+		if p.claimed.Swap(true) {
+			continue
+		}
+		b.calls, b.size = append(b.calls, p), b.size+len(p.line)
+		if p.deadline.Before(b.deadline) {
+			b.deadline = p.deadline
+		}
+	}
+	clear(l.queue[len(rest):])
+	if l.queue = rest; len(b.calls) == 0 {
+		l.running = false
+		return nil
+	}
+	return b
+}
+
+// send makes the request of a batch, and gives each call a result.
+func (l *lane) send(b *batch, written func()) {
+	body := make([]byte, 0, b.size)
+	for _, p := range b.calls {
+		body = append(body, p.line...)
+	}
+	response, f := l.node.open(l.node.client.life, request{
+		method: http.MethodPost, target: typePath(l.typ) + timeoutQuery(b.deadline), contentType: linesType,
+		body: body, direct: l.isDirect, deadline: b.deadline, written: written,
+	})
+	written()
+	switch {
+	case f != nil:
+	case response.StatusCode == http.StatusOK && response.contentType() == linesType:
+		f = b.read(response)
+	default:
+		if _, f = response.readAll(); f == nil {
+			f = l.node.foreignFailure(response.StatusCode)
+		}
+		if response.StatusCode == http.StatusRequestEntityTooLarge {
+			l.maxBytes.Store(int64(min(b.size/2, l.limit())))
+		}
+		if f.outcome == rejected {
+			f = nil
+		}
+	}
+	for _, p := range b.calls {
+		if p != nil {
+			p.done <- lineResult{failure: f}
+		}
+	}
+}
+
+// read delivers results as they arrive, and returns the failure of the calls that are left without one.
+func (b *batch) read(r *response) *failure {
+	defer r.close()
+	lines := bufio.NewScanner(r.Body)
+	lines.Buffer(make([]byte, min(128*len(b.calls), 32<<10)), maxResponse)
+	for lines.Scan() {
+		index, result, ok := r.node.parseResult(lines.Bytes())
+		if ok && index >= 0 && index < len(b.calls) && b.calls[index] != nil {
+			b.calls[index].done <- result
+			b.calls[index] = nil
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return r.broken(err)
+	}
+	return r.node.noAnswer(io.ErrUnexpectedEOF)
+}
+
+func (n *node) parseResult(line []byte) (index int, r lineResult, ok bool) {
+	s := jsonscan.New(line)
+	if s.Peek() != '{' {
+		return 0, r, false
+	}
+	index = -1
+	var err error
+	for more := s.Open(); more && err == nil; more = s.Next('}') {
+		key, value := s.Key(), s.Skip()
+		if value == nil {
+			break
+		}
+		switch string(key) {
+		case `"index"`:
+			index, err = strconv.Atoi(string(value))
+		case `"reply"`:
+			r.reply = payloadOf(sharding.FormatJSON, value)
+		case `"codec"`:
+			r.reply = append(make([]byte, 0, len(value)), byte(sharding.FormatCodec))
+			r.reply, err = base64.StdEncoding.AppendDecode(r.reply, bytes.Trim(value, `"`))
+		case `"problem"`:
+			r.failure = n.failureOf(0, value)
+		}
+	}
+	return index, r, err == nil && s.Done() && (r.reply == nil) != (r.failure == nil)
+}

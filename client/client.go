@@ -1,0 +1,205 @@
+// Package client calls the entities of a Drover cluster over HTTP. A [Client] is a [sharding.System], so typed commands
+// work through it as they do through an embedded node:
+//
+//	c, err := client.New(client.Config{Addresses: []string{"10.0.0.1:8080", "10.0.0.2:8080"}, Token: token})
+//	…
+//	total, err := Add.Ask(ctx, c, Carts.Ref("alice"), Item{Name: "tea"})
+//
+// The client sends each message to the owner of its shard, retries where that is safe, and batches concurrent calls.
+// All attempts of a call share the deadline of its context, or 30 seconds if there is none.
+//
+// # Errors
+//
+//   - Refused: the entity has answered with a *[sharding.EntityError]. A typed command returns a *durable.Error
+//     instead, if the error has a code.
+//   - Not done: [sharding.ErrUnavailable] may pass. [sharding.ErrBadMessage], [sharding.ErrEntityID] and
+//     [sharding.ErrNoType] will not, and neither will a rejected token.
+//   - Unknown: [sharding.ErrGone], [context.DeadlineExceeded] or [context.Canceled]. The message may have been handled.
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// Config describes how to reach a cluster. Only Addresses is required.
+type Config struct {
+	// Addresses name nodes, or load balancers in front of them, as HOST:PORT or as URLs with the same scheme. The
+	// client finds the other nodes through them.
+	Addresses []string
+	// Token is the cluster's http.tokens.client.
+	Token string
+	// TLS configures HTTPS, and makes it the default scheme.
+	TLS *tls.Config
+	// HTTPClient replaces the built-in one, and excludes TLS. Its transport should keep many idle connections to each
+	// host, and it should have no Timeout.
+	HTTPClient *http.Client
+	// DisableRouting sends requests only to Addresses, whose nodes forward them.
+	DisableRouting bool
+	// DisableAutoKeys sends a call without an idempotency key unless its context has one. Durable entities then store
+	// no record of it, and the client cannot retry it after an unknown outcome.
+	DisableAutoKeys bool
+}
+
+// Client is safe for concurrent use. A program needs one for each cluster.
+type Client struct {
+	scheme        string
+	seeds         []string // host:port
+	authorization string
+	http          *http.Client
+	ownsHTTP      bool
+	routing       bool
+	autoKeys      bool
+
+	keyPrefix string // of automatic keys, which are numbered
+	lastKey   atomic.Uint64
+	tables    sync.Map // sharding.TypeName → *table
+
+	life context.Context // ends with Close
+	end  context.CancelFunc
+}
+
+var _ sharding.System = (*Client)(nil)
+
+// New checks the configuration and returns a client. It does not connect yet.
+func New(config Config) (*Client, error) {
+	c := &Client{
+		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys,
+		keyPrefix: sharding.NewIncarnation().String() + "-",
+	}
+	if err := c.setAddresses(config); err != nil {
+		return nil, err
+	}
+	if strings.ContainsFunc(config.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return nil, errors.New("client: the token has a space or a character that is not printable ASCII: trim it")
+	}
+	if config.Token != "" {
+		c.authorization = "Bearer " + config.Token
+	}
+	switch {
+	case config.HTTPClient == nil:
+		c.ownsHTTP = true
+		c.http = &http.Client{Transport: &http.Transport{
+			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			TLSClientConfig:     config.TLS.Clone(),
+			TLSHandshakeTimeout: connectTimeout,
+			MaxIdleConnsPerHost: 128,
+			IdleConnTimeout:     time.Minute, // a node waits for two
+			DisableCompression:  true,
+			WriteBufferSize:     32 << 10,
+			ReadBufferSize:      16 << 10,
+		}}
+	case config.TLS != nil:
+		return nil, errors.New("client: both TLS and HTTPClient are set: configure TLS in the HTTP client's transport")
+	default:
+		c.http = new(*config.HTTPClient)
+	}
+	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	c.life, c.end = context.WithCancel(context.Background())
+	return c, nil
+}
+
+func (c *Client) setAddresses(config Config) error {
+	if len(config.Addresses) == 0 {
+		return errors.New("client: no address is given: name at least one node, such as 127.0.0.1:8080")
+	}
+	defaultScheme := "http"
+	if config.TLS != nil {
+		defaultScheme = "https"
+	}
+	for _, address := range config.Addresses {
+		scheme, host, found := strings.Cut(strings.TrimSuffix(address, "/"), "://")
+		if !found {
+			scheme, host = defaultScheme, scheme
+		}
+		switch {
+		case scheme != "http" && scheme != "https" || !isHost(host):
+			return fmt.Errorf("client: address %q is not usable: want HOST:PORT, or http(s)://HOST:PORT", address)
+		case config.TLS != nil && scheme != "https":
+			return fmt.Errorf("client: TLS is set, but address %q is plain HTTP: write https://", address)
+		case c.scheme != "" && scheme != c.scheme:
+			return errors.New("client: the addresses mix http and https: use one scheme for all")
+		}
+		c.scheme, c.seeds = scheme, append(c.seeds, host)
+	}
+	return nil
+}
+
+// isHost reports whether text is a host with an optional port, and nothing else.
+func isHost(text string) bool {
+	u, err := url.Parse("http://" + text)
+	return err == nil && u.Host == text && u.Hostname() != ""
+}
+
+// Close ends the calls and watches in flight, and closes the connections. It always returns nil.
+func (c *Client) Close() error {
+	c.end()
+	if c.ownsHTTP {
+		c.http.CloseIdleConnections()
+	}
+	return nil
+}
+
+// Call sends a message as JSON and decodes the entity's answer into reply, which may be nil. For a durable entity, the
+// message is {"COMMAND":MESSAGE}, such as map[string]int{"add": 1}. A [json.RawMessage] is taken as JSON text.
+func (c *Client) Call(ctx context.Context, t sharding.TypeName, id string, message, reply any) error {
+	text, err := encodeJSON(message)
+	if err != nil {
+		return err
+	}
+	answer, err := c.AskEntity(ctx, t, id, append([]byte{byte(sharding.FormatJSON)}, text...))
+	if err != nil || reply == nil {
+		return err
+	}
+	if err := json.Unmarshal(answer[1:], reply); err != nil {
+		return fmt.Errorf("the entity has handled the message, but its reply does not fit %T: %w", reply, err)
+	}
+	return nil
+}
+
+func encodeJSON(message any) ([]byte, error) {
+	text, err := json.Marshal(message)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
+	}
+	return text, nil
+}
+
+// AskEntity implements [sharding.System]. A key from durable.WithKey or [sharding.WithCommand] names the same request
+// as it does on an embedded node. An unknown outcome is retried only for durable entities, which store their keys.
+func (c *Client) AskEntity(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
+	m := &message{typ: t, id: id, mode: modeAsk, payload: payload}
+	if client, seq := sharding.CommandOf(ctx); !client.IsZero() || seq != 0 {
+		m.key = fmt.Sprintf("%s-%d", client, seq)
+	}
+	return c.send(ctx, m)
+}
+
+// TellEntity implements [sharding.System]. It waits until a node has accepted the message, for at most 30 seconds.
+// Delivery is at most once, so a message that may have been lost on the way is no error. Consecutive tells to an entity
+// keep their order as long as they go to the same node.
+func (c *Client) TellEntity(t sharding.TypeName, id string, payload []byte) error {
+	_, err := c.send(context.Background(), &message{typ: t, id: id, mode: modeTell, payload: payload})
+	if errors.Is(err, sharding.ErrGone) || errors.Is(err, context.DeadlineExceeded) {
+		return nil
+	}
+	return err
+}
+
+// StartEntity implements [sharding.System].
+func (c *Client) StartEntity(ctx context.Context, t sharding.TypeName, id string) error {
+	_, err := c.send(ctx, &message{typ: t, id: id, mode: modeStart})
+	return err
+}

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// outcome says what a failed attempt means for its call.
+type outcome uint8
+
+const (
+	unknown     outcome = iota // it may have been handled
+	answered                   // the entity has returned an error
+	rejected                   // not done, and a retry would not help
+	unavailable                // not done; try again
+	redirected                 // not done; try elsewhere
+)
+
+// failure is how an attempt has failed. The calls of a batch may share one, so it is not changed once returned.
+type failure struct {
+	outcome  outcome
+	err      error // what the caller gets, unless the outcome is unknown
+	timedOut bool
+	redirect *problem
+}
+
+func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
+
+// callError has a text of its own, and matches one of the errors that the package comment lists.
+type callError struct {
+	text string
+	is   error // may be nil
+}
+
+func (e *callError) Error() string { return e.text }
+func (e *callError) Unwrap() error { return e.is }
+
+var errClosed = &callError{text: "the client is closed", is: sharding.ErrUnavailable}
+
+// notSent is the failure of a message that has not left the client.
+func notSent(format string, args ...any) *failure {
+	return &failure{outcome: unavailable, err: &callError{fmt.Sprintf(format, args...), sharding.ErrUnavailable}}
+}
+
+// noAnswer is the failure of a message that may have reached the node.
+func (n *node) noAnswer(cause error) *failure {
+	return &failure{outcome: unknown, err: fmt.Errorf("no answer from %s: %w", n.host, cause)}
+}
+
+// problem is the body of an error response.
+type problem struct {
+	Type   string `json:"type"`
+	Title  string `json:"title"`
+	Status int    `json:"status"`
+	Detail string `json:"detail"`
+	Code   string `json:"code"`
+	Hint   string `json:"hint"`
+
+	Shard sharding.ShardID `json:"shard"`
+	HTTP  string           `json:"http"`
+	Epoch sharding.Epoch   `json:"epoch"`
+}
+
+const problemPrefix = "urn:drover:problem:"
+
+// failureOf interprets an error response. A status of 0 stands for the one in the body.
+func (n *node) failureOf(status int, body []byte) *failure {
+	var p problem
+	if json.Unmarshal(body, &p) != nil || !strings.HasPrefix(p.Type, problemPrefix) {
+		return n.foreignFailure(status)
+	}
+	err := &callError{text: cmp.Or(p.Detail, p.Title)}
+	if p.Hint != "" {
+		err.text += " (" + p.Hint + ")"
+	}
+	f := &failure{outcome: rejected, err: err}
+	switch kind, status := p.Type[len(problemPrefix):], cmp.Or(status, p.Status); {
+	case kind == "entity-error":
+		f.outcome, f.err = answered, &sharding.EntityError{Text: p.Detail, Code: p.Code}
+	case kind == "bad-message", kind == "too-large":
+		err.is = sharding.ErrBadMessage
+	case kind == "bad-entity-id":
+		err.is = sharding.ErrEntityID
+	case kind == "unknown-type":
+		err.is = sharding.ErrNoType
+	case kind == "unauthorized", kind == "forbidden":
+		err.text = n.host + ": " + p.Detail + " (set Config.Token to the node's http.tokens.client)"
+	case kind == "moved", kind == "ask":
+		f.outcome, f.redirect, err.is = redirected, &p, sharding.ErrUnavailable
+	case status == http.StatusServiceUnavailable:
+		f.outcome, err.is = unavailable, sharding.ErrUnavailable
+	case status < 400 || status >= 500:
+		// A node also answers 504 if the owner has failed; only the caller's clock tells that from a timeout.
+		f.outcome = unknown
+	}
+	return f
+}
+
+// foreignFailure interprets a response that no node has written. A proxy may answer 503 after it has passed the request
+// on, so that says nothing about the outcome.
+func (n *node) foreignFailure(status int) *failure {
+	text := fmt.Sprintf("%s answered with status %d, but not as a Drover node does: check the address and any proxy",
+		n.host, status)
+	switch {
+	case status == http.StatusTooManyRequests:
+		return notSent("%s answered with status %d", n.host, status)
+	case status >= 300 && status < 500 && status != http.StatusRequestTimeout:
+		return &failure{outcome: rejected, err: &callError{text: text}}
+	}
+	return &failure{outcome: unknown, err: &callError{text: text}}
+}

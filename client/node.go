@@ -1,0 +1,276 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	connectTimeout = 2 * time.Second
+	probeInterval  = time.Second
+	// maxResponse bounds a body, a line of a batch and an event. JSON may escape each byte of the largest reply.
+	maxResponse = 32 << 20
+	codecType   = "application/vnd.drover.codec"
+)
+
+// node is one address, as the table of one type knows it.
+type node struct {
+	client *Client
+	host   string
+
+	down      atomic.Bool
+	probing   atomic.Bool
+	direct    lane
+	forwarded lane
+}
+
+// isUp reports whether calls should go to the node. One that is down is probed in the background, so that no call waits
+// to find out whether it is back.
+func (n *node) isUp() bool {
+	if !n.down.Load() {
+		return true
+	}
+	n.probe()
+	return false
+}
+
+func (n *node) probe() {
+	if n.probing.Swap(true) {
+		return
+	}
+	go func() {
+		defer n.probing.Store(false)
+		life := n.client.life
+		_, f := n.get(life, "/healthz", time.Now().Add(connectTimeout))
+		if n.down.Store(f != nil && f.outcome != rejected); n.down.Load() {
+			select {
+			case <-time.After(probeInterval):
+			case <-life.Done():
+			}
+		}
+	}()
+}
+
+// attempt sends a message once: in a batch if many are in flight, and otherwise in a request of its own.
+func (n *node) attempt(ctx context.Context, m *message, direct bool, deadline time.Time) (reply []byte, f *failure) {
+	l := &n.forwarded
+	if direct {
+		l = &n.direct
+	}
+	defer l.inFlight.Add(-1)
+	batched, began := false, time.Now()
+	if l.inFlight.Add(1) > batchAbove && l.accepts(m) {
+		reply, f, batched = l.ask(ctx, m, deadline)
+	}
+	if !batched {
+		reply, f = n.single(ctx, m, direct, deadline)
+	}
+	// A batch ends at the earliest deadline of its calls, and a node's timer may be a little ahead.
+	if f != nil && f.outcome == unknown && time.Until(deadline) <= deadline.Sub(began)/8 {
+		f = &failure{outcome: unknown, err: f.err, timedOut: true}
+	}
+	return reply, f
+}
+
+func (n *node) single(ctx context.Context, m *message, direct bool, deadline time.Time) ([]byte, *failure) {
+	r := request{
+		method: http.MethodPost, direct: direct, key: m.key, deadline: deadline,
+		target: entityPath(m.typ, m.id) + timeoutQuery(deadline) + "&mode=" + m.mode,
+	}
+	if m.mode != modeStart {
+		// The transport may still read the body after the call has returned.
+		r.contentType, r.body = codecType, bytes.Clone(m.payload[1:])
+		if sharding.Format(m.payload[0]) == sharding.FormatJSON {
+			r.contentType = "application/json"
+		}
+	}
+	response, f := n.open(ctx, r)
+	if f != nil {
+		return nil, f
+	}
+	body, f := response.readAll()
+	switch contentType := response.contentType(); {
+	case f != nil:
+		return nil, f
+	case m.mode != modeAsk && response.StatusCode != http.StatusOK:
+		return nil, nil
+	case m.mode == modeAsk && contentType == codecType:
+		return payloadOf(sharding.FormatCodec, body), nil
+	case m.mode == modeAsk && contentType == "application/json":
+		return payloadOf(sharding.FormatJSON, bytes.TrimSuffix(body, []byte{'\n'})), nil
+	}
+	return nil, n.foreignFailure(response.StatusCode)
+}
+
+func payloadOf(f sharding.Format, body []byte) []byte {
+	return append(append(make([]byte, 0, 1+len(body)), byte(f)), body...)
+}
+
+func (n *node) get(ctx context.Context, target string, deadline time.Time) ([]byte, *failure) {
+	response, f := n.open(ctx, request{method: http.MethodGet, target: target, deadline: deadline})
+	if f != nil {
+		return nil, f
+	}
+	return response.readAll()
+}
+
+func typePath(t sharding.TypeName) string { return "/entities/" + segment(string(t)) }
+
+func entityPath(t sharding.TypeName, id string) string { return typePath(t) + "/" + segment(id) }
+
+func segment(s string) string {
+	if s == "." || s == ".." { // a proxy would resolve them
+		return strings.Repeat("%2E", len(s))
+	}
+	return url.PathEscape(s)
+}
+
+func timeoutQuery(deadline time.Time) string {
+	return "?timeout=" + strconv.FormatInt(max(time.Until(deadline).Milliseconds(), 1), 10) + "ms"
+}
+
+// request is one HTTP request.
+type request struct {
+	method, target string
+	contentType    string
+	body           []byte
+	direct         bool
+	key            string
+	deadline       time.Time // also for reading the response; zero: none
+	written        func()    // called once the request is written, perhaps more than once; may be nil
+}
+
+// response is an open response. Whoever gets one calls close or readAll.
+type response struct {
+	*http.Response
+	node  *node
+	ctx   context.Context
+	abort context.CancelFunc // makes a read fail; it may be called from any goroutine
+	stop  func() bool
+}
+
+// open sends a request, and returns the response whatever its status.
+func (n *node) open(ctx context.Context, r request) (*response, *failure) {
+	c, out := n.client, &response{node: n}
+	if c.life.Err() != nil {
+		return nil, &failure{outcome: rejected, err: errClosed}
+	}
+	if r.deadline.IsZero() {
+		out.ctx, out.abort = context.WithCancel(ctx)
+	} else {
+		out.ctx, out.abort = context.WithDeadline(ctx, r.deadline)
+	}
+	out.stop = context.AfterFunc(c.life, out.abort)
+	if err := out.ctx.Err(); err != nil {
+		out.close()
+		return nil, notSent("not sent to %s: %v", n.host, err)
+	}
+
+	// The request is known to be unsent only if the transport has looked for a connection and never had one. A custom
+	// transport may report neither.
+	var dialing, connected, slow atomic.Bool
+	trace := &httptrace.ClientTrace{
+		GetConn: func(string) { dialing.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	}
+	if r.written != nil {
+		trace.WroteRequest = func(httptrace.WroteRequestInfo) { r.written() }
+	}
+	defer time.AfterFunc(connectTimeout, func() {
+		if dialing.Load() && !connected.Load() {
+			slow.Store(true)
+			out.abort()
+		}
+	}).Stop()
+
+	h, err := http.NewRequestWithContext(httptrace.WithClientTrace(out.ctx, trace), r.method,
+		c.scheme+"://"+n.host+r.target, bytes.NewReader(r.body))
+	if err != nil {
+		out.close()
+		return nil, &failure{outcome: rejected, err: err}
+	}
+	r.setHeaders(h.Header, c.authorization)
+	if out.Response, err = c.http.Do(h); err == nil {
+		return out, nil
+	}
+	defer out.close()
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err // without the URL, which has the entity's ID
+	}
+	if slow.Load() {
+		n.down.Store(true)
+		err = fmt.Errorf("timeout after %s", connectTimeout)
+	}
+	f := out.broken(err)
+	if e, ok := errors.AsType[*net.OpError](err); !connected.Load() && (dialing.Load() || ok && e.Op == "dial") {
+		f = notSent("no connection to %s: %v", n.host, err)
+	}
+	return nil, f
+}
+
+func (r *request) setHeaders(h http.Header, authorization string) {
+	if authorization != "" {
+		h["Authorization"] = []string{authorization}
+	}
+	if r.contentType != "" {
+		h["Content-Type"] = []string{r.contentType}
+	}
+	if r.direct {
+		h["Drover-Route"] = []string{"direct"}
+	}
+	if r.key != "" { // not Idempotency-Key, under which net/http would repeat the request by itself
+		h["Drover-Command-Id"] = []string{r.key}
+	}
+}
+
+// broken returns the failure of a request whose connection has failed, and updates the node's health.
+func (r *response) broken(err error) *failure {
+	switch ended := r.ctx.Err(); {
+	case ended == nil:
+		r.node.down.Store(true)
+	case errors.Is(ended, context.DeadlineExceeded): // the node hangs, or only the entity
+		r.node.probe()
+	}
+	return r.node.noAnswer(err)
+}
+
+func (r *response) contentType() string {
+	mediaType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
+	return mediaType
+}
+
+// readAll returns the body of a success or the failure that the response describes, and closes it.
+func (r *response) readAll() ([]byte, *failure) {
+	defer r.close()
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxResponse+1))
+	switch {
+	case err != nil:
+		return nil, r.broken(err)
+	case len(body) > maxResponse:
+		return nil, r.node.foreignFailure(r.StatusCode)
+	case r.StatusCode/100 != 2:
+		return nil, r.node.failureOf(r.StatusCode, body)
+	}
+	return body, nil
+}
+
+func (r *response) close() {
+	if r.Response != nil {
+		_ = r.Body.Close() // all that matters has been read
+	}
+	r.stop()
+	r.abort()
+}

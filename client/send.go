@@ -1,0 +1,202 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	defaultTimeout = 30 * time.Second
+	maxAttempt     = 5 * time.Minute // the longest ?timeout= that a node accepts
+	// firstAttempt bounds the first attempt of a call that may be repeated, so that a node that hangs does not use up
+	// the deadline. It doubles after each timeout.
+	firstAttempt = 5 * time.Second
+	// minAttempt is the least time for a retry. With less, it would only turn "not done" into "unknown".
+	minAttempt   = 50 * time.Millisecond
+	firstPause   = 10 * time.Millisecond
+	maxPause     = time.Second
+	maxRedirects = 5
+)
+
+// The values of ?mode=.
+const (
+	modeAsk   = "ask"
+	modeTell  = "tell"
+	modeStart = "start"
+)
+
+// message is what one call sends, in each of its attempts.
+type message struct {
+	typ     sharding.TypeName
+	id      string
+	mode    string
+	payload []byte // begins with a sharding.Format; nil for modeStart
+	key     string // UUID-NUMBER, or empty
+}
+
+func (m *message) check() error {
+	if m.mode != modeStart && (len(m.payload) == 0 || sharding.Format(m.payload[0]) > sharding.FormatJSON) {
+		return fmt.Errorf("%w: the payload begins with neither FormatCodec nor FormatJSON", sharding.ErrBadMessage)
+	}
+	return sharding.CheckEntityID(m.id)
+}
+
+// call is the state of send between attempts.
+type call struct {
+	*message
+	table    *table
+	deadline time.Time
+	patience time.Duration // of an attempt that may be repeated
+
+	retries int
+	forward bool     // a redirect or a failure has ended direct routing for this call
+	next    *node    // where a redirect leads
+	failed  *node    // of the latest failure
+	visited []*node  // the nodes that have redirected
+	unknown *failure // the latest attempt that may have been handled
+}
+
+// send makes attempts until one has a final result, or the time is up.
+func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
+	if err := m.check(); err != nil {
+		return nil, err
+	}
+	deadline := deadlineOf(ctx)
+	t, err := c.tableOf(ctx, m.typ, deadline)
+	if err != nil {
+		return nil, err
+	}
+	if m.mode == modeAsk && m.key == "" && c.autoKeys && t.durability.Load() != notDurable {
+		m.key = c.keyPrefix + strconv.FormatUint(c.lastKey.Add(1), 10)
+	}
+	s := call{message: m, table: t, deadline: deadline, patience: firstAttempt, forward: !c.routing}
+	for {
+		n, direct := s.destination()
+		reply, f := n.attempt(ctx, m, direct, s.attemptDeadline())
+		if f == nil {
+			return reply, nil
+		}
+		if f.outcome == redirected && direct {
+			s.follow(n, f.redirect)
+			continue
+		}
+		if !s.mayRetry(f) || !c.pause(ctx, s.retries, deadline) {
+			return nil, s.errorOf(ctx, f)
+		}
+		s.retries, s.failed = s.retries+1, n
+		s.forward = true // a node holds a forwarded message until the shard has an owner again
+	}
+}
+
+func deadlineOf(ctx context.Context) time.Time {
+	if deadline, ok := ctx.Deadline(); ok {
+		return deadline
+	}
+	return time.Now().Add(defaultTimeout)
+}
+
+func (s *call) destination() (n *node, direct bool) {
+	switch {
+	case s.next != nil:
+		n, s.next = s.next, nil
+		return n, !s.forward
+	case s.forward:
+		if n = s.table.anyNode(s.id, s.retries); n == s.failed {
+			n = s.table.anyNode(s.id, s.retries+1)
+		}
+		return n, false
+	}
+	return s.table.route(s.id)
+}
+
+// repeatable reports whether a second delivery is harmless. Entities that are not durable lose their keys in just those
+// failures that make an outcome unknown.
+func (s *call) repeatable() bool {
+	return s.mode == modeStart || s.key != "" && s.table.durability.Load() == durable
+}
+
+func (s *call) attemptDeadline() time.Time {
+	limit := maxAttempt
+	if s.repeatable() {
+		limit = s.patience
+	}
+	// A last attempt that is much shorter than this one would be useless.
+	if now := time.Now(); s.deadline.Sub(now) > min(limit+limit/2, maxAttempt) {
+		return now.Add(limit)
+	}
+	return s.deadline
+}
+
+// follow chooses the next node after a redirect. If the redirect is outdated or leads nowhere, the node that sent it
+// forwards the message.
+func (s *call) follow(from *node, r *problem) {
+	to := s.table.redirected(r)
+	s.visited = append(s.visited, from)
+	if to == nil || len(s.visited) > maxRedirects || slices.Contains(s.visited, to) || !to.isUp() {
+		to, s.forward = from, true
+	}
+	s.next = to
+}
+
+func (s *call) mayRetry(f *failure) bool {
+	if f.isFinal() {
+		return false
+	}
+	s.table.refresh()
+	if f.outcome != unknown {
+		return true
+	}
+	s.unknown = f
+	if f.timedOut {
+		s.patience = min(2*s.patience, maxAttempt)
+	}
+	return s.repeatable()
+}
+
+// errorOf returns the error of a call whose last attempt has ended in f. Only the entity's own answer settles an
+// earlier unknown outcome.
+func (s *call) errorOf(ctx context.Context, f *failure) error {
+	canceled := errors.Is(ctx.Err(), context.Canceled)
+	switch {
+	case f.outcome == answered, s.unknown == nil && !canceled, s.unknown == nil && f.outcome == rejected:
+		return f.err
+	case s.unknown == nil:
+		return fmt.Errorf("%w: %w", f.err, context.Canceled)
+	}
+	cause, text := sharding.ErrGone, "the outcome is unknown: "+s.unknown.err.Error()
+	if f != s.unknown {
+		text += "; the last retry: " + f.err.Error()
+	}
+	if canceled {
+		cause = context.Canceled
+	} else if f.timedOut {
+		cause = context.DeadlineExceeded
+	}
+	return &callError{text: text, is: cause}
+}
+
+// pause waits before a retry, with exponential backoff and jitter. It returns false if there should be none. A zero
+// deadline means none.
+func (c *Client) pause(ctx context.Context, retries int, deadline time.Time) bool {
+	d := min(firstPause<<min(retries, 10), maxPause)
+	d = d/2 + rand.N(d/2)
+	if !deadline.IsZero() && time.Until(deadline) < d+minAttempt {
+		return false
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+	case <-c.life.Done():
+	}
+	return false
+}

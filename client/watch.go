@@ -1,0 +1,157 @@
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// watchSilence is how long a stream may be silent. A node sends a comment every 15 seconds.
+const watchSilence = 45 * time.Second
+
+// Watch yields the reply of a durable entity's reading command, now and whenever it changes. The command is encoded as
+// in [Client.Call]. A slow consumer may miss replies, but always gets the latest one.
+//
+// If the command returns an error, Watch yields a *[sharding.EntityError] and goes on. Any other error is the last
+// element: the context has ended, the client is closed, the request was rejected, or no first reply has come within 30
+// seconds. After the first reply, Watch reconnects for as long as it takes.
+func (c *Client) Watch(
+	ctx context.Context, t sharding.TypeName, id string, command any,
+) iter.Seq2[json.RawMessage, error] {
+	return func(yield func(json.RawMessage, error) bool) {
+		w := watcher{client: c, yield: yield, giveUp: time.Now().Add(defaultTimeout)}
+		if err := w.run(ctx, t, id, command); err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// watcher is one iteration of Watch.
+type watcher struct {
+	client *Client
+	yield  func(json.RawMessage, error) bool
+	giveUp time.Time // zero after the first event
+
+	lastEvent, lastData string
+	retries             int // since the latest event
+}
+
+// run returns nil once the consumer has stopped.
+func (w *watcher) run(ctx context.Context, typ sharding.TypeName, id string, command any) error {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
+	text, err := encodeJSON(command)
+	if err != nil {
+		return err
+	}
+	t, err := w.client.tableOf(ctx, typ, w.giveUp)
+	if err != nil {
+		return err
+	}
+	target := entityPath(typ, id) + "/watch?command=" + url.QueryEscape(string(text))
+	n, _ := t.route(id)
+	for connections := 1; ; connections++ {
+		f := w.stream(ctx, n, target)
+		if f == nil {
+			return nil
+		}
+		if f.isFinal() || !w.client.pause(ctx, w.retries, w.giveUp) {
+			return w.client.readError(ctx, f)
+		}
+		w.retries++
+		n = t.anyNode(id, connections)
+	}
+}
+
+// stream yields the events of one connection. It returns nil if the consumer has stopped.
+func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(w.patience(), cancel)
+	defer silence.Stop()
+	r, f := n.open(ctx, request{method: http.MethodGet, target: target})
+	if f != nil {
+		return f
+	}
+	if r.StatusCode != http.StatusOK || r.contentType() != "text/event-stream" {
+		if _, f = r.readAll(); f == nil {
+			f = n.foreignFailure(r.StatusCode)
+		}
+		return f
+	}
+	defer r.close()
+	lines := bufio.NewScanner(r.Body)
+	lines.Buffer(nil, maxResponse)
+	for event, data := "", ""; lines.Scan(); silence.Reset(w.patience()) {
+		silence.Stop() // the consumer may take its time
+		field, value, _ := bytes.Cut(lines.Bytes(), []byte{':'})
+		switch value = bytes.TrimPrefix(value, []byte{' '}); {
+		case string(field) == "event":
+			event = string(value)
+		case string(field) == "data":
+			data = string(value)
+		case len(lines.Bytes()) > 0: // a comment, or an unknown field
+		case event == "problem":
+			return n.failureOf(0, []byte(data))
+		case data != "" && !w.dispatch(event, data):
+			return nil
+		default:
+			event, data = "", ""
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return r.broken(err)
+	}
+	return r.broken(io.ErrUnexpectedEOF)
+}
+
+func (w *watcher) patience() time.Duration {
+	if w.giveUp.IsZero() {
+		return watchSilence
+	}
+	return time.Until(w.giveUp)
+}
+
+// dispatch yields an event, and reports whether the consumer wants more.
+func (w *watcher) dispatch(event, data string) bool {
+	if event != "" && event != "refused" { // of a newer release
+		return true
+	}
+	w.giveUp = time.Time{}
+	if event == w.lastEvent && data == w.lastData { // a new connection begins with the present reply
+		return true
+	}
+	w.lastEvent, w.lastData, w.retries = event, data, 0
+	if event == "" {
+		return w.yield(json.RawMessage(data), nil)
+	}
+	refusal := &sharding.EntityError{}
+	if json.Unmarshal([]byte(data), refusal) != nil {
+		refusal.Text = data
+	}
+	return w.yield(nil, refusal)
+}
+
+// readError returns the error of a watch or a listing whose last attempt has ended in f. They change nothing, so their
+// outcome is never unknown.
+func (c *Client) readError(ctx context.Context, f *failure) error {
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case c.life.Err() != nil:
+		return errClosed
+	case f.outcome == unknown:
+		return fmt.Errorf("%w: %s", sharding.ErrUnavailable, f.err.Error())
+	}
+	return f.err
+}
