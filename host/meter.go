@@ -123,8 +123,8 @@ func (m *meter) refill(left int64) int64 {
 	return left
 }
 
-// yieldAfter is how long a service's guest keeps its processor. Go's scheduler would leave it 10 to 20 ms, a large part
-// of the budget of a strategy that waits.
+// yieldAfter is how long a service's guest keeps its processor. Go's scheduler would leave it 10 to 20 ms, a large
+// part of the budget of a strategy that waits.
 const yieldAfter = 500 * time.Microsecond
 
 // yield lets other goroutines run, and returns the time after that. The budget does not pay for the wait: on a busy

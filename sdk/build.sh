@@ -40,12 +40,12 @@ have_rust() {
 # built MODULE takes $scratch/module.wasm.
 built() {
 	if [ "$mode" = build ]; then
-		cp "$scratch/module.wasm" "$1"
-		echo "sdk/$1: built"
+		cat "$scratch/module.wasm" >"$1"
+		echo "$1: built"
 	elif cmp -s "$scratch/module.wasm" "$1"; then
-		echo "sdk/$1: as built"
+		echo "$1: as built"
 	else
-		echo "sdk/$1 is not what its source gives: run sdk/build.sh and commit it" >&2
+		echo "$1 is not what its source gives: run sdk/build.sh and commit it" >&2
 		exit 1
 	fi
 }
@@ -65,8 +65,10 @@ modules() {
 		built rust/conformance/conformance.wasm
 	fi
 	if [ "$(wat2wasm --version 2>/dev/null)" = "$wabt" ] || missing "wat2wasm $wabt"; then
-		wat2wasm -o "$scratch/module.wasm" ../internal/service/module/testdata/probe.wat
-		built ../internal/service/module/testdata/probe.wasm
+		for source in ../internal/service/module/testdata/*.wat; do
+			wat2wasm -o "$scratch/module.wasm" "$source"
+			built "${source%.wat}.wasm"
+		done
 	fi
 	[ "$mode" = verify ] || sha256sum assemblyscript/*/*.wasm rust/conformance/*.wasm >SHA256SUMS
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -63,11 +64,19 @@ func (m *Module) Call(ctx context.Context, request []byte) ([]byte, error) {
 	case err == nil || !ran:
 		return answer, err
 	case verdict != host.VerdictBudget:
-		return nil, &contract.Fault{Text: err.Error()}
+		return nil, fault(err.Error())
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	}
 	return nil, fmt.Errorf("%w; do less work in a turn, or raise budget under [type.service]", err)
+}
+
+// fault adds a hint to a trap without a panic text, which is how AssemblyScript's allocator gives up.
+func fault(text string) *contract.Fault {
+	if strings.HasPrefix(text, "trap: unreachable") {
+		text += "; the module gave no reason, and may be out of memory"
+	}
+	return &contract.Fault{Text: text}
 }
 
 // Fuel returns the fuel that all calls have used so far, including those that failed.

@@ -68,6 +68,14 @@ func TestEveryCallStartsFromTheImage(t *testing.T) {
 	require.Positive(t, costs[0])
 }
 
+func TestModuleWithoutAnImageIsInitialisedForEachCall(t *testing.T) {
+	m := open(t, host.Options{}, "testdata/fresh.wasm", module.Limits{})
+	require.Equal(t, host.RuleFreshInstance, m.Warnings()[0].Rule)
+	for range 3 {
+		require.Equal(t, "2", call(t, m, "{}")) // the first call is the warm-up
+	}
+}
+
 func TestConcurrentCallersKeepTheirAnswers(t *testing.T) {
 	m := open(t, host.Options{}, probe, module.Limits{})
 	var callers sync.WaitGroup
@@ -138,7 +146,8 @@ func TestRefusals(t *testing.T) {
 		{wasm: read(t, "../../../plugins-examples/wat/round-robin.wasm"), want: "a strategy, not a service"},
 		{wasm: bytes.ReplaceAll(wasm, []byte("drover_"), []byte("others_")), want: "this module is not a service"},
 		{wasm: bytes.ReplaceAll(wasm, []byte("_call"), []byte("_cull")), want: "no export drover_call.*modules.md"},
-		{wasm: slices.Concat(wasm, make([]byte, module.MaxSize)), want: fmt.Sprint("at most ", module.MaxSize)},
+		{wasm: slices.Concat(wasm, bytes.Repeat([]byte{0xff}, module.MaxSize)),
+			want: fmt.Sprint("at most ", module.MaxSize)},
 		{wasm: wasm, limits: module.Limits{Fuel: 5}, want: `fuel-too-low.*\[type.service\]`},
 		{wasm: wasm, limits: module.Limits{Memory: 1 << 48}, want: "want 64KiB to 64MiB"},
 	} {
