@@ -86,11 +86,13 @@ func (e *NotAcceptedError) Hint() string {
 func IsConfig(err error) bool {
 	var refused *RefusedError
 	var strategy *StrategyError
+	var service *serviceError
 	var certificate *TLSError
 	var misfit *NotAcceptedError
 	var key *gossip.KeyError
 	var other *gossip.OtherClusterError
 	var second *SecondClusterError
 	return errors.As(err, &refused) || errors.As(err, &strategy) || errors.As(err, &certificate) ||
-		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second)
+		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second) ||
+		errors.As(err, &service)
 }

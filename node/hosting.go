@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/service/batcher"
+	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
@@ -24,6 +25,8 @@ type hosting struct {
 	data  *dataplane.Plane
 
 	batchers map[string]*batcher.Batcher // of the service types that this node hosts
+	services map[string]*deploy.Host     // likewise
+	deployer *deploy.Manager
 
 	copies  *replica.Store // nil: no type keeps state in data_dir
 	backups *backup.Service

@@ -1,14 +1,19 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/internal/service/remote"
+	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/internal/service/module"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -26,57 +31,86 @@ func (n *Node) kindOf(t config.Type) sharding.Kind {
 	return n.kinds[t.Entity]
 }
 
-// openServices connects the service types that this node hosts to their code. A service need not be up.
-func (n *Node) openServices(_ context.Context, s *startup) error {
-	n.batchers = map[string]*batcher.Batcher{}
+// openServices checks the code in node.toml of the service types that this node hosts. A service need not be up.
+// Which code runs is decided once the node has heard from the leader.
+func (n *Node) openServices(ctx context.Context, s *startup) error {
+	n.batchers, n.services = map[string]*batcher.Batcher{}, map[string]*deploy.Host{}
+	n.deployer = deploy.New(deploy.Config{
+		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: n.strategies, Logger: n.log,
+	})
+	s.add("the code of services", n.deployer.Close)
+	for method, serve := range n.deployer.Handlers() {
+		n.mux.Handle(method, func(ctx context.Context, _ transport.Peer, body []byte) ([]byte, error) {
+			return serve(ctx, body)
+		})
+	}
 	for i, t := range n.cfg.Types {
 		if !n.isService(t) || !s.types[i].Info.Hosts {
 			continue
-		}
-		target, err := n.openServiceCode(t, s)
-		if err != nil {
-			return fmt.Errorf("the service of type %s: %w", t.Name, err)
 		}
 		b := batcher.New(batcher.Config{
 			Type: t.Name, Timeout: t.Service.Timeout, Calls: t.Service.Calls, Effects: t.Service.Effects, Logger: n.log,
 		})
 		s.add("calls to the service of "+t.Name, func() error { b.Close(); return nil })
-		b.Activate(target)
-		n.batchers[t.Name], s.types[i].Service = b, b
+		h, err := n.deployer.AddHost(ctx, deploy.HostConfig{Type: t, Batcher: b, OpenModule: n.moduleOpener(t)})
+		if err != nil {
+			return &serviceError{t.Name, err}
+		}
+		n.batchers[t.Name], n.services[t.Name], s.types[i].Service = b, h, h
 	}
 	return nil
 }
 
-// openServiceCode opens the code that node.toml names.
-func (n *Node) openServiceCode(t config.Type, s *startup) (target batcher.Target, err error) {
-	if t.Entity != contract.KindHTTP {
-		return target, fmt.Errorf("entity = %q is not available yet", t.Entity)
-	}
-	secrets, err := remote.SecretFile(t.Service.SecretFile, n.log.With("type", t.Name))
-	if err != nil {
-		return target, err
-	}
-	open := func(conns int) (contract.Code, error) {
-		c, err := remote.New(remote.Config{
-			URL: t.URL, Secrets: secrets, CA: t.Service.CA, Insecure: t.Service.Insecure, Conns: conns,
-		})
-		if err == nil {
-			s.add("connections to the service of "+t.Name, c.Close)
+func (n *Node) moduleOpener(t config.Type) func(context.Context, []byte) (deploy.Code, error) {
+	limits := module.Limits{Fuel: t.Service.Fuel, Budget: t.Service.Budget, Memory: int64(t.Service.Memory)}
+	return func(ctx context.Context, wasm []byte) (deploy.Code, error) {
+		m, err := module.Open(ctx, n.runtime, wasm, limits)
+		if err != nil {
+			return nil, err
 		}
-		return c, err
+		return m, nil
 	}
-	if target.Turns, err = open(t.Service.Calls + 1); err == nil { // one more for descriptions
-		target.Effects, err = open(t.Service.Effects)
+}
+
+// serviceError says that the code that node.toml names for a type cannot be used.
+type serviceError struct {
+	typeName string
+	err      error
+}
+
+func (e *serviceError) Error() string {
+	text := e.err.Error()
+	if p, ok := errors.AsType[*problem.Error](e.err); ok {
+		text = p.Detail
 	}
-	return target, err
+	return fmt.Sprintf("the service of type %s: %s", e.typeName, text)
+}
+
+func (e *serviceError) Unwrap() error { return e.err }
+
+func (e *serviceError) Hint() string {
+	if p, ok := errors.AsType[*problem.Error](e.err); ok && p.Hint != "" {
+		return p.Hint
+	}
+	return "see url and [type.service] in node.toml; drover service check tests a module"
+}
+
+// loadingServices names a service whose code this node is still loading for the first time, or is empty.
+func (n *Node) loadingServices() string {
+	for _, t := range n.cfg.Types {
+		if h := n.services[t.Name]; h != nil && h.Starting() {
+			return "this node is loading the code of type " + t.Name
+		}
+	}
+	return ""
 }
 
 // serviceWarnings names the services that are down. The node stays ready: every node sees the same outage, and the
 // other types go on.
 func (n *Node) serviceWarnings() (warnings []string) {
 	for _, t := range n.cfg.Types {
-		if b := n.batchers[t.Name]; b != nil {
-			if err := b.Status().Err; err != nil {
+		if h := n.services[t.Name]; h != nil && !h.Starting() {
+			if err := cmp.Or(h.Err(), n.batchers[t.Name].Status().Err); err != nil {
 				warnings = append(warnings, fmt.Sprintf("entities of type %s reject commands on this node: %v", t.Name, err))
 			}
 		}

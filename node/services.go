@@ -72,6 +72,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 			return nil
 		},
 		Warnings:   n.serviceWarnings,
+		Loading:    n.loadingServices,
 		Session:    n.data,
 		ShardMap:   n.data,
 		Entities:   n.data,
@@ -83,6 +84,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Membership: n.membership,
 		Routing:    n.routing,
 		Strategies: n.strategies,
+		Deployer:   n.deployer,
 		Backups:    n.backups,
 		Metrics:    n.metrics.Gatherer(),
 		Calls:      n.calls,

@@ -103,11 +103,12 @@ func (n *Node) connect(s *startup) {
 	n.peers.TellTo(audience)
 }
 
-// startTasks starts the background tasks, one goroutine each. All but the first stop as soon as the node is told to
-// stop. The first keeps running during the graceful shutdown.
+// startTasks starts the background tasks, one goroutine each. All but the first two stop as soon as the node is told
+// to stop. Those keep running during the graceful shutdown.
 func (n *Node) startTasks(ctx context.Context, s *startup) {
 	m := n.membership
 	s.run(context.WithoutCancel(ctx), "the watch over the cluster's creation", m.Run)
+	s.run(context.WithoutCancel(ctx), "the deployment of services", n.deployer.Run)
 	if n.isServer {
 		s.run(ctx, "the look-out for coordinators that are away", m.Rediscoverer.Run)
 	}

@@ -240,6 +240,11 @@ func TestJSONIsDocumented(t *testing.T) {
 		"strategy shadow":   {at("counter", "builtin:hash"), at("counter")},
 		"strategy promote":  {at("counter")}, // the shadow of the line before
 		"strategy rollback": {at("counter")},
+		"service list":      {live},
+		"service swap":      {at("counter", "--from-config")},
+		"service shadow":    {at("counter")},
+		"service promote":   {at("counter")},
+		"service rollback":  {at("counter")},
 		"entity tell":       {at("counter", "a", "{}")},
 		"router list":       {live},
 		"router tell":       {at("work", "{}")},
@@ -259,7 +264,8 @@ func TestJSONIsDocumented(t *testing.T) {
 			for _, line := range lines[command] {
 				var out, errs bytes.Buffer
 				run(append(append(strings.Fields(command), "--json"), line...), strings.NewReader(""), &out, &errs)
-				if command != "strategy swap" && command != "strategy shadow" { // their warnings are on stderr too
+				warns := []string{"strategy swap", "strategy shadow", "service swap", "service promote", "service rollback"}
+				if !slices.Contains(warns, command) { // their warnings are on stderr too
 					require.Empty(t, errs.String(), command)
 				}
 				text := out.String()

@@ -99,6 +99,7 @@ type Config struct {
 	Refusal func() error
 
 	Warnings   func() []string // further warnings for /readyz; may be nil
+	Loading    func() string   // names a service whose code is not loaded yet; may be nil
 	Session    Session
 	ShardMap   ShardMap
 	Entities   Entities
@@ -110,6 +111,7 @@ type Config struct {
 	Membership *membership.Membership
 	Routing    *routing.Service
 	Strategies *swap.Service
+	Deployer   httpapi.Deployer
 	Backups    httpapi.Archivist
 	Metrics    prometheus.Gatherer
 	Calls      *rpc.Client
@@ -134,7 +136,8 @@ type Backend struct {
 	*readinessAPI
 	*dashboardAPI
 	httpapi.Archivist
-	metrics prometheus.Gatherer
+	metrics  prometheus.Gatherer
+	deployer httpapi.Deployer
 }
 
 var _ httpapi.Node = (*Backend)(nil)
@@ -159,6 +162,7 @@ func New(c Config) *Backend {
 		dashboardAPI:   newDashboardAPI(c, types),
 		Archivist:      c.Backups,
 		metrics:        c.Metrics,
+		deployer:       c.Deployer,
 	}
 }
 
@@ -169,6 +173,9 @@ func (b *Backend) Run(ctx context.Context) {
 	b.logMinimums(ctx)
 	wg.Wait()
 }
+
+// Deployer implements httpapi.Node.
+func (b *Backend) Deployer() httpapi.Deployer { return b.deployer }
 
 // Metrics implements httpapi.Observer.
 func (b *Backend) Metrics() prometheus.Gatherer { return b.metrics }

@@ -25,6 +25,7 @@ type readinessAPI struct {
 	clusterID func() sharding.Incarnation
 	refusal   func() error
 	warnings  func() []string
+	loading   func() string
 	session   Session
 	stores    map[string]journal.Store
 	raft      *control.Server
@@ -45,6 +46,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
 		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
+		loading: c.Loading,
 	}
 }
 
@@ -76,6 +78,11 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 		{Name: "serving", OK: !a.life.Stopping(), Why: "the node is stopping"},
 		{Name: "replicas", OK: behind == "", Why: behind},
 		{Name: "storage", OK: !isIOFault(fault), Why: "this node cannot store state: " + fault},
+	}
+	if a.loading != nil {
+		if why := a.loading(); why != "" {
+			conditions = append(conditions, httpapi.Condition{Name: "services", Why: why})
+		}
 	}
 	warnings := append(a.storageWarnings(), healthWarnings("this node", health)...)
 	if a.warnings != nil {

@@ -38,6 +38,8 @@ type Node interface {
 	Watcher
 	// EntityAdmin inspects and repairs durable entities.
 	EntityAdmin() entityadmin.Admin
+	// Deployer shows and changes the code of services.
+	Deployer() Deployer
 }
 
 // Entities sends to entities.

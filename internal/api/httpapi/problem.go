@@ -68,6 +68,8 @@ var kinds = map[problem.Kind]struct {
 		"the old one stays active; drover strategy check says the same before it is sent"},
 	problem.Untrusted: {http.StatusUnprocessableEntity, "A node's file does not allow this strategy",
 		"the old one stays active; see digest and signing_keys in node.toml, and docs/strategies/deploying.md"},
+	problem.RefusedCode: {http.StatusUnprocessableEntity, "The service's code is refused",
+		"nothing has changed; test the code with drover service check"},
 	problem.Unavailable: {http.StatusServiceUnavailable, "Not done; try again",
 		"it was not executed: send it again"},
 	problem.Left: {http.StatusServiceUnavailable, "This node has left the cluster", "ask another node"},

@@ -35,6 +35,7 @@ const (
 	Busy             Kind = "busy"               // surely not done: too much waits already
 	RefusedStrategy  Kind = "refused-strategy"   // with findings
 	Untrusted        Kind = "untrusted-strategy" // a node's file pins another digest, or asks for a signature
+	RefusedCode      Kind = "refused-code"       // a node may not or cannot run the code of a service
 	Unavailable      Kind = "unavailable"        // surely not done; try again
 	Left             Kind = "left"               // this node has left the cluster: its map is old
 	UnknownOutcome   Kind = "unknown-outcome"    // timed out; it may have been done

@@ -14,5 +14,10 @@ func NewCommand() *cobra.Command {
 		newCheckCommand(),
 		newRunCommand(),
 		newTestCommand(),
+		newListCommand(),
+		newSwapCommand(),
+		newShadowCommand(),
+		newPromoteCommand(),
+		newRollbackCommand(),
 	)
 }

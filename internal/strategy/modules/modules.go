@@ -1,4 +1,4 @@
-// Package modules is the content-addressed store of strategy modules in
+// Package modules is the content-addressed store of modules in
 // data_dir, and of their signatures. It judges none of them; host and trust do.
 package modules
 
@@ -18,8 +18,8 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 )
 
-// MaxSize is the largest module that is stored, as the host admits none larger.
-const MaxSize = 8 << 20
+// MaxSize is the largest module that is stored: that of a service. A strategy may have half as much.
+const MaxSize = 16 << 20
 
 // ErrNotHere says that the store lacks a module.
 var ErrNotHere = errors.New("module is not in this node's store")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/modules"
@@ -48,8 +49,15 @@ func (s *Service) fetchModule(ctx context.Context, d digest.Digest) ([]byte, err
 	if !s.cluster.Stands() {
 		return nil, errors.New("the node is stopping")
 	}
-	for _, p := range s.cluster.Others() {
-		one, cancel := context.WithTimeout(ctx, modulePatience)
+	return s.askForModule(ctx, d, s.cluster.Others(), modulePatience)
+}
+
+// askForModule asks the peers in turn.
+func (s *Service) askForModule(
+	ctx context.Context, d digest.Digest, peers []Peer, patience time.Duration,
+) ([]byte, error) {
+	for _, p := range peers {
+		one, cancel := context.WithTimeout(ctx, patience)
 		wasm, err := s.cluster.AskMember(one, p.Member, CallGetModule, d[:])
 		cancel()
 		if err == nil && digest.Of(wasm) == d {
@@ -110,12 +118,12 @@ func readModule(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	wasm, err := io.ReadAll(io.LimitReader(f, modules.MaxSize+1))
+	wasm, err := io.ReadAll(io.LimitReader(f, host.MaxModuleBytes+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(wasm) > modules.MaxSize {
-		return nil, fmt.Errorf("%s is larger than %d bytes, the most that a strategy may have", path, modules.MaxSize)
+	if len(wasm) > host.MaxModuleBytes {
+		return nil, fmt.Errorf("%s is larger than %d bytes, the most that a strategy may have", path, host.MaxModuleBytes)
 	}
 	return wasm, nil
 }

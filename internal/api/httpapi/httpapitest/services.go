@@ -1,0 +1,54 @@
+package httpapitest
+
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Deployer implements httpapi.Node. The type counter is a service with previous code, a shadow and drift. Changes are
+// noted in Calls.
+func (n *Node) Deployer() httpapi.Deployer { return deployer{n} }
+
+type deployer struct{ n *Node }
+
+func service() deploy.ServiceView {
+	code := func(port, release string) deploy.ServiceCodeView {
+		return deploy.ServiceCodeView{URL: "http://127.0.0.1:" + port + "/", Name: "cart", Release: release, Version: 1}
+	}
+	active := code("9001", "1.1")
+	return deploy.ServiceView{
+		Type: "counter", Cause: "swap", Changed: new("2026-01-02T03:04:05Z"), Probation: true,
+		Active: active, Previous: new(code("9000", "1.0")),
+		Shadow: &deploy.ServiceShadowView{
+			ServiceCodeView: code("9002", "1.2"), Compared: 120, Different: 1, Skipped: 30,
+			Commands: []deploy.ServiceCommandView{{Command: "add", Compared: 120, Different: 1}},
+		},
+		Nodes: []deploy.ServiceNodeView{
+			{Node: "a", Running: &active, Drift: &deploy.ServiceCodeView{URL: "http://127.0.0.1:9000/"}},
+			{Node: "b", Error: "no reply: \x1b[2Jtimeout"},
+		},
+	}
+}
+
+func (d deployer) Services(context.Context) (deploy.ServicesView, error) {
+	return deploy.ServicesView{Services: []deploy.ServiceView{service()}}, d.n.Err
+}
+
+func (d deployer) Change(_ context.Context, c deploy.Change, u deploy.Upload) (deploy.ServiceView, error) {
+	op := map[deploy.Op]string{
+		deploy.Swap: "swap", deploy.Shadow: "shadow", deploy.EndShadow: "end-shadow", deploy.Promote: "promote",
+		deploy.Rollback: "rollback",
+	}[c.Op]
+	return service(), d.n.note("service %s %s url=%s digest=%x source=%s bytes=%d signatures=%d one-way=%t force=%t",
+		op, c.Type, c.Code.URL, c.Code.Module[:1], c.Code.Source, len(u.Module), len(u.Signatures), c.OneWay, c.Force)
+}
+
+func (d deployer) Differences(context.Context, sharding.TypeName) (deploy.ServiceDifferencesView, error) {
+	return deploy.ServiceDifferencesView{Differences: []deploy.ServiceDifferenceView{{
+		Time: "2026-01-02T03:04:06.000Z", Node: "a", ID: "ada", Command: "add", Message: "2", Path: "state.total",
+		Active: "5", Shadow: "6",
+	}}}, d.n.Err
+}

@@ -1,0 +1,105 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/service/deploy"
+)
+
+func newListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List a cluster's services and the code that they run",
+		Args:  cobra.NoArgs,
+	}
+	asJSON := command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		v, err := c.Services(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if *asJSON {
+			return command.WriteJSON(cmd.OutOrStdout(), v)
+		}
+		return writeServices(cmd.OutOrStdout(), v.Services)
+	})
+}
+
+func writeServices(w io.Writer, list []deploy.ServiceView) error {
+	if len(list) == 0 {
+		return writeLines(w, []string{`no node that is up hosts a type whose entity is "http" or "wasm"`})
+	}
+	var notes []string
+	err := command.Table(w, func(row func(...string)) {
+		row("TYPE", "NAME", "RELEASE", "VERSION", "CODE", "SET BY", "NODES")
+		for _, s := range list {
+			version := "-"
+			if s.Active.Version > 0 {
+				version = strconv.Itoa(s.Active.Version)
+			}
+			row(string(s.Type), command.OrDash(s.Active.Name), command.OrDash(s.Active.Release), version,
+				locationText(s.Active), s.Cause, fmt.Sprintf("%d/%d", len(s.Nodes)-len(nodeErrors(s)), len(s.Nodes)))
+			for _, note := range serviceNotes(s) {
+				notes = append(notes, string(s.Type)+": "+note)
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return writeLines(w, notes)
+}
+
+func serviceNotes(s deploy.ServiceView) (notes []string) {
+	if s.Failure != "" {
+		notes = append(notes, "newer code was rolled back automatically: "+s.Failure)
+	}
+	if s.Previous != nil {
+		notes = append(notes, "a rollback returns to "+codeText(*s.Previous))
+	}
+	if s.Shadow != nil {
+		notes = append(notes, shadowSummary(s.Shadow))
+	}
+	for _, n := range s.Nodes {
+		if n.Drift != nil {
+			notes = append(notes, fmt.Sprintf("node.toml of node %s names other code, %s", n.Node, locationText(*n.Drift)))
+		}
+		if n.Running != nil && *n.Running != s.Active && n.Running.Version > 0 {
+			notes = append(notes, fmt.Sprintf("node %s runs %s", n.Node, codeText(*n.Running)))
+		}
+	}
+	return append(notes, nodeErrors(s)...)
+}
+
+func nodeErrors(s deploy.ServiceView) (lines []string) {
+	for _, n := range s.Nodes {
+		if n.Error != "" {
+			lines = append(lines, fmt.Sprintf("node %s: %s", n.Node, n.Error))
+		}
+	}
+	return lines
+}
+
+func locationText(c deploy.ServiceCodeView) string {
+	if c.Source != "" {
+		return c.Source + " " + command.ShortDigest(c.Digest)
+	}
+	return cmp.Or(c.URL, command.ShortDigest(c.Digest), "the code in node.toml")
+}
+
+func codeText(c deploy.ServiceCodeView) string {
+	switch {
+	case c.Version == 0:
+		return locationText(c)
+	case c.Release == "":
+		return fmt.Sprintf("%s (state version %d)", locationText(c), c.Version)
+	}
+	return fmt.Sprintf("%s (release %s, state version %d)", locationText(c), c.Release, c.Version)
+}

@@ -1,0 +1,127 @@
+package deploy
+
+import (
+	"context"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// readRequest asks for the record of a type. A host adds what it has counted under the record Seq.
+type readRequest struct {
+	Type  sharding.TypeName `cbor:"0,keyasint"`
+	Node  sharding.NodeID   `cbor:"1,keyasint,omitempty"`
+	Seq   uint64            `cbor:"2,keyasint,omitempty"`
+	Tally tally             `cbor:"3,keyasint,omitzero"`
+}
+
+type readReply struct {
+	Record    protocol.ServiceRecord `cbor:"0,keyasint"`
+	Probation bool                   `cbor:"1,keyasint,omitempty"`
+}
+
+// probationState is the leader's view of code on probation. The hosts' counts are totals, so a new leader has them
+// after one round of reads.
+type probationState struct {
+	seq         uint64
+	tallies     map[sharding.NodeID]tally
+	rollingBack bool
+}
+
+func (m *Manager) read(ctx context.Context, q readRequest) (readReply, error) {
+	return ask[readReply](ctx, m.Cluster, sharding.Member{}, CallRead, q)
+}
+
+func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, err error) {
+	if err := m.Cluster.Leads(); err != nil {
+		return reply, err
+	}
+	var version uint8
+	m.Cluster.View(func(c *coordinator.Machine) { reply.Record, version = c.State().Service(q.Type), c.State().Version() })
+	if version < protocol.VersionOfServices {
+		return reply, conflict("", "services need cluster version %d, and version %d is active: run drover cluster upgrade",
+			protocol.VersionOfServices, version)
+	}
+	reply.Probation = onProbation(reply.Record, time.Now())
+	if reply.Probation && q.Seq == reply.Record.Seq {
+		if p, failure := m.addTally(q); failure != "" {
+			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, expect: q.Seq}, p) })
+		}
+	}
+	return reply, nil
+}
+
+func (m *Manager) serveCommit(ctx context.Context, entry protocol.SetService) (struct{}, error) {
+	if err := m.Cluster.Leads(); err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, m.Cluster.Order(ctx, coordinator.SetService{Body: entry})
+}
+
+// addTally returns a reason if the caller is to start a rollback.
+func (m *Manager) addTally(q readRequest) (p *probationState, failure string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p = m.probations[q.Type]; p == nil || p.seq != q.Seq {
+		p = &probationState{seq: q.Seq, tallies: map[sharding.NodeID]tally{}}
+		m.probations[q.Type] = p
+	}
+	p.tallies[q.Node] = q.Tally
+	if p.rollingBack {
+		return p, ""
+	}
+	var total tally
+	for _, t := range p.tallies {
+		total.merge(t)
+	}
+	failure = total.failure()
+	p.rollingBack = failure != ""
+	return p, failure
+}
+
+const rollbackRetry = 5 * time.Second
+
+// rollBack is an ordinary change, so it does not return to a URL that no longer answers.
+func (m *Manager) rollBack(c Change, p *probationState) {
+	ctx, cancel := context.WithTimeout(m.life, probation)
+	defer cancel()
+	err := m.change(ctx, c)
+	if err == nil {
+		m.Logger.Warn("rolled back the new code of a service", "type", c.Type, "reason", c.failure)
+		return
+	}
+	m.Logger.Error("cannot roll back the new code of a service", "type", c.Type, "reason", c.failure, "error", err)
+	sleep(m.life, rollbackRetry)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p.rollingBack = false
+}
+
+const replicateInterval = 2 * time.Second
+
+// replicateModules stores the modules of all records on this Raft server, so that they outlive the hosts.
+func (m *Manager) replicateModules(ctx context.Context) {
+	stored := map[digest.Digest]bool{}
+	for sleep(ctx, replicateInterval) {
+		missing := map[digest.Digest]sharding.TypeName{}
+		m.Cluster.View(func(c *coordinator.Machine) {
+			for _, t := range c.State().Types() {
+				r := c.State().Service(t)
+				for _, code := range []*protocol.ServiceCode{&r.Active, r.Previous, r.Shadow} {
+					if code != nil && locationOf(*code).isModule() && !stored[code.Module] {
+						missing[code.Module] = t
+					}
+				}
+			}
+		})
+		for d, t := range missing {
+			_, err := m.Modules.ServiceModule(ctx, t, d, sharding.Member{})
+			if stored[d] = err == nil; err != nil {
+				m.Logger.Debug("cannot fetch the module of a service", "type", t, "digest", d, "error", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Op is a kind of change.
+type Op uint8
+
+// The kinds of change.
+const (
+	Swap Op = iota + 1
+	Shadow
+	EndShadow
+	Promote
+	Rollback
+)
+
+// Change is a request to change the code of a type.
+type Change struct {
+	Type   sharding.TypeName
+	Op     Op
+	Code   protocol.ServiceCode // for Swap and Shadow
+	OneWay bool                 // the code may have a higher state version
+	Force  bool                 // the code may have a lower state version
+
+	// An automatic rollback has its reason, and the Seq of the record that it is about.
+	failure string
+	expect  uint64
+}
+
+// location identifies code. The zero value stands for the code in node.toml.
+type location struct {
+	url    string
+	module digest.Digest
+}
+
+func locationOf(c protocol.ServiceCode) location { return location{c.URL, c.Module} }
+
+func (l location) isModule() bool { return l.module != digest.Digest{} }
+
+func (l location) String() string {
+	if l.isModule() {
+		return l.module.String()
+	}
+	return cmp.Or(l.url, "the code in node.toml")
+}
+
+// target returns the code that every host must load before the change. It is nil if there is none.
+func (c *Change) target(r protocol.ServiceRecord) (*protocol.ServiceCode, error) {
+	switch {
+	case c.expect != 0 && c.expect != r.Seq:
+		return nil, conflict("", "the code of %s was changed meanwhile", c.Type)
+	case c.Op == Promote && r.Shadow == nil:
+		return nil, conflict(fmt.Sprintf("set one: drover service shadow %s CODE", c.Type),
+			"%s has no shadow to promote", c.Type)
+	case c.Op == Rollback && r.Previous == nil:
+		return nil, conflict(fmt.Sprintf("name the code: drover service swap %s CODE", c.Type),
+			"%s has no previous code to roll back to", c.Type)
+	case c.Op == Promote:
+		return r.Shadow, nil
+	case c.Op == Rollback:
+		return r.Previous, nil
+	case c.Op == EndShadow:
+		return nil, nil
+	}
+	return &c.Code, nil
+}
+
+// prepared is a host's reply once it has loaded the target of a change.
+type prepared struct {
+	Node    sharding.NodeID      `cbor:"0,keyasint"`
+	Target  protocol.ServiceCode `cbor:"1,keyasint"` // with the description that it gave this host
+	Running protocol.ServiceCode `cbor:"2,keyasint"` // likewise; Version is 0 if it has never answered
+}
+
+// plan returns the log entry of a change, or nil if nothing would change. hosts has a reply from every host that is
+// up, at least one, unless the change has no target.
+func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.SetService, error) {
+	target, err := c.target(r)
+	if err != nil {
+		return nil, err
+	}
+	entry := &protocol.SetService{Type: c.Type, Record: r}
+	next := &entry.Record
+	next.Seq++
+	if target == nil {
+		if r.Shadow == nil {
+			return nil, nil
+		}
+		next.Shadow = nil
+		return entry, nil
+	}
+	code, err := described(*target, hosts)
+	if err != nil {
+		return nil, err
+	}
+	old := running(r.Active, hosts)
+	same := locationOf(code) == locationOf(old) || locationOf(code) == locationOf(r.Active)
+	if c.Op == Shadow {
+		if same {
+			return nil, conflict("name other code", "%s already runs %s, so a shadow would have nothing to compare",
+				c.Type, locationOf(code))
+		}
+		next.Shadow = &code // a repeated request starts the counts again
+		return entry, nil
+	}
+	if err := c.checkVersion(old.Version, code.Version); err != nil {
+		return nil, err
+	}
+	if r.Shadow != nil && locationOf(*r.Shadow) == locationOf(code) {
+		next.Shadow = nil
+	}
+	next.Active, next.Failure, entry.Activates = code, c.failure, true
+	switch c.Op {
+	case Rollback:
+		next.Cause, next.Previous = protocol.CauseRollback, nil
+		return entry, nil
+	case Promote:
+		next.Cause = protocol.CausePromote
+	default:
+		next.Cause = protocol.CauseSwap
+	}
+	if !same {
+		next.Previous = &old
+	} else if code == r.Active && next.Shadow == r.Shadow {
+		return nil, nil
+	}
+	return entry, nil
+}
+
+// described adds the description that the hosts got. They may reach different processes under one URL.
+func described(code protocol.ServiceCode, hosts []prepared) (protocol.ServiceCode, error) {
+	first := hosts[0]
+	for _, h := range hosts[1:] {
+		if h.Target.Version != first.Target.Version {
+			return code, conflict("start the same release for every node, then try again",
+				"%s has state version %d on node %s and %d on node %s",
+				locationOf(code), first.Target.Version, first.Node, h.Target.Version, h.Node)
+		}
+	}
+	code.Name, code.Release, code.Version = first.Target.Name, first.Target.Release, first.Target.Version
+	return code, nil
+}
+
+// running returns the active code, with the highest version that it may have written. Code from node.toml is named by
+// its URL or digest if all hosts agree, so that a rollback finds it even after the files were edited.
+func running(active protocol.ServiceCode, hosts []prepared) protocol.ServiceCode {
+	newest, agree := hosts[0].Running, true
+	for _, h := range hosts[1:] {
+		agree = agree && locationOf(h.Running) == locationOf(hosts[0].Running)
+		if h.Running.Version > newest.Version {
+			newest = h.Running
+		}
+	}
+	if agree && locationOf(active) == (location{}) {
+		active.URL, active.Module, active.Source = newest.URL, newest.Module, newest.Source
+	}
+	if newest.Version >= active.Version {
+		active.Name, active.Release, active.Version = newest.Name, newest.Release, newest.Version
+	}
+	return active
+}
+
+// checkVersion refuses a change of the state version that the request has not allowed.
+func (c *Change) checkVersion(from, to int) error {
+	switch {
+	case from == 0: // the active code has never answered
+	case to > from && !c.OneWay && c.Op != Rollback:
+		return conflict("to go ahead, add --one-way (?one_way=1)",
+			"the new code raises the state version of %s from %d to %d, and the active code cannot read what it "+
+				"writes", c.Type, from, to)
+	case to < from && !c.Force:
+		return conflict("deploy a fix with the present version, or add --force (?force=1)",
+			"the change lowers the state version of %s from %d to %d, so entities with a newer state would be "+
+				"unavailable", c.Type, from, to)
+	}
+	return nil
+}
+
+func conflict(hint, format string, args ...any) error {
+	return &problem.Error{Kind: problem.Conflict, Detail: fmt.Sprintf(format, args...), Hint: hint}
+}

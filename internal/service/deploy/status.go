@@ -1,0 +1,151 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const statusTimeout = 2 * time.Second
+
+type statusRequest struct {
+	Type        sharding.TypeName `cbor:"0,keyasint,omitempty"` // empty: all
+	Differences bool              `cbor:"1,keyasint,omitempty"`
+}
+
+// hostStatus is what a host knows of one type.
+type hostStatus struct {
+	Seq         uint64                  `cbor:"0,keyasint"` // of the record that it has read last
+	File        protocol.ServiceCode    `cbor:"1,keyasint"`
+	Running     *protocol.ServiceCode   `cbor:"2,keyasint,omitempty"`
+	Error       string                  `cbor:"3,keyasint,omitempty"`
+	Shadow      ServiceShadowView       `cbor:"4,keyasint"`
+	Differences []ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
+}
+
+// nodeStatus has the service types that a node hosts.
+type nodeStatus map[sharding.TypeName]hostStatus
+
+func (m *Manager) serveStatus(_ context.Context, q statusRequest) (nodeStatus, error) {
+	out := nodeStatus{}
+	for t, h := range m.hosts {
+		if q.Type == "" || q.Type == t {
+			s := h.status()
+			if !q.Differences {
+				s.Differences = nil
+			}
+			out[t] = s
+		}
+	}
+	return out, nil
+}
+
+func (m *Manager) statuses(ctx context.Context, of []protocol.MemberRecord, q statusRequest) ([]nodeStatus, []error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	return askAll[nodeStatus](ctx, m.Cluster, of, callStatus, q)
+}
+
+// Services lists the service types that have a host that is up.
+func (m *Manager) Services(ctx context.Context) (ServicesView, error) {
+	members := m.Cluster.Up()
+	statuses, errs := m.statuses(ctx, members, statusRequest{})
+	types := nodeStatus{}
+	for _, s := range statuses {
+		maps.Copy(types, s)
+	}
+	v := ServicesView{Services: []ServiceView{}}
+	for _, t := range slices.Sorted(maps.Keys(types)) {
+		r, err := m.read(ctx, readRequest{Type: t})
+		if err != nil {
+			return v, err
+		}
+		v.Services = append(v.Services, serviceView(t, r, members, statuses, errs))
+	}
+	return v, nil
+}
+
+// Differences returns the latest differences of a type's shadow on the hosts that reply.
+func (m *Manager) Differences(ctx context.Context, t sharding.TypeName) (ServiceDifferencesView, error) {
+	hosts := m.hostsOf(t)
+	statuses, _ := m.statuses(ctx, hosts, statusRequest{Type: t, Differences: true})
+	all := []ServiceDifferenceView{}
+	for i, s := range statuses {
+		for _, d := range slices.Backward(s[t].Differences) {
+			d.Node = hosts[i].Member.Node
+			all = append(all, d)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b ServiceDifferenceView) int { return cmp.Compare(b.Time, a.Time) })
+	return ServiceDifferencesView{Differences: all[:min(len(all), maxDifferences)]}, nil
+}
+
+// serviceView combines a record with the replies of members, of which those that do not host the type are ignored.
+func serviceView(
+	t sharding.TypeName, reply readReply, members []protocol.MemberRecord, statuses []nodeStatus, errs []error,
+) ServiceView {
+	r := reply.Record
+	v := ServiceView{
+		Type: t, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation, Nodes: []ServiceNodeView{},
+	}
+	fromFile := locationOf(r.Active) == location{}
+	if fromFile {
+		v.Cause = string(protocol.CauseFile)
+	}
+	if r.Changed != 0 {
+		v.Changed = new(time.UnixMilli(r.Changed).UTC().Format(time.RFC3339))
+	}
+	if r.Previous != nil {
+		v.Previous = new(codeView(*r.Previous))
+	}
+	if r.Shadow != nil {
+		v.Shadow = &ServiceShadowView{ServiceCodeView: codeView(*r.Shadow), Commands: []ServiceCommandView{}}
+	}
+	var current []prepared
+	for i, member := range members {
+		if !slices.Contains(member.Hosts, t) {
+			continue
+		}
+		s, isService := statuses[i][t]
+		node := ServiceNodeView{Node: member.Member.Node, Error: s.Error}
+		switch {
+		case errs[i] != nil:
+			node.Error = "no reply: " + clip(detailOf(errs[i]))
+		case !isService:
+			node.Error = "the type is not a service on this node"
+		case s.Seq < r.Seq:
+			node.Error = cmp.Or(s.Error, "it has not applied the latest change yet")
+		case s.Running != nil:
+			current = append(current, prepared{Running: *s.Running})
+		}
+		if s.Running != nil {
+			node.Running = new(codeView(*s.Running))
+		}
+		if isService && !fromFile && locationOf(s.File) != locationOf(r.Active) {
+			node.Drift = new(codeView(s.File))
+		}
+		if v.Shadow != nil && s.Seq == r.Seq {
+			v.Shadow.merge(s.Shadow)
+		}
+		v.Nodes = append(v.Nodes, node)
+	}
+	slices.SortFunc(v.Nodes, func(a, b ServiceNodeView) int { return cmp.Compare(a.Node, b.Node) })
+	if v.Active = codeView(r.Active); len(current) > 0 {
+		v.Active = codeView(running(r.Active, current))
+	}
+	return v
+}
+
+func (v *ServiceShadowView) merge(other ServiceShadowView) {
+	v.Skipped += other.Skipped
+	v.Errors += other.Errors
+	v.LastError = cmp.Or(v.LastError, other.LastError)
+	for _, c := range other.Commands {
+		v.add(c)
+	}
+}

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// deployCluster gives the deployment of services its view of the cluster.
+type deployCluster struct {
+	*swapCluster
+	self sharding.Member
+}
+
+var _ deploy.Cluster = deployCluster{}
+
+func (c deployCluster) Up() []protocol.MemberRecord {
+	return slices.DeleteFunc(slices.Clone(c.peers.Registered()), func(m protocol.MemberRecord) bool {
+		return m.Member != c.self && !c.peers.IsUp(m.Member)
+	})
+}
+
+func (c deployCluster) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {
+	policy := rpc.Policy{Check: "drover service list"}
+	if method == deploy.CallRead {
+		policy = rpc.Read
+	}
+	return c.calls.CallLeader(ctx, method, body, policy)
+}
