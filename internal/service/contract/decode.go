@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"unicode/utf8"
 )
 
 // DecodeResults reads the answer to a request for the turns of entities. The values in it are slices of body.
@@ -20,15 +21,19 @@ func DecodeResults(body []byte, entities []*Entity) (results []*Result, invalid 
 		if key != "entities" {
 			return false
 		}
-		r.array(func() { parts = append(parts, r.Skip()) })
+		r.array(func() {
+			if parts = append(parts, r.value()); len(parts) > len(entities) {
+				r.fail("want %d entities, as in the request", len(entities))
+			}
+		})
 		return true
 	})
-	if r.err == nil && len(parts) != len(entities) {
-		r.fail("want %d entities, in the order of the request, and there are %d", len(entities), len(parts))
-		r.err.within(".entities")
-	}
 	if err := r.finish(); err != nil {
 		return nil, nil, err
+	}
+	if len(parts) < len(entities) {
+		return nil, nil, &InvalidError{".entities", fmt.Sprintf("want %d entities, in the order of the request, and "+
+			"there are %d", len(entities), len(parts))}
 	}
 	results = make([]*Result, len(parts))
 	for i, part := range parts {
@@ -166,7 +171,8 @@ func (r *reader) send(answered bool) Send {
 		case key == "type":
 			s.Type = r.name()
 		case key == "id":
-			s.ID = r.text()
+			s.ID = r.exactText()
+			r.require(utf8.ValidString(s.ID), "valid Unicode, without a lone surrogate")
 		case key == "command":
 			s.Command = r.name()
 		case key == "message":
@@ -178,7 +184,7 @@ func (r *reader) send(answered bool) Send {
 		}
 		return true
 	})
-	r.require(s.Type != "" && s.Command != "", "type, id and command")
+	r.require(s.Type != "" && s.ID != "" && s.Command != "", "type, id and command")
 	return s
 }
 

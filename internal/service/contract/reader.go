@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
@@ -108,10 +109,13 @@ func (r *reader) array(read func()) {
 func (r *reader) value() json.RawMessage {
 	v := r.Skip()
 	r.require(v != nil, "valid JSON")
-	return v
+	return slices.Clip(v)
 }
 
-func (r *reader) text() string {
+// text reads a string for people. An escaped lone surrogate, which is not UTF-8, is replaced.
+func (r *reader) text() string { return strings.ToValidUTF8(r.exactText(), "\uFFFD") }
+
+func (r *reader) exactText() string {
 	r.require(r.Peek() == '"', "a string")
 	if v := r.value(); r.err == nil {
 		return string(jsonscan.Unquote(v))
@@ -120,12 +124,14 @@ func (r *reader) text() string {
 }
 
 func (r *reader) name() string {
-	s := r.text()
+	s := r.exactText()
 	r.checkName(s)
 	return s
 }
 
-func (r *reader) checkName(s string) { r.require(s != "" && len(s) <= MaxName, "a name of 1 to 200 bytes") }
+func (r *reader) checkName(s string) {
+	r.require(s != "" && len(s) <= MaxName && utf8.ValidString(s), "a name of 1 to 200 bytes of UTF-8")
+}
 
 func (r *reader) boolean() bool {
 	v := string(r.Skip())
