@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -29,8 +30,10 @@ func (e *refusals) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// checkNamed says whether a node would take what the configuration names: the files of [tls], and the types'
-// strategies. A strategy named by its digest is the cluster's, and is not looked at. What would keep a node from
+// checkNamed says whether a node would take what the configuration names: the files of [tls] and
+// [type.service], and the types' strategies.
+//
+// A strategy named by its digest is the cluster's, and is not looked at. What would keep a node from
 // starting on this machine is a warning: the file may be another one's.
 func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	var refused refusals
@@ -43,6 +46,10 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	err = strategy.WithRuntime(ctx, host.Compiler, func(rt *host.Runtime) error {
 		for _, t := range c.Types {
+			if more := checkService(ctx, rt, c, t); more != nil {
+				refused.list = append(refused.list, more...)
+				hint = "docs/reference/config.md explains the service keys; drover service check says more about a module"
+			}
 			key := "type." + t.Name + ".strategy"
 			refuse := func(text string) { refused.list = append(refused.list, refusal{key, text}) }
 			if t.Strategy == "" || strings.HasPrefix(t.Strategy, command.DigestPrefix) {
@@ -83,7 +90,7 @@ func checkPersistence(c *config.Config) (warnings []string) {
 		warning := config.PersistenceWarning(c, t)
 		switch {
 		case warning == "":
-		case slices.Contains(config.Entities, t.Entity):
+		case slices.Contains(config.Entities, t.Entity), contract.IsKind(t.Entity):
 			warnings = append(warnings, warning)
 		default:
 			warnings = append(warnings, fmt.Sprintf("if %q is a durable kind: %s", t.Entity, warning))

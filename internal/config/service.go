@@ -182,6 +182,23 @@ func (k *checks) endpoint(path, text string, s *Service) {
 	}
 }
 
+// insecureServices warns of the services for which service.insecure makes a difference.
+func (c *Config) insecureServices() (warnings []string) {
+	for _, t := range c.Types {
+		u, err := url.Parse(t.URL)
+		switch {
+		case err != nil || t.URL == "" || isLoopback(u.Hostname()):
+		case u.Scheme != "https":
+			warnings = append(warnings, "type."+t.Name+".service.insecure is true and url is plain HTTP: anybody on "+
+				"the way to "+u.Host+" can read and change the states of entities")
+		case t.Service.SecretFile == "":
+			warnings = append(warnings, "type."+t.Name+".service.insecure is true and no secret_file is set: anybody "+
+				"who reaches "+u.Host+" can run its effects")
+		}
+	}
+	return warnings
+}
+
 func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()

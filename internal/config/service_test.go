@@ -36,6 +36,7 @@ func TestServiceKeys(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err, keys)
+		require.Equal(t, strings.Contains(keys, "insecure"), len(c.Warnings()) > 0, keys)
 		require.Equal(t, c.Types, load(t, c.Show()).Types, keys)
 	}
 }

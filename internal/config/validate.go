@@ -571,7 +571,7 @@ func (c *Config) oddities() []string {
 	if c.Raft.BootstrapExpect > 1 && len(c.Gossip.Join) == 0 {
 		out = append(out, c.unfound())
 	}
-	return append(out, c.strayRoutees()...)
+	return slices.Concat(out, c.insecureServices(), c.strayRoutees())
 }
 
 func orElse(s, other string) string {
