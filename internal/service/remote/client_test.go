@@ -91,6 +91,13 @@ func TestEachSecretSigns(t *testing.T) {
 	}
 }
 
+func TestDocumentedSignature(t *testing.T) {
+	header := new(signer).append(nil, [][]byte{[]byte("secret")}, time.Unix(1800000000, 0), []byte("{}"))
+	page, err := os.ReadFile("../../../docs/services/protocol.md")
+	require.NoError(t, err)
+	require.Contains(t, string(page), "`"+strings.TrimPrefix(string(header), "t=1800000000,s=")+"`")
+}
+
 func TestFailures(t *testing.T) {
 	large := make([]byte, contract.MaxBody+1)
 	for want, h := range map[string]http.HandlerFunc{
