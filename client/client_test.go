@@ -246,7 +246,9 @@ func TestWatch(t *testing.T) {
 
 func TestList(t *testing.T) {
 	inCluster(t, nil, func(t *testing.T, c *cluster) {
-		answers := []string{`{"ids":["a"],"next":"1"}`, "break", `{"ids":[],"next":"2"}`, `{"ids":[],"escapedIds":["%FF"]}`}
+		answers := []string{
+			`{"ids":["a"],"next":"1"}`, "break", `{"ids":[],"next":"2"}`, `{"ids":[],"escapedIds":["%FF"]}`,
+		}
 		var queries, ids []string
 		c.handle = func(w http.ResponseWriter, r *http.Request, _ string) {
 			c.set(func() { queries = append(queries, r.URL.RawQuery) })
@@ -257,6 +259,7 @@ func TestList(t *testing.T) {
 			ids = append(ids, id)
 		}
 		assert.Equal(t, []string{"a", "\xff"}, ids)
-		assert.Equal(t, []string{"prefix=%26", "after=1&prefix=%26", "after=1&prefix=%26", "after=2&prefix=%26"}, queries)
+		assert.Equal(t, "prefix=%26 after=1&prefix=%26 after=1&prefix=%26 after=2&prefix=%26",
+			strings.Join(queries, " "))
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -47,9 +49,17 @@ func (s *spy) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestClient(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)
+	kinds := builtin.Kinds()
+	counter := slices.IndexFunc(kinds, func(k sharding.Kind) bool { return k.Name() == builtin.Counter })
+	handler, err := service.NewHandler(kinds[counter])
+	require.NoError(t, err)
+	code := httptest.NewServer(handler)
+	defer code.Close()
 	for _, name := range []string{"a", "b", "c"} {
 		c := f.keeping(name)
-		c.Types = append(c.Types, f.config(name).Types...)
+		remote := c.Types[0]
+		remote.Name, remote.Entity, remote.URL = "remote", "http", code.URL
+		c.Types = append(c.Types, remote, f.config(name).Types[0])
 		c.HTTP.ClientToken = clientToken
 		c.Migration.PauseCPU, c.Migration.PauseLatency = 100, 0
 		f.start(c)
@@ -83,6 +93,24 @@ func TestClient(t *testing.T) {
 		assert.ErrorIs(t, c.Call(ctx, "nope", "keys", 1, nil), sharding.ErrNoType)
 	})
 
+	t.Run("typed commands reach a service", func(t *testing.T) {
+		ref := durable.Type[builtin.CounterState]("remote").Ref("a")
+		var wg sync.WaitGroup
+		for range 32 {
+			wg.Go(func() {
+				reply, err := builtin.CounterAdd.Ask(ctx, c, ref, 1<<53+1)
+				assert.NoError(t, err)
+				assert.Positive(t, reply.Value)
+			})
+		}
+		wg.Wait()
+		var reply builtin.CounterReply
+		require.NoError(t, c.Call(ctx, "remote", "a", map[string]bool{"get": true}, &reply))
+		assert.Equal(t, int64(32*(1<<53+1)), reply.Value)
+		_, err := builtin.CounterAdd.Ask(ctx, c, ref, 1<<63-1)
+		assert.ErrorIs(t, err, &durable.Error{Code: "overflow"})
+	})
+
 	t.Run("a kind that is not durable", func(t *testing.T) {
 		ref := sharding.RegionOf(c, "ledger", nil, sharding.Options[entry, receipt]{}).Entity("\xff/..")
 		require.NoError(t, ref.Start(ctx))
@@ -92,7 +120,7 @@ func TestClient(t *testing.T) {
 			require.NoError(t, err)
 			assert.Equal(t, 2, r.Total)
 		}, patience, poll)
-		for typ, want := range map[sharding.TypeName]bool{"counter": true, "ledger": false} {
+		for typ, want := range map[sharding.TypeName]bool{"counter": true, "remote": true, "ledger": false} {
 			r, err := all[0].admin.Routing(typ)
 			require.NoError(t, err)
 			assert.Equal(t, &want, r.Durable)

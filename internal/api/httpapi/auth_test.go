@@ -103,13 +103,22 @@ func TestClientToken(t *testing.T) {
 	assert.Equal(t, problem.BadEntityID, kindOf(problemIn(t, w)), "a mistake in the path is named")
 }
 
+type unreadable struct{ httpapitest.Node }
+
+func (*unreadable) DeadLetters() httpapi.DeadLettersView {
+	return httpapi.DeadLettersView{Letters: []httpapi.DeadLetterView{
+		{Type: "cart", Entity: "alice", Reason: "the state of cart/alice is there, and cannot be read"},
+	}}
+}
+
 func TestReadTokenSeesNoIDsInDeadLetters(t *testing.T) {
-	s := open(t, &httpapitest.Node{}, func(c *config.HTTP) { c.AdminToken, c.ReadToken = adminToken, readToken })
+	c := config.HTTP{AdminToken: adminToken, ReadToken: readToken}
+	s := httpapi.New(c, &unreadable{}, "v1", slog.New(slog.DiscardHandler))
 	letters := func(token string) string {
 		return send(s, "GET", "/cluster/dead-letters", "", "Authorization", "Bearer "+token).Body.String()
 	}
-	assert.Regexp(t, `"entity": ?"[^"]`, letters(adminToken))
-	assert.NotRegexp(t, `"entity": ?"[^"]`, letters(readToken))
+	assert.Equal(t, 2, strings.Count(letters(adminToken), "alice"))
+	assert.NotContains(t, letters(readToken), "alice")
 	assert.Regexp(t, `"entity": ?""`, letters(readToken))
 }
 

@@ -87,7 +87,8 @@ func TestBinaryMessages(t *testing.T) {
 	assert.Equal(t, codecType, w.Header().Get("Content-Type"))
 	assert.Equal(t, "\x81\xff", w.Body.String())
 	assert.Equal(t, "\x00\x81\xff", string(n.Told()[0].Payload), "the body cannot choose an internal format")
-	assert.Equal(t, "1\n", send(s, "POST", "/entities/counter/a", "1", "Content-Type", "application/cbor").Body.String())
+	w = send(s, "POST", "/entities/counter/a", "1", "Content-Type", "application/cbor")
+	assert.Equal(t, "1\n", w.Body.String())
 }
 
 func TestKeysMeanTheSameEverywhere(t *testing.T) {

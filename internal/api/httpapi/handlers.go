@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
 
@@ -134,10 +135,18 @@ func (s *Server) deadLetters(c *call) error {
 	v.Letters = orEmpty(v.Letters)
 	if s.guard.check(c.r, admin) != nil { // the read token sees no entity
 		for i := range v.Letters {
-			v.Letters[i].Entity = ""
+			v.Letters[i].hideEntity()
 		}
 	}
 	return c.json(http.StatusOK, v)
+}
+
+// hideEntity removes the entity's ID, which a storage error in the reason repeats as TYPE/ID.
+func (l *DeadLetterView) hideEntity() {
+	if l.Entity != "" {
+		l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
+		l.Entity = ""
+	}
 }
 
 func (s *Server) drain(c *call) error {

@@ -67,3 +67,27 @@ func TestAskEndsOnce(t *testing.T) {
 	assert.False(t, open, "what begins after the end has ended, too")
 	assert.Zero(t, a.Len())
 }
+
+type received map[int]string
+
+func (got received) Receive(index int, r string, ok bool) {
+	if !ok {
+		r = "failed"
+	}
+	got[index] += r
+}
+
+func TestReceiverGetsOneResultForEachAsk(t *testing.T) {
+	var a Asks[string, struct{}]
+	got := received{}
+	answered, lost, forgotten := a.BeginFor(got, 0), a.BeginFor(got, 1), a.BeginFor(got, 2)
+	a.BeginFor(got, 3)
+	a.End(answered, "one")
+	a.End(answered, "two")
+	a.Note(lost, struct{}{})
+	a.LoseIf(func(struct{}) bool { return true }, "gone")
+	a.Forget(forgotten)
+	a.FailAll()
+	a.BeginFor(got, 4)
+	assert.Equal(t, received{0: "one", 1: "gone", 3: "failed", 4: "failed"}, got)
+}
