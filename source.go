@@ -4,9 +4,10 @@ package drover
 
 import "embed"
 
-// ServiceSource has the packages that a service in Go needs, which "drover service new" copies into a project. Only the
-// module's root can embed them all without making each of them carry its own source.
+// ServiceSource has the packages that a service in Go needs, which "drover service new" copies into a project. Only
+// the module's root can embed them all without making each of them carry its own source.
 //
 //go:embed LICENSE durable/*.go durable/service/*.go durable/durabletest/*.go sharding/*.go sharding/jsonvalue/*.go
-//go:embed internal/base/jsonscan/*.go internal/data/codec/*.go internal/data/keeper/*.go internal/service/contract/*.go
+//go:embed internal/base/jsonscan/*.go internal/data/codec/*.go internal/data/keeper/*.go
+//go:embed internal/service/contract/*.go
 var ServiceSource embed.FS

@@ -45,7 +45,8 @@ type served[S any] struct {
 
 // Describe implements contract.Served.
 func (v *served[S]) Describe() contract.Description {
-	d := contract.Description{V: contract.Version, Name: v.kind.name, Version: v.kind.states.version, Reads: []string{}}
+	d := contract.Description{V: contract.Version, Name: v.kind.name, Version: v.kind.states.version}
+	d.Reads = []string{}
 	for _, name := range slices.Sorted(maps.Keys(v.kind.commands)) {
 		if v.kind.commands[name].reads {
 			d.Reads = append(d.Reads, name)

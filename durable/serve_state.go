@@ -105,8 +105,8 @@ func readsAs[S any](text, want []byte) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// mergeJSON returns now with the fields that stored has and known lacks, so that a rollback does not erase what a newer
-// release has added. An element of a list keeps them if it is unchanged, or changed in place.
+// mergeJSON returns now with the fields that stored has and known lacks, so that a rollback does not erase what a
+// newer release has added. An element of a list keeps them if it is unchanged, or changed in place.
 func mergeJSON(stored, known, now json.RawMessage) json.RawMessage {
 	if bytes.Equal(known, now) {
 		return stored

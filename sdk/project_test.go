@@ -29,7 +29,8 @@ func TestEmbeddedFiles(t *testing.T) {
 			roots = append(roots, path.Join(l.Name, strings.Fields(line)[0]))
 		}
 	}
-	tracked, err := exec.Command("git", append([]string{"ls-files", "-co", "--exclude-standard"}, roots...)...).Output()
+	args := append([]string{"ls-files", "--cached", "--others", "--exclude-standard"}, roots...)
+	tracked, err := exec.Command("git", args...).Output()
 	if err != nil {
 		t.Skip("not a git checkout")
 	}

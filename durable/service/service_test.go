@@ -48,8 +48,8 @@ func play(t *testing.T, state string, turns int, handle func(*order, *durable.Tu
 		durable.Internal(ship, func(*order, *durable.Turn, line) (int, error) { return 0, nil }))
 	handler, err := service.NewHandler(kind, service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)
-	body := fmt.Sprintf(`{"v":1,"op":"turns","type":"order","entities":[{"id":"a","version":1,"state":%s,"turns":[%s]}]}`,
-		state, strings.Repeat(`,{"command":"do","message":{},"now":1000}`, turns)[1:])
+	const request = `{"v":1,"op":"turns","type":"order","entities":[{"id":"a","version":1,"state":%s,"turns":[%s]}]}`
+	body := fmt.Sprintf(request, state, strings.Repeat(`,{"command":"do","message":{},"now":1000}`, turns)[1:])
 	w := httptest.NewRecorder()
 	handler.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)))
 	require.Equal(t, http.StatusOK, w.Code, w.Body)

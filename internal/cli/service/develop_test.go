@@ -33,7 +33,8 @@ func TestServiceProcess(t *testing.T) {
 }
 
 func kindThatReplies(reply func() int) sharding.Kind {
-	return durable.New("impure", durable.Options[int]{}, durable.On(durable.Command[int, durable.None, int]{Name: "do"},
+	do := durable.Command[int, durable.None, int]{Name: "do"}
+	return durable.New("impure", durable.Options[int]{}, durable.On(do,
 		func(*int, *durable.Turn, durable.None) (int, error) { return reply(), nil }))
 }
 
@@ -61,8 +62,8 @@ func tempFile(t *testing.T, name, text string) string {
 
 func TestRunShowsFollowUpWork(t *testing.T) {
 	url := serveKind(t, conformance.Kind())
-	code, out := develop("# a comment\n{\"send\":\"b\"}\n{\"charge\":2}\nother/b {\"arm\":60000}\nwait 1h\n", "run", url,
-		"--with", "other="+url, "--effects", "--state", `{"n":10}`, "--state-version", "1", "--now",
+	code, out := develop("# a comment\n{\"send\":\"b\"}\n{\"charge\":2}\nother/b {\"arm\":60000}\nwait 1h\n",
+		"run", url, "--with", "other="+url, "--effects", "--state", `{"n":10}`, "--state-version", "1", "--now",
 		"1970-01-01T00:00:00Z")
 	assert.Zero(t, code)
 	assert.Equal(t, `conformance/a: send "b"
@@ -98,8 +99,9 @@ other/b: alarm ring 7
 }
 
 func TestCheckFindsProblems(t *testing.T) {
-	secrets := tempFile(t, "secrets", "a secret that is long enough for a test\n")
-	guarded := serveKind(t, conformance.Kind(), goservice.WithSecrets([]byte("a secret that is long enough for a test")))
+	const secret = "a secret that is long enough for a test"
+	secrets := tempFile(t, "secrets", secret+"\n")
+	guarded := serveKind(t, conformance.Kind(), goservice.WithSecrets([]byte(secret)))
 	lax := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte("describe")) {
 			fmt.Fprint(w, `{"v":1,"name":"lax\u001b[2J","version":1}`)
@@ -134,7 +136,8 @@ func TestTestFindsImpureServices(t *testing.T) {
 	var calls atomic.Int64
 	code, out := develop("", "test", serveKind(t, kindThatReplies(func() int { return int(calls.Add(1)) })), file)
 	assert.Equal(t, 1, code)
-	assert.Contains(t, out, "repeated: impure/a: do: the outcome differs\n  first: {\"reply\":1}\n  again: {\"reply\":2}")
+	assert.Contains(t, out,
+		"repeated: impure/a: do: the outcome differs\n  first: {\"reply\":1}\n  again: {\"reply\":2}")
 
 	code, out = develop("", "test", "exec:"+os.Args[0]+" -test.run=^TestServiceProcess$", filepath.Dir(file))
 	assert.Equal(t, 1, code)

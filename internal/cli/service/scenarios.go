@@ -127,6 +127,8 @@ func loadScenarioFile(path string) ([]*scenario.Scenario, error) {
 	return scenario.Parse(path, string(text))
 }
 
+type replayFunc func(context.Context, map[string]*scenario.Service, []*scenario.Record) error
+
 func testService(ctx context.Context, t *targets, scenarios []*scenario.Scenario) (*testResult, error) {
 	res := &testResult{Passes: []string{"singly"}}
 	for _, s := range scenarios {
@@ -135,7 +137,7 @@ func testService(ctx context.Context, t *targets, scenarios []*scenario.Scenario
 		r.note("singly", err, "")
 		res.Scenarios = append(res.Scenarios, r)
 	}
-	replay := func(pass, hint string, do func(context.Context, map[string]*scenario.Service, []*scenario.Record) error) {
+	replay := func(pass, hint string, do replayFunc) {
 		res.Passes = append(res.Passes, pass)
 		for _, r := range res.Scenarios {
 			if r.OK {

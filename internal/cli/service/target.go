@@ -36,8 +36,8 @@ const (
 	exitRejected = 3
 )
 
-const targetHelp = `TARGET is the URL of a running service, a .wasm file, or exec:COMMAND, which starts the service with
-PORT=0 and stops it afterwards. COMMAND is split at spaces, without a shell.`
+const targetHelp = `TARGET is the URL of a running service, a .wasm file, or exec:COMMAND, which starts the service
+with PORT=0 and stops it afterwards. COMMAND is split at spaces, without a shell.`
 
 // targetFlags say how the code is reached.
 type targetFlags struct {
@@ -205,7 +205,8 @@ type endpoint struct {
 
 func (e *endpoint) connect(url string) (err error) {
 	e.url = url
-	if e.client, err = remote.New(remote.Config{URL: url, Secrets: e.secrets, CA: e.ca, Insecure: e.insecure}); err != nil {
+	e.client, err = remote.New(remote.Config{URL: url, Secrets: e.secrets, CA: e.ca, Insecure: e.insecure})
+	if err != nil {
 		return command.UsageError(err, "the flags --secret-file, --ca and --insecure stand for the keys of node.toml")
 	}
 	return nil
@@ -221,7 +222,7 @@ func (e *endpoint) restart(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if e.process, err = launch.Start(ctx, c); err != nil {
-		return command.WithHint(err, "check that the command starts the service, or start it yourself and give its URL")
+		return command.WithHint(err, "check that the command starts the service, or give the URL of a running one")
 	}
 	return e.connect(e.process.URL)
 }

@@ -121,7 +121,8 @@ func (b batch) compare(again *contract.Result) error {
 		}
 	}
 	last := b[len(b)-1]
-	if state := b[0].Before.after(again); state.Version != last.After.Version || !EqualJSON(state.JSON, last.After.JSON) {
+	state := b[0].Before.after(again)
+	if state.Version != last.After.Version || !EqualJSON(state.JSON, last.After.JSON) {
 		return differs(last, "state", shown(last.After.JSON), shown(state.JSON))
 	}
 	return nil
