@@ -6,6 +6,7 @@ import (
 	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/cluster/membership"
+	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
 )
@@ -86,6 +87,8 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Strategies: n.strategies,
 		Deployer:   n.deployer,
 		Backups:    n.backups,
+		Watches:    s.watches,
+		Lists:      listing.New(n.data, n.raft, n.calls, &n.mux),
 		Metrics:    n.metrics.Gatherer(),
 		Calls:      n.calls,
 		Mux:        &n.mux,

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -26,6 +27,7 @@ type startup struct {
 	swap        *swapCluster
 	dispatcher  *dispatch.Dispatcher
 	history     events.History
+	watches     *watch.Hub
 }
 
 // regions returns the types of the file, as this node registers them.
@@ -53,6 +55,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openDataPlane,
 		n.openMembership,
 		n.openBackups,
+		n.openWatches,
 		n.openGossip,
 		n.openAdmin,
 	} {

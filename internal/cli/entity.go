@@ -22,6 +22,8 @@ func newEntityCommand() *cobra.Command {
 	return command.NewGroup("entity", "Send messages to entities, and inspect or repair durable entities",
 		newAskCommand(),
 		newTellCommand(),
+		newEntityWatchCommand(),
+		newEntityListCommand(),
 		newInspectCommand(),
 		newStuckCommand(),
 		newRetryCommand(),

@@ -202,6 +202,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster upgrade":      {live, at("--activate")},
 		"cluster set":          {live},
 		"entity inspect":       {at("counter", "ada"), at("counter", "broken")},
+		"entity list":          {at("counter", "--limit", "2"), at("counter", "--partial")},
 		"entity stuck":         {live},
 		"entity retry":         {at("counter", "ada"), at("counter", "broken")},
 		"entity retry --all":   {live},
@@ -280,7 +281,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	// theirs is that of node.toml, of the entity, of the routee
-	own := []string{"config show", "entity ask", "router ask"}
+	own := []string{"config show", "entity ask", "entity watch", "router ask"}
 	var without []string
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {

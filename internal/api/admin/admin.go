@@ -113,6 +113,8 @@ type Config struct {
 	Strategies *swap.Service
 	Deployer   httpapi.Deployer
 	Backups    httpapi.Archivist
+	Watches    httpapi.EntityWatcher
+	Lists      httpapi.EntityLister
 	Metrics    prometheus.Gatherer
 	Calls      *rpc.Client
 	Mux        *rpc.Mux
@@ -136,6 +138,8 @@ type Backend struct {
 	*readinessAPI
 	*dashboardAPI
 	httpapi.Archivist
+	httpapi.EntityWatcher
+	httpapi.EntityLister
 	metrics  prometheus.Gatherer
 	deployer httpapi.Deployer
 }
@@ -161,6 +165,8 @@ func New(c Config) *Backend {
 		readinessAPI:   newReadinessAPI(c, migrations),
 		dashboardAPI:   newDashboardAPI(c, types),
 		Archivist:      c.Backups,
+		EntityWatcher:  c.Watches,
+		EntityLister:   c.Lists,
 		metrics:        c.Metrics,
 		deployer:       c.Deployer,
 	}

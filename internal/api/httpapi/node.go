@@ -26,6 +26,8 @@ import (
 // of these is problem.Internal: it is logged, and the client learns no more than that.
 type Node interface {
 	Entities
+	EntityWatcher
+	EntityLister
 	Routers
 	Cluster
 	Migrator

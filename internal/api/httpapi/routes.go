@@ -105,7 +105,7 @@ var (
 // routes is the API. It is not changed after start.
 var routes = slices.Concat(
 	baseRoutes, entityAdminRoutes, stuckRoutes, upgradeRoutes, migrationRoutes, replicationRoutes, backupRoutes,
-	watchRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes,
+	watchRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes, entityWatchRoutes, entityListRoutes,
 )
 
 var baseRoutes = []route{

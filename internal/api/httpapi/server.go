@@ -51,6 +51,7 @@ type Server struct {
 	retiring    atomic.Bool
 	silent      silent
 	streams     streams
+	watches     entityWatches
 	conns       conns
 	bodies      *budget
 	replies     *budget
@@ -81,6 +82,7 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 	}
 	s.registry.MustRegister(s.requests, s.seconds)
 	s.setLimits(sys.MaxOpenFiles(), sys.Limit())
+	s.initWatches()
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: headerTimeout,
@@ -169,13 +171,18 @@ func (s *Server) Serve(l net.Listener) error {
 // Retire asks clients to go elsewhere while everything is still served: each answer
 // closes its connection. A connection that Shutdown finds idle is closed under a
 // request that may be on its way, whose client then cannot know whether it was done.
-func (s *Server) Retire() { s.retiring.Store(true) }
+// Watches end, so that their clients reconnect elsewhere.
+func (s *Server) Retire() {
+	s.retiring.Store(true)
+	s.watches.end()
+}
 
 // Shutdown takes no more requests and waits for those in flight; connections on which nothing is asked are closed at
 // once. When ctx ends first, the requests' are ended and the connections closed.
 func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.end()
 	s.streams.ending.Store(true)
+	s.watches.end()
 	down := make(chan struct{})
 	go s.silent.closeUntil(down)
 	err := s.http.Shutdown(ctx)

@@ -227,6 +227,7 @@ func (k *keeping) append(log journal.Log, rows []journal.Row) error {
 	at, err := k.storage.append(log, rows)
 	if err == nil {
 		k.last = at
+		k.storage.changed(k.cell.id)
 	}
 	return err
 }

@@ -158,6 +158,7 @@ func (l *Loan) Unseal(ctx context.Context) error {
 func (l *Loan) serve() {
 	f := l.storage
 	f.seal.state.Store(sealOff)
+	f.allChanged()
 	f.need(1)
 	f.look(l.log, nil)
 	if rt := f.shard.rt; rt.cfg.Habits.Remember && rt.cfg.Store != nil {

@@ -22,6 +22,8 @@ type shardStorage struct {
 	seal  seal
 	runID atomic.Uint64
 
+	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
+
 	opening sync.Mutex // one opens or closes it, the others wait
 	lost    bool       // the store went back while the log was closed, so the shard restarts
 

@@ -68,6 +68,9 @@ type Store interface {
 	Open(ctx context.Context, p Place, e sharding.Epoch, durable func(Position, error)) (Log, error)
 	// Stirring gives those of the shards that have rows of their own, in order. Nothing is opened for that.
 	Stirring(ctx context.Context, t sharding.TypeName, shards []sharding.ShardID) ([]sharding.ShardID, error)
+	// List gives the entities that have rows, ordered by shard and by the bytes of the id. Nothing is opened for that.
+	// Its cost depends on the limit and the number of shards, not on the number of rows. See also Applying.
+	List(ctx context.Context, q Listing) ([]Listed, error)
 	// Drop forgets a shard's rows. Its epoch stays known. Nobody may have the log open.
 	Drop(ctx context.Context, p Place) error
 	// Refuses says why the store takes no changes at present, and wraps ErrUnavailable; nil: it takes them, as far as

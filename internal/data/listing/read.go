@@ -1,0 +1,73 @@
+package listing
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// readTime is the time after which a node begins no further shard of a request.
+const readTime = time.Second
+
+// request asks a node for the entities of some shards.
+type request struct {
+	Type   sharding.TypeName  `cbor:"0,keyasint"`
+	Shards []sharding.ShardID `cbor:"1,keyasint"` // ascending; without gaps if Shared
+	Shared bool               `cbor:"2,keyasint,omitempty"`
+	After  Cursor             `cbor:"3,keyasint"`
+	Prefix binary             `cbor:"4,keyasint"`
+	Limit  int                `cbor:"5,keyasint"` // of the entities to examine, including deleted ones
+}
+
+// part is a node's reply.
+type part struct {
+	Found  []Cursor  `cbor:"0,keyasint,omitempty"`
+	Stop   *Cursor   `cbor:"1,keyasint,omitempty"` // how far it has come; nil: through all shards of the request
+	Failed []failure `cbor:"2,keyasint,omitempty"`
+}
+
+// read serves a request from this node's stores.
+func read(ctx context.Context, plane Plane, r request) (out part, err error) {
+	began, left := time.Now(), min(max(r.Limit, 1), MaxLimit+1)
+	for i, shard := range r.Shards {
+		if i > 0 && time.Since(began) > readTime {
+			out.Stop = &Cursor{Shard: shard}
+			break
+		}
+		q := journal.Listing{
+			Type: r.Type, First: shard, Last: r.Shards[len(r.Shards)-1], Prefix: string(r.Prefix), Limit: left,
+		}
+		if shard == r.After.Shard {
+			q.After = string(r.After.ID)
+		}
+		stored, err := plane.List(ctx, q, r.Shared)
+		switch {
+		case errors.Is(err, entity.ErrNotDurable):
+			return out, dataplane.NotDurable(r.Type)
+		case err != nil && r.Shared:
+			return out, &problem.Error{Kind: problem.Unavailable, Detail: err.Error()}
+		case err != nil:
+			out.Failed = append(out.Failed, failure{shard, err.Error()})
+			continue
+		}
+		for _, e := range stored {
+			at := Cursor{Shard: e.Shard, ID: binary(e.ID)}
+			if e.HasState {
+				out.Found = append(out.Found, at)
+			}
+			if left--; left == 0 {
+				out.Stop = &at
+			}
+		}
+		if left == 0 || r.Shared {
+			break
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,57 @@
+package postgres
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// listEntities is a loose index scan: each step of the recursion is one descent of the primary key. From a match it
+// goes to the next id, from an id below the prefix ($4) to that, and from one above to the next shard. The first row
+// only says where to begin.
+const listEntities = `
+	WITH RECURSIVE walk (shard, entity, matches, n, next_shard, next_entity) AS (
+		SELECT 0::bigint, ''::bytea, false, 0::bigint, $2::bigint, $5::bytea
+		UNION ALL
+		SELECT r.shard, r.entity, m.matches, w.n + m.matches::int,
+			CASE WHEN m.matches OR r.entity < $6 THEN r.shard ELSE r.shard + 1 END,
+			CASE WHEN m.matches THEN r.entity || '\x00'::bytea ELSE $6::bytea END
+		FROM walk w,
+			LATERAL (
+				SELECT shard, entity FROM drover_rows
+				WHERE type = $1 AND (shard, entity) >= (w.next_shard, w.next_entity)
+				ORDER BY shard, entity LIMIT 1
+			) r,
+			LATERAL (SELECT r.entity <> '' AND substr(r.entity, 1, length($4::bytea)) = $4 AS matches) m
+		WHERE w.n < $7 AND r.shard <= $3
+	)
+	SELECT shard, entity,
+		(SELECT true FROM drover_rows r WHERE (r.type, r.shard, r.entity, r.key) = ($1, w.shard, w.entity, $8)),
+		(SELECT value FROM drover_rows r WHERE (r.type, r.shard, r.entity, r.key) = ($1, w.shard, w.entity, $9))
+	FROM walk w WHERE matches ORDER BY n`
+
+// List implements journal.Store. It sees all committed records, whichever node owns their shards.
+func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerIn)
+	defer cancel()
+	rows, err := s.scans.Query(ctx, listEntities, string(q.Type), int64(q.First), int64(q.Last), []byte(q.Prefix),
+		[]byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch)
+	if err != nil {
+		return nil, s.unread(err)
+	}
+	found, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (e journal.Listed, err error) {
+		var shard int64
+		var id []byte
+		var probed *bool
+		err = r.Scan(&shard, &id, &probed, &e.Fetched)
+		e.Shard, e.ID, e.Probed = sharding.ShardID(shard), string(id), probed != nil
+		return e, err
+	})
+	if err != nil {
+		return nil, s.unread(err)
+	}
+	return found, nil
+}
