@@ -28,12 +28,6 @@ import (
 //go:embed assemblyscript/template/*.md assemblyscript/template/VENDOR assemblyscript/template/.gitignore
 //go:embed assemblyscript/template/package.json assemblyscript/template/tsconfig.json assemblyscript/template/*.ts
 //go:embed assemblyscript/asconfig.json assemblyscript/drover/*.ts assemblyscript/drover/*.mjs
-//go:embed rust/template/src/*.rs rust/template/Cargo.toml rust/template/.cargo/config.toml rust/template/Makefile
-//go:embed rust/template/*.md rust/template/VENDOR rust/template/.gitignore
-//go:embed rust/Cargo.toml rust/rustfmt.toml rust/src/*.rs rust/src/json/*.rs
-//go:embed assemblyscript/template/*.ts assemblyscript/template/package.json assemblyscript/template/tsconfig.json
-//go:embed assemblyscript/template/*.md assemblyscript/template/VENDOR assemblyscript/template/.gitignore
-//go:embed assemblyscript/asconfig.json assemblyscript/drover/*.ts assemblyscript/drover/*.mjs
 var files embed.FS
 
 // Language is one that a new project can be in.
@@ -51,8 +45,6 @@ func Languages() []Language {
 		{"typescript", "TypeScript", "src/service.ts", "npm install", "npm start"},
 		{"python", "Python", "service.py", "", "python3 service.py"},
 		{"go", "Go", "cart.go", "", "go run ."},
-		{"rust", "Rust", "src/lib.rs", "make", ""},
-		{"assemblyscript", "AssemblyScript", "service.ts", "npm install && npm run build", ""},
 		{"rust", "Rust", "src/lib.rs", "make", ""},
 		{"assemblyscript", "AssemblyScript", "service.ts", "npm install && npm run build", ""},
 	}

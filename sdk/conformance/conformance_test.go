@@ -81,8 +81,6 @@ func TestLibraries(t *testing.T) {
 	})
 	t.Run("rust", func(t *testing.T) { testModule(t, "../rust/conformance/conformance.wasm") })
 	t.Run("assemblyscript", func(t *testing.T) { testModule(t, "../assemblyscript/conformance/conformance.wasm") })
-	t.Run("rust", func(t *testing.T) { testModule(t, "../rust/conformance/conformance.wasm") })
-	t.Run("assemblyscript", func(t *testing.T) { testModule(t, "../assemblyscript/conformance/conformance.wasm") })
 	t.Run("python", func(t *testing.T) {
 		testProcess(t, "../python", []string{"PYTHONPATH=."}, "python3", "-B", "conformance/service.py")
 	})
