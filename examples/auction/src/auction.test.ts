@@ -1,0 +1,130 @@
+// The rules in the test kit, and the whole example in Chromium over a real node (bin/drover, or $DROVER).
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { delimiter, join } from "node:path";
+import { createInterface } from "node:readline";
+import { type TestContext, test } from "node:test";
+import { Client, serve } from "@droverhq/drover";
+import { TestKit } from "@droverhq/drover/testing";
+import { chromium, type Locator } from "playwright-core";
+import { createApp } from "./app.ts";
+import { auction } from "./auction.ts";
+import { catalog } from "./catalog.ts";
+
+const TOKEN = "client-token-of-the-test";
+
+test("only a late bid moves the end, and the alarm closes the lot", async () => {
+  const kit = new TestKit(auction, { now: 0 });
+  const lot = kit.entity(auction, "a");
+  await lot.ask("offer", { startingBid: 10, increment: 5, durationMs: 60, extensionMs: 15 });
+  for (const [wait, amount, end] of [
+    [0, 10, 60],
+    [40, 15, 60],
+    [19, 20, 74],
+  ] as const) {
+    await kit.advance(wait);
+    await lot.ask("bid", { bidder: "Ada", amount });
+    assert.deepEqual(lot.alarms, { close: end });
+  }
+  await assert.rejects(lot.ask("bid", { bidder: "Bo", amount: 24 }), { code: "too-low" });
+  await kit.advance(15);
+  assert.equal(lot.state?.sold, true);
+  await assert.rejects(lot.ask("bid", { bidder: "Bo", amount: 99 }), { code: "closed" });
+});
+
+/** Returns the node's HTTP address. */
+function startNode(t: TestContext, serviceURL: string): Promise<string> {
+  const dir = mkdtempSync(join(tmpdir(), "drover-auction-"));
+  const settings = [
+    `data_dir=${dir}`,
+    `type.auction.url=${serviceURL}`,
+    `http.tokens.client=${TOKEN}`,
+    "http.tokens.admin=admin-token-of-the-test",
+    "log.format=json",
+    ...["gossip.bind", "transport.bind", "http.address"].map((key) => `${key}=127.0.0.1:0`),
+  ];
+  const args = ["run", ...settings.flatMap((setting) => ["--set", setting])];
+  const node = spawn(process.env.DROVER ?? "../../bin/drover", args, { stdio: ["ignore", "ignore", "pipe"] });
+  const ended = once(node, "close");
+  t.after(async () => {
+    node.kill("SIGKILL");
+    await ended.catch(() => {});
+    rmSync(dir, { recursive: true });
+  });
+  return new Promise((resolve, reject) => {
+    const log: string[] = [];
+    createInterface(node.stderr).on("line", (line) => {
+      log.push(line);
+      if (line.includes('"node started"')) resolve(JSON.parse(line).http);
+    });
+    ended.then(() => reject(new Error(`the node has ended:\n${log.join("\n")}`)), reject);
+  });
+}
+
+function findChromium(): string {
+  const names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
+  const dirs = process.env.PATH?.split(delimiter) ?? [];
+  const found = process.env.CHROMIUM ?? names.flatMap((name) => dirs.map((dir) => join(dir, name))).find(existsSync);
+  return found ?? assert.fail("this test needs Chromium: install it, or name it in CHROMIUM");
+}
+
+async function bid(card: Locator, amount?: number) {
+  if (amount !== undefined) await card.getByRole("spinbutton").fill(String(amount));
+  await card.getByRole("button", { name: "Place bid" }).click();
+}
+
+const shows = (card: Locator, text: string) => card.getByText(text, { exact: true }).first().waitFor();
+
+test("two browsers see each other's bids, a refusal, an extension and the sale", async (t) => {
+  const service = await serve(auction, { host: "127.0.0.1", port: 0, quiet: true, secrets: [], signals: false });
+  t.after(() => service.close(0));
+  const starting = startNode(t, service.url);
+  starting.catch(() => {}); // awaited below, once the browser is sure to be closed
+  const browser = await chromium.launch({ executablePath: findChromium(), args: ["--disable-gpu", "--disable-quic"] });
+  t.after(() => browser.close());
+  const client = new Client({ addresses: await starting, token: TOKEN });
+  t.after(() => client.close());
+
+  // No step races a clock: on the first lot every bid is late, and the second closes right after its first bid.
+  const clocks = [{ durationMs: 300_000, extensionMs: 301_000 }, { durationMs: 1 }];
+  for (const [i, { id, terms }] of catalog.entries()) {
+    await client.entity<typeof auction>("auction", id).ask("offer", { ...terms, ...clocks[i] });
+  }
+  const app = createApp(client, catalog).listen(0, "127.0.0.1");
+  t.after(() => app.close());
+  await once(app, "listening");
+
+  const errors: Error[] = [];
+  async function visit(name: string) {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 860 } });
+    page.on("pageerror", (error) => errors.push(error));
+    await page.goto(`http://127.0.0.1:${(app.address() as AddressInfo).port}`);
+    await page.getByLabel("Bidding as").fill(name);
+    const [print, gouache] = [page.getByRole("article").nth(0), page.getByRole("article").nth(1)];
+    await Promise.all([shows(print, "€120"), shows(gouache, "€340")]);
+    return { page, print, gouache };
+  }
+  const [ada, bo] = await Promise.all([visit("Ada"), visit("<b>Bo</b>")]);
+
+  await bid(ada.print);
+  await shows(bo.print, "Ada is the highest bidder");
+  await bid(bo.print, 200);
+  await shows(ada.print, "You have been outbid");
+  await shows(ada.print, "<b>Bo</b>");
+  await shows(ada.print, "time extended");
+  await bid(ada.print, 150);
+  await shows(ada.print, "<b>Bo</b> has bid €200. Bid at least €210.");
+
+  await bid(ada.gouache);
+  await shows(ada.gouache, "You have won this lot");
+  await shows(bo.gouache, "Sold to Ada");
+  await ada.page.screenshot({ path: "build/auction.png" });
+  await bo.gouache.getByRole("button", { name: "Offer it again" }).click();
+  await shows(ada.gouache, "The first bid starts the clock");
+  assert.deepEqual(errors, []);
+});

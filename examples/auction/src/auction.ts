@@ -1,0 +1,90 @@
+// The service. Each lot is one entity, so its bids are decided one at a time, and its closing survives any crash.
+
+import { BadMessage, defineService, Refusal, type ReplyOf, validated } from "@droverhq/drover";
+
+export interface Terms {
+  /** In euros, as are all amounts. */
+  startingBid: number;
+  increment: number;
+  /** The clock starts with the first bid. */
+  durationMs: number;
+  /** Each later bid leaves at least this much time, so that nobody wins by bidding in the last moment. */
+  extensionMs: number;
+}
+
+interface Bid {
+  bidder: string;
+  amount: number;
+}
+
+interface Lot {
+  terms: Terms | null;
+  /** The latest bids, highest first. */
+  bids: (Bid & { extended: boolean })[];
+  count: number;
+  endsAt: number | null;
+  sold: boolean;
+}
+
+const KEPT_BIDS = 5;
+const MAX_AMOUNT = 1_000_000;
+
+const newLot = (): Lot => ({ terms: null, bids: [], count: 0, endsAt: null, sold: false });
+
+function minimumBid({ terms, bids: [highest] }: Readonly<Lot>): number {
+  if (!terms) return 0;
+  return highest ? highest.amount + terms.increment : terms.startingBid;
+}
+
+function parseBid(message: unknown): Bid {
+  const { bidder, amount } = Object(message);
+  if (typeof bidder !== "string" || !/^\P{Cc}{1,24}$/u.test(bidder.trim())) {
+    throw new BadMessage("Enter a name of up to 24 characters.");
+  }
+  if (!Number.isInteger(amount) || amount < 1 || amount > MAX_AMOUNT) {
+    throw new BadMessage("Bid a whole number of euros, up to a million.");
+  }
+  return { bidder: bidder.trim(), amount };
+}
+
+export const auction = defineService({
+  name: "auction",
+  state: newLot,
+
+  commands: {
+    /** Offers a new or sold lot. It leaves a running auction alone. */
+    offer(turn, terms: Terms) {
+      if (!turn.state.terms || turn.state.sold) turn.state = { ...newLot(), terms };
+    },
+
+    bid: validated(parseBid, (turn, bid) => {
+      const lot = turn.state;
+      if (!lot.terms) throw new Refusal("not-offered", "This lot is not on offer.");
+      // The time decides, because the alarm may run a moment late.
+      if (lot.sold || turn.now >= (lot.endsAt ?? Infinity)) throw new Refusal("closed", "Bidding has closed.");
+      if (bid.amount < minimumBid(lot)) {
+        const reason = lot.bids[0] ? `${lot.bids[0].bidder} has bid €${lot.bids[0].amount}. ` : "";
+        throw new Refusal("too-low", `${reason}Bid at least €${minimumBid(lot)}.`);
+      }
+
+      const extended = lot.endsAt !== null && lot.endsAt < turn.now + lot.terms.extensionMs;
+      if (extended) lot.endsAt = turn.now + lot.terms.extensionMs;
+      lot.endsAt ??= turn.now + lot.terms.durationMs;
+      lot.bids = [{ ...bid, extended }, ...lot.bids].slice(0, KEPT_BIDS);
+      lot.count++;
+      turn.setAlarm("close", lot.endsAt);
+    }),
+  },
+
+  reads: {
+    view: ({ state }) => ({ ...state, minimum: minimumBid(state) }),
+  },
+
+  alarms: {
+    close({ state }) {
+      state.sold = true;
+    },
+  },
+});
+
+export type View = ReplyOf<typeof auction, "view">;
