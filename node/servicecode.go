@@ -111,7 +111,8 @@ func (n *Node) serviceWarnings() (warnings []string) {
 	for _, t := range n.cfg.Types {
 		if h := n.services[t.Name]; h != nil && !h.Starting() {
 			if err := cmp.Or(h.Err(), n.batchers[t.Name].Status().Err); err != nil {
-				warnings = append(warnings, fmt.Sprintf("entities of type %s reject commands on this node: %v", t.Name, err))
+				warnings = append(warnings,
+					fmt.Sprintf("entities of type %s reject commands on this node: %v", t.Name, err))
 			}
 		}
 	}

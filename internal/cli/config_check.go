@@ -48,7 +48,7 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		for _, t := range c.Types {
 			if more := checkService(ctx, rt, c, t); more != nil {
 				refused.list = append(refused.list, more...)
-				hint = "docs/reference/config.md explains the service keys; drover service check says more about a module"
+				hint = "docs/reference/config.md explains the service keys; drover service check tests a module"
 			}
 			key := "type." + t.Name + ".strategy"
 			refuse := func(text string) { refused.list = append(refused.list, refusal{key, text}) }
