@@ -28,17 +28,24 @@ const clientToken = "client-0123456789abcdef"
 
 var counters = durable.Type[builtin.CounterState]("counter")
 
-// spy counts a client's batches, and notes where its latest direct request was served.
+// spy counts a client's batches, and notes where its latest direct request was served. While lossy, it drops every
+// seventh response to a message.
 type spy struct {
 	http.Transport
 	batches atomic.Int64
 	served  atomic.Value
+	lossy   atomic.Bool
+	posts   atomic.Int64
 }
 
 func (s *spy) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := s.Transport.RoundTrip(r)
 	if r.URL.Path == "/entities/counter" {
 		s.batches.Add(1)
+	}
+	if err == nil && r.Method == "POST" && s.lossy.Load() && s.posts.Add(1)%7 == 0 {
+		response.Body.Close()
+		return nil, io.ErrUnexpectedEOF
 	}
 	if err == nil && response.StatusCode == 200 && r.Header.Get("Drover-Route") == "direct" {
 		s.served.Store(r.URL.Host)
@@ -111,6 +118,30 @@ func TestClient(t *testing.T) {
 		assert.ErrorIs(t, err, &durable.Error{Code: "overflow"})
 	})
 
+	t.Run("watch and list", func(t *testing.T) {
+		want := []string{"w \xff", "w/1", "w/2"}
+		for _, id := range want {
+			require.NoError(t, c.Call(ctx, "counter", id, map[string]int{"add": 1}, nil))
+		}
+		var ids, replies []string
+		for id, err := range c.List(ctx, "counter", "w") {
+			require.NoError(t, err)
+			ids = append(ids, id)
+		}
+		assert.ElementsMatch(t, want, ids)
+		for reply, err := range c.Watch(ctx, "counter", "w/1", map[string]bool{"get": true}) {
+			require.NoError(t, err)
+			if replies = append(replies, string(reply)); len(replies) == 2 {
+				break
+			}
+			require.NoError(t, c.Call(ctx, "counter", "w/1", map[string]int{"add": 1}, nil))
+		}
+		assert.Equal(t, []string{`{"value":1}`, `{"value":2}`}, replies)
+		for _, err := range c.Watch(ctx, "counter", "w/1", map[string]int{"add": 1}) {
+			require.ErrorIs(t, err, sharding.ErrBadMessage)
+		}
+	})
+
 	t.Run("a kind that is not durable", func(t *testing.T) {
 		ref := sharding.RegionOf(c, "ledger", nil, sharding.Options[entry, receipt]{}).Entity("\xff/..")
 		require.NoError(t, ref.Start(ctx))
@@ -164,6 +195,8 @@ func clientFollowsMoves(ctx context.Context, t *testing.T, all []*member, c *cli
 	var mu sync.Mutex
 	values := map[string][]int64{}
 	load := func() { // a burst of calls, so that the test's work does not grow with the machine's speed
+		transport.lossy.Store(true)
+		defer transport.lossy.Store(false)
 		var wg sync.WaitGroup
 		for caller := range callers {
 			wg.Go(func() {
