@@ -265,7 +265,9 @@ func TestJSONIsDocumented(t *testing.T) {
 			for _, line := range lines[command] {
 				var out, errs bytes.Buffer
 				run(append(append(strings.Fields(command), "--json"), line...), strings.NewReader(""), &out, &errs)
-				warns := []string{"strategy swap", "strategy shadow", "service swap", "service promote", "service rollback"}
+				warns := []string{
+					"strategy swap", "strategy shadow", "service swap", "service promote", "service rollback",
+				}
 				if !slices.Contains(warns, command) { // their warnings are on stderr too
 					require.Empty(t, errs.String(), command)
 				}

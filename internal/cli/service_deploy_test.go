@@ -51,7 +51,8 @@ func TestServiceDeployCommands(t *testing.T) {
 		assert.Regexp(t, "^service "+tc.call, strings.Join(n.Calls()[before:], "|"))
 	}
 	for _, line := range []string{
-		"swap counter", "swap counter cart.wasm --from-config", "swap counter sha256:1", "shadow counter cart.wasm --off",
+		"swap counter", "swap counter cart.wasm --from-config", "swap counter sha256:1",
+		"shadow counter cart.wasm --off",
 	} {
 		drover(cfg.AdminToken, line, 2)
 	}

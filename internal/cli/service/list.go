@@ -69,7 +69,8 @@ func serviceNotes(s deploy.ServiceView) (notes []string) {
 	}
 	for _, n := range s.Nodes {
 		if n.Drift != nil {
-			notes = append(notes, fmt.Sprintf("node.toml of node %s names other code, %s", n.Node, locationText(*n.Drift)))
+			notes = append(notes,
+				fmt.Sprintf("node.toml of node %s names other code, %s", n.Node, locationText(*n.Drift)))
 		}
 		if n.Running != nil && *n.Running != s.Active && n.Running.Version > 0 {
 			notes = append(notes, fmt.Sprintf("node %s runs %s", n.Node, codeText(*n.Running)))

@@ -76,7 +76,9 @@ const shownDifferences = 5
 func writeShadow(w io.Writer, r shadowReport) error {
 	s := r.Shadow
 	if s == nil {
-		return writeLines(w, []string{fmt.Sprintf("%s has no shadow; set one: drover service shadow %[1]s CODE", r.Type)})
+		return writeLines(w, []string{
+			fmt.Sprintf("%s has no shadow; set one: drover service shadow %[1]s CODE", r.Type),
+		})
 	}
 	lines := []string{fmt.Sprintf("%s runs %s", r.Type, codeText(r.Active)), shadowSummary(s)}
 	if s.LastError != "" {

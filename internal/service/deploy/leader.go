@@ -40,10 +40,12 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 		return reply, err
 	}
 	var version uint8
-	m.Cluster.View(func(c *coordinator.Machine) { reply.Record, version = c.State().Service(q.Type), c.State().Version() })
+	m.Cluster.View(func(c *coordinator.Machine) {
+		reply.Record, version = c.State().Service(q.Type), c.State().Version()
+	})
 	if version < protocol.VersionOfServices {
-		return reply, conflict("", "services need cluster version %d, and version %d is active: run drover cluster upgrade",
-			protocol.VersionOfServices, version)
+		return reply, conflict("", "services need cluster version %d, and version %d is active: run "+
+			"drover cluster upgrade", protocol.VersionOfServices, version)
 	}
 	reply.Probation = onProbation(reply.Record, time.Now())
 	if reply.Probation && q.Seq == reply.Record.Seq {

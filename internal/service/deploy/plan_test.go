@@ -58,7 +58,8 @@ func TestPlan(t *testing.T) {
 			want: &record{Active: b2, Previous: &a, Cause: "promote"},
 		},
 		"old code that never answered": {
-			change: swap, hosts: one(code{URL: "a"}, b2), want: &record{Active: b2, Previous: &code{URL: "a"}, Cause: "swap"},
+			change: swap, hosts: one(code{URL: "a"}, b2),
+			want: &record{Active: b2, Previous: &code{URL: "a"}, Cause: "swap"},
 		},
 		"one host's URL has newer code": {
 			change: swap, from: record{Active: a}, hosts: []prepared{{"n", b, a}, {"m", b, at("a", 2)}}, err: "lowers",
@@ -88,9 +89,11 @@ func TestPlan(t *testing.T) {
 		"a shadow of any version": {
 			change: Change{Op: Shadow, Code: swap.Code}, hosts: one(a, b2), want: &record{Shadow: &b2},
 		},
-		"a shadow of itself": {change: Change{Op: Shadow, Code: swap.Code}, hosts: one(b, b), err: "nothing to compare"},
-		"end of a shadow":    {change: Change{Op: EndShadow}, from: record{Active: a, Shadow: &b}, want: &record{Active: a}},
-		"end of no shadow":   {change: Change{Op: EndShadow}},
+		"a shadow of itself": {change: Change{Op: Shadow, Code: swap.Code}, hosts: one(b, b), err: "already runs"},
+		"end of a shadow": {
+			change: Change{Op: EndShadow}, from: record{Active: a, Shadow: &b}, want: &record{Active: a},
+		},
+		"end of no shadow": {change: Change{Op: EndShadow}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entry, err := tc.change.plan(tc.from, tc.hosts)

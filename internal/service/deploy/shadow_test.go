@@ -106,7 +106,8 @@ func TestShadowCounts(t *testing.T) {
 		assert.Contains(t, counts.LastError, "replay")
 		counts.LastError = ""
 		assert.Equal(t, ServiceShadowView{
-			Compared: 3, Different: 2, Skipped: 1, Errors: 2, Commands: []ServiceCommandView{{"add", 2, 1}, {"get", 1, 1}},
+			Compared: 3, Different: 2, Skipped: 1, Errors: 2,
+			Commands: []ServiceCommandView{{"add", 2, 1}, {"get", 1, 1}},
 		}, counts)
 		assert.Equal(t, ServiceDifferenceView{
 			Time: differences[0].Time, ID: "e", Command: "add", Message: "7", Path: "reply", Active: "2", Shadow: "1",
