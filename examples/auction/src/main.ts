@@ -1,6 +1,7 @@
 // Runs the service and the web server in one process. Neither keeps any state.
 
 import { once } from "node:events";
+import type { AddressInfo } from "node:net";
 import { Client, serve } from "@droverhq/drover";
 import { createApp } from "./app.ts";
 import { auction } from "./auction.ts";
@@ -18,5 +19,6 @@ for (const { id, terms } of catalog) {
   if (!view.terms) await lot.ask("offer", terms);
 }
 
-await once(createApp(client, catalog).listen(Number(AUCTION_PORT), "127.0.0.1"), "listening");
-console.log(`open http://127.0.0.1:${AUCTION_PORT} in two windows`);
+const app = createApp(client, catalog).listen(Number(AUCTION_PORT), "127.0.0.1");
+await once(app, "listening");
+console.log(`open http://127.0.0.1:${(app.address() as AddressInfo).port} in two windows`);
