@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { json } from "node:stream/consumers";
-import { BadRequestError, type Client, NotDoneError, RefusedError } from "@droverhq/drover";
+import { type Client, NotDoneError, RefusedError } from "@droverhq/drover";
 import type { auction, View } from "./auction.ts";
 import type { Listing } from "./catalog.ts";
 
@@ -87,10 +87,7 @@ function command(ask: (body: { bidder: string; amount: number }) => Promise<unkn
       answer(response, 200, "");
     } catch (error) {
       if (error instanceof RefusedError) return answer(response, 409, error.message);
-      if (error instanceof SyntaxError) return answer(response, 400, "Send JSON.");
-      if (error instanceof BadRequestError && error.problem?.status === 400) {
-        return answer(response, 400, error.problem.detail ?? error.message);
-      }
+      if (error instanceof SyntaxError || error instanceof TypeError) return answer(response, 400, "Send valid JSON.");
       console.error(error);
       if (error instanceof NotDoneError) return answer(response, 503, "That did not go through. Try again.");
       answer(response, 504, "That may have gone through. Check the list of bids.");

@@ -1,6 +1,6 @@
 // The service. Each lot is one entity, so its bids are decided one at a time, and its closing survives any crash.
 
-import { BadMessage, defineService, Refusal, type ReplyOf, validated } from "@droverhq/drover";
+import { defineService, Refusal, type ReplyOf, validated } from "@droverhq/drover";
 
 export interface Terms {
   /** In euros, as are all amounts. */
@@ -36,13 +36,14 @@ function minimumBid({ terms, bids: [highest] }: Readonly<Lot>): number {
   return highest ? highest.amount + terms.increment : terms.startingBid;
 }
 
+/** It refuses instead of throwing BadMessage, because the texts are for visitors. */
 function parseBid(message: unknown): Bid {
   const { bidder, amount } = Object(message);
   if (typeof bidder !== "string" || !/^\P{Cc}{1,24}$/u.test(bidder.trim())) {
-    throw new BadMessage("Enter a name of up to 24 characters.");
+    throw new Refusal("bad-name", "Enter a name of up to 24 characters.");
   }
   if (!Number.isInteger(amount) || amount < 1 || amount > MAX_AMOUNT) {
-    throw new BadMessage("Bid a whole number of euros, up to a million.");
+    throw new Refusal("bad-amount", "Bid a whole number of euros, up to a million.");
   }
   return { bidder: bidder.trim(), amount };
 }
