@@ -14,6 +14,7 @@ MAX_REDIRECTS = 5
 MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
 MIN_ATTEMPT = 0.05
 MAP_LIFETIME = 30.0
+MAP_RESTART = 600.0  # after which epochs are forgotten, because a rebuilt cluster starts them again
 MAP_INTERVAL = 1.0  # between two requests for a map
 
 # Statuses that no node sends.
@@ -81,7 +82,8 @@ def _is_local(host: str) -> bool:
 class ShardMap:
     owners: list[str | None]  # empty until a node has sent the map
     epochs: list[int]
-    durable: bool = True
+    durable: bool = False
+    started: float = float("-inf")
     requested: float = float("-inf")
     expires: float = float("-inf")
 
@@ -119,7 +121,9 @@ class Router:
         except (LookupError, TypeError, ValueError):
             return
         known = self.map(type)
-        if len(known.epochs) == len(epochs):
+        if len(known.epochs) != len(epochs) or now >= known.started + MAP_RESTART:
+            known.started = now
+        else:
             for shard, epoch in enumerate(known.epochs):
                 if epoch > epochs[shard]:
                     owners[shard], epochs[shard] = known.owners[shard], epoch

@@ -71,7 +71,9 @@ class _Handler(BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if path.startswith("/cluster/map/"):
             nodes = [{"name": "a", "http": node.owner}] if node.owner else []
-            self.respond(200, {"shards": 1, "nodes": nodes, "owners": [len(nodes) - 1], "epochs": [1]})
+            self.respond(
+                200, {"shards": 1, "nodes": nodes, "owners": [len(nodes) - 1], "epochs": [1], "durable": True}
+            )
             return
         node.gets.append((path, dict(parse_qsl(query))))
         if path.endswith("/watch"):

@@ -25,7 +25,7 @@ def view(owner: str, epoch: int, **members: Any) -> dict[str, Any]:
 class RoutingTest(unittest.TestCase):
     def setUp(self) -> None:
         self.router = Router(["seed:1", "seed:2"], True)
-        self.router.merge("t", view("a:1", 5), 0)
+        self.router.merge("t", view("a:1", 5, durable=True), 0)
 
     def trace(self, *results: Result, key: str | None = "k", harmless: bool = False) -> list[str]:
         """Returns the addresses that a call tries. Those of direct requests end with "!"."""
@@ -51,6 +51,14 @@ class RoutingTest(unittest.TestCase):
         self.assertEqual(self.trace(), ["a:1!"])
         self.router.merge("t", view("c:1", 6), 0)
         self.assertEqual(self.trace(), ["c:1!"])
+
+    def test_the_epochs_of_a_rebuilt_cluster_are_accepted_in_the_end(self) -> None:
+        self.router.merge("t", view("b:1", 1), 600)
+        self.assertEqual(self.trace(), ["b:1!"])
+
+    def test_an_unknown_outcome_is_not_repeated_without_a_map(self) -> None:
+        self.router = Router(["seed:1"], True)
+        self.assertRaises(UnknownOutcome, self.trace, answer(504, "unknown-outcome"))
 
     def test_redirects_end_in_forwarding(self) -> None:
         self.assertEqual(self.trace(redirect("ask", "b:1"), redirect("ask", "a:1")), ["a:1!", "b:1!", "seed:1"])
