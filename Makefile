@@ -87,7 +87,8 @@ balance: ## five nodes balance skewed load, and then move nothing for ten minute
 
 bank: ## a million transfers between accounts, through kills, upgrades and a rollback; needs the git history
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestSendsThroughUpgrade -e2e.transfers=80000 -e2e.released=e9a7720
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 \
+		-e2e.released=e9a7720
 
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
@@ -163,6 +164,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race
+	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
 	$(MAKE) state
 	$(MAKE) failover

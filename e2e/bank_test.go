@@ -53,7 +53,7 @@ func TestBank(t *testing.T) {
 
 // A cluster of the release before cluster version 4 is upgraded node by node, with Sends in flight. One node goes back
 // and forth, and one is killed before and after the activation.
-func TestSendsThroughUpgrade(t *testing.T) {
+func TestLongSendsThroughUpgrade(t *testing.T) {
 	var older string
 	if *released == "" {
 		older = buildBank(t, "..", "-ldflags", "-X github.com/droverhq/drover/sharding/protocol.newest=3")

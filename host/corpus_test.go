@@ -1,6 +1,7 @@
 package host_test
 
 import (
+	"flag"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -15,6 +16,8 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies/answers"
 )
+
+var allFlags = flag.Bool("all-flags", false, "build the corpus with each of its sets of flags, not only the first")
 
 // corpus is a strategy that uses the ordinary library of its language, in each that
 // has an SDK, built with the flags that people use: with names, debug sections and
@@ -119,6 +122,9 @@ func TestOrdinaryStrategies(t *testing.T) {
 			if err := exec.CommandContext(t.Context(), "sh", "-c", c.has).Run(); err != nil {
 				require.Empty(t, os.Getenv("ALL_LANGUAGES"), "no compiler, or no library")
 				t.Skip("no compiler, or no library")
+			}
+			if !*allFlags {
+				c.flags = c.flags[:1]
 			}
 			for k, flags := range c.flags {
 				wasm := buildCorpus(t, i, flags)

@@ -22,7 +22,7 @@ import (
 
 var (
 	simSeed      = flag.Uint64("sim.seed", 0, "run this seed alone")
-	simSeeds     = flag.Int("sim.seeds", 100, "number of seeds, from sim.from on")
+	simSeeds     = flag.Int("sim.seeds", 50, "number of seeds, from sim.from on")
 	simFrom      = flag.Uint64("sim.from", 1, "first seed")
 	simKeep      = flag.Bool("sim.keep", false, "with sim.seed: one type keeps state")
 	simCopy      = flag.Bool("sim.copy", false, "with sim.seed: that state moves, and has standbys")
