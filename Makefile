@@ -15,7 +15,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test
+	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -82,6 +82,10 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
 
+services: ## services through 30 rounds of moves, swaps and kills; a module in Go against the conformance cases
+	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
+	ALL_LANGUAGES=1 $(GO) test ./sdk/conformance -count=1 -go-module
+
 balance: ## five nodes balance skewed load, and then move nothing for ten minutes
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongBalance -e2e.long
 
@@ -114,15 +118,19 @@ lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds th
 wasm: ## rebuild the built-in strategies (pinned toolchain), their checksums and the examples
 	strategies/build.sh
 	plugins-examples/build.sh
+	sdk/build.sh
 
 verify-wasm: ## rebuild strategies and examples elsewhere and compare, those whose toolchain is here
 	strategies/build.sh verify
 	plugins-examples/build.sh verify
+	sdk/build.sh verify
 
 WEB := internal/api/ui/web
 
-$(WEB)/node_modules: $(WEB)/package-lock.json
-	cd $(WEB) && npm ci --ignore-scripts --no-audit --no-fund
+NODE_MODULES := $(WEB)/node_modules sdk/typescript/node_modules examples/auction/node_modules
+
+$(NODE_MODULES): %/node_modules: %/package-lock.json
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 
 ui: $(WEB)/node_modules ## type-check, lint and rebuild the dashboard (needs Node.js 20)
 	cd $(WEB) && npm run -s check && npm run -s build
@@ -130,6 +138,16 @@ ui: $(WEB)/node_modules ## type-check, lint and rebuild the dashboard (needs Nod
 ui-test: ui ## the dashboard in a browser, over real nodes (needs Chromium and curl too)
 	$(MAKE) build
 	cd $(WEB) && npm test
+
+sdk-lint: $(WEB)/node_modules ## lint the libraries for Rust and AssemblyScript (needs clippy and rustfmt)
+	sdk/build.sh lint
+
+sdk-test: $(NODE_MODULES) ## check, pack, install and test the libraries; the auction in a browser
+	sdk/typescript/check.sh
+	sdk/python/check.sh
+	sdk/build.sh test
+	$(MAKE) build
+	cd examples/auction && npm test
 
 check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
@@ -169,6 +187,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) state
 	$(MAKE) failover
 	$(MAKE) bank
+	$(MAKE) services sdk-lint sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) sim SEEDS=20000

@@ -10,6 +10,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -88,6 +90,28 @@ func TestServicesThroughFaults(t *testing.T) {
 	l.stop()
 	l.judgeCounters()
 	l.judgeShop(shop)
+}
+
+// The service in README.md runs as it stands, and its state survives a kill of both processes.
+func TestServiceOfTheReadme(t *testing.T) {
+	beside(t)
+	_, source, _ := strings.Cut(read(t, "../README.md"), "```python\n")
+	source, _, _ = strings.Cut(source, "```")
+	p := startService(t, "python3", "-c", source)
+	n := newCluster(t, append(slices.Clone(quick), "type.counter.persistence=embedded", "type.counter.entity=http",
+		"type.counter.url=http://"+p.address)...).start("a")[0]
+	for want := 1; want <= 2; want++ {
+		var count int
+		n.must(http.MethodPost, "/entities/counter/ada", []byte(`{"add":{"item":"tea"}}`), &count)
+		require.Equal(t, want, count)
+		if want == 1 {
+			p.kill()
+			n.kill()
+			p.start()
+			n.start()
+			n.awaitReady()
+		}
+	}
 }
 
 func absolute(t *testing.T, path string) string {
