@@ -491,6 +491,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 		"drover_http_evicted_total":          "limit",
 		"drover_http_connections":            "",
 		"drover_http_connections_limit":      "",
+		"drover_watches":                     "",
+		"drover_watches_limit":               "",
 	}
 	for _, d := range metrics.Definitions {
 		labels[d.Name] = strings.Join(d.Labels, ", ")

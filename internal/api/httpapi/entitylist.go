@@ -94,7 +94,7 @@ func listQuery(c *call) (q listing.Query, err error) {
 	if len(q.Prefix) > sharding.MaxEntityID {
 		return q, &problem.Error{
 			Kind:   problem.BadRequest,
-			Detail: fmt.Sprintf("parameter prefix has %d bytes, and an id at most %d", len(q.Prefix), sharding.MaxEntityID),
+			Detail: fmt.Sprintf("parameter prefix is longer than the %d bytes of an id", sharding.MaxEntityID),
 			Hint:   "use a shorter prefix",
 		}
 	}

@@ -55,7 +55,7 @@ var entityWatchRoutes = []route{{
 	method:  http.MethodGet,
 	pattern: "/entities/{type}/{id}/watch",
 	access:  client,
-	summary: "Stream the reply of a durable entity's reading command as server-sent events, now and whenever it changes",
+	summary: "Stream the reply of a durable entity's reading command as server-sent events, whenever it changes",
 	query:   []param{{name: "command", doc: `a reading command as JSON, such as {"get":true}`, required: true}},
 	status:  200,
 	reply:   textOf(EventStream),
