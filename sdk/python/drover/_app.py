@@ -44,16 +44,16 @@ class EffectCall:
                 message = self._handler.decode(message)
             value = self._handler.call((self._effect,), message)
             return self._finish(value) if inspect.isawaitable(value) else (200, dumps({"value": to_json(value)}))
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             return self._failure(error)
 
     async def _finish(self, value: Awaitable[Any]) -> Response:
         try:
             return 200, dumps({"value": to_json(await value)})
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             return self._failure(error)
 
-    def _failure(self, error: Exception) -> Response:
+    def _failure(self, error: BaseException) -> Response:
         if isinstance(error, Refused):
             return 200, dumps({"refused": refusal(error)})
         self._report(f"effect {self._request['name']!r} of {self._effect.type} {self._effect.id!r}", error)

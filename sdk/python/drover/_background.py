@@ -16,6 +16,13 @@ class Stopped(RuntimeError):
         super().__init__("the client is closed")
 
 
+def _run(loop: asyncio.AbstractEventLoop) -> None:
+    """asyncio leaves the loop if any task calls sys.exit, and all the others would then wait for ever."""
+    while True:
+        with contextlib.suppress(SystemExit, KeyboardInterrupt):
+            return loop.run_forever()
+
+
 class BackgroundLoop:
     """Starts on first use, and again in the child of a fork. It is safe for concurrent use."""
 
@@ -38,7 +45,7 @@ class BackgroundLoop:
                 raise Stopped
             if os.getpid() not in self._running:
                 loop = asyncio.new_event_loop()
-                thread = threading.Thread(target=loop.run_forever, name=self._name, daemon=True)
+                thread = threading.Thread(target=_run, args=(loop,), name=self._name, daemon=True)
                 thread.start()
                 self._running[os.getpid()] = loop, thread
             future = asyncio.run_coroutine_threadsafe(wait(), self._running[os.getpid()][0])

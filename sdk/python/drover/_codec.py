@@ -175,7 +175,13 @@ def _mapping(key_hint: Any, item: Codec) -> Codec:
                 return key.decode(int(text))
             raise
 
-    keys = Codec(decode_key, lambda value: to_key(key.encode(value)))
+    def encode_key(value: Any) -> str:
+        text = to_key(key.encode(value))
+        if key.decode is not check_int and decode_key(text) != value:
+            raise Mismatch("would be read back as another key: use one type of key")
+        return text
+
+    keys = Codec(decode_key, encode_key)
     if key.decode in (check_str, copy_plain):
         keys = _SCALARS[str]
 
@@ -286,11 +292,21 @@ def _typed_dict(cls: Any, hints: dict[str, Any], unknown: Unknown) -> Codec:
     return Codec(object_decoder(fields, required, unknown), _members(encoders, required, unknown))
 
 
+def _refuse_shared_containers(cls: Any) -> None:
+    """Without a type hint, `items = []` is no field: all entities would share the list, and none would store it."""
+    for name in dir(cls):
+        exempt = name.startswith("_") or name.isupper() or name in cls.__dataclass_fields__
+        if not exempt and isinstance(getattr(cls, name, None), (list, dict, set)):
+            raise TypeError(f"{name!r} is not a field, so it would not be stored: give it a type hint, or ClassVar")
+
+
 def _dataclass(cls: Any, hints: dict[str, Any], unknown: Unknown) -> Codec:
     declared = dataclasses.fields(cls)
     fields = {field.name: codec(hints[field.name], unknown) for field in declared}
     required = {f.name for f in declared if f.init and f.default is f.default_factory is dataclasses.MISSING}
     late = [field.name for field in declared if not field.init]
+    if unknown == "keep":
+        _refuse_shared_containers(cls)
     if unknown == "keep" and (cls.__dataclass_params__.frozen or not cls.__dictoffset__):
         unknown = "refuse"  # such an instance cannot carry them, or loses them when it is replaced
     members = object_decoder(fields, required, "ignore" if unknown == "keep" else unknown)
@@ -320,9 +336,10 @@ def _dataclass(cls: Any, hints: dict[str, Any], unknown: Unknown) -> Codec:
                 result[name] = function(getattr(value, name))
             except Mismatch as error:
                 raise error.within("." + name) from None
-        if keep and len(attributes := value.__dict__) > len(result):
+        if keep and not (attributes := value.__dict__).keys() <= result.keys():
             for name in attributes.keys() - result.keys():
-                if not name.startswith("_") and not hasattr(cls, name):
+                # A descriptor, such as cached_property, manages its own attribute.
+                if not name.startswith("_") and not hasattr(getattr(cls, name, None), "__get__"):
                     raise Mismatch(f"{name!r} is not a field of {cls.__name__}, so it would not be stored")
             result.update(attributes.get(_KEPT, ()))
         return result

@@ -19,11 +19,11 @@ log = logging.getLogger("drover")
 
 FULL_ANSWER = 4 << 20  # bytes; the remaining entities then get one turn each
 
-Report = Callable[[str, Exception], None]
+Report = Callable[[str, BaseException], None]
 """Gets the description of a turn that has failed, and the exception."""
 
 
-def log_failure(what: str, error: Exception) -> None:
+def log_failure(what: str, error: BaseException) -> None:
     log.error("%s failed", what, exc_info=error)
 
 
@@ -78,6 +78,8 @@ class Engine:
         try:
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
             committed = self.encode(state)
+            if new or committed != entity["state"]:
+                state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:
             report(f"loading {type} {entity['id']!r}", error)
             return b'{"turns":[%b]}' % _failure(error)
@@ -91,11 +93,13 @@ class Engine:
             try:
                 if state is None:
                     state = self.decode(committed)
-                outcome, after = self._turn(kind, name, request.get("message"), state, turn)
+                used, state = state, None
+                outcome, after = self._turn(kind, name, request.get("message"), used, turn)
                 if after is not None:
                     deleted = "delete" in turn._work
                     # Python finds 1, 1.0 and True equal, and ignores the order of keys.
-                    if after != committed or dumps(after) != dumps(committed):
+                    if not deleted and (after != committed or dumps(after) != dumps(committed)):
+                        state = self._reload(after)
                         committed, changed = after, True
             except BadMessage as error:
                 outcome = dumps({"bad": printable(str(error))})
@@ -103,7 +107,6 @@ class Engine:
                 report(f"{kind} {name!r} of {type} {entity['id']!r}", error)
                 outcome = _failure(error)
             outcomes.append(outcome)
-            state = None
             room -= len(outcome)
             if deleted:
                 changed = False
@@ -112,6 +115,13 @@ class Engine:
         if changed:
             return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
         return b'{"turns":[%b]}' % b",".join(outcomes)
+
+    def _reload(self, form: Any) -> Any:
+        """Decodes a state before it is committed. If that failed later, no turn could load the entity to repair it."""
+        try:
+            return self.decode(form)
+        except Mismatch as error:
+            raise error.within("state") from None
 
     def _turn(self, kind: str, name: str, message: Any, state: Any, turn: Turn) -> tuple[bytes, Any]:
         """Returns the outcome, and the JSON form of the state if the turn commits."""

@@ -43,6 +43,7 @@ def error_of(result: Result) -> DroverError:
     status, body, _ = result
     text = str(body.get("detail") or body.get("title") or f"status {status}")
     hinted = f"{text} ({body['hint']})" if body.get("hint") else text
+    from_node = str(body.get("type")).startswith(PROBLEM)
     error: DroverError
     if status == 422 and body.get("code"):
         error = Refused(str(body["code"])[:200], text)
@@ -50,7 +51,7 @@ def error_of(result: Result) -> DroverError:
         error = Failed(hinted)
     elif body.get("type") == PROBLEM + "bad-message":
         error = BadMessage(hinted)
-    elif status in (NOT_SENT, 408, 421, 429) or (status == 503 and "type" in body):  # a proxy's 503 proves nothing
+    elif status in (NOT_SENT, 408, 421, 429) or (status == 503 and from_node):  # a proxy's 503 proves nothing
         error = Unavailable(hinted)
     elif 300 <= status < 500 or status == 501:
         error = Rejected(hinted)
@@ -82,7 +83,7 @@ def _is_local(host: str) -> bool:
 class ShardMap:
     owners: list[str | None]  # empty until a node has sent the map
     epochs: list[int]
-    durable: bool = False
+    durable: bool | None = None  # None until a node has said
     started: float = float("-inf")
     requested: float = float("-inf")
     expires: float = float("-inf")
@@ -128,7 +129,8 @@ class Router:
                 if epoch > epochs[shard]:
                     owners[shard], epochs[shard] = known.owners[shard], epoch
         known.owners, known.epochs, known.expires = owners, epochs, now + MAP_LIFETIME
-        known.durable = bool(view.get("durable", known.durable))
+        if "durable" in view:
+            known.durable = view["durable"] is True
 
     def moved(self, type: str, redirect: dict[str, Any]) -> None:
         known = self.map(type)
@@ -199,7 +201,7 @@ class Call:
 
     def _repeatable(self) -> bool:
         # Other entities forget their keys when they move.
-        return self._harmless or (self._key is not None and self._router.map(self._type).durable)
+        return self._harmless or (self._key is not None and self._router.map(self._type).durable is True)
 
     def target(self, now: float) -> Target:
         self._started = now
@@ -265,6 +267,7 @@ class Call:
             return error
         # A later "not done" says nothing about the earlier attempt.
         later = "" if error is self._unknown else f"; then: {error}"
-        final = UnknownOutcome(f"the command may have run: {self._unknown}{later}", self._key)
+        key = None if self._router.map(self._type).durable is False else self._key
+        final = UnknownOutcome(f"the command may have run: {self._unknown}{later}", key)
         final.problem = self._unknown.problem
         return final

@@ -46,7 +46,7 @@ class Unavailable(NotDone):
 
 
 class UnknownOutcome(DroverError):
-    """The command may or may not have run. To find out, send it again with `key`."""
+    """The command may or may not have run. If the type is durable, send it again with `key` to find out."""
 
     def __init__(self, text: str, key: str | None = None) -> None:
         super().__init__(text)

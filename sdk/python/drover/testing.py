@@ -149,7 +149,7 @@ class Simulator:
 
     def _turn(self, address: _Address, turn: dict[str, Any]) -> dict[str, Any]:
         entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [{**turn, "now": self._now}]}
-        errors: list[Exception] = []
+        errors: list[BaseException] = []
         answer = self._engine(address[0]).turns(address[0], [entity], lambda _, error: errors.append(error))
         result = loads(answer)["entities"][0]
         outcome: dict[str, Any] = result.pop("turns")[0]
@@ -189,7 +189,7 @@ class Simulator:
 
     def _effect(self, sender: _Sender, effect: dict[str, Any], key: str) -> None:
         address = sender[0]
-        errors: list[Exception] = []
+        errors: list[BaseException] = []
         request = {**effect, "type": address[0], "id": address[1], "key": key}
         call = EffectCall(self._effects[address[0]][effect["name"]], request, lambda _, error: errors.append(error))
         result = call.start()

@@ -86,7 +86,9 @@ class RoutingTest(unittest.TestCase):
             self.trace(result, key=None, harmless=True)
             self.assertRaises(UnknownOutcome, self.trace, result, key=None)
         self.router.merge("t", view("a:1", 5, durable=False), 0)
-        self.assertRaises(UnknownOutcome, self.trace, answer(504, "unknown-outcome"))
+        with self.assertRaises(UnknownOutcome) as caught:
+            self.trace(answer(504, "unknown-outcome"))
+        self.assertIsNone(caught.exception.key)  # a resend under it could run twice
 
     def test_an_unknown_outcome_stays_unknown_until_there_is_an_answer(self) -> None:
         lost, busy = answer(504, "unknown-outcome"), answer(503, "busy")._replace(retry_after=20)
@@ -112,5 +114,6 @@ class RoutingTest(unittest.TestCase):
             (answer(400, "bad-message"), BadMessage),
             (answer(404, "unknown-type"), Rejected),
             (answer(500, "internal"), UnknownOutcome),
+            (Result(503, {"type": "about:blank", "title": "from a gateway"}), UnknownOutcome),
         ):
             self.assertIs(type(error_of(result)), want)

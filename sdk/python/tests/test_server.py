@@ -94,6 +94,22 @@ class ServerTest(unittest.TestCase):
         finish.set()
         self.assertEqual([self.read(call) for call in calls], [(200, b'{"value":"k"}')] * 4)
 
+    def test_an_effect_that_exits_does_not_stop_the_others(self) -> None:
+        async def leave() -> None:
+            sys.exit(2)
+
+        async def leave_in_a_task() -> None:
+            await asyncio.create_task(leave())
+
+        self.service.effect(leave)
+        self.service.effect(leave_in_a_task)
+        self.service.effect(name="sync")(lambda: sys.exit(2))
+        self.service.effect(name="works")(lambda: asyncio.sleep(0, 7))
+        for name in ("leave", "leave_in_a_task", "sync"):
+            with self.assertLogs("drover"):
+                self.assertEqual(self.read(self.connect(post(effect_request(name)))), (500, b"SystemExit: 2\n"))
+        self.assertEqual(self.read(self.connect(post(effect_request("works")))), (200, b'{"value":7}'))
+
     def test_signatures(self) -> None:
         path = Path(self.enterContext(tempfile.TemporaryDirectory()), "secrets")
         path.write_bytes(b"old\r\n\nnew\n")

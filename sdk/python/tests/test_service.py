@@ -7,7 +7,8 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Literal, NewType, NotRequired, TypedDict
+from functools import cached_property
+from typing import Any, ClassVar, Literal, NewType, NotRequired, TypedDict
 from uuid import UUID
 
 from drover import App, BadMessage, Effect, Failed, Refused, Service, Turn
@@ -101,6 +102,7 @@ class TypesTest(unittest.TestCase):
             (Any, {1: 2}, "want a string"),
             (dict[str, int], {"private": "x"}, r"^\.\*: want an integer, got str$"),
             (str | date, date(2030, 1, 1), "another member"),
+            (dict[int | str, int], {1: 1}, "another key"),
             (Tree, Twin(), "want Tree"),
         ):
             with self.subTest(hint), self.assertRaisesRegex(Mismatch, text):
@@ -142,6 +144,54 @@ class TurnsTest(unittest.TestCase):
 
         self.service.read(name="sneak")(append)
         self.assertEqual(self.batch("share", "sneak", "append")["state"]["anything"], [[1], []])
+
+    def test_a_state_that_could_not_be_loaded_again_is_not_stored(self) -> None:
+        @dataclass
+        class Account:
+            cents: int = 0
+
+            def __post_init__(self) -> None:
+                if self.cents < 0:
+                    raise ValueError("overdrawn")
+
+        self.service = Service("t", Account)
+        self.service.command(name="take")(lambda state: setattr(state, "cents", state.cents - 2))
+        with self.assertLogs("drover"):
+            result = self.batch("take", "take", state={"cents": 3})
+        self.assertEqual((result["state"]["cents"], result["turns"][1]), (1, {"failed": "state: overdrawn"}))
+
+    def test_entities_share_no_default(self) -> None:
+        shared: list[int] = []
+        self.service = Service("t", make_dataclass("S", [("items", list[int], field(default_factory=lambda: shared))]))
+        self.service.command(name="add")(lambda state: state.items.append(1))
+        for stored in (None, {"older": 1}, None):
+            self.assertEqual(self.batch("add", state=stored)["state"]["items"], [1])
+
+    def test_a_field_without_a_type_hint_is_reported(self) -> None:
+        @dataclass
+        class Counter:
+            count = 0
+
+            @cached_property
+            def double(self) -> int:
+                return 2 * self.count
+
+        self.service = Service("t", Counter)
+        self.service.command(name="add")(lambda state: setattr(state, "count", state.count + 1))
+        self.service.command(name="double")(lambda state: state.double)
+        with self.assertLogs("drover"):
+            added, doubled = self.batch("add", "double")["turns"]
+        self.assertIn("'count' is not a field", added["failed"])
+        self.assertEqual(doubled, {"reply": 0})
+
+    def test_a_list_without_a_type_hint_is_refused(self) -> None:
+        self.assertRaisesRegex(TypeError, "'items'", Service, "t", make_dataclass("S", [], namespace={"items": []}))
+        Service("t", make_dataclass("S", [("rates", ClassVar[list[int]])], namespace={"rates": [], "LIMITS": []}))
+
+    def test_unknown_fields_are_kept_beside_a_field_without_init(self) -> None:
+        self.service = Service("t", make_dataclass("S", [("n", int, 0), ("m", int, field(default=0, init=False))]))
+        self.service.command(name="add")(lambda state: setattr(state, "n", 1))
+        self.assertEqual(self.batch("add", state={"later": 2})["state"], {"n": 1, "m": 0, "later": 2})
 
     def test_true_is_a_change_from_1(self) -> None:
         self.service.command(name="set")(lambda state, turn, value: setattr(state, "anything", value))
