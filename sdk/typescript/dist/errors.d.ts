@@ -34,7 +34,7 @@ export declare class NotDoneError extends DroverError {
 export declare class BadRequestError extends NotDoneError {
     readonly name: string;
 }
-/** The command may have been applied. Send it again with `key` to find out. */
+/** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export declare class UnknownOutcomeError extends DroverError {
     readonly name: string;
     readonly key: string | undefined;

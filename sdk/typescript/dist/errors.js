@@ -28,7 +28,7 @@ export class NotDoneError extends DroverError {
 export class BadRequestError extends NotDoneError {
     name = "BadRequestError";
 }
-/** The command may have been applied. Send it again with `key` to find out. */
+/** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export class UnknownOutcomeError extends DroverError {
     name = "UnknownOutcomeError";
     key;

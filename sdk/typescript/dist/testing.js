@@ -65,6 +65,7 @@ export class TestKit {
             service,
             id,
             stored: undefined,
+            deletions: 0,
             alarms: new Map(),
             keys: new Map(),
         };
@@ -109,38 +110,45 @@ export class TestKit {
         return outcome;
     }
     #schedule(entity, outcome) {
+        if (outcome.delete) {
+            entity.stored = undefined;
+            entity.alarms.clear();
+            entity.deletions++;
+        }
+        const { deletions } = entity;
+        const answer = (name, message) => {
+            if (name === undefined)
+                return;
+            this.#queue.push(() => {
+                // A delete discards the answers to earlier turns.
+                if (entity.deletions === deletions)
+                    this.#turn(entity, { answer: name, message });
+            });
+        };
         for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
             if (alarm)
                 entity.alarms.set(name, alarm);
             else
                 entity.alarms.delete(name);
         }
-        if (outcome.delete) {
-            entity.stored = undefined;
-            entity.alarms.clear();
-        }
         for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
-            this.#queue.push(() => this.#deliver(entity, send));
+            this.#queue.push(() => this.#deliver(send, answer));
         }
         for (const { name, message, then } of outcome.effects ?? []) {
             this.#queue.push(async () => {
                 const effect = { type: entity.service.name, id: entity.id, name, message };
                 const key = `effect-${this.effects.push(effect)}`;
-                this.#answer(entity, then, parse(await runEffect(entity.service, { ...effect, key })));
+                answer(then, parse(await runEffect(entity.service, { ...effect, key })));
             });
         }
     }
-    #deliver(sender, { type, id, command, message, then }) {
+    #deliver({ type, id, command, message, then }, answer) {
         this.sent.push({ type, id, command, message });
         const receiver = this.#find(type, id);
         if (!receiver)
             return;
         const { reply, refused } = this.#turn(receiver, { command, message });
-        this.#answer(sender, then, refused ? { refused } : { value: reply });
-    }
-    #answer(entity, answer, message) {
-        if (answer !== undefined)
-            this.#queue.push(() => void this.#turn(entity, { answer, message }));
+        answer(then, refused ? { refused } : { value: reply });
     }
     /** Runs all queued work, and the alarms up to the time `until`. */
     async #settle(until) {

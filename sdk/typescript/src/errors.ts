@@ -51,7 +51,7 @@ export class BadRequestError extends NotDoneError {
   override readonly name: string = "BadRequestError";
 }
 
-/** The command may have been applied. Send it again with `key` to find out. */
+/** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export class UnknownOutcomeError extends DroverError {
   override readonly name: string = "UnknownOutcomeError";
   readonly key: string | undefined;

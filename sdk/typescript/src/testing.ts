@@ -32,6 +32,7 @@ export interface TestEntity<S extends Service> {
 }
 
 interface Entity {
+  deletions: number;
   service: Service;
   id: string;
   stored: { version: number; text: string } | undefined;
@@ -105,6 +106,7 @@ export class TestKit {
       service,
       id,
       stored: undefined,
+      deletions: 0,
       alarms: new Map(),
       keys: new Map(),
     };
@@ -147,36 +149,44 @@ export class TestKit {
   }
 
   #schedule(entity: Entity, outcome: Outcome): void {
+    if (outcome.delete) {
+      entity.stored = undefined;
+      entity.alarms.clear();
+      entity.deletions++;
+    }
+    const { deletions } = entity;
+    const answer = (name: string | undefined, message: Answer) => {
+      if (name === undefined) return;
+      this.#queue.push(() => {
+        // A delete discards the answers to earlier turns.
+        if (entity.deletions === deletions) this.#turn(entity, { answer: name, message });
+      });
+    };
     for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
       if (alarm) entity.alarms.set(name, alarm);
       else entity.alarms.delete(name);
     }
-    if (outcome.delete) {
-      entity.stored = undefined;
-      entity.alarms.clear();
-    }
     for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
-      this.#queue.push(() => this.#deliver(entity, send));
+      this.#queue.push(() => this.#deliver(send, answer));
     }
     for (const { name, message, then } of outcome.effects ?? []) {
       this.#queue.push(async () => {
         const effect = { type: entity.service.name, id: entity.id, name, message };
         const key = `effect-${this.effects.push(effect)}`;
-        this.#answer(entity, then, parse(await runEffect(entity.service, { ...effect, key })) as Answer);
+        answer(then, parse(await runEffect(entity.service, { ...effect, key })) as Answer);
       });
     }
   }
 
-  #deliver(sender: Entity, { type, id, command, message, then }: Send): void {
+  #deliver(
+    { type, id, command, message, then }: Send,
+    answer: (name: string | undefined, message: Answer) => void,
+  ): void {
     this.sent.push({ type, id, command, message });
     const receiver = this.#find(type, id);
     if (!receiver) return;
     const { reply, refused } = this.#turn(receiver, { command, message });
-    this.#answer(sender, then, refused ? { refused } : { value: reply });
-  }
-
-  #answer(entity: Entity, answer: string | undefined, message: Answer): void {
-    if (answer !== undefined) this.#queue.push(() => void this.#turn(entity, { answer, message }));
+    answer(then, refused ? { refused } : { value: reply });
   }
 
   /** Runs all queued work, and the alarms up to the time `until`. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { type TestContext, test } from "node:test";
+import { setImmediate as nextPass } from "node:timers/promises";
 import { shardOf, xxh64 } from "../src/client/xxh64.ts";
 import { Client } from "../src/index.ts";
 import { connect, hangUp, MockNode, problem, reply, type Seen } from "./mock.ts";
@@ -140,6 +141,17 @@ test("MOVED changes the map, unlike ASK and an older epoch", async (t) => {
   assert.deepEqual(new Set(routes(next)), new Set(["direct"]));
 });
 
+test("the epochs of a rebuilt cluster are accepted in the end", async (t) => {
+  const { seed, entity } = await routed(t);
+  const next = await MockNode.start(t, reply("next"));
+  seed.map = reply({ shards: 1, nodes: [{ http: next.address }], owners: [0], epochs: [1], durable: true });
+  const later = performance.now() + 601_000;
+  t.mock.method(performance, "now", () => later);
+  let answer: unknown;
+  for (let i = 0; i < 200 && answer !== "next"; i++) answer = await entity.ask("get");
+  assert.equal(answer, "next");
+});
+
 test("a command is forwarded after a loop, five redirects, a fenced shard or a dead owner", async (t) => {
   const { seed, owner, entity } = await routed(t);
   const chain = await Promise.all(Array.from({ length: 6 }, () => MockNode.start(t)));
@@ -166,6 +178,40 @@ test("an unknown outcome is not retried if the entity may have forgotten the key
   owner.answers(hangUp);
   await assert.rejects(entity.ask("add", 1), { name: "UnknownOutcomeError", key: undefined });
   assert.equal(seed.seen.length, 0);
+});
+
+test("an unknown outcome is retried only once a map says that the type is durable", async (t) => {
+  for (const durable of ["no map", undefined, false, true]) {
+    const map = durable === "no map" ? problem(503, "unavailable") : reply({ durable });
+    // The map arrives after the command's connection has broken.
+    const node = await MockNode.start(t);
+    const lost = new Promise((resolve) => node.answers((response) => resolve(hangUp(response)), reply(7)));
+    node.map = async (response) => {
+      await lost;
+      for (let i = 0; i < 20; i++) await nextPass();
+      map(response);
+    };
+    const entity = connect(t, [node]).entity("t", "a");
+    const result = await entity.ask("add", 1).catch((error) => error.name);
+    assert.deepEqual([result, node.seen.length], durable === true ? [7, 2] : ["UnknownOutcomeError", 1]);
+  }
+});
+
+test("the map is requested from the next address if one is down", async (t) => {
+  const [down, up] = [await MockNode.start(t), await MockNode.start(t, hangUp, reply(7))];
+  down.stop();
+  assert.equal(await connect(t, [down, up]).entity("t", "a").ask("add", 1), 7);
+});
+
+test("a call that waits for the map ends with its signal", async (t) => {
+  const controller = new AbortController();
+  const node = await MockNode.start(t, (response) => {
+    hangUp(response);
+    setTimeout(() => controller.abort(new Error("enough")), 5);
+  });
+  node.map = () => {};
+  const asked = connect(t, [node]).entity("t", "a").ask("add", 1, { signal: controller.signal });
+  await assert.rejects(asked, /may have been applied: enough/);
 });
 
 const isBatch = ({ url }: Seen) => url.startsWith("/entities/t?");

@@ -26,7 +26,7 @@ export class MockNode {
   address = "";
   /** The requests so far, except those for the map. */
   readonly seen: Seen[] = [];
-  map: Responder = problem(404, "not-found");
+  map: Responder = reply({ durable: true });
   #script: Responder[] = [];
   readonly #server = createServer(async (request, response) => {
     const seen = { url: request.url ?? "", headers: request.headers, body: await text(request) };

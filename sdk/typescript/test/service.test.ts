@@ -1,9 +1,13 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { EventEmitter, once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import {
   createHandler,
+  createListener,
   defineService,
   parseJSON,
   Refusal,
@@ -189,4 +193,14 @@ test("close lets an open call finish", async () => {
   assert.equal((await response).headers.get("Connection"), "close");
   assert.equal(await (await response).text(), '{"value":[7]}');
   await closed;
+});
+
+test("a listener reports a body that middleware has already read", { timeout: 5000 }, async (t) => {
+  const listener = createListener(empty, { secrets: [] });
+  const server = createServer((request, response) => text(request).then(() => listener(request, response)));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const response = await fetch(post(DESCRIBE, {}, `http://127.0.0.1:${(server.address() as AddressInfo).port}`));
+  assert.equal(response.status, 500);
+  assert.match(await response.text(), /body parser/);
 });

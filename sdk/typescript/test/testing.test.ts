@@ -69,3 +69,36 @@ test("an older state is upgraded, and a failing effect fails the test", async ()
   await assert.rejects(kit.entity(order, "a").ask("place"), /the bank is down/);
   assert.deepEqual(kit.entity(stock, "tea").state, { left: 4 });
 });
+
+test("a delete discards the alarms that were set before it, as a node does", async () => {
+  const service = defineService({
+    name: "t",
+    state: () => 0,
+    commands: {
+      end(turn) {
+        turn.setAlarm("before", 1e13);
+        turn.delete();
+        turn.setAlarm("after", 1e13);
+      },
+    },
+    alarms: { before() {}, after() {} },
+  });
+  const entity = new TestKit([service]).entity(service, "a");
+  await entity.ask("end");
+  assert.deepEqual(entity.alarms, { after: 1e13 });
+});
+
+test("a delete discards the answers to earlier turns, as a node does", async () => {
+  const service = defineService({
+    name: "t",
+    state: () => 0,
+    commands: {
+      start: (turn) => turn.send("t", "a", "end", null, { answer: "done" }),
+      end: (turn) => turn.delete(),
+    },
+    answers: { done: (turn) => turn.state++ },
+  });
+  const entity = new TestKit([service]).entity(service, "a");
+  await entity.ask("start");
+  assert.equal(entity.state, undefined);
+});

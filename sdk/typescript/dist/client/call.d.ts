@@ -1,4 +1,5 @@
 import { type Problem } from "../errors.ts";
+import type { ShardMap } from "./shardmap.ts";
 import { type Exchange, type Peer, type Result } from "./transport.ts";
 export type Failure = Exclude<Result, {
     kind: "reply";
@@ -13,8 +14,8 @@ export declare function checkTimeout(timeout: number): number;
 export declare function backoffMs(failures: number): number;
 /** Calls `listener` on abort. It returns a function that removes it. */
 export declare function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
-/** Waits for `ms`, or until one of the signals aborts. */
-export declare function pause(ms: number, signals: (AbortSignal | undefined)[]): Promise<void>;
+/** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
+export declare function pause(ms: number, signals: (AbortSignal | undefined)[], event?: Promise<void>): Promise<void>;
 export declare function problemText({ status, title, detail, hint }: Problem): string;
 export declare function failureText(failure: Failure): string;
 /** Reports whether another attempt would get the same response. */
@@ -22,8 +23,8 @@ export declare function isFinal({ status }: Problem): boolean;
 export declare class Call {
     #private;
     constructor(timeout: number, signal: AbortSignal | undefined, closed: AbortSignal, key: string | undefined, readOnly?: boolean);
-    /** Makes one attempt. It throws if the call is over before that. */
-    attempt(peer: Peer, send: (timeoutMs: number) => Exchange, keepsKeys?: boolean): Promise<Result>;
+    /** Makes one attempt. It throws if the call is over before that. A command needs its type's `map`. */
+    attempt(peer: Peer, send: (timeoutMs: number) => Exchange, map?: ShardMap): Promise<Result>;
     /** Waits until the next attempt is due, or throws if there must be none. */
-    recover(peer: Peer, failure: Failure, keepsKeys?: boolean): Promise<void>;
+    recover(peer: Peer, failure: Failure, map?: ShardMap): Promise<void>;
 }

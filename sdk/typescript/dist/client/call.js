@@ -22,13 +22,14 @@ export function onAbort(signal, listener) {
     signal.addEventListener("abort", listener);
     return () => signal.removeEventListener("abort", listener);
 }
-/** Waits for `ms`, or until one of the signals aborts. */
-export function pause(ms, signals) {
+/** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
+export function pause(ms, signals, event) {
     return new Promise((resolve) => {
         if (signals.some((signal) => signal?.aborted))
             return resolve();
         const timer = setTimeout(finish, ms);
         const removers = signals.map((signal) => onAbort(signal, finish));
+        void event?.then(finish);
         function finish() {
             clearTimeout(timer);
             for (const remove of removers)
@@ -71,20 +72,26 @@ export class Call {
         this.#readOnly = readOnly;
         this.#attemptMs = readOnly || key !== undefined ? FIRST_ATTEMPT_MS : MAX_TIMEOUT_MS;
     }
-    /** Makes one attempt. It throws if the call is over before that. */
-    async attempt(peer, send, keepsKeys = true) {
+    /** Makes one attempt. It throws if the call is over before that. A command needs its type's `map`. */
+    async attempt(peer, send, map) {
         const remaining = Math.ceil(this.#deadline - performance.now());
         if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted)
             throw this.#error();
-        const limit = keepsKeys ? Math.min(remaining, this.#attemptMs) : remaining;
-        const { result, cancel } = send(limit);
+        const limit = Math.min(remaining, this.#attemptMs);
+        const { result, cancel } = send(this.#repeatable(map) ? limit : remaining);
         const expire = () => {
             if (limit >= FIRST_ATTEMPT_MS)
                 avoid(peer);
             cancel(new Error(`${peer.address} has not answered in time`));
         };
         // The extra second lets a node that is alive report the timeout itself.
-        const timer = setTimeout(expire, Math.min(remaining, limit + 1000));
+        const patience = Math.min(remaining, limit + 1000);
+        let timer = setTimeout(() => {
+            if (patience === remaining || this.#repeatable(map))
+                expire(); // the map may have arrived since
+            else
+                timer = setTimeout(expire, remaining - patience);
+        }, patience);
         const removeListener = onAbort(this.#signal, () => cancel(this.#signal?.reason));
         const outcome = await result;
         clearTimeout(timer);
@@ -92,7 +99,7 @@ export class Call {
         return outcome;
     }
     /** Waits until the next attempt is due, or throws if there must be none. */
-    async recover(peer, failure, keepsKeys = true) {
+    async recover(peer, failure, map) {
         const problem = failure.kind === "problem" ? failure.problem : undefined;
         // An attempt that the deadline cuts short says less about the cause than the one before it.
         if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1)
@@ -101,9 +108,12 @@ export class Call {
             throw this.#finalError(problem);
         if (!this.#readOnly && mayBeApplied(failure)) {
             this.#uncertain = true;
-            if (!keepsKeys)
+            if (this.#key !== undefined && map && map.durable === undefined) {
+                await pause(Math.max(0, this.#deadline - performance.now()), [this.#signal, this.#closed], map.refresh());
+            }
+            if (map?.durable === false)
                 this.#key = undefined;
-            if (this.#key === undefined)
+            if (!this.#repeatable(map))
                 throw this.#error();
         }
         if (mayBeApplied(failure))
@@ -115,6 +125,9 @@ export class Call {
         if (performance.now() + wait >= this.#deadline)
             throw this.#error();
         await pause(wait, [this.#signal, this.#closed]);
+    }
+    #repeatable(map) {
+        return this.#readOnly || (this.#key !== undefined && map?.durable === true);
     }
     #finalError(problem) {
         if (problem.status === 422) {
@@ -131,7 +144,9 @@ export class Call {
         const details = failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
         if (!this.#uncertain)
             return new NotDoneError(`not done: ${reason}`, details);
-        const next = this.#key === undefined ? "read the entity before you resend it" : "resend it with this error's key";
+        const next = this.#key === undefined
+            ? "read the entity before you resend it"
+            : "if the type is durable, resend it with this error's key";
         return new UnknownOutcomeError(`the command may have been applied: ${reason}; ${next}`, this.#key, details);
     }
 }

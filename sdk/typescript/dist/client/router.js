@@ -31,7 +31,7 @@ export class Router {
             peer = owner ?? this.#transport.anyPeer(peer);
             const batcher = this.#batcher(peer, owner !== undefined);
             const send = (timeoutMs) => batcher.send(command, timeoutMs, this.#batch);
-            const result = await call.attempt(peer, send, this.#map.keepsKeys);
+            const result = await call.attempt(peer, send, this.#map);
             if (result.kind === "reply")
                 return result.value;
             if (owner && result.kind === "problem" && result.problem.status === 421) {
@@ -40,7 +40,7 @@ export class Router {
             }
             else {
                 owner = undefined;
-                await call.recover(peer, result, this.#map.keepsKeys);
+                await call.recover(peer, result, this.#map);
             }
         }
     }

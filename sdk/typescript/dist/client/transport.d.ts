@@ -42,6 +42,8 @@ export interface TransportOptions {
 }
 export declare class Transport {
     #private;
+    /** The configured addresses. */
+    readonly seeds: readonly Peer[];
     constructor({ addresses, token, ca }: TransportOptions);
     /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
     peer(address: unknown): Peer | undefined;

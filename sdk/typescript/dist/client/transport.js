@@ -10,11 +10,12 @@ const IDLE_TIMEOUT_MS = 60_000;
 const AVOID_MS = 5000;
 const CLOSED = "the client is closed";
 export class Transport {
+    /** The configured addresses. */
+    seeds;
     #scheme;
     #agent;
     #headers;
     #peers = new Map();
-    #seeds;
     #requests = new Set();
     #next = 0;
     #closed = false;
@@ -30,7 +31,7 @@ export class Transport {
         const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
         this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
         this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
-        this.#seeds = urls.map((url) => this.#intern(url));
+        this.seeds = urls.map((url) => this.#intern(url));
     }
     /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
     peer(address) {
@@ -45,8 +46,8 @@ export class Transport {
     }
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
     anyPeer(previous) {
-        const reachable = this.#seeds.filter(isReachable);
-        const pool = reachable.length > 0 ? reachable : this.#seeds;
+        const reachable = this.seeds.filter(isReachable);
+        const pool = reachable.length > 0 ? reachable : this.seeds;
         const candidates = pool.length > 1 ? pool.filter((peer) => peer !== previous) : pool;
         return candidates[this.#next++ % candidates.length] ?? pool[0];
     }

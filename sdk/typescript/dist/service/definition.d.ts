@@ -42,7 +42,7 @@ export interface Turn<State, AlarmName extends string = string, AnswerName exten
     effect(name: EffectName, message?: unknown, options?: {
         answer?: AnswerName;
     }): void;
-    /** Deletes the entity's state and alarms when the turn ends. */
+    /** Deletes the entity's state when the turn ends, and its alarms except those set after this call. */
     delete(): void;
 }
 /** The result of a Send or an effect. */

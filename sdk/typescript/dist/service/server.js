@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { contentType, Endpoint, NOT_POST, TOO_LARGE, } from "./endpoint.js";
 import { MAX_BODY } from "./protocol.js";
 const SIGNALS = ["SIGINT", "SIGTERM"];
+const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 /** Listens for the calls of nodes. */
 export async function serve(services, options = {}) {
     const { host = process.env.HOST || "127.0.0.1", port = Number(process.env.PORT || 9000) } = options;
@@ -68,6 +69,8 @@ function listener(endpoint, isClosing) {
             return respond(response, NOT_POST);
         if (Number(headers["content-length"]) > MAX_BODY)
             return respond(response, TOO_LARGE);
+        if (request.readableEnded)
+            return respond(response, ALREADY_READ);
         const chunks = [];
         let size = 0;
         request.on("data", (chunk) => {

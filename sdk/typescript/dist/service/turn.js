@@ -55,6 +55,7 @@ export class RecordingTurn {
     }
     delete() {
         this.deleted = true;
+        this.#work?.alarms.clear(); // the node sets an outcome's alarms after the delete
     }
     /** Returns the members that the work adds to the outcome, each after a comma. */
     workMembers() {

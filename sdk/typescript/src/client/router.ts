@@ -36,14 +36,14 @@ export class Router {
       peer = owner ?? this.#transport.anyPeer(peer);
       const batcher = this.#batcher(peer, owner !== undefined);
       const send = (timeoutMs: number) => batcher.send(command, timeoutMs, this.#batch);
-      const result = await call.attempt(peer, send, this.#map.keepsKeys);
+      const result = await call.attempt(peer, send, this.#map);
       if (result.kind === "reply") return result.value;
       if (owner && result.kind === "problem" && result.problem.status === 421) {
         visited.push(owner);
         owner = this.#redirect(result.problem, visited);
       } else {
         owner = undefined;
-        await call.recover(peer, result, this.#map.keepsKeys);
+        await call.recover(peer, result, this.#map);
       }
     }
   }

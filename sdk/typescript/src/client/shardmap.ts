@@ -7,15 +7,19 @@ import { shardOf } from "./xxh64.ts";
 const MAX_AGE_MS = 30_000;
 /** The least time between two requests for the map. */
 const MIN_AGE_MS = 1000;
-const TIMEOUT_MS = 5000;
+const TIMEOUT_MS = 2000;
+/** After this time the epochs are forgotten, because a rebuilt cluster starts them again. */
+const EPOCHS_MS = 600_000;
 
 export class ShardMap {
-  /** False once a node has said that the type's entities forget their keys when they move or restart. */
-  keepsKeys = true;
+  /** Whether the type's entities keep their keys when they move or restart. Undefined until a node has said. */
+  durable: boolean | undefined;
   readonly #transport: Transport;
   readonly #type: string;
   #shards: { owner: Peer | undefined; epoch: number }[] = [];
   #requestedAt = Number.NEGATIVE_INFINITY;
+  #startedAt = 0;
+  #refreshing: Promise<void> | undefined;
 
   constructor(transport: Transport, type: string) {
     this.#transport = transport;
@@ -26,13 +30,13 @@ export class ShardMap {
   owner(id: string): Peer | undefined {
     const known = this.#shards.length > 0 ? this.#shards[shardOf(id, this.#shards.length)]?.owner : undefined;
     const owner = known && isReachable(known) ? known : undefined;
-    if (performance.now() - this.#requestedAt > (owner ? MAX_AGE_MS : MIN_AGE_MS)) void this.#refresh();
+    if (performance.now() - this.#requestedAt > (owner ? MAX_AGE_MS : MIN_AGE_MS)) void this.refresh();
     return owner;
   }
 
-  /** Fetches the map until it has arrived once, for a client that needs no owners. */
+  /** Fetches the map until it is known whether the type is durable, for a client that needs no owners. */
   load(): void {
-    if (this.#shards.length === 0 && performance.now() - this.#requestedAt > MAX_AGE_MS) void this.#refresh();
+    if (this.durable === undefined && performance.now() - this.#requestedAt > MAX_AGE_MS) void this.refresh();
   }
 
   /** Records an owner, unless a newer one is known. */
@@ -43,19 +47,38 @@ export class ShardMap {
     entry.epoch = epoch;
   }
 
-  async #refresh(): Promise<void> {
+  /** Asks one address after the other for the map, unless that is under way. It never rejects. */
+  refresh(): Promise<void> {
+    this.#refreshing ??= this.#askAll().finally(() => {
+      this.#refreshing = undefined;
+    });
+    return this.#refreshing;
+  }
+
+  async #askAll(): Promise<void> {
     this.#requestedAt = performance.now();
+    for (const peer of new Set([this.#transport.anyPeer(), ...this.#transport.seeds])) {
+      if ((await this.#ask(peer)) && this.durable !== undefined) return;
+    }
+  }
+
+  /** Reports whether the node has sent a map. Without one, nodes forward. */
+  async #ask(peer: Peer): Promise<boolean> {
     const path = `/cluster/map/${segment(this.#type)}`;
-    const { result, cancel } = this.#transport.exchange(this.#transport.anyPeer(), { method: "GET", path });
+    const { result, cancel } = this.#transport.exchange(peer, { method: "GET", path });
     const timer = setTimeout(cancel, TIMEOUT_MS).unref();
     const response = await result;
     clearTimeout(timer);
-    if (response.kind !== "reply" || !isObject(response.value)) return; // nodes forward in the meantime
+    if (response.kind !== "reply" || !isObject(response.value)) return false;
     const { nodes, owners, epochs, durable } = response.value;
-    if (typeof durable === "boolean") this.keepsKeys = durable;
-    if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs)) return;
-    if (owners.length !== this.#shards.length) this.#shards = owners.map(() => ({ owner: undefined, epoch: 0 }));
+    if (typeof durable === "boolean") this.durable = durable;
+    if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs)) return false;
+    if (owners.length !== this.#shards.length || performance.now() - this.#startedAt > EPOCHS_MS) {
+      this.#shards = owners.map(() => ({ owner: undefined, epoch: 0 }));
+      this.#startedAt = performance.now();
+    }
     const peers = nodes.map((node) => this.#transport.peer(node?.http));
     for (const [shard, index] of owners.entries()) this.update(shard, peers[index], epochs[shard]);
+    return true;
   }
 }

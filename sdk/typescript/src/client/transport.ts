@@ -51,11 +51,12 @@ export interface TransportOptions {
 }
 
 export class Transport {
+  /** The configured addresses. */
+  readonly seeds: readonly Peer[];
   readonly #scheme: string;
   readonly #agent: http.Agent;
   readonly #headers: OutgoingHttpHeaders;
   readonly #peers = new Map<string, Peer>();
-  readonly #seeds: Peer[];
   readonly #requests = new Set<ClientRequest>();
   #next = 0;
   #closed = false;
@@ -69,7 +70,7 @@ export class Transport {
     const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
     this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
     this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
-    this.#seeds = urls.map((url) => this.#intern(url));
+    this.seeds = urls.map((url) => this.#intern(url));
   }
 
   /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
@@ -84,8 +85,8 @@ export class Transport {
 
   /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
   anyPeer(previous?: Peer): Peer {
-    const reachable = this.#seeds.filter(isReachable);
-    const pool = reachable.length > 0 ? reachable : this.#seeds;
+    const reachable = this.seeds.filter(isReachable);
+    const pool = reachable.length > 0 ? reachable : this.seeds;
     const candidates = pool.length > 1 ? pool.filter((peer) => peer !== previous) : pool;
     return candidates[this.#next++ % candidates.length] ?? (pool[0] as Peer);
   }

@@ -54,7 +54,7 @@ export interface Turn<
   tell(type: string, id: string, command: string, message?: unknown): void;
   /** Runs an effect after the commit, at least once. The handler named by `answer` gets the result. */
   effect(name: EffectName, message?: unknown, options?: { answer?: AnswerName }): void;
-  /** Deletes the entity's state and alarms when the turn ends. */
+  /** Deletes the entity's state when the turn ends, and its alarms except those set after this call. */
   delete(): void;
 }
 

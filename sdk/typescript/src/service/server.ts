@@ -32,6 +32,7 @@ export interface ServiceServer {
 }
 
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 
 /** Listens for the calls of nodes. */
 export async function serve(services: Services, options: ServeOptions = {}): Promise<ServiceServer> {
@@ -94,6 +95,7 @@ function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener
     const { headers } = request;
     if (request.method !== "POST") return respond(response, NOT_POST);
     if (Number(headers["content-length"]) > MAX_BODY) return respond(response, TOO_LARGE);
+    if (request.readableEnded) return respond(response, ALREADY_READ);
     const chunks: Buffer[] = [];
     let size = 0;
     request.on("data", (chunk: Buffer) => {

@@ -67,6 +67,7 @@ export class RecordingTurn implements Turn<unknown> {
 
   delete(): void {
     this.deleted = true;
+    this.#work?.alarms.clear(); // the node sets an outcome's alarms after the delete
   }
 
   /** Returns the members that the work adds to the outcome, each after a comma. */
