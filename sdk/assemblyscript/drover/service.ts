@@ -221,7 +221,11 @@ export class Service<S> extends AnyService {
     out.ascii('"turns":[');
     for (let i = 0; i < inputs.length; i++) {
       if (i > 0 && (out.length >= FULL_ANSWER || memory.size() > fullPages)) break;
-      if (i > 0) out.ascii(",");
+      if (i > 0) {
+        out.ascii(",");
+        // Each turn starts from the committed text. That undoes a turn, and parts values that a handler has aliased.
+        state = fromJson<S>(assert(parseBytes(committed.start, committed.length)));
+      }
       const input = inputs[i];
       const key = input.has("key") ? input.get("key").text : "";
       const turn = new Turn(id, epoch, fromJson<i64>(input.get("now")), key, !changed && !entity.has("state"));
@@ -248,9 +252,7 @@ export class Service<S> extends AnyService {
         }
       }
       outcome.json.write(out);
-      if (!outcome.commits) {
-        state = fromJson<S>(assert(parseBytes(committed.start, committed.length)));
-      } else if (outcome.json.has("delete")) {
+      if (outcome.commits && outcome.json.has("delete")) {
         changed = false;
         break;
       }

@@ -102,6 +102,11 @@ export class Entity {
   }
 
   private commit(outcome: Json): void {
+    if (outcome.has("delete")) {
+      this.state = Json.null();
+      this.version = 0;
+      this.alarms.clear();
+    }
     const alarms = outcome.get("alarms");
     for (let i = 0; i < alarms.keys.length; i++) {
       if (alarms.values[i].kind === Kind.Null) this.alarms.delete(alarms.keys[i]);
@@ -110,11 +115,6 @@ export class Entity {
     this.sends = this.sends.concat(outcome.get("sends").values);
     this.tells = this.tells.concat(outcome.get("tells").values);
     this.effects = this.effects.concat(outcome.get("effects").values);
-    if (outcome.has("delete")) {
-      this.state = Json.null();
-      this.version = 0;
-      this.alarms.clear();
-    }
   }
 }
 

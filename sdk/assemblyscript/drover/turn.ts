@@ -73,8 +73,9 @@ export class Turn {
     this.request("effects", Json.object().set("name", toJson(name)), toJson<T>(message), then);
   }
 
-  /** Deletes the entity at the end of the turn. */
+  /** Deletes the state at the end of the turn, and the alarms except those set after this call. */
   delete(): void {
+    if (this.outcome.has("alarms")) this.outcome.set("alarms", Json.object());
     this.outcome.set("delete", toJson(true));
   }
 

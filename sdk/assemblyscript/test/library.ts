@@ -89,6 +89,17 @@ function service(): Service<Order> {
     turn.send("other", "b", "add", Json.null());
     return turn.done();
   });
+  service.command<Json>("end", (_order, _, turn) => {
+    turn.setAlarm("before", turn.now + 1, 1);
+    turn.delete();
+    turn.setAlarm("after", turn.now + 1, 1);
+    return turn.done();
+  });
+  service.command<u8[]>("share", (order, list, turn) => {
+    order.counts.set("a", list).set("b", list);
+    return turn.done();
+  });
+  service.command<u8>("push", (order, n, turn) => turn.reply(order.counts.get("a").push(n)));
   service.answer<string>("paid", (_, answer, turn) => turn.reply(answer.refused ? "refused" : answer.value));
   return service;
 }
@@ -117,4 +128,18 @@ export function testTheKitRunsAlarmsAndAnswers(): void {
   expect(entity.answerRefused("paid", "no"), '{"reply":"refused"}');
   entity.state = toJson("text");
   assert(entity.attempt("start", 0).has("failed"));
+}
+
+export function testADeleteDiscardsOnlyTheAlarmsBeforeIt(): void {
+  const entity = new Entity(service(), "a");
+  expect(entity.attempt("end", 0).get("alarms").keys, '["after"]');
+  expect(entity.alarms.keys(), '["after"]');
+}
+
+export function testABatchBehavesLikeSingleTurns(): void {
+  const turns = '{"command":"share","message":[],"now":0},{"command":"push","message":1,"now":0}';
+  const request = new Writer().ascii(`{"v":1,"op":"turns","entities":[{"epoch":1,"turns":[${turns}]}]}`);
+  const answer = new Writer();
+  service().handle(request.start, request.length, answer);
+  expect(read<Json>(answer.toString()).get("entities").values[0].get("state").get("counts"), '{"a":[1],"b":[]}');
 }

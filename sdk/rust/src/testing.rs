@@ -107,6 +107,10 @@ impl<S: State> Entity<S> {
     }
 
     fn commit(&mut self, outcome: &mut Value) -> json::Result<()> {
+        if outcome.take_or("delete", || false)? {
+            self.stored = None;
+            self.alarms.clear();
+        }
         for (name, alarm) in outcome.take_or("alarms", BTreeMap::<String, Option<Alarm>>::new)? {
             match alarm {
                 Some(alarm) => self.alarms.insert(name, alarm),
@@ -116,10 +120,6 @@ impl<S: State> Entity<S> {
         self.sends.extend(outcome.take_or("sends", Vec::<Outgoing>::new)?);
         self.tells.extend(outcome.take_or("tells", Vec::<Outgoing>::new)?);
         self.effects.extend(outcome.take_or("effects", Vec::<Effect>::new)?);
-        if outcome.take_or("delete", || false)? {
-            self.stored = None;
-            self.alarms.clear();
-        }
         Ok(())
     }
 }

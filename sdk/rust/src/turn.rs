@@ -124,8 +124,9 @@ impl Turn<'_> {
         self.work.effects.push(Effect { name: name.into(), message: message.to_json(), then: then.map(String::from) });
     }
 
-    /// Deletes the entity at the end of the turn.
+    /// Deletes the state at the end of the turn, and the alarms except those set after this call.
     pub fn delete(&mut self) {
+        self.work.alarms.clear();
         self.work.delete = true;
     }
 }

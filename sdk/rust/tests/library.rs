@@ -57,6 +57,12 @@ fn service() -> Service<i64> {
             turn.send("other", "b", "add", (), None);
             Ok(())
         })
+        .command("end", |_, (), turn| {
+            turn.alarm_at("before", START + 1, ());
+            turn.delete();
+            turn.alarm_at("after", START + 1, ());
+            Ok(())
+        })
         .alarm("tick", |ticks, (), turn| {
             *ticks += 1;
             turn.alarm_after("tick", Duration::from_secs(1), ());
@@ -97,4 +103,12 @@ fn the_test_kit_runs_alarms_and_answers() {
     assert_eq!(entity.answer("paid", Ok(9)), Ok(()));
     assert_eq!(entity.state(), Some(9));
     assert!(matches!(entity.with_state(1, "text").ask::<()>("start", ()), Err(Error::Failed(_))));
+}
+
+#[test]
+fn a_delete_discards_only_the_alarms_before_it() {
+    assert!(!handle(&[r#"{"command":"end"}"#]).contains("before"));
+    let mut entity = Entity::new(service(), "a");
+    assert_eq!(entity.ask("end", ()), Ok(()));
+    assert_eq!((entity.alarm("before"), entity.alarm("after")), (None, Some(START + 1)));
 }
