@@ -97,6 +97,8 @@ bank: ## a million transfers between accounts, through kills, upgrades and a rol
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
 BENCH_ROUNDS ?= 15
+# The absolute path of a node_modules directory with workerd and Restate. Without it, bench leaves them out.
+BENCH_NODE_MODULES ?=
 
 bench: ## all benchmarks, and the ratios of host, router and node with their targets (wasmtime's need a C compiler)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
@@ -105,6 +107,7 @@ bench: ## all benchmarks, and the ratios of host, router and node with their tar
 	cd bench/router && $(GO) run . -rounds $(BENCH_ROUNDS)
 	cd bench/node && $(GO) run . -rounds $(BENCH_ROUNDS)
 	cd bench/node && $(GO) run . -state -rounds $(BENCH_ROUNDS)
+	cd bench/node && $(GO) run . -services -rounds $(BENCH_ROUNDS) -node-modules '$(BENCH_NODE_MODULES)'
 
 # The benchmarks against others are modules of their own; without cgo, for which not everybody has a C compiler.
 lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds the tool on first use)

@@ -32,10 +32,15 @@ type daemon struct {
 	began   time.Time
 }
 
+// checkout returns the root directory of Drover's source.
+func checkout() (string, error) {
+	return output("go", "list", "-m", "-f", "{{.Dir}}", "github.com/droverhq/drover")
+}
+
 // buildDrover makes the program from this checkout.
 func buildDrover(dir string) (string, error) {
 	program := filepath.Join(dir, "drover")
-	root, err := output("go", "list", "-m", "-f", "{{.Dir}}", "github.com/droverhq/drover")
+	root, err := checkout()
 	if err != nil {
 		return "", err
 	}
@@ -59,6 +64,15 @@ func output(program string, args ...string) (string, error) {
 // newDaemon writes the file of a node. Its founders, by their addresses of gossip, found the cluster together, and
 // then all shards get a home. Each of keys is a further line of the counter type.
 func newDaemon(program, dir, name, gossip string, founders []string, shards int, keys ...string) (*daemon, error) {
+	return newDaemonOf(builtInEntity, program, dir, name, gossip, founders, shards, keys...)
+}
+
+const builtInEntity = `entity = "counter"`
+
+// newDaemonOf is newDaemon with the lines that define the type's entity.
+func newDaemonOf(
+	entity, program, dir, name, gossip string, founders []string, shards int, keys ...string,
+) (*daemon, error) {
 	own := filepath.Join(dir, name)
 	if err := os.MkdirAll(own, 0o700); err != nil {
 		return nil, err
@@ -84,11 +98,11 @@ address = %q
 bootstrap_expect = %d
 [[type]]
 name = "counter"
-entity = "counter"
+%s
 strategy = "builtin:leastshard"
 place = "eager"
 shards = %d
-`, name, filepath.Join(own, "data"), gossip, join, ports[0], ports[1], len(founders), shards)
+`, name, filepath.Join(own, "data"), gossip, join, ports[0], ports[1], len(founders), entity, shards)
 	text += strings.Join(keys, "\n")
 	d := &daemon{
 		program: program,

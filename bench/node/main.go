@@ -2,6 +2,8 @@
 // the same process, and its HTTP with a bare server of net/http. With -state it compares counters that keep their
 // values with those in Redis and in PostgreSQL. With -growth it measures Drover alone, with up to 100 000 shards.
 // With -replication it compares replicated writes and failover with Redis and etcd.
+// With -services it compares counters in TypeScript, Python and modules with the built-in one, workerd and Restate, and
+// measures shadows, routing, watches and the Go client's batches.
 // It is in the module bench, so that nothing else depends on protoactor-go.
 //
 // Each side has processes of its own, on loopback, and the sides take turns in each round. A ratio is the median of
@@ -56,6 +58,11 @@ func measureAll() error {
 		"instead, on the disk of the temporary directory (TMPDIR)")
 	var r replication
 	r.addFlags()
+	served := flag.Bool("services", false, "measure services and clients, instead, on the disk of the temporary "+
+		"directory (TMPDIR), with turns of "+serviceTurn.String()+"; -only matches 'SECTION: SIDE: LOAD', with the "+
+		"sections counters, shadow, routing, watch and pipeline")
+	var s services
+	s.addFlags()
 	flag.Parse()
 	if o.rounds < 1 || o.turn < time.Millisecond {
 		return errors.New("it takes 1 round and 1ms at least")
@@ -64,18 +71,32 @@ func measureAll() error {
 	if o.only, err = regexp.Compile(*only); err != nil {
 		return err
 	}
+	switch {
+	case *shards:
+		return report(o, growth)
+	case *kept:
+		return report(o, state, opening)
+	case *replicated:
+		return report(o, r.run)
+	case *served:
+		if !isSet("turn") {
+			o.turn = serviceTurn
+		}
+		return s.run(o, r.binaries)
+	}
+	return report(o, anotherNode, oneProcess, overHTTP, startAndEnd)
+}
+
+func isSet(name string) (set bool) {
+	flag.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
+}
+
+// report runs sections, between lines that describe the machine.
+func report(o options, sections ...func(options, table) error) error {
 	out := table{os.Stdout}
 	fmt.Fprintf(out, "%s, %d processors, %s/%s, %d rounds with turns of %s, %s at the start.\n",
 		runtime.Version(), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, o.rounds, o.turn, machineLoad())
-	sections := []func(options, table) error{anotherNode, oneProcess, overHTTP, startAndEnd}
-	switch {
-	case *shards:
-		sections = []func(options, table) error{growth}
-	case *kept:
-		sections = []func(options, table) error{state, opening}
-	case *replicated:
-		sections = []func(options, table) error{r.run}
-	}
 	for _, section := range sections {
 		if err := section(o, out); err != nil {
 			return err

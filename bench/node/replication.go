@@ -89,8 +89,8 @@ type replication struct {
 }
 
 func (r *replication) addFlags() {
-	flag.Func("drover", "with -replication: the `[label=]path` of a drover binary; repeat it to compare the first "+
-		"with others (default: build this checkout)", func(s string) error {
+	flag.Func("drover", "with -replication or -services: the `[label=]path` of a drover binary; with -replication, "+
+		"repeat it to compare the first with others (default: build this checkout)", func(s string) error {
 		r.binaries = append(r.binaries, s)
 		return nil
 	})

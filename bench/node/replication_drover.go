@@ -165,10 +165,10 @@ func counterOn(d *daemon) (string, error) {
 	return "", fmt.Errorf("node %s owns no shard", d.name)
 }
 
-// body reads and closes a response. Any status but 200 is an error.
+// body reads and closes a response. Any status but 200 and 201 is an error.
 func body(r *http.Response) ([]byte, error) {
 	text, err := io.ReadAll(r.Body)
-	if err == nil && r.StatusCode != http.StatusOK {
+	if err == nil && r.StatusCode != http.StatusOK && r.StatusCode != http.StatusCreated {
 		err = fmt.Errorf("%s: %s: %s", r.Request.URL.Path, r.Status, text)
 	}
 	return text, errors.Join(err, r.Body.Close())

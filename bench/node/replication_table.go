@@ -11,7 +11,7 @@ func callers(l load) string {
 	if l.Callers == 1 {
 		return "1 caller"
 	}
-	return fmt.Sprint(l.Callers, " callers")
+	return count(l.Callers) + " callers"
 }
 
 // columns begins a table.

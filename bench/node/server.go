@@ -14,7 +14,8 @@ const clusterSize = 3
 // server is a child process that can be killed and restarted with the same arguments.
 type server struct {
 	args []string
-	log  string // path
+	env  []string // besides those of this process
+	log  string   // path
 	cmd  *exec.Cmd
 }
 
@@ -24,7 +25,7 @@ func (s *server) start() error {
 		return err
 	}
 	cmd := exec.Command(s.args[0], s.args[1:]...) //nolint:noctx // kill ends it
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), s.env...)
 	if err = cmd.Start(); err == nil {
 		s.cmd = cmd
 	}

@@ -97,14 +97,35 @@ func (c *connections) of(caller int) (*connection, error) {
 
 // startClient takes the address of a server.
 func startClient(s settings) (target, string, func() error, error) {
-	const body = `{"add":1}`
-	c := &client{connections: connections{address: s.Address}}
-	for i := range most {
-		c.requests = append(c.requests, fmt.Appendf(nil, "POST /entities/counter/%s HTTP/1.1\r\nHost: %s\r\n"+
-			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
-			counterID(i), s.Address, len(body), body))
-	}
+	c := newClient(s.Address, most, func(counter int) string { return entityPath(counter, "add") })
 	return c, "", func() error { return nil }, nil
+}
+
+// newClient prepares the requests that add to a number of counters.
+func newClient(address string, counters int, path func(counter int) string) *client {
+	c := &client{connections: connections{address: address}}
+	for i := range counters {
+		c.requests = append(c.requests, fmt.Appendf(nil, "POST %s HTTP/1.1\r\nHost: %s\r\n"+
+			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+			path(i), address, len(addMessage), addMessage))
+	}
+	return c
+}
+
+// reconnect gives the first n callers new connections, because a server may have closed idle ones.
+func (c *connections) reconnect(n int) error {
+	for caller, conn := range c.callers {
+		if conn != nil {
+			_ = conn.Close() // it has no request in flight
+			c.callers[caller] = nil
+		}
+	}
+	for caller := range n {
+		if _, err := c.of(caller); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *client) ask(caller, entity int) error {
