@@ -95,6 +95,9 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 			return nil, err
 		}
 		result, err := codecs.EncodeReply(format, r)
+		if err == nil && format == sharding.FormatJSON { // in a service
+			err = codec.VerifyJSON(&r, result[1:])
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%w, so it will run again with the same key: %w", errUnstorableResult,
 				textOnly(err))

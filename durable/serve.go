@@ -272,7 +272,7 @@ func encodeFrom[M any](s sharding.System, name string, m M) ([]byte, error) {
 }
 
 func encodeJSONCommand[M any](name string, m M) ([]byte, error) {
-	body, err := checkedJSON(&m)
+	body, err := verifiedJSON(&m)
 	if err != nil {
 		return nil, fmt.Errorf("the message of %s cannot be encoded: %w", name, err)
 	}

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"errors"
@@ -66,7 +67,7 @@ func (b *servedBatch[S]) upgrade(e *contract.Entity) error {
 
 // record takes note of the state after a turn.
 func (b *servedBatch[S]) record(w *work) error {
-	now, err := checkedJSON(b.state)
+	now, err := verifiedJSON(b.state)
 	if err != nil {
 		return fmt.Errorf("the state cannot be kept: %w", err)
 	}
@@ -75,7 +76,7 @@ func (b *servedBatch[S]) record(w *work) error {
 	}
 	all := now
 	if b.unknown {
-		all = mergeJSON(b.stored, b.known, now)
+		all = mergeJSON(reflect.TypeFor[S](), b.stored, b.known, now)
 		if !readsAs[S](all, now) {
 			return errUnknownFields("the state")
 		}
@@ -95,6 +96,15 @@ func checkedJSON[T any](v *T) ([]byte, error) {
 	return b, textOnly(err)
 }
 
+// verifiedJSON is checkedJSON for a value that a handler has made, which must read back equal.
+func verifiedJSON[T any](v *T) ([]byte, error) {
+	b, err := checkedJSON(v)
+	if err == nil {
+		err = textOnly(codec.VerifyJSON(v, b))
+	}
+	return b, err
+}
+
 // readsAs reports whether this program reads text as the state that it writes as want.
 func readsAs[S any](text, want []byte) bool {
 	s := new(S)
@@ -107,33 +117,87 @@ func readsAs[S any](text, want []byte) bool {
 
 // mergeJSON returns now with the fields that stored has and known lacks, so that a rollback does not erase what a
 // newer release has added. An element of a list keeps them if it is unchanged, or changed in place.
-func mergeJSON(stored, known, now json.RawMessage) json.RawMessage {
+// They are values of type t, which is nil if unknown.
+func mergeJSON(t reflect.Type, stored, known, now json.RawMessage) json.RawMessage {
 	if bytes.Equal(known, now) {
 		return stored
 	}
 	var merged any = now
-	if objects, ok := decodeThree[map[string]json.RawMessage](stored, known, now); ok && objects[2] != nil {
-		folded := map[string]bool{} // encoding/json matches names without regard to case
-		for key := range objects[1] {
-			folded[strings.ToLower(key)] = true
-		}
-		for key, value := range objects[0] { // unordered: a map again
-			switch before, after := objects[1][key], objects[2][key]; {
-			case before != nil && after != nil:
-				objects[2][key] = mergeJSON(value, before, after)
-			case after == nil && !folded[strings.ToLower(key)]:
-				objects[2][key] = value
-			}
-		}
-		merged = objects[2]
+	if objects, ok := decodeThree[jsonObject](stored, known, now); ok && objects[2] != nil {
+		merged = mergeJSONObjects(t, objects[0], objects[1], objects[2])
 	} else if lists, ok := decodeThree[[]json.RawMessage](stored, known, now); ok && len(lists[0]) == len(lists[1]) {
-		merged = mergeJSONLists(lists[0], lists[1], lists[2])
+		element, _, _ := jsonMember(t, "")
+		merged = mergeJSONLists(element, lists[0], lists[1], lists[2])
 	}
 	b, _ := codec.JSON(nil, &merged) // the caller verifies the result
 	return b
 }
 
-func mergeJSONLists(stored, known, now []json.RawMessage) []json.RawMessage {
+type jsonObject = map[string]json.RawMessage
+
+func mergeJSONObjects(t reflect.Type, stored, known, now jsonObject) jsonObject {
+	merged := maps.Clone(now)
+	for _, key := range slices.Sorted(maps.Keys(stored)) {
+		member, name, permanent := jsonMember(t, key)
+		switch before, after := known[name], now[name]; {
+		case before == nil && after == nil:
+			merged[key] = stored[key]
+		case name != key && stored[name] != nil: // a second spelling of a field
+		case before != nil && after != nil:
+			merged[name] = mergeJSON(member, stored[key], before, after)
+		case permanent: // omitzero has left it out on one side
+			if rest := mergeJSON(member, stored[key], orEmpty(before), orEmpty(after)); string(rest) != "{}" {
+				merged[name] = rest
+			}
+		}
+	}
+	return merged
+}
+
+func orEmpty(object json.RawMessage) json.RawMessage {
+	if object == nil {
+		return json.RawMessage("{}")
+	}
+	return object
+}
+
+// jsonMember returns the type of a list's elements, or of what encoding/json decodes a key into, and the name under
+// which it writes that. A permanent member is a struct that exists even when its key is omitted.
+func jsonMember(t reflect.Type, key string) (member reflect.Type, name string, permanent bool) {
+	if t == nil {
+		return nil, key, false
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return jsonMember(t.Elem(), key)
+	case reflect.Slice, reflect.Array, reflect.Map:
+		return t.Elem(), key, false
+	case reflect.Struct:
+		return jsonField(t, key)
+	}
+	return nil, key, false
+}
+
+// jsonField is jsonMember for a struct. Like encoding/json, it falls back to ignoring case.
+func jsonField(t reflect.Type, key string) (member reflect.Type, name string, permanent bool) {
+	name = key
+	zero := reflect.Zero(t)
+	for _, f := range reflect.VisibleFields(t) {
+		tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if !f.IsExported() || f.Tag.Get("json") == "-" || f.Anonymous && tagged == "" {
+			continue
+		}
+		if own := cmp.Or(tagged, f.Name); own == key || member == nil && strings.EqualFold(own, key) {
+			_, behindPointer := zero.FieldByIndexErr(f.Index)
+			member, name = f.Type, own
+			permanent = f.Type.Kind() == reflect.Struct && behindPointer == nil &&
+				!implements[json.Marshaler](f.Type) && !marshalsText(f.Type)
+		}
+	}
+	return member, name, permanent
+}
+
+func mergeJSONLists(t reflect.Type, stored, known, now []json.RawMessage) []json.RawMessage {
 	unmatched := map[string][]int{}
 	for i, element := range known {
 		unmatched[string(element)] = append(unmatched[string(element)], i)
@@ -148,7 +212,7 @@ func mergeJSONLists(stored, known, now []json.RawMessage) []json.RawMessage {
 	}
 	for _, i := range changed {
 		if len(now) == len(known) && slices.Contains(unmatched[string(known[i])], i) {
-			merged[i] = mergeJSON(stored[i], known[i], now[i])
+			merged[i] = mergeJSON(t, stored[i], known[i], now[i])
 		}
 	}
 	return merged

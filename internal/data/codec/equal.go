@@ -16,6 +16,7 @@ import (
 // tag; and it lets an Equal method or the type's own marshaler judge unexported fields, which may be caches.
 type comparison struct {
 	withJSONSkipped bool     // compare fields tagged json:"-" too
+	fromJSON        bool     // the value has been through JSON
 	path            []string // to the difference, innermost first
 	visited         map[[2]unsafe.Pointer]bool
 	depth           int // of pointers; a long linked list would overflow the stack
@@ -38,7 +39,7 @@ func memoryOf(v reflect.Value) []byte {
 
 func (c *comparison) equal(a, b reflect.Value) bool {
 	a, b = addressable(a), addressable(b)
-	if bytes.Equal(memoryOf(a), memoryOf(b)) {
+	if bytes.Equal(memoryOf(a), memoryOf(b)) || c.fromJSON && sameJSON(a, b) {
 		return true
 	}
 	switch a.Kind() {
