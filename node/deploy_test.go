@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -31,12 +32,15 @@ import (
 type release struct {
 	url   string
 	calls atomic.Int64
+	hold  sync.RWMutex // a writer delays all answers
 }
 
 func startRelease(t *testing.T, name string, version int) *release {
 	r := &release{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		r.calls.Add(1)
+		r.hold.RLock()
+		defer r.hold.RUnlock()
 		var q contract.Request
 		if json.NewDecoder(req.Body).Decode(&q) != nil {
 			return
@@ -198,6 +202,49 @@ func TestDeployAService(t *testing.T) {
 	}
 	a.awaitEvent(t, events.ServiceReverted, ".*100 of its first 100 turns failed")
 	require.Eventually(t, func() bool { return a.runs(t) == "two" && b.runs(t) == "two" }, patience, poll)
+}
+
+func TestASwapOutlastsTheLeader(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t)
+	one, two := startRelease(t, "one", 1), startRelease(t, "two", 1)
+	start := func(name string) *member {
+		c := f.keeping(name)
+		ty := &c.Types[0]
+		ty.Name, ty.Entity, ty.URL, ty.Service.Allow = "cart", "http", one.url, []string{two.url}
+		ty.Service.Timeout = patience
+		if name == "a" { // it hosts nothing, so the swap needs it only as the leader
+			c.Roles = slices.DeleteFunc(slices.Clone(c.Roles), func(role string) bool { return role == ty.Role })
+		}
+		return f.start(c)
+	}
+	a, b, c := start("a"), start("b"), start("c")
+	f.settled()
+	b.awaitHosts(t, 2)
+	require.Eventually(t, func() bool {
+		voters, _ := a.raft.VoterIDs()
+		return len(voters) == 3
+	}, patience, poll)
+	require.Same(t, a, f.leader())
+
+	two.hold.Lock()
+	answer := sync.OnceFunc(two.hold.Unlock)
+	defer answer()
+	swapped := make(chan error, 1)
+	go func() {
+		change := to(deploy.Swap, two)
+		change.Type = "cart"
+		_, err := b.deployer.Change(t.Context(), change, deploy.Upload{})
+		swapped <- err
+	}()
+	require.Eventually(t, func() bool { return two.calls.Load() == 2 }, patience, poll)
+	require.NoError(t, f.stop(a))
+	f.leader()
+	assert.Equal(t, []string{"one", "one"}, []string{b.runs(t), c.runs(t)})
+	answer()
+	require.NoError(t, <-swapped)
+	assert.Equal(t, []string{"two", "two"}, []string{b.runs(t), c.runs(t)})
+	assert.Equal(t, "one", c.service(t).Previous.Release)
 }
 
 func TestDeployAModule(t *testing.T) {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/service/deploy"
@@ -17,6 +18,8 @@ type deployCluster struct {
 }
 
 var _ deploy.Cluster = deployCluster{}
+
+func (c deployCluster) LeaseTTL() time.Duration { return c.data.Authority().Patience }
 
 func (c deployCluster) Up() []protocol.MemberRecord {
 	return slices.DeleteFunc(slices.Clone(c.peers.Registered()), func(m protocol.MemberRecord) bool {

@@ -104,7 +104,7 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindSetTypeDrain:
 		return s.applySetTypeDrain(e.SetTypeDrain)
 	case protocol.KindSetService:
-		return s.applySetService(e.SetService)
+		return s.applySetService(e.SetService, e.Now)
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore)
 	case protocol.KindChangeSets:

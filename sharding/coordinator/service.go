@@ -50,14 +50,16 @@ func (s *State) maySetService(c *protocol.SetService) Result {
 	return r
 }
 
-func (s *State) applySetService(c *protocol.SetService) Result {
+// applySetService takes the time of the entry, because Changed is compared with a leader's clock. s.now never goes
+// back, so it may be far ahead of that.
+func (s *State) applySetService(c *protocol.SetService, now int64) Result {
 	if r := s.maySetService(c); r.Code != "" {
 		return r
 	}
 	t := s.typeAt(c.Type)
 	changed := t.service.Changed
 	if c.Activates {
-		changed = s.now
+		changed = now
 	}
 	t.service = cloneService(c.Record)
 	t.service.Changed = changed

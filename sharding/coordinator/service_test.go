@@ -41,6 +41,13 @@ func TestSetServiceIsCompareAndSet(t *testing.T) {
 	require.Empty(t, apply(protocol.SetService{Type: "t", Record: want}).Code)
 	assert.Equal(t, want, s.Service("t"), "a shadow leaves the time of the swap")
 
+	want.Seq++
+	require.Empty(t, s.Apply(s.Index()+1, 9, &protocol.Entry{
+		Kind: protocol.KindSetService, Term: 9, Now: s.Now() - 1000,
+		SetService: &protocol.SetService{Type: "t", Record: want, Activates: true},
+	}).Code)
+	assert.Equal(t, s.Now()-1000, s.Service("t").Changed, "an earlier clock that was ahead does not count")
+
 	s.version = protocol.VersionOfServices - 1
 	want.Seq++
 	assert.Contains(t, s.maySetService(&protocol.SetService{Type: "t", Record: want}).Detail, "cluster upgrade")

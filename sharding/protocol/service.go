@@ -33,4 +33,5 @@ type SetService struct {
 	Type      sharding.TypeName `cbor:"0,keyasint"`
 	Record    ServiceRecord     `cbor:"1,keyasint"`
 	Activates bool              `cbor:"2,keyasint,omitempty"`
+	Repeats   bool              `cbor:"3,keyasint,omitempty"` // a swap to the active code, which only describes it anew
 }

@@ -12,7 +12,7 @@ func serviceChange(c *protocol.SetService) Event {
 	r := &c.Record
 	e := Event{Kind: ServiceShadow, Type: c.Type, Why: byOperator}
 	switch {
-	case c.Activates:
+	case c.Activates, c.Repeats:
 		e.Kind, e.Text = ServiceSet, fmt.Sprintf("Type %s now runs %s.", c.Type, codeName(r.Active))
 	case r.Shadow != nil:
 		e.Text = fmt.Sprintf("Type %s now has %s as its shadow.", c.Type, codeName(*r.Shadow))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -68,7 +69,7 @@ func (m *Manager) change(ctx context.Context, c Change) error {
 		return err
 	}
 	if entry != nil {
-		if _, err := ask[struct{}](ctx, m.Cluster, sharding.Member{}, callCommit, entry); err != nil {
+		if err := m.commit(ctx, entry); err != nil {
 			return err
 		}
 	}
@@ -77,6 +78,30 @@ func (m *Manager) change(ctx context.Context, c Change) error {
 	defer cancel()
 	askAll[struct{}](ctx, m.Cluster, m.hostsOf(c.Type), callSync, c.Type)
 	return nil
+}
+
+const commitAttempts = 3
+
+// commit has the leader commit an entry. If a change of leader leaves the outcome unknown, it looks at the record, and
+// tries again: compare-and-set applies the entry at most once.
+func (m *Manager) commit(ctx context.Context, entry *protocol.SetService) error {
+	var unknown error
+	for range commitAttempts {
+		_, err := ask[struct{}](ctx, m.Cluster, sharding.Member{}, callCommit, entry)
+		if p, ok := errors.AsType[*problem.Error](err); ok && p.Kind == problem.UnknownOutcome {
+			unknown = err
+		} else if err == nil || unknown == nil {
+			return err
+		}
+		r, err := m.read(ctx, readRequest{Type: entry.Type})
+		if err != nil {
+			break
+		}
+		if r.Record.Changed = entry.Record.Changed; reflect.DeepEqual(r.Record, entry.Record) {
+			return nil
+		}
+	}
+	return unknown
 }
 
 // hostsOf lists the members that host a type and are up.

@@ -2,7 +2,7 @@
 //
 // Each type has a record in the replicated state (protocol.ServiceRecord). Until its first swap, every node runs the
 // code in its node.toml. A node that hosts the type reads the record from the leader before it runs any code, and then
-// once a second (host.go).
+// once a second (follow.go).
 //
 // A change is made by the node that receives the request (change.go):
 //
@@ -14,7 +14,7 @@
 // Hosts send their counts of failed turns with each read, and the leader rolls new code back if they are too high
 // (probation.go, pure). shadow.go and compare.go run a shadow.
 //
-// Goroutines: Run has one for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
+// Goroutines: Run has two for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.
 package deploy
 
@@ -38,9 +38,11 @@ import (
 type Cluster interface {
 	// Registered reports whether a leader has acknowledged this process.
 	Registered() bool
+	// LeaseTTL is how long this node serves its shards without contact with the leader.
+	LeaseTTL() time.Duration
 	// Up lists the registered members that are up, including this node.
 	Up() []protocol.MemberRecord
-	// AskLeader calls the leader, and waits out an election. Only CallRead may be repeated.
+	// AskLeader calls the leader, and waits out an election. It repeats only CallRead.
 	AskLeader(ctx context.Context, method string, body []byte) ([]byte, error)
 	// AskMember calls a member, which may be this node.
 	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)

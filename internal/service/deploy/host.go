@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,13 +18,11 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const (
-	readInterval    = time.Second
-	refusedInterval = 5 * time.Second       // after a refusal, since admitting a module is costly
-	startInterval   = 20 * time.Millisecond // until the node has registered
+var (
+	errStarting    = errors.New("this node has not loaded the service's code yet")
+	errLoading     = errors.New("the service's code has changed, and this node is loading it")
+	errUnconfirmed = errors.New("this node cannot confirm which code to run, as it has not reached the leader")
 )
-
-var errStarting = errors.New("this node has not loaded the service's code yet")
 
 // HostConfig describes a service type that this node hosts.
 type HostConfig struct {
@@ -48,14 +45,17 @@ type Host struct {
 	effects    Code // the file's url, for the effects of modules; may be nil
 	log        *slog.Logger
 
-	blocked atomic.Pointer[error] // why calls fail; nil: they do not
-	syncing sync.Mutex            // held by sync, so that records are applied in order
+	blocked    atomic.Pointer[error]         // why calls wait or fail; nil: they do not
+	validUntil atomic.Pointer[time.Time]     // of the record; set before blocked is first nil
+	changed    atomic.Pointer[chan struct{}] // closed and replaced after a change to either
+	loading    sync.Mutex                    // held by catchUp, so that it compiles nothing twice
 
 	mu          sync.Mutex
 	codes       map[location]*loaded
 	record      protocol.ServiceRecord
-	active      *loaded
-	running     protocol.ServiceCode // of active
+	running     protocol.ServiceCode // the record's active code, resolved
+	active      *loaded              // of running; nil until that is loaded
+	hasRun      bool                 // some code has been active
 	probation   bool
 	tally       tally
 	shadow      *shadow
@@ -73,6 +73,7 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 		codes: map[location]*loaded{},
 	}
 	h.blocked.Store(&errStarting)
+	h.changed.Store(new(make(chan struct{})))
 	m.hosts[h.name] = h
 	if err := h.loadFile(ctx); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 
 // Turns implements contract.Service.
 func (h *Host) Turns(ctx context.Context, e *contract.Entity) (*contract.Result, error) {
-	if err := h.refusal(); err != nil {
+	if err := h.admit(ctx); err != nil {
 		return nil, err
 	}
 	return h.batcher.Turns(ctx, e)
@@ -93,7 +94,7 @@ func (h *Host) Turns(ctx context.Context, e *contract.Entity) (*contract.Result,
 func (h *Host) Effect(
 	ctx context.Context, id, name string, message json.RawMessage, key string,
 ) (contract.Answer, error) {
-	if err := h.refusal(); err != nil {
+	if err := h.admit(ctx); err != nil {
 		return contract.Answer{}, err
 	}
 	return h.batcher.Effect(ctx, id, name, message, key)
@@ -101,19 +102,45 @@ func (h *Host) Effect(
 
 // Describe implements contract.Service.
 func (h *Host) Describe(ctx context.Context) (*contract.Description, error) {
-	if err := h.refusal(); err != nil {
+	if err := h.admit(ctx); err != nil {
 		return nil, err
 	}
 	return h.batcher.Describe(ctx)
 }
 
-// refusal is Err, except that calls may wait in the batcher for the first code: it comes just after the first shards.
-func (h *Host) refusal() error {
-	if err := h.blocked.Load(); err != nil && err != &errStarting {
-		return *err
+// admit holds a call while the code is being loaded or may have been replaced, for as long as a call may take.
+func (h *Host) admit(ctx context.Context) error {
+	var timeout <-chan time.Time
+	for {
+		changed := *h.changed.Load()
+		var cause error
+		switch blocked := h.blocked.Load(); {
+		case blocked == &errStarting: // calls wait in the batcher for the first code
+			return nil
+		case blocked == &errLoading:
+			cause = errLoading
+		case blocked != nil:
+			return *blocked
+		case time.Until(*h.validUntil.Load()) < 0:
+			cause = errUnconfirmed
+		default:
+			return nil
+		}
+		if timeout == nil {
+			timeout = time.After(h.file.Service.Timeout)
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			return cause
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", cause, ctx.Err())
+		}
 	}
-	return nil
 }
+
+// wake has the calls in admit look again.
+func (h *Host) wake() { close(*h.changed.Swap(new(make(chan struct{})))) }
 
 // Err says why the host runs no code, or is nil.
 func (h *Host) Err() error {
@@ -125,119 +152,6 @@ func (h *Host) Err() error {
 
 // Starting reports whether the host has yet to finish its first attempt to load the cluster's code.
 func (h *Host) Starting() bool { return h.blocked.Load() == &errStarting }
-
-// run waits for the registration first: the leader has committed that, so its record is not older than this process.
-func (h *Host) run(ctx context.Context) {
-	for !h.m.Cluster.Registered() {
-		if !sleep(ctx, startInterval) {
-			return
-		}
-	}
-	for {
-		interval := readInterval
-		if err := h.sync(ctx); err != nil && ctx.Err() == nil {
-			if p, ok := errors.AsType[*problem.Error](err); ok && p.Kind == problem.RefusedCode {
-				interval = refusedInterval
-			}
-			h.log.Debug("cannot apply the record of a service", "error", err)
-			h.blocked.CompareAndSwap(&errStarting, new(errors.New("cannot read which code to run: "+detailOf(err))))
-		}
-		h.evict()
-		if !sleep(ctx, interval) {
-			return
-		}
-	}
-}
-
-// sync reads the record and applies it.
-func (h *Host) sync(ctx context.Context) error {
-	h.mu.Lock()
-	q := readRequest{Type: h.name, Node: h.m.Self.Node, Seq: h.record.Seq, Tally: h.tally}
-	q.Tally.Entities = slices.Clone(q.Tally.Entities)
-	h.mu.Unlock()
-	reply, err := h.m.read(ctx, q)
-	if err != nil {
-		return err
-	}
-
-	h.syncing.Lock()
-	defer h.syncing.Unlock()
-	r := reply.Record
-	if r.Seq < h.record.Seq { // overtaken, or from a deposed leader
-		return nil
-	}
-	active, err := h.load(ctx, r.Active, sharding.Member{})
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	h.activate(reply, active, err)
-	if err != nil || r.Shadow == nil {
-		return err
-	}
-	return h.startShadow(ctx, *r.Shadow)
-}
-
-// activate applies a record, with its active code or the failure to load that.
-func (h *Host) activate(reply readReply, l *loaded, failure error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if reply.Record.Seq != h.record.Seq {
-		h.tally, h.shadowError = tally{}, ""
-		if h.shadow != nil {
-			h.stopShadow()
-			h.shadow = nil
-		}
-	}
-	h.record, h.probation = reply.Record, reply.Probation
-	code := h.resolve(h.record.Active)
-	var blocked *error
-	switch {
-	case failure != nil:
-		blocked = new(fmt.Errorf("cannot run %s: %s", locationOf(code), detailOf(failure)))
-		if was := h.Err(); was == nil || was.Error() != (*blocked).Error() {
-			h.log.Error("this node cannot run the cluster's code of a service, so its entities here are unavailable",
-				"code", locationOf(code).String(), "error", detailOf(failure), "hint", hintOf(failure))
-		}
-	case l != h.active:
-		target := batcher.Target{Turns: l.code, Effects: l.code, Description: l.desc}
-		if locationOf(code).isModule() {
-			target.Module, target.Effects = true, h.effects
-		}
-		h.batcher.Activate(target)
-		h.logActivation(code)
-	}
-	h.active, h.running = l, code
-	h.blocked.Store(blocked)
-}
-
-func (h *Host) logActivation(code protocol.ServiceCode) {
-	at, filed := locationOf(code), locationOf(h.fileCode)
-	switch {
-	case h.active == nil && at != filed:
-		h.log.Warn("node.toml names other code than the cluster runs; the cluster's is used", "code", at.String(),
-			"file", filed.String(), "hint", "update the file, or run drover service swap "+h.file.Name+" --from-config")
-	case h.active != nil:
-		h.log.Info("the code of a service has changed", "code", at.String(), "cause", h.record.Cause)
-	}
-}
-
-func (h *Host) startShadow(ctx context.Context, code protocol.ServiceCode) error {
-	if h.shadow != nil { // only sync writes it
-		return nil
-	}
-	l, err := h.load(ctx, code, sharding.Member{})
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err != nil {
-		h.shadowError = "cannot run the shadow: " + detailOf(err)
-		return err
-	}
-	s := newShadow(h.file.Name, l.code, l.desc != nil, code.Version, h.file.Service.Timeout)
-	life, stop := context.WithCancel(h.m.life)
-	h.shadow, h.stopShadow, h.shadowError = s, stop, ""
-	h.m.spawn(func() { s.run(life) })
-	return nil
-}
 
 // observe gets each call that the batcher has had an answer to.
 func (h *Host) observe(c batcher.Call) {

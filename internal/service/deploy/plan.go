@@ -111,7 +111,7 @@ func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.Set
 		next.Shadow = &code // a repeated request starts the counts again
 		return entry, nil
 	}
-	if err := c.checkVersion(old.Version, code.Version); err != nil {
+	if err := c.checkVersion(old.Version, code.Version, target.Version); err != nil {
 		return nil, err
 	}
 	if r.Shadow != nil && locationOf(*r.Shadow) == locationOf(code) {
@@ -127,10 +127,13 @@ func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.Set
 	default:
 		next.Cause = protocol.CauseSwap
 	}
-	if !same {
+	switch {
+	case !same:
 		next.Previous = &old
-	} else if code == r.Active && next.Shadow == r.Shadow {
+	case code == r.Active && next.Shadow == r.Shadow:
 		return nil, nil
+	case r.Previous != nil: // which may be weeks old, so no probation must begin
+		entry.Activates, entry.Repeats = false, true
 	}
 	return entry, nil
 }
@@ -168,10 +171,15 @@ func running(active protocol.ServiceCode, hosts []prepared) protocol.ServiceCode
 	return active
 }
 
-// checkVersion refuses a change of the state version that the request has not allowed.
-func (c *Change) checkVersion(from, to int) error {
+// checkVersion refuses a change of the state version that the request has not allowed. recorded is the version
+// that the target had when it entered the record.
+func (c *Change) checkVersion(from, to, recorded int) error {
 	switch {
 	case from == 0: // the active code has never answered
+	case to > max(from, recorded) && c.Op == Rollback:
+		return conflict(fmt.Sprintf("to go ahead, name the code: drover service swap %s CODE --one-way", c.Type),
+			"the previous code has been replaced, and would raise the state version of %s from %d to %d",
+			c.Type, from, to)
 	case to > from && !c.OneWay && c.Op != Rollback:
 		return conflict("to go ahead, add --one-way (?one_way=1)",
 			"the new code raises the state version of %s from %d to %d, and the active code cannot read what it "+

@@ -84,6 +84,17 @@ func TestPlan(t *testing.T) {
 			change: Change{Op: Rollback, Force: true}, from: record{Active: b2, Previous: &a}, hosts: one(b2, a),
 			want: &record{Active: a, Cause: "rollback"},
 		},
+		"rollback to the higher version that was forced away": {
+			change: Change{Op: Rollback}, from: record{Active: a, Previous: &b2}, hosts: one(a, b2),
+			want: &record{Active: b2, Cause: "rollback"},
+		},
+		"rollback to a URL whose version has risen": {
+			change: Change{Op: Rollback}, from: record{Active: a, Previous: &b}, hosts: one(a, b2), err: "from 1 to 2",
+		},
+		"the same, automatically": {
+			change: Change{Op: Rollback, failure: "x"}, from: record{Active: a, Previous: &b}, hosts: one(a, b2),
+			err: "from 1 to 2",
+		},
 		"nothing to roll back": {change: Change{Op: Rollback}, err: "no previous code"},
 		"nothing to promote":   {change: Change{Op: Promote}, err: "no shadow"},
 		"a shadow of any version": {
@@ -110,6 +121,21 @@ func TestPlan(t *testing.T) {
 			assert.Equal(t, *tc.want, entry.Record)
 			assert.Equal(t, tc.change.Op != Shadow && tc.change.Op != EndShadow, entry.Activates)
 		})
+	}
+}
+
+func TestASwapToTheActiveCodeStartsNoProbation(t *testing.T) {
+	url, module := at("b", 1), code{Module: [32]byte{1}, Source: "old.wasm", Version: 1}
+	newRelease, newName := url, module
+	newRelease.Release, newName.Source = "later", "new.wasm"
+	for active, target := range map[code]code{url: newRelease, module: newName, at("", 1): url} {
+		from := record{Active: active, Previous: new(at("a", 1))}
+		entry, err := (&Change{Op: Swap, Code: target}).plan(from, []prepared{{"n", target, target}})
+		require.NoError(t, err)
+		assert.False(t, entry.Activates, "Changed must stay")
+		assert.True(t, entry.Repeats)
+		assert.Equal(t, target, entry.Record.Active)
+		assert.Equal(t, from.Previous, entry.Record.Previous)
 	}
 }
 
