@@ -2,12 +2,23 @@
 // their neighbours.
 package drover
 
-import "embed"
+import (
+	"embed"
 
-// ServiceSource has the packages that a service in Go needs, which "drover service new" copies into a project. Only
-// the module's root can embed them all without making each of them carry its own source.
+	"github.com/droverhq/drover/internal/service/hook"
+)
+
+// source has the packages that a service in Go needs, which "drover service new" copies into a project. Only the
+// module's root can embed them all without making each of them carry its own source.
 //
-//go:embed LICENSE durable/*.go durable/service/*.go durable/durabletest/*.go sharding/*.go sharding/jsonvalue/*.go
-//go:embed internal/base/jsonscan/*.go internal/data/codec/*.go internal/data/keeper/*.go
-//go:embed internal/service/contract/*.go
-var ServiceSource embed.FS
+// A pattern cannot exclude _test.go, so these match the names that do not end in "st". A test in sdk finds a file
+// that they miss.
+//
+//go:embed LICENSE durable/*[^t].go durable/*[^s]t.go durable/service/*[^t].go
+//go:embed durable/durabletest/*[^t].go durable/durabletest/*[^s]t.go
+//go:embed sharding/*[^t].go sharding/*[^s]t.go sharding/jsonvalue/*[^t].go internal/base/jsonscan/*[^t].go
+//go:embed internal/data/codec/*[^t].go internal/data/codec/*[^s]t.go internal/data/keeper/*[^t].go
+//go:embed internal/service/contract/*[^t].go internal/service/contract/*[^s]t.go
+var source embed.FS
+
+func init() { hook.Source = source }

@@ -7,7 +7,7 @@
 // and returns a [Strategy], which answers allocate and rebalance, is safe for
 // concurrent use and returns a [Record] of every call.
 //
-// [Runtime.LoadService] loads the module of a service into the same sandbox.
+// A node runs the modules of services in the same sandbox.
 //
 // # Goroutines
 //

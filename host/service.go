@@ -7,27 +7,35 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/droverhq/drover/internal/service/hook"
 )
 
-// Service is the module of a service, ready for requests. docs/services/modules.md specifies its exports. It is safe
+func init() {
+	hook.LoadService = func(ctx context.Context, r *Runtime, wasm []byte, l Limits) (hook.Service[Finding], error) {
+		return r.loadService(ctx, wasm, l)
+	}
+}
+
+// service is the module of a service, ready for requests. docs/services/modules.md specifies its exports. It is safe
 // for concurrent use: each call has an instance of its own, which starts from the same image.
-type Service struct{ wasm *prepared }
+type service struct{ wasm *prepared }
 
 // describeRequest is the warm-up call of a service.
 var describeRequest = []byte(`{"v":1,"op":"describe","type":"warm-up"}`)
 
 var errServiceClosed = errors.New("the module is closed")
 
-// LoadService admits, compiles and initialises the module of a service. The error is a *RefusedError if the module is
+// loadService admits, compiles and initialises the module of a service. The error is a *RefusedError if the module is
 // at fault.
-func (r *Runtime) LoadService(ctx context.Context, wasm []byte, l Limits) (*Service, error) {
+func (r *Runtime) loadService(ctx context.Context, wasm []byte, l Limits) (*service, error) {
 	m, err := r.compileAs(ctx, wasm, l, serviceABI)
 	if err != nil {
 		return nil, err
 	}
 	relay := newLogRelay(r.log.With("module", m.Digest().String()))
 	relay.says, relay.tooMuch = "service says", "service logs too much"
-	s := &Service{wasm: &prepared{mod: m, relay: relay}}
+	s := &service{wasm: &prepared{mod: m, relay: relay}}
 	s.wasm.pool = newPool(s.ready)
 	if err := s.prepare(ctx); err != nil {
 		return nil, errors.Join(err, m.Close(ctx))
@@ -36,7 +44,7 @@ func (r *Runtime) LoadService(ctx context.Context, wasm []byte, l Limits) (*Serv
 }
 
 // prepare takes the image, and checks that the fuel of a call suffices for the smallest request.
-func (s *Service) prepare(ctx context.Context) error {
+func (s *service) prepare(ctx context.Context) error {
 	w, m := s.wasm, s.wasm.mod
 	timeout := m.rt.engine.initTimeout()
 	in, err := m.instantiate(&w.memory)
@@ -65,7 +73,7 @@ func (s *Service) prepare(ctx context.Context) error {
 }
 
 // initialise runs the start section, _initialize and the warm-up. It returns the rule that a failure breaks.
-func (s *Service) initialise(ctx context.Context, in *instance, budget time.Duration) (Rule, error) {
+func (s *service) initialise(ctx context.Context, in *instance, budget time.Duration) (Rule, error) {
 	m := s.wasm.mod
 	in.meter.yields = true
 	in.begin(ctx, Limits{Fuel: m.limits.InitFuel, Budget: budget}, time.Now())
@@ -81,7 +89,7 @@ func (s *Service) initialise(ctx context.Context, in *instance, budget time.Dura
 }
 
 // ready makes an instance that a call can start from.
-func (s *Service) ready(ctx context.Context, budget time.Duration) (*instance, error) {
+func (s *service) ready(ctx context.Context, budget time.Duration) (*instance, error) {
 	in, err := s.wasm.mod.instantiate(&s.wasm.memory)
 	if err != nil {
 		return nil, err
@@ -98,7 +106,7 @@ func (s *Service) ready(ctx context.Context, budget time.Duration) (*instance, e
 // Call passes a request to the module, and returns a copy of the answer and the fuel used, also by a call that fails.
 // The error wraps a *CallError if the module has run. Waiting for a processor does not count against the budget, so
 // ctx should have a deadline.
-func (s *Service) Call(ctx context.Context, request []byte) (answer []byte, fuel int64, err error) {
+func (s *service) Call(ctx context.Context, request []byte) (answer []byte, fuel int64, err error) {
 	w, l := s.wasm, s.wasm.mod.limits
 	in, since, err := w.pool.get(ctx, l.Budget)
 	switch {
@@ -138,9 +146,9 @@ func serviceError(err error) error {
 }
 
 // Warnings returns the findings that did not refuse the module.
-func (s *Service) Warnings() []Finding { return slices.Clone(s.wasm.mod.findings) }
+func (s *service) Warnings() []Finding { return slices.Clone(s.wasm.mod.findings) }
 
 // Close releases the module. Calls that are running end as they would have.
-func (s *Service) Close(ctx context.Context) error {
+func (s *service) Close(ctx context.Context) error {
 	return errors.Join(s.wasm.pool.close(), s.wasm.mod.Close(ctx))
 }

@@ -14,7 +14,7 @@ func TestServiceYieldsOutsideItsBudget(t *testing.T) {
 	rt, err := NewRuntime(t.Context(), Options{})
 	require.NoError(t, err)
 	defer rt.Close(t.Context())
-	s, err := rt.LoadService(t.Context(), wasm, Limits{})
+	s, err := rt.loadService(t.Context(), wasm, Limits{})
 	require.NoError(t, err)
 
 	// Both the instance that was initialised and a later one.

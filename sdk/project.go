@@ -5,11 +5,11 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"strings"
 
-	"github.com/droverhq/drover"
+	_ "github.com/droverhq/drover" // sets hook.Source
+	"github.com/droverhq/drover/internal/service/hook"
 )
 
 // The patterns name sources by their extension, so that what a build leaves in these directories stays out of the
@@ -93,11 +93,7 @@ func (p project) copy(source fs.FS, from, to string) error {
 // place in the project. Go's library is part of this module instead.
 func (p project) addLibrary(language string) error {
 	if language == "go" {
-		err := p.copy(drover.ServiceSource, ".", "drover")
-		maps.DeleteFunc(p, func(at, _ string) bool {
-			return strings.HasPrefix(at, "drover/") && strings.HasSuffix(at, "_test.go")
-		})
-		return err
+		return p.copy(hook.Source, ".", "drover")
 	}
 	list := p["VENDOR"]
 	delete(p, "VENDOR")

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/service/hook"
 	"github.com/droverhq/drover/internal/service/scenario"
 )
 
@@ -47,6 +49,21 @@ func TestEmbeddedFiles(t *testing.T) {
 		delete(embedded, file)
 	}
 	assert.Empty(t, embedded, "embedded, but in no template")
+}
+
+func TestGoSourceHasWholePackagesWithoutTests(t *testing.T) {
+	require.NoError(t, fs.WalkDir(hook.Source, ".", func(at string, d fs.DirEntry, err error) error {
+		if err != nil || !d.IsDir() {
+			return err
+		}
+		got, _ := fs.Glob(hook.Source, path.Join(at, "*.go"))
+		want, _ := fs.Glob(os.DirFS(".."), path.Join(at, "*.go"))
+		want = slices.DeleteFunc(want, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
+		if len(got) > 0 {
+			assert.Equal(t, want, got, "correct the patterns in source.go")
+		}
+		return nil
+	}))
 }
 
 func TestProjects(t *testing.T) {
