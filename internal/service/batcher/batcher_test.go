@@ -346,6 +346,32 @@ func TestFailures(t *testing.T) {
 	})
 }
 
+func TestAModuleThatRunsOutOfTimeBlocksNoOtherEntity(t *testing.T) {
+	const budget = 250 * time.Millisecond
+	run(t, "with a single call", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
+		f.intercept = func(ctx context.Context, r *contract.Request) ([]byte, error) {
+			if slices.Contains(turnsOf(r), "loop") {
+				return nil, errors.Join(sleep(ctx, budget), errors.New("budget"))
+			}
+			return nil, nil
+		}
+		b.Activate(Target{Turns: f, Module: true, Description: &contract.Description{Version: 1}})
+		var looping sync.WaitGroup
+		looping.Go(func() {
+			for _, outcome := range play(t, b, entity(0, slices.Repeat([]string{"loop"}, 64)...)) {
+				assert.Contains(t, outcome, "unavailable: budget")
+			}
+		})
+		for range 50 {
+			began := time.Now()
+			assert.Equal(t, oks(1), play(t, b, entity(1, "add")))
+			assert.Less(t, time.Since(began), 2*budget)
+			assert.NoError(t, b.Status().Err)
+		}
+		looping.Wait()
+	})
+}
+
 func TestVersions(t *testing.T) {
 	stored := entity(0, "ok")
 	stored.Version, stored.State = 2, []byte("0")

@@ -68,6 +68,20 @@ func TestEveryCallStartsFromTheImage(t *testing.T) {
 	require.Positive(t, costs[0])
 }
 
+// An instance moves to a mapping after 16 calls, and is discarded after a trap or at the memory limit.
+func TestNoCallSeesTheMemoryOfAnother(t *testing.T) {
+	for _, pages := range []int64{9, 16} { // the module grows to 9
+		m := open(t, host.Options{}, "testdata/residue.wasm", module.Limits{Memory: pages * host.PageBytes})
+		for i := range 44 {
+			if i%20 == 1 {
+				_, err := m.Call(t.Context(), []byte("trap"))
+				require.ErrorContains(t, err, "trap: unreachable")
+			}
+			require.Empty(t, call(t, m, "scan"), "call %d", i)
+		}
+	}
+}
+
 func TestModuleWithoutAnImageIsInitialisedForEachCall(t *testing.T) {
 	m := open(t, host.Options{}, "testdata/fresh.wasm", module.Limits{})
 	require.Equal(t, host.RuleFreshInstance, m.Warnings()[0].Rule)
