@@ -38,7 +38,11 @@ func (e *entity[S]) putAlarm(name string, a *alarm) {
 	if e.alarms == nil {
 		e.alarms = map[string]*alarm{}
 	}
+	if old := e.alarms[name]; old != nil {
+		e.alarmBytes -= len(old.Payload)
+	}
 	e.alarms[name] = a
+	e.alarmBytes += len(a.Payload)
 }
 
 // setAlarm replaces the alarm of a command, or cancels it if a is nil.
@@ -48,6 +52,7 @@ func (e *entity[S]) setAlarm(name string, a *alarm, out *output) {
 		e.putAlarm(name, a)
 		out.write(rowOf(alarmKey(name), a))
 	} else if e.alarms[name] != nil {
+		e.alarmBytes -= len(e.alarms[name].Payload)
 		delete(e.alarms, name)
 		out.write(gone(alarmKey(name)))
 	}

@@ -24,10 +24,11 @@ type entity[S any] struct {
 	stateErr error    // why the state cannot be read
 	damage   *damage  // other rows that cannot be read
 
-	batches bool // it has rows of cluster version 4
-	alarms  map[string]*alarm
-	outbox  outbox
-	records records
+	batches    bool // it has rows of cluster version 4
+	alarms     map[string]*alarm
+	alarmBytes int // of their payloads
+	outbox     outbox
+	records    records
 }
 
 var _ keeper.Keeper = (*entity[None])(nil)
@@ -80,13 +81,14 @@ func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	case in.Payload == nil:
 		e.expire(&out)
 		e.runDue(in, &out)
+	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
 	case hasFormat(in.Payload, keeper.FormatBatch):
 		e.receive(in, &out)
 	case hasFormat(in.Payload, keeper.FormatRead):
 		e.run(in, call{payload: in.Payload[1:], read: true}, &out).replyTo(&out)
 	case !e.requestBatch(in, w, &out):
-		e.request(in, &out)
+		e.execute(in, &out)
 	}
 	if e.damage != nil {
 		return out.Outcome
@@ -108,13 +110,18 @@ func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	return out.Outcome
 }
 
+// isRequest reports whether a message is an ordinary command.
+func isRequest(payload []byte) bool {
+	return !hasFormat(payload, keeper.FormatBatch) && !hasFormat(payload, keeper.FormatRead)
+}
+
 func hasFormat(payload []byte, f sharding.Format) bool {
 	return len(payload) > 0 && payload[0] == byte(f)
 }
 
 // runDue runs one alarm or answer whose time has come.
 func (e *entity[S]) runDue(in *sharding.Incoming, out *output) {
-	if !reached(e.pausedUntil(), e.now) {
+	if e.pausing() {
 		return
 	}
 	if name, a := e.dueAlarm(e.now); a != nil {

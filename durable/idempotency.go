@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -47,27 +48,30 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(key, client[:]...), seq)
 }
 
-// request runs the command of an ask or a tell, unless its key has a record.
-func (e *entity[S]) request(in *sharding.Incoming, out *output) {
-	if client, seq := in.Context.Command(); !client.IsZero() || seq != 0 {
-		switch first, err := e.findRecord(recordKey(client, seq)); {
-		case err != nil:
-			out.Err, out.Unbegun = err, true
-			return
-		case first != nil:
-			out.Reply, out.Err = first.repeat(in.Payload)
-			return
-		}
+// repeats answers a request whose key has a record, or cannot be looked up. It returns false for any other.
+func (e *entity[S]) repeats(in *sharding.Incoming, out *output) bool {
+	client, seq := in.Context.Command()
+	if client.IsZero() && seq == 0 {
+		return false
 	}
-	e.execute(in, out)
+	first, err := e.findRecord(recordKey(client, seq))
+	if err != nil {
+		out.Err, out.Unbegun = err, true
+	} else if first != nil {
+		out.Reply, out.Err = first.repeat(in.Payload)
+	}
+	return err != nil || first != nil
 }
 
-// execute runs the command of a request that has no record.
-func (e *entity[S]) execute(in *sharding.Incoming, out *output) (r result) {
-	if client, seq := in.Context.Command(); client.IsZero() && seq == 0 {
-		r = e.run(in, call{payload: in.Payload}, out)
-	} else {
-		r = e.run(in, call{payload: in.Payload, key: keyText(client, seq)}, out)
+// execute runs the command of an ask or a tell that has no record.
+func (e *entity[S]) execute(in *sharding.Incoming, out *output) result {
+	c := call{payload: in.Payload}
+	client, seq := in.Context.Command()
+	if !client.IsZero() || seq != 0 {
+		c.key, c.automatic = keyText(client, seq), seq >= keeper.AutomaticSeq
+	}
+	r := e.run(in, c, out)
+	if c.key != "" && (!c.automatic || !r.read) {
 		e.record(recordKey(client, seq), in, r, out)
 	}
 	r.replyTo(out)

@@ -22,6 +22,8 @@ type call struct {
 	wantsReply bool
 	// read is set for keeper.FormatRead.
 	read bool
+	// automatic is set if its key needs no record in case it is a read; see keeper.AutomaticSeq.
+	automatic bool
 }
 
 // result is how a command ended.
@@ -31,6 +33,7 @@ type result struct {
 	committed bool // its changes are in the output; with an error, the handler has used Keep
 	rejected  bool // the handler succeeded, but Drover could not accept its changes
 	forbidden bool // its cause may not run it
+	read      bool // it is declared as a read, and has sent nothing
 }
 
 // refusal returns the error if it is a final reply, and nil if the command succeeded or may be retried.
@@ -79,6 +82,7 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 	}
 	panicked := e.protect(func() error {
 		r.reply, r.err = h.do(e.state, &Turn{Context: in.Context, on: w}, message)
+		r.read = h.reads && len(w.tells) == 0 && !w.keeps()
 		if _, keeps := errors.AsType[*kept](r.err); r.err != nil && !keeps {
 			e.undo(h, w, out)
 			return nil
@@ -124,7 +128,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 	switch {
 	case w.err != nil:
 		return w.err
-	case h.reads && w.keeps():
+	case h.reads && w.keeps() && e.remote == nil:
 		return fmt.Errorf("%q is declared with durable.Read, and so keeps nothing, and sends nothing but tells: "+
 			"declare it with durable.On", name)
 	case c.wantsReply && reply > maxSend:
@@ -140,7 +144,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 	if c.queued {
 		w.reserve += 2*batchBytes + reply
 	}
-	if !h.reads {
+	if !h.reads || e.remote != nil { // in a batch, a service's read may carry the state of earlier turns
 		w.direct = e.changesDirectly(h.direct, name, w)
 		if err := e.keep(w, out); err != nil {
 			return err

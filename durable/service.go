@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,12 +56,13 @@ func (*unavailable) Unwrap() error   { return sharding.ErrUnavailable }
 
 // serviceHandler returns the handler that has the service run a command.
 func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h handler[S], err error) {
-	if c.read {
-		d, err := e.remote.service.Describe(ctx)
-		if err != nil {
+	if c.read || c.automatic {
+		switch d, err := e.remote.service.Describe(ctx); {
+		case err == nil:
+			h.reads = slices.Contains(d.Reads, name)
+		case e.remote.next == nil: // otherwise the service has answered already
 			return h, &unavailable{err}
 		}
-		h.reads = slices.Contains(d.Reads, name)
 	}
 	h.do = func(_ *S, t *Turn, message []byte) ([]byte, error) {
 		t.on.sameState = true
@@ -155,14 +157,15 @@ func (e *entity[S]) follow(t *Turn, d *decision, read bool) (reply []byte, err e
 	if read {
 		return reply, nil
 	}
-	if t.on.fail(checkDecision(t.on, d)); t.on.err != nil {
+	queueWork(t.on, o)
+	t.on.deleted = o.Delete
+	if t.on.fail(cmp.Or(checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
 		return reply, err
 	}
-	if t.on.deleted = o.Delete; d.state.JSON != nil && !o.Delete {
+	if d.state.JSON != nil && !o.Delete {
 		t.on.sameState = false
 		*e.serviceState() = keeper.ServiceState{Version: d.state.Version, JSON: slices.Clone(d.state.JSON)}
 	}
-	queueWork(t.on, o)
 	return reply, err
 }
 
@@ -180,6 +183,29 @@ func checkDecision(w *work, d *decision) error {
 		}
 	}
 	return nil
+}
+
+// checkAlarms bounds the alarms of an entity. A compiled-in kind has at most one for each command, but a service can
+// make up names.
+func (e *entity[S]) checkAlarms(w *work) error {
+	count, size := len(e.alarms), e.alarmBytes
+	if w.deleted {
+		count, size = 0, 0
+	}
+	for name, a := range w.alarms { // unordered: only counts
+		if old := e.alarms[name]; old != nil && !w.deleted {
+			count, size = count-1, size-len(old.Payload)
+		}
+		if a != nil {
+			count, size = count+1, size+len(a.Payload)
+		}
+	}
+	if count <= contract.MaxAlarms && size <= contract.MaxAlarmBytes {
+		return nil
+	}
+	return &Error{Code: "too-large", Text: fmt.Sprintf("%s/%s would have %d alarms with %d bytes, and an entity has at "+
+		"most %d with %d: keep the times in the state, and set one alarm for the earliest", w.entity.Type(),
+		w.entity.ID(), count, size, contract.MaxAlarms, contract.MaxAlarmBytes)}
 }
 
 func queueWork(w *work, o *contract.Outcome) {

@@ -79,7 +79,7 @@ func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output)
 // plan returns the turns of the first requests.
 func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
 	turns, size := make([]contract.Turn, 0, min(len(requests), contract.MaxEntityTurns)), 0
-	for _, r := range requests[:cap(turns)] {
+	for i, r := range requests[:cap(turns)] {
 		if !hasFormat(r.Payload, sharding.FormatJSON) && !hasFormat(r.Payload, sharding.FormatCodec) {
 			break
 		}
@@ -89,7 +89,7 @@ func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
 			if slices.ContainsFunc(turns, func(t contract.Turn) bool { return t.Key == c.key }) {
 				break
 			}
-			if known, err := e.findRecord(recordKey(client, seq)); known != nil || err != nil {
+			if i > 0 && e.mayKnow(recordKey(client, seq)) { // the first has been looked up
 				break
 			}
 		}
@@ -106,11 +106,17 @@ func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
 	return turns
 }
 
+func (e *entity[S]) mayKnow(key []byte) bool {
+	known, err := e.findRecord(key)
+	return known != nil || err != nil
+}
+
 // acceptsAll reports whether commit is sure to accept each of the decisions. It overestimates their sizes.
 func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
 	// A name can grow sixfold when it is escaped.
 	perRow := len(ctx.ID()) + rowOverhead + 256
 	w := &work{entity: ctx}
+	alarms, alarmBytes := len(e.alarms), e.alarmBytes
 	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes
 	for i := range decisions {
 		o := decisions[i].outcome
@@ -121,8 +127,8 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}
 		for name, a := range o.Alarms { // unordered: only counts
-			if other += perRow + 7*len(name); a != nil {
-				other += len(a.Message)
+			if other += perRow + len(name); a != nil {
+				alarms, alarmBytes = alarms+1, alarmBytes+len(jsonCommand(name, nil))+len(a.Message)
 			}
 		}
 		for _, s := range o.Sends {
@@ -132,5 +138,6 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then)
 		}
 	}
-	return queued+other < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
+	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes &&
+		queued+other+alarmBytes < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
 }

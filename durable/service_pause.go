@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -20,6 +21,8 @@ type pause struct {
 	until  int64
 	length time.Duration
 	cause  error
+	// late is set after a call that took long to fail. The pause then starts with the next reading of the clock.
+	late bool
 }
 
 // pausedUntil returns the time before which no alarm or answer runs.
@@ -30,18 +33,36 @@ func (e *entity[S]) pausedUntil() int64 {
 	return e.remote.pause.until
 }
 
+// pausing reports whether alarms and answers are held back now.
+func (e *entity[S]) pausing() bool {
+	if e.remote == nil {
+		return false
+	}
+	if p := &e.remote.pause; p.late {
+		p.until, p.late = after(e.now, p.length), false
+	}
+	return !reached(e.remote.pause.until, e.now)
+}
+
 // postpone reports whether an alarm or an answer has to wait for its service, and starts or ends the pause.
 func (e *entity[S]) postpone(r result) bool {
 	if e.remote == nil {
 		return false
 	}
 	p := &e.remote.pause
-	if _, waits := errors.AsType[*unavailable](r.err); !waits {
+	u, waits := errors.AsType[*unavailable](r.err)
+	if waits { // A turn that is itself too slow has failed, and must not hold up the entity.
+		_, slow := errors.AsType[contract.SlowError](u.cause)
+		waits = !slow
+	}
+	if !waits {
 		*p = pause{}
 		return false
 	}
 	p.length, p.cause = min(max(2*p.length, firstPause), maxPause), r.err
-	p.until = after(e.now, p.length)
+	if p.until, p.late = after(e.now, p.length), e.host.Slow(); p.late {
+		p.until = e.now
+	}
 	return true
 }
 
@@ -51,7 +72,7 @@ func (e *entity[S]) catchUp(in *sharding.Incoming, out *output) bool {
 		return true
 	}
 	p := &e.remote.pause
-	p.until = 0
+	p.until, p.late = 0, false
 	for n := 0; n < batchSends && out.bytes < batchBytes && p.until == 0; n++ {
 		e.runDue(in, out)
 	}

@@ -7,5 +7,5 @@ const itemSize = 200
 // and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
 func (e *entity[S]) Size() int {
 	state := (len(e.kept.all)+len(e.kept.known))*3/2 + e.log.bytes
-	return state + e.outbox.bytes + (len(e.alarms)+len(e.outbox.open))*itemSize
+	return state + e.outbox.bytes + e.alarmBytes + (len(e.alarms)+len(e.outbox.open))*itemSize
 }

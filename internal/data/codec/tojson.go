@@ -1,10 +1,13 @@
 package codec
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/big"
 	"strconv"
 	"time"
+
+	"github.com/fxamacker/cbor/v2"
 )
 
 // ToJSON converts an encoded value to JSON without knowing its Go type. Integers stay exact, byte strings become
@@ -31,6 +34,10 @@ func forJSON(v any) (_ any, err error) {
 		return v, nil
 	case big.Int:
 		return &v, nil
+	case cbor.Tag:
+		if text, ok := v.Content.([]byte); ok && v.Number == tagJSON {
+			return json.RawMessage(text), nil
+		}
 	case []any:
 		for i := 0; i < len(v) && err == nil; i++ {
 			v[i], err = forJSON(v[i])

@@ -31,7 +31,7 @@ type slots struct {
 // worker must leave the cell, which runs again when a slot is free.
 func (a *admission) admit(c *cell) (*slots, bool) {
 	s := &a.callers
-	if next := int(c.next.Load()); next < len(c.taken.calls) && c.taken.calls[next].mode == wake {
+	if c.onlyWakes() {
 		s = &a.background
 	}
 	s.mu.Lock()
@@ -45,11 +45,28 @@ func (a *admission) admit(c *cell) (*slots, bool) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.state != dead {
-		c.state, c.doing = waiting, Nothing
+	switch {
+	case c.state == dead:
+	case s == &a.background && c.mailbox.first != nil: // a message has just arrived
+		c.state, c.doing = queued, Nothing
+		c.shard.rt.cfg.Pool.submit(c)
+	default:
+		c.state, c.doing, c.taken.background = waiting, Nothing, s == &a.background
 		s.waiting = append(s.waiting, c)
 	}
 	return nil, false
+}
+
+// onlyWakes reports whether the worker has taken no message of a caller.
+func (c *cell) onlyWakes() bool {
+	next := min(int(c.next.Load()), len(c.taken.calls))
+	return !slices.ContainsFunc(c.taken.calls[next:], func(x call) bool { return x.mode != wake })
+}
+
+// waitsInBackground reports whether a new message should take the cell out of the queue for background slots; c.mu is
+// held. Its entry there stays, and is skipped.
+func (c *cell) waitsInBackground() bool {
+	return c.state == waiting && c.taken != nil && c.taken.background
 }
 
 // release passes a slot on to the first entity that waits.

@@ -80,7 +80,9 @@ func (x *call) answer(reply []byte, err error) {
 		switch {
 		case errors.Is(err, sharding.ErrBadMessage):
 			r.Status = protocol.StatusBadMessage
-			r.Payload = fmt.Appendf(r.Payload, " (the entity is of the kind %s)", x.cell.shard.rt.cfg.Kind.Name())
+			if cfg := &x.cell.shard.rt.cfg; cfg.Service == nil {
+				r.Payload = fmt.Appendf(r.Payload, " (the entity is of the kind %s)", cfg.Kind.Name())
+			}
 			x.misfit(err)
 		case unbegun:
 			r.Status = protocol.StatusUnavailable

@@ -87,7 +87,7 @@ func (c *cell) push(d *protocol.Deliver, sender *sharding.Member) (wake, ok bool
 	}
 	c.mailbox.add().fill(c, d, sender)
 	c.mailbox.charge(sizeOf(d))
-	if c.state != idle {
+	if c.state != idle && !c.waitsInBackground() {
 		return false, true
 	}
 	c.state = queued

@@ -36,20 +36,23 @@ const handoffGrace = time.Second
 
 var errHandoff = errors.New("the shard is leaving its node, and the service has not answered in time")
 
-func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.Result, err error) {
-	err = s.wait(func(ctx context.Context, service contract.Service) error {
-		r, err = service.Turns(ctx, e)
-		return err
-	})
-	return r, err
+func (s shardService) Turns(_ context.Context, e *contract.Entity) (*contract.Result, error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	cfg, calls := &s.shard.rt.cfg, 0
+	cfg.Pool.away(&calls)
+	defer cfg.Pool.back(&calls)
+	r, err := cfg.Service.Turns(s.shard.calls, e)
+	return r, s.explain(err)
 }
 
-func (s shardService) Describe(context.Context) (d *contract.Description, err error) {
-	err = s.wait(func(ctx context.Context, service contract.Service) error {
-		d, err = service.Describe(ctx)
-		return err
-	})
-	return d, err
+func (s shardService) Describe(context.Context) (*contract.Description, error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	d, err := s.shard.rt.cfg.Service.Describe(s.shard.calls)
+	return d, s.explain(err)
 }
 
 func (s shardService) Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (
@@ -58,21 +61,16 @@ func (s shardService) Effect(ctx context.Context, id, name string, message json.
 	return s.shard.rt.cfg.Service.Effect(ctx, id, name, message, key)
 }
 
-// wait makes a call on a worker's goroutine.
-func (s shardService) wait(call func(context.Context, contract.Service) error) error {
-	cfg, ctx := &s.shard.rt.cfg, s.shard.calls
-	if cfg.Version != nil && cfg.Version() < protocol.VersionOfServices {
-		return fmt.Errorf("a service needs cluster version %d: upgrade all nodes, and run drover cluster upgrade",
+func (s shardService) usable() error {
+	if version := s.shard.rt.cfg.Version; version != nil && version() < protocol.VersionOfServices {
+		return fmt.Errorf("a service needs cluster version %d, which is not active here: see drover cluster upgrade",
 			protocol.VersionOfServices)
 	}
-	if ctx.Err() != nil {
-		return errHandoff
-	}
-	var calls int
-	cfg.Pool.away(&calls)
-	defer cfg.Pool.back(&calls)
-	err := call(ctx, cfg.Service)
-	if err != nil && ctx.Err() != nil {
+	return s.explain(s.shard.calls.Err())
+}
+
+func (s shardService) explain(err error) error {
+	if err != nil && s.shard.calls.Err() != nil {
 		return errHandoff
 	}
 	return err

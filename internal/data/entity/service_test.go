@@ -57,6 +57,9 @@ func (a *adder) Turns(ctx context.Context, e *contract.Entity) (*contract.Result
 	if down {
 		return nil, errors.New("connection refused")
 	}
+	if e.Turns[0].Name() == "slow" {
+		return nil, contract.Slow(errors.New("no answer in time"))
+	}
 	n, _ := strconv.Atoi(string(e.State))
 	r := &contract.Result{Version: 1}
 	for _, t := range e.Turns {
@@ -264,6 +267,7 @@ func TestAlarmWaitsForItsServiceAndGoesFirst(t *testing.T) {
 		for _, id := range []string{"asked", "alone"} {
 			s.is(s.ask(id, "do", fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":7}}}`, at), 0), "0")
 		}
+		s.is(s.ask("asked", "plus", 0, 1), "0")
 		a.set(func() { a.down = true })
 		s.pass(5 * time.Second)
 		written := s.disk.log.Durable()
@@ -272,12 +276,84 @@ func TestAlarmWaitsForItsServiceAndGoesFirst(t *testing.T) {
 		assert.Less(t, len(a.taken()), 25)
 		assert.Equal(t, written, s.disk.log.Durable(), "waiting writes nothing")
 		s.want(s.ask("asked", "plus", 1, 0), protocol.StatusUnavailable, "connection refused")
+		s.is(s.ask("asked", "plus", 0, 1), "0") // what was done is not reported as not done
 
 		a.set(func() { a.down = false })
 		s.is(s.ask("asked", "show", 0, 0), "7")
 		a.taken()
 		s.pass(9 * time.Second)
 		assert.Equal(t, []string{"ring"}, a.taken())
+	})
+}
+
+func TestSlowAlarmBlocksNothing(t *testing.T) {
+	serviceTest(t, func(t *testing.T, s *shop, _ *adder) {
+		s.is(s.ask("e", "do", `{"reply":0,"alarms":{"slow":{"at":0,"message":null}}}`, 0), "0")
+		s.pass(time.Second)
+		s.is(s.ask("e", "plus", 1, 0), "1")
+		s.want(s.deliver("e", keeper.Request{Op: keeper.Stuck}.Payload(), protocol.Command{}), protocol.StatusOK,
+			"no answer in time")
+	})
+}
+
+func TestAlarmsOfAServiceAreBounded(t *testing.T) {
+	serviceTest(t, func(_ *testing.T, s *shop, a *adder) {
+		set := func(from, to, size int) chan protocol.Reply {
+			o := contract.Outcome{Reply: []byte("0"), Alarms: map[string]*contract.Alarm{}}
+			for i := from; i < to; i++ {
+				message := strconv.Quote(strings.Repeat("x", size))
+				o.Alarms[strconv.Itoa(i)] = &contract.Alarm{At: 1 << 50, Message: []byte(message)}
+			}
+			text, _ := json.Marshal(o)
+			return s.ask("e", "do", string(text), 0)
+		}
+		var all, again, more chan protocol.Reply
+		a.during(s, func() { all, again, more = set(0, 1000, 0), set(0, 1000, 0), set(1000, 1001, 0) })
+		s.is(all, "0")
+		s.is(again, "0")
+		s.want(more, protocol.StatusFailed, "1001 alarms")
+		s.is(set(0, 3, 1<<20), "0")
+		s.want(set(3, 4, 1<<20), protocol.StatusFailed, "1000 alarms")
+	})
+}
+
+func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
+	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
+		const entities = backgroundSlots + 20
+		at := time.Now().Add(time.Second).UnixMilli()
+		for i := range entities {
+			s.is(s.ask(strconv.Itoa(i), "do", fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d}}}`, at), 0), "0")
+		}
+		hold := make(chan struct{})
+		a.set(func() { a.hold = hold })
+		s.pass(3 * time.Second)
+		a.set(func() { assert.Equal(t, backgroundSlots, a.held) })
+		for i := range entities {
+			s.ask(strconv.Itoa(i), "show", 0, 0)
+		}
+		s.pass(time.Second)
+		a.set(func() { assert.Equal(t, entities, a.held) })
+		close(hold)
+		s.pass(time.Second)
+		assert.Equal(t, backgroundSlots, s.admission.background.free)
+	})
+}
+
+func TestReadUnderAnAutomaticKeyWritesNothing(t *testing.T) {
+	const automatic = keeper.AutomaticSeq
+	serviceTest(t, func(t *testing.T, service *shop, a *adder) {
+		for _, s := range []*shop{service, newShop(t, &disk{Memory: journal.NewMemory()})} {
+			s.is(s.ask("e", "plus", 1, automatic), "1")
+			s.is(s.ask("e", "plus", 1, automatic), "1")
+			s.is(s.ask("e", "show", "{}", automatic+1), "1")
+			assert.EqualValues(t, 1, s.disk.log.Durable())
+			s.is(s.ask("e", "show", "{}", 7), "1")
+			assert.EqualValues(t, 2, s.disk.log.Durable())
+		}
+		// The read is the last turn of its batch, and so brings the state.
+		a.during(service, func() { service.ask("e", "plus", 1, 0); service.ask("e", "show", 0, automatic+2) })
+		service.restart()
+		service.is(service.ask("e", "show", 0, 0), "2")
 	})
 }
 
@@ -331,6 +407,12 @@ func TestServiceAndCompiledKindRefuseEachOthersState(t *testing.T) {
 	})
 }
 
+// memo can be encoded only through its JSON.
+type memo struct{ text string }
+
+func (n memo) MarshalJSON() ([]byte, error)  { return json.Marshal([]string{n.text}) }
+func (n *memo) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, &[]*string{&n.text}) }
+
 func TestGoCallerOfAService(t *testing.T) {
 	type order struct {
 		Cents  *big.Int       `json:"cents"`
@@ -338,11 +420,13 @@ func TestGoCallerOfAService(t *testing.T) {
 		At     time.Time      `json:"at"`
 		Photo  []byte         `json:"photo"`
 		Counts map[int]string `json:"counts"`
+		Note   memo           `json:"note"`
 	}
 	serviceTest(t, func(t *testing.T, s *shop, _ *adder) {
 		sent := order{
 			Cents: new(big.Int).Lsh(big.NewInt(1), 70), ID: 1<<64 - 1, Photo: []byte{0xff},
 			At: time.Date(2030, 1, 2, 3, 4, 5, 6, time.UTC), Counts: map[int]string{-1: "<a>"},
+			Note: memo{"hidden"},
 		}
 		got, err := durable.Command[total, order, order]{Name: "echo"}.Ask(t.Context(), s, totals.Ref("e"), sent)
 		require.NoError(t, err)

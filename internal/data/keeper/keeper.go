@@ -24,6 +24,10 @@ const (
 	MaxRecord  = 16 << 20 // bytes of all rows that one outcome writes
 )
 
+// AutomaticSeq is the lowest sequence number of a command id that a client has made up, only to retry safely. A read
+// under such an id leaves no idempotency record, and so writes nothing.
+const AutomaticSeq = 0xffff << 48
+
 // Keeper is an entity of package durable.
 type Keeper interface {
 	sharding.Keeper

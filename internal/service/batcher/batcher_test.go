@@ -289,14 +289,27 @@ func TestFailures(t *testing.T) {
 			}
 			require.Equal(t, oks(1), play(t, b, entity(0, "ok")))
 		})
-	run(t, "a turn that crashes the service is given up", Config{}, func(t *testing.T, b *Batcher, f *fake) {
-		f.intercept = func(context.Context, *contract.Request) ([]byte, error) {
-			f.with(func() { f.down = refused })
-			time.AfterFunc(300*time.Millisecond, func() { f.with(func() { f.down = nil }) })
-			return nil, errors.New("broken")
-		}
-		require.Equal(t, []string{"the service is unavailable: broken"}, play(t, b, entity(0, "ok")))
-	})
+	for _, restart := range []time.Duration{300 * time.Millisecond, 5 * time.Second} {
+		run(t, "a turn that crashes the service fails", Config{}, func(t *testing.T, b *Batcher, f *fake) {
+			crashes := 0
+			f.intercept = func(_ context.Context, r *contract.Request) ([]byte, error) {
+				if !slices.Contains(turnsOf(r), "poison") {
+					return nil, nil
+				}
+				f.with(func() { f.down, crashes = refused, crashes+1 })
+				time.AfterFunc(restart, func() { f.with(func() { f.down = nil }) })
+				return nil, errors.New("broken")
+			}
+			var outcome string
+			for i := 0; i < 20 && !strings.HasPrefix(outcome, "failed"); i++ { // as an alarm would
+				outcome = play(t, b, entity(0, "poison"))[0]
+				<-time.After(6 * time.Second)
+				require.Equal(t, oks(1), play(t, b, entity(0, "ok")))
+			}
+			require.Contains(t, outcome, "the service has stopped each time")
+			require.Equal(t, attempts, crashes)
+		})
+	}
 	run(t, "overload fails no turn", Config{}, func(t *testing.T, b *Batcher, f *fake) {
 		f.intercept = func(context.Context, *contract.Request) ([]byte, error) {
 			return nil, overloaded{errors.New("503")}

@@ -3,6 +3,7 @@ package batcher
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/droverhq/drover/internal/service/contract"
@@ -235,7 +236,10 @@ func (rel *release) diagnose(ctx context.Context, f *callError, turns int) blame
 			rel.fail(f.cause, f.began)
 		}
 	}
-	if status, ok := errors.AsType[transient](f.cause); err != nil || ok && status.Transient() {
+	status, answered := errors.AsType[transient](f.cause)
+	op, isOp := errors.AsType[*net.OpError](f.cause)
+	f.crashed = err != nil && ctx.Err() == nil && !answered && !isTimeout(f.cause) && (!isOp || op.Op != "dial")
+	if err != nil || answered && status.Transient() {
 		return blameService
 	}
 	return blameSuspect

@@ -21,6 +21,7 @@ type release struct {
 	drained chan struct{}
 	desc    atomic.Pointer[contract.Description]
 	fuel    fuelMeter
+	crashes crashes
 
 	mu       sync.Mutex
 	queue    queue

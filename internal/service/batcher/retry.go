@@ -25,6 +25,7 @@ type callError struct {
 	blame    blame
 	entities int // that the failure concerns
 	began    time.Time
+	crashed  bool // the service took the call, and then stopped answering
 }
 
 func (e *callError) Error() string { return e.cause.Error() }
@@ -61,8 +62,15 @@ func (rel *release) turns(ctx context.Context, e *contract.Entity) (*contract.Re
 	}
 	for {
 		r := &request{ctx: ctx, entity: *e, maxEntities: t.maxEntities, retry: t.failures > 0, timedOut: t.timedOut}
+		suspected := rel.crashes.suspects(e)
+		if suspected {
+			r.maxEntities, r.entity.Turns = 1, e.Turns[:1]
+		}
 		result, err := rel.submit(r)
 		if err == nil {
+			if suspected {
+				rel.crashes.clear(e)
+			}
 			return result, nil
 		}
 		switch failure, failed := errors.AsType[*callError](err); {
@@ -86,6 +94,10 @@ func (t *retrier) after(rel *release, r *request, f *callError) (*contract.Resul
 		t.first = time.Now()
 	}
 	t.timedOut = f.blame == blameSlow
+	if f.crashed && rel.crashes.note(&r.entity, f.entities == 1 && len(r.entity.Turns) == 1) >= attempts {
+		return rel.failTurn(&r.entity, fmt.Errorf("the service has stopped each time that it got this turn: %w",
+			f.cause)), nil
+	}
 	if f.blame == blameService {
 		t.strikes = 0
 		if isTimeout(f.cause) || t.failures >= attempts && f.began.Sub(t.first) >= retryFor {
@@ -107,7 +119,7 @@ func (t *retrier) after(rel *release, r *request, f *callError) (*contract.Resul
 	case f.blame == blameSlow:
 		rel.warn("a turn of a service takes too long", "entity", r.entity.ID, "turn", r.entity.Turns[0].Name(),
 			"error", f.cause)
-		return nil, unavailable(f.cause)
+		return nil, contract.Slow(unavailable(f.cause))
 	case f.blame == blameTurns, f.blame == blameSuspect && t.strikes == attempts-1:
 		return rel.failTurn(&r.entity, f.cause), nil
 	case f.blame == blameSuspect:

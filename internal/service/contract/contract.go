@@ -37,6 +37,8 @@ const (
 	MaxState       = 1 << 20 // bytes of a state
 	MaxBody        = 8 << 20 // bytes of a request or an answer
 	MaxName        = 200     // bytes of the name of a command, an alarm or an effect
+	MaxAlarms      = 1000    // of an entity
+	MaxAlarmBytes  = 4 << 20 // of all their names and messages
 	MaxVersion     = 1 << 30 // of a state
 	MaxEntityTurns = 64      // turns of one entity in a call
 	MaxCallTurns   = 256     // turns in a call
@@ -169,6 +171,14 @@ type Code interface {
 type Fault struct{ Text string }
 
 func (f *Fault) Error() string { return f.Text }
+
+// SlowError says that a turn has timed out on its own, while the service still answers.
+type SlowError struct{ error }
+
+// Slow returns a SlowError with the text of err.
+func Slow(err error) error { return SlowError{err} }
+
+func (e SlowError) Unwrap() error { return e.error }
 
 // Service is the code of a type, as its entities call it. It is safe for concurrent use.
 type Service interface {
