@@ -36,7 +36,7 @@ const (
 
 var (
 	oneWayParam = param{name: "one_way", doc: "1 allows a higher state version", oneOf: []string{"0", "1"}}
-	forceParam  = param{name: "force", doc: "1 allows a lower state version", oneOf: []string{"0", "1"}}
+	forceParam  = param{name: "force", doc: "1 allows a lower state version or another name", oneOf: []string{"0", "1"}}
 	deploying   = []problem.Kind{
 		problem.UnknownType, problem.UnknownModule, problem.RefusedCode, problem.Conflict, problem.Unavailable,
 		problem.UnknownOutcome,

@@ -86,7 +86,7 @@ func oneWayFlag(cmd *cobra.Command, change *deploy.Change) {
 
 func forceFlag(cmd *cobra.Command, change *deploy.Change) {
 	cmd.Flags().BoolVar(&change.Force, "force", false,
-		"allow a lower state version; entities with a newer state become unavailable")
+		"allow a service of another name, or a lower state version, which makes newer entities unavailable")
 }
 
 // applyChange makes a change to the type in args[0], with the code in args[1] if there is one.

@@ -191,7 +191,11 @@ func (rel *release) fail(err error, began time.Time) {
 	rel.down = unavailable(err)
 	rel.queue.fail(rel.down, nil)
 	rel.settle()
-	if rel.warn("a service is unavailable: its entities reject commands until it answers", "error", err) {
+	message := "a service is unavailable: its entities reject commands until it answers"
+	if _, answers := errors.AsType[transient](err); answers { // as for a wrong secret; logged apart from an outage
+		message = "a service refuses the node's requests: its entities reject commands until it accepts them"
+	}
+	if rel.warn(message, "error", err) {
 		rel.warned = true
 	}
 }

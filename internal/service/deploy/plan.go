@@ -114,6 +114,9 @@ func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.Set
 	if err := c.checkVersion(old.Version, code.Version, target.Version); err != nil {
 		return nil, err
 	}
+	if err := c.checkName(old.Name, code.Name, target.Name); err != nil {
+		return nil, err
+	}
 	if r.Shadow != nil && locationOf(*r.Shadow) == locationOf(code) {
 		next.Shadow = nil
 	}
@@ -190,6 +193,16 @@ func (c *Change) checkVersion(from, to, recorded int) error {
 				"unavailable", c.Type, from, to)
 	}
 	return nil
+}
+
+// checkName refuses another service, which would misread and overwrite the states. recorded is the name that the
+// target had when it entered the record.
+func (c *Change) checkName(from, to, recorded string) error {
+	if from == "" || to == from || c.Force || c.Op == Rollback && to == recorded {
+		return nil
+	}
+	return conflict("check the URL or the module; if the service was only renamed, add --force (?force=1)",
+		"%s runs the service %q, and the new code is the service %q", c.Type, from, to)
 }
 
 func conflict(hint, format string, args ...any) error {

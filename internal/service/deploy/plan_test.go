@@ -23,6 +23,7 @@ func TestPlan(t *testing.T) {
 	a, b, c, b2 := at("a", 1), at("b", 1), at("c", 1), at("b", 2)
 	one := func(running, target code) []prepared { return []prepared{{"n", target, running}} }
 	swap := Change{Op: Swap, Code: code{URL: "b"}}
+	cart, site := code{URL: "a", Name: "cart", Version: 1}, code{URL: "b", Name: "site", Version: 1}
 	for name, tc := range map[string]struct {
 		change Change
 		from   record
@@ -50,6 +51,15 @@ func TestPlan(t *testing.T) {
 			want: &record{Active: b, Previous: &a, Shadow: &c, Cause: "swap"},
 		},
 		"a higher version": {change: swap, hosts: one(a, b2), err: "from 1 to 2"},
+		"another service": {change: swap, hosts: one(cart, site), err: `the new code is the service "site"`},
+		"a renamed service": {
+			change: Change{Op: Swap, Code: code{URL: "b"}, Force: true}, hosts: one(cart, site),
+			want: &record{Active: site, Previous: &cart, Cause: "swap"},
+		},
+		"a rollback across a new name": {
+			change: Change{Op: Rollback}, from: record{Active: site, Previous: &cart}, hosts: one(site, cart),
+			want: &record{Active: cart, Cause: "rollback"},
+		},
 		"force is not one-way": {
 			change: Change{Op: Promote, Force: true}, from: record{Shadow: &b2}, hosts: one(a, b2), err: "raises",
 		},

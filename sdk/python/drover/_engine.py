@@ -62,7 +62,8 @@ class Engine:
                 stored = self.upgrades[old](stored)
             return self.decode(stored)
         except Mismatch as error:
-            raise error.within("the stored state at $") from None
+            of = f" of version {version}" if version < self.version else ""
+            raise error.within(f"the stored state{of} at $") from None
 
     def turns(self, type: str, entities: list[dict[str, Any]], report: Report = log_failure) -> bytes:
         """Returns the answer to a request for turns."""

@@ -321,3 +321,17 @@ test("list follows pages and retries", async (t) => {
   assert.deepEqual(log, [[3], "a", "b"]);
   assert.equal(node.seen[2]?.url, "/entities/t?prefix=p%2F&after=x%26y&partial=1");
 });
+
+test("closing right after a batch's last result does not end the process", async (t) => {
+  const node = await MockNode.start(t, (response, { url, body }) => {
+    if (!url.startsWith("/entities/t?")) return void response.end("1");
+    const lines = body.trim().split("\n");
+    response.end(lines.map((_, index) => `{"index":${index},"status":200,"reply":1}\n`).join(""));
+  });
+  for (let round = 0; round < 10; round++) {
+    const client = connect(t, [node]);
+    await Promise.all(Array.from({ length: 30 }, (_, i) => client.entity("t", String(i)).ask("get")));
+    client.close();
+    await nextPass();
+  }
+});

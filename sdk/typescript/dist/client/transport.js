@@ -76,6 +76,9 @@ export class Transport {
         });
         request.on("socket", (socket) => {
             sent = request.reusedSocket || !socket.connecting;
+            // When a response has just ended, the socket has no listener for the error of a request that is destroyed.
+            if (!request.reusedSocket)
+                socket.on("error", () => { });
             if (sent)
                 return;
             const timer = setTimeout(() => request.destroy(new Error("connecting has timed out")), CONNECT_TIMEOUT_MS);
