@@ -135,7 +135,7 @@ func (a *settingsAPI) setMinReplicas(ctx context.Context, t sharding.TypeName, v
 			Detail: fmt.Sprintf("min_replicas must be a number from 1 to %d, not %.20q", protocol.MaxStandbys+1, value),
 			Hint:   "docs/reference/config.md describes it"}
 	}
-	if power := a.session.Authority(); power.Registered && power.Active < protocol.VersionOfMinReplicas {
+	if power := a.session.Authority(); power.LeaseUntil > 0 && power.Active < protocol.VersionOfMinReplicas {
 		return &problem.Error{Kind: problem.Conflict, // a leader of an older release could not explain it
 			Detail: fmt.Sprintf("min_replicas needs cluster version %d, and version %d is active",
 				protocol.VersionOfMinReplicas, power.Active),

@@ -39,7 +39,9 @@ func (p *Plane) own() {
 func (p *Plane) noteAuthority() {
 	if a := p.session.Authority(); a.Heard > 0 {
 		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
-		p.active.Store(uint32(a.Active))
+		if a.LeaseUntil > 0 { // the version comes with the first lease
+			p.active.Store(uint32(a.Active))
+		}
 	}
 }
 
