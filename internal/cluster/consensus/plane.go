@@ -412,6 +412,11 @@ func (p *Plane) TransferLeadership(ctx context.Context) error {
 // patience is how long a change of raft's configuration may wait for its turn.
 const patience = 10 * time.Second
 
+// ConfirmLeadership reports whether a majority of the voters still follows this server. It writes nothing.
+func (p *Plane) ConfirmLeadership(ctx context.Context) bool {
+	return wait(ctx, p.raft.VerifyLeader()) == nil
+}
+
 // wait waits for raft's answer, which may not come before there is room on the disk again. raft (1.8) forgets some
 // answers when it ends: to a transfer of leadership that it has not begun, and to entries that are committed and still
 // wait for the machine. One goroutine stays for each of those, and nothing may wait for it.

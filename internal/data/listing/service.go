@@ -28,6 +28,7 @@ type Plane interface {
 // Log is the replicated log. ViewState is called only if Leads is true.
 type Log interface {
 	Leads() bool
+	ConfirmLeadership(context.Context) bool
 	ViewState(func(*coordinator.State))
 }
 
@@ -70,8 +71,9 @@ func (s *Service) read(ctx context.Context, from sharding.Member, r request) (ou
 	return out, err
 }
 
-func (s *Service) serveLocate(_ context.Context, _ transport.Peer, w window) (_ []byte, err error) {
-	if !s.raft.Leads() {
+func (s *Service) serveLocate(ctx context.Context, _ transport.Peer, w window) (_ []byte, err error) {
+	// A deposed leader would skip the shards that its successor has allocated.
+	if !s.raft.Leads() || !s.raft.ConfirmLeadership(ctx) {
 		return nil, rpc.ErrNotLeader
 	}
 	var out locations

@@ -96,7 +96,8 @@ func (f *feed) begin() uint64 {
 	return f.reads
 }
 
-// read runs the command and publishes the result. It reports whether the entity has answered.
+// read runs the command and publishes the result. It reports whether that stands until the entity changes: a failure
+// without a code may pass by itself.
 func (f *feed) read() bool {
 	number := f.begin()
 	ctx, cancel := context.WithTimeout(f.ctx, readTimeout)
@@ -104,7 +105,7 @@ func (f *feed) read() bool {
 	a := answerOf(f.hub.plane.Ask(ctx, f.key.typ, f.key.id, []byte(f.key.payload), protocol.Command{}))
 	permanent := errors.Is(a.Err, sharding.ErrBadMessage) || errors.Is(a.Err, errNotJSON)
 	f.publish(number, a, !permanent)
-	return a.Err == nil
+	return a.Err == nil && (a.Refusal == nil || a.Refusal.Code != "")
 }
 
 func answerOf(reply []byte, err error) *Answer {

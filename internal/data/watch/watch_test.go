@@ -268,3 +268,18 @@ func TestSessionOfADeadNodeExpires(t *testing.T) {
 		assert.Empty(t, f.subs)
 	})
 }
+
+func TestFailedReadIsRetriedAndRefusedReadIsNot(t *testing.T) {
+	for code, want := range map[string]string{"": "[0]", "closed": "nothing"} {
+		run(t, func(t *testing.T, f *fake) {
+			f.err = &sharding.EntityError{Code: code, Text: "why"}
+			answers, _ := f.watch(t, "x", "0")
+			require.NotNil(t, (<-answers).Refusal)
+			pass(time.Second)
+			require.Equal(t, "nothing", latest(answers), "the same failure is sent once")
+			f.locked(func() { f.err = nil })
+			pass(maxBackoff)
+			assert.Equal(t, want, latest(answers))
+		})
+	}
+}
