@@ -26,6 +26,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,7 @@ type Config struct {
 type Client struct {
 	scheme        string
 	seeds         []string // host:port
+	isLocal       bool     // all seeds are loopback addresses, so advertised ones may be too
 	authorization string
 	http          *http.Client
 	ownsHTTP      bool
@@ -134,6 +136,7 @@ func (c *Client) setAddresses(config Config) error {
 		}
 		c.scheme, c.seeds = scheme, append(c.seeds, host)
 	}
+	c.isLocal = !slices.ContainsFunc(c.seeds, func(host string) bool { return !isLoopback(host) })
 	return nil
 }
 
@@ -141,6 +144,13 @@ func (c *Client) setAddresses(config Config) error {
 func isHost(text string) bool {
 	u, err := url.Parse("http://" + text)
 	return err == nil && u.Host == text && u.Hostname() != ""
+}
+
+// isLoopback reports whether a host with an optional port leads to the machine that connects to it.
+func isLoopback(host string) bool {
+	name := strings.TrimSuffix(strings.ToLower((&url.URL{Host: host}).Hostname()), ".")
+	ip := net.ParseIP(name)
+	return ip.IsLoopback() || ip.IsUnspecified() || name == "localhost" || strings.HasSuffix(name, ".localhost")
 }
 
 // Close ends the calls and watches in flight, and closes the connections. It always returns nil.

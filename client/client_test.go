@@ -56,7 +56,14 @@ func TestRetriesAndRedirects(t *testing.T) {
 		{"refused", "", "entity-error", "refused no", "a!", ""},
 		{"bad message", "", "bad-message", "bad", "a!", ""},
 		{"no type", "{}", "unknown-type", "no type", "seed", ""},
-		{"wrong token", "", "unauthorized", "other", "a!", ""},
+		{"wrong token", "", "unauthorized", "other", "a! seed", ""},
+		{"another cluster", plain, "not-found, ok", "ok", "a! seed", ""},
+		{"another cluster's token", plain, "unauthorized, ok", "ok", "a! seed", ""},
+		{"another program", plain, "foreign, ok", "ok", "a! seed", ""},
+		{"owner on loopback", mapOf("127.0.0.1", 5, true), "ok", "ok", "seed", "seed"},
+		{"owner on localhost", mapOf("LocalHost", 5, true), "ok", "ok", "seed", ""},
+		{"owner on any address", mapOf("[::]", 5, true), "ok", "ok", "seed", ""},
+		{"redirect to loopback", "", "moved [::1] 6, ok", "ok", "a! a", ""},
 		{"not done", plain, "unavailable, ok", "ok", "a! seed", ""},
 		{"never done", "", "unavailable", "unavailable", "a! seed a…", ""},
 
@@ -66,6 +73,9 @@ func TestRetriesAndRedirects(t *testing.T) {
 		{"unknown stays unknown", "", "unknown-outcome, unavailable", "gone", "a! seed…", ""},
 		{"unknown, then rejected", "", "internal, unauthorized", "gone", "a! seed", ""},
 		{"unknown, then refused", "", "break, entity-error", "refused no", "a! seed", ""},
+		{"failed", "", "failed", "refused ", "a!", ""},
+		{"unknown, then failed", "", "break, failed", "gone", "a! seed", ""},
+		{"unknown, then bad", "", "break, bad-message", "gone", "a! seed", ""},
 		{"not durable", plain, "break, ok", "gone", "a!", ""},
 		{"not durable, slow", plain, "hang, ok", "timeout", "a!", ""},
 		{"not durable, a proxy's 503", plain, "proxy, ok", "gone", "a!", ""},
@@ -131,6 +141,69 @@ func TestOwnerComesBack(t *testing.T) {
 	})
 }
 
+func TestLocalClusterIsRoutedTo(t *testing.T) {
+	inCluster(t, func(c *client.Config) { c.Addresses = []string{"localhost:1"} }, func(t *testing.T, c *cluster) {
+		c.shardMap = mapOf("127.0.0.1", 1, true)
+		c.script("ok")
+		require.NoError(t, c.call(t.Context()))
+		assert.Equal(t, []string{"127.0.0.1!"}, c.requests())
+	})
+}
+
+func TestRebuiltCluster(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.handle = func(w http.ResponseWriter, r *http.Request, _ string) {
+			how := "not-found"
+			if r.Header.Get("Drover-Cluster") == map[string]string{"a": "one", "b": "two"}[r.Host] {
+				how = "ok"
+			}
+			answer(w, r, how)
+		}
+		require.NoError(t, c.call(t.Context()))
+		advance(2 * time.Second)
+		c.set(func() {
+			c.shardMap = strings.Replace(mapOf("b", 1, true), "one", "two", 1)
+			handle := c.handle
+			c.handle = func(w http.ResponseWriter, r *http.Request, body string) {
+				r.Host = strings.Replace(r.Host, "a", "b", 1) // a belongs to the new cluster too
+				handle(w, r, body)
+			}
+		})
+		for range 2 {
+			require.NoError(t, c.call(t.Context()))
+			advance(2 * time.Second)
+		}
+		assert.Regexp(t, `^a! a! (seed|b) b!$`, strings.Join(c.requests(), " "))
+	})
+}
+
+func TestRepeatsEndBeforeTheKeyExpires(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.script("hang")
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+		began := time.Now()
+		assert.Equal(t, "timeout", classOf(c.call(ctx)))
+		assert.LessOrEqual(t, time.Since(began), 5*time.Minute, "of the bubble's time")
+	})
+}
+
+// Until the map says "durable", an older node may have ignored the key.
+func TestDurabilityCountsFromBeforeTheAttempt(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.shardMap = strings.Replace(c.shardMap, `,"durable":true`, "", 1)
+		c.script("ok")
+		require.NoError(t, c.call(t.Context()))
+		advance(2 * time.Second)
+		c.set(func() { c.shardMap = mapOf("a", 5, true) })
+		c.script("hang")
+		assert.Equal(t, "timeout", classOf(c.call(t.Context())))
+		assert.Len(t, c.requests(), 1)
+		c.script("break", "ok")
+		assert.NoError(t, c.call(t.Context()))
+	})
+}
+
 func TestNoNodeIsUp(t *testing.T) {
 	inCluster(t, func(c *client.Config) { c.Addresses = []string{"dead:1"} }, func(t *testing.T, c *cluster) {
 		err := c.call(t.Context())
@@ -155,6 +228,7 @@ func TestOptionsAndKeys(t *testing.T) {
 		c.script("ok")
 		require.NoError(t, errors.Join(c.call(t.Context()), c.call(t.Context())))
 		assert.NotEqual(t, c.keys[0], c.keys[1])
+		assert.True(t, strings.HasSuffix(c.keys[0], "-18446462598732840961"), "0xffff<<48 marks an automatic key")
 
 		c.script("unavailable", "break", "accepted")
 		assert.NoError(t, c.TellEntity("t", "x", []byte("\x011")), "an error would say that it was not sent")

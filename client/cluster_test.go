@@ -65,7 +65,8 @@ func advance(d time.Duration) {
 }
 
 func mapOf(owner string, epoch int, durable bool) string {
-	return fmt.Sprintf(`{"shards":1,"nodes":[{"http":"%s:1"}],"owners":[0],"epochs":[%d],"durable":%t}`,
+	return fmt.Sprintf(
+		`{"cluster":"one","shards":1,"nodes":[{"http":"%s:1"}],"owners":[0],"epochs":[%d],"durable":%t}`,
 		owner, epoch, durable)
 }
 
@@ -138,7 +139,7 @@ func (c *cluster) requests() []string {
 
 var statuses = map[string]int{
 	"bad-message": 400, "unauthorized": 401, "unknown-type": 404, "too-large": 413, "moved": 421, "ask": 421,
-	"entity-error": 422, "internal": 500, "unavailable": 503, "unknown-outcome": 504,
+	"not-found": 404, "entity-error": 422, "internal": 500, "unavailable": 503, "unknown-outcome": 504,
 }
 
 // problemOf turns "KIND" or "KIND HOST EPOCH" into a problem.
@@ -162,6 +163,11 @@ func answer(w http.ResponseWriter, r *http.Request, how string) {
 		panic(http.ErrAbortHandler)
 	case how == "proxy":
 		w.WriteHeader(503)
+	case how == "foreign":
+		http.NotFound(w, r)
+	case how == "failed":
+		w.WriteHeader(422)
+		io.WriteString(w, `{"type":"urn:drover:problem:entity-error","detail":"boom"}`)
 	case how[0] == '{':
 		io.WriteString(w, how)
 	case strings.Contains(how, "\n\n"):

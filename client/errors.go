@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -30,6 +31,13 @@ type failure struct {
 }
 
 func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
+
+// isRecorded reports whether the entity has stored the failure under the key, which proves that no attempt has had
+// another result. That holds only for a refusal with a code.
+func (f *failure) isRecorded() bool {
+	e, ok := errors.AsType[*sharding.EntityError](f.err)
+	return ok && e.Code != ""
+}
 
 // callError has a text of its own, and matches one of the errors that the package comment lists.
 type callError struct {
@@ -88,6 +96,8 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.is = sharding.ErrEntityID
 	case kind == "unknown-type":
 		err.is = sharding.ErrNoType
+	case !n.isSeed && (kind == "unauthorized" || kind == "forbidden" || kind == "not-found"):
+		return n.stranger(err.text)
 	case kind == "unauthorized", kind == "forbidden":
 		err.text = n.host + ": " + p.Detail + " (set Config.Token to the node's http.tokens.client)"
 	case kind == "moved", kind == "ask":
@@ -110,7 +120,19 @@ func (n *node) foreignFailure(status int) *failure {
 	case status == http.StatusTooManyRequests:
 		return notSent("%s answered with status %d", n.host, status)
 	case status >= 300 && status < 500 && status != http.StatusRequestTimeout:
+		if !n.isSeed && status != http.StatusRequestEntityTooLarge {
+			return n.stranger(text)
+		}
 		return &failure{outcome: rejected, err: &callError{text: text}}
+	case !n.isSeed:
+		n.down.Store(true)
 	}
 	return &failure{outcome: unknown, err: &callError{text: text}}
+}
+
+// stranger is the failure of a request that was turned away at an advertised address. From here, that address may lead
+// to another program or cluster, so only the answer of a seed is final.
+func (n *node) stranger(text string) *failure {
+	n.down.Store(true)
+	return notSent("the advertised address %s has rejected the request: %s", n.host, text)
 }

@@ -29,7 +29,9 @@ const (
 // node is one address, as the table of one type knows it.
 type node struct {
 	client *Client
+	table  *table
 	host   string
+	isSeed bool // it is in Config.Addresses, and not only advertised
 
 	down      atomic.Bool
 	probing   atomic.Bool
@@ -203,6 +205,9 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 		return nil, &failure{outcome: rejected, err: err}
 	}
 	r.setHeaders(h.Header, c.authorization)
+	if cluster := n.table.cluster.Load(); !n.isSeed && cluster != nil && *cluster != "" {
+		h.Header["Drover-Cluster"] = []string{*cluster}
+	}
 	if out.Response, err = c.http.Do(h); err == nil {
 		return out, nil
 	}

@@ -23,6 +23,12 @@ const (
 	firstPause   = 10 * time.Millisecond
 	maxPause     = time.Second
 	maxRedirects = 5
+	// repeatFor is how long after the start of an attempt with an unknown outcome a call may go on. A type that the map
+	// calls durable keeps its keys for at least twice as long.
+	repeatFor = 5 * time.Minute
+	// automaticSeq marks the number of an automatic key, under which a read stores no record. It is
+	// keeper.AutomaticSeq.
+	automaticSeq = 0xffff << 48
 )
 
 // The values of ?mode=.
@@ -55,6 +61,9 @@ type call struct {
 	deadline time.Time
 	patience time.Duration // of an attempt that may be repeated
 
+	began   time.Time // of the latest attempt
+	durable bool      // by the map at that time; a later one says nothing about the node that got the attempt
+
 	retries int
 	forward bool     // a redirect or a failure has ended direct routing for this call
 	next    *node    // where a redirect leads
@@ -74,10 +83,11 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		return nil, err
 	}
 	if m.mode == modeAsk && m.key == "" && c.autoKeys && t.durability.Load() != notDurable {
-		m.key = c.keyPrefix + strconv.FormatUint(c.lastKey.Add(1), 10)
+		m.key = c.keyPrefix + strconv.FormatUint(automaticSeq|c.lastKey.Add(1), 10)
 	}
 	s := call{message: m, table: t, deadline: deadline, patience: firstAttempt, forward: !c.routing}
 	for {
+		s.begin()
 		n, direct := s.destination()
 		reply, f := n.attempt(ctx, m, direct, s.attemptDeadline())
 		if f == nil {
@@ -87,7 +97,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 			s.follow(n, f.redirect)
 			continue
 		}
-		if !s.mayRetry(f) || !c.pause(ctx, s.retries, deadline) {
+		if !s.mayRetry(f) || !c.pause(ctx, s.retries, s.deadline) {
 			return nil, s.errorOf(ctx, f)
 		}
 		s.retries, s.failed = s.retries+1, n
@@ -100,6 +110,14 @@ func deadlineOf(ctx context.Context) time.Time {
 		return deadline
 	}
 	return time.Now().Add(defaultTimeout)
+}
+
+func (s *call) begin() {
+	durability := s.table.durability.Load()
+	s.began, s.durable = time.Now(), durability == durable
+	if durability == durabilityUnknown {
+		s.table.refresh()
+	}
 }
 
 func (s *call) destination() (n *node, direct bool) {
@@ -119,7 +137,7 @@ func (s *call) destination() (n *node, direct bool) {
 // repeatable reports whether a second delivery is harmless. Entities that are not durable lose their keys in just those
 // failures that make an outcome unknown.
 func (s *call) repeatable() bool {
-	return s.mode == modeStart || s.key != "" && s.table.durability.Load() == durable
+	return s.mode == modeStart || s.key != "" && s.durable
 }
 
 func (s *call) attemptDeadline() time.Time {
@@ -154,18 +172,21 @@ func (s *call) mayRetry(f *failure) bool {
 		return true
 	}
 	s.unknown = f
+	if end := s.began.Add(repeatFor); s.mode != modeStart && end.Before(s.deadline) {
+		s.deadline = end
+	}
 	if f.timedOut {
 		s.patience = min(2*s.patience, maxAttempt)
 	}
 	return s.repeatable()
 }
 
-// errorOf returns the error of a call whose last attempt has ended in f. Only the entity's own answer settles an
+// errorOf returns the error of a call whose last attempt has ended in f. Only a recorded answer settles an
 // earlier unknown outcome.
 func (s *call) errorOf(ctx context.Context, f *failure) error {
 	canceled := errors.Is(ctx.Err(), context.Canceled)
 	switch {
-	case f.outcome == answered, s.unknown == nil && !canceled, s.unknown == nil && f.outcome == rejected:
+	case f.isRecorded(), s.unknown == nil && (!canceled || f.isFinal()):
 		return f.err
 	case s.unknown == nil:
 		return fmt.Errorf("%w: %w", f.err, context.Canceled)

@@ -34,7 +34,8 @@ type table struct {
 	typ        sharding.TypeName
 	loaded     chan struct{} // closed after the first fetch, even a failed one
 	durability atomic.Int32
-	refreshing atomic.Bool // a fetch is running, or has just ended
+	cluster    atomic.Pointer[string] // the ID in the latest map
+	refreshing atomic.Bool            // a fetch is running, or has just ended
 
 	mu      sync.RWMutex
 	nodes   []*node // the seeds, and then the nodes that maps have named
@@ -43,8 +44,9 @@ type table struct {
 }
 
 type shard struct {
-	owner *node // nil: none
-	epoch sharding.Epoch
+	owner  *node // nil: none
+	epoch  sharding.Epoch
+	hidden bool // it has an owner whose address is unusable
 }
 
 // tableOf returns the table of a type. The first calls wait for its first fetch.
@@ -86,7 +88,7 @@ func (c *Client) tableOf(ctx context.Context, typ sharding.TypeName, deadline ti
 }
 
 func (t *table) newNode(host string) *node {
-	n := &node{client: t.client, host: host}
+	n := &node{client: t.client, table: t, host: host, isSeed: slices.Contains(t.client.seeds, host)}
 	n.direct.node, n.direct.typ, n.direct.isDirect = n, t.typ, true
 	n.forwarded.node, n.forwarded.typ = n, t.typ
 	return n
@@ -96,15 +98,16 @@ func (t *table) newNode(host string) *node {
 func (t *table) route(id string) (n *node, direct bool) {
 	t.mu.RLock()
 	hasMap := len(t.shards) > 0
+	var s shard
 	if hasMap {
-		n = t.shards[sharding.ShardOf(id, uint32(len(t.shards)))].owner
+		s = t.shards[sharding.ShardOf(id, uint32(len(t.shards)))]
 	}
 	t.mu.RUnlock()
-	switch {
+	switch n = s.owner; {
 	case n != nil && n.isUp():
 		return n, true
 	case n == nil && hasMap:
-		return t.anyNode(id, 0), true
+		return t.anyNode(id, 0), !s.hidden
 	}
 	t.refresh()
 	return t.anyNode(id, 0), false
@@ -143,7 +146,7 @@ func (t *table) redirected(r *problem) *node {
 	}
 	n := t.nodeAt(r.HTTP)
 	if moved {
-		t.shards[r.Shard] = shard{n, r.Epoch}
+		t.shards[r.Shard] = shard{n, r.Epoch, n == nil}
 	}
 	return n
 }
@@ -153,7 +156,7 @@ func (t *table) nodeAt(host string) *node {
 	if i := slices.IndexFunc(t.nodes, func(n *node) bool { return n.host == host }); i >= 0 {
 		return t.nodes[i]
 	}
-	if !isHost(host) {
+	if !isHost(host) || isLoopback(host) && !t.client.isLocal {
 		return nil
 	}
 	t.nodes = append(t.nodes, t.newNode(host))
@@ -180,8 +183,9 @@ func (t *table) fetchAndRest(fetched chan struct{}) {
 
 // shardMap is GET /cluster/map/{type}.
 type shardMap struct {
-	Shards int `json:"shards"`
-	Nodes  []struct {
+	Cluster string `json:"cluster"`
+	Shards  int    `json:"shards"`
+	Nodes   []struct {
 		HTTP string `json:"http"`
 	} `json:"nodes"`
 	Owners  []int            `json:"owners"`
@@ -236,7 +240,9 @@ func (t *table) apply(m *shardMap) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.shards) != m.Shards || time.Since(t.created) > epochMemory {
+	cluster := m.Cluster
+	before := t.cluster.Swap(&cluster)
+	if before == nil || *before != cluster || len(t.shards) != m.Shards || time.Since(t.created) > epochMemory {
 		t.shards, t.created = make([]shard, m.Shards), time.Now()
 	}
 	nodes := make([]*node, 1+len(m.Nodes)) // the first stands for -1
@@ -246,7 +252,8 @@ func (t *table) apply(m *shardMap) {
 	owners := map[*node]bool{}
 	for i := range t.shards {
 		if m.Epochs[i] >= t.shards[i].epoch {
-			t.shards[i] = shard{nodes[1+m.Owners[i]], m.Epochs[i]}
+			owner := nodes[1+m.Owners[i]]
+			t.shards[i] = shard{owner, m.Epochs[i], owner == nil && m.Owners[i] >= 0}
 		}
 		owners[t.shards[i].owner] = true
 	}

@@ -217,3 +217,6 @@ func (e *entity[S]) expire(out *output) {
 	}
 	out.write(e.meta.row()) // it may be the only change
 }
+
+// RetryFor tells the node for how long clients can rely on a key.
+func (e *entity[S]) RetryFor() time.Duration { return e.kind.retryFor }

@@ -34,6 +34,7 @@ func (n *Node) listenHTTP(ctx context.Context, s *startup) error {
 func (n *Node) serveHTTP(s *startup) {
 	n.http = httpapi.New(n.cfg.HTTP, n.admin, buildinfo.Version(), n.log)
 	n.http.KeepsQuotes = n.data.HasOlderRecords
+	n.http.ClusterID = n.dir.Cluster
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

@@ -9,15 +9,24 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// durableTypes says for each type whose kind this node knows whether its entities store their idempotency keys.
+// minRetryFor is how long a type must keep its keys for the map to call it durable. Clients repeat a call for at
+// most half of it, and a node holds a request for at most the other half.
+const minRetryFor = 10 * time.Minute
+
+// durableTypes says for each type whose kind this node knows whether clients may repeat its calls under their keys.
 func durableTypes(c Config) map[sharding.TypeName]*bool {
 	durable := map[sharding.TypeName]*bool{}
 	for _, t := range c.File.Types {
 		kind, compiled := c.Kinds[t.Entity]
 		if compiled || contract.IsKind(t.Entity) {
-			keeps := !compiled || kind.Keeps()
+			keeps := t.Service.RetryFor >= minRetryFor
+			if compiled {
+				keeper, ok := kind.NewKeeper().(interface{ RetryFor() time.Duration })
+				keeps = ok && keeper.RetryFor() >= minRetryFor
+			}
 			durable[sharding.TypeName(t.Name)] = new(keeps && t.Persistence != config.PersistMemory)
 		}
 	}
@@ -31,8 +40,17 @@ func (a *entityAPI) Routing(t sharding.TypeName) (httpapi.Routing, error) {
 		return httpapi.Routing{}, err
 	}
 	return httpapi.Routing{
-		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP, Durable: a.durable[t],
+		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP,
+		Durable: durableUnder(r.Version, a.durable[t]),
 	}, nil
+}
+
+// durableUnder promises nothing while the cluster may have older nodes, which ignore Drover-Command-Id.
+func durableUnder(version uint8, durable *bool) *bool {
+	if version < protocol.VersionOfServices && durable != nil && *durable {
+		return nil
+	}
+	return durable
 }
 
 // Start implements httpapi.Entities.

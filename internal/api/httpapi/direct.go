@@ -9,8 +9,12 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// routeHeader with the value "direct" asks for a redirect in place of forwarding.
-const routeHeader = "Drover-Route"
+const (
+	// routeHeader with the value "direct" asks for a redirect in place of forwarding.
+	routeHeader = "Drover-Route"
+	// clusterHeader names the cluster that a request is meant for. An advertised address may lead to another one.
+	clusterHeader = "Drover-Cluster"
+)
 
 // Routing is what a node knows about the owners of a type's shards. Its contents are shared, and not changed.
 type Routing struct {
@@ -23,12 +27,13 @@ type Routing struct {
 
 // RoutingView is GET /cluster/map/{type}.
 type RoutingView struct {
-	Type   sharding.TypeName `json:"type"`
-	Shards uint32            `json:"shards"`
-	Nodes  []OwnerView       `json:"nodes"`
-	Owners []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
-	Epochs []sharding.Epoch  `json:"epochs"` // by shard
-	// Durable says whether the entities store their idempotency keys. It is absent if this node cannot tell.
+	Cluster string            `json:"cluster,omitempty"` // its ID, for the header Drover-Cluster
+	Type    sharding.TypeName `json:"type"`
+	Shards  uint32            `json:"shards"`
+	Nodes   []OwnerView       `json:"nodes"`
+	Owners  []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
+	Epochs  []sharding.Epoch  `json:"epochs"` // by shard
+	// Durable says whether the entities store their keys long enough for retries. It is absent if this node cannot tell.
 	Durable *bool `json:"durable,omitempty"`
 }
 
@@ -61,13 +66,36 @@ func (s *Server) routingMap(c *call) error {
 	if err != nil {
 		return s.withTypes(t, err)
 	}
+	cluster := s.cluster()
 	s.turn.Lock() // as in mapText
-	text, err := marshal(r.view(t))
+	view := r.view(t)
+	view.Cluster = cluster
+	text, err := marshal(view)
 	s.turn.Unlock()
 	if err == nil {
 		c.bytes(http.StatusOK, "application/json", append(text, '\n'))
 	}
 	return err
+}
+
+// cluster returns the ID of the node's cluster, or "" if it has none yet.
+func (s *Server) cluster() string {
+	if s.ClusterID == nil || s.ClusterID().IsZero() {
+		return ""
+	}
+	return s.ClusterID().String()
+}
+
+// checkCluster returns the problem of a request that is meant for another cluster.
+func (s *Server) checkCluster(h http.Header) *problem.Error {
+	if ids := h[clusterHeader]; len(ids) == 0 || len(ids) == 1 && ids[0] == s.cluster() {
+		return nil
+	}
+	return &problem.Error{
+		Kind:   problem.NotFound,
+		Detail: "this node does not belong to cluster " + quote(h.Get(clusterHeader)),
+		Hint:   "send the request to a configured address, and check http.advertise of that cluster's nodes",
+	}
 }
 
 func (r *Routing) view(t sharding.TypeName) RoutingView {

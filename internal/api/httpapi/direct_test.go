@@ -80,6 +80,20 @@ func TestDirectRequests(t *testing.T) {
 	assert.Equal(t, 400, send(open(t, routed()), "POST", "/entities/counter/a", "{}", "Drover-Route", "yes").Code)
 }
 
+func TestRequestForAnotherCluster(t *testing.T) {
+	n, id := routed(), sharding.NewIncarnation()
+	s := open(t, n)
+	s.ClusterID = func() sharding.Incarnation { return id }
+	assert.Contains(t, send(s, "GET", "/cluster/map/counter", "").Body.String(), `"cluster":"`+id.String()+`"`)
+	for _, path := range []string{"/entities/counter/a", "/entities/counter"} {
+		w := send(s, "POST", path, `{"id":"a","message":1}`, "Drover-Cluster", sharding.NewIncarnation().String())
+		assert.Equal(t, problem.NotFound, kindOf(problemIn(t, w)))
+	}
+	assert.Empty(t, n.Told())
+	w := send(s, "POST", "/entities/counter/a", `{"add":1}`, "Drover-Cluster", id.String())
+	assert.Equal(t, 200, w.Code, w.Body.String())
+}
+
 func TestBinaryMessages(t *testing.T) {
 	n := &httpapitest.Node{OnAsk: func(_ context.Context, m httpapi.Message) ([]byte, error) { return m.Payload, nil }}
 	s := open(t, n)

@@ -20,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/reach"
+	"github.com/droverhq/drover/sharding"
 )
 
 // Times of a connection. The answer may be as late as the longest ask.
@@ -36,6 +37,8 @@ type Server struct {
 	// KeepsQuotes reports that the quotes are part of an Idempotency-Key, as they are for older nodes of the cluster.
 	// It may be nil, and is set before Serve.
 	KeepsQuotes func() bool
+	// ClusterID returns the ID of the node's cluster, or zero. It may be nil, and is set before Serve.
+	ClusterID func() sharding.Incarnation
 
 	node        Node
 	log         *slog.Logger
@@ -234,6 +237,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		route, need = found, found.access
 	}
 	if p := s.guard.check(r, need); p != nil {
+		writeProblem(rec, p)
+		return
+	}
+	if p := s.checkCluster(r.Header); p != nil {
 		writeProblem(rec, p)
 		return
 	}

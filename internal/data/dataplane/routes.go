@@ -10,6 +10,7 @@ type Routes struct {
 	Shards  uint32
 	Records region.Records             // empty until the node has a map of the type
 	HTTP    map[sharding.NodeID]string // the advertised address of each member
+	Version uint8                      // the active cluster version, or the oldest until that is known
 
 	hosts *map[sharding.TypeName]bool // Plane.hosts, which is replaced whenever the map advances
 }
@@ -21,10 +22,10 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r := s.routes.Load(); r != nil && r.hosts == p.hosts.Load() {
+	if r := s.routes.Load(); r != nil && r.hosts == p.hosts.Load() && r.Version == p.version() {
 		return r, nil
 	}
-	r := &Routes{Shards: s.numShards, HTTP: map[sharding.NodeID]string{}}
+	r := &Routes{Shards: s.numShards, Version: p.version(), HTTP: map[sharding.NodeID]string{}}
 	running := p.call(func() {
 		r.hosts = p.hosts.Load()
 		if p.session.NumShards(t) == s.numShards {

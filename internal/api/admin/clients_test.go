@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+func TestKeysThatExpireSoonAreNotDurable(t *testing.T) {
+	for retryFor, want := range map[time.Duration]bool{time.Second: false, minRetryFor: true} {
+		c := Config{Kinds: map[string]sharding.Kind{"own": builtin.Service("own", retryFor, 0)}}
+		c.File = &config.Config{}
+		c.File.Types = []config.Type{
+			{Name: "compiled", Entity: "own"},
+			{Name: "service", Entity: "http", Service: config.Service{RetryFor: retryFor}},
+		}
+		assert.Equal(t, map[sharding.TypeName]*bool{"compiled": &want, "service": &want}, durableTypes(c))
+	}
+}
+
+func TestNothingIsDurableWhileOlderNodesMayRun(t *testing.T) {
+	assert.Nil(t, durableUnder(protocol.VersionOfServices-1, new(true)))
+	assert.Equal(t, new(false), durableUnder(protocol.VersionOfServices-1, new(false)))
+	assert.Equal(t, new(true), durableUnder(protocol.VersionOfServices, new(true)))
+}
