@@ -4,17 +4,16 @@ import asyncio
 import contextlib
 import functools
 import math
-import os
 import re
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any, NamedTuple, Self, TypeVar, overload
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, unquote, urlencode
 
 from ._codec import codec
 from ._http import Broken, Pool, Response
 from ._json import Mismatch, dumps, loads
-from ._routing import NO_RESPONSE, Call, Result, Router, backoff, problem, split_address
+from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, problem, split_address
 from ._sender import Command, Sender, entity_path
 from ._turn import check_name, outgoing
 from .errors import Refused, Unavailable
@@ -30,6 +29,7 @@ _KEY = re.compile(r'(?![" ])[ -~]{1,255}(?<! )')  # a header would lose the quot
 
 class Page(NamedTuple):
     ids: list[str]
+    """Bytes that are not UTF-8 are decoded with "surrogateescape"."""
     next: str | None
     """The value of `after` for the next page, or None on the last."""
     skipped: list[int]
@@ -58,7 +58,7 @@ class AsyncClient:
         self._timeout = _check_timeout(timeout)
         self._router = Router(nodes, direct)
         self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
-        self._senders: dict[tuple[str, str, bool], Sender] = {}
+        self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
         self._refreshes: dict[str, asyncio.Task[None]] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closed = False
@@ -122,7 +122,7 @@ class AsyncClient:
         if key is not None and not _KEY.fullmatch(key):
             raise ValueError("a key must be 1 to 255 printable ASCII characters, with no quote or space around it")
         decode = _reply_decoder(returns)
-        request = Command(id, _body(command, message), key or os.urandom(16).hex(), False)
+        request = Command(id, _body(command, message), key or automatic_key(), False)
         return decode(await self._send(type, request, timeout, False))
 
     @overload
@@ -229,7 +229,8 @@ class AsyncClient:
         query = {"prefix": prefix, "after": after, "limit": str(limit), "partial": "1" * partial}
         path = f"/entities/{type}?" + urlencode({name: text for name, text in query.items() if text}, quote_via=quote)
         page = await self._get(self._begin(type, None, timeout, None, True), path)
-        return Page(page["ids"], page.get("next") or None, page.get("skipped") or [])
+        escaped = [unquote(id, errors="surrogateescape") for id in page.get("escapedIds") or []]
+        return Page(page["ids"] + escaped, page.get("next") or None, page.get("skipped") or [])
 
     def _begin(self, type: str, id: str | None, timeout: float | None, key: str | None, harmless: bool) -> Call:
         if self._closed:
@@ -255,7 +256,7 @@ class AsyncClient:
                 if self._closed:
                     break
             target = call.target(now())
-            route = target.address, type, target.direct
+            route = target.address, type, target.direct, target.cluster
             sender = self._senders.get(route) or self._senders.setdefault(route, Sender(self._pool, *route))
             result = await sender.send(command, target.timeout)
             if result.status == 200:

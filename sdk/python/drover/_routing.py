@@ -3,6 +3,7 @@
 import ipaddress
 import random
 import re
+import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -13,6 +14,7 @@ from .errors import BadMessage, DroverError, Failed, Refused, Rejected, Unavaila
 MAX_REDIRECTS = 5
 MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
 MIN_ATTEMPT = 0.05
+REPEAT_FOR = 300.0  # a type that the map calls durable keeps its keys for at least twice as long
 MAP_LIFETIME = 30.0
 MAP_RESTART = 600.0  # after which epochs are forgotten, because a rebuilt cluster starts them again
 MAP_INTERVAL = 1.0  # between two requests for a map
@@ -24,6 +26,17 @@ NO_RESPONSE = 1
 PROBLEM = "urn:drover:problem:"
 
 _ADDRESS = re.compile(r"(?:([\w.-]{1,253})|\[([0-9a-fA-F:.]+)\]):([0-9]{1,5})", re.ASCII)
+_AUTOMATIC_NUMBER = 0xFFFF << 48  # in a command ID, it tells the entity to store no record of a read
+_AUTOMATIC = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-" + str(_AUTOMATIC_NUMBER))
+
+
+def automatic_key() -> str:
+    return f"{uuid.uuid4()}-{_AUTOMATIC_NUMBER}"
+
+
+def is_automatic(key: str) -> bool:
+    """It goes by the form, so that the key of an UnknownOutcome names the same request when it is passed back."""
+    return _AUTOMATIC.fullmatch(key) is not None
 
 
 class Result(NamedTuple):
@@ -61,6 +74,12 @@ def error_of(result: Result) -> DroverError:
     return error
 
 
+def _is_foreign(result: Result) -> bool:
+    """Reports whether a response may come from another program, or from a node of another cluster."""
+    type = str(result.value.get("type"))
+    return not type.startswith(PROBLEM) or type.removeprefix(PROBLEM) in ("unauthorized", "forbidden", "not-found")
+
+
 def backoff(retries: int) -> float:
     return min(1.0, 0.01 * (1 << min(retries, 7))) * random.uniform(0.5, 1)
 
@@ -75,7 +94,8 @@ def _is_local(host: str) -> bool:
     try:
         ip = ipaddress.ip_address(host)
     except ValueError:
-        return host == "localhost"
+        return f".{host}".lower().removesuffix(".").endswith(".localhost")
+    ip = getattr(ip, "ipv4_mapped", None) or ip
     return ip.is_loopback or ip.is_unspecified
 
 
@@ -84,6 +104,7 @@ class ShardMap:
     owners: list[str | None]  # empty until a node has sent the map
     epochs: list[int]
     durable: bool | None = None  # None until a node has said
+    cluster: str | None = None
     started: float = float("-inf")
     requested: float = float("-inf")
     expires: float = float("-inf")
@@ -96,7 +117,7 @@ class Router:
         self.direct = direct
         self.addresses = addresses
         self._next = 0
-        self._local = any(_is_local(parts[0]) for parts in map(split_address, addresses) if parts)
+        self._local = all(_is_local(parts[0]) for parts in map(split_address, addresses) if parts)
         self._down: dict[str, tuple[float, float]] = {}  # until when, and for how long
         self._maps: dict[str, ShardMap] = {}
 
@@ -122,8 +143,11 @@ class Router:
         except (LookupError, TypeError, ValueError):
             return
         known = self.map(type)
-        if len(known.epochs) != len(epochs) or now >= known.started + MAP_RESTART:
-            known.started = now
+        cluster = view.get("cluster")
+        if not isinstance(cluster, str) or not re.fullmatch(r"[\w-]{1,64}", cluster, re.ASCII):
+            cluster = None
+        if cluster != known.cluster or len(known.epochs) != len(epochs) or now >= known.started + MAP_RESTART:
+            known.cluster, known.started = cluster, now
         else:
             for shard, epoch in enumerate(known.epochs):
                 if epoch > epochs[shard]:
@@ -143,7 +167,9 @@ class Router:
     def usable(self, address: Any) -> str | None:
         """Returns an advertised address, unless it is malformed or the loopback address of another machine."""
         parts = split_address(address)
-        return str(address) if parts and (self._local or not _is_local(parts[0])) else None
+        return (
+            str(address) if parts and (self._local or address in self.addresses or not _is_local(parts[0])) else None
+        )
 
     def owner(self, type: str, id: bytes) -> str | None:
         known = self.map(type)
@@ -178,6 +204,7 @@ class Target(NamedTuple):
     address: str
     direct: bool
     timeout: float
+    cluster: str | None = None  # for an advertised address, which may lead to another cluster
 
 
 class Call:
@@ -197,25 +224,31 @@ class Call:
         self._visited: list[str] = []
         self._retries = 0
         self._started = 0.0  # the latest attempt
+        self._durable = False  # by the map at that time; a later one says nothing about the node that got it
         self._unknown: DroverError | None = None  # an attempt that may have run
 
     def _repeatable(self) -> bool:
         # Other entities forget their keys when they move.
-        return self._harmless or (self._key is not None and self._router.map(self._type).durable is True)
+        return self._harmless or (self._key is not None and self._durable)
 
     def target(self, now: float) -> Target:
-        self._started = now
+        known = self._router.map(self._type)
+        self._started, self._durable = now, known.durable is True
         timeout = self.deadline - now
         if timeout > 1 and self._repeatable():  # leaves time for another node, if this one hangs
             timeout = min(max(timeout / 2, 1), MAX_ATTEMPT)
         if not self._forward and self._id is not None:
             owner = self._redirect or self._router.owner(self._type, self._id)
             if owner and self._router.is_up(owner, now):
-                return Target(owner, True, timeout)
+                return Target(owner, True, timeout, None if owner in self._router.addresses else known.cluster)
         return Target(self._router.any_node(now), False, timeout)
 
     def failed(self, target: Target, result: Result, now: float) -> float:
         """Returns the seconds to wait before the next attempt, or raises the call's error."""
+        if result.status >= 300 and target.address not in self._router.addresses and _is_foreign(result):
+            detail = f"the advertised address {target.address} has answered: {error_of(result)}"
+            result = problem(NOT_SENT if result.status < 500 else NO_RESPONSE, detail)
+            self._forward = True
         error = error_of(result)
         self._redirect = None
         if isinstance(error, Refused):
@@ -225,6 +258,7 @@ class Call:
                 error = Unavailable(str(error))
             else:
                 self._unknown = error
+                self.deadline = min(self.deadline, self._started + REPEAT_FOR)
             if not self._repeatable():
                 raise self.final(error)
         elif not isinstance(error, Unavailable):
@@ -268,6 +302,8 @@ class Call:
         # A later "not done" says nothing about the earlier attempt.
         later = "" if error is self._unknown else f"; then: {error}"
         key = None if self._router.map(self._type).durable is False else self._key
+        if key and is_automatic(key) and not self._durable:  # an older node may have ignored it
+            key = None
         final = UnknownOutcome(f"the command may have run: {self._unknown}{later}", key)
         final.problem = self._unknown.problem
         return final

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from ._http import Broken, Pool, Response
 from ._json import dumps, loads
-from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, problem
+from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, is_automatic, problem
 
 BATCH_FROM = 8  # commands in flight
 BATCH_LINES = 1000
@@ -34,7 +34,9 @@ class Command:
     tell: bool
 
     def line(self) -> bytes:
-        key = b',"key":' + dumps(self.key) if self.key else b""
+        key = b""
+        if self.key:
+            key = (b',"commandId":' if is_automatic(self.key) else b',"key":') + dumps(self.key)
         return b'{"id":%b,"message":%b%b}\n' % (dumps(self.id), self.body, key)
 
 
@@ -51,9 +53,11 @@ class _Attempt:
 
 
 class Sender:
-    def __init__(self, pool: Pool, address: str, type: str, direct: bool) -> None:
+    def __init__(self, pool: Pool, address: str, type: str, direct: bool, cluster: str | None) -> None:
         self._pool, self._address, self._type = pool, address, type
         self._headers = "Drover-Route: direct\r\n" if direct else ""
+        if cluster:
+            self._headers += f"Drover-Cluster: {cluster}\r\n"
         self._loop = asyncio.get_running_loop()
         self._queue: deque[_Attempt] = deque()
         self._requests: dict[asyncio.Task[None], list[_Attempt]] = {}
@@ -158,7 +162,8 @@ class Sender:
         command = attempts[0].command
         headers = self._headers + "Content-Type: application/json\r\n"
         if command.key:
-            headers += f"Idempotency-Key: {command.key}\r\n"
+            name = "Drover-Command-Id" if is_automatic(command.key) else "Idempotency-Key"
+            headers += f"{name}: {command.key}\r\n"
         return entity_path(self._type, command.id) + ("?mode=tell" if command.tell else query), headers, command.body
 
 

@@ -16,6 +16,10 @@ def problem(status: int, kind: str, **members: Any) -> tuple[int, Any]:
     return status, {"type": "urn:drover:problem:" + kind, "status": status, **members}
 
 
+def _key(key: str | None, command_id: str | None) -> str | None:
+    return f"id:{command_id}" if command_id else key
+
+
 class Received(NamedTuple):
     id: str
     message: Any
@@ -39,6 +43,7 @@ class MockNode(ThreadingHTTPServer):
         self.batches: list[int] = []
         self.gets: list[tuple[str, dict[str, str]]] = []
         self.tokens: set[str | None] = set()
+        self.clusters: set[str | None] = set()
         self.connections: set[Any] = set()
         self.arrived, self.gate = threading.Event(), threading.Event()
         self.gate.set()
@@ -71,9 +76,8 @@ class _Handler(BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if path.startswith("/cluster/map/"):
             nodes = [{"name": "a", "http": node.owner}] if node.owner else []
-            self.respond(
-                200, {"shards": 1, "nodes": nodes, "owners": [len(nodes) - 1], "epochs": [1], "durable": True}
-            )
+            view = {"shards": 1, "nodes": nodes, "owners": [len(nodes) - 1], "epochs": [1]}
+            self.respond(200, {**view, "cluster": "one", "durable": True})
             return
         node.gets.append((path, dict(parse_qsl(query))))
         if path.endswith("/watch"):
@@ -83,6 +87,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         node, direct = self.server, self.headers["Drover-Route"] == "direct"
+        node.clusters.add(self.headers["Drover-Cluster"])
         node.tokens.add(self.headers["Authorization"])
         body = self.rfile.read(int(self.headers["Content-Length"]))
         _, _, _, *id = self.path.partition("?")[0].split("/")
@@ -90,14 +95,16 @@ class _Handler(BaseHTTPRequestHandler):
             self.respond(*problem(413, "too-large"))
         elif id:
             (segment,) = id
-            status, value = node.take(
-                Received(unquote(segment), json.loads(body), self.headers["Idempotency-Key"], direct)
-            )
+            key = _key(self.headers["Idempotency-Key"], self.headers["Drover-Command-Id"])
+            status, value = node.take(Received(unquote(segment), json.loads(body), key, direct))
             self.respond(202 if status == 200 and "mode=tell" in self.path else status, value)
         else:
             lines = [json.loads(line) for line in body.splitlines()]
             node.batches.append(len(lines))
-            results = [node.take(Received(line["id"], line["message"], line.get("key"), direct)) for line in lines]
+            results = [
+                node.take(Received(line["id"], line["message"], _key(line.get("key"), line.get("commandId")), direct))
+                for line in lines
+            ]
             answers = [
                 json.dumps({"index": index, "status": status, "reply" if status == 200 else "problem": value}) + "\n"
                 for index, (status, value) in enumerate(results)

@@ -136,6 +136,26 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(seen, [1, "no", 2, 3])
         self.assertEqual(self.node.gets[0], ("/entities/t/a%2Fb/watch", {"command": '{"get":"a&b c"}'}))
 
+    def test_the_key_of_an_unknown_outcome_names_the_same_request(self) -> None:
+        self.node.script = [DROP, problem(422, "entity-error")]
+        with self.assertRaises(UnknownOutcome) as caught:
+            self.client.ask("t", "a", "add", 1)
+        key = str(caught.exception.key)
+        self.assertTrue(key.endswith(f"-{0xFFFF << 48}"))
+        self.client.ask("t", "a", "add", 1, key=key)
+        self.client.ask("t", "a", "add", 1, key="mine")
+        self.assertEqual([command.key for command in self.node.commands], [f"id:{key}"] * 3 + ["mine"])
+
+    def test_another_cluster_at_an_advertised_address(self) -> None:
+        other = MockNode(self)
+        self.node.owner, other.script = other.address, [problem(404, "not-found")]
+        self.client.ask("t", "a", "add", 1)
+        self.assertEqual((other.clusters, self.node.clusters), ({"one"}, {None}))
+
+    def test_listing_keeps_ids_that_are_not_utf8(self) -> None:
+        self.node.script = [(200, {"ids": ["a"], "escapedIds": ["b%FF"]})]
+        self.assertEqual(list(self.client.list_ids("t")), ["a", "b\udcff"])
+
     def test_listing_follows_pages(self) -> None:
         self.node.script = [(200, {"ids": ["a"], "next": "x+/="}), problem(503, "unavailable"), (200, {"ids": ["b"]})]
         self.assertEqual(list(self.client.list_ids("t", prefix="é &")), ["a", "b"])

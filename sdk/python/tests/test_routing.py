@@ -69,6 +69,32 @@ class RoutingTest(unittest.TestCase):
             self.router.merge("t", view(address, 7), 0)
             self.assertTrue(self.trace()[0].startswith("seed"), address)
 
+    def test_one_loopback_address_does_not_make_a_client_local(self) -> None:
+        self.assertIsNone(Router(["far:1", "localhost:1"], True).usable("LocalHost:2"))
+
+    def test_a_rejection_at_an_advertised_address_ends_in_forwarding(self) -> None:
+        for result in (answer(404, "not-found"), answer(401, "unauthorized"), Result(422, {"code": "other"})):
+            self.setUp()
+            self.assertEqual(self.trace(result, key=None), ["a:1!", "seed:1"])
+
+    def test_another_cluster_starts_a_new_map(self) -> None:
+        self.router.merge("t", view("b:1", 1, cluster="two"), 0)
+        self.assertEqual(self.trace(), ["b:1!"])
+
+    def test_repeats_end_before_the_key_expires(self) -> None:
+        call = Call(self.router, "t", b"id", 7200, "k", False)
+        call.failed(call.target(0), answer(504, "unknown-outcome"), 10)
+        self.assertRaises(UnknownOutcome, call.failed, call.target(290), answer(504, "unknown-outcome"), 300)
+
+    def test_an_older_node_may_have_ignored_an_automatic_key(self) -> None:
+        self.router = Router(["seed:1"], True)
+        call = Call(self.router, "t", b"id", 30, f"00000000-0000-4000-8000-000000000000-{0xFFFF << 48}", False)
+        target = call.target(0)
+        self.router.merge("t", view("a:1", 5, durable=True), 0)
+        with self.assertRaises(UnknownOutcome) as caught:
+            call.failed(target, answer(504, "unknown-outcome"), 1)
+        self.assertIsNone(caught.exception.key)
+
     def test_a_malformed_map_is_ignored(self) -> None:
         for bad in (None, [], {}, view("b:1", 9, owners=[3]), view("b:1", 9, epochs=[])):
             self.router.merge("t", bad, 0)
@@ -95,7 +121,7 @@ class RoutingTest(unittest.TestCase):
         self.assertRaises(Unavailable, self.trace, busy, busy)
         self.assertRaises(Unavailable, self.trace, lost, busy, busy, harmless=True)
         self.assertRaises(Refused, self.trace, lost, answer(422, "entity-error", code="no"))
-        for rest in ([busy, busy], [answer(401, "unauthorized")]):
+        for rest in ([busy, busy], [answer(401, "unauthorized")] * 2):
             with self.assertRaises(UnknownOutcome) as caught:
                 self.trace(lost, *rest)
             self.assertEqual(caught.exception.key, "k")

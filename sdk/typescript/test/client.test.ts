@@ -3,11 +3,13 @@ import { readFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextPass } from "node:timers/promises";
+import { Transport } from "../src/client/transport.ts";
 import { shardOf, xxh64 } from "../src/client/xxh64.ts";
 import { Client } from "../src/index.ts";
 import { connect, hangUp, MockNode, problem, reply, type Seen } from "./mock.ts";
 
-const keys = (node: MockNode) => node.seen.map((request) => request.headers["idempotency-key"]);
+const keys = (node: MockNode) =>
+  node.seen.map(({ headers }) => headers["idempotency-key"] ?? headers["drover-command-id"]);
 const routes = (node: MockNode) => node.seen.map((request) => request.headers["drover-route"] ?? "forward");
 
 test("IDs hash to the shards of the test vectors", () => {
@@ -51,7 +53,7 @@ test("final responses have their own error types, and are not retried", async (t
   const entity = connect(t, [node]).entity("t", "a");
   for (const [responder, error] of [
     [
-      problem(422, "entity-error", { code: "low", detail: "no" }),
+      problem(422, "entity-error", { type: "urn:drover:problem:entity-error", code: "low", detail: "no" }),
       { name: "RefusedError", code: "low", message: "no" },
     ],
     [problem(422, "entity-error", { detail: "boom" }), { name: "FailedError", message: "boom" }],
@@ -237,7 +239,7 @@ test("concurrent commands share a request, and one without a result is resent un
   const [batch] = node.seen.filter(isBatch).map(linesOf);
   assert.equal(batch?.length, 32);
   const resent = node.seen.find(({ url }) => url.startsWith("/entities/t/e20?"));
-  assert.equal(resent?.headers["idempotency-key"], batch?.find(({ id }) => id === "e20").key);
+  assert.equal(resent?.headers["drover-command-id"], batch?.find(({ id }) => id === "e20").commandId ?? "a key");
 });
 
 test("a line of a batch can be redirected or refused", async (t) => {
@@ -246,7 +248,7 @@ test("a line of a batch can be redirected or refused", async (t) => {
   const moved = { type: "urn:drover:problem:moved", shard: 0, http: next.address, epoch: 6 };
   const lines = [
     { index: 0, status: 421, problem: moved },
-    { index: 1, status: 422, problem: { code: "low" } },
+    { index: 1, status: 422, problem: { type: "urn:drover:problem:entity-error", code: "low" } },
   ];
   owner.answers((response, request) =>
     response.end(isBatch(request) ? lines.map((line) => `${JSON.stringify(line)}\n`).join("") : "0"),
@@ -334,4 +336,60 @@ test("closing right after a batch's last result does not end the process", async
     client.close();
     await nextPass();
   }
+});
+
+test("an advertised loopback address is used only by a client on the same machine", () => {
+  for (const address of ["127.0.0.2:1", "LOCALHOST:1", "[::1]:1", "0.0.0.0:1", "[::]:1", "[::ffff:127.0.0.1]:1"]) {
+    assert.equal(new Transport({ addresses: ["far:1", "localhost:2"] }).peer(address), undefined, address);
+    assert.ok(new Transport({ addresses: "localhost:2" }).peer(address), address);
+  }
+});
+
+test("a command is forwarded if the advertised address leads to another cluster or program", async (t) => {
+  const foreign = (response: ServerResponse) => response.writeHead(422).end('{"code":"other"}');
+  for (const answer of [problem(404, "not-found"), problem(401, "unauthorized"), foreign]) {
+    const other = await MockNode.start(t, answer);
+    const seed = await MockNode.start(t, reply(1));
+    seed.map = reply({ cluster: "one", nodes: [{ http: other.address }], owners: [0], epochs: [1], durable: true });
+    const entity = connect(t, [seed], { direct: true }).entity("t", "a");
+    while (other.seen.length === 0) assert.equal(await entity.ask("add", 1), 1);
+    await entity.ask("add", 1);
+    assert.deepEqual(
+      other.seen.map(({ headers }) => headers["drover-cluster"]),
+      ["one"],
+    );
+    assert.ok(seed.seen.every(({ headers }) => !headers["drover-cluster"]));
+  }
+});
+
+test("a failure does not settle an unknown outcome, and the error's key names the same request", async (t) => {
+  const node = await MockNode.start(t, hangUp, problem(422, "entity-error"), reply(1));
+  const entity = connect(t, [node]).entity("t", "a");
+  const error = (await entity.ask("add", 1).catch((caught) => caught)) as { name: string; key: string };
+  assert.equal(error.name, "UnknownOutcomeError");
+  assert.ok(error.key.endsWith(`-${0xffffn << 48n}`));
+  await entity.ask("add", 1, { key: error.key });
+  await entity.ask("add", 1, { key: "mine" });
+  assert.deepEqual(
+    node.seen.map(({ headers }) => headers["drover-command-id"]),
+    [error.key, error.key, error.key, undefined],
+  );
+});
+
+test("an automatic key is not offered for a resend if an older node may have ignored it", async (t) => {
+  const node = await MockNode.start(t, hangUp);
+  node.map = problem(404, "not-found");
+  const asked = connect(t, [node]).entity("t", "a").ask("add", 1);
+  await assert.rejects(asked, { name: "UnknownOutcomeError", key: undefined });
+  assert.equal(node.seen.length, 1);
+});
+
+test("list does not drop IDs that are not UTF-8", async (t) => {
+  const client = connect(t, [await MockNode.start(t, reply({ ids: ["a"], escapedIds: ["%FF"] }))]);
+  const log: unknown[] = [];
+  for await (const id of client.list("t", { onEscaped: (ids) => log.push(ids) })) log.push(id);
+  await assert.rejects(async () => {
+    for await (const id of client.list("t")) log.push(id);
+  }, /onEscaped/);
+  assert.deepEqual(log, ["a", ["%FF"], "a"]);
 });

@@ -1,5 +1,6 @@
 // Sends one type's commands to one node: singly while there are few, and on the batch route when there are many.
 import { isObject, parse } from "../json.js";
+import { isAutomatic } from "./keys.js";
 import { asProblem, readLines, segment } from "./transport.js";
 /** With this many commands in flight, further ones are batched. */
 const MAX_SINGLES = 8;
@@ -31,11 +32,14 @@ export class Batcher {
     }
     #sendSingle({ id, body, key, tell }, timeoutMs) {
         const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
-        const headers = { ...this.#headers, "Content-Type": "application/json", ...(key && { "Idempotency-Key": key }) };
+        const headers = { ...this.#headers, "Content-Type": "application/json" };
+        if (key)
+            headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
         return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
     }
     #enqueue(command, timeoutMs) {
-        const key = command.key === undefined ? "" : `,"key":${JSON.stringify(command.key)}`;
+        const member = command.key && isAutomatic(command.key) ? "commandId" : "key";
+        const key = command.key === undefined ? "" : `,"${member}":${JSON.stringify(command.key)}`;
         const entry = {
             command,
             line: `{"id":${JSON.stringify(command.id)},"message":${command.body}${key}}\n`,

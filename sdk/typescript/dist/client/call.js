@@ -1,7 +1,9 @@
 // One call: its deadline, the pauses between its attempts, and the error that it ends with.
 import { setMaxListeners } from "node:events";
 import { BadRequestError, FailedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
+import { isAutomatic } from "./keys.js";
 import { avoid } from "./transport.js";
+/** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
 /** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
 const FIRST_ATTEMPT_MS = 5000;
@@ -111,7 +113,8 @@ export class Call {
             if (this.#key !== undefined && map && map.durable === undefined) {
                 await pause(Math.max(0, this.#deadline - performance.now()), [this.#signal, this.#closed], map.refresh());
             }
-            if (map?.durable === false)
+            // Until the map says "durable", an older node may have ignored an automatic key.
+            if (map?.durable === false || (!map?.durable && isAutomatic(this.#key ?? "")))
                 this.#key = undefined;
             if (!this.#repeatable(map))
                 throw this.#error();
@@ -130,7 +133,8 @@ export class Call {
         return this.#readOnly || (this.#key !== undefined && map?.durable === true);
     }
     #finalError(problem) {
-        if (problem.status === 422) {
+        // Only a refusal with a code is recorded under the key, and so says what has become of an earlier attempt.
+        if (problem.status === 422 && (problem.code || !this.#uncertain)) {
             const text = problem.detail ?? problemText(problem);
             return problem.code ? new RefusedError(problem.code, text, { problem }) : new FailedError(text, { problem });
         }

@@ -27,9 +27,13 @@ export interface ListOptions extends CallOptions {
     limit?: number;
     /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
     onSkipped?: (shards: number[]) => void;
+    /** Gets the IDs that are not UTF-8, percent-encoded. Without it, `list` throws when it meets one. */
+    onEscaped?: (ids: string[]) => void;
 }
 export interface Page {
     ids: string[];
+    /** The IDs that are not UTF-8, percent-encoded. Absent if there are none. */
+    escapedIds?: string[];
     /** Absent on the last page. */
     next?: string;
 }

@@ -1,8 +1,8 @@
 // The client of a cluster's entities.
-import { randomUUID } from "node:crypto";
 import { stringify } from "../json.js";
 import { checkId, checkName } from "../service/protocol.js";
 import { Call, checkTimeout } from "./call.js";
+import { automaticKey } from "./keys.js";
 import { Router } from "./router.js";
 import { segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
@@ -12,8 +12,6 @@ export class Client {
     #routing;
     #routers = new Map();
     #closing = new AbortController();
-    #keyPrefix = randomUUID();
-    #keys = 0;
     constructor(options) {
         const { timeout = 30_000, direct = true, batch = true } = options;
         this.#transport = new Transport(options);
@@ -45,6 +43,11 @@ export class Client {
         do {
             const page = await this.listPage(type, { ...options, after });
             yield* page.ids;
+            if (page.escapedIds) {
+                if (!options.onEscaped)
+                    throw new TypeError(`type ${type} has IDs that are not UTF-8: pass onEscaped to list`);
+                options.onEscaped(page.escapedIds);
+            }
             after = page.next;
         } while (after);
     }
@@ -64,10 +67,10 @@ export class Client {
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
             if (result.kind === "reply") {
-                const { ids, next, skipped } = result.value;
+                const { ids, escapedIds, next, skipped } = result.value;
                 if (skipped?.length)
                     onSkipped?.(skipped);
-                return next ? { ids, next } : { ids };
+                return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
             }
             await call.recover(peer, result);
         }
@@ -91,7 +94,7 @@ export class Client {
         if (given === null)
             return undefined;
         if (given === undefined)
-            return `${this.#keyPrefix}-${(this.#keys++).toString(36)}`;
+            return automaticKey();
         // In a header, the node would drop outer spaces and quotes. In a batch it would not.
         if (/^[ -~]{1,255}$/.test(given) && !/^[ "]| $/.test(given))
             return given;

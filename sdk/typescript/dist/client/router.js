@@ -1,7 +1,7 @@
 // Takes one type's commands to their owners.
 import { Batcher } from "./batcher.js";
 import { ShardMap } from "./shardmap.js";
-import { isReachable } from "./transport.js";
+import { avoid, isReachable } from "./transport.js";
 const MAX_REDIRECTS = 5;
 export class Router {
     #transport;
@@ -40,6 +40,11 @@ export class Router {
             }
             else {
                 owner = undefined;
+                if (result.kind === "problem" && !this.#transport.seeds.includes(peer) && isForeign(result.problem)) {
+                    avoid(peer);
+                    if (result.problem.status < 500 && result.problem.status !== 408)
+                        continue;
+                }
                 await call.recover(peer, result, this.#map);
             }
         }
@@ -61,4 +66,9 @@ export class Router {
         }
         return batcher;
     }
+}
+/** Reports whether the response may come from another program, or from a node of another cluster. */
+function isForeign({ type }) {
+    const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
+    return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }

@@ -16,6 +16,7 @@ export class ShardMap {
     #shards = [];
     #requestedAt = Number.NEGATIVE_INFINITY;
     #startedAt = 0;
+    #cluster;
     #refreshing;
     constructor(transport, type) {
         this.#transport = transport;
@@ -65,12 +66,16 @@ export class ShardMap {
         clearTimeout(timer);
         if (response.kind !== "reply" || !isObject(response.value))
             return false;
-        const { nodes, owners, epochs, durable } = response.value;
+        const { cluster, nodes, owners, epochs, durable } = response.value;
         if (typeof durable === "boolean")
             this.durable = durable;
         if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs))
             return false;
-        if (owners.length !== this.#shards.length || performance.now() - this.#startedAt > EPOCHS_MS) {
+        const id = typeof cluster === "string" && /^[\w-]{1,64}$/.test(cluster) ? cluster : undefined;
+        const replaced = id !== this.#cluster || owners.length !== this.#shards.length;
+        this.#cluster = id;
+        this.#transport.cluster = id;
+        if (replaced || performance.now() - this.#startedAt > EPOCHS_MS) {
             this.#shards = owners.map(() => ({ owner: undefined, epoch: 0 }));
             this.#startedAt = performance.now();
         }

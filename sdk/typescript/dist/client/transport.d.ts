@@ -44,8 +44,10 @@ export declare class Transport {
     #private;
     /** The configured addresses. */
     readonly seeds: readonly Peer[];
+    /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
+    cluster: string | undefined;
     constructor({ addresses, token, ca }: TransportOptions);
-    /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
+    /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
     peer(address: unknown): Peer | undefined;
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
     anyPeer(previous?: Peer): Peer;

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from "node:http";
 import { isObject, parse } from "../json.ts";
+import { isAutomatic } from "./keys.ts";
 import { asProblem, type Exchange, type Peer, type Result, readLines, segment, type Transport } from "./transport.ts";
 
 /** With this many commands in flight, further ones are batched. */
@@ -55,12 +56,14 @@ export class Batcher {
 
   #sendSingle({ id, body, key, tell }: Command, timeoutMs: number): Exchange {
     const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
-    const headers = { ...this.#headers, "Content-Type": "application/json", ...(key && { "Idempotency-Key": key }) };
+    const headers: Record<string, string> = { ...this.#headers, "Content-Type": "application/json" };
+    if (key) headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
     return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
   }
 
   #enqueue(command: Command, timeoutMs: number): Exchange {
-    const key = command.key === undefined ? "" : `,"key":${JSON.stringify(command.key)}`;
+    const member = command.key && isAutomatic(command.key) ? "commandId" : "key";
+    const key = command.key === undefined ? "" : `,"${member}":${JSON.stringify(command.key)}`;
     const entry: Entry = {
       command,
       line: `{"id":${JSON.stringify(command.id)},"message":${command.body}${key}}\n`,

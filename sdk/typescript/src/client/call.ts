@@ -9,9 +9,11 @@ import {
   RefusedError,
   UnknownOutcomeError,
 } from "../errors.ts";
+import { isAutomatic } from "./keys.ts";
 import type { ShardMap } from "./shardmap.ts";
 import { avoid, type Exchange, type Peer, type Result } from "./transport.ts";
 
+/** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
 /** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
 const FIRST_ATTEMPT_MS = 5000;
@@ -136,7 +138,8 @@ export class Call {
       if (this.#key !== undefined && map && map.durable === undefined) {
         await pause(Math.max(0, this.#deadline - performance.now()), [this.#signal, this.#closed], map.refresh());
       }
-      if (map?.durable === false) this.#key = undefined;
+      // Until the map says "durable", an older node may have ignored an automatic key.
+      if (map?.durable === false || (!map?.durable && isAutomatic(this.#key ?? ""))) this.#key = undefined;
       if (!this.#repeatable(map)) throw this.#error();
     }
     if (mayBeApplied(failure)) this.#attemptMs *= 2;
@@ -154,7 +157,8 @@ export class Call {
   }
 
   #finalError(problem: Problem): Error {
-    if (problem.status === 422) {
+    // Only a refusal with a code is recorded under the key, and so says what has become of an earlier attempt.
+    if (problem.status === 422 && (problem.code || !this.#uncertain)) {
       const text = problem.detail ?? problemText(problem);
       return problem.code ? new RefusedError(problem.code, text, { problem }) : new FailedError(text, { problem });
     }

@@ -1,10 +1,10 @@
 // The client of a cluster's entities.
 
-import { randomUUID } from "node:crypto";
 import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
 import { stringify } from "../json.ts";
 import { checkId, checkName } from "../service/protocol.ts";
 import { Call, type CallOptions, checkTimeout } from "./call.ts";
+import { automaticKey } from "./keys.ts";
 import { Router } from "./router.ts";
 import { type Peer, segment, Transport } from "./transport.ts";
 import { type WatchOptions, watch } from "./watch.ts";
@@ -37,10 +37,14 @@ export interface ListOptions extends CallOptions {
   limit?: number;
   /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
   onSkipped?: (shards: number[]) => void;
+  /** Gets the IDs that are not UTF-8, percent-encoded. Without it, `list` throws when it meets one. */
+  onEscaped?: (ids: string[]) => void;
 }
 
 export interface Page {
   ids: string[];
+  /** The IDs that are not UTF-8, percent-encoded. Absent if there are none. */
+  escapedIds?: string[];
   /** Absent on the last page. */
   next?: string;
 }
@@ -66,8 +70,6 @@ export class Client {
   readonly #routing: { direct: boolean; batch: boolean };
   readonly #routers = new Map<string, Router>();
   readonly #closing = new AbortController();
-  readonly #keyPrefix = randomUUID();
-  #keys = 0;
 
   constructor(options: ClientOptions) {
     const { timeout = 30_000, direct = true, batch = true } = options;
@@ -102,6 +104,10 @@ export class Client {
     do {
       const page = await this.listPage(type, { ...options, after });
       yield* page.ids;
+      if (page.escapedIds) {
+        if (!options.onEscaped) throw new TypeError(`type ${type} has IDs that are not UTF-8: pass onEscaped to list`);
+        options.onEscaped(page.escapedIds);
+      }
       after = page.next;
     } while (after);
   }
@@ -119,9 +125,9 @@ export class Client {
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
       if (result.kind === "reply") {
-        const { ids, next, skipped } = result.value as Page & { skipped?: number[] };
+        const { ids, escapedIds, next, skipped } = result.value as Page & { skipped?: number[] };
         if (skipped?.length) onSkipped?.(skipped);
-        return next ? { ids, next } : { ids };
+        return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
       }
       await call.recover(peer, result);
     }
@@ -146,7 +152,7 @@ export class Client {
 
   #key(given: AskOptions["key"]): string | undefined {
     if (given === null) return undefined;
-    if (given === undefined) return `${this.#keyPrefix}-${(this.#keys++).toString(36)}`;
+    if (given === undefined) return automaticKey();
     // In a header, the node would drop outer spaces and quotes. In a batch it would not.
     if (/^[ -~]{1,255}$/.test(given) && !/^[ "]| $/.test(given)) return given;
     throw new TypeError("a key must have 1 to 255 printable ASCII characters, and no spaces or quotes around it");

@@ -4,7 +4,7 @@ import type { Problem } from "../errors.ts";
 import { Batcher, type Command } from "./batcher.ts";
 import type { Call } from "./call.ts";
 import { ShardMap } from "./shardmap.ts";
-import { isReachable, type Peer, type Transport } from "./transport.ts";
+import { avoid, isReachable, type Peer, type Transport } from "./transport.ts";
 
 const MAX_REDIRECTS = 5;
 
@@ -43,6 +43,10 @@ export class Router {
         owner = this.#redirect(result.problem, visited);
       } else {
         owner = undefined;
+        if (result.kind === "problem" && !this.#transport.seeds.includes(peer) && isForeign(result.problem)) {
+          avoid(peer);
+          if (result.problem.status < 500 && result.problem.status !== 408) continue;
+        }
         await call.recover(peer, result, this.#map);
       }
     }
@@ -68,4 +72,10 @@ export class Router {
     }
     return batcher;
   }
+}
+
+/** Reports whether the response may come from another program, or from a node of another cluster. */
+function isForeign({ type }: Problem): boolean {
+  const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
+  return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }

@@ -53,6 +53,10 @@ export interface TransportOptions {
 export class Transport {
   /** The configured addresses. */
   readonly seeds: readonly Peer[];
+  /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
+  cluster: string | undefined;
+  /** Whether all configured addresses are loopback addresses, so that advertised ones may be too. */
+  readonly #local: boolean;
   readonly #scheme: string;
   readonly #agent: http.Agent;
   readonly #headers: OutgoingHttpHeaders;
@@ -71,13 +75,15 @@ export class Transport {
     this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
     this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
     this.seeds = urls.map((url) => this.#intern(url));
+    this.#local = urls.every(isLoopback);
   }
 
-  /** Returns the node at a host:port that the cluster has named, or undefined if that is no address. */
+  /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
   peer(address: unknown): Peer | undefined {
     if (typeof address !== "string") return undefined;
     try {
-      return this.#peers.get(address) ?? this.#intern(parseAddress(`${this.#scheme}//${address}`));
+      const url = parseAddress(`${this.#scheme}//${address}`);
+      return this.#local || !isLoopback(url) ? this.#intern(url) : this.#peers.get(url.host);
     } catch {
       return undefined;
     }
@@ -93,13 +99,14 @@ export class Transport {
 
   exchange(peer: Peer, { method, path, headers, body }: Request, read: BodyReader = readJSON): Exchange {
     if (this.#closed) return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() {} };
+    const cluster = this.cluster && !this.seeds.includes(peer) ? { "Drover-Cluster": this.cluster } : {};
     const request = (this.#scheme === "https:" ? https : http).request({
       agent: this.#agent,
       hostname: peer.hostname,
       port: peer.port,
       method,
       path,
-      headers: { ...this.#headers, ...headers },
+      headers: { ...this.#headers, ...cluster, ...headers },
     });
     let sent = false;
     let cancelled = false;
@@ -161,6 +168,11 @@ export function avoid(peer: Peer): void {
 
 export function isReachable(peer: Peer): boolean {
   return peer.avoidUntil <= performance.now();
+}
+
+/** Reports whether an address leads to the machine that connects to it. A URL has IP addresses in canonical form. */
+function isLoopback({ hostname }: URL): boolean {
+  return /^((.+\.)?localhost\.?|127(\.\d+){3}|0\.0\.0\.0|\[::(1?|ffff:7f..:\w+)\])$/.test(hostname);
 }
 
 function parseAddress(address: string): URL {
