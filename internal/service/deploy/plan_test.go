@@ -51,7 +51,7 @@ func TestPlan(t *testing.T) {
 			want: &record{Active: b, Previous: &a, Shadow: &c, Cause: "swap"},
 		},
 		"a higher version": {change: swap, hosts: one(a, b2), err: "from 1 to 2"},
-		"another service": {change: swap, hosts: one(cart, site), err: `the new code is the service "site"`},
+		"another service":  {change: swap, hosts: one(cart, site), err: `the new code is the service "site"`},
 		"a renamed service": {
 			change: Change{Op: Swap, Code: code{URL: "b"}, Force: true}, hosts: one(cart, site),
 			want: &record{Active: site, Previous: &cart, Cause: "swap"},

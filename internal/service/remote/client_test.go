@@ -101,7 +101,7 @@ func TestDocumentedSignature(t *testing.T) {
 func TestFailures(t *testing.T) {
 	large := make([]byte, contract.MaxBody+1)
 	for want, h := range map[string]http.HandlerFunc{
-		"redirects are not followed": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/b", 307) },
+		"redirects are not followed": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/b", http.StatusTemporaryRedirect) },
 		"answered 500":               func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "a state", 500) },
 		"closed the connection":      func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"larger than 8 MiB":          func(w http.ResponseWriter, _ *http.Request) { w.Write(large) },
