@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -43,16 +44,25 @@ const patience = 60 * time.Second
 // ALL_STORES=1.
 func Start(t testing.TB) *Server {
 	t.Helper()
+	s := newServer(t)
+	s.must("initdb", "-D", s.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "-N")
+	s.Run()
+	return s
+}
+
+// newServer returns a server that has a directory and a port, and no data yet.
+func newServer(t testing.TB) *Server {
+	t.Helper()
 	s := &Server{t: t, bin: programs()}
 	if s.bin == "" {
-		if os.Getenv("ALL_STORES") != "" {
-			t.Fatal("PostgreSQL is not installed: apt-get install postgresql")
-		}
-		t.Skip("PostgreSQL is not installed")
+		notInstalled(t, "postgresql")
 	}
 	dir, err := os.MkdirTemp("", "drover-postgres-")
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	t.Cleanup(func() {
+		s.Kill()
+		require.NoError(t, os.RemoveAll(dir))
+	})
 	s.dir, s.data = dir, filepath.Join(dir, "data")
 	if os.Geteuid() == 0 {
 		s.as = credentials(t)
@@ -63,12 +73,29 @@ func Start(t testing.TB) *Server {
 	s.port = lis.Addr().(*net.TCPAddr).Port
 	require.NoError(t, lis.Close())
 	s.URL = fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", s.port)
-	initdb := s.command("initdb", "-D", s.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "-N")
-	out, err := initdb.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	s.Run()
-	t.Cleanup(func() { s.Kill() })
 	return s
+}
+
+func notInstalled(t testing.TB, debianPackage string) {
+	t.Helper()
+	if os.Getenv("ALL_STORES") != "" {
+		t.Fatalf("%s is not installed: apt-get install %[1]s", debianPackage)
+	}
+	t.Skip(debianPackage, "is not installed")
+}
+
+// must runs one of PostgreSQL's programs, and returns its output.
+func (s *Server) must(program string, args ...string) string {
+	s.t.Helper()
+	out, err := s.command(program, args...).CombinedOutput()
+	require.NoError(s.t, err, "%s", out)
+	return strings.TrimSpace(string(out))
+}
+
+// SQL runs a statement as the superuser, and returns its result as text.
+func (s *Server) SQL(statement string) string {
+	s.t.Helper()
+	return s.must("psql", "-XqAt", "-d", s.URL, "-c", statement)
 }
 
 // programs finds the directory of the newest version, as Debian lays them out, or that in the path.
@@ -94,8 +121,11 @@ func credentials(t testing.TB) *syscall.Credential {
 }
 
 func (s *Server) command(name string, args ...string) *exec.Cmd {
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(s.bin, name)
+	}
 	// The test ends the server in order, after its context.
-	c := exec.CommandContext(context.WithoutCancel(s.t.Context()), filepath.Join(s.bin, name), args...)
+	c := exec.CommandContext(context.WithoutCancel(s.t.Context()), name, args...)
 	c.Dir = s.dir
 	c.SysProcAttr = &syscall.SysProcAttr{Credential: s.as, Setpgid: true}
 	return c
@@ -104,9 +134,15 @@ func (s *Server) command(name string, args ...string) *exec.Cmd {
 // Run starts the server, and returns once it takes connections.
 func (s *Server) Run() {
 	s.t.Helper()
-	s.launch()
+	s.await(s.launch)
+}
+
+// await launches a process, and waits until it takes connections.
+func (s *Server) await(launch func()) {
+	s.t.Helper()
+	launch()
 	ready := func() bool {
-		return s.command("pg_isready", "-h", "127.0.0.1", "-p", strconv.Itoa(s.port)).Run() == nil
+		return s.command("pg_isready", "-h", "127.0.0.1", "-p", strconv.Itoa(s.port), "-U", "postgres").Run() == nil
 	}
 	for till := time.Now().Add(patience); !ready(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(till) {
@@ -115,7 +151,7 @@ func (s *Server) Run() {
 		}
 		select {
 		case <-s.gone: // processes of one that was killed live a little longer, and it does not start beside them
-			s.launch()
+			launch()
 		default:
 		}
 	}
@@ -125,14 +161,18 @@ func (s *Server) log() string { return filepath.Join(s.dir, "log") }
 
 func (s *Server) launch() {
 	s.t.Helper()
-	s.cmd = s.command("postgres", "-D", s.data, "-p", strconv.Itoa(s.port), "-c", "listen_addresses=127.0.0.1",
-		"-c", "unix_socket_directories=", "-c", "max_connections=40", "-c", "fsync=off") // no test takes its power
+	s.spawn(s.command("postgres", "-D", s.data, "-p", strconv.Itoa(s.port), "-c", "listen_addresses=127.0.0.1",
+		"-c", "unix_socket_directories=", "-c", "max_connections=40", "-c", "fsync=off")) // no test takes its power
+}
+
+func (s *Server) spawn(cmd *exec.Cmd) {
+	s.t.Helper()
 	log, err := os.OpenFile(s.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(s.t, err)
 	defer log.Close()
-	s.cmd.Stdout, s.cmd.Stderr = log, log
-	require.NoError(s.t, s.cmd.Start())
-	s.gone = make(chan struct{})
+	cmd.Stdout, cmd.Stderr = log, log
+	require.NoError(s.t, cmd.Start())
+	s.cmd, s.gone = cmd, make(chan struct{})
 	go func(c *exec.Cmd, gone chan struct{}) {
 		_ = c.Wait()
 		close(gone)
@@ -164,10 +204,14 @@ func (s *Server) Stop() { s.signal(syscall.SIGINT) }
 
 // Kill ends the server and all that it has started, as a crash does.
 func (s *Server) Kill() {
+	if s.cmd == nil {
+		return
+	}
 	if err := syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
 		s.t.Error(err)
 	}
 	<-s.gone
+	s.cmd = nil
 }
 
 func (s *Server) signal(sig syscall.Signal) {
