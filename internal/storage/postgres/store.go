@@ -10,7 +10,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,38 +77,30 @@ var _ journal.Store = (*Store)(nil)
 
 // Open connects to the database and sees to its tables.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
-	c, err := pgxpool.ParseConfig(cfg.URL)
+	c, err := parseURL(cfg.URL)
 	if err != nil {
-		return nil, errors.New(
-			"postgres.url is no URL of a PostgreSQL database: want postgres://USER:PASSWORD@HOST:PORT/DATABASE",
-		)
+		return nil, err
 	}
-	if c.ConnConfig.RuntimeParams["application_name"] == "" {
-		c.ConnConfig.RuntimeParams["application_name"] = "drover"
-	}
-	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)
-	c.ConnConfig.ConnectTimeout = cmp.Or(c.ConnConfig.ConnectTimeout, answerIn)
-	where := fmt.Sprintf("the database %q at %s:%d", c.ConnConfig.Database, c.ConnConfig.Host, c.ConnConfig.Port)
-	ctx, cancel := context.WithTimeout(ctx, startFor)
-	defer cancel()
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
+	err = withTables(ctx, c.ConnConfig, func(ctx context.Context, conn *pgx.Conn) error {
+		if c.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement && isPooled(ctx, conn) {
+			c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
 	c.AfterConnect = func(context.Context, *pgx.Conn) error {
 		s.connected.Store(true)
 		return nil
 	}
-	pool, err := pgxpool.NewWithConfig(ctx, c)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
+	if s.pool, err = pgxpool.NewWithConfig(ctx, c); err != nil {
+		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
-	err = pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return migrate(ctx, c.Conn()) })
-	if err != nil {
-		pool.Close()
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
-	}
-	s.pool = pool
 	if s.scans, err = scanPool(ctx, c); err != nil {
-		pool.Close()
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
+		s.pool.Close()
+		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.gauge, s.owned = gauge.New(s.readPage), map[journal.Place]sharding.Epoch{}

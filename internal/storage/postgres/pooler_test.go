@@ -1,0 +1,47 @@
+//go:build unix
+
+package postgres
+
+import (
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/journal/journaltest"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Two nodes share the server connections of a PgBouncer in transaction mode, with no option in their URL.
+func TestPgBouncer(t *testing.T) {
+	server := parallelServer(t)
+	bouncer := pgtest.StartBouncer(t, server)
+	for shard := range sharding.ShardID(2) {
+		s, log := openLoud(t, bouncer.URL)
+		l := journaltest.Own(t, s, journal.Place{Type: "cart", Shard: shard}, 1)
+		for n := range 10 {
+			got, err := l.Rows(t.Context(), add(t, l, change(n)), "ada", nil, 0)
+			require.NoError(t, err)
+			require.Equal(t, change(n), got)
+		}
+		assert.Empty(t, log.String())
+		require.NoError(t, s.Close())
+	}
+
+	direct := open(t, server.URL)
+	assert.Equal(t, pgx.QueryExecModeCacheStatement, direct.pool.Config().ConnConfig.DefaultQueryExecMode,
+		"without a pooler, statements are prepared once")
+	require.NoError(t, direct.Close())
+}
+
+// parallelServer starts a server for a test that runs in parallel with others.
+func parallelServer(t *testing.T) *pgtest.Server {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
+	t.Parallel()
+	return pgtest.Start(t)
+}
