@@ -5,10 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
+
+// nextHostAfter is how long each of several hosts may take to accept a connection, unless the URL has connect_timeout.
+// It is below slowAfter, so that one host that hangs is no outage.
+const nextHostAfter = 2 * time.Second
 
 // parseURL returns the configuration of a URL, with Drover's defaults.
 func parseURL(url string) (*pgxpool.Config, error) {
@@ -23,18 +32,30 @@ func parseURL(url string) (*pgxpool.Config, error) {
 		conn.RuntimeParams["application_name"] = "drover"
 	}
 	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)
+	if len(addresses(conn)) > 1 {
+		conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, nextHostAfter)
+	}
 	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, answerIn)
 	return c, nil
 }
 
+// addresses lists the hosts of a configuration. pgx has two entries for a host that it tries with and without TLS.
+func addresses(c *pgx.ConnConfig) []string {
+	all := []string{net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port)))}
+	for _, f := range c.Fallbacks {
+		all = append(all, net.JoinHostPort(f.Host, strconv.Itoa(int(f.Port))))
+	}
+	return slices.Compact(all)
+}
+
 // describe names a database in messages.
 func describe(c *pgx.ConnConfig) string {
-	return fmt.Sprintf("the database %q at %s:%d", c.Database, c.Host, c.Port)
+	return fmt.Sprintf("the database %q at %s", c.Database, strings.Join(addresses(c), ","))
 }
 
 // withTables calls do with a connection of its own, once the tables are up to date.
 func withTables(ctx context.Context, c *pgx.ConnConfig, do func(context.Context, *pgx.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, startFor)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(addresses(c)))*c.ConnectTimeout+startFor)
 	defer cancel()
 	c = c.Copy()
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec // works through a pooler too

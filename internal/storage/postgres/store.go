@@ -39,7 +39,7 @@ const (
 	slowAfter = 3 * time.Second
 	// againAfter is the pause before a statement is repeated.
 	againAfter = 200 * time.Millisecond
-	// startFor is how long the first connection may take.
+	// startFor is how long the start may take, besides connecting.
 	startFor = 10 * time.Second
 	// answerIn is how long one statement may take, or a new connection. A longer one is given up, and its outcome
 	// looked up. Large writes get more time: see timeout.
