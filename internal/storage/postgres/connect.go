@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -32,6 +33,9 @@ func parseURL(url string) (*pgxpool.Config, error) {
 		conn.RuntimeParams["application_name"] = "drover"
 	}
 	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)
+	if conn.ValidateConnect == nil { // a replica takes no writes, and would load entities with old state
+		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
 	if len(addresses(conn)) > 1 {
 		conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, nextHostAfter)
 	}

@@ -23,6 +23,27 @@ func (s *Store) leaveReadOnly(err error) {
 	}
 }
 
+// errUnconfirmed is the outcome of a commit that the synchronous replica may lack.
+var errUnconfirmed = errors.New("the wait for the synchronous replica was canceled")
+
+// onNotice counts canceled waits for the synchronous replica. PostgreSQL reports such a commit as a success, and only
+// adds a warning. The routine's name, unlike the text, is not translated.
+func (s *Store) onNotice(_ *pgconn.PgConn, n *pgconn.Notice) {
+	if n.Routine == "SyncRepWaitForLSN" {
+		s.unconfirmed.Add(1)
+	}
+}
+
+// confirmed runs a transaction, and fails if a wait for the synchronous replica was canceled meanwhile.
+func (s *Store) confirmed(transaction func() error) error {
+	before := s.unconfirmed.Load()
+	err := transaction()
+	if err == nil && s.unconfirmed.Load() != before {
+		return errUnconfirmed
+	}
+	return err
+}
+
 func (s *Store) reconnect() {
 	s.pool.Reset()
 	s.scans.Reset()

@@ -68,9 +68,10 @@ type Store struct {
 	writing chan struct{}
 	seeking atomic.Bool // see unread
 
-	connected atomic.Bool // a connection is new since the logs were last verified: see watch
-	watching  sync.WaitGroup
-	rejected  sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
+	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
+	unconfirmed atomic.Uint64 // see onNotice
+	watching    sync.WaitGroup
+	rejected    sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
 }
 
 var _ journal.Store = (*Store)(nil)
@@ -91,6 +92,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.ConnConfig.OnNotice = s.onNotice
 	c.AfterConnect = func(context.Context, *pgx.Conn) error {
 		s.connected.Store(true)
 		return nil
@@ -137,10 +139,12 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	ctx, cancel := context.WithTimeout(ctx, slowAfter) // nobody writes meanwhile
 	defer cancel()
 	var at int64
-	err := s.pool.QueryRow(ctx, `
-		INSERT INTO drover_shards AS s (type, shard, epoch, position) VALUES ($1, $2, $3, 0)
-		ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
-		RETURNING position`, string(p.Type), int64(p.Shard), int64(e)).Scan(&at)
+	err := s.confirmed(func() error {
+		return s.pool.QueryRow(ctx, `
+			INSERT INTO drover_shards AS s (type, shard, epoch, position) VALUES ($1, $2, $3, 0)
+			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
+			RETURNING position`, string(p.Type), int64(p.Shard), int64(e)).Scan(&at)
+	})
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: "+

@@ -186,48 +186,27 @@ func (s *Store) send(m *many) (moved []journal.Place, err error) {
 		rowTypes, rowShards = append(rowTypes, string(k.place.Type)), append(rowShards, int64(k.place.Shard))
 		entities, keys, values = append(entities, []byte(k.entity)), append(keys, []byte(k.key)), append(values, value)
 	}
-	rows, err := s.pool.Query(
-		ctx,
-		statement,
-		types,
-		shards,
-		epochs,
-		from,
-		to,
-		rowTypes,
-		rowShards,
-		entities,
-		keys,
-		values,
-		goneTypes,
-		goneShards,
-		goneEntities,
-		goneKeys,
-	)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (p journal.Place, err error) {
-		err = r.Scan(&p.Type, &p.Shard)
-		return p, err
+	err = s.confirmed(func() error {
+		rows, _ := s.pool.Query(ctx, statement, types, shards, epochs, from, to, // rows has the error too
+			rowTypes, rowShards, entities, keys, values, goneTypes, goneShards, goneEntities, goneKeys)
+		moved, err = pgx.CollectRows(rows, pgx.RowToStructByPos[journal.Place])
+		return err
 	})
+	return moved, err
 }
 
 // settle looks up how far the logs are that the statement has not moved, or of which nobody knows. The look takes the
-// lock of each row, so it waits for a statement that is still at work.
+// lock of each row, so it waits for a statement that is still at work. The lock is also written to the WAL, so
+// the look returns only when the synchronous replica has what it saw.
 func (s *Store) settle(m *many) error {
 	for p, move := range m.shards { // unordered: each is judged alone
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)
 		var epoch, at int64
-		err := s.pool.QueryRow(
-			ctx,
-			`SELECT epoch, position FROM drover_shards WHERE type = $1 AND shard = $2 FOR UPDATE`,
-			string(p.Type),
-			int64(p.Shard),
-		).Scan(
-			&epoch,
-			&at,
-		)
+		err := s.confirmed(func() error {
+			return s.pool.QueryRow(ctx,
+				`SELECT epoch, position FROM drover_shards WHERE type = $1 AND shard = $2 FOR UPDATE`,
+				string(p.Type), int64(p.Shard)).Scan(&epoch, &at)
+		})
 		cancel()
 		now, ours := journal.Position(at), uint64(epoch) == uint64(move.tail.Epoch)
 		switch {
