@@ -32,8 +32,26 @@ var schema = [schemaVersion][]string{{
 	)`,
 }}
 
-// migrate makes the tables, or brings them up to date. Nodes that start together take turns.
+// migrate makes the tables, or brings them up to date. Only then does the role need the privilege to create: PostgreSQL
+// checks it even for CREATE TABLE IF NOT EXISTS.
 func migrate(ctx context.Context, c *pgx.Conn) error {
+	var version int
+	err := c.QueryRow(ctx, `SELECT version FROM drover_schema`).Scan(&version)
+	if err == nil && version == schemaVersion {
+		return nil
+	}
+	err = upgrade(ctx, c)
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == insufficientPrivilege {
+		return fmt.Errorf("%w: the role needs SELECT, INSERT, UPDATE and DELETE on the tables, or CREATE on the "+
+			"schema if they do not exist yet", err)
+	}
+	return err
+}
+
+const insufficientPrivilege = "42501"
+
+// upgrade runs the missing steps of schema. Nodes that start together take turns.
+func upgrade(ctx context.Context, c *pgx.Conn) error {
 	if _, err := c.Exec(ctx,
 		`CREATE TABLE IF NOT EXISTS drover_schema (one boolean PRIMARY KEY, version bigint NOT NULL)`); err != nil {
 		// Two nodes may make it at the same moment; then it is there.

@@ -1,0 +1,33 @@
+//go:build unix
+
+package postgres
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/journal/journaltest"
+)
+
+// A role that may only read and write rows needs tables that exist, and nothing else.
+func TestRoleWithoutCreate(t *testing.T) {
+	server := parallelServer(t)
+	server.SQL(`CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`)
+	url := server.URL + "&user=app"
+	_, err := Open(t.Context(), Config{URL: url, Logger: slog.Default()})
+	require.ErrorContains(t, err, "permission denied")
+
+	owner := open(t, server.URL) // the first start of a node
+	require.NoError(t, owner.RecordKind(t.Context(), "other", "kv"))
+	require.NoError(t, owner.Close())
+	server.SQL(`GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app`)
+	s := open(t, url)
+	_, err = journal.CheckKind(t.Context(), s, "cart", "cart")
+	require.NoError(t, err)
+	l := journaltest.Own(t, s, place, 1)
+	l.Settle(t, add(t, l, change(1)))
+	require.NoError(t, s.Close())
+}
