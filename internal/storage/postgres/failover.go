@@ -14,6 +14,9 @@ import (
 // watchEvery is the interval at which a store with open logs checks its connection.
 const watchEvery = time.Second
 
+// verifyEvery is how many of these checks pass at most before the open logs are verified.
+const verifyEvery = 5
+
 // leaveReadOnly closes all connections if err comes from a read-only server, such as a demoted primary. New
 // connections go to wherever the address leads now.
 func (s *Store) leaveReadOnly(err error) {
@@ -50,11 +53,12 @@ func (s *Store) reconnect() {
 }
 
 // watch verifies the open logs after each new connection, which may lead to a server that lacks commits. The ping
-// makes an idle node reconnect too.
+// makes an idle node reconnect too. It also verifies them periodically, because a restore from a dump, or a failover
+// behind a pooler, breaks no connection.
 func (s *Store) watch() {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
-	for {
+	for n := 1; ; n++ {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
@@ -64,7 +68,7 @@ func (s *Store) watch() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)
-		if s.pool.Ping(ctx) == nil && s.connected.Swap(false) && !s.verify(ctx) {
+		if s.pool.Ping(ctx) == nil && (s.connected.Swap(false) || n%verifyEvery == 0) && !s.verify(ctx) {
 			s.connected.Store(true)
 		}
 		cancel()

@@ -126,4 +126,11 @@ func TestDatabaseFaults(t *testing.T) {
 		assert.Contains(t, f.log.String(), "the database has lost what it had acknowledged")
 		f.b.Settle(t, add(t, f.b, change(2)))
 	})
+
+	run("a log that went back ends although no connection did", "", func(t *testing.T, f *fixture) {
+		require.Eventually(t, func() bool { return !f.connected.Load() }, patience, time.Millisecond)
+		f.b.Settle(t, add(t, f.b, change(2)))
+		f.exec(`UPDATE drover_shards SET position = 0 WHERE shard = 7`)
+		require.ErrorIs(t, f.a.Ended(t), journal.ErrLost)
+	})
 }
