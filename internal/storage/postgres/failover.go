@@ -37,10 +37,10 @@ func (s *Store) onNotice(_ *pgconn.PgConn, n *pgconn.Notice) {
 	}
 }
 
-// confirmed runs a transaction, and fails if a wait for the synchronous replica was canceled meanwhile.
-func (s *Store) confirmed(transaction func() error) error {
+// confirmed runs a transaction with retry, and fails if a wait for the synchronous replica was canceled meanwhile.
+func (s *Store) confirmed(ctx context.Context, transaction func() error) error {
 	before := s.unconfirmed.Load()
-	err := transaction()
+	err := retry(ctx, transaction)
 	if err == nil && s.unconfirmed.Load() != before {
 		return errUnconfirmed
 	}

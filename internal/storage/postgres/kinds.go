@@ -32,7 +32,7 @@ func (s *Store) RecordedKind(ctx context.Context, t sharding.TypeName) (kind str
 func (s *Store) RecordKind(ctx context.Context, t sharding.TypeName, kind string) error {
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
-	return plain(pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+	record := func(tx pgx.Tx) error {
 		// Nodes that start together take turns, because CREATE TABLE IF NOT EXISTS is not atomic.
 		var missing bool
 		_, err := tx.Exec(ctx, `SELECT FROM drover_schema FOR UPDATE`)
@@ -50,7 +50,8 @@ func (s *Store) RecordKind(ctx context.Context, t sharding.TypeName, kind string
 			INSERT INTO drover_kinds VALUES ($1, $2) ON CONFLICT (type) DO UPDATE SET kind = excluded.kind`,
 			string(t), kind)
 		return err
-	}))
+	}
+	return plain(retry(ctx, func() error { return pgx.BeginFunc(ctx, s.pool, record) }))
 }
 
 // HasRows implements journal.KindRecords.

@@ -37,19 +37,16 @@ const listEntities = `
 func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
-	rows, err := s.scans.Query(ctx, listEntities, string(q.Type), int64(q.First), int64(q.Last), []byte(q.Prefix),
-		[]byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch)
-	if err != nil {
-		return nil, s.unread(err)
-	}
-	found, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (e journal.Listed, err error) {
+	row := func(r pgx.CollectableRow) (e journal.Listed, err error) {
 		var shard int64
 		var id []byte
 		var probed *bool
 		err = r.Scan(&shard, &id, &probed, &e.Fetched)
 		e.Shard, e.ID, e.Probed = sharding.ShardID(shard), string(id), probed != nil
 		return e, err
-	})
+	}
+	found, err := collect(ctx, s.scans, row, listEntities, string(q.Type), int64(q.First), int64(q.Last),
+		[]byte(q.Prefix), []byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch)
 	if err != nil {
 		return nil, s.unread(err)
 	}

@@ -40,7 +40,7 @@ func migrate(ctx context.Context, c *pgx.Conn) error {
 	if err == nil && version == schemaVersion {
 		return nil
 	}
-	err = upgrade(ctx, c)
+	err = retry(ctx, func() error { return upgrade(ctx, c) })
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == insufficientPrivilege {
 		return fmt.Errorf("%w: the role needs SELECT, INSERT, UPDATE and DELETE on the tables, or CREATE on the "+
 			"schema if they do not exist yet", err)

@@ -139,7 +139,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	ctx, cancel := context.WithTimeout(ctx, slowAfter) // nobody writes meanwhile
 	defer cancel()
 	var at int64
-	err := s.confirmed(func() error {
+	err := s.confirmed(ctx, func() error {
 		return s.pool.QueryRow(ctx, `
 			INSERT INTO drover_shards AS s (type, shard, epoch, position) VALUES ($1, $2, $3, 0)
 			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
@@ -184,17 +184,16 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 	for i, id := range shards {
 		numbers[i] = int64(id)
 	}
-	rows, err := s.pool.Query(ctx, `
+	found, err := collect(ctx, s.pool, pgx.RowTo[int64], `
 		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2) AND entity = '' ORDER BY shard`,
 		string(t), numbers)
 	if err != nil {
 		return nil, plain(err)
 	}
-	found, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	for _, id := range found {
 		out = append(out, sharding.ShardID(id))
 	}
-	return out, err
+	return out, nil
 }
 
 // Refuses implements journal.Store.
@@ -202,7 +201,11 @@ func (s *Store) Refuses() error { return s.queue.Refuses() }
 
 // Drop implements journal.Store.
 func (s *Store) Drop(ctx context.Context, p journal.Place) error {
-	_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`, string(p.Type), int64(p.Shard))
+	err := s.confirmed(ctx, func() error {
+		_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`,
+			string(p.Type), int64(p.Shard))
+		return err
+	})
 	s.gauge.Rescan(p)
 	return plain(err)
 }
@@ -253,19 +256,20 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
-	rows, err := l.store.pool.Query(ctx, `
+	row := func(r pgx.CollectableRow) (journal.Row, error) {
+		out := journal.Row{Entity: entity}
+		err := r.Scan(&out.Key, &out.Value)
+		return out, err
+	}
+	found, err := collect(ctx, l.store.pool, row, `
 		SELECT key, value FROM drover_rows WHERE type = $1 AND shard = $2 AND entity = $3 AND key >= $4 `+until+`
 		ORDER BY key LIMIT NULLIF($5::bigint, 0)`,
 		string(l.Place.Type), int64(l.Place.Shard), []byte(entity), from, int64(most))
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	found, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (journal.Row, error) {
-		out := journal.Row{Entity: entity}
-		return out, r.Scan(&out.Key, &out.Value)
-	})
 	l.use.Read(copies.Size(found))
-	return found, err
+	return found, nil
 }
 
 // Entities implements journal.Log.
@@ -273,15 +277,15 @@ func (l *shardLog) Entities(ctx context.Context, after string, most int) ([]stri
 	if err := l.Await(ctx, 0); err != nil {
 		return nil, err
 	}
-	rows, err := l.store.pool.Query(ctx, `
+	row := func(r pgx.CollectableRow) (string, error) {
+		id, err := pgx.RowTo[[]byte](r)
+		return string(id), err
+	}
+	found, err := collect(ctx, l.store.pool, row, `
 		SELECT DISTINCT entity FROM drover_rows WHERE type = $1 AND shard = $2 AND entity > $3 ORDER BY entity LIMIT $4`,
 		string(l.Place.Type), int64(l.Place.Shard), []byte(after), int64(most))
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (id string, err error) {
-		var b []byte
-		err = r.Scan(&b)
-		return string(b), err
-	})
+	return found, nil
 }

@@ -186,7 +186,7 @@ func (s *Store) send(m *many) (moved []journal.Place, err error) {
 		rowTypes, rowShards = append(rowTypes, string(k.place.Type)), append(rowShards, int64(k.place.Shard))
 		entities, keys, values = append(entities, []byte(k.entity)), append(keys, []byte(k.key)), append(values, value)
 	}
-	err = s.confirmed(func() error {
+	err = s.confirmed(ctx, func() error {
 		rows, _ := s.pool.Query(ctx, statement, types, shards, epochs, from, to, // rows has the error too
 			rowTypes, rowShards, entities, keys, values, goneTypes, goneShards, goneEntities, goneKeys)
 		moved, err = pgx.CollectRows(rows, pgx.RowToStructByPos[journal.Place])
@@ -202,7 +202,7 @@ func (s *Store) settle(m *many) error {
 	for p, move := range m.shards { // unordered: each is judged alone
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)
 		var epoch, at int64
-		err := s.confirmed(func() error {
+		err := s.confirmed(ctx, func() error {
 			return s.pool.QueryRow(ctx,
 				`SELECT epoch, position FROM drover_shards WHERE type = $1 AND shard = $2 FOR UPDATE`,
 				string(p.Type), int64(p.Shard)).Scan(&epoch, &at)
