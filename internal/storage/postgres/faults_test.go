@@ -63,7 +63,19 @@ func TestDatabaseFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts PostgreSQL")
 	}
+	t.Parallel()
 	server := pgtest.Start(t)
+	for name, test := range map[string]func(*testing.T, *pgtest.Server){
+		"PgBouncer":              testPgBouncer,
+		"a role without CREATE":  testRoleWithoutCreate,
+		"the first host hangs":   testFirstHostHangs,
+		"serialization failures": testSerializationFailures,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, server.NewDatabase(t))
+		})
+	}
 	run := func(name, options string, test func(*testing.T, *fixture)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -127,7 +139,7 @@ func TestDatabaseFaults(t *testing.T) {
 		f.b.Settle(t, add(t, f.b, change(2)))
 	})
 
-	run("a log that went back ends although no connection did", "", func(t *testing.T, f *fixture) {
+	run("a log that went back ends although no connection did", "&pool_max_conns=1", func(t *testing.T, f *fixture) {
 		require.Eventually(t, func() bool { return !f.connected.Load() }, patience, time.Millisecond)
 		f.b.Settle(t, add(t, f.b, change(2)))
 		f.exec(`UPDATE drover_shards SET position = 0 WHERE shard = 7`)

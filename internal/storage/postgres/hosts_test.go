@@ -13,8 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 )
 
-func TestFirstHostHangs(t *testing.T) {
-	server := parallelServer(t)
+func testFirstHostHangs(t *testing.T, server *pgtest.Server) {
 	hanging := pgtest.NewProxy(t, server.URL)
 	hanging.Lose()
 	first, err := url.Parse(hanging.URL)

@@ -16,8 +16,7 @@ import (
 )
 
 // Two nodes share the server connections of a PgBouncer in transaction mode, with no option in their URL.
-func TestPgBouncer(t *testing.T) {
-	server := parallelServer(t)
+func testPgBouncer(t *testing.T, server *pgtest.Server) {
 	bouncer := pgtest.StartBouncer(t, server)
 	for shard := range sharding.ShardID(2) {
 		s, log := openLoud(t, bouncer.URL)
@@ -35,13 +34,4 @@ func TestPgBouncer(t *testing.T) {
 	assert.Equal(t, pgx.QueryExecModeCacheStatement, direct.pool.Config().ConnConfig.DefaultQueryExecMode,
 		"without a pooler, statements are prepared once")
 	require.NoError(t, direct.Close())
-}
-
-// parallelServer starts a server for a test that runs in parallel with others.
-func parallelServer(t *testing.T) *pgtest.Server {
-	if testing.Short() {
-		t.Skip("starts PostgreSQL")
-	}
-	t.Parallel()
-	return pgtest.Start(t)
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 )
 
 // Serialization failures are routine in a serializable database: they fail no request, and are no outage.
-func TestSerializationFailures(t *testing.T) {
-	f := newFixture(t, parallelServer(t), "")
+func testSerializationFailures(t *testing.T, server *pgtest.Server) {
+	f := newFixture(t, server, "")
 	f.exec(`CREATE SEQUENCE tries;
 		CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 			IF nextval('tries') % 3 <> 0 THEN RAISE serialization_failure; END IF;

@@ -10,11 +10,11 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 )
 
 // A role that may only read and write rows needs tables that exist, and nothing else.
-func TestRoleWithoutCreate(t *testing.T) {
-	server := parallelServer(t)
+func testRoleWithoutCreate(t *testing.T, server *pgtest.Server) {
 	server.SQL(`CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`)
 	url := server.URL + "&user=app"
 	_, err := Open(t.Context(), Config{URL: url, Logger: slog.Default()})

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -43,7 +44,7 @@ func StartBouncer(t testing.TB, to *Server) *Bouncer {
 		}
 	}
 	s := newServer(t)
-	b := &Bouncer{URL: s.URL, process: s}
+	b := &Bouncer{URL: strings.Replace(to.URL, fmt.Sprint(":", to.port), fmt.Sprint(":", s.port), 1), process: s}
 	file := b.configure(to)
 	s.await(func() { s.spawn(s.command(program, file)) })
 	return b

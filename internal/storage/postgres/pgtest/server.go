@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -90,6 +91,18 @@ func (s *Server) must(program string, args ...string) string {
 	out, err := s.command(program, args...).CombinedOutput()
 	require.NoError(s.t, err, "%s", out)
 	return strings.TrimSpace(string(out))
+}
+
+var databases atomic.Int64
+
+// NewDatabase creates a database for a subtest. Use only URL, SQL and Await of the result, or start a Bouncer for it.
+func (s *Server) NewDatabase(t testing.TB) *Server {
+	t.Helper()
+	d := &Server{URL: s.URL, t: t, bin: s.bin, dir: s.dir, port: s.port, as: s.as}
+	name := fmt.Sprint("db", databases.Add(1))
+	d.SQL("CREATE DATABASE " + name)
+	d.URL = strings.Replace(s.URL, "/postgres?", "/"+name+"?", 1)
+	return d
 }
 
 // SQL runs a statement as the superuser, and returns its result as text.
