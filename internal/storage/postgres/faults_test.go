@@ -69,6 +69,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"PgBouncer":              testPgBouncer,
 		"a role without CREATE":  testRoleWithoutCreate,
 		"the first host hangs":   testFirstHostHangs,
+		"a row security policy":  testRowSecurityPolicy,
 		"serialization failures": testSerializationFailures,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -27,8 +27,8 @@ func (m *many) isRejected(err error) bool {
 		m.canceled = true
 		return again
 	}
-	// Data exception, constraint violation, program limit exceeded, exception in a trigger.
-	for _, class := range [...]string{"22", "23", "54", "P0"} {
+	// Data exception, constraint violation, program limit exceeded, exception in a trigger, row security policy.
+	for _, class := range [...]string{"22", "23", "54", "P0", insufficientPrivilege} {
 		if strings.HasPrefix(e.Code, class) {
 			return true
 		}
