@@ -152,6 +152,7 @@ func (n *Node) closePool() error {
 // registered is called when the coordinator has registered this node.
 func (n *Node) registered(id sharding.Incarnation, _ uint64) {
 	n.waits.Store(nil)
+	n.bindDatabase(id)
 	n.membership.Joiner.Registered(id)
 }
 

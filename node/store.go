@@ -70,11 +70,31 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		s.store = store
 		return n.copies, nil
 	}
-	store, err := postgres.Open(ctx, postgres.Config{URL: n.cfg.Postgres.URL.Reveal(), Logger: n.log})
+	store, err := postgres.Open(ctx, postgres.Config{
+		URL:        n.cfg.Postgres.URL.Reveal(),
+		Logger:     n.log,
+		Cluster:    postgres.Cluster{ID: n.dir.Cluster(), Name: n.cfg.Cluster},
+		OnMismatch: func(err error) { n.life.Fail(noDatabase(err)) },
+	})
 	if err != nil {
-		return nil, noStore(err, "see that the database runs, and that postgres.url is right")
+		return nil, noDatabase(err)
 	}
 	return store, nil
+}
+
+func noDatabase(err error) error {
+	if _, is := errors.AsType[*postgres.MismatchError](err); is {
+		return noStore(err, "correct postgres.url, or gossip.join if the node should be in that cluster; if that "+
+			"cluster is lost for good, take over its tables with drover cluster adopt")
+	}
+	return noStore(err, "see that the database runs, and that postgres.url is right")
+}
+
+// bindDatabase lets the node use its database, if it has one, for the cluster that has accepted it.
+func (n *Node) bindDatabase(cluster sharding.Incarnation) {
+	if store, is := n.stores[string(config.PersistPostgres)].(*postgres.Store); is {
+		store.Join(cluster)
+	}
 }
 
 // knowStore refuses the store of another node, which only looks like this one's. A node that has not been in a cluster

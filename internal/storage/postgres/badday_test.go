@@ -35,6 +35,7 @@ func openLoud(t testing.TB, url string) (*Store, *said) {
 	log := &said{}
 	s, err := Open(t.Context(), Config{URL: url, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	require.NoError(t, err)
+	s.Join(testCluster)
 	return s, log
 }
 

@@ -64,7 +64,7 @@ func (s *Store) watch() {
 		case <-s.ctx.Done():
 			return
 		}
-		if len(s.queue.Tails()) == 0 {
+		if s.claim(s.ctx) != nil || len(s.queue.Tails()) == 0 { // an idle cluster claims its database too
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)

@@ -70,6 +70,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"a role without CREATE":  testRoleWithoutCreate,
 		"the first host hangs":   testFirstHostHangs,
 		"a row security policy":  testRowSecurityPolicy,
+		"two clusters":           testTwoClusters,
 		"serialization failures": testSerializationFailures,
 	} {
 		t.Run(name, func(t *testing.T) {

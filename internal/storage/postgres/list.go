@@ -35,6 +35,9 @@ const listEntities = `
 
 // List implements journal.Store. It sees all committed records, whichever node owns their shards.
 func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, error) {
+	if err := s.claim(ctx); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
 	row := func(r pgx.CollectableRow) (e journal.Listed, err error) {

@@ -32,6 +32,10 @@ import (
 type Config struct {
 	URL    string // as psql takes it; it is never shown
 	Logger *slog.Logger
+	// Cluster is the node's. Its ID is zero if the node has never been in one.
+	Cluster Cluster
+	// OnMismatch is called when the database turns out to belong to another cluster. It must not block.
+	OnMismatch func(error)
 }
 
 const (
@@ -60,6 +64,9 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
+	cluster atomic.Pointer[Cluster] // nil until Join
+	claimed atomic.Bool
+
 	gauge   *gauge.Gauge
 	changes gauge.Batch                      // the writer's
 	owned   map[journal.Place]sharding.Epoch // Follow's
@@ -86,6 +93,11 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	err = withTables(ctx, c.ConnConfig, func(ctx context.Context, conn *pgx.Conn) error {
 		if c.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement && isPooled(ctx, conn) {
 			c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+		}
+		if !cfg.Cluster.ID.IsZero() {
+			if err := checkClaim(ctx, conn, cfg.Cluster); err != nil && !errors.Is(err, errUnclaimed) {
+				return err
+			}
 		}
 		return nil
 	})
@@ -129,6 +141,9 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	if err := s.queue.Refuses(); err != nil {
 		return nil, err
 	}
+	if err := s.claim(ctx); err != nil {
+		return nil, err
+	}
 	s.backOff(ctx, p)
 	t := s.queue.Tail(p, e, durable)
 	// What the former owner has not written when its turn is over comes too late: Hand ends its log.
@@ -139,17 +154,23 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	ctx, cancel := context.WithTimeout(ctx, slowAfter) // nobody writes meanwhile
 	defer cancel()
 	var at int64
-	err := s.confirmed(ctx, func() error {
+	ours := *s.cluster.Load()
+	err := s.confirmed(ctx, func() error { // the lock on the claim orders this with an adoption
 		return s.pool.QueryRow(ctx, `
-			INSERT INTO drover_shards AS s (type, shard, epoch, position) VALUES ($1, $2, $3, 0)
+			WITH claim AS (SELECT value FROM drover_rows WHERE `+setting+` FOR SHARE)
+			INSERT INTO drover_shards AS s (type, shard, epoch, position)
+			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5
 			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
-			RETURNING position`, string(p.Type), int64(p.Shard), int64(e)).Scan(&at)
+			RETURNING position`,
+			[]byte(clusterKey), string(p.Type), int64(p.Shard), int64(e), []byte(ours.ID.String())).Scan(&at)
 	})
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
+		if err := checkClaim(ctx, s.pool, ours); err != nil {
+			return nil, s.notOurs(err)
+		}
 		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: "+
-			"docs/operations/postgres.md says how "+
-			"a new one takes it over", journal.ErrFenced)
+			"docs/operations/postgres.md says how a new one takes it over", journal.ErrFenced)
 	case err != nil:
 		return nil, s.unread(err)
 	}
@@ -180,6 +201,9 @@ func (s *Store) turn(ctx context.Context) error {
 func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []sharding.ShardID) (
 	out []sharding.ShardID, err error,
 ) {
+	if err := s.claim(ctx); err != nil {
+		return nil, err
+	}
 	numbers := make([]int64, len(shards))
 	for i, id := range shards {
 		numbers[i] = int64(id)
@@ -201,6 +225,9 @@ func (s *Store) Refuses() error { return s.queue.Refuses() }
 
 // Drop implements journal.Store.
 func (s *Store) Drop(ctx context.Context, p journal.Place) error {
+	if err := s.claim(ctx); err != nil {
+		return err
+	}
 	err := s.confirmed(ctx, func() error {
 		_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`,
 			string(p.Type), int64(p.Shard))

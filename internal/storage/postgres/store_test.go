@@ -17,13 +17,17 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
 )
 
 const patience = 60 * time.Second
 
+var testCluster = sharding.NewIncarnation()
+
 func open(t testing.TB, url string) *Store {
 	s, err := Open(t.Context(), Config{URL: url, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
+	s.Join(testCluster)
 	return s
 }
 
