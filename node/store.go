@@ -32,6 +32,9 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 			open[where] = store
 		}
 		t.Store = open[where]
+		if database, is := t.Store.(*postgres.Store); is {
+			t.Info.Database = database.ID()
+		}
 		if err := n.checkKind(ctx, t.Info.Type, t.Store, s); err != nil {
 			return err
 		}

@@ -120,6 +120,9 @@ func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg 
 		if !m.state.hasMinimum() {
 			g.MinReplicas = 0
 		}
+		if m.state.version < protocol.VersionOfServices {
+			g.Database = sharding.Incarnation{}
+		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
 		}

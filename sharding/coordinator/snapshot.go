@@ -96,6 +96,8 @@ type typeForm struct {
 	Minimum minimum `cbor:"25,keyasint,omitzero" since:"5"`
 
 	Service protocol.ServiceRecord `cbor:"26,keyasint,omitzero" since:"6"`
+
+	Database sharding.Incarnation `cbor:"27,keyasint,omitzero" since:"6"`
 }
 
 type copiesForm struct {
@@ -249,6 +251,7 @@ func (t *typeState) form() typeForm {
 		Pass: passForm{t.pass.index, t.pass.seed, t.pass.now, t.pass.cause},
 
 		Persistence: t.persistence,
+		Database:    t.database,
 		Minimum:     t.minimum,
 		Service:     t.service,
 	}
@@ -340,6 +343,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
+	t.database = f.Database
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

@@ -85,7 +85,9 @@ type typeState struct {
 	expect     uint32
 	// persistence is where entities keep their state; empty: in memory.
 	persistence string
-	minimum     minimum
+	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
+	database sharding.Incarnation
+	minimum  minimum
 
 	state     []protocol.ShardState
 	owner     []uint32 // slots

@@ -135,8 +135,14 @@ func (s *State) giveBack(t *typeState, i uint32, holders map[sharding.Incarnatio
 
 // takePersistence has a type keep its state as a region says. It refuses where that does not fit what is there.
 func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from sharding.Member) (why string) {
-	if why := s.misfits(t, g, from); why != "" || !g.Hosts || g.Persistence == t.persistence {
+	if why := s.misfits(t, g, from); why != "" || !g.Hosts {
 		return why
+	}
+	if t.database.IsZero() || g.Persistence != t.persistence {
+		t.database = g.Database
+	}
+	if g.Persistence == t.persistence {
+		return ""
 	}
 	t.persistence, t.store = g.Persistence, nil
 	if g.Persistence != protocol.PersistEmbedded {
@@ -153,6 +159,11 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 
 // misfits says why a region can not keep the type's state as it wants to.
 func (s *State) misfits(t *typeState, g *protocol.RegionInfo, from sharding.Member) string {
+	if g.Hosts && !g.Database.IsZero() && !t.database.IsZero() && g.Database != t.database {
+		return fmt.Sprintf("the cluster keeps the state of %s in the database with ID %s, and this node's "+
+			"postgres.url leads to the one with ID %s: correct postgres.url; if the database was replaced on "+
+			"purpose, stop all nodes and run drover cluster adopt --database-id %[2]s", t.name, t.database, g.Database)
+	}
 	if !g.Hosts || g.Persistence == t.persistence {
 		return ""
 	}

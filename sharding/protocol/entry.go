@@ -180,6 +180,8 @@ type RegionInfo struct {
 	Standby uint8 `cbor:"8,keyasint,omitempty" since:"3"`
 	// MinReplicas is min_replicas of the node's file, if that is above 1.
 	MinReplicas uint8 `cbor:"9,keyasint,omitempty" since:"5"`
+	// Database is the ID of the external database in which the node keeps the type's state, if it uses one.
+	Database sharding.Incarnation `cbor:"10,keyasint,omitzero" since:"6"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.

@@ -17,7 +17,9 @@ import (
 //
 // The claim is a row of drover_rows with an empty type, which no entity type has. A table of its own would need the
 // privilege to create, and earlier releases refuse a higher schema version.
-const clusterKey = "cluster"
+//
+// Another such row has the database's random ID, to which the coordinator binds the cluster's types.
+const clusterKey, idKey = "cluster", "id"
 
 // setting is the condition for the row that has the key $1.
 const setting = `type = '' AND shard = 0 AND entity = '' AND key = $1`
@@ -94,6 +96,21 @@ func matches(record []byte, ours Cluster) error {
 	}
 	return err
 }
+
+// identify returns the ID of the database, and gives it one if it has none.
+func identify(ctx context.Context, q querier) (id sharding.Incarnation, err error) {
+	text, err := putOnce(ctx, q, idKey, []byte(sharding.NewIncarnation().String()))
+	if err != nil {
+		return id, err
+	}
+	if id, err = sharding.ParseIncarnation(string(text)); err != nil {
+		return id, fmt.Errorf("its ID in drover_rows is damaged: %w", err)
+	}
+	return id, nil
+}
+
+// ID identifies the database. It is in the tables, so it is the same on replicas and in dumps.
+func (s *Store) ID() sharding.Incarnation { return s.id }
 
 // Join tells the store that a cluster has accepted its node. Until then it serves nothing. It does not block.
 func (s *Store) Join(id sharding.Incarnation) {

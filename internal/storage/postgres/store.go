@@ -64,6 +64,7 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
+	id      sharding.Incarnation
 	cluster atomic.Pointer[Cluster] // nil until Join
 	claimed atomic.Bool
 
@@ -99,7 +100,8 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 				return err
 			}
 		}
-		return nil
+		s.id, err = identify(ctx, conn)
+		return err
 	})
 	if err != nil {
 		return nil, err
