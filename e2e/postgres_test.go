@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,4 +33,27 @@ func TestDatabaseBinding(t *testing.T) {
 	b.start()
 	require.NotZero(t, b.awaitEnd())
 	require.Contains(t, b.log(), "postgres.url leads to the one with ID")
+
+	lost := a.awaitClusterID()
+	a.kill()
+	heir := newCluster(t, quick...).inPostgres("a", server.URL)
+	heir.start()
+	require.NotZero(t, heir.awaitEnd())
+	require.Contains(t, heir.log(), lost)
+	require.Contains(t, heir.log(), "drover cluster adopt")
+
+	adopt := func(flags ...string) (string, error) {
+		args := append([]string{"cluster", "adopt", heir.config, "--set", "postgres.url=" + server.URL}, flags...)
+		out, err := exec.CommandContext(t.Context(), drover, args...).CombinedOutput()
+		return string(out), err
+	}
+	said, err := adopt()
+	require.Error(t, err)
+	require.Contains(t, said, "nothing was changed")
+	said, err = adopt("--confirm", "--json")
+	require.NoError(t, err, said)
+	require.JSONEq(t, `{"shards":1,"formerCluster":"`+lost+`"}`, said)
+	heir.start()
+	heir.awaitReady()
+	require.EqualValues(t, 5, heir.valueOf("ada"))
 }

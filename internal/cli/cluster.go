@@ -39,6 +39,7 @@ func newClusterCommand() *cobra.Command {
 		newBackupCommand(),
 		newRestoreCommand(),
 		newSalvageCommand(),
+		newAdoptCommand(),
 	)
 }
 

@@ -282,8 +282,8 @@ func TestJSONIsDocumented(t *testing.T) {
 			assert.Equal(t, m[2], got.String(), command)
 		}
 	}
-	// theirs is that of node.toml, of the entity, of the routee
-	own := []string{"config show", "entity ask", "entity watch", "router ask"}
+	// theirs is that of node.toml, of the entity, of the routee; cluster adopt needs a database, and is tested in e2e
+	own := []string{"config show", "entity ask", "entity watch", "router ask", "cluster adopt"}
 	var without []string
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {

@@ -57,8 +57,8 @@ func describe(c *pgx.ConnConfig) string {
 	return fmt.Sprintf("the database %q at %s", c.Database, strings.Join(addresses(c), ","))
 }
 
-// withTables calls do with a connection of its own, once the tables are up to date.
-func withTables(ctx context.Context, c *pgx.ConnConfig, do func(context.Context, *pgx.Conn) error) error {
+// withConn calls do with a connection of its own.
+func withConn(ctx context.Context, c *pgx.ConnConfig, do func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(addresses(c)))*c.ConnectTimeout+startFor)
 	defer cancel()
 	c = c.Copy()
@@ -66,9 +66,7 @@ func withTables(ctx context.Context, c *pgx.ConnConfig, do func(context.Context,
 	conn, err := pgx.ConnectConfig(ctx, c)
 	if err == nil {
 		defer conn.Close(ctx)
-		if err = migrate(ctx, conn); err == nil {
-			err = do(ctx, conn)
-		}
+		err = do(ctx, conn)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", describe(c), plain(err))

@@ -71,6 +71,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"the first host hangs":   testFirstHostHangs,
 		"a row security policy":  testRowSecurityPolicy,
 		"two clusters":           testTwoClusters,
+		"adoption":               testAdopt,
 		"serialization failures": testSerializationFailures,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -18,7 +18,6 @@ var _ journal.KindRecords = (*Store)(nil)
 
 // RecordedKind implements journal.KindRecords.
 func (s *Store) RecordedKind(ctx context.Context, t sharding.TypeName) (kind string, err error) {
-	const undefinedTable = "42P01"
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
 	err = s.pool.QueryRow(ctx, `SELECT kind FROM drover_kinds WHERE type = $1`, string(t)).Scan(&kind)

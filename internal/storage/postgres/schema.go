@@ -48,7 +48,7 @@ func migrate(ctx context.Context, c *pgx.Conn) error {
 	return err
 }
 
-const insufficientPrivilege = "42501"
+const insufficientPrivilege, undefinedTable = "42501", "42P01"
 
 // upgrade runs the missing steps of schema. Nodes that start together take turns.
 func upgrade(ctx context.Context, c *pgx.Conn) error {

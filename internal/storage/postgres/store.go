@@ -91,7 +91,10 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
-	err = withTables(ctx, c.ConnConfig, func(ctx context.Context, conn *pgx.Conn) error {
+	err = withConn(ctx, c.ConnConfig, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := migrate(ctx, conn); err != nil {
+			return err
+		}
 		if c.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement && isPooled(ctx, conn) {
 			c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 		}
@@ -172,7 +175,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 			return nil, s.notOurs(err)
 		}
 		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: "+
-			"docs/operations/postgres.md says how a new one takes it over", journal.ErrFenced)
+			"take over its tables with drover cluster adopt", journal.ErrFenced)
 	case err != nil:
 		return nil, s.unread(err)
 	}
