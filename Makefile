@@ -15,7 +15,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services
+	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services postgres
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -85,6 +85,10 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 services: ## services through 30 rounds of moves, swaps and kills; a module in Go against the conformance cases
 	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
 	ALL_LANGUAGES=1 $(GO) test ./sdk/conformance -count=1 -go-module
+
+postgres: ## 100 failovers of PostgreSQL under load, half of them through PgBouncer; an upgrade (needs the git history)
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongDatabaseFailovers -e2e.long -e2e.rounds=100
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeInPostgres -e2e.long -e2e.released=e9a7720
 
 balance: ## five nodes balance skewed load, and then move nothing for ten minutes
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongBalance -e2e.long
@@ -189,6 +193,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) fleet
 	$(MAKE) state
 	$(MAKE) failover
+	$(MAKE) postgres
 	$(MAKE) bank
 	$(MAKE) services sdk-lint sdk-test
 	$(MAKE) packages
