@@ -1,0 +1,40 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A type stays with the first database that a node names, after that node has gone and through a snapshot.
+func TestTypeIsBoundToDatabase(t *testing.T) {
+	w := &stored{t: t, s: NewState(Mutations{})}
+	w.apply(&protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
+		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000}, Version: 6,
+	}}, "")
+	hosts := func(node string, database byte) bool {
+		w.apply(&protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
+			Member: at(node, 1), Info: protocol.NodeInfo{MaxWire: 6},
+			Regions: []protocol.RegionInfo{{
+				Type: "cart", NumShards: 4, Hosts: true, Persistence: "postgres",
+				Database: sharding.Incarnation{database},
+			}},
+		}}, "")
+		m, _ := w.s.Member(at(node, 1))
+		return len(m.Hosts) == 1
+	}
+	require.True(t, hosts("a", 0), "as before version 6")
+	require.True(t, hosts("a", 7))
+	w.end(at("a", 1), protocol.CauseStopped)
+
+	snapshot, err := w.s.Snapshot()
+	require.NoError(t, err)
+	w.s = NewState(Mutations{})
+	require.NoError(t, w.s.Restore(snapshot))
+	assert.False(t, hosts("b", 8))
+	assert.True(t, hosts("c", 7))
+}
