@@ -146,6 +146,7 @@ func (s *Store) notOurs(err error) error {
 		return s.unread(err)
 	}
 	err = fmt.Errorf("%s: %w", describe(s.pool.Config().ConnConfig), err)
+	s.logNotOurs.Do(func() { s.cfg.Logger.Error("this node may not use its database", "reason", err) })
 	if mismatch && s.cfg.OnMismatch != nil {
 		s.cfg.OnMismatch(err)
 	}

@@ -64,9 +64,10 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
-	id      sharding.Incarnation
-	cluster atomic.Pointer[Cluster] // nil until Join
-	claimed atomic.Bool
+	id         sharding.Incarnation
+	cluster    atomic.Pointer[Cluster] // nil until Join
+	claimed    atomic.Bool
+	logNotOurs sync.Once
 
 	gauge   *gauge.Gauge
 	changes gauge.Batch                      // the writer's
