@@ -14,6 +14,9 @@ import (
 // watchEvery is the interval at which a store with open logs checks its connection.
 const watchEvery = time.Second
 
+// verifyEvery is how many of these checks pass at most before the open logs are verified.
+const verifyEvery = 5
+
 // leaveReadOnly closes all connections if err comes from a read-only server, such as a demoted primary. New
 // connections go to wherever the address leads now.
 func (s *Store) leaveReadOnly(err error) {
@@ -23,27 +26,49 @@ func (s *Store) leaveReadOnly(err error) {
 	}
 }
 
+// errUnconfirmed is the outcome of a commit that the synchronous replica may lack.
+var errUnconfirmed = errors.New("the wait for the synchronous replica was canceled")
+
+// onNotice counts canceled waits for the synchronous replica. PostgreSQL reports such a commit as a success, and only
+// adds a warning. The routine's name, unlike the text, is not translated.
+func (s *Store) onNotice(_ *pgconn.PgConn, n *pgconn.Notice) {
+	if n.Routine == "SyncRepWaitForLSN" {
+		s.unconfirmed.Add(1)
+	}
+}
+
+// confirmed runs a transaction with retry, and fails if a wait for the synchronous replica was canceled meanwhile.
+func (s *Store) confirmed(ctx context.Context, transaction func() error) error {
+	before := s.unconfirmed.Load()
+	err := retry(ctx, transaction)
+	if err == nil && s.unconfirmed.Load() != before {
+		return errUnconfirmed
+	}
+	return err
+}
+
 func (s *Store) reconnect() {
 	s.pool.Reset()
 	s.scans.Reset()
 }
 
 // watch verifies the open logs after each new connection, which may lead to a server that lacks commits. The ping
-// makes an idle node reconnect too.
+// makes an idle node reconnect too. It also verifies them periodically, because a restore from a dump, or a failover
+// behind a pooler, breaks no connection.
 func (s *Store) watch() {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
-	for {
+	for n := 1; ; n++ {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
 			return
 		}
-		if len(s.queue.Tails()) == 0 {
+		if s.claim(s.ctx) != nil || len(s.queue.Tails()) == 0 { // an idle cluster claims its database too
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)
-		if s.pool.Ping(ctx) == nil && s.connected.Swap(false) && !s.verify(ctx) {
+		if s.pool.Ping(ctx) == nil && (s.connected.Swap(false) || n%verifyEvery == 0) && !s.verify(ctx) {
 			s.connected.Store(true)
 		}
 		cancel()

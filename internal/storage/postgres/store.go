@@ -10,7 +10,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +32,10 @@ import (
 type Config struct {
 	URL    string // as psql takes it; it is never shown
 	Logger *slog.Logger
+	// Cluster is the node's. Its ID is zero if the node has never been in one.
+	Cluster Cluster
+	// OnMismatch is called when the database turns out to belong to another cluster. It must not block.
+	OnMismatch func(error)
 }
 
 const (
@@ -40,7 +43,7 @@ const (
 	slowAfter = 3 * time.Second
 	// againAfter is the pause before a statement is repeated.
 	againAfter = 200 * time.Millisecond
-	// startFor is how long the first connection may take.
+	// startFor is how long the start may take, besides connecting.
 	startFor = 10 * time.Second
 	// answerIn is how long one statement may take, or a new connection. A longer one is given up, and its outcome
 	// looked up. Large writes get more time: see timeout.
@@ -61,6 +64,11 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
+	id         sharding.Incarnation
+	cluster    atomic.Pointer[Cluster] // nil until Join
+	claimed    atomic.Bool
+	logNotOurs sync.Once
+
 	gauge   *gauge.Gauge
 	changes gauge.Batch                      // the writer's
 	owned   map[journal.Place]sharding.Epoch // Follow's
@@ -69,47 +77,50 @@ type Store struct {
 	writing chan struct{}
 	seeking atomic.Bool // see unread
 
-	connected atomic.Bool // a connection is new since the logs were last verified: see watch
-	watching  sync.WaitGroup
-	rejected  sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
+	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
+	unconfirmed atomic.Uint64 // see onNotice
+	watching    sync.WaitGroup
+	rejected    sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
 }
 
 var _ journal.Store = (*Store)(nil)
 
 // Open connects to the database and sees to its tables.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
-	c, err := pgxpool.ParseConfig(cfg.URL)
+	c, err := parseURL(cfg.URL)
 	if err != nil {
-		return nil, errors.New(
-			"postgres.url is no URL of a PostgreSQL database: want postgres://USER:PASSWORD@HOST:PORT/DATABASE",
-		)
+		return nil, err
 	}
-	if c.ConnConfig.RuntimeParams["application_name"] == "" {
-		c.ConnConfig.RuntimeParams["application_name"] = "drover"
-	}
-	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)
-	c.ConnConfig.ConnectTimeout = cmp.Or(c.ConnConfig.ConnectTimeout, answerIn)
-	where := fmt.Sprintf("the database %q at %s:%d", c.ConnConfig.Database, c.ConnConfig.Host, c.ConnConfig.Port)
-	ctx, cancel := context.WithTimeout(ctx, startFor)
-	defer cancel()
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), writing: make(chan struct{}, 1)}
+	err = withConn(ctx, c.ConnConfig, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := migrate(ctx, conn); err != nil {
+			return err
+		}
+		if c.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement && isPooled(ctx, conn) {
+			c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+		}
+		if !cfg.Cluster.ID.IsZero() {
+			if err := checkClaim(ctx, conn, cfg.Cluster); err != nil && !errors.Is(err, errUnclaimed) {
+				return err
+			}
+		}
+		s.id, err = identify(ctx, conn)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.ConnConfig.OnNotice = s.onNotice
 	c.AfterConnect = func(context.Context, *pgx.Conn) error {
 		s.connected.Store(true)
 		return nil
 	}
-	pool, err := pgxpool.NewWithConfig(ctx, c)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
+	if s.pool, err = pgxpool.NewWithConfig(ctx, c); err != nil {
+		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
-	err = pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return migrate(ctx, c.Conn()) })
-	if err != nil {
-		pool.Close()
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
-	}
-	s.pool = pool
 	if s.scans, err = scanPool(ctx, c); err != nil {
-		pool.Close()
-		return nil, fmt.Errorf("%s: %w", where, plain(err))
+		s.pool.Close()
+		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.gauge, s.owned = gauge.New(s.readPage), map[journal.Place]sharding.Epoch{}
@@ -136,6 +147,9 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	if err := s.queue.Refuses(); err != nil {
 		return nil, err
 	}
+	if err := s.claim(ctx); err != nil {
+		return nil, err
+	}
 	s.backOff(ctx, p)
 	t := s.queue.Tail(p, e, durable)
 	// What the former owner has not written when its turn is over comes too late: Hand ends its log.
@@ -146,15 +160,23 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	ctx, cancel := context.WithTimeout(ctx, slowAfter) // nobody writes meanwhile
 	defer cancel()
 	var at int64
-	err := s.pool.QueryRow(ctx, `
-		INSERT INTO drover_shards AS s (type, shard, epoch, position) VALUES ($1, $2, $3, 0)
-		ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
-		RETURNING position`, string(p.Type), int64(p.Shard), int64(e)).Scan(&at)
+	ours := *s.cluster.Load()
+	err := s.confirmed(ctx, func() error { // the lock on the claim orders this with an adoption
+		return s.pool.QueryRow(ctx, `
+			WITH claim AS (SELECT value FROM drover_rows WHERE `+setting+` FOR SHARE)
+			INSERT INTO drover_shards AS s (type, shard, epoch, position)
+			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5
+			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
+			RETURNING position`,
+			[]byte(clusterKey), string(p.Type), int64(p.Shard), int64(e), []byte(ours.ID.String())).Scan(&at)
+	})
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
+		if err := checkClaim(ctx, s.pool, ours); err != nil {
+			return nil, s.notOurs(err)
+		}
 		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: "+
-			"docs/operations/postgres.md says how "+
-			"a new one takes it over", journal.ErrFenced)
+			"take over its tables with drover cluster adopt", journal.ErrFenced)
 	case err != nil:
 		return nil, s.unread(err)
 	}
@@ -185,21 +207,23 @@ func (s *Store) turn(ctx context.Context) error {
 func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []sharding.ShardID) (
 	out []sharding.ShardID, err error,
 ) {
+	if err := s.claim(ctx); err != nil {
+		return nil, err
+	}
 	numbers := make([]int64, len(shards))
 	for i, id := range shards {
 		numbers[i] = int64(id)
 	}
-	rows, err := s.pool.Query(ctx, `
+	found, err := collect(ctx, s.pool, pgx.RowTo[int64], `
 		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2) AND entity = '' ORDER BY shard`,
 		string(t), numbers)
 	if err != nil {
 		return nil, plain(err)
 	}
-	found, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	for _, id := range found {
 		out = append(out, sharding.ShardID(id))
 	}
-	return out, err
+	return out, nil
 }
 
 // Refuses implements journal.Store.
@@ -207,7 +231,14 @@ func (s *Store) Refuses() error { return s.queue.Refuses() }
 
 // Drop implements journal.Store.
 func (s *Store) Drop(ctx context.Context, p journal.Place) error {
-	_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`, string(p.Type), int64(p.Shard))
+	if err := s.claim(ctx); err != nil {
+		return err
+	}
+	err := s.confirmed(ctx, func() error {
+		_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`,
+			string(p.Type), int64(p.Shard))
+		return err
+	})
 	s.gauge.Rescan(p)
 	return plain(err)
 }
@@ -258,19 +289,20 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
-	rows, err := l.store.pool.Query(ctx, `
+	row := func(r pgx.CollectableRow) (journal.Row, error) {
+		out := journal.Row{Entity: entity}
+		err := r.Scan(&out.Key, &out.Value)
+		return out, err
+	}
+	found, err := collect(ctx, l.store.pool, row, `
 		SELECT key, value FROM drover_rows WHERE type = $1 AND shard = $2 AND entity = $3 AND key >= $4 `+until+`
 		ORDER BY key LIMIT NULLIF($5::bigint, 0)`,
 		string(l.Place.Type), int64(l.Place.Shard), []byte(entity), from, int64(most))
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	found, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (journal.Row, error) {
-		out := journal.Row{Entity: entity}
-		return out, r.Scan(&out.Key, &out.Value)
-	})
 	l.use.Read(copies.Size(found))
-	return found, err
+	return found, nil
 }
 
 // Entities implements journal.Log.
@@ -278,15 +310,15 @@ func (l *shardLog) Entities(ctx context.Context, after string, most int) ([]stri
 	if err := l.Await(ctx, 0); err != nil {
 		return nil, err
 	}
-	rows, err := l.store.pool.Query(ctx, `
+	row := func(r pgx.CollectableRow) (string, error) {
+		id, err := pgx.RowTo[[]byte](r)
+		return string(id), err
+	}
+	found, err := collect(ctx, l.store.pool, row, `
 		SELECT DISTINCT entity FROM drover_rows WHERE type = $1 AND shard = $2 AND entity > $3 ORDER BY entity LIMIT $4`,
 		string(l.Place.Type), int64(l.Place.Shard), []byte(after), int64(most))
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (id string, err error) {
-		var b []byte
-		err = r.Scan(&b)
-		return string(b), err
-	})
+	return found, nil
 }

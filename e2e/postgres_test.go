@@ -1,0 +1,59 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+)
+
+// inPostgres adds a node that keeps state in a database.
+func (c *cluster) inPostgres(name, url string) *node {
+	n := c.add(name, "postgres.url="+url)
+	n.config = keepingConfig(c.t, "postgres")
+	return n
+}
+
+// A cluster and its database belong together.
+func TestDatabaseBinding(t *testing.T) {
+	beside(t)
+	server := pgtest.Start(t)
+	c := newCluster(t, quick...)
+	a := c.inPostgres("a", server.URL)
+	a.start()
+	a.awaitReady()
+	_, err := a.addTo("ada", 5)
+	require.NoError(t, err)
+
+	b := c.inPostgres("b", server.NewDatabase(t).URL)
+	b.start()
+	require.NotZero(t, b.awaitEnd())
+	require.Contains(t, b.log(), "postgres.url leads to the one with ID")
+
+	lost := a.awaitClusterID()
+	a.kill()
+	heir := newCluster(t, quick...).inPostgres("a", server.URL)
+	heir.start()
+	require.NotZero(t, heir.awaitEnd())
+	require.Contains(t, heir.log(), lost)
+	require.Contains(t, heir.log(), "drover cluster adopt")
+
+	adopt := func(flags ...string) (string, error) {
+		args := append([]string{"cluster", "adopt", heir.config, "--set", "postgres.url=" + server.URL}, flags...)
+		out, err := exec.CommandContext(t.Context(), drover, args...).CombinedOutput()
+		return string(out), err
+	}
+	said, err := adopt()
+	require.Error(t, err)
+	require.Contains(t, said, "nothing was changed")
+	said, err = adopt("--confirm", "--json")
+	require.NoError(t, err, said)
+	require.JSONEq(t, `{"shards":1,"formerCluster":"`+lost+`"}`, said)
+	heir.start()
+	heir.awaitReady()
+	require.EqualValues(t, 5, heir.valueOf("ada"))
+}
