@@ -76,9 +76,8 @@ func newPantry(t *testing.T, database string, names ...string) *pantry {
 		p.start(c)
 		p.settled()
 	}
-	first := p.all()[0].admin
 	for i, name := range names {
-		require.NoError(t, first.MoveShard(t.Context(), "jar", sharding.ShardID(i),
+		require.NoError(t, p.all()[0].admin.MoveShard(t.Context(), "jar", sharding.ShardID(i),
 			sharding.NodeID(name)))
 	}
 	return p
@@ -112,16 +111,14 @@ func (p *pantry) restore(file []byte) error {
 // The jars are so large that a shard has several pages.
 const jarCount, jarBeans = 20, 520 << 10
 
-// stalling is a file that does something before it takes its first large piece.
+// stalling is a file that does something before it takes its first piece.
 type stalling struct {
 	bytes.Buffer
 	once func()
 }
 
 func (s *stalling) Write(b []byte) (int, error) {
-	if len(b) > jarBeans {
-		s.once()
-	}
+	s.once()
 	return s.Buffer.Write(b)
 }
 

@@ -27,8 +27,8 @@ func newBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR|FILE",
 		Short: "Back up the state of all entities to a file",
-		Long: `Back up the state of all entities to a file while the cluster keeps running. Each shard is captured
-at a single point in time.
+		Long: `Back up the state of all entities to a file while the cluster keeps running. All shards are
+captured at the same point in time, for which writes pause briefly.
 
 If you give a directory, the file is named after the current time. The file appears under its final
 name only when it is complete, and never overwrites another file.`,
@@ -163,6 +163,9 @@ type backupReport struct {
 	Rows  uint64               `json:"rows"`
 	Bytes uint64               `json:"bytes"`
 	Epoch sharding.Epoch       `json:"epoch"`
+	// Consistent says that all shards are as of one point in time.
+	Consistent bool  `json:"consistent"`
+	PausedMS   int64 `json:"pausedMs"`
 }
 
 type backupType struct {
@@ -173,6 +176,7 @@ type backupType struct {
 func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.Summary) error {
 	r := backupReport{File: path, ID: s.ID, Types: []backupType{}, Rows: s.Rows, Bytes: s.Bytes, Epoch: s.Epoch}
 	r.Began = time.UnixMilli(s.Began).UTC().Format(time.RFC3339)
+	r.Consistent, r.PausedMS = s.Consistent, s.Paused
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
 	}
@@ -183,6 +187,11 @@ func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.
 		rows := command.Counted(int(s.Rows), "row")
 		row(fmt.Sprintf("%s %s: %s, %s", path, verdict, rows, command.ByteSize(s.Bytes)))
 		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))
+		if s.Consistent {
+			row("  consistent", fmt.Sprintf("yes: one point in time, for which writes paused up to %d ms", s.Paused))
+		} else {
+			row("  consistent", "no: its shards may be from different points in time")
+		}
 		for _, t := range s.Types {
 			row("  type", fmt.Sprintf("%s, %s", t.Name, command.Counted(int(t.Shards), "shard")))
 		}

@@ -37,6 +37,7 @@ func TestBackupAndRestoreOfFiles(t *testing.T) {
 	says(1, "is cut off", "restore", old)
 	says(1, "has no file", "restore", t.TempDir())
 	says(0, "cart, 2 shards", "restore", dir, "--check")
+	says(0, "no: its shards may be from different points in time", "restore", dir, "--check")
 	assert.Empty(t, n.Calls())
 	says(0, "is restored", "restore", dir)
 	assert.Equal(t, []string{fmt.Sprint("restore ", len(n.Archive))}, n.Calls())

@@ -20,6 +20,7 @@ type shardStorage struct {
 	shard *shard
 	store journal.Store
 	seal  seal
+	pause pause
 	runID atomic.Uint64
 
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
@@ -126,6 +127,8 @@ func (f *shardStorage) lockGate() {
 
 // append adds a record.
 func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Position, error) {
+	f.pause.enter()
+	defer f.pause.leave()
 	at, err := log.Append(rows)
 	if err != nil {
 		return 0, err

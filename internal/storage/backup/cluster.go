@@ -33,11 +33,13 @@ type Survey struct {
 	// Blank has a byte for each shard. It is 1 if the shard surely has no state, so that nobody needs to be asked.
 	Blank   map[sharding.TypeName][]byte `cbor:"1,keyasint"`
 	Restore protocol.Restore             `cbor:"2,keyasint"`
+	// Version is the active cluster version. A leader of a release before version 6 leaves it 0.
+	Version uint8 `cbor:"3,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state.
 func SurveyOf(s *coordinator.State) Survey {
-	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring()}
+	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	for _, name := range s.Types() {
 		where := s.Persistence(name)
 		if where == "" {
@@ -55,6 +57,9 @@ func SurveyOf(s *coordinator.State) Survey {
 	}
 	return v
 }
+
+// upgraded reports whether all nodes can take part in a consistent cut.
+func (v Survey) upgraded() bool { return v.Version >= protocol.VersionOfServices }
 
 func (v Survey) isBlank(p journal.Place) bool {
 	blank := v.Blank[p.Type]
@@ -102,14 +107,9 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for pause := time.Millisecond; ; pause = min(2*pause, time.Second/4) {
-		var err error
-		switch home := c.Home(p); {
-		case home.State == protocol.Waiting:
-			err = fmt.Errorf("it waits for node %s, which has its state", home.Source.Node)
-		case home.Owner.IsZero():
-			err = errors.New("it has no home")
-		default:
-			err = do(ctx, home.Owner)
+		owner, err := ownerOf(c, p)
+		if err == nil {
+			err = do(ctx, owner)
 		}
 		if refusal, ok := errors.AsType[*problem.Error](err); err == nil || ok && refusal.Kind == problem.Conflict {
 			return err
@@ -119,6 +119,17 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 			return outOfReach(p, err)
 		case <-time.After(pause):
 		}
+	}
+}
+
+func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
+	switch home := c.Home(p); {
+	case home.State == protocol.Waiting:
+		return owner, fmt.Errorf("it waits for node %s, which has its state", home.Source.Node)
+	case home.Owner.IsZero():
+		return owner, errors.New("it has no home")
+	default:
+		return home.Owner, nil
 	}
 }
 

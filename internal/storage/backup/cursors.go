@@ -17,7 +17,7 @@ const (
 
 var errNoCursor = errors.New("its node has stopped reading it")
 
-// cursors are the shards that are being read on this node.
+// cursors are the cuts and the single shards that are being read on this node.
 type cursors struct {
 	mu   sync.Mutex
 	open map[sharding.Incarnation]*cursor // nil once they are closed
@@ -60,7 +60,7 @@ func (cs *cursors) begin(id sharding.Incarnation, read func(context.Context, fun
 	return nil
 }
 
-// next gives a page. The cursor ends with the last one, and with any error.
+// next gives a page. The cursor ends with any error.
 func (cs *cursors) next(ctx context.Context, id sharding.Incarnation) (p Page, err error) {
 	cs.mu.Lock()
 	c := cs.open[id]
@@ -77,7 +77,7 @@ func (cs *cursors) next(ctx context.Context, id sharding.Incarnation) (p Page, e
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	if err != nil || p.Last {
+	if err != nil {
 		cs.end(id)
 	}
 	return p, err

@@ -47,6 +47,9 @@ type Head struct {
 	ID    sharding.Incarnation `cbor:"0,keyasint"`
 	Began int64                `cbor:"1,keyasint"` // ms since 1970
 	Types []Type               `cbor:"2,keyasint"`
+	// Consistent says that all shards are as of one point in time. Writes were paused for at most Paused ms for that.
+	Consistent bool  `cbor:"3,keyasint,omitempty"`
+	Paused     int64 `cbor:"4,keyasint,omitempty"`
 }
 
 // Type is a type whose entities keep their state in a store.

@@ -15,8 +15,11 @@ import (
 type action string
 
 const (
-	doFirst   action = "first"   // begin to read the shard under a new cursor, and give the first page
-	doNext    action = "next"    // give the cursor's next page
+	doPrepare action = "prepare" // begin a cut of some shards under a new cursor
+	doStep    action = "step"    // pause them; the second time, pin them
+	doRead    action = "read"    // give the cut's next page
+	doFirst   action = "first"   // before cluster version 6: begin to read one shard, and give the first page
+	doNext    action = "next"    // give that shard's next page
 	doAbandon action = "abandon" // end the cursor
 	doCheck   action = "check"   // refuse if the shard has state
 	doSeal    action = "seal"
@@ -32,6 +35,7 @@ type Request struct {
 	Cursor sharding.Incarnation `cbor:"3,keyasint,omitzero"`
 	Rows   []Row                `cbor:"4,keyasint,omitempty"`
 	Above  sharding.Epoch       `cbor:"5,keyasint,omitempty"` // only an owner with a higher epoch may do it
+	Shards []ShardList          `cbor:"6,keyasint,omitempty"` // of doPrepare
 }
 
 // Lend gives the log of a shard that this node serves.
@@ -60,6 +64,8 @@ func (o *Owner) Serve(ctx context.Context, r Request) (Page, error) {
 		return page, nil
 	case errors.Is(err, entity.ErrNotEmpty):
 		return page, conflict(newCluster, "the cluster is not empty: %s has state", p)
+	case errors.Is(err, entity.ErrSealed) && r.Do == doRead:
+		return page, conflict("finish the restore with drover cluster restore", "%v", err)
 	case errors.Is(err, entity.ErrUnsealed) || errors.Is(err, entity.ErrSealed):
 		return page, conflict("run drover cluster restore again, and only one at a time", "%s: %v", p, err)
 	case errors.Is(err, journal.ErrDamaged):
@@ -70,6 +76,21 @@ func (o *Owner) Serve(ctx context.Context, r Request) (Page, error) {
 
 func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, error) {
 	switch r.Do {
+	case doPrepare:
+		err := o.cursors.begin(r.Cursor, func(ctx context.Context, give func(Page) error) error {
+			return o.readCut(ctx, r.Shards, give)
+		})
+		if err != nil {
+			return Page{}, err
+		}
+		return o.cursors.next(ctx, r.Cursor)
+	case doStep:
+		if _, err := o.cursors.next(ctx, r.Cursor); err != nil {
+			return Page{}, err
+		}
+		return o.cursors.next(ctx, r.Cursor)
+	case doRead:
+		return o.cursors.next(ctx, r.Cursor)
 	case doFirst:
 		err := o.cursors.begin(r.Cursor, func(ctx context.Context, give func(Page) error) error {
 			return o.read(ctx, p, give)
@@ -77,9 +98,13 @@ func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, er
 		if err != nil {
 			return Page{}, err
 		}
-		return o.cursors.next(ctx, r.Cursor)
+		fallthrough
 	case doNext:
-		return o.cursors.next(ctx, r.Cursor)
+		page, err := o.cursors.next(ctx, r.Cursor)
+		if page.Last {
+			o.cursors.end(r.Cursor)
+		}
+		return page, err
 	case doAbandon:
 		o.cursors.end(r.Cursor)
 		return Page{}, nil

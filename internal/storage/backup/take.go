@@ -11,32 +11,52 @@ import (
 )
 
 // Take writes a backup of all types that keep state in a store. If it fails after it has begun to write, the last thing
-// that it writes is the reason.
+// that it writes is the reason. From cluster version 6, the backup is one consistent cut.
 func Take(ctx context.Context, c Cluster, to io.Writer) error {
-	v, err := c.Survey(ctx)
-	switch {
-	case err != nil:
+	v, err := surveyForBackup(ctx, c)
+	if err != nil {
 		return err
-	case v.Restore.UnderWay():
-		return unfinished(v.Restore)
-	case len(v.Types) == 0:
-		return conflict(`a backup has the types with persistence = "embedded" or "postgres"`,
-			"no type of this cluster keeps state in a store")
 	}
-	w, err := NewWriter(to, Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types})
+	if v.upgraded() {
+		return takeCut(ctx, c, v, to)
+	}
+	w, err := NewWriter(to, v.head())
 	if err != nil {
 		return err
 	}
 	v.placeAll(c)
-	err = eachShard(ctx, v.Types, pagesAtOnce, func(ctx context.Context, p journal.Place) error {
+	return w.finish(eachShard(ctx, v.Types, pagesAtOnce, func(ctx context.Context, p journal.Place) error {
 		if v.isBlank(p) {
 			return w.Add(Page{Type: p.Type, Shard: p.Shard, Last: true})
 		}
 		return takeShard(ctx, c, p, w)
-	})
-	if err != nil {
-		_ = w.write(frame{Failed: strings.ToValidUTF8(detail(err), "?")}) // without it the backup is just cut off
-		return err
+	}))
+}
+
+// surveyForBackup refuses a cluster that cannot be backed up.
+func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
+	v, err := c.Survey(ctx)
+	switch {
+	case err != nil:
+		return v, err
+	case v.Restore.UnderWay():
+		return v, unfinished(v.Restore)
+	case len(v.Types) == 0:
+		return v, conflict(`a backup has the types with persistence = "embedded" or "postgres"`,
+			"no type of this cluster keeps state in a store")
+	}
+	return v, nil
+}
+
+func (v Survey) head() Head {
+	return Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types}
+}
+
+// finish ends a backup, or writes why it has failed.
+func (w *Writer) finish(failure error) error {
+	if failure != nil {
+		_ = w.write(frame{Failed: strings.ToValidUTF8(detail(failure), "?")}) // without it the backup is just cut off
+		return failure
 	}
 	return w.End()
 }

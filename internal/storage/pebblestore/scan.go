@@ -30,9 +30,14 @@ func (d *database) scan(p journal.Place, each func(journal.Row) error) error {
 	if err != nil {
 		return unread(what, err)
 	}
+	return at.eachRow(what, it, each)
+}
+
+// eachRow gives the rows of an iterator to a function, and closes it.
+func (p place) eachRow(what string, it *pebble.Iterator, each func(journal.Row) error) (err error) {
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
 		var row journal.Row
-		if row, err = at.rowAt(it); err == nil {
+		if row, err = p.rowAt(it); err == nil {
 			err = each(row)
 		}
 	}

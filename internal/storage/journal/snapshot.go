@@ -1,0 +1,21 @@
+package journal
+
+import "context"
+
+// Snapshotter is a Store that can read many shards as of one moment.
+type Snapshotter interface {
+	// NewSnapshot does whatever is slow, such as connecting, so that Pin is quick.
+	NewSnapshot(ctx context.Context) (Snapshot, error)
+}
+
+// Snapshot is a view of a store that does not change. It is not safe for concurrent use.
+type Snapshot interface {
+	// Pin chooses the moment. It is called once, before Scan. The view has every record that is durable by then, and
+	// applied if its log is Lagging.
+	Pin(ctx context.Context) error
+	// Scan is like Reader.Scan, also for a shard that has left the node since Pin. at is the position that its log had
+	// then. A store that may have gone back, as a database does in a failover, fails if the view is older.
+	Scan(ctx context.Context, p Place, at Position, each func(Row) error) error
+	// Close releases the view. The store's Close may wait for it.
+	Close()
+}
