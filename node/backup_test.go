@@ -185,8 +185,6 @@ func TestBackupAndRestore(t *testing.T) {
 		p := newPantry(t, "", "a", "b")
 		file = p.stock()
 		require.ErrorContains(t, p.restore(file), "the cluster is not empty")
-		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})),
-			"has 5 shards")
 		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "pot", Shards: 4})), `the type "pot"`)
 		_, err := p.backUp()
 		require.NoError(t, err, "the refusals have sealed nothing")

@@ -30,6 +30,14 @@ type embeddedKinds struct {
 // may have a kind that is called "http".
 const serviceKind = "a service (http or wasm)"
 
+// storedKind is the name under which stores and backups record the kind of a type.
+func (n *Node) storedKind(t config.Type) string {
+	if n.isService(t) {
+		return serviceKind
+	}
+	return t.Entity
+}
+
 // checkKind looks for a type whose state was written by another entity kind. Between two compiled-in kinds that is only
 // a warning, since the program may have renamed its kind. A change from or to a service is refused.
 func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store journal.Store, s *startup) error {
@@ -39,10 +47,7 @@ func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store jour
 		records, accept = embeddedKinds{n.dir, s.store}, "delete "+n.dir.KindFile(name)
 	}
 	t, _ := n.cfg.Type(string(name))
-	kind := t.Entity
-	if n.isService(t) {
-		kind = serviceKind
-	}
+	kind := n.storedKind(t)
 	switch other, err := journal.CheckKind(ctx, records, name, kind); {
 	case err != nil:
 		n.log.Warn("cannot check which entity kind wrote the state of a type", "type", name, "error", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
 )
 
 // openMembership creates the services that decide how this node joins and leaves, and who votes.
@@ -53,7 +54,11 @@ func (n *Node) openMembership(_ context.Context, s *startup) (err error) {
 func (n *Node) openBackups(_ context.Context, s *startup) error {
 	owner := backup.NewOwner(n.data.Lend)
 	s.add("the reading of backups", func() error { owner.Close(); return nil })
-	n.backups = backup.NewService(owner, n.data, n.raft, n.calls, &n.mux, n.log)
+	kinds := backup.Kinds{}
+	for _, t := range n.cfg.Types {
+		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
+	}
+	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.calls, &n.mux, n.log)
 	return nil
 }
 

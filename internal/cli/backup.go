@@ -171,6 +171,7 @@ type backupReport struct {
 type backupType struct {
 	Name   sharding.TypeName `json:"name"`
 	Shards uint32            `json:"shards"`
+	Kind   string            `json:"kind"` // empty if it is not known
 }
 
 func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.Summary) error {
@@ -193,7 +194,11 @@ func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.
 			row("  consistent", "no: its shards may be from different points in time")
 		}
 		for _, t := range s.Types {
-			row("  type", fmt.Sprintf("%s, %s", t.Name, command.Counted(int(t.Shards), "shard")))
+			about := fmt.Sprintf("%s, %s", t.Name, command.Counted(int(t.Shards), "shard"))
+			if t.Kind != "" {
+				about += fmt.Sprintf(", entity kind %q", t.Kind)
+			}
+			row("  type", about)
 		}
 	})
 }

@@ -24,8 +24,8 @@ func newRestoreCommand() *cobra.Command {
 		Use:   "restore DIR|FILE",
 		Short: "Restore a backup into an empty cluster",
 		Long: `Restore a backup into an empty cluster. If you give a directory, the newest backup in it is used.
-The cluster must have every type in the backup, each with the same number of shards. The number of
-nodes and the persistence setting can differ.
+The cluster must have every type in the backup, each with the same entity kind. The number of shards,
+the number of nodes and the persistence setting can differ.
 
 The command verifies the whole file before it uploads anything. No shard is served until all shards
 are restored. If the restore is interrupted, run the same command again.`,

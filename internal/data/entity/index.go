@@ -26,6 +26,14 @@ func dueKey(at int64, id string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(id)), uint64(at)), id...)
 }
 
+// OwnerOf returns the entity whose shard has a row: the row's own, or the one that a row of the index wakes.
+func OwnerOf(r journal.Row) (id string, ok bool) {
+	if r.Entity == "" && len(r.Key) > 8 {
+		return string(r.Key[8:]), true
+	}
+	return r.Entity, r.Entity != ""
+}
+
 // indexed are the times of an entity in the index; 0: it has no such row.
 type indexed struct{ due, expires int64 }
 

@@ -25,6 +25,8 @@ type Cluster interface {
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
 	Ask(ctx context.Context, node sharding.Member, r Request) (Page, error)
+	// Kinds asks a node for the kinds of the types that it hosts.
+	Kinds(ctx context.Context, node sharding.Member) (Kinds, error)
 }
 
 // Survey is what the replicated log knows of the state of entities.
@@ -34,12 +36,20 @@ type Survey struct {
 	Blank   map[sharding.TypeName][]byte `cbor:"1,keyasint"`
 	Restore protocol.Restore             `cbor:"2,keyasint"`
 	// Version is the active cluster version. A leader of a release before version 6 leaves it 0.
-	Version uint8 `cbor:"3,keyasint,omitempty"`
+	Version uint8                                   `cbor:"3,keyasint,omitempty"`
+	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state.
 func SurveyOf(s *coordinator.State) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
+	v.Hosts = map[sharding.TypeName][]sharding.Member{}
+	members := s.Members()
+	for _, m := range members {
+		for _, name := range m.Hosts {
+			v.Hosts[name] = append(v.Hosts[name], m.Member)
+		}
+	}
 	for _, name := range s.Types() {
 		where := s.Persistence(name)
 		if where == "" {
@@ -53,7 +63,7 @@ func SurveyOf(s *coordinator.State) Survey {
 				blank[i] = 1
 			}
 		}
-		v.Types, v.Blank[name] = append(v.Types, Type{name, shards}), blank
+		v.Types, v.Blank[name] = append(v.Types, Type{Name: name, Shards: shards}), blank
 	}
 	return v
 }

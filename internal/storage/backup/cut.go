@@ -34,6 +34,7 @@ type cut struct {
 	id      sharding.Incarnation // of the cursor on each owner
 	owners  map[sharding.Member][]ShardList
 	blank   []journal.Place
+	types   []Type        // with their kinds
 	paused  time.Duration // from the first request to pause until the last owner had resumed
 }
 
@@ -104,8 +105,12 @@ func (k *cut) pin(ctx context.Context) error {
 	if err := k.askAll(ctx, doPrepare, patience); err != nil {
 		return err
 	}
+	var err error
+	if k.types, err = k.survey.withKinds(ctx, k.cluster); err != nil {
+		return err
+	}
 	began := time.Now()
-	err := k.askAll(ctx, doStep, maxPause) // pause
+	err = k.askAll(ctx, doStep, maxPause) // pause
 	if err == nil {
 		err = k.askAll(ctx, doStep, 2*maxPause) // pin
 	}
@@ -188,7 +193,7 @@ func takeCut(ctx context.Context, c Cluster, v Survey, to io.Writer) error {
 	}
 	defer k.release(ctx)
 	head := k.survey.head()
-	head.Consistent, head.Paused = true, k.paused.Milliseconds()
+	head.Types, head.Consistent, head.Paused = k.types, true, k.paused.Milliseconds()
 	w, err := NewWriter(to, head)
 	if err != nil {
 		return err

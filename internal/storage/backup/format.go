@@ -56,6 +56,7 @@ type Head struct {
 type Type struct {
 	Name   sharding.TypeName `cbor:"0,keyasint"`
 	Shards uint32            `cbor:"1,keyasint"`
+	Kind   string            `cbor:"2,keyasint,omitempty"` // of its entities; empty if it is not known
 }
 
 // Page has some rows of a shard. No row is in two pages.

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	someHead  = Head{ID: sharding.Incarnation{7}, Began: 1000, Types: []Type{{"cart", 2}}}
+	someHead  = Head{ID: sharding.Incarnation{7}, Began: 1000, Types: []Type{{Name: "cart", Shards: 2}}}
 	somePages = []Page{
 		{Type: "cart", Epoch: 9, Rows: []Row{{Key: []byte("due"), Value: []byte{}}}},
 		{Type: "cart", Shard: 1, Last: true},

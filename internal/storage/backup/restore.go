@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -25,7 +26,7 @@ func Restore(ctx context.Context, c Cluster, from io.Reader) error {
 	if err != nil {
 		return unreadable(err)
 	}
-	r := restore{c, file}
+	r := &restore{cluster: c, file: file}
 	at, err := r.begin(ctx)
 	if err != nil {
 		return err
@@ -55,13 +56,17 @@ func Restore(ctx context.Context, c Cluster, from io.Reader) error {
 type restore struct {
 	cluster Cluster
 	file    *Reader
+	types   []Type // those of the backup, as the cluster has them
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
-func (r restore) begin(ctx context.Context) (at protocol.Restore, err error) {
+func (r *restore) begin(ctx context.Context) (at protocol.Restore, err error) {
 	v, err := r.cluster.Survey(ctx)
 	if err == nil {
-		err = fits(r.file.Types, v.Types)
+		v.Types, err = v.withKinds(ctx, r.cluster)
+	}
+	if err == nil {
+		r.types, err = fits(r.file.Types, v.Types)
 	}
 	switch same := v.Restore.Backup == r.file.ID; {
 	case err != nil:
@@ -88,46 +93,63 @@ func (r restore) begin(ctx context.Context) (at protocol.Restore, err error) {
 	return at, r.cluster.Advance(ctx, at)
 }
 
-// fits refuses a cluster that lacks a type of the backup, or divides its entities otherwise.
-func fits(backup, cluster []Type) error {
+// fits returns the cluster's types that a backup has. It refuses a cluster that lacks one, or runs another kind in it.
+func fits(backup, cluster []Type) (types []Type, _ error) {
 	for _, t := range backup {
 		i := slices.IndexFunc(cluster, func(c Type) bool { return c.Name == t.Name })
 		if i < 0 {
-			return conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres"`,
+			return nil, conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres"`,
 				"the backup has the type %q with %d shards, and this cluster keeps no state of it", t.Name, t.Shards)
 		}
-		if cluster[i].Shards != t.Shards {
-			return conflict("start a new cluster whose node.toml has as many shards as the backup",
-				"type %s has %d shards in the backup, and %d in this cluster", t.Name, t.Shards, cluster[i].Shards)
+		if kind := cluster[i].Kind; t.Kind != "" && kind != "" && kind != t.Kind {
+			return nil, conflict("give the type the entity of the backup; if the kind was only renamed, restore with "+
+				"the program that has the old name, and then upgrade",
+				"type %s has the entity kind %q in the backup, and %q in this cluster", t.Name, t.Kind, kind)
 		}
+		types = append(types, cluster[i])
 	}
-	return nil
+	return types, nil
 }
 
-// fill brings each page to its shard. Their order does not matter.
-func (r restore) fill(ctx context.Context) error {
+// fill brings each row to its shard. Their order does not matter.
+func (r *restore) fill(ctx context.Context) error {
 	workers, working := errgroup.WithContext(ctx)
 	workers.SetLimit(pagesAtOnce)
+	send := func(p journal.Place, rows []Row) {
+		if len(rows) > 0 && working.Err() == nil {
+			workers.Go(func() error { return r.ask(working, p, Request{Do: doFill, Rows: rows}) })
+		}
+	}
+	shards := map[sharding.TypeName]uint32{}
+	for _, t := range r.types {
+		shards[t.Name] = t.Shards
+	}
+	moved := resharder{give: send, batches: map[journal.Place]batch{}}
 	unread := r.file.Each(func(p Page) error {
-		if len(p.Rows) > 0 {
-			workers.Go(func() error { return r.ask(working, p.place(), Request{Do: doFill, Rows: p.Rows}) })
+		if shards[p.Type] == r.file.shards[p.Type] {
+			send(p.place(), p.Rows)
+		} else if err := moved.add(p, shards[p.Type]); err != nil {
+			return err
 		}
 		return working.Err()
 	})
-	if err := workers.Wait(); err != nil {
+	if unread == nil {
+		moved.flushAll()
+	}
+	if err := cmp.Or(workers.Wait(), ctx.Err()); err != nil {
 		return err
 	}
 	return unreadable(unread)
 }
 
-func (r restore) askAll(ctx context.Context, q Request) error {
-	Survey{Types: r.file.Types}.placeAll(r.cluster)
-	return eachShard(ctx, r.file.Types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
+func (r *restore) askAll(ctx context.Context, q Request) error {
+	Survey{Types: r.types}.placeAll(r.cluster)
+	return eachShard(ctx, r.types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
 		return r.ask(ctx, p, q)
 	})
 }
 
-func (r restore) ask(ctx context.Context, p journal.Place, q Request) error {
+func (r *restore) ask(ctx context.Context, p journal.Place, q Request) error {
 	q.Type, q.Shard = p.Type, p.Shard
 	return atOwner(ctx, r.cluster, p, func(ctx context.Context, owner sharding.Member) error {
 		_, err := r.cluster.Ask(ctx, owner, q)

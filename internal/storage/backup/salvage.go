@@ -35,7 +35,7 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 	}
 	s := &Salvage{Salvage: copies.Salvaged(remains), stores: stores}
 	for _, name := range slices.Sorted(maps.Keys(s.Shards)) {
-		s.Types = append(s.Types, Type{name, s.Shards[name]})
+		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name]})
 	}
 	if len(s.Types) == 0 {
 		return nil, errors.New("no store knows its cluster: all are new, or an older release had them last")

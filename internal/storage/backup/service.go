@@ -20,6 +20,7 @@ const (
 	callSurvey      = "backup.survey/1"  // nothing → backup.Survey; to the leader
 	callRestore     = "backup.restore/1" // protocol.Restore → nothing; to the leader
 	callBackupShard = "backup.shard/1"   // backup.Request → backup.Page; to the shard's owner
+	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
 )
 
 // Log is the replicated log. The other methods are called only if Leads is true.
@@ -39,6 +40,7 @@ type Shards interface {
 // Cluster over RPC. Calls have their own connection, so large pages do not delay lease renewals.
 type Service struct {
 	owner *Owner
+	kinds Kinds
 	data  Shards
 	raft  Log
 	calls *rpc.Client
@@ -46,11 +48,14 @@ type Service struct {
 }
 
 // NewService returns a Service and registers its RPC handlers.
-func NewService(owner *Owner, data Shards, raft Log, calls *rpc.Client, mux *rpc.Mux, log *slog.Logger) *Service {
-	s := &Service{owner: owner, data: data, raft: raft, calls: calls, log: log}
+func NewService(
+	owner *Owner, kinds Kinds, data Shards, raft Log, calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
+) *Service {
+	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, calls: calls, log: log}
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
+	mux.Handle(callKinds, s.serveKinds)
 	return s
 }
 
@@ -106,6 +111,16 @@ func (s *Service) Ask(ctx context.Context, node sharding.Member, r Request) (p P
 	}
 	err = s.calls.Query(ctx, node, callBackupShard, r, &p)
 	return p, err
+}
+
+// Kinds implements Cluster.
+func (s *Service) Kinds(ctx context.Context, node sharding.Member) (k Kinds, err error) {
+	err = s.calls.Query(ctx, node, callKinds, nil, &k)
+	return k, err
+}
+
+func (s *Service) serveKinds(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return cbor.Marshal(s.kinds)
 }
 
 func (s *Service) serveSurvey(context.Context, transport.Peer, []byte) ([]byte, error) {

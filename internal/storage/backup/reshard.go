@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"fmt"
+
+	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// maxBuffered bounds the bytes that a resharder collects. Without a buffer, each page would become one small write for
+// every shard of the cluster.
+const maxBuffered = 16 << 20
+
+// rowOverhead is about what a buffered row takes besides its content.
+const rowOverhead = 64
+
+// resharder sorts the rows of a type into another number of shards.
+type resharder struct {
+	give     func(journal.Place, []Row)
+	batches  map[journal.Place]batch
+	buffered int
+}
+
+type batch struct {
+	rows []Row
+	size int
+}
+
+// add takes a page for a type that has the given number of shards in the cluster.
+func (r *resharder) add(page Page, shards uint32) error {
+	for _, row := range page.Rows {
+		id, ok := entity.OwnerOf(journal.Row{Entity: string(row.Entity), Key: row.Key})
+		if !ok {
+			return fmt.Errorf("%s has a row that belongs to no entity", page.place())
+		}
+		to := journal.Place{Type: page.Type, Shard: sharding.ShardOf(id, shards)}
+		size := len(row.Entity) + len(row.Key) + len(row.Value) + rowOverhead
+		if r.batches[to].size+size > pageBytes {
+			r.flush(to)
+		}
+		b := r.batches[to]
+		r.batches[to] = batch{append(b.rows, row), b.size + size}
+		if r.buffered += size; r.buffered > maxBuffered {
+			r.flushAll()
+		}
+	}
+	return nil
+}
+
+func (r *resharder) flush(p journal.Place) {
+	if b, ok := r.batches[p]; ok {
+		delete(r.batches, p)
+		r.buffered -= b.size
+		r.give(p, b.rows)
+	}
+}
+
+func (r *resharder) flushAll() {
+	for p := range r.batches { // unordered: a restore takes rows in any order
+		r.flush(p)
+	}
+}
