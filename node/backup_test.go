@@ -236,6 +236,9 @@ func TestBackupOfTheLargestRow(t *testing.T) {
 	require.NoError(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)))
 	file, err := p.backUp()
 	require.NoError(t, err)
-	assert.Greater(t, len(file), journal.MaxRecord)
+	rows, _ := contents(t, file)
+	require.Len(t, rows, 1)
+	assert.Len(t, rows[0].Value, len(row.Value))
+	assert.Less(t, len(file), journal.MaxRecord/100, "it is compressed")
 	assert.Greater(t, p.ask(jarFill, 0, 1).Epoch, sharding.Epoch(1000))
 }

@@ -25,24 +25,30 @@ const backupNames = "drover-20060102T150405.000Z.backup"
 
 func newBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "backup DIR|FILE",
+		Use:   "backup DIR|FILE|-",
 		Short: "Back up the state of all entities to a file",
 		Long: `Back up the state of all entities to a file while the cluster keeps running. All shards are
 captured at the same point in time, for which writes pause briefly.
 
 If you give a directory, the file is named after the current time. The file appears under its final
-name only when it is complete, and never overwrites another file.`,
+name only when it is complete, and never overwrites another file.
+
+With -, the backup goes to standard output and the summary to standard error. Keep the output only if
+the command succeeds.`,
 		Example: "  drover cluster backup /var/backups/drover/",
 		Args:    command.Wants("DIR|FILE"),
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		if args[0] == standardStream {
+			return streamBackup(ctx, cmd, c, *asJSON)
+		}
 		path, err := newBackupPath(args[0])
 		if err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
-		defer stop()
 		var sum backup.Summary
 		err = writeOrNothing(path, func(file io.Writer) error {
 			return c.Backup(ctx, func(body io.Reader) (err error) {
@@ -53,7 +59,7 @@ name only when it is complete, and never overwrites another file.`,
 		if err != nil {
 			return err
 		}
-		return tellBackup(cmd, *asJSON, path, "is written", sum)
+		return tellBackup(cmd.OutOrStdout(), *asJSON, path, "is written", sum)
 	})
 }
 
@@ -174,7 +180,7 @@ type backupType struct {
 	Kind   string            `json:"kind"` // empty if it is not known
 }
 
-func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.Summary) error {
+func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summary) error {
 	r := backupReport{File: path, ID: s.ID, Types: []backupType{}, Rows: s.Rows, Bytes: s.Bytes, Epoch: s.Epoch}
 	r.Began = time.UnixMilli(s.Began).UTC().Format(time.RFC3339)
 	r.Consistent, r.PausedMS = s.Consistent, s.Paused
@@ -182,9 +188,12 @@ func tellBackup(cmd *cobra.Command, asJSON bool, path, verdict string, s backup.
 		r.Types = append(r.Types, backupType(t))
 	}
 	if asJSON {
-		return command.WriteJSON(cmd.OutOrStdout(), r)
+		return command.WriteJSON(to, r)
 	}
-	return command.Table(cmd.OutOrStdout(), func(row func(...string)) {
+	if path == standardStream {
+		path = "the backup"
+	}
+	return command.Table(to, func(row func(...string)) {
 		rows := command.Counted(int(s.Rows), "row")
 		row(fmt.Sprintf("%s %s: %s, %s", path, verdict, rows, command.ByteSize(s.Bytes)))
 		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -41,6 +43,37 @@ func TestBackupAndRestoreOfFiles(t *testing.T) {
 	assert.Empty(t, n.Calls())
 	says(0, "is restored", "restore", dir)
 	assert.Equal(t, []string{fmt.Sprint("restore ", len(n.Archive))}, n.Calls())
+}
+
+func TestBackupAndRestoreOfStreams(t *testing.T) {
+	whole := archive(t)
+	n := &httpapitest.Node{Archive: whole}
+	server := httptest.NewServer(handlerOf(n))
+	defer server.Close()
+	pipe := func(in []byte, line ...string) (code int, stdout, stderr string) {
+		var out, errOut bytes.Buffer
+		line = append([]string{"cluster"}, line...)
+		code = run(append(line, "--address", server.URL), bytes.NewReader(in), &out, &errOut)
+		return code, out.String(), errOut.String()
+	}
+	code, stdout, stderr := pipe(nil, "backup", "-")
+	require.Zero(t, code, stderr)
+	assert.Equal(t, string(whole), stdout)
+	assert.Contains(t, stderr, "the backup is written: 2 rows")
+
+	_, stdout, _ = pipe(whole, "restore", "-", "--check")
+	assert.Contains(t, stdout, "the backup is whole: 2 rows")
+	code, _, stderr = pipe([]byte("name = 1"), "restore", "-")
+	assert.Equal(t, 1, code)
+	assert.Contains(t, stderr, "it is no backup")
+	assert.Empty(t, n.Calls())
+
+	_, stdout, _ = pipe(whole, "restore", "-")
+	assert.Contains(t, stdout, "the backup is restored: 2 rows")
+	assert.Equal(t, []string{fmt.Sprint("restore ", len(whole))}, n.Calls())
+	code, _, stderr = pipe(whole[:len(whole)-1], "restore", "-")
+	assert.Equal(t, 1, code)
+	assert.Contains(t, stderr, "is cut off")
 }
 
 func TestBackupThatFailsLeavesNoFile(t *testing.T) {

@@ -21,20 +21,26 @@ import (
 
 func newRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "restore DIR|FILE",
+		Use:   "restore DIR|FILE|-",
 		Short: "Restore a backup into an empty cluster",
 		Long: `Restore a backup into an empty cluster. If you give a directory, the newest backup in it is used.
 The cluster must have every type in the backup, each with the same entity kind. The number of shards,
 the number of nodes and the persistence setting can differ.
 
 The command verifies the whole file before it uploads anything. No shard is served until all shards
-are restored. If the restore is interrupted, run the same command again.`,
+are restored. If the restore is interrupted, run the same command again.
+
+With -, the backup comes from standard input and is verified as it is uploaded. If it turns out to be
+damaged, the shards stay sealed until you restore an intact copy.`,
 		Example: "  drover cluster restore /var/backups/drover/",
 		Args:    command.Wants("DIR|FILE"),
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if args[0] == standardStream {
+			return streamRestore(cmd, c, *check, *asJSON)
+		}
 		f, size, err := openBackup(args[0])
 		if err != nil {
 			return command.WithHint(err, "name a file that drover cluster backup has written, or its directory")
@@ -46,17 +52,21 @@ are restored. If the restore is interrupted, run the same command again.`,
 				"nothing was restored: use another copy or backup")
 		}
 		if *check {
-			return tellBackup(cmd, *asJSON, f.Name(), "is whole", sum)
+			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Name(), "is whole", sum)
 		}
 		err = sendBackup(cmd.Context(), c, io.NewSectionReader(f, 0, size), meterOf(cmd, "restoring", sum.Bytes))
-		if _, broken := errors.AsType[*client.UnreachableError](err); broken && !reach.Refused(err) {
-			return command.WithHint(err, "run the same command again, at any node: it finishes the restore")
-		}
 		if err != nil {
-			return err
+			return restoreFailed(err)
 		}
-		return tellBackup(cmd, *asJSON, f.Name(), "is restored", sum)
+		return tellBackup(cmd.OutOrStdout(), *asJSON, f.Name(), "is restored", sum)
 	})
+}
+
+func restoreFailed(err error) error {
+	if _, broken := errors.AsType[*client.UnreachableError](err); broken && !reach.Refused(err) {
+		return command.WithHint(err, "run the same command again, at any node: it finishes the restore")
+	}
+	return err
 }
 
 // openBackup opens a file, or the newest backup of a directory.
@@ -69,7 +79,7 @@ func openBackup(path string) (f *os.File, size int64, err error) {
 		f, err = os.Open(path)
 		return f, info.Size(), err
 	case !info.IsDir():
-		return nil, 0, fmt.Errorf("%s is not a regular file, and a backup is read twice", path)
+		return nil, 0, fmt.Errorf("%s is not a regular file: to read from a pipe, give -", path)
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {

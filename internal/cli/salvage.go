@@ -78,7 +78,7 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err != nil {
 			return err
 		}
-		return tellBackup(cmd, *asJSON, path, "is written", sum)
+		return tellBackup(cmd.OutOrStdout(), *asJSON, path, "is written", sum)
 	}
 	return cmd
 }

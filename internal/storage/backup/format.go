@@ -19,16 +19,20 @@ import (
 // The checksum is the CRC-32C of the lengths and bodies of all frames so far. So it also shows a frame that is missing
 // or out of place. The first frame has the Head, and the last one says that it is the end. Each shard has one page or
 // more between them. The pages of several shards may alternate.
+//
+// In format 2, each body is compressed with Zstandard. Length and checksum are those of the compressed bytes.
 const (
-	magic   = "drover backup\n"
-	version = 1
+	magic            = "drover backup\n"
+	formatPlain      = 1 // written before cluster version 6, when older releases may have to read it
+	formatCompressed = 2
 
 	// A page ends before it passes one of these, unless it has a single row.
 	pageBytes = 1 << 20
 	pageRows  = 16 << 10
 
-	maxFrame = journal.MaxRecord + 4<<10
-	maxEpoch = 1 << 62 // PostgreSQL has signed numbers, and epochs have to go on growing
+	maxFrame       = journal.MaxRecord + 4<<10
+	maxStoredFrame = maxFrame + 4<<10 // compression makes random bytes a little longer
+	maxEpoch       = 1 << 62          // PostgreSQL has signed numbers, and epochs have to go on growing
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -117,17 +121,20 @@ func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows sca
 
 // Writer writes a backup. Many goroutines may add pages at a time.
 type Writer struct {
-	mu  sync.Mutex
-	to  io.Writer
-	sum uint32
+	mu     sync.Mutex
+	to     io.Writer
+	sum    uint32
+	format byte
 }
 
-// NewWriter begins a backup.
-func NewWriter(to io.Writer, h Head) (*Writer, error) {
-	if _, err := to.Write(append([]byte(magic), version)); err != nil {
+// NewWriter begins a compressed backup.
+func NewWriter(to io.Writer, h Head) (*Writer, error) { return newWriter(to, h, formatCompressed) }
+
+func newWriter(to io.Writer, h Head, format byte) (*Writer, error) {
+	if _, err := to.Write(append([]byte(magic), format)); err != nil {
 		return nil, err
 	}
-	w := &Writer{to: to}
+	w := &Writer{to: to, format: format}
 	return w, w.write(frame{Head: &h})
 }
 
@@ -142,8 +149,13 @@ func (w *Writer) write(f frame) error {
 	if err != nil {
 		return err
 	}
-	b := binary.BigEndian.AppendUint32(make([]byte, 0, len(body)+8), uint32(len(body)))
-	b = append(b, body...)
+	b := make([]byte, 4, len(body)+8)
+	if w.format == formatCompressed {
+		b = compressor().EncodeAll(body, b)
+	} else {
+		b = append(b, body...)
+	}
+	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sum = crc32.Update(w.sum, castagnoli, b)

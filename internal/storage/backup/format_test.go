@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/binary"
 	"hash/crc32"
 	"os"
@@ -25,8 +26,12 @@ var (
 )
 
 func encode(t testing.TB, h Head, pages ...Page) []byte {
+	return encodeAs(t, formatCompressed, h, pages...)
+}
+
+func encodeAs(t testing.TB, format byte, h Head, pages ...Page) []byte {
 	var b bytes.Buffer
-	w, err := NewWriter(&b, h)
+	w, err := newWriter(&b, h, format)
 	require.NoError(t, err)
 	for _, p := range pages {
 		require.NoError(t, w.Add(p))
@@ -55,7 +60,31 @@ func TestFormatOneIsRead(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, Summary{Head: someHead, Shards: 2, Whole: 2, Rows: 2, Bytes: uint64(len(kept)), Epoch: 9}, sum)
 	assert.Equal(t, somePages, pages)
-	assert.Equal(t, kept, encode(t, someHead, somePages...))
+	assert.Equal(t, kept, encodeAs(t, formatPlain, someHead, somePages...))
+}
+
+// Commit e9a7720 wrote the file, from a cluster with pending Sends, effects and alarms.
+func TestReleasedBackupIsRead(t *testing.T) {
+	kept, err := os.ReadFile("testdata/e9a7720.backup")
+	require.NoError(t, err)
+	sum, pages, err := decode(kept)
+	require.NoError(t, err)
+	assert.Len(t, sum.Types, 4)
+	assert.False(t, sum.Consistent)
+
+	compressed := encode(t, sum.Head, pages...)
+	assert.Less(t, len(compressed), len(kept))
+	_, again, err := decode(compressed)
+	require.NoError(t, err)
+	assert.Equal(t, pages, again)
+}
+
+func TestRandomRowOfTheLargestSize(t *testing.T) {
+	row := Row{Entity: "x", Key: []byte("s"), Value: make([]byte, journal.MaxRecord-2)}
+	rand.Read(row.Value)
+	_, pages, err := decode(encode(t, someHead, Page{Type: "cart", Rows: []Row{row}, Last: true}, somePages[1]))
+	require.NoError(t, err)
+	assert.True(t, bytes.Equal(row.Value, pages[0].Rows[0].Value))
 }
 
 func TestEachCutAndEachWrongBitIsFound(t *testing.T) {
@@ -74,7 +103,7 @@ func TestEachCutAndEachWrongBitIsFound(t *testing.T) {
 
 func TestWhatIsNoWholeBackup(t *testing.T) {
 	whole := encode(t, someHead, somePages...)
-	const endFrame = 11
+	const endFrame = 20
 	first, second := len(encode(t, someHead))-endFrame, len(encode(t, someHead, somePages[0]))-endFrame
 	with := func(r Row) []byte { return encode(t, someHead, Page{Type: "cart", Rows: []Row{r}}) }
 	for _, tc := range []struct {
@@ -82,7 +111,8 @@ func TestWhatIsNoWholeBackup(t *testing.T) {
 		file []byte
 	}{
 		{"is no backup", []byte("name = 1")},
-		{"has format 2", []byte(magic + "\x02")},
+		{"has format 3", []byte(magic + "\x03")},
+		{"size exceeds", with(Row{Value: make([]byte, maxFrame)})},
 		{"follows its end", slices.Concat(whole, whole)},
 		{"checksum", slices.Concat(whole[:first], whole[second:])},
 		{"only 1 of 2 shards", encode(t, someHead, somePages[:2]...)},
@@ -116,6 +146,7 @@ func mendSums(b []byte) []byte {
 // What is read as whole can be written again, and then reads the same.
 func FuzzReader(f *testing.F) {
 	f.Add(encode(f, someHead, somePages...))
+	f.Add(encodeAs(f, formatPlain, someHead, somePages...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sum, pages, err := decode(mendSums(b))
 		if err != nil {

@@ -29,8 +29,10 @@ type Summary struct {
 type Reader struct {
 	Summary
 	from   *bufio.Reader
+	format byte
 	sum    uint32
 	buf    bytes.Buffer
+	plain  []byte // the latest frame, decompressed
 	shards map[sharding.TypeName]uint32
 	ended  map[journal.Place]bool
 }
@@ -44,9 +46,10 @@ func NewReader(from io.Reader) (*Reader, error) {
 		return nil, errors.New("it is no backup that drover cluster backup has made")
 	case err != nil:
 		return nil, err
-	case begin[len(magic)] != version:
-		return nil, fmt.Errorf("the backup has format %d, and this release reads format %d: use the release that "+
-			"made it", begin[len(magic)], version)
+	}
+	if r.format = begin[len(magic)]; r.format != formatPlain && r.format != formatCompressed {
+		return nil, fmt.Errorf("the backup has format %d, and this release reads up to format %d: use the release "+
+			"that made it", r.format, formatCompressed)
 	}
 	f, err := r.frame()
 	if err != nil {
@@ -130,7 +133,7 @@ func (r *Reader) frame() (f frame, err error) {
 		return f, err
 	}
 	size := binary.BigEndian.Uint32(b)
-	if size > maxFrame {
+	if size > maxStoredFrame {
 		return f, r.damaged("a frame is too long")
 	}
 	r.sum = crc32.Update(r.sum, castagnoli, b)
@@ -140,7 +143,13 @@ func (r *Reader) frame() (f frame, err error) {
 	if r.sum = crc32.Update(r.sum, castagnoli, b[:size]); r.sum != binary.BigEndian.Uint32(b[size:]) {
 		return f, r.damaged("a checksum is wrong")
 	}
-	if err := cbor.Unmarshal(b[:size], &f); err != nil {
+	if b = b[:size]; r.format == formatCompressed {
+		if r.plain, err = decompressor().DecodeAll(b, r.plain[:0]); err != nil {
+			return f, r.damaged(err.Error())
+		}
+		b = r.plain
+	}
+	if err := cbor.Unmarshal(b, &f); err != nil {
 		return f, r.damaged(err.Error())
 	}
 	return f, nil

@@ -20,7 +20,7 @@ func Take(ctx context.Context, c Cluster, to io.Writer) error {
 	if v.upgraded() {
 		return takeCut(ctx, c, v, to)
 	}
-	w, err := NewWriter(to, v.head())
+	w, err := newWriter(to, v.head(), formatPlain)
 	if err != nil {
 		return err
 	}
