@@ -99,6 +99,8 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Mux:        &n.mux,
 		Life:       n.life,
 		Logger:     n.log,
+
+		RemovedTypes: n.backups.Warnings,
 	})
 	n.metrics.SetSources(metrics.Sources{
 		Self:       n.self,

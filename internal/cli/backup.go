@@ -170,8 +170,9 @@ type backupReport struct {
 	Bytes uint64               `json:"bytes"`
 	Epoch sharding.Epoch       `json:"epoch"`
 	// Consistent says that all shards are as of one point in time.
-	Consistent bool  `json:"consistent"`
-	PausedMS   int64 `json:"pausedMs"`
+	Consistent bool                `json:"consistent"`
+	PausedMS   int64               `json:"pausedMs"`
+	Omitted    []sharding.TypeName `json:"omitted"`
 }
 
 type backupType struct {
@@ -184,6 +185,7 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	r := backupReport{File: path, ID: s.ID, Types: []backupType{}, Rows: s.Rows, Bytes: s.Bytes, Epoch: s.Epoch}
 	r.Began = time.UnixMilli(s.Began).UTC().Format(time.RFC3339)
 	r.Consistent, r.PausedMS = s.Consistent, s.Paused
+	r.Omitted = append([]sharding.TypeName{}, s.Omitted...)
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
 	}
@@ -208,6 +210,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 				about += fmt.Sprintf(", entity kind %q", t.Kind)
 			}
 			row("  type", about)
+		}
+		for _, t := range s.Omitted {
+			row("  omitted", fmt.Sprintf("%s, which was in the node.toml of no running node", t))
 		}
 	})
 }

@@ -120,6 +120,8 @@ type Config struct {
 	Mux        *rpc.Mux
 	Life       Lifecycle
 	Logger     *slog.Logger
+
+	RemovedTypes func(context.Context) []string // asks the leader for warnings about them; may be nil
 }
 
 // Backend implements httpapi.Node by combining the services.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
@@ -23,26 +24,43 @@ const callMailboxes = "mailboxes/1" // nothing → the number of messages in the
 
 // memberAPI lists the members and the leader.
 type memberAPI struct {
-	self     sharding.Member
-	peers    *peers.Peers
-	session  Session
-	shardMap ShardMap
-	voters   *membership.Voters
-	monitor  *membership.Monitor
-	upgrader *membership.Upgrader
-	routing  *routing.Service
-	calls    *rpc.Client
-	log      *slog.Logger
+	self         sharding.Member
+	peers        *peers.Peers
+	session      Session
+	shardMap     ShardMap
+	voters       *membership.Voters
+	monitor      *membership.Monitor
+	upgrader     *membership.Upgrader
+	routing      *routing.Service
+	calls        *rpc.Client
+	log          *slog.Logger
+	removedTypes func(context.Context) []string
 }
 
 func newMemberAPI(c Config) *memberAPI {
 	a := &memberAPI{
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
-		log: c.Logger,
+		log: c.Logger, removedTypes: c.RemovedTypes,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
+}
+
+// typeWarnings names the types that were removed from node.toml. It asks the leader only if there may be one.
+func (a *memberAPI) typeWarnings(ctx context.Context) []string {
+	members := a.peers.Registered()
+	unlisted := func(t sharding.TypeName) bool {
+		return !slices.ContainsFunc(members, func(m protocol.MemberRecord) bool {
+			return slices.Contains(m.Hosts, t) || slices.Contains(m.Proxies, t)
+		})
+	}
+	if a.removedTypes == nil || len(members) == 0 || !slices.ContainsFunc(a.shardMap.Types(), unlisted) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	return a.removedTypes(ctx)
 }
 
 // Members implements httpapi.Cluster.
@@ -64,7 +82,7 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 		Members:  []httpapi.MemberView{},
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
-		Warnings: a.monitor.Warnings(),
+		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx)),
 	}
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
 	reads := a.upgrader.Supported()

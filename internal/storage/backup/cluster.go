@@ -38,6 +38,8 @@ type Survey struct {
 	// Version is the active cluster version. A leader of a release before version 6 leaves it 0.
 	Version uint8                                   `cbor:"3,keyasint,omitempty"`
 	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
+	// Removed are the persistent types that no node has any more. They are not among Types.
+	Removed []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state.
@@ -53,6 +55,10 @@ func SurveyOf(s *coordinator.State) Survey {
 	for _, name := range s.Types() {
 		where := s.Persistence(name)
 		if where == "" {
+			continue
+		}
+		if len(v.Hosts[name]) == 0 && isRemoved(name, s.Shards(name), members) {
+			v.Removed = append(v.Removed, name)
 			continue
 		}
 		shards, _ := s.NumShards(name)

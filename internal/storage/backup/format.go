@@ -54,6 +54,8 @@ type Head struct {
 	// Consistent says that all shards are as of one point in time. Writes were paused for at most Paused ms for that.
 	Consistent bool  `cbor:"3,keyasint,omitempty"`
 	Paused     int64 `cbor:"4,keyasint,omitempty"`
+	// Omitted are the types that were in no node.toml any more.
+	Omitted []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 }
 
 // Type is a type whose entities keep their state in a store.

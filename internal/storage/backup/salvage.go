@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -83,7 +82,7 @@ func (s *Salvage) Retired() (types []sharding.TypeName) {
 
 // Write writes the backup. Each shard has the highest epoch that any store has seen.
 func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
-	w, err := NewWriter(to, Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: s.Types})
+	w, err := NewWriter(to, Survey{Types: s.Types, Removed: s.Retired()}.head())
 	if err != nil {
 		return err
 	}

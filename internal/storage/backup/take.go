@@ -49,7 +49,7 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 }
 
 func (v Survey) head() Head {
-	return Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types}
+	return Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types, Omitted: v.Removed}
 }
 
 // finish ends a backup, or writes why it has failed.
