@@ -15,7 +15,8 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services
+	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services \
+	backups
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -93,6 +94,10 @@ bank: ## a million transfers between accounts, through kills, upgrades and a rol
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 \
 		-e2e.released=e9a7720
+
+backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup)' -e2e.long \
+		-e2e.bounds -e2e.backups=50 -e2e.backup-mib=1024
 
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
@@ -190,6 +195,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) state
 	$(MAKE) failover
 	$(MAKE) bank
+	$(MAKE) backups
 	$(MAKE) services sdk-lint sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
