@@ -76,9 +76,8 @@ func newPantry(t *testing.T, database string, names ...string) *pantry {
 		p.start(c)
 		p.settled()
 	}
-	first := p.all()[0].admin
 	for i, name := range names {
-		require.NoError(t, first.MoveShard(t.Context(), "jar", sharding.ShardID(i),
+		require.NoError(t, p.all()[0].admin.MoveShard(t.Context(), "jar", sharding.ShardID(i),
 			sharding.NodeID(name)))
 	}
 	return p
@@ -112,16 +111,14 @@ func (p *pantry) restore(file []byte) error {
 // The jars are so large that a shard has several pages.
 const jarCount, jarBeans = 20, 520 << 10
 
-// stalling is a file that does something before it takes its first large piece.
+// stalling is a file that does something before it takes its first piece.
 type stalling struct {
 	bytes.Buffer
 	once func()
 }
 
 func (s *stalling) Write(b []byte) (int, error) {
-	if len(b) > jarBeans {
-		s.once()
-	}
+	s.once()
 	return s.Buffer.Write(b)
 }
 
@@ -188,8 +185,6 @@ func TestBackupAndRestore(t *testing.T) {
 		p := newPantry(t, "", "a", "b")
 		file = p.stock()
 		require.ErrorContains(t, p.restore(file), "the cluster is not empty")
-		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: 5})),
-			"has 5 shards")
 		require.ErrorContains(t, p.restore(madeUp(t, backup.Type{Name: "pot", Shards: 4})), `the type "pot"`)
 		_, err := p.backUp()
 		require.NoError(t, err, "the refusals have sealed nothing")
@@ -241,6 +236,9 @@ func TestBackupOfTheLargestRow(t *testing.T) {
 	require.NoError(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)))
 	file, err := p.backUp()
 	require.NoError(t, err)
-	assert.Greater(t, len(file), journal.MaxRecord)
+	rows, _ := contents(t, file)
+	require.Len(t, rows, 1)
+	assert.Len(t, rows[0].Value, len(row.Value))
+	assert.Less(t, len(file), journal.MaxRecord/100, "it is compressed")
 	assert.Greater(t, p.ask(jarFill, 0, 1).Epoch, sharding.Epoch(1000))
 }

@@ -101,10 +101,12 @@ func TestDocumentedSignature(t *testing.T) {
 func TestFailures(t *testing.T) {
 	large := make([]byte, contract.MaxBody+1)
 	for want, h := range map[string]http.HandlerFunc{
-		"redirects are not followed": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/b", http.StatusTemporaryRedirect) },
-		"answered 500":               func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "a state", 500) },
-		"closed the connection":      func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"larger than 8 MiB":          func(w http.ResponseWriter, _ *http.Request) { w.Write(large) },
+		"redirects are not followed": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, "/b", http.StatusTemporaryRedirect)
+		},
+		"answered 500":          func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "a state", 500) },
+		"closed the connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"larger than 8 MiB":     func(w http.ResponseWriter, _ *http.Request) { w.Write(large) },
 		"is larger than 8 MiB": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", strconv.Itoa(1<<30))
 		},

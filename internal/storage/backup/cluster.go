@@ -25,6 +25,8 @@ type Cluster interface {
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
 	Ask(ctx context.Context, node sharding.Member, r Request) (Page, error)
+	// Kinds asks a node for the kinds of the types that it hosts.
+	Kinds(ctx context.Context, node sharding.Member) (Kinds, error)
 }
 
 // Survey is what the replicated log knows of the state of entities.
@@ -33,14 +35,30 @@ type Survey struct {
 	// Blank has a byte for each shard. It is 1 if the shard surely has no state, so that nobody needs to be asked.
 	Blank   map[sharding.TypeName][]byte `cbor:"1,keyasint"`
 	Restore protocol.Restore             `cbor:"2,keyasint"`
+	// Version is the active cluster version. A leader of a release before version 6 leaves it 0.
+	Version uint8                                   `cbor:"3,keyasint,omitempty"`
+	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
+	// Removed are the persistent types that no node has any more. They are not among Types.
+	Removed []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state.
 func SurveyOf(s *coordinator.State) Survey {
-	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring()}
+	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
+	v.Hosts = map[sharding.TypeName][]sharding.Member{}
+	members := s.Members()
+	for _, m := range members {
+		for _, name := range m.Hosts {
+			v.Hosts[name] = append(v.Hosts[name], m.Member)
+		}
+	}
 	for _, name := range s.Types() {
 		where := s.Persistence(name)
 		if where == "" {
+			continue
+		}
+		if len(v.Hosts[name]) == 0 && isRemoved(name, s.Shards(name), members) {
+			v.Removed = append(v.Removed, name)
 			continue
 		}
 		shards, _ := s.NumShards(name)
@@ -51,10 +69,13 @@ func SurveyOf(s *coordinator.State) Survey {
 				blank[i] = 1
 			}
 		}
-		v.Types, v.Blank[name] = append(v.Types, Type{name, shards}), blank
+		v.Types, v.Blank[name] = append(v.Types, Type{Name: name, Shards: shards}), blank
 	}
 	return v
 }
+
+// upgraded reports whether all nodes can take part in a consistent cut.
+func (v Survey) upgraded() bool { return v.Version >= protocol.VersionOfServices }
 
 func (v Survey) isBlank(p journal.Place) bool {
 	blank := v.Blank[p.Type]
@@ -102,14 +123,9 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for pause := time.Millisecond; ; pause = min(2*pause, time.Second/4) {
-		var err error
-		switch home := c.Home(p); {
-		case home.State == protocol.Waiting:
-			err = fmt.Errorf("it waits for node %s, which has its state", home.Source.Node)
-		case home.Owner.IsZero():
-			err = errors.New("it has no home")
-		default:
-			err = do(ctx, home.Owner)
+		owner, err := ownerOf(c, p)
+		if err == nil {
+			err = do(ctx, owner)
 		}
 		if refusal, ok := errors.AsType[*problem.Error](err); err == nil || ok && refusal.Kind == problem.Conflict {
 			return err
@@ -119,6 +135,17 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 			return outOfReach(p, err)
 		case <-time.After(pause):
 		}
+	}
+}
+
+func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
+	switch home := c.Home(p); {
+	case home.State == protocol.Waiting:
+		return owner, fmt.Errorf("it waits for node %s, which has its state", home.Source.Node)
+	case home.Owner.IsZero():
+		return owner, errors.New("it has no home")
+	default:
+		return home.Owner, nil
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -35,7 +34,7 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 	}
 	s := &Salvage{Salvage: copies.Salvaged(remains), stores: stores}
 	for _, name := range slices.Sorted(maps.Keys(s.Shards)) {
-		s.Types = append(s.Types, Type{name, s.Shards[name]})
+		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name]})
 	}
 	if len(s.Types) == 0 {
 		return nil, errors.New("no store knows its cluster: all are new, or an older release had them last")
@@ -83,7 +82,7 @@ func (s *Salvage) Retired() (types []sharding.TypeName) {
 
 // Write writes the backup. Each shard has the highest epoch that any store has seen.
 func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
-	w, err := NewWriter(to, Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: s.Types})
+	w, err := NewWriter(to, Survey{Types: s.Types, Removed: s.Retired()}.head())
 	if err != nil {
 		return err
 	}
