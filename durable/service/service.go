@@ -15,7 +15,6 @@ package service
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -69,8 +68,8 @@ var errBadRequest = errors.New("invalid request")
 
 // call answers one request.
 func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
-	var r contract.Request
-	if err := json.Unmarshal(body, &r); err != nil {
+	r, err := decodeRequest(body)
+	if err != nil {
 		return nil, fmt.Errorf("%w: want a JSON object of the Drover service protocol", errBadRequest)
 	}
 	if r.V != contract.Version {
@@ -81,9 +80,9 @@ func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
 	case contract.OpDescribe:
 		return codec.JSON(nil, &s.description)
 	case contract.OpTurns:
-		return s.turns(ctx, &r)
+		return s.turns(ctx, r)
 	case contract.OpEffect:
-		answer, err := s.kind.Effect(ctx, s.log, &r)
+		answer, err := s.kind.Effect(ctx, s.log, r)
 		if err != nil {
 			s.log.Warn("an effect failed", "type", r.Type, "id", r.ID, "effect", r.Name, "error", err)
 			return nil, err
@@ -94,13 +93,13 @@ func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 func (s *server) turns(ctx context.Context, r *contract.Request) ([]byte, error) {
-	results, room := contract.Results{Entities: make([]*contract.Result, len(r.Entities))}, fullAnswer
+	results, room := make([]*contract.Result, len(r.Entities)), fullAnswer
 	for i, e := range r.Entities {
 		if e == nil || len(e.Turns) == 0 {
 			return nil, fmt.Errorf("%w: entity %d has no turns", errBadRequest, i)
 		}
 		result, size := s.kind.Turns(ctx, s.log, r.Type, e, room)
-		results.Entities[i], room = result, room-size
+		results[i], room = result, room-size
 	}
-	return codec.JSON(nil, &results)
+	return encodeResults(results)
 }

@@ -1,0 +1,137 @@
+package service
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// In a module, encoding/json takes longer for a request and its answer than a small handler does. So the usual forms
+// are read and written here, and all others are left to it.
+
+func decodeRequest(body []byte) (*contract.Request, error) {
+	if r, ok := scanTurns(body); ok {
+		return r, nil
+	}
+	r := &contract.Request{}
+	return r, json.Unmarshal(body, r)
+}
+
+// scanner reads a request for turns as contract.AppendTurns writes it, with the keys in that order.
+type scanner struct {
+	rest   []byte
+	failed bool
+}
+
+func scanTurns(body []byte) (*contract.Request, bool) {
+	s := &scanner{rest: body}
+	s.expect(`{"v":1,"op":"turns","type":`)
+	r := &contract.Request{V: 1, Op: contract.OpTurns, Type: s.text()}
+	s.expect(`,"entities":[`)
+	for more := true; more; more = s.skip(",") {
+		r.Entities = append(r.Entities, s.entity())
+	}
+	s.expect("]}")
+	return r, !s.failed && len(s.rest) == 0
+}
+
+func (s *scanner) entity() *contract.Entity {
+	s.expect(`{"id":`)
+	e := &contract.Entity{ID: s.text()}
+	s.expect(`,"epoch":`)
+	e.Epoch = s.number(64)
+	if s.skip(`,"version":`) {
+		e.Version = int(s.number(31))
+		s.expect(`,"state":`)
+		e.State = s.value()
+	}
+	s.expect(`,"turns":[`)
+	for more := true; more; more = s.skip(",") {
+		e.Turns = append(e.Turns, s.turn())
+	}
+	s.expect("]}")
+	return e
+}
+
+func (s *scanner) turn() (t contract.Turn) {
+	s.expect(`{"command":`)
+	t.Command = s.text()
+	s.expect(`,"message":`)
+	t.Message = s.value()
+	s.expect(`,"now":`)
+	t.Now = int64(s.number(63))
+	if s.skip(`,"key":`) {
+		t.Key = s.text()
+	}
+	s.expect("}")
+	return t
+}
+
+func (s *scanner) skip(prefix string) bool {
+	if s.failed || len(s.rest) < len(prefix) || string(s.rest[:len(prefix)]) != prefix {
+		return false
+	}
+	s.rest = s.rest[len(prefix):]
+	return true
+}
+
+func (s *scanner) expect(prefix string) { s.failed = !s.skip(prefix) }
+
+func (s *scanner) value() []byte {
+	scan := jsonscan.New(s.rest)
+	v := scan.Skip()
+	s.rest, s.failed = s.rest[scan.Offset():], s.failed || v == nil
+	return v[:len(v):len(v)]
+}
+
+// text reads a string without escapes.
+func (s *scanner) text() string {
+	v := s.value()
+	if s.failed = s.failed || v[0] != '"' || bytes.IndexByte(v, '\\') >= 0 || !utf8.Valid(v); s.failed {
+		return ""
+	}
+	return string(v[1 : len(v)-1])
+}
+
+func (s *scanner) number(bits int) uint64 {
+	n, err := strconv.ParseUint(string(s.value()), 10, bits)
+	s.failed = s.failed || err != nil
+	return n
+}
+
+func encodeResults(results []*contract.Result) (b []byte, err error) {
+	b = append(make([]byte, 0, 256), `{"entities":[`...)
+	for i, r := range results {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		if b = append(b, '{'); r.State != nil {
+			b = strconv.AppendInt(append(b, `"version":`...), int64(r.Version), 10)
+			b = append(append(append(b, `,"state":`...), r.State...), ',')
+		}
+		b = append(b, `"turns":[`...)
+		for j := range r.Turns {
+			if j > 0 {
+				b = append(b, ',')
+			}
+			if b, err = appendOutcome(b, &r.Turns[j]); err != nil {
+				return nil, err
+			}
+		}
+		b = append(b, "]}"...)
+	}
+	return append(b, "]}"...), nil
+}
+
+func appendOutcome(b []byte, o *contract.Outcome) ([]byte, error) {
+	if o.Reply != nil && !o.HasWork() && len(o.Tells) == 0 {
+		return append(append(append(b, `{"reply":`...), o.Reply...), '}'), nil
+	}
+	text, err := codec.JSON(nil, o)
+	return append(b, text...), err
+}
