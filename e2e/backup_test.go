@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -46,11 +45,25 @@ func (n *node) backUp(path string) (r backupReport, memory int64) {
 	var report strings.Builder
 	cmd := exec.Command(drover, "cluster", "backup", "-", "--json", "--address", n.http)
 	cmd.Stdout, cmd.Stderr = file, &report
-	require.NoError(t, cmd.Run(), &report)
+	require.NoError(t, cmd.Start())
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	poll := time.NewTicker(5 * time.Millisecond)
+	defer poll.Stop()
+	for running := true; running; {
+		// A child's ru_maxrss includes the peak of its parent. VmHWM starts again at exec.
+		memory = max(memory, memoryOf(cmd.Process.Pid, "VmHWM"))
+		select {
+		case err = <-ended:
+			running = false
+		case <-poll.C:
+		}
+	}
+	require.NoError(t, err, &report)
 	text := report.String()
 	require.NoError(t, json.Unmarshal([]byte(text[max(strings.Index(text, "{"), 0):]), &r), text)
 	require.True(t, r.Consistent)
-	return r, int64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) << 10
+	return r, memory
 }
 
 // restore streams a backup from a file.
@@ -145,9 +158,12 @@ func (n *node) checkTotal() {
 }
 
 // anonymousMemory returns the resident memory of a node that no file backs, in bytes; 0 if it is not known.
-func (n *node) anonymousMemory() (size int64) {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
-	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+func (n *node) anonymousMemory() int64 { return memoryOf(n.cmd.Process.Pid, "RssAnon") }
+
+// memoryOf returns a field of a process's status, in bytes; 0 if it is not known.
+func memoryOf(pid int, field string) (size int64) {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut(string(status), field+":")
 	_, _ = fmt.Sscan(rest, &size)
 	return size << 10
 }

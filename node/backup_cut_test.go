@@ -59,7 +59,7 @@ func TestBackupIsOnePointInTime(t *testing.T) {
 			want, _ := contents(t, idle)
 
 			file := &stalling{once: sync.OnceFunc(p.fillAll)}
-			require.NoError(t, p.all()[0].admin.Backup(t.Context(), file))
+			require.NoError(t, p.all()[0].admin.Backup(t.Context(), file, false))
 			got, head := contents(t, file.Bytes())
 			require.True(t, head.Consistent)
 			require.ElementsMatch(t, want, got)
@@ -90,7 +90,7 @@ func (p *pantry) breakCuts() {
 				interrupt()
 			}
 		}}
-		require.NoError(p.t, backup.Take(p.t.Context(), c, &file))
+		require.NoError(p.t, backup.Take(p.t.Context(), c, &file, backup.Options{}))
 		idle, err := p.backUp()
 		require.NoError(p.t, err)
 		want, _ := contents(p.t, idle)

@@ -133,7 +133,7 @@ func (p *pantry) stock() []byte {
 		assert.NoError(p.t, m.admin.Drain(ctx, "b", true))
 		assert.Eventually(p.t, func() bool { return m.data.Home("jar", 1).Owner.Node == "a" }, patience, poll)
 	})}
-	require.NoError(p.t, m.admin.Backup(ctx, file))
+	require.NoError(p.t, m.admin.Backup(ctx, file, true))
 	return file.Bytes()
 }
 

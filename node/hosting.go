@@ -34,6 +34,7 @@ type hosting struct {
 	stores   map[string]journal.Store     // of their state, by persistence
 	waits    atomic.Pointer[RefusedError] // why no coordinator takes this node, while it waits for an operator
 	refusals logging.Limiter              // of the log's lines about that
+	rejected atomic.Bool                  // a refusal is ending this node
 }
 
 // openDataPlane opens the regions of this node's types, and the pool that runs their entities.
@@ -152,7 +153,9 @@ func (n *Node) closePool() error {
 // registered is called when the coordinator has registered this node.
 func (n *Node) registered(id sharding.Incarnation, _ uint64) {
 	n.waits.Store(nil)
-	n.bindDatabase(id)
+	if !n.rejected.Load() { // an acknowledgement with refusals also gets here, after them
+		n.bindDatabase(id)
+	}
 	n.membership.Joiner.Registered(id)
 }
 
@@ -162,6 +165,7 @@ func (n *Node) refused(r protocol.Refusal) {
 		n.markOldLog(r.Detail)
 	}
 	if r.Code != protocol.RefusedOldStore {
+		n.rejected.Store(true)
 		n.life.Fail(err)
 		return
 	}

@@ -58,7 +58,13 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 	for _, t := range n.cfg.Types {
 		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
 	}
-	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.calls, &n.mux, n.log)
+	known := func() (names []sharding.NodeID) {
+		for _, m := range n.peers.Members() {
+			names = append(names, m.Name)
+		}
+		return names
+	}
+	n.backups = backup.NewService(owner, kinds, n.data, n.raft, known, n.calls, &n.mux, n.log)
 	return nil
 }
 

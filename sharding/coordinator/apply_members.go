@@ -50,7 +50,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 		return refuse(CodeRefused, "%s was superseded by a later process of its node", r.Member)
 	}
 	var regions []protocol.RegionInfo
-	for _, g := range r.Regions {
+	for _, g := range s.withoutWrongDatabase(r.Regions) {
 		if slices.ContainsFunc(regions, func(o protocol.RegionInfo) bool { return o.Type == g.Type }) {
 			continue
 		}

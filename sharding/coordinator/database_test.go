@@ -37,4 +37,17 @@ func TestTypeIsBoundToDatabase(t *testing.T) {
 	require.NoError(t, w.s.Restore(snapshot))
 	assert.False(t, hosts("b", 8))
 	assert.True(t, hosts("c", 7))
+
+	// A node with the wrong database creates no type, even one that it lists first.
+	wrong := protocol.RegionInfo{NumShards: 4, Hosts: true, Persistence: "postgres", Database: sharding.Incarnation{8}}
+	msg := &protocol.Register{Info: protocol.NodeInfo{MaxWire: 6}, Regions: []protocol.RegionInfo{wrong, wrong}}
+	msg.Regions[0].Type, msg.Regions[1].Type = "basket", "cart"
+	w.apply(&protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
+		Member: at("d", 1), Info: msg.Info, Regions: msg.Regions,
+	}}, "")
+	assert.Equal(t, []sharding.TypeName{"cart"}, w.s.Types())
+	m := &Machine{state: w.s}
+	_, reg := w.s.registered(at("d", 1))
+	assert.True(t, m.sameRegistration(at("d", 1), reg, msg))
+	assert.Len(t, m.refusals(at("d", 1), msg), 1)
 }

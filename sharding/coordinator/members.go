@@ -106,7 +106,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 // without those that are refused, and its info are known.
 func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg *protocol.Register) bool {
 	n := 0
-	for _, g := range msg.Regions {
+	for _, g := range m.state.withoutWrongDatabase(msg.Regions) {
 		if num, ok := m.state.NumShards(g.Type); ok && num != g.NumShards || !ok && m.state.noRoom(&g) != "" {
 			continue
 		}

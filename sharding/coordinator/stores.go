@@ -157,9 +157,27 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	return ""
 }
 
+// inOtherDatabase reports whether a region would host the type in another database than the one it is bound to.
+func (t *typeState) inOtherDatabase(g *protocol.RegionInfo) bool {
+	return g.Hosts && !g.Database.IsZero() && !t.database.IsZero() && g.Database != t.database
+}
+
+// withoutWrongDatabase drops all PostgreSQL regions of a node if one of them has the wrong database. The node is
+// refused, and must not bind a new type to that database.
+func (s *State) withoutWrongDatabase(regions []protocol.RegionInfo) []protocol.RegionInfo {
+	wrong := slices.ContainsFunc(regions, func(g protocol.RegionInfo) bool {
+		t := s.typeAt(g.Type)
+		return t != nil && t.inOtherDatabase(&g)
+	})
+	if !wrong {
+		return regions
+	}
+	return slices.DeleteFunc(slices.Clone(regions), func(g protocol.RegionInfo) bool { return !g.Database.IsZero() })
+}
+
 // misfits says why a region can not keep the type's state as it wants to.
 func (s *State) misfits(t *typeState, g *protocol.RegionInfo, from sharding.Member) string {
-	if g.Hosts && !g.Database.IsZero() && !t.database.IsZero() && g.Database != t.database {
+	if t.inOtherDatabase(g) {
 		return fmt.Sprintf("the cluster keeps the state of %s in the database with ID %s, and this node's "+
 			"postgres.url leads to the one with ID %s: correct postgres.url; if the database was replaced on "+
 			"purpose, stop all nodes and run drover cluster adopt --database-id %[2]s", t.name, t.database, g.Database)

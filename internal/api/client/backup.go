@@ -20,6 +20,7 @@ func (c *Client) Backup(ctx context.Context, read func(io.Reader) error) error {
 	silence := time.AfterFunc(backupSilence, func() { cancel(errors.New("the node has sent nothing for 5 minutes")) })
 	defer silence.Stop()
 	r := request{method: http.MethodPost, path: "/cluster/backup"}
+	r.header = http.Header{httpapi.CompressionHeader: {httpapi.Zstandard}}
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 // Archivist makes and restores backups of what entities keep. Both take as long as they need.
 type Archivist interface {
 	// Backup writes one. After an error, what it has written is no whole backup.
-	Backup(ctx context.Context, to io.Writer) error
+	Backup(ctx context.Context, to io.Writer, compress bool) error
 	// Restore brings one into an empty cluster. A cluster that does not fit is problem.Conflict.
 	Restore(ctx context.Context, from io.Reader) error
 }
@@ -21,12 +21,23 @@ type Archivist interface {
 // BackupType is the content type of a backup.
 const BackupType = "application/octet-stream"
 
+// CompressionHeader with the value Zstandard asks for a compressed backup. It is a header because older nodes reject
+// unknown query parameters.
+const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"
+
+var compressionParam = param{
+	name:  CompressionHeader,
+	doc:   "compress the backup, from cluster version 6; older releases cannot read the result",
+	oneOf: []string{Zstandard},
+}
+
 var backupRoutes = []route{
 	{
 		method:   http.MethodPost,
 		pattern:  "/cluster/backup",
 		access:   admin,
 		summary:  "Stream a backup of entity state; on failure, the connection is aborted",
+		headers:  []param{compressionParam},
 		status:   200,
 		reply:    []byte{},
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable},
@@ -49,7 +60,7 @@ var backupRoutes = []route{
 func (s *Server) backup(c *call) error {
 	c.w.Header().Set("Content-Type", BackupType)
 	c.w.Header()["Cache-Control"] = noStore
-	return s.node.Backup(c.r.Context(), s.bulkOf(c))
+	return s.node.Backup(c.r.Context(), s.bulkOf(c), c.r.Header.Get(CompressionHeader) == Zstandard)
 }
 
 func (s *Server) restore(c *call) error {

@@ -40,13 +40,16 @@ type Survey struct {
 	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
 	// Removed are the persistent types that no node has any more. They are not among Types.
 	Removed []sharding.TypeName `cbor:"5,keyasint,omitempty"`
+	// Absent are the known nodes that are not registered. While there is one, no type counts as removed.
+	Absent []string `cbor:"6,keyasint,omitempty"`
 }
 
-// SurveyOf reads the leader's state.
-func SurveyOf(s *coordinator.State) Survey {
+// SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.
+func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	v.Hosts = map[sharding.TypeName][]sharding.Member{}
 	members := s.Members()
+	v.Absent = absentNodes(known, s.Servers(), members)
 	for _, m := range members {
 		for _, name := range m.Hosts {
 			v.Hosts[name] = append(v.Hosts[name], m.Member)
@@ -57,7 +60,7 @@ func SurveyOf(s *coordinator.State) Survey {
 		if where == "" {
 			continue
 		}
-		if len(v.Hosts[name]) == 0 && isRemoved(name, s.Shards(name), members) {
+		if len(v.Hosts[name]) == 0 && len(v.Absent) == 0 && isRemoved(name, s.Shards(name), members) {
 			v.Removed = append(v.Removed, name)
 			continue
 		}

@@ -142,7 +142,7 @@ func (k *cut) findOwners() error {
 			owner, err := ownerOf(k.cluster, p)
 			if err != nil {
 				clear(k.owners) // none has been asked, so none needs a release
-				return outOfReach(p, err)
+				return k.survey.namingAbsent(t.Name, outOfReach(p, err))
 			}
 			ids[owner] = append(ids[owner], i)
 		}
@@ -186,7 +186,7 @@ func (k *cut) release(ctx context.Context) {
 }
 
 // takeCut writes a consistent backup.
-func takeCut(ctx context.Context, c Cluster, v Survey, to io.Writer) error {
+func takeCut(ctx context.Context, c Cluster, v Survey, to io.Writer, o Options) error {
 	k, err := pinCut(ctx, c, v)
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func takeCut(ctx context.Context, c Cluster, v Survey, to io.Writer) error {
 	defer k.release(ctx)
 	head := k.survey.head()
 	head.Types, head.Consistent, head.Paused = k.types, true, k.paused.Milliseconds()
-	w, err := NewWriter(to, head)
+	w, err := o.begin(to, head)
 	if err != nil {
 		return err
 	}

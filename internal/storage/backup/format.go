@@ -23,7 +23,7 @@ import (
 // In format 2, each body is compressed with Zstandard. Length and checksum are those of the compressed bytes.
 const (
 	magic            = "drover backup\n"
-	formatPlain      = 1 // written before cluster version 6, when older releases may have to read it
+	formatPlain      = 1 // every release reads it
 	formatCompressed = 2
 
 	// A page ends before it passes one of these, unless it has a single row.

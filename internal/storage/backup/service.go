@@ -26,6 +26,7 @@ const (
 // Log is the replicated log. The other methods are called only if Leads is true.
 type Log interface {
 	Leads() bool
+	ConfirmLeadership(context.Context) bool
 	ViewState(func(*coordinator.State))
 	Commit(context.Context, coordinator.Request) error
 }
@@ -43,15 +44,17 @@ type Service struct {
 	kinds Kinds
 	data  Shards
 	raft  Log
+	known func() []sharding.NodeID
 	calls *rpc.Client
 	log   *slog.Logger
 }
 
-// NewService returns a Service and registers its RPC handlers.
+// NewService returns a Service and registers its RPC handlers. known lists the nodes in the gossip list.
 func NewService(
-	owner *Owner, kinds Kinds, data Shards, raft Log, calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
+	owner *Owner, kinds Kinds, data Shards, raft Log, known func() []sharding.NodeID,
+	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
-	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, calls: calls, log: log}
+	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, calls: calls, log: log}
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
@@ -60,8 +63,12 @@ func NewService(
 }
 
 // Backup writes a backup of the cluster.
-func (s *Service) Backup(ctx context.Context, to io.Writer) error {
-	return s.logCompleted("backup", Take(ctx, s, to))
+func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
+	warn := func(t sharding.TypeName) {
+		s.log.Warn("the backup omits a type that is in the node.toml of no running node", "type", t,
+			"hint", "add the type again to back it up")
+	}
+	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: warn}))
 }
 
 // Restore restores a backup into an empty cluster.
@@ -123,12 +130,17 @@ func (s *Service) serveKinds(context.Context, transport.Peer, []byte) ([]byte, e
 	return cbor.Marshal(s.kinds)
 }
 
-func (s *Service) serveSurvey(context.Context, transport.Peer, []byte) ([]byte, error) {
-	if !s.raft.Leads() {
+func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
+	// A deposed leader would report the shards that its successor has allocated as blank.
+	if !s.raft.Leads() || !s.raft.ConfirmLeadership(ctx) {
 		return nil, rpc.ErrNotLeader
 	}
-	var v Survey
-	s.raft.ViewState(func(state *coordinator.State) { v = SurveyOf(state) })
+	var v *Survey
+	known := s.known()
+	s.raft.ViewState(func(state *coordinator.State) { v = new(SurveyOf(state, known)) })
+	if v == nil { // the server has closed
+		return nil, rpc.ErrNotLeader
+	}
 	return cbor.Marshal(v)
 }
 

@@ -10,17 +10,39 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+// Options are the settings of one backup.
+type Options struct {
+	// Compress says that the reader accepts the compressed format. It has no effect before cluster version 6.
+	Compress bool
+	// OnOmitted, if not nil, is called for each type that the backup leaves out.
+	OnOmitted func(sharding.TypeName)
+}
+
+// begin writes the head of a backup.
+func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
+	if o.OnOmitted != nil {
+		for _, t := range h.Omitted {
+			o.OnOmitted(t)
+		}
+	}
+	if o.Compress {
+		return NewWriter(to, h)
+	}
+	return newWriter(to, h, formatPlain)
+}
+
 // Take writes a backup of all types that keep state in a store. If it fails after it has begun to write, the last thing
 // that it writes is the reason. From cluster version 6, the backup is one consistent cut.
-func Take(ctx context.Context, c Cluster, to io.Writer) error {
+func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	v, err := surveyForBackup(ctx, c)
 	if err != nil {
 		return err
 	}
 	if v.upgraded() {
-		return takeCut(ctx, c, v, to)
+		return takeCut(ctx, c, v, to, o)
 	}
-	w, err := newWriter(to, v.head(), formatPlain)
+	o.Compress = false // an older node may have to restore it
+	w, err := o.begin(to, v.head())
 	if err != nil {
 		return err
 	}
@@ -29,7 +51,7 @@ func Take(ctx context.Context, c Cluster, to io.Writer) error {
 		if v.isBlank(p) {
 			return w.Add(Page{Type: p.Type, Shard: p.Shard, Last: true})
 		}
-		return takeShard(ctx, c, p, w)
+		return v.namingAbsent(p.Type, takeShard(ctx, c, p, w))
 	}))
 }
 

@@ -38,9 +38,9 @@ func (away) Ask(_ context.Context, _ sharding.Member, r Request) (Page, error) {
 func TestShardThatIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var file bytes.Buffer
-		require.NoError(t, Take(t.Context(), away{until: time.Now().Add(patience / 2)}, &file))
+		require.NoError(t, Take(t.Context(), away{until: time.Now().Add(patience / 2)}, &file, Options{}))
 		file.Reset()
-		require.Error(t, Take(t.Context(), away{until: time.Now().Add(time.Hour)}, &file))
+		require.Error(t, Take(t.Context(), away{until: time.Now().Add(time.Hour)}, &file, Options{}))
 		_, _, err := decode(file.Bytes())
 		assert.ErrorContains(t, err, "of cart is out of reach: it waits for node c")
 	})
@@ -61,4 +61,28 @@ func TestCursorsAreBoundedAndExpire(t *testing.T) {
 		require.ErrorIs(t, err, errNoCursor)
 		assert.NoError(t, o.cursors.begin(sharding.Incarnation{99}, read))
 	})
+}
+
+// upgraded is a cluster of version 6 with one blank shard and one removed type.
+type upgraded struct{ Cluster }
+
+func (upgraded) Survey(context.Context) (Survey, error) {
+	return Survey{
+		Version: protocol.VersionOfServices, Types: []Type{{Name: "cart", Shards: 1}},
+		Blank: map[sharding.TypeName][]byte{"cart": {1}}, Removed: []sharding.TypeName{"jar"},
+	}, nil
+}
+
+func TestCompressionIsOptIn(t *testing.T) {
+	for compress, format := range map[bool]byte{false: formatPlain, true: formatCompressed} {
+		var file bytes.Buffer
+		var omitted sharding.TypeName
+		o := Options{Compress: compress, OnOmitted: func(name sharding.TypeName) { omitted = name }}
+		require.NoError(t, Take(t.Context(), upgraded{}, &file, o))
+		assert.Equal(t, format, file.Bytes()[len(magic)])
+		assert.EqualValues(t, "jar", omitted)
+		r, err := NewReader(&file)
+		require.NoError(t, err)
+		assert.True(t, r.Head.Consistent)
+	}
 }

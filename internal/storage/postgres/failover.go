@@ -29,6 +29,10 @@ func (s *Store) leaveReadOnly(err error) {
 // errUnconfirmed is the outcome of a commit that the synchronous replica may lack.
 var errUnconfirmed = errors.New("the wait for the synchronous replica was canceled")
 
+// withWarnings is a condition that is always true. It makes the server send warnings until the transaction has
+// committed, whatever client_min_messages is. Every statement that runs in confirmed needs it.
+const withWarnings = `(SELECT set_config('client_min_messages', 'warning', true)) IS NOT NULL`
+
 // onNotice counts canceled waits for the synchronous replica. PostgreSQL reports such a commit as a success, and only
 // adds a warning. The routine's name, unlike the text, is not translated.
 func (s *Store) onNotice(_ *pgconn.PgConn, n *pgconn.Notice) {

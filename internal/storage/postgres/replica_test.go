@@ -11,14 +11,14 @@ import (
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 )
 
-// The URL names a primary and its synchronous replica, and has no options.
+// The URL names a primary and its synchronous replica, and has no options for them. Its sessions hide warnings.
 func TestSynchronousReplica(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts PostgreSQL")
 	}
 	t.Parallel()
 	pair := pgtest.StartPair(t)
-	s := open(t, pair.URL)
+	s := open(t, pair.URL+"&client_min_messages=error")
 	defer s.Close()
 	defer s.end()
 	l := journaltest.Own(t, s, place, 1)

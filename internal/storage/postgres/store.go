@@ -166,6 +166,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 			WITH claim AS (SELECT value FROM drover_rows WHERE `+setting+` FOR SHARE)
 			INSERT INTO drover_shards AS s (type, shard, epoch, position)
 			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5
+				AND `+withWarnings+`
 			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
 			RETURNING position`,
 			[]byte(clusterKey), string(p.Type), int64(p.Shard), int64(e), []byte(ours.ID.String())).Scan(&at)
@@ -235,7 +236,7 @@ func (s *Store) Drop(ctx context.Context, p journal.Place) error {
 		return err
 	}
 	err := s.confirmed(ctx, func() error {
-		_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2`,
+		_, err := s.pool.Exec(ctx, `DELETE FROM drover_rows WHERE type = $1 AND shard = $2 AND `+withWarnings,
 			string(p.Type), int64(p.Shard))
 		return err
 	})

@@ -110,7 +110,7 @@ WITH moved AS (
 	WHERE m.type = g.type AND m.shard = g.shard
 		AND d.type = g.type AND d.shard = g.shard AND d.entity = g.entity AND d.key = g.key
 )
-SELECT type, shard FROM moved`
+SELECT type, shard FROM moved WHERE ` + withWarnings
 
 // attempt writes what is left of m. What is settled, one way or the other, is left no more.
 func (s *Store) attempt(m *many) {
@@ -204,7 +204,8 @@ func (s *Store) settle(m *many) error {
 		var epoch, at int64
 		err := s.confirmed(ctx, func() error {
 			return s.pool.QueryRow(ctx,
-				`SELECT epoch, position FROM drover_shards WHERE type = $1 AND shard = $2 FOR UPDATE`,
+				`SELECT epoch, position FROM drover_shards WHERE type = $1 AND shard = $2
+				AND `+withWarnings+` FOR UPDATE`,
 				string(p.Type), int64(p.Shard)).Scan(&epoch, &at)
 		})
 		cancel()

@@ -7,7 +7,7 @@ import (
 )
 
 // Backup implements httpapi.Archivist. It writes Archive, also if it then fails with Err.
-func (n *Node) Backup(_ context.Context, to io.Writer) (err error) {
+func (n *Node) Backup(_ context.Context, to io.Writer, _ bool) (err error) {
 	if n.Archive != nil {
 		_, err = to.Write(n.Archive)
 	}
