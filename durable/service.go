@@ -203,9 +203,10 @@ func (e *entity[S]) checkAlarms(w *work) error {
 	if count <= contract.MaxAlarms && size <= contract.MaxAlarmBytes {
 		return nil
 	}
-	return &Error{Code: "too-large", Text: fmt.Sprintf("%s/%s would have %d alarms with %d bytes, and an entity has at "+
-		"most %d with %d: keep the times in the state, and set one alarm for the earliest", w.entity.Type(),
-		w.entity.ID(), count, size, contract.MaxAlarms, contract.MaxAlarmBytes)}
+	text := fmt.Sprintf("%s/%s would have %d alarms with %d bytes, and an entity has at most %d with %d: keep the "+
+		"times in the state, and set one alarm for the earliest", w.entity.Type(), w.entity.ID(), count, size,
+		contract.MaxAlarms, contract.MaxAlarmBytes)
+	return &Error{Code: "too-large", Text: text}
 }
 
 func queueWork(w *work, o *contract.Outcome) {

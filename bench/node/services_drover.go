@@ -152,17 +152,15 @@ func clientSide(name string, nodes int, config goclient.Config) *side {
 		for i := range ids {
 			ids[i] = counterID(i)
 		}
-		call := func(counter int, message json.RawMessage) (int64, error) {
+		add := json.RawMessage(addMessage)
+		r.add = func(_, counter int) error { // like the other sides, it does not decode the new value
+			return c.Call(context.Background(), "counter", ids[counter], add, nil)
+		}
+		r.read = func(counter int) (int64, error) {
 			var reply struct{ Value int64 }
-			err := c.Call(context.Background(), "counter", ids[counter], message, &reply)
+			err := c.Call(context.Background(), "counter", ids[counter], json.RawMessage(getMessage), &reply)
 			return reply.Value, err
 		}
-		add := json.RawMessage(addMessage)
-		r.add = func(_, counter int) error {
-			_, err := call(counter, add)
-			return err
-		}
-		r.read = func(counter int) (int64, error) { return call(counter, json.RawMessage(getMessage)) }
 		return nil
 	}}
 }

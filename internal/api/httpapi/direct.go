@@ -33,7 +33,8 @@ type RoutingView struct {
 	Nodes   []OwnerView       `json:"nodes"`
 	Owners  []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
 	Epochs  []sharding.Epoch  `json:"epochs"` // by shard
-	// Durable says whether the entities store their keys long enough for retries. It is absent if this node cannot tell.
+	// Durable says whether the entities store their keys long enough for retries.
+	// It is absent if this node cannot tell.
 	Durable *bool `json:"durable,omitempty"`
 }
 

@@ -209,7 +209,8 @@ func newShopOf(t *testing.T, kind sharding.Kind, store journal.Store, epoch shar
 }
 
 func newShopWith(
-	t *testing.T, kind sharding.Kind, service contract.Service, store journal.Store, epoch sharding.Epoch, habits Habits,
+	t *testing.T, kind sharding.Kind, service contract.Service, store journal.Store, epoch sharding.Epoch,
+	habits Habits,
 ) *shop {
 	s := &shop{t: t, epoch: epoch, replies: map[uint64]chan protocol.Reply{}, stopped: make(chan struct{}, 1)}
 	s.disk, _ = store.(*disk)

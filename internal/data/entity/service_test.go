@@ -322,7 +322,8 @@ func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
 		const entities = backgroundSlots + 20
 		at := time.Now().Add(time.Second).UnixMilli()
 		for i := range entities {
-			s.is(s.ask(strconv.Itoa(i), "do", fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":1}}}`, at), 0), "0")
+			arm := fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":1}}}`, at)
+			s.is(s.ask(strconv.Itoa(i), "do", arm, 0), "0")
 		}
 		hold := make(chan struct{})
 		a.set(func() { a.hold = hold })

@@ -11,7 +11,8 @@ import (
 // turn is tried again. So the turns of a call during which the service has stopped are suspects, and go alone until
 // they are answered. One that stops the service several times in a row fails.
 
-// crashes counts how often the service has stopped while a suspect was alone in its call. It is safe for concurrent use.
+// crashes counts how often the service has stopped while a suspect was alone in its call.
+// It is safe for concurrent use.
 type crashes struct {
 	any    atomic.Bool // counts is not empty
 	mu     sync.Mutex

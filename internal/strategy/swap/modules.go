@@ -123,7 +123,8 @@ func readModule(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(wasm) > host.MaxModuleBytes {
-		return nil, fmt.Errorf("%s is larger than %d bytes, the most that a strategy may have", path, host.MaxModuleBytes)
+		return nil, fmt.Errorf("%s is larger than %d bytes, the most that a strategy may have", path,
+			host.MaxModuleBytes)
 	}
 	return wasm, nil
 }
