@@ -59,6 +59,7 @@ modules() {
 	fi
 	if have_rust; then
 		set -- --edition 2021 --target wasm32-unknown-unknown -C opt-level=3 -C panic=abort -C lto=fat -C strip=symbols
+		set -- "$@" --remap-path-prefix "$(pwd -P)=sdk" # panic messages name their source file
 		rustc "$@" --crate-type rlib --crate-name drover_service --out-dir "$scratch" rust/src/lib.rs
 		rustc "$@" --crate-type cdylib --crate-name conformance -C link-arg=-zstack-size=65536 \
 			--extern drover_service="$scratch/libdrover_service.rlib" -o "$scratch/module.wasm" rust/conformance/lib.rs
