@@ -72,6 +72,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 					},
 				}
 				go g.run(t.Context())
+				<-time.After(time.Millisecond) // so that no step coincides with a poll
 				for range steps {
 					time.Sleep(time.Second)
 					step.Add(1)

@@ -75,9 +75,6 @@ func (e *Error) Error() string {
 	if e.Detail != "" {
 		b.WriteString(" (" + Printable(e.Title) + ")")
 	}
-	if e.Code != "" {
-		b.WriteString("\n  code: " + Printable(e.Code))
-	}
 	for _, f := range e.Findings {
 		b.WriteString("\n  " + Printable(f.Severity+": "+f.Rule+": "+f.Message))
 		if f.Fix != "" {

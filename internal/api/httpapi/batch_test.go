@@ -137,6 +137,7 @@ func TestBatchStreamsPastASlowEntity(t *testing.T) {
 		require.True(t, lines.Scan())
 		assert.Contains(t, lines.Text(), `{"index":0,"status":504`)
 		assert.False(t, lines.Scan())
+		assert.NoError(t, lines.Err())
 	})
 }
 

@@ -140,25 +140,25 @@ func TestWatchersShareReadsAndSkip(t *testing.T) {
 		fast, stopFast := f.watch(t, "x", `{"get":1}`)
 		slow, stopSlow := f.watch(t, "x", `{ "get": 1 }`)
 		require.Equal(t, "[0]", latest(fast))
-		f.reads = 0
+		f.locked(func() { f.reads = 0 })
 		for i := 1; i <= 3; i++ {
 			f.set(i)
 			require.Equal(t, fmt.Sprintf("[%d]", i), latest(fast))
 		}
 		assert.Equal(t, "[3]", latest(slow))
-		assert.Equal(t, 3, f.reads)
+		f.locked(func() { assert.Equal(t, 3, f.reads) })
 
 		f.set(3)
 		assert.Equal(t, "nothing", latest(fast))
-		f.reads, f.calls = 0, 0
+		f.locked(func() { f.reads, f.calls = 0, 0 })
 		pass(10 * pollWait)
-		assert.Zero(t, f.reads)
-		assert.Equal(t, 10, f.calls)
+		f.locked(func() { assert.Zero(t, f.reads) })
+		f.locked(func() { assert.Equal(t, 10, f.calls) })
 
 		stopFast()
 		stopSlow()
 		pass(pollWait)
-		assert.Empty(t, f.subs)
+		f.locked(func() { assert.Empty(t, f.subs) })
 		assert.Empty(t, f.feeds)
 		assert.Empty(t, f.links)
 	})
@@ -251,9 +251,9 @@ func TestManyWatchesShareASession(t *testing.T) {
 		for _, answers := range all {
 			require.Equal(t, "[1]", latest(answers))
 		}
-		f.calls = 0
+		f.locked(func() { f.calls = 0 })
 		pass(pollWait)
-		assert.Equal(t, 1, f.calls)
+		f.locked(func() { assert.Equal(t, 1, f.calls) })
 	})
 }
 
@@ -263,9 +263,9 @@ func TestSessionOfADeadNodeExpires(t *testing.T) {
 		require.NoError(t, err)
 		_, err = f.client.Call(t.Context(), f.client.Self, callUpdate, body)
 		require.NoError(t, err)
-		require.Len(t, f.subs, 1)
+		f.locked(func() { assert.Len(t, f.subs, 1) })
 		pass(sessionTTL)
-		assert.Empty(t, f.subs)
+		f.locked(func() { assert.Empty(t, f.subs) })
 	})
 }
 

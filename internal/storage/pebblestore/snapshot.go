@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// snapshot implements journal.Snapshot.
-type snapshot struct {
+// pinned implements journal.Snapshot.
+type pinned struct {
 	store *Store
 	db    *database // nil before Pin
 	done  func()
@@ -20,10 +20,10 @@ type snapshot struct {
 
 // NewSnapshot implements journal.Snapshotter.
 func (s *Store) NewSnapshot(context.Context) (journal.Snapshot, error) {
-	return &snapshot{store: s}, nil
+	return &pinned{store: s}, nil
 }
 
-func (s *snapshot) Pin(context.Context) (err error) {
+func (s *pinned) Pin(context.Context) (err error) {
 	if s.db, s.done, err = s.store.hold(); err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (s *snapshot) Pin(context.Context) (err error) {
 	return nil
 }
 
-func (s *snapshot) Scan(ctx context.Context, p journal.Place, _ journal.Position, each func(journal.Row) error) error {
+func (s *pinned) Scan(ctx context.Context, p journal.Place, _ journal.Position, each func(journal.Row) error) error {
 	if s.store.db.Load() != s.db {
 		return errShut
 	}
@@ -51,7 +51,7 @@ func (s *snapshot) Scan(ctx context.Context, p journal.Place, _ journal.Position
 	return at.eachRow(what, it, func(r journal.Row) error { return cmp.Or(each(r), ctx.Err()) })
 }
 
-func (s *snapshot) Close() {
+func (s *pinned) Close() {
 	if s.db != nil {
 		_ = s.view.Close() // it never fails
 		s.done()
