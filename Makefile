@@ -15,7 +15,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-lint sdk-test services \
+	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
 	postgres backups
 
 help: ## show this list
@@ -151,13 +151,13 @@ ui-test: ui ## the dashboard in a browser, over real nodes (needs Chromium and c
 	$(MAKE) build
 	cd $(WEB) && npm test
 
-sdk-lint: $(WEB)/node_modules ## lint the libraries for Rust and AssemblyScript (needs clippy and rustfmt)
+sdk-modules: $(WEB)/node_modules ## lint and test the libraries for Rust and AssemblyScript (needs clippy and rustfmt)
 	sdk/build.sh lint
+	sdk/build.sh test
 
-sdk-test: $(NODE_MODULES) ## check, pack, install and test the libraries; the auction in a browser
+sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Python libraries; the auction in a browser
 	sdk/typescript/check.sh
 	sdk/python/check.sh
-	sdk/build.sh test
 	$(MAKE) build
 	cd examples/auction && npm test
 
@@ -201,7 +201,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) postgres
 	$(MAKE) bank
 	$(MAKE) backups
-	$(MAKE) services sdk-lint sdk-test
+	$(MAKE) services sdk-modules sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) sim SEEDS=20000

@@ -54,7 +54,7 @@ func run(out io.Writer, list, binary string, args []string) error {
 		skip = strings.TrimPrefix(skip+"|^("+strings.Join(passed, "|")+")$", "|")
 	}
 
-	args = slices.Concat([]string{"tool", "test2json", binary}, args,
+	args = slices.Concat([]string{"tool", "test2json", "-t", binary}, args,
 		[]string{"-test.v=test2json", "-test.skip=" + skip})
 	cmd := exec.CommandContext(context.Background(), "go", args...) // the binary ends itself at -test.timeout
 	cmd.Stderr = out
