@@ -166,6 +166,12 @@ func TestServiceBatchIsOneCallAndOneRecord(t *testing.T) {
 		s.is(s.ask("e", "plus", 1, 33), "33")
 		assert.Empty(t, a.taken(), "a known key needs no call")
 		s.is(s.ask("e", "show", 0, 0), "70")
+
+		var fresh, retried chan protocol.Reply
+		a.during(s, func() { fresh, retried = s.ask("e", "plus", 1, 100), s.ask("e", "plus", 1, 34) })
+		s.is(fresh, "71")
+		s.is(retried, "34")
+		assert.Equal(t, []string{"plus"}, a.taken(), "nor does one behind a new request")
 	})
 }
 
