@@ -19,9 +19,9 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// TestLongInstalledWithoutACheckout does what README.md tells somebody who has Go and no checkout: it installs the program
-// from the module, starts a first node, and writes a strategy. A folder that is laid out as a module proxy takes the
-// place of the network.
+// TestLongInstalledWithoutACheckout does what README.md tells somebody who has Go and no checkout: it installs the
+// program from the module, starts a first node, and writes a strategy. A folder that is laid out as a module proxy
+// takes the place of the network.
 func TestLongInstalledWithoutACheckout(t *testing.T) {
 	beside(t)
 	const version = "v0.0.0-test"

@@ -133,17 +133,7 @@ func serviceCluster(t *testing.T, code map[string][2]string) *cluster {
 	}
 	config := filepath.Join(t.TempDir(), "node.toml")
 	require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
-	c := newCluster(t, quick...)
-	for _, name := range []string{"a", "b", "c"} {
-		n := c.add(name)
-		n.config = config
-		n.start()
-	}
-	for _, n := range c.nodes {
-		n.awaitReady()
-	}
-	eventually(t, "all vote", func() error { return voters(c.nodes[0], 3) })
-	return c
+	return keepers(t, quick, func(n *node) { n.config = config })
 }
 
 // serviceLoad places orders and adds to counters. The client retries under its keys, so every call must succeed.

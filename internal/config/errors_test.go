@@ -121,7 +121,8 @@ func TestBadFiles(t *testing.T) {
 		{"type twice", oneType + oneType,
 			`node.toml:5:8: type.counter.name: "counter" is taken by another [[type]]: "counter" (capitals, '-' and '_' do not tell names apart)`},
 		{"unknown entity", "[[type]]\nname = \"a\"\nentity = \"conter\"\n",
-			`node.toml:3:10: type.a.entity: "conter" runs only if your own program hosts it; this one has counter, kv, http, wasm (did you mean "counter"?)`},
+			`node.toml:3:10: type.a.entity: "conter" runs only if your own program hosts it; this one has ` +
+				`counter, kv, http, wasm (did you mean "counter"?)`},
 
 		// Strategies.
 		{"built-in strategy", oneType + "strategy = \"builtin:leastshards\"\n",
@@ -212,10 +213,12 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:2:9: gossip.keys[0]: key 1 is 3 bytes long (want 16, 24 or 32)`},
 		{"client token that is the admin's", "[http]\ntokens.admin = \"0123456789abcdef\"\n" +
 			"tokens.client = \"0123456789abcdef\"\n",
-			`node.toml:3:17: http.tokens.client: is the same as http.tokens.admin: every application could operate the cluster`},
+			`node.toml:3:17: http.tokens.client: is the same as http.tokens.admin: ` +
+				`every application could operate the cluster`},
 		{"client token that is the reader's", "[http]\ntokens.read = \"0123456789abcdef\"\n" +
 			"tokens.client = \"0123456789abcdef\"\n",
-			`node.toml:3:17: http.tokens.client: is the same as http.tokens.read: whoever may look could change entities`},
+			`node.toml:3:17: http.tokens.client: is the same as http.tokens.read: ` +
+				`whoever may look could change entities`},
 		{"short token", "[http]\ntokens.read = \"hunter2\"\n",
 			`node.toml:2:15: http.tokens.read: want at least 16 characters of printable ASCII without spaces, or nothing`},
 		{"token in the place of the table", "[http]\ntokens = \"hunter2hunter2hunter2\"\n",
