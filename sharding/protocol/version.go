@@ -17,8 +17,9 @@ import (
 //	4  Sends between durable entities in numbered batches; idempotency records that are read on demand
 //	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
 //	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
+//	7  dropping a type; trace contexts in messages
 const (
-	Version       = 6
+	Version       = 7
 	OldestVersion = 1
 
 	VersionOfStores = 2
@@ -31,6 +32,9 @@ const (
 	VersionOfTypeDrains   = 6
 	VersionOfStandbyMoves = 6
 	VersionOfServices     = 6
+
+	VersionOfDrops  = 7
+	VersionOfTraces = 7
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X
