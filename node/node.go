@@ -31,6 +31,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -112,6 +113,7 @@ type Node struct {
 	log  *slog.Logger
 
 	identity
+	reloader *reload.Watcher // keeps certificates, tokens and keys up to date
 
 	life     *lifecycle
 	ran      atomic.Bool
@@ -178,6 +180,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 		strategyParts: strategyParts{reloads: make(chan *Config, 1)},
 	}
 	n.log = slog.New(mutableHandler{opts.Logger.Handler(), &n.muted})
+	n.reloader = reload.NewWatcher(n.log.With("node", cfg.Name))
 	n.routing = routing.New(cfg.Name, errNotRunning, n.log.With("node", cfg.Name))
 	return n, nil
 }

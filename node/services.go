@@ -83,7 +83,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 			}
 			return nil
 		},
-		Warnings:   n.serviceWarnings,
+		Warnings:   n.warnings,
 		Loading:    n.loadingServices,
 		Session:    n.data,
 		ShardMap:   n.data,
@@ -124,6 +124,12 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Upgrader:   n.membership.Upgrader,
 		Raft:       n.raft,
 		Transport:  n.transport,
+		Reloader:   n.reloader,
 	})
 	return nil
+}
+
+// warnings returns the warnings of /readyz that do not concern storage.
+func (n *Node) warnings() []string {
+	return append(n.serviceWarnings(), n.reloader.Warnings()...)
 }

@@ -116,6 +116,7 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 		s.run(ctx, "the look-out for coordinators that are away", m.Rediscoverer.Run)
 	}
 	s.run(ctx, "the watch over strategies' files", n.strategies.WatchFiles)
+	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
 	s.run(ctx, "the joining of others", m.Joiner.Join)
 	if len(n.cfg.Gossip.Join) > 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -46,6 +47,7 @@ type Sources struct {
 	Upgrader   *membership.Upgrader
 	Raft       *control.Server // nil without the coordinator role
 	Transport  interface{ Stats() transport.Stats }
+	Reloader   *reload.Watcher
 }
 
 // scrape is one collection of all metrics.
@@ -266,5 +268,11 @@ func (s scrape) transport() {
 	}
 	for reason, v := range stats.Refused {
 		s.count("drover_transport_refused_total", v, cmp.Or(reason.String(), strconv.Itoa(int(reason))))
+	}
+}
+
+func (s scrape) reloads() {
+	for _, status := range s.Reloader.Statuses() {
+		s.flag("drover_reload_failing", status.Err != nil, status.Name)
 	}
 }

@@ -86,6 +86,8 @@ var Definitions = []Definition{
 		"Messages queued for or being handled by a routee, by path.", []string{"path"}},
 	{"drover_records_written_total", "Strategy calls recorded in data_dir.", nil},
 	{"drover_records_lost_total", "Strategy calls that could not be recorded, by reason.", []string{"reason"}},
+	{"drover_reload_failing",
+		"1 while a changed certificate, token or key file cannot be loaded, by key of node.toml.", []string{"name"}},
 	{"drover_disk_faulty", "1 while a full or stalled disk blocks the Raft log. Coordinators only.", nil},
 	{"drover_store_faulty",
 		"1 while the storage engine rejects writes or keeps failing, by engine.", []string{"store"}},

@@ -92,5 +92,6 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.cluster()
 		s.raft()
 		s.transport()
+		s.reloads()
 	}
 }
