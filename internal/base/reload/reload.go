@@ -179,7 +179,8 @@ func (w *Watcher) Statuses() (statuses []Status) {
 func (w *Watcher) Warnings() (warnings []string) {
 	for _, s := range w.Statuses() {
 		if s.Err != nil {
-			warnings = append(warnings, fmt.Sprintf("cannot reload %s, so its previous value stays in use: %v", s.Name, s.Err))
+			warnings = append(warnings,
+				fmt.Sprintf("cannot reload %s, so its previous value stays in use: %v", s.Name, s.Err))
 		}
 	}
 	return warnings
