@@ -515,8 +515,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for name := range labels {
 		_, known := documented[name]
 		assert.True(t, known, "%s is not in docs/reference/metrics.md", name)
-		// Some are only shown once a connection was refused, or on a node that hosts a service.
-		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_service_") {
+		// Some are only shown once a connection was refused, with TLS, or on a node that hosts a service.
+		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_certificate_") &&
+			!strings.HasPrefix(name, "drover_service_") {
 			assert.True(t, seen[name], "%s is never shown", name)
 		}
 	}

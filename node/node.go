@@ -128,6 +128,8 @@ type Node struct {
 	peers     *peers.Peers
 	heard     bell // rings whenever the members may have changed
 
+	certificates certificates
+
 	// What the node does for the cluster.
 	hosting
 	strategyParts

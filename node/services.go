@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/internal/api/metrics"
@@ -125,11 +126,17 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Raft:       n.raft,
 		Transport:  n.transport,
 		Reloader:   n.reloader,
+
+		Certificates: n.certificates.list,
 	})
 	return nil
 }
 
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
-	return append(n.serviceWarnings(), n.reloader.Warnings()...)
+	return slices.Concat(
+		n.serviceWarnings(),
+		n.reloader.Warnings(),
+		n.certificates.warnings(),
+	)
 }

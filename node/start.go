@@ -118,6 +118,9 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(ctx, "the watch over strategies' files", n.strategies.WatchFiles)
 	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
+	if len(n.certificates) > 0 {
+		s.run(ctx, "the certificate expiry monitor", n.logExpiry)
+	}
 	s.run(ctx, "the joining of others", m.Joiner.Join)
 	if len(n.cfg.Gossip.Join) > 0 {
 		s.run(ctx, "the word of those that were joined", func(ctx context.Context) {

@@ -41,6 +41,7 @@ func (n *Node) loadCredentials(_ context.Context, s *startup) error {
 		return &TLSError{err}
 	}
 	s.credentials = own
+	n.certificates.add(own.Validities)
 	return nil
 }
 

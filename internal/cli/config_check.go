@@ -38,12 +38,14 @@ func (e *refusals) Error() string {
 func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	var refused refusals
 	hint := "drover strategy check says more about a module; builtin:leastshard needs no file"
-	if err := checkTLS(c); err != nil {
+	certificates, err := checkTLS(c)
+	if err != nil {
 		refused.list = append(refused.list, refusal{"tls", err.Error()})
 		hint = "drover tls cert makes the certificate of a node; docs/operations/security.md says how they fit " +
 			"together"
 	}
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
+	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)
 	err = strategy.WithRuntime(ctx, host.Compiler, func(rt *host.Runtime) error {
 		for _, t := range c.Types {
 			if more := checkService(ctx, rt, c, t); more != nil {
@@ -99,14 +101,14 @@ func checkPersistence(c *config.Config) (warnings []string) {
 	return warnings
 }
 
-// checkTLS loads the files of [tls] as a node does.
-func checkTLS(c *config.Config) error {
+// checkTLS loads the files of [tls] as a node does, and returns the validity of the certificates.
+func checkTLS(c *config.Config) ([]pki.Validity, error) {
 	if !c.TLS.Enabled() {
-		return nil
+		return nil, nil
 	}
 	own, err := pki.Load(c.TLS.CA, c.TLS.Cert, c.TLS.Key, time.Now())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return own.Identity.Certifies(c.Cluster, sharding.NodeID(c.Name), c.Roles)
+	return own.Validities(), own.Identity.Certifies(c.Cluster, sharding.NodeID(c.Name), c.Roles)
 }

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,7 +17,7 @@ import (
 )
 
 func newTLSCommand() *cobra.Command {
-	cmd := command.NewGroup("tls", "Create certificates for mutual TLS between nodes",
+	cmd := command.NewGroup("tls", "Create certificates for mutual TLS between nodes, and for HTTPS",
 		newTLSAuthorityCommand(),
 		newTLSCertCommand(),
 	)
@@ -27,6 +29,7 @@ roles. A node can take only the roles in its certificate.
 
   drover tls ca --out certs
   drover tls cert --ca certs --name a --roles coordinator,compute --hosts 10.0.0.1
+  drover tls cert --ca certs --name a --http a.example.org,10.0.0.1
 
 The CA key (ca-key.pem) is needed only to issue certificates. Do not copy it to the nodes.`
 	return cmd
@@ -64,13 +67,17 @@ years. Existing files are never overwritten.`,
 func newTLSCertCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert --ca DIR --name NODE",
-		Short: "Issue a certificate for a node",
+		Short: "Issue a certificate for a node or its HTTPS API",
 		Long: `Issue a node certificate signed by the CA from "drover tls ca". The command writes NODE.pem and
-NODE-key.pem. The certificate uses ECDSA P-256 and is valid for one year. Existing files are never
-overwritten.
+NODE-key.pem. The certificate uses ECDSA P-256 and is valid for one year, or until the CA expires
+if that is sooner. Existing files are never overwritten.
 
 The cluster label, name and roles must match the node's configuration. A node whose certificate
-lacks the "coordinator" role cannot be a voter or the leader.`,
+lacks the "coordinator" role cannot be a voter or the leader.
+
+With --http, the command instead issues a server certificate for the HTTPS API, and writes
+NODE-http.pem and NODE-http-key.pem (http.pem and http-key.pem without --name). List every name and
+address that clients use. This certificate cannot be used as a node's identity.`,
 	}
 	flags := cmd.Flags()
 	ca := flags.String("ca", "", "`directory` that contains the CA")
@@ -81,29 +88,53 @@ lacks the "coordinator" role cannot be a voter or the leader.`,
 		"comma-separated `roles` that the node may take")
 	hosts := flags.StringSlice("hosts", nil,
 		"comma-separated `list` of DNS names and IP addresses, for other tools; nodes verify only the node name")
+	httpHosts := flags.StringSlice("http", nil,
+		"issue a certificate for the HTTPS API at this comma-separated `list` of DNS names and IP addresses")
 	asJSON := command.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *ca == "" || *name == "" {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		forHTTP := flags.Changed("http")
+		switch {
+		case forHTTP && *ca == "":
+			return command.UsageError(errors.New("--ca is missing"),
+				"for example: drover tls cert --ca certs --http a.example.org")
+		case forHTTP && slices.ContainsFunc([]string{"cluster", "roles", "hosts"}, flags.Changed):
+			return command.UsageError(errors.New("--http cannot be combined with --cluster, --roles or --hosts"),
+				"issue the node certificate and the HTTPS certificate with separate commands")
+		case !forHTTP && (*ca == "" || *name == ""):
 			return command.UsageError(errors.New("--ca and --name are needed"),
 				"for example: drover tls cert --ca certs --name a")
 		}
-		dir := *out
-		if dir == "" {
-			dir = *ca
+		dir := cmp.Or(*out, *ca)
+		var files pki.Files
+		var settings string
+		if forHTTP {
+			files, err = pki.CreateHTTP(*ca, dir, *name, *httpHosts, time.Now())
+			settings = fmt.Sprintf("[http]\ntls.cert = %q\ntls.key = %q\n", files.Cert, files.Key)
+		} else {
+			id := pki.Identity{Cluster: *cluster, Node: sharding.NodeID(*name), Roles: *roles}
+			files, err = pki.CreateNode(*ca, dir, id, *hosts, time.Now())
+			settings = fmt.Sprintf("[tls]\nca = %q\ncert = %q\nkey = %q\n",
+				filepath.Join(*ca, pki.AuthorityCert), files.Cert, files.Key)
 		}
-		id := pki.Identity{Cluster: *cluster, Node: sharding.NodeID(*name), Roles: *roles}
-		files, err := pki.CreateNode(*ca, dir, id, *hosts, time.Now())
 		if err != nil {
 			return tlsError(err)
 		}
 		if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), files)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "[tls]\nca = %q\ncert = %q\nkey = %q\n",
-			filepath.Join(*ca, pki.AuthorityCert), files.Cert, files.Key)
+		_, err = fmt.Fprint(cmd.OutOrStdout(), settings, expiryComment(files))
 		return err
 	}
 	return cmd
+}
+
+// expiryComment is a TOML comment, so that the output can be appended to node.toml.
+func expiryComment(files pki.Files) string {
+	text := "# The certificate expires at " + pki.FormatTime(files.Expires) + ".\n"
+	if files.LimitedByCA {
+		text += "# That is less than a year, because the CA expires then. Rotate the CA before that date.\n"
+	}
+	return text
 }
 
 // tlsError adds the next step. What the file system refuses is a failure, anything else a mistake in the flags.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -97,4 +98,21 @@ func TestWrongCertificateIsAWrongConfiguration(t *testing.T) {
 		assert.Equal(t, 2, code)
 		assert.Contains(t, text, `"key": "tls"`)
 	}
+}
+
+func TestExpiryIsPrintedAndChecked(t *testing.T) {
+	dir := t.TempDir()
+	drover := func(line ...string) string {
+		var out, errs bytes.Buffer
+		require.Zero(t, run(line, strings.NewReader(""), &out, &errs), errs.String())
+		return out.String() + errs.String()
+	}
+	ca, err := pki.CreateAuthority(dir, "drover", time.Now().Add(10*24*time.Hour-pki.AuthorityValidity))
+	require.NoError(t, err)
+	end := pki.FormatTime(ca.Expires)
+	assert.Contains(t, drover("tls", "cert", "--ca", dir, "--name", "a"),
+		"# The certificate expires at "+end+".\n# That is less than a year, because the CA expires then.")
+	assert.Contains(t, drover("config", "check", "../../node.toml", "--set", "name=a", "--set", "tls.ca="+ca.Cert,
+		"--set", "tls.cert="+filepath.Join(dir, "a.pem"), "--set", "tls.key="+filepath.Join(dir, "a-key.pem")),
+		"the CA of the node certificate expires soon ("+end+")")
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -48,6 +49,8 @@ type Sources struct {
 	Raft       *control.Server // nil without the coordinator role
 	Transport  interface{ Stats() transport.Stats }
 	Reloader   *reload.Watcher
+
+	Certificates func() []pki.Validity
 }
 
 // scrape is one collection of all metrics.
@@ -252,6 +255,13 @@ func (s scrape) raft() {
 	s.flag("drover_rebalancing_paused", paused)
 	if voters, err := s.Raft.VoterIDs(); err == nil { // no sample is better than a wrong one
 		s.gauge("drover_raft_voters", float64(len(voters)))
+	}
+}
+
+func (s scrape) certificates() {
+	for _, c := range s.Certificates() {
+		s.gauge("drover_certificate_start_timestamp_seconds", float64(c.NotBefore.Unix()), c.Name)
+		s.gauge("drover_certificate_expiry_timestamp_seconds", float64(c.NotAfter.Unix()), c.Name)
 	}
 }
 

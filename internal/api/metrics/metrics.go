@@ -92,6 +92,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.cluster()
 		s.raft()
 		s.transport()
+		s.certificates()
 		s.reloads()
 	}
 }

@@ -23,6 +23,9 @@ var fileName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}$`)
 type Files struct {
 	Cert string `json:"cert"`
 	Key  string `json:"key"`
+
+	Expires     time.Time `json:"expires"`
+	LimitedByCA bool      `json:"limited_by_ca"` // the certificate expires early, together with its CA
 }
 
 // CreateAuthority makes an authority and writes it to dir, which is made if need be. A
@@ -34,21 +37,48 @@ func CreateAuthority(dir, label string, now time.Time) (Files, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Files{}, err
 	}
-	_, pair, err := NewAuthority(label, now)
+	authority, pair, err := NewAuthority(label, now)
 	if err != nil {
 		return Files{}, err
 	}
-	return write(Files{Cert: filepath.Join(dir, AuthorityCert), Key: filepath.Join(dir, AuthorityKey)}, pair)
+	return write(Files{
+		Cert: filepath.Join(dir, AuthorityCert), Key: filepath.Join(dir, AuthorityKey),
+		Expires: authority.cert.NotAfter,
+	}, pair)
 }
 
 // CreateNode makes the certificate of a node by the authority in ca, and writes it to dir as NAME.pem and
 // NAME-key.pem. A file that is there already is an error that matches fs.ErrExist, and nothing is changed.
 func CreateNode(ca, dir string, id Identity, hosts []string, now time.Time) (Files, error) {
 	name := string(id.Node)
-	if !fileName.MatchString(name) || name == "ca" {
-		return Files{}, fmt.Errorf("node name %q: want letters, digits, '.', '-' and '_', at most 128, not a '.' "+
-			"first, and not \"ca\"", name)
+	if err := checkFileName(name); err != nil {
+		return Files{}, err
 	}
+	return create(ca, dir, name, now, func(a *Authority) (Pair, error) { return a.Issue(id, hosts, now) })
+}
+
+// CreateHTTP is like CreateNode for a certificate of the HTTPS API. The files are NODE-http.pem and NODE-http-key.pem,
+// or http.pem and http-key.pem if node is empty.
+func CreateHTTP(ca, dir, node string, hosts []string, now time.Time) (Files, error) {
+	name := "http"
+	if node != "" {
+		if err := checkFileName(node); err != nil {
+			return Files{}, err
+		}
+		name = node + "-http"
+	}
+	return create(ca, dir, name, now, func(a *Authority) (Pair, error) { return a.IssueHTTP(hosts, now) })
+}
+
+func checkFileName(node string) error {
+	if !fileName.MatchString(node) || node == "ca" {
+		return fmt.Errorf("node name %q: want letters, digits, '.', '-' and '_', at most 128, not a '.' "+
+			"first, and not \"ca\"", node)
+	}
+	return nil
+}
+
+func create(ca, dir, name string, now time.Time, issue func(*Authority) (Pair, error)) (Files, error) {
 	pair, err := readPair(filepath.Join(ca, AuthorityCert), filepath.Join(ca, AuthorityKey))
 	if err != nil {
 		return Files{}, fmt.Errorf("read the authority: %w", err)
@@ -57,14 +87,16 @@ func CreateNode(ca, dir string, id Identity, hosts []string, now time.Time) (Fil
 	if err != nil {
 		return Files{}, err
 	}
-	own, err := authority.Issue(id, hosts, now)
+	own, err := issue(authority)
 	if err != nil {
 		return Files{}, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Files{}, err
 	}
-	return write(Files{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem")}, own)
+	files := Files{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem")}
+	files.Expires, files.LimitedByCA = authority.expiry(now)
+	return write(files, own)
 }
 
 // Load reads the files that [tls] ca, cert and key name.

@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -90,23 +89,36 @@ func (a *Authority) Issue(id Identity, hosts []string, now time.Time) (Pair, err
 	if err := id.Validate(); err != nil {
 		return Pair{}, err
 	}
+	return a.issue(&x509.Certificate{
+		Subject:     subject(string(id.Node)),
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		URIs:        []*url.URL{id.URI()},
+	}, hosts, now)
+}
+
+// IssueHTTP makes a server certificate for DNS names and IP addresses. It has no identity, so no node accepts it from
+// a peer.
+func (a *Authority) IssueHTTP(hosts []string, now time.Time) (Pair, error) {
+	if len(hosts) == 0 {
+		return Pair{}, errors.New("an HTTPS certificate needs at least one DNS name or IP address")
+	}
+	return a.issue(&x509.Certificate{
+		Subject:     subject(hosts[0]),
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}, hosts, now)
+}
+
+// issue completes a template, and signs it for a new key.
+func (a *Authority) issue(template *x509.Certificate, hosts []string, now time.Time) (Pair, error) {
 	if now.After(a.cert.NotAfter) {
 		return Pair{}, fmt.Errorf("the authority expired on %s: make a new one with \"drover tls ca\"",
 			a.cert.NotAfter.Format(time.DateOnly))
 	}
-	template := &x509.Certificate{
-		SerialNumber:          serial(),
-		Subject:               subject(string(id.Node)),
-		NotBefore:             now.Add(-clockSkew),
-		NotAfter:              now.Add(NodeValidity),
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		BasicConstraintsValid: true,
-		URIs:                  []*url.URL{id.URI()},
-	}
-	if template.NotAfter.After(a.cert.NotAfter) {
-		template.NotAfter = a.cert.NotAfter
-	}
+	template.SerialNumber = serial()
+	template.NotBefore = now.Add(-clockSkew)
+	template.NotAfter, _ = a.expiry(now)
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.BasicConstraintsValid = true
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -125,6 +137,15 @@ func (a *Authority) Issue(id Identity, hosts []string, now time.Time) (Pair, err
 		return Pair{}, fmt.Errorf("make a key: %w", err)
 	}
 	return sign(template, a.cert, key, a.key)
+}
+
+// expiry returns when a certificate that is issued now expires, and whether the authority's own expiry cuts it short.
+func (a *Authority) expiry(now time.Time) (at time.Time, limited bool) {
+	at = now.Add(NodeValidity).UTC().Truncate(time.Second)
+	if at.After(a.cert.NotAfter) {
+		return a.cert.NotAfter, true
+	}
+	return at, false
 }
 
 func sign(template, parent *x509.Certificate, key *ecdsa.PrivateKey, by crypto.Signer) (Pair, error) {
@@ -149,59 +170,4 @@ func serial() *big.Int {
 	b[0] &= 0x7f
 	b[15] |= 1
 	return new(big.Int).SetBytes(b[:])
-}
-
-// Credentials are what a node needs to speak mutual TLS: its own certificate and the authorities that it believes.
-type Credentials struct {
-	Identity    Identity
-	Certificate tls.Certificate
-	Authorities *x509.CertPool
-}
-
-// Parse reads the PEM contents of [tls] ca, cert and key, and checks that they fit: the certificate is one of a node,
-// is signed by one of the authorities, and is valid at now. Several authorities may stand in ca, so that they rotate.
-func Parse(ca []byte, own Pair, now time.Time) (*Credentials, error) {
-	pool := x509.NewCertPool()
-	if !bytes.Contains(ca, []byte("-----BEGIN CERTIFICATE-----")) || !pool.AppendCertsFromPEM(ca) {
-		return nil, errors.New("tls.ca: no PEM certificate in it")
-	}
-	both, err := tls.X509KeyPair(own.Cert, own.Key)
-	if err != nil {
-		return nil, fmt.Errorf("tls.cert and tls.key: %w", err)
-	}
-	c := &Credentials{Certificate: both, Authorities: pool}
-	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if c.Identity, err = c.Verify(c.chain(), usage, now); err != nil {
-			return nil, fmt.Errorf("tls.cert: %w", err)
-		}
-	}
-	return c, nil
-}
-
-func (c *Credentials) chain() []*x509.Certificate {
-	chain := []*x509.Certificate{c.Certificate.Leaf}
-	for _, der := range c.Certificate.Certificate[1:] {
-		if cert, err := x509.ParseCertificate(der); err == nil {
-			chain = append(chain, cert)
-		}
-	}
-	return chain
-}
-
-// Verify checks the chain that a peer showed, leaf first, for a usage, and reads the peer's identity.
-func (c *Credentials) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Identity, error) {
-	if len(chain) == 0 {
-		return Identity{}, errors.New("there is no certificate")
-	}
-	intermediates := x509.NewCertPool()
-	for _, cert := range chain[1:] {
-		intermediates.AddCert(cert)
-	}
-	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: c.Authorities, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
-	})
-	if err != nil {
-		return Identity{}, err
-	}
-	return FromCertificate(chain[0])
 }

@@ -1,18 +1,15 @@
 package transport
 
 import (
-	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"log/slog"
 	"math/big"
 	"net/url"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -20,35 +17,6 @@ import (
 
 	"github.com/droverhq/drover/internal/net/pki"
 )
-
-// TestExpiryIsAnnounced: an operator is told before the certificate ends, once a day, and again when it has.
-func TestExpiryIsAnnounced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		log := &syncBuffer{}
-		leaf := &x509.Certificate{NotAfter: time.Now().Add(expirySoon + 36*time.Hour)}
-		ctx, cancel := context.WithCancelCause(t.Context())
-		tr := &Transport{
-			cfg: Config{TLS: &pki.Credentials{Certificate: tls.Certificate{Leaf: leaf}}},
-			log: slog.New(slog.NewTextHandler(log, nil)),
-			ctx: ctx,
-		}
-		go tr.watchExpiry()
-		after := func(d time.Duration, soon, over int) {
-			t.Helper()
-			time.Sleep(d)
-			synctest.Wait()
-			assert.Equal(t, soon, log.count("expires soon"))
-			assert.Equal(t, over, log.count("has expired"))
-		}
-		after(25*time.Hour, 0, 0)
-		after(24*time.Hour, 1, 0)
-		after(24*time.Hour, 2, 0)
-		after(28*24*time.Hour, 30, 0)
-		after(24*time.Hour, 30, 1)
-		assert.Positive(t, log.count("drover tls cert"))
-		cancel(nil)
-	})
-}
 
 // TestCertificatesRefused: a certificate counts only if it is of the authority, of a node of this cluster,
 // for this use and valid now; on either side of a connection. What such a node sends is not looked at.

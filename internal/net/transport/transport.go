@@ -123,40 +123,7 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 	}
 	cfg.Faults.attach(t)
 	t.work.Go(t.acceptLoop)
-	if cfg.TLS != nil {
-		t.work.Go(t.watchExpiry)
-	}
 	return t, nil
-}
-
-// A node says each day that its certificate will end soon. The end breaks no connection
-// that stands, and lets no other be made: so nobody would notice it before the next restart
-// or hiccup of the network, and then on all nodes at once that were set up together.
-const (
-	expirySoon = 30 * 24 * time.Hour
-	expiryLook = 24 * time.Hour
-)
-
-func (t *Transport) watchExpiry() {
-	ends := t.cfg.TLS.Certificate.Leaf.NotAfter
-	ticker := time.NewTicker(expiryLook)
-	defer ticker.Stop()
-	for {
-		if left := time.Until(ends); left < expirySoon {
-			text := "this node's certificate expires soon"
-			if left <= 0 {
-				text = "this node's certificate has expired: no new connection with it is accepted"
-			}
-			t.log.Warn(text, "expires", ends.UTC().Format(time.RFC3339), "hint",
-				"make another with \"drover tls cert\", "+
-					"and start the node with it")
-		}
-		select {
-		case <-ticker.C:
-		case <-t.ctx.Done():
-			return
-		}
-	}
 }
 
 // Addr is where this node listens.

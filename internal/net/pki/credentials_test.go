@@ -1,0 +1,151 @@
+package pki
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+const day = 24 * time.Hour
+
+var nodeA = Identity{Cluster: "c", Node: "a", Roles: []string{"compute"}}
+
+func encode(kind string, der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+}
+
+func newKey(t *testing.T) *ecdsa.PrivateKey {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	return key
+}
+
+// signed makes a certificate as another issuer would: a CA if it has a name, else one for nodeA. A nil parent signs it
+// with its own key.
+func signed(t *testing.T, name string, key crypto.Signer, parent *Authority, from, until time.Time) *Authority {
+	template := &x509.Certificate{SerialNumber: serial(), NotBefore: from, NotAfter: until}
+	if name == "" {
+		template.URIs = []*url.URL{nodeA.URI()}
+	} else {
+		template.Subject, template.IsCA, template.BasicConstraintsValid = subject(name), true, true
+	}
+	if parent == nil {
+		parent = &Authority{cert: template, key: key}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, parent.cert, key.Public(), parent.key)
+	require.NoError(t, err)
+	cert, err := x509.ParseCertificate(der)
+	require.NoError(t, err)
+	return &Authority{cert: cert, key: key, pem: encode("CERTIFICATE", der)}
+}
+
+func TestChainsAndKeyFormats(t *testing.T) {
+	now := time.Now().UTC().Truncate(time.Second)
+	root := signed(t, "root", newKey(t), nil, now, now.Add(900*day))
+	unused := signed(t, "unused", newKey(t), nil, now.Add(-9*day), now.Add(-day))
+	middle := signed(t, "middle", newKey(t), root, now, now.Add(50*day))
+	bundle := slices.Concat(unused.pem, root.pem)
+
+	ec := newKey(t)
+	sec1, err := x509.MarshalECPrivateKey(ec)
+	require.NoError(t, err)
+	pkcs8, err := x509.MarshalPKCS8PrivateKey(ec)
+	require.NoError(t, err)
+	rs, err := rsa.GenerateKey(rand.Reader, 1024)
+	require.NoError(t, err)
+	for kind, key := range map[string]struct {
+		crypto.Signer
+		der []byte
+	}{
+		"EC PRIVATE KEY": {ec, sec1}, "PRIVATE KEY": {ec, pkcs8},
+		"RSA PRIVATE KEY": {rs, x509.MarshalPKCS1PrivateKey(rs)},
+	} {
+		leaf := signed(t, "", key.Signer, middle, now, now.Add(90*day))
+		own := Pair{Cert: slices.Concat(leaf.pem, middle.pem), Key: encode(kind, key.der)}
+		creds, err := Parse(bundle, own, now)
+		require.NoError(t, err, kind)
+		assert.Equal(t, []Validity{{NameNode, now, now.Add(90 * day)}, {NameCA, now, now.Add(50 * day)}},
+			creds.Validities())
+
+		_, err = Parse(bundle, own, now.Add(60*day))
+		assert.ErrorContains(t, err, `tls.cert: its CA "CN=middle,O=Drover" expired at `+FormatTime(now.Add(50*day)))
+		_, err = Parse(bundle, own, now.Add(-time.Minute))
+		assert.ErrorContains(t, err, "tls.cert: it is not yet valid")
+	}
+}
+
+func TestWithBundle(t *testing.T) {
+	now := time.Now()
+	old, _, err := NewAuthority("old", now)
+	require.NoError(t, err)
+	next, _, err := NewAuthority("next", now)
+	require.NoError(t, err)
+	_, own := issue(t, old, nodeA, now)
+	peer, _ := issue(t, next, nodeA, now)
+	creds, err := Parse(old.pem, own, now)
+	require.NoError(t, err)
+	both := slices.Concat(old.pem, next.pem)
+
+	for _, at := range []time.Time{now, now.Add(2 * NodeValidity)} { // an expired certificate does not block a bundle
+		wider, err := creds.WithBundle(both, at)
+		require.NoError(t, err)
+		_, err = wider.Verify([]*x509.Certificate{peer}, x509.ExtKeyUsageClientAuth, now)
+		assert.NoError(t, err)
+	}
+	_, err = creds.WithBundle(next.pem, now)
+	assert.ErrorContains(t, err, `tls.ca lacks "CN=old,O=Drover"`)
+	_, err = creds.WithBundle(both[:len(both)-100], now)
+	assert.ErrorContains(t, err, "incomplete")
+}
+
+func TestWarning(t *testing.T) {
+	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, tc := range []struct {
+		lifetime, age time.Duration
+		want          string
+	}{
+		{day, 17 * time.Hour, ""},
+		{day, 19 * time.Hour, "expires soon (2030-01-02T00:00:00Z)"},
+		{day, 25 * time.Hour, "has expired (2030-01-02T00:00:00Z)"},
+		{90 * day, 61 * day, ""},
+		{365 * day, 334 * day, ""},
+		{365 * day, 336 * day, "expires soon"},
+	} {
+		got := Validity{NameNode, start, start.Add(tc.lifetime)}.Warning(start.Add(tc.age))
+		assert.Equal(t, tc.want == "", got == "", "%+v", tc)
+		assert.Contains(t, got, tc.want)
+	}
+}
+
+func TestHTTPCertificateIsNoIdentity(t *testing.T) {
+	now := time.Now()
+	ca, _, err := NewAuthority("test", now)
+	require.NoError(t, err)
+	_, own := issue(t, ca, nodeA, now)
+	creds, err := Parse(ca.pem, own, now)
+	require.NoError(t, err)
+	pair, err := ca.IssueHTTP([]string{"a.example.org", "::1"}, now)
+	require.NoError(t, err)
+	block, _ := pem.Decode(pair.Cert)
+	cert, err := x509.ParseCertificate(block.Bytes)
+	require.NoError(t, err)
+	for _, host := range []string{"a.example.org", "::1"} {
+		_, err = cert.Verify(x509.VerifyOptions{Roots: creds.Authorities, DNSName: host})
+		assert.NoError(t, err)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		_, err = creds.Verify([]*x509.Certificate{cert}, usage, now)
+		assert.Error(t, err)
+	}
+}
