@@ -523,6 +523,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	assert.Contains(t, page, `drover_asks_total 1`)
 	assert.Contains(t, page, `drover_leader 1`)
+	assert.Contains(t, page, `drover_has_leader 1`)
+	assert.Regexp(t, `drover_request_seconds_count\{outcome="ok",type="\w+"\} 1\n`, page)
 	assert.Contains(t, page, `drover_members{state="up"} 1`)
 }
 

@@ -113,6 +113,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Self:       n.self,
 		Configured: n.cfg.Types,
 		Types:      n.admin.Types,
+		Ready:      func() bool { return n.admin.Ready().Ready },
 		Data:       n.data,
 		Stores:     n.stores,
 		Replicas:   n.copies,

@@ -11,6 +11,14 @@ func (m *Machine) LastResult() Result { return m.lastResult }
 // LastTerm is the term of the last entry applied.
 func (s *State) LastTerm() uint64 { return s.term }
 
+// Unallocated counts the shards of a type that this leader has been asked to allocate, and has not yet.
+func (m *Machine) Unallocated(t sharding.TypeName) int {
+	if r := m.runs[t]; r != nil {
+		return len(r.wishes)
+	}
+	return 0
+}
+
 // Loads gives the last report of each node that has made one to this leader. Callers must not change the reports.
 func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 	loads := map[sharding.NodeID]*protocol.NodeLoad{}

@@ -36,6 +36,7 @@ type Sources struct {
 	Self       sharding.Member
 	Configured []config.Type              // the types of this node's file
 	Types      func() []sharding.TypeName // those and the cluster's
+	Ready      func() bool                // as /readyz says
 	Data       *dataplane.Plane
 	Stores     map[string]journal.Store    // by persistence
 	Replicas   *replica.Store              // nil if no type uses the embedded storage engine
@@ -104,6 +105,7 @@ func (s scrape) dataPlane() {
 		s.gauge("drover_shards", float64(shards), string(t))
 		stuck, _ := s.Data.StuckWork(t)
 		s.gauge("drover_stuck_work", float64(stuck), string(t))
+		s.latencies(t)
 	}
 }
 
@@ -228,12 +230,42 @@ func (s scrape) cluster() {
 	_, rev := s.Data.Registered()
 	leads := s.Raft.Leads()
 	s.flag("drover_leader", leads)
+	s.flag("drover_has_leader", s.Data.Authority().Leads(sys.Now()))
+	s.flag("drover_ready", s.Ready())
 	s.gauge("drover_versions", float64(len(s.Monitor.Releases())))
 	s.gauge("drover_term", float64(term))
 	s.gauge("drover_map_index", float64(rev.Index))
 	s.gauge("drover_active_version", float64(s.Data.Authority().Active))
 	if leads {
 		s.gauge("drover_members_behind", float64(s.Upgrader.Blockers()))
+	}
+}
+
+// placement reports the types and shards that have no node.
+func (s scrape) placement() {
+	types, members := s.Types(), s.Peers.Registered()
+	if len(members) > 0 { // otherwise this node has no shard map yet
+		hosts := map[sharding.TypeName]float64{}
+		for _, m := range members {
+			for _, t := range m.Hosts {
+				hosts[t]++
+			}
+		}
+		for _, t := range types {
+			s.gauge("drover_type_hosts", hosts[t], string(t))
+		}
+	}
+	if !s.Raft.Leads() {
+		return
+	}
+	unallocated := make([]int, len(types))
+	s.Raft.View(func() {
+		for i, t := range types {
+			unallocated[i] = s.Raft.Machine.Unallocated(t)
+		}
+	})
+	for i, t := range types {
+		s.gauge("drover_shards_unallocated", float64(unallocated[i]), string(t))
 	}
 }
 

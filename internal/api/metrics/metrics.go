@@ -90,6 +90,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.services()
 		s.routing()
 		s.cluster()
+		s.placement()
 		s.raft()
 		s.transport()
 		s.certificates()

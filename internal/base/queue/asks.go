@@ -179,8 +179,11 @@ func (a *Asks[R, W]) End(id uint64, r R) {
 	}
 }
 
-// Forget gives an ask up. After a reply there is nothing to give up.
-func (a *Asks[R, W]) Forget(id uint64) { a.take(id) }
+// Forget gives an ask up, and reports whether it still waited for its reply.
+func (a *Asks[R, W]) Forget(id uint64) (waited bool) {
+	_, waited = a.take(id)
+	return waited
+}
 
 func (a *Asks[R, W]) take(id uint64) (one ask[R, W], waits bool) {
 	p := a.part(id)

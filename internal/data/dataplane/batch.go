@@ -24,8 +24,8 @@ type Deliver = func(index int, payload []byte, failure func() error)
 
 // batch receives the replies to the asks of AskBatch.
 type batch struct {
-	p       *Plane
-	typ     sharding.TypeName
+	s       *shell
+	began   sharding.Instant
 	shards  []sharding.ShardID // by index
 	deliver Deliver
 }
@@ -41,9 +41,9 @@ func (p *Plane) AskBatch(
 		return nil, err
 	}
 	p.counts.Asks.Add(uint64(len(requests)))
-	b := &batch{p: p, typ: t, shards: make([]sharding.ShardID, len(requests)), deliver: deliver}
+	b := &batch{s: s, began: p.cfg.Now(), shards: make([]sharding.ShardID, len(requests)), deliver: deliver}
 	asks := make([]uint64, 0, len(requests))
-	deadline := p.deadline(p.cfg.Now(), timeout)
+	deadline := p.deadline(b.began, timeout)
 	group := make([]region.Submitted, 0, min(len(requests), glance))
 	for i, r := range requests {
 		if err := checkMessage(r.Entity, r.Payload); err != nil {
@@ -64,7 +64,9 @@ func (p *Plane) AskBatch(
 	s.submitAsks(group)
 	return func() {
 		for _, n := range asks {
-			p.asks.Forget(n)
+			if p.asks.Forget(n) {
+				s.observe(b.began, nil, false)
+			}
 		}
 	}, nil
 }
@@ -94,6 +96,7 @@ var errStoppedUnanswered = fmt.Errorf(
 
 // Receive implements queue.Receiver.
 func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
+	b.s.observe(b.began, &r, ok)
 	switch {
 	case !ok:
 		b.deliver(index, nil, func() error { return errStoppedUnanswered })
@@ -102,7 +105,7 @@ func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
 	default:
 		failed := r // so that only a failure is moved to the heap
 		b.deliver(index, r.Payload, func() error {
-			_, err := b.p.outcome(b.typ, b.shards[index], failed)
+			_, err := b.s.p.outcome(b.s.typ, b.shards[index], failed)
 			return err
 		})
 	}

@@ -57,6 +57,7 @@ func (p *Plane) ask(
 		return nil, errStopping
 	}
 	r, open, err := w.await(ctx)
+	s.observe(now, &r, open)
 	switch {
 	case err != nil:
 		p.asks.Forget(n)

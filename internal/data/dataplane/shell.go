@@ -34,6 +34,9 @@ type shell struct {
 	out     []region.Command         // reused
 	frame   []byte                   // reused
 	met     map[sharding.Member]bool // members of which the region knows whether there is a stream to them
+
+	_         cpu.CacheLinePad
+	latencies Latencies
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -95,6 +98,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Service:  t.Service,
 			System:   system{p},
 			Version:  p.version,
+			Commits:  &s.latencies.Commits,
 		})
 	}
 	for _, ev := range first {

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -64,6 +65,8 @@ type Config struct {
 	Cache *Cache
 	// Service runs the commands of a kind that builtin.Service has made, and is nil for every other kind.
 	Service contract.Service
+	// Commits takes a sample of the times that Store needs to commit. It may be nil.
+	Commits *latency.Histogram
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.

@@ -24,6 +24,7 @@ type shardStorage struct {
 	runID atomic.Uint64
 
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
+	timing     atomic.Bool                   // a record is being timed; see timeCommit
 
 	opening sync.Mutex // one opens or closes it, the others wait
 	lost    bool       // the store went back while the log was closed, so the shard restarts
@@ -134,8 +135,9 @@ func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Posi
 		return 0, err
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.gate.Append(at)
+	f.mu.Unlock()
+	f.timeCommit(at)
 	return at, nil
 }
 
