@@ -465,6 +465,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	f := newFleet(t)
 	c := f.routed("a")
 	c.Types = append(c.Types, f.keeping("a").Types...)
+	c.Gossip.KeysFile = t.TempDir() + "/gossip.keys"
+	put(t, c.Gossip.KeysFile, []byte(strings.Repeat("A", 32)))
 	a := f.start(c)
 	a.add(t, "x", 1)
 	f.settled()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )
@@ -92,7 +93,8 @@ func IsConfig(err error) bool {
 	var key *gossip.KeyError
 	var other *gossip.OtherClusterError
 	var second *SecondClusterError
+	var invalid config.Errors
 	return errors.As(err, &refused) || errors.As(err, &strategy) || errors.As(err, &certificate) ||
 		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second) ||
-		errors.As(err, &service)
+		errors.As(err, &service) || errors.As(err, &invalid)
 }

@@ -8,10 +8,6 @@ import (
 
 // openGossip begins to tell the others of this node, and to hear of them.
 func (n *Node) openGossip(ctx context.Context, s *startup) error {
-	keys, err := decodeKeys(n.cfg.Gossip.Keys)
-	if err != nil {
-		return err
-	}
 	at, err := n.listener(ctx, "gossip.bind", n.cfg.Gossip.Bind, n.cfg.Gossip.Advertise)
 	if err != nil {
 		return err
@@ -35,7 +31,7 @@ func (n *Node) openGossip(ctx context.Context, s *startup) error {
 		Bind:       at.bind,
 		Advertise:  at.told,
 		Resolver:   n.opts.resolver,
-		Keys:       keys,
+		Keys:       n.secrets.Keys(),
 		Join:       n.cfg.Gossip.Join,
 		Info:       info,
 		Logger:     n.log,
@@ -50,5 +46,5 @@ func (n *Node) openGossip(ctx context.Context, s *startup) error {
 	}
 	n.membership.SetGossip(n.gossip)
 	s.add("gossip", n.gossip.Close)
-	return nil
+	return n.secrets.FollowKeys(n.gossip.SetKeys)
 }

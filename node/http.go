@@ -35,6 +35,7 @@ func (n *Node) serveHTTP(s *startup) {
 	n.http = httpapi.New(n.cfg.HTTP, n.admin, buildinfo.Version(), n.log)
 	n.http.KeepsQuotes = n.data.HasOlderRecords
 	n.http.ClusterID = n.dir.Cluster
+	n.secrets.FollowTokens(n.http.SetTokens)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

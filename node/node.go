@@ -37,6 +37,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/routing"
@@ -114,6 +115,7 @@ type Node struct {
 
 	identity
 	reloader *reload.Watcher // keeps certificates, tokens and keys up to date
+	secrets  *secrets.Store
 
 	life     *lifecycle
 	ran      atomic.Bool
@@ -183,6 +185,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	}
 	n.log = slog.New(mutableHandler{opts.Logger.Handler(), &n.muted})
 	n.reloader = reload.NewWatcher(n.log.With("node", cfg.Name))
+	n.secrets = secrets.New(cfg, n.log.With("node", cfg.Name))
 	n.routing = routing.New(cfg.Name, errNotRunning, n.log.With("node", cfg.Name))
 	return n, nil
 }

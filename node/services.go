@@ -129,6 +129,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Reloader:   n.reloader,
 
 		Certificates: n.certificates.list,
+		GossipKeys:   n.secrets.KeyFingerprints,
 	})
 	return nil
 }

@@ -44,6 +44,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 	s := &startup{closers: c}
 	for _, step := range []func(context.Context, *startup) error{
 		n.loadCredentials, // first, so that data_dir is not claimed for a wrong name
+		n.openSecrets,
 		n.openDataDir,
 		n.openStrategies,
 		n.openTransport,
@@ -84,6 +85,9 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 	}
 	return nil
 }
+
+// openSecrets reads the files of HTTP tokens and gossip keys.
+func (n *Node) openSecrets(context.Context, *startup) error { return n.secrets.Open(n.reloader) }
 
 // connect makes the node ready: frames, calls and membership changes reach the components from now on.
 func (n *Node) connect(s *startup) {

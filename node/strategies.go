@@ -104,7 +104,8 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 
 // Reload gives a running node another configuration, as SIGHUP does with node.toml. Changes to the strategies of its
 // types, to their configurations and limits, are proposed to the cluster in the background; how that ends is in the
-// log. Every other key that differs from the node's own needs a restart, which the log says too.
+// log. HTTP tokens and gossip keys apply at once. Every other key that differs from the node's own needs a restart,
+// which the log says too.
 //
 // The error says what is wrong with cfg: nothing has changed then. cfg must not be changed afterwards. Reload may be
 // called at any time, before the node is ready too; of several configurations that wait the newest counts.
@@ -117,6 +118,9 @@ func (n *Node) Reload(cfg *Config) error {
 		kinds = append(kinds, k)
 	}
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
+		return err
+	}
+	if err := n.secrets.Reload(cfg); err != nil {
 		return err
 	}
 	n.refiled.Store(int64(cfg.Sharding.LeaseTTL))

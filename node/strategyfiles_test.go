@@ -3,6 +3,7 @@ package node
 import (
 	"crypto/sha256"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -214,7 +215,7 @@ func TestReload(t *testing.T) {
 	}
 	require.NoError(t, a.Reload(again(a, func(c *Config) {
 		leastshard(c, int64(2))
-		c.HTTP.AdminToken, c.Types[0].Shards = "a-secret-of-someone", numShards+1
+		c.HTTP.AdminToken, c.HTTP.MaxBody, c.Types[0].Shards = "a-secret-of-someone", 4096, numShards+1
 	})))
 	require.Eventually(t, func() bool {
 		v := b.view(t)
@@ -226,9 +227,12 @@ func TestReload(t *testing.T) {
 	require.NoError(t, err)
 	assert.EqualValues(t, want, record.Spec.Config)
 	a.awaitLog(t, "need a restart")
-	assert.True(t, a.log.contains(`keys="http.tokens.admin, type.ledger.shards"`), a.log.tail())
+	assert.True(t, a.log.contains(`keys="http.max_body, type.ledger.shards"`), a.log.tail())
 	assert.True(t, a.log.contains(`keys="type.ledger.strategy, type.ledger.fuel, type.ledger.config"`), a.log.tail())
 	assert.False(t, a.log.contains("a-secret-of-someone"))
+	denied := httptest.NewRecorder()
+	a.http.ServeHTTP(denied, httptest.NewRequest("GET", "/cluster", nil))
+	assert.Equal(t, 401, denied.Code, "the new token applies at once")
 
 	// Configuration alone.
 	require.NoError(t, a.Reload(again(a, func(c *Config) { leastshard(c, int64(3)) })))

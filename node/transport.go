@@ -2,30 +2,14 @@ package node
 
 import (
 	"context"
-	"encoding/base64"
-	"fmt"
 	"time"
 
-	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
-
-// decodeKeys decodes the keys of gossip, which the transport uses too.
-func decodeKeys(secrets []config.Secret) ([][]byte, error) {
-	var keys [][]byte
-	for i, k := range secrets {
-		b, err := decodeKey(k)
-		if err != nil {
-			return nil, fmt.Errorf("gossip.keys[%d]: %w", i, err)
-		}
-		keys = append(keys, b)
-	}
-	return keys, nil
-}
 
 // loadCredentials loads the files of [tls], if there are any.
 func (n *Node) loadCredentials(_ context.Context, s *startup) error {
@@ -47,10 +31,6 @@ func (n *Node) loadCredentials(_ context.Context, s *startup) error {
 
 // openTransport begins to take connections. What they bring waits until all parts stand.
 func (n *Node) openTransport(ctx context.Context, s *startup) error {
-	keys, err := decodeKeys(n.cfg.Gossip.Keys)
-	if err != nil {
-		return err
-	}
 	at, err := n.listener(ctx, "transport.bind", n.cfg.Transport.Bind, n.cfg.Transport.Advertise)
 	if err != nil {
 		return err
@@ -64,7 +44,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		Bind:         at.bind,
 		Advertise:    at.told,
 		InsecureBind: n.cfg.Transport.InsecureBind,
-		Keys:         keys,
+		Keys:         n.secrets.Keys(),
 		Logger:       n.log,
 		Faults:       n.opts.Faults,
 		TLS:          s.credentials,
@@ -79,7 +59,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		return err
 	}
 	s.add("the transport", n.transport.Close)
-	return nil
+	return n.secrets.FollowKeys(n.transport.SetKeys)
 }
 
 // TLSError says that the files that [tls] names cannot be used: one cannot be read, they do not fit together, or they
@@ -96,12 +76,4 @@ func (e *TLSError) Unwrap() error { return e.Err }
 func (e *TLSError) Hint() string {
 	return "drover config check says the same without a start; docs/operations/security.md says how " +
 		"certificates are made"
-}
-
-func decodeKey(s config.Secret) ([]byte, error) {
-	b, err := base64.StdEncoding.DecodeString(s.Reveal())
-	if err != nil {
-		return nil, fmt.Errorf("it is not base64: make one with `head -c 32 /dev/urandom | base64`")
-	}
-	return b, nil
 }

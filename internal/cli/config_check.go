@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cli/strategy"
+	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -43,6 +46,12 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		refused.list = append(refused.list, refusal{"tls", err.Error()})
 		hint = "drover tls cert makes the certificate of a node; docs/operations/security.md says how they fit " +
 			"together"
+	}
+	if invalid, ok := errors.AsType[config.Errors](secrets.New(c, slog.New(slog.DiscardHandler)).Open(nil)); ok {
+		for _, e := range invalid {
+			refused.list = append(refused.list, refusal{e.Key, e.Message})
+		}
+		hint = "docs/operations/security.md describes the files of tokens and gossip keys"
 	}
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)

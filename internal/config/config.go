@@ -47,6 +47,7 @@ type Gossip struct {
 	Advertise string
 	Join      []string
 	Keys      []Secret
+	KeysFile  string
 }
 
 // Transport is the node-to-node layer; it carries raft too.
@@ -82,10 +83,9 @@ type HTTP struct {
 	ReadToken    Secret
 	ClientToken  Secret
 	MaxBody      Bytes
-}
 
-// HasTokens reports whether any token is set, so that requests need one.
-func (h HTTP) HasTokens() bool { return h.AdminToken != "" || h.ReadToken != "" || h.ClientToken != "" }
+	AdminTokenFile, ReadTokenFile, ClientTokenFile string
+}
 
 // Sharding holds what applies to every sharded type.
 type Sharding struct {

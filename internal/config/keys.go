@@ -98,7 +98,10 @@ var tables = []table{
 			{name: "keys", field: func(c *Config, _ int) any { return &c.Gossip.Keys }, secret: true,
 				doc: "Keys that encrypt gossip and, without [tls], authenticate nodes: 16, 24 or 32 bytes in " +
 					"base64 ('openssl rand -base64 32'). The first encrypts; all decrypt. To rotate, append the new " +
-					"key, move it first, then remove the old one, completing each step on all nodes."},
+					"key, move it first, then remove the old one, completing each step on all nodes. Reloaded on " +
+					"SIGHUP."},
+			{name: "keys_file", field: func(c *Config, _ int) any { return &c.Gossip.KeysFile },
+				doc: "File with one key a line, instead of keys. Reloaded when it changes."},
 		},
 	},
 	{
@@ -174,7 +177,14 @@ var tables = []table{
 				doc: "Read-only bearer token, at least 16 characters. Empty disables it."},
 			{name: "tokens.client", field: func(c *Config, _ int) any { return &c.HTTP.ClientToken }, secret: true,
 				doc: "Bearer token for applications, at least 16 characters. It allows only /entities and the " +
-					"shard map for routing. Empty disables it."},
+					"shard map for routing. Empty disables it. All three tokens are reloaded on SIGHUP."},
+			{name: "tokens.admin_file", field: func(c *Config, _ int) any { return &c.HTTP.AdminTokenFile },
+				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Reloaded when it " +
+					"changes."},
+			{name: "tokens.read_file", field: func(c *Config, _ int) any { return &c.HTTP.ReadTokenFile },
+				doc: "The same for tokens.read."},
+			{name: "tokens.client_file", field: func(c *Config, _ int) any { return &c.HTTP.ClientTokenFile },
+				doc: "The same for tokens.client."},
 			{
 				name:  "max_body",
 				field: func(c *Config, _ int) any { return &c.HTTP.MaxBody },

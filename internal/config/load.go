@@ -106,6 +106,11 @@ func (l *loader) files() {
 			}
 		}
 	}
+	secretFiles := map[string]*string{}
+	l.config.secretPaths(secretFiles)
+	for key, path := range secretFiles {
+		need[key] = *path
+	}
 	for path, file := range need {
 		if file == "" {
 			continue

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net"
 	"net/netip"
@@ -326,40 +325,7 @@ func (k *checks) addresses() {
 // security checks keys, tokens and the loopback rule.
 func (k *checks) security() {
 	c := k.c
-	for i, key := range c.Gossip.Keys {
-		path := tomldoc.Index("gossip.keys", i)
-		raw, err := base64.StdEncoding.DecodeString(key.Reveal())
-		switch {
-		case err != nil:
-			k.add(path, "key %d is not base64", i+1)
-		case len(raw) != 16 && len(raw) != 24 && len(raw) != 32:
-			k.add(path, "key %d is %d bytes long (want 16, 24 or 32)", i+1, len(raw))
-		case slices.Index(c.Gossip.Keys, key) < i:
-			k.add(path, "key %d is there twice", i+1)
-		}
-	}
-	for _, t := range []struct {
-		path  string
-		token Secret
-	}{
-		{"http.tokens.admin", c.HTTP.AdminToken}, {"http.tokens.read", c.HTTP.ReadToken},
-		{"http.tokens.client", c.HTTP.ClientToken},
-	} {
-		if s := t.token.Reveal(); s != "" &&
-			(len(s) < 16 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })) {
-			k.add(t.path, "want at least 16 characters of printable ASCII without spaces, or nothing")
-		}
-	}
-	if c.HTTP.AdminToken != "" && c.HTTP.AdminToken == c.HTTP.ReadToken {
-		k.add("http.tokens.read", "is the same as http.tokens.admin: whoever may look could do everything")
-	}
-	switch token := c.HTTP.ClientToken; {
-	case token == "":
-	case token == c.HTTP.AdminToken:
-		k.add("http.tokens.client", "is the same as http.tokens.admin: every application could operate the cluster")
-	case token == c.HTTP.ReadToken:
-		k.add("http.tokens.client", "is the same as http.tokens.read: whoever may look could change entities")
-	}
+	k.secrets()
 	files := map[string]string{"tls.ca": c.TLS.CA, "tls.cert": c.TLS.Cert, "tls.key": c.TLS.Key}
 	if set := len(files) - count(files, ""); set != 0 && set != len(files) {
 		for _, path := range sortedKeys(files) {
@@ -393,7 +359,7 @@ func (k *checks) beyondLoopback(name, bind, advertise string, needsKey bool) {
 	case !c.Transport.InsecureBind:
 		k.add(path, "%s is not loopback and [tls] is not set: set tls.ca, tls.cert and tls.key, "+
 			"or transport.insecure_bind = true to do without", tomldoc.QuoteText(text))
-	case needsKey && len(c.Gossip.Keys) == 0:
+	case needsKey && !c.Gossip.Encrypted():
 		k.add(path, "%s is not loopback, and there is neither [tls] nor a gossip key: set gossip.keys, "+
 			"else whoever reaches this node could take part in the cluster", tomldoc.QuoteText(text))
 	}
@@ -552,7 +518,7 @@ func (c *Config) oddities() []string {
 		a, message := parseBind(bind)
 		open = open || message == "" && !a.loopback
 	}
-	if open && len(c.Gossip.Keys) == 0 {
+	if open && !c.Gossip.Encrypted() {
 		out = append(out, "gossip leaves this host and gossip.keys is empty: anybody who "+
 			"reaches "+c.Gossip.Bind+" can read and forge membership")
 	}

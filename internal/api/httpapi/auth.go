@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/base/problem"
 
@@ -16,41 +17,76 @@ import (
 
 // guard decides who may do what.
 type guard struct {
-	admin, read, client token
-	hasTokens           bool
-	loopback            bool   // the listener is on loopback only
-	host                string // of http.address
+	tokens   atomic.Pointer[tokenSet]
+	loopback bool   // the listener is on loopback only
+	host     string // of http.address
 }
 
-// token is the digest of a configured token, so that a comparison tells nothing of its length either.
-type token struct {
-	digest [sha256.Size]byte
-	set    bool
+// tokenSet is the valid tokens at one time. It is immutable.
+type tokenSet struct {
+	admin, read, client digests
+	required            bool
+	replaced            chan struct{} // closed once another set is in force
 }
 
-func tokenOf(s config.Secret) token {
-	return token{digest: sha256.Sum256([]byte(s.Reveal())), set: s != ""}
+// digests are the hashes of a role's tokens, so that a comparison tells nothing of their length either.
+type digests [][sha256.Size]byte
+
+func digestsOf(tokens []config.Secret) (d digests) {
+	for _, token := range tokens {
+		d = append(d, sha256.Sum256([]byte(token.Reveal())))
+	}
+	return d
 }
 
-// is compares in constant time.
-func (t token) is(digest [sha256.Size]byte) bool {
-	return subtle.ConstantTimeCompare(digest[:], t.digest[:]) == 1 && t.set
+// contains compares in constant time.
+func (d digests) contains(digest [sha256.Size]byte) bool {
+	found := 0
+	for i := range d {
+		found |= subtle.ConstantTimeCompare(digest[:], d[i][:])
+	}
+	return found == 1
 }
 
-func newGuard(c config.HTTP) guard {
+func newTokenSet(t config.Tokens, required bool) *tokenSet {
+	return &tokenSet{
+		admin: digestsOf(t.Admin), read: digestsOf(t.Read), client: digestsOf(t.Client),
+		required: required, replaced: make(chan struct{}),
+	}
+}
+
+func newGuard(c config.HTTP) *guard {
 	host, _, err := net.SplitHostPort(c.Address)
 	if err != nil {
 		host = c.Address
 	}
-	return guard{
-		admin: tokenOf(c.AdminToken), read: tokenOf(c.ReadToken), client: tokenOf(c.ClientToken),
-		hasTokens: c.HasTokens(), loopback: isLoopback(host), host: host,
-	}
+	g := &guard{loopback: isLoopback(host), host: host}
+	g.tokens.Store(newTokenSet(c.Tokens(config.Tokens{}), c.HasTokens()))
+	return g
+}
+
+// SetTokens replaces the valid tokens; the server does not read token files itself. Watches and event streams end if
+// their token no longer allows them, and other requests in flight finish. A server that has required a token always
+// will, even if t is empty. Calls must not overlap.
+func (s *Server) SetTokens(t config.Tokens) {
+	old := s.guard.tokens.Load()
+	s.guard.tokens.Store(newTokenSet(t, old.required || !t.Empty()))
+	close(old.replaced)
 }
 
 // check returns the problem of a request that may not use a route.
-func (g guard) check(r *http.Request, need access) *problem.Error {
-	if !g.hasTokens {
+func (g *guard) check(r *http.Request, need access) *problem.Error {
+	return g.checkWith(g.tokens.Load(), r, need)
+}
+
+// checkStream is check for a request that does not end by itself. Check again when the channel is closed.
+func (g *guard) checkStream(r *http.Request, need access) (<-chan struct{}, *problem.Error) {
+	tokens := g.tokens.Load()
+	return tokens.replaced, g.checkWith(tokens, r, need)
+}
+
+func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *problem.Error {
+	if !tokens.required {
 		return g.checkSite(r)
 	}
 	if need == public {
@@ -65,7 +101,9 @@ func (g guard) check(r *http.Request, need access) *problem.Error {
 		}
 	}
 	given := sha256.Sum256([]byte(strings.TrimSpace(bearer)))
-	isAdmin, isRead, isClient := g.admin.is(given), g.read.is(given), g.client.is(given) // always all three
+	// Always all three, so that the time does not tell the role.
+	isAdmin, isRead := tokens.admin.contains(given), tokens.read.contains(given)
+	isClient := tokens.client.contains(given)
 	switch {
 	case !isAdmin && !isRead && !isClient:
 		return &problem.Error{
@@ -94,7 +132,7 @@ func (g guard) check(r *http.Request, need access) *problem.Error {
 // checkSite keeps other sites' pages out where no token does. A page of another site
 // can make a browser on this machine send requests here (Origin tells), or let its own
 // name resolve to loopback and so read the answers too (Host tells: DNS rebinding).
-func (g guard) checkSite(r *http.Request) *problem.Error {
+func (g *guard) checkSite(r *http.Request) *problem.Error {
 	if g.loopback {
 		if host := hostOf(r.Host); !isLoopback(host) && !strings.EqualFold(host, g.host) {
 			return &problem.Error{

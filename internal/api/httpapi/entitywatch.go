@@ -115,7 +115,7 @@ func (s *Server) watchEntity(c *call) error {
 	defer stop()
 
 	stream := watchStream{call: c, control: http.NewResponseController(c.w), ending: s.watches.ending}
-	if err = s.withTypes(t, stream.follow(answers)); err == nil || !stream.begun {
+	if err = s.withTypes(t, stream.follow(answers, s.guard)); err == nil || !stream.begun {
 		return err
 	}
 	stream.write("event: problem\ndata: ", bodyOf(err).text())
@@ -132,12 +132,18 @@ type watchStream struct {
 }
 
 // follow sends answers until the client is gone, or returns the reason why the node ends the watch.
-func (w *watchStream) follow(answers <-chan *watch.Answer) error {
+func (w *watchStream) follow(answers <-chan *watch.Answer, g *guard) error {
 	pulse := time.NewTicker(WatchPulse)
 	defer pulse.Stop()
 	var last watch.Answer // only its Sum
+	tokensReplaced, denied := g.checkStream(w.r, client)
 	for w.ending.Err() == nil {
+		if denied != nil {
+			return denied
+		}
 		select {
+		case <-tokensReplaced:
+			tokensReplaced, denied = g.checkStream(w.r, client)
 		case a := <-answers:
 			if a.Err != nil {
 				return a.Err

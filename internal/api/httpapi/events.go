@@ -57,6 +57,9 @@ func (s *Server) stream(c *call, last events.ID) error {
 
 	var wrote time.Time
 	for {
+		if !wrote.IsZero() && s.guard.check(c.r, read) != nil {
+			return nil // its token was removed, which the client hears when it reconnects
+		}
 		page, err := s.node.Events(c.r.Context(), last)
 		if err != nil && follow && !wrote.IsZero() {
 			return nil // the client comes again, and hears then what is wrong

@@ -42,7 +42,7 @@ type Server struct {
 
 	node        Node
 	log         *slog.Logger
-	guard       guard
+	guard       *guard
 	maxBody     int64
 	description func() []byte // openapi.json, made when it is first asked for
 	registry    *prometheus.Registry

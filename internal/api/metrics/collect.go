@@ -52,6 +52,7 @@ type Sources struct {
 	Reloader   *reload.Watcher
 
 	Certificates func() []pki.Validity
+	GossipKeys   func() []string // their fingerprints; the first key encrypts
 }
 
 // scrape is one collection of all metrics.
@@ -310,6 +311,12 @@ func (s scrape) transport() {
 	}
 	for reason, v := range stats.Refused {
 		s.count("drover_transport_refused_total", v, cmp.Or(reason.String(), strconv.Itoa(int(reason))))
+	}
+}
+
+func (s scrape) gossipKeys() {
+	for i, fingerprint := range s.GossipKeys() {
+		s.flag("drover_gossip_key_primary", i == 0, fingerprint)
 	}
 }
 

@@ -97,6 +97,8 @@ var Definitions = []Definition{
 		"Messages queued for or being handled by a routee, by path.", []string{"path"}},
 	{"drover_records_written_total", "Strategy calls recorded in data_dir.", nil},
 	{"drover_records_lost_total", "Strategy calls that could not be recorded, by reason.", []string{"reason"}},
+	{"drover_gossip_key_primary",
+		"One series for each loaded gossip key: 1 if it encrypts, 0 if it only decrypts.", []string{"fingerprint"}},
 	{"drover_reload_failing",
 		"1 while a changed certificate, token or key file cannot be loaded, by key of node.toml.", []string{"name"}},
 	{"drover_disk_faulty", "1 while a full or stalled disk blocks the Raft log. Coordinators only.", nil},

@@ -95,5 +95,6 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.transport()
 		s.certificates()
 		s.reloads()
+		s.gossipKeys()
 	}
 }

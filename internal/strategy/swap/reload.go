@@ -19,6 +19,9 @@ func (w *files) reload(cfg *config.Config) {
 		if c.Key == "sharding.lease_ttl" { // a setting of the whole cluster, which the node looks after
 			continue
 		}
+		if c.IsInlineSecret() { // applied by package secrets
+			continue
+		}
 		if !reloadable[c.Leaf] || c.Type == "" {
 			restart = append(restart, c.Key)
 		}

@@ -1,0 +1,75 @@
+package httpapi_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/sharding"
+)
+
+func TestSetTokens(t *testing.T) {
+	s := open(t, &httpapitest.Node{}, func(c *config.HTTP) { c.AdminTokenFile = "admin.tokens" })
+	statuses := func() (all []int) {
+		for _, token := range []string{"", adminToken, readToken} {
+			all = append(all, send(s, "GET", "/cluster", "", "Authorization", "Bearer "+token).Code)
+		}
+		return all
+	}
+	assert.Equal(t, []int{401, 401, 401}, statuses(), "before the file is loaded")
+	s.SetTokens(config.Tokens{Admin: []config.Secret{adminToken, readToken}})
+	assert.Equal(t, []int{401, 200, 200}, statuses())
+	s.SetTokens(config.Tokens{Admin: []config.Secret{readToken}})
+	assert.Equal(t, []int{401, 401, 200}, statuses())
+	s.SetTokens(config.Tokens{})
+	assert.Equal(t, []int{401, 401, 401}, statuses())
+}
+
+// quietStreams has streams that never end by themselves.
+type quietStreams struct{ *httpapitest.Node }
+
+func (quietStreams) Events(context.Context, events.ID) (events.Page, error) {
+	return events.Page{}, nil
+}
+
+func (quietStreams) WatchEntity(sharding.TypeName, string, []byte) (<-chan *watch.Answer, func(), error) {
+	answers := make(chan *watch.Answer, 1)
+	answers <- &watch.Answer{Reply: []byte("1")}
+	return answers, func() {}, nil
+}
+
+func TestStreamsEndWithTheirToken(t *testing.T) {
+	for path, ending := range map[string]string{
+		"/cluster/events":                     `^:\n\n$`,
+		"/entities/counter/a/watch?command=1": `^data: 1\n\nevent: problem\ndata: .*"status":401`,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			const old, next = "the-old-token-0123456789", "the-new-token-0123456789"
+			s := httpapi.New(config.HTTP{AdminToken: old}, quietStreams{&httpapitest.Node{}}, "v1",
+				slog.New(slog.DiscardHandler))
+			ended := make(chan *httptest.ResponseRecorder, 1)
+			go func() { ended <- send(s, "GET", path, "", "Authorization", "Bearer "+old) }()
+			synctest.Wait()
+
+			s.SetTokens(config.Tokens{Admin: []config.Secret{old, next}})
+			<-time.After(time.Second)
+			require.Empty(t, ended, path)
+
+			s.SetTokens(config.Tokens{Admin: []config.Secret{next}})
+			<-time.After(time.Second)
+			require.Len(t, ended, 1, path)
+			assert.Regexp(t, ending, (<-ended).Body.String())
+		})
+	}
+}

@@ -1,0 +1,53 @@
+package gossip
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// SetKeys replaces the keys: the first encrypts, and all decrypt. It cannot turn encryption on or off. After an error
+// the keys are unchanged. Calls must not overlap.
+func (c *Cluster) SetKeys(keys [][]byte) error {
+	ring := c.config.MemberlistConfig.Keyring
+	switch {
+	case ring == nil && len(keys) == 0:
+		return nil
+	case ring == nil || len(keys) == 0:
+		return errors.New("gossip encryption cannot be turned on or off while a node runs")
+	}
+	if err := replaceKeys(ring, keys); err != nil {
+		return fmt.Errorf("gossip keys: %w", err)
+	}
+	return nil
+}
+
+// replaceKeys changes a keyring that is in use. The ring is never empty, which would turn encryption off.
+func replaceKeys(ring *memberlist.Keyring, keys [][]byte) error {
+	for _, key := range keys {
+		if err := memberlist.ValidateKey(key); err != nil {
+			return err
+		}
+	}
+	errs := []error{ring.AddKey(keys[0]), ring.UseKey(keys[0])}
+
+	// RemoveKey shifts the later keys within a slice that receivers read without the lock, so only the last key can be
+	// removed safely. A wanted key behind an unwanted one is therefore removed and added again. Gossip tolerates the
+	// loss of a packet in between.
+	installed := ring.GetKeys()
+	unwanted := slices.IndexFunc(installed, func(key []byte) bool {
+		return !slices.ContainsFunc(keys, func(wanted []byte) bool { return bytes.Equal(key, wanted) })
+	})
+	if unwanted >= 0 {
+		for _, key := range slices.Backward(installed[unwanted:]) {
+			errs = append(errs, ring.RemoveKey(key))
+		}
+	}
+	for _, key := range keys[1:] {
+		errs = append(errs, ring.AddKey(key))
+	}
+	return errors.Join(errs...)
+}

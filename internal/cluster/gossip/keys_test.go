@@ -1,0 +1,49 @@
+package gossip
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/hashicorp/memberlist"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// keysOf returns one key for each letter.
+func keysOf(letters string) (keys [][]byte) {
+	for i := range len(letters) {
+		keys = append(keys, bytes.Repeat([]byte{letters[i]}, 16))
+	}
+	return keys
+}
+
+func TestReplaceKeys(t *testing.T) {
+	rings := []string{"a", "b", "ab", "ba", "ac", "abc", "cba", "bcd", "dabc"}
+	for _, from := range rings {
+		for _, to := range rings {
+			ring, err := memberlist.NewKeyring(keysOf(from), keysOf(from)[0])
+			require.NoError(t, err)
+			held := ring.GetKeys() // as by a receiver, which reads it without the lock
+			before := slices.Clone(held)
+			require.NoError(t, replaceKeys(ring, keysOf(to)))
+			assert.Equal(t, keysOf(to)[0], ring.GetPrimaryKey(), "%s to %s", from, to)
+			assert.ElementsMatch(t, keysOf(to), ring.GetKeys(), "%s to %s", from, to)
+			assert.Equal(t, before, held, "%s to %s", from, to)
+		}
+	}
+}
+
+func TestSetKeysKeepsEncryptionOnOrOff(t *testing.T) {
+	plain, _ := open(t, "a", nil)
+	defer plain.Close()
+	require.NoError(t, plain.SetKeys(nil))
+	require.ErrorContains(t, plain.SetKeys(keysOf("a")), "on or off")
+
+	c, _ := open(t, "b", func(c *Config) { c.Keys = keysOf("a") })
+	defer c.Close()
+	require.NoError(t, c.SetKeys(keysOf("b")))
+	require.ErrorContains(t, c.SetKeys(nil), "on or off")
+	require.Error(t, c.SetKeys(append(keysOf("c"), []byte("short"))))
+	assert.Equal(t, keysOf("b"), c.config.MemberlistConfig.Keyring.GetKeys())
+}

@@ -1,0 +1,237 @@
+package config
+
+import (
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/base/tomldoc"
+)
+
+const (
+	maxGossipKeys = 16 // the transport's handshake has room for no more
+	maxFileTokens = 64
+	tokenRule     = "want at least 16 characters of printable ASCII without spaces"
+)
+
+// Tokens are the valid HTTP tokens of each role.
+type Tokens struct{ Admin, Read, Client []Secret }
+
+// Empty reports whether there is no token.
+func (t Tokens) Empty() bool { return len(t.Admin)+len(t.Read)+len(t.Client) == 0 }
+
+// tokenRole ties the two keys of a role to its list in a Tokens.
+type tokenRole struct {
+	key    string // the inline one
+	inline Secret
+	file   string
+	tokens *[]Secret
+}
+
+func (h HTTP) roles(t *Tokens) []tokenRole {
+	return []tokenRole{
+		{"http.tokens.admin", h.AdminToken, h.AdminTokenFile, &t.Admin},
+		{"http.tokens.read", h.ReadToken, h.ReadTokenFile, &t.Read},
+		{"http.tokens.client", h.ClientToken, h.ClientTokenFile, &t.Client},
+	}
+}
+
+// source is the key that the role's tokens come from.
+func (r tokenRole) source() string {
+	if r.file != "" {
+		return r.key + "_file"
+	}
+	return r.key
+}
+
+// HasTokens reports whether any token or token file is set, so that requests need a token.
+func (h HTTP) HasTokens() bool { return !h.Tokens(Tokens{}).Empty() || len(h.TokenFiles()) > 0 }
+
+// TokenFiles returns the paths of the token files that are set.
+func (h HTTP) TokenFiles() (paths []string) {
+	for _, r := range h.roles(&Tokens{}) {
+		if r.file != "" {
+			paths = append(paths, r.file)
+		}
+	}
+	return paths
+}
+
+// Tokens returns the inline tokens, and those of fromFiles for the roles that have a file.
+func (h HTTP) Tokens(fromFiles Tokens) Tokens {
+	for _, r := range h.roles(&fromFiles) {
+		switch {
+		case r.file != "":
+		case r.inline != "":
+			*r.tokens = []Secret{r.inline}
+		default:
+			*r.tokens = nil
+		}
+	}
+	return fromFiles
+}
+
+// ParseTokens returns all tokens, given the contents of TokenFiles and the tokens in use. The error is an *Error.
+func (h HTTP) ParseTokens(contents [][]byte, inUse Tokens) (Tokens, error) {
+	t := h.Tokens(inUse)
+	for _, r := range h.roles(&t) {
+		if r.file == "" {
+			continue
+		}
+		file := secretFile{key: r.source(), path: r.file, noun: "token", limit: maxFileTokens, problem: tokenProblem}
+		tokens, err := file.parse(contents[0], *r.tokens)
+		if err != nil {
+			return Tokens{}, err
+		}
+		*r.tokens, contents = tokens, contents[1:]
+	}
+	return t, h.CheckTokens(t)
+}
+
+// CheckTokens returns an *Error if two roles share a token.
+func (h HTTP) CheckTokens(t Tokens) error {
+	if found := h.sharedTokens(t); len(found) > 0 {
+		return &Error{Key: found[0].path, Message: found[0].message}
+	}
+	return nil
+}
+
+func (h HTTP) sharedTokens(t Tokens) (found []finding) {
+	check := func(r, other tokenRole, consequence string) bool {
+		if !slices.ContainsFunc(*r.tokens, func(s Secret) bool { return slices.Contains(*other.tokens, s) }) {
+			return false
+		}
+		relation := "is the same as "
+		if r.file != "" || other.file != "" {
+			relation = "shares a token with "
+		}
+		found = append(found, finding{path: r.source(), message: relation + other.source() + ": " + consequence})
+		return true
+	}
+	roles := h.roles(&t)
+	admin, read, client := roles[0], roles[1], roles[2]
+	check(read, admin, "whoever may look could do everything")
+	if !check(client, admin, "every application could operate the cluster") {
+		check(client, read, "whoever may look could change entities")
+	}
+	return found
+}
+
+func tokenProblem(token Secret, _ []Secret) string {
+	if s := token.Reveal(); len(s) < 16 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return tokenRule
+	}
+	return ""
+}
+
+// Encrypted reports whether gossip keys or their file are set.
+func (g Gossip) Encrypted() bool { return len(g.Keys) > 0 || g.KeysFile != "" }
+
+// ParseKeys returns the keys in the contents of KeysFile, given the keys in use. The error is an *Error.
+func (g Gossip) ParseKeys(contents []byte, inUse []Secret) ([]Secret, error) {
+	file := secretFile{key: "gossip.keys_file", path: g.KeysFile, noun: "key", limit: maxGossipKeys, problem: keyProblem}
+	return file.parse(contents, inUse)
+}
+
+func keyProblem(key Secret, earlier []Secret) string {
+	raw, err := base64.StdEncoding.DecodeString(key.Reveal())
+	switch n := len(earlier) + 1; {
+	case err != nil:
+		return fmt.Sprintf("key %d is not base64", n)
+	case len(raw) != 16 && len(raw) != 24 && len(raw) != 32:
+		return fmt.Sprintf("key %d is %d bytes long (want 16, 24 or 32)", n, len(raw))
+	case slices.Contains(earlier, key):
+		return fmt.Sprintf("key %d is there twice", n)
+	}
+	return ""
+}
+
+// secretFile is a file with one secret a line. Blank lines and lines that begin with # are ignored.
+type secretFile struct {
+	key, path string
+	noun      string
+	limit     int
+	problem   func(s Secret, earlier []Secret) string // empty if s is valid
+}
+
+// parse returns at least one secret. Its errors quote nothing of the contents.
+func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
+	fail := func(format string, args ...any) ([]Secret, error) {
+		return nil, &Error{Key: f.key, Message: tomldoc.QuoteText(f.path) + fmt.Sprintf(format, args...)}
+	}
+	text, err := savedtext.UTF8(contents)
+	if err != nil { // which may quote a byte
+		return fail(" is not text: save it as UTF-8, with one %s a line", f.noun)
+	}
+	var list []Secret
+	number := 0
+	for line := range strings.Lines(string(text)) {
+		number++
+		s := Secret(strings.TrimSpace(line))
+		if s == "" || s[0] == '#' {
+			continue
+		}
+		// The beginning of a token is often valid, and so are the first 32 characters of a 32-byte key.
+		if !strings.HasSuffix(line, "\n") && isTruncated(s, inUse) {
+			return fail(", line %d: the file ends in the middle of a %s that is in use: write the whole file again",
+				number, f.noun)
+		}
+		if problem := f.problem(s, list); problem != "" {
+			return fail(", line %d: %s", number, problem)
+		}
+		if list = append(list, s); len(list) > f.limit {
+			return fail(" has more than %d %ss: remove the old ones", f.limit, f.noun)
+		}
+	}
+	if len(list) == 0 {
+		return fail(" has no %s: write one a line", f.noun)
+	}
+	return list, nil
+}
+
+func isTruncated(s Secret, inUse []Secret) bool {
+	return !slices.Contains(inUse, s) &&
+		slices.ContainsFunc(inUse, func(whole Secret) bool { return strings.HasPrefix(whole.Reveal(), s.Reveal()) })
+}
+
+// secretPaths adds the files of tokens and gossip keys to paths.
+func (c *Config) secretPaths(paths map[string]*string) {
+	paths["gossip.keys_file"] = &c.Gossip.KeysFile
+	paths["http.tokens.admin_file"] = &c.HTTP.AdminTokenFile
+	paths["http.tokens.read_file"] = &c.HTTP.ReadTokenFile
+	paths["http.tokens.client_file"] = &c.HTTP.ClientTokenFile
+}
+
+// IsInlineSecret reports whether the change is to a token or to the gossip keys in node.toml itself.
+func (c Change) IsInlineSecret() bool {
+	return c.Key == "gossip.keys" ||
+		slices.ContainsFunc(HTTP{}.roles(&Tokens{}), func(r tokenRole) bool { return r.key == c.Key })
+}
+
+// secrets checks the inline gossip keys and tokens.
+func (k *checks) secrets() {
+	g, h := k.c.Gossip, k.c.HTTP
+	for i, key := range g.Keys {
+		if problem := keyProblem(key, g.Keys[:i]); problem != "" {
+			k.add(tomldoc.Index("gossip.keys", i), "%s", problem)
+		}
+	}
+	if len(g.Keys) > maxGossipKeys {
+		k.add("gossip.keys", "has more than %d keys: remove the old ones", maxGossipKeys)
+	}
+	if len(g.Keys) > 0 && g.KeysFile != "" {
+		k.add("gossip.keys_file", "gossip.keys is set too: remove one of them")
+	}
+	for _, r := range h.roles(&Tokens{}) {
+		switch {
+		case r.inline == "":
+		case r.file != "":
+			k.add(r.source(), "%s is set too: remove one of them", r.key)
+		case tokenProblem(r.inline, nil) != "":
+			k.add(r.key, "%s, or nothing", tokenRule)
+		}
+	}
+	k.findings = append(k.findings, h.sharedTokens(h.Tokens(Tokens{}))...)
+}
