@@ -23,7 +23,7 @@ func checkService(ctx context.Context, rt *host.Runtime, c *config.Config, t con
 			refused = append(refused, refusal{"type." + t.Name + ".service." + key, err.Error()})
 		}
 	}
-	_, err := remote.SecretFile(t.Service.SecretFile, nil)
+	_, err := remote.SecretFile(nil, "", t.Service.SecretFile)
 	check("secret_file", err)
 	_, err = remote.LoadCA(t.Service.CA)
 	check("ca", err)

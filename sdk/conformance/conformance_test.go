@@ -50,9 +50,9 @@ func TestGivenService(t *testing.T) {
 	case *secretFile == "":
 		testURL(t, *target, nil)
 	default:
-		secrets, err := remote.ReadSecrets(*secretFile)
+		secrets, err := remote.SecretFile(nil, "", *secretFile)
 		require.NoError(t, err)
-		testURL(t, *target, secrets)
+		testURL(t, *target, secrets())
 	}
 }
 

@@ -98,7 +98,7 @@ func (f *targetFlags) use(cmd *cobra.Command, target string, do func(context.Con
 	if t.limits, err = f.limits(cmd); err != nil {
 		return err
 	}
-	if t.secrets, err = remote.SecretFile(f.secretFile, nil); err != nil {
+	if t.secrets, err = remote.SecretFile(nil, "", f.secretFile); err != nil {
 		return command.UsageError(err, "--secret-file names a file with one secret on each line")
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)

@@ -28,6 +28,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -66,11 +67,12 @@ type Modules interface {
 
 // Config makes a Manager.
 type Config struct {
-	Self    sharding.Member
-	Server  bool // this node is a Raft server
-	Cluster Cluster
-	Modules Modules
-	Logger  *slog.Logger
+	Self     sharding.Member
+	Server   bool // this node is a Raft server
+	Cluster  Cluster
+	Modules  Modules
+	Reloader *reload.Watcher // of the secret files; may be nil
+	Logger   *slog.Logger
 }
 
 // Manager is a node's part in deployments. Every node has one. It is safe for concurrent use once Run has begun.

@@ -41,7 +41,8 @@ const retention = probation + 10*time.Second
 // loadFile loads the code that node.toml names, unless that is a digest, which may have to be fetched.
 func (h *Host) loadFile(ctx context.Context) (err error) {
 	service := h.file.Service
-	if h.secrets, err = remote.SecretFile(service.SecretFile, h.log); err != nil {
+	key := "type." + h.file.Name + ".service.secret_file"
+	if h.secrets, err = remote.SecretFile(h.m.Reloader, key, service.SecretFile); err != nil {
 		return err
 	}
 	if h.file.URL != "" {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -23,6 +24,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -170,15 +172,17 @@ func TestSecretFileIsReadAgain(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secrets")
 	synctest.Test(t, func(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte("\n"), 0o600))
-		_, err := SecretFile(path, nil)
+		_, err := SecretFile(nil, "", path)
 		require.ErrorContains(t, err, "1 to 8 secrets")
 
 		require.NoError(t, os.WriteFile(path, []byte("a\n"), 0o600))
-		secrets, err := SecretFile(path, nil)
+		w := reload.NewWatcher(slog.New(slog.DiscardHandler))
+		secrets, err := SecretFile(w, "secret", path)
 		require.NoError(t, err)
+		go w.Run(t.Context())
 		for _, content := range []string{"a\r\n\n b", ""} { // an empty file changes nothing
 			require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
-			<-time.After(rereadInterval)
+			<-time.After(2 * time.Second)
 			require.Equal(t, [][]byte{[]byte("a"), []byte("b")}, secrets())
 		}
 	})

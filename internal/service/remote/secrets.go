@@ -7,13 +7,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash"
-	"io"
-	"log/slog"
-	"os"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/reload"
 )
 
 // Header carries the signatures of a call: t=SECONDS,s=HEX, with one s for each secret.
@@ -51,63 +49,30 @@ func (s *signer) append(b []byte, secrets [][]byte, now time.Time, body []byte) 
 var fullStop = []byte{'.'}
 
 const (
-	maxSecrets     = 8
-	maxSecretFile  = 64 << 10
-	rereadInterval = time.Second
+	maxSecrets    = 8
+	maxSecretFile = 64 << 10
 )
 
-// ReadSecrets reads a file with one secret a line. It ignores empty lines, and white space around a secret.
-func ReadSecrets(path string) (secrets [][]byte, err error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would block
-		return nil, fmt.Errorf("the secret file %s is not a regular file", path)
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the secret file: %w", err)
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the secret file: %w", err)
-	}
-	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte("\uFEFF"))) {
-		if line = bytes.TrimSpace(line); len(line) > 0 {
-			secrets = append(secrets, line)
-		}
-	}
-	if len(secrets) == 0 || len(secrets) > maxSecrets || len(data) > maxSecretFile {
-		return nil, fmt.Errorf("the secret file %s must have 1 to %d secrets, one a line, in at most 64 KiB: make one "+
-			"with 'openssl rand -hex 32'", path, maxSecrets)
-	}
-	return secrets, nil
-}
-
-// SecretFile reads a secret file and returns a value for Config.Secrets, which is nil if path is empty. The function
-// reads the file again at most once a second. If that fails, it keeps the secrets that it has, and warns if log is
-// not nil.
-func SecretFile(path string, log *slog.Logger) (func() [][]byte, error) {
+// SecretFile reads a file with one secret a line, and returns a value for Config.Secrets, which is nil if path is
+// empty. It ignores empty lines, and white space around a secret. If w is not nil, it reloads the file under the name.
+func SecretFile(w *reload.Watcher, name, path string) (func() [][]byte, error) {
 	if path == "" {
 		return nil, nil
 	}
-	secrets, err := ReadSecrets(path)
+	value, err := reload.Open(w, name, []string{path}, func(contents [][]byte) (secrets [][]byte, err error) {
+		for line := range bytes.Lines(bytes.TrimPrefix(contents[0], []byte("\uFEFF"))) {
+			if line = bytes.TrimSpace(line); len(line) > 0 {
+				secrets = append(secrets, line)
+			}
+		}
+		if len(secrets) == 0 || len(secrets) > maxSecrets || len(contents[0]) > maxSecretFile {
+			return nil, fmt.Errorf("%s must have 1 to %d secrets, one a line, in at most 64 KiB: make one with "+
+				"'openssl rand -hex 32'", path, maxSecrets)
+		}
+		return secrets, nil
+	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("cannot load the secret file: %w", err)
 	}
-	var mu sync.Mutex
-	read, failing := time.Now(), false
-	return func() [][]byte {
-		mu.Lock()
-		defer mu.Unlock()
-		if time.Since(read) < rereadInterval {
-			return secrets
-		}
-		fresh, err := ReadSecrets(path)
-		if err == nil {
-			secrets = fresh
-		} else if !failing && log != nil {
-			log.Warn("calls to a service are signed with the previous secrets", "error", err)
-		}
-		read, failing = time.Now(), err != nil
-		return secrets
-	}, nil
+	return value.Get, nil
 }
