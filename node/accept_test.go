@@ -30,7 +30,7 @@ func certify(t *testing.T, c *Config, dir string) {
 	c.TLS = config.TLS{CA: filepath.Join(dir, pki.AuthorityCert), Cert: files.Cert, Key: files.Key}
 }
 
-// Who is of another cluster or another authority, or speaks TLS where the others do not, ends its start with one clear
+// Who is of another cluster, or speaks TLS where the others do not, ends its start with one clear
 // error; it does not go on knocking. The others take no harm, and say it once.
 func TestMisfitEndsTheStart(t *testing.T) {
 	t.Parallel()
@@ -41,11 +41,6 @@ func TestMisfitEndsTheStart(t *testing.T) {
 		"label": {nil, func(c *Config) { c.Cluster = "elsewhere" }, []string{`"elsewhere"`, `"drover"`}},
 		"tls":   {nil, func(c *Config) { certify(t, c, t.TempDir()) }, []string{"TLS", "on all nodes"}},
 		"plain": {func(c *Config) { certify(t, c, t.TempDir()) }, nil, []string{"TLS", "on all nodes"}},
-		"ca": {
-			func(c *Config) { certify(t, c, t.TempDir()) },
-			func(c *Config) { certify(t, c, t.TempDir()) },
-			[]string{"certificate"},
-		},
 	}
 	for name, c := range change {
 		t.Run(name, func(t *testing.T) {

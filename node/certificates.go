@@ -2,11 +2,66 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/sharding"
 )
+
+// loadCredentials loads the files of [tls], if there are any, and has them reloaded. The bundle is also watched on its
+// own, so that it applies while a renewed certificate is being rejected.
+func (n *Node) loadCredentials(context.Context, *startup) error {
+	t := n.cfg.TLS
+	if !t.Enabled() {
+		return nil
+	}
+	all, err := reload.Open(n.reloader, "tls", []string{t.CA, t.Cert, t.Key}, n.parseCredentials)
+	if err != nil {
+		return &TLSError{nameKey(err, t)}
+	}
+	n.credentials.Store(all.Get())
+	bundle, err := reload.Open(n.reloader, "tls.ca", []string{t.CA}, func(files [][]byte) (*pki.Credentials, error) {
+		return n.credentials.Load().WithBundle(files[0], time.Now())
+	})
+	if err != nil {
+		return &TLSError{err}
+	}
+	n.credentials.Store(bundle.Get())
+	use := func(c *pki.Credentials) { // the reloader starts after the transport
+		n.transport.SetCredentials(c)
+		n.credentials.Store(c)
+	}
+	all.OnChange(use)
+	bundle.OnChange(use)
+	n.certificates.add(func() []pki.Validity { return n.credentials.Load().Validities() })
+	return nil
+}
+
+// nameKey adds the key of node.toml to the error of a file that cannot be read.
+func nameKey(err error, t config.TLS) error {
+	if unread, ok := errors.AsType[*fs.PathError](err); ok {
+		if unread.Path == t.CA {
+			return fmt.Errorf("tls.ca: %w", err)
+		}
+		return fmt.Errorf("tls.cert and tls.key: %w", err)
+	}
+	return err
+}
+
+// parseCredentials parses the contents of tls.ca, tls.cert and tls.key, and checks that they are this node's.
+func (n *Node) parseCredentials(files [][]byte) (*pki.Credentials, error) {
+	own, err := pki.Parse(files[0], pki.Pair{Cert: files[1], Key: files[2]}, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return own, own.Identity.Certifies(n.cfg.Cluster, sharding.NodeID(n.cfg.Name), n.cfg.Roles)
+}
 
 // certificates lists the certificates that a node uses, for the expiry metrics and warnings. Start steps add to it.
 type certificates []func() []pki.Validity

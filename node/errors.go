@@ -43,7 +43,8 @@ func (e *SecondClusterError) Error() string { return (*membership.DuplicateClust
 func (e *SecondClusterError) Hint() string { return (*membership.DuplicateClusterError)(e).Hint() }
 
 // NotAcceptedError says that the nodes which this one was told to join refuse its connections, or it theirs: their
-// TLS, keys or cluster differ. Gossip may still work between such nodes, and nothing else does.
+// use of TLS, keys or cluster differ. Gossip may still work between such nodes, and nothing else does. A rejected
+// certificate does not cause it: the node then waits for a reload.
 type NotAcceptedError struct {
 	Node    sharding.NodeID // one of those that refuse
 	Address string          // of its transport
@@ -74,8 +75,6 @@ func (e *NotAcceptedError) Hint() string {
 	switch h.Reason {
 	case transport.ReasonMode:
 		return "configure [tls] and gossip.keys alike on all nodes of a cluster"
-	case transport.ReasonTLS:
-		return "make the certificate with the cluster's authority: drover tls cert"
 	case transport.ReasonKey:
 		return "set the same gossip.keys on all nodes"
 	}

@@ -41,6 +41,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/routing"
+	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -130,6 +131,7 @@ type Node struct {
 	peers     *peers.Peers
 	heard     bell // rings whenever the members may have changed
 
+	credentials  atomic.Pointer[pki.Credentials] // nil without [tls]
 	certificates certificates
 
 	// What the node does for the cluster.

@@ -140,5 +140,6 @@ func (n *Node) warnings() []string {
 		n.serviceWarnings(),
 		n.reloader.Warnings(),
 		n.certificates.warnings(),
+		n.membership.Joiner.Warnings(),
 	)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
-	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -19,7 +18,6 @@ import (
 // startup is what one start step leaves for later ones. Each step also registers how to close what it opened.
 type startup struct {
 	*closers
-	credentials *pki.Credentials // nil without [tls]
 	types       []dataplane.Type
 	http        net.Listener
 	httpAddress string             // as advertised

@@ -2,32 +2,11 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/droverhq/drover/internal/net/dispatch"
-	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
-
-// loadCredentials loads the files of [tls], if there are any.
-func (n *Node) loadCredentials(_ context.Context, s *startup) error {
-	t := n.cfg.TLS
-	if !t.Enabled() {
-		return nil
-	}
-	own, err := pki.Load(t.CA, t.Cert, t.Key, time.Now())
-	if err == nil {
-		err = own.Identity.Certifies(n.cfg.Cluster, sharding.NodeID(n.cfg.Name), n.cfg.Roles)
-	}
-	if err != nil {
-		return &TLSError{err}
-	}
-	s.credentials = own
-	n.certificates.add(own.Validities)
-	return nil
-}
 
 // openTransport begins to take connections. What they bring waits until all parts stand.
 func (n *Node) openTransport(ctx context.Context, s *startup) error {
@@ -47,7 +26,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		Keys:         n.secrets.Keys(),
 		Logger:       n.log,
 		Faults:       n.opts.Faults,
-		TLS:          s.credentials,
+		TLS:          n.credentials.Load(),
 		OnStranger: func(address string) {
 			if isClosed(n.life.ready) { // gossip is open
 				n.membership.Duplicates.DialedForeign(address)

@@ -3,12 +3,15 @@ package membership
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -37,6 +40,8 @@ type Joiner struct {
 
 	announced chan sharding.Incarnation // a cluster ID from the coordinator, for the reconciler to persist
 	adopting  sync.Mutex                // serializes adopt
+
+	rejections atomic.Pointer[[]string] // from the last round of FindRefusal
 }
 
 func newJoiner(c Config, g Gossip) *Joiner {
@@ -142,16 +147,20 @@ type Refusal struct {
 
 // FindRefusal probes the nodes found through the seeds until one accepts this node, the coordinator registers it, or
 // ctx ends; then it returns nil. If they refuse it because of its configuration, waiting cannot help, and it returns
-// one of the refusals.
+// one of the refusals. It returns none while a certificate is being rejected: that may be the peer's fault, and
+// either side can reload its files.
 func (j *Joiner) FindRefusal(ctx context.Context) *Refusal {
 	tick := time.NewTicker(refusalCheckInterval)
 	defer tick.Stop()
+	defer j.rejections.Store(nil)
+	logged := logging.Limiter{Every: time.Minute}
 	var since time.Time
 	for {
 		if ok, _ := j.session.Registered(); ok {
 			return nil
 		}
 		var refused *Refusal
+		var rejections []string
 		silent := 0
 		for _, m := range j.peers.Others() {
 			if m.Transport == "" {
@@ -164,11 +173,20 @@ func (j *Joiner) FindRefusal(ctx context.Context) *Refusal {
 			switch {
 			case err == nil:
 				return nil
+			case isRefusal && h.Reason == transport.ReasonTLS:
+				rejections = append(rejections, fmt.Sprintf("cannot connect to node %q: %v", m.Name, h.Err))
+				if ok, _ := logged.Pass(string(m.Name)); ok {
+					j.log.Warn("a certificate was rejected; retrying", "peer", m.Name, "error", err)
+				}
 			case isRefusal && h.Misfit():
 				refused = &Refusal{Node: m.Name, Address: m.Transport, Err: err}
 			default:
 				silent++
 			}
+		}
+		j.rejections.Store(&rejections)
+		if len(rejections) > 0 {
+			refused = nil
 		}
 		if refused == nil {
 			since = time.Time{}
@@ -184,6 +202,14 @@ func (j *Joiner) FindRefusal(ctx context.Context) *Refusal {
 		case <-tick.C:
 		}
 	}
+}
+
+// Warnings names the rejected certificates that keep this node from joining.
+func (j *Joiner) Warnings() []string {
+	if rejections := j.rejections.Load(); rejections != nil {
+		return *rejections
+	}
+	return nil
 }
 
 // WaitReason explains why this node has not bootstrapped a cluster yet. Text is empty if it belongs to a cluster, or

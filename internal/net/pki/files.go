@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/reload"
 )
 
 // Names of files in the directory of an authority. Its key stays where certificates are made; nodes get AuthorityCert.
@@ -101,7 +103,7 @@ func create(ca, dir, name string, now time.Time, issue func(*Authority) (Pair, e
 
 // Load reads the files that [tls] ca, cert and key name.
 func Load(ca, cert, key string, now time.Time) (*Credentials, error) {
-	bundle, err := os.ReadFile(ca)
+	bundle, err := reload.ReadFile(ca)
 	if err != nil {
 		return nil, fmt.Errorf("tls.ca: %w", err)
 	}
@@ -115,8 +117,8 @@ func Load(ca, cert, key string, now time.Time) (*Credentials, error) {
 func readPair(cert, key string) (Pair, error) {
 	var p Pair
 	var err1, err2 error
-	p.Cert, err1 = os.ReadFile(cert)
-	p.Key, err2 = os.ReadFile(key)
+	p.Cert, err1 = reload.ReadFile(cert)
+	p.Key, err2 = reload.ReadFile(key)
 	return p, errors.Join(err1, err2)
 }
 

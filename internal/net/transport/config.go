@@ -35,7 +35,7 @@ type Config struct {
 	InsecureBind bool   // without TLS: allow Bind beyond loopback, with a gossip key
 
 	Keys   [][]byte         // gossip keys, 16 bytes or more each; all are accepted, see SetKeys
-	TLS    *pki.Credentials // nil: no TLS
+	TLS    *pki.Credentials // nil: no TLS; see SetCredentials
 	Logger *slog.Logger
 	Faults *Faults // nil outside tests
 	// OnStranger is told the address of a peer that turned out to belong to another cluster. It must not block.
@@ -49,6 +49,7 @@ type Config struct {
 	QueueBytes       int           // a (peer, class), default 16 MiB; half as much again for class data
 
 	beat      time.Duration // between signs of life, default 5 s; see pulse
+	grace     time.Duration // for a peer to show a certificate of a new bundle, default 5 s; see reviewLoop
 	dataBytes int           // default of QueueBytes for class data: the largest reply leaves space for other frames
 	onlyGRPC  bool          // in tests: as in nodes that read wire version 1 alone
 }
@@ -77,6 +78,7 @@ func (cfg *Config) fill() {
 		{&cfg.BackoffMin, 50 * time.Millisecond},
 		{&cfg.BackoffMax, 2 * time.Second},
 		{&cfg.beat, 5 * time.Second},
+		{&cfg.grace, 5 * time.Second},
 	} {
 		if *d.at <= 0 {
 			*d.at = d.initial

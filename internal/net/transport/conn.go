@@ -30,6 +30,8 @@ type conn struct {
 	ended   atomic.Bool
 	cause   atomic.Pointer[error] // why this side closed it
 	onClose atomic.Pointer[context.CancelFunc]
+
+	evidence *evidence // nil without TLS; owned by reviewLoop once the connection is in the set
 }
 
 func (c *conn) Peer() Peer { return c.peer }
@@ -142,16 +144,19 @@ func (s *connSet) len() int {
 	return len(s.all)
 }
 
-func (s *connSet) closeIf(match func(*conn) bool, cause error) {
+func (s *connSet) find(match func(*conn) bool) (found []*conn) {
 	s.mu.Lock()
-	var found []*conn
+	defer s.mu.Unlock()
 	for c := range s.all {
 		if match(c) {
 			found = append(found, c)
 		}
 	}
-	s.mu.Unlock()
-	for _, c := range found {
+	return found
+}
+
+func (s *connSet) closeIf(match func(*conn) bool, cause error) {
+	for _, c := range s.find(match) {
 		c.abort(cause)
 	}
 }

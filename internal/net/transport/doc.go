@@ -15,6 +15,8 @@
 //
 //   - accept loop: owns the listener; hands each connection to a goroutine of its own for the handshake, which ends
 //     when the connection is handed on, or refused, or its time is up.
+//   - review, with TLS: after a change of the CA bundle, closes the connections of peers that it no longer accepts.
+//     Starts one goroutine for each peer in doubt, and waits for them. Ends at Close.
 //   - link, one a (peer, class) that frames were sent to: dials, writes batches,
 //     reports Up and Down. Ends when the peer is no longer wanted, or at Close.
 //   - watch, one a link whose stream stands: reads what the peer says about the stream. Ends with it.

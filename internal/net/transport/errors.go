@@ -106,9 +106,10 @@ type crowdedError struct{ what string }
 func (e *crowdedError) Error() string { return e.what }
 
 // Misfit says that the two sides are configured for different clusters: neither time nor a retry mends that.
+// A rejected certificate is no misfit: it may be the peer's that is wrong, and a reload can replace either.
 func (e *HandshakeError) Misfit() bool {
 	switch e.Reason {
-	case ReasonMode, ReasonTLS, ReasonKey, ReasonCluster:
+	case ReasonMode, ReasonKey, ReasonCluster:
 		return true
 	}
 	return false

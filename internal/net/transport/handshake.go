@@ -68,13 +68,13 @@ func (id *identity) handshake(ctx context.Context, raw net.Conn, run func(contex
 	}
 	if err != nil {
 		raw.Close()
-		return nil, Peer{}, class, classify(err, raw.RemoteAddr())
+		return nil, Peer{}, class, id.classify(err, raw.RemoteAddr())
 	}
 	return conn, peer, class, nil
 }
 
 // classify makes a *HandshakeError of whatever ended a handshake.
-func classify(err error, addr net.Addr) error {
+func (id *identity) classify(err error, addr net.Addr) error {
 	e, ok := errors.AsType[*HandshakeError](err)
 	if !ok {
 		e = &HandshakeError{Reason: ReasonIO, Err: err}
@@ -85,8 +85,7 @@ func classify(err error, addr net.Addr) error {
 		case errors.Is(err, errMalformed):
 			e.Reason = ReasonMalformed
 		case errors.As(err, &op) && op.Op == "remote error": // a TLS alert
-			e.Reason, e.Remote, e.Err = ReasonTLS, true, fmt.Errorf("%w: check that both certificates are of the same "+
-				"authority and not expired", op.Err)
+			e.Reason, e.Remote, e.Err = ReasonTLS, true, ownCertificateError(id.creds, op.Err)
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			e.Err = errors.New("the peer closed the connection during the handshake")
 		}
@@ -396,13 +395,13 @@ func (id *identity) tlsConfig(usage x509.ExtKeyUsage, peer *pki.Identity) *tls.C
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{id.creds.Certificate},
-		SessionTicketsDisabled: true, // connections live long: resumption would only add a way in
+		SessionTicketsDisabled: true, // every handshake proves a current certificate, and connections live long
 		// Small records at first would help who waits for the start of something long: here whole batches count.
 		DynamicRecordSizingDisabled: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			found, err := id.creds.Verify(state.PeerCertificates, usage, time.Now())
 			if err != nil {
-				return refusef(ReasonTLS, "the peer's certificate: %w", err)
+				return refuse(ReasonTLS, peerCertificateError(state.PeerCertificates, err))
 			}
 			*peer = found
 			return nil

@@ -65,7 +65,9 @@ func (t *Transport) welcome(raw net.Conn) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.adopt(&conn{Conn: secure, raw: raw, peer: peer, class: class, inbound: true})
+	c := &conn{Conn: secure, raw: raw, peer: peer, class: class, inbound: true}
+	c.evidence = evidenceOf(c, id.creds)
+	return t.adopt(c, id.creds)
 }
 
 func (t *Transport) noteRefused(err error) {
@@ -200,6 +202,9 @@ func (t *Transport) serveCall(ctx context.Context, c *conn, method string, body 
 	t.cfg.Faults.delay(ctx, In, c.peer.Member.Node, Call)
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if method == methodBindings {
+		return t.bindingsWith(c.peer.Member), nil
 	}
 	t.counters.classes[Call].framesReceived.Add(1)
 	t.counters.classes[Call].bytesReceived.Add(uint64(len(body)))

@@ -12,21 +12,32 @@ import (
 func (t *Transport) AskStranger(ctx context.Context, to Target, method string, body []byte) (Peer, []byte, error) {
 	id := t.identity()
 	id.self.clusterID = sharding.Incarnation{}
-	c, err := t.connect(ctx, &id, to.Addr, Call, to.Member)
-	if err != nil {
+	c, answer, err := t.callOnce(ctx, &id, to, method, body)
+	if c == nil {
 		return Peer{}, nil, err
+	}
+	return c.peer, answer, err
+}
+
+// callOnce makes one call on a connection of its own. It returns that connection, closed, if the call was sent.
+func (t *Transport) callOnce(
+	ctx context.Context, id *identity, to Target, method string, body []byte,
+) (*conn, []byte, error) {
+	c, err := t.connect(ctx, id, to.Addr, Call, to.Member)
+	if err != nil {
+		return nil, nil, err
 	}
 	c.set = &t.conns
 	if err := t.conns.add(c); err != nil {
 		c.Close()
-		return Peer{}, nil, err
+		return nil, nil, err
 	}
 	client, err := t.carrier.calls(c)
 	if err != nil {
 		c.Close()
-		return Peer{}, nil, err
+		return nil, nil, err
 	}
 	defer client.close()
 	answer, err := client.call(ctx, method, body)
-	return c.peer, answer, err
+	return c, answer, err
 }

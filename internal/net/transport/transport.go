@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
 )
@@ -74,8 +75,9 @@ type Transport struct {
 	cancel context.CancelCauseFunc
 	work   sync.WaitGroup // every goroutine but those of the carrier
 
-	idMu sync.RWMutex
-	id   identity
+	idMu   sync.RWMutex
+	id     identity
+	review chan struct{} // holds one token: the bundle may no longer accept some connection
 
 	mu      sync.Mutex
 	closed  bool
@@ -122,6 +124,10 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 		t.carrier = byGRPC
 	}
 	cfg.Faults.attach(t)
+	if cfg.TLS != nil {
+		t.review = make(chan struct{}, 1)
+		t.work.Go(t.reviewLoop)
+	}
 	t.work.Go(t.acceptLoop)
 	return t, nil
 }
@@ -406,7 +412,7 @@ func (t *Transport) dial(ctx context.Context, addr string, class Class, to shard
 	if err != nil {
 		if e, ok := errors.AsType[*HandshakeError](err); ok {
 			t.counters.dialFailures[e.Reason.index()].Add(1)
-			if e.Misfit() && t.ctx.Err() == nil {
+			if (e.Misfit() || e.Reason == ReasonTLS) && t.ctx.Err() == nil {
 				t.sayRefused("a connection from this node was refused", e, to.Node)
 			}
 			if e.Reason == ReasonCluster && t.cfg.OnStranger != nil {
@@ -425,7 +431,7 @@ func (t *Transport) dialOnce(ctx context.Context, addr string, class Class, to s
 	if err != nil {
 		return nil, err
 	}
-	return t.adopt(c)
+	return t.adopt(c, id.creds)
 }
 
 // connect makes a connection under an identity, and runs its handshake.
@@ -448,17 +454,22 @@ func (t *Transport) connect(
 	if err != nil {
 		return nil, err
 	}
-	return &conn{Conn: secure, raw: raw, peer: peer, class: class}, nil
+	c := &conn{Conn: secure, raw: raw, peer: peer, class: class}
+	c.evidence = evidenceOf(c, id.creds)
+	return c, nil
 }
 
-// adopt takes a connection in, unless the world has changed since its handshake began.
-func (t *Transport) adopt(c *conn) (*conn, error) {
+// adopt takes a connection in, unless the world has changed since its handshake began under creds.
+func (t *Transport) adopt(c *conn, creds *pki.Credentials) (*conn, error) {
 	c.set = &t.conns
 	if err := t.conns.add(c); err != nil {
 		c.Close()
 		return nil, &HandshakeError{Reason: ReasonBusy, Addr: c.peer.Remote, Err: err}
 	}
 	id := t.identity()
+	if id.creds != creds {
+		t.requestReview()
+	}
 	var err *HandshakeError
 	switch {
 	case !c.peer.ClusterID.IsZero() && !id.self.clusterID.IsZero() && c.peer.ClusterID != id.self.clusterID:

@@ -15,10 +15,11 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/reload"
 )
 
 // Config describes the endpoint of a service.
@@ -35,10 +36,12 @@ type Client struct {
 	address string // host:port
 	head    string // of every request, up to the value of Content-Length
 	tls     *tls.Config
+	ca      string // path of the CA file
 	secrets func() [][]byte
 	maxIdle int
 
 	mu     sync.Mutex
+	roots  *x509.CertPool
 	idle   []*conn
 	closed bool
 }
@@ -59,7 +62,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("%s is not loopback: set a secret file, or set insecure to permit unsigned calls",
 			u.Host)
 	}
-	c := &Client{secrets: cfg.Secrets, maxIdle: cfg.Conns}
+	c := &Client{ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns}
 	if c.maxIdle <= 0 {
 		c.maxIdle = 4
 	}
@@ -69,7 +72,7 @@ func New(cfg Config) (*Client, error) {
 	if u.Scheme == "https" {
 		port = "443"
 		c.tls = &tls.Config{ServerName: u.Hostname(), MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
-		if c.tls.RootCAs, err = LoadCA(cfg.CA); err != nil {
+		if c.roots, err = LoadCA(cfg.CA); err != nil {
 			return nil, err
 		}
 	}
@@ -90,7 +93,7 @@ func LoadCA(path string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
 	}
-	pem, err := os.ReadFile(path)
+	pem, err := reload.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the CA of the service: %w", err)
 	}
@@ -133,13 +136,26 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 func (c *Client) dial(ctx context.Context) (*conn, error) {
 	dial := (&net.Dialer{}).DialContext
 	if c.tls != nil {
-		dial = (&tls.Dialer{Config: c.tls}).DialContext
+		dial = (&tls.Dialer{Config: c.tlsConfig()}).DialContext
 	}
 	nc, err := dial(ctx, "tcp", c.address)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s: %w", c.address, cause(err))
 	}
 	return newConn(nc), nil
+}
+
+// tlsConfig reads the CA file again for a new connection. While the file is unusable, the last good contents apply.
+func (c *Client) tlsConfig() *tls.Config {
+	roots, err := LoadCA(c.ca)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.roots = roots
+	}
+	config := c.tls.Clone()
+	config.RootCAs = c.roots
+	return config
 }
 
 // cause strips the addresses from a network error, so that equal failures have equal texts.

@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -138,10 +139,21 @@ func TestTLS(t *testing.T) {
 
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}
-	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(block), 0o600))
-	answer, err := open(t, Config{URL: s.URL, CA: ca}).Call(t.Context(), []byte("1"))
+	other, _, err := pki.NewAuthority("other", time.Now())
 	require.NoError(t, err)
-	require.Equal(t, "1", string(answer))
+	require.NoError(t, os.WriteFile(ca, other.Certificate(), 0o600))
+	c := open(t, Config{URL: s.URL, CA: ca})
+	_, err = c.Call(t.Context(), nil)
+	require.ErrorContains(t, err, "unknown authority")
+
+	// Each new connection reads the file again. An unusable file leaves the last good one in use.
+	for _, content := range [][]byte{pem.EncodeToMemory(block), nil} {
+		require.NoError(t, os.WriteFile(ca, content, 0o600))
+		answer, err := c.Call(t.Context(), []byte("1"))
+		require.NoError(t, err)
+		require.Equal(t, "1", string(answer))
+		c.take().close()
+	}
 }
 
 // New does not connect, so no host is contacted here.
