@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,10 +24,12 @@ const nextHostAfter = 2 * time.Second
 // parseURL returns the configuration of a URL, with Drover's defaults.
 func parseURL(url string) (*pgxpool.Config, error) {
 	c, err := pgxpool.ParseConfig(url)
-	if err != nil {
-		return nil, errors.New(
-			"postgres.url is no URL of a PostgreSQL database: want postgres://USER:PASSWORD@HOST:PORT/DATABASE",
-		)
+	if cause := tlsCause(err); cause != nil {
+		return nil, fmt.Errorf("the TLS options of postgres.url cannot be used: %w", cause)
+	}
+	if err != nil || splitsPassword(url) {
+		return nil, errors.New("postgres.url is no URL of a PostgreSQL database: want " +
+			"postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode @, / and % in these parts")
 	}
 	conn := c.ConnConfig
 	if conn.RuntimeParams["application_name"] == "" {
@@ -41,6 +44,52 @@ func parseURL(url string) (*pgxpool.Config, error) {
 	}
 	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, answerIn)
 	return c, nil
+}
+
+// tlsCause returns what is wrong with the TLS options, if that is why pgx refused a URL. Other causes may quote the
+// password.
+func tlsCause(err error) error {
+	e, ok := errors.AsType[*pgconn.ParseConfigError](err)
+	if !ok {
+		return nil
+	}
+	withoutURL := *e
+	withoutURL.ConnString = ""
+	if !strings.HasPrefix(withoutURL.Error(), "cannot parse ``: failed to configure TLS") {
+		return nil
+	}
+	return e.Unwrap()
+}
+
+// splitsPassword reports whether a URL has an @ in its host or database. An @ or / in the password leads to that, and
+// the rest of the password would go to the resolver and into messages.
+func splitsPassword(url string) bool {
+	scheme, rest, _ := strings.Cut(url, "://")
+	if scheme != "postgres" && scheme != "postgresql" {
+		return false
+	}
+	if i := strings.IndexAny(rest, "@/"); i >= 0 {
+		rest = rest[i+1:]
+	}
+	rest, _, _ = strings.Cut(rest, "?")
+	return strings.Contains(rest, "@")
+}
+
+// reloadCredentials returns a hook that gives each new connection the present contents of sslrootcert and passfile,
+// which pgx reads only when it parses the URL. While that fails, the last good ones stay in use.
+func reloadCredentials(url string, first *pgx.ConnConfig) func(context.Context, *pgx.ConnConfig) error {
+	var good atomic.Pointer[pgconn.Config]
+	good.Store(first.Config.Copy())
+	return func(_ context.Context, c *pgx.ConnConfig) error {
+		if parsed, err := parseURL(url); err == nil {
+			now := &parsed.ConnConfig.Config
+			now.Password = cmp.Or(now.Password, good.Load().Password) // pgx ignores a missing password file
+			now.OnNotice = c.OnNotice
+			good.Store(now)
+		}
+		c.Config = *good.Load().Copy() // as a whole: the client certificate is in a private field
+		return nil
+	}
 }
 
 // addresses lists the hosts of a configuration. pgx has two entries for a host that it tries with and without TLS.
@@ -62,11 +111,16 @@ func withConn(ctx context.Context, c *pgx.ConnConfig, do func(context.Context, *
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(addresses(c)))*c.ConnectTimeout+startFor)
 	defer cancel()
 	c = c.Copy()
-	c.DefaultQueryExecMode = pgx.QueryExecModeExec // works through a pooler too
+	// This mode works through a pooler too, and its results are binary, so they do not depend on bytea_output.
+	c.DefaultQueryExecMode, c.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 16
 	conn, err := pgx.ConnectConfig(ctx, c)
 	if err == nil {
 		defer conn.Close(ctx)
 		err = do(ctx, conn)
+	}
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && strings.HasPrefix(e.Message, "unsupported startup param") {
+		return fmt.Errorf("%s: %w: the pooler does not pass it on; remove it from postgres.url, and use "+
+			"ALTER ROLE ... SET instead", describe(c), e)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", describe(c), plain(err))

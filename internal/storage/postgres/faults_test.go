@@ -66,13 +66,20 @@ func TestDatabaseFaults(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Start(t)
 	for name, test := range map[string]func(*testing.T, *pgtest.Server){
-		"PgBouncer":              testPgBouncer,
-		"a role without CREATE":  testRoleWithoutCreate,
-		"the first host hangs":   testFirstHostHangs,
-		"a row security policy":  testRowSecurityPolicy,
-		"two clusters":           testTwoClusters,
-		"adoption":               testAdopt,
-		"serialization failures": testSerializationFailures,
+		"PgBouncer":               testPgBouncer,
+		"a role without CREATE":   testRoleWithoutCreate,
+		"the first host hangs":    testFirstHostHangs,
+		"a row security policy":   testRowSecurityPolicy,
+		"two clusters":            testTwoClusters,
+		"adoption":                testAdopt,
+		"serialization failures":  testSerializationFailures,
+		"a write is cut off":      testWriteCutOff,
+		"one change of a table":   testOneChangeOfATable,
+		"concurrent first starts": testConcurrentFirstStarts,
+		"half of the tables":      testHalfOfTheTables,
+		"unusual bytes":           testUnusualBytes,
+		"a slow backup":           testSlowBackup,
+		"search_path in a pooler": testSearchPathThroughPgBouncer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -64,7 +64,7 @@ func (s *Store) readPage(ctx context.Context, p journal.Place, page *gauge.Page)
 	defer cancel()
 	first, after, args := page.Key == nil, "", []any{string(p.Type), int64(p.Shard), int64(pageRows)}
 	if !first {
-		after, args = `AND (entity, key) > ($4, $5)`, append(args, []byte(page.Entity), page.Key)
+		after, args = `AND (entity, key) > ($4::bytea, $5::bytea)`, append(args, []byte(page.Entity), page.Key)
 	}
 	rows, err := s.scans.Query(ctx, `
 		SELECT entity, key, octet_length(value) FROM drover_rows WHERE type = $1 AND shard = $2 `+after+`

@@ -17,20 +17,20 @@ const listEntities = `
 		SELECT 0::bigint, ''::bytea, false, 0::bigint, $2::bigint, $5::bytea
 		UNION ALL
 		SELECT r.shard, r.entity, m.matches, w.n + m.matches::int,
-			CASE WHEN m.matches OR r.entity < $6 THEN r.shard ELSE r.shard + 1 END,
-			CASE WHEN m.matches THEN r.entity || '\x00'::bytea ELSE $6::bytea END
+			CASE WHEN m.matches OR r.entity < $6::bytea THEN r.shard ELSE r.shard + 1 END,
+			CASE WHEN m.matches THEN r.entity || $10::bytea ELSE $6::bytea END
 		FROM walk w,
 			LATERAL (
 				SELECT shard, entity FROM drover_rows
 				WHERE type = $1 AND (shard, entity) >= (w.next_shard, w.next_entity)
 				ORDER BY shard, entity LIMIT 1
 			) r,
-			LATERAL (SELECT r.entity <> '' AND substr(r.entity, 1, length($4::bytea)) = $4 AS matches) m
+			LATERAL (SELECT r.entity <> '' AND substr(r.entity, 1, length($4::bytea)) = $4::bytea AS matches) m
 		WHERE w.n < $7 AND r.shard <= $3
 	)
 	SELECT shard, entity,
-		(SELECT true FROM drover_rows r WHERE (r.type, r.shard, r.entity, r.key) = ($1, w.shard, w.entity, $8)),
-		(SELECT value FROM drover_rows r WHERE (r.type, r.shard, r.entity, r.key) = ($1, w.shard, w.entity, $9))
+		(SELECT true FROM drover_rows r WHERE type = $1 AND r.shard = w.shard AND r.entity = w.entity AND key = $8),
+		(SELECT value FROM drover_rows r WHERE type = $1 AND r.shard = w.shard AND r.entity = w.entity AND key = $9)
 	FROM walk w WHERE matches ORDER BY n`
 
 // List implements journal.Store. It sees all committed records, whichever node owns their shards.
@@ -49,7 +49,8 @@ func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, 
 		return e, err
 	}
 	found, err := collect(ctx, s.scans, row, listEntities, string(q.Type), int64(q.First), int64(q.Last),
-		[]byte(q.Prefix), []byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch)
+		[]byte(q.Prefix), []byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch,
+		[]byte{0})
 	if err != nil {
 		return nil, s.unread(err)
 	}

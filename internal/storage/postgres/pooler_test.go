@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -34,4 +35,15 @@ func testPgBouncer(t *testing.T, server *pgtest.Server) {
 	assert.Equal(t, pgx.QueryExecModeCacheStatement, direct.pool.Config().ConnConfig.DefaultQueryExecMode,
 		"without a pooler, statements are prepared once")
 	require.NoError(t, direct.Close())
+}
+
+// PgBouncer refuses search_path in the URL. The error names the setting that works instead.
+func testSearchPathThroughPgBouncer(t *testing.T, server *pgtest.Server) {
+	server.SQL(`CREATE SCHEMA shop; DO $$ BEGIN
+		EXECUTE format('ALTER ROLE postgres IN DATABASE %I SET search_path = shop', current_database()); END $$`)
+	bouncer := pgtest.StartBouncer(t, server)
+	_, err := Open(t.Context(), Config{URL: bouncer.URL + "&search_path=shop", Logger: slog.Default()})
+	require.ErrorContains(t, err, "ALTER ROLE")
+	require.NoError(t, open(t, bouncer.URL).Close())
+	assert.Equal(t, "1", server.SQL(`SELECT version FROM shop.drover_schema`))
 }

@@ -30,12 +30,20 @@ func TestSynchronousReplica(t *testing.T) {
 	at := add(t, l, change(2))
 
 	// The new primary has no replica yet. A commit whose wait is canceled succeeds with a warning.
-	pair.Primary.Await(`SELECT count(pg_cancel_backend(pid)) > 0 FROM pg_stat_activity
-		WHERE wait_event = 'SyncRep' AND query LIKE '%WITH moved%'`)
-	pair.Primary.Await(`SELECT count(*) > 0 FROM pg_stat_activity
-		WHERE wait_event = 'SyncRep' AND query LIKE 'SELECT epoch, position%'`)
-	require.Less(t, l.Durable(), at, "only one server has it")
+	cancelWait := func() {
+		pair.Primary.Await(`SELECT count(pg_cancel_backend(pid)) > 0 FROM pg_stat_activity
+			WHERE wait_event = 'SyncRep' AND query LIKE '%WITH ours%'`)
+		pair.Primary.Await(`SELECT count(*) > 0 FROM pg_stat_activity
+			WHERE wait_event = 'SyncRep' AND query LIKE 'SELECT epoch, position%'`)
+		require.Less(t, l.Durable(), at, "only one server has it")
+		pair.Rebuild()
+		resumed(t, s, l, int(at))
+	}
+	cancelWait()
 
-	pair.Rebuild()
-	resumed(t, s, l, 2)
+	// The same holds for a write of two statements.
+	pair.Primary.SQL(refuseTwoChanges)
+	pair.Replica.Crash()
+	at = add(t, l, replace("n", "z"))
+	cancelWait()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,13 +12,28 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
+// SQLSTATE codes.
+const (
+	featureNotSupported   = "0A000"
+	uniqueViolation       = "23505"
+	insufficientPrivilege = "42501"
+	duplicateObject       = "42710"
+	undefinedTable        = "42P01"
+	duplicateTable        = "42P07"
+)
+
+// hasCode reports whether err is an error of the database with one of the codes.
+func hasCode(err error, codes ...string) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.Contains(codes, e.Code)
+}
+
 // retry runs a transaction until the database no longer aborts it for a conflict with another, or ctx ends.
 func retry(ctx context.Context, transaction func() error) error {
 	const serializationFailure, deadlockDetected = "40001", "40P01"
 	for pause := time.Millisecond; ; pause = min(2*pause, againAfter) {
 		err := transaction()
-		e, ok := errors.AsType[*pgconn.PgError](err)
-		if !ok || e.Code != serializationFailure && e.Code != deadlockDetected {
+		if !hasCode(err, serializationFailure, deadlockDetected) {
 			return err
 		}
 		select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -13,16 +14,17 @@ import (
 const schemaVersion = 1
 
 // schema has the statements that lead from each version of the tables to the next one. docs/operations/postgres.md
-// explains the tables.
+// explains the tables. Each statement commits alone, so it must be safe to repeat.
 var schema = [schemaVersion][]string{{
-	`CREATE TABLE drover_shards (
+	`CREATE TABLE IF NOT EXISTS drover_schema (one boolean PRIMARY KEY, version bigint NOT NULL)`,
+	`CREATE TABLE IF NOT EXISTS drover_shards (
 		type     text   NOT NULL,
 		shard    bigint NOT NULL,
 		epoch    bigint NOT NULL,
 		position bigint NOT NULL,
 		PRIMARY KEY (type, shard)
 	)`,
-	`CREATE TABLE drover_rows (
+	`CREATE TABLE IF NOT EXISTS drover_rows (
 		type   text   NOT NULL,
 		shard  bigint NOT NULL,
 		entity bytea  NOT NULL,
@@ -36,50 +38,53 @@ var schema = [schemaVersion][]string{{
 // checks it even for CREATE TABLE IF NOT EXISTS.
 func migrate(ctx context.Context, c *pgx.Conn) error {
 	var version int
-	err := c.QueryRow(ctx, `SELECT version FROM drover_schema`).Scan(&version)
-	if err == nil && version == schemaVersion {
-		return nil
+	err := retry(ctx, func() error { return c.QueryRow(ctx, `SELECT version FROM drover_schema`).Scan(&version) })
+	switch {
+	case version > schemaVersion:
+		return fmt.Errorf("its tables have version %d, and this release knows version %d: start the newer release",
+			version, schemaVersion)
+	case err == nil && version < schemaVersion, errors.Is(err, pgx.ErrNoRows), hasCode(err, undefinedTable):
+		err = upgrade(ctx, c, version)
 	}
-	err = retry(ctx, func() error { return upgrade(ctx, c) })
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == insufficientPrivilege {
+	if hasCode(err, insufficientPrivilege) {
 		return fmt.Errorf("%w: the role needs SELECT, INSERT, UPDATE and DELETE on the tables, or CREATE on the "+
 			"schema if they do not exist yet", err)
 	}
 	return err
 }
 
-const insufficientPrivilege, undefinedTable = "42501", "42P01"
-
-// upgrade runs the missing steps of schema. Nodes that start together take turns.
-func upgrade(ctx context.Context, c *pgx.Conn) error {
-	if _, err := c.Exec(ctx,
-		`CREATE TABLE IF NOT EXISTS drover_schema (one boolean PRIMARY KEY, version bigint NOT NULL)`); err != nil {
-		// Two nodes may make it at the same moment; then it is there.
-		if e := (*pgconn.PgError)(nil); !errors.As(err, &e) || e.Code != "23505" && e.Code != "42P07" {
+// upgrade runs the steps of schema after a version, and then records the new one. It uses no transaction, because
+// distributed engines do not roll back schema changes.
+func upgrade(ctx context.Context, c *pgx.Conn, version int) error {
+	for _, statement := range slices.Concat(schema[version:]...) {
+		if err := create(ctx, c, statement); err != nil {
 			return err
 		}
 	}
-	return pgx.BeginFunc(ctx, c, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `INSERT INTO drover_schema VALUES (true, 0) ON CONFLICT DO NOTHING`); err != nil {
-			return err
-		}
-		var version int
-		if err := tx.QueryRow(ctx,
-			`SELECT version FROM drover_schema WHERE one FOR UPDATE`).Scan(&version); err != nil {
-			return err
-		}
-		if version > schemaVersion {
-			return fmt.Errorf("its tables have version %d, and this release knows version %d: start the newer release",
-				version, schemaVersion)
-		}
-		for _, step := range schema[version:] {
-			for _, statement := range step {
-				if _, err := tx.Exec(ctx, statement); err != nil {
-					return err
-				}
-			}
-		}
-		_, err := tx.Exec(ctx, `UPDATE drover_schema SET version = $1`, schemaVersion)
+	return retry(ctx, func() error {
+		_, err := c.Exec(ctx, `
+			INSERT INTO drover_schema AS s (one, version) VALUES (true, $1)
+			ON CONFLICT (one) DO UPDATE SET version = excluded.version WHERE s.version < excluded.version`,
+			schemaVersion)
 		return err
 	})
+}
+
+// executor is a connection or a pool.
+type executor interface {
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+}
+
+// create runs CREATE TABLE IF NOT EXISTS. That fails if another session creates the table at the same time, and then
+// succeeds when it is repeated.
+func create(ctx context.Context, e executor, statement string) error {
+	run := func() error {
+		_, err := e.Exec(ctx, statement)
+		return err
+	}
+	err := retry(ctx, run)
+	if hasCode(err, uniqueViolation, duplicateTable, duplicateObject) {
+		return retry(ctx, run)
+	}
+	return err
 }

@@ -4,8 +4,10 @@ package postgres
 
 import (
 	"log/slog"
+	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -30,4 +32,26 @@ func testRoleWithoutCreate(t *testing.T, server *pgtest.Server) {
 	l := journaltest.Own(t, s, place, 1)
 	l.Settle(t, add(t, l, change(1)))
 	require.NoError(t, s.Close())
+}
+
+// CREATE TABLE IF NOT EXISTS can fail if another session creates the table.
+func testConcurrentFirstStarts(t *testing.T, server *pgtest.Server) {
+	var starts sync.WaitGroup
+	for range 4 {
+		starts.Go(func() {
+			s, err := Open(t.Context(), Config{URL: server.URL, Logger: slog.Default()})
+			if assert.NoError(t, err) {
+				assert.NoError(t, s.Close())
+			}
+		})
+	}
+	starts.Wait()
+}
+
+// An engine that commits each schema change at once keeps the tables of a first start that was interrupted.
+func testHalfOfTheTables(t *testing.T, server *pgtest.Server) {
+	require.NoError(t, open(t, server.URL).Close())
+	server.SQL(`DROP TABLE drover_rows; DELETE FROM drover_schema`)
+	require.NoError(t, open(t, server.URL).Close())
+	assert.Equal(t, "1", server.SQL(`SELECT version FROM drover_schema`))
 }

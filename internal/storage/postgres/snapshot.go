@@ -26,14 +26,27 @@ func (s *Store) NewSnapshot(ctx context.Context) (journal.Snapshot, error) {
 	return &snapshot{store: s, conn: conn}, nil
 }
 
+// pin takes the snapshot, which the first query does and not BEGIN. It reads every shard's row, because a distributed
+// engine may move a transaction to a later time while nothing that it has read has changed. The reader of a backup
+// sets its pace, so the server's timeouts are off, as for pg_dump.
+const pin = `
+	SET LOCAL statement_timeout = 0;
+	SET LOCAL idle_in_transaction_session_timeout = 0;
+	SELECT max(position) FROM drover_shards`
+
 func (s *snapshot) Pin(ctx context.Context) error {
-	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
-	if err != nil {
-		return plain(err)
-	}
-	s.tx = tx
-	_, err = tx.Exec(ctx, `SELECT shard FROM drover_shards LIMIT 1`) // the first query takes the snapshot, not BEGIN
-	return plain(err)
+	return plain(retry(ctx, func() error {
+		tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
+		if err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, pin); err != nil {
+			_ = tx.Rollback(ctx) // if it fails, pgx closes the connection
+			return err
+		}
+		s.tx = tx
+		return nil
+	}))
 }
 
 func (s *snapshot) Scan(ctx context.Context, p journal.Place, at journal.Position, each func(journal.Row) error) error {

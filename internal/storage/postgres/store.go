@@ -1,19 +1,24 @@
 // Package postgres keeps logs in PostgreSQL, or in a database that speaks its protocol.
 //
 // One goroutine writes, as in the embedded store: what waits is written together, by one statement in a transaction of
-// its own. The statement moves the row of each shard from the epoch and position that its owner believes in to the new
+// its own (see send). It moves the row of each shard from the epoch and position that its owner believes in to the new
 // position, and writes the rows of entities only of those shards whose row it has moved. So an owner that was fenced
 // writes nothing, whatever it believes, and nothing that is read first has to hold still.
 //
 // Where the connection breaks before the answer, nobody knows whether the statement was carried out. Its position
 // tells: see settle.
+//
+// The SQL keeps to what distributed engines document: schema changes run outside transactions, a parameter that is cast
+// once is cast everywhere, and bytes other than the empty string are parameters.
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,6 +82,8 @@ type Store struct {
 	writing chan struct{}
 	seeking atomic.Bool // see unread
 
+	deletesApart bool // the writer's: see send
+
 	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
 	unconfirmed atomic.Uint64 // see onNotice
 	watching    sync.WaitGroup
@@ -111,6 +118,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	c.ConnConfig.OnNotice = s.onNotice
+	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
 	c.AfterConnect = func(context.Context, *pgx.Conn) error {
 		s.connected.Store(true)
 		return nil
@@ -165,7 +173,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 		return s.pool.QueryRow(ctx, `
 			WITH claim AS (SELECT value FROM drover_rows WHERE `+setting+` FOR SHARE)
 			INSERT INTO drover_shards AS s (type, shard, epoch, position)
-			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5
+			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5::bytea
 				AND `+withWarnings+`
 			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
 			RETURNING position`,
@@ -216,8 +224,8 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 		numbers[i] = int64(id)
 	}
 	found, err := collect(ctx, s.pool, pgx.RowTo[int64], `
-		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2) AND entity = '' ORDER BY shard`,
-		string(t), numbers)
+		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2::bigint[]) AND entity = ''
+		ORDER BY shard`, string(t), numbers)
 	if err != nil {
 		return nil, plain(err)
 	}
@@ -284,9 +292,10 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	if from == nil {
 		from = []byte{}
 	}
-	until := ""
+	limit := cmp.Or(int64(most), math.MaxInt64)
+	until, args := "", []any{string(l.Place.Type), int64(l.Place.Shard), []byte(entity), from, limit}
 	if !journal.IsAside(from) {
-		until = `AND key < '\xff'` // sharding.Aside
+		until, args = `AND key < $6`, append(args, []byte{sharding.Aside})
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
@@ -297,8 +306,7 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	}
 	found, err := collect(ctx, l.store.pool, row, `
 		SELECT key, value FROM drover_rows WHERE type = $1 AND shard = $2 AND entity = $3 AND key >= $4 `+until+`
-		ORDER BY key LIMIT NULLIF($5::bigint, 0)`,
-		string(l.Place.Type), int64(l.Place.Shard), []byte(entity), from, int64(most))
+		ORDER BY key LIMIT $5`, args...)
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
@@ -316,7 +324,8 @@ func (l *shardLog) Entities(ctx context.Context, after string, most int) ([]stri
 		return string(id), err
 	}
 	found, err := collect(ctx, l.store.pool, row, `
-		SELECT DISTINCT entity FROM drover_rows WHERE type = $1 AND shard = $2 AND entity > $3 ORDER BY entity LIMIT $4`,
+		SELECT DISTINCT entity FROM drover_rows WHERE type = $1 AND shard = $2 AND entity > $3
+		ORDER BY entity LIMIT $4`,
 		string(l.Place.Type), int64(l.Place.Shard), []byte(after), int64(most))
 	if err != nil {
 		return nil, l.store.unread(err)

@@ -91,27 +91,6 @@ func gather(records []*journal.Record) *many {
 	return m
 }
 
-// statement moves the rows of shards, and writes and deletes the rows of entities of those that it has moved.
-const statement = `
-WITH moved AS (
-	UPDATE drover_shards s SET position = b.new
-	FROM unnest($1::text[], $2::bigint[], $3::bigint[], $4::bigint[], $5::bigint[]) AS b (type, shard, epoch, old, new)
-	WHERE s.type = b.type AND s.shard = b.shard AND s.epoch = b.epoch AND s.position = b.old
-	RETURNING s.type, s.shard
-), written AS (
-	INSERT INTO drover_rows (type, shard, entity, key, value)
-	SELECT r.type, r.shard, r.entity, r.key, r.value
-	FROM unnest($6::text[], $7::bigint[], $8::bytea[], $9::bytea[], $10::bytea[]) AS r (type, shard, entity, key, value)
-	JOIN moved m ON m.type = r.type AND m.shard = r.shard
-	ON CONFLICT (type, shard, entity, key) DO UPDATE SET value = excluded.value
-), deleted AS (
-	DELETE FROM drover_rows d
-	USING unnest($11::text[], $12::bigint[], $13::bytea[], $14::bytea[]) AS g (type, shard, entity, key), moved m
-	WHERE m.type = g.type AND m.shard = g.shard
-		AND d.type = g.type AND d.shard = g.shard AND d.entity = g.entity AND d.key = g.key
-)
-SELECT type, shard FROM moved WHERE ` + withWarnings
-
 // attempt writes what is left of m. What is settled, one way or the other, is left no more.
 func (s *Store) attempt(m *many) {
 	end := journal.Late(slowAfter, func() { s.slow("the database has not answered for " + slowAfter.String()) })
@@ -159,40 +138,11 @@ func (s *Store) slow(why string) {
 	}
 }
 
-// isKnown says that the database has refused a statement, so that it surely had no effect.
+// isKnown reports whether the statement is over and almost surely had no effect. If it had, as after the code 40003 of
+// a distributed engine, the next attempt moves nothing and settle finds out.
 func isKnown(err error) bool {
 	e := (*pgconn.PgError)(nil)
 	return errors.As(err, &e) || pgconn.SafeToRetry(err)
-}
-
-// send carries the statement out. It gives the shards whose logs have moved.
-func (s *Store) send(m *many) (moved []journal.Place, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, m.timeout())
-	defer cancel()
-	var types, rowTypes, goneTypes []string
-	var shards, epochs, from, to, rowShards, goneShards []int64
-	var entities, keys, values, goneEntities, goneKeys [][]byte
-	for p, move := range m.shards { // unordered: it is one statement
-		types, shards = append(types, string(p.Type)), append(shards, int64(p.Shard))
-		epochs = append(epochs, int64(move.tail.Epoch))
-		from, to = append(from, int64(move.from)), append(to, int64(move.to))
-	}
-	for k, value := range m.rows { // unordered: likewise
-		if value == nil {
-			goneTypes, goneShards = append(goneTypes, string(k.place.Type)), append(goneShards, int64(k.place.Shard))
-			goneEntities, goneKeys = append(goneEntities, []byte(k.entity)), append(goneKeys, []byte(k.key))
-			continue
-		}
-		rowTypes, rowShards = append(rowTypes, string(k.place.Type)), append(rowShards, int64(k.place.Shard))
-		entities, keys, values = append(entities, []byte(k.entity)), append(keys, []byte(k.key)), append(values, value)
-	}
-	err = s.confirmed(ctx, func() error {
-		rows, _ := s.pool.Query(ctx, statement, types, shards, epochs, from, to, // rows has the error too
-			rowTypes, rowShards, entities, keys, values, goneTypes, goneShards, goneEntities, goneKeys)
-		moved, err = pgx.CollectRows(rows, pgx.RowToStructByPos[journal.Place])
-		return err
-	})
-	return moved, err
 }
 
 // settle looks up how far the logs are that the statement has not moved, or of which nobody knows. The look takes the

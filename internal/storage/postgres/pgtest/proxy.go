@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,8 @@ type Proxy struct {
 type way struct {
 	ends [2]net.Conn
 	dead atomic.Bool
-	deaf atomic.Bool // the server's answers are lost, and the server hears all
+	deaf atomic.Bool  // the server's answers are lost, and the server hears all
+	left atomic.Int64 // if positive, how many more bytes of the client pass before the way is dead
 }
 
 // NewProxy starts a proxy in front of a database, which ends with the test.
@@ -72,6 +74,18 @@ func (p *Proxy) LoseAnswers() {
 	for _, w := range p.ways {
 		w.deaf.Store(true)
 	}
+}
+
+// LoseAfter lets about n more bytes of each open connection reach the server, and then nothing. It returns a function
+// that reports whether this has happened to one of them.
+func (p *Proxy) LoseAfter(n int64) (lost func() bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ways := slices.Clone(p.ways)
+	for _, w := range ways {
+		w.left.Store(n)
+	}
+	return func() bool { return slices.ContainsFunc(ways, func(w *way) bool { return w.dead.Load() }) }
 }
 
 // Mend lets new connections through.
@@ -122,6 +136,9 @@ func (w *way) carry(from, to net.Conn) {
 		if _, wrong := to.Write(b[:n]); wrong != nil || err != nil {
 			w.close()
 			return
+		}
+		if from == w.ends[0] && w.left.Load() > 0 && w.left.Add(-int64(n)) <= 0 {
+			w.dead.Store(true)
 		}
 	}
 }

@@ -111,6 +111,16 @@ func (s *Server) SQL(statement string) string {
 	return s.must("psql", "-XqAt", "-d", s.URL, "-c", statement)
 }
 
+// WriteFile writes a file of the server's data directory. The server reads it when it restarts.
+func (s *Server) WriteFile(name string, content []byte) {
+	s.t.Helper()
+	path := filepath.Join(s.data, name)
+	require.NoError(s.t, os.WriteFile(path, content, 0o600))
+	if s.as != nil {
+		require.NoError(s.t, os.Chown(path, int(s.as.Uid), int(s.as.Gid)))
+	}
+}
+
 // programs finds the directory of the newest version, as Debian lays them out, or that in the path.
 func programs() string {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")

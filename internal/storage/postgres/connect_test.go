@@ -1,0 +1,108 @@
+//go:build unix
+
+package postgres
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+)
+
+// An error in the URL names its cause, and no part of the password.
+func TestURLErrors(t *testing.T) {
+	absent := filepath.Join(t.TempDir(), "absent.pem")
+	for url, want := range map[string]string{
+		"postgres://app:p@secret@127.0.0.1/shop":                     "percent-encode",
+		"postgres://app:12/secret@127.0.0.1/shop":                    "percent-encode",
+		"postgres://app:secret/x@127.0.0.1/shop":                     "percent-encode",
+		"postgres://app:secret%@127.0.0.1/shop":                      "percent-encode",
+		"postgres://app:secret@127.0.0.1/shop?sslmode=verify":        "sslmode is invalid",
+		"postgres://app:secret@127.0.0.1/shop?sslrootcert=" + absent: absent,
+	} {
+		_, err := parseURL(url)
+		if assert.ErrorContains(t, err, want, url) {
+			assert.NotContains(t, err.Error(), "secret")
+		}
+	}
+	for _, url := range []string{
+		"postgres://app:p%40%2F@127.0.0.1/shop",
+		"postgres://127.0.0.1/shop?user=app@example&password=p@/",
+		"host=127.0.0.1 user=app@example password=p@/@",
+	} {
+		c, err := parseURL(url)
+		require.NoError(t, err, url)
+		assert.Contains(t, c.ConnConfig.Password, "p@/")
+	}
+}
+
+// selfSigned returns a certificate for 127.0.0.1 and its key, in one file.
+func selfSigned(t *testing.T) []byte {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	c := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "test"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		IsCA: true, BasicConstraintsValid: true,
+	}
+	certificate, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+	require.NoError(t, err)
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+	return append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
+}
+
+// New connections use the present certificates and password file, or the last good ones while a file is unreadable.
+func TestCredentialRotation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
+	t.Parallel()
+	server := pgtest.Start(t)
+	server.SQL(`CREATE ROLE app LOGIN SUPERUSER`)
+	server.WriteFile("pg_hba.conf", []byte("host all postgres 127.0.0.1/32 trust\n"+
+		"hostssl all app 127.0.0.1/32 scram-sha-256 clientcert=verify-ca\n"))
+	server.WriteFile("postgresql.auto.conf", []byte("ssl = on\nssl_cert_file = 'tls.pem'\n"+
+		"ssl_key_file = 'tls.pem'\nssl_ca_file = 'tls.pem'\n"))
+	dir := t.TempDir()
+	tlsFile, caFile, passFile := filepath.Join(dir, "tls"), filepath.Join(dir, "ca"), filepath.Join(dir, "pgpass")
+	rotate := func(password string) {
+		identity := selfSigned(t)
+		require.NoError(t, os.WriteFile(tlsFile, identity, 0o600))
+		require.NoError(t, os.WriteFile(caFile, identity, 0o600))
+		require.NoError(t, os.WriteFile(passFile, []byte("*:*:*:app:"+password), 0o600))
+		server.SQL(`ALTER ROLE app PASSWORD '` + password + `'`)
+		server.WriteFile("tls.pem", identity)
+		server.Stop()
+		server.Run()
+	}
+	rotate("first")
+	s := open(t, strings.Replace(server.URL, "disable", "verify-full", 1)+"&user=app&passfile="+passFile+
+		"&sslrootcert="+caFile+"&sslcert="+tlsFile+"&sslkey="+tlsFile)
+	defer s.Close()
+	connect := func() {
+		s.reconnect()
+		require.NoError(t, s.pool.Ping(t.Context()))
+		require.NoError(t, s.scans.Ping(t.Context()))
+	}
+	rotate("second")
+	connect()
+	require.NoError(t, os.Remove(passFile))
+	connect()
+	require.NoError(t, os.Remove(caFile))
+	connect()
+}
