@@ -28,6 +28,7 @@ const (
 // megabytes a try, and all of it is read at each start.
 const (
 	maxCacheBytes = 256 << 20
+	maxCacheFiles = 128
 	maxTempAge    = time.Hour // of what a process that was killed has left
 )
 
@@ -159,6 +160,18 @@ func sweepCache(dir string, most int64) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// trimCache removes the oldest files beyond the cache's limits. Code that is in use has been read into memory.
+func trimCache(dir string) error {
+	files, _, _, err := cacheFiles(dir)
+	var total int64
+	for i, f := range files {
+		if total += f.size; total > maxCacheBytes || i >= maxCacheFiles {
+			err = errors.Join(err, os.RemoveAll(f.path), os.RemoveAll(f.path+sumSuffix))
+		}
+	}
+	return err
 }
 
 // sealCache notes what the files hold that have just been written.

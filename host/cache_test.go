@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,33 @@ import (
 
 	"github.com/droverhq/drover/host"
 )
+
+// A runtime that lives for years deletes the oldest machine code as it compiles more.
+func TestCacheIsTrimmedWithoutARestart(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.Chmod(dir, 0o700))
+	rt, err := host.NewRuntime(t.Context(), host.Options{CacheDir: dir})
+	require.NoError(t, err)
+	defer rt.Close(t.Context())
+	compile := func(depth int32) (sums []string) {
+		s, err := rt.Load(t.Context(), fixture(t, "attack/well-behaved"),
+			host.Limits{Budget: time.Minute, Depth: depth}, nil)
+		require.NoError(t, err)
+		require.NoError(t, s.Close(t.Context()))
+		sums, err = filepath.Glob(filepath.Join(dir, "*", "*", "*.sum"))
+		require.NoError(t, err)
+		return sums
+	}
+	first := compile(100)[0]
+	for i := range 200 {
+		old, at := filepath.Join(filepath.Dir(first), strconv.Itoa(i)), time.Now().Add(-time.Hour)
+		require.NoError(t, os.WriteFile(old, nil, 0o600))
+		require.NoError(t, os.Chtimes(old, at, at))
+	}
+	kept := compile(101)
+	require.Len(t, kept, 128)
+	require.Contains(t, kept, first)
+}
 
 // Machine code is kept by the module's digest, the cost model and wazero's version,
 // and is not made again after a restart; what is damaged is, and whole then.

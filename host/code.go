@@ -232,7 +232,7 @@ func (r *Runtime) compile(ctx context.Context, c *code, decoded *wasmbin.Module,
 		return fmt.Errorf("compile %s: %w", c.key.digest, err)
 	}
 	if r.cacheDir != "" && in == r.wazero {
-		if err := sealCache(r.cacheDir); err != nil {
+		if err := errors.Join(sealCache(r.cacheDir), trimCache(r.cacheDir)); err != nil {
 			// Swept at the next start; nothing else needs it.
 			r.log.WarnContext(ctx, "cache of compiled strategies", "error", err)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 const leaseTTL = 10 * time.Second
@@ -105,6 +106,17 @@ func withHost(t *testing.T, name string, test func(*testing.T, *surroundings)) {
 			require.Equal(t, "1", s.runs(t))
 			test(t, s)
 		})
+	})
+}
+
+func (*surroundings) View(func(*coordinator.Machine)) {}
+
+func TestModulesInUse(t *testing.T) {
+	withHost(t, "a host without the log", func(t *testing.T, s *surroundings) {
+		s.set(t, time.Minute, func(r *record) {
+			*r = record{Seq: 1, Active: module(2), Previous: new(module(3))}
+		})
+		assert.ElementsMatch(t, []digest.Digest{{1}, {2}, {3}}, s.host.m.ModulesInUse())
 	})
 }
 

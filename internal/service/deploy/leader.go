@@ -2,6 +2,8 @@ package deploy
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
@@ -108,22 +110,53 @@ const replicateInterval = 2 * time.Second
 func (m *Manager) replicateModules(ctx context.Context) {
 	stored := map[digest.Digest]bool{}
 	for sleep(ctx, replicateInterval) {
-		missing := map[digest.Digest]sharding.TypeName{}
-		m.Cluster.View(func(c *coordinator.Machine) {
-			for _, t := range c.State().Types() {
-				r := c.State().Service(t)
-				for _, code := range []*protocol.ServiceCode{&r.Active, r.Previous, r.Shadow} {
-					if code != nil && locationOf(*code).isModule() && !stored[code.Module] {
-						missing[code.Module] = t
-					}
-				}
+		recorded := m.recordedModules()
+		// A module that no record names may be pruned, and must be fetched again if it returns.
+		maps.DeleteFunc(stored, func(d digest.Digest, _ bool) bool { return recorded[d] == "" })
+		for d, t := range recorded {
+			if stored[d] {
+				continue
 			}
-		})
-		for d, t := range missing {
 			_, err := m.Modules.ServiceModule(ctx, t, d, sharding.Member{})
 			if stored[d] = err == nil; err != nil {
 				m.Logger.Debug("cannot fetch the module of a service", "type", t, "digest", d, "error", err)
 			}
 		}
 	}
+}
+
+// recordedModules returns the modules of all records, each with a type that names it. Only a Raft server has any.
+func (m *Manager) recordedModules() map[digest.Digest]sharding.TypeName {
+	recorded := map[digest.Digest]sharding.TypeName{}
+	m.Cluster.View(func(c *coordinator.Machine) {
+		for _, t := range c.State().Types() {
+			for _, d := range modulesOf(c.State().Service(t)) {
+				recorded[d] = t
+			}
+		}
+	})
+	return recorded
+}
+
+func modulesOf(r protocol.ServiceRecord) (out []digest.Digest) {
+	for _, code := range []*protocol.ServiceCode{&r.Active, r.Previous, r.Shadow} {
+		if code != nil && locationOf(*code).isModule() {
+			out = append(out, code.Module)
+		}
+	}
+	return out
+}
+
+// ModulesInUse lists the service modules that this node must keep: those of the records, and those in node.toml.
+func (m *Manager) ModulesInUse() []digest.Digest {
+	out := slices.Collect(maps.Keys(m.recordedModules()))
+	for _, h := range m.hosts {
+		h.mu.Lock()
+		out = append(out, modulesOf(h.record)...)
+		h.mu.Unlock()
+		if locationOf(h.fileCode).isModule() {
+			out = append(out, h.fileCode.Module)
+		}
+	}
+	return out
 }

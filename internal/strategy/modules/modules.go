@@ -55,6 +55,7 @@ func (s *Store) Put(module []byte) (digest.Digest, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b, err := os.ReadFile(s.path(d)); err == nil && bytes.Equal(b, module) {
+		s.touch(d)
 		return d, nil
 	}
 	if err := datadir.WriteFile(s.path(d), module); err != nil {

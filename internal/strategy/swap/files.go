@@ -195,6 +195,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 		return // the file was touched, or written anew as it was
 	}
 	f.spec, f.wasm, f.signed = spec, wasm, signed
+	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
 	f.pending, f.due, f.wait, f.refused = true, time.Now(), 0, false
 	w.s.cluster.Filed(f.typ(), spec)
 }

@@ -45,6 +45,21 @@ func TestFileIsProposed(t *testing.T) {
 	b.awaitCount(FileSame, 1)
 }
 
+// A node keeps the module of its file even while the cluster does not use it.
+func TestModulesInUse(t *testing.T) {
+	t.Parallel()
+	one, two := variant(t, 1), variant(t, 2)
+	a, b, path := filedTown(t, one)
+	b.town.goAway("a")
+	put(t, path, two)
+	b.awaitCount(FileDelayed, 1)
+	assert.Contains(t, b.ModulesInUse(), digest.Of(two))
+	assert.NotContains(t, a.ModulesInUse(), digest.Of(two))
+	b.town.goAway()
+	a.awaitDigest(digest.Of(two))
+	assert.Subset(t, a.ModulesInUse(), []digest.Digest{digest.Of(one), digest.Of(two)})
+}
+
 // A change that can't be proposed, since no leader can be reached, is proposed once it can. It is not forgotten
 // because the file can't be read for a while.
 func TestChangeOfAFileWaitsForTheLeader(t *testing.T) {

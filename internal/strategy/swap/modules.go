@@ -31,6 +31,7 @@ func (s *Service) keep(wasm []byte, signatures []trust.Signature) (digest.Digest
 
 // anyModule gives a module from this node's store, or from another node.
 func (s *Service) anyModule(ctx context.Context, d digest.Digest) ([]byte, error) {
+	s.modules.Touch(d)
 	wasm, err := s.modules.Get(d)
 	if errors.Is(err, modules.ErrNotHere) {
 		wasm, err = s.fetchModule(ctx, d)
@@ -84,6 +85,16 @@ func (s *Service) needed() (out []digest.Digest) {
 			out = append(out, d)
 		}
 	})
+	return out
+}
+
+// ModulesInUse lists the strategy modules that this node must keep: those that the log needs, and those that its files
+// name.
+func (s *Service) ModulesInUse() []digest.Digest {
+	out := s.needed()
+	for _, d := range s.named.Range {
+		out = append(out, d.(digest.Digest))
+	}
 	return out
 }
 

@@ -39,6 +39,7 @@ func (s *Service) KeepServiceModule(
 func (s *Service) ServiceModule(
 	ctx context.Context, t sharding.TypeName, d digest.Digest, from sharding.Member,
 ) ([]byte, error) {
+	s.modules.Touch(d)
 	wasm, err := s.modules.Get(d)
 	missing := errors.Is(err, modules.ErrNotHere)
 	if missing {

@@ -21,6 +21,7 @@ func (s *Service) Start(ctx context.Context, entry config.Type) (protocol.Strate
 	spec, err := s.startSpec(ctx, entry)
 	if err == nil {
 		s.files.types = append(s.files.types, &filed{entry: entry, spec: spec})
+		s.named.Store(sharding.TypeName(entry.Name), digest.Digest(spec.Digest))
 	}
 	return spec, err
 }

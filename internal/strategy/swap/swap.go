@@ -123,7 +123,8 @@ type Service struct {
 	lookups   logging.Limiter          // bounds how often the others are asked for signatures, by module
 	forbidden logging.Limiter          // bounds what is said of strategies that may not run here
 
-	files files // Start's, then WatchFiles'
+	files files    // Start's, then WatchFiles'
+	named sync.Map // type → the digest.Digest that this node's files name
 
 	looks   sync.WaitGroup // for signatures, beside the coordinator's goroutine
 	looking context.Context
