@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -56,6 +57,7 @@ func (n *node) socket() string { return filepath.Join(n.dir, "s") }
 
 // runFaulty is the process.
 func runFaulty() int {
+	runtime.MemProfileRate = 32 << 10 // for blockCacheBytes
 	var o faultyOrder
 	err := json.Unmarshal([]byte(os.Getenv(faultyEnv)), &o)
 	if err == nil {
@@ -98,8 +100,8 @@ func runNode(o faultyOrder) error {
 	return n.Run(ctx)
 }
 
-// serveFaults answers one command a line: those of Faults.Apply, and "inject
-// NODE INCARNATION HEX" for a control frame.
+// serveFaults answers one command a line: those of Faults.Apply, "inject NODE INCARNATION HEX" for a control frame,
+// and "usage FILE", "heap FILE" and "goroutine FILE" for writeUsage.
 func serveFaults(f *transport.Faults, conn net.Conn) {
 	defer conn.Close()
 	lines := bufio.NewScanner(conn)
@@ -116,6 +118,9 @@ func serveFaults(f *transport.Faults, conn net.Conn) {
 }
 
 func oneFault(f *transport.Faults, command string) error {
+	if what, path, _ := strings.Cut(command, " "); what == "usage" || what == "heap" || what == "goroutine" {
+		return writeUsage(what, path)
+	}
 	words := strings.Fields(command)
 	if len(words) != 4 || words[0] != "inject" {
 		return f.Apply(command)
