@@ -490,6 +490,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		"drover_strategy_file_changes_total": "type, outcome",
 		"drover_http_requests_total":         "route, status",
 		"drover_http_request_seconds":        "route",
+		"drover_http_handshake_errors_total": "",
 		"drover_http_evicted_total":          "limit",
 		"drover_http_connections":            "",
 		"drover_http_connections_limit":      "",

@@ -95,5 +95,5 @@ func IsConfig(err error) bool {
 	var invalid config.Errors
 	return errors.As(err, &refused) || errors.As(err, &strategy) || errors.As(err, &certificate) ||
 		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second) ||
-		errors.As(err, &service) || errors.As(err, &invalid)
+		errors.As(err, &service) || errors.As(err, &invalid) || errors.As(err, new(httpsError))
 }

@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/base/buildinfo"
+	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
 )
 
@@ -27,6 +29,36 @@ func (n *Node) listenHTTP(ctx context.Context, s *startup) error {
 		return nil
 	})
 	s.httpAddress = reach.WithPort(at.told, s.http.Addr().String())
+	return n.openHTTPS(s)
+}
+
+// httpsError says that the files of [http.tls] are unusable.
+type httpsError struct{ error }
+
+func (e httpsError) Unwrap() error { return e.error }
+
+// Hint gives the next step.
+func (httpsError) Hint() string { return "docs/operations/security.md says how to set up HTTPS" }
+
+// openHTTPS loads the certificate of the API, if there is one.
+func (n *Node) openHTTPS(s *startup) (err error) {
+	if !n.cfg.HTTP.HasTLS() {
+		return nil
+	}
+	if s.httpsCert, err = httpapi.OpenCertificate(n.reloader, n.cfg.HTTP); err != nil {
+		return httpsError{err}
+	}
+	n.certificates.add(func() []pki.Validity {
+		return []pki.Validity{pki.ValidityOf(pki.NameHTTP, s.httpsCert.Get().Leaf)}
+	})
+	announce := func(pair *tls.Certificate) {
+		n.log.Info("serving HTTPS", "url", "https://"+s.httpAddress, "expires", pair.Leaf.NotAfter)
+		if warning := httpapi.NameWarning(pair.Leaf, s.httpAddress); warning != "" {
+			n.log.Warn(warning)
+		}
+	}
+	announce(s.httpsCert.Get())
+	s.httpsCert.OnChange(announce)
 	return nil
 }
 
@@ -36,6 +68,9 @@ func (n *Node) serveHTTP(s *startup) {
 	n.http.KeepsQuotes = n.data.HasOlderRecords
 	n.http.ClusterID = n.dir.Cluster
 	n.secrets.FollowTokens(n.http.SetTokens)
+	if s.httpsCert != nil {
+		n.http.Certificate = s.httpsCert.Get
+	}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/base/buildinfo"
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
@@ -20,8 +22,9 @@ type startup struct {
 	*closers
 	types       []dataplane.Type
 	http        net.Listener
-	httpAddress string             // as advertised
-	store       *pebblestore.Store // nil if no type uses the embedded storage engine
+	httpsCert   *reload.Value[*tls.Certificate] // nil without [http.tls]
+	httpAddress string                          // as advertised
+	store       *pebblestore.Store              // nil if no type uses the embedded storage engine
 	swap        *swapCluster
 	dispatcher  *dispatch.Dispatcher
 	history     events.History

@@ -55,6 +55,11 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 	}
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)
+	httpsWarnings, err := checkHTTPS(c.HTTP)
+	if warnings = append(warnings, httpsWarnings...); err != nil {
+		refused.list = append(refused.list, refusal{"http.tls", err.Error()})
+		hint = "docs/operations/security.md says how to set up HTTPS"
+	}
 	err = strategy.WithRuntime(ctx, host.Compiler, func(rt *host.Runtime) error {
 		for _, t := range c.Types {
 			if more := checkService(ctx, rt, c, t); more != nil {

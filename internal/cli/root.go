@@ -31,7 +31,8 @@ Start a node:      drover run --config node.toml
 Ask an entity:     drover entity ask counter user-42 '{"add":2}'
 Try a strategy:    drover strategy run builtin:leastshard --op rebalance --input snapshot.json
 
-Commands that connect to a cluster accept --address (or DROVER_ADDRESS) and --token (or DROVER_TOKEN).
+Commands that connect to a cluster accept --address (or DROVER_ADDRESS), --token (or DROVER_TOKEN)
+and, for HTTPS, --ca-file (or DROVER_CA_FILE).
 
 Exit codes: 0 success, 1 failure, 2 usage or configuration error. Some strategy commands also use 3
 and 4; see their help.`

@@ -85,7 +85,12 @@ type HTTP struct {
 	MaxBody      Bytes
 
 	AdminTokenFile, ReadTokenFile, ClientTokenFile string
+
+	TLSCert, TLSKey string // PEM files; both are set, or neither
 }
+
+// HasTLS reports whether the API is served over HTTPS.
+func (h HTTP) HasTLS() bool { return h.TLSCert != "" && h.TLSKey != "" }
 
 // Sharding holds what applies to every sharded type.
 type Sharding struct {

@@ -164,6 +164,7 @@ func TestLayers(t *testing.T) {
 		Env: []string{
 			// not a node's, or empty
 			"PATH=/bin", "DROVER_ADDRESS=http://elsewhere", "DROVER_TOKEN=secret", "DROVER_ZONE=",
+			"DROVER_CA_FILE=ca.pem",
 			"DROVER_GOSSIP_BIND=127.0.0.1:2001", "DROVER_HTTP_ADDRESS=127.0.0.1:2003",
 			"DROVER_GOSSIP_JOIN=10.0.0.1:1, [::1]:2",
 			"DROVER_CAPACITY=250", "DROVER_TRANSPORT_INSECURE_BIND=true",

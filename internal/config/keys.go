@@ -171,6 +171,13 @@ var tables = []table{
 			{name: "insecure_bind", field: func(c *Config, _ int) any { return &c.HTTP.InsecureBind },
 				doc: "Allows a non-loopback address without a token. Anyone who reaches the port then has full " +
 					"access."},
+			{name: "tls.cert", field: func(c *Config, _ int) any { return &c.HTTP.TLSCert },
+				example: `"certs/https.pem"`,
+				doc: "PEM file with the certificate for HTTPS, followed by any intermediate certificates. With it, " +
+					"the port serves only HTTPS. Reloaded when it changes."},
+			{name: "tls.key", field: func(c *Config, _ int) any { return &c.HTTP.TLSKey },
+				example: `"certs/https-key.pem"`,
+				doc:     "PEM file with the unencrypted private key of tls.cert. Reloaded when it changes."},
 			{name: "tokens.admin", field: func(c *Config, _ int) any { return &c.HTTP.AdminToken }, secret: true,
 				doc: "Bearer token with full access, at least 16 characters. Empty disables it."},
 			{name: "tokens.read", field: func(c *Config, _ int) any { return &c.HTTP.ReadToken }, secret: true,

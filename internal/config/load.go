@@ -111,6 +111,7 @@ func (l *loader) files() {
 	for key, path := range secretFiles {
 		need[key] = *path
 	}
+	need["http.tls.cert"], need["http.tls.key"] = l.config.HTTP.TLSCert, l.config.HTTP.TLSKey
 	for path, file := range need {
 		if file == "" {
 			continue

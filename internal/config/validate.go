@@ -334,6 +334,7 @@ func (k *checks) security() {
 			}
 		}
 	}
+	k.https(c.HTTP)
 	k.beyondLoopback("gossip", c.Gossip.Bind, c.Gossip.Advertise, false)
 	k.beyondLoopback("transport", c.Transport.Bind, c.Transport.Advertise, true)
 	if !c.HTTP.HasTokens() && !c.HTTP.InsecureBind {
@@ -537,7 +538,7 @@ func (c *Config) oddities() []string {
 	if c.Raft.BootstrapExpect > 1 && len(c.Gossip.Join) == 0 {
 		out = append(out, c.unfound())
 	}
-	return slices.Concat(out, c.insecureServices(), c.strayRoutees())
+	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees())
 }
 
 func orElse(s, other string) string {

@@ -100,6 +100,9 @@ type UnreachableError struct {
 
 // Error names the address.
 func (e *UnreachableError) Error() string {
+	if cause, _ := explainTLS(e.Address, e.Err); cause != "" {
+		return cause
+	}
 	if reach.Refused(e.Err) {
 		return "no node listens at " + e.Address
 	}
@@ -114,6 +117,9 @@ func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // Hint gives the next step.
 func (e *UnreachableError) Hint() string {
+	if _, hint := explainTLS(e.Address, e.Err); hint != "" {
+		return hint
+	}
 	if _, ok := errors.AsType[*net.DNSError](e.Err); ok {
 		return "check the name in --address or DROVER_ADDRESS"
 	}

@@ -170,10 +170,19 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
+// cappedConn returns the conn that c is or that carries it, or nil.
+func cappedConn(c net.Conn) *conn {
+	if secure, ok := c.(*tlsConn); ok {
+		c = secure.NetConn()
+	}
+	capped, _ := c.(*conn)
+	return capped
+}
+
 // noteState is the server's ConnState.
 func (s *Server) noteState(raw net.Conn, state http.ConnState) {
 	s.silent.note(raw, state)
-	switch c, _ := raw.(*conn); state {
+	switch c := cappedConn(raw); state {
 	case http.StateNew:
 		c.awaitClient(silentFor)
 	case http.StateIdle:
@@ -187,7 +196,7 @@ type connKey struct{}
 
 // withConn is the server's ConnContext.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
+	return context.WithValue(ctx, connKey{}, cappedConn(c))
 }
 
 // connOf returns the connection of a request, or nil if it did not come through Serve.

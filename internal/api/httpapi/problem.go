@@ -31,7 +31,7 @@ var kinds = map[problem.Kind]struct {
 		"token of http.tokens"},
 	problem.Forbidden: {http.StatusForbidden, "The token does not allow this", "use the admin token"},
 	problem.ForeignOrigin: {http.StatusForbidden, "The request comes from another site",
-		"use http://127.0.0.1 or http://localhost, or set http.tokens.admin"},
+		"use the host 127.0.0.1 or localhost, or set http.tokens.admin"},
 	problem.NotFound: {http.StatusNotFound, "There is nothing here", "GET /openapi.json lists what there is"},
 	problem.UnknownType: {http.StatusNotFound, "No node hosts this type",
 		"use one that there is, or add a [[type]] to node.toml"},

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -39,6 +40,10 @@ type Server struct {
 	KeepsQuotes func() bool
 	// ClusterID returns the ID of the node's cluster, or zero. It may be nil, and is set before Serve.
 	ClusterID func() sharding.Incarnation
+	// Certificate returns the current certificate for HTTPS. It is nil for plain HTTP, and is set before Serve.
+	Certificate func() *tls.Certificate
+
+	handshakeErrors prometheus.Counter
 
 	node        Node
 	log         *slog.Logger
@@ -83,7 +88,11 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 			Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30},
 		}, []string{"route"}),
 	}
-	s.registry.MustRegister(s.requests, s.seconds)
+	s.handshakeErrors = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "drover_http_handshake_errors_total",
+		Help: "Failed TLS handshakes on the HTTPS port, including plain HTTP requests.",
+	})
+	s.registry.MustRegister(s.requests, s.seconds, s.handshakeErrors)
 	s.setLimits(sys.MaxOpenFiles(), sys.Limit())
 	s.initWatches()
 	s.http = &http.Server{
@@ -165,7 +174,11 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 
 // Serve answers until Shutdown, which makes it return nil at once; what is in flight then still ends.
 func (s *Server) Serve(l net.Listener) error {
-	if err := s.http.Serve(&cappedListener{Listener: l, conns: &s.conns}); !errors.Is(err, http.ErrServerClosed) {
+	capped := &cappedListener{Listener: l, conns: &s.conns}
+	if l = capped; s.Certificate != nil {
+		l = s.newTLSListener(capped)
+	}
+	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)
 	}
 	return nil

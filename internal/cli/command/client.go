@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"strings"
@@ -10,38 +11,47 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/base/cafile"
 )
 
 // clientFlags are the flags of every command that talks to a cluster.
 type clientFlags struct {
-	address, token string
+	address, token, caFile string
 }
 
-// addClientFlags adds --address and --token.
+// addClientFlags adds --address, --token and --ca-file.
 func addClientFlags(cmd *cobra.Command) *clientFlags {
 	f := &clientFlags{}
 	cmd.Flags().StringVar(&f.address, "address", "", "`host:port` or URL of a node (default $DROVER_ADDRESS, or "+
 		client.DefaultAddress+")")
 	cmd.Flags().StringVar(&f.token, "token", "", "bearer `token` (default $DROVER_TOKEN)")
+	cmd.Flags().StringVar(&f.caFile, "ca-file", "", "PEM `file` of the CA for HTTPS (default $DROVER_CA_FILE)")
 	return f
 }
 
 // open makes the client. The environment is read here and not as a default, so that no help shows a token.
 func (f *clientFlags) open() (*client.Client, error) {
-	address, token := f.address, f.token
-	if address == "" {
-		address = os.Getenv("DROVER_ADDRESS")
-	}
-	if address == "" {
-		address = client.DefaultAddress
-	}
-	if token == "" {
-		token = os.Getenv("DROVER_TOKEN")
+	address := cmp.Or(f.address, os.Getenv("DROVER_ADDRESS"), strings.TrimPrefix(client.DefaultAddress, "http://"))
+	token := cmp.Or(f.token, os.Getenv("DROVER_TOKEN"))
+	caFile := cmp.Or(f.caFile, os.Getenv("DROVER_CA_FILE"))
+	if caFile != "" && !strings.Contains(address, "://") {
+		address = "https://" + address
 	}
 	c, err := client.New(address, token)
 	if err != nil {
 		return nil, UsageError(err, "write the address as "+client.DefaultAddress+
 			", in --address or DROVER_ADDRESS, and the token as it is, in --token or DROVER_TOKEN")
+	}
+	switch secure := strings.HasPrefix(c.Address(), "https:"); {
+	case !secure && f.caFile != "": // the variable may be meant for another cluster
+		return nil, UsageError(errors.New("--ca-file is given, but the address is plain HTTP"),
+			"begin the address with https://")
+	case secure && caFile != "":
+		roots, err := cafile.Read(caFile)
+		if err != nil {
+			return nil, UsageError(err, "name the CA's certificate with --ca-file or DROVER_CA_FILE")
+		}
+		c.Trust(roots)
 	}
 	return c, nil
 }
