@@ -18,6 +18,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -32,6 +33,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/cafile"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -42,10 +44,13 @@ type Config struct {
 	Addresses []string
 	// Token is the cluster's http.tokens.client.
 	Token string
-	// TLS configures HTTPS, and makes it the default scheme.
+	// CAFile names a PEM file of the CAs to trust instead of the system's, and makes HTTPS the default scheme. New
+	// reads it once.
+	CAFile string
+	// TLS configures HTTPS, and makes it the default scheme. With CAFile, it must have no RootCAs.
 	TLS *tls.Config
-	// HTTPClient replaces the built-in one, and excludes TLS. Its transport should keep many idle connections to each
-	// host, and it should have no Timeout.
+	// HTTPClient replaces the built-in one, and excludes CAFile and TLS. Its transport should keep many idle
+	// connections to each host, and it should have no Timeout.
 	HTTPClient *http.Client
 	// DisableRouting sends requests only to Addresses, whose nodes forward them.
 	DisableRouting bool
@@ -81,6 +86,9 @@ func New(config Config) (*Client, error) {
 		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys,
 		keyPrefix: sharding.NewIncarnation().String() + "-",
 	}
+	if err := config.loadCAFile(); err != nil {
+		return nil, err
+	}
 	if err := c.setAddresses(config); err != nil {
 		return nil, err
 	}
@@ -113,6 +121,23 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
+// loadCAFile replaces TLS with a copy that trusts CAFile.
+func (c *Config) loadCAFile() error {
+	if c.CAFile == "" {
+		return nil
+	}
+	if c.HTTPClient != nil || c.TLS != nil && c.TLS.RootCAs != nil {
+		return errors.New("client: CAFile is set together with HTTPClient or TLS.RootCAs: name the CAs in one place")
+	}
+	roots, err := cafile.Read(c.CAFile)
+	if err != nil {
+		return fmt.Errorf("client: %w", err)
+	}
+	c.TLS = cmp.Or(c.TLS.Clone(), &tls.Config{})
+	c.TLS.RootCAs = roots
+	return nil
+}
+
 func (c *Client) setAddresses(config Config) error {
 	if len(config.Addresses) == 0 {
 		return errors.New("client: no address is given: name at least one node, such as 127.0.0.1:8080")
@@ -130,7 +155,7 @@ func (c *Client) setAddresses(config Config) error {
 		case scheme != "http" && scheme != "https" || !isHost(host):
 			return fmt.Errorf("client: address %q is not usable: want HOST:PORT, or http(s)://HOST:PORT", address)
 		case config.TLS != nil && scheme != "https":
-			return fmt.Errorf("client: TLS is set, but address %q is plain HTTP: write https://", address)
+			return fmt.Errorf("client: CAFile or TLS is set, but address %q is plain HTTP: write https://", address)
 		case c.scheme != "" && scheme != c.scheme:
 			return errors.New("client: the addresses mix http and https: use one scheme for all")
 		}

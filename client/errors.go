@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -53,6 +54,17 @@ var errClosed = &callError{text: "the client is closed", is: sharding.ErrUnavail
 // notSent is the failure of a message that has not left the client.
 func notSent(format string, args ...any) *failure {
 	return &failure{outcome: unavailable, err: &callError{fmt.Sprintf(format, args...), sharding.ErrUnavailable}}
+}
+
+// tlsHint returns the next step after a failed handshake, in parentheses, or "".
+func tlsHint(err error) string {
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return " (use http://, or set http.tls on the node)"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return " (set Config.CAFile to the CA of the node's http.tls.cert)"
+	}
+	return ""
 }
 
 // noAnswer is the failure of a message that may have reached the node.

@@ -221,7 +221,7 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	}
 	f := out.broken(err)
 	if e, ok := errors.AsType[*net.OpError](err); !connected.Load() && (dialing.Load() || ok && e.Op == "dial") {
-		f = notSent("no connection to %s: %v", n.host, err)
+		f = notSent("no connection to %s: %v%s", n.host, err, tlsHint(err))
 	}
 	return nil, f
 }

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import math
+import os
 import re
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
@@ -11,7 +12,7 @@ from typing import Any, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
 
 from ._codec import codec
-from ._http import Broken, Pool, Response
+from ._http import Broken, Pool, Response, tls_context
 from ._json import Mismatch, dumps, loads
 from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, problem, split_address
 from ._sender import Command, Sender, entity_path
@@ -41,6 +42,7 @@ class AsyncClient:
 
     `addresses` are those of one or more nodes, as `host:port` or URLs. `timeout` is the deadline of a call in seconds,
     with all its retries. With `direct`, commands go straight to the node that owns the entity, if it can be reached.
+    `ca_file` names a PEM file of the CAs to trust instead of the system's. It, or `tls`, makes HTTPS the default.
     """
 
     def __init__(
@@ -50,8 +52,10 @@ class AsyncClient:
         token: str | None = None,
         timeout: float = 30,
         direct: bool = True,
+        ca_file: str | os.PathLike[str] | None = None,
         tls: ssl.SSLContext | None = None,
     ) -> None:
+        tls = tls_context(ca_file, tls)
         secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
         if token is not None and not re.fullmatch(r"[!-~]+", token):
             raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
@@ -387,5 +391,5 @@ def _parse_addresses(addresses: Iterable[str], tls: bool) -> tuple[bool, list[st
         schemes.add(scheme or ("https" if tls else "http"))
         nodes.append(node)
     if not nodes or len(schemes) > 1:
-        raise ValueError("give at least one address, and use either HTTP or HTTPS for all")
+        raise ValueError("give at least one address, and use either HTTP or HTTPS for all; ca_file and tls need HTTPS")
     return "https" in schemes, nodes

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator
 
@@ -11,6 +12,9 @@ from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
 CONNECT_TIMEOUT = 2.0
 IDLE_TIMEOUT = 60.0  # a node closes an idle connection after two minutes
 MAX_RESPONSE = 64 << 20  # bytes of a body, or of one line of a stream
+
+_UNKNOWN_CA = (2, 18, 19, 20, 21)  # OpenSSL's codes for a chain that ends at no trusted certificate
+_NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -83,6 +87,21 @@ def _limit(size: int) -> int:
     return size
 
 
+def tls_context(ca_file: str | os.PathLike[str] | None, tls: ssl.SSLContext | None) -> ssl.SSLContext | None:
+    """Returns the context that a client's arguments ask for, if any."""
+    if not ca_file:
+        return tls
+    if tls is not None:
+        raise ValueError("give either ca_file or tls")
+    try:
+        return ssl.create_default_context(cafile=ca_file)
+    except ssl.SSLError:
+        raise ValueError(f"the CA file {os.fspath(ca_file)!r} has no certificate: want PEM format") from None
+    except OSError as error:
+        error.filename = os.fspath(ca_file)
+        raise
+
+
 class Pool:
     """Keeps connections for reuse. It follows no redirect and uses no proxy."""
 
@@ -106,7 +125,7 @@ class Pool:
             async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
                 reader, writer = await asyncio.open_connection(host, port, ssl=self._tls)
         except (OSError, UnicodeError) as error:
-            raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_reason(error)}")) from None
+            raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_connect_reason(error)}")) from None
         if self._closed:
             self._discard(writer)
             raise Broken(problem(NOT_SENT, "the client was closed"))
@@ -164,6 +183,14 @@ class Pool:
     def _discard(self, writer: asyncio.StreamWriter) -> None:
         self._open.discard(writer)
         writer.transport.abort()
+
+
+def _connect_reason(error: Exception) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in _UNKNOWN_CA:
+        return f"{error.verify_message} (set ca_file to the CA of the node's http.tls.cert)"
+    if isinstance(error, ssl.SSLError) and getattr(error, "reason", None) in _NOT_TLS:
+        return "it serves plain HTTP, not HTTPS (use http://, or set http.tls on the node)"
+    return _reason(error)
 
 
 def _reason(error: Exception) -> str:

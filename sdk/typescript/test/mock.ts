@@ -1,7 +1,8 @@
 // Nodes on loopback that answer as a test tells them to.
 
 import { once } from "node:events";
-import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
+import { createServer, type IncomingHttpHeaders, type RequestListener, type ServerResponse } from "node:http";
+import https from "node:https";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
@@ -28,20 +29,28 @@ export class MockNode {
   readonly seen: Seen[] = [];
   map: Responder = reply({ durable: true });
   #script: Responder[] = [];
-  readonly #server = createServer(async (request, response) => {
+  readonly #server;
+  readonly #listener: RequestListener = async (request, response) => {
     const seen = { url: request.url ?? "", headers: request.headers, body: await text(request) };
     if (seen.url.startsWith("/cluster/map/")) return this.map(response, seen);
     this.seen.push(seen);
     return (this.#script.length > 1 ? this.#script.shift() : this.#script[0])?.(response, seen);
-  });
+  };
 
-  static async start(t: TestContext, ...script: Responder[]): Promise<MockNode> {
-    const node = new MockNode();
-    node.answers(...script);
-    await once(node.#server.listen(0, "127.0.0.1"), "listening");
-    node.address = `127.0.0.1:${(node.#server.address() as AddressInfo).port}`;
-    t.after(() => node.stop());
-    return node;
+  constructor(tls?: https.ServerOptions) {
+    this.#server = tls ? https.createServer(tls, this.#listener) : createServer(this.#listener);
+  }
+
+  static start(t: TestContext, ...script: Responder[]): Promise<MockNode> {
+    return new MockNode().listen(t, ...script);
+  }
+
+  async listen(t: TestContext, ...script: Responder[]): Promise<this> {
+    this.answers(...script);
+    await once(this.#server.listen(0, "127.0.0.1"), "listening");
+    this.address = `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+    t.after(() => this.stop());
+    return this;
   }
 
   /** Each responder takes one request, and the last takes all further ones. */

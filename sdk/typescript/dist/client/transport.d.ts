@@ -39,6 +39,7 @@ export interface TransportOptions {
     addresses: string | readonly string[];
     token?: string | undefined;
     ca?: string | Buffer | undefined;
+    caFile?: string | undefined;
 }
 export declare class Transport {
     #private;
@@ -46,7 +47,7 @@ export declare class Transport {
     readonly seeds: readonly Peer[];
     /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
     cluster: string | undefined;
-    constructor({ addresses, token, ca }: TransportOptions);
+    constructor({ addresses, token, ca, caFile }: TransportOptions);
     /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
     peer(address: unknown): Peer | undefined;
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */

@@ -1,7 +1,9 @@
 // HTTP to the nodes. It uses node:http because fetch normalises paths, in which ".." is a valid ID, and does not
 // tell whether a failed request has been sent.
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import { createSecureContext } from "node:tls";
 import { isObject, parse } from "../json.js";
 const CONNECT_TIMEOUT_MS = 2000;
 /** Shorter than the node's two minutes, so that no request meets a connection that the node is closing. */
@@ -23,8 +25,8 @@ export class Transport {
     #requests = new Set();
     #next = 0;
     #closed = false;
-    constructor({ addresses, token, ca }) {
-        const urls = [addresses].flat().map(parseAddress);
+    constructor({ addresses, token, ca, caFile }) {
+        const urls = [addresses].flat().map((address) => parseAddress(address, caFile ? "https" : "http"));
         if (!urls[0])
             throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
         this.#scheme = urls[0].protocol;
@@ -32,8 +34,15 @@ export class Transport {
             throw new TypeError("use one scheme for all addresses");
         if (token && !/^[ -~]+$/.test(token))
             throw new TypeError("the token must be printable ASCII, without a line end");
+        if (caFile && ca)
+            throw new TypeError("give either ca or caFile");
+        if (caFile && this.#scheme !== "https:")
+            throw new TypeError("caFile is set, but the addresses are plain HTTP");
         const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
-        this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
+        this.#agent =
+            this.#scheme === "https:"
+                ? new https.Agent({ ...options, secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) })
+                : new http.Agent(options);
         this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
         this.seeds = urls.map((url) => this.#intern(url));
         this.#local = urls.every(isLoopback);
@@ -78,7 +87,7 @@ export class Transport {
                     avoid(peer);
                 resolve({ kind: "lost", sent, cause });
             };
-            request.on("error", lose);
+            request.on("error", (error) => lose(withHint(error)));
             request.on("response", (response) => readResult(response, read).then(resolve, lose));
         });
         request.on("socket", (socket) => {
@@ -124,6 +133,23 @@ export class Transport {
         return peer;
     }
 }
+/** Node.js accepts a file without certificates, and then trusts nobody. */
+function readCA(path) {
+    const pem = readFileSync(path);
+    if (pem.includes("-----BEGIN CERTIFICATE-----"))
+        return pem;
+    throw new TypeError(`the CA file ${JSON.stringify(path)} has no certificate: want PEM format, as in ca.pem`);
+}
+/** Adds the next step to the error of a failed TLS handshake. */
+function withHint(error) {
+    if (/wrong version number|packet length too long/.test(error.message)) {
+        error.message = "the node serves plain HTTP, not HTTPS (use http://, or set http.tls on the node)";
+    }
+    else if (/^UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|SELF_SIGNED_CERT/.test(error.code ?? "")) {
+        error.message += " (set caFile to the CA of the node's http.tls.cert)";
+    }
+    return error;
+}
 export function avoid(peer) {
     peer.avoidUntil = performance.now() + AVOID_MS;
 }
@@ -134,9 +160,9 @@ export function isReachable(peer) {
 function isLoopback({ hostname }) {
     return /^((.+\.)?localhost\.?|127(\.\d+){3}|0\.0\.0\.0|\[::(1?|ffff:7f..:\w+)\])$/.test(hostname);
 }
-function parseAddress(address) {
+function parseAddress(address, scheme = "http") {
     try {
-        const url = new URL(address.includes("://") ? address : `http://${address}`);
+        const url = new URL(address.includes("://") ? address : `${scheme}://${address}`);
         if (/^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)
             return url;
     }

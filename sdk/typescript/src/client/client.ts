@@ -22,6 +22,8 @@ export interface ClientOptions {
   batch?: boolean;
   /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
   ca?: string | Buffer;
+  /** A PEM file to read `ca` from, once. It makes https the default scheme. */
+  caFile?: string | undefined;
 }
 
 export interface AskOptions extends CallOptions {

@@ -1,8 +1,10 @@
 // HTTP to the nodes. It uses node:http because fetch normalises paths, in which ".." is a valid ID, and does not
 // tell whether a failed request has been sent.
 
+import { readFileSync } from "node:fs";
 import http, { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
+import { createSecureContext } from "node:tls";
 import type { Problem } from "../errors.ts";
 import { isObject, parse } from "../json.ts";
 
@@ -48,6 +50,7 @@ export interface TransportOptions {
   addresses: string | readonly string[];
   token?: string | undefined;
   ca?: string | Buffer | undefined;
+  caFile?: string | undefined;
 }
 
 export class Transport {
@@ -65,14 +68,19 @@ export class Transport {
   #next = 0;
   #closed = false;
 
-  constructor({ addresses, token, ca }: TransportOptions) {
-    const urls = [addresses].flat().map(parseAddress);
+  constructor({ addresses, token, ca, caFile }: TransportOptions) {
+    const urls = [addresses].flat().map((address) => parseAddress(address, caFile ? "https" : "http"));
     if (!urls[0]) throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
     this.#scheme = urls[0].protocol;
     if (urls.some((url) => url.protocol !== this.#scheme)) throw new TypeError("use one scheme for all addresses");
     if (token && !/^[ -~]+$/.test(token)) throw new TypeError("the token must be printable ASCII, without a line end");
+    if (caFile && ca) throw new TypeError("give either ca or caFile");
+    if (caFile && this.#scheme !== "https:") throw new TypeError("caFile is set, but the addresses are plain HTTP");
     const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
-    this.#agent = this.#scheme === "https:" ? new https.Agent({ ...options, ca }) : new http.Agent(options);
+    this.#agent =
+      this.#scheme === "https:"
+        ? new https.Agent({ ...options, secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) })
+        : new http.Agent(options);
     this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
     this.seeds = urls.map((url) => this.#intern(url));
     this.#local = urls.every(isLoopback);
@@ -116,7 +124,7 @@ export class Transport {
         if (!cancelled) avoid(peer);
         resolve({ kind: "lost", sent, cause });
       };
-      request.on("error", lose);
+      request.on("error", (error) => lose(withHint(error)));
       request.on("response", (response) => readResult(response, read).then(resolve, lose));
     });
     request.on("socket", (socket) => {
@@ -162,6 +170,23 @@ export class Transport {
   }
 }
 
+/** Node.js accepts a file without certificates, and then trusts nobody. */
+function readCA(path: string): Buffer {
+  const pem = readFileSync(path);
+  if (pem.includes("-----BEGIN CERTIFICATE-----")) return pem;
+  throw new TypeError(`the CA file ${JSON.stringify(path)} has no certificate: want PEM format, as in ca.pem`);
+}
+
+/** Adds the next step to the error of a failed TLS handshake. */
+function withHint(error: NodeJS.ErrnoException): Error {
+  if (/wrong version number|packet length too long/.test(error.message)) {
+    error.message = "the node serves plain HTTP, not HTTPS (use http://, or set http.tls on the node)";
+  } else if (/^UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|SELF_SIGNED_CERT/.test(error.code ?? "")) {
+    error.message += " (set caFile to the CA of the node's http.tls.cert)";
+  }
+  return error;
+}
+
 export function avoid(peer: Peer): void {
   peer.avoidUntil = performance.now() + AVOID_MS;
 }
@@ -175,9 +200,9 @@ function isLoopback({ hostname }: URL): boolean {
   return /^((.+\.)?localhost\.?|127(\.\d+){3}|0\.0\.0\.0|\[::(1?|ffff:7f..:\w+)\])$/.test(hostname);
 }
 
-function parseAddress(address: string): URL {
+function parseAddress(address: string, scheme = "http"): URL {
   try {
-    const url = new URL(address.includes("://") ? address : `http://${address}`);
+    const url = new URL(address.includes("://") ? address : `${scheme}://${address}`);
     if (/^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url;
   } catch {
     // Reported below. The address is not quoted, because it may contain a password.

@@ -19,7 +19,7 @@ function Offline() {
       </p>
       <p class="flows">
         {others.slice(0, 6).map(({ name, http }) => (
-          <a key={name} class="primary" href={`http://${http}/ui`}>
+          <a key={name} class="primary" href={`${location.protocol}//${http}/ui`}>
             Switch to node {name}
           </a>
         ))}
