@@ -85,7 +85,7 @@ func nameIsFree(path string) error {
 	case err == nil:
 		err = fmt.Errorf("%s already exists", path)
 	}
-	return command.WithHint(err, "name a new file, or a directory")
+	return command.WithHint(err, "name a new file, a directory, or - for standard output")
 }
 
 // writeOrNothing gives a file its name once all of it is on the disk. Only its user can read it.
@@ -97,15 +97,27 @@ func writeOrNothing(path string, write func(io.Writer) error) error {
 	}
 	defer os.Remove(f.Name())
 	if err = write(f); err == nil {
-		err = errors.Join(f.Sync(), nameIsFree(path))
+		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	if err := renameNoReplace(f.Name(), path); err != nil {
 		return err
 	}
 	return datadir.SyncDir(dir)
+}
+
+// renameNoReplace fails if the new name is taken. The check is atomic if the file system has hard links.
+func renameNoReplace(from, to string) error {
+	if os.Link(from, to) == nil {
+		_ = os.Remove(from) // the backup is complete either way
+		return nil
+	}
+	if err := nameIsFree(to); err != nil {
+		return err
+	}
+	return os.Rename(from, to)
 }
 
 // copyBackup checks a backup while it writes it to a file.

@@ -20,6 +20,9 @@ import (
 // standardStream stands for standard output in a backup, and for standard input in a restore.
 const standardStream = "-"
 
+// withoutTerminal ends the hint for a user who did redirect, but on the other side of a remote terminal.
+const withoutTerminal = "; with ssh, docker exec or kubectl exec, leave out -t"
+
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
@@ -27,9 +30,9 @@ func isTerminal(stream any) bool {
 
 // streamBackup writes a backup to standard output, and checks it on the way.
 func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, asJSON bool) error {
-	if isTerminal(cmd.OutOrStdout()) {
+	if isTerminal(command.Unescaped(cmd.OutOrStdout())) {
 		return command.UsageError(errors.New("standard output is a terminal, and a backup is binary"),
-			"drover cluster backup - > state.backup")
+			"drover cluster backup - > state.backup"+withoutTerminal)
 	}
 	var sum backup.Summary
 	err := c.Backup(ctx, func(body io.Reader) (err error) {
@@ -48,7 +51,8 @@ func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, asJ
 func streamRestore(cmd *cobra.Command, c *client.Client, check, asJSON bool) error {
 	in := cmd.InOrStdin()
 	if isTerminal(in) {
-		return command.UsageError(errors.New("standard input is a terminal"), "drover cluster restore - < state.backup")
+		return command.UsageError(errors.New("standard input is a terminal"),
+			"drover cluster restore - < state.backup"+withoutTerminal)
 	}
 	untouched := func(err error) error {
 		return command.WithHint(fmt.Errorf("standard input: %w", err),

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -58,4 +59,24 @@ func TestReplyOnTerminal(t *testing.T) {
 	command.ProgressOf(command.EscapeOnTerminal(terminal)).Draw("half")
 	fmt.Fprintln(terminal)
 	require.Contains(t, nextLine(), "\r\x1b[K")
+}
+
+// With docker exec -t or ssh -t, standard output is a terminal although the user has redirected it to a file.
+func TestBackupStreamsRefuseTerminal(t *testing.T) {
+	server := httptest.NewServer(handlerOf(&httpapitest.Node{Archive: archive(t)}))
+	defer server.Close()
+	terminal, _ := openTerminal(t)
+	for _, verb := range []string{"backup", "restore"} {
+		var stderr bytes.Buffer
+		code := run([]string{"cluster", verb, "-", "--address", server.URL}, terminal, terminal, &stderr)
+		require.Equal(t, command.ExitUsage, code, "%s: %s", verb, &stderr)
+		require.Contains(t, stderr.String(), "is a terminal")
+		require.Contains(t, stderr.String(), "leave out -t")
+	}
+}
+
+func TestBackupToDeviceSuggestsDash(t *testing.T) {
+	out, code := against(&httpapitest.Node{}, "cluster", "backup", os.DevNull)
+	require.Equal(t, command.ExitFailure, code)
+	require.Contains(t, out, "- for standard output")
 }
