@@ -49,6 +49,7 @@ func TestPackage(t *testing.T) {
 	assert.Empty(t, n.on("a", "dpkg --verify drover"))
 	assert.Empty(t, n.on("a", "systemd-analyze verify drover.service"))
 	n.on("a", "ls /usr/share/doc/drover/copyright /usr/share/doc/drover/docs/operations/install.md")
+	n.on("a", "cd /usr/share/drover/monitoring && ls prometheus.yml drover-alerts.yml drover-dashboard.json")
 
 	// One node that founds its cluster alone.
 	n.on("a", "drover tls ca --out certs && drover tls cert --ca certs --name a")

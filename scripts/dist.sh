@@ -46,12 +46,18 @@ documents() { # folder: what a reader needs without a checkout
   done
 }
 
+monitoring() { # folder: the files for Prometheus and Grafana
+  install -d "$1"
+  install -m 644 packaging/monitoring/*.{yml,json} "$1"
+}
+
 archive() { # folder of the program
   local name=drover_${version}_${GOOS}_$GOARCH
   local dir=$parts/$name
   documents "$dir"
   cp "$1/drover" LICENSE node.toml "$dir"
   cp -R "$parts/completions" "$dir"
+  monitoring "$dir/monitoring"
   "$tar" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX \
     --format=ustar -C "$parts" -cf - "$name" | gzip -n -9 >"$out/$name.tar.gz"
 }
@@ -73,6 +79,7 @@ package() { # folder of the program
   install -D -m 644 "$parts/completions/drover.bash" "$root/usr/share/bash-completion/completions/drover"
   install -D -m 644 "$parts/completions/_drover" "$root/usr/share/zsh/vendor-completions/_drover"
   install -D -m 644 "$parts/completions/drover.fish" "$root/usr/share/fish/vendor_completions.d/drover.fish"
+  monitoring "$root/usr/share/drover/monitoring"
   documents "$root/usr/share/doc/drover"
   install -m 644 LICENSE "$root/usr/share/doc/drover/copyright"
   size=$(find "$root" -type f -printf '%s\n' | awk '{kib += int($1 / 1024) + 1} END {print kib}')

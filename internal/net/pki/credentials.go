@@ -32,10 +32,6 @@ func Parse(ca []byte, own Pair, now time.Time) (*Credentials, error) {
 		return nil, fmt.Errorf("tls.cert and tls.key: %w", err)
 	}
 	c, err := newCredentials(both, pool, now)
-	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		return nil, fmt.Errorf("tls.cert: it is signed by an unknown authority, %q: add that CA to tls.ca, or the "+
-			"intermediate certificates to tls.cert", both.Leaf.Issuer.String())
-	}
 	if err != nil {
 		return nil, fmt.Errorf("tls.cert: %w", err)
 	}

@@ -1,0 +1,258 @@
+//go:build linux
+
+package e2e
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// alertCase is one cluster with a fault, or with none.
+type alertCase struct {
+	name   string
+	set    []string
+	fires  []string // an alert's name without "Drover", and optionally a space and label matchers
+	allows []string // alerts that the fault may cause as well; any other fails the test
+	cause  func(m *monitored)
+}
+
+const certDay = 24 * time.Hour
+
+// threeReplicas are the settings of a production cluster.
+var threeReplicas = slices.Concat(production,
+	[]string{"type.order.standby=2", "type.order.min_replicas=2", "raft.bootstrap_expect=3"})
+
+var alertCases = []alertCase{
+	{name: "rolling-restart", set: threeReplicas, cause: restartInTurn},
+	{name: "renewed-certificates", cause: func(m *monitored) {
+		// Each is a little past two thirds of its lifetime.
+		m.define("a", m.p.secured(m.p.issue(m.t, "short", 17*time.Hour, 7*time.Hour))...)
+		m.define("b", m.p.secured(m.p.issue(m.t, "usual", 62*certDay, 28*certDay))...)
+		m.run()
+		m.await(`count(drover_certificate_expiry_timestamp_seconds{cluster="$cluster"}) == 2`)
+		m.await(m.outlastsAlerts())
+	}},
+	{
+		name: "node-killed",
+		set: []string{"raft.bootstrap_expect=3", "type.counter.standby=2", "type.counter.min_replicas=2",
+			"type.counter.place=eager", "type.kv.place=eager", "type.order.role=orders"},
+		fires: []string{`NodeDown instance="c"`, `TypeWithoutHost type="order"`, `ShardsWithoutOwner type="kv"`,
+			`RequestsFailing type="kv"`, `ShardsUnderReplicated type="counter"`},
+		cause: func(m *monitored) {
+			a := m.define("a")
+			m.define("b")
+			c := m.define("c", `roles=["coordinator","compute","orders"]`)
+			m.run()
+			m.traffic(a, "counter", `{"add":1}`)
+			m.traffic(a, "kv", `{"put":1}`)
+			m.await(`drover_shards{cluster="$cluster",instance="c",type="kv"} > 0`)
+			m.await(`sum(drover_shards_under_replicated{cluster="$cluster"}) == 0`)
+			c.kill()
+		},
+	},
+	{
+		name: "quorum-lost", set: []string{"raft.bootstrap_expect=3"},
+		fires: []string{"NoLeader", `NodeNotReady instance="a"`}, allows: []string{"NodeDown"},
+		cause: func(m *monitored) {
+			m.run("a", "b", "c")
+			m.node("b").kill()
+			m.node("c").kill()
+		},
+	},
+	{name: "all-down", fires: []string{"NoLeader", "NodeDown"}, cause: func(m *monitored) {
+		m.run("a")
+		m.node("a").kill()
+	}},
+	{name: "leader-not-scraped", fires: []string{`NodeDown instance="a"`}, cause: func(m *monitored) {
+		m.run("a", "b")
+		m.await(`drover_leader{cluster="$cluster",instance="a"} == 1`)
+		m.p.scrape(m.t, m.name, &node{name: "a", http: freeAddress(m.t)}, m.node("b"))
+	}},
+	{
+		name:   "standby-gone-from-discovery",
+		set:    []string{"type.counter.standby=1", "type.counter.min_replicas=2"},
+		fires:  []string{`NodeDown instance=""`, `WritesBlocked type="counter"`},
+		allows: []string{"RequestsFailing", "ShardsUnderReplicated", "ShardsWithoutOwner"},
+		cause: func(m *monitored) {
+			m.run("a", "b")
+			m.traffic(m.node("a"), "counter", `{"add":1}`)
+			m.await(`drover_commit_seconds_count{cluster="$cluster",instance="a",type="counter"} > 10`)
+			m.p.scrape(m.t, m.name, m.node("a"))
+			m.node("b").kill()
+		},
+	},
+	{
+		name:  "strategy-allocates-nothing",
+		set:   []string{"type.kv.strategy=../host/testdata/attack/homeless.wasm"},
+		fires: []string{`ShardsWithoutOwner type="kv"`}, allows: []string{"RequestsFailing", "StrategyFailing"},
+		cause: func(m *monitored) {
+			m.run("a")
+			m.traffic(m.node("a"), "kv", `{"put":1}`)
+		},
+	},
+	{
+		name: "strategy-loops", set: []string{"raft.bootstrap_expect=3", "type.kv.max_failures=1000",
+			"type.kv.place=eager", "type.counter.place=eager", "type.counter.budget=5s"},
+		fires: []string{`StrategyFailing type="kv"`, "StrategyReverted"},
+		cause: func(m *monitored) {
+			m.run("a", "b", "c")
+			for _, typ := range []string{"counter", "kv"} {
+				m.node("a").must(http.MethodPut, "/cluster/strategies/"+typ, []byte(readWhole(m.t, looping)), nil)
+			}
+		},
+	},
+	{
+		name: "disk-full", fires: []string{`StorageFaulty store="embedded"`, `StorageFaulty store="raft"`},
+		allows: []string{"NoLeader", "NodeNotReady", "RequestsFailing"},
+		cause: func(m *monitored) {
+			a := m.define("a")
+			a.spawnFillable()
+			m.run()
+			m.traffic(a, "counter", `{"add":1}`)
+			m.await(`drover_commit_seconds_count{cluster="$cluster",type="counter"} > 30`)
+			a.fill(true)
+			m.traffic(a, "kv", `{"put":1}`) // allocating its shards writes to the Raft log
+		},
+	},
+	{name: "corrupt-table", set: []string{"type.kv.shards=1"}, fires: []string{"StateCorrupt"}, cause: corruptTable},
+	{name: "service-down", fires: []string{`ServiceFailing type="order"`}, cause: func(m *monitored) {
+		m.run("a")
+		m.await(`drover_service_up{cluster="$cluster"} == 1`)
+		m.service.Close()
+	}},
+	{name: "send-fails", fires: []string{`WorkStuck type="order"`, "ServiceFailing"}, cause: func(m *monitored) {
+		m.run("a")
+		m.await(`drover_service_up{cluster="$cluster"} == 1`)
+		m.node("a").must(http.MethodPost, "/entities/order/sender", []byte(`{"send":1}`), nil)
+		m.traffic(m.node("a"), "order", `{"fail":1}`)
+	}},
+	{
+		name: "certificates-not-renewed",
+		fires: []string{`CertificateExpiring instance="a",severity="warning"`,
+			`CertificateExpiring instance="b",severity="critical"`, `ReloadFailing instance="a"`},
+		cause: func(m *monitored) {
+			m.define("a", m.p.secured(m.p.issue(m.t, "yearly", 345*certDay, 20*certDay))...)
+			m.define("b", m.p.secured(m.p.issue(m.t, "daily", 23*time.Hour, time.Hour))...)
+			m.run()
+			m.p.write(m.t, "yearly.pem", "not a certificate")
+		},
+	},
+}
+
+// outlastsAlerts returns a query that has data once the slowest alert would have fired for a fault that begins now.
+func (m *monitored) outlastsAlerts() string {
+	var longest float64
+	for _, r := range m.p.rules(m.t) {
+		longest = max(longest, r.Duration)
+	}
+	return fmt.Sprintf("vector(time()) > %d", time.Now().Unix()+int64(1.2*longest))
+}
+
+// restartInTurn restarts each node under load, round after round, for longer than any alert waits.
+func restartInTurn(m *monitored) {
+	m.run("a", "b", "c")
+	for _, n := range m.nodes {
+		m.traffic(n, "counter", `{"add":1}`)
+		m.traffic(n, "order", `{"place":1}`)
+	}
+	m.await(`sum(drover_request_seconds_count{cluster="$cluster",outcome="ok"}) > 200`)
+	for enough, done := m.outlastsAlerts(), false; !done; {
+		for _, n := range m.nodes {
+			n.terminate()
+			m.await(fmt.Sprintf(`up{cluster="$cluster",instance=%q} == 0`, n.name))
+			n.start()
+			n.awaitReady()
+			m.await(fmt.Sprintf(`drover_ready{cluster="$cluster",instance=%q} == 1`, n.name))
+		}
+		samples, err := m.p.query(enough)
+		require.NoError(m.t, err)
+		done = len(samples) > 0
+	}
+	m.await(m.outlastsAlerts())
+}
+
+// corruptTable flips a bit in a stored value, and reads it. Large values on either side keep the shard's own rows,
+// which the node needs to start, out of that block.
+func corruptTable(m *monitored) {
+	m.run("a")
+	a, marker := m.node("a"), rand.Text()
+	for i := range 9 {
+		value := ""
+		for j := range 2000 {
+			if value += rand.Text(); i == 4 && j == 1000 {
+				value += marker
+			}
+		}
+		a.must(http.MethodPost, fmt.Sprint("/entities/kv/", i), []byte(`{"put":"`+value+`"}`), nil)
+	}
+	a.terminate()
+	a.start() // writes the log to a table
+	a.awaitReady()
+	a.terminate()
+	tables, err := filepath.Glob(filepath.Join(a.data(), "store", "*.sst"))
+	require.NoError(m.t, err)
+	for _, table := range tables {
+		data := []byte(readWhole(m.t, table))
+		if at := bytes.Index(data, []byte(marker)); at >= 0 {
+			data[at] ^= 1
+			require.NoError(m.t, os.WriteFile(table, data, 0o600))
+		}
+	}
+	a.start()
+	a.awaitReady()
+	require.Error(m.t, a.do(http.MethodPost, "/entities/kv/4", []byte(`{"get":true}`), nil))
+}
+
+// Every shipped alert has a fault in alertCases.
+func TestAlertsHaveFaults(t *testing.T) {
+	tested := map[string]bool{}
+	for _, c := range alertCases {
+		for _, alert := range c.fires {
+			tested["Drover"+strings.Fields(alert)[0]] = true
+		}
+	}
+	shipped := map[string]bool{}
+	for line := range strings.Lines(readWhole(t, monitoringFiles+"drover-alerts.yml")) {
+		if _, name, ok := strings.Cut(line, "- alert: "); ok {
+			shipped[strings.TrimSpace(name)] = true
+		}
+	}
+	assert.Equal(t, shipped, tested)
+}
+
+// One Prometheus watches all the clusters of alertCases, at ten times the speed. Each fault raises its alerts and no
+// others.
+func TestLongAlerts(t *testing.T) {
+	p := startPrometheus(t, 10)
+	for _, c := range alertCases {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			m := newMonitored(t, p, c.name, c.set...)
+			t.Cleanup(func() { p.scrape(t, c.name) })
+			c.cause(m)
+			const firing = `ALERTS{cluster=%q,alertstate="firing",alertname%s}`
+			expected := slices.Clone(c.allows)
+			for _, alert := range c.fires {
+				name, labels, _ := strings.Cut(alert, " ")
+				m.await(fmt.Sprintf(firing, c.name, `="Drover`+name+`",`+labels))
+				expected = append(expected, name)
+			}
+			others := fmt.Sprintf(firing, c.name, `!~"Drover(`+strings.Join(expected, "|")+`)"`)
+			fired, err := p.query("last_over_time(" + others + "[1h])")
+			require.NoError(t, err)
+			assert.Empty(t, fired, "unexpected alerts")
+			p.rules(t)
+		})
+	}
+}
