@@ -64,12 +64,20 @@ func TestRoutingOverHTTPS(t *testing.T) {
 
 func TestUnknownAuthorityIsNotDone(t *testing.T) {
 	seed := secureNode(t, certtest.NewCA(t).Issue(t), "seed", "")
-	c, err := client.New(client.Config{Addresses: []string{seed}, CAFile: certtest.File(t, certtest.NewCA(t).CertPEM())})
+	other := certtest.File(t, certtest.NewCA(t).CertPEM())
+	c, err := client.New(client.Config{Addresses: []string{seed}, CAFile: other})
 	require.NoError(t, err)
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	require.ErrorIs(t, c.Call(ctx, "t", "a", 1, nil), sharding.ErrUnavailable)
+	for timeout := 100 * time.Millisecond; timeout < time.Minute; timeout *= 2 { // until a handshake has ended in time
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		err = c.Call(ctx, "t", "a", 1, nil)
+		cancel()
+		if err == nil || strings.Contains(err.Error(), "certificate") {
+			break
+		}
+	}
+	require.ErrorIs(t, err, sharding.ErrUnavailable)
+	require.ErrorContains(t, err, "set Config.CAFile")
 }
 
 func TestInvalidCAFile(t *testing.T) {

@@ -40,5 +40,6 @@ func TestHTTPS(t *testing.T) {
 		}
 		return startNodes(env)
 	}
-	testscript.Run(t, testscript.Params{Files: []string{"testdata/https.txtar"}, RequireExplicitExec: true, Setup: setup})
+	files := []string{"testdata/https.txtar"}
+	testscript.Run(t, testscript.Params{Files: files, RequireExplicitExec: true, Setup: setup})
 }

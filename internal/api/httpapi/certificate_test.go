@@ -35,7 +35,9 @@ func TestCertificateFiles(t *testing.T) {
 	withRSA := ca.Issue(t, func(p *certtest.Pair) { p.Key = rsaKey })
 	ed := ca.Issue(t, func(p *certtest.Pair) { _, p.Key, _ = ed25519.GenerateKey(nil) })
 	expired := ca.Issue(t, certtest.Expired)
-	client := ca.Issue(t, func(p *certtest.Pair) { p.Cert.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} })
+	client := ca.Issue(t, func(p *certtest.Pair) {
+		p.Cert.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	})
 	chain := slices.Concat(cert, ca.CertPEM())
 
 	for name, tc := range map[string]struct {

@@ -17,7 +17,7 @@ const (
 	// handshakeGrace is how long a connection is safe from eviction after its ClientHello. The first request is one or
 	// two round trips away.
 	handshakeGrace = time.Second
-	// closeTimeout bounds the close_notify alert to a client that does not read. Shutdown closes connections one by one.
+	// closeTimeout bounds the close_notify alert to a client that does not read. Shutdown waits for each.
 	closeTimeout = 50 * time.Millisecond
 	// A rejected plain request is read on within these limits. Closing at once would reset the connection, and the
 	// client would lose the answer.
@@ -61,7 +61,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 }
 
 // tlsConn performs the handshake in its first Read, so the handshake and the first request's headers share
-// headerTimeout. net/http would do it for a *tls.Conn, but it answers plain HTTP with a text that clients cannot parse.
+// headerTimeout. net/http would do it for a *tls.Conn, but it answers plain HTTP with text instead of a problem.
 type tlsConn struct {
 	*tls.Conn
 	server *Server

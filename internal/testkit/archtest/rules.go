@@ -178,9 +178,10 @@ var Rules = []Rule{
 			"internal/base/logging", "github.com/cespare/xxhash/v2"},
 	},
 	{
-		Name:   "client imports sharding and jsonscan alone",
+		Name:   "client imports sharding, jsonscan and cafile alone",
 		Reason: "applications link it, and must not get a node's dependencies with it",
-		In:     []string{"client"}, Allow: []string{"sharding", "internal/base/jsonscan"},
+		In:     []string{"client", "internal/base/cafile"},
+		Allow:  []string{"sharding", "internal/base/jsonscan", "internal/base/cafile"},
 	},
 	{
 		Name: "node does not import cmd", Reason: "it is public, for people who embed a node",
@@ -231,7 +232,7 @@ var Rules = []Rule{
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",
 		In: []string{"..."}, Except: []string{"host/harness", "sharding/simulation/...", "durable/durabletest",
-			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest"},
+			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest", "internal/testkit/certtest"},
 		Deny: []string{"github.com/stretchr/testify/...", "pgregory.net/rapid/..."},
 		Std:  []string{"testing/..."},
 	},
