@@ -62,7 +62,7 @@ linters:
             - {pkg: github.com/tetratelabs/wazero, desc: "no guest may run but metered, limited and from its image (host)"}
         grpc:
           list-mode: lax
-          files: ["!**/internal/net/transport/**"]
+          files: ["!**/internal/net/transport/**", "!**/internal/base/tracing/tracingtest/**"]
           deny:
             - {pkg: google.golang.org/grpc, desc: "its stream sits behind a small interface (internal/net/transport)"}
         fsnotify:

@@ -55,6 +55,7 @@ type envelope struct {
 	Salt     uint64   `cbor:"2,keyasint,omitempty"`
 	Wanted   bool     `cbor:"3,keyasint,omitempty"` // the sender needs the reply
 	Skip     bool     `cbor:"4,keyasint,omitempty"` // refuse it, unless it has been applied
+	Trace    string   `cbor:"5,keyasint,omitempty"` // from cluster version 7 on; see trace.go
 }
 
 // receipt answers the first Sends of a batch.

@@ -93,7 +93,7 @@ func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	if e.damage != nil {
 		return out.Outcome
 	}
-	e.startReady(&out)
+	e.startReady(in, &out)
 	e.sweepEvents(&out)
 	if len(out.Rows) > 0 {
 		if e.remote != nil {

@@ -77,6 +77,7 @@ func (e *entity[S]) keep(w *work, out *output) error {
 		}
 	}
 	for _, s := range w.sends {
+		s.trace = w.trace
 		e.enqueue(w.entity.Epoch(), s, out)
 	}
 	return nil

@@ -24,9 +24,10 @@ type sending struct {
 	Retry  *retry         `cbor:"10,keyasint,omitempty"`
 
 	number  uint64
-	next    int64 // time of the next attempt; 0: now
-	index   int   // in its queue's heap, plus one; 0: it is not there
-	running bool  // an attempt is in flight; of a batch, only the first Send is marked
+	trace   string // see trace.go
+	next    int64  // time of the next attempt; 0: now
+	index   int    // in its queue's heap, plus one; 0: it is not there
+	running bool   // an attempt is in flight; of a batch, only the first Send is marked
 }
 
 func (s *sending) row() sharding.Row { return rowOf(keyOf(rowOpen, s.number), s) }
@@ -148,6 +149,9 @@ func (o *outbox) park(s *sending, r *retry) {
 	q := o.queueOf(s)
 	q.detach(s)
 	s.Retry, s.next = r, r.resume(r.Run)
+	if r.Tries >= tracedAttempts {
+		s.trace = ""
+	}
 	heap.Push(q, s)
 }
 

@@ -99,7 +99,8 @@ func (e *entity[S]) apply(in *sharding.Incoming, from sharding.Incarnation, s en
 		return a, nil
 	}
 	key := keyOfWork(from, s.Salt, s.Position.Number)
-	r := e.run(in, call{payload: s.Payload, key: key, cause: bySender, queued: true, wantsReply: s.Wanted}, out)
+	c := call{payload: s.Payload, key: key, cause: bySender, queued: true, wantsReply: s.Wanted, trace: s.Trace}
+	r := e.run(in, c, out)
 	switch a.Refused = r.refusal(); {
 	case a.Refused != nil:
 	case r.forbidden:

@@ -24,6 +24,8 @@ type call struct {
 	read bool
 	// automatic is set if its key needs no record in case it is a read; see keeper.AutomaticSeq.
 	automatic bool
+	// trace is the parent of the span of a Send or an answer.
+	trace string
 }
 
 // result is how a command ended.
@@ -80,8 +82,13 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 		w.events = append(w.events, h)
 		return e.kind.replay(e.state, h)
 	}
+	turn := &Turn{Context: in.Context, on: w}
+	if span := e.beginTurn(in, name, c); span != nil {
+		turn.Context, w.trace = span.Into(in.Context), span.Trace()
+		defer func() { endSpan(span, r.err) }()
+	}
 	panicked := e.protect(func() error {
-		r.reply, r.err = h.do(e.state, &Turn{Context: in.Context, on: w}, message)
+		r.reply, r.err = h.do(e.state, turn, message)
 		r.read = h.reads && len(w.tells) == 0 && !w.keeps()
 		if _, keeps := errors.AsType[*kept](r.err); r.err != nil && !keeps {
 			e.undo(h, w, out)
@@ -151,6 +158,9 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 		}
 	}
 	if !c.read {
+		for i := range w.tells {
+			w.tells[i].Trace = w.trace
+		}
 		out.Tells = append(out.Tells, w.tells...)
 	}
 	return nil

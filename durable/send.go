@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -23,15 +24,19 @@ func (e *entity[S]) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 }
 
 // startReady starts the attempts whose time has come. The runtime holds them until the output is committed.
-func (e *entity[S]) startReady(out *output) {
+func (e *entity[S]) startReady(in *sharding.Incoming, out *output) {
 	o := &e.outbox
 	for s := o.sends.ready(e.now); s != nil; s = o.sends.ready(e.now) {
 		o.sends.begin(s)
-		out.Start = append(out.Start, e.delivery(o.lanes[s.receiver()]))
+		out.Start = append(out.Start, e.delivery(in, o.lanes[s.receiver()]))
 	}
 	for s := o.effects.ready(e.now); s != nil; s = o.effects.ready(e.now) {
 		o.effects.begin(s)
-		out.Start = append(out.Start, e.effect(s))
+		start := e.effect(s)
+		if tracer, ok := in.System.(keeper.Tracer); ok && s.trace != "" {
+			start = traceEffect(tracer, s.trace, start)
+		}
+		out.Start = append(out.Start, start)
 	}
 }
 
@@ -44,9 +49,10 @@ func (e *entity[S]) then(s *sending) string {
 }
 
 // delivery sends the first Sends of a lane, and returns a receipt. After a failure the batch has only one.
-func (e *entity[S]) delivery(lane []*sending) sharding.Start {
+func (e *entity[S]) delivery(in *sharding.Incoming, lane []*sending) sharding.Start {
 	first := lane[0]
 	b, size := batch{From: e.self}, 0
+	var tracer keeper.Tracer // nil: no Send has a trace
 	for i, s := range lane {
 		if size += len(s.Payload); i > 0 && (i == batchSends || size > batchBytes || first.Retry != nil) {
 			break
@@ -57,10 +63,24 @@ func (e *entity[S]) delivery(lane []*sending) sharding.Start {
 			Salt:     s.Salt,
 			Wanted:   e.then(s) != "",
 			Skip:     s.Skip,
+			Trace:    s.trace,
 		})
+		if s.trace != "" {
+			tracer = in.System.(keeper.Tracer)
+		}
 	}
 	to, batched := first.receiver(), first.Epoch != 0
-	do := func(ctx context.Context, system sharding.System) ([]byte, error) {
+	if tracer != nil {
+		return sharding.Start{Number: first.number, Do: traceDelivery(tracer, to, b, batched)}
+	}
+	return sharding.Start{Number: first.number, Do: sendBatch(to, b, batched)}
+}
+
+// attempt is the type of sharding.Start.Do.
+type attempt = func(ctx context.Context, system sharding.System) ([]byte, error)
+
+func sendBatch(to receiver, b batch, batched bool) attempt {
+	return func(ctx context.Context, system sharding.System) ([]byte, error) {
 		if batched {
 			reply, err := system.AskEntity(ctx, to.t, to.id, framed(b))
 			if !errors.Is(err, sharding.ErrBadMessage) || b.Sends[0].Skip {
@@ -70,7 +90,6 @@ func (e *entity[S]) delivery(lane []*sending) sharding.Start {
 		}
 		return askWithKey(ctx, system, to, b.From, b.Sends[0])
 	}
-	return sharding.Start{Number: first.number, Do: do}
 }
 
 // askWithKey delivers one Send without a batch, and returns a receipt.
@@ -213,7 +232,8 @@ func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 		r = result{err: errAnswerLost}
 	default:
 		key := keyOfWork(e.self, s.Salt, s.number)
-		r = e.run(in, call{payload: s.Answer.command(then), key: key, cause: byAnswer, queued: true}, out)
+		c := call{payload: s.Answer.command(then), key: key, cause: byAnswer, queued: true, trace: s.trace}
+		r = e.run(in, c, out)
 	}
 	if e.postpone(r) {
 		return

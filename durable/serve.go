@@ -66,6 +66,7 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 	}
 	ctx, cancel := context.WithTimeout(ctx, v.kind.tryFor)
 	defer cancel()
+	ctx = withTrace(ctx, r.Traceparent, r.Tracestate)
 	var value []byte
 	err := recovered(log, func() (err error) {
 		value, err = effect(ctx, r.Key, jsonCommand(r.Name, orNull(r.Message)))
@@ -143,7 +144,8 @@ func (b *servedBatch[S]) turn(t *contract.Turn) (o contract.Outcome) {
 	}
 	w.noReply = t.Command == ""
 	err = recovered(b.context.log, func() error {
-		reply, err := h.do(b.state, &Turn{Context: b.context, on: w}, jsonPayload(orNull(t.Message)))
+		turn := &Turn{Context: withTrace(b.context, t.Traceparent, t.Tracestate), on: w}
+		reply, err := h.do(b.state, turn, jsonPayload(orNull(t.Message)))
 		switch _, keeps := errors.AsType[*kept](err); {
 		case keeps:
 			refusal, _ := errors.AsType[*Error](err)

@@ -31,6 +31,7 @@ type remote struct {
 type decision struct {
 	outcome *contract.Outcome
 	state   keeper.ServiceState // zero: unchanged
+	span    keeper.Span         // of a turn in a batch; may be nil
 }
 
 // attach connects the entity of a service to its code.
@@ -71,6 +72,9 @@ func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h
 			turn, err := e.turnOf(name, message, c)
 			if err != nil {
 				return nil, err
+			}
+			if t.on.trace != "" {
+				turn.Traceparent, turn.Tracestate = sharding.TraceOf(t)
 			}
 			result, err := e.callService(ctx, []contract.Turn{turn})
 			if err != nil {

@@ -47,8 +47,12 @@ func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output)
 	if len(turns) < 2 {
 		return false
 	}
+	spans := beginRequests(in, requests, turns) // those of turns that have to run again are never ended
 	answer, err := e.callService(in.Context, turns)
 	if err != nil {
+		if spans != nil {
+			endSpan(spans[0], err)
+		}
 		result{err: err}.replyTo(out)
 		return true
 	}
@@ -62,6 +66,9 @@ func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output)
 	}
 	replies := make([]keeper.Reply, len(decisions))
 	for i := range decisions {
+		if spans != nil {
+			decisions[i].span = spans[i]
+		}
 		one := *in
 		one.Context, one.Payload, e.remote.next = requests[i].Context, requests[i].Payload, &decisions[i]
 		r := e.execute(&one, out)

@@ -25,6 +25,7 @@ type work struct {
 	now       time.Time
 	isNew     bool
 	key       string
+	trace     string // the parent of the spans of its Sends, tells and effects
 	kind      known
 	emit      func(happened) error
 	past      func(after uint64) (events []happenedAt, more bool, err error)

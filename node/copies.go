@@ -27,6 +27,7 @@ func (n *Node) openCopies(disk *pebblestore.Store) (*replica.Store, error) {
 		ToLeader: func(m protocol.Message) { n.data.ToLeader(m, protocol.Newest) }, // newer fields follow the map
 		Now:      now,
 		Logger:   n.log,
+		Tracer:   n.tracer,
 
 		ScrubEvery: limits.ScrubInterval,
 	})

@@ -82,6 +82,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		Pool:         n.pool,
 		Now:          now,
 		Logger:       n.log,
+		Tracer:       n.tracer,
 		MaxMessages:  n.cfg.Sharding.BufferMessages,
 		MaxBytes:     int(n.cfg.Sharding.BufferBytes),
 		OnRegistered: n.registered,

@@ -136,6 +136,7 @@ type Node struct {
 
 	// What the node does for the cluster.
 	hosting
+	traces
 	strategyParts
 	routing    *routing.Service
 	raft       *control.Server // nil without the coordinator role

@@ -125,6 +125,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Monitor:    n.membership.Monitor,
 		Upgrader:   n.membership.Upgrader,
 		Raft:       n.raft,
+		Spans:      n.exporter,
 		Transport:  n.transport,
 		Reloader:   n.reloader,
 

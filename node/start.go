@@ -47,6 +47,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.loadCredentials, // first, so that data_dir is not claimed for a wrong name
 		n.openSecrets,
 		n.openDataDir,
+		n.openTracing,
 		n.openStrategies,
 		n.openTransport,
 		n.openRouters, // before other nodes can learn of this one

@@ -44,7 +44,7 @@ func (n *Node) AskEntity(ctx context.Context, t sharding.TypeName, id string, pa
 		return nil, err
 	}
 	client, seq := sharding.CommandOf(ctx)
-	return data.Ask(ctx, t, id, payload, protocol.Command{Client: client, Seq: seq})
+	return data.Ask(n.tracer.Sample(ctx), t, id, payload, protocol.Command{Client: client, Seq: seq})
 }
 
 // TellEntity implements sharding.System.

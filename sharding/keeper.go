@@ -70,6 +70,7 @@ type Tell struct {
 	Type    TypeName
 	ID      string
 	Payload []byte
+	Trace   string // an opaque trace context, or empty
 }
 
 // Start is something that happens outside of the entity. How it ends comes back as Ended, with its number.

@@ -68,6 +68,11 @@ func (s *scanner) turn() (t contract.Turn) {
 	if s.skip(`,"key":`) {
 		t.Key = s.text()
 	}
+	if s.skip(`,"traceparent":`) {
+		if t.Traceparent = s.text(); s.skip(`,"tracestate":`) {
+			t.Tracestate = s.text()
+		}
+	}
 	s.expect("}")
 	return t
 }

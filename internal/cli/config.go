@@ -80,7 +80,6 @@ type configProblem struct {
 	Source  string `json:"source,omitempty"`
 	Key     string `json:"key,omitempty"`
 	Message string `json:"message"`
-	NotYet  bool   `json:"notYet,omitempty"`
 }
 
 func newConfigCheckCommand() *cobra.Command {
@@ -159,7 +158,7 @@ func checkJSON(cmd *cobra.Command, warnings []string, err error) error {
 	}
 	for _, e := range list {
 		out.Errors = append(out.Errors, configProblem{File: e.File, Line: e.Line, Column: e.Col, Source: e.Source,
-			Key: e.Key, Message: e.Message, NotYet: e.NotYet})
+			Key: e.Key, Message: e.Message})
 	}
 	if err := command.WriteJSON(cmd.OutOrStdout(), out); err != nil {
 		return err

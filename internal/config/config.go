@@ -182,11 +182,6 @@ type Log struct {
 	Format LogFormat
 }
 
-// Telemetry says where traces go.
-type Telemetry struct {
-	Endpoint string
-}
-
 // Place says when a shard gets its first home.
 type Place string
 
@@ -336,7 +331,8 @@ func Default() *Config {
 			ReplaceAfter:  2 * time.Minute,
 			ScrubInterval: 24 * time.Hour,
 		},
-		Log: Log{Level: LevelInfo, Format: FormatText},
+		Log:       Log{Level: LevelInfo, Format: FormatText},
+		Telemetry: Telemetry{Protocol: protocolAuto, SampleRatio: 0.01},
 	}
 }
 

@@ -142,13 +142,7 @@ func TestEveryKeyIsExplained(t *testing.T) {
 			seen[path] = true
 			assert.True(t, strings.HasSuffix(k.doc, "."), "%s: %q", path, k.doc)
 			assert.NotPanics(t, func() { formatField(k.field(sampleConfig(), 0)) }, path)
-			if strings.Contains(k.doc, "Not available yet") {
-				assert.NotEmpty(t, k.notYet, path)
-			}
-			if k.notYet != "" {
-				assert.Contains(t, table.doc+k.doc, "ot available yet", path)
-			}
-			if k.max != 0 && k.notYet == "" {
+			if k.max != 0 {
 				assert.Contains(t, k.doc, bounds(k.field(sampleConfig(), 0), k.min, k.max), path)
 			}
 		}

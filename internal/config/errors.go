@@ -15,7 +15,6 @@ type Error struct {
 	Source    string // "DROVER_…", "--set" or "the program"
 	Key       string // dotted; empty for a syntax error
 	Message   string // what is wrong and what is wanted; never a secret
-	NotYet    bool   // the value is legal and this version cannot do it yet
 
 	cause error
 }

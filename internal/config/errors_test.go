@@ -249,8 +249,20 @@ func TestBadFiles(t *testing.T) {
 			`only state in data_dir has standbys: set persistence = "embedded", or standby = 0`},
 		{"http", "[[type]]\nname = \"a\"\nentity = \"http\"\n",
 			`node.toml:1:1: type.a.url: not set (want the address of the service, such as "http://127.0.0.1:9000/")`},
-		{"telemetry", "[telemetry]\nendpoint = \"http://localhost:4317\"\n",
-			`node.toml:2:12: telemetry.endpoint: "http://localhost:4317" is not available yet: nodes send no traces; leave it at ""`},
+		{"telemetry", "[telemetry]\nendpoint = \"localhost:4317\"\n",
+			`node.toml:2:12: telemetry.endpoint: "localhost:4317" is not a collector's URL: ` +
+				`want http://HOST:PORT or https://HOST:PORT`},
+		{"password of a collector", "[telemetry]\nendpoint = \"https://me:hunter2@a.invalid\"\n",
+			`node.toml:2:12: telemetry.endpoint: has a user, password, query or fragment: remove it, and put ` +
+				`credentials into telemetry.headers`},
+		{"path with gRPC", "[telemetry]\nendpoint = \"http://a.invalid:4317/v1\"\n",
+			`node.toml:2:12: telemetry.endpoint: "http://a.invalid:4317/v1" has a path, which gRPC cannot use: ` +
+				`remove it, or set telemetry.protocol = "http"`},
+		{"sample ratio", "[telemetry]\nsample_ratio = 10\n",
+			`node.toml:2:16: telemetry.sample_ratio: 10 is out of range (want 0 to 1)`},
+		{"headers of a collector", "[telemetry]\nheaders = \"key: hunter2\"\n",
+			`node.toml:2:11: telemetry.headers: is not a list of headers: want NAME=VALUE,NAME=VALUE, with %2C for ` +
+				`a comma and %25 for a percent sign in a value`},
 		{"pin", oneType + "digest = \"sha256:00\"\n",
 			`node.toml:4:10: type.counter.digest: "sha256:00" is no digest (want sha256: and 64 hexadecimal digits)`},
 		{"pin of another", oneType + "strategy = \"sha256:" + strings.Repeat("1", 64) + "\"\ndigest = \"sha256:" +
@@ -397,14 +409,13 @@ func TestValidate(t *testing.T) {
 	c.Types = []Type{cart}
 	require.NoError(t, c.Validate(nil), "entities made in Go have no name in the file")
 	assert.EqualError(t, c.Validate([]string{"counter"}), "type.cart.entity: not set (one of counter, http, wasm)")
-	c.Telemetry.Endpoint = "http://localhost:4317"
+	c.Telemetry.Endpoint = "localhost:4317"
 	c.Types[0].Shards = -1
 	err := c.Validate(nil)
 	var list Errors
 	require.ErrorAs(t, err, &list)
 	require.Len(t, list, 2)
 	assert.Equal(t, "type.cart.shards: -1 is out of range (want 1 to 100_000)", list[1].Error())
-	assert.True(t, list[0].NotYet)
 }
 
 // TestFiles: a check says which files are missing, and where they are named.

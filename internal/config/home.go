@@ -78,7 +78,7 @@ func (l *loader) expandHomes() {
 		}
 		var err error
 		if *path, err = ExpandHome(*path); err != nil {
-			l.fail(key, err.Error(), false)
+			l.fail(key, err.Error())
 		}
 	}
 }

@@ -13,7 +13,6 @@ type key struct {
 
 	min, max int64    // of an int, duration (ns), size or rate, both included; max 0: no bounds
 	oneOf    []string // of a text
-	notYet   string   // why any value but the default is refused in this version
 	secret   bool     // never shown, not even when it is wrong
 	sample   string   // TOML that the shipped node.toml gives instead of the default
 	example  string   // TOML shown as a comment, for keys whose default is nothing or this machine's
@@ -577,16 +576,5 @@ var tables = []table{
 			},
 		},
 	},
-	{
-		name: "telemetry",
-		doc:  "OpenTelemetry tracing.",
-		keys: []key{
-			{
-				name:   "endpoint",
-				field:  func(c *Config, _ int) any { return &c.Telemetry.Endpoint },
-				notYet: "nodes send no traces",
-				doc:    "OTLP endpoint for traces. Not available yet.",
-			},
-		},
-	},
+	telemetryTable,
 }

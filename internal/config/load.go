@@ -78,7 +78,7 @@ func Load(o Options) (*Config, error) {
 				"run refuses it"
 			l.config.warnings = append(l.config.warnings, odd.Error())
 		default:
-			l.fail(f.path, f.message, f.notYet)
+			l.fail(f.path, f.message)
 		}
 	}
 	if o.Files {
@@ -119,11 +119,11 @@ func (l *loader) files() {
 		info, err := os.Stat(file)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			l.fail(path, tomldoc.QuoteText(file)+": no such file", false)
+			l.fail(path, tomldoc.QuoteText(file)+": no such file")
 		case err != nil:
-			l.fail(path, tomldoc.QuoteText(file)+" "+reason(err), false)
+			l.fail(path, tomldoc.QuoteText(file)+" "+reason(err))
 		case info.IsDir():
-			l.fail(path, tomldoc.QuoteText(file)+" is a directory", false)
+			l.fail(path, tomldoc.QuoteText(file)+" is a directory")
 		}
 	}
 }
@@ -275,7 +275,7 @@ func (l *loader) apply(n *node, v any, path string, i int) {
 	if n.key != nil {
 		l.set[path] = l.source
 		if w := assign(n.key.field(l.config, i), v); w != nil {
-			l.fail(path+w.element, w.message, false)
+			l.fail(path+w.element, w.message)
 		}
 		return
 	}
@@ -293,7 +293,7 @@ func (l *loader) apply(n *node, v any, path string, i int) {
 		if n.secret() { // tokens = "…": what stands there is a token
 			got = tomldoc.Kind(v)
 		}
-		l.fail(path, "want a table, "+header+", got "+got, false)
+		l.fail(path, "want a table, "+header+", got "+got)
 		return
 	}
 	for _, name := range sortedKeys(m) {
@@ -309,7 +309,7 @@ func (l *loader) applyList(n *node, v any, path string) {
 	list, ok := v.([]any)
 	if !ok {
 		l.set[path] = l.source
-		l.fail(path, wrongType("a list of tables, [["+path+"]]", v).message, false)
+		l.fail(path, wrongType("a list of tables, [["+path+"]]", v).message)
 		return
 	}
 	n.table.clear(l.config)
@@ -376,9 +376,9 @@ func tablesWith(name string) (headers []string) {
 }
 
 // fail reports what is wrong with the value at a path.
-func (l *loader) fail(path, message string, notYet bool) {
+func (l *loader) fail(path, message string) {
 	e := l.place(path)
-	e.Message, e.NotYet = message, notYet
+	e.Message = message
 	l.errs = append(l.errs, e)
 }
 
@@ -581,7 +581,7 @@ func (l *loader) setInside(n *node, path string, element int, parts []string, va
 		m[parts[len(parts)-1]] = tomldoc.Plain(v)
 		return
 	}
-	l.fail(full, "unknown key: "+path+" has no keys below it", false)
+	l.fail(full, "unknown key: "+path+" has no keys below it")
 }
 
 // parseValue reads one TOML value.
@@ -615,7 +615,7 @@ func fromText(field any, s string) any {
 			}
 		}
 		return list
-	case *bool, *int, *int64, *map[string]string, *map[string]any:
+	case *bool, *int, *int64, *float64, *map[string]string, *map[string]any:
 		if ok {
 			return v
 		}

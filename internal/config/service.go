@@ -114,9 +114,9 @@ func (k *checks) service(i int, kinds []string) {
 		k.noService(i)
 		return
 	}
-	s, standard := &t.Service, &Config{Types: []Type{DefaultType()}}
+	s := &t.Service
 	for _, key := range serviceKeys {
-		k.key(key, path+"."+key.name, key.field(k.c, i), key.field(standard, 0))
+		k.key(key, path+"."+key.name, key.field(k.c, i))
 	}
 	if s.Memory%(64*KiB) != 0 {
 		k.add(path+".service.memory", "%s is no multiple of 64KiB", tomldoc.QuoteText(s.Memory.String()))

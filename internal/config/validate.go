@@ -21,7 +21,6 @@ import (
 type finding struct {
 	path    string
 	message string
-	notYet  bool
 	foreign bool // only this program cannot do it: it lacks an entity that another one may have
 }
 
@@ -30,7 +29,7 @@ type finding struct {
 func (c *Config) Validate(entities []string) error {
 	var errs Errors
 	for _, f := range Resolve(c).validate(entities) {
-		errs = append(errs, &Error{Key: c.pretty(f.path), Message: f.message, NotYet: f.notYet})
+		errs = append(errs, &Error{Key: c.pretty(f.path), Message: f.message})
 	}
 	return errs.orNil()
 }
@@ -52,6 +51,7 @@ func (c *Config) validate(entities []string) []finding {
 	k.addresses()
 	k.security()
 	k.leases()
+	k.telemetry()
 	for i := range c.Types {
 		k.sharded(i, entities)
 		k.service(i, entities)
@@ -65,15 +65,12 @@ func (c *Config) validate(entities []string) []finding {
 	return k.findings
 }
 
-// table checks what the key table says: bounds, enumerations, and what this version cannot do yet.
+// table checks what the key table says: bounds and enumerations.
 func (k *checks) table() {
-	defaults := Default()
-	defaults.Types, defaults.Routers, defaults.Routees = []Type{DefaultType()}, []Router{DefaultRouter()},
-		[]Routee{DefaultRoutee()}
 	for _, t := range tables {
 		if !t.list {
 			for _, key := range t.keys {
-				k.key(key, strings.Trim(t.name+"."+key.name, "."), key.field(k.c, 0), key.field(defaults, 0))
+				k.key(key, strings.Trim(t.name+"."+key.name, "."), key.field(k.c, 0))
 			}
 			continue
 		}
@@ -81,14 +78,14 @@ func (k *checks) table() {
 			path := tomldoc.Index(t.name, i)
 			for _, key := range t.keys {
 				if !key.ofService() {
-					k.key(key, path+"."+key.name, key.field(k.c, i), key.field(defaults, 0))
+					k.key(key, path+"."+key.name, key.field(k.c, i))
 				}
 			}
 		}
 	}
 }
 
-func (k *checks) key(key key, path string, field, standard any) {
+func (k *checks) key(key key, path string, field any) {
 	if n, ok := number(field); ok && key.max != 0 && (n < key.min || n > key.max) {
 		k.add(path, "%s is out of range (want %s)", formatField(field), bounds(field, key.min, key.max))
 		return
@@ -96,11 +93,6 @@ func (k *checks) key(key key, path string, field, standard any) {
 	if s, ok := text(field); ok && key.oneOf != nil && !slices.Contains(key.oneOf, s) {
 		k.add(path, "%s is none of %s%s", tomldoc.QuoteText(s), strings.Join(key.oneOf, ", "),
 			tomldoc.DidYouMean(s, key.oneOf))
-		return
-	}
-	if have, want := formatField(field), formatField(standard); key.notYet != "" && have != want {
-		k.findings = append(k.findings, finding{path, fmt.Sprintf("%s is not available yet: %s; leave it at %s", have,
-			key.notYet, want), true, false})
 	}
 }
 

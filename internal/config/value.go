@@ -62,6 +62,15 @@ func assign(field, v any) *wrong {
 			return wrongType("a whole number", v)
 		}
 		*f = n
+	case *float64:
+		switch n := v.(type) {
+		case float64:
+			*f = n
+		case int64:
+			*f = float64(n)
+		default:
+			return wrongType("a number", v)
+		}
 	case *time.Duration:
 		return assignParsed(f, v, `a duration such as "2s"`, parseDuration)
 	case *Bytes:
@@ -207,6 +216,8 @@ func formatField(field any) string {
 	case *int:
 		return tomldoc.FormatValue(int64(*f))
 	case *int64:
+		return tomldoc.FormatValue(*f)
+	case *float64:
 		return tomldoc.FormatValue(*f)
 	case *time.Duration:
 		return tomldoc.QuoteText(formatDuration(*f))

@@ -74,6 +74,14 @@ type Message struct {
 	Lost bool `cbor:"17,keyasint,omitempty"`
 	// Lags says in an Offer that Mark precedes the first record of the term.
 	Lags bool `cbor:"18,keyasint,omitempty"`
+	// Traces are those of the Records of an Append, from cluster version 7 on. The machine does not look at them.
+	Traces []RecordTrace `cbor:"19,keyasint,omitempty"`
+}
+
+// RecordTrace is an opaque trace context that a record is part of.
+type RecordTrace struct {
+	At    Position `cbor:"0,keyasint"`
+	Trace string   `cbor:"1,keyasint"`
 }
 
 // checksum is what Sum of a piece has to be.

@@ -89,3 +89,23 @@ func TestOnlyAsksOfEntitiesGrow(t *testing.T) {
 		return m.(*Deliver).Type
 	}())
 }
+
+func TestTraceTravelsFromItsVersionOn(t *testing.T) {
+	for _, waiting := range []Chain{"", Chain("").With("t", "a")} {
+		plain := Deliver{Type: "t", Entity: "e", Waiting: waiting}
+		traced := plain
+		traced.Trace = "opaque"
+
+		frame, err := AppendFrameUnder(VersionOfTraces, nil, &traced)
+		require.NoError(t, err)
+		var got Deliver
+		require.NoError(t, DecodeDeliver(frame, &got))
+		assert.Equal(t, traced, got)
+
+		frame, err = AppendFrameUnder(VersionOfTraces-1, nil, &traced)
+		require.NoError(t, err)
+		want, err := AppendFrameUnder(VersionOfTraces-1, nil, &plain)
+		require.NoError(t, err)
+		assert.Equal(t, want, frame)
+	}
+}

@@ -21,6 +21,8 @@ type Deliver struct {
 	Held    uint32
 	Command Command
 	Waiting Chain // those that wait for the answer, if an entity asks
+	// Trace is an opaque trace context, or empty. It travels from VersionOfTraces on.
+	Trace   string
 	Entity  string
 	Payload []byte
 }

@@ -22,7 +22,7 @@ const (
 // Body of each data frame, in order. uv: unsigned varint; name: uv length,
 // bytes; member: name, 16 bytes of incarnation.
 //
-//	Deliver      flags, name type, uv shard, uv epoch, member sender, uv seq, hops, [uv ask], [uv deadline], [uv held], [uv origin], [16 bytes, uv command], [more flags, [uv length, chain]], name entity, payload to the end
+//	Deliver      flags, name type, uv shard, uv epoch, member sender, uv seq, hops, [uv ask], [uv deadline], [uv held], [uv origin], [16 bytes, uv command], [more flags, [uv length, chain], [name trace]], name entity, payload to the end
 //	Reply        flags, uv ask, status, [name type, uv shard, member owner, uv epoch], payload to the end
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
 //	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
@@ -36,7 +36,10 @@ const (
 	flagMore     = 0x80 // version 2: a second byte of flags, behind all that the first one names
 
 	moreChain   = 0x01
-	moreDeliver = 0x01
+	moreTrace   = 0x02 // version 7
+	moreDeliver = 0x03
+
+	maxTrace = 1024 // bytes
 
 	flagHome   = 0x01
 	flagsReply = 0x01
@@ -47,12 +50,17 @@ var (
 	errLongChain = fmt.Errorf("more than %d entities wait for the answer", MaxChain)
 )
 
-// readable gives a data message without what members may not read yet that are older than its forms of version 2.
+// readable gives a data message without what members may not read yet that are older than its newer forms.
 // It refuses a reply that is too large for them.
 func readable(active uint8, m Message) (Message, error) {
 	if r, ok := m.(*Reply); ok && len(r.Payload) > MaxPayload && active < VersionOfDelivery {
 		return nil, fmt.Errorf("%w: a reply above the limit of %d bytes needs cluster version %d: upgrade every node",
 			ErrInactive, MaxPayload, VersionOfDelivery)
+	}
+	if d, ok := m.(*Deliver); ok && d.Trace != "" && active < VersionOfTraces {
+		bare := *d
+		bare.Trace = ""
+		m = &bare
 	}
 	if active >= VersionOfChains {
 		return m, nil
@@ -130,7 +138,14 @@ func appendDeliver(dst []byte, m *Deliver) ([]byte, error) {
 	if m.Command != (Command{}) {
 		flags |= flagCommand
 	}
+	var more byte
 	if m.Waiting != "" {
+		more |= moreChain
+	}
+	if m.Trace != "" {
+		more |= moreTrace
+	}
+	if more != 0 {
 		flags |= flagMore
 	}
 	dst = append(dst, flags)
@@ -162,9 +177,16 @@ func appendDeliver(dst []byte, m *Deliver) ([]byte, error) {
 		dst = binary.AppendUvarint(dst, m.Command.Seq)
 	}
 	if flags&flagMore != 0 {
-		dst = append(dst, moreChain)
+		dst = append(dst, more)
+	}
+	if more&moreChain != 0 {
 		dst = binary.AppendUvarint(dst, uint64(len(m.Waiting)))
 		dst = append(dst, m.Waiting...)
+	}
+	if more&moreTrace != 0 {
+		if dst, err = appendName(dst, m.Trace, "trace context", maxTrace); err != nil {
+			return nil, err
+		}
 	}
 	if dst, err = appendName(dst, m.Entity, "entity id", sharding.MaxEntityID); err != nil {
 		return nil, err
@@ -322,7 +344,12 @@ func decodeDeliver(r *dataReader, m *Deliver) error {
 		if more&^moreDeliver != 0 || more == 0 {
 			r.fail(fmt.Errorf("more flags %#02x are unknown", more))
 		}
-		m.Waiting = r.chain()
+		if more&moreChain != 0 {
+			m.Waiting = r.chain()
+		}
+		if more&moreTrace != 0 {
+			m.Trace = r.name(maxTrace)
+		}
 	}
 	m.Entity = r.name(sharding.MaxEntityID)
 	m.Payload = r.rest()

@@ -232,7 +232,7 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 		"unknown flags":    {FrameReply, []byte{0x80, 0, 0}},
 		"unknown mode":     {FrameDeliver, append([]byte{3}, make([]byte, 40)...)},
 		"unknown status":   {FrameReply, []byte{0, 0, 9}},
-		"unknown more":     {FrameDeliver, chained(2, "")},
+		"unknown more":     {FrameDeliver, chained(4, "")},
 		"no more flags":    {FrameDeliver, chained(0, "")},
 		"torn chain":       {FrameDeliver, chained(1, "\x01t\x02e")},
 		"half an entity":   {FrameDeliver, chained(1, "\x01t\x01e\x01t")},

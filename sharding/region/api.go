@@ -193,6 +193,7 @@ type (
 		Deadline sharding.Instant
 		Command  protocol.Command
 		Waiting  protocol.Chain
+		Trace    string
 		Entity   string
 		Payload  []byte
 	}

@@ -60,7 +60,7 @@ func (r *Region) number(sh *shard, m *Submitted, d *protocol.Deliver) {
 	d.Type, d.Shard, d.Epoch, d.Origin = r.cfg.Type, sh.home.Shard, sh.way.epoch, 0
 	d.Sender, d.Seq, d.Hops = r.cfg.Self, sh.seq, 0
 	d.Mode, d.Ask, d.Deadline, d.Held = m.Mode, m.Ask, 0, 0
-	d.Command, d.Waiting, d.Entity, d.Payload = m.Command, m.Waiting, m.Entity, m.Payload
+	d.Command, d.Waiting, d.Trace, d.Entity, d.Payload = m.Command, m.Waiting, m.Trace, m.Entity, m.Payload
 	if m.Deadline > 0 {
 		d.Deadline = left(m.Deadline, r.now)
 	}

@@ -25,11 +25,11 @@ func chargeOf(d *protocol.Deliver) charge {
 	if d == nil {
 		return charge{}
 	}
-	return charge{d.Entity, len(d.Entity) + len(d.Payload) + len(d.Waiting)}
+	return charge{d.Entity, len(d.Entity) + len(d.Payload) + len(d.Waiting) + len(d.Trace)}
 }
 
 func (m *Submitted) charge() charge {
-	return charge{m.Entity, len(m.Entity) + len(m.Payload) + len(m.Waiting)}
+	return charge{m.Entity, len(m.Entity) + len(m.Payload) + len(m.Waiting) + len(m.Trace)}
 }
 
 // shares counts the buffered messages of a shard, in all and by entity. A shard has one only while any are buffered.

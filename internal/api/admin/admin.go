@@ -34,6 +34,7 @@ import (
 	"github.com/droverhq/drover/internal/api/entityadmin"
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -75,7 +76,7 @@ type ShardMap interface {
 type Entities interface {
 	entityadmin.Local
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
-	Tell(t sharding.TypeName, id string, payload []byte, c protocol.Command) error
+	TellTraced(t sharding.TypeName, id string, payload []byte, c protocol.Command, trace tracing.Context) error
 	Start(ctx context.Context, t sharding.TypeName, id string) error
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	Routes(sharding.TypeName) (*dataplane.Routes, error)

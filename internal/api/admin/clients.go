@@ -64,7 +64,7 @@ func (a *entityAPI) AskBatch(
 ) (abandon func(), err error) {
 	requests := make([]dataplane.Request, len(messages))
 	for i, m := range messages {
-		requests[i] = dataplane.Request{Entity: m.Entity, Payload: m.Payload, Command: m.Command}
+		requests[i] = dataplane.Request{Entity: m.Entity, Payload: m.Payload, Command: m.Command, Trace: m.Trace}
 	}
 	return a.entities.AskBatch(t, requests, timeout, func(i int, payload []byte, failure func() error) {
 		if failure == nil {

@@ -52,7 +52,7 @@ func (a *entityAPI) Ask(ctx context.Context, m httpapi.Message) ([]byte, error) 
 
 // Tell implements httpapi.Entities.
 func (a *entityAPI) Tell(m httpapi.Message) error {
-	return a.entities.Tell(m.Type, m.Entity, m.Payload, m.Command)
+	return a.entities.TellTraced(m.Type, m.Entity, m.Payload, m.Command, m.Trace)
 }
 
 // withHint adds a hint to an error if there is a more specific one than that of its kind.

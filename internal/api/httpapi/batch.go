@@ -23,10 +23,14 @@ const (
 	maxBatchLines = 10_000
 )
 
+// maxTracedLines keeps the trace of a batch small enough for a backend to store and show.
+const maxTracedLines = 100
+
 var batchRoutes = []route{{
 	method:  http.MethodPost,
 	pattern: "/entities/{type}",
 	access:  client,
+	traced:  true,
 	summary: "Send up to 10000 messages as JSON lines, and stream one line with index, status and reply or problem " +
 		"for each, in any order",
 	query:    []param{timeoutParam},
@@ -74,6 +78,9 @@ func (s *Server) batch(c *call) error {
 		if refusal := err; refusal != nil {
 			w.queue.add(i, nil, func() error { return refusal })
 			continue
+		}
+		if i < maxTracedLines {
+			m.Trace = c.span.Context()
 		}
 		messages, indexes = append(messages, m), append(indexes, i)
 	}

@@ -31,7 +31,7 @@ const (
 
 // entity asks or tells an entity.
 func (s *Server) entity(c *call) error {
-	m := Message{Type: sharding.TypeName(c.params[0]), Entity: c.params[1]}
+	m := Message{Type: sharding.TypeName(c.params[0]), Entity: c.params[1], Trace: c.span.Context()}
 	if m.Type == "" {
 		return &problem.Error{
 			Kind:   problem.BadRequest,

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/api/entityadmin"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/tracing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -70,6 +71,7 @@ type Message struct {
 	Entity  string // any 1 to sharding.MaxEntityID bytes
 	Payload []byte
 	Command protocol.Command // from Idempotency-Key; zero where the client gave none
+	Trace   tracing.Context  // of a tell or a line of a batch; an ask has it in its context
 }
 
 // Cluster shows the cluster, as this node knows it.

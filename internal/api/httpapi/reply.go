@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/base/tracing"
 )
 
 // call is one request at its route.
@@ -29,6 +30,7 @@ type call struct {
 	bodies, replies *budget
 	body            *reservation // nil: the body is small
 	skipped         bool         // see skipBody
+	span            tracing.Span
 }
 
 // Values of headers that most answers have. They are shared, and not changed.

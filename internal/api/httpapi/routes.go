@@ -53,6 +53,7 @@ type route struct {
 	inPlace     any            // the reply of 200 where there is nothing to do and status is another
 	problems    []problem.Kind // besides those that every route has
 	ownTime     bool           // the handler bounds its time; others have defaultTimeout
+	traced      bool           // requests get a span
 	handle      func(*Server, *call) error
 }
 
@@ -362,6 +363,7 @@ var baseRoutes = []route{
 		method:  http.MethodPost,
 		pattern: "/entities/{type}/{id}",
 		access:  client,
+		traced:  true,
 		summary: "Send a message to an entity and return its reply; mode=tell returns 202 without waiting. The id " +
 			"is one escaped path segment: write a slash as %2F",
 		query: []param{

@@ -19,6 +19,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
@@ -40,6 +41,8 @@ type Server struct {
 	KeepsQuotes func() bool
 	// ClusterID returns the ID of the node's cluster, or zero. It may be nil, and is set before Serve.
 	ClusterID func() sharding.Incarnation
+	// Tracer records the spans of messages to entities. It may be nil, and is set before Serve.
+	Tracer *tracing.Tracer
 	// Certificate returns the current certificate for HTTPS. It is nil for plain HTTP, and is set before Serve.
 	Certificate func() *tls.Certificate
 
@@ -237,6 +240,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				writeProblem(rec, problemOf(errors.New("a panic")))
 			}
 		}
+		c.span.EndHTTP(rec.status)
 		s.count(route, rec.status, time.Since(began))
 	}()
 	w.Header()["X-Content-Type-Options"] = noSniff
@@ -258,6 +262,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c.params = ps
+	if s.Tracer != nil && route != nil && route.traced {
+		if c.span = s.Tracer.StartHTTP(r, route.pattern); c.span.Context() != "" {
+			r = r.WithContext(c.span.Into(r.Context()))
+			c.r = r
+		}
+	}
 	if s.conns.overloaded() && !isProbe(route) {
 		c.skipBody()
 		err = errOverloaded

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/base/tracing/otlp"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -43,6 +44,7 @@ type Sources struct {
 	Batchers   map[string]*batcher.Batcher // by type
 	Strategist *runner.Strategist
 	Records    *records.Ring
+	Spans      *otlp.Exporter // nil without telemetry.endpoint
 	Hub        *router.Hub
 	Peers      *peers.Peers
 	Monitor    *membership.Monitor
@@ -98,6 +100,10 @@ func (s scrape) dataPlane() {
 	s.count("drover_sender_claims_dropped_total", c.Claims.Load())
 	s.count("drover_asks_total", c.Asks.Load())
 	s.count("drover_tells_total", c.Tells.Load())
+	spans := s.Spans.Counts()
+	s.count("drover_spans_exported_total", spans.Exported)
+	s.count("drover_spans_dropped_total", spans.QueueFull, "queue_full")
+	s.count("drover_spans_dropped_total", spans.ExportFailed, "export_failed")
 	s.count("drover_send_errors_total", c.SendErrors.Load())
 	s.count("drover_shards_suspended_total", c.Suspended.Load())
 	for _, t := range s.Types() {

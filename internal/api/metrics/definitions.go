@@ -17,6 +17,8 @@ var Definitions = []Definition{
 	{"drover_bad_frames_total", "Frames that were malformed or used the wrong connection.", nil},
 	{"drover_sender_claims_dropped_total",
 		"Sequence updates ignored because a peer reported too many unknown senders.", nil},
+	{"drover_spans_exported_total", "Spans that the collector has accepted.", nil},
+	{"drover_spans_dropped_total", "Spans that were not exported, by reason.", []string{"reason"}},
 	{"drover_asks_total", "Asks sent from this node.", nil},
 	{"drover_request_seconds", "Duration of the asks sent from this node, in seconds, by type and outcome.",
 		[]string{"type", "outcome"}},

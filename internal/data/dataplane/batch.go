@@ -3,8 +3,10 @@ package dataplane
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -15,6 +17,7 @@ type Request struct {
 	Entity  string
 	Payload []byte
 	Command protocol.Command
+	Trace   tracing.Context
 }
 
 // Deliver takes the result of the request with an index. It runs on any goroutine, and must not block. If the request
@@ -27,6 +30,7 @@ type batch struct {
 	s       *shell
 	began   sharding.Instant
 	shards  []sharding.ShardID // by index
+	spans   []tracing.Span     // by index; nil if no request has a trace
 	deliver Deliver
 }
 
@@ -42,6 +46,9 @@ func (p *Plane) AskBatch(
 	}
 	p.counts.Asks.Add(uint64(len(requests)))
 	b := &batch{s: s, began: p.cfg.Now(), shards: make([]sharding.ShardID, len(requests)), deliver: deliver}
+	if slices.ContainsFunc(requests, func(r Request) bool { return r.Trace != "" }) {
+		b.spans = make([]tracing.Span, len(requests))
+	}
 	asks := make([]uint64, 0, len(requests))
 	deadline := p.deadline(b.began, timeout)
 	group := make([]region.Submitted, 0, min(len(requests), glance))
@@ -51,10 +58,16 @@ func (p *Plane) AskBatch(
 			continue
 		}
 		b.shards[i] = s.shardOf(r.Entity)
+		var trace tracing.Context
+		if r.Trace != "" {
+			b.spans[i] = s.span(r.Trace, tracing.Ask, r.Entity)
+			trace = b.spans[i].Context()
+		}
 		n := p.asks.BeginFor(b, i)
 		asks = append(asks, n)
 		group = append(group, region.Submitted{
 			Mode: protocol.Ask, Ask: n, Deadline: deadline, Command: r.Command, Entity: r.Entity, Payload: r.Payload,
+			Trace: string(trace),
 		})
 		if len(group) == cap(group) {
 			s.submitAsks(group)
@@ -67,6 +80,9 @@ func (p *Plane) AskBatch(
 			if p.asks.Forget(n) {
 				s.observe(b.began, nil, false)
 			}
+		}
+		for _, span := range b.spans {
+			p.endSpan(span, context.DeadlineExceeded) // without effect on those that have ended
 		}
 	}, nil
 }
@@ -97,6 +113,9 @@ var errStoppedUnanswered = fmt.Errorf(
 // Receive implements queue.Receiver.
 func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
 	b.s.observe(b.began, &r, ok)
+	if b.spans != nil && b.spans[index].Recording() {
+		b.s.p.endSpan(b.spans[index], b.s.p.spanError(r, ok))
+	}
 	switch {
 	case !ok:
 		b.deliver(index, nil, func() error { return errStoppedUnanswered })

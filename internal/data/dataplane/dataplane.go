@@ -32,6 +32,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -74,6 +75,11 @@ func (s system) TellEntity(t sharding.TypeName, id string, payload []byte) error
 	return s.p.Tell(t, id, payload, protocol.Command{})
 }
 
+// TellTraced implements entity.TracedTeller.
+func (s system) TellTraced(t sharding.Tell) error {
+	return s.p.TellTraced(t.Type, t.ID, t.Payload, protocol.Command{}, tracing.Received(t.Trace))
+}
+
 func (s system) StartEntity(ctx context.Context, t sharding.TypeName, id string) error {
 	_, err := s.p.ask(ctx, t, id, nil, protocol.Start, protocol.Command{}, entity.Waiting(ctx))
 	return err
@@ -87,9 +93,10 @@ type Config struct {
 	Pool        *entity.Pool
 	Now         func() sharding.Instant
 	Logger      *slog.Logger
-	MaxMessages int // that wait on the node, in all buffers and mailboxes
-	MaxBytes    int // … and of those
-	DeadLetters int // how many are kept; default 1 000
+	Tracer      *tracing.Tracer // may be nil
+	MaxMessages int             // that wait on the node, in all buffers and mailboxes
+	MaxBytes    int             // … and of those
+	DeadLetters int             // how many are kept; default 1 000
 	// The hooks are called by the session's goroutine and must not block.
 	OnRegistered func(cluster sharding.Incarnation, term uint64)
 	OnRefused    func(protocol.Refusal)
@@ -114,6 +121,7 @@ type Plane struct {
 	inbox   *queue.Queue[sessionItem]
 	asks    queue.Asks[protocol.Reply, way]
 	waits   sync.Pool // of *wait
+	spans   sync.Map  // the open ones of asks and tells, by tracing.Context
 	letters *DeadLetters
 	ctx     context.Context
 	cancel  context.CancelFunc

@@ -93,6 +93,9 @@ func (a *arrival) message() {
 	if d.Waiting != "" {
 		d.Waiting = protocol.Chain(strings.Clone(string(d.Waiting)))
 	}
+	if d.Trace != "" {
+		d.Trace = strings.Clone(d.Trace)
+	}
 	if a.shell == nil {
 		if !s.inbox.Enter() {
 			kept := *d

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -27,10 +28,16 @@ func (p *Plane) Start(ctx context.Context, t sharding.TypeName, id string) error
 func (p *Plane) ask(
 	ctx context.Context, t sharding.TypeName, id string, payload []byte, mode protocol.Mode, command protocol.Command,
 	waiting protocol.Chain,
-) ([]byte, error) {
+) (_ []byte, err error) {
 	s, err := p.route(t, id, payload)
 	if err != nil {
 		return nil, err
+	}
+	trace := p.cfg.Tracer.From(ctx)
+	if trace != "" && !carriesSends(payload) {
+		span := s.span(trace, tracing.Ask, id)
+		defer func() { p.endSpan(span, err) }()
+		trace = span.Context()
 	}
 	if err := ctx.Err(); err != nil { // before anything has been sent
 		return nil, fmt.Errorf("not sent to %s: %w", t, err)
@@ -49,6 +56,7 @@ func (p *Plane) ask(
 		Deadline: p.deadline(now, patience),
 		Command:  command,
 		Waiting:  waiting,
+		Trace:    string(trace),
 		Entity:   id,
 		Payload:  payload,
 	}
@@ -120,14 +128,27 @@ const leaderlessPatience = 2 * time.Second
 
 // Tell sends a payload to an entity and forgets it. command identifies a retry; it may be zero.
 func (p *Plane) Tell(t sharding.TypeName, id string, payload []byte, command protocol.Command) error {
+	return p.TellTraced(t, id, payload, command, "")
+}
+
+// TellTraced is Tell within a trace, which may be empty.
+func (p *Plane) TellTraced(
+	t sharding.TypeName, id string, payload []byte, command protocol.Command, trace tracing.Context,
+) error {
 	s, err := p.route(t, id, payload)
 	if err != nil {
 		return err
+	}
+	if trace != "" {
+		span := s.span(trace, tracing.Tell, id)
+		defer p.endSpan(span, nil)
+		trace = span.Context()
 	}
 	p.counts.Tells.Add(1)
 	m := region.Submitted{
 		Mode:    protocol.Tell,
 		Command: command,
+		Trace:   string(trace),
 		Entity:  id,
 		Payload: payload,
 	}
@@ -190,6 +211,9 @@ type way struct {
 func (s *shell) transmit(c *region.Transmit) {
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell && d.Sender == s.p.cfg.Session.Self {
 		s.p.asks.Note(d.Ask, way{c.To, d.Type, d.Shard, d.Epoch}) // before the reply can come
+	}
+	if d, ok := c.Message.(*protocol.Deliver); ok && d.Trace != "" {
+		s.p.forwarded(d.Trace, c.To)
 	}
 	var err error
 	if s.frame, err = protocol.AppendFrameUnder(s.p.version(), s.frame[:0], c.Message); err == nil {

@@ -99,6 +99,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			System:   system{p},
 			Version:  p.version,
 			Commits:  &s.latencies.Commits,
+			Tracer:   p.cfg.Tracer,
 		})
 	}
 	for _, ev := range first {

@@ -68,6 +68,9 @@ func (x *call) detach() (goOn bool) {
 // answer keeps the outcome for retries, and hands it to the region for an Ask. All that an entity says passes here,
 // before its next message begins.
 func (x *call) answer(reply []byte, err error) {
+	if t := x.traced(); t != nil {
+		t.handler.End(err)
+	}
 	result := x.result()
 	if err == nil && result == nil && !x.IsAsk() {
 		return

@@ -29,13 +29,17 @@ type rare struct {
 	result  *result        // what a retry is answered; nil without a command
 	later   *later         // nil: Receive answers
 	waiting protocol.Chain // for the answer
+	traced  *traced        // nil: it has no trace
 }
 
 // fill takes from a Deliver what its entity needs.
 func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member) {
 	x.cell, x.payload, x.ask, x.sender, x.mode = c, d.Payload, d.Ask, sender, d.Mode
-	if d.Command != (protocol.Command{}) || d.Waiting != "" {
+	if d.Command != (protocol.Command{}) || d.Waiting != "" || d.Trace != "" {
 		x.rare = &rare{command: d.Command, waiting: d.Waiting}
+		if d.Trace != "" {
+			x.rare.traced = newTraced(c.shard.rt.cfg.Tracer, d.Trace)
+		}
 	}
 }
 
@@ -56,7 +60,7 @@ func (x *call) later() *later {
 func (x *call) size() int {
 	size := len(x.cell.id) + len(x.payload)
 	if x.rare != nil {
-		size += len(x.rare.waiting)
+		size += len(x.rare.waiting) + len(x.rare.traced.sent())
 	}
 	return size
 }
@@ -75,7 +79,7 @@ func (x *call) deliver() *protocol.Deliver {
 		Payload: x.payload,
 	}
 	if x.rare != nil {
-		d.Command, d.Waiting = x.rare.command, x.rare.waiting
+		d.Command, d.Waiting, d.Trace = x.rare.command, x.rare.waiting, x.rare.traced.sent()
 	}
 	return d
 }
@@ -112,7 +116,12 @@ func (x *call) Err() error                  { return x.context().Err() }
 func (x *call) Value(key any) any           { return x.context().Value(key) }
 func (x *call) Deadline() (time.Time, bool) { return x.context().Deadline() }
 
-func (x *call) context() context.Context { return x.cell.shard.ctx }
+func (x *call) context() context.Context {
+	if t := x.traced(); t != nil && t.context != nil {
+		return t.context
+	}
+	return x.cell.shard.ctx
+}
 
 // later is what a call needs whose answer comes from Later's function.
 type later struct {

@@ -350,6 +350,9 @@ func (c *cell) handle(x *call) bool {
 		x.end()
 		return true
 	}
+	if t := x.traced(); t != nil {
+		c.beginTraced(t)
+	}
 	reply, panicked, err := c.receive(x)
 	c.weigh()
 	if panicked {

@@ -18,13 +18,14 @@ import (
 var _ keeper.Host = (*keeping)(nil)
 
 // load reads what the entity has kept, unless it is there.
-func (k *keeping) load(x *call) error {
+func (k *keeping) load(x *call) (err error) {
 	if k.keeper != nil {
 		return nil
 	}
+	span := x.beginLoadSpan()
+	defer func() { span.End(err) }()
 	defer k.beginLoad()()
 	made := k.cell.shard.rt.cfg.Kind.NewKeeper()
-	var err error
 	if e, ok := made.(keeper.Keeper); ok {
 		err = e.Load(x, k)
 	} else {

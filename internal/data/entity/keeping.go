@@ -170,7 +170,8 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 // handle has the entity handle what has come, and writes what that has changed.
 func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, err error) {
 	now, ahead := k.now()
-	in.Context, in.Now, in.System = x, now, &patient{k: k, turn: x, units: k.units}
+	system, spans := k.system(x)
+	in.Context, in.Now, in.System = x, now, system
 	if in.Payload != nil && k.cell.shard.rt.cfg.Service != nil {
 		with := &riders{}
 		defer func() { with.answer(err) }()
@@ -186,18 +187,23 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 	for _, r := range out.Rows {
 		rows = append(rows, journal.Row{Entity: id, Key: r.Key, Value: r.Value})
 	}
+	commits := spans.beginCommits(len(rows) > 0)
 	if len(rows) > 0 {
 		log, err := k.storage.open(x)
 		if err == nil {
-			err = k.append(log, rows)
+			err = k.append(commits.through(k.cell.shard.rt, log), rows)
 		}
 		if err != nil {
+			commits.end(err)
 			if k.keeper = nil; open || !at.IsZero() { // it has changed in memory
 				k.again(lookAgain)
 			}
 			return out, k.unwritten(err)
 		}
 		k.noteRecent(log, out.Rows)
+	}
+	if len(commits) > 0 {
+		k.storage.afterCommit(k.last, commits.end)
 	}
 	k.storage.remind(indexed.due)
 	if indexed.expires != k.indexed.expires {

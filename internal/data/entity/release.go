@@ -80,7 +80,7 @@ func (k *keeping) release(upTo journal.Position) {
 
 func (k *keeping) send(o heldOutput) {
 	for _, t := range o.tells {
-		if err := k.cell.shard.rt.cfg.System.TellEntity(t.Type, t.ID, t.Payload); err != nil {
+		if err := k.cell.shard.rt.tell(t); err != nil {
 			k.cell.logger().Warn("a message of an entity was not sent", "to", t.Type, "id", t.ID, "error", err)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -67,6 +68,8 @@ type Config struct {
 	Service contract.Service
 	// Commits takes a sample of the times that Store needs to commit. It may be nil.
 	Commits *latency.Histogram
+	// Tracer records the spans of messages that have a trace. Default: none.
+	Tracer *tracing.Tracer
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.
@@ -283,7 +286,9 @@ func (r *Runtime) Release() {
 	}
 }
 
-func sizeOf(d *protocol.Deliver) int { return len(d.Entity) + len(d.Payload) + len(d.Waiting) }
+func sizeOf(d *protocol.Deliver) int {
+	return len(d.Entity) + len(d.Payload) + len(d.Waiting) + len(d.Trace)
+}
 
 // left gives back the room of messages that have left their mailboxes.
 func (r *Runtime) left(messages, bytes int) {

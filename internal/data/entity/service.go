@@ -116,6 +116,9 @@ func (c *cell) begin(calls []call) {
 	bytes := 0
 	for i := range calls {
 		bytes += calls[i].size()
+		if t := calls[i].traced(); t != nil {
+			c.waited(t.parent, t)
+		}
 	}
 	c.shard.left(len(calls), bytes)
 	if m := c.shard.rt.meter; m != nil && len(calls) > 0 {

@@ -148,6 +148,13 @@ func (f *shardStorage) latest() journal.Position {
 	return f.gate.Appended()
 }
 
+// committed reports whether the log is known to be durable up to a position.
+func (f *shardStorage) committed(at journal.Position) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.log == nil || at <= f.log.Durable()
+}
+
 // settle calls do once the whole log is committed, or has failed.
 func (f *shardStorage) settle(do func()) { f.afterCommit(f.latest(), func(error) { do() }) }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
 )
 
 // Config configures a Batcher. A zero field has its default.
@@ -191,7 +192,9 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 		}
 		if rel.hold() {
 			defer rel.letGo()
-			a, err := rel.effect(ctx, contract.AppendEffect(nil, b.cfg.Type, id, name, message, key))
+			var trace contract.Trace
+			trace.Traceparent, trace.Tracestate = sharding.TraceOf(ctx)
+			a, err := rel.effect(ctx, trace.AddTo(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key)))
 			b.counters.effect(a, err)
 			return a, err
 		}

@@ -55,6 +55,13 @@ type Request struct {
 	Name     string          `json:"name,omitempty"`
 	Message  json.RawMessage `json:"message,omitempty"`
 	Key      string          `json:"key,omitempty"`
+	Trace
+}
+
+// Trace has the W3C trace context of a turn or an effect. It is empty outside of a trace.
+type Trace struct {
+	Traceparent string `json:"traceparent,omitempty"`
+	Tracestate  string `json:"tracestate,omitempty"`
 }
 
 // Entity is a state and the turns to run on it, in order.
@@ -74,6 +81,7 @@ type Turn struct {
 	Message json.RawMessage `json:"message"`
 	Now     int64           `json:"now"` // ms since 1970
 	Key     string          `json:"key,omitempty"`
+	Trace
 }
 
 // Name returns the name of the command, the alarm or the answer.

@@ -44,6 +44,18 @@ func appendTurn(b []byte, t *Turn) []byte {
 	if t.Key != "" {
 		b = AppendString(append(b, `,"key":`...), t.Key)
 	}
+	return t.AddTo(append(b, '}'))
+}
+
+// AddTo adds the trace to the JSON object that b ends with.
+func (t Trace) AddTo(b []byte) []byte {
+	if t.Traceparent == "" {
+		return b
+	}
+	b = AppendString(append(b[:len(b)-1], `,"traceparent":`...), t.Traceparent)
+	if t.Tracestate != "" {
+		b = AppendString(append(b, `,"tracestate":`...), t.Tracestate)
+	}
 	return append(b, '}')
 }
 
@@ -98,4 +110,6 @@ func (e *Entity) Size() int {
 }
 
 // Size estimates the bytes that the turn adds to a request.
-func (t *Turn) Size() int { return 64 + len(t.Name()) + len(t.Message) + len(t.Key) }
+func (t *Turn) Size() int {
+	return 64 + len(t.Name()) + len(t.Message) + len(t.Key) + len(t.Traceparent) + len(t.Tracestate)
+}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
 )
 
 const (
@@ -58,7 +59,7 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 		}
 	}()
 	// A service that refuses a request may answer before it has read it all, so a failed write is followed by a read.
-	written := c.write(cn, request) == nil
+	written := c.write(ctx, cn, request) == nil
 	cn.limit.N = maxHeader
 	if _, err := cn.in.Peek(1); err != nil {
 		return nil, true, c.broken(err)
@@ -82,11 +83,16 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 	return answer, false, nil
 }
 
-func (c *Client) write(cn *conn, request []byte) error {
+func (c *Client) write(ctx context.Context, cn *conn, request []byte) error {
 	b := strconv.AppendInt(append(cn.out[:0], c.head...), int64(len(request)), 10)
 	if c.secrets != nil {
 		if secrets := c.secrets(); len(secrets) > 0 {
 			b = cn.signer.append(append(b, "\r\n"+Header+": "...), secrets, time.Now(), request)
+		}
+	}
+	if traceparent, tracestate := sharding.TraceOf(ctx); traceparent != "" { // only the call of an effect has one trace
+		if b = append(append(b, "\r\ntraceparent: "...), traceparent...); tracestate != "" {
+			b = append(append(b, "\r\ntracestate: "...), tracestate...)
 		}
 	}
 	b = append(b, "\r\n\r\n"...)

@@ -34,6 +34,7 @@ type shardLog struct {
 	ended  error
 	timed  copies.Position // the record whose wait is measured; 0: none
 	since  sharding.Instant
+	traces []copies.RecordTrace // of the records that are not committed
 }
 
 // Open implements journal.Store. It returns once every copy of the set has heard of the epoch.
@@ -92,6 +93,7 @@ func (l *shardLog) advance(c copies.Advanced) {
 	if l == nil || l.ended != nil {
 		return
 	}
+	l.forgetTraces(c.Sure)
 	if s := l.store; l.cursor.Advance(c.Sure, c.Shown) {
 		l.durable.Store(uint64(l.cursor.Committed()))
 		s.news = append(s.news, news{log: l, at: l.cursor.Committed()})
@@ -147,7 +149,9 @@ func (l *shardLog) readable(ctx context.Context, after journal.Position) error {
 }
 
 // Append implements journal.Log, as do the following.
-func (l *shardLog) Append(rows []journal.Row) (journal.Position, error) {
+func (l *shardLog) Append(rows []journal.Row) (journal.Position, error) { return l.append(rows, nil) }
+
+func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position, error) {
 	size, err := journal.CheckRows(rows)
 	if err != nil {
 		return 0, err
@@ -167,6 +171,7 @@ func (l *shardLog) Append(rows []journal.Row) (journal.Position, error) {
 		s.changed.Wait()
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
+	l.noteTraces(end+1, traces)
 	s.step(copies.Appended{Place: l.place, Epoch: l.epoch, Rows: rows})
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()

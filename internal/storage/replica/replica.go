@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -34,6 +35,7 @@ type Config struct {
 	ToLeader func(protocol.Message)
 	Now      func() sharding.Instant
 	Logger   *slog.Logger
+	Tracer   *tracing.Tracer // may be nil
 	// ScrubEvery is the time between scrubs; 0: only on request.
 	ScrubEvery time.Duration
 }
@@ -60,6 +62,9 @@ type Store struct {
 	ticking bool
 
 	redundancy redundancy
+
+	replicating map[journal.Place][]replicating // see trace.go
+	openSpans   int
 }
 
 var _ journal.Store = (*Store)(nil)
@@ -174,6 +179,7 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 	}
 	s.mu.Lock()
 	defer s.tellAndUnlock()
+	s.traceReceived(msg)
 	s.step(ev)
 	return nil
 }
@@ -214,7 +220,7 @@ func (s *Store) step(ev copies.Event) {
 		case *copies.Write:
 			s.disk.put(c)
 		case copies.Send:
-			s.cfg.Send(c.To, copies.Encode(c.Message), c.Bulk)
+			s.cfg.Send(c.To, copies.Encode(s.traceSent(c.Message)), c.Bulk)
 		case copies.ToCoordinator:
 			s.cfg.ToLeader(c.Message)
 		case copies.Scan:

@@ -32,8 +32,22 @@ var Rules = []Rule{
 	{
 		Name: "only internal/net/transport imports grpc", Reason: "its stream sits behind a small interface so that " +
 			"another can take its place",
-		In: []string{"..."}, Except: []string{"internal/net/transport/..."}, Tests: true,
-		Deny: []string{"google.golang.org/grpc/...", "google.golang.org/protobuf/..."},
+		In: []string{"..."}, Tests: true,
+		Except: []string{"internal/net/transport/...", "internal/base/tracing/tracingtest"}, // a collector
+		Deny:   []string{"google.golang.org/grpc/...", "google.golang.org/protobuf/..."},
+	},
+	{
+		Name:   "only internal/base/tracing imports OpenTelemetry",
+		Reason: "other packages carry an opaque trace context, and guests and clients must not link it",
+		In:     []string{"..."}, Except: []string{"internal/base/tracing/..."}, // tests elsewhere act as a user's program
+		Deny: []string{"go.opentelemetry.io/..."},
+	},
+	{
+		Name:   "only node and its metrics import the OpenTelemetry SDK",
+		Reason: "it brings gRPC along, which every package that records a span would have to link",
+		In:     []string{"..."}, Except: []string{"internal/base/tracing/otlp", "node", "internal/api/metrics"},
+		Deny: []string{"internal/base/tracing/otlp", "go.opentelemetry.io/otel/sdk/...",
+			"go.opentelemetry.io/otel/exporters/..."},
 	},
 	{
 		Name:   "only internal/storage/pebblestore imports pebble",
@@ -143,7 +157,7 @@ var Rules = []Rule{
 		Reason: "they bring testing along",
 		In:     []string{"..."},
 		Deny: []string{"durable/durabletest", "internal/storage/journal/journaltest",
-			"internal/storage/postgres/pgtest"},
+			"internal/storage/postgres/pgtest", "internal/base/tracing/tracingtest"},
 	},
 	{
 		Name:   "durable imports sharding alone",
@@ -232,7 +246,8 @@ var Rules = []Rule{
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",
 		In: []string{"..."}, Except: []string{"host/harness", "sharding/simulation/...", "durable/durabletest",
-			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest", "internal/testkit/certtest"},
+			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest", "internal/testkit/certtest",
+			"internal/base/tracing/tracingtest"},
 		Deny: []string{"github.com/stretchr/testify/...", "pgregory.net/rapid/..."},
 		Std:  []string{"testing/..."},
 	},

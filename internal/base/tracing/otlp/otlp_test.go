@@ -1,0 +1,101 @@
+package otlp_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel"
+
+	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/base/tracing/otlp"
+	"github.com/droverhq/drover/internal/base/tracing/tracingtest"
+)
+
+const (
+	parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+
+	patience = time.Minute
+	poll     = 10 * time.Millisecond
+)
+
+func open(t testing.TB, cfg otlp.Config) (*otlp.Exporter, *bytes.Buffer) {
+	log := &bytes.Buffer{}
+	cfg.Logger, cfg.Node, cfg.Cluster, cfg.Version = slog.New(slog.NewTextHandler(log, nil)), "a", "shop", "1.2.3"
+	e, err := otlp.Open(context.Background(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(e.Close)
+	return e, log
+}
+
+func record(e *otlp.Exporter, spans int) {
+	trace := tracing.Parse(parent, "")
+	for range spans {
+		e.Tracer.Start(trace, tracing.Handle, tracing.Subject{Type: "cart", Entity: "\xffal"}).End(errors.New("secret"))
+	}
+}
+
+func TestExport(t *testing.T) {
+	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=test")
+	t.Setenv("OTEL_SERVICE_NAME", "carts")
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20env")
+	global := otel.GetTracerProvider()
+	c := tracingtest.Start(t)
+	file := map[string]string{"Authorization": "Bearer file"}
+	for i, cfg := range []otlp.Config{
+		{Endpoint: c.HTTP},
+		{Endpoint: c.HTTP + "/v1/traces", Headers: file},
+		{Endpoint: c.GRPC, GRPC: true},
+		{Endpoint: c.GRPC, GRPC: true, Headers: file},
+	} {
+		cfg.EntityIDs = true
+		e, _ := open(t, cfg)
+		record(e, 1)
+		require.Eventually(t, func() bool { return e.Counts() == otlp.Counts{Exported: 1} }, patience, poll)
+		span := c.Spans()[i]
+		assert.Equal(t, []string{"Bearer env", "Bearer file"}[i%2], span.Authorization)
+		assert.True(t, span.Failed)
+		assert.Subset(t, span.Attributes, map[string]string{
+			"service.name": "carts", "service.version": "1.2.3", "drover.node": "a", "drover.cluster": "shop",
+			"deployment.environment.name": "test", "drover.entity.id": "\uFFFDal", "error.type": "failed",
+		})
+	}
+	assert.Equal(t, global, otel.GetTracerProvider())
+}
+
+func TestHangingCollector(t *testing.T) {
+	t.Parallel()
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	}))
+	defer collector.Close() // waits for the export, which Close has to abandon
+	e, log := open(t, otlp.Config{Endpoint: collector.URL})
+	record(e, 10000)
+	assert.Equal(t, otlp.Counts{QueueFull: 10000 - 8192}, e.Counts())
+	e.Close()
+	require.Eventually(t, func() bool { return e.Counts().ExportFailed == 8192 }, patience, poll)
+	assert.Equal(t, 1, strings.Count(log.String(), "\n"), log.String())
+}
+
+func TestRejectingCollector(t *testing.T) {
+	t.Parallel()
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, strings.Repeat("no ", 5000), http.StatusUnauthorized)
+	}))
+	defer collector.Close()
+	e, log := open(t, otlp.Config{Endpoint: collector.URL})
+	record(e, 3000)
+	require.Eventually(t, func() bool { return e.Counts() == otlp.Counts{ExportFailed: 3000} }, patience, poll)
+	assert.Equal(t, 1, strings.Count(log.String(), "401 Unauthorized"))
+	assert.Less(t, log.Len(), 1000)
+}
