@@ -57,6 +57,10 @@ type Config struct {
 	// DisableAutoKeys sends a call without an idempotency key unless its context has one. Durable entities then store
 	// no record of it, and the client cannot retry it after an unknown outcome.
 	DisableAutoKeys bool
+	// Trace writes the W3C headers traceparent and tracestate of a call's context into a map, as an OpenTelemetry
+	// propagator does. If it is nil or writes none, the client sends what [sharding.WithTrace] has set. Sampled calls
+	// are not batched.
+	Trace func(ctx context.Context, headers map[string]string)
 }
 
 // Client is safe for concurrent use. A program needs one for each cluster.
@@ -69,6 +73,7 @@ type Client struct {
 	ownsHTTP      bool
 	routing       bool
 	autoKeys      bool
+	inject        func(context.Context, map[string]string) // may be nil
 
 	keyPrefix string // of automatic keys, which are numbered
 	lastKey   atomic.Uint64
@@ -83,7 +88,7 @@ var _ sharding.System = (*Client)(nil)
 // New checks the configuration and returns a client. It does not connect yet.
 func New(config Config) (*Client, error) {
 	c := &Client{
-		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys,
+		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys, inject: config.Trace,
 		keyPrefix: sharding.NewIncarnation().String() + "-",
 	}
 	if err := config.loadCAFile(); err != nil {

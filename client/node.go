@@ -74,7 +74,7 @@ func (n *node) attempt(ctx context.Context, m *message, direct bool, deadline ti
 	}
 	defer l.inFlight.Add(-1)
 	batched, began := false, time.Now()
-	if l.inFlight.Add(1) > batchAbove && l.accepts(m) {
+	if l.inFlight.Add(1) > batchAbove && !m.trace.sampled() && l.accepts(m) {
 		reply, f, batched = l.ask(ctx, m, deadline)
 	}
 	if !batched {
@@ -89,7 +89,7 @@ func (n *node) attempt(ctx context.Context, m *message, direct bool, deadline ti
 
 func (n *node) single(ctx context.Context, m *message, direct bool, deadline time.Time) ([]byte, *failure) {
 	r := request{
-		method: http.MethodPost, direct: direct, key: m.key, deadline: deadline,
+		method: http.MethodPost, direct: direct, key: m.key, trace: m.trace, deadline: deadline,
 		target: entityPath(m.typ, m.id) + timeoutQuery(deadline) + "&mode=" + m.mode,
 	}
 	if m.mode != modeStart {
@@ -151,6 +151,7 @@ type request struct {
 	body           []byte
 	direct         bool
 	key            string
+	trace          trace
 	deadline       time.Time // also for reading the response; zero: none
 	written        func()    // called once the request is written, perhaps more than once; may be nil
 }
@@ -238,6 +239,12 @@ func (r *request) setHeaders(h http.Header, authorization string) {
 	}
 	if r.key != "" { // not Idempotency-Key, under which net/http would repeat the request by itself
 		h["Drover-Command-Id"] = []string{r.key}
+	}
+	if r.trace.parent != "" {
+		h["Traceparent"] = []string{r.trace.parent}
+	}
+	if r.trace.state != "" {
+		h["Tracestate"] = []string{r.trace.state}
 	}
 }
 

@@ -45,6 +45,7 @@ type message struct {
 	mode    string
 	payload []byte // begins with a sharding.Format; nil for modeStart
 	key     string // UUID-NUMBER, or empty
+	trace   trace
 }
 
 func (m *message) check() error {
@@ -77,6 +78,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
 	}
+	m.trace = c.traceOf(ctx)
 	deadline := deadlineOf(ctx)
 	t, err := c.tableOf(ctx, m.typ, deadline)
 	if err != nil {

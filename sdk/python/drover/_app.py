@@ -34,7 +34,9 @@ class EffectCall:
         self.is_async = inspect.iscoroutinefunction(handler.function)
         self._report = report
         self._handler = handler
-        self._effect = Effect(request["type"], request["id"], request["key"])
+        self._effect = Effect(
+            request["type"], request["id"], request["key"], request.get("traceparent"), request.get("tracestate")
+        )
         self._request = request
 
     def start(self) -> Response | Awaitable[Response]:

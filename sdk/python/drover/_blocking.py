@@ -9,6 +9,7 @@ from typing import Any, Self, TypeVar, overload
 from ._background import BackgroundLoop, Stopped
 from ._client import AsyncClient, Page
 from ._http import tls_context
+from ._trace import InjectTrace
 from .errors import Refused
 
 T = TypeVar("T")
@@ -29,10 +30,13 @@ class Client:
         direct: bool = True,
         ca_file: str | os.PathLike[str] | None = None,
         tls: ssl.SSLContext | None = None,
+        trace: InjectTrace | None = None,
     ) -> None:
         tls = tls_context(ca_file, tls)  # read once: a forked child may have no access to the file
         nodes = [addresses] if isinstance(addresses, str) else list(addresses)
-        self._create = functools.partial(AsyncClient, nodes, token=token, timeout=timeout, direct=direct, tls=tls)
+        self._create = functools.partial(
+            AsyncClient, nodes, token=token, timeout=timeout, direct=direct, tls=tls, trace=trace
+        )
         self._clients = {os.getpid(): self._create()}  # a child must neither use nor close its parent's connections
         self._loop = BackgroundLoop("drover-client")
 

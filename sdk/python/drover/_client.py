@@ -16,6 +16,7 @@ from ._http import Broken, Pool, Response, tls_context
 from ._json import Mismatch, dumps, loads
 from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, problem, split_address
 from ._sender import Command, Sender, entity_path
+from ._trace import InjectTrace, current_trace
 from ._turn import check_name, outgoing
 from .errors import Refused, Unavailable
 
@@ -42,6 +43,7 @@ class AsyncClient:
 
     `addresses` are those of one or more nodes, as `host:port` or URLs. `timeout` is the deadline of a call in seconds,
     with all its retries. With `direct`, commands go straight to the node that owns the entity, if it can be reached.
+    `trace` writes the current traceparent and tracestate into a dictionary. Sampled calls are not batched.
     `ca_file` names a PEM file of the CAs to trust instead of the system's. It, or `tls`, makes HTTPS the default.
     """
 
@@ -54,12 +56,14 @@ class AsyncClient:
         direct: bool = True,
         ca_file: str | os.PathLike[str] | None = None,
         tls: ssl.SSLContext | None = None,
+        trace: InjectTrace | None = None,
     ) -> None:
         tls = tls_context(ca_file, tls)
         secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
         if token is not None and not re.fullmatch(r"[!-~]+", token):
             raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
         self._timeout = _check_timeout(timeout)
+        self._inject = trace
         self._router = Router(nodes, direct)
         self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
         self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
@@ -126,7 +130,7 @@ class AsyncClient:
         if key is not None and not _KEY.fullmatch(key):
             raise ValueError("a key must be 1 to 255 printable ASCII characters, with no quote or space around it")
         decode = _reply_decoder(returns)
-        request = Command(id, _body(command, message), key or automatic_key(), False)
+        request = Command(id, _body(command, message), key or automatic_key(), False, current_trace(self._inject))
         return decode(await self._send(type, request, timeout, False))
 
     @overload
@@ -163,13 +167,15 @@ class AsyncClient:
     ) -> Any:
         """Like `ask`, for a command that changes nothing. It has no key, and its outcome is never unknown."""
         decode = _reply_decoder(returns)
-        return decode(await self._send(type, Command(id, _body(command, message), None, False), timeout, True))
+        request = Command(id, _body(command, message), None, False, current_trace(self._inject))
+        return decode(await self._send(type, request, timeout, True))
 
     async def tell(
         self, type: str, id: str, command: str, message: object = None, *, timeout: float | None = None
     ) -> None:
         """Hands a command to a node, and does not wait for it to run. It runs at most once."""
-        await self._send(type, Command(id, _body(command, message), None, True), timeout, False)
+        request = Command(id, _body(command, message), None, True, current_trace(self._inject))
+        await self._send(type, request, timeout, False)
 
     @overload
     def watch(

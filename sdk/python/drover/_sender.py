@@ -14,6 +14,7 @@ from urllib.parse import quote
 from ._http import Broken, Pool, Response
 from ._json import dumps, loads
 from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, is_automatic, problem
+from ._trace import Trace
 
 BATCH_FROM = 8  # commands in flight
 BATCH_LINES = 1000
@@ -32,6 +33,7 @@ class Command:
     body: bytes
     key: str | None
     tell: bool
+    trace: Trace
 
     def line(self) -> bytes:
         key = b""
@@ -113,7 +115,7 @@ class Sender:
             attempt = self._queue[0]
             if not attempt.future.done():
                 command = attempt.command
-                room = -1 if command.tell else room - len(command.body) - len(command.id) - 64
+                room = -1 if command.tell or command.trace.sampled else room - len(command.body) - len(command.id) - 64
                 if taken and room < 0:
                     break
                 taken.append(attempt)
@@ -160,7 +162,7 @@ class Sender:
             body = b"".join(attempt.command.line() for attempt in attempts)
             return f"/entities/{self._type}{query}", self._headers + "Content-Type: application/x-ndjson\r\n", body
         command = attempts[0].command
-        headers = self._headers + "Content-Type: application/json\r\n"
+        headers = self._headers + command.trace.headers + "Content-Type: application/json\r\n"
         if command.key:
             name = "Drover-Command-Id" if is_automatic(command.key) else "Idempotency-Key"
             headers += f"{name}: {command.key}\r\n"

@@ -31,6 +31,9 @@ class Effect:
     type: str
     id: str
     key: str
+    traceparent: str | None = None
+    """The W3C trace context of this attempt, within a trace."""
+    tracestate: str | None = None
 
 
 class Turn:
@@ -73,6 +76,16 @@ class Turn:
     def key(self) -> str | None:
         """The idempotency key of the command, if it has one."""
         return self._request.get("key")
+
+    @property
+    def traceparent(self) -> str | None:
+        """The W3C trace context, within a trace. It is for telemetry only, and must not affect the outcome."""
+        return self._request.get("traceparent")
+
+    @property
+    def tracestate(self) -> str | None:
+        """The vendors' entries that belong to `traceparent`."""
+        return self._request.get("tracestate")
 
     @property
     def now(self) -> datetime:

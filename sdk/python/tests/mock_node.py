@@ -46,6 +46,7 @@ class MockNode(ThreadingHTTPServer):
         self.batches: list[int] = []
         self.gets: list[tuple[str, dict[str, str]]] = []
         self.tokens: set[str | None] = set()
+        self.traces: list[tuple[str | None, str | None]] = []
         self.clusters: set[str | None] = set()
         self.connections: set[Any] = set()
         self.arrived, self.gate = threading.Event(), threading.Event()
@@ -92,6 +93,7 @@ class _Handler(BaseHTTPRequestHandler):
         node, direct = self.server, self.headers["Drover-Route"] == "direct"
         node.clusters.add(self.headers["Drover-Cluster"])
         node.tokens.add(self.headers["Authorization"])
+        node.traces.append((self.headers["traceparent"], self.headers["tracestate"]))
         body = self.rfile.read(int(self.headers["Content-Length"]))
         _, _, _, *id = self.path.partition("?")[0].split("/")
         if len(body) > node.max_body:

@@ -1,3 +1,4 @@
+import { type Trace } from "./trace.ts";
 import { type Exchange, type Peer, type Transport } from "./transport.ts";
 export interface Command {
     id: string;
@@ -5,6 +6,7 @@ export interface Command {
     body: string;
     key: string | undefined;
     tell: boolean;
+    trace?: Trace | undefined;
 }
 export declare class Batcher {
     #private;

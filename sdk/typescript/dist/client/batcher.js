@@ -1,6 +1,7 @@
 // Sends one type's commands to one node: singly while there are few, and on the batch route when there are many.
 import { isObject, parse } from "../json.js";
 import { isAutomatic } from "./keys.js";
+import { isSampled } from "./trace.js";
 import { asProblem, readLines, segment } from "./transport.js";
 /** With this many commands in flight, further ones are batched. */
 const MAX_SINGLES = 8;
@@ -24,15 +25,16 @@ export class Batcher {
         this.#headers = direct ? { "Drover-Route": "direct" } : {};
     }
     send(command, timeoutMs, mayBatch) {
-        const batch = mayBatch && !command.tell && this.#inFlight >= MAX_SINGLES && this.#pausedUntil <= performance.now();
+        const single = !mayBatch || command.tell || isSampled(command.trace);
+        const batch = !single && this.#inFlight >= MAX_SINGLES && this.#pausedUntil <= performance.now();
         const exchange = batch ? this.#enqueue(command, timeoutMs) : this.#sendSingle(command, timeoutMs);
         this.#inFlight++;
         void exchange.result.then(() => this.#inFlight--);
         return exchange;
     }
-    #sendSingle({ id, body, key, tell }, timeoutMs) {
+    #sendSingle({ id, body, key, tell, trace }, timeoutMs) {
         const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
-        const headers = { ...this.#headers, "Content-Type": "application/json" };
+        const headers = { ...this.#headers, ...trace, "Content-Type": "application/json" };
         if (key)
             headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
         return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });

@@ -1,5 +1,6 @@
 import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
 import { type CallOptions } from "./call.ts";
+import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
 export interface ClientOptions {
     /** One or more nodes, such as "http://127.0.0.1:8080". */
@@ -12,6 +13,8 @@ export interface ClientOptions {
     direct?: boolean;
     /** Whether concurrent commands share requests. True by default. */
     batch?: boolean;
+    /** Writes the current traceparent and tracestate into `headers`. Sampled calls are not batched. */
+    trace?: InjectTrace | undefined;
     /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
     ca?: string | Buffer;
     /** A PEM file to read `ca` from, once. It makes https the default scheme. */

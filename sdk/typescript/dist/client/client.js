@@ -4,11 +4,13 @@ import { checkId, checkName } from "../service/protocol.js";
 import { Call, checkTimeout } from "./call.js";
 import { automaticKey } from "./keys.js";
 import { Router } from "./router.js";
+import { currentTrace } from "./trace.js";
 import { segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
 export class Client {
     #transport;
     #timeout;
+    #inject;
     #routing;
     #routers = new Map();
     #closing = new AbortController();
@@ -16,6 +18,7 @@ export class Client {
         const { timeout = 30_000, direct = true, batch = true } = options;
         this.#transport = new Transport(options);
         this.#timeout = checkTimeout(timeout);
+        this.#inject = options.trace;
         this.#routing = { direct, batch };
     }
     /** Returns a handle, without any request. `entity<typeof cart>(…)` types its messages and replies. */
@@ -88,7 +91,7 @@ export class Client {
             router = new Router(this.#transport, type, this.#routing);
             this.#routers.set(type, router);
         }
-        return router.send({ id, body: commandBody(command, message), key, tell }, call);
+        return router.send({ id, body: commandBody(command, message), key, tell, trace: currentTrace(this.#inject) }, call);
     }
     #key(given) {
         if (given === null)

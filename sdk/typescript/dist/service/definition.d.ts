@@ -23,6 +23,9 @@ export interface ReadTurn<State> {
     readonly epoch: number;
     /** Whether the entity has no stored state yet. */
     readonly isNew: boolean;
+    /** The W3C trace context, within a trace. It is for telemetry only, and must not affect the outcome. */
+    readonly traceparent?: string | undefined;
+    readonly tracestate?: string | undefined;
     readonly state: Readonly<State>;
 }
 /** What a command, an alarm or an answer gets. All that it does here is committed together, or not at all. */
@@ -61,6 +64,9 @@ export interface EffectContext {
     readonly id: string;
     /** The same in every attempt at this effect. Pass it on as an idempotency key. */
     readonly key: string;
+    /** The W3C trace context of this attempt, within a trace. */
+    readonly traceparent?: string | undefined;
+    readonly tracestate?: string | undefined;
 }
 /** Anything but a promise: turns are synchronous. */
 export type Reply = void | null | string | number | bigint | boolean | (object & {

@@ -4,7 +4,11 @@ export declare const MAX_STATE: number;
 export declare const MAX_NAME = 200;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export declare const FULL_ANSWER: number;
-export interface TurnInput {
+interface TraceInput {
+    traceparent?: string;
+    tracestate?: string;
+}
+export interface TurnInput extends TraceInput {
     command?: string;
     alarm?: string;
     answer?: string;
@@ -19,7 +23,7 @@ export interface EntityInput {
     state?: unknown;
     turns: TurnInput[];
 }
-export interface EffectInput {
+export interface EffectInput extends TraceInput {
     type: string;
     id: string;
     name: string;
@@ -64,3 +68,4 @@ export interface EntityResult {
 export declare function checkName(name: string, what: string): string;
 /** Returns `id` if it is a valid entity ID. */
 export declare function checkId(id: string): string;
+export {};

@@ -21,12 +21,14 @@ export function runTurns(service, type, entities, onError) {
     return `{"entities":[${results}]}`;
 }
 /** Rejects if the effect has to be tried again. */
-export async function runEffect(service, { type, id, name, message, key }) {
+export async function runEffect(service, input) {
+    const { type, id, name, message, key, traceparent, tracestate } = input;
+    const context = traceparent ? { type, id, key, traceparent, tracestate } : { type, id, key };
     const handler = service.effects.get(name);
     if (!handler)
         throw new Error(unknownName("effect", name, [...service.effects.keys()]));
     try {
-        return `{"value":${stringify(await handler(message ?? null, { type, id, key }))}}`;
+        return `{"value":${stringify(await handler(message ?? null, context))}}`;
     }
     catch (error) {
         if (error instanceof Refusal)

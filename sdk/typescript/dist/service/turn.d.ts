@@ -6,6 +6,8 @@ export declare class RecordingTurn implements Turn<unknown> {
     readonly id: string;
     readonly now: number;
     readonly key: string | undefined;
+    readonly traceparent: string | undefined;
+    readonly tracestate: string | undefined;
     readonly epoch: number;
     readonly isNew: boolean;
     state: unknown;

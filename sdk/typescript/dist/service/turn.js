@@ -14,6 +14,8 @@ export class RecordingTurn {
     id;
     now;
     key;
+    traceparent;
+    tracestate;
     epoch;
     isNew;
     state;
@@ -26,6 +28,8 @@ export class RecordingTurn {
         this.id = entity.id;
         this.now = input.now;
         this.key = input.key;
+        this.traceparent = input.traceparent;
+        this.tracestate = input.tracestate;
         this.epoch = entity.epoch;
         this.isNew = isNew;
         this.state = state;

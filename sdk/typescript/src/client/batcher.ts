@@ -3,6 +3,7 @@
 import type { IncomingMessage } from "node:http";
 import { isObject, parse } from "../json.ts";
 import { isAutomatic } from "./keys.ts";
+import { isSampled, type Trace } from "./trace.ts";
 import { asProblem, type Exchange, type Peer, type Result, readLines, segment, type Transport } from "./transport.ts";
 
 /** With this many commands in flight, further ones are batched. */
@@ -18,6 +19,7 @@ export interface Command {
   body: string;
   key: string | undefined;
   tell: boolean;
+  trace?: Trace | undefined;
 }
 
 interface Entry {
@@ -47,16 +49,17 @@ export class Batcher {
   }
 
   send(command: Command, timeoutMs: number, mayBatch: boolean): Exchange {
-    const batch = mayBatch && !command.tell && this.#inFlight >= MAX_SINGLES && this.#pausedUntil <= performance.now();
+    const single = !mayBatch || command.tell || isSampled(command.trace);
+    const batch = !single && this.#inFlight >= MAX_SINGLES && this.#pausedUntil <= performance.now();
     const exchange = batch ? this.#enqueue(command, timeoutMs) : this.#sendSingle(command, timeoutMs);
     this.#inFlight++;
     void exchange.result.then(() => this.#inFlight--);
     return exchange;
   }
 
-  #sendSingle({ id, body, key, tell }: Command, timeoutMs: number): Exchange {
+  #sendSingle({ id, body, key, tell, trace }: Command, timeoutMs: number): Exchange {
     const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
-    const headers: Record<string, string> = { ...this.#headers, "Content-Type": "application/json" };
+    const headers: Record<string, string> = { ...this.#headers, ...trace, "Content-Type": "application/json" };
     if (key) headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
     return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
   }

@@ -6,6 +6,7 @@ import { checkId, checkName } from "../service/protocol.ts";
 import { Call, type CallOptions, checkTimeout } from "./call.ts";
 import { automaticKey } from "./keys.ts";
 import { Router } from "./router.ts";
+import { currentTrace, type InjectTrace } from "./trace.ts";
 import { type Peer, segment, Transport } from "./transport.ts";
 import { type WatchOptions, watch } from "./watch.ts";
 
@@ -20,6 +21,8 @@ export interface ClientOptions {
   direct?: boolean;
   /** Whether concurrent commands share requests. True by default. */
   batch?: boolean;
+  /** Writes the current traceparent and tracestate into `headers`. Sampled calls are not batched. */
+  trace?: InjectTrace | undefined;
   /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
   ca?: string | Buffer;
   /** A PEM file to read `ca` from, once. It makes https the default scheme. */
@@ -69,6 +72,7 @@ export interface Entity<S = unknown> {
 export class Client {
   readonly #transport: Transport;
   readonly #timeout: number;
+  readonly #inject: InjectTrace | undefined;
   readonly #routing: { direct: boolean; batch: boolean };
   readonly #routers = new Map<string, Router>();
   readonly #closing = new AbortController();
@@ -77,6 +81,7 @@ export class Client {
     const { timeout = 30_000, direct = true, batch = true } = options;
     this.#transport = new Transport(options);
     this.#timeout = checkTimeout(timeout);
+    this.#inject = options.trace;
     this.#routing = { direct, batch };
   }
 
@@ -149,7 +154,10 @@ export class Client {
       router = new Router(this.#transport, type, this.#routing);
       this.#routers.set(type, router);
     }
-    return router.send({ id, body: commandBody(command, message), key, tell }, call);
+    return router.send(
+      { id, body: commandBody(command, message), key, tell, trace: currentTrace(this.#inject) },
+      call,
+    );
   }
 
   #key(given: AskOptions["key"]): string | undefined {

@@ -7,7 +7,12 @@ export const MAX_NAME = 200;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
 
-export interface TurnInput {
+interface TraceInput {
+  traceparent?: string;
+  tracestate?: string;
+}
+
+export interface TurnInput extends TraceInput {
   command?: string;
   alarm?: string;
   answer?: string;
@@ -24,7 +29,7 @@ export interface EntityInput {
   turns: TurnInput[];
 }
 
-export interface EffectInput {
+export interface EffectInput extends TraceInput {
   type: string;
   id: string;
   name: string;

@@ -29,11 +29,13 @@ export function runTurns(service: Service, type: string, entities: EntityInput[]
 }
 
 /** Rejects if the effect has to be tried again. */
-export async function runEffect(service: Service, { type, id, name, message, key }: EffectInput): Promise<string> {
+export async function runEffect(service: Service, input: EffectInput): Promise<string> {
+  const { type, id, name, message, key, traceparent, tracestate } = input;
+  const context = traceparent ? { type, id, key, traceparent, tracestate } : { type, id, key };
   const handler = service.effects.get(name);
   if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
   try {
-    return `{"value":${stringify(await handler(message ?? null, { type, id, key }))}}`;
+    return `{"value":${stringify(await handler(message ?? null, context))}}`;
   } catch (error) {
     if (error instanceof Refusal) return `{${refusedMember(error)}}`;
     throw error;

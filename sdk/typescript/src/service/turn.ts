@@ -19,6 +19,8 @@ export class RecordingTurn implements Turn<unknown> {
   readonly id: string;
   readonly now: number;
   readonly key: string | undefined;
+  readonly traceparent: string | undefined;
+  readonly tracestate: string | undefined;
   readonly epoch: number;
   readonly isNew: boolean;
   state: unknown;
@@ -32,6 +34,8 @@ export class RecordingTurn implements Turn<unknown> {
     this.id = entity.id;
     this.now = input.now;
     this.key = input.key;
+    this.traceparent = input.traceparent;
+    this.tracestate = input.tracestate;
     this.epoch = entity.epoch;
     this.isNew = isNew;
     this.state = state;
