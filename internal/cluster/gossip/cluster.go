@@ -180,6 +180,8 @@ type Cluster struct {
 	wake   chan struct{}
 	limit  logging.Limiter
 
+	keyring *memberlist.Keyring // nil without encryption
+
 	confronting chan struct{}   // full: as many are being confronted as may be at a time
 	confronted  logging.Limiter // of the addresses
 
@@ -267,6 +269,7 @@ func Open(cfg Config) (*Cluster, error) {
 		c.end()
 		return nil, errors.Join(fmt.Errorf("gossip cannot start: %w", err), transport.Shutdown())
 	}
+	c.keyring = hideKeyring(sc)
 	c.serf, c.config, c.delegate = s, sc, ml.Events
 	c.mu.Lock()
 	c.bound, c.advertised = transport.bound(), gossipOf(s.LocalMember())

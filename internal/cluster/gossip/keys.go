@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/serf"
 )
 
 // SetKeys replaces the keys: the first encrypts, and all decrypt. It cannot turn encryption on or off. After an error
 // the keys are unchanged. Calls must not overlap.
 func (c *Cluster) SetKeys(keys [][]byte) error {
-	ring := c.config.MemberlistConfig.Keyring
+	ring := c.keyring
 	switch {
 	case ring == nil && len(keys) == 0:
 		return nil
@@ -23,6 +24,17 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 		return fmt.Errorf("gossip keys: %w", err)
 	}
 	return nil
+}
+
+// hideKeyring takes the keyring away from a running Serf, and returns it. Memberlist keeps its own reference.
+//
+// Serf has no option to turn off its key queries. They let any holder of one key list the others and install more, so
+// a leaked key would outlast its rotation.
+func hideKeyring(sc *serf.Config) *memberlist.Keyring {
+	ring, without := sc.MemberlistConfig.Keyring, *sc.MemberlistConfig
+	without.Keyring = nil
+	sc.MemberlistConfig = &without
+	return ring
 }
 
 // replaceKeys changes a keyring that is in use. The ring is never empty, which would turn encryption off.

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"encoding/base64"
 	"slices"
 	"testing"
 
@@ -45,5 +46,17 @@ func TestSetKeysKeepsEncryptionOnOrOff(t *testing.T) {
 	require.NoError(t, c.SetKeys(keysOf("b")))
 	require.ErrorContains(t, c.SetKeys(nil), "on or off")
 	require.Error(t, c.SetKeys(append(keysOf("c"), []byte("short"))))
-	assert.Equal(t, keysOf("b"), c.config.MemberlistConfig.Keyring.GetKeys())
+	assert.Equal(t, keysOf("b"), c.keyring.GetKeys())
+}
+
+// Every member handles a query in the same way, so one that queries itself stands for all.
+func TestSerfQueriesNeitherReadNorChangeKeys(t *testing.T) {
+	c, _ := open(t, "a", func(c *Config) { c.Keys = keysOf("ab") })
+	defer c.Close()
+	manager := c.serf.KeyManager()
+	listed, _ := manager.ListKeys()
+	assert.Empty(t, listed.Keys)
+	_, err := manager.InstallKey(base64.StdEncoding.EncodeToString(keysOf("c")[0]))
+	assert.Error(t, err)
+	assert.Equal(t, keysOf("ab"), c.keyring.GetKeys())
 }
