@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,11 +81,28 @@ func parseBundle(ca []byte) (*x509.CertPool, error) {
 	if !pool.AppendCertsFromPEM(ca) {
 		return nil, errors.New("tls.ca: no PEM certificate in it")
 	}
-	// A file that is still being written must not pass for one from which a CA was removed.
-	if bytes.LastIndex(ca, []byte("-----BEGIN CERTIFICATE-----")) > bytes.LastIndex(ca, []byte("-----END ")) {
-		return nil, errors.New("tls.ca: the last certificate is incomplete: copy the file again")
+	// A damaged or half-written file must not pass for one from which a CA was removed.
+	if skipsCertificate(ca) {
+		return nil, errors.New("tls.ca: a certificate is incomplete or damaged: copy the file again, with each " +
+			"BEGIN and END marker on its own line, not indented")
 	}
 	return pool, nil
+}
+
+// skipsCertificate reports whether package pem silently skips a certificate that is not commented out.
+func skipsCertificate(bundle []byte) bool {
+	skipped := 0
+	for line := range bytes.Lines(bundle) {
+		if !bytes.HasPrefix(line, []byte("#")) {
+			skipped += bytes.Count(line, []byte("-----BEGIN CERTIFICATE-----"))
+		}
+	}
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			skipped--
+		}
+	}
+	return skipped > 0
 }
 
 func newCredentials(own tls.Certificate, roots *x509.CertPool, at time.Time) (*Credentials, error) {

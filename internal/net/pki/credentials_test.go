@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +108,33 @@ func TestWithBundle(t *testing.T) {
 	assert.ErrorContains(t, err, `tls.ca lacks "CN=old,O=Drover"`)
 	_, err = creds.WithBundle(both[:len(both)-100], now)
 	assert.ErrorContains(t, err, "incomplete")
+}
+
+// A CA that is skipped would count as removed, which closes the connections of its nodes.
+func TestDamagedBundleIsRejected(t *testing.T) {
+	authority := func() string {
+		_, pair, err := NewAuthority("test", time.Now())
+		require.NoError(t, err)
+		return string(pair.Cert)
+	}
+	a, b, c := authority(), authority(), authority()
+	for name, bundle := range map[string]string{
+		"cut in the last line": a + b[:len(b)-10],
+		"cut, then appended":   a + b[:len(b)/2] + "\n" + c,
+		"no line break":        a + strings.TrimSpace(b) + c,
+		"indented":             a + strings.ReplaceAll("\n"+b, "\n", "\n  "),
+	} {
+		_, err := parseBundle([]byte(bundle))
+		assert.ErrorContains(t, err, "incomplete", name)
+	}
+	for name, bundle := range map[string]string{
+		"commented out":     a + strings.ReplaceAll("\n"+b, "\n", "\n# "),
+		"Windows line ends": strings.ReplaceAll(a+b, "\n", "\r\n"),
+		"text and repeats":  "old:\n" + a + a + "new:\n" + strings.TrimSpace(b),
+	} {
+		_, err := parseBundle([]byte(bundle))
+		assert.NoError(t, err, name)
+	}
 }
 
 func TestWarning(t *testing.T) {
