@@ -2,16 +2,19 @@ package node
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/sharding"
@@ -112,4 +115,26 @@ func TestWrongRenewalIsNotTaken(t *testing.T) {
 	assert.Contains(t, page, `drover_certificate_start_timestamp_seconds{certificate="ca"}`)
 	require.Eventually(t, func() bool { return len(a.admin.Ready().Warnings) == 0 }, patience, poll)
 	assert.True(t, a.log.contains("a certificate needs renewal"))
+}
+
+// The issuer's clock may be ahead. The files do not change again, so the node must retry by itself.
+func TestEarlyRenewalIsTakenOnceValid(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ca, c := newCA(t, "ours"), &Config{Cluster: "test", Name: "a"}
+		mountTLS(t, c, issueFor(t, ca, c, time.Now()), ca)
+		w := reload.NewWatcher(slog.New(slog.DiscardHandler))
+		creds, err := reload.Open(w, "tls", []string{c.TLS.CA, c.TLS.Cert, c.TLS.Key}, (&Node{cfg: c}).parseCredentials)
+		require.NoError(t, err)
+		first := creds.Get()
+		go w.Run(t.Context())
+
+		mountTLS(t, c, issueFor(t, ca, c, time.Now().Add(5*time.Minute+15*time.Second)), ca) // backdated by 5 minutes
+		<-time.After(10 * time.Second)
+		assert.Same(t, first, creds.Get())
+		assert.Contains(t, strings.Join(w.Warnings(), ""), "it is not yet valid")
+		<-time.After(10 * time.Second)
+		assert.True(t, creds.Get().Certificate.Leaf.NotBefore.After(first.Certificate.Leaf.NotBefore))
+		assert.Empty(t, w.Warnings())
+	})
 }
