@@ -143,7 +143,7 @@ func TestReleasedMethodsAreServed(t *testing.T) {
 		for _, method := range strings.Fields(`raft.ready/1 shards/1 shard/1 explain/1 events/1 load/1 operate/1
 			electorate/1 founding/1 former/1 mailboxes/1 upgrade/1 activate/1 settings/1 joins/1 stuck/1
 			backup.survey/1 backup.restore/1 backup.shard/1 strategies/1 swap/1 change/1 module.get/1 module.put/1
-			signatures.get/1 signatures.put/1 yield/1`) {
+			signatures.get/1 signatures.put/1 yield/1 readiness/1`) {
 			_, err := m.calls.Call(t.Context(), m.self, method, nil)
 			assert.NotContains(t, fmt.Sprint(err), unknown, "%s on %s", method, m.self.Node)
 		}

@@ -139,6 +139,7 @@ type Backend struct {
 	*upgradeAPI
 	*strategyAPI
 	*readinessAPI
+	*healthAPI
 	*dashboardAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
@@ -152,7 +153,7 @@ var _ httpapi.Node = (*Backend)(nil)
 // New creates the services and registers their RPC handlers.
 func New(c Config) *Backend {
 	types, operations, migrations := catalog{c.File.Types, c.ShardMap}, newOperationAPI(c), newMigrationAPI(c)
-	replication := newReplicationAPI(c)
+	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations)
 	return &Backend{
 		catalog:        types,
 		entityAPI:      newEntityAPI(c),
@@ -165,7 +166,8 @@ func New(c Config) *Backend {
 		settingsAPI:    newSettingsAPI(c, operations, replication),
 		upgradeAPI:     &upgradeAPI{c.Membership.Upgrader, c.Peers},
 		strategyAPI:    &strategyAPI{c.Strategies},
-		readinessAPI:   newReadinessAPI(c, migrations),
+		readinessAPI:   readiness,
+		healthAPI:      newHealthAPI(c, readiness),
 		dashboardAPI:   newDashboardAPI(c, types),
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,

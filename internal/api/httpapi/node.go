@@ -33,6 +33,7 @@ type Node interface {
 	Cluster
 	Migrator
 	Replicator
+	HealthReporter
 	Archivist
 	Strategies
 	Operator

@@ -8,6 +8,7 @@ import { useEvents, usePoll } from "./live";
 import type {
   ClusterEvent,
   ClusterLoad,
+  Health,
   Load,
   Member,
   Members,
@@ -86,6 +87,7 @@ export function useCluster(overview: Overview, wantedType: string) {
   const strategies = usePoll<{ strategies: Strategy[] }>("cluster/strategies", 1500);
   const copies = usePoll<{ migrations: Migration[] }>("cluster/migrations", 1000);
   const replicas = usePoll<Replication>("cluster/replication", 2000);
+  const health = usePoll<Health>("cluster/health", 2000);
   const map = usePoll<ShardMap>(type && url`cluster/map?type=${type.name}`, 400).data;
   const rows = usePoll<{ shards: ShardRow[] }>(stored ? url`cluster/shards?type=${type.name}` : undefined, 2000);
 
@@ -113,6 +115,8 @@ export function useCluster(overview: Overview, wantedType: string) {
     standbys,
     migrations,
     replication,
+    replicationProblem: replicas.problem,
+    health: health.problem ? { problem: health.problem } : health,
     strategies,
     events,
     history,

@@ -1,6 +1,7 @@
 // Sums up how the cluster is, in the words that one would say to a colleague who comes in.
 
 import { type Cluster, type ClusterNode, serves, unbroken } from "./cluster";
+import { doubt, nodeTroubles, outages } from "./health";
 import type { ClusterEvent, Flow } from "./views";
 import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
 
@@ -140,6 +141,7 @@ function troubles(c: Cluster): Notice[] {
     const lines = ["No shard is moved or allocated until a majority of the voters elects a leader.", ...warnings];
     notices.push({ tone: "bad", title: `Node ${c.overview.node} cannot find a leader.`, lines });
   }
+  if (led) notices.push(...outages(c));
   notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
   notices.push(...replicationTrouble(c));
 
@@ -154,6 +156,7 @@ function troubles(c: Cluster): Notice[] {
     }
   }
   if (led && warnings.length) notices.push({ tone: "warn", title: "The cluster needs attention.", lines: warnings });
+  if (led) notices.push(...nodeTroubles(c));
   const alone = (c.map?.homes.filter((home) => home >= 0).length ?? 0) - c.standbys.size;
   if (c.standbys.size && alone > 0 && c.nodes.some((node) => node.loss)) {
     const lines = ["Until a node can host a new standby, these shards have only one replica."];
@@ -201,5 +204,5 @@ function calm({ nodes, type, map }: Cluster): Notice {
 /** noticesOf gives the worst news first. */
 export function noticesOf(c: Cluster): Notice[] {
   const notices = [...troubles(c), ...farewells(c)];
-  return notices.length ? notices : [calm(c)];
+  return notices.length ? notices : [doubt(c) ?? calm(c)];
 }

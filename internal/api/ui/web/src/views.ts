@@ -112,6 +112,19 @@ export interface TypeReplication {
   blocked: number;
 }
 
+export interface Health {
+  types: { type: string; hosts: number; waiting: number }[];
+  nodes: NodeReadiness[];
+  silent: string[];
+  restoring: boolean;
+}
+
+export interface NodeReadiness {
+  node: string;
+  waitsFor: string[];
+  warnings: string[];
+}
+
 export interface Migration {
   type: string;
   shard: number;

@@ -1,8 +1,11 @@
 // Clusters of other sorts: with stored state, with tokens, with very many shards.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { after, type TestContext, test } from "node:test";
-import type { Migration } from "../src/views";
+import type { Health, Migration } from "../src/views";
 import { Visitor } from "./browser";
 import { call, count, Fleet, swap } from "./fleet";
 
@@ -154,6 +157,36 @@ test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
   await visitor.reads("Node a", /(?<!standbys?)$/);
   await page.waitForFunction(covered, 100, { polling: 200 });
   await visitor.looks("standbys");
+});
+
+test("the summary is not calm while something cannot be served", async (t) => {
+  const fleet = fleetOf(t, "type.counter.role=worker");
+  const a = await fleet.start("a");
+  await page.goto(`${a.url}/ui`);
+  await visitor.reads("Summary", /^(?!.*(healthy|is ready)).*No node hosts counter/);
+
+  const service = createServer((request) => request.socket.destroy()).listen(0, "127.0.0.1");
+  t.after(() => service.close());
+  await once(service, "listening");
+  const url = `http://127.0.0.1:${(service.address() as AddressInfo).port}/`;
+  await fleet.start("b", 'roles=["worker"]', "type.counter.entity=http", `type.counter.url=${url}`);
+  await call(a, "POST", "/entities/counter/x?timeout=3s", '{"add":1}').catch(() => {});
+  await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts)).*1 node has warnings.*On b: .*counter/);
+
+  const well: Health = { types: [{ type: "counter", hosts: 1, waiting: 0 }], nodes: [], silent: [], restoring: false };
+  const cases: [Partial<Health>, RegExp][] = [
+    [{}, /The cluster is (healthy|ready)/],
+    [{ restoring: true }, /A backup is being restored/],
+    [{ silent: ["b"] }, /state is unknown.*No reply from b/],
+    [{ types: [{ type: "cart", hosts: 1, waiting: 2 }] }, /Shards of cart are not served/],
+    [{ nodes: [{ node: "b", waitsFor: ["its disk hangs"], warnings: [] }] }, /1 node is not ready.*On b: Its disk/],
+  ];
+  for (const [change, text] of cases) {
+    await pretend("health", { ...well, ...change });
+    await visitor.reads("Summary", text);
+  }
+  await page.route("**/cluster/health", (route) => route.fulfill({ status: 503, json: { detail: "too busy" } }));
+  await visitor.reads("Summary", /state is unknown.*Too busy/);
 });
 
 test("tokens decide who looks and who acts", async (t) => {
