@@ -14,7 +14,7 @@ import (
 const envPrefix = "DROVER_"
 
 // clientVariables belong to the command line's client, not to a node.
-var clientVariables = []string{"DROVER_ADDRESS", "DROVER_CA_FILE", "DROVER_TOKEN"}
+var clientVariables = []string{"DROVER_ADDRESS", "DROVER_CA_FILE", "DROVER_TOKEN", "DROVER_TOKEN_FILE"}
 
 // injected matches what Kubernetes sets in every pod for a service whose name begins with "drover".
 var injected = regexp.MustCompile(`^DROVER_(.*_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP)(_(ADDR|PORT|PROTO))?)?)$`)

@@ -32,7 +32,10 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 // open makes the client. The environment is read here and not as a default, so that no help shows a token.
 func (f *clientFlags) open() (*client.Client, error) {
 	address := cmp.Or(f.address, os.Getenv("DROVER_ADDRESS"), strings.TrimPrefix(client.DefaultAddress, "http://"))
-	token := cmp.Or(f.token, os.Getenv("DROVER_TOKEN"))
+	token, err := findToken(f.token)
+	if err != nil {
+		return nil, UsageError(err, "name a UTF-8 file with one token a line, or pass --token")
+	}
 	caFile := cmp.Or(f.caFile, os.Getenv("DROVER_CA_FILE"))
 	if caFile != "" && !strings.Contains(address, "://") {
 		address = "https://" + address

@@ -1,0 +1,32 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/base/savedtext"
+)
+
+// findToken returns the flag's token, or DROVER_TOKEN, or the first token in the file that DROVER_TOKEN_FILE names.
+// That file has the format of http.tokens.admin_file, so commands in a container follow a rotation.
+func findToken(flag string) (string, error) {
+	token, path := cmp.Or(flag, os.Getenv("DROVER_TOKEN")), os.Getenv("DROVER_TOKEN_FILE")
+	if token != "" || path == "" {
+		return token, nil
+	}
+	contents, err := reload.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("DROVER_TOKEN_FILE: %w", err)
+	}
+	if text, err := savedtext.UTF8(contents); err == nil { // the error may quote a byte of the secret
+		for line := range strings.Lines(string(text)) {
+			if token := strings.TrimSpace(line); token != "" && token[0] != '#' {
+				return token, nil
+			}
+		}
+	}
+	return "", fmt.Errorf("DROVER_TOKEN_FILE: %q has no token", path)
+}

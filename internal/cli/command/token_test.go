@@ -1,0 +1,32 @@
+package command
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestTokenFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "tokens")
+	t.Setenv("DROVER_TOKEN_FILE", path)
+	t.Setenv("DROVER_TOKEN", "")
+	_, err := findToken("")
+	require.ErrorIs(t, err, os.ErrNotExist)
+
+	for _, c := range []struct{ file, variable, flag, want string }{
+		{file: "only", want: "only"},
+		{file: "# comment\r\n\r\n first \r\nsecond\r\n", want: "first"},
+		{file: "file", variable: "variable", want: "variable"},
+		{file: "file", variable: "variable", flag: "flag", want: "flag"},
+		{file: "# none\n"},
+	} {
+		require.NoError(t, os.WriteFile(path, []byte(c.file), 0o600))
+		t.Setenv("DROVER_TOKEN", c.variable)
+		token, err := findToken(c.flag)
+		assert.Equal(t, c.want, token)
+		assert.Equal(t, c.want == "", err != nil, c.file)
+	}
+}
