@@ -35,6 +35,12 @@ type statefulSet struct {
 					FSGroup   int `yaml:"fsGroup"`
 				} `yaml:"securityContext"`
 				Containers []container
+				Volumes    []struct {
+					Name   string
+					Secret struct {
+						SecretName string `yaml:"secretName"`
+					}
+				}
 			}
 		}
 	}
@@ -48,14 +54,12 @@ type container struct {
 			FieldRef struct {
 				FieldPath string `yaml:"fieldPath"`
 			} `yaml:"fieldRef"`
-			SecretKeyRef struct{ Name, Key string } `yaml:"secretKeyRef"`
 		} `yaml:"valueFrom"`
 	}
 	VolumeMounts []struct {
-		Name        string
-		MountPath   string `yaml:"mountPath"`
-		SubPath     string `yaml:"subPath"`
-		SubPathExpr string `yaml:"subPathExpr"`
+		Name      string
+		MountPath string `yaml:"mountPath"`
+		SubPath   string `yaml:"subPath"`
 	} `yaml:"volumeMounts"`
 	ReadinessProbe probe `yaml:"readinessProbe"`
 	LivenessProbe  probe `yaml:"livenessProbe"`
@@ -125,8 +129,6 @@ func (p *pod) schedule(objects files, hosts string) {
 			value = p.name
 		case field == "status.podIP":
 			value = p.address
-		case e.ValueFrom.SecretKeyRef.Name != "":
-			value = objects[e.ValueFrom.SecretKeyRef.Name][e.ValueFrom.SecretKeyRef.Key]
 		}
 		require.NotEmpty(t, value, e.Name)
 		values[e.Name] = value
@@ -138,13 +140,20 @@ func (p *pod) schedule(objects files, hosts string) {
 			require.NoError(t, do("mount --bind "+p.dir+"/data "+to))
 			continue
 		}
-		object := map[string]string{"config": "drover", "tls": "drover-tls"}[m.Name]
-		text := objects[object][m.SubPath+expand(m.SubPathExpr)]
-		require.NotEmpty(t, text, "%s of %s", m.SubPath+m.SubPathExpr, object)
+		if m.SubPath == "" {
+			require.NoError(t, os.MkdirAll(filepath.Join(p.dir, m.Name), 0o755))
+			require.NoError(t, os.MkdirAll(to, 0o755))
+			require.NoError(t, do("mount --bind "+filepath.Join(p.dir, m.Name)+" "+to))
+			continue
+		}
+		require.Equal(t, "config", m.Name, "a kubelet never updates a secret that is mounted with subPath")
+		text := objects["drover"][m.SubPath]
+		require.NotEmpty(t, text, m.SubPath)
 		require.NoError(t, os.MkdirAll(filepath.Dir(to), 0o755))
 		require.NoError(t, os.WriteFile(to, []byte(text), 0o440))
 		require.NoError(t, os.Chown(to, 0, group))
 	}
+	p.projectSecrets(objects)
 	require.NoError(t, do("mount -o remount,bind,ro "+root))
 
 	p.process = p.command(append(append([]string{}, p.img.entrypoint...), c.Args...)...)
@@ -152,6 +161,27 @@ func (p *pod) schedule(objects files, hosts string) {
 	require.NoError(t, p.process.Start())
 	started := p.process.Process
 	t.Cleanup(func() { started.Kill() }) // one whose user has changed outlives those that started it
+}
+
+// projectSecrets updates the volumes as a kubelet does: each file is a link through ..data, which it swaps.
+func (p *pod) projectSecrets(objects files) {
+	t, spec := p.t, p.set.Spec.Template.Spec
+	for _, v := range spec.Volumes {
+		if v.Secret.SecretName == "" {
+			continue
+		}
+		dir := filepath.Join(p.dir, v.Name)
+		version, err := os.MkdirTemp(dir, "..")
+		require.NoError(t, err)
+		for name, text := range objects[v.Secret.SecretName] {
+			require.NoError(t, os.WriteFile(filepath.Join(version, name), []byte(text), 0o440))
+		}
+		require.NoError(t, do(fmt.Sprintf(`cd %s; v=%s
+			chmod 755 $v; chgrp -R %d $v
+			ln -s $v ..next; mv -T ..next ..data
+			for f in $(ls $v); do [ -L $f ] || ln -s ..data/$f $f; done`,
+			dir, filepath.Base(version), spec.SecurityContext.FSGroup)))
+	}
 }
 
 // command runs in the pod, as its user.
@@ -193,8 +223,8 @@ func (p *pod) end() {
 	require.NoError(t, do("umount -R "+p.dir+"/root && ip netns del "+p.name))
 }
 
-// The pods of the StatefulSet found a cluster, live through a wait without being killed for it, and come back at other
-// addresses.
+// The pods of the StatefulSet found a cluster, live through a wait without being killed for it, take rotated secrets,
+// and come back at other addresses.
 func TestPods(t *testing.T) {
 	need(t)
 	set, img := manifest(t), buildImage(t)
@@ -268,6 +298,32 @@ func TestPods(t *testing.T) {
 	for _, p := range pods {
 		assert.Regexp(t, `(?m)^`+p.name+` +up .* `+p.address+`:7947 `, members())
 	}
+
+	// A new token and a new gossip key reach the running pods.
+	keys := objects["drover-keys"]
+	old := keys["admin"]
+	keys["admin"] = "abcdefghijklmnopqrstuvwxyz\n"
+	keys["gossip"] += "\n" + strings.Repeat("A", 43) + "=\n"
+	for _, p := range pods {
+		p.projectSecrets(objects)
+		eventually(t, p.name+" has both gossip keys and the new token", func() error {
+			request, err := http.NewRequest(http.MethodGet, "http://"+p.address+":8080/metrics", nil)
+			require.NoError(t, err)
+			request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(keys["admin"]))
+			answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
+			if err != nil {
+				return err
+			}
+			defer answer.Body.Close()
+			text, err := io.ReadAll(answer.Body)
+			if n := bytes.Count(text, []byte("\ndrover_gossip_key_primary{")); n != 2 {
+				return errors.Join(err, fmt.Errorf("%s, with %d keys", answer.Status, n))
+			}
+			return nil
+		})
+	}
+	members()
+	require.Error(t, pods[0].command("/usr/bin/drover", "cluster", "members", "--token", old).Run())
 
 	for i, p := range pods { // a rolling update: each is another pod with the same name and volume
 		p.end()

@@ -93,19 +93,21 @@ spec:
             - {name: DROVER_GOSSIP_JOIN, value: "drover:7946"}
             # The initial number of replicas. A DNS name does not tell bootstrap how many nodes to expect.
             - {name: DROVER_RAFT_BOOTSTRAP_EXPECT, value: "3"}
-            - name: DROVER_GOSSIP_KEYS
-              valueFrom: {secretKeyRef: {name: drover-keys, key: gossip}}
+            - {name: DROVER_TLS_CERT, value: /etc/drover/tls/$(DROVER_NAME).pem}
+            - {name: DROVER_TLS_KEY, value: /etc/drover/tls/$(DROVER_NAME)-key.pem}
+            # The file takes the place of the keys in node.toml.
+            - {name: DROVER_GOSSIP_KEYS, value: "[]"}
+            - {name: DROVER_GOSSIP_KEYS_FILE, value: /etc/drover/keys/gossip}
             - {name: DROVER_HTTP_ADDRESS, value: "0.0.0.0:8080"}
-            - name: DROVER_HTTP_TOKENS_ADMIN
-              valueFrom: {secretKeyRef: {name: drover-keys, key: admin}}
+            - {name: DROVER_HTTP_TOKENS_ADMIN_FILE, value: /etc/drover/keys/admin}
             # For commands in the pod: kubectl exec drover-0 -- drover cluster members
-            - name: DROVER_TOKEN
-              valueFrom: {secretKeyRef: {name: drover-keys, key: admin}}
+            - {name: DROVER_TOKEN_FILE, value: /etc/drover/keys/admin}
           ports:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: transport, containerPort: 7947, protocol: TCP}
             - {name: http, containerPort: 8080, protocol: TCP}
+          # With HTTPS, add `scheme: HTTPS` to all three probes.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
@@ -136,15 +138,16 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/drover}
             - {name: config, mountPath: /etc/drover/node.toml, subPath: node.toml, readOnly: true}
-            # Each pod mounts only its own key.
-            - {name: tls, mountPath: /etc/drover/tls/ca.pem, subPath: ca.pem, readOnly: true}
-            - {name: tls, mountPath: /etc/drover/tls/node.pem, subPathExpr: $(DROVER_NAME).pem, readOnly: true}
-            - {name: tls, mountPath: /etc/drover/tls/node-key.pem, subPathExpr: $(DROVER_NAME)-key.pem, readOnly: true}
+            # Without subPath, so that a change to a secret reaches the running node.
+            - {name: tls, mountPath: /etc/drover/tls, readOnly: true}
+            - {name: keys, mountPath: /etc/drover/keys, readOnly: true}
       volumes:
         - name: config
           configMap: {name: drover}
         - name: tls
           secret: {secretName: drover-tls, defaultMode: 0440}
+        - name: keys
+          secret: {secretName: drover-keys, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data
