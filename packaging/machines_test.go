@@ -185,7 +185,8 @@ while [ $# -gt 1 ]; do cp "$1" "$DIR/${to%%:*}/files/root/${to#*:}"; shift; done
 		c := &computer{t: t, name: name, dir: filepath.Join(n.dir, name)}
 		n.computers = append(n.computers, c)
 		c.install(hosts, address(i))
-		c.start()
+		t.Cleanup(c.remove)
+		c.start("basic.target")
 	}
 	for _, c := range n.computers {
 		c.awaitBoot(n)
@@ -229,39 +230,51 @@ func (c *computer) install(hosts, address string) {
 	}
 }
 
+func (c *computer) group() string { return fmt.Sprintf("drover-packaging-%d-%s", os.Getpid(), c.name) }
+
 // start boots the container, in control groups of its own: systemd-nspawn divides the one that it is in.
-func (c *computer) start() {
+func (c *computer) start(target string) {
 	c.t.Helper()
-	group := fmt.Sprintf("drover-packaging-%d-%s", os.Getpid(), c.name)
+	group := c.group()
 	script := `for top in $(awk '$9 == "cgroup2" || /name=systemd/ {print $5}' /proc/self/mountinfo); do
 			mkdir $top/` + group + `
 			echo $$ > $top/` + group + `/cgroup.procs
 		done
 		exec systemd-nspawn --quiet --register=no --keep-unit --link-journal=no --resolv-conf=off --timezone=off \
 			--machine=` + c.name + ` --hostname=` + c.name + ` --network-namespace-path=/run/netns/` + c.name + ` \
-			--directory=` + c.dir + `/files --console=pipe --boot -- --unit=basic.target`
+			--directory=` + c.dir + `/files --console=pipe --boot -- --unit=` + target
 	c.nspawn = exec.Command("sh", "-ec", script)
 	c.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
 	c.nspawn.Stdout, c.nspawn.Stderr = &c.said, &c.said
 	c.nspawn.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	require.NoError(c.t, c.nspawn.Start())
-	c.t.Cleanup(func() {
-		leader, err := os.ReadFile(filepath.Join(c.dir, "leader"))
-		if err == nil { // the end of its first process ends all others
-			_ = do("kill -KILL " + string(leader))
-		} else {
-			c.nspawn.Process.Kill()
-		}
-		c.nspawn.Wait()
-		if c.t.Failed() {
-			c.t.Logf("%s said:\n%s", c.name, c.said.String())
-		}
-		_ = do(`for top in $(awk '$9 == "cgroup2" || /name=systemd/ {print $5}' /proc/self/mountinfo); do
-			find $top/` + group + ` -depth -type d -exec rmdir {} +
-		done`)
-		_ = do("ip netns del " + c.name)
-		_ = unix.Unmount(c.dir, unix.MNT_DETACH)
-	})
+}
+
+// powerOff ends the container as a loss of power would.
+func (c *computer) powerOff() {
+	if c.nspawn == nil || c.nspawn.Process == nil {
+		return
+	}
+	path := filepath.Join(c.dir, "leader")
+	if leader, err := os.ReadFile(path); err == nil { // the end of its first process ends all others
+		_ = do("kill -KILL " + string(leader))
+	} else {
+		c.nspawn.Process.Kill()
+	}
+	c.nspawn.Wait()
+	os.Remove(path)
+	_ = do(`for top in $(awk '$9 == "cgroup2" || /name=systemd/ {print $5}' /proc/self/mountinfo); do
+		find $top/` + c.group() + ` -depth -type d -exec rmdir {} +
+	done`)
+}
+
+func (c *computer) remove() {
+	c.powerOff()
+	if c.t.Failed() {
+		c.t.Logf("%s said:\n%s", c.name, c.said.String())
+	}
+	_ = do("ip netns del " + c.name)
+	_ = unix.Unmount(c.dir, unix.MNT_DETACH)
 }
 
 func (c *computer) awaitBoot(n *network) {

@@ -13,29 +13,34 @@ import (
 const notifyEvery = 250 * time.Millisecond
 
 // notifySystemd tells systemd how a node is doing, if systemd has asked for it (Type=notify). `systemctl start` then
-// returns once the node serves, and `systemctl status` shows what it waits for.
+// returns once the node serves, and `systemctl status` shows what it waits for. While the machine boots, startup
+// completes at once, because the boot would otherwise wait for this node's peers.
 func notifySystemd(ctx context.Context, log *slog.Logger, waiting func() string) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
-	tellProgress(ctx, waiting, func(state string) {
+	tellProgress(ctx, isBooting(os.Getenv("SYSTEM_STATE")), waiting, func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
 			log.Warn("cannot notify systemd of this node's status", "error", err)
 		}
 	})
 }
 
-// tellProgress tells each change of what a node waits for, the first time that it waits for nothing, and, once ctx has
-// ended, that it stops.
-func tellProgress(ctx context.Context, waiting func() string, tell func(state string)) {
+// isBooting interprets the output of `systemctl is-system-running`, which packaging/drover.service passes on.
+func isBooting(state string) bool { return state == "initializing" || state == "starting" }
+
+// tellProgress tells each change of what a node waits for, and, once ctx has ended, that it stops. It tells that
+// startup is complete when the node first waits for nothing, or at once if the machine is booting.
+func tellProgress(ctx context.Context, booting bool, waiting func() string, tell func(state string)) {
 	tick := time.NewTicker(notifyEvery)
 	defer tick.Stop()
 	last, ready := "", false
 	for {
-		status := "serving"
-		if missing := waiting(); missing != "" {
+		status, missing := "serving", waiting()
+		if missing != "" {
 			status = "waiting: " + missing
-		} else if !ready {
+		}
+		if !ready && (booting || missing == "") {
 			ready = true
 			tell(daemon.SdNotifyReady)
 		}

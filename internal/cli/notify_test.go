@@ -20,7 +20,7 @@ func TestProgressIsToldOnce(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			tellProgress(ctx, func() string { return missing.Load().(string) },
+			tellProgress(ctx, false, func() string { return missing.Load().(string) },
 				func(s string) { told = append(told, s) })
 		}()
 		for _, next := range []string{"", "no leader", ""} {
@@ -39,4 +39,18 @@ func TestProgressIsToldOnce(t *testing.T) {
 			"STOPPING=1\nSTATUS=handing shards to other nodes",
 		}, told)
 	})
+}
+
+func TestStartupDoesNotWaitDuringBoot(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for state, first := range map[string]string{
+		"initializing": "READY=1", "starting": "READY=1",
+		"running": "STATUS=waiting: peers", "degraded": "STATUS=waiting: peers", "": "STATUS=waiting: peers",
+	} {
+		var told []string
+		tellProgress(ctx, isBooting(state), func() string { return "peers" }, func(s string) { told = append(told, s) })
+		assert.Equal(t, first, told[0], state)
+		assert.Contains(t, told, "STATUS=waiting: peers", state)
+	}
 }
