@@ -242,3 +242,39 @@ func TestBackupOfTheLargestRow(t *testing.T) {
 	assert.Less(t, len(file), journal.MaxRecord/100, "it is compressed")
 	assert.Greater(t, p.ask(jarFill, 0, 1).Epoch, sharding.Epoch(1000))
 }
+
+// slowToSeal is a node that does something before its first seal, and seals the shard with rows last.
+type slowToSeal struct {
+	backup.Cluster
+	first func()
+	empty sync.WaitGroup // the seals of the other shards
+}
+
+func (c *slowToSeal) Ask(ctx context.Context, node sharding.Member, r backup.Request) (backup.Page, error) {
+	if r.Do != "seal" {
+		return c.Cluster.Ask(ctx, node, r)
+	}
+	if c.first(); r.Shard == 1 {
+		c.empty.Wait()
+		return c.Cluster.Ask(ctx, node, r)
+	}
+	page, err := c.Cluster.Ask(ctx, node, r)
+	if err == nil {
+		c.empty.Done()
+	}
+	return page, err
+}
+
+// A restore that another of the same backup has overtaken seals the empty shards again. They must not stay sealed.
+func TestOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
+	t.Parallel()
+	p := newPantry(t, "", "a")
+	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
+	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
+	overtake := sync.OnceFunc(func() { assert.NoError(t, p.restore(file)) })
+	slow := &slowToSeal{Cluster: p.all()[0].backups, first: overtake}
+	slow.empty.Add(jarShards - 1)
+	assert.ErrorContains(t, backup.Restore(t.Context(), slow, bytes.NewReader(file)), "has overtaken this one")
+	_, err := p.backUp()
+	require.NoError(t, err)
+}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -34,6 +35,9 @@ func Restore(ctx context.Context, c Cluster, from io.Reader) error {
 	if at.Stage == protocol.RestoreFilling {
 		if err = r.askAll(ctx, Request{Do: doSeal}); err == nil {
 			err = r.fill(ctx)
+		}
+		if rpc.HasKind(err, problem.Conflict) {
+			err = cmp.Or(r.undoIfOvertaken(ctx), err)
 		}
 	} else { // all rows are there, and entities may have changed some since
 		err = unreadable(file.Each(func(Page) error { return nil }))
@@ -91,6 +95,20 @@ func (r *restore) begin(ctx context.Context) (at protocol.Restore, err error) {
 	}
 	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
 	return at, r.cluster.Advance(ctx, at)
+}
+
+// undoIfOvertaken returns nil unless a concurrent restore of the same backup has filled all shards. This one may then
+// have sealed empty shards that the other had already unsealed, so it unseals them again.
+func (r *restore) undoIfOvertaken(ctx context.Context) error {
+	v, err := r.cluster.Survey(ctx)
+	if err != nil || v.Restore.Backup != r.file.ID || v.Restore.Stage == protocol.RestoreFilling {
+		return err
+	}
+	if err := r.askAll(ctx, Request{Do: doUnseal, Above: v.Restore.Above}); err != nil {
+		return err
+	}
+	return conflict("if the other command has failed, run it again",
+		"another restore of the same backup has overtaken this one")
 }
 
 // fits returns the cluster's types that a backup has. It refuses a cluster that lacks one, or runs another kind in it.
