@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
@@ -30,6 +31,7 @@ type hosting struct {
 
 	copies  *replica.Store // nil: no type keeps state in data_dir
 	backups *backup.Service
+	drops   *drop.Service
 
 	stores   map[string]journal.Store     // of their state, by persistence
 	waits    atomic.Pointer[RefusedError] // why no coordinator takes this node, while it waits for an operator

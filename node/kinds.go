@@ -30,6 +30,9 @@ type embeddedKinds struct {
 // may have a kind that is called "http".
 const serviceKind = "a service (http or wasm)"
 
+// ifDropped is for a node that was down during a drop. It hears of that only after it has started.
+const ifDropped = "; if the type was dropped, start this node once without it"
+
 // storedKind is the name under which stores and backups record the kind of a type.
 func (n *Node) storedKind(t config.Type) string {
 	if n.isService(t) {
@@ -53,10 +56,12 @@ func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store jour
 		n.log.Warn("cannot check which entity kind wrote the state of a type", "type", name, "error", err)
 	case other == serviceKind:
 		return noStore(fmt.Errorf("type %s has the state of a service, which the compiled-in kind %q cannot read",
-			name, t.Entity), `set entity = "http" or "wasm" again, and give the new kind a type with another name`)
+			name, t.Entity),
+			`set entity = "http" or "wasm" again, and give the new kind a type with another name`+ifDropped)
 	case other != "" && kind == serviceKind:
 		return noStore(fmt.Errorf("type %s has the state of the compiled-in kind %q, which a service cannot read",
-			name, other), fmt.Sprintf("set entity = %q again, and give the service a type with another name", other))
+			name, other), fmt.Sprintf("set entity = %q again, and give the service a type with another name", other)+
+			ifDropped)
 	case other != "":
 		n.log.Warn("the entity of a type has changed while it has state: the new kind may misread or overwrite it",
 			"type", name, "entity", t.Entity, "previous", other,

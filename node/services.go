@@ -59,13 +59,7 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 	for _, t := range n.cfg.Types {
 		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
 	}
-	known := func() (names []sharding.NodeID) {
-		for _, m := range n.peers.Members() {
-			names = append(names, m.Name)
-		}
-		return names
-	}
-	n.backups = backup.NewService(owner, kinds, n.data, n.raft, known, n.calls, &n.mux, n.log)
+	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, n.calls, &n.mux, n.log)
 	return nil
 }
 
@@ -99,6 +93,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Strategies: n.strategies,
 		Deployer:   n.deployer,
 		Backups:    n.backups,
+		Drops:      n.drops,
 		Watches:    s.watches,
 		Lists:      listing.New(n.data, n.raft, n.calls, &n.mux),
 		Metrics:    n.metrics.Gatherer(),

@@ -58,6 +58,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openDataPlane,
 		n.openMembership,
 		n.openBackups,
+		n.openDrops,
 		n.openWatches,
 		n.openGossip,
 		n.openAdmin,
@@ -124,6 +125,7 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(ctx, "the watch over strategies' files", n.strategies.WatchFiles)
 	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
 	s.run(ctx, "the pruning of modules", func(ctx context.Context) { n.pruneModules(ctx, s.swap) })
+	s.run(ctx, "the deletion of dropped types", n.drops.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
 	if len(n.certificates) > 0 {
 		s.run(ctx, "the certificate expiry monitor", n.logExpiry)

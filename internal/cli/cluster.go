@@ -40,6 +40,7 @@ func newClusterCommand() *cobra.Command {
 		newRestoreCommand(),
 		newSalvageCommand(),
 		newAdoptCommand(),
+		newDropTypeCommand(),
 	)
 }
 

@@ -328,6 +328,7 @@ const (
 	NoteShardsFreed      = "shards_freed"   // the owner is gone or has stopped
 	NoteMemberRegistered = "member_registered"
 	NoteMemberGone       = "member_gone"
+	NoteTypeDropped      = "type_dropped"
 	NoteStoreGivenUp     = "store_given_up"    // Node had it
 	NoteMoveAborted      = "move_aborted"      // Node keeps the shard
 	NoteCopyFailed       = "copy_failed"       // Node had it, or was to get it

@@ -105,6 +105,12 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetTypeDrain(e.SetTypeDrain)
 	case protocol.KindSetService:
 		return s.applySetService(e.SetService, e.Now)
+	case protocol.KindForgetNode:
+		return s.applyForgetNode(e.ForgetNode)
+	case protocol.KindDropType:
+		return s.applyDropType(e.DropType)
+	case protocol.KindFinishDrop:
+		return s.applyFinishDrop(e.FinishDrop)
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore)
 	case protocol.KindChangeSets:

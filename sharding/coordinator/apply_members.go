@@ -88,6 +88,9 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 		s.stores[at-1].node = r.Member.Node
 	}
 	s.takeMinimums(reg)
+	if s.newest(r.Member.Node) == n {
+		s.trackUsage(r.Member.Node, r.Regions)
+	}
 	if old == nil {
 		s.renumberJoins(r.Info.Store)
 	}
@@ -125,7 +128,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 		s.slots[n].reg, s.order = nil, nil
 		s.gone = append(s.gone, departed{d.Member, s.index, d.Cause == protocol.CauseSuperseded})
 		if len(s.gone) > maxGone {
-			s.goneFrom = s.gone[0].index
+			s.goneFrom = max(s.goneFrom, s.gone[0].index)
 			s.gone = slices.Delete(s.gone, 0, 1)
 		}
 	} else {

@@ -7,7 +7,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Bounds of what members may bring into the log, where it stays: types are never taken out again, and every
+// Bounds of what members may bring into the log, where it stays: types remain until they are dropped, and every
 // server and every strategy's input carries what nodes say of themselves. A node that asks for more is refused.
 const (
 	maxTypes   = 1024
@@ -26,6 +26,8 @@ func (s *State) noRoom(g *protocol.RegionInfo) string {
 		return fmt.Sprintf("a type needs a name of 1 to %d bytes, this one has %d", protocol.MaxName, len(g.Type))
 	case g.NumShards == 0 || g.NumShards > sharding.MaxShards:
 		return fmt.Sprintf("type %s cannot have %d shards: want 1 to %d", g.Type, g.NumShards, sharding.MaxShards)
+	case s.Dropped(g.Type).Pending:
+		return fmt.Sprintf("type %s is still being dropped", g.Type)
 	case len(s.types) >= maxTypes:
 		return fmt.Sprintf("type %s is one too many: a cluster has at most %d", g.Type, maxTypes)
 	case all > sharding.MaxAllShards:

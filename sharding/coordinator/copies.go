@@ -190,11 +190,12 @@ func (s *State) inherit(t *typeState, i uint32, owner uint32) {
 		return
 	}
 	t.store[i] = s.storeNumber(store, s.slots[owner].member.Node)
-	least := t.minimum.ofNewShard()
-	if former == t.store[i] || t.copies[i] == nil && least == 1 {
+	least, dropped := t.minimum.ofNewShard(), s.Dropped(t.name).Index
+	if former == t.store[i] || t.copies[i] == nil && least == 1 && dropped == 0 {
 		return
 	}
 	c := s.copiesOf(t, i)
+	c.Life = max(c.Life, dropped) // see drop.go
 	if former != 0 {
 		s.notePreferred(&c, s.stores[former-1].id, store)
 	}

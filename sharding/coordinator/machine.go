@@ -295,7 +295,14 @@ func (m *Machine) committed(ev Committed) {
 		m.fail(CodeNotLeader)
 		m.reset()
 	}
+	var dropping *typeState
+	if ev.Entry.DropType != nil {
+		dropping = m.state.typeAt(ev.Entry.DropType.Type)
+	}
 	r := m.state.Apply(ev.Index, ev.Term, ev.Entry)
+	if dropping != nil && dropping.dropped {
+		m.releaseDropped(dropping)
+	}
 	m.lastResult = r
 	m.followOwners(r.Touched)
 	if r.Strategy != "" {

@@ -47,6 +47,10 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registerAck(from, []protocol.Refusal{{Code: "wire_version", Detail: why}})
 		return
 	}
+	if refused := m.state.refusedByDrop(msg); refused != nil {
+		m.registerAck(from, refused)
+		return
+	}
 	if bad := m.state.badStore(from, &msg.Info, msg.Count); bad != nil {
 		m.offered(msg, bad)
 		if bad.Code == protocol.RefusedOldStore {
@@ -165,6 +169,9 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 
 // refusals lists the regions that can't be registered, and why.
 func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []protocol.Refusal {
+	if refused := m.state.refusedByDrop(msg); refused != nil { // the drop came just before the registration
+		return refused
+	}
 	var out []protocol.Refusal
 	for _, g := range msg.Regions {
 		if why := m.keepsElsewhere(from, &g); why != "" {

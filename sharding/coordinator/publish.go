@@ -13,6 +13,7 @@ func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpd
 	u := &protocol.ShardMapUpdate{Term: term, From: from, To: s.revision}
 	if from.Index == 0 || from.Index > s.revision.Index || from.Index < s.goneFrom {
 		u.From, u.Full = sharding.Revision{}, true
+		u.Drops = s.Drops()
 	}
 	since := u.From.Index
 	for _, t := range s.types {

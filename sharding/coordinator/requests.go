@@ -62,6 +62,10 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return m.drainType(q)
 	case SetService:
 		return m.setService(q)
+	case DropType:
+		return m.dropType(q)
+	case FinishDrop:
+		return m.finishDrop(q)
 	case ForgetNode:
 		return m.forget(q.Node)
 	case PinShard:
@@ -243,7 +247,7 @@ func (s *State) stuck(t *typeState, i, to uint32) string {
 func (m *Machine) forget(node sharding.NodeID) (*protocol.Entry, Result) {
 	n := m.state.newest(node)
 	if n == 0 {
-		return m.forgetStore(node), Result{}
+		return m.forgetUsage(node, m.forgetStore(node)), Result{}
 	}
 	who := m.state.slots[n].member
 	if p := m.peers[who]; p != nil && m.at <= m.lapseOf(p) {
@@ -253,5 +257,5 @@ func (m *Machine) forget(node sharding.NodeID) (*protocol.Entry, Result) {
 				"again then", node, left)
 	}
 	m.deregister(who, nil, protocol.CauseLapsed)
-	return m.forgetStore(node), Result{}
+	return m.forgetUsage(node, m.forgetStore(node)), Result{}
 }

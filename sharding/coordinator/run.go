@@ -107,7 +107,7 @@ func (r *run) wish(i uint32, cause protocol.Cause) {
 // run gives the type's run, made at the first call of a term.
 func (m *Machine) run(t *typeState) *run {
 	r := m.runs[t.name]
-	if r == nil {
+	if r == nil || t.dropped {
 		r = &run{
 			name:      t.name,
 			wishes:    map[uint32]wish{},
@@ -118,7 +118,9 @@ func (m *Machine) run(t *typeState) *run {
 			look:      true,
 			lastPass:  m.at,
 		}
-		m.runs[t.name] = r
+		if !t.dropped {
+			m.runs[t.name] = r
+		}
 	}
 	return r
 }

@@ -34,6 +34,8 @@ type snapshotForm struct {
 	Restoring  protocol.Restore     `cbor:"70,keyasint,omitzero" since:"3"`
 
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
+
+	Drops []protocol.Drop `cbor:"19,keyasint,omitempty" since:"7"`
 }
 
 var snapshotFields = protocol.FieldsOf[snapshotForm]()
@@ -98,6 +100,8 @@ type typeForm struct {
 	Service protocol.ServiceRecord `cbor:"26,keyasint,omitzero" since:"6"`
 
 	Database sharding.Incarnation `cbor:"27,keyasint,omitzero" since:"6"`
+
+	Usage usage `cbor:"28,keyasint,omitzero" since:"7"`
 }
 
 type copiesForm struct {
@@ -199,6 +203,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		Paused:     s.paused,
 		GoneFrom:   s.goneFrom,
 		Servers:    s.servers,
+		Drops:      s.drops,
 		Slots:      make([]slotForm, len(s.slots)),
 	}
 	for i, sl := range s.slots {
@@ -254,6 +259,7 @@ func (t *typeState) form() typeForm {
 		Database:    t.database,
 		Minimum:     t.minimum,
 		Service:     t.service,
+		Usage:       t.usage,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -295,7 +301,7 @@ func (s *State) Restore(b []byte) error {
 	n.index, n.term, n.now, n.revision, n.created, n.clusterID = f.Index, f.Term, f.Now, f.Revision, f.Created,
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
-	n.restoring = f.Restoring
+	n.restoring, n.drops = f.Restoring, f.Drops
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})
@@ -343,7 +349,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
-	t.database = f.Database
+	t.database, t.usage = f.Database, f.Usage
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

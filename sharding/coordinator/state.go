@@ -37,7 +37,8 @@ type State struct {
 	servers  []protocol.PutServer
 	stores   []store // by number, from 1 on: see stores.go
 	numbers  map[sharding.Incarnation]uint32
-	types    []*typeState // sorted by name
+	types    []*typeState    // sorted by name
+	drops    []protocol.Drop // likewise: see drop.go
 
 	order   []uint32    // of members(); nil: to be made again
 	touched []TypeShard // by the entry being applied
@@ -88,6 +89,8 @@ type typeState struct {
 	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
 	database sharding.Incarnation
 	minimum  minimum
+	usage    usage
+	dropped  bool // it is no longer in the state, but a pending proposal may refer to it
 
 	state     []protocol.ShardState
 	owner     []uint32 // slots

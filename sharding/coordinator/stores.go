@@ -145,6 +145,10 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 		return ""
 	}
 	t.persistence, t.store = g.Persistence, nil
+	dropped := s.Dropped(t.name).Index
+	if dropped != 0 {
+		clear(t.copies) // of shards that were given up
+	}
 	if g.Persistence != protocol.PersistEmbedded {
 		return ""
 	}
@@ -152,6 +156,12 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	for i, o := range t.owner {
 		if reg := s.slots[o].reg; reg != nil {
 			t.store[i] = s.storeNumber(reg.info.Store, s.slots[o].member.Node)
+		}
+		if t.store[i] != 0 && dropped != 0 { // as in inherit
+			c := s.copiesOf(t, uint32(i))
+			c.Life = dropped
+			s.setCopies(t, uint32(i), c)
+			s.touch(t, uint32(i))
 		}
 	}
 	return ""

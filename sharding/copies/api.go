@@ -95,6 +95,7 @@ type (
 		Cluster  sharding.Incarnation
 		Revision uint64
 		Members  []protocol.MemberRecord
+		Drops    []protocol.Drop
 	}
 	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
 	Opened struct {

@@ -154,10 +154,12 @@ func (m *Machine) UnsureBlocked() (bytes int64) {
 // Unsure gives the bytes of all records that wait for a disk or a copy.
 func (m *Machine) Unsure() int64 { return m.unsure }
 
-// Behind says that the rows of a shard may lack records that this store has. Opened brings them in.
+// Behind says that the rows of a shard may lack records that this store has, or are those of an earlier Life. Opened
+// corrects both.
 func (m *Machine) Behind(p Place) bool {
 	s := m.shards[p]
-	return s != nil && (s.end() > s.head.Applied.At || s.copy.writes > 0)
+	return s != nil && (s.end() > s.head.Applied.At || s.copy.writes > 0 ||
+		s.copies != nil && s.copies.Life != s.head.Life)
 }
 
 // Busy says that the machine needs ticks.

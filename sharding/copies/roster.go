@@ -25,6 +25,8 @@ type Roster struct {
 	Shards map[sharding.TypeName]uint32 `cbor:"2,keyasint"`
 	// Stores are those of all members and all sets, and those that shards wait for. They are sorted by ID.
 	Stores []Holder `cbor:"3,keyasint"`
+	// Dropped has the index of the latest drop of each name.
+	Dropped map[sharding.TypeName]uint64 `cbor:"4,keyasint,omitempty"`
 }
 
 // Holder is a store, and the node that had it last. The node is empty if the roster's store has never met it.
@@ -89,6 +91,12 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	for name, sets := range r.sets { // unordered: into a map
 		next.Shards[name] = uint32(len(sets))
 	}
+	if len(ev.Drops) > 0 {
+		next.Dropped = map[sharding.TypeName]uint64{}
+	}
+	for _, d := range ev.Drops {
+		next.Dropped[d.Type] = d.Index
+	}
 	for i := range ev.Members {
 		if m := &ev.Members[i]; !m.Info.Store.IsZero() {
 			r.names[m.Info.Store] = m.Member.Node
@@ -100,7 +108,8 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	}
 	next.Stores = distinct(next.Stores)
 
-	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards)
+	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards) ||
+		!maps.Equal(next.Dropped, r.now.Dropped)
 	r.now, r.unsaved = next, true
 	return differs
 }

@@ -33,15 +33,24 @@ type Choice struct {
 func Salvaged(all []Remains) Salvage {
 	s := Salvage{Shards: map[sharding.TypeName]uint32{}, Best: map[Place]Choice{}}
 	newest, there := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
+	dropped := map[sharding.TypeName]uint64{}
+	for _, r := range all {
+		for name, index := range r.Roster.Dropped { // unordered: into a map
+			dropped[name] = max(dropped[name], index)
+		}
+	}
 	for i, r := range all {
 		there[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // else it was made anew
 
 		for name := range r.Roster.Shards { // unordered: each type is judged alone
-			if r.Roster.Revision > newest[name].Revision {
+			if r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
 				newest[name] = r.Roster
 			}
 		}
 		for _, k := range r.Copies {
+			if k.Head.Life < dropped[k.Place.Type] {
+				continue
+			}
 			if best, some := s.Best[k.Place]; k.Head.isWholeAt(k.end()) && (!some || best.isBefore(k)) {
 				s.Best[k.Place] = Choice{k, i}
 			}

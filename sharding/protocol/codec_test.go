@@ -206,6 +206,9 @@ func entries() []*Entry {
 				Previous: &ServiceCode{}, Shadow: &ServiceCode{Module: [32]byte{1}, Source: "cart.wasm"},
 			}}
 		}),
+		e(KindForgetNode, func(e *Entry) { e.ForgetNode = &ForgetNode{Node: "a"} }),
+		e(KindDropType, func(e *Entry) { e.DropType = &DropType{Type: "cart"} }),
+		e(KindFinishDrop, func(e *Entry) { e.FinishDrop = &FinishDrop{Type: "cart", Index: 40} }),
 		e(KindEvictStore, func(e *Entry) { e.EvictStore = &EvictStore{Store: incA} }),
 		e(KindSetMinReplicas, func(e *Entry) { e.SetMinReplicas = &SetMinReplicas{Type: "counter", Min: 2} }),
 		e(KindPlanStandbys, func(e *Entry) {

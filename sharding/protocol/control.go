@@ -192,6 +192,8 @@ type ShardMapUpdate struct {
 	// says that another one follows. It counts once all are there.
 	Part uint32 `cbor:"7,keyasint,omitempty"`
 	More bool   `cbor:"8,keyasint,omitempty"`
+	// Drops has all tombstones, in the first part of a full map. A change of them makes the next update a full one.
+	Drops []Drop `cbor:"9,keyasint,omitempty"`
 }
 
 // Parts cuts the update into parts of at most that many shards. The members are in the first.

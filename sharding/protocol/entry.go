@@ -19,6 +19,7 @@ const (
 	KindSetDrain         Kind = 13
 	KindGiveUpStore      Kind = 14
 	KindSetTypeDrain     Kind = 15
+	KindForgetNode       Kind = 16
 	KindBeginPass        Kind = 20
 	KindPlanMoves        Kind = 21
 	KindAssignHomes      Kind = 22
@@ -34,6 +35,8 @@ const (
 	KindPromote          Kind = 33
 	KindRollback         Kind = 34
 	KindSetService       Kind = 35
+	KindDropType         Kind = 36
+	KindFinishDrop       Kind = 37
 	KindChangeSets       Kind = 40
 	KindAbortMove        Kind = 41
 	KindPlanStandbys     Kind = 60
@@ -85,6 +88,9 @@ type Entry struct {
 	GiveUpStore      *GiveUpStore      `cbor:"35,keyasint,omitempty"`
 	SetTypeDrain     *SetTypeDrain     `cbor:"36,keyasint,omitempty"`
 	SetService       *SetService       `cbor:"37,keyasint,omitempty"`
+	DropType         *DropType         `cbor:"38,keyasint,omitempty"`
+	FinishDrop       *FinishDrop       `cbor:"39,keyasint,omitempty"`
+	ForgetNode       *ForgetNode       `cbor:"42,keyasint,omitempty"`
 	ChangeSets       *ChangeSets       `cbor:"40,keyasint,omitempty"`
 	AbortMove        *AbortMove        `cbor:"41,keyasint,omitempty"`
 	PlanStandbys     *PlanStandbys     `cbor:"60,keyasint,omitempty"`

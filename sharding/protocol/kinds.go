@@ -52,6 +52,9 @@ var entryKinds = [256]kind{
 	KindSetMinReplicas:   {"set_min_replicas", 5},
 	KindSetTypeDrain:     {"set_type_drain", 6},
 	KindSetService:       {"set_service", 6},
+	KindForgetNode:       {"forget_node", 7},
+	KindDropType:         {"drop_type", 7},
+	KindFinishDrop:       {"finish_drop", 7},
 }
 
 // String gives the kind's name.

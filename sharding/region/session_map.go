@@ -15,6 +15,7 @@ type shardMap struct {
 	revision sharding.Revision
 	types    map[sharding.TypeName]*typeMap
 	members  map[sharding.Member]protocol.MemberRecord
+	drops    []protocol.Drop
 	followed []sharding.TypeName                 // see Follow
 	parts    map[uint32]*protocol.ShardMapUpdate // of one update, of which more is to come
 	mine     int                                 // shards of all types that it gives to this node
@@ -28,6 +29,14 @@ func (s *Session) Follow(t sharding.TypeName) {
 		s.followed = append(s.followed, t)
 	}
 }
+
+// Unfollow undoes Follow.
+func (s *Session) Unfollow(t sharding.TypeName) {
+	s.followed = slices.DeleteFunc(s.followed, func(other sharding.TypeName) bool { return other == t })
+}
+
+// Drops returns the tombstones of the map. The caller must not change them.
+func (s *Session) Drops() []protocol.Drop { return s.drops }
 
 type typeMap struct {
 	numShards uint32
@@ -57,7 +66,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	granted := false
 	if m.Full {
 		clear(s.types)
-		s.mine = 0
+		s.mine, s.drops = 0, m.Drops
 	}
 	changed := map[sharding.TypeName][]protocol.ShardRecord{}
 	for _, d := range m.Types {

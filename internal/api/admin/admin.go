@@ -43,6 +43,7 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -114,6 +115,7 @@ type Config struct {
 	Strategies *swap.Service
 	Deployer   httpapi.Deployer
 	Backups    httpapi.Archivist
+	Drops      *drop.Service
 	Watches    httpapi.EntityWatcher
 	Lists      httpapi.EntityLister
 	Metrics    prometheus.Gatherer
@@ -141,6 +143,7 @@ type Backend struct {
 	*readinessAPI
 	*healthAPI
 	*dashboardAPI
+	*dropAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
@@ -169,6 +172,7 @@ func New(c Config) *Backend {
 		readinessAPI:   readiness,
 		healthAPI:      newHealthAPI(c, readiness),
 		dashboardAPI:   newDashboardAPI(c, types),
+		dropAPI:        &dropAPI{c.Drops},
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,

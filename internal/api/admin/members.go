@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -35,20 +36,24 @@ type memberAPI struct {
 	calls        *rpc.Client
 	log          *slog.Logger
 	removedTypes func(context.Context) []string
+	drops        *drop.Service // may be nil
 }
 
 func newMemberAPI(c Config) *memberAPI {
 	a := &memberAPI{
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
-		log: c.Logger, removedTypes: c.RemovedTypes,
+		log: c.Logger, removedTypes: c.RemovedTypes, drops: c.Drops,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
 }
 
 // typeWarnings names the types that were removed from node.toml. It asks the leader only if there may be one.
-func (a *memberAPI) typeWarnings(ctx context.Context) []string {
+func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
+	if a.drops != nil {
+		warnings = a.drops.Warnings()
+	}
 	members := a.peers.Registered()
 	unlisted := func(t sharding.TypeName) bool {
 		return !slices.ContainsFunc(members, func(m protocol.MemberRecord) bool {
@@ -56,11 +61,11 @@ func (a *memberAPI) typeWarnings(ctx context.Context) []string {
 		})
 	}
 	if a.removedTypes == nil || len(members) == 0 || !slices.ContainsFunc(a.shardMap.Types(), unlisted) {
-		return nil
+		return warnings
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
-	return a.removedTypes(ctx)
+	return append(warnings, a.removedTypes(ctx)...)
 }
 
 // Members implements httpapi.Cluster.

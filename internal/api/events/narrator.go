@@ -75,6 +75,9 @@ func (n *Narrator) tell(e Event) {
 
 func (n *Narrator) tellEntry(e *protocol.Entry, r coordinator.Result) {
 	n.tellLeader(e)
+	if e.DropType != nil {
+		delete(n.types, e.DropType.Type)
+	}
 	if r.Members {
 		n.tellMember(e, r)
 		n.members = n.State().Members()

@@ -35,6 +35,7 @@ type Node interface {
 	Replicator
 	HealthReporter
 	Archivist
+	TypeDropper
 	Strategies
 	Operator
 	Upgrader

@@ -43,6 +43,7 @@ func (r *Remover) Forget(ctx context.Context, name sharding.NodeID) error {
 				"a live one leaves: drover cluster leave --address <its HTTP address>",
 		}
 	}
+	r.raft.View(func() { seen = seen || r.raft.Machine.State().IsTypeUser(name) }) // gossip may have expired it
 	if name == r.self.Node || !seen && len(servers) == 0 {
 		return &problem.Error{Kind: problem.UnknownNode, Detail: fmt.Sprintf("there is no node %q to forget", name)}
 	}

@@ -137,6 +137,7 @@ type Plane struct {
 	// leaderless is the Instant from which on nobody leads, unless a leader is heard from before; 0: none has been
 	// yet.
 	leaderless atomic.Int64
+	drops      atomic.Pointer[[]protocol.Drop]
 	hosts      atomic.Pointer[map[sharding.TypeName]bool] // types that some member hosts; nil before the first map
 	counts     Counters
 	room       *queue.Budget

@@ -33,10 +33,12 @@ func (p *Plane) mapAdvanced() {
 			hosts[t] = true
 		}
 	}
+	p.followDrops()
 	p.hosts.Store(&hosts)
 	if p.cfg.Copies != nil {
 		p.cfg.Copies.MapAdvanced(copies.MapAdvanced{
 			Cluster: p.session.ClusterID(), Revision: p.session.Revision().Index, Members: members,
+			Drops: p.session.Drops(),
 		})
 	}
 	if p.cfg.OnMembers != nil {
@@ -49,6 +51,12 @@ func (p *Plane) mapAdvanced() {
 func (p *Plane) Members() (out []protocol.MemberRecord) {
 	p.call(func() { out = p.session.Members() })
 	return out
+}
+
+// ClusterID returns the ID of the cluster that has registered this node, or zero.
+func (p *Plane) ClusterID() (id sharding.Incarnation) {
+	p.call(func() { id = p.session.ClusterID() })
+	return id
 }
 
 // Leader gives the leader that this node follows, and its term; zero: none.

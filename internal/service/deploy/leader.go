@@ -29,6 +29,7 @@ type readReply struct {
 // after one round of reads.
 type probationState struct {
 	seq         uint64
+	changed     int64 // of the record: seq starts anew when the name of a dropped type is reused
 	tallies     map[sharding.NodeID]tally
 	rollingBack bool
 }
@@ -51,7 +52,7 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 	}
 	reply.Probation = onProbation(reply.Record, time.Now())
 	if reply.Probation && q.Seq == reply.Record.Seq {
-		if p, failure := m.addTally(q); failure != "" {
+		if p, failure := m.addTally(q, reply.Record.Changed); failure != "" {
 			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, expect: q.Seq}, p) })
 		}
 	}
@@ -66,11 +67,11 @@ func (m *Manager) serveCommit(ctx context.Context, entry protocol.SetService) (s
 }
 
 // addTally returns a reason if the caller is to start a rollback.
-func (m *Manager) addTally(q readRequest) (p *probationState, failure string) {
+func (m *Manager) addTally(q readRequest, changed int64) (p *probationState, failure string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if p = m.probations[q.Type]; p == nil || p.seq != q.Seq {
-		p = &probationState{seq: q.Seq, tallies: map[sharding.NodeID]tally{}}
+	if p = m.probations[q.Type]; p == nil || p.seq != q.Seq || p.changed != changed {
+		p = &probationState{seq: q.Seq, changed: changed, tallies: map[sharding.NodeID]tally{}}
 		m.probations[q.Type] = p
 	}
 	p.tallies[q.Node] = q.Tally

@@ -40,8 +40,11 @@ type Survey struct {
 	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
 	// Removed are the persistent types that no node has any more. They are not among Types.
 	Removed []sharding.TypeName `cbor:"5,keyasint,omitempty"`
-	// Absent are the known nodes that are not registered. While there is one, no type counts as removed.
+	// Absent are the nodes that are not registered and may have a type that no member hosts.
 	Absent []string `cbor:"6,keyasint,omitempty"`
+	// Unverified are the types in a database that no known node has, but that a node which the cluster no longer knows
+	// may have. They are among Types, and a backup fails while there is one.
+	Unverified []sharding.TypeName `cbor:"7,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.
@@ -49,7 +52,6 @@ func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	v.Hosts = map[sharding.TypeName][]sharding.Member{}
 	members := s.Members()
-	v.Absent = absentNodes(known, s.Servers(), members)
 	for _, m := range members {
 		for _, name := range m.Hosts {
 			v.Hosts[name] = append(v.Hosts[name], m.Member)
@@ -60,8 +62,7 @@ func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 		if where == "" {
 			continue
 		}
-		if len(v.Hosts[name]) == 0 && len(v.Absent) == 0 && isRemoved(name, s.Shards(name), members) {
-			v.Removed = append(v.Removed, name)
+		if len(v.Hosts[name]) == 0 && v.noteUnhosted(s, name, known) {
 			continue
 		}
 		shards, _ := s.NumShards(name)

@@ -8,42 +8,47 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// isRemoved reports whether a type has been taken out of node.toml: no member has it, and no shard of it waits for a
-// node that is away, whose file may still have it.
-func isRemoved(t sharding.TypeName, shards []protocol.ShardRecord, members []protocol.MemberRecord) bool {
-	present := map[sharding.NodeID]bool{}
-	for _, m := range members {
-		if slices.Contains(m.Hosts, t) || slices.Contains(m.Proxies, t) {
-			return false
+// noteUnhosted classifies a persistent type that no member hosts, and reports whether it is removed. A backup omits
+// only such types, so this needs evidence that no node has the type any more.
+func (v *Survey) noteUnhosted(s *coordinator.State, name sharding.TypeName, known []sharding.NodeID) (removed bool) {
+	u, members := s.Usage(name, known), s.Members()
+	embedded := s.Persistence(name) == protocol.PersistEmbedded
+	if !u.Tracked {
+		for _, node := range s.StoreNodes(name) {
+			if !slices.ContainsFunc(members, func(m protocol.MemberRecord) bool { return m.Member.Node == node }) {
+				u.Absent = append(u.Absent, node)
+			}
 		}
-		present[m.Member.Node] = true
 	}
-	return len(members) > 0 && !slices.ContainsFunc(shards, func(r protocol.ShardRecord) bool {
-		return r.State == protocol.Waiting && !present[r.Source.Node]
-	})
+	for _, node := range u.Absent {
+		v.Absent = append(v.Absent, string(node))
+	}
+	slices.Sort(v.Absent)
+	v.Absent = slices.Compact(v.Absent)
+	switch {
+	case !u.Unused() || len(members) == 0:
+		return false
+	case !u.Tracked && !embedded:
+		v.Unverified = append(v.Unverified, name)
+		return false
+	}
+	v.Removed = append(v.Removed, name)
+	return true
 }
 
-// absentNodes returns the known nodes that are not registered, sorted. Any of them may host a type that no member has.
-func absentNodes(known []sharding.NodeID, servers []protocol.PutServer, members []protocol.MemberRecord) []string {
-	present := map[sharding.NodeID]bool{}
-	for _, m := range members {
-		present[m.Member.Node] = true
+func (v Survey) unverifiedError() error {
+	t := v.Unverified[0]
+	remedy := fmt.Sprintf("run drover cluster drop-type %s", t)
+	if v.Version < protocol.VersionOfDrops {
+		remedy = fmt.Sprintf("activate cluster version %d with drover cluster upgrade, and %s",
+			protocol.VersionOfDrops, remedy)
 	}
-	known = slices.Clone(known)
-	for _, s := range servers {
-		known = append(known, s.Member.Node)
-	}
-	var absent []string
-	for _, node := range known {
-		if !present[node] {
-			absent = append(absent, string(node))
-		}
-	}
-	slices.Sort(absent)
-	return slices.Compact(absent)
+	return conflict("start a node that hosts the type; if you no longer need its state, "+remedy,
+		"no running node hosts %s, and the cluster cannot tell whether the type was removed or its hosts are down", t)
 }
 
 // namingAbsent adds the absent nodes to the error of a type that no member hosts.
@@ -60,12 +65,16 @@ func (v Survey) namingAbsent(t sharding.TypeName, err error) error {
 	}
 }
 
-// Warnings names the types that backups leave out. It is empty without a leader.
+// Warnings names the types that backups leave out, or fail on. It is empty without a leader.
 func (s *Service) Warnings(ctx context.Context) (warnings []string) {
 	v, _ := s.Survey(ctx)
 	for _, t := range v.Removed {
 		warnings = append(warnings, fmt.Sprintf("type %s is in the node.toml of no running node: its state is kept, "+
-			"but is not served or backed up until you add the type again", t))
+			"but is not served or backed up; add the type again, or delete it with drover cluster drop-type %[1]s", t))
+	}
+	for _, t := range v.Unverified {
+		warnings = append(warnings, fmt.Sprintf("type %s is in the node.toml of no running node, and backups fail: "+
+			"start a node that hosts it, or delete it with drover cluster drop-type %[1]s", t))
 	}
 	return warnings
 }

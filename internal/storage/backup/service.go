@@ -66,7 +66,7 @@ func NewService(
 func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
 	warn := func(t sharding.TypeName) {
 		s.log.Warn("the backup omits a type that is in the node.toml of no running node", "type", t,
-			"hint", "add the type again to back it up")
+			"hint", "add the type again to back it up, or delete it with drover cluster drop-type")
 	}
 	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: warn}))
 }

@@ -63,6 +63,8 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 		return v, err
 	case v.Restore.UnderWay():
 		return v, unfinished(v.Restore)
+	case len(v.Unverified) > 0:
+		return v, v.unverifiedError()
 	case len(v.Types) == 0:
 		return v, conflict(`a backup has the types with persistence = "embedded" or "postgres"`,
 			"no type of this cluster keeps state in a store")

@@ -37,6 +37,7 @@ type Record struct {
 	Rows  []Row
 	Copy  *copies.Write // in the place of Rows: see Put
 	Order Order
+	Life  uint64 // of a Purge
 	size  int
 	told  chan error // for an Order
 }
@@ -50,6 +51,7 @@ const (
 	Begin              // make the tail's epoch durable, and hand its log over
 	Drop               // forget the shard's rows
 	Sync               // commit a batch, even an empty one; it has no tail
+	Purge              // delete the shard if it is that of a dropped type; the tail's epoch is the drop's fence
 )
 
 // Trouble is a reason for which a store takes nothing.
@@ -134,9 +136,19 @@ func (q *Queue) Close() {
 
 // Do has the store carry out an order, and waits for it.
 func (q *Queue) Do(ctx context.Context, t *Tail, o Order) error {
-	r := &Record{Tail: t, Order: o, told: make(chan error, 1)}
+	return q.do(ctx, &Record{Tail: t, Order: o})
+}
+
+// Purge has the store delete a shard whose replica has a lower Life, and waits for it. A full store accepts it too.
+func (q *Queue) Purge(ctx context.Context, t *Tail, life uint64) error {
+	return q.do(ctx, &Record{Tail: t, Order: Purge, Life: life})
+}
+
+func (q *Queue) do(ctx context.Context, r *Record) error {
+	r.told = make(chan error, 1)
 	q.mu.Lock()
-	if err := q.err(); err != nil {
+	makesRoom := r.Order == Purge && !q.closed && q.refuses[Broken] == nil
+	if err := q.err(); err != nil && !makesRoom {
 		q.mu.Unlock()
 		return err
 	}

@@ -113,6 +113,10 @@ func (w *writing) add(r *journal.Record) {
 		w.change(r.Copy)
 		return
 	}
+	if r.Order == journal.Purge {
+		w.answers[r] = w.purge(r.Tail.Place, r.Tail.Epoch, r.Life)
+		return
+	}
 	p := w.placeOf(r.Tail.Place)
 	if r.Order == journal.Drop {
 		w.wipe(p)

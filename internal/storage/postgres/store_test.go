@@ -53,6 +53,7 @@ func TestStore(t *testing.T) {
 	}
 	server := pgtest.Start(t)
 	t.Run("gauge", func(t *testing.T) { testGauge(t, fresh(t, server)) })
+	t.Run("purge", func(t *testing.T) { testPurge(t, fresh(t, server)) })
 	journaltest.Run(t, true, func(t testing.TB) journaltest.Opener {
 		url := fresh(t, server)
 		return func() journal.Store { return open(t, url) }

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/config"
+)
+
+const dropPollEvery = 250 * time.Millisecond
+
+func newDropTypeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drop-type TYPE",
+		Short: "Delete a removed type and all its state",
+		Long: `Delete a type with the state of all its entities, its strategy, pins, settings and service code. This
+cannot be undone, and backups do not include removed types. The name can then be used for a new type.
+
+Remove the type from the node.toml of every node and restart those nodes first. Without --confirm the
+command says what it would delete and changes nothing.
+
+Each node frees its disk in the background; a node that is down does so when it returns. Rows in
+PostgreSQL are deleted by the nodes that have postgres.url, and the command waits for that.`,
+		Example: "  drover cluster drop-type cart --confirm",
+		Args:    command.Wants("TYPE"),
+	}
+	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	confirm := cmd.Flags().Bool("confirm", false, "confirm that the state of the type is to be deleted")
+	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to wait for the deletion in PostgreSQL")
+	asJSON := command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		v, err := c.DropType(cmd.Context(), args[0], *confirm)
+		if err == nil {
+			v.State, err = awaitDrop(cmd.Context(), c, v, *timeout)
+		}
+		switch {
+		case err != nil:
+			return err
+		case v.State == httpapi.DropRemoved:
+			return command.UsageError(fmt.Errorf("this would delete %s; nothing was changed", describeDrop(v)),
+				"add --confirm to delete it for good")
+		case v.State == httpapi.DropDeleting:
+			return command.WithHint(fmt.Errorf("type %s is dropped, but its rows are still in PostgreSQL", v.Type),
+				"nodes with postgres.url keep deleting them, and log any failure; if no node has that key, set it "+
+					"on one and restart it; run this command again to wait")
+		case *asJSON:
+			return command.WriteJSON(cmd.OutOrStdout(), v)
+		}
+		return command.WriteText(cmd.OutOrStdout(), fmt.Sprintf("type %s is dropped; its name is free\n", v.Type))
+	})
+}
+
+// awaitDrop returns the state of a drop once it is no longer deleting, or after the timeout.
+func awaitDrop(ctx context.Context, c *client.Client, v httpapi.DropView, timeout time.Duration) (string, error) {
+	for deadline := time.Now().Add(timeout); v.State == httpapi.DropDeleting && time.Now().Before(deadline); {
+		select {
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-time.After(dropPollEvery):
+		}
+		now, err := c.DropType(ctx, string(v.Type), false)
+		if err != nil {
+			return "", command.WithHint(fmt.Errorf("type %s was dropped, but the wait for its rows failed: %w",
+				v.Type, err), "drover cluster members shows a warning until they are deleted")
+		}
+		v.State = now.State
+	}
+	return v.State, nil
+}
+
+func describeDrop(v httpapi.DropView) string {
+	what := fmt.Sprintf("type %s (%s)", v.Type, command.Counted(int(v.Shards), "shard"))
+	switch {
+	case v.Persistence == string(config.PersistPostgres):
+		return what + ", its settings and its rows in PostgreSQL"
+	case len(v.Nodes) == 0:
+		return what + " and its settings"
+	}
+	what += ", its settings and its state on the disks of " + string(v.Nodes[0])
+	for _, node := range v.Nodes[1:] {
+		what += ", " + string(node)
+	}
+	return what
+}

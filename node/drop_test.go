@@ -1,0 +1,149 @@
+//go:build unix
+
+package node
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
+)
+
+// dropCluster has a coordinator a, which reaches the jars through a proxy, and a plain node b, which hosts them.
+type dropCluster struct {
+	*pantry
+	a, b    *member
+	hosting Config // of b
+}
+
+func newDropCluster(t *testing.T, database string) *dropCluster {
+	c := &dropCluster{pantry: newPantry(t, "")}
+	a := c.single("jar", jarShards)
+	c.hosting = *c.keeping("b")
+	c.hosting.Roles, c.hosting.Types = []string{"compute"}, a.Types
+	if database != "" {
+		c.hosting.Types[0].Persistence, c.hosting.Postgres.URL = config.PersistPostgres, config.Secret(database)
+	}
+	c.hosting.Types = append(c.hosting.Types, c.config("b").Types...)
+	a.Types = c.keeping("a").Types // a persistent type makes the cluster start at the newest version
+	c.a = c.start(a)
+	c.settled()
+	c.restartB(jarShards)
+	c.fill(100)
+	return c
+}
+
+// restartB starts b with so many shards of jars, or without the type.
+func (c *dropCluster) restartB(shards int) {
+	c.stopB()
+	cfg := c.hosting
+	cfg.Types = slices.Clone(cfg.Types)
+	if cfg.Types[0].Shards = shards; shards == 0 {
+		cfg.Types = cfg.Types[1:]
+	}
+	c.b = c.start(&cfg)
+	c.settled()
+}
+
+func (c *dropCluster) stopB() {
+	if c.b != nil {
+		require.NoError(c.t, c.stop(c.b))
+		c.b = nil
+		c.settled()
+	}
+}
+
+// fill adds beans to some jars, and returns the most that one of them had before, and the range of their epochs.
+func (c *dropCluster) fill(beans int) (had int, lowest, highest sharding.Epoch) {
+	var epochs []sharding.Epoch
+	for id := range 12 {
+		v, err := jarFill.Ask(c.t.Context(), c.a.Node, jars.Ref(fmt.Sprint(id)), beans)
+		require.NoError(c.t, err)
+		had, epochs = max(had, v.Beans-beans), append(epochs, v.Epoch)
+	}
+	return had, slices.Min(epochs), slices.Max(epochs)
+}
+
+func (c *dropCluster) drop(confirm bool) httpapi.DropView {
+	v, err := c.client().DropType(c.t.Context(), "jar", confirm)
+	require.NoError(c.t, err)
+	return v
+}
+
+func (c *dropCluster) awaitPurge() {
+	require.Eventually(c.t, func() bool { return c.b.dir.Purged("jar") > 0 }, patience, poll)
+}
+
+func TestDropEmbeddedType(t *testing.T) {
+	t.Parallel()
+	c := newDropCluster(t, "")
+	_, err := c.client().DropType(t.Context(), "jar", true)
+	require.ErrorContains(t, err, "in the node.toml of node b")
+	_, _, oldEpoch := c.fill(1)
+	c.restartB(0)
+	assert.Equal(t, httpapi.DropView{
+		Type: "jar", State: httpapi.DropRemoved, Shards: jarShards, Persistence: "embedded",
+		Nodes: []sharding.NodeID{"b"},
+	}, c.drop(false))
+
+	// b is down during the drop. It returns with a new type of that name, and its deletion comes late.
+	dir := c.b.dir
+	c.stopB()
+	assert.Equal(t, httpapi.DropDone, c.drop(true).State)
+	require.NoError(t, dir.RecordPurge("jar", 1<<60))
+	c.restartB(jarShards + 1)
+	had, newEpoch, _ := c.fill(7)
+	assert.Zero(t, had)
+	assert.Greater(t, newEpoch, oldEpoch)
+	c.stopB()
+	require.NoError(t, dir.RecordPurge("jar", 0))
+	c.restartB(jarShards + 1)
+	c.awaitPurge()
+	had, _, _ = c.fill(1)
+	assert.Equal(t, 7, had)
+
+	// A node that hosts no embedded type any more still frees its disk.
+	c.restartB(0)
+	first := dir.Purged("jar")
+	c.drop(true)
+	require.Eventually(t, func() bool { return dir.Purged("jar") > first }, patience, poll)
+	assert.NoFileExists(t, dir.KindFile("jar"))
+	store, err := pebblestore.Open(pebblestore.Config{Dir: dir.Path(pebblestore.DirName), Logger: c.b.Node.log})
+	require.NoError(t, err)
+	defer store.Close()
+	has, err := store.HasRows(t.Context(), "jar")
+	require.NoError(t, err)
+	assert.False(t, has)
+}
+
+func TestDropPostgresType(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a database")
+	}
+	t.Parallel()
+	c := newDropCluster(t, pgtest.Start(t).URL)
+	_, _, oldEpoch := c.fill(1)
+	c.stopB()
+	_, err := c.client().DropType(t.Context(), "jar", true)
+	require.ErrorContains(t, err, "of absent node b")
+	require.NoError(t, c.a.gossip.Forget("b")) // as after 24 hours
+	require.Eventually(t, func() bool { return c.a.admin.Forget(t.Context(), "b") == nil }, patience, poll)
+
+	assert.Equal(t, httpapi.DropDeleting, c.drop(true).State, "no running node has the database")
+	require.Eventually(t, func() bool { return len(c.a.drops.Warnings()) == 1 }, patience, poll)
+	c.restartB(0)
+	require.Eventually(t, func() bool { return c.drop(false).State == httpapi.DropDone }, patience, poll)
+
+	c.restartB(jarShards)
+	had, newEpoch, _ := c.fill(1)
+	assert.Zero(t, had)
+	assert.Greater(t, newEpoch, oldEpoch)
+}

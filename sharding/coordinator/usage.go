@@ -1,0 +1,152 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// From cluster version 7, each type records the nodes that had it in their configuration when they last registered.
+// That tells a type that was removed from one whose nodes are all down, however long they have been down.
+
+// usage is the record of one type.
+type usage struct {
+	// Tracked is false until a node has had the type under version 7.
+	Tracked bool `cbor:"0,keyasint,omitempty"`
+	// Nodes are ordered by their last registration, oldest first.
+	Nodes []sharding.NodeID `cbor:"1,keyasint,omitempty"`
+}
+
+// maxAbsentUsers bounds the unregistered nodes in a record, for deployments in which node names change.
+const maxAbsentUsers = 32
+
+// Usage says which nodes have a type in their configuration, as a host or as a proxy.
+type Usage struct {
+	Running []sharding.NodeID // registered; sorted
+	Absent  []sharding.NodeID // not registered, and not known to have removed the type; sorted
+	// Tracked reports whether the log records the type's nodes. If not, Absent has all known nodes that are not
+	// registered, and lacks those that the cluster no longer knows.
+	Tracked bool
+}
+
+// Unused reports whether no node is known to have the type.
+func (u Usage) Unused() bool { return len(u.Running)+len(u.Absent) == 0 }
+
+// Usage returns the nodes that have a type. known are the nodes in the gossip list, whatever their status.
+func (s *State) Usage(name sharding.TypeName, known []sharding.NodeID) (u Usage) {
+	t := s.typeAt(name)
+	if t == nil {
+		return u
+	}
+	for _, n := range s.members() {
+		if s.slots[n].reg.region(name) != nil {
+			u.Running = append(u.Running, s.slots[n].member.Node)
+		}
+	}
+	suspects := t.usage.Nodes
+	if u.Tracked = t.usage.Tracked; !u.Tracked {
+		suspects = slices.Clone(known)
+		for _, p := range s.servers {
+			suspects = append(suspects, p.Member.Node)
+		}
+	}
+	for _, node := range suspects {
+		if s.newest(node) == 0 {
+			u.Absent = append(u.Absent, node)
+		} else if u.Tracked { // also if its region has stopped
+			u.Running = append(u.Running, node)
+		}
+	}
+	u.Running, u.Absent = sortedNodes(u.Running), sortedNodes(u.Absent)
+	return u
+}
+
+func sortedNodes(nodes []sharding.NodeID) []sharding.NodeID {
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// StoreNodes returns the nodes that have in-sync replicas of a type, sorted.
+func (s *State) StoreNodes(name sharding.TypeName) (nodes []sharding.NodeID) {
+	t := s.typeAt(name)
+	if t == nil {
+		return nil
+	}
+	for i, at := range t.store {
+		if at == 0 {
+			continue
+		}
+		for _, store := range s.copiesOf(t, uint32(i)).Set {
+			nodes = append(nodes, s.nodeOf(store))
+		}
+	}
+	return sortedNodes(nodes)
+}
+
+// IsTypeUser reports whether the record of some type names the node.
+func (s *State) IsTypeUser(node sharding.NodeID) bool {
+	return slices.ContainsFunc(s.types, func(t *typeState) bool { return slices.Contains(t.usage.Nodes, node) })
+}
+
+// trackUsage records that a node has exactly the types of some regions.
+func (s *State) trackUsage(node sharding.NodeID, regions []protocol.RegionInfo) {
+	if s.version < protocol.VersionOfDrops {
+		return
+	}
+	has := map[sharding.TypeName]bool{}
+	for i := range regions {
+		has[regions[i].Type] = true
+	}
+	for _, t := range s.types {
+		u := &t.usage
+		u.Nodes = slices.DeleteFunc(u.Nodes, func(n sharding.NodeID) bool { return n == node })
+		if has[t.name] {
+			u.Tracked, u.Nodes = true, append(s.withoutOldestAbsent(u.Nodes), node)
+		}
+		if len(u.Nodes) == 0 {
+			u.Nodes = nil // as in a snapshot
+		}
+	}
+}
+
+func (s *State) withoutOldestAbsent(nodes []sharding.NodeID) []sharding.NodeID {
+	absent := 0
+	for i := len(nodes) - 1; i >= 0; i-- {
+		if s.newest(nodes[i]) != 0 {
+			continue
+		}
+		if absent++; absent > maxAbsentUsers {
+			nodes = slices.Delete(nodes, i, i+1)
+		}
+	}
+	return nodes
+}
+
+// trackMembers starts the records when version 7 is activated.
+func (s *State) trackMembers() {
+	for _, n := range s.members() {
+		if node := s.slots[n].member.Node; s.newest(node) == n {
+			s.trackUsage(node, s.slots[n].reg.regions)
+		}
+	}
+}
+
+// forgetUsage returns the entry that ends a ForgetNode request. evict may be nil.
+func (m *Machine) forgetUsage(node sharding.NodeID, evict *protocol.Entry) *protocol.Entry {
+	if !m.state.IsTypeUser(node) {
+		return evict
+	}
+	if evict != nil {
+		m.propose(evict, func(Result) {})
+	}
+	return &protocol.Entry{Kind: protocol.KindForgetNode, ForgetNode: &protocol.ForgetNode{Node: node}}
+}
+
+func (s *State) applyForgetNode(f *protocol.ForgetNode) Result {
+	if s.newest(f.Node) != 0 {
+		return refuse(CodeConflict, "node %s is registered: stop it, and try again when it has failed", f.Node)
+	}
+	s.trackUsage(f.Node, nil)
+	return Result{}
+}
