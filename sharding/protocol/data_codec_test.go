@@ -272,6 +272,11 @@ func FuzzDecodeData(f *testing.F) {
 		}
 		f.Add(uint8(c.m.FrameKind()), b)
 	}
+	traced, err := appendData(nil, &Deliver{Type: "t", Entity: "e", Waiting: Chain("").With("t", "a"), Trace: "opaque"})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(uint8(FrameDeliver), traced)
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		m, err := decodeData(FrameKind(kind), body)
 		if err != nil {

@@ -21,6 +21,7 @@ type call struct {
 	mode     protocol.Mode
 	stopSelf bool
 	over     bool // nobody can be answered any more; of Stop: nobody ever could
+	hasTrace bool // so that the methods of context.Context need not read rare, which Later may be setting
 }
 
 // rare is what few calls need.
@@ -38,7 +39,7 @@ func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member) {
 	if d.Command != (protocol.Command{}) || d.Waiting != "" || d.Trace != "" {
 		x.rare = &rare{command: d.Command, waiting: d.Waiting}
 		if d.Trace != "" {
-			x.rare.traced = newTraced(c.shard.rt.cfg.Tracer, d.Trace)
+			x.rare.traced, x.hasTrace = newTraced(c.shard.rt.cfg.Tracer, d.Trace), true
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (t *traced) sent() string {
 }
 
 func (x *call) traced() *traced {
-	if x.rare == nil {
+	if !x.hasTrace {
 		return nil
 	}
 	return x.rare.traced
