@@ -10,6 +10,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"os"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +23,7 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
+	"golang.org/x/net/http/httpguts"
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/tracing"
@@ -61,6 +65,9 @@ type Exporter struct {
 
 // Open starts an exporter. It does not wait for the collector.
 func Open(ctx context.Context, cfg Config) (*Exporter, error) {
+	if err := checkHeaderVariables(); err != nil {
+		return nil, err
+	}
 	client, err := newClient(cfg)
 	if err != nil {
 		return nil, err
@@ -87,6 +94,24 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 		sdk.WithSampler(sdk.ParentBased(sdk.AlwaysSample()))) // the Tracer applies the ratio before it starts a root
 	e.Tracer = tracing.New(e.provider, cfg.Options)
 	return e, nil
+}
+
+// checkHeaderVariables refuses a malformed header, which the SDK would print to stderr with its credential.
+func checkHeaderVariables() error {
+	for _, variable := range []string{"OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"} {
+		for header := range strings.SplitSeq(os.Getenv(variable), ",") {
+			name, value, ok := strings.Cut(strings.TrimSpace(header), "=")
+			if name == "" && !ok {
+				continue
+			}
+			_, err := url.PathUnescape(value)
+			if !ok || err != nil || !httpguts.ValidHeaderFieldName(strings.TrimSpace(name)) {
+				return fmt.Errorf("%s is not a list of headers: want NAME=VALUE,NAME=VALUE with percent-encoded values",
+					variable)
+			}
+		}
+	}
+	return nil
 }
 
 func newClient(cfg Config) (otlptrace.Client, error) {
@@ -167,16 +192,41 @@ func (s sender) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error
 	if err == nil {
 		err = s.to.ExportSpans(ctx, spans)
 	}
-	if err == nil {
-		e.exported.Add(uint64(len(spans)))
-		return nil
+	failed := failedSpans(err, uint64(len(spans)))
+	if err != nil && e.ctx.Err() == nil {
+		e.warn(err, failed > 0)
 	}
-	e.failed.Add(uint64(len(spans)))
-	if ok, hidden := e.warned.Pass("export"); ok && e.ctx.Err() == nil {
-		e.log.Warn("spans are dropped: the export has failed", "error", fmt.Sprintf("%.*s", maxErrorText, err),
+	e.exported.Add(uint64(len(spans)) - failed)
+	e.failed.Add(failed)
+	return nil
+}
+
+// partialSuccess matches the exporters' error for a batch that was accepted in part, or whole with a warning. Its type
+// is internal to them.
+var partialSuccess = regexp.MustCompile(`(?s)^traces export: OTLP partial success: .* \((\d+) spans rejected\)$`)
+
+// failedSpans returns how many spans of a batch the collector has not accepted.
+func failedSpans(err error, batch uint64) uint64 {
+	if err == nil {
+		return 0
+	}
+	if match := partialSuccess.FindStringSubmatch(err.Error()); match != nil {
+		rejected, _ := strconv.ParseUint(match[1], 10, 64) // the largest value if it is out of range
+		return min(rejected, batch)
+	}
+	return batch
+}
+
+func (e *Exporter) warn(err error, dropped bool) {
+	text := fmt.Sprintf("%.*s", maxErrorText, err)
+	if !dropped {
+		if ok, hidden := e.warned.Pass("warning"); ok {
+			e.log.Warn("the collector has accepted spans with a warning", "warning", text, "repeated", hidden)
+		}
+	} else if ok, hidden := e.warned.Pass("export"); ok {
+		e.log.Warn("spans are dropped: the export has failed", "error", text,
 			"hint", "check the collector, telemetry.endpoint and telemetry.protocol", "repeated", hidden)
 	}
-	return nil
 }
 
 func (s sender) Shutdown(ctx context.Context) error {

@@ -99,3 +99,48 @@ func TestRejectingCollector(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(log.String(), "401 Unauthorized"))
 	assert.Less(t, log.Len(), 1000)
 }
+
+func TestPartialSuccess(t *testing.T) {
+	t.Parallel()
+	for rejected, want := range map[int64]otlp.Counts{
+		0:       {Exported: 1024}, // only a warning
+		24:      {Exported: 1000, ExportFailed: 24},
+		-1:      {ExportFailed: 1024},
+		1 << 40: {ExportFailed: 1024},
+	} {
+		body := tracingtest.PartialSuccess(t, rejected, "over\nquota")
+		collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			w.Header().Set("Content-Type", "application/x-protobuf")
+			_, _ = w.Write(body)
+		}))
+		t.Cleanup(collector.Close)
+		e, log := open(t, otlp.Config{Endpoint: collector.URL})
+		record(e, 1024) // a full batch leaves at once
+		require.Eventually(t, func() bool {
+			return e.Counts().Exported+e.Counts().ExportFailed == 1024
+		}, patience, poll)
+		if got := e.Counts(); rejected == 24 { // a stalled test may have split the batch
+			assert.NotZero(t, got.Exported)
+			assert.GreaterOrEqual(t, got.ExportFailed, want.ExportFailed)
+		} else {
+			assert.Equal(t, want, got, rejected)
+		}
+		assert.Contains(t, log.String(), "quota")
+		assert.Equal(t, rejected != 0, strings.Contains(log.String(), "dropped"), log.String())
+	}
+}
+
+func TestMalformedHeadersAreNotPrinted(t *testing.T) {
+	c := tracingtest.Start(t)
+	for _, name := range []string{"OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"} {
+		for _, value := range []string{"Authorization: Bearer secret", "Authorization: secret==", "a=1,key=secret%"} {
+			t.Setenv(name, value)
+			_, err := otlp.Open(t.Context(), otlp.Config{Endpoint: c.HTTP})
+			require.ErrorContains(t, err, name, value)
+			assert.NotContains(t, err.Error(), "secret")
+		}
+		t.Setenv(name, " a = 1, key=Basic%20secret==")
+		open(t, otlp.Config{Endpoint: c.HTTP})
+	}
+}

@@ -133,3 +133,12 @@ func (c *Collector) Tree(traceID, parent string, label func(Span) string) string
 	}
 	return below(parent, "")
 }
+
+// PartialSuccess returns the body of a response that rejects some spans, or only warns.
+func PartialSuccess(t testing.TB, rejected int64, message string) []byte {
+	body, err := proto.Marshal(&collector.ExportTraceServiceResponse{
+		PartialSuccess: &collector.ExportTracePartialSuccess{RejectedSpans: rejected, ErrorMessage: message},
+	})
+	require.NoError(t, err)
+	return body
+}
