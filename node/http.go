@@ -49,10 +49,11 @@ func (n *Node) openHTTPS(s *startup) (err error) {
 		return httpsError{err}
 	}
 	n.certificates.add(func() []pki.Validity {
-		return []pki.Validity{pki.ValidityOf(pki.NameHTTP, s.httpsCert.Get().Leaf)}
+		return []pki.Validity{httpapi.CertificateValidity(s.httpsCert.Get())}
 	})
 	announce := func(pair *tls.Certificate) {
-		n.log.Info("serving HTTPS", "url", "https://"+s.httpAddress, "expires", pair.Leaf.NotAfter)
+		n.log.Info("serving HTTPS", "url", "https://"+s.httpAddress,
+			"expires", httpapi.CertificateValidity(pair).NotAfter)
 		if warning := httpapi.NameWarning(pair.Leaf, s.httpAddress); warning != "" {
 			n.log.Warn(warning)
 		}

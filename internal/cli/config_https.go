@@ -20,7 +20,7 @@ func checkHTTPS(c config.HTTP) (warnings []string, err error) {
 		return nil, err
 	}
 	leaf := pair.Get().Leaf
-	warnings = pki.Warnings([]pki.Validity{pki.ValidityOf(pki.NameHTTP, leaf)}, time.Now())
+	warnings = pki.Warnings([]pki.Validity{httpapi.CertificateValidity(pair.Get())}, time.Now())
 	if c.Advertise == "" && reach.IsAll(c.Address) { // the node picks an address when it starts, and checks it then
 		return warnings, nil
 	}

@@ -78,8 +78,8 @@ func TestWrongCertificateIsAWrongConfiguration(t *testing.T) {
 	for _, tc := range []struct{ set, says string }{
 		{"name=zz", `tls.cert is for node "a", this node is "zz"`},
 		{"cluster=shop", `tls.cert is for cluster "drover", this node is of "shop"`},
-		{"tls.key=" + at("b-key.pem"), "tls.cert and tls.key: "},
-		{"tls.cert=" + at("text.pem"), "tls.cert and tls.key: "},
+		{"tls.key=" + at("b-key.pem"), "tls.key must be the PEM key"},
+		{"tls.cert=" + at("text.pem"), "tls.cert has no certificate"},
 		{"tls.ca=" + at("text.pem"), "tls.ca: "},
 		{"tls.ca=" + at("other/ca.pem"), "tls.cert: "},
 		{"tls.cert=" + at("few/a.pem") + " tls.key=" + at("few/a-key.pem"), `lacks the role "coordinator"`},

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/pki"
 )
 
 // OpenCertificate loads http.tls.cert and http.tls.key. A certificate outside its validity period never replaces
@@ -20,51 +20,50 @@ import (
 func OpenCertificate(w *reload.Watcher, c config.HTTP) (*reload.Value[*tls.Certificate], error) {
 	loaded := false
 	return reload.Open(w, "http.tls", []string{c.TLSCert, c.TLSKey}, func(files [][]byte) (*tls.Certificate, error) {
-		pair, err := parseCertificate(files[0], files[1])
+		pair, err := pki.ParsePair("http.tls", pki.Pair{Cert: files[0], Key: files[1]})
 		if err != nil {
 			return nil, err
 		}
-		switch now, from, until := time.Now(), pair.Leaf.NotBefore, pair.Leaf.NotAfter; {
-		case loaded && now.After(until):
-			return nil, fmt.Errorf("http.tls.cert expired on %s: renew it", until.Format(time.RFC3339))
-		case loaded && now.Before(from):
+		switch now, leaf, first := time.Now(), pair.Leaf, firstToExpire(&pair); {
+		case !allowsServers(leaf):
+			return nil, errors.New("http.tls.cert is not for servers: issue it with the extended key usage serverAuth")
+		case loaded && now.After(leaf.NotAfter):
+			return nil, fmt.Errorf("http.tls.cert expired on %s: renew it", pki.FormatTime(leaf.NotAfter))
+		case loaded && now.After(first.NotAfter):
+			return nil, fmt.Errorf("the intermediate certificate %q in http.tls.cert expired on %s: replace it",
+				first.Subject.String(), pki.FormatTime(first.NotAfter))
+		case loaded && now.Before(leaf.NotBefore):
 			return nil, fmt.Errorf("http.tls.cert is not valid before %s: wait, or check the clock",
-				from.Format(time.RFC3339))
+				pki.FormatTime(leaf.NotBefore))
 		}
 		loaded = true
-		return pair, nil
+		return &pair, nil
 	})
 }
 
-// parseCertificate is tls.X509KeyPair, which ignores damage after the first certificate, with more checks.
-func parseCertificate(certPEM, keyPEM []byte) (*tls.Certificate, error) {
-	var chain []*x509.Certificate
-	for block, rest := pem.Decode(certPEM); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
+// CertificateValidity returns the validity of the certificate, or of its intermediate CA if that expires first.
+func CertificateValidity(pair *tls.Certificate) pki.Validity {
+	return pki.ValidityOf(pki.NameHTTP, firstToExpire(pair))
+}
+
+// firstToExpire returns the leaf, or the intermediate certificate that issued it. Roots and certificates further up
+// are left out: clients often have another path, such as around an expired cross-signature.
+func firstToExpire(pair *tls.Certificate) *x509.Certificate {
+	var issuer *x509.Certificate
+	for _, der := range pair.Certificate[1:] {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil || !bytes.Equal(cert.RawSubject, pair.Leaf.RawIssuer) ||
+			bytes.Equal(cert.RawSubject, cert.RawIssuer) {
 			continue
 		}
-		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("certificate %d of http.tls.cert is invalid: %w", len(chain)+1, err)
+		if issuer == nil || cert.NotAfter.After(issuer.NotAfter) {
+			issuer = cert
 		}
-		chain = append(chain, cert)
 	}
-	switch {
-	case bytes.Count(certPEM, []byte("-----BEGIN CERTIFICATE-----")) > len(chain):
-		return nil, errors.New("http.tls.cert has an incomplete certificate: copy the file again")
-	case len(chain) == 0:
-		return nil, errors.New("http.tls.cert has no certificate: want PEM, with the server's certificate first")
-	case !allowsServers(chain[0]):
-		return nil, errors.New("http.tls.cert is not for servers: issue it with the extended key usage serverAuth")
-	case bytes.Contains(keyPEM, []byte("BEGIN ENCRYPTED")), bytes.Contains(keyPEM, []byte("4,ENCRYPTED")):
-		return nil, errors.New("http.tls.key is encrypted: remove the passphrase with 'openssl pkey'")
+	if issuer != nil && issuer.NotAfter.Before(pair.Leaf.NotAfter) {
+		return issuer
 	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return nil, fmt.Errorf("http.tls.key must be the PEM key of the first certificate in http.tls.cert: %w", err)
-	}
-	pair.Leaf = chain[0]
-	return &pair, nil
+	return pair.Leaf
 }
 
 func allowsServers(cert *x509.Certificate) bool {

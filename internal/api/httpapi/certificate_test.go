@@ -97,6 +97,47 @@ func TestOnlyAUsablePairReplacesTheCertificate(t *testing.T) {
 	})
 }
 
+func TestIntermediateLimitsTheCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		soon, past := time.Now().Add(time.Hour), time.Now().Add(-time.Hour)
+		root := certtest.NewCA(t)
+		middle := root.Issue(t, certtest.AsCA, func(p *certtest.Pair) { p.Cert.Subject.CommonName = "middle" })
+		leaf := middle.Issue(t)
+		copyOf := func(ca, by *certtest.Pair, until time.Time) []byte {
+			return by.Issue(t, certtest.AsCA, func(p *certtest.Pair) {
+				p.Key, p.Cert.Subject, p.Cert.NotAfter = ca.Key, ca.Cert.Subject, until
+			}).CertPEM()
+		}
+		for name, tc := range map[string]struct {
+			leaf *certtest.Pair
+			rest []byte
+			want time.Time
+		}{
+			"expiring":     {leaf, copyOf(middle, root, soon), soon},
+			"also renewed": {leaf, slices.Concat(copyOf(middle, root, past), middle.CertPEM()), leaf.Cert.NotAfter},
+			"cross-signed": {leaf, slices.Concat(middle.CertPEM(), copyOf(root, leaf, past)), leaf.Cert.NotAfter},
+			"old root":     {root.Issue(t), copyOf(root, nil, past), leaf.Cert.NotAfter},
+		} {
+			cert := certtest.File(t, slices.Concat(tc.leaf.CertPEM(), tc.rest))
+			files := config.HTTP{TLSCert: cert, TLSKey: certtest.File(t, tc.leaf.KeyPEM(t))}
+			pair, err := httpapi.OpenCertificate(nil, files)
+			require.NoError(t, err, name)
+			require.WithinDuration(t, tc.want, httpapi.CertificateValidity(pair.Get()).NotAfter, 0, name)
+		}
+
+		files := config.HTTP{TLSCert: certtest.File(t, leaf.CertPEM()), TLSKey: certtest.File(t, leaf.KeyPEM(t))}
+		w := reload.NewWatcher(slog.New(slog.DiscardHandler))
+		pair, err := httpapi.OpenCertificate(w, files)
+		require.NoError(t, err)
+		go w.Run(t.Context())
+		stale := slices.Concat(leaf.CertPEM(), copyOf(middle, root, past))
+		require.NoError(t, os.WriteFile(files.TLSCert, stale, 0o600))
+		<-time.After(time.Minute + time.Millisecond)
+		require.Len(t, pair.Get().Certificate, 1)
+		require.Contains(t, strings.Join(w.Warnings(), ""), `intermediate certificate "CN=middle" in http.tls.cert`)
+	})
+}
+
 func TestNameWarning(t *testing.T) {
 	cert := certtest.NewCA(t).Issue(t, func(p *certtest.Pair) { p.Cert.DNSNames = []string{"*.example.com"} }).Cert
 	require.Empty(t, httpapi.NameWarning(cert, "127.0.0.1:8080"))

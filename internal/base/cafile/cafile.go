@@ -2,6 +2,7 @@
 package cafile
 
 import (
+	"bytes"
 	"crypto/x509"
 	"fmt"
 	"io"
@@ -24,8 +25,12 @@ func Read(path string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("cannot read the CA file: %w", err)
 	case len(text) > maxSize:
 		return nil, fmt.Errorf("the CA file %q is larger than 4 MiB: want certificates in PEM format", path)
-	case !pool.AppendCertsFromPEM(text):
+	case !pool.AppendCertsFromPEM(WithoutBOM(text)):
 		return nil, fmt.Errorf("the CA file %q has no certificate: want PEM format, as in ca.pem", path)
 	}
 	return pool, nil
 }
+
+// WithoutBOM removes the byte order marks that Windows editors write, because package pem skips a block that follows
+// one. A concatenation of files has several.
+func WithoutBOM(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\uFEFF"), nil) }

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/cafile"
 )
 
 // Credentials are what a node needs for mutual TLS: its own certificate and the CAs that it trusts. They are immutable.
@@ -28,15 +30,26 @@ func Parse(ca []byte, own Pair, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	both, err := tls.X509KeyPair(own.Cert, own.Key)
+	both, err := ParsePair("tls", own)
 	if err != nil {
-		return nil, fmt.Errorf("tls.cert and tls.key: %w", err)
+		return nil, err
 	}
 	c, err := newCredentials(both, pool, now)
 	if err != nil {
-		return nil, fmt.Errorf("tls.cert: %w", err)
+		return nil, fmt.Errorf("tls.cert: %w%s", err, nextStep(err))
 	}
 	return c, nil
+}
+
+// nextStep returns the remedy, after a colon, for those errors of package x509 that users of other issuers often meet.
+func nextStep(err error) string {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return ": add its CA to tls.ca, or append the intermediate certificates to tls.cert"
+	}
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.IncompatibleUsage {
+		return ": it and its CAs must allow the extended key usages serverAuth and clientAuth"
+	}
+	return ""
 }
 
 // WithBundle returns the same certificate with other CAs. They must include the certificate's own CA, since peers with
@@ -77,6 +90,7 @@ func (c *Credentials) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, 
 }
 
 func parseBundle(ca []byte) (*x509.CertPool, error) {
+	ca = cafile.WithoutBOM(ca)
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(ca) {
 		return nil, errors.New("tls.ca: no PEM certificate in it")

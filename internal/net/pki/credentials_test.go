@@ -8,6 +8,7 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
+	"math/big"
 	"net/url"
 	"slices"
 	"strings"
@@ -84,6 +85,44 @@ func TestChainsAndKeyFormats(t *testing.T) {
 		_, err = Parse(bundle, own, now.Add(-time.Minute))
 		assert.ErrorContains(t, err, "tls.cert: it is not yet valid")
 	}
+}
+
+func TestOwnCertificateFaults(t *testing.T) {
+	bom := []byte("\uFEFF")
+	now := time.Now()
+	root := signed(t, "root", newKey(t), nil, now.Add(-day), now.Add(day))
+	middle := signed(t, "middle", newKey(t), root, now.Add(-day), now.Add(day))
+	pair := func(key *ecdsa.PrivateKey, parent *Authority, usages ...x509.ExtKeyUsage) Pair {
+		template := *signed(t, "", key, parent, now.Add(-day), now.Add(day)).cert
+		template.ExtKeyUsage = usages
+		cert, err := x509.CreateCertificate(rand.Reader, &template, parent.cert, key.Public(), parent.key)
+		require.NoError(t, err)
+		der, err := x509.MarshalPKCS8PrivateKey(key)
+		require.NoError(t, err)
+		return Pair{Cert: encode("CERTIFICATE", cert), Key: encode("PRIVATE KEY", der)}
+	}
+	p224, err := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
+	require.NoError(t, err)
+	good := pair(newKey(t), middle)
+	for want, own := range map[string]Pair{
+		"tls.key is encrypted":             {Cert: good.Cert, Key: encode("ENCRYPTED PRIVATE KEY", []byte{1})},
+		"key of the first certificate":     {Cert: slices.Concat(middle.pem, good.Cert), Key: good.Key},
+		"tls.cert has an incomplete":       {Cert: slices.Concat(good.Cert, middle.pem[:200]), Key: good.Key},
+		"append the intermediate":          good,
+		"P-224, which TLS cannot use":      pair(p224, root),
+		"usages serverAuth and clientAuth": pair(newKey(t), root, x509.ExtKeyUsageServerAuth),
+	} {
+		_, err := Parse(root.pem, own, now)
+		assert.ErrorContains(t, err, want)
+	}
+	marked := Pair{Cert: slices.Concat(bom, good.Cert, bom, middle.pem), Key: slices.Concat(bom, good.Key)}
+	_, err = Parse(slices.Concat(bom, root.pem), marked, now)
+	assert.NoError(t, err, "byte order marks")
+}
+
+func TestShortRSAKeyIsRejected(t *testing.T) {
+	key := &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(1), 511)}
+	assert.Equal(t, "RSA of 512 bits", unusableKey(key))
 }
 
 func TestWithBundle(t *testing.T) {

@@ -120,8 +120,8 @@ func TestParseJudgesOwnCertificate(t *testing.T) {
 		"expired":         {ca.Certificate(), old, "expired"},
 		"no authority":    {[]byte("x"), own, "tls.ca"},
 		"authority's own": {ca.Certificate(), authority, "tls.cert"},
-		"keys mixed up":   {ca.Certificate(), Pair{Cert: own.Cert, Key: foreign.Key}, "tls.cert and tls.key"},
-		"no certificate":  {ca.Certificate(), Pair{}, "tls.cert and tls.key"},
+		"keys mixed up":   {ca.Certificate(), Pair{Cert: own.Cert, Key: foreign.Key}, "tls.key must be"},
+		"no certificate":  {ca.Certificate(), Pair{}, "tls.cert has no certificate"},
 	} {
 		_, err := Parse(tc.ca, tc.own, now)
 		assert.ErrorContains(t, err, tc.want, name)

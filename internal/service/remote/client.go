@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/cafile"
 	"github.com/droverhq/drover/internal/base/reload"
 )
 
@@ -98,7 +99,7 @@ func LoadCA(path string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("cannot read the CA of the service: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
+	if !pool.AppendCertsFromPEM(cafile.WithoutBOM(pem)) {
 		return nil, fmt.Errorf("%s has no certificate: want the service's CA in PEM format", path)
 	}
 	return pool, nil
