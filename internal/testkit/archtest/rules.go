@@ -39,11 +39,12 @@ var Rules = []Rule{
 	{
 		Name:   "only internal/base/tracing imports OpenTelemetry",
 		Reason: "other packages carry an opaque trace context, and guests and clients must not link it",
-		In:     []string{"..."}, Except: []string{"internal/base/tracing/..."}, // tests elsewhere act as a user's program
-		Deny: []string{"go.opentelemetry.io/..."},
+		In:     []string{"..."},
+		Except: []string{"internal/base/tracing/..."}, // tests elsewhere act as a user's program
+		Deny:   []string{"go.opentelemetry.io/..."},
 	},
 	{
-		Name:   "only node and its metrics import the OpenTelemetry SDK",
+		Name:   "only node and its metrics link the exporter of spans",
 		Reason: "it brings gRPC along, which every package that records a span would have to link",
 		In:     []string{"..."}, Except: []string{"internal/base/tracing/otlp", "node", "internal/api/metrics"},
 		Deny: []string{"internal/base/tracing/otlp", "go.opentelemetry.io/otel/sdk/...",
