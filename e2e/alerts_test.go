@@ -43,6 +43,19 @@ var alertCases = []alertCase{
 		m.await(`count(drover_certificate_expiry_timestamp_seconds{cluster="$cluster"}) == 2`)
 		m.await(m.outlastsAlerts())
 	}},
+	{name: "type-removed", allows: []string{"NoLeader", "NodeDown"}, cause: func(m *monitored) {
+		m.run("a")
+		a := m.node("a")
+		a.must(http.MethodPost, "/entities/order/1", []byte(`{"place":1}`), nil)
+		a.terminate()
+		a.config = keepingConfig(m.t, "embedded")
+		m.set = slices.DeleteFunc(m.set, func(s string) bool { return strings.HasPrefix(s, "type.order.") })
+		m.run()
+		m.await(`drover_type_hosts{cluster="$cluster",type="order"} == 0`)
+		m.await(m.outlastsAlerts())
+		cli(m.t, "cluster", "drop-type", "order", "--confirm", "--address", a.http)
+		m.await(`absent(drover_type_hosts{cluster="$cluster",type="order"})`)
+	}},
 	{
 		name: "node-killed",
 		set: []string{"raft.bootstrap_expect=3", "type.counter.standby=2", "type.counter.min_replicas=2",
@@ -125,7 +138,10 @@ var alertCases = []alertCase{
 			m.traffic(a, "kv", `{"put":1}`) // allocating its shards writes to the Raft log
 		},
 	},
-	{name: "corrupt-table", set: []string{"type.kv.shards=1"}, fires: []string{"StateCorrupt"}, cause: corruptTable},
+	{
+		name: "corrupt-table", set: []string{"type.kv.shards=1"}, cause: corruptTable,
+		fires: []string{"StateCorrupt"}, allows: []string{"NoLeader", "NodeDown"}, // its only node restarts
+	},
 	{name: "service-down", fires: []string{`ServiceFailing type="order"`}, cause: func(m *monitored) {
 		m.run("a")
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)

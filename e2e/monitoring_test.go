@@ -108,8 +108,8 @@ func (m *monitored) traffic(via *node, typ, message string) {
 	})
 }
 
-// Prometheus scrapes a cluster with the shipped configuration. Every query of the Grafana dashboard returns data, and a
-// node that is killed raises its alert until it is back. TestLongAlerts covers the other alerts.
+// Prometheus scrapes a cluster with the shipped configuration. Every query of the Grafana dashboard returns data, and
+// a node that is killed raises its alert until it is back. TestLongAlerts covers the other alerts.
 func TestPrometheus(t *testing.T) {
 	beside(t)
 	p := startPrometheus(t, 60)

@@ -46,7 +46,9 @@ groups:
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#quorum-is-lost
 
       - alert: DroverTypeWithoutHost
-        expr: max by (cluster, type) (drover_type_hosts) == 0
+        expr: |
+          max by (cluster, type) (drover_type_hosts) == 0
+          unless on (cluster, type) drover_type_removed == 1
         for: 5m
         labels:
           severity: critical

@@ -282,14 +282,18 @@ func (s scrape) raft() {
 	}
 	s.flag("drover_disk_faulty", s.Raft.Fault() != nil)
 	paused, drifting := false, map[sharding.TypeName]int{}
+	removed := map[sharding.TypeName]bool{}
 	s.Raft.ViewState(func(state *coordinator.State) {
 		paused = state.Paused()
 		for _, t := range state.Types() {
 			drifting[t] = len(swap.DriftOf(state, t))
+			usage := state.Usage(t, nil)
+			removed[t] = usage.Tracked && usage.Unused()
 		}
 	})
 	for t, v := range drifting {
 		s.gauge("drover_strategy_drifting_nodes", float64(v), string(t))
+		s.flag("drover_type_removed", removed[t], string(t))
 	}
 	s.flag("drover_rebalancing_paused", paused)
 	if voters, err := s.Raft.VoterIDs(); err == nil { // no sample is better than a wrong one

@@ -36,6 +36,8 @@ var Definitions = []Definition{
 	{"drover_shards", "Shards running on this node, by type.", []string{"type"}},
 	{"drover_shards_unallocated", "Shards that need an owner and have none, by type. Leader only.", []string{"type"}},
 	{"drover_type_hosts", "Registered nodes, cluster-wide, that host a type.", []string{"type"}},
+	{"drover_type_removed", "1 if every node has removed a type from its node.toml. Coordinators only.",
+		[]string{"type"}},
 	{"drover_members", "Members known to gossip, by state.", []string{"state"}},
 	{"drover_versions",
 		"Distinct releases on nodes that host shards. Above 1, built-in strategies stop rebalancing.", nil},
