@@ -16,7 +16,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
 	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
-	postgres backups
+	postgres backups alerts soak-cluster
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -102,6 +102,12 @@ bank: ## a million transfers between accounts, through kills, upgrades and a rol
 backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup)' -e2e.long \
 		-e2e.bounds -e2e.backups=50 -e2e.backup-mib=1024
+
+alerts: ## each alert fires for its fault, and none in a rolling restart; needs Prometheus
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 30m -v -run TestLongAlerts -e2e.long
+
+soak-cluster: ## an hour of entity churn, moves, swaps and restarts, with flat use of memory, descriptors and disk
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSoak -e2e.long
 
 # How often bench makes an attack, and runs a kernel or a router.
 BENCH_RUNS   ?= 20
@@ -191,9 +197,12 @@ packages: ## installs the Debian package in containers, and starts the pods of K
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
+# The longest tests, which nightly runs only once, through their own targets.
+OWN_TARGETS := TestLong(Balance|Alerts|Soak)
+
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
-	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds
-	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race
+	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
+	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
 	$(MAKE) state
@@ -201,6 +210,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) postgres
 	$(MAKE) bank
 	$(MAKE) backups
+	$(MAKE) balance alerts soak-cluster
 	$(MAKE) services sdk-modules sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done

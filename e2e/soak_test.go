@@ -45,8 +45,8 @@ const (
 )
 
 // Entities come and go on four nodes while shards move, code is swapped, and nodes c and d are restarted and killed.
-// Every request succeeds, the data is exact, and resource use is flat. Nodes a and b are never restarted, which would hide
-// a leak.
+// Every request succeeds, the data is exact, and resource use is flat. Nodes a and b are never restarted, which would
+// hide a leak.
 func TestLongSoak(t *testing.T) {
 	if end, ok := t.Deadline(); ok && time.Until(end) < *soakFor+2*patience {
 		t.Skipf("a soak of %s does not fit into -timeout: pass -timeout 0, or a shorter -e2e.soak", *soakFor)

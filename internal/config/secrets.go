@@ -131,7 +131,8 @@ func (g Gossip) Encrypted() bool { return len(g.Keys) > 0 || g.KeysFile != "" }
 
 // ParseKeys returns the keys in the contents of KeysFile, given the keys in use. The error is an *Error.
 func (g Gossip) ParseKeys(contents []byte, inUse []Secret) ([]Secret, error) {
-	file := secretFile{key: "gossip.keys_file", path: g.KeysFile, noun: "key", limit: maxGossipKeys, problem: keyProblem}
+	file := secretFile{key: "gossip.keys_file", path: g.KeysFile, noun: "key", limit: maxGossipKeys,
+		problem: keyProblem}
 	return file.parse(contents, inUse)
 }
 
