@@ -34,7 +34,7 @@ var threeReplicas = slices.Concat(production,
 	[]string{"type.order.standby=2", "type.order.min_replicas=2", "raft.bootstrap_expect=3"})
 
 var alertCases = []alertCase{
-	{name: "rolling-restart", set: threeReplicas, cause: restartInTurn},
+	{name: "rolling-restart", set: threeReplicas, allows: []string{"NodeRestarting"}, cause: restartInTurn},
 	{name: "renewed-certificates", cause: func(m *monitored) {
 		// Each is a little past two thirds of its lifetime.
 		m.define("a", m.p.secured(m.p.issue(m.t, "short", 17*time.Hour, 7*time.Hour))...)
@@ -86,6 +86,16 @@ var alertCases = []alertCase{
 	{name: "all-down", fires: []string{"NoLeader", "NodeDown"}, cause: func(m *monitored) {
 		m.run("a")
 		m.node("a").kill()
+	}},
+	{name: "crash-loop", fires: []string{`NodeRestarting instance="b"`}, cause: func(m *monitored) {
+		m.run("a", "b")
+		for b, crashes := m.node("b"), 0; crashes < 5; crashes++ {
+			m.await(`up{cluster="$cluster",instance="b"} == 1`)
+			b.kill()
+			m.await(`up{cluster="$cluster",instance="b"} == 0`)
+			b.start()
+			b.awaitReady()
+		}
 	}},
 	{name: "leader-not-scraped", fires: []string{`NodeDown instance="a"`}, cause: func(m *monitored) {
 		m.run("a", "b")
@@ -175,7 +185,8 @@ func (m *monitored) outlastsAlerts() string {
 	return fmt.Sprintf("vector(time()) > %d", time.Now().Unix()+int64(1.2*longest))
 }
 
-// restartInTurn restarts each node under load, round after round, for longer than any alert waits.
+// restartInTurn restarts each node under load, round after round, for longer than any alert waits. That is
+// a restart loop in the end, but not in the first two rounds.
 func restartInTurn(m *monitored) {
 	m.run("a", "b", "c")
 	for _, n := range m.nodes {
@@ -183,13 +194,16 @@ func restartInTurn(m *monitored) {
 		m.traffic(n, "order", `{"place":1}`)
 	}
 	m.await(`sum(drover_request_seconds_count{cluster="$cluster",outcome="ok"}) > 200`)
-	for enough, done := m.outlastsAlerts(), false; !done; {
+	for enough, round, done := m.outlastsAlerts(), 1, false; !done; round++ {
 		for _, n := range m.nodes {
 			n.terminate()
 			m.await(fmt.Sprintf(`up{cluster="$cluster",instance=%q} == 0`, n.name))
 			n.start()
 			n.awaitReady()
 			m.await(fmt.Sprintf(`drover_ready{cluster="$cluster",instance=%q} == 1`, n.name))
+		}
+		if round <= 2 {
+			m.await(`absent(ALERTS{cluster="$cluster",alertname="DroverNodeRestarting"})`)
 		}
 		samples, err := m.p.query(enough)
 		require.NoError(m.t, err)

@@ -23,6 +23,20 @@ groups:
             {{- else }}Gossip reports a failed node.{{ end }}
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-is-down
 
+      # A node in a crash loop is never down for long enough to raise the alert above. Clock adjustments move the start
+      # time back and forth, so each step back cancels a step forward.
+      - alert: DroverNodeRestarting
+        expr: |
+          changes(process_start_time_seconds{job=~".*drover.*"}[30m])
+            - 2 * resets(process_start_time_seconds{job=~".*drover.*"}[30m]) > 3
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.cluster }} keeps restarting.
+          description: It has restarted {{ $value }} times in 30 minutes.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-keeps-restarting
+
       - alert: DroverNodeNotReady
         expr: drover_ready == 0
         for: 15m
