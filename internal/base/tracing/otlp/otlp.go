@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
-	"golang.org/x/net/http/httpguts"
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/tracing"
@@ -55,6 +53,7 @@ type Exporter struct {
 
 	provider *sdk.TracerProvider
 	log      *slog.Logger
+	redactor *strings.Replacer
 	warned   logging.Limiter
 	ctx      context.Context // ends when Close gives up
 	cancel   context.CancelFunc
@@ -65,7 +64,8 @@ type Exporter struct {
 
 // Open starts an exporter. It does not wait for the collector.
 func Open(ctx context.Context, cfg Config) (*Exporter, error) {
-	if err := checkHeaderVariables(); err != nil {
+	redactor, err := newRedactor(cfg.Headers)
+	if err != nil {
 		return nil, err
 	}
 	client, err := newClient(cfg)
@@ -86,7 +86,8 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 	if err != nil {
 		cfg.Logger.Warn("some of OTEL_RESOURCE_ATTRIBUTES is ignored", "error", err)
 	}
-	e := &Exporter{log: cfg.Logger, warned: logging.Limiter{Every: time.Minute}}
+	origin = validUTF8(origin)
+	e := &Exporter{log: cfg.Logger, redactor: redactor, warned: logging.Limiter{Every: time.Minute}}
 	e.ctx, e.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	batcher := sdk.NewBatchSpanProcessor(sender{to, e}, sdk.WithMaxQueueSize(maxQueue),
 		sdk.WithMaxExportBatchSize(maxBatch), sdk.WithBatchTimeout(exportEvery), sdk.WithExportTimeout(exportTimeout))
@@ -96,22 +97,14 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 	return e, nil
 }
 
-// checkHeaderVariables refuses a malformed header, which the SDK would print to stderr with its credential.
-func checkHeaderVariables() error {
-	for _, variable := range []string{"OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"} {
-		for header := range strings.SplitSeq(os.Getenv(variable), ",") {
-			name, value, ok := strings.Cut(strings.TrimSpace(header), "=")
-			if name == "" && !ok {
-				continue
-			}
-			_, err := url.PathUnescape(value)
-			if !ok || err != nil || !httpguts.ValidHeaderFieldName(strings.TrimSpace(name)) {
-				return fmt.Errorf("%s is not a list of headers: want NAME=VALUE,NAME=VALUE with percent-encoded values",
-					variable)
-			}
-		}
+// validUTF8 repairs a resource from the environment. Otherwise no batch could be encoded.
+func validUTF8(r *resource.Resource) *resource.Resource {
+	var valid []attribute.KeyValue
+	for _, a := range r.Attributes() {
+		key, value := strings.ToValidUTF8(string(a.Key), "\uFFFD"), strings.ToValidUTF8(a.Value.AsString(), "\uFFFD")
+		valid = append(valid, attribute.String(key, value))
 	}
-	return nil
+	return resource.NewWithAttributes(r.SchemaURL(), valid...)
 }
 
 func newClient(cfg Config) (otlptrace.Client, error) {
@@ -218,7 +211,7 @@ func failedSpans(err error, batch uint64) uint64 {
 }
 
 func (e *Exporter) warn(err error, dropped bool) {
-	text := fmt.Sprintf("%.*s", maxErrorText, err)
+	text := fmt.Sprintf("%.*s", maxErrorText, e.redactor.Replace(err.Error()))
 	if !dropped {
 		if ok, hidden := e.warned.Pass("warning"); ok {
 			e.log.Warn("the collector has accepted spans with a warning", "warning", text, "repeated", hidden)

@@ -144,3 +144,29 @@ func TestMalformedHeadersAreNotPrinted(t *testing.T) {
 		open(t, otlp.Config{Endpoint: c.HTTP})
 	}
 }
+
+// Some collectors quote the token that they reject.
+func TestCredentialsAreNotLogged(t *testing.T) {
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "wrong token "+strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), http.StatusForbidden)
+	}))
+	defer collector.Close()
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "tenant=4,authorization=Bearer%20secret-of-env")
+	for _, headers := range []map[string]string{nil, {"Authorization": "Bearer secret-of-file"}} {
+		e, log := open(t, otlp.Config{Endpoint: collector.URL, Headers: headers})
+		record(e, 1024)
+		require.Eventually(t, func() bool { return e.Counts().ExportFailed == 1024 }, patience, poll)
+		assert.Contains(t, log.String(), "403 Forbidden (body: wrong token [redacted]")
+		assert.NotContains(t, log.String(), "secret")
+	}
+}
+
+func TestResourceThatIsNotUTF8(t *testing.T) {
+	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "team=caf%E9")
+	c := tracingtest.Start(t)
+	e, _ := open(t, otlp.Config{Endpoint: c.HTTP})
+	record(e, 1024)
+	require.Eventually(t, func() bool { return e.Counts().Exported+e.Counts().ExportFailed == 1024 }, patience, poll)
+	require.Zero(t, e.Counts().ExportFailed)
+	assert.Equal(t, "caf\uFFFD", c.Spans()[0].Attributes["team"])
+}
