@@ -106,14 +106,19 @@ func describe(c *pgx.ConnConfig) string {
 	return fmt.Sprintf("the database %q at %s", c.Database, strings.Join(addresses(c), ","))
 }
 
+// connect opens a connection outside the pools.
+func connect(ctx context.Context, c *pgx.ConnConfig) (*pgx.Conn, error) {
+	c = c.Copy()
+	// This mode works through a pooler too, and its results are binary, so they do not depend on bytea_output.
+	c.DefaultQueryExecMode, c.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 16
+	return pgx.ConnectConfig(ctx, c)
+}
+
 // withConn calls do with a connection of its own.
 func withConn(ctx context.Context, c *pgx.ConnConfig, do func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(addresses(c)))*c.ConnectTimeout+startFor)
 	defer cancel()
-	c = c.Copy()
-	// This mode works through a pooler too, and its results are binary, so they do not depend on bytea_output.
-	c.DefaultQueryExecMode, c.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 16
-	conn, err := pgx.ConnectConfig(ctx, c)
+	conn, err := connect(ctx, c)
 	if err == nil {
 		defer conn.Close(ctx)
 		err = do(ctx, conn)

@@ -26,15 +26,13 @@ func Purge(ctx context.Context, url string, ours Cluster, d protocol.Drop) error
 	if err != nil {
 		return err
 	}
-	config := c.ConnConfig.Copy()
-	config.DefaultQueryExecMode = pgx.QueryExecModeExec // works through a pooler too
-	conn, err := pgx.ConnectConfig(ctx, config)
+	conn, err := connect(ctx, c.ConnConfig)
 	if err == nil {
 		defer conn.Close(ctx)
 		err = (&purge{conn: conn, ours: ours, drop: d, shard: -1, entity: []byte{}, key: []byte{}}).run(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", describe(config), plain(err))
+		return fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
 	return nil
 }
@@ -75,6 +73,11 @@ func (p *purge) transact(ctx context.Context, step func(context.Context, pgx.Tx)
 	defer cancel()
 	return retry(ctx, func() error {
 		return pgx.BeginFunc(ctx, p.conn, func(tx pgx.Tx) error {
+			// A step locks the claim, which each node writes when it starts. A node that vanishes must not keep it.
+			limit := fmt.Sprintf("SET LOCAL idle_in_transaction_session_timeout = %d", answerIn.Milliseconds())
+			if _, err := tx.Exec(ctx, limit); err != nil {
+				return err
+			}
 			if err := p.checkDatabase(ctx, tx); err != nil {
 				return err
 			}

@@ -78,6 +78,8 @@ func TestDatabaseFaults(t *testing.T) {
 		"concurrent first starts": testConcurrentFirstStarts,
 		"half of the tables":      testHalfOfTheTables,
 		"unusual bytes":           testUnusualBytes,
+		"a restricted purge":      testRestrictedPurge,
+		"a purge that stalls":     testStalledPurge,
 		"a slow backup":           testSlowBackup,
 		"search_path in a pooler": testSearchPathThroughPgBouncer,
 	} {

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Two nodes share the server connections of a PgBouncer in transaction mode, with no option in their URL.
@@ -46,4 +48,42 @@ func testSearchPathThroughPgBouncer(t *testing.T, server *pgtest.Server) {
 	require.ErrorContains(t, err, "ALTER ROLE")
 	require.NoError(t, open(t, bouncer.URL).Close())
 	assert.Equal(t, "1", server.SQL(`SELECT version FROM shop.drover_schema`))
+}
+
+// A drop works through PgBouncer, with a role that may only read and write rows, and with bytea_output = escape.
+func testRestrictedPurge(t *testing.T, server *pgtest.Server) {
+	s := open(t, server.URL)
+	journaltest.Own(t, s, place, 1)
+	require.NoError(t, s.RecordKind(t.Context(), "cart", "kv"))
+	require.NoError(t, s.Close())
+	server.SQL(`
+		INSERT INTO drover_rows SELECT t, i % 2, int4send(i), '\x5c00ff', 'v'
+		FROM generate_series(1, 2500) i, unnest(ARRAY['cart', 'cart2']) t;
+		CREATE ROLE purger;
+		GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO purger;
+		DO $$ BEGIN
+			EXECUTE format('ALTER DATABASE %I SET bytea_output = escape', current_database());
+			EXECUTE format('ALTER ROLE postgres IN DATABASE %I SET role = purger', current_database());
+		END $$`)
+	require.Equal(t, "purger", server.SQL(`SELECT current_user`))
+	d := protocol.Drop{Type: "cart", Fence: 5, Database: s.ID()}
+	require.NoError(t, Purge(t.Context(), pgtest.StartBouncer(t, server).URL, Cluster{ID: testCluster}, d))
+	assert.Equal(t, "cart2 2500", server.SQL(`
+		SELECT type || ' ' || count(*) FROM drover_rows WHERE type <> '' GROUP BY type`))
+	assert.Equal(t, "0", server.SQL(`SELECT count(*) FROM drover_kinds`))
+}
+
+// A step of a drop locks the claim, which each node writes when it starts. The server must end the transaction of a
+// node that has vanished.
+func testStalledPurge(t *testing.T, server *pgtest.Server) {
+	require.NoError(t, open(t, server.URL).Close())
+	conn, err := pgx.Connect(t.Context(), server.URL)
+	require.NoError(t, err)
+	defer conn.Close(t.Context())
+	var timeout string
+	p := &purge{conn: conn, drop: protocol.Drop{Type: "cart"}}
+	require.NoError(t, p.transact(t.Context(), func(ctx context.Context, tx pgx.Tx) error {
+		return tx.QueryRow(ctx, `SHOW idle_in_transaction_session_timeout`).Scan(&timeout)
+	}))
+	assert.Equal(t, answerIn.String(), timeout)
 }
