@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -86,7 +87,7 @@ func (s *Store) compactType(ctx context.Context, t sharding.TypeName) (err error
 		keys := at.typeSpan(what)
 		err = errors.Join(err, db.Compact(ctx, keys.Start, keys.End, true))
 	}
-	if err != nil {
+	if err = cmp.Or(db.guard.err(), err); err != nil { // Pebble does not see a failure of the disk
 		return brief{err}
 	}
 	return nil

@@ -3,9 +3,14 @@ package pebblestore
 import (
 	"crypto/rand"
 	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -62,4 +67,23 @@ func TestPurgeFreesOnlyTheDroppedType(t *testing.T) {
 	shards, err := s.shardsOf("cart")
 	require.NoError(t, err)
 	assert.EqualValues(t, "[2]", fmt.Sprint(shards), "the heads and logs are gone")
+}
+
+// A compaction that the disk has not taken frees no space, so the purge must fail and be repeated.
+func TestPurgeFailsWhenTheDiskFails(t *testing.T) {
+	var failing atomic.Bool
+	s := open(t, "store", errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && failing.CompareAndSwap(true, false) {
+			return syscall.EIO
+		}
+		return nil
+	})))
+	defer s.Close()
+	tail := s.queue.Tail(journal.Place{Type: "cart"}, 1, func(journal.Position, error) {})
+	require.NoError(t, s.queue.Do(t.Context(), tail, journal.Begin))
+
+	ctx, d := t.Context(), protocol.Drop{Type: "cart", Index: 10, Fence: 5}
+	failing.Store(true)
+	require.Error(t, s.Purge(ctx, d))
+	require.Eventually(t, func() bool { return s.Purge(ctx, d) == nil }, 20*time.Second, 10*time.Millisecond)
 }
