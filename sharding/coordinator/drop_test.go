@@ -152,6 +152,29 @@ func TestUsageAcrossTheUpgrade(t *testing.T) {
 	assert.Len(t, w.s.Usage("cart", nil).Absent, maxAbsentUsers+1)
 }
 
+// A host that is down during the activation still has the type, whatever the running nodes do afterwards.
+func TestHostThatMissesTheUpgradeKeepsItsType(t *testing.T) {
+	activate := func(w *dropping, other protocol.RegionInfo) {
+		w.restart("b", other)
+		w.stop("a")
+		w.apply(&protocol.Entry{
+			Kind: protocol.KindActivateVersion, ActivateVersion: &protocol.ActivateVersion{Version: 7},
+		}, "")
+		w.restart("b")
+		w.reload()
+	}
+	w := newDropping(t, 6, "embedded")
+	activate(w, cartRegion(4, "embedded"))
+	assert.Contains(t, w.drop(CodeConflict), "absent node a")
+	w.restart("a")
+	w.drop("")
+
+	w = newDropping(t, 6, "postgres")
+	activate(w, protocol.RegionInfo{Type: "cart", NumShards: 4})
+	assert.Equal(t, Usage{Absent: []sharding.NodeID{"a"}}, w.s.Usage("cart", []sharding.NodeID{"a", "b"}),
+		"a proxy says nothing about the hosts")
+}
+
 // The leader drops a type that it has been driving, and then places a larger one of the same name.
 func TestLeaderReusesADroppedName(t *testing.T) {
 	k := twoTypes(t)

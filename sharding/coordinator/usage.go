@@ -12,7 +12,7 @@ import (
 
 // usage is the record of one type.
 type usage struct {
-	// Tracked is false until a node has had the type under version 7.
+	// Tracked is false until a node has hosted the type under version 7.
 	Tracked bool `cbor:"0,keyasint,omitempty"`
 	// Nodes are ordered by their last registration, oldest first.
 	Nodes []sharding.NodeID `cbor:"1,keyasint,omitempty"`
@@ -94,20 +94,33 @@ func (s *State) trackUsage(node sharding.NodeID, regions []protocol.RegionInfo) 
 	if s.version < protocol.VersionOfDrops {
 		return
 	}
-	has := map[sharding.TypeName]bool{}
+	has, hosts := map[sharding.TypeName]bool{}, map[sharding.TypeName]bool{}
 	for i := range regions {
-		has[regions[i].Type] = true
+		has[regions[i].Type], hosts[regions[i].Type] = true, regions[i].Hosts
 	}
 	for _, t := range s.types {
 		u := &t.usage
 		u.Nodes = slices.DeleteFunc(u.Nodes, func(n sharding.NodeID) bool { return n == node })
 		if has[t.name] {
-			u.Tracked, u.Nodes = true, append(s.withoutOldestAbsent(u.Nodes), node)
+			u.Nodes = append(s.withoutOldestAbsent(u.Nodes), node)
+		}
+		if hosts[t.name] && !u.Tracked {
+			s.startTracking(t)
 		}
 		if len(u.Nodes) == 0 {
 			u.Nodes = nil // as in a snapshot
 		}
 	}
+}
+
+// startTracking adds the absent nodes that have replicas of a type. They have not registered under version 7, so they
+// may still have it.
+func (s *State) startTracking(t *typeState) {
+	u := &t.usage
+	absent := slices.DeleteFunc(s.StoreNodes(t.name), func(node sharding.NodeID) bool {
+		return node == "" || s.newest(node) != 0 || slices.Contains(u.Nodes, node)
+	})
+	u.Tracked, u.Nodes = true, append(absent, u.Nodes...)
 }
 
 func (s *State) withoutOldestAbsent(nodes []sharding.NodeID) []sharding.NodeID {
