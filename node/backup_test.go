@@ -265,6 +265,24 @@ func (c *slowToSeal) Ask(ctx context.Context, node sharding.Member, r backup.Req
 	return page, err
 }
 
+// An overtaken restore that is killed leaves shards sealed. Repeating the command unseals them.
+func TestRepeatedRestoreUnsealsShards(t *testing.T) {
+	t.Parallel()
+	p := startSingle(t, "jar", jarShards)
+	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
+	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
+	require.NoError(t, p.restore(file))
+	m := p.all()[0]
+	_, err := m.backups.Ask(t.Context(), m.self, backup.Request{Do: "seal", Type: "jar", Shard: 0})
+	require.NoError(t, err)
+	_, err = p.backUp()
+	require.Error(t, err)
+
+	assert.ErrorContains(t, p.restore(file), "has been restored here already")
+	_, err = p.backUp()
+	require.NoError(t, err)
+}
+
 // A restore that another of the same backup has overtaken seals the empty shards again. They must not stay sealed.
 func TestOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
 	t.Parallel()

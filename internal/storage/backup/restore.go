@@ -77,7 +77,10 @@ func (r *restore) begin(ctx context.Context) (at protocol.Restore, err error) {
 		return at, err
 	case same && v.Restore.UnderWay():
 		return v.Restore, nil
-	case same:
+	case same: // an overtaken restore that was killed may have left shards sealed: see undoIfOvertaken
+		if err := r.askAll(ctx, Request{Do: doUnseal, Above: v.Restore.Above}); err != nil {
+			return at, err
+		}
 		return at, conflict("to go back to it once more, restore into a new cluster",
 			"this backup has been restored here already, and the cluster has gone on from it")
 	case v.Restore.UnderWay():
