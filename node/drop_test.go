@@ -3,6 +3,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -109,6 +110,8 @@ func TestDropEmbeddedType(t *testing.T) {
 	c.awaitPurge()
 	had, _, _ = c.fill(1)
 	assert.Equal(t, 7, had)
+	file, err := c.backUp()
+	require.NoError(t, err)
 
 	// A node that hosts no embedded type any more still frees its disk.
 	c.restartB(0)
@@ -118,10 +121,15 @@ func TestDropEmbeddedType(t *testing.T) {
 	assert.NoFileExists(t, dir.KindFile("jar"))
 	store, err := pebblestore.Open(pebblestore.Config{Dir: dir.Path(pebblestore.DirName), Logger: c.b.Node.log})
 	require.NoError(t, err)
-	defer store.Close()
 	has, err := store.HasRows(t.Context(), "jar")
-	require.NoError(t, err)
+	require.NoError(t, errors.Join(err, store.Close()))
 	assert.False(t, has)
+
+	// The cluster accepts that store again, and a backup restores into the reused name.
+	c.restartB(jarShards - 1)
+	require.NoError(t, c.restore(file))
+	had, _, _ = c.fill(1)
+	assert.Equal(t, 8, had)
 }
 
 func TestDropPostgresType(t *testing.T) {
