@@ -2,13 +2,18 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // warnOfDefaultPersistence logs the types of durable kinds that keep their state in memory without having asked to.
@@ -26,9 +31,7 @@ type embeddedKinds struct {
 	*pebblestore.Store
 }
 
-// serviceKind is recorded for both kinds of service, since they store the same state. Neither name would do: a program
-// may have a kind that is called "http".
-const serviceKind = "a service (http or wasm)"
+const serviceKind = journal.ServiceKind
 
 // ifDropped is for a node that was down during a drop. It hears of that only after it has started.
 const ifDropped = "; if the type was dropped, start this node once without it"
@@ -69,4 +72,45 @@ func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store jour
 				"if the kind was only renamed, %s", other, accept))
 	}
 	return nil
+}
+
+// checkShards refuses a type whose rows were written with another number of shards. It runs before the node joins, so
+// that the cluster does not learn the wrong number. An embedded store needs no such check: a cluster accepts no store
+// with another cluster's state.
+func (n *Node) checkShards(ctx context.Context, name sharding.TypeName, shards uint32, store *postgres.Store) error {
+	layout, err := store.Layout(ctx, name)
+	if err != nil {
+		return noDatabase(fmt.Errorf("cannot check the number of shards of type %s: %w", name, err))
+	}
+	switch err := layout.Check(shards); {
+	case errors.Is(err, postgres.ErrMixedLayout):
+		n.log.Error("a type has misplaced entities", "type", name, "shards", shards, "reason", err,
+			"hint", "see docs/operations/postgres.md, The number of shards")
+	case err != nil:
+		return noStore(fmt.Errorf("type %s: %w", name, err), postgres.ShardsHint+ifDropped)
+	}
+	return nil
+}
+
+// unknownTypes warns of types that have rows in the database and that the cluster does not know, as after an adoption.
+// It says nothing if the database does not answer quickly.
+func (n *Node) unknownTypes(ctx context.Context) (warnings []string) {
+	const timeout = 500 * time.Millisecond
+	store, is := n.stores[string(config.PersistPostgres)].(*postgres.Store)
+	if !is || store.Refuses() != nil || n.data.ClusterID().IsZero() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stored, _ := store.Types(ctx)
+	known, drops := n.data.Types(), n.data.Drops()
+	for _, t := range stored {
+		dropped := slices.ContainsFunc(drops, func(d protocol.Drop) bool { return d.Type == t })
+		if !dropped && !slices.Contains(known, t) {
+			warnings = append(warnings, fmt.Sprintf("type %s has rows in PostgreSQL, but the cluster does not know "+
+				"it: they are not served or backed up; add the type to node.toml (drover cluster adopt without "+
+				"--confirm shows its kind and shards)", t))
+		}
+	}
+	return warnings
 }

@@ -103,6 +103,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Logger:     n.log,
 
 		RemovedTypes: n.backups.Warnings,
+		UnknownTypes: n.unknownTypes,
 	})
 	n.metrics.SetSources(metrics.Sources{
 		Self:       n.self,

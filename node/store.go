@@ -34,6 +34,9 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 		t.Store = open[where]
 		if database, is := t.Store.(*postgres.Store); is {
 			t.Info.Database = database.ID()
+			if err := n.checkShards(ctx, t.Info.Type, t.Info.NumShards, database); err != nil {
+				return err
+			}
 		}
 		if err := n.checkKind(ctx, t.Info.Type, t.Store, s); err != nil {
 			return err
@@ -90,7 +93,7 @@ func noDatabase(err error) error {
 		return noStore(err, "correct postgres.url, or gossip.join if the node should be in that cluster; if that "+
 			"cluster is lost for good, take over its tables with drover cluster adopt")
 	}
-	return noStore(err, "see that the database runs, and that postgres.url is right")
+	return noStore(err, postgres.Hint(err))
 }
 
 // bindDatabase lets the node use its database, if it has one, for the cluster that has accepted it.

@@ -16,10 +16,11 @@ func newAdoptCommand() *cobra.Command {
 		Use:   "adopt [FILE]",
 		Short: "Let a new cluster take over the PostgreSQL tables of a lost one",
 		Long: `Release the tables in postgres.url from the cluster that they belong to. The next cluster that starts
-with them takes them over, with the state of all entities. Its types must have the same number of shards.
+with them takes them over, with the state of all entities. The command lists the types in the tables,
+and refuses a configuration that gives one of them another number of shards or an incompatible entity.
 
 Stop every node that uses the database first. The command reads a node's configuration and connects to
-the database, not to a cluster. Without --confirm it names the tables' cluster and changes nothing.`,
+the database, not to a cluster. Without --confirm it changes nothing.`,
 		Example: "  drover cluster adopt --config node.toml --confirm",
 	}
 	flags := addConfigFlags(cmd)
@@ -44,20 +45,35 @@ the database, not to a cluster. Without --confirm it names the tables' cluster a
 			return command.UsageError(errors.New("postgres.url is not set"),
 				"set it in the file or with DROVER_POSTGRES_URL")
 		}
-		a, err := postgres.Adopt(cmd.Context(), c.Postgres.URL.Reveal(), options)
-		if err != nil {
-			return command.WithHint(err, "check that the database runs, and that postgres.url is right")
+		var types []adoptedType
+		var misfit error
+		options.Accept = func(stored []postgres.StoredType) error {
+			types, misfit = compareTypes(stored, c)
+			return misfit
 		}
-		return tellAdoption(cmd, a, *confirm, *asJSON)
+		a, err := postgres.Adopt(cmd.Context(), c.Postgres.URL.Reveal(), options)
+		if err != nil && misfit == nil {
+			return command.WithHint(err, postgres.Hint(err))
+		}
+		if !*asJSON {
+			if err := writeAdoptedTypes(cmd.OutOrStdout(), types); err != nil {
+				return err
+			}
+		}
+		if misfit != nil {
+			return misfit
+		}
+		return tellAdoption(cmd, a, types, *confirm, *asJSON)
 	}
 	return cmd
 }
 
-func tellAdoption(cmd *cobra.Command, a postgres.Adoption, confirmed, asJSON bool) error {
+func tellAdoption(cmd *cobra.Command, a postgres.Adoption, types []adoptedType, confirmed, asJSON bool) error {
 	view := struct {
-		Shards        int64  `json:"shards"`
-		FormerCluster string `json:"formerCluster,omitempty"`
-	}{Shards: a.Shards}
+		Shards        int64         `json:"shards"`
+		FormerCluster string        `json:"formerCluster,omitempty"`
+		Types         []adoptedType `json:"types"`
+	}{Shards: a.Shards, Types: types}
 	owner := "an unknown cluster"
 	if a.Former != nil {
 		owner, view.FormerCluster = "cluster "+a.Former.String(), a.Former.ID.String()

@@ -125,6 +125,7 @@ type Config struct {
 	Logger     *slog.Logger
 
 	RemovedTypes func(context.Context) []string // asks the leader for warnings about them; may be nil
+	UnknownTypes func(context.Context) []string // warns of types that only the database has; may be nil
 }
 
 // Backend implements httpapi.Node by combining the services.

@@ -36,6 +36,7 @@ type memberAPI struct {
 	calls        *rpc.Client
 	log          *slog.Logger
 	removedTypes func(context.Context) []string
+	unknownTypes func(context.Context) []string
 	drops        *drop.Service // may be nil
 }
 
@@ -43,7 +44,7 @@ func newMemberAPI(c Config) *memberAPI {
 	a := &memberAPI{
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
-		log: c.Logger, removedTypes: c.RemovedTypes, drops: c.Drops,
+		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -53,6 +54,9 @@ func newMemberAPI(c Config) *memberAPI {
 func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
 	if a.drops != nil {
 		warnings = a.drops.Warnings()
+	}
+	if a.unknownTypes != nil {
+		warnings = append(warnings, a.unknownTypes(ctx)...)
 	}
 	members := a.peers.Registered()
 	unlisted := func(t sharding.TypeName) bool {

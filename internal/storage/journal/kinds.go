@@ -6,6 +6,10 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+// ServiceKind is recorded for both kinds of service, since they store the same state. Neither name would do: a program
+// may have a kind that is called "http".
+const ServiceKind = "a service (http or wasm)"
+
 // KindRecords remembers which entity kind has written the state of each type. Rows do not say so themselves, and
 // another kind would read them as its own.
 type KindRecords interface {

@@ -27,6 +27,10 @@ func testAdopt(t *testing.T, server *pgtest.Server) {
 	require.NoError(t, err)
 	assert.Equal(t, former.cluster.Load(), found.Former)
 	assert.EqualValues(t, 2, found.Shards)
+	require.Len(t, found.Types, 1)
+	assert.Equal(t, place.Type, found.Types[0].Name)
+	_, err = Adopt(t.Context(), server.URL, AdoptOptions{Accept: func([]StoredType) error { return assert.AnError }})
+	require.Equal(t, assert.AnError, err)
 	old.Settle(t, add(t, old, change(2)))
 
 	id := sharding.NewIncarnation()
@@ -39,7 +43,9 @@ func testAdopt(t *testing.T, server *pgtest.Server) {
 	journaltest.Own(t, s, other, 1)
 
 	_, _ = old.Append(change(3)) // the store may have noticed by itself
-	require.ErrorIs(t, old.Ended(t), journal.ErrLost)
+	ended := old.Ended(t)
+	require.ErrorIs(t, ended, journal.ErrLost)
+	require.ErrorContains(t, ended, "drover cluster adopt")
 	require.ErrorIs(t, tryOpen(t, former), journal.ErrUnavailable)
 	require.ErrorContains(t, <-stopped, `it belongs to cluster "new"`)
 	got, err := l.Rows(t.Context(), 0, "ada", nil, 0)

@@ -121,8 +121,16 @@ func (s *Store) verify(ctx context.Context) bool {
 	return true
 }
 
-// endLost ends a log of which the database has lost a part.
+// endLost ends a log of which the database has lost a part, or which was adopted.
 func (s *Store) endLost(t *journal.Tail, was, now journal.Position, epoch int64) {
+	if now >= was+adoptionGap {
+		s.logNotOurs.Do(func() {
+			s.cfg.Logger.Error("this node may not use its database", "reason", adoptedError{}, "hint",
+				"stop this node; acknowledged writes are in the tables")
+		})
+		s.queue.End(t, adoptedError{})
+		return
+	}
 	s.cfg.Logger.Error("the database has lost what it had acknowledged", "type", t.Place.Type, "shard", t.Place.Shard,
 		"position", now, "was", was, "epoch", epoch, "was_epoch", t.Epoch, "hint",
 		"it has failed over to a copy that lagged, or was restored")

@@ -16,11 +16,15 @@ import (
 var _ journal.KindRecords = (*Store)(nil)
 
 // RecordedKind implements journal.KindRecords.
-func (s *Store) RecordedKind(ctx context.Context, t sharding.TypeName) (kind string, err error) {
+func (s *Store) RecordedKind(ctx context.Context, t sharding.TypeName) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
+	return recordedKind(ctx, s.pool, t)
+}
+
+func recordedKind(ctx context.Context, q querier, t sharding.TypeName) (kind string, err error) {
 	err = retry(ctx, func() error {
-		return s.pool.QueryRow(ctx, `SELECT kind FROM drover_kinds WHERE type = $1`, string(t)).Scan(&kind)
+		return q.QueryRow(ctx, `SELECT kind FROM drover_kinds WHERE type = $1`, string(t)).Scan(&kind)
 	})
 	if hasCode(err, undefinedTable) || errors.Is(err, pgx.ErrNoRows) {
 		return "", nil

@@ -40,6 +40,14 @@ func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
+	found, err := list(ctx, s.scans, q)
+	if err != nil {
+		return nil, s.unread(err)
+	}
+	return found, nil
+}
+
+func list(ctx context.Context, db querier, q journal.Listing) ([]journal.Listed, error) {
 	row := func(r pgx.CollectableRow) (e journal.Listed, err error) {
 		var shard int64
 		var id []byte
@@ -48,11 +56,26 @@ func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, 
 		e.Shard, e.ID, e.Probed = sharding.ShardID(shard), string(id), probed != nil
 		return e, err
 	}
-	found, err := collect(ctx, s.scans, row, listEntities, string(q.Type), int64(q.First), int64(q.Last),
+	return collect(ctx, db, row, listEntities, string(q.Type), int64(q.First), int64(q.Last),
 		[]byte(q.Prefix), []byte(q.From(q.First)), []byte(q.From(q.First+1)), int64(q.Limit), q.Probe, q.Fetch,
 		[]byte{0})
-	if err != nil {
-		return nil, s.unread(err)
+}
+
+// Types returns the types that have rows, sorted.
+func (s *Store) Types(ctx context.Context) ([]sharding.TypeName, error) {
+	names, err := typeNames(ctx, s.pool)
+	return names, plain(err)
+}
+
+// typeNames takes one descent of the primary key for each type.
+func typeNames(ctx context.Context, q querier) (names []sharding.TypeName, err error) {
+	for after := ""; ; {
+		next, err := collect(ctx, q, pgx.RowTo[string],
+			`SELECT type FROM drover_rows WHERE type > $1 ORDER BY type LIMIT 1`, after)
+		if err != nil || len(next) == 0 {
+			return names, err
+		}
+		after = next[0]
+		names = append(names, sharding.TypeName(after))
 	}
-	return found, nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // SQLSTATE codes.
@@ -45,11 +44,11 @@ func retry(ctx context.Context, transaction func() error) error {
 }
 
 // collect returns all rows of a query, with retry. pgx reports most errors only when the rows are read.
-func collect[T any](ctx context.Context, pool *pgxpool.Pool, row pgx.RowToFunc[T], sql string, args ...any) (
+func collect[T any](ctx context.Context, q querier, row pgx.RowToFunc[T], sql string, args ...any) (
 	found []T, err error,
 ) {
 	err = retry(ctx, func() error {
-		rows, _ := pool.Query(ctx, sql, args...) // rows has the error too
+		rows, _ := q.Query(ctx, sql, args...) // rows has the error too
 		found, err = pgx.CollectRows(rows, row)
 		return err
 	})

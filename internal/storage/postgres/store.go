@@ -24,7 +24,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/droverhq/drover/internal/storage/gauge"
@@ -136,16 +135,6 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s.done.Go(s.write)
 	s.watching.Go(s.watch)
 	return s, nil
-}
-
-// plain leaves out what pgx says of the connection: it may have the password.
-func plain(err error) error {
-	if e := (*pgconn.ConnectError)(nil); errors.As(err, &e) {
-		if inner := e.Unwrap(); inner != nil {
-			return inner
-		}
-	}
-	return err
 }
 
 // Open implements journal.Store.

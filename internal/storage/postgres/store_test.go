@@ -53,6 +53,8 @@ func TestStore(t *testing.T) {
 	}
 	server := pgtest.Start(t)
 	t.Run("gauge", func(t *testing.T) { testGauge(t, fresh(t, server)) })
+	t.Run("layout", func(t *testing.T) { testLayout(t, fresh(t, server)) })
+	t.Run("errors", func(t *testing.T) { testConnectErrors(t, server) })
 	t.Run("purge", func(t *testing.T) { testPurge(t, fresh(t, server)) })
 	journaltest.Run(t, true, func(t testing.TB) journaltest.Opener {
 		url := fresh(t, server)

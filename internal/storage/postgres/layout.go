@@ -1,0 +1,100 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// sampleSize is how many of a type's first entities a Layout has.
+const sampleSize = 128
+
+// Layout tells from a type's rows which number of shards they were written with. The tables do not record it: earlier
+// releases would not maintain a record, and the rows cannot be out of date.
+//
+// It has the first entities and the last one. A wrong number that divides the right one misplaces the last entity, if
+// it misplaces any. Any other wrong number misplaces each entity with a probability of at least 1/2.
+type Layout struct{ sample []journal.Listed }
+
+// Layout reads the layout of a type. It needs no claim on the database.
+func (s *Store) Layout(ctx context.Context, t sharding.TypeName) (Layout, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerIn)
+	defer cancel()
+	l, err := readLayout(ctx, s.pool, t)
+	return l, plain(err)
+}
+
+func readLayout(ctx context.Context, q querier, t sharding.TypeName) (Layout, error) {
+	sample, err := list(ctx, q, journal.Listing{Type: t, Last: sharding.MaxShards - 1, Limit: sampleSize})
+	if err != nil || len(sample) < sampleSize {
+		return Layout{sample}, err
+	}
+	var shard int64
+	var id []byte
+	err = retry(ctx, func() error {
+		return q.QueryRow(ctx, `
+			SELECT shard, entity FROM drover_rows WHERE type = $1 AND entity <> ''
+			ORDER BY shard DESC, entity DESC LIMIT 1`, string(t)).Scan(&shard, &id)
+	})
+	if errors.Is(err, pgx.ErrNoRows) { // they were deleted meanwhile
+		return Layout{}, nil
+	}
+	return Layout{append(sample, journal.Listed{Shard: sharding.ShardID(shard), ID: string(id)})}, err
+}
+
+// Fits reports whether a type with that many shards finds its entities.
+func (l Layout) Fits(shards uint32) bool {
+	return !slices.ContainsFunc(l.sample, func(e journal.Listed) bool {
+		return sharding.ShardOf(e.ID, shards) != e.Shard
+	})
+}
+
+// Counts returns the smallest numbers of shards that fit. A few entities may fit several, and any of these is safe.
+// There is none if the type has no entities, or if an earlier release let it run with a wrong number.
+func (l Layout) Counts() []uint32 {
+	const most = 4
+	counts := []uint32{}
+	for n := uint32(1); n <= sharding.MaxShards && len(counts) < most && len(l.sample) > 0; n++ {
+		if l.Fits(n) {
+			counts = append(counts, n)
+		}
+	}
+	return counts
+}
+
+// String returns Counts for a message.
+func (l Layout) String() string {
+	counts := l.Counts()
+	if len(counts) == 0 {
+		return "unknown"
+	}
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(counts), "[]"), " ", " or ")
+}
+
+// ErrMixedLayout says that no number of shards finds all entities of a type. It is no reason to refuse the type, since
+// no setting would cure it.
+var ErrMixedLayout = errors.New("its rows were written with different numbers of shards, so some entities cannot " +
+	"be found or exist twice")
+
+// ShardsHint is the next step after an error of Check other than ErrMixedLayout.
+const ShardsHint = "set shards to the number that the rows were written with; to change it afterwards, take a " +
+	"backup and restore it into a new cluster with an empty database"
+
+// Check returns an error unless a type with that many shards finds its entities.
+func (l Layout) Check(shards uint32) error {
+	switch {
+	case l.Fits(shards):
+		return nil
+	case len(l.Counts()) == 0:
+		return ErrMixedLayout
+	}
+	return fmt.Errorf("its rows in the database were written with shards = %s, and the configuration has shards = %d",
+		l, shards)
+}
