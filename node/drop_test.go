@@ -94,6 +94,10 @@ func TestDropEmbeddedType(t *testing.T) {
 		Type: "jar", State: httpapi.DropRemoved, Shards: jarShards, Persistence: "embedded",
 		Nodes: []sharding.NodeID{"b"},
 	}, c.drop(false))
+	require.Eventually(t, func() bool {
+		v, err := c.a.admin.Explain(t.Context(), "jar", 0)
+		return err == nil && v.Unhosted
+	}, patience, poll)
 
 	// b is down during the drop. It returns with a new type of that name, and its deletion comes late.
 	dir := c.b.dir

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/postgres"
@@ -17,7 +18,7 @@ import (
 // openDrops lets operators drop types, and gives the deletion this node's stores.
 func (n *Node) openDrops(_ context.Context, s *startup) error {
 	cfg := drop.Config{
-		Log: n.raft, Map: n.data, Known: n.knownNodes, Calls: n.calls, Mux: &n.mux, Logger: n.log,
+		Log: n.raft, Map: n.data, Known: n.knownNodes, Down: n.downNodes, Calls: n.calls, Mux: &n.mux, Logger: n.log,
 		Disk: func(ctx context.Context, d protocol.Drop) error { return n.purgeDisk(ctx, d, s) },
 	}
 	if n.cfg.Postgres.URL != "" {
@@ -34,6 +35,16 @@ func (n *Node) openDrops(_ context.Context, s *startup) error {
 func (n *Node) knownNodes() (names []sharding.NodeID) {
 	for _, m := range n.peers.Members() {
 		names = append(names, m.Name)
+	}
+	return names
+}
+
+// downNodes returns the nodes that have left or failed.
+func (n *Node) downNodes() (names []sharding.NodeID) {
+	for _, m := range n.peers.Members() {
+		if m.Status == gossip.Left || m.Status == gossip.Failed {
+			names = append(names, m.Name)
+		}
 	}
 	return names
 }

@@ -48,7 +48,7 @@ func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, asJ
 }
 
 // streamRestore restores the backup on standard input, or only checks it.
-func streamRestore(cmd *cobra.Command, c *client.Client, check, asJSON bool) error {
+func streamRestore(cmd *cobra.Command, c *client.Client, only []string, check, asJSON bool) error {
 	in := cmd.InOrStdin()
 	if isTerminal(in) {
 		return command.UsageError(errors.New("standard input is a terminal"),
@@ -69,15 +69,17 @@ func streamRestore(cmd *cobra.Command, c *client.Client, check, asJSON bool) err
 	if _, err := backup.NewReader(io.TeeReader(in, &head)); err != nil {
 		return untouched(err)
 	}
-	sum, err := uploadChecked(cmd.Context(), c, io.MultiReader(&head, in), meterOf(cmd, "sent", 0))
+	sum, err := uploadChecked(cmd.Context(), c, io.MultiReader(&head, in), only, meterOf(cmd, "sent", 0))
 	if err != nil {
 		return err
 	}
-	return tellBackup(cmd.OutOrStdout(), asJSON, standardStream, "is restored", sum)
+	return tellRestored(cmd.OutOrStdout(), asJSON, standardStream, only, sum)
 }
 
 // uploadChecked sends a backup that can be read only once.
-func uploadChecked(ctx context.Context, c *client.Client, in io.Reader, m *backupMeter) (backup.Summary, error) {
+func uploadChecked(
+	ctx context.Context, c *client.Client, in io.Reader, only []string, m *backupMeter,
+) (backup.Summary, error) {
 	body, upload := io.Pipe()
 	defer body.Close()
 	type outcome struct {
@@ -90,7 +92,7 @@ func uploadChecked(ctx context.Context, c *client.Client, in io.Reader, m *backu
 		read <- outcome{sum, err}
 		upload.CloseWithError(err)
 	}()
-	err := c.Restore(ctx, body)
+	err := c.Restore(ctx, body, only...)
 	select {
 	case r := <-read:
 		if r.err != nil && !errors.Is(r.err, io.ErrClosedPipe) {

@@ -52,7 +52,8 @@ PostgreSQL are deleted by the nodes that have postgres.url, and the command wait
 		case *asJSON:
 			return command.WriteJSON(cmd.OutOrStdout(), v)
 		}
-		return command.WriteText(cmd.OutOrStdout(), fmt.Sprintf("type %s is dropped; its name is free\n", v.Type))
+		return command.WriteText(cmd.OutOrStdout(), fmt.Sprintf("type %s is dropped; its name is free\n"+
+			"a new type of that name would receive parked Sends to this one: drover entity stuck lists them\n", v.Type))
 	})
 }
 
@@ -76,15 +77,11 @@ func awaitDrop(ctx context.Context, c *client.Client, v httpapi.DropView, timeou
 
 func describeDrop(v httpapi.DropView) string {
 	what := fmt.Sprintf("type %s (%s)", v.Type, command.Counted(int(v.Shards), "shard"))
-	switch {
-	case v.Persistence == string(config.PersistPostgres):
+	switch v.Persistence {
+	case string(config.PersistPostgres):
 		return what + ", its settings and its rows in PostgreSQL"
-	case len(v.Nodes) == 0:
-		return what + " and its settings"
+	case string(config.PersistEmbedded): // v.Nodes lacks those whose replicas are out of sync
+		return what + ", its settings and its state on the disk of every node"
 	}
-	what += ", its settings and its state on the disks of " + string(v.Nodes[0])
-	for _, node := range v.Nodes[1:] {
-		what += ", " + string(node)
-	}
-	return what
+	return what + " and its settings"
 }

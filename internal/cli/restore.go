@@ -24,10 +24,12 @@ func newRestoreCommand() *cobra.Command {
 		Use:   "restore DIR|FILE|-",
 		Short: "Restore a backup into an empty cluster",
 		Long: `Restore a backup into an empty cluster. If you give a directory, the newest backup in it is used.
-The cluster must have every type in the backup, each with the same entity kind. The number of shards,
+The cluster must have every restored type, each with the same entity kind. The number of shards,
 the number of nodes and the persistence setting can differ.
 
-The command verifies the whole file before it uploads anything. No shard is served until all shards
+With --type, only the named types are restored, and only they must be empty. Other types stay served.
+
+The command verifies the whole file before it uploads anything. No restored shard is served until all
 are restored. If the restore is interrupted, run the same command again.
 
 With -, the backup comes from standard input and is verified as it is uploaded. If it turns out to be
@@ -36,10 +38,14 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		Args:    command.Wants("DIR|FILE"),
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
+	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if *check && len(*only) > 0 {
+			return command.UsageError(errors.New("--check verifies the whole backup"), "leave out --type")
+		}
 		if args[0] == standardStream {
-			return streamRestore(cmd, c, *check, *asJSON)
+			return streamRestore(cmd, c, *only, *check, *asJSON)
 		}
 		f, size, err := openBackup(args[0])
 		if err != nil {
@@ -54,12 +60,25 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if *check {
 			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Name(), "is whole", sum)
 		}
-		err = sendBackup(cmd.Context(), c, io.NewSectionReader(f, 0, size), meterOf(cmd, "restoring", sum.Bytes))
+		whole := io.NewSectionReader(f, 0, size)
+		err = sendBackup(cmd.Context(), c, whole, *only, meterOf(cmd, "restoring", sum.Bytes))
 		if err != nil {
 			return restoreFailed(err)
 		}
-		return tellBackup(cmd.OutOrStdout(), *asJSON, f.Name(), "is restored", sum)
+		return tellRestored(cmd.OutOrStdout(), *asJSON, f.Name(), *only, sum)
 	})
+}
+
+// tellRestored summarizes a backup, and lists only the types that were restored.
+func tellRestored(to io.Writer, asJSON bool, path string, only []string, sum backup.Summary) error {
+	verdict, all := "is restored", len(sum.Types)
+	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
+		return len(only) > 0 && !slices.Contains(only, string(t.Name))
+	})
+	if len(sum.Types) < all {
+		verdict = fmt.Sprintf("is restored for %d of its %d types; the whole backup has", len(sum.Types), all)
+	}
+	return tellBackup(to, asJSON, path, verdict, sum)
 }
 
 func restoreFailed(err error) error {
@@ -93,11 +112,11 @@ func openBackup(path string) (f *os.File, size int64, err error) {
 	return nil, 0, fmt.Errorf("%s has no file with a name like drover-TIME.backup", path)
 }
 
-func sendBackup(ctx context.Context, c *client.Client, from io.Reader, m *backupMeter) error {
+func sendBackup(ctx context.Context, c *client.Client, from io.Reader, only []string, m *backupMeter) error {
 	defer m.show.End()
 	var sent byteCount
 	ended := make(chan error, 1)
-	go func() { ended <- c.Restore(ctx, io.TeeReader(from, &sent)) }()
+	go func() { ended <- c.Restore(ctx, io.TeeReader(from, &sent), only...) }()
 	for {
 		select {
 		case err := <-ended:

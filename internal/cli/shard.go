@@ -79,6 +79,9 @@ func printExplanation(w io.Writer, v httpapi.ExplainView) error {
 	switch {
 	case v.Node == "":
 		where = "without an owner (" + v.State + ")"
+	case v.Unhosted:
+		where = "not served: node " + string(v.Node) + " has its state, but no longer hosts the type; add the type " +
+			"to its node.toml again, or delete a removed type with drover cluster drop-type"
 	case v.State == protocol.Waiting.String():
 		where = "waiting for node " + string(v.Node) + ", which has its state: start it again; " +
 			"if it runs, its log says why (below cluster version 3, cancel its drain)"

@@ -26,6 +26,8 @@ type DropType struct {
 	Type sharding.TypeName
 	// Known are the nodes in the gossip list: see State.Usage.
 	Known []sharding.NodeID
+	// Down are those of them that have left or failed. They may still be registered. This only changes the refusal.
+	Down []sharding.NodeID
 }
 
 // FinishDrop frees the name of a dropped type whose rows are deleted. It can be repeated.
@@ -63,12 +65,8 @@ func (s *State) MayDrop(q DropType) Result {
 	case s.version < protocol.VersionOfDrops:
 		return refuse(CodeConflict, "dropping a type needs cluster version %d, and version %d is active: run "+
 			"drover cluster upgrade", protocol.VersionOfDrops, s.version)
-	case len(u.Running) > 0:
-		return refuse(CodeConflict, "type %s is in the node.toml of %s: remove it there and restart first", q.Type,
-			nodeList(u.Running))
-	case len(u.Absent) > 0:
-		return refuse(CodeConflict, "type %s may be in the node.toml of absent %s: start each without the type, or "+
-			"run drover cluster forget NODE if it is gone for good", q.Type, nodeList(u.Absent))
+	case !u.Unused():
+		return refuse(CodeConflict, "%s", q.blockedBy(u))
 	case s.restoring.UnderWay():
 		return refuse(CodeConflict, "the restore of backup %s is not finished: run drover cluster restore with it "+
 			"again first", s.restoring.Backup)
@@ -77,6 +75,29 @@ func (s *State) MayDrop(q DropType) Result {
 			"new cluster", maxDrops)
 	}
 	return Result{}
+}
+
+// blockedBy names the nodes that may have the type, with the next step for those that run and those that are down.
+func (q DropType) blockedBy(u Usage) string {
+	var running []sharding.NodeID
+	var reasons []string
+	for _, node := range u.Running {
+		if slices.Contains(q.Down, node) {
+			u.Absent = append(u.Absent, node)
+		} else {
+			running = append(running, node)
+		}
+	}
+	if len(running) > 0 {
+		reasons = append(reasons, fmt.Sprintf("type %s is in the node.toml of %s: remove it there and restart first",
+			q.Type, nodeList(running)))
+	}
+	if len(u.Absent) > 0 {
+		reasons = append(reasons, fmt.Sprintf("type %s may be in the node.toml of absent %s: start each node that is "+
+			"down without the type, or run drover cluster forget NODE if it is gone for good", q.Type,
+			nodeList(sortedNodes(u.Absent))))
+	}
+	return strings.Join(reasons, "; ")
 }
 
 func nodeList(nodes []sharding.NodeID) string {

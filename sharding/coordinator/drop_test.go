@@ -63,6 +63,8 @@ func TestDropIsRefusedWhileANodeMayHaveTheType(t *testing.T) {
 	w := newDropping(t, 7, protocol.PersistEmbedded)
 	w.restart("b", protocol.RegionInfo{Type: "cart", NumShards: 4})
 	assert.Contains(t, w.drop(CodeConflict), "in the node.toml of nodes a, b")
+	both := w.s.MayDrop(DropType{Type: "cart", Down: []sharding.NodeID{"b"}}).Detail
+	assert.Regexp(t, "of node a: remove it .* of absent node b: .* is down .* drover cluster forget", both)
 	w.restart("a")
 	w.stop("a")
 	w.stop("b")

@@ -34,9 +34,9 @@ func (m *Machine) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
 
 func (s *State) applyRestore(r *protocol.Restore) Result {
 	was := s.restoring
-	if was.Backup != r.Backup {
+	if !was.Same(*r) {
 		if was.UnderWay() {
-			return refuse(CodeConflict, "the restore of another backup, %s, is not finished", was.Backup)
+			return refuse(CodeConflict, "another restore, of backup %s, is not finished", was.Backup)
 		}
 		was = protocol.Restore{}
 	}
@@ -48,22 +48,22 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 	}
 	s.restoring = *r
 	if r.Stage == protocol.RestoreOpening {
-		s.raiseEpochs(r.Above)
+		s.raiseEpochs(r)
 	}
 	return Result{}
 }
 
-// raiseEpochs has all further grants lie above an epoch. It fences the shards with state that are owned under no higher
-// one, so that they are granted anew.
-func (s *State) raiseEpochs(above sharding.Epoch) {
-	s.baseEpoch = max(s.baseEpoch, above)
+// raiseEpochs has all further grants lie above r.Above. It fences the restored shards that are owned under no higher
+// epoch, so that they are granted anew. Shards of other types keep their owners.
+func (s *State) raiseEpochs(r *protocol.Restore) {
+	s.baseEpoch = max(s.baseEpoch, r.Above)
 	for _, t := range s.types {
-		if t.persistence == "" {
+		if t.persistence == "" || !r.Covers(t.name) {
 			continue
 		}
 		fence := protocol.FenceShards{Type: t.name, Cause: protocol.CauseOperator}
 		for i, epoch := range t.epoch {
-			if epoch <= above {
+			if epoch <= r.Above {
 				fence.Shards = append(fence.Shards, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: epoch})
 			}
 		}

@@ -37,3 +37,24 @@ func TestStagesOfARestore(t *testing.T) {
 	assert.Equal(t, protocol.Fenced, w.s.Shards("cart")[0].State)
 	assert.EqualValues(t, 51, w.s.Shards("cart")[1].Epoch)
 }
+
+func TestPartialRestoreLeavesOtherTypesAlone(t *testing.T) {
+	w := newDropping(t, 7, "postgres")
+	advance := func(types string, stage protocol.RestoreStage, code string) {
+		t.Helper()
+		body := &protocol.Restore{Backup: sharding.Incarnation{1}, Stage: stage, Above: 50, Types: types}
+		w.apply(&protocol.Entry{V: 7, Kind: protocol.KindRestore, Restore: body}, code)
+	}
+	before := w.s.Shards("cart")[0]
+	advance("carts,pot", protocol.RestoreFilling, "")
+	w.reload()
+	advance("cart", protocol.RestoreFilling, CodeConflict)
+	advance("pot", protocol.RestoreOpening, CodeConflict)
+	advance("carts,pot", protocol.RestoreOpening, "")
+	advance("carts,pot", protocol.RestoreDone, "")
+	assert.Equal(t, before, w.s.Shards("cart")[0])
+
+	advance("cart", protocol.RestoreFilling, "")
+	advance("cart", protocol.RestoreOpening, "")
+	assert.Equal(t, protocol.Fenced, w.s.Shards("cart")[0].State)
+}

@@ -1,6 +1,11 @@
 package protocol
 
-import "github.com/droverhq/drover/sharding"
+import (
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+)
 
 // KindRestore is the entry by which the restore of a backup comes to its next stage.
 const KindRestore Kind = 70
@@ -32,8 +37,22 @@ func (s RestoreStage) String() string {
 type Restore struct {
 	Backup sharding.Incarnation `cbor:"0,keyasint"`
 	Stage  RestoreStage         `cbor:"1,keyasint"`
-	// Above comes with RestoreOpening. It is the highest epoch in the backup.
+	// Above comes with RestoreOpening. The restored shards get higher epochs. It is at least the highest in the backup.
 	Above sharding.Epoch `cbor:"2,keyasint,omitempty"`
+	// Types are the names of the restored types, sorted and joined by commas, which keeps Restore comparable. If it is
+	// empty, the restore covers the whole cluster.
+	Types string `cbor:"3,keyasint,omitempty" since:"7"`
+}
+
+// VersionOfPartialRestores is the cluster version from which a restore can leave types untouched.
+const VersionOfPartialRestores = 7
+
+// Same reports whether both are stages of one restore.
+func (r Restore) Same(o Restore) bool { return r.Backup == o.Backup && r.Types == o.Types }
+
+// Covers reports whether the restore includes a type.
+func (r Restore) Covers(t sharding.TypeName) bool {
+	return r.Types == "" || slices.Contains(strings.Split(r.Types, ","), string(t))
 }
 
 // UnderWay says that the restore has begun, and is not done.

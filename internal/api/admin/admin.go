@@ -157,12 +157,13 @@ var _ httpapi.Node = (*Backend)(nil)
 // New creates the services and registers their RPC handlers.
 func New(c Config) *Backend {
 	types, operations, migrations := catalog{c.File.Types, c.ShardMap}, newOperationAPI(c), newMigrationAPI(c)
-	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations)
+	restores := newRestoreMonitor(c)
+	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations, restores)
 	return &Backend{
 		catalog:        types,
 		entityAPI:      newEntityAPI(c),
 		routerAPI:      &routerAPI{c.Routing},
-		memberAPI:      newMemberAPI(c),
+		memberAPI:      newMemberAPI(c, restores),
 		shardAPI:       newShardAPI(c, types),
 		migrationAPI:   migrations,
 		replicationAPI: replication,
@@ -186,6 +187,7 @@ func New(c Config) *Backend {
 func (b *Backend) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { b.catchUp.run(ctx) })
+	wg.Go(func() { b.readinessAPI.restores.run(ctx) })
 	b.logMinimums(ctx)
 	wg.Wait()
 }

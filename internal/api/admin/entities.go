@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -69,6 +70,13 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 		}
 	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), journal.DiskFull):
 		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error(), Hint: a.diskFullHint(m.Type, m.Entity)}
+	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), entity.ErrSealed.Error()):
+		return &problem.Error{
+			Kind:   problem.Unavailable,
+			Detail: err.Error(),
+			Hint: "it was not executed: send it again after the restore; if that was interrupted, run drover cluster " +
+				"restore again with the backup that drover cluster members names",
+		}
 	}
 	return err
 }

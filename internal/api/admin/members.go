@@ -38,13 +38,14 @@ type memberAPI struct {
 	removedTypes func(context.Context) []string
 	unknownTypes func(context.Context) []string
 	drops        *drop.Service // may be nil
+	restores     *restoreMonitor
 }
 
-func newMemberAPI(c Config) *memberAPI {
+func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
 	a := &memberAPI{
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
-		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops,
+		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -87,11 +88,12 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 		leader = power.Leader
 	}
 	e := a.voters.Get(ctx)
+	a.restores.refresh(ctx)
 	view := httpapi.MembersView{
 		Members:  []httpapi.MemberView{},
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
-		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx)),
+		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings()),
 	}
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
 	reads := a.upgrader.Supported()

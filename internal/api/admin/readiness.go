@@ -33,9 +33,10 @@ type readinessAPI struct {
 	life      Lifecycle
 	replicas  *replica.Store // nil if no type uses the embedded storage engine
 	catchUp   *catchUpGate
+	restores  *restoreMonitor
 }
 
-func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
+func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonitor) *readinessAPI {
 	gate := &catchUpGate{
 		self: c.Self.Node, migrations: migrations.Migrations, log: c.Logger,
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
@@ -46,7 +47,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI) *readinessAPI {
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
 		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
-		loading: c.Loading,
+		loading: c.Loading, restores: restores,
 	}
 }
 
@@ -84,7 +85,7 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 			conditions = append(conditions, httpapi.Condition{Name: "services", Why: why})
 		}
 	}
-	warnings := append(a.storageWarnings(), healthWarnings("this node", health)...)
+	warnings := slices.Concat(a.storageWarnings(), healthWarnings("this node", health), a.restores.warnings())
 	if a.warnings != nil {
 		warnings = append(warnings, a.warnings()...)
 	}

@@ -342,7 +342,15 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 		Pass:     e.Decision.Pass,
 
 		MinReplicas: minReplicasOf(&e.Record),
+		Unhosted:    e.Record.State == protocol.Waiting && a.runsWithout(dataplane.NodeOf(e.Record), t),
 	}, nil
+}
+
+// runsWithout reports whether a node is up and does not host a type.
+func (a *shardAPI) runsWithout(node sharding.NodeID, t sharding.TypeName) bool {
+	return slices.ContainsFunc(a.peers.Registered(), func(m protocol.MemberRecord) bool {
+		return m.Member.Node == node && a.peers.IsUp(m.Member) && !slices.Contains(m.Hosts, t)
+	})
 }
 
 // serveExplain replies on the leader with the reason for a shard's allocation.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
@@ -44,9 +46,12 @@ func (h heard) Read(p []byte) (int, error) {
 	return h.from.Read(p)
 }
 
-// Restore sends a backup, and returns once the cluster serves it.
-func (c *Client) Restore(ctx context.Context, from io.Reader) error {
+// Restore sends a backup, and returns once the cluster serves the types in only, or else all of them.
+func (c *Client) Restore(ctx context.Context, from io.Reader, only ...string) error {
 	r := request{method: http.MethodPost, path: "/cluster/restore", contentType: httpapi.BackupType, stream: from}
+	if len(only) > 0 { // not a header: an older node rejects an unknown parameter
+		r.query = url.Values{"types": {strings.Join(only, ",")}}
+	}
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return err

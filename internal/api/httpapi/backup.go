@@ -5,17 +5,19 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
 )
 
 // Archivist makes and restores backups of what entities keep. Both take as long as they need.
 type Archivist interface {
 	// Backup writes one. After an error, what it has written is no whole backup.
 	Backup(ctx context.Context, to io.Writer, compress bool) error
-	// Restore brings one into an empty cluster. A cluster that does not fit is problem.Conflict.
-	Restore(ctx context.Context, from io.Reader) error
+	// Restore restores the types in only, or else all of a backup. A cluster that does not fit is problem.Conflict.
+	Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
 }
 
 // BackupType is the content type of a backup.
@@ -48,7 +50,8 @@ var backupRoutes = []route{
 		method:   http.MethodPost,
 		pattern:  "/cluster/restore",
 		access:   admin,
-		summary:  "Restore a backup into an empty cluster, or resume an interrupted restore",
+		summary:  "Restore a backup into empty types, or resume an interrupted restore",
+		query:    []param{{name: "types", doc: "restore only these types, separated by commas; from cluster version 7"}},
 		body:     []media{{BackupType, nil, "the backup, of any size"}},
 		status:   204,
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
@@ -65,7 +68,13 @@ func (s *Server) backup(c *call) error {
 
 func (s *Server) restore(c *call) error {
 	b := s.bulkOf(c)
-	err := s.node.Restore(c.r.Context(), b)
+	var only []sharding.TypeName
+	if c.query.Has("types") { // an empty value names the type "", which no backup has
+		for name := range strings.SplitSeq(c.query.Get("types"), ",") {
+			only = append(only, sharding.TypeName(name))
+		}
+	}
+	err := s.node.Restore(c.r.Context(), b, only...)
 	if err != nil && s.retiring.Load() {
 		err = errRetiring
 	}

@@ -460,6 +460,8 @@ type ExplainView struct {
 	Record  string `json:"record,omitempty"` // digest of the input
 	// Pass is the rebalance pass that it was decided in: the index of its entry in the log.
 	Pass uint64 `json:"pass,omitempty"`
+	// Unhosted is set if the shard waits for a node that is up, but does not host the type any more.
+	Unhosted bool `json:"unhosted,omitempty"`
 }
 
 // ReadyView is GET /readyz.

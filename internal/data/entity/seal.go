@@ -18,7 +18,7 @@ const sealKey = "\x00"
 
 // Why a shard is not served, or takes no part in a restore.
 var (
-	ErrSealed   = errors.New("the shard is being restored from a backup")
+	ErrSealed   = errors.New("the shard is being restored from a backup, and the restore has to finish first")
 	ErrNotEmpty = errors.New("it has state")
 	ErrUnsealed = errors.New("it is served already")
 )

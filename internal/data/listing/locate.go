@@ -47,8 +47,12 @@ func locate(s *coordinator.State, w window) (locations, error) {
 			Detail: fmt.Sprintf("the cursor does not belong to a list of type %q", w.Type),
 			Hint:   "pass the value of next from the previous page",
 		}
-	case s.Restoring().UnderWay():
-		return locations{}, &problem.Error{Kind: problem.Unavailable, Detail: "a backup is being restored"}
+	case s.Restoring().UnderWay() && s.Restoring().Covers(w.Type):
+		return locations{}, &problem.Error{
+			Kind:   problem.Unavailable,
+			Detail: "a backup is being restored",
+			Hint:   "the restore has to finish first; if it was interrupted, run drover cluster restore again",
+		}
 	}
 	store := s.Persistence(w.Type)
 	out := locations{NumShards: n, Shared: store != "" && store != protocol.PersistEmbedded}

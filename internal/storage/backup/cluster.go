@@ -173,6 +173,6 @@ func conflict(hint, format string, args ...any) error {
 }
 
 func unfinished(r protocol.Restore) error {
-	return conflict("run drover cluster restore with that backup again, or begin with a new cluster",
-		"the restore of backup %s is not finished", r.Backup)
+	detail, hint := Unfinished(r)
+	return conflict(hint+"; or begin with a new cluster", "%s", detail)
 }

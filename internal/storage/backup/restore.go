@@ -15,20 +15,22 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const newCluster = "restore into a new cluster, and keep clients away from it until that is done"
+const newCluster = "to keep that type as it is, name only the others with --type; otherwise restore into a new " +
+	"cluster, and keep clients and the types that send to it away until that is done"
 
-// Restore brings a backup into an empty cluster, or finishes a restore of the same backup that was interrupted.
+// Restore restores the types in only, or else all types of a backup. They have to be empty, and other types stay
+// served. It also finishes an interrupted restore of the same backup and types.
 //
 // It seals all shards before it fills one, and fills all before it unseals one. So nothing is served of a backup that
 // turns out to be damaged, and no restored entity sends to one whose state has yet to come. Each step may be done
 // twice: a page only puts rows, and only a sealed shard takes it.
-func Restore(ctx context.Context, c Cluster, from io.Reader) error {
+func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.TypeName) error {
 	file, err := NewReader(from)
 	if err != nil {
 		return unreadable(err)
 	}
 	r := &restore{cluster: c, file: file}
-	at, err := r.begin(ctx)
+	at, err := r.begin(ctx, only)
 	if err != nil {
 		return err
 	}
@@ -37,7 +39,7 @@ func Restore(ctx context.Context, c Cluster, from io.Reader) error {
 			err = r.fill(ctx)
 		}
 		if rpc.HasKind(err, problem.Conflict) {
-			err = cmp.Or(r.undoIfOvertaken(ctx), err)
+			err = cmp.Or(r.undoIfOvertaken(ctx, at), err)
 		}
 	} else { // all rows are there, and entities may have changed some since
 		err = unreadable(file.Each(func(Page) error { return nil }))
@@ -45,46 +47,40 @@ func Restore(ctx context.Context, c Cluster, from io.Reader) error {
 	if err != nil {
 		return err
 	}
-
-	at.Stage, at.Above = protocol.RestoreOpening, file.Epoch
-	if err := c.Advance(ctx, at); err != nil {
-		return err
-	}
-	if err := r.askAll(ctx, Request{Do: doUnseal, Above: at.Above}); err != nil {
-		return err
-	}
-	at.Stage = protocol.RestoreDone
-	return c.Advance(ctx, at)
+	return r.open(ctx, at)
 }
 
 type restore struct {
 	cluster Cluster
 	file    *Reader
-	types   []Type // those of the backup, as the cluster has them
+	types   []Type // those to restore, as the cluster has them
+	partial bool   // other types may be newer than the backup
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
-func (r *restore) begin(ctx context.Context) (at protocol.Restore, err error) {
+func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at protocol.Restore, err error) {
 	v, err := r.cluster.Survey(ctx)
-	if err == nil {
-		v.Types, err = v.withKinds(ctx, r.cluster)
-	}
-	if err == nil {
-		r.types, err = fits(r.file.Types, v.Types)
-	}
-	switch same := v.Restore.Backup == r.file.ID; {
-	case err != nil:
+	if err != nil {
 		return at, err
-	case same && v.Restore.UnderWay():
-		return v.Restore, nil
-	case same: // an overtaken restore that was killed may have left shards sealed: see undoIfOvertaken
-		if err := r.askAll(ctx, Request{Do: doUnseal, Above: v.Restore.Above}); err != nil {
-			return at, err
-		}
-		return at, conflict("to go back to it once more, restore into a new cluster",
-			"this backup has been restored here already, and the cluster has gone on from it")
-	case v.Restore.UnderWay():
-		return at, unfinished(v.Restore)
+	}
+	if r.types, err = r.choose(ctx, v, only); err != nil {
+		return at, err
+	}
+	r.partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
+	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
+	if v.Version >= protocol.VersionOfPartialRestores {
+		at.Types, v.Types = joinNames(r.types), r.types
+	} else {
+		r.partial = false // the whole cluster has to be empty
+	}
+	was := v.Restore
+	switch sameFile := was.Backup == at.Backup; {
+	case was.UnderWay() && (was.Same(at) || sameFile && was.Types == "" && len(r.types) == len(r.file.Types)):
+		return was, nil
+	case was.UnderWay():
+		return at, unfinished(was)
+	case sameFile && slices.ContainsFunc(r.types, func(t Type) bool { return was.Covers(t.Name) }):
+		return at, r.refuseRepeat(ctx, was)
 	}
 	v.placeAll(r.cluster)
 	err = eachShard(ctx, v.Types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
@@ -96,20 +92,63 @@ func (r *restore) begin(ctx context.Context) (at protocol.Restore, err error) {
 	if err != nil {
 		return at, err
 	}
-	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
 	return at, r.cluster.Advance(ctx, at)
+}
+
+// refuseRepeat refuses types that a finished restore of the same backup has covered. It unseals them first, since an
+// overtaken restore that was killed may have left shards sealed: see undoIfOvertaken.
+func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error {
+	all := len(r.types)
+	r.types = slices.DeleteFunc(r.types, func(t Type) bool { return !done.Covers(t.Name) })
+	if err := r.askAll(ctx, Request{Do: doUnseal, Above: done.Above}); err != nil {
+		return err
+	}
+	if len(r.types) < all {
+		return conflict("name only the other types with --type",
+			"this backup has been restored here already for some types: %s", joinNames(r.types))
+	}
+	return conflict("to go back to it once more, restore into a new cluster",
+		"this backup has been restored here already, and the cluster has gone on from it")
+}
+
+// open serves the filled shards under new epochs.
+func (r *restore) open(ctx context.Context, at protocol.Restore) error {
+	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
+	if r.partial {
+		at.Above = max(at.Above, epochFloor())
+	}
+	if err := r.cluster.Advance(ctx, at); err != nil {
+		return err
+	}
+	v, err := r.cluster.Survey(ctx) // an earlier or concurrent attempt may have chosen the epoch
+	if err != nil {
+		return err
+	}
+	if !v.Restore.Same(at) { // that attempt has finished, and another restore may have sealed shards since
+		return overtaken()
+	}
+	at.Above = v.Restore.Above
+	if err := r.askAll(ctx, Request{Do: doUnseal, Above: at.Above}); err != nil {
+		return err
+	}
+	at.Stage = protocol.RestoreDone
+	return r.cluster.Advance(ctx, at)
 }
 
 // undoIfOvertaken returns nil unless a concurrent restore of the same backup has filled all shards. This one may then
 // have sealed empty shards that the other had already unsealed, so it unseals them again.
-func (r *restore) undoIfOvertaken(ctx context.Context) error {
+func (r *restore) undoIfOvertaken(ctx context.Context, at protocol.Restore) error {
 	v, err := r.cluster.Survey(ctx)
-	if err != nil || v.Restore.Backup != r.file.ID || v.Restore.Stage == protocol.RestoreFilling {
+	if err != nil || !v.Restore.Same(at) || v.Restore.Stage == protocol.RestoreFilling {
 		return err
 	}
 	if err := r.askAll(ctx, Request{Do: doUnseal, Above: v.Restore.Above}); err != nil {
 		return err
 	}
+	return overtaken()
+}
+
+func overtaken() error {
 	return conflict("if the other command has failed, run it again",
 		"another restore of the same backup has overtaken this one")
 }
@@ -119,7 +158,8 @@ func fits(backup, cluster []Type) (types []Type, _ error) {
 	for _, t := range backup {
 		i := slices.IndexFunc(cluster, func(c Type) bool { return c.Name == t.Name })
 		if i < 0 {
-			return nil, conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres"`,
+			return nil, conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres", or name `+
+				"only the other types with --type",
 				"the backup has the type %q with %d shards, and this cluster keeps no state of it", t.Name, t.Shards)
 		}
 		if kind := cluster[i].Kind; t.Kind != "" && kind != "" && kind != t.Kind {
@@ -147,6 +187,9 @@ func (r *restore) fill(ctx context.Context) error {
 	}
 	moved := resharder{give: send, batches: map[journal.Place]batch{}}
 	unread := r.file.Each(func(p Page) error {
+		if _, chosen := shards[p.Type]; !chosen {
+			return working.Err()
+		}
 		if shards[p.Type] == r.file.shards[p.Type] {
 			send(p.place(), p.Rows)
 		} else if err := moved.add(p, shards[p.Type]); err != nil {

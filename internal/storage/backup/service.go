@@ -71,9 +71,9 @@ func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error
 	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: warn}))
 }
 
-// Restore restores a backup into an empty cluster.
-func (s *Service) Restore(ctx context.Context, from io.Reader) error {
-	return s.logCompleted("restore", Restore(ctx, s, from))
+// Restore restores the types in only, or else all types of a backup.
+func (s *Service) Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
+	return s.logCompleted("restore", Restore(ctx, s, from, only...))
 }
 
 func (s *Service) logCompleted(operation string, err error) error {

@@ -50,6 +50,7 @@ type Config struct {
 	Log      Log
 	Map      Map
 	Known    func() []sharding.NodeID // the nodes in the gossip list
+	Down     func() []sharding.NodeID // those of them that have left or failed
 	Disk     Purge
 	Database Purge // nil without postgres.url
 	Calls    *rpc.Client
@@ -101,7 +102,7 @@ func (s *Service) serveDrop(ctx context.Context, _ transport.Peer, r request) ([
 	if !s.cfg.Log.Leads() || !s.cfg.Log.ConfirmLeadership(ctx) {
 		return nil, rpc.ErrNotLeader
 	}
-	q := coordinator.DropType{Type: r.Type, Known: s.cfg.Known()}
+	q := coordinator.DropType{Type: r.Type, Known: s.cfg.Known(), Down: s.cfg.Down()}
 	status, err := s.inspect(q)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"io"
+
+	"github.com/droverhq/drover/sharding"
 )
 
 // Backup implements httpapi.Archivist. It writes Archive, also if it then fails with Err.
@@ -15,7 +17,7 @@ func (n *Node) Backup(_ context.Context, to io.Writer, _ bool) (err error) {
 }
 
 // Restore implements httpapi.Archivist. With Err it reads nothing.
-func (n *Node) Restore(_ context.Context, from io.Reader) error {
+func (n *Node) Restore(_ context.Context, from io.Reader, _ ...sharding.TypeName) error {
 	if n.Err != nil {
 		return n.Err
 	}

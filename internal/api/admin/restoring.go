@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const callRestoring = "restoring/1" // nothing → protocol.Restore; to the leader, from cluster version 7
+
+// A Raft server reads its own state. Other nodes ask the leader, and so do it less often.
+const restorePollLocal, restorePollLeader = time.Second, 5 * time.Second
+
+// restoreMonitor warns of an unfinished restore. It caches the state, so that /readyz never waits for the leader.
+type restoreMonitor struct {
+	raft    *control.Server // nil if this node is not a Raft server
+	session Session
+	calls   *rpc.Client
+	log     *slog.Logger
+
+	mu     sync.Mutex
+	latest protocol.Restore
+}
+
+func newRestoreMonitor(c Config) *restoreMonitor {
+	m := &restoreMonitor{raft: c.Raft, session: c.Session, calls: c.Calls, log: c.Logger}
+	c.Mux.Handle(callRestoring, m.serve)
+	return m
+}
+
+func (m *restoreMonitor) run(ctx context.Context) {
+	every := restorePollLocal
+	if m.raft == nil {
+		every = restorePollLeader
+	}
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			m.refresh(ctx)
+		}
+	}
+}
+
+// refresh reads the state of the latest restore, and logs one that is newly found unfinished.
+func (m *restoreMonitor) refresh(ctx context.Context) {
+	now, known := m.read(ctx)
+	if !known {
+		return
+	}
+	m.mu.Lock()
+	was := m.latest
+	m.latest = now
+	m.mu.Unlock()
+	if now.UnderWay() && (!was.UnderWay() || !was.Same(now)) {
+		detail, hint := backup.Unfinished(now)
+		m.log.Warn(detail, "hint", hint)
+	}
+}
+
+func (m *restoreMonitor) read(ctx context.Context) (r protocol.Restore, known bool) {
+	if m.raft != nil {
+		m.raft.ViewState(func(s *coordinator.State) { r, known = s.Restoring(), true })
+		return r, known
+	}
+	if power := m.session.Authority(); !power.Leads(sys.Now()) || power.Active < protocol.VersionOfPartialRestores {
+		return r, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	answer, err := m.calls.CallLeader(ctx, callRestoring, nil, rpc.Read)
+	known = err == nil && rpc.Unmarshal(answer, &r) == nil
+	return r, known
+}
+
+func (m *restoreMonitor) serve(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
+	if m.raft.Leads() {
+		if r, known := m.read(ctx); known {
+			return cbor.Marshal(r)
+		}
+	}
+	return nil, rpc.ErrNotLeader
+}
+
+func (m *restoreMonitor) warnings() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.latest.UnderWay() {
+		return nil
+	}
+	detail, hint := backup.Unfinished(m.latest)
+	return []string{detail + ", so its types are not served: " + hint}
+}

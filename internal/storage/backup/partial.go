@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// choose returns the cluster's types to restore: those in only, or else all that the backup has.
+func (r *restore) choose(ctx context.Context, v Survey, only []sharding.TypeName) ([]Type, error) {
+	chosen := r.file.Types
+	if len(only) > 0 {
+		if v.Version < protocol.VersionOfPartialRestores {
+			return nil, conflict("run drover cluster upgrade, or restore all types",
+				"restoring only some types needs cluster version %d", protocol.VersionOfPartialRestores)
+		}
+		for _, name := range only {
+			if !hasType(chosen, name) {
+				return nil, &problem.Error{
+					Kind:   problem.BadRequest,
+					Detail: fmt.Sprintf("the backup has no type %q", name),
+					Hint:   "drover cluster restore --check lists its types",
+				}
+			}
+		}
+		chosen = slices.DeleteFunc(slices.Clone(chosen), func(t Type) bool { return !slices.Contains(only, t.Name) })
+	}
+	v.Types = slices.DeleteFunc(slices.Clone(v.Types), func(t Type) bool { return !hasType(chosen, t.Name) })
+	hosted, err := v.withKinds(ctx, r.cluster)
+	if err != nil {
+		return nil, err
+	}
+	return fits(chosen, hosted)
+}
+
+func hasType(types []Type, name sharding.TypeName) bool {
+	return slices.ContainsFunc(types, func(t Type) bool { return t.Name == name })
+}
+
+// joinNames returns the value of protocol.Restore.Types.
+func joinNames(types []Type) string {
+	names := make([]string, len(types))
+	for i, t := range types {
+		names[i] = string(t.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(names, ",")
+}
+
+// epochFloor returns an epoch above all that a lost cluster can have granted.
+//
+// Sends are ordered by their sender's epoch. A type that is newer than the backup may have applied Sends of later
+// epochs, and would drop new ones from a restored sender as duplicates. Nothing records the highest such epoch, so this
+// uses the clock: a shard changes its owner less than once a millisecond. That also holds for a second rebuild from the
+// same backup, which a fixed gap would not survive.
+func epochFloor() sharding.Epoch { return sharding.Epoch(max(time.Now().UnixMilli(), 0)) }
+
+// Unfinished describes a restore that is under way, with the next step.
+func Unfinished(r protocol.Restore) (detail, hint string) {
+	detail = fmt.Sprintf("the restore of backup %s is not finished", r.Backup)
+	hint = "unless it is still running, run drover cluster restore with that backup again"
+	if r.Types != "" {
+		hint += ", for the same types: --type " + strings.ReplaceAll(r.Types, ",", " --type ")
+	}
+	return detail, hint
+}
