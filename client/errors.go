@@ -62,7 +62,7 @@ func tlsHint(err error) string {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return " (use http://, or set http.tls on the node)"
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return " (set Config.CAFile to the CA of the node's http.tls.cert)"
+		return " (set Config.CAFile to the CA of the node's http.tls.cert, and restart the client)"
 	}
 	return ""
 }

@@ -36,10 +36,25 @@ func (n *Node) loadCredentials(context.Context, *startup) error {
 	use := func(c *pki.Credentials) { // the reloader starts after the transport
 		n.transport.SetCredentials(c)
 		n.credentials.Store(c)
+		n.logCredentials()
 	}
+	n.logCredentials()
 	all.OnChange(use)
 	bundle.OnChange(use)
 	n.certificates.add(func() []pki.Validity { return n.credentials.Load().Validities() })
+	return nil
+}
+
+func (n *Node) logCredentials() {
+	c := n.credentials.Load()
+	n.log.Info("loaded TLS certificates", "signed_by", c.IssuerName(), "trusts", fmt.Sprint(c.CAs()))
+}
+
+// trustedCAs returns the CAs that this node has loaded from tls.ca.
+func (n *Node) trustedCAs() []pki.CA {
+	if c := n.credentials.Load(); c != nil {
+		return c.CAs()
+	}
 	return nil
 }
 

@@ -112,6 +112,8 @@ func TestWrongRenewalIsNotTaken(t *testing.T) {
 	a.usesFiles(t)
 	page := scrape(t, a.addr.HTTP)
 	assert.Contains(t, page, expiry(a.credentials.Load()))
+	assert.Regexp(t, `drover_tls_ca_in_use\{fingerprint="\w{8}",subject=".*CN=next,O=Drover"\} 1`, page)
+	assert.NotContains(t, page, "CN=old")
 	assert.Contains(t, page, `drover_certificate_start_timestamp_seconds{certificate="ca"}`)
 	require.Eventually(t, func() bool { return len(a.admin.Ready().Warnings) == 0 }, patience, poll)
 	assert.True(t, a.log.contains("a certificate needs renewal"))

@@ -520,7 +520,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		assert.True(t, known, "%s is not in docs/reference/metrics.md", name)
 		// Some are only shown once a connection was refused, with TLS, or on a node that hosts a service.
 		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_certificate_") &&
-			!strings.HasPrefix(name, "drover_service_") {
+			!strings.HasPrefix(name, "drover_tls_") && !strings.HasPrefix(name, "drover_service_") {
 			assert.True(t, seen[name], "%s is never shown", name)
 		}
 	}

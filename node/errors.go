@@ -76,7 +76,7 @@ func (e *NotAcceptedError) Hint() string {
 	case transport.ReasonMode:
 		return "configure [tls] and gossip.keys alike on all nodes of a cluster"
 	case transport.ReasonKey:
-		return "set the same gossip.keys on all nodes"
+		return "set the same gossip.keys or gossip.keys_file contents on all nodes"
 	}
 	return "correct gossip.join or cluster; if this node is to join that cluster, move its data_dir away first, " +
 		"and keep that until nothing in it is missed"

@@ -52,7 +52,7 @@ func (n *Node) openHTTPS(s *startup) (err error) {
 		return []pki.Validity{httpapi.CertificateValidity(s.httpsCert.Get())}
 	})
 	announce := func(pair *tls.Certificate) {
-		n.log.Info("serving HTTPS", "url", "https://"+s.httpAddress,
+		n.log.Info("serving HTTPS", "url", "https://"+s.httpAddress, "issuer", pair.Leaf.Issuer.String(),
 			"expires", httpapi.CertificateValidity(pair).NotAfter)
 		if warning := httpapi.NameWarning(pair.Leaf, s.httpAddress); warning != "" {
 			n.log.Warn(warning)

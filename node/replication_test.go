@@ -312,4 +312,5 @@ func TestCorruptReplicaLeavesANodeReady(t *testing.T) {
 	assert.True(t, ready.Ready)
 	assert.Contains(t, fmt.Sprint(ready.Warnings), "this node has 1 corrupt replica (shard 0 of kv)")
 	assert.Contains(t, scrape(t, m.addr.HTTP), "drover_replicas_corrupt 1")
+	assert.Contains(t, scrape(t, m.addr.HTTP), "drover_stores_corrupt 0")
 }

@@ -102,6 +102,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Life:       n.life,
 		Logger:     n.log,
 
+		PeerWarnings: n.peerWarnings,
 		RemovedTypes: n.backups.Warnings,
 		UnknownTypes: n.unknownTypes,
 	})
@@ -126,6 +127,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Reloader:   n.reloader,
 
 		Certificates: n.certificates.list,
+		CAs:          n.trustedCAs,
 		GossipKeys:   n.secrets.KeyFingerprints,
 	})
 	return nil
@@ -137,6 +139,13 @@ func (n *Node) warnings() []string {
 		n.serviceWarnings(),
 		n.reloader.Warnings(),
 		n.certificates.warnings(),
-		n.membership.Joiner.Warnings(),
+		n.peerWarnings(),
 	)
+}
+
+// peerWarnings names the keys and certificates that keep this node from talking to others.
+func (n *Node) peerWarnings() []string {
+	all := slices.Concat(n.gossip.Warnings(), n.transport.Warnings(), n.membership.Joiner.Warnings())
+	slices.Sort(all)
+	return slices.Compact(all)
 }

@@ -55,6 +55,7 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 	}
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)
+	warnings = append(warnings, checkExposure(c)...)
 	httpsWarnings, err := checkHTTPS(c.HTTP)
 	if warnings = append(warnings, httpsWarnings...); err != nil {
 		refused.list = append(refused.list, refusal{"http.tls", err.Error()})

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -142,6 +143,8 @@ func tlsError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return command.WithHint(err, "it may be in use: remove it yourself, or write elsewhere with --out")
+	case errors.Is(err, syscall.ENOTDIR):
+		return command.UsageError(err, "--ca and --out take a directory, not a file")
 	case errors.Is(err, fs.ErrNotExist):
 		return command.WithHint(err, "make an authority first: drover tls ca --out DIR")
 	}

@@ -180,6 +180,9 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 				number, f.noun)
 		}
 		if problem := f.problem(s, list); problem != "" {
+			if strings.ContainsRune(s.Reveal(), '#') {
+				problem += "; a comment needs its own line"
+			}
 			return fail(", line %d: %s", number, problem)
 		}
 		if list = append(list, s); len(list) > f.limit {

@@ -131,6 +131,7 @@ groups:
       - alert: DroverStateCorrupt
         expr: |
           drover_replicas_corrupt > 0
+          or drover_stores_corrupt > 0
           or increase(drover_corruptions_total[1h]) > 0
           or (drover_corruptions_total > 0 unless last_over_time(drover_corruptions_total[1h] offset 1h))
         for: 1m
@@ -138,7 +139,8 @@ groups:
           severity: critical
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.cluster }} has found corrupt state.
-          description: A replica is corrupt, or was within the last hour. Check the disk.
+          description: >-
+            A replica is corrupt or was within the last hour, or a corrupt store was moved aside. Check the disk.
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#entity-state-is-corrupt
 

@@ -100,6 +100,9 @@ type Config struct {
 	// Refusal returns why the coordinator refuses to register this node, or nil.
 	Refusal func() error
 
+	// PeerWarnings returns further warnings for the member list; may be nil.
+	PeerWarnings func() []string
+
 	Warnings   func() []string // further warnings for /readyz; may be nil
 	Loading    func() string   // names a service whose code is not loaded yet; may be nil
 	Session    Session

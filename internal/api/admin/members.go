@@ -39,6 +39,7 @@ type memberAPI struct {
 	unknownTypes func(context.Context) []string
 	drops        *drop.Service // may be nil
 	restores     *restoreMonitor
+	peerWarnings func() []string // may be nil
 }
 
 func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
@@ -46,6 +47,7 @@ func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
+		peerWarnings: c.PeerWarnings,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -94,6 +96,9 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
 		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings()),
+	}
+	if a.peerWarnings != nil {
+		view.Warnings = append(view.Warnings, a.peerWarnings()...)
 	}
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
 	reads := a.upgrader.Supported()

@@ -109,15 +109,19 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 		return &problem.Error{
 			Kind:   problem.Unauthorized,
 			Detail: "the token is not known",
-			Hint:   "use the token of http.tokens in this node's configuration",
+			Hint:   "use a token of http.tokens in the configuration of the node at " + quote(r.Host),
 		}
 	case isAdmin, need == anyToken, isRead && need == read, isClient && need == client:
 		return nil
 	case isClient:
-		return &problem.Error{
+		p := &problem.Error{
 			Kind:   problem.Forbidden,
 			Detail: "the client token allows only /entities and /cluster/map/{type}",
 		}
+		if need == read {
+			p.Hint = "use the read token or the admin token"
+		}
+		return p
 	}
 	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token may change nothing"}
 	if r.Method == http.MethodGet {

@@ -18,12 +18,13 @@ import (
 // OpenCertificate loads http.tls.cert and http.tls.key. A certificate outside its validity period never replaces
 // another, but it is accepted at first: the node has other work than its API, and takes a renewal without a restart.
 func OpenCertificate(w *reload.Watcher, c config.HTTP) (*reload.Value[*tls.Certificate], error) {
-	loaded := false
+	var previous *tls.Certificate
 	return reload.Open(w, "http.tls", []string{c.TLSCert, c.TLSKey}, func(files [][]byte) (*tls.Certificate, error) {
 		pair, err := pki.ParsePair("http.tls", pki.Pair{Cert: files[0], Key: files[1]})
 		if err != nil {
 			return nil, err
 		}
+		loaded, dropped := previous != nil, droppedIssuer(previous, &pair)
 		switch now, leaf, first := time.Now(), pair.Leaf, firstToExpire(&pair); {
 		case !allowsServers(leaf):
 			return nil, errors.New("http.tls.cert is not for servers: issue it with the extended key usage serverAuth")
@@ -35,10 +36,28 @@ func OpenCertificate(w *reload.Watcher, c config.HTTP) (*reload.Value[*tls.Certi
 		case loaded && now.Before(leaf.NotBefore):
 			return nil, fmt.Errorf("http.tls.cert is not valid before %s: wait, or check the clock",
 				pki.FormatTime(leaf.NotBefore))
+		case dropped != nil:
+			return nil, fmt.Errorf("http.tls.cert no longer has its intermediate certificate %q, which clients need: "+
+				"append it to the file", dropped.Subject.String())
 		}
-		loaded = true
+		previous = &pair
 		return &pair, nil
 	})
+}
+
+// droppedIssuer returns a valid intermediate certificate of previous that signed next, if next comes without any.
+func droppedIssuer(previous, next *tls.Certificate) *x509.Certificate {
+	if previous == nil || len(next.Certificate) > 1 {
+		return nil
+	}
+	for _, der := range previous.Certificate[1:] {
+		cert, err := x509.ParseCertificate(der)
+		if err == nil && cert.CheckSignatureFrom(cert) != nil && time.Now().Before(cert.NotAfter) &&
+			next.Leaf.CheckSignatureFrom(cert) == nil {
+			return cert
+		}
+	}
+	return nil
 }
 
 // CertificateValidity returns the validity of the certificate, or of its intermediate CA if that expires first.

@@ -145,3 +145,23 @@ func TestNameWarning(t *testing.T) {
 	require.Contains(t, httpapi.NameWarning(cert, "[::1]:8080"),
 		`valid for "*.example.com", "127.0.0.1", not for the advertised host "::1"`)
 }
+
+func TestRenewalMustKeepItsIntermediate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root := certtest.NewCA(t)
+		middle := root.Issue(t, certtest.AsCA, func(p *certtest.Pair) { p.Cert.Subject.CommonName = "middle" })
+		leaf := middle.Issue(t)
+		both := certtest.File(t, slices.Concat(leaf.CertPEM(), middle.CertPEM(), root.CertPEM(), leaf.KeyPEM(t)))
+		w := reload.NewWatcher(slog.New(slog.DiscardHandler))
+		_, err := httpapi.OpenCertificate(w, config.HTTP{TLSCert: both, TLSKey: both})
+		require.NoError(t, err)
+		go w.Run(t.Context())
+		renew := func(p *certtest.Pair) string {
+			require.NoError(t, os.WriteFile(both, slices.Concat(p.CertPEM(), p.KeyPEM(t)), 0o600))
+			<-time.After(time.Minute + time.Millisecond)
+			return strings.Join(w.Warnings(), "")
+		}
+		require.Contains(t, renew(middle.Issue(t)), `no longer has its intermediate certificate "CN=middle"`)
+		require.Empty(t, renew(root.Issue(t)))
+	})
+}

@@ -54,6 +54,7 @@ type Sources struct {
 	Reloader   *reload.Watcher
 
 	Certificates func() []pki.Validity
+	CAs          func() []pki.CA // those in tls.ca
 	GossipKeys   func() []string // their fingerprints; the first key encrypts
 }
 
@@ -135,6 +136,7 @@ func (s scrape) replication(health replica.Health) {
 	s.gauge("drover_migration_bytes_left", float64(left))
 	s.gauge("drover_replicas_recovering", float64(health.Recovering))
 	s.gauge("drover_replicas_corrupt", float64(len(health.Corrupt)))
+	s.gauge("drover_stores_corrupt", float64(len(health.Quarantined)))
 	s.count("drover_corruptions_total", health.Scrub.Found)
 	s.gauge("drover_scrub_finished_timestamp_seconds", float64(max(health.Scrub.Finished.Unix(), 0)))
 	blocked := map[sharding.TypeName]float64{}
@@ -302,6 +304,9 @@ func (s scrape) raft() {
 }
 
 func (s scrape) certificates() {
+	for _, ca := range s.CAs() {
+		s.flag("drover_tls_ca_in_use", ca.InUse, ca.Fingerprint, ca.Subject)
+	}
 	for _, c := range s.Certificates() {
 		s.gauge("drover_certificate_start_timestamp_seconds", float64(c.NotBefore.Unix()), c.Name)
 		s.gauge("drover_certificate_expiry_timestamp_seconds", float64(c.NotAfter.Unix()), c.Name)

@@ -73,6 +73,8 @@ func WithClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 	return cmd
 }
 
+const tokenSources = "--token, DROVER_TOKEN or DROVER_TOKEN_FILE"
+
 // hinted adds the next step that the node or the connection suggests, unless the command has named one in its own
 // words.
 func hinted(cmd *cobra.Command, err error) error {
@@ -82,8 +84,10 @@ func hinted(cmd *cobra.Command, err error) error {
 	hint := ""
 	if p, ok := errors.AsType[*client.Error](err); ok {
 		switch hint = p.Hint(); p.Kind() {
-		case problem.Unauthorized, problem.Forbidden:
-			hint = "give the token with --token or DROVER_TOKEN; it is http.tokens in the node's configuration"
+		case problem.Unauthorized:
+			hint = "give the token with " + tokenSources + "; it must be in the node's current http.tokens"
+		case problem.Forbidden:
+			hint = cmp.Or(hint, "use the admin token") + ", with " + tokenSources
 		case problem.BadRequest, problem.NotFound: // the hint may be about paths and queries, which are not what was typed
 			if strings.Contains(hint, "GET /") || strings.Contains(hint, "?") {
 				hint = "run '" + cmd.CommandPath() + " --help'"

@@ -17,7 +17,9 @@ func newListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List a cluster's services and the code that they run",
-		Args:  cobra.NoArgs,
+		Long: `List a cluster's services and the code that they run. NODES counts only the hosts that are up: those
+without an error, and all of them. "drover cluster members" lists the nodes that are down.`,
+		Args: cobra.NoArgs,
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {

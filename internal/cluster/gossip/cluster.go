@@ -152,8 +152,8 @@ type KeyError struct {
 
 // Error names the address and the next step.
 func (e *KeyError) Error() string {
-	return fmt.Sprintf("%s does not share our gossip key (%s): set the same gossip.keys on every node", e.Address,
-		e.Detail)
+	return fmt.Sprintf("%s does not share our gossip key (%s): set the same gossip.keys or gossip.keys_file "+
+		"contents on every node", e.Address, e.Detail)
 }
 
 // NameTakenError says that a live node at another address has our name.
@@ -180,7 +180,8 @@ type Cluster struct {
 	wake   chan struct{}
 	limit  logging.Limiter
 
-	keyring *memberlist.Keyring // nil without encryption
+	keyring    *memberlist.Keyring // nil without encryption
+	mismatches mismatches
 
 	confronting chan struct{}   // full: as many are being confronted as may be at a time
 	confronted  logging.Limiter // of the addresses
@@ -228,7 +229,8 @@ func Open(cfg Config) (*Cluster, error) {
 	sc.EnableNameConflictResolution = false // a restart at another address must not vote itself down; see guard
 	sc.LogOutput = nil
 	sc.BroadcastTimeout = 2 * time.Second // of a goodbye: when all nodes end together there is nobody left to hear it
-	logger := log.New(logging.NewWriter(cfg.Logger, "gossip"), "", 0)
+	c.mismatches.log = logging.NewWriter(cfg.Logger, "gossip")
+	logger := log.New(&c.mismatches, "", 0)
 	sc.Logger = logger
 	ml := memberlist.DefaultLANConfig()
 	ml.Logger = logger

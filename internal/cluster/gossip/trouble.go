@@ -24,10 +24,13 @@ func (e *PortError) Error() string {
 // trouble recognises what a failed join means; its causes come as memberlist's text. Nil: nothing that is known.
 func (c *Cluster) trouble(ctx context.Context, address string, err error) error {
 	text := strings.ToLower(err.Error())
+	// Only gossip answers with an encrypted message. A probe would make it log that this node has no key.
+	if strings.Contains(text, undecryptable) {
+		return &KeyError{Address: address, Detail: "no key of ours opens its answer"}
+	}
 	for _, sign := range []struct{ says, detail string }{
 		{"encryption is not configured", "it encrypts, we do not"},
 		{"is not encrypted", "we encrypt, it does not"},
-		{"no installed keys could decrypt", "no key of ours opens its answer"},
 		{"invalid msgtype", ""},
 		{"eof", ""},
 		{"reset by peer", ""},

@@ -110,7 +110,7 @@ func unheardText(who, leader sharding.NodeID, silent time.Duration) string {
 			who, silent.Round(time.Second))
 	}
 	return fmt.Sprintf("node %s is up, and the coordinator, node %s, has not heard from it for %s: "+
-		"one of the two does not reach the other, and node %s has no shards meanwhile",
+		"one of the two does not reach the other or rejects its certificate, and node %s has no shards meanwhile",
 		who, leader, silent.Round(time.Second), who)
 }
 

@@ -56,6 +56,8 @@ func (mon *Monitor) WhyNoCluster() string {
 	return cmp.Or(mon.joiner.WaitReason().String(), "no coordinator has taken this node into a cluster yet")
 }
 
+const leaderQuestions = "is a majority of the voters up? Do they accept this node's connections?"
+
 // WhyNoLeader explains since when, or why, no leader has acknowledged this node.
 func (mon *Monitor) WhyNoLeader(a region.Authority, at sharding.Instant) string {
 	if other := mon.connectivity.Other(); !other.IsZero() {
@@ -68,10 +70,10 @@ func (mon *Monitor) WhyNoLeader(a region.Authority, at sharding.Instant) string 
 		return why
 	}
 	if a.Heard == 0 {
-		return "no coordinator has been heard from yet: is a majority of the voters up?"
+		return "no coordinator has been heard from yet: " + leaderQuestions
 	}
-	return fmt.Sprintf("no coordinator has acknowledged this node for %s: is a majority of the voters up?",
-		at.Sub(a.Heard).Round(time.Second))
+	return fmt.Sprintf("no coordinator has acknowledged this node for %s: %s",
+		at.Sub(a.Heard).Round(time.Second), leaderQuestions)
 }
 
 // Warnings returns what an operator should know when reading the member list.

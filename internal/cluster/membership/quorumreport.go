@@ -16,8 +16,8 @@ func quorumReport(name sharding.NodeID, voters, up int, votes bool) (text, hint 
 	spare := up - (voters/2 + 1)
 	if spare < 0 {
 		text += ", which is no majority: until there is one nothing gets a home or moves, and shards are suspended"
-		return text, "start this node again, or another voter that is down; " +
-			"docs/operations/recovery.md says what to do"
+		return text, "start this node again, or another voter that is down; if they are running, this node's gossip " +
+			"does not reach them: check the network and the gossip keys; docs/operations/recovery.md says what to do"
 	}
 	if spare > 0 {
 		return fmt.Sprintf("%s, and %d more may be lost", text, spare), "the quorum needs nothing"

@@ -154,11 +154,11 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 	case withheld != "" && (!elsewhere || !a.Leads(now)):
 		return what + ": " + withheld + "; drover ready says more"
 	case a.Heard == 0:
-		return what + ": no coordinator has been heard from yet: is a majority of the voters up?"
+		return what + ": no coordinator has been heard from yet: " + leaderQuestions
 	case !a.Leads(now):
 		return fmt.Sprintf(
-			"%s: no coordinator has been heard from for %s: is a majority of the voters up?",
-			what, now.Sub(a.Heard).Round(time.Second),
+			"%s: no coordinator has been heard from for %s: %s",
+			what, now.Sub(a.Heard).Round(time.Second), leaderQuestions,
 		)
 	case home.State != protocol.Unassigned && !home.Owner.IsZero():
 		what = fmt.Sprintf("%s: it is %s on node %s", what, home.State, home.Owner.Node)
@@ -173,3 +173,5 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 	}
 	return what + ": it has no home yet"
 }
+
+const leaderQuestions = "is a majority of the voters up? If so, drover ready on this node says more"

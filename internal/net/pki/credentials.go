@@ -19,6 +19,7 @@ type Credentials struct {
 	Certificate tls.Certificate
 	Authorities *x509.CertPool
 
+	cas      []CA
 	issuer   *x509.Certificate // the CA above Certificate that expires first
 	verified time.Time         // a time at which Certificate was valid
 }
@@ -34,17 +35,18 @@ func Parse(ca []byte, own Pair, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCredentials(both, pool, now)
+	c, err := newCredentials(both, ca, pool, now)
 	if err != nil {
-		return nil, fmt.Errorf("tls.cert: %w%s", err, nextStep(err))
+		return nil, fmt.Errorf("tls.cert: %w%s", err, nextStep(err, both.Leaf))
 	}
 	return c, nil
 }
 
 // nextStep returns the remedy, after a colon, for those errors of package x509 that users of other issuers often meet.
-func nextStep(err error) string {
+func nextStep(err error, leaf *x509.Certificate) string {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return ": add its CA to tls.ca, or append the intermediate certificates to tls.cert"
+		return fmt.Sprintf(": its issuer is %.100q; renew it if that CA was retired, otherwise add its CA to tls.ca, "+
+			"or append the intermediate certificates to tls.cert", leaf.Issuer)
 	}
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.IncompatibleUsage {
 		return ": it and its CAs must allow the extended key usages serverAuth and clientAuth"
@@ -63,12 +65,12 @@ func (c *Credentials) WithBundle(ca []byte, now time.Time) (*Credentials, error)
 		return c, nil
 	}
 	for _, at := range []time.Time{now, c.verified} {
-		if next, err := newCredentials(c.Certificate, pool, at); err == nil {
+		if next, err := newCredentials(c.Certificate, ca, pool, at); err == nil {
 			return next, nil
 		}
 	}
-	return nil, fmt.Errorf("tls.ca lacks %q, the CA of the certificate in use: replace tls.cert and tls.key before "+
-		"you remove their CA", c.Certificate.Leaf.Issuer.String())
+	return nil, fmt.Errorf("tls.ca lacks %s, the CA of the certificate in use: replace tls.cert and tls.key before "+
+		"you remove their CA", c.IssuerName())
 }
 
 // Validities returns the validity of the certificate, and of the CA in its chain that expires first. Other CAs in the
@@ -91,14 +93,14 @@ func (c *Credentials) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, 
 
 func parseBundle(ca []byte) (*x509.CertPool, error) {
 	ca = cafile.WithoutBOM(ca)
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(ca) {
-		return nil, errors.New("tls.ca: no PEM certificate in it")
-	}
 	// A damaged or half-written file must not pass for one from which a CA was removed.
 	if skipsCertificate(ca) {
 		return nil, errors.New("tls.ca: a certificate is incomplete or damaged: copy the file again, with each " +
 			"BEGIN and END marker on its own line, not indented")
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(ca) {
+		return nil, errors.New("tls.ca: no PEM certificate in it")
 	}
 	return pool, nil
 }
@@ -119,7 +121,7 @@ func skipsCertificate(bundle []byte) bool {
 	return skipped > 0
 }
 
-func newCredentials(own tls.Certificate, roots *x509.CertPool, at time.Time) (*Credentials, error) {
+func newCredentials(own tls.Certificate, bundle []byte, roots *x509.CertPool, at time.Time) (*Credentials, error) {
 	chain := []*x509.Certificate{own.Leaf}
 	for _, der := range own.Certificate[1:] {
 		if cert, err := x509.ParseCertificate(der); err == nil {
@@ -134,6 +136,7 @@ func newCredentials(own tls.Certificate, roots *x509.CertPool, at time.Time) (*C
 		return nil, err
 	}
 	c := &Credentials{Certificate: own, Authorities: roots, issuer: limitingIssuer(paths), verified: at}
+	c.cas = describeBundle(bundle, paths)
 	if c.Identity, err = FromCertificate(own.Leaf); err != nil {
 		return nil, err
 	}

@@ -144,7 +144,7 @@ func TestWithBundle(t *testing.T) {
 		assert.NoError(t, err)
 	}
 	_, err = creds.WithBundle(next.pem, now)
-	assert.ErrorContains(t, err, `tls.ca lacks "CN=old,O=Drover"`)
+	assert.ErrorContains(t, err, "tls.ca lacks "+creds.CAs()[0].String())
 	_, err = creds.WithBundle(both[:len(both)-100], now)
 	assert.ErrorContains(t, err, "incomplete")
 }
@@ -161,6 +161,7 @@ func TestDamagedBundleIsRejected(t *testing.T) {
 		"cut in the last line": a + b[:len(b)-10],
 		"cut, then appended":   a + b[:len(b)/2] + "\n" + c,
 		"no line break":        a + strings.TrimSpace(b) + c,
+		"only a joined line":   strings.TrimSpace(a) + b,
 		"indented":             a + strings.ReplaceAll("\n"+b, "\n", "\n  "),
 	} {
 		_, err := parseBundle([]byte(bundle))
@@ -215,4 +216,30 @@ func TestHTTPCertificateIsNoIdentity(t *testing.T) {
 		_, err = creds.Verify([]*x509.Certificate{cert}, usage, now)
 		assert.Error(t, err)
 	}
+}
+
+func TestEachStepOfARotationIsVisible(t *testing.T) {
+	now := time.Now()
+	old, _, err := NewAuthority("same", now)
+	require.NoError(t, err)
+	next, _, err := NewAuthority("same", now)
+	require.NoError(t, err)
+	assert.NotEqual(t, old.cert.Subject.String(), next.cert.Subject.String())
+	inUse := func(c *Credentials, err error) (list []bool) {
+		require.NoError(t, err)
+		for _, ca := range c.CAs() {
+			list = append(list, ca.InUse)
+		}
+		return list
+	}
+	_, own := issue(t, old, nodeA, now)
+	_, renewed := issue(t, next, nodeA, now)
+	creds, err := Parse(old.pem, own, now)
+	require.NoError(t, err)
+	both := slices.Concat(old.pem, next.pem, next.pem)
+	assert.Equal(t, []bool{true, false}, inUse(creds.WithBundle(both, now)))
+	assert.Equal(t, []bool{false, true}, inUse(Parse(both, renewed, now)))
+	assert.Equal(t, []bool{true}, inUse(Parse(next.pem, renewed, now)))
+	_, err = Parse(next.pem, own, now)
+	assert.ErrorContains(t, err, old.cert.Subject.String()+`"; renew it if that CA was retired`)
 }

@@ -46,9 +46,11 @@ func NewAuthority(label string, now time.Time) (*Authority, Pair, error) {
 	if err != nil {
 		return nil, Pair{}, fmt.Errorf("make a key: %w", err)
 	}
+	name := subject(label)
+	name.SerialNumber = rand.Text()[:8] // tells the old CA from the new one in a rotation
 	template := &x509.Certificate{
 		SerialNumber:          serial(),
-		Subject:               subject(label),
+		Subject:               name,
 		NotBefore:             now.Add(-clockSkew),
 		NotAfter:              now.Add(AuthorityValidity),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,

@@ -202,5 +202,5 @@ func ownCertificateError(creds *pki.Credentials, alert error) error {
 		}
 	}
 	return fmt.Errorf("the peer rejects this node's certificate, which is valid here: check that the peer's tls.ca "+
-		"has the CA of issuer %q, and that the clocks agree", creds.Certificate.Leaf.Issuer)
+		"has the CA %s, and that the clocks agree", creds.IssuerName())
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"crypto/tls"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -134,8 +135,9 @@ func TestErrorsBlameTheRightCertificate(t *testing.T) {
 	b.SetCredentials(expired)
 
 	err = connect(t, a, b, Data, b.member)
-	assert.ErrorContains(t, err,
-		`the peer's certificate (subject "CN=b,O=Drover", issuer "CN=test,O=Drover"): it expired`)
+	assert.ErrorContains(t, err, `the peer's certificate (subject "CN=b,O=Drover", issuer "SERIALNUMBER=`)
+	assert.ErrorContains(t, err, `,CN=test,O=Drover"): it expired`)
+	assert.Contains(t, fmt.Sprint(a.Warnings()), `cannot connect to node "b": the peer's certificate`)
 	require.Eventually(t, func() bool {
 		return log.count("the peer rejects this node's certificate: the node certificate (tls.cert) has expired") > 0
 	}, patience, time.Millisecond)

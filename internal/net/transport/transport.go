@@ -57,6 +57,8 @@ type linkKey struct {
 
 // Transport is one node's end of all its connections.
 type Transport struct {
+	rejections rejections
+
 	cfg       Config
 	handler   Handler
 	consumers [LastClass + 1]atomic.Pointer[consumer]
@@ -415,6 +417,9 @@ func (t *Transport) dial(ctx context.Context, addr string, class Class, to shard
 			if (e.Misfit() || e.Reason == ReasonTLS) && t.ctx.Err() == nil {
 				t.sayRefused("a connection from this node was refused", e, to.Node)
 			}
+			if e.Reason == ReasonTLS && to.Node != "" {
+				t.rejections.add(to.Node, e.Err)
+			}
 			if e.Reason == ReasonCluster && t.cfg.OnStranger != nil {
 				t.cfg.OnStranger(addr)
 			}
@@ -461,6 +466,7 @@ func (t *Transport) connect(
 
 // adopt takes a connection in, unless the world has changed since its handshake began under creds.
 func (t *Transport) adopt(c *conn, creds *pki.Credentials) (*conn, error) {
+	t.rejections.clear(c.peer.Member.Node)
 	c.set = &t.conns
 	if err := t.conns.add(c); err != nil {
 		c.Close()

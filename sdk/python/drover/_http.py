@@ -187,7 +187,7 @@ class Pool:
 
 def _connect_reason(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in _UNKNOWN_CA:
-        return f"{error.verify_message} (set ca_file to the CA of the node's http.tls.cert)"
+        return f"{error.verify_message} (set ca_file to the CA of the node's http.tls.cert, and restart the client)"
     if isinstance(error, ssl.SSLError) and getattr(error, "reason", None) in _NOT_TLS:
         return "it serves plain HTTP, not HTTPS (use http://, or set http.tls on the node)"
     return _reason(error)
