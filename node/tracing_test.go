@@ -291,7 +291,10 @@ b: POST /entities/{type}/{id} 202
 func (s *shop) awaitTree(t *testing.T, n int, want string) {
 	t.Helper()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		assert.Equal(t, want, "\n"+s.Tree(traceID(n), callerSpan, spanLabel))
+		lines := strings.Split(s.Tree(traceID(n), callerSpan, spanLabel), "\n")
+		// An owner repeats a record whose acknowledgement is late, and each delivery has a span.
+		lines = slices.CompactFunc(lines, func(a, b string) bool { return a == b && strings.Contains(a, "replicate") })
+		assert.Equal(t, want, "\n"+strings.Join(lines, "\n"))
 	}, patience, 5*poll)
 }
 
