@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -165,6 +166,20 @@ func TestRestoreOfABackupWithFewerTypes(t *testing.T) {
 	require.ErrorContains(t, backup.Restore(t.Context(), old, bytes.NewReader(file), "tin"), "needs cluster version 7")
 	require.NoError(t, p.restore(file))
 	assert.Equal(t, 3, p.ask(jarFill, 0, 0).Beans)
+}
+
+// The newer types may be left out of node.toml during a restore. Only the first attempt then tells that there are any.
+func TestResumedRestoreStaysPartial(t *testing.T) {
+	t.Parallel()
+	p := newPantry(t, "")
+	m := p.start(p.single("jar", jarShards))
+	p.settled()
+	file, began := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}), time.Now()
+	require.ErrorContains(t, m.backups.Restore(t.Context(), bytes.NewReader(file[:len(file)-1]), "jar"), "cut off")
+	require.NoError(t, p.restore(file))
+	v, err := m.backups.Survey(t.Context())
+	require.NoError(t, err)
+	assert.GreaterOrEqual(t, v.Restore.Above, sharding.Epoch(began.UnixMilli()))
 }
 
 // atVersion is a cluster that reports another active version.

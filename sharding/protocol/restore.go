@@ -42,6 +42,8 @@ type Restore struct {
 	// Types are the names of the restored types, sorted and joined by commas, which keeps Restore comparable. If it is
 	// empty, the restore covers the whole cluster.
 	Types string `cbor:"3,keyasint,omitempty" since:"7"`
+	// Partial says that other types may be newer than the backup, so that Above must exceed their epochs too.
+	Partial bool `cbor:"4,keyasint,omitempty" since:"7"`
 }
 
 // VersionOfPartialRestores is the cluster version from which a restore can leave types untouched.

@@ -54,7 +54,6 @@ type restore struct {
 	cluster Cluster
 	file    *Reader
 	types   []Type // those to restore, as the cluster has them
-	partial bool   // other types may be newer than the backup
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
@@ -66,16 +65,15 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if r.types, err = r.choose(ctx, v, only); err != nil {
 		return at, err
 	}
-	r.partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
 	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
-	if v.Version >= protocol.VersionOfPartialRestores {
+	if v.Version >= protocol.VersionOfPartialRestores { // before that, the whole cluster has to be empty
+		at.Partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
 		at.Types, v.Types = joinNames(r.types), r.types
-	} else {
-		r.partial = false // the whole cluster has to be empty
 	}
 	was := v.Restore
 	switch sameFile := was.Backup == at.Backup; {
 	case was.UnderWay() && (was.Same(at) || sameFile && was.Types == "" && len(r.types) == len(r.file.Types)):
+		was.Partial = was.Partial || at.Partial && was.Types != ""
 		return was, nil
 	case was.UnderWay():
 		return at, unfinished(was)
@@ -114,7 +112,7 @@ func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error
 // open serves the filled shards under new epochs.
 func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
-	if r.partial {
+	if at.Partial {
 		at.Above = max(at.Above, epochFloor())
 	}
 	if err := r.cluster.Advance(ctx, at); err != nil {
