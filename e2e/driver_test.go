@@ -67,6 +67,8 @@ type node struct {
 	faulty                  bool   // runs in the test binary, with fault points (faulty_test.go)
 	binary                  string // that it runs; empty: the one under test
 
+	client *http.Client // for do and metric; nil: the shared one
+
 	cmd    *exec.Cmd
 	ended  chan struct{} // closed once the process is gone
 	code   int           // its exit code then; -1: by a signal
@@ -430,7 +432,7 @@ func (n *node) do(method, path string, body []byte, into any) error {
 	if err != nil {
 		return err
 	}
-	answer, err := client.Do(r)
+	answer, err := cmp.Or(n.client, client).Do(r)
 	if err != nil {
 		return err
 	}
@@ -649,7 +651,7 @@ func (c *cluster) others(not *node) (out []*node) {
 // labels (reason="stale_term"). Without labels it has to be there.
 func (n *node) metric(name string, labels ...string) float64 {
 	n.c.t.Helper()
-	answer, err := client.Get("http://" + n.http + "/metrics")
+	answer, err := cmp.Or(n.client, client).Get("http://" + n.http + "/metrics")
 	require.NoError(n.c.t, err)
 	defer answer.Body.Close()
 	raw, err := io.ReadAll(answer.Body)
