@@ -44,22 +44,25 @@ func replaceKeys(ring *memberlist.Keyring, keys [][]byte) error {
 			return err
 		}
 	}
-	errs := []error{ring.AddKey(keys[0]), ring.UseKey(keys[0])}
-
-	// RemoveKey shifts the later keys within a slice that receivers read without the lock, so only the last key can be
-	// removed safely. A wanted key behind an unwanted one is therefore removed and added again. Gossip tolerates the
-	// loss of a packet in between.
-	installed := ring.GetKeys()
-	unwanted := slices.IndexFunc(installed, func(key []byte) bool {
-		return !slices.ContainsFunc(keys, func(wanted []byte) bool { return bytes.Equal(key, wanted) })
-	})
-	if unwanted >= 0 {
-		for _, key := range slices.Backward(installed[unwanted:]) {
-			errs = append(errs, ring.RemoveKey(key))
-		}
-	}
+	errs := []error{ring.AddKey(keys[0]), ring.UseKey(keys[0]), removeOthers(ring, keys)}
 	for _, key := range keys[1:] {
 		errs = append(errs, ring.AddKey(key))
 	}
 	return errors.Join(errs...)
+}
+
+// removeOthers removes the first key that is not wanted, and all behind it. RemoveKey shifts the later keys within a
+// slice that receivers read without the lock, so only the last key can be removed safely. Gossip tolerates the loss of
+// a packet until the caller has added the wanted keys again.
+func removeOthers(ring *memberlist.Keyring, wanted [][]byte) error {
+	installed := ring.GetKeys()
+	first := slices.IndexFunc(installed, func(key []byte) bool {
+		return !slices.ContainsFunc(wanted, func(w []byte) bool { return bytes.Equal(key, w) })
+	})
+	for i := len(installed) - 1; first >= 0 && i >= first; i-- {
+		if err := ring.RemoveKey(installed[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -35,7 +35,9 @@ type Store struct {
 
 // New returns a Store with the inline secrets of a valid configuration. Open adds those in files.
 func New(c *config.Config, log *slog.Logger) *Store {
-	return &Store{log: log, http: c.HTTP, tokens: c.HTTP.Tokens(config.Tokens{}), gossip: c.Gossip, keys: c.Gossip.Keys}
+	return &Store{
+		log: log, http: c.HTTP, tokens: c.HTTP.Tokens(config.Tokens{}), gossip: c.Gossip, keys: c.Gossip.Keys,
+	}
 }
 
 // Open reads the files, and has w reload them. It is called once, before w runs. The error is a config.Errors.

@@ -111,7 +111,9 @@ func TestInvalidFiles(t *testing.T) {
 		assert.ErrorContains(t, err, tc.key)
 		assert.NotRegexp(t, "hunter2|"+key(1)[:8], err.Error())
 	}
-	for _, set := range [][]string{{admin + "=f", "http.tokens.admin=" + one}, {keys + "=f", "gossip.keys=" + key(1)}} {
+	for _, set := range [][]string{
+		{admin + "=f", "http.tokens.admin=" + one}, {keys + "=f", "gossip.keys=" + key(1)},
+	} {
 		_, err := config.Load(config.Options{Set: append(set, "name=a")})
 		assert.ErrorContains(t, err, "is set too")
 	}
