@@ -125,7 +125,7 @@ var tables = []table{
 			"'drover tls cert'.",
 		keys: []key{
 			{name: "ca", field: func(c *Config, _ int) any { return &c.TLS.CA },
-				doc: "CA certificates used to verify nodes."},
+				doc: "CA certificates used to verify nodes. All three files are reloaded when they change."},
 			{name: "cert", field: func(c *Config, _ int) any { return &c.TLS.Cert },
 				doc: "This node's certificate. It must name the node and, for a voter, the coordinator role."},
 			{name: "key", field: func(c *Config, _ int) any { return &c.TLS.Key },

@@ -186,7 +186,8 @@ func peerCertificateError(chain []*x509.Certificate, err error) error {
 	}
 	whose := fmt.Sprintf("the peer's certificate (subject %.100q, issuer %.100q)", chain[0].Subject, chain[0].Issuer)
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		return fmt.Errorf("%s: %w: compare tls.ca on this node with tls.cert on the peer", whose, err)
+		return fmt.Errorf("%s is signed by an unknown authority: compare tls.ca on this node with tls.cert on the "+
+			"peer", whose)
 	}
 	return fmt.Errorf("%s: %w", whose, err)
 }
