@@ -170,11 +170,13 @@ func memoryOf(pid int, field string) (size int64) {
 
 // Neither the pause of a backup nor its memory depends on the size of the state. -e2e.bounds judges the pause.
 func TestLongLargeBackup(t *testing.T) {
-	const document, maxPause, maxMemory = 64 << 10, 250 * time.Millisecond, 192 << 20
+	const document, maxPause = 64 << 10, 250 * time.Millisecond
+	// A node's block cache fills early, and Go's heap is twice what is live. After that, memory must stay level.
+	const maxMemory, maxLateGrowth = 4 * blockCache, blockCache
 	for _, store := range backupStores {
 		t.Run(store, func(t *testing.T) {
 			set := slices.Concat(calm, []string{"type.counter.standby=1", "type.kv.standby=1"},
-				inStore(t, store, "counter", "kv"))
+				[]string{"type.kv.idle_timeout=2s"}, inStore(t, store, "counter", "kv"))
 			c := keepers(t, set, nil)
 			a := c.nodes[0]
 			eachOf(t, *backupMiB<<20/document, func(i int) error {
@@ -183,13 +185,17 @@ func TestLongLargeBackup(t *testing.T) {
 				body, _ := json.Marshal(map[string][]byte{"put": random})
 				return c.nodes[i%3].do(http.MethodPost, fmt.Sprint("/entities/kv/", i), body, nil)
 			})
+			// New processes have no garbage from the writes, whose memory the backup could reuse unnoticed.
+			for _, n := range c.nodes {
+				n.install(drover)
+			}
 			a.countTo(1)
 
 			ctx, stop := context.WithCancel(t.Context())
 			var watchers sync.WaitGroup
 			defer watchers.Wait()
 			defer stop()
-			growth, slowest := make([]int64, len(c.nodes)), make([]time.Duration, len(c.nodes))
+			growth, slowest := make([][]int64, len(c.nodes)), make([]time.Duration, len(c.nodes))
 			for i, n := range c.nodes {
 				before := n.anonymousMemory()
 				require.Positive(t, before)
@@ -199,7 +205,7 @@ func TestLongLargeBackup(t *testing.T) {
 						_, err := n.addTo(fmt.Sprint("c", k%fewCounters), 1)
 						assert.NoError(t, err, "a write during the backup")
 						slowest[i] = max(slowest[i], time.Since(began))
-						growth[i] = max(growth[i], n.anonymousMemory()-before)
+						growth[i] = append(growth[i], n.anonymousMemory()-before)
 					}
 				})
 			}
@@ -207,13 +213,22 @@ func TestLongLargeBackup(t *testing.T) {
 			stop()
 			watchers.Wait()
 
-			t.Logf("%d MiB became %d MiB; the slowest write took %s; a node grew by %d MiB; the command took %d MiB",
-				*backupMiB, r.Bytes>>20, slices.Max(slowest), slices.Max(growth)>>20, memory>>20)
+			t.Logf("%d MiB became %d MiB; the slowest write took %s; the command took %d MiB",
+				*backupMiB, r.Bytes>>20, slices.Max(slowest), memory>>20)
 			assert.Greater(t, r.Bytes, int64(*backupMiB)<<20*3/4, "random bytes cannot be compressed")
 			judge(t, "the pause of writes", time.Duration(r.PausedMS)*time.Millisecond, maxPause)
-			if !*raced {
-				assert.Less(t, slices.Max(growth), int64(maxMemory), "the growth of a node")
-				assert.Less(t, memory, int64(maxMemory), "the memory of the command")
+			if *raced {
+				return
+			}
+			assert.Less(t, memory, int64(blockCache*2), "the memory of the command")
+			for i, samples := range growth {
+				early, peak := slices.Max(samples[:len(samples)/2+1]), slices.Max(samples)
+				t.Logf("node %s had grown by %d MiB halfway, and by %d MiB at the end", c.nodes[i].name, early>>20,
+					peak>>20)
+				assert.Less(t, peak, int64(maxMemory), "the growth of a node")
+				if *backupMiB >= 1024 { // a smaller backup is still filling the cache
+					assert.Less(t, peak-early, int64(maxLateGrowth), "its growth in the second half")
+				}
 			}
 		})
 	}

@@ -51,7 +51,7 @@ var backupRoutes = []route{
 		pattern:  "/cluster/restore",
 		access:   admin,
 		summary:  "Restore a backup into empty types, or resume an interrupted restore",
-		query:    []param{{name: "types", doc: "restore only these types, separated by commas; from cluster version 7"}},
+		query:    []param{{name: "types", doc: "only these types, separated by commas; from cluster version 7"}},
 		body:     []media{{BackupType, nil, "the backup, of any size"}},
 		status:   204,
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable, problem.UnknownOutcome},

@@ -156,8 +156,8 @@ func fits(backup, cluster []Type) (types []Type, _ error) {
 	for _, t := range backup {
 		i := slices.IndexFunc(cluster, func(c Type) bool { return c.Name == t.Name })
 		if i < 0 {
-			return nil, conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres", or name `+
-				"only the other types with --type",
+			return nil, conflict(`add that [[type]] to node.toml, with persistence = "embedded" or "postgres", or `+
+				"name only the other types with --type",
 				"the backup has the type %q with %d shards, and this cluster keeps no state of it", t.Name, t.Shards)
 		}
 		if kind := cluster[i].Kind; t.Kind != "" && kind != "" && kind != t.Kind {
