@@ -47,7 +47,12 @@ func (s *Store) path(d digest.Digest) string { return filepath.Join(s.dir, d.Hex
 
 // Put stores a module durably and returns its digest; a built-in one too: the
 // log may name it for longer than builds embed it.
-func (s *Store) Put(module []byte) (digest.Digest, error) {
+func (s *Store) Put(module []byte) (digest.Digest, error) { return s.put(module, true) }
+
+// Ensure is Put, but does not count as a use of a module that is stored already.
+func (s *Store) Ensure(module []byte) (digest.Digest, error) { return s.put(module, false) }
+
+func (s *Store) put(module []byte, isUse bool) (digest.Digest, error) {
 	d := digest.Digest(sha256.Sum256(module))
 	if len(module) > MaxSize {
 		return d, fmt.Errorf("module of %d bytes: at most %d are stored", len(module), MaxSize)
@@ -55,7 +60,9 @@ func (s *Store) Put(module []byte) (digest.Digest, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b, err := os.ReadFile(s.path(d)); err == nil && bytes.Equal(b, module) {
-		s.touch(d)
+		if isUse {
+			s.touch(d)
+		}
 		return d, nil
 	}
 	if err := datadir.WriteFile(s.path(d), module); err != nil {

@@ -161,3 +161,21 @@ func TestPatienceEnds(t *testing.T) {
 	assert.Contains(t, string(doc), fmt.Sprintf("Only that strategy's calls wait, for up to %.0f s",
 		loadPatience.Seconds()))
 }
+
+// A restart prepares every strategy in the log. If that counted as a use, a node that restarts often would prune none.
+func TestPrepareLeavesTheTimeOfLastUse(t *testing.T) {
+	b, dir, wasm := newBench(t), t.TempDir(), fixture(t, "attack/well-behaved")
+	var err error
+	b.cfg.Modules, err = modules.Open(dir)
+	require.NoError(t, err)
+	d, err := b.cfg.Modules.Put(wasm)
+	require.NoError(t, err)
+	path, used := filepath.Join(dir, d.Hex()+".wasm"), time.Unix(1e9, 0)
+	require.NoError(t, os.Chtimes(path, used, used))
+
+	b.Prepare("t", specOf(wasm))
+	<-b.loadingOf(specOf(wasm)).done
+	info, err := os.Stat(path)
+	require.NoError(t, err)
+	assert.Equal(t, used.Unix(), info.ModTime().Unix())
+}

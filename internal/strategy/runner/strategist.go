@@ -366,7 +366,7 @@ func (s *Strategist) module(ctx context.Context, d digest.Digest) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.cfg.Modules.Put(wasm); err != nil {
+	if _, err := s.cfg.Modules.Ensure(wasm); err != nil {
 		s.cfg.Logger.Warn("a strategy's module is not kept", "digest", d, "error", err)
 	}
 	return wasm, nil
