@@ -98,7 +98,8 @@ func TestNetworkGone(t *testing.T) {
 			func(journal.Position, error) {})
 		opened <- err
 	}()
-	require.ErrorContains(t, refused(t, l, &n), "the database has not answered for 3s")
+	// The write and a ping both time out after 3 s, and either may be first.
+	require.Regexp(t, "the database (has not answered for 3s|cannot be reached)", refused(t, l, &n).Error())
 	select {
 	case err := <-opened:
 		require.ErrorIs(t, err, journal.ErrUnavailable)
