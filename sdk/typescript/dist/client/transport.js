@@ -146,7 +146,7 @@ function withHint(error) {
         error.message = "the node serves plain HTTP, not HTTPS (use http://, or set http.tls on the node)";
     }
     else if (/^UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|SELF_SIGNED_CERT/.test(error.code ?? "")) {
-        error.message += " (set caFile to the CA of the node's http.tls.cert)";
+        error.message += " (set caFile to the CA of the node's http.tls.cert, and restart the client)";
     }
     return error;
 }
