@@ -67,7 +67,7 @@ func TestDropWithStandbysAcrossALeaderChange(t *testing.T) {
 	v, err := p.client().DropType(t.Context(), "jar", true)
 	require.NoError(t, err)
 	require.Equal(t, httpapi.DropDone, v.State)
-	require.NoError(t, late.dir.RecordPurge("jar", 1<<60)) // it keeps its old replicas for now
+	require.NoError(t, late.dir.RecordPurge("jar", 1<<60)) // so that it does not purge its old replicas
 	start(late.cfg.Name, 0)
 	p.settled()
 

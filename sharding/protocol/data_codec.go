@@ -22,7 +22,9 @@ const (
 // Body of each data frame, in order. uv: unsigned varint; name: uv length,
 // bytes; member: name, 16 bytes of incarnation.
 //
-//	Deliver      flags, name type, uv shard, uv epoch, member sender, uv seq, hops, [uv ask], [uv deadline], [uv held], [uv origin], [16 bytes, uv command], [more flags, [uv length, chain], [name trace]], name entity, payload to the end
+//	Deliver      flags, name type, uv shard, uv epoch, member sender, uv seq, hops, [uv ask], [uv deadline],
+//	             [uv held], [uv origin], [16 bytes, uv command], [more flags, [uv length, chain], [name trace]],
+//	             name entity, payload to the end
 //	Reply        flags, uv ask, status, [name type, uv shard, member owner, uv epoch], payload to the end
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
 //	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
