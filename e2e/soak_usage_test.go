@@ -51,7 +51,7 @@ var soakRules = map[string]trend.Rule{
 	seriesHeap:        {Slack: 4 * mib},
 	seriesCache:       {Slack: 4 * mib, Limit: blockCache * 1.5}, // with size classes and overhead
 	seriesRSS:         {Slack: 32 * mib},
-	seriesCode:        {Slack: 2 * mib},
+	seriesCode:        {Slack: mib / 2},
 	seriesTables:      {Slack: 8 * mib},
 	seriesWAL:         {Slack: mib, Limit: 96 * mib},
 	"disk: cache":     {Slack: mib, Limit: 20 * mib}, // 128 of the modules that the soak deploys

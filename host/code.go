@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tetratelabs/wazero"
+	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/experimental"
 
 	"github.com/droverhq/drover/host/internal/fuel"
@@ -146,7 +147,7 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 	if refused(findings) {
 		return &RefusedError{Findings: findings}
 	}
-	if err := r.validate(ctx, decoded); err != nil {
+	if err := validate(ctx, decoded); err != nil {
 		return &RefusedError{Findings: append(findings, finding(RuleInvalid, "%s", firstLine(err)))}
 	}
 	c.findings = findings
@@ -165,32 +166,31 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 // to. It gets the module encoded anew, so that what it takes for valid is what
 // was decoded, and without custom sections: wazero allocates for as many names as
 // a name section claims to have.
-// A cancelled context stops the engine right after validation, before it
-// compiles anything; whether the caller's is cancelled makes no difference.
 // wazero 1.12 panics on some invalid modules, such as those that call a function
 // of a type that is not there: that is invalid, too, and must not end the node.
-func (r *Runtime) validate(ctx context.Context, decoded *wasmbin.Module) (err error) {
+func validate(ctx context.Context, decoded *wasmbin.Module) (err error) {
 	defer func() {
-		if p := recover(); p != nil {
+		if p := recover(); p != nil && p != (stopAfterValidation{}) {
 			err = fmt.Errorf("wazero cannot validate the module: %v", p)
 		}
 	}()
 	bare := *decoded
 	bare.Names, bare.Customs = nil, nil
-	stopped, stop := context.WithCancelCause(experimental.WithCompilationWorkers(context.WithoutCancel(ctx),
-		compileWorkers))
-	stop(errValidated)
-	compiled, err := r.checker.CompileModule(stopped, wasmbin.Encode(&bare))
-	if compiled != nil {
-		err = errors.Join(err, compiled.Close(ctx))
-	}
-	if errors.Is(err, errValidated) {
-		return nil
-	}
+	// A runtime remembers every function type that it has seen, so each module gets a new one.
+	checker := wazero.NewRuntimeWithConfig(ctx, runtimeConfig(Interpreter))
+	defer func() { err = errors.Join(err, checker.Close(ctx)) }()
+	ctx = experimental.WithFunctionListenerFactory(ctx, stopAfterValidation{})
+	_, err = checker.CompileModule(ctx, wasmbin.Encode(&bare))
 	return err
 }
 
-var errValidated = errors.New("validated")
+// stopAfterValidation ends CompileModule with a panic when wazero asks for the first listener, which it does between
+// validating and compiling. Cancelling the compilation instead would leak the machine code generated until then.
+type stopAfterValidation struct{}
+
+func (s stopAfterValidation) NewFunctionListener(api.FunctionDefinition) experimental.FunctionListener {
+	panic(s)
+}
 
 // compile rewrites and compiles what was decoded.
 func (r *Runtime) compile(ctx context.Context, c *code, decoded *wasmbin.Module, depth int32,

@@ -71,11 +71,10 @@ type Options struct {
 // Runtime compiles and runs modules in one engine. It is safe for concurrent
 // use. Close releases everything that was compiled with it.
 type Runtime struct {
-	engine  Engine
-	log     *slog.Logger
-	wazero  wazero.Runtime
-	checker wazero.Runtime // validates modules before they are rewritten; compiles nothing
-	cache   wazero.CompilationCache
+	engine Engine
+	log    *slog.Logger
+	wazero wazero.Runtime
+	cache  wazero.CompilationCache
 	// uncached is what is compiled in where the cache is of no use; nil so far.
 	uncached wazero.Runtime
 	// cacheDir is where machine code lies; empty if it is not kept.
@@ -114,7 +113,6 @@ func NewRuntime(ctx context.Context, o Options) (*Runtime, error) {
 		r.cache = wazero.NewCompilationCache()
 	}
 	r.wazero = wazero.NewRuntimeWithConfig(ctx, runtimeConfig(o.Engine).WithCompilationCache(r.cache))
-	r.checker = wazero.NewRuntimeWithConfig(ctx, runtimeConfig(Compiler))
 	if err := instantiateHostModules(ctx, r.wazero); err != nil {
 		return nil, errors.Join(fmt.Errorf("host functions: %w", err), r.Close(ctx))
 	}
@@ -164,5 +162,5 @@ func (r *Runtime) Close(ctx context.Context) error {
 	if r.uncached != nil {
 		err = r.uncached.Close(ctx)
 	}
-	return errors.Join(err, r.checker.Close(ctx), r.wazero.Close(ctx), r.cache.Close(ctx))
+	return errors.Join(err, r.wazero.Close(ctx), r.cache.Close(ctx))
 }
