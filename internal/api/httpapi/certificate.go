@@ -52,7 +52,7 @@ func droppedIssuer(previous, next *tls.Certificate) *x509.Certificate {
 	}
 	for _, der := range previous.Certificate[1:] {
 		cert, err := x509.ParseCertificate(der)
-		if err == nil && cert.CheckSignatureFrom(cert) != nil && time.Now().Before(cert.NotAfter) &&
+		if err == nil && !bytes.Equal(cert.RawSubject, cert.RawIssuer) && time.Now().Before(cert.NotAfter) &&
 			next.Leaf.CheckSignatureFrom(cert) == nil {
 			return cert
 		}

@@ -148,7 +148,10 @@ func TestNameWarning(t *testing.T) {
 
 func TestRenewalMustKeepItsIntermediate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		root := certtest.NewCA(t)
+		// Go cannot verify the signature of an old root on itself. It is no intermediate for that.
+		root := (*certtest.Pair)(nil).Issue(t, certtest.AsCA, func(p *certtest.Pair) {
+			p.Cert.SignatureAlgorithm = x509.ECDSAWithSHA1
+		})
 		middle := root.Issue(t, certtest.AsCA, func(p *certtest.Pair) { p.Cert.Subject.CommonName = "middle" })
 		leaf := middle.Issue(t)
 		both := certtest.File(t, slices.Concat(leaf.CertPEM(), middle.CertPEM(), root.CertPEM(), leaf.KeyPEM(t)))
