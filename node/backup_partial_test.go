@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 	"github.com/droverhq/drover/sharding"
@@ -180,6 +181,54 @@ func TestResumedRestoreStaysPartial(t *testing.T) {
 	v, err := m.backups.Survey(t.Context())
 	require.NoError(t, err)
 	assert.GreaterOrEqual(t, v.Restore.Above, sharding.Epoch(began.UnixMilli()))
+}
+
+// A write between the check for state and the seal must not leave a restore that can never finish.
+func TestRestoreThatMeetsAWriteChangesNothing(t *testing.T) {
+	t.Parallel()
+	p := newPantry(t, "", "a", "b")
+	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
+	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
+	for i, m := range p.all() { // the second attempt finds the state at once
+		late := afterAdvance{m.backups, func() { p.ask(jarFill, 0, 3) }}
+		require.ErrorContains(t, backup.Restore(t.Context(), late, bytes.NewReader(file), "jar"), "has state", i)
+	}
+	_, err := p.backUp() // fails if a restore is under way, or a shard is sealed
+	require.NoError(t, err)
+	assert.Equal(t, 3, p.ask(jarFill, 0, 0).Beans)
+}
+
+// A shard that a concurrent restore has filled must not be served half restored.
+func TestFilledShardIsNotReleased(t *testing.T) {
+	t.Parallel()
+	p := newPantry(t, "", "a")
+	m := p.all()[0]
+	m.backups.Home(journal.Place{Type: "jar"})
+	require.Eventually(t, func() bool { return !m.data.Home("jar", 0).Owner.IsZero() }, patience, poll)
+	ask := func(r backup.Request) error {
+		r.Type = "jar"
+		_, err := m.backups.Ask(t.Context(), m.self, r)
+		return err
+	}
+	require.Eventually(t, func() bool { return ask(backup.Request{Do: "seal"}) == nil }, patience, poll)
+	rows := []backup.Row{{Entity: "x", Key: []byte("s"), Value: []byte{1}}}
+	require.NoError(t, ask(backup.Request{Do: "fill", Rows: rows}))
+	require.ErrorContains(t, ask(backup.Request{Do: "release"}), "the restore has to finish")
+	require.NoError(t, ask(backup.Request{Do: "fill", Rows: rows}), "it is still sealed")
+}
+
+// afterAdvance is a cluster that does something once a restore has begun.
+type afterAdvance struct {
+	backup.Cluster
+	begun func()
+}
+
+func (c afterAdvance) Advance(ctx context.Context, to protocol.Restore) error {
+	err := c.Cluster.Advance(ctx, to)
+	if to.Stage == protocol.RestoreFilling {
+		c.begun()
+	}
+	return err
 }
 
 // atVersion is a cluster that reports another active version.

@@ -41,6 +41,12 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 		was = protocol.Restore{}
 	}
 	switch {
+	case r.Stage == protocol.RestoreAbandoned && s.version >= protocol.VersionOfPartialRestores &&
+		was.Stage <= protocol.RestoreFilling:
+		if was.UnderWay() { // otherwise the entry is a repeat
+			s.restoring = protocol.Restore{}
+		}
+		return Result{}
 	case r.Stage <= was.Stage:
 		return Result{}
 	case r.Stage != was.Stage+1 || r.Stage > protocol.RestoreDone:

@@ -58,3 +58,26 @@ func TestPartialRestoreLeavesOtherTypesAlone(t *testing.T) {
 	advance("cart", protocol.RestoreOpening, "")
 	assert.Equal(t, protocol.Fenced, w.s.Shards("cart")[0].State)
 }
+
+func TestOnlyAFillingRestoreIsAbandoned(t *testing.T) {
+	w := newDropping(t, 7, "postgres")
+	advance := func(types string, stage protocol.RestoreStage, code string) {
+		t.Helper()
+		body := &protocol.Restore{Backup: sharding.Incarnation{1}, Stage: stage, Types: types}
+		w.apply(&protocol.Entry{V: 7, Kind: protocol.KindRestore, Restore: body}, code)
+	}
+	advance("cart", protocol.RestoreFilling, "")
+	advance("pot", protocol.RestoreAbandoned, CodeConflict)
+	advance("cart", protocol.RestoreAbandoned, "")
+	advance("cart", protocol.RestoreAbandoned, "")
+	assert.Zero(t, w.s.Restoring())
+	advance("cart", protocol.RestoreOpening, CodeConflict)
+
+	advance("pot", protocol.RestoreFilling, "")
+	advance("pot", protocol.RestoreOpening, "")
+	advance("pot", protocol.RestoreAbandoned, CodeConflict)
+	advance("pot", protocol.RestoreDone, "")
+	advance("pot", protocol.RestoreAbandoned, CodeConflict)
+	advance("cart", protocol.RestoreAbandoned, "")
+	assert.Equal(t, protocol.RestoreDone, w.s.Restoring().Stage)
+}

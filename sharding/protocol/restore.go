@@ -18,6 +18,9 @@ const (
 	RestoreFilling RestoreStage = iota + 1 // shards are sealed, and get their rows
 	RestoreOpening                         // all rows are durable, and shards are unsealed under new epochs
 	RestoreDone
+
+	// RestoreAbandoned may follow RestoreFilling instead, from VersionOfPartialRestores. The state then has no restore.
+	RestoreAbandoned
 )
 
 // String names the stage.
@@ -29,6 +32,8 @@ func (s RestoreStage) String() string {
 		return "opening"
 	case RestoreDone:
 		return "done"
+	case RestoreAbandoned:
+		return "abandoned"
 	}
 	return "not begun"
 }

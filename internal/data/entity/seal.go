@@ -63,13 +63,16 @@ func (f *shardStorage) served(ctx context.Context, log journal.Log) error {
 }
 
 // Empty gives nil if the shard has no row, and ErrNotEmpty if it has one.
-func (l *Loan) Empty(ctx context.Context) error {
-	own, err := l.log.Rows(ctx, l.storage.latest(), "", nil, 1)
+func (l *Loan) Empty(ctx context.Context) error { return l.atMost(ctx, 0) }
+
+// atMost returns ErrNotEmpty if the shard has an entity, or more than n rows of its own.
+func (l *Loan) atMost(ctx context.Context, n int) error {
+	own, err := l.log.Rows(ctx, l.storage.latest(), "", nil, n+1)
 	if err != nil {
 		return err
 	}
 	ids, err := l.log.Entities(ctx, "", 1)
-	if len(own)+len(ids) > 0 {
+	if len(own) > n || len(ids) > 0 {
 		return ErrNotEmpty
 	}
 	return err
@@ -141,11 +144,24 @@ func (l *Loan) Fill(ctx context.Context, rows []journal.Row) error {
 }
 
 // Unseal has the shard served. One without a seal stays as it is.
-func (l *Loan) Unseal(ctx context.Context) error {
+func (l *Loan) Unseal(ctx context.Context) error { return l.unseal(ctx, false) }
+
+// Release is Unseal for a restore that is abandoned. It returns ErrSealed if the shard has been filled.
+func (l *Loan) Release(ctx context.Context) error { return l.unseal(ctx, true) }
+
+func (l *Loan) unseal(ctx context.Context, onlyEmpty bool) error {
 	l.storage.seal.step.Lock()
 	defer l.storage.seal.step.Unlock()
 	if err := l.storage.served(ctx, l.log); !errors.Is(err, ErrSealed) {
 		return err
+	}
+	if onlyEmpty {
+		switch err := l.atMost(ctx, 1); {
+		case errors.Is(err, ErrNotEmpty):
+			return ErrSealed
+		case err != nil:
+			return err
+		}
 	}
 	if err := l.write(ctx, journal.Row{Key: []byte(sealKey)}); err != nil {
 		return err

@@ -25,6 +25,7 @@ const (
 	doSeal    action = "seal"
 	doFill    action = "fill"
 	doUnseal  action = "unseal"
+	doRelease action = "release" // unseal, but refuse if the shard has been filled
 )
 
 // Request is what the owner of a shard is asked.
@@ -132,6 +133,8 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 		return loan.Fill(ctx, record(r.Rows))
 	case doUnseal:
 		return loan.Unseal(ctx)
+	case doRelease:
+		return loan.Release(ctx)
 	default:
 		return fmt.Errorf("its node does not know the step %q: it runs another release", r.Do)
 	}

@@ -35,8 +35,10 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 		return err
 	}
 	if at.Stage == protocol.RestoreFilling {
-		if err = r.askAll(ctx, Request{Do: doSeal}); err == nil {
+		if err = r.seal(ctx); err == nil {
 			err = r.fill(ctx)
+		} else if hasState(err) {
+			err = cmp.Or(r.abandon(ctx, at), err)
 		}
 		if rpc.HasKind(err, problem.Conflict) {
 			err = cmp.Or(r.undoIfOvertaken(ctx, at), err)
