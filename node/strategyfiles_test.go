@@ -298,7 +298,7 @@ func TestProposalWaitsForTheLeader(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	f.start(f.config("a"))
-	f.leaderPatience = 300 * time.Millisecond
+	f.leaderPatience = 3 * time.Second // also limits each attempt after the partition
 	c, path := f.filed("b", one)
 	b := f.start(c)
 	f.settled()

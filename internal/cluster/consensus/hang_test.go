@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -198,5 +199,7 @@ func TestOnlyVoterOnAHangingDisk(t *testing.T) {
 			t.Fatal("a disk that hangs holds up the end")
 		}
 		goOn()
+		// The write that hung goes on after Close, and may create a file while the directory is removed.
+		eventually(t, "its directory is removed", func() bool { return os.RemoveAll(s.dir) == nil })
 	}
 }
