@@ -62,6 +62,12 @@ func run(m *testing.M) int {
 			return 1
 		}
 	}
+	if *logs != "" {
+		if err := os.MkdirAll(*logs, 0o750); err != nil {
+			fmt.Fprintln(os.Stderr, "e2e:", err)
+			return 1
+		}
+	}
 	dir, err := os.MkdirTemp("", "drover-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
