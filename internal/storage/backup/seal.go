@@ -10,9 +10,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A write can reach a shard after a restore has found it empty, and before it is sealed. That restore can never finish,
-// and would block backups of all other types. It has filled nothing yet, so it is abandoned: it releases the shards,
-// and then removes its record from the log. If that is interrupted, repeating the restore gets there again.
+// A write can reach a shard after a restore has found it empty, and before it is sealed. That restore can never
+// finish, and would block backups of all other types. It has filled nothing yet, so it is abandoned: it releases the
+// shards, and then removes its record from the log. If that is interrupted, repeating the restore completes it.
 
 // seal seals all shards. It does not stop at one that has state, since a cancelled request could seal its shard after
 // the release.
