@@ -58,9 +58,14 @@ fleet: ## clusters in network namespaces that move, are replaced and lose their 
 # nothing to find in minutes of fuel counting. Nor in e2e/fleet, whose nodes are processes that are built without it.
 RACE_PACKAGES ?= $(shell $(GO) list ./... | grep -v -e /host/internal/ -e /host/harness -e /e2e/fleet -e /packaging)
 RACE_FLAGS    ?=
+# For the same reason these, and wazero's decoder and compiler, are not instrumented. Otherwise each strategy in Go
+# takes so long to compile that the tests beside it time out.
+WAZERO  := github.com/tetratelabs/wazero/internal
+UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
+	$(addprefix $(WAZERO)/engine/wazevo/,backend/... frontend ssa)
 
 race: ## the tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(TEST) -race -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
+	CGO_ENABLED=1 $(TEST) -race $(UNRACED:%=-gcflags=%=-race=false) -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
 
 sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
