@@ -378,7 +378,8 @@ func TestAModuleThatRunsOutOfTimeBlocksNoOtherEntity(t *testing.T) {
 		for range 50 {
 			began := time.Now()
 			assert.Equal(t, oks(1), play(t, b, entity(1, "add")))
-			assert.Less(t, time.Since(began), 2*budget)
+			// Usually it waits for one call. But retries go first, and halving 64 turns takes six of them.
+			assert.Less(t, time.Since(began), 8*budget)
 			assert.NoError(t, b.Status().Err)
 		}
 		looping.Wait()
