@@ -203,7 +203,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 	scripts/dist.sh '$(VERSION)'
 
 # The longest tests, which nightly runs only once, through their own targets.
-OWN_TARGETS := TestLong(Balance|Alerts|Soak)
+OWN_TARGETS := TestLong(Balance|Alerts|Soak|LargeMove|RollingRestart)
 
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
