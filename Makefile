@@ -54,9 +54,10 @@ FLEET_FLAGS ?=
 fleet: ## clusters in network namespaces that move, are replaced and lose their disks, all rounds; as root
 	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 90m -fleet.long $(FLEET_FLAGS)
 
-# The decoder, the metering, the reference interpreter and the harness start no goroutine: the race detector has
-# nothing to find in minutes of fuel counting. Nor in e2e/fleet, whose nodes are processes that are built without it.
-RACE_PACKAGES ?= $(shell $(GO) list ./... | grep -v -e /host/internal/ -e /host/harness -e /e2e/fleet -e /packaging)
+# The decoder, the metering, the reference interpreter, the harness and the simulation start no goroutine: the race
+# detector has nothing to find in their minutes of work. Nor in e2e/fleet, whose nodes are built without it.
+RACE_PACKAGES ?= $(shell $(GO) list ./... | \
+	grep -v -e /host/internal/ -e /host/harness -e /sharding/simulation -e /e2e/fleet -e /packaging)
 RACE_FLAGS    ?=
 # For the same reason these, and wazero's decoder and compiler, are not instrumented. Otherwise each strategy in Go
 # takes so long to compile that the tests beside it time out.
