@@ -79,7 +79,12 @@ func run(m *testing.M) int {
 	builds := [][]string{{"-o", drover}}
 	if *raced {
 		drover = filepath.Join(dir, "drover")
-		builds = append(builds, []string{"-race", "-o", drover})
+		args := []string{"-race", "-o", drover}
+		// As in `make race`, wazero's compiler is not instrumented: a strategy in Go would take minutes to compile.
+		for _, p := range []string{"backend/...", "frontend", "ssa"} {
+			args = append(args, "-gcflags=github.com/tetratelabs/wazero/internal/engine/wazevo/"+p+"=-race=false")
+		}
+		builds = append(builds, args)
 	}
 	for _, args := range builds {
 		build := exec.Command("go", append(append([]string{"build"}, args...),
@@ -106,7 +111,7 @@ func run(m *testing.M) int {
 		}
 	}
 	if *raced {
-		client.Timeout = patience // compiling takes ten times as long
+		client.Timeout = patience // compiling takes several times as long
 	}
 	return m.Run()
 }
