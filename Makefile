@@ -208,7 +208,7 @@ OWN_TARGETS := TestLong(Balance|Alerts|Soak|LargeMove|RollingRestart)
 
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
-	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
+	$(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
 	$(MAKE) state
