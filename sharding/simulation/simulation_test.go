@@ -279,6 +279,9 @@ func TestMutations(t *testing.T) {
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			results := make([]Result, 1000)
+			if len(m.options.Blind) > 0 { // the damage is much rarer than the broken rule
+				results = make([]Result, 10_000)
+			}
 			parallel(len(results), func(i int) bool {
 				o := m.options
 				o.Seed = uint64(i) + 1
@@ -291,7 +294,7 @@ func TestMutations(t *testing.T) {
 			})
 			caught := slices.IndexFunc(results, func(r Result) bool { return r.Violation != nil })
 			if caught < 0 {
-				t.Fatalf("without the %s 1000 seeds show nothing", m.name)
+				t.Fatalf("without the %s %d seeds show nothing", m.name, len(results))
 			}
 			r := results[caught]
 			t.Logf("seed %d: %v", r.Seed, r.Violation)
