@@ -375,13 +375,15 @@ func TestAModuleThatRunsOutOfTimeBlocksNoOtherEntity(t *testing.T) {
 				assert.Contains(t, outcome, "unavailable: budget")
 			}
 		})
+		overtaken := 0
 		for range 50 {
 			began := time.Now()
 			assert.Equal(t, oks(1), play(t, b, entity(1, "add")))
-			// Usually it waits for one call. But retries go first, and halving 64 turns takes six of them.
-			assert.Less(t, time.Since(began), 8*budget)
+			overtaken += max(int(time.Since(began)/budget)-1, 0)
 			assert.NoError(t, b.Status().Err)
 		}
+		// An add waits for the call under way. Only retries go before it, and halving 64 turns takes six of them.
+		assert.LessOrEqual(t, overtaken, 6)
 		looping.Wait()
 	})
 }
