@@ -76,6 +76,8 @@ func newControl(k FrameKind) Message {
 		return new(ChangeSets)
 	case FrameStrays:
 		return new(Strays)
+	case FrameHealthReport:
+		return new(HealthReport)
 	case FrameRegisterAck:
 		return new(RegisterAck)
 	case FrameLeaseAck:
@@ -247,6 +249,7 @@ func (e *Entry) check() error {
 		{KindPlanStandbys, e.PlanStandbys != nil},
 		{KindEvictStore, e.EvictStore != nil},
 		{KindSetMinReplicas, e.SetMinReplicas != nil},
+		{KindSetHealth, e.SetHealth != nil},
 	} {
 		if b.set {
 			set++

@@ -88,6 +88,11 @@ func controls() []Message {
 		&ShardStarted{Type: "counter", Shards: epochs},
 		setChanges,
 		&Strays{Type: "counter", Copies: []Stray{{Shard: 7, Epoch: 3, Under: 2, At: 90}}},
+		&HealthReport{
+			Links:      []LinkReport{{Peer: sharding.Member{Node: "a", Incarnation: incA}, Silent: true, Lossy: true, Late: 9}},
+			SyncMicros: 800, DiskFault: "full",
+			Dependencies: []DependencyReport{{Type: "cart", Fault: FaultService, Error: "refused", IdleMillis: 7}},
+		},
 		&RegisterAck{
 			Term:      1,
 			ClusterID: incA,
@@ -211,6 +216,12 @@ func entries() []*Entry {
 		e(KindFinishDrop, func(e *Entry) { e.FinishDrop = &FinishDrop{Type: "cart", Index: 40} }),
 		e(KindEvictStore, func(e *Entry) { e.EvictStore = &EvictStore{Store: incA} }),
 		e(KindSetMinReplicas, func(e *Entry) { e.SetMinReplicas = &SetMinReplicas{Type: "counter", Min: 2} }),
+		e(KindSetHealth, func(e *Entry) {
+			e.SetHealth = &SetHealth{
+				Member:     sharding.Member{Node: "a", Incarnation: incA},
+				Conditions: Conditions{{Fault: FaultService, Type: "cart", Message: "refused"}},
+			}
+		}),
 		e(KindPlanStandbys, func(e *Entry) {
 			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
 		}),

@@ -235,6 +235,7 @@ type MemberRecord struct {
 	Proxies  []sharding.TypeName `cbor:"4,keyasint,omitempty"`
 	// DrainingTypes are drained one by one, whatever Draining says. They are sorted, and stay in Hosts.
 	DrainingTypes []sharding.TypeName `cbor:"5,keyasint,omitempty"`
+	Conditions    Conditions          `cbor:"6,keyasint,omitempty"`
 }
 
 // TypeDelta is the change of one type.

@@ -42,6 +42,7 @@ const (
 	KindPlanStandbys     Kind = 60
 	KindEvictStore       Kind = 61
 	KindSetMinReplicas   Kind = 62
+	KindSetHealth        Kind = 63
 )
 
 // Command identifies one request of one client, so that a retry is known.
@@ -96,6 +97,7 @@ type Entry struct {
 	PlanStandbys     *PlanStandbys     `cbor:"60,keyasint,omitempty"`
 	EvictStore       *EvictStore       `cbor:"61,keyasint,omitempty"`
 	SetMinReplicas   *SetMinReplicas   `cbor:"62,keyasint,omitempty"`
+	SetHealth        *SetHealth        `cbor:"63,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -227,6 +229,7 @@ const (
 	CauseStore      Cause = "store"    // the shard's state is there
 	CauseStandby    Cause = "standby"  // a copy has taken over
 	CauseAborted    Cause = "aborted"  // its move was given up
+	CauseHealth     Cause = "health"   // its owner is unhealthy
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their

@@ -15,6 +15,7 @@ const (
 	FrameShardStarted    FrameKind = 8
 	FrameChangeSets      FrameKind = 9
 	FrameStrays          FrameKind = 10
+	FrameHealthReport    FrameKind = 11
 	FrameRegisterAck     FrameKind = 20
 	FrameLeaseAck        FrameKind = 21
 	FrameShardMapUpdate  FrameKind = 22

@@ -55,6 +55,7 @@ var entryKinds = [256]kind{
 	KindForgetNode:       {"forget_node", 7},
 	KindDropType:         {"drop_type", 7},
 	KindFinishDrop:       {"finish_drop", 7},
+	KindSetHealth:        {"set_health", 8},
 }
 
 // String gives the kind's name.
@@ -86,6 +87,7 @@ var frameKinds = [256]kind{
 	FrameShardStarted:    {"ShardStarted", 1},
 	FrameChangeSets:      {"ChangeSets", 3},
 	FrameStrays:          {"Strays", 3},
+	FrameHealthReport:    {"HealthReport", 8},
 	FrameRegisterAck:     {"RegisterAck", 1},
 	FrameLeaseAck:        {"LeaseAck", 1},
 	FrameShardMapUpdate:  {"ShardMapUpdate", 1},
