@@ -86,6 +86,8 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Stores:     n.stores,
 		Replicas:   n.copies,
 		Raft:       n.raft,
+		EmptyStore: s.emptyStore,
+		NewServer:  s.newServer,
 		History:    &s.history,
 		Peers:      n.peers,
 		Membership: n.membership,

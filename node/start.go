@@ -10,10 +10,12 @@ import (
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/cluster/probe"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -29,6 +31,9 @@ type startup struct {
 	dispatcher  *dispatch.Dispatcher
 	history     events.History
 	watches     *watch.Hub
+	emptyStore  bool                 // store had never been in a cluster
+	newServer   sharding.Incarnation // the Raft server, if its log was empty
+	prober      *probe.Prober
 }
 
 // regions returns the types of the file, as this node registers them.
@@ -56,6 +61,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openStores,
 		n.openServices,
 		n.openDataPlane,
+		n.openProber,
 		n.openMembership,
 		n.openBackups,
 		n.openDrops,
@@ -96,6 +102,7 @@ func (n *Node) openSecrets(context.Context, *startup) error { return n.secrets.O
 func (n *Node) connect(s *startup) {
 	hub := n.routing.Hub
 	consumers := dispatch.Consumers{Data: n.data, Routers: hub, BadFrames: &n.data.Counters().BadFrames}
+	consumers.Probes = s.prober.Handle
 	audience := peers.Audience{Transport: n.transport, Regions: n.data, Routers: hub, Coordinate: n.gossip.Coordinate}
 	if n.raft != nil {
 		consumers.Coordinator, audience.Coordinator = n.raft.Handle, n.raft
@@ -126,6 +133,7 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
 	s.run(ctx, "the pruning of modules", func(ctx context.Context) { n.pruneModules(ctx, s.swap) })
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
+	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
 	if len(n.certificates) > 0 {
 		s.run(ctx, "the certificate expiry monitor", n.logExpiry)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -43,6 +44,8 @@ type Mutations struct {
 	StaleSets    bool // C2: change a set on a request that is outdated
 	Inherit      bool // C3: give a shard to a copy that is not in the set yet
 	Fence        bool // give a shard to its target once that has caught up, without a handoff
+
+	Health health.Mutations
 }
 
 // Event is what happens to the machine. Events are past tense.
@@ -289,6 +292,11 @@ type (
 		Type sharding.TypeName
 		Spec protocol.StrategySpec
 	}
+	// TransferLeadership asks Raft to make the first voter among To the leader, because this node is unfit to lead.
+	TransferLeadership struct {
+		To  []sharding.Incarnation
+		Why string
+	}
 	// Answer ends a Requested. Err "" is success.
 	Answer struct {
 		ID   uint64
@@ -328,6 +336,8 @@ const (
 	NoteShardsFreed      = "shards_freed"   // the owner is gone or has stopped
 	NoteMemberRegistered = "member_registered"
 	NoteMemberGone       = "member_gone"
+	NoteMemberUnhealthy  = "member_unhealthy"
+	NoteMemberHealthy    = "member_healthy"
 	NoteTypeDropped      = "type_dropped"
 	NoteStoreGivenUp     = "store_given_up"    // Node had it
 	NoteMoveAborted      = "move_aborted"      // Node keeps the shard
@@ -359,12 +369,13 @@ const (
 	Warn
 )
 
-func (Propose) command()         {}
-func (Barrier) command()         {}
-func (Send) command()            {}
-func (Broadcast) command()       {}
-func (AskStrategy) command()     {}
-func (PrepareStrategy) command() {}
-func (PrepareShadow) command()   {}
-func (Answer) command()          {}
-func (Note) command()            {}
+func (Propose) command()            {}
+func (Barrier) command()            {}
+func (Send) command()               {}
+func (Broadcast) command()          {}
+func (AskStrategy) command()        {}
+func (PrepareStrategy) command()    {}
+func (PrepareShadow) command()      {}
+func (TransferLeadership) command() {}
+func (Answer) command()             {}
+func (Note) command()               {}

@@ -15,7 +15,7 @@ type Result struct {
 	Code     string
 	Detail   string
 	Touched  []TypeShard       // shards whose record changed, in the entry's order
-	Members  bool              // registration or drain changed
+	Members  bool              // registration, drain or health changed
 	Strategy sharding.TypeName // type of which another strategy is in force now
 	Shadow   sharding.TypeName // type of which the shadow changed, or ended
 }
@@ -103,6 +103,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetDrain(e.SetDrain)
 	case protocol.KindSetTypeDrain:
 		return s.applySetTypeDrain(e.SetTypeDrain)
+	case protocol.KindSetHealth:
+		return s.applySetHealth(e.SetHealth)
 	case protocol.KindSetService:
 		return s.applySetService(e.SetService, e.Now)
 	case protocol.KindForgetNode:

@@ -82,6 +82,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	reg := &registration{index: s.index, changed: s.index, info: r.Info, regions: regions}
 	if old != nil {
 		reg.index, reg.draining, reg.ends, reg.drainingTypes = old.index, old.draining, old.ends, old.drainingTypes
+		reg.conditions = old.conditions
 	}
 	s.slots[n].reg, s.order = reg, nil
 	if at := s.numbers[r.Info.Store]; at != 0 {

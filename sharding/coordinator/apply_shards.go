@@ -90,7 +90,7 @@ func (s *State) movable(t *typeState, i uint32, m protocol.Move) bool {
 }
 
 // board is the state as the rule for moves and homes sees it: nodes are slots. A pin
-// does not hold against a move to the pinned node, nor where the owner is draining.
+// does not hold against a move to the pinned node, nor where the owner is draining or unhealthy.
 type board struct {
 	s  *State
 	t  *typeState
@@ -127,7 +127,7 @@ func (b board) Owner(shard uint32) int {
 func (b board) Pinned(shard uint32) bool {
 	pin, pinned := b.t.pins[shard]
 	reg := b.s.slots[b.t.owner[shard]].reg
-	return pinned && pin != b.to && (reg == nil || !reg.drains(b.t.name))
+	return pinned && pin != b.to && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).sheds())
 }
 
 func (b board) Candidate(node int) bool {
@@ -173,7 +173,7 @@ func (s *State) pinnedElsewhere(t *typeState, i uint32, m sharding.Member) bool 
 		return false
 	}
 	n := s.newest(pin)
-	return n != 0 && s.fit(t, s.slots[n].member)
+	return n != 0 && s.fit(t, s.slots[n].member) && s.severityAt(t, n) == healthy
 }
 
 // grant gives a shard an owner under a new epoch, above every one before (I2).

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -54,16 +53,13 @@ func (m *Machine) postpones(r *run, t *typeState, mv protocol.Move) bool {
 		return false
 	}
 	inSync := t.copies[uint32(mv.Shard)].Has(m.state.storeAt(m.state.lookup[mv.Target]))
-	return m.flaps(mv.Target) || !inSync && m.failsCopies(r, mv.Target)
+	connected := m.state.conditionsAt(m.state.lookup[mv.Target]).Connected()
+	return m.flaps(mv.Target) || !connected || !inSync && m.failsCopies(r, mv.Target)
 }
 
 // drainTargets returns the candidates to which copies work, as indices of members, or all if there is no such one.
 func (m *Machine) drainTargets(r *run, candidates []int, members []sharding.Member) []int {
-	fails := func(n int) bool { return m.failsCopies(r, members[n]) }
-	if rest := slices.DeleteFunc(slices.Clone(candidates), fails); len(rest) > 0 {
-		return rest
-	}
-	return candidates
+	return unlessAll(candidates, func(n int) bool { return m.failsCopies(r, members[n]) })
 }
 
 // diskRoom is how many more bytes of standbys a member should get. It is negative if the disk is too full already.

@@ -7,29 +7,61 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// candidates gives those of the living that may get shards of a type: that host it and do not drain.
-func (m *Machine) candidates(t *typeState, living []sharding.Member) []sharding.Member {
+// hosts returns those of the living that host a type and do not drain.
+func (m *Machine) hosts(t *typeState, living []sharding.Member) []sharding.Member {
 	var out []sharding.Member
 	for _, who := range living {
 		if m.state.fit(t, who) {
 			out = append(out, who)
 		}
 	}
-	return m.withRoom(t, m.heard(t, out))
+	return m.heard(t, out)
 }
 
-// withRoom leaves out the nodes whose embedded store takes no new data, if the type needs that store. If that would
-// leave nobody, all remain: a shard without an owner cannot even be read.
-//
-// Such a node is still fit. It keeps its shards, and gets those of which it has the last replica.
-func (m *Machine) withRoom(t *typeState, candidates []sharding.Member) []sharding.Member {
-	if !t.keepsState() || !slices.ContainsFunc(candidates, m.refuses) {
-		return candidates
+// candidates returns the hosts that may get shards of a type: the healthiest ones. The others are still fit, so they
+// get the shards of which they have the last replica.
+func (m *Machine) candidates(t *typeState, living []sharding.Member) (out []sharding.Member) {
+	least := failing
+	for _, who := range m.hosts(t, living) {
+		if grade := m.severityOf(t, who); grade < least {
+			least, out = grade, append(out[:0], who)
+		} else if grade == least {
+			out = append(out, who)
+		}
 	}
-	if out := slices.DeleteFunc(slices.Clone(candidates), m.refuses); len(out) > 0 {
-		return out
+	return unlessAll(out, func(who sharding.Member) bool { return m.onProbation(t, who) })
+}
+
+// severityOf includes a full or faulty store before cluster version 8, when only the leader knows of it.
+func (m *Machine) severityOf(t *typeState, who sharding.Member) (grade severity) {
+	if !m.cfg.Off.Health.Candidates {
+		grade = m.state.severityAt(t, m.state.lookup[who])
 	}
-	return candidates
+	if t.keepsState() && m.refuses(who) {
+		grade = max(grade, unwritable)
+	}
+	return grade
+}
+
+// onProbation reports whether a host must not join the present candidates yet. It takes a condition to remove a
+// candidate, but a symptom is enough to keep a new one out.
+func (m *Machine) onProbation(t *typeState, who sharding.Member) bool {
+	r := m.run(t)
+	return (m.health.Unproven(who, t.name) || severityFor(t, m.health.Symptoms(who, 0)) != healthy) &&
+		len(r.candidates) > 0 && !m.isCandidate(r, who)
+}
+
+// replicaHosts returns the hosts that may get standbys. A standby needs no service.
+func (m *Machine) replicaHosts(t *typeState, living []sharding.Member) []sharding.Member {
+	return unlessAll(m.hosts(t, living), m.refuses)
+}
+
+// unlessAll returns a list without its unwanted elements, or the whole list if all are unwanted.
+func unlessAll[T any](list []T, unwanted func(T) bool) []T {
+	if rest := slices.DeleteFunc(slices.Clone(list), unwanted); len(rest) > 0 {
+		return rest
+	}
+	return list
 }
 
 // refuses says that a member has reported a full or faulty store. The node applies the hysteresis, which thus survives
@@ -56,6 +88,16 @@ func (m *Machine) watchCandidates() {
 	for _, t := range m.state.types {
 		r := m.run(t)
 		now := m.gather(r, t, m.candidates(t, live))
+		var hosts []sharding.Member
+		if len(now) > 0 {
+			hosts = m.replicaHosts(t, live)
+		}
+		if !slices.Equal(hosts, r.replicaHosts) {
+			r.replicaHosts, r.copying.standbys.all = hosts, true
+		}
+		m.gathering = m.gathering || slices.ContainsFunc(live, func(who sharding.Member) bool {
+			return m.onProbation(t, who)
+		})
 		if slices.Equal(now, r.candidates) {
 			continue
 		}

@@ -197,7 +197,7 @@ func (s *State) inherit(t *typeState, i uint32, owner uint32) {
 	c := s.copiesOf(t, i)
 	c.Life = max(c.Life, dropped) // see drop.go
 	if former != 0 {
-		s.notePreferred(&c, s.stores[former-1].id, store)
+		s.notePreferred(t, &c, s.stores[former-1].id, store)
 	}
 	joins := slices.IndexFunc(c.Standbys(), func(standby sharding.Incarnation) bool { return !c.Has(standby) })
 	switch {

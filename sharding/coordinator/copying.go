@@ -73,7 +73,7 @@ func (m *Machine) reconcileCopies(r *run, t *typeState, i uint32) {
 func (m *Machine) setsAsked(from sharding.Member, msg *protocol.ChangeSets) {
 	for _, ch := range msg.Changes {
 		t, r, i := m.owned(from, msg.Type, ch.Shard, ch.Epoch)
-		if t == nil || !m.state.mayChange(t, &ch) {
+		if t == nil || !m.state.mayChange(t, &ch) || m.holdsEviction(t, &ch) {
 			continue
 		}
 		ch.Why = clip(ch.Why)
@@ -193,7 +193,7 @@ func (m *Machine) parting(r *run, t *typeState, i uint32) protocol.Move {
 		Epoch:  t.epoch[i],
 		Reason: "its state stays here: it waits for this node",
 	}
-	for _, who := range slices.Concat(r.candidates, m.refusing) { // a full disk still serves reads
+	for _, who := range slices.Concat(r.candidates, r.replicaHosts, m.refusing) { // any replica is better than none
 		if t.copies[i].Has(s.storeAt(s.lookup[who])) && s.fit(t, who) {
 			move.Target, move.Reason = who, "a copy of its state is there"
 			break

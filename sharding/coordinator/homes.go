@@ -112,7 +112,10 @@ func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders prot
 			}
 		}
 	}
-	if orders == protocol.CauseDrain {
+	if orders == protocol.CauseHealth { // all shards have one owner
+		in.Candidates = m.reachableFrom(m.state.slots[t.owner[shards[0]]].member, in.Candidates, members)
+	}
+	if orders == protocol.CauseDrain || orders == protocol.CauseHealth {
 		in.Candidates = m.drainTargets(r, in.Candidates, members)
 	}
 	in.Seed = mix(m.state.index ^ uint64(shards[0])<<32 ^ uint64(len(shards)))

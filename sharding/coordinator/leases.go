@@ -15,6 +15,7 @@ type peer struct {
 	registering bool
 	asked       *protocol.Register // the last one, answered when the registration commits
 	dropping    bool               // a Deregister is in flight: nothing is acknowledged
+	judging     bool               // a SetHealth is in flight
 
 	synced  bool              // it follows the map from sent on
 	sent    sharding.Revision // of the last update sent

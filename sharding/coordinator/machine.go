@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -35,6 +36,7 @@ type Machine struct {
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
 	loads      loadTable
+	health     *health.Detector
 	runs       map[sharding.TypeName]*run
 	starts     []*starts               // by slot
 	pending    map[uint64]pending      // by command number
@@ -49,12 +51,13 @@ type Machine struct {
 	lapses     map[sharding.Member]lapse
 	hinted     map[sharding.Member]sharding.Instant
 	offers     map[sharding.Incarnation]offer // by store
+	replaceAt  sharding.Instant               // when to look for replaced stores
 	evicting   bool                           // an EvictStore is on its way
 	joined     bool                           // look at candidates again
 	changed    bool                           // registrations or drains have changed: whatever the look shows
 	live       []sharding.Member              // at the last look
 	refusing   []sharding.Member              // those of live whose store takes no new data
-	gathering  bool                           // some type is: look again though nothing has changed
+	gathering  bool                           // some type gathers, or a host is on probation: look again though nothing has changed
 }
 
 // sight is what Serf says of a member.
@@ -120,6 +123,7 @@ func (m *Machine) reset() {
 	m.pending = map[uint64]pending{}
 	m.starts, m.loads = nil, loadTable{}
 	m.placing, m.turn = nil, 0
+	m.health = health.NewDetector(m.cfg.Self, m.cfg.Off.Health)
 	m.coming, m.lapses = map[sharding.NodeID]int{}, map[sharding.Member]lapse{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
 	m.offers = map[sharding.Incarnation]offer{}
@@ -212,10 +216,11 @@ func (m *Machine) lead() {
 		ttl := max(m.state.longestTTL, m.state.settings.LeaseTTL)
 		m.floor = m.at.Add(withMargin(time.Duration(ttl) * time.Millisecond))
 	}
-	m.settled = m.floor
+	m.settled, m.replaceAt = m.floor, 0
 	for _, n := range m.state.members() {
 		// Known to the log: it settled under an earlier leader, and may hold a lease until floor.
 		m.peers[m.state.slots[n].member] = &peer{known: true, before: true, lapse: m.floor}
+		m.health.Adopt(m.at, m.state.slots[n].member, m.state.conditionsAt(n))
 	}
 	live := m.living()
 	for _, t := range m.state.types {
@@ -224,6 +229,7 @@ func (m *Machine) lead() {
 			m.reconcile(r, t, uint32(i), true)
 		}
 		r.candidates, r.none = m.candidates(t, live), m.state.index
+		r.replicaHosts = m.replicaHosts(t, live)
 		m.prepare(t)
 		if t.strategy.shadow.on() {
 			m.do(PrepareShadow{Type: t.name, Spec: t.strategy.shadow.spec})
@@ -317,8 +323,9 @@ func (m *Machine) committed(ev Committed) {
 			m.syncPeers()
 			for _, t := range m.state.types {
 				r := m.run(t)
-				r.look, r.copying.standbys.all = true, true
+				r.look, r.copying.standbys.all, r.evacuateAt = true, true, 0
 			}
+			m.replaceAt = 0
 		}
 		if ev.Entry.Kind == protocol.KindPinShard && r.Code == "" {
 			m.run(m.state.typeAt(ev.Entry.PinShard.Type)).look = true
@@ -357,6 +364,8 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			})
 		}
 		m.tellFreed(d, r)
+	case protocol.KindSetHealth:
+		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:
 		c := e.SetMinReplicas
 		m.run(m.state.typeAt(c.Type)).copying.standbys.all = true
@@ -527,6 +536,11 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.setsAsked(from, msg)
 	case *protocol.Strays:
 		m.straysTold(from, msg)
+	case *protocol.HealthReport:
+		m.health.Observe(m.at, from, msg)
+		if from == m.cfg.Self { // holdsEviction depends on it, and cannot wait for a tick
+			m.judgeHealth()
+		}
 	}
 }
 
@@ -551,6 +565,7 @@ func (m *Machine) drive() {
 		m.driveStandbys(r, t)
 		m.driveStrategy(r, t)
 		m.driveHomes(r, t)
+		m.driveEvacuation(r, t)
 		m.driveOrders(r, t)
 		m.driveAimless(r, t)
 		m.driveRegain(r, t)
@@ -566,6 +581,8 @@ func (m *Machine) tick() {
 	}
 	m.dropLapsed()
 	m.settleTTL()
+	m.judgeHealth()
+	m.evictReplaced()
 	for _, n := range m.state.members() {
 		who := m.state.slots[n].member
 		if p := m.peers[who]; p != nil && !p.synced {

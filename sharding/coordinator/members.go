@@ -139,6 +139,7 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 	p := m.peers[from]
 	p.synced = true
 	p.sent, p.applied, p.lacks = msg.Applied, msg.Applied, m.at
+	m.commitHealth(from) // before its first lease, if it was unhealthy when its last one expired
 	m.registerAck(from, m.refusals(from, msg))
 	m.publishTo(from, p)
 	n, _ := m.state.registered(from)

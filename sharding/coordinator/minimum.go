@@ -162,6 +162,24 @@ func (m *Machine) evict(store sharding.Incarnation) {
 	m.propose(e, func(Result) { m.evicting = false })
 }
 
+// evictReplaced evicts the stores of nodes that have come back with another one. The owner of an idle shard would take
+// long to notice, and the shard has one replica fewer than it seems until then.
+func (m *Machine) evictReplaced() {
+	s := m.state
+	if !s.hasHealth() || m.at < m.replaceAt || m.evicting {
+		return
+	}
+	m.replaceAt = never
+	for _, st := range s.stores {
+		if now := s.storeAt(s.newest(st.node)); !now.IsZero() && now != st.id {
+			if m.evict(st.id); m.evicting {
+				m.replaceAt = m.at.Add(retryAfter)
+				return
+			}
+		}
+	}
+}
+
 // forgetStore returns the entry that evicts the store of a node that is gone for good, or nil if no shard needs one.
 // Nobody waits for that store any more.
 func (m *Machine) forgetStore(node sharding.NodeID) (e *protocol.Entry) {

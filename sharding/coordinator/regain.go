@@ -9,10 +9,11 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A node that restarts gets back the shards that its standbys took over. It still has their data, whereas the strategy
-// would choose any shards, and have them copied. Copies.Preferred names the store until it owns the shard again, loses
-// its replica, or the shard is moved on purpose. For a limited time, the strategy is not asked to rebalance while such
-// a node is away, and again while it catches up.
+// A node that restarts or recovers gets back the shards that its standbys took over. It still has their data, whereas
+// the strategy would choose any shards, and have them copied.
+//
+// Copies.Preferred names the store until it owns the shard again, loses its replica, or the shard is moved on purpose.
+// For a limited time, the strategy is not asked to rebalance while such a node is away, and again while it catches up.
 
 const (
 	regainEvery = 200 * time.Millisecond
@@ -28,9 +29,9 @@ type regaining struct {
 }
 
 // notePreferred follows a change of the owner's store.
-func (s *State) notePreferred(c *protocol.Copies, former, store sharding.Incarnation) {
+func (s *State) notePreferred(t *typeState, c *protocol.Copies, former, store sharding.Incarnation) {
 	n := s.bringer(former, "")
-	switch left := n == 0 || s.parts(n); {
+	switch left := n == 0 || s.parts(n) || s.severityAt(t, n).sheds(); {
 	case !s.hasMinimum() || !left || c.Preferred == store:
 		c.Preferred = sharding.Incarnation{}
 	case c.Preferred.IsZero():
@@ -99,7 +100,7 @@ func (m *Machine) regainMoves(r *run, t *typeState) (moves []protocol.Move, away
 		}
 		move := protocol.Move{
 			Shard: sharding.ShardID(i), From: s.slots[t.owner[i]].member, Epoch: t.epoch[i], Target: who,
-			Reason: "that node owned it before its restart",
+			Reason: "that node owned it before its restart or fault",
 		}
 		if len(moves) < room && s.mayRegain(t, i, who) && !m.isResting(r, i) && s.movable(t, i, move) {
 			moves = append(moves, move)

@@ -205,6 +205,9 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case !m.state.fit(t, to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
+	case owner != to && m.state.severityAt(t, n).sheds() && !m.isCandidate(m.run(t), to):
+		return nil, refuse(CodeConflict, "node %s is unhealthy (%s): choose another node, or repair this one first",
+			q.To, messagesOf(m.state.conditionsAt(n)))
 	case t.state[i] == protocol.Unassigned && m.state.pinnedElsewhere(t, i, to):
 		return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
 			t.pins[i])

@@ -22,6 +22,10 @@ type run struct {
 	lookAgain  sharding.Instant  // and at this time, where something was left over; 0: no
 	placed     bool              // eager placement has been asked for
 
+	replicaHosts []sharding.Member // may get standbys, as of the last look
+	evacuateAt   sharding.Instant  // unhealthy owners are not looked at before
+	evacuated    int               // the place in State.members of the last one
+
 	wishes  map[uint32]wish  // shards that need a home
 	wishDue sharding.Instant // nothing of them is due before
 	wishing sharding.Instant // and nothing is looked for before: see pace

@@ -58,6 +58,7 @@ type slotForm struct {
 	Ends       bool                  `cbor:"6,keyasint,omitempty" since:"3"`
 
 	DrainingTypes []sharding.TypeName `cbor:"7,keyasint,omitempty" since:"6"`
+	Conditions    protocol.Conditions `cbor:"8,keyasint,omitempty" since:"8"`
 }
 
 type goneForm struct {
@@ -209,7 +210,8 @@ func (s *State) Snapshot() ([]byte, error) {
 	for i, sl := range s.slots {
 		f.Slots[i].Member = sl.member
 		if r := sl.reg; r != nil {
-			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining, r.ends, r.drainingTypes}
+			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.info, r.regions, r.draining, r.ends, r.drainingTypes,
+				r.conditions}
 		}
 	}
 	for _, at := range s.stores {
@@ -315,7 +317,7 @@ func (s *State) Restore(b []byte) error {
 		n.slots[i].member = sl.Member
 		if sl.Registered != 0 {
 			n.slots[i].reg = &registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining, sl.Ends,
-				sl.DrainingTypes}
+				sl.DrainingTypes, sl.Conditions}
 		}
 		if i > 0 {
 			n.lookup[sl.Member] = uint32(i)

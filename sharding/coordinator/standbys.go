@@ -16,6 +16,9 @@ import (
 // A standby stays until its owner drops it or reports it as stalled, an operator drains its node, another zone can have
 // it, or it is moved for balance (see standbymoves.go). The place of one that is only absent stays vacant for a
 // while, since catching up is cheaper than a copy.
+//
+// A node that would delay commits gets a standby only if the shard would otherwise have a single replica, or fewer than
+// its minimum. The owner evicts by the same rule (copies/set.go).
 
 // standbys is what the leader has yet to see to.
 type standbys struct {
@@ -137,7 +140,8 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 		}
 		back := slices.IndexFunc(awaited, func(store sharding.Incarnation) bool {
 			s := m.state
-			return s.fit(t, s.slots[s.bringer(store, "")].member) && store != plan[1-k] &&
+			n := s.bringer(store, "")
+			return s.fit(t, s.slots[n].member) && s.conditionsAt(n).Prompt() && store != plan[1-k] &&
 				!m.shuns(r, link{s.storeAt(t.owner[i]), store}, pauseFor)
 		})
 		if back >= 0 {
@@ -202,7 +206,13 @@ func (m *Machine) standbyFor(
 	}
 	newZone := func(zone string) bool { return zone != owner.Zone && (beside == nil || zone != beside.info.Zone) }
 
-	best, bestRank, anyZone := present, uint64(0), true
+	working := 1
+	if beside != nil && !m.isStalled(r, t, i, other) {
+		working++
+	}
+	needed := working < max(2, int(c.Min))
+
+	best, bestRank, anyZone, anyHealth := present, uint64(0), true, needed && !m.cfg.Off.Health.Recall
 	if !present.IsZero() {
 		switch reg := s.slots[s.bringer(present, "")].reg; {
 		case reg != nil && (reg.drains(t.name) && !reg.ends || !reg.hosts(t.name)):
@@ -210,15 +220,19 @@ func (m *Machine) standbyFor(
 				best = sharding.Incarnation{}
 			}
 		case c.Has(present) && m.isStalled(r, t, i, present):
+		case reg != nil && !reg.conditions.Prompt() && needed:
+			anyHealth = false
+		case reg != nil && !reg.conditions.Prompt() && !c.Has(present):
+			best = sharding.Incarnation{}
 		case reg == nil || newZone(reg.info.Zone) || m.strategyMayPlaceStandbys(r, t):
 			return present
 		default:
 			anyZone = false
 		}
 	}
-	for _, who := range r.candidates {
+	for _, who := range r.replicaHosts {
 		_, reg := s.registered(who)
-		if !s.fit(t, who) || !anyZone && !newZone(reg.info.Zone) {
+		if !s.fit(t, who) || !anyZone && !newZone(reg.info.Zone) || !anyHealth && !reg.conditions.Prompt() {
 			continue
 		}
 		store := reg.info.Store
@@ -226,23 +240,24 @@ func (m *Machine) standbyFor(
 			continue
 		}
 		l := link{owner.Store, store}
-		shunned := m.shuns(r, l, shunFor)
-		if shunned {
+		shunned, cut := m.shuns(r, l, shunFor), m.health.Cut(s.slots[t.owner[i]].member, who)
+		if shunned || cut {
 			m.lookAgain(r)
 		}
-		if shunned && !anyZone || m.shuns(r, l, pauseFor) {
+		if cut || shunned && !anyZone || m.shuns(r, l, pauseFor) {
 			if best.IsZero() && c.Has(present) { // a drained replica stays while its replacement is to be tried again
 				best = present
 			}
 			continue
 		}
-		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>5 | 1
+		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>6 | 1
 		merits := [...]bool{ // the least important first
-			m.diskRoom(who) > 0, slices.Contains(c.Former, store), c.Has(store), newZone(reg.info.Zone), !shunned,
+			m.diskRoom(who) > 0, slices.Contains(c.Former, store), c.Has(store), newZone(reg.info.Zone),
+			reg.conditions.Prompt(), !shunned,
 		}
 		for bit, is := range merits {
 			if is {
-				rank |= 1 << (59 + bit)
+				rank |= 1 << (58 + bit)
 			}
 		}
 		if rank > bestRank {

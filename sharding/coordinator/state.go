@@ -61,6 +61,7 @@ type registration struct {
 	ends     bool // it drains because its process ends
 
 	drainingTypes []sharding.TypeName // sorted: see drain.go
+	conditions    protocol.Conditions // see health.go
 }
 
 type departed struct {
@@ -379,7 +380,7 @@ func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) {
 
 func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	r := s.slots[n].reg
-	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining}
+	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining, Conditions: r.conditions}
 	rec.DrainingTypes = append(rec.DrainingTypes, r.drainingTypes...)
 	for _, g := range r.regions {
 		if g.Hosts {

@@ -102,24 +102,30 @@ func (s *State) reunite(kind protocol.Kind) {
 	}
 }
 
-// giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3).
+// giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3). A healthier
+// holder goes first.
 func (s *State) giveBack(t *typeState, i uint32, holders map[sharding.Incarnation]uint32) {
 	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
 		return
 	}
 	last := s.stores[t.store[i]-1]
-	if n := holders[last.id]; n != 0 {
+	c := s.copiesOf(t, i)
+	outdone := func(n uint32) bool {
+		return !s.off.Health.Heir && slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool {
+			return holders[store] != 0 && s.severityAt(t, holders[store]) < s.severityAt(t, n)
+		})
+	}
+	if n := holders[last.id]; n != 0 && !outdone(n) {
 		s.grant(t, i, n)
 		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
 		return
 	}
-	c := s.copiesOf(t, i)
 	if s.off.Inherit && !c.Joiner().IsZero() {
 		c.Set = append(slices.Clone(c.Set), c.Joiner())
 		s.setCopies(t, i, c)
 	}
 	for _, store := range c.Set {
-		if n := holders[store]; n != 0 {
+		if n := holders[store]; n != 0 && !outdone(n) {
 			s.grant(t, i, n)
 			s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
 				fmt.Sprintf("its standby has taken over from node %s", last.node))

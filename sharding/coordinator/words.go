@@ -27,6 +27,8 @@ func because(c protocol.Cause) string {
 		return "the type allocates all its shards at startup"
 	case protocol.CauseDrain:
 		return "its node is draining"
+	case protocol.CauseHealth:
+		return "its node is unhealthy"
 	case protocol.CauseOperator:
 		return "an operator requested it"
 	case protocol.CauseFile:

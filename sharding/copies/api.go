@@ -39,6 +39,8 @@ type Mutations struct {
 	KeepFormer  bool // C8: wipe a former replica before it is replaced
 	Handover    bool // C9: keep a shard whose disk is faulty
 	Verify      bool // C8: overwrite a complete replica from an unverified one
+	Evict       bool // C10: keep a replica on an unhealthy node
+	Floor       bool // C10: evict it even if that leaves one replica, or fewer than the minimum
 }
 
 // Head is what a disk keeps about its copy of a shard. A shard that has never had a second copy has none.

@@ -20,7 +20,9 @@ type Machine struct {
 	all     []*shard                                 // in the order in which they came
 	watched []*shard                                 // those for which time matters
 	members map[sharding.Incarnation]sharding.Member // by store
-	roll    roll
+	// unhealthy has the stores of members that would delay commits.
+	unhealthy map[sharding.Incarnation]bool
+	roll      roll
 
 	loaded        bool
 	turn          uint64    // see Term
@@ -247,15 +249,19 @@ func (m *Machine) belongs(c *protocol.Copies) bool {
 
 func (m *Machine) membersChanged(all []protocol.MemberRecord) {
 	members := make(map[sharding.Incarnation]sharding.Member, len(all))
+	unhealthy := map[sharding.Incarnation]bool{}
 	for i := range all {
 		if store := all[i].Info.Store; !store.IsZero() {
 			members[store] = all[i].Member
+			if !all[i].Conditions.Prompt() {
+				unhealthy[store] = true
+			}
 		}
 	}
-	if maps.Equal(members, m.members) {
+	if maps.Equal(members, m.members) && maps.Equal(unhealthy, m.unhealthy) {
 		return
 	}
-	m.members = members
+	m.members, m.unhealthy = members, unhealthy
 	for _, s := range m.all {
 		m.review(s)
 	}

@@ -72,7 +72,7 @@ func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
 		}
 	}
 	frozen := m.mustCompare(s)
-	var spare, stalled []*peer
+	var spare, stalled, unhealthy []*peer
 	for _, p := range o.peers {
 		switch p.retained = false; {
 		case p.failed != "" && p.stage == InSet && !p.lost:
@@ -80,8 +80,22 @@ func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
 		case p.failed != "":
 			drop(p)
 		case p.stage < Asked || p.stage == Asked && frozen:
+		case p.stage == InSet && p.store != c.Target && !frozen && m.delaysCommits(p):
+			unhealthy = append(unhealthy, p)
 		case c.IsStandby(p.store) || p.store == c.Target:
 			want.Set, differs = append(want.Set, p.store), differs || p.stage == Asked
+		default:
+			spare = append(spare, p)
+		}
+	}
+	for _, p := range unhealthy {
+		switch {
+		case m.isRedundant(c, want.Set):
+			if differs = true; want.Failed.IsZero() {
+				want.Failed, want.Why, want.Absent = p.store, "its node is unhealthy", true
+			}
+		case c.IsStandby(p.store):
+			want.Set = append(want.Set, p.store)
 		default:
 			spare = append(spare, p)
 		}
@@ -105,6 +119,24 @@ func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
 		}
 	}
 	return want, m.giveAway(s, &want) || differs
+}
+
+// C10: an owner evicts a replica on a node with a network fault or a slow disk, if two replicas and the minimum remain
+// without it. The replica keeps its data, and catches up when its node is healthy again.
+
+// delaysCommits is false on an unhealthy owner, which would gain nothing by an eviction.
+func (m *Machine) delaysCommits(p *peer) bool {
+	return m.unhealthy[p.store] && !m.unhealthy[m.cfg.Store] && !m.cfg.Off.Evict
+}
+
+func (m *Machine) isRedundant(c *protocol.Copies, set []sharding.Incarnation) bool {
+	present := 0
+	for _, store := range set {
+		if _, there := m.members[store]; there {
+			present++
+		}
+	}
+	return present >= max(2, int(c.Min)) || m.cfg.Off.Floor
 }
 
 // reviewSet asks for the set that the shard should have, until the map has it.

@@ -110,6 +110,8 @@ type Config struct {
 	Entities   Entities
 	Stores     map[string]journal.Store // by persistence
 	Replicas   *replica.Store           // nil if no type uses the embedded storage engine
+	EmptyStore bool                     // Replicas had never been in a cluster when the node started
+	NewServer  sharding.Incarnation     // the Raft server, if its log was empty then
 	Raft       *control.Server          // nil without the coordinator role
 	History    *events.History
 	Peers      *peers.Peers

@@ -24,11 +24,13 @@ const (
 //
 // The gate opens once and stays open: a replica that falls behind later must not take the node out of a load balancer.
 // It also opens if the replicas make no progress for catchUpStallTimeout, or one broken shard would block a rollout.
+// But a node that started empty keeps waiting while a shard has a single replica, which the rollout would destroy.
 type catchUpGate struct {
 	self       sharding.NodeID
 	hasMap     func() bool // the shard map includes this process, so recovering is meaningful
 	recovering func() int
 	atMinimum  func() []copies.Place
+	rebuilding func() (places []copies.Place, last bool) // nil unless the store was empty at the start
 	migrations func(context.Context) (httpapi.MigrationsView, error)
 	log        *slog.Logger
 
@@ -46,11 +48,21 @@ func (g *catchUpGate) waitsFor() string {
 	if n := g.recovering(); n > 0 {
 		return counted(n, "replica on this node is", "replicas on this node are") + " still catching up"
 	}
+	if lost, _ := g.toRebuild(); len(lost) > 0 {
+		return counted(len(lost), "shard has", "shards have") + " lost a replica, which is not rebuilt yet"
+	}
 	if n := len(g.atMinimum()); n > 0 {
 		return counted(n, "shard is", "shards are") + " at min_replicas until another replica is in sync"
 	}
 	g.open.Store(true)
 	return ""
+}
+
+func (g *catchUpGate) toRebuild() (places []copies.Place, last bool) {
+	if g.rebuilding == nil {
+		return nil, false
+	}
+	return g.rebuilding()
 }
 
 // run watches the progress until the gate opens or ctx ends.
@@ -60,7 +72,8 @@ func (g *catchUpGate) run(ctx context.Context) {
 	transfers := transferProgress{}
 	fewest, progressed := 0, time.Now()
 	for g.waitsFor() != "" {
-		own, others := g.recovering(), g.atMinimum()
+		lost, last := g.toRebuild()
+		own, others := g.recovering(), append(lost, g.atMinimum()...)
 		awaited := func(m httpapi.MigrationView) bool {
 			return m.To == g.self || slices.Contains(others, copies.Place{Type: m.Type, Shard: m.Shard})
 		}
@@ -70,7 +83,7 @@ func (g *catchUpGate) run(ctx context.Context) {
 			fewest, progressed = n, time.Now()
 		} else if v, err := g.migrations(ctx); err == nil && transfers.advance(v.Migrations, awaited) {
 			progressed = time.Now()
-		} else if time.Since(progressed) >= catchUpStallTimeout {
+		} else if time.Since(progressed) >= catchUpStallTimeout && !last {
 			g.log.Warn("readiness no longer waits for replicas, because they make no progress",
 				"replicas", n, "for", catchUpStallTimeout, "hint", "drover cluster replication")
 			g.open.Store(true)

@@ -33,6 +33,8 @@ type readinessAPI struct {
 	life      Lifecycle
 	replicas  *replica.Store // nil if no type uses the embedded storage engine
 	catchUp   *catchUpGate
+	vote      *voteGate
+	health    func() protocol.Conditions // of this node
 	restores  *restoreMonitor
 }
 
@@ -44,10 +46,18 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		atMinimum:  func() []copies.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
+	if c.EmptyStore {
+		gate.rebuilding = func() ([]copies.Place, bool) { return shardsToRebuild(c.ShardMap, c.Regions, c.Peers) }
+	}
+	vote := &voteGate{
+		server: c.NewServer, open: c.NewServer.IsZero(), countUp: c.Peers.CountUp,
+		voters: func() ([]sharding.Incarnation, error) { return c.Raft.VoterIDs() },
+	}
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
 		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
-		loading: c.Loading, restores: restores,
+		loading: c.Loading, restores: restores, vote: vote,
+		health: func() protocol.Conditions { return c.Peers.Conditions(c.Self) },
 	}
 }
 
@@ -86,6 +96,19 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 		}
 	}
 	warnings := slices.Concat(a.storageWarnings(), healthWarnings("this node", health), a.restores.warnings())
+	if at < power.LeaseUntil {
+		if why := a.vote.waitsFor(); why != "" {
+			conditions = append(conditions, httpapi.Condition{Name: "vote", Why: why})
+		}
+	}
+	// With any other fault, the node still forwards requests to healthy owners.
+	for _, c := range a.health() {
+		if why := "this node is unhealthy: " + c.Message; c.Fault.OfNetwork() {
+			conditions = append(conditions, httpapi.Condition{Name: "network", Why: why})
+		} else {
+			warnings = append(warnings, why)
+		}
+	}
 	if a.warnings != nil {
 		warnings = append(warnings, a.warnings()...)
 	}

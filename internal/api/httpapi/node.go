@@ -177,6 +177,13 @@ const (
 
 func (s MemberState) String() string { return string(s) }
 
+// MemberCondition is a fault of a member.
+type MemberCondition struct {
+	Cause   string            `json:"cause"`
+	Type    sharding.TypeName `json:"type,omitempty"` // the only one that is affected
+	Message string            `json:"message"`
+}
+
 // MemberView is one member.
 type MemberView struct {
 	Name        sharding.NodeID      `json:"name"`
@@ -196,6 +203,8 @@ type MemberView struct {
 	Reads    uint32  `json:"reads"` // the newest version that it reads; 0: not known, it has not registered
 	// DrainingTypes are the types that it drains one by one, whatever State says.
 	DrainingTypes []TypeDrainView `json:"drainingTypes,omitempty"`
+	// Conditions are the faults that the leader attributes to it. A healthy member has none.
+	Conditions []MemberCondition `json:"conditions,omitempty"`
 }
 
 // TypeDrainView is what a member still holds of a type that it drains.

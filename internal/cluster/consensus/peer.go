@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ type addressed struct {
 	*raft.NetworkTransport
 	insistence
 	candidacy
+	resignation *resignation
 }
 
 func at(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
@@ -34,17 +36,26 @@ func at(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
 
 // AppendEntriesPipeline implements raft.Transport, as do the following.
 func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress) (raft.AppendPipeline, error) {
-	return t.NetworkTransport.AppendEntriesPipeline(id, at(id, a))
+	pipeline, err := t.NetworkTransport.AppendEntriesPipeline(id, at(id, a))
+	if err != nil {
+		return nil, err
+	}
+	return resigningPipeline{pipeline, t.resignation}, nil
 }
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,
 	r *raft.AppendEntriesResponse) error {
-	return t.offer(id, q, r, func() error { return t.NetworkTransport.AppendEntries(id, at(id, a), q, r) })
+	return t.offer(id, q, r, func() error {
+		if err := t.resignation.err(); err != nil {
+			return err
+		}
+		return t.NetworkTransport.AppendEntries(id, at(id, a), q, r)
+	})
 }
 
 func (t addressed) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest,
 	r *raft.RequestVoteResponse) error {
-	if err := t.mayStand(); err != nil {
+	if err := cmp.Or(t.mayStand(), t.resignation.err()); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestVote(id, at(id, a), q, r)
@@ -52,7 +63,7 @@ func (t addressed) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.R
 
 func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	r *raft.RequestPreVoteResponse) error {
-	if err := t.mayStand(); err != nil {
+	if err := cmp.Or(t.mayStand(), t.resignation.err()); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)

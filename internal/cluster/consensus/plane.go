@@ -113,8 +113,9 @@ type Plane struct {
 	said    string                             // steward's: the last trouble that it has told, and when
 	saidAt  time.Time
 
-	configured configuration
-	handovers  atomic.Int32 // of leadership that are under way
+	resignation resignation
+	configured  configuration
+	handovers   atomic.Int32 // of leadership that are under way
 
 	mu    sync.Mutex
 	known []Server
@@ -202,7 +203,7 @@ func Open(cfg Config) (*Plane, error) {
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
 		MaxRPCsInFlight: inFlight, Timeout: 10 * time.Second, Logger: logger}), insistence{p.ctx, p.replicates},
-		candidacy{p.faults, abstainFor * cfg.Heartbeat}}
+		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
@@ -475,6 +476,8 @@ func (p *Plane) step(ev coordinator.Event) {
 			p.out.Put(c.Entry)
 		case coordinator.Barrier:
 			p.barrier(c.Term)
+		case coordinator.TransferLeadership:
+			p.wg.Go(func() { p.resign(c) })
 		default:
 			p.cfg.Do(c)
 		}

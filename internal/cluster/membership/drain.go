@@ -54,6 +54,9 @@ func (d *Drainer) Drain(ctx context.Context) {
 	}
 	if errors.Is(err, errNoSuccessor) {
 		d.log.Info("no other node is left that could take a shard: those here end with it")
+		if sole > 0 {
+			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
+		}
 		err = d.stopInPlace(ctx)
 		d.regions.Forsake()
 	} else if sole > 0 {
@@ -151,14 +154,16 @@ func (d *Drainer) hasSuccessor() bool {
 	return false
 }
 
-// soleReplicas counts this node's shards that have no replica on another member.
+// soleReplicas counts the shards whose only running in-sync replica is on this node, whoever owns them.
 func (d *Drainer) soleReplicas() (count int) {
-	names := d.peers.Volumes()
+	names := d.peers.RunningVolumes()
 	isElsewhere := func(store sharding.Incarnation) bool { return names[store] != "" && names[store] != d.self.Node }
+	isHere := func(store sharding.Incarnation) bool { return names[store] == d.self.Node }
 	for _, t := range embeddedTypes(d.types) {
 		shards, _ := d.regions.Records(t)
 		for s := range dataplane.Allocated(shards) {
-			if s.Owner == d.self && (s.Copies == nil || !slices.ContainsFunc(s.Copies.Set, isElsewhere)) {
+			if c := s.Copies; c == nil && s.Owner == d.self ||
+				c != nil && slices.ContainsFunc(c.Set, isHere) && !slices.ContainsFunc(c.Set, isElsewhere) {
 				count++
 			}
 		}

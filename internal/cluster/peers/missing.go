@@ -1,6 +1,8 @@
 package peers
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -16,6 +18,14 @@ func (p *Peers) HearBreak(m sharding.Member) {
 	defer p.mu.Unlock()
 	p.clearBroken()
 	p.broken[m] = time.Now()
+}
+
+// Broken lists the members to which a connection has failed recently, in no order.
+func (p *Peers) Broken() []sharding.Member {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.clearBroken()
+	return slices.Collect(maps.Keys(p.broken))
 }
 
 // clearBroken forgets those who have not come back as another process in time; mu is held.

@@ -162,6 +162,16 @@ func (p *Peers) Registered() []protocol.MemberRecord {
 	return p.registered
 }
 
+// Conditions returns the health of a registered member.
+func (p *Peers) Conditions(m sharding.Member) protocol.Conditions {
+	for _, r := range p.Registered() {
+		if r.Member == m {
+			return r.Conditions
+		}
+	}
+	return nil
+}
+
 // Others lists the members that gossip has as up, without this node.
 func (p *Peers) Others() (up []gossip.Member) {
 	for _, m := range p.Members() {

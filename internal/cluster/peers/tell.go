@@ -208,7 +208,7 @@ func (p *Peers) routees() (list []router.Member) {
 		list = append(list, router.Member{
 			Member:  r.Member,
 			Roles:   r.Info.Roles,
-			Suspect: !isSelf && status == gossip.Failed,
+			Suspect: !isSelf && (status == gossip.Failed || !r.Conditions.Connected()),
 		})
 	}
 	return list

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -8,11 +9,27 @@ import (
 // Volumes maps the ID of a volume to the node that has it.
 type Volumes map[sharding.Incarnation]sharding.NodeID
 
-// Volumes returns the volumes of the registered members.
-func (p *Peers) Volumes() Volumes {
+// Volumes returns the volumes of the registered members. A node that has come back with a new disk is registered twice
+// until its old lease expires, and only the running process counts.
+func (p *Peers) Volumes() Volumes { return p.volumes(false) }
+
+// RunningVolumes leaves out the volumes of all members that have stopped or failed, too.
+func (p *Peers) RunningVolumes() Volumes { return p.volumes(true) }
+
+func (p *Peers) volumes(onlyRunning bool) Volumes {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	seen, processes := p.seen(), map[sharding.NodeID]int{}
+	for _, m := range p.registered {
+		processes[m.Member.Node]++
+	}
 	names := Volumes{}
-	for _, m := range p.Registered() {
-		names[m.Info.Store] = m.Member.Node
+	for _, m := range p.registered {
+		status, known := seen[m.Member]
+		runs := m.Member == p.self || m.Member.Node != p.self.Node && known && status == gossip.Up
+		if runs || !onlyRunning && processes[m.Member.Node] == 1 {
+			names[m.Info.Store] = m.Member.Node
+		}
 	}
 	delete(names, sharding.Incarnation{})
 	return names

@@ -51,6 +51,14 @@ func (p *Plane) version() uint8 { return max(uint8(p.active.Load()), protocol.Ol
 // Activated reports whether the newest cluster version is known to be active.
 func (p *Plane) Activated() bool { return p.version() >= protocol.Version }
 
+// Following returns the leader, if one is known, and the cluster version. Unlike Authority, it never waits.
+func (p *Plane) Following() (leader sharding.Member, version uint8) {
+	if l := p.leader.Load(); l != nil {
+		leader = *l
+	}
+	return leader, p.version()
+}
+
 // HasOlderRecords reports whether nodes of a release before cluster version 4 may still store idempotency records.
 func (p *Plane) HasOlderRecords() bool {
 	v := p.version()

@@ -58,7 +58,8 @@ type Consumers struct {
 	Routers     StreamObserver
 	Coordinator func(coordinator.Event)                        // nil without the coordinator role
 	Replication func(from sharding.Member, frame []byte) error // nil without a replica store
-	BadFrames   interface{ Add(uint64) uint64 }                // counts the frames that could not be decoded
+	Probes      func(from sharding.Member, frame []byte) error
+	BadFrames   interface{ Add(uint64) uint64 } // counts the frames that could not be decoded
 }
 
 // Dispatcher implements transport.Handler.
@@ -98,6 +99,10 @@ func (d *Dispatcher) Frame(from transport.Peer, class transport.Class, frame []b
 		d.control(from, frame)
 	case class == transport.Data:
 		d.to.Data.HandleData(from.Member, frame)
+	case class == transport.Probes:
+		if err := d.to.Probes(from.Member, frame); err != nil {
+			d.badFrame("a health probe cannot be read: it is dropped", from.Member, err)
+		}
 	case d.to.Replication != nil:
 		if err := d.to.Replication(from.Member, frame); err != nil {
 			d.badReplicationFrame(from.Member, err)

@@ -148,7 +148,7 @@ func (f *Faults) Apply(command string) error {
 		case "peer":
 			w.Peer = sharding.NodeID(value)
 		case "class":
-			err = pick(value, &w.Class, Control, Data, Call, Raft, Records, Snapshots)
+			err = pick(value, &w.Class, Control, Data, Call, Raft, Records, Snapshots, Probes)
 		case "dir":
 			err = pick(value, &w.Direction, Both, In, Out)
 		case "rate":

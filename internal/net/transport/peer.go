@@ -22,8 +22,9 @@ const (
 
 	Records   Class = 5 // frames: what entities have changed, for the other copies of their shards
 	Snapshots Class = 6 // frames: the state of shards, for new copies
+	Probes    Class = 7 // frames: health probes, which wait behind nothing
 
-	LastClass = Snapshots
+	LastClass = Probes
 )
 
 func (c Class) String() string {
@@ -40,6 +41,8 @@ func (c Class) String() string {
 		return "records"
 	case Snapshots:
 		return "snapshots"
+	case Probes:
+		return "probes"
 	default:
 		return fmt.Sprintf("class-%d", uint8(c))
 	}

@@ -24,6 +24,7 @@ type health struct {
 	probing    bool // a request is probing
 	warned     bool // of this outage
 	lastAnswer time.Time
+	lastUp     time.Time     // of the last description
 	described  chan struct{} // closed when the monitor's next request has ended
 	settled    chan struct{} // closed when the service is first found up or down
 	settle     func()        // closes it
@@ -160,6 +161,7 @@ func (rel *release) up(d *contract.Description) {
 		rel.window = rel.cfg.Calls
 	}
 	rel.outage, rel.down, rel.warned = time.Time{}, nil, false
+	rel.lastUp = time.Now()
 	rel.settle()
 	rel.dispatch()
 	rel.mu.Unlock()

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -45,4 +46,16 @@ func (s *Store) seek() {
 			return
 		}
 	}
+}
+
+// Health returns when the database last answered a ping, and why it takes no changes now. Only a node with open shards
+// pings it.
+func (s *Store) Health() (answered time.Time, err error) {
+	if at := s.pinged.Load(); at != nil {
+		answered = *at
+	}
+	if why := s.Refuses(); why != nil {
+		err = errors.New(journal.Cause(why))
+	}
+	return answered, err
 }

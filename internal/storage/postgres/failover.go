@@ -72,8 +72,11 @@ func (s *Store) watch() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, answerIn)
-		if s.pool.Ping(ctx) == nil && (s.connected.Swap(false) || n%verifyEvery == 0) && !s.verify(ctx) {
-			s.connected.Store(true)
+		if s.pool.Ping(ctx) == nil {
+			s.pinged.Store(new(time.Now()))
+			if (s.connected.Swap(false) || n%verifyEvery == 0) && !s.verify(ctx) {
+				s.connected.Store(true)
+			}
 		}
 		cancel()
 	}

@@ -79,7 +79,8 @@ type Store struct {
 
 	// writing is full while records are written. A new owner on this node waits for those of the former one.
 	writing chan struct{}
-	seeking atomic.Bool // see unread
+	pinged  atomic.Pointer[time.Time] // last with success
+	seeking atomic.Bool               // see unread
 
 	deletesApart bool // the writer's: see send
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -32,7 +33,7 @@ func (s *Store) Measure(load *protocol.NodeLoad) {
 	}
 	s.poll()
 	s.mu.Lock()
-	copying, faulty := len(s.machine.Joins()) > 0, s.machine.Fault() != ""
+	copying, fault := len(s.machine.Joins()) > 0, s.machine.Fault()
 	s.mu.Unlock()
 	var cpu uint64
 	if load.CPU != nil {
@@ -44,15 +45,28 @@ func (s *Store) Measure(load *protocol.NodeLoad) {
 	s.gauge.Report(load, now)
 	full, tight := s.cfg.Disk.Space()
 	was := s.refusal.on
-	s.refusal.observe(now, condition{unfit: full || faulty, failing: s.Refuses() != nil, tight: tight})
+	s.refusal.observe(now, condition{unfit: full || fault != "", failing: s.Refuses() != nil, tight: tight})
 	load.State.Bytes, load.State.Refuses = s.gauge.Bytes(), s.refusal.on
 	switch {
 	case s.refusal.on && !was:
+		if why := s.Refuses(); why != nil {
+			fault = journal.Cause(why)
+		}
+		s.unfit.Store(new(cmp.Or(fault, "its disk is nearly full")))
 		s.cfg.Logger.Warn("this node asks for no more shards of embedded types: its disk is full or faulty",
 			"hint", "docs/operations/recovery.md")
 	case was && !s.refusal.on:
+		s.unfit.Store(nil)
 		s.cfg.Logger.Info("this node takes shards of embedded types again")
 	}
+}
+
+// Unfit says why the store takes no new shards, or is empty.
+func (s *Store) Unfit() string {
+	if why := s.unfit.Load(); why != nil {
+		return *why
+	}
+	return ""
 }
 
 // refusal decides whether the node asks the leader for no more shards. Each change of the candidates may move shards,

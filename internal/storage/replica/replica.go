@@ -51,6 +51,7 @@ type Store struct {
 	scrubber scrubber
 
 	retired atomic.Bool
+	unfit   atomic.Pointer[string] // see Unfit
 
 	mu      sync.Mutex // of what follows
 	changed sync.Cond  // a log has advanced or ended

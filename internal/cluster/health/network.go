@@ -1,0 +1,241 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Bad links between running nodes form a graph. The Detector blames a small set of nodes that touches every edge, so
+// that all the others reach each other. It chooses greedily, the node with the most bad links first. If that takes
+// more than a minority, the fault is the network's, and nobody is blamed.
+//
+// A node that the leader cannot reach gets no lease, so it is blamed in any case. leader.go first looks for a leader
+// that reaches it.
+
+const (
+	cutAfter      = time.Second     // of reported silence
+	lossyCutAfter = 5 * time.Second // the same where retransmissions explain shorter gaps
+	hearsayLag    = time.Second     // a link that is reported as working may have been silent for so long
+	lossFactor    = 3               // a lossy node's links are late so many times as often as the others
+	doubtFor      = 6 * time.Second // is enough to confirm a condition, or to find another leader
+)
+
+// observation is one node's view of a link.
+type observation struct {
+	peer   *node
+	silent sharding.Instant // since when; 0: it is not
+	lossy  bool
+	late   int
+}
+
+// edge is a bad link, as either end has reported it.
+type edge struct {
+	peer *node
+	cut  bool // otherwise it is lossy
+	late int
+}
+
+func (d *Detector) observeLinks(n *node, links []protocol.LinkReport) {
+	before := n.links
+	n.links = nil
+	for _, l := range links[:min(len(links), maxLinks+2*neighbors)] {
+		o := observation{peer: d.node(l.Peer), lossy: l.Lossy, late: int(l.Late)}
+		if !l.Silent {
+			o.peer.running = max(o.peer.running, d.now.Add(-hearsayLag))
+		} else if o.silent = d.now; d.fresh(n) {
+			if i := slices.IndexFunc(before, func(b observation) bool { return b.peer == o.peer }); i >= 0 {
+				o.silent = cmp.Or(before[i].silent, d.now)
+			}
+		}
+		if o.peer != n {
+			n.links = append(n.links, o)
+		}
+	}
+}
+
+// runs reports whether a node is running, and has been seen to since some time.
+func (d *Detector) runs(n *node, since sharding.Instant) bool {
+	return n.running != 0 && n.running >= since && d.now.Sub(n.running) < staleAfter
+}
+
+// isolated reports whether all of a node's links have been silent for some time.
+func (d *Detector) isolated(n *node, lasted time.Duration) bool {
+	return d.fresh(n) && len(n.links) > 1 && !slices.ContainsFunc(n.links, func(o observation) bool {
+		return o.silent == 0 || d.now.Sub(o.silent) < lasted
+	})
+}
+
+func (n *node) addEdge(e edge) {
+	if i := slices.IndexFunc(n.edges, func(o edge) bool { return o.peer == e.peer }); i >= 0 {
+		n.edges[i] = edge{e.peer, e.cut || n.edges[i].cut, max(e.late, n.edges[i].late)}
+	} else {
+		n.edges = append(n.edges, e)
+	}
+}
+
+// findEdges builds the graph.
+func (d *Detector) findEdges() {
+	doubted := map[*node]bool{}
+	for _, n := range d.members {
+		if d.isolated(n, 0) {
+			doubted[n] = true
+		}
+		for _, o := range n.links {
+			if !d.fresh(n) || o.silent == 0 && !o.lossy {
+				continue
+			}
+			if n == d.self {
+				doubted[o.peer] = true
+			}
+			cut := o.silent != 0 && d.now.Sub(o.silent) >= cutAfter
+			if o.lossy {
+				cut = cut && d.now.Sub(o.silent) >= lossyCutAfter
+			}
+			if d.runs(o.peer, o.silent) {
+				doubted[n], doubted[o.peer] = true, true
+			} else if cut || !o.lossy || !d.runs(o.peer, 0) {
+				continue
+			}
+			if cut || o.lossy {
+				n.addEdge(edge{o.peer, cut, o.late})
+				o.peer.addEdge(edge{n, cut, o.late})
+			}
+		}
+	}
+	for _, n := range d.members {
+		if n.doubted = cmp.Or(n.doubted, d.now); !doubted[n] {
+			n.doubted = 0
+		}
+	}
+}
+
+func (d *Detector) judgeNetwork() {
+	d.findEdges()
+	confirmAfter := confirmNetwork
+	if d.now < d.quiet {
+		confirmAfter = forgetAfter
+	}
+	blamed := d.cover(true)
+	if 2*len(blamed) >= len(d.members) && !d.off.Shared { // loss that most nodes share may hide a cut
+		blamed = d.cover(false)
+	}
+	if 2*len(blamed) > len(d.members) && !d.off.Shared {
+		blamed = d.unreachable()
+	}
+	background := d.lateAmongOthers(blamed)
+	for _, n := range d.members {
+		if !blamed[n] {
+			continue
+		}
+		var cut, lossy []string
+		for _, e := range n.edges {
+			if e.cut {
+				cut = append(cut, string(e.peer.member.Node))
+			} else if e.late > lossFactor*background || d.off.Shared {
+				lossy = append(lossy, string(e.peer.member.Node))
+			}
+		}
+		switch {
+		case len(cut) > 0:
+			message := "it cannot exchange messages with " + nodeList(cut)
+			d.symptom(n, protocol.Condition{Fault: protocol.FaultPartition, Message: message}, confirmAfter)
+		case len(lossy) > 0:
+			message := "packets between it and " + nodeList(lossy) + " are lost or delayed"
+			d.symptom(n, protocol.Condition{Fault: protocol.FaultPacketLoss, Message: message}, confirmAfter)
+		}
+	}
+}
+
+// unreachable returns the members that are cut off from the leader, unless the leader is cut off from all.
+func (d *Detector) unreachable() map[*node]bool {
+	nodes := map[*node]bool{}
+	for _, e := range d.self.edges {
+		if e.cut && e.peer.registered && !d.isolated(d.self, 0) {
+			nodes[e.peer] = true
+		}
+	}
+	return nodes
+}
+
+// cover returns members without which no link is cut, nor lossy if that is asked for.
+func (d *Detector) cover(lossy bool) map[*node]bool {
+	blamed := d.unreachable()
+	affected := slices.DeleteFunc(slices.Clone(d.members), func(n *node) bool { return len(n.edges) == 0 })
+	for {
+		var worst *node
+		var worstRank [4]int
+		for _, n := range affected {
+			if blamed[n] {
+				continue
+			}
+			var rank [4]int // among equals: whoever is blamed already, then the one with more late echoes, then a follower
+			for _, e := range n.edges {
+				if e.peer.registered && !blamed[e.peer] && (e.cut || lossy) {
+					rank[0]++
+				}
+			}
+			if r := n.record(network); r != nil {
+				rank[1] = 2*count(r.confirmed) + count(r.since != 0)
+			}
+			for _, o := range n.links {
+				rank[2] += count(o.late > 0)
+			}
+			if rank[3] = count(n != d.self); rank[0] > 0 && slices.Compare(rank[:], worstRank[:]) >= 0 {
+				worst, worstRank = n, rank
+			}
+		}
+		if worst == nil {
+			return blamed
+		}
+		blamed[worst] = true
+	}
+}
+
+// lateAmongOthers is the mean percentage of late echoes between the members that are not blamed.
+func (d *Detector) lateAmongOthers(blamed map[*node]bool) int {
+	sum, links := 0, 0
+	for _, n := range d.members {
+		for _, o := range n.links {
+			if d.fresh(n) && !blamed[n] && !blamed[o.peer] && o.peer.registered {
+				sum, links = sum+o.late, links+1
+			}
+		}
+	}
+	return sum / max(links, 1)
+}
+
+func count(is bool) int {
+	if is {
+		return 1
+	}
+	return 0
+}
+
+func nodeList(names []string) string {
+	const most = 3
+	switch slices.Sort(names); {
+	case len(names) == 1:
+		return "node " + names[0]
+	case len(names) > most:
+		return fmt.Sprintf("nodes %s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return "nodes " + strings.Join(names, ", ")
+}
+
+// Cut reports whether two running members are known to be unable to exchange messages.
+func (d *Detector) Cut(a, b sharding.Member) bool {
+	n := d.nodes[a]
+	return n != nil && slices.ContainsFunc(n.edges, func(e edge) bool { return e.cut && e.peer.member == b })
+}
+
+// Doubted reports whether a member's links have just begun to fail, so that it may soon get a condition.
+func (d *Detector) Doubted(m sharding.Member) bool {
+	n := d.nodes[m]
+	return n != nil && n.doubted != 0 && d.now.Sub(n.doubted) < doubtFor
+}

@@ -1,0 +1,174 @@
+// Package probe performs the I/O of a node's health.Monitor: it sends and answers probes, times the disk, and reports
+// to the leader. It is idle before cluster version 8.
+//
+// Goroutines: Run ticks the Monitor, and starts one more that writes to the disk. Handle runs on the transport's.
+package probe
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Dependency is the service or the database of a type.
+type Dependency struct {
+	Type  sharding.TypeName
+	Fault protocol.Fault
+	// Health returns when it last answered, and why it fails now.
+	Health func() (answered time.Time, err error)
+}
+
+// Session is the node's connection to the leader.
+type Session interface {
+	Following() (leader sharding.Member, version uint8)
+	ToLeader(m protocol.Message, version uint8)
+}
+
+// Config configures a Prober. None of its functions may block.
+type Config struct {
+	Self         sharding.Member
+	Peers        *peers.Peers
+	Session      Session
+	Send         func(to sharding.Member, class transport.Class, frame ...[]byte) error
+	Dir          string        // on the disk to time; empty: nothing depends on this node's disk
+	DiskFault    func() string // nil without an embedded store
+	Dependencies []Dependency
+}
+
+// Prober owns a Monitor.
+type Prober struct {
+	cfg Config
+
+	mu      sync.Mutex
+	monitor *health.Monitor
+}
+
+// New returns a Prober that answers probes, but sends none before Run.
+func New(cfg Config) *Prober {
+	return &Prober{cfg: cfg, monitor: health.NewMonitor(cfg.Self, health.Mutations{})}
+}
+
+// Handle takes a frame of the class transport.Probes.
+func (p *Prober) Handle(from sharding.Member, frame []byte) error {
+	probe, err := health.DecodeProbe(frame)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	echo, ok := p.monitor.Receive(sys.Now(), from, probe)
+	p.mu.Unlock()
+	if ok {
+		p.send(from, echo)
+	}
+	return nil
+}
+
+func (p *Prober) send(to sharding.Member, probe health.Probe) {
+	_ = p.cfg.Send(to, transport.Probes, probe.Append(nil)) // a failure shows as silence
+}
+
+// Run probes until ctx ends.
+func (p *Prober) Run(ctx context.Context) {
+	if p.cfg.Dir != "" {
+		defer p.timeDisk(ctx)()
+	}
+	for next := time.Duration(0); sleep(ctx, next); {
+		next = sys.UntilNext(p.tick()) // wakes the process together with its other timers
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// active returns the leader, and whether the cluster version has health reports.
+func (p *Prober) active() (sharding.Member, bool) {
+	leader, version := p.cfg.Session.Following()
+	return leader, version >= protocol.VersionOfHealth
+}
+
+func (p *Prober) tick() (next time.Duration) {
+	leader, active := p.active()
+	if !active {
+		return health.Interval
+	}
+	in := health.Input{Leader: leader}
+	if p.cfg.DiskFault != nil {
+		in.DiskFault = oneLine(p.cfg.DiskFault())
+	}
+	for _, d := range p.cfg.Dependencies {
+		in.Dependencies = append(in.Dependencies, d.report())
+	}
+	members, broken := p.members(), p.cfg.Peers.Broken()
+
+	p.mu.Lock()
+	p.monitor.SetPeers(members, broken)
+	out := p.monitor.Tick(sys.Now(), in)
+	p.mu.Unlock()
+
+	for _, s := range out.Probes {
+		p.send(s.To, s.Probe)
+	}
+	if out.Report != nil {
+		p.cfg.Session.ToLeader(out.Report, protocol.VersionOfHealth)
+	}
+	return out.Next
+}
+
+// members includes those that only gossip knows: a node that cannot reach the leader is not registered.
+func (p *Prober) members() []sharding.Member {
+	members := []sharding.Member{p.cfg.Self}
+	for _, r := range p.cfg.Peers.Registered() {
+		members = append(members, r.Member)
+	}
+	for _, m := range p.cfg.Peers.Others() {
+		members = append(members, m.Identity())
+	}
+	slices.SortFunc(members, func(a, b sharding.Member) int {
+		if c := strings.Compare(string(a.Node), string(b.Node)); c != 0 {
+			return c
+		}
+		return slices.Compare(a.Incarnation[:], b.Incarnation[:])
+	})
+	return slices.Compact(members)
+}
+
+func (d Dependency) report() protocol.DependencyReport {
+	r := protocol.DependencyReport{Type: d.Type, Fault: d.Fault}
+	switch answered, err := d.Health(); {
+	case err != nil:
+		r.Error = oneLine(err.Error())
+	case answered.IsZero() && d.Fault == protocol.FaultService: // a node does not start without its database
+		r.Starting = true
+	default:
+		r.IdleMillis = uint32(min(time.Since(answered).Milliseconds(), math.MaxUint32))
+	}
+	return r
+}
+
+// oneLine makes a text fit for the log and for terminals. It may quote a service's answer.
+func oneLine(text string) string {
+	const most = 200
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(text[:min(len(text), most)], ""))
+}

@@ -1,0 +1,32 @@
+package node
+
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/cluster/probe"
+	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/postgres"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// openProber connects the health probes to this node's links, disk, services and database.
+func (n *Node) openProber(_ context.Context, s *startup) error {
+	cfg := probe.Config{Self: n.self, Peers: n.peers, Session: n.data, Send: n.transport.Send}
+	if n.copies != nil {
+		cfg.Dir, cfg.DiskFault = n.dir.Path(pebblestore.DirName), n.copies.Unfit
+	} else if n.isServer {
+		cfg.Dir = n.cfg.DataDir
+	}
+	for _, t := range s.types {
+		if h := n.services[string(t.Info.Type)]; h != nil {
+			cfg.Dependencies = append(cfg.Dependencies,
+				probe.Dependency{Type: t.Info.Type, Fault: protocol.FaultService, Health: h.Health})
+		}
+		if database, is := t.Store.(*postgres.Store); is {
+			cfg.Dependencies = append(cfg.Dependencies,
+				probe.Dependency{Type: t.Info.Type, Fault: protocol.FaultDatabase, Health: database.Health})
+		}
+	}
+	s.prober = probe.New(cfg)
+	return nil
+}

@@ -1,0 +1,133 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A shard leaves an unhealthy owner in the cheapest way that can work, whatever its strategy or pin says:
+//
+//   - If a healthier node has its state, as a standby or through a database, it moves at once. An owner with a network
+//     fault may never complete a handoff, so its shards are fenced and released instead.
+//   - Otherwise the state has to be copied, or is discarded. That waits until the fault has lasted as long as a lease,
+//     which is the outage that the operator has chosen to tolerate. A slow disk is no reason for either.
+
+const evacuateEvery = 250 * time.Millisecond
+
+// evacuation is what is to be done for one owner's shards.
+type evacuation struct {
+	fence    []protocol.ShardEpoch
+	promote  []protocol.Move
+	allocate []uint32
+}
+
+// driveEvacuation attends to one unhealthy owner at a time, in turn.
+func (m *Machine) driveEvacuation(r *run, t *typeState) {
+	s := m.state
+	if m.at < r.evacuateAt || r.phase != idle || len(r.candidates) == 0 || m.cfg.Off.Health.Evacuate {
+		return
+	}
+	r.evacuateAt = m.at.Add(evacuateEvery)
+	members := s.members()
+	for range members {
+		r.evacuated = (r.evacuated + 1) % len(members)
+		n := members[r.evacuated]
+		if !s.severityAt(t, n).sheds() || !slices.Contains(t.owner, n) {
+			continue
+		}
+		switch e := m.evacuationOf(r, t, n); {
+		case len(e.fence) > 0:
+			r.phase, r.evacuateAt = deciding, 0
+			body := &protocol.FenceShards{Type: t.name, Shards: e.fence, Cause: protocol.CauseHealth}
+			m.proposeFor(r, &protocol.Entry{Kind: protocol.KindFenceShards, FenceShards: body},
+				func(Result) { r.phase = idle })
+		case len(e.promote) > 0:
+			why := fmt.Sprintf("node %s is unhealthy: %s", s.slots[n].member.Node, messagesOf(s.conditionsAt(n)))
+			m.plan(r, t, protocol.Decision{Cause: protocol.CauseHealth, Seq: t.strategy.seq, Reason: clip(why)},
+				e.promote)
+		case len(e.allocate) > 0:
+			m.askAllocate(r, t, e.allocate, protocol.CauseHealth)
+		default:
+			continue
+		}
+		return
+	}
+}
+
+func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
+	s := m.state
+	owner, grade := s.slots[n].member, s.severityAt(t, n)
+	healthier := slices.DeleteFunc(slices.Clone(r.candidates), func(who sharding.Member) bool {
+		return !s.fit(t, who) || s.severityAt(t, s.lookup[who]) >= grade
+	})
+	if len(healthier) == 0 {
+		return e
+	}
+	byStore := map[sharding.Incarnation]uint32{}
+	for _, who := range healthier {
+		byStore[s.storeAt(s.lookup[who])] = s.lookup[who]
+	}
+	symptoms := slices.DeleteFunc(m.health.Symptoms(owner, time.Duration(s.settings.LeaseTTL)*time.Millisecond),
+		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
+	lasted, unreachable := severityFor(t, symptoms).sheds(), m.health.Cut(m.cfg.Self, owner)
+	fences := !s.conditionsAt(n).Connected() && !m.cfg.Off.Health.Fence
+	room, promoted := int(m.leaveRoom(r, t)), map[uint32]int{}
+	for k, o := range t.owner {
+		i := uint32(k)
+		if o != n || t.state[i] == protocol.Fenced || len(e.fence) == homesPerEntry {
+			continue
+		}
+		heir := s.heirOf(t.copies[i], byStore, promoted)
+		shared := t.persistence != "" && !t.keepsState()
+		switch {
+		case fences && (heir != 0 || shared || t.persistence == "" && lasted && unreachable):
+			e.fence = append(e.fence, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: t.epoch[i]})
+		case t.busy(i) || len(e.promote)+len(e.allocate) >= room:
+		case heir != 0:
+			promoted[heir]++
+			e.promote = append(e.promote, protocol.Move{
+				Shard: sharding.ShardID(i), From: owner, Epoch: t.epoch[i], Target: s.slots[heir].member,
+			})
+		case (shared || lasted) && !unreachable && !m.isResting(r, i):
+			e.allocate = append(e.allocate, i)
+		}
+	}
+	return e
+}
+
+// heirOf returns the slot with the fewest shards among those that have an in-sync replica, or 0.
+func (s *State) heirOf(c *protocol.Copies, byStore map[sharding.Incarnation]uint32, coming map[uint32]int) (heir uint32) {
+	if c == nil {
+		return 0
+	}
+	for _, store := range c.Set {
+		if n := byStore[store]; n != 0 && (heir == 0 || s.slots[n].shards+coming[n] < s.slots[heir].shards+coming[heir]) {
+			heir = n
+		}
+	}
+	return heir
+}
+
+// reachableFrom returns the candidates that are not cut off from a member, as indices of members, or all if all are.
+func (m *Machine) reachableFrom(from sharding.Member, candidates []int, members []sharding.Member) []int {
+	return unlessAll(candidates, func(n int) bool { return m.health.Cut(from, members[n]) })
+}
+
+// holdsEviction reports whether an owner must wait before it evicts its last healthy standby for silence. If the
+// owner's own links are at fault, that standby is about to take the shard over.
+func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
+	s, n := m.state, t.owner[ch.Shard]
+	deposed := t.state[ch.Shard] == protocol.Fenced && !s.conditionsAt(n).Connected()
+	if !ch.Absent || !deposed && !m.health.Doubted(s.slots[n].member) || m.cfg.Off.Health.Hold {
+		return false
+	}
+	mayInherit := func(store sharding.Incarnation) bool {
+		other := s.bringer(store, "")
+		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) < cutOff
+	}
+	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
+}

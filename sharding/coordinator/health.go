@@ -1,0 +1,145 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The leader gives the nodes' reports to its health.Detector, and commits the resulting conditions with SetHealth.
+// Placement knows them only as a severity per member and type. A type's candidates are its hosts with the lowest
+// severity (candidates.go), and shards leave hosts with a higher one (evacuate.go). So a fault that all hosts share
+// moves nothing, and a slow host still takes shards from one that cannot serve at all.
+
+// severity says how badly a member serves a type.
+type severity uint8
+
+const (
+	healthy    severity = iota
+	slow                // requests take much longer
+	unwritable          // its store takes no new data; it hands shards over by itself (C9)
+	cutOff              // some nodes cannot reach it
+	failing             // every request fails
+)
+
+// sheds reports whether the leader moves shards away from such a member.
+func (s severity) sheds() bool { return s != healthy && s != unwritable }
+
+// severityFor ignores slowness for a type in memory, since a move discards its state.
+func severityFor(t *typeState, conditions protocol.Conditions) (worst severity) {
+	for _, c := range conditions {
+		switch {
+		case c.Type != "" && c.Type == t.name:
+			worst = failing
+		case c.Fault == protocol.FaultPartition:
+			worst = max(worst, cutOff)
+		case c.Fault == protocol.FaultDisk && t.keepsState():
+			worst = max(worst, unwritable)
+		case c.Fault == protocol.FaultSlowDisk && t.keepsState(),
+			c.Fault == protocol.FaultPacketLoss && t.persistence != "":
+			worst = max(worst, slow)
+		}
+	}
+	return worst
+}
+
+func (s *State) hasHealth() bool { return s.version >= protocol.VersionOfHealth }
+
+func (s *State) conditionsAt(n uint32) protocol.Conditions {
+	if reg := s.slots[n].reg; reg != nil {
+		return reg.conditions
+	}
+	return nil
+}
+
+func (s *State) severityAt(t *typeState, n uint32) severity { return severityFor(t, s.conditionsAt(n)) }
+
+func (s *State) applySetHealth(h *protocol.SetHealth) Result {
+	n, reg := s.registered(h.Member)
+	if reg == nil {
+		return refuse(CodeUnknownNode, "%s is not registered", h.Member)
+	}
+	c := *reg
+	c.conditions, c.changed = append(protocol.Conditions(nil), h.Conditions...), s.index
+	s.slots[n].reg = &c
+	for _, t := range s.types {
+		if now := severityFor(t, c.conditions); !now.sheds() || now <= severityFor(t, reg.conditions) {
+			continue
+		}
+		for _, i := range sortedKeys(t.copies) { // a standby takes over sooner than a copy can finish
+			if t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && len(t.copies[i].Set) > 1) {
+				s.abortMove(t, i, fmt.Sprintf("node %s is unhealthy", h.Member.Node))
+				s.touch(t, i)
+			}
+		}
+	}
+	s.mapChanged()
+	return Result{Members: true}
+}
+
+// judgeHealth evaluates the reports, and commits the conditions that have changed.
+func (m *Machine) judgeHealth() {
+	s := m.state
+	if !s.hasHealth() {
+		return
+	}
+	members := make([]sharding.Member, 0, len(s.members()))
+	for _, n := range s.members() {
+		members = append(members, s.slots[n].member)
+	}
+	m.health.Evaluate(m.at, members)
+	for _, who := range members {
+		m.commitHealth(who)
+	}
+	m.yieldLeadership()
+}
+
+func (m *Machine) commitHealth(who sharding.Member) {
+	p, conditions := m.peers[who], m.health.Conditions(who)
+	for i := range conditions {
+		conditions[i].Message = clip(conditions[i].Message)
+	}
+	if p == nil || p.judging || p.dropping || slices.Equal(conditions, m.state.conditionsAt(m.state.lookup[who])) {
+		return
+	}
+	p.judging = true
+	body := &protocol.SetHealth{Member: who, Conditions: conditions}
+	m.propose(&protocol.Entry{Kind: protocol.KindSetHealth, SetHealth: body}, func(Result) { p.judging = false })
+}
+
+func (m *Machine) yieldLeadership() {
+	server := func(who sharding.Member) sharding.Incarnation {
+		if _, reg := m.state.registered(who); !reg.ends {
+			return reg.info.Server
+		}
+		return sharding.Incarnation{}
+	}
+	members, why := m.health.Successors(func(who sharding.Member) bool { return !server(who).IsZero() })
+	if len(members) == 0 {
+		return
+	}
+	transfer := TransferLeadership{Why: why}
+	for _, who := range members {
+		transfer.To = append(transfer.To, server(who))
+	}
+	m.do(transfer)
+}
+
+func (m *Machine) tellHealth(h *protocol.SetHealth) {
+	note := Note{Kind: NoteMemberHealthy, Node: h.Member.Node, Text: "node is healthy again"}
+	if len(h.Conditions) > 0 {
+		note.Kind, note.Level, note.Text = NoteMemberUnhealthy, Warn, "node is unhealthy: "+messagesOf(h.Conditions)
+	}
+	m.note(note)
+}
+
+func messagesOf(conditions protocol.Conditions) string {
+	var messages []string
+	for _, c := range conditions {
+		messages = append(messages, c.Message)
+	}
+	return strings.Join(messages, "; ")
+}
