@@ -227,7 +227,7 @@ func (m *Machine) standbyFor(
 		case reg == nil || newZone(reg.info.Zone) || m.strategyMayPlaceStandbys(r, t):
 			return present
 		default:
-			anyZone = false
+			anyZone, anyHealth = false, false
 		}
 	}
 	for _, who := range r.replicaHosts {

@@ -243,7 +243,7 @@ func (recheck) Observe(f Fact) error {
 					b.State, b.Owner, b.Epoch)
 			}
 			if pin, pinned := a.Pins[ch.Key]; pinned && n.Target.Node != pin &&
-				!a.Members[b.Owner].drains(ch.Key.Type) {
+				!a.Members[b.Owner].drains(ch.Key.Type) && len(a.Members[b.Owner].conditions) == 0 {
 				return bad("is pinned to %s and moves away", pin)
 			}
 			if err := fitTarget(a, ch.Key, n); err != nil {

@@ -352,13 +352,15 @@ type reasons struct {
 	left      map[sharding.Member]bool
 	disturbed map[[2]sharding.Member]int64 // (member, peer or zero): last time
 	leaders   map[uint64]sharding.Member
+	unhealthy map[sharding.Member]bool  // has ever been
 	moving    map[ShardKey]int64        // since when
 	proposed  map[*protocol.Entry]int64 // when; an entry may commit much later, with a later leader
 }
 
 func newReasons(b Bounds) *reasons {
 	return &reasons{b, map[uint64]sharding.TypeName{}, map[sharding.Member]bool{}, map[sharding.Member]bool{},
-		map[[2]sharding.Member]int64{}, map[uint64]sharding.Member{}, map[ShardKey]int64{}, map[*protocol.Entry]int64{}}
+		map[[2]sharding.Member]int64{}, map[uint64]sharding.Member{}, map[sharding.Member]bool{},
+		map[ShardKey]int64{}, map[*protocol.Entry]int64{}}
 }
 func (c *reasons) Name() string { return "I16 nothing moves without a reason" }
 func (c *reasons) Observe(f Fact) error {
@@ -382,6 +384,9 @@ func (c *reasons) Observe(f Fact) error {
 	case Left:
 		c.left[f.Member] = true
 	case Applied:
+		if h := f.Entry.SetHealth; h != nil {
+			c.unhealthy[h.Member] = true
+		}
 		if f.Entry.BeginPass != nil {
 			c.passes[f.Index] = f.Entry.BeginPass.Type
 		}
@@ -410,6 +415,9 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 	e := a.Entry
 	if ch.Before.State == protocol.Waiting {
 		return "" // its store is back: see I22
+	}
+	if forHealth(e) && c.unhealthy[ch.Before.Owner] {
+		return ""
 	}
 	switch e.Kind {
 	case protocol.KindPlanMoves:

@@ -46,8 +46,12 @@ const copyPatience = 400 * time.Millisecond
 
 func newReplica(p *process) *replica {
 	r := &replica{p: p, logs: map[sharding.ShardID]*shardRun{}, latest: map[sharding.ShardID]sentRecords{}}
+	patience := copyPatience
+	if p.w.opts.lasting {
+		patience = time.Second
+	}
 	r.machine = copies.New(copies.Config{
-		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: copyPatience, Off: p.w.opts.Copies,
+		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: patience, Off: p.w.opts.Copies,
 		MaxTail: []int64{0, 0, 0, 4 << 10}[p.id%4],
 	})
 	r.attach()
@@ -155,8 +159,13 @@ func (r *replica) send(c copies.Send) {
 		}
 		q.replica.step(ev)
 	}
+	if len(msg.Records)+len(msg.Rows) > 0 && dropsLarge(p.node, q.node) {
+		return
+	}
 	if w.calm {
-		w.schedule(w.now+int64(time.Millisecond), q, arrive)
+		if w.net.open(p, q) {
+			w.schedule(w.now+int64(time.Millisecond+w.net.retransmissions(p, q)), q, arrive)
+		}
 		return
 	}
 	w.net.datagram(p, q, arrive)
@@ -270,13 +279,16 @@ func (r *shardRun) keep(reply func()) {
 	if l.last == nil || r.killed {
 		return // the log has ended meanwhile: the asker hears of no outcome
 	}
-	writes := p.w.rng.IntN(4) > 0 || p.w.quiet // the last probes show that every shard commits
+	writes := p.w.rng.IntN(4) > 0 || p.w.quiet || p.w.probing // the last probes show that every shard commits
 	refusal := p.replica.machine.Blocked(r.place())
 	if p.w.now < p.store.fullUntil {
 		refusal = "its disk is full"
 	}
 	if refusal != "" && p.w.mustCommit(r.key) {
 		p.w.fail("I25", "%v refuses writes to %v: %s: %v", p.self, r.key, refusal, describe(p.w.canon[r.key]))
+	}
+	if refusal != "" && p.w.probing {
+		return
 	}
 	if writes && refusal == "" {
 		var rows []copies.Row

@@ -111,7 +111,7 @@ func (d *copyDisk) commit() {
 	if !w.calm && w.rng.IntN(10) == 0 {
 		takes = w.upTo(100 * time.Millisecond)
 	}
-	w.schedule(max(w.now, p.store.hangsUntil)+1+int64(takes), p, func() {
+	w.schedule(max(w.now, p.store.hangsUntil)+1+int64(takes+p.node.syncDelay()), p, func() {
 		if d.r.disk != d {
 			return
 		}

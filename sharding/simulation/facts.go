@@ -32,6 +32,7 @@ type MemberView struct {
 	Hosts    map[sharding.TypeName]bool
 
 	drainingTypes []sharding.TypeName
+	conditions    protocol.Conditions
 }
 
 func (m MemberView) drains(t sharding.TypeName) bool {

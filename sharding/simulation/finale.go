@@ -35,7 +35,7 @@ func (w *world) heal() {
 	w.schedule(w.now+int64(1600*time.Millisecond), nil, w.serfSettles) // when no late hint is on its way any more
 	ends := w.now + int64(w.bound())
 	w.tidy(ends)
-	w.schedule(ends, nil, func() {
+	finale := func() {
 		w.probeAll("I15", nil)
 		w.inOrder(
 			step{200 * time.Millisecond, w.transfer},
@@ -44,7 +44,8 @@ func (w *world) heal() {
 			step{500 * time.Millisecond, w.plannedMoves},
 			step{time.Second, w.hangOne},
 		)
-	})
+	}
+	w.schedule(ends, nil, func() { w.onceHealthy(finale) })
 }
 
 type step struct {

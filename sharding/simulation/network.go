@@ -56,7 +56,14 @@ func newNetwork(w *world, nodes int) *network {
 	return n
 }
 
-func (n *network) open(a, b *process) bool { return n.blocked[a.node.slot][b.node.slot] == 0 }
+func (n *network) open(a, b *process) bool {
+	return n.blocked[a.node.slot][b.node.slot] == 0 && !b.node.closedPort
+}
+
+// connects says that a can open a connection to b.
+func (n *network) connects(a, b *process) bool {
+	return n.open(a, b) && n.blocked[b.node.slot][a.node.slot] == 0
+}
 
 // delay draws how long a message takes from a to b.
 func (n *network) delay(a, b *process) int64 {
@@ -71,7 +78,7 @@ func (n *network) delay(a, b *process) int64 {
 	if s := n.slow[a.node.slot][b.node.slot]; s > 0 {
 		d += w.rng.Int64N(s)
 	}
-	return d
+	return d + int64(n.retransmissions(a, b))
 }
 
 // datagram delivers f at b after a while, at times twice, or loses it.
@@ -206,7 +213,7 @@ func (n *network) sorted() []*stream {
 
 // dial opens a stream if both computers reach each other.
 func (n *network) dial(key streamKey, a, b *process) *stream {
-	if !b.alive || !n.open(a, b) || !n.open(b, a) {
+	if !b.alive || !n.connects(a, b) {
 		return nil
 	}
 	s := &stream{key: key, from: a, to: b, cutAt: never}

@@ -36,6 +36,9 @@ func (w *world) createCluster() {
 	if w.opts.Replicate {
 		body.Version = protocol.VersionOfTypeDrains
 	}
+	if w.opts.health {
+		body.Version = protocol.VersionOfHealth
+	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -26,6 +27,8 @@ type node struct {
 	starts int
 	logged string // address of its raft server in raft's log: that of its first process
 	late   bool   // joins while the cluster has run for a while
+
+	ailments
 
 	upgraded bool // has the newer release installed
 
@@ -58,6 +61,7 @@ type process struct {
 	raft      *raft
 	seen      map[sharding.Member]coordinator.MemberStatus // Serf's view, as told to the machine
 	client    *client
+	monitor   *health.Monitor    // nil before cluster version 8
 	address   string             // where this process is; another one for each, as pods have it
 	heard     []whereabouts.Word // what gossip has told this process of the others' addresses, newest first
 
@@ -126,6 +130,9 @@ func (w *world) start(n *node) *process {
 
 	info := protocol.NodeInfo{Address: p.address, Zone: []string{"a", "b"}[n.slot%2], Version: "1.0", Capacity: 100}
 	p.release(&info)
+	if w.opts.health && n.server {
+		info.Server = raftServer(n.slot)
+	}
 	if w.opts.Keep {
 		if n.store == nil {
 			n.store = &store{id: storeOn(n), rows: map[ShardKey]*written{}}
@@ -182,6 +189,9 @@ func (w *world) start(n *node) *process {
 		h.tick()
 	}
 	p.measureLoad()
+	if w.opts.health {
+		p.startMonitor()
+	}
 	p.client.next()
 	w.serfJoined(p)
 	return p
@@ -637,6 +647,8 @@ func (p *process) machineCommand(c coordinator.Command) {
 		want := p.wanted[c.Type]
 		want.shadow = c.Spec.Digest
 		p.want(c.Type, want)
+	case coordinator.TransferLeadership:
+		p.raft.resign(c)
 	case coordinator.Answer:
 		w.answered(c)
 	}

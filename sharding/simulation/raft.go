@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -61,6 +62,9 @@ type raft struct {
 	batch       []proposal // to go into the log together
 	flushing    bool
 	toldAt      int64 // notices to the machine (Elected, Deposed) keep their order
+
+	ledAt         int64 // when it last heard a leader
+	resignedUntil int64
 }
 
 func newRaft(w *world, p *process, dev *disk) *raft {
@@ -87,7 +91,11 @@ func (r *raft) armElection() {
 	gen := r.timer
 	r.p.after(electionMin+time.Duration(r.w.rng.Int64N(int64(electionSpan))), func() {
 		r.do(func() {
-			if gen == r.timer && r.role != leader {
+			switch {
+			case gen != r.timer || r.role == leader:
+			case r.w.opts.health && !r.winsPreVote():
+				r.armElection()
+			default:
 				r.campaign()
 			}
 		})
@@ -105,7 +113,7 @@ func (r *raft) peers(f func(slot int)) {
 // post sends a raft message to the server at slot, if it is found.
 func (r *raft) post(slot int, f func(to *raft)) {
 	if to := r.w.nodes[slot].proc; to != nil && r.finds(to) {
-		r.w.net.datagram(r.p, to, func() { to.raft.do(func() { f(to.raft) }) })
+		r.datagram(to, func() { to.raft.do(func() { f(to.raft) }) })
 	}
 }
 
@@ -242,7 +250,7 @@ func (r *raft) beat(term uint64) {
 	me := r.p.node.slot
 	r.peers(func(slot int) {
 		if to := r.w.nodes[slot].proc; to != nil {
-			r.w.net.datagram(r.p, to, func() { to.raft.beaten(me, term) })
+			r.datagram(to, func() { to.raft.beaten(me, term) })
 		}
 	})
 	r.do(func() {
@@ -270,10 +278,11 @@ func (r *raft) beaten(from int, term uint64) {
 	if r.mem.term != term || r.role != follower || r.leader != from {
 		return
 	}
+	r.ledAt = r.w.now
 	r.armElection()
 	me := r.p.node.slot
 	if to := r.w.nodes[from].proc; to != nil {
-		r.w.net.datagram(r.p, to, func() {
+		r.datagram(to, func() {
 			if l := to.raft; l.role == leader && l.mem.term == term {
 				l.heard[me] = l.w.now
 			}
@@ -335,6 +344,9 @@ func (r *raft) replicate() {
 		prevTerm := d.termAt(prev)
 		n := min(d.last()-prev, appendBatch)
 		entries := append([]raftEntry(nil), d.log[next-d.first:next-d.first+n]...)
+		if dropsLarge(r.p.node, r.w.nodes[slot]) && slices.ContainsFunc(entries, raftEntry.isLarge) {
+			entries, n = nil, 0
+		}
 		r.next[slot] += n // optimistic; a refusal sets it back
 		r.post(slot, func(to *raft) { to.appended(me, term, prev, prevTerm, entries, commit) })
 	})
@@ -347,6 +359,7 @@ func (r *raft) follow(from int, term uint64) bool {
 	if r.role == candidate {
 		r.role = follower
 	}
+	r.ledAt = r.w.now
 	r.armElection()
 	if r.leader != from {
 		r.leader = from

@@ -132,6 +132,7 @@ func (r *shardRun) finish(e *entityRun, m *protocol.Deliver) {
 	e.busy = false
 	r.open--
 	switch {
+	case r.isCopied() && r.h.p.node.deadService:
 	case r.isCopied():
 		r.keep(func() { r.reply(m) })
 	case r.key.Type == r.h.p.w.keeps():

@@ -27,6 +27,8 @@ var (
 	simKeep      = flag.Bool("sim.keep", false, "with sim.seed: one type keeps state")
 	simCopy      = flag.Bool("sim.copy", false, "with sim.seed: that state moves, and has standbys")
 	simReplicate = flag.Bool("sim.replicate", false, "with sim.seed: under cluster version 6, with a minimum")
+	simHealth    = flag.Bool("sim.health", false, "with sim.seed: under cluster version 8, with partial faults")
+	simLasting   = flag.Bool("sim.lasting", false, "with sim.seed: only partial faults, which last")
 	simTrace     = flag.Bool("sim.trace", false, "with sim.seed: print every event and command")
 )
 
@@ -101,6 +103,7 @@ func TestSeeds(t *testing.T) {
 	if *simSeed != 0 {
 		plain := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
 		plain.DrainTypes = plain.Replicate
+		plain.health, plain.lasting = *simHealth, *simLasting
 		o := plain
 		if *simTrace {
 			o.Trace = os.Stdout

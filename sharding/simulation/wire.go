@@ -23,6 +23,9 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 	if w.opts.Copy {
 		version = protocol.VersionOfCopies
 	}
+	if w.opts.health {
+		version = protocol.VersionOfHealth
+	}
 	frame, err := protocol.AppendFrameUnder(version, nil, m)
 	if err == nil {
 		var read protocol.Message

@@ -54,6 +54,9 @@ type Options struct {
 	// Replicate is Copy under cluster version 6, with up to two standbys and a minimum: see replicas.go.
 	Replicate bool
 	Copies    copies.Mutations
+	// health is Replicate under cluster version 8, with partial faults: see health.go. lasting has only those, and they
+	// stay: see lasting.go.
+	health, lasting bool
 	// DrainTypes has operators drain single types too, in half of the seeds. It is for Replicate and Upgrade.
 	DrainTypes bool
 }
@@ -135,6 +138,8 @@ type world struct {
 	quiet    bool              // clients rest
 	calm     bool              // faults have ended: entities work and stop quickly
 	ended    bool
+	lasting  lasting
+	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
 
@@ -185,6 +190,8 @@ func Run(o Options) Result {
 }
 
 func newWorld(o Options) *world {
+	o.health = o.health || o.lasting
+	o.Replicate = o.Replicate || o.health
 	o.Copy = o.Copy || o.Replicate
 	o.Keep = o.Keep || o.Copy
 	w := &world{
@@ -232,6 +239,9 @@ func newWorld(o Options) *world {
 			t.entities = append(t.entities, fmt.Sprintf("%s-%d", t.name, n))
 		}
 	}
+	if o.lasting {
+		w.useDefaultTimers()
+	}
 	bounds := Bounds{
 		Keeps:    w.keeps(),
 		Copies:   o.Copy,
@@ -255,6 +265,9 @@ func (w *world) setUp() {
 	if w.opts.Copy {
 		n = w.servers + 1
 	}
+	if w.opts.lasting {
+		n = max(w.servers, 3+w.rng.IntN(3))
+	}
 	for slot := range n {
 		w.nodes = append(w.nodes, &node{
 			slot: slot, name: sharding.NodeID(fmt.Sprintf("n%d", slot)), server: slot < w.servers,
@@ -268,7 +281,7 @@ func (w *world) setUp() {
 	}
 	w.forgetful, w.ordered = w.nodes[w.rng.IntN(w.servers)], map[[32]byte][]bool{}
 	w.net = newNetwork(w, n)
-	if last := n - 1; last > w.servers && w.rng.IntN(3) == 0 {
+	if last := n - 1; last > w.servers && !w.opts.lasting && w.rng.IntN(3) == 0 {
 		w.nodes[w.servers].late = true
 	}
 	for _, n := range w.nodes {
@@ -279,7 +292,14 @@ func (w *world) setUp() {
 		w.schedule(at, nil, func() { w.revive(n) })
 	}
 	w.schedule(int64(400*time.Millisecond), nil, w.createCluster)
+	if w.opts.lasting {
+		w.planLasting()
+		return
+	}
 	w.plan()
+	if w.opts.health {
+		w.planAilments()
+	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
 	}
@@ -446,6 +466,7 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 			w.observe(fact)
 			if w.opts.Copy {
 				w.setsChanged(fact.Changes)
+				w.judgeHarm(fact)
 				w.keepsMinimum(e, fact.Changes)
 			}
 			w.inForce = w.strategiesOf(p.machine.State())
@@ -505,6 +526,7 @@ func viewMembers(s *coordinator.State) map[sharding.Member]MemberView {
 	out := map[sharding.Member]MemberView{}
 	for _, m := range s.Members() {
 		v := MemberView{Draining: m.Draining, Hosts: map[sharding.TypeName]bool{}, drainingTypes: m.DrainingTypes}
+		v.conditions = m.Conditions
 		for _, t := range m.Hosts {
 			v.Hosts[t] = true
 		}

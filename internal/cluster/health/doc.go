@@ -15,6 +15,7 @@ package health
 type Mutations struct {
 	Padding    bool // probes are small
 	Loss       bool // late answers are ignored
+	Pauses     bool // a pause of a process counts against the network
 	Shared     bool // a node is not compared with its peers
 	Hysteresis bool // a condition ends with its symptom
 	Leadership bool // the leader keeps its role

@@ -15,9 +15,9 @@ const (
 	dialTimeout = 3 * time.Second // replaces silentAfter until the first echo
 	resendEvery = 500 * time.Millisecond
 
-	linkSamples = 50
-	lossyFrom   = 5 // late samples
-	lossyUntil  = 1
+	linkSamples = 64
+	lossyFrom   = 8 // late samples
+	lossyUntil  = 3
 
 	// A path that drops large packets stalls the connection. Every probe fills an Ethernet frame, and some a jumbo one.
 	padding      = 1500
@@ -46,7 +46,7 @@ type link struct {
 
 func (l *link) troubled() bool { return l.silent || l.late > 0 }
 
-func (l *link) fast(now sharding.Instant) bool { return !l.silent && (l.late > 0 || now < l.urgent) }
+func (l *link) fast(now sharding.Instant) bool { return l.late > 0 || now < l.urgent }
 
 // tick returns the probe that is due, if any.
 func (l *link) tick(now sharding.Instant) (p Probe, due bool) {

@@ -11,7 +11,7 @@ import (
 const (
 	// Interval is the time between the probes of a healthy link.
 	Interval     = 250 * time.Millisecond
-	fastInterval = 50 * time.Millisecond // after a late echo, to tell loss from chance quickly
+	fastInterval = 25 * time.Millisecond // after a late echo, to tell loss from chance quickly
 	reportEvery  = time.Second
 
 	// A tick that is so late shows that the process was paused or starved of processor time.
@@ -32,6 +32,8 @@ type Monitor struct {
 	links []*link
 
 	due      sharding.Instant // of the next tick
+	fast     bool             // it ticks often enough to notice every pause that makes an echo late
+	urgent   sharding.Instant // until then, some peer wants that
 	pausedAt sharding.Instant // the end of the last pause
 
 	syncs     []time.Duration
@@ -100,7 +102,7 @@ func (m *Monitor) link(peer sharding.Member) *link {
 // noticePause keeps a pause of this process from counting against its peers or its disk.
 func (m *Monitor) noticePause(now sharding.Instant) {
 	pause := now.Sub(m.due)
-	if m.due == 0 || pause < pauseAfter {
+	if m.due == 0 || pause < pauseAfter || m.off.Pauses {
 		return
 	}
 	m.due, m.pausedAt = now, now
@@ -122,7 +124,11 @@ func (m *Monitor) Receive(now sharding.Instant, from sharding.Member, p Probe) (
 	case p.Urgent:
 		l.urgent = now.Add(time.Second)
 	}
-	return Probe{Seq: p.Seq, Echo: true, Paused: m.pausedAt != 0 && now.Sub(m.pausedAt) < lateAfter}, !p.Echo
+	if p.Urgent {
+		m.urgent = now.Add(time.Second)
+	}
+	paused := m.pausedAt != 0 && now.Sub(m.pausedAt) < lateAfter || p.Urgent && !m.fast
+	return Probe{Seq: p.Seq, Echo: true, Paused: paused}, !p.Echo
 }
 
 // SyncBegan and SyncEnded enclose a test write to the node's disk.
@@ -156,6 +162,7 @@ func median(ds []time.Duration) time.Duration {
 func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	m.noticePause(now)
 	out := Output{Next: Interval}
+	m.fast = now < m.urgent
 	r := &protocol.HealthReport{
 		SyncMicros: uint64(m.syncTime(now).Microseconds()), DiskFault: in.DiskFault, Dependencies: in.Dependencies,
 	}
@@ -166,9 +173,7 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 			}
 			out.Probes = append(out.Probes, Send{l.peer, p})
 		}
-		if l.fast(now) {
-			out.Next = fastInterval
-		}
+		m.fast = m.fast || l.fast(now)
 		if l.answered || l.silent {
 			r.Links = append(r.Links, protocol.LinkReport{
 				Peer: l.peer, Silent: l.silent, Lossy: l.lossy, Late: uint8(100 * l.late / linkSamples),
@@ -177,6 +182,9 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	}
 	if m.report == nil || in.Leader != m.reportedTo || now.Sub(m.reportedAt) >= reportEvery || differ(r, m.report) {
 		m.report, m.reportedAt, m.reportedTo, out.Report = r, now, in.Leader, r
+	}
+	if m.fast {
+		out.Next = fastInterval
 	}
 	m.due = now.Add(out.Next)
 	return out

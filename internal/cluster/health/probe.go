@@ -14,7 +14,7 @@ type Probe struct {
 	Echo bool
 	// Urgent asks the receiver to probe and tick at the fast rate, because the sender has seen a late echo.
 	Urgent bool
-	// Paused says that the sender of an echo has just been paused, so the network is not to blame for a delay.
+	// Paused says that the sender of an echo may just have been paused, so the network is not to blame for a delay.
 	Paused  bool
 	Padding int // bytes
 }

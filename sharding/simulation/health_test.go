@@ -1,0 +1,54 @@
+package simulation
+
+import (
+	"testing"
+
+	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+// TestHealth adds partial faults and health conditions to the faults of TestReplicas. No invariant may suffer.
+func TestHealth(t *testing.T) { runCopies(t, Options{health: true}, "health") }
+
+// TestLastingFaults checks that shards commit while partial faults last (I28), and that health does no harm (I29).
+func TestLastingFaults(t *testing.T) { runCopies(t, Options{lasting: true}, "lasting") }
+
+func TestHealthMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for name, c := range map[string]struct {
+		health    health.Mutations
+		copies    copies.Mutations
+		invariant string
+	}{
+		"probes are large":                  {health: health.Mutations{Padding: true}, invariant: "I28"},
+		"late echoes show loss":             {health: health.Mutations{Loss: true}, invariant: "I28"},
+		"pauses are not loss":               {health: health.Mutations{Pauses: true}, invariant: "I29"},
+		"nodes are compared":                {health: health.Mutations{Shared: true}, invariant: "I29"},
+		"a condition outlasts its symptom":  {health: health.Mutations{Hysteresis: true}, invariant: "I29"},
+		"a bad leader yields":               {health: health.Mutations{Leadership: true}, invariant: "I28"},
+		"candidates are healthy":            {health: health.Mutations{Candidates: true}, invariant: "I28"},
+		"shards leave an unhealthy owner":   {health: health.Mutations{Evacuate: true}, invariant: "I28"},
+		"a partitioned owner is fenced":     {health: health.Mutations{Fence: true}, invariant: "I28"},
+		"the healthiest replica inherits":   {health: health.Mutations{Heir: true}, invariant: "I28"},
+		"a doubted owner keeps its standby": {health: health.Mutations{Hold: true}, invariant: "I28"},
+		"a needed replica is recalled":      {health: health.Mutations{Recall: true}, invariant: "I28"},
+		"C10 a slow replica is evicted":     {copies: copies.Mutations{Evict: true}, invariant: "I28"},
+		"C10 two replicas remain":           {copies: copies.Mutations{Floor: true}, invariant: "I29"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(2000) {
+				o := Options{Seed: seed, lasting: true, Coordinator: coordinator.Mutations{Health: c.health}, Copies: c.copies}
+				if v := Run(o).Violation; v != nil && v.Invariant == c.invariant &&
+					Run(Options{Seed: seed, lasting: true}).Violation == nil {
+					t.Logf("seed %d: %v", seed, v)
+					return
+				}
+			}
+			t.Error("2 000 seeds pass without the rule")
+		})
+	}
+}
