@@ -16,7 +16,7 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
 	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
-	postgres backups alerts soak-cluster
+	postgres backups alerts soak-cluster partial-faults
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -52,7 +52,11 @@ test-all: ## those and the slow tests: simulation, whole nodes, other languages;
 FLEET_FLAGS ?=
 
 fleet: ## clusters in network namespaces that move, are replaced and lose their disks, all rounds; as root
-	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 90m -fleet.long $(FLEET_FLAGS)
+	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 90m -fleet.long -skip TestLong $(FLEET_FLAGS)
+
+partial-faults: ## 100 lasting partial faults each on three and five nodes; 30 minutes of saturated processors; as root
+	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestLong(PartialFaults|Saturation)' \
+		-fleet.long -fleet.bounds -fleet.rounds=100 -fleet.saturate=30m $(FLEET_FLAGS)
 
 # The decoder, the metering, the reference interpreter, the harness and the simulation start no goroutine: the race
 # detector has nothing to find in their minutes of work. Nor in e2e/fleet, whose nodes are built without it.
@@ -211,6 +215,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
+	$(MAKE) partial-faults
 	$(MAKE) state
 	$(MAKE) failover
 	$(MAKE) postgres

@@ -35,7 +35,8 @@ const token = "token-of-the-fleet"
 // fleet is the machines of one story.
 type fleet struct {
 	t       *testing.T
-	witness string // file in which the counters of all machines note what they do
+	witness string   // file in which the counters of all machines note what they do
+	args    []string // additional arguments of every node
 
 	mu       sync.Mutex
 	machines []*machine // and what comes and goes of each: address, process
@@ -62,8 +63,14 @@ var fleets atomic.Int64
 
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
+	return newFleetIn(t, work)
+}
+
+// newFleetIn keeps the machines' files below parent.
+func newFleetIn(t *testing.T, parent string) *fleet {
+	t.Helper()
 	need(t)
-	dir := filepath.Join(work, fmt.Sprint("fleet-", fleets.Add(1)))
+	dir := filepath.Join(parent, fmt.Sprint("fleet-", fleets.Add(1)))
 	require.NoError(t, os.Mkdir(dir, 0o755))
 	f := &fleet{t: t, witness: filepath.Join(dir, "witness")}
 	require.NoError(t, os.WriteFile(f.witness, nil, 0o600))
@@ -228,16 +235,22 @@ func (m *machine) unplug() {
 	}
 }
 
+// command prepares a command that runs in the machine's network namespace and dies with the test.
+func (m *machine) command(args ...string) *exec.Cmd {
+	cmd := exec.Command("nsenter", append([]string{"--net=" + filepath.Join(namespaceDir, m.name)}, args...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
 // start starts the process. It dies with the test.
 func (m *machine) start() {
 	m.f.t.Helper()
 	out, err := os.OpenFile(filepath.Join(m.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(m.f.t, err)
 	defer out.Close()
-	cmd := exec.Command("nsenter", "--net="+filepath.Join(namespaceDir, m.name), drover, "run", "--config", template)
+	cmd := m.command(append([]string{drover, "run", "--config", template}, m.f.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.dir, out, out
 	cmd.Env = append(m.environment(), "FLEET_WITNESS="+m.f.witness, "PATH="+os.Getenv("PATH"), "HOME="+m.dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	require.NoError(m.f.t, cmd.Start())
 	ended := make(chan struct{})
 	m.f.mu.Lock()

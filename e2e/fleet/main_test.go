@@ -36,6 +36,8 @@ var (
 	logs = flag.String("fleet.logs", "", "directory for the whole logs of all nodes")
 	easy = flag.Bool("fleet.easy", false,
 		"spare the nodes what 37c307f could not do: bind to their own address, and resolve the name without it")
+	prebuilt = flag.String("fleet.binary", "",
+		"test this drover binary; only for the tests of health, because the others need an instrumented build")
 )
 
 // needEnv makes a failure of what would be a skip.
@@ -163,6 +165,13 @@ func tidy() {
 // testdata/witness.go.txt writes. Without that nobody could tell a tell that was handled on a node that has ended
 // since from one that was lost.
 func build(dir string) error {
+	if *prebuilt != "" {
+		program, err := os.ReadFile(*prebuilt) // a copy, so that a rebuild does not affect a running test
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(dir, "drover"), program, 0o700)
+	}
 	builtin, err := filepath.Abs(filepath.Join("..", "..", "internal", "data", "builtin"))
 	if err != nil {
 		return err

@@ -36,10 +36,15 @@ func ip(commands ...string) error {
 	return nil
 }
 
-var lastAddress = netip.MustParseAddr(bridgeAddress)
+var (
+	plugging    sync.Mutex
+	lastAddress = netip.MustParseAddr(bridgeAddress)
+)
 
 // plug makes a namespace with one interface on the bridge, and gives its address, which no other has had before.
 func plug(namespace string) (netip.Addr, error) {
+	plugging.Lock()
+	defer plugging.Unlock()
 	lastAddress = lastAddress.Next()
 	port := "v" + strings.ReplaceAll(strings.TrimPrefix(lastAddress.String(), "10.77."), ".", "-")
 	return lastAddress, ip(
