@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,7 +69,8 @@ type write struct {
 
 // writeLoad writes to one entity in each shard, through ready nodes and without retries.
 type writeLoad struct {
-	f *fleet
+	f      *fleet
+	paused atomic.Bool
 
 	mu         sync.Mutex
 	writes     []write // in the order in which they began
@@ -100,7 +102,7 @@ func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
 		case <-time.After(writeInterval/2 + rand.N(writeInterval)):
 		}
 		via := l.f.balanced(rand.Int())
-		if via == nil {
+		if via == nil || l.paused.Load() {
 			continue
 		}
 		padding := "" // makes every fourth write larger than a packet

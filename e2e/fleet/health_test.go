@@ -45,8 +45,11 @@ func runOnThreeNodes(t *testing.T, scenario func(*serviceCluster)) {
 	c.awaitHealthy(patience, 0)
 }
 
-// Readiness alone is enough to pace a replacement of all disks.
+// Readiness alone is enough to pace a replacement of all disks. The cluster is idle meanwhile, because a write would
+// reveal to an owner that its standby is empty.
 func replaceDisksInTurn(c *serviceCluster) {
+	c.load.paused.Store(true)
+	defer c.load.paused.Store(false)
 	for _, m := range c.nodes {
 		m.replaceDisk(syscall.SIGTERM)
 		c.eventually("all nodes are ready after "+m.name+" got a new disk", patience, c.allReady)
