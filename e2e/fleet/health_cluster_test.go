@@ -48,11 +48,12 @@ func needPrograms(t *testing.T, programs ...string) {
 	}
 }
 
-func newServiceCluster(t *testing.T, size int) *serviceCluster {
+func newServiceCluster(t *testing.T, size int, gate *fsyncGate) *serviceCluster {
 	t.Helper()
 	needPrograms(t, "node", "nft")
 	// Health depends on the latency of fsync, so the data stays outside the tmpfs.
 	c := &serviceCluster{fleet: newFleetIn(t, filepath.Dir(work)), services: map[*machine]*exec.Cmd{}}
+	c.gate = gate
 	number := serviceClusters.Add(1)
 	var join []string
 	for i := range size {
@@ -93,26 +94,20 @@ func kill(cmd *exec.Cmd) {
 	cmd.Wait()
 }
 
-// spawnUntil starts a process, and waits until its output contains the text.
-func (c *serviceCluster) spawnUntil(cmd *exec.Cmd, output, text string) *exec.Cmd {
-	out, err := os.Create(output)
+func (c *serviceCluster) startService(m *machine) {
+	out, err := os.Create(filepath.Join(m.dir, "service.log"))
 	require.NoError(c.t, err)
 	defer out.Close()
+	cmd := m.command("node", filepath.Join("testdata", "ledger.mjs"))
+	cmd.Env = append(os.Environ(), "HOST=127.0.0.1", "PORT=9000")
 	cmd.Stdout, cmd.Stderr = out, out
-	c.spawn(cmd)
-	c.eventually(fmt.Sprintf("%s prints %q", cmd, text), patience, func() error {
-		if printed, _ := os.ReadFile(output); !strings.Contains(string(printed), text) {
+	c.services[m] = c.spawn(cmd)
+	c.eventually("the service of "+m.name+" listens", patience, func() error {
+		if printed, _ := os.ReadFile(out.Name()); !strings.Contains(string(printed), "listening on") {
 			return fmt.Errorf("it printed %q", printed)
 		}
 		return nil
 	})
-	return cmd
-}
-
-func (c *serviceCluster) startService(m *machine) {
-	cmd := m.command("node", filepath.Join("testdata", "ledger.mjs"))
-	cmd.Env = append(os.Environ(), "HOST=127.0.0.1", "PORT=9000")
-	c.services[m] = c.spawnUntil(cmd, filepath.Join(m.dir, "service.log"), "listening on")
 }
 
 func (c *serviceCluster) except(excluded ...*machine) []*machine {

@@ -5,7 +5,6 @@ package fleet
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -45,10 +44,11 @@ var faults = map[string]fault{
 		return c.drop("ip length > 1450", between(victim, c.except(victim)...))
 	},
 	slowDisk: func(c *serviceCluster, victim, _ *machine) func() {
-		strace := victim.command("strace", "-f", "-p", fmt.Sprint(victim.cmd.Process.Pid), "-e", "signal=none",
-			"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=300ms")
-		c.spawnUntil(strace, filepath.Join(victim.dir, "strace.log"), "DELAYED")
-		return func() { kill(strace) }
+		c.gate.slow.Store(int64(victim.cmd.Process.Pid))
+		return func() {
+			c.gate.slow.Store(0)
+			assert.Positive(c.t, c.gate.delayed.Swap(0), "the fault delayed no fsync")
+		}
 	},
 	"dead-service": func(c *serviceCluster, victim, _ *machine) func() {
 		kill(c.services[victim])

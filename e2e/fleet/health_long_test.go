@@ -67,9 +67,6 @@ func TestLongPartialFaults(t *testing.T) {
 		kinds = strings.Split(*faultKinds, ",")
 		require.Subset(t, slices.Sorted(maps.Keys(faults)), kinds, "-fleet.faults has an unknown kind")
 	}
-	if slices.Contains(kinds, slowDisk) {
-		needPrograms(t, "strace")
-	}
 	chosen := cmp.Or(*seed, rand.Uint64())
 	t.Logf("-fleet.seed=%d", chosen)
 	for name, size := range map[string]int{"three": 3, "five": 5} {
@@ -81,7 +78,13 @@ func TestLongPartialFaults(t *testing.T) {
 			for before := -1; before < played && played < len(plan); {
 				before = played
 				t.Run(fmt.Sprint("from-", played+1), func(t *testing.T) {
-					c := newServiceCluster(t, size)
+					var gate *fsyncGate
+					if slices.Contains(kinds, slowDisk) {
+						var err error
+						gate, err = newFsyncGate()
+						require.NoError(t, err)
+					}
+					c := newServiceCluster(t, size, gate)
 					baseline := c.awaitHealthy(patience, 1)
 					for _, r := range plan[played:] {
 						played++

@@ -33,7 +33,7 @@ func TestHealth(t *testing.T) {
 
 // runOnThreeNodes runs a scenario between two healthy states. The writes of the second one verify all earlier writes.
 func runOnThreeNodes(t *testing.T, scenario func(*serviceCluster)) {
-	c := newServiceCluster(t, 3)
+	c := newServiceCluster(t, 3, nil)
 	diagnose := c.diagnostics()
 	defer func() {
 		if t.Failed() {

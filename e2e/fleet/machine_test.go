@@ -35,8 +35,9 @@ const token = "token-of-the-fleet"
 // fleet is the machines of one story.
 type fleet struct {
 	t       *testing.T
-	witness string   // file in which the counters of all machines note what they do
-	args    []string // additional arguments of every node
+	witness string     // file in which the counters of all machines note what they do
+	args    []string   // additional arguments of every node
+	gate    *fsyncGate // nil if no disk will be slow
 
 	mu       sync.Mutex
 	machines []*machine // and what comes and goes of each: address, process
@@ -251,7 +252,7 @@ func (m *machine) start() {
 	cmd := m.command(append([]string{drover, "run", "--config", template}, m.f.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.dir, out, out
 	cmd.Env = append(m.environment(), "FLEET_WITNESS="+m.f.witness, "PATH="+os.Getenv("PATH"), "HOME="+m.dir)
-	require.NoError(m.f.t, cmd.Start())
+	require.NoError(m.f.t, m.f.gate.start(cmd))
 	ended := make(chan struct{})
 	m.f.mu.Lock()
 	m.cmd, m.ended = cmd, ended
