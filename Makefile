@@ -56,7 +56,7 @@ fleet: ## clusters in network namespaces that move, are replaced and lose their 
 
 partial-faults: ## 100 lasting partial faults each on three and five nodes; 30 minutes of saturated processors; as root
 	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestLong(PartialFaults|Saturation)' \
-		-fleet.long -fleet.bounds -fleet.rounds=100 -fleet.saturate=30m $(FLEET_FLAGS)
+		-parallel 1 -fleet.long -fleet.bounds -fleet.rounds=100 -fleet.saturate=30m $(FLEET_FLAGS)
 
 # The decoder, the metering, the reference interpreter, the harness and the simulation start no goroutine: the race
 # detector has nothing to find in their minutes of work. Nor in e2e/fleet, whose nodes are built without it.
