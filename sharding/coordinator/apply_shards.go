@@ -216,6 +216,9 @@ func (s *State) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	}
 	target := t.target[i]
 	t.handovers[i] = slices.Clone(c.Senders)
+	if s.conditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
+		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
+	}
 	t.source[i] = t.owner[i]
 	if target != 0 && s.fit(t, s.slots[target].member) && s.mayHold(t, i, target) {
 		s.grant(t, i, target)

@@ -47,13 +47,16 @@ func (m *Machine) failsCopies(r *run, who sharding.Member) bool {
 	return faulty && m.at < at.Add(shunFor)
 }
 
-// postpones says that a strategy's move is skipped for the sake of its target.
+// postpones says that a strategy's move is skipped for the sake of its target, or left to driveEvacuation.
 func (m *Machine) postpones(r *run, t *typeState, mv protocol.Move) bool {
+	if t.persistence == "" && m.state.severityAt(t, m.state.lookup[mv.From]).sheds() {
+		return true
+	}
 	if mv.Target.IsZero() {
 		return false
 	}
 	inSync := t.copies[uint32(mv.Shard)].Has(m.state.storeAt(m.state.lookup[mv.Target]))
-	connected := m.state.conditionsAt(m.state.lookup[mv.Target]).Connected()
+	connected := m.state.conditionsAt(m.state.lookup[mv.Target]).Connected() && !m.health.Cut(mv.From, mv.Target)
 	return m.flaps(mv.Target) || !connected || !inSync && m.failsCopies(r, mv.Target)
 }
 

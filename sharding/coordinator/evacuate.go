@@ -50,6 +50,7 @@ func (m *Machine) driveEvacuation(r *run, t *typeState) {
 			m.plan(r, t, protocol.Decision{Cause: protocol.CauseHealth, Seq: t.strategy.seq, Reason: clip(why)},
 				e.promote)
 		case len(e.allocate) > 0:
+			r.reallocateAt = m.at.Add(repeatEvery)
 			m.askAllocate(r, t, e.allocate, protocol.CauseHealth)
 		default:
 			continue
@@ -92,7 +93,7 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 			e.promote = append(e.promote, protocol.Move{
 				Shard: sharding.ShardID(i), From: owner, Epoch: t.epoch[i], Target: s.slots[heir].member,
 			})
-		case (shared || lasted) && !unreachable && !m.isResting(r, i):
+		case (shared || lasted) && !unreachable && m.at >= r.reallocateAt && (grade > slow || !m.isResting(r, i)):
 			e.allocate = append(e.allocate, i)
 		}
 	}
@@ -127,7 +128,7 @@ func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
 	}
 	mayInherit := func(store sharding.Incarnation) bool {
 		other := s.bringer(store, "")
-		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) < cutOff
+		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) == healthy
 	}
 	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
 }

@@ -24,6 +24,7 @@ type run struct {
 
 	replicaHosts []sharding.Member // may get standbys, as of the last look
 	evacuateAt   sharding.Instant  // unhealthy owners are not looked at before
+	reallocateAt sharding.Instant  // nor is the strategy asked about their shards
 	evacuated    int               // the place in State.members of the last one
 
 	wishes  map[uint32]wish  // shards that need a home

@@ -36,6 +36,8 @@ type Bounds struct {
 	Keeps sharding.TypeName
 	// Copies says that this state moves. Then I24 takes the place of I22.
 	Copies bool
+
+	cutOff int64 // how long a lasting fault may keep the map from a node
 }
 
 // generation is one epoch of a shard at one member.

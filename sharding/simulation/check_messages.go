@@ -94,7 +94,8 @@ func (c *nothingLost) Observe(f Fact) error {
 				c.owners[ch.Key] = append(c.owners[ch.Key], ownedSince{f.Global, ch.After.Owner})
 			}
 			c.taken[ch.Key] = ch.After.State == protocol.Fenced
-			lost := ch.After.State == protocol.Fenced || f.Entry.Kind == protocol.KindDeregister
+			lost := ch.After.State == protocol.Fenced || f.Entry.Kind == protocol.KindDeregister ||
+				f.Entry.CompleteHandOff != nil && f.Members[ch.Before.Owner].conditions.Has(protocol.FaultPartition)
 			if lost {
 				c.excuses = append(c.excuses, Disturbed{Global: f.Global, Kind: DisturbedShard, Key: ch.Key})
 			}
@@ -180,7 +181,7 @@ func (c *nothingLost) excused(m *message) bool {
 		kinds = []Disturbance{DisturbedShard}
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
 		kinds = []Disturbance{DisturbedShard}
-		from -= oldMap
+		from -= oldMap + c.bounds.cutOff
 	case region.DeadLate: // a hold ended early with a stream or member that had gone, and the sender's map was as old as that
 		from -= oldMap
 	}

@@ -250,6 +250,9 @@ func newWorld(o Options) *world {
 		Memory:   int64(w.longest())*13/10 + int64(3*time.Second),
 		Lag:      int64(time.Second),
 	}
+	if o.lasting {
+		bounds.cutOff = int64(2 * doubleRecoveryBound)
+	}
 	blind := strings.Join(o.Blind, " ") + " "
 	for _, c := range Checkers(bounds) {
 		number, _, _ := strings.Cut(c.Name(), " ")

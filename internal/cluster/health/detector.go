@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,8 +25,9 @@ const (
 
 // Detector is the leader's judge, for one term.
 type Detector struct {
-	off Mutations
-	now sharding.Instant
+	off   Mutations
+	now   sharding.Instant
+	began sharding.Instant // the first evaluation
 
 	self    *node
 	nodes   map[sharding.Member]*node
@@ -50,7 +52,7 @@ type node struct {
 	failing    map[subject]sharding.Instant // dependencies, and since when
 
 	edges   []edge
-	doubted sharding.Instant // since when it has had any trouble with its links; 0: it has none
+	doubted sharding.Instant // when the latest unexplained trouble with its links began; 0: there is none
 	cases   []*record
 }
 
@@ -134,8 +136,10 @@ func (d *Detector) Observe(now sharding.Instant, from sharding.Member, r *protoc
 // Evaluate updates the conditions. members are those that are registered, in a fixed order.
 func (d *Detector) Evaluate(now sharding.Instant, members []sharding.Member) {
 	d.now, d.members, d.self.running = now, d.members[:0], now
+	d.began = cmp.Or(d.began, now)
 	for m, n := range d.nodes { // unordered: each is reset alone
-		if n.registered, n.edges = false, n.edges[:0]; n != d.self && now.Sub(n.mentioned) > forgetAfter {
+		n.registered, n.edges, n.doubted = false, n.edges[:0], 0
+		if n != d.self && now.Sub(n.mentioned) > forgetAfter {
 			delete(d.nodes, m)
 		}
 		for _, r := range n.cases {

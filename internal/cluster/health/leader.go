@@ -12,7 +12,8 @@ import (
 // strictly better off, so leadership cannot move in a circle.
 
 const (
-	yieldAfter = 500 * time.Millisecond // less than confirmNetwork, so a bad leader blames nobody else
+	yieldAfter = 500 * time.Millisecond  // less than confirmNetwork, so a bad leader blames nobody else
+	warmUp     = 2500 * time.Millisecond // until a new leader knows of the cuts between others
 	yieldTakes = 2 * time.Second
 	yieldEvery = 10 * time.Second
 )
@@ -43,7 +44,7 @@ func (d *Detector) Successors(eligible func(sharding.Member) bool) (members []sh
 	case d.yielding == 0:
 		d.yielding = d.now
 	}
-	if d.now.Sub(d.yielding) < yieldAfter || d.now < d.yieldAt {
+	if d.now.Sub(d.yielding) < yieldAfter || d.now < d.yieldAt || own == 1 && d.now.Sub(d.began) < warmUp {
 		return nil, ""
 	}
 	d.yieldAt, d.quiet = d.now.Add(yieldEvery), d.now.Add(yieldTakes)

@@ -30,7 +30,7 @@ const (
 type observation struct {
 	peer   *node
 	silent sharding.Instant // since when; 0: it is not
-	lossy  bool
+	lossy  sharding.Instant // likewise
 	late   int
 }
 
@@ -45,13 +45,17 @@ func (d *Detector) observeLinks(n *node, links []protocol.LinkReport) {
 	before := n.links
 	n.links = nil
 	for _, l := range links[:min(len(links), maxLinks+2*neighbors)] {
-		o := observation{peer: d.node(l.Peer), lossy: l.Lossy, late: int(l.Late)}
-		if !l.Silent {
+		o, was := observation{peer: d.node(l.Peer), late: int(l.Late)}, observation{}
+		if i := slices.IndexFunc(before, func(b observation) bool { return b.peer == o.peer }); i >= 0 && d.fresh(n) {
+			was = before[i]
+		}
+		if l.Lossy {
+			o.lossy = cmp.Or(was.lossy, d.now)
+		}
+		if l.Silent {
+			o.silent = cmp.Or(was.silent, d.now)
+		} else {
 			o.peer.running = max(o.peer.running, d.now.Add(-hearsayLag))
-		} else if o.silent = d.now; d.fresh(n) {
-			if i := slices.IndexFunc(before, func(b observation) bool { return b.peer == o.peer }); i >= 0 {
-				o.silent = cmp.Or(before[i].silent, d.now)
-			}
 		}
 		if o.peer != n {
 			n.links = append(n.links, o)
@@ -81,36 +85,29 @@ func (n *node) addEdge(e edge) {
 
 // findEdges builds the graph.
 func (d *Detector) findEdges() {
-	doubted := map[*node]bool{}
 	for _, n := range d.members {
-		if d.isolated(n, 0) {
-			doubted[n] = true
-		}
+		isolated := d.isolated(n, 0)
 		for _, o := range n.links {
-			if !d.fresh(n) || o.silent == 0 && !o.lossy {
+			since := cmp.Or(o.lossy, o.silent)
+			if since == 0 || !d.fresh(n) {
 				continue
 			}
-			if n == d.self {
-				doubted[o.peer] = true
+			timeout := cutAfter
+			if o.lossy != 0 {
+				timeout = lossyCutAfter
 			}
-			cut := o.silent != 0 && d.now.Sub(o.silent) >= cutAfter
-			if o.lossy {
-				cut = cut && d.now.Sub(o.silent) >= lossyCutAfter
+			cut := o.silent != 0 && d.now.Sub(o.silent) >= timeout
+			runs := d.runs(o.peer, o.silent) || o.lossy != 0 && !cut && d.runs(o.peer, 0)
+			if (runs || isolated) && !o.peer.confirmed(network) {
+				n.doubted = max(n.doubted, since)
 			}
-			if d.runs(o.peer, o.silent) {
-				doubted[n], doubted[o.peer] = true, true
-			} else if cut || !o.lossy || !d.runs(o.peer, 0) {
-				continue
+			if (runs || n == d.self) && !n.confirmed(network) {
+				o.peer.doubted = max(o.peer.doubted, since)
 			}
-			if cut || o.lossy {
+			if runs && (cut || o.lossy != 0) {
 				n.addEdge(edge{o.peer, cut, o.late})
 				o.peer.addEdge(edge{n, cut, o.late})
 			}
-		}
-	}
-	for _, n := range d.members {
-		if n.doubted = cmp.Or(n.doubted, d.now); !doubted[n] {
-			n.doubted = 0
 		}
 	}
 }

@@ -137,7 +137,8 @@ var Rules = []Rule{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
 			"adapters, sharding",
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
-		Except: []string{"sharding", "sharding/jsonvalue", "sharding/simulation"}, // the rule for the core covers it
+		// The rule for the core covers the last two.
+		Except: []string{"sharding", "sharding/jsonvalue", "sharding/coordinator", "sharding/simulation"},
 	},
 	{
 		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",

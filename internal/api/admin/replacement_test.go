@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+func TestNeedsRebuild(t *testing.T) {
+	type stores = []sharding.Incarnation
+	a, b, c, lost := sharding.Incarnation{1}, sharding.Incarnation{2}, sharding.Incarnation{3}, sharding.Incarnation{4}
+	running := peers.Volumes{a: "a", b: "b", c: "c"}
+	for name, tc := range map[string]struct {
+		copies protocol.Copies
+		hosts  stores
+		want   bool
+	}{
+		"an idle shard still names the lost disk": {protocol.Copies{Set: stores{a, b, lost}}, stores{a, b, c}, true},
+		"it is evicted":     {protocol.Copies{Set: stores{a, b}, Former: stores{lost}}, stores{a, b, c}, true},
+		"it is replaced":    {protocol.Copies{Set: stores{a, b, c, lost}}, stores{a, b, c}, false},
+		"no host runs":      {protocol.Copies{Set: stores{a, b}, Former: stores{lost}}, stores{a, b, lost}, false},
+		"no source runs":    {protocol.Copies{Set: stores{lost}}, stores{a, b, c}, false},
+		"the cluster grows": {protocol.Copies{Set: stores{a, b}}, stores{a, b, c}, false},
+	} {
+		assert.Equal(t, tc.want, needsRebuild(&protocol.ShardRecord{Copies: &tc.copies}, 2, tc.hosts, running), name)
+	}
+}
+
+func TestEmptyNodeNeverGivesUpOnALastReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var second atomic.Bool
+		g := &catchUpGate{
+			log: slog.New(slog.DiscardHandler), hasMap: func() bool { return true },
+			recovering: func() int { return 0 }, atMinimum: func() []copies.Place { return nil },
+			rebuilding: func() ([]copies.Place, bool) { return make([]copies.Place, 1), !second.Load() },
+			migrations: func(context.Context) (v httpapi.MigrationsView, _ error) { return v, nil },
+		}
+		go g.run(t.Context())
+		time.Sleep(time.Hour)
+		assert.Equal(t, "1 shard has lost a replica, which is not rebuilt yet", g.waitsFor())
+		second.Store(true)
+		time.Sleep(time.Minute)
+		assert.Empty(t, g.waitsFor())
+	})
+}
+
+func TestNewCoordinatorWaitsForTheLostVote(t *testing.T) {
+	a, b, self, lost := sharding.Incarnation{1}, sharding.Incarnation{2}, sharding.Incarnation{3}, sharding.Incarnation{4}
+	var voters []sharding.Incarnation
+	g := &voteGate{
+		server: self, voters: func() ([]sharding.Incarnation, error) { return voters, nil },
+		countUp: func(all []sharding.Incarnation) int {
+			if slices.Contains(all, lost) {
+				return len(all) - 1
+			}
+			return len(all)
+		},
+	}
+	for _, voters = range [][]sharding.Incarnation{nil, {a, b, lost}, {a, b, lost, self}} {
+		assert.NotEmpty(t, g.waitsFor(), "%v", voters)
+	}
+	for _, voters = range [][]sharding.Incarnation{{a, b, self}, {a, b, lost}} {
+		assert.Empty(t, g.waitsFor(), "%v", voters)
+	}
+}

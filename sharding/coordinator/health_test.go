@@ -1,0 +1,76 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// report has all members report for a while. The service fails on the named nodes.
+func (k *keepers) report(d time.Duration, failing ...sharding.NodeID) {
+	for end := k.at.Add(d); k.at < end; k.at = k.at.Add(250 * time.Millisecond) {
+		for _, m := range k.m.State().Members() {
+			service := protocol.DependencyReport{Type: "t", Fault: protocol.FaultService}
+			if slices.Contains(failing, m.Member.Node) {
+				service.Error = "refused"
+			}
+			k.do(Received{m.Member, &protocol.HealthReport{Dependencies: []protocol.DependencyReport{service}}})
+		}
+		k.do(Ticked{Wall: 1})
+	}
+}
+
+func (k *keepers) ownerNames() (names []sharding.NodeID) {
+	for _, s := range k.shards() {
+		names = append(names, s.Owner.Node)
+	}
+	return names
+}
+
+func TestShardsLeaveADeadServiceAndReturn(t *testing.T) {
+	k := newKeepers(t, 12, 2, "a", "b", "c")
+	before := k.ownerNames()
+	require.Empty(t, k.ask(PinShard{Type: "t", Shard: sharding.ShardID(slices.Index(before, "b")), Node: "b"}).Err)
+	k.report(4*time.Second, "b")
+	k.settle()
+	assert.NotContains(t, k.ownerNames(), sharding.NodeID("b"), "not even the pinned one")
+	for _, s := range k.shards() {
+		assert.True(t, s.Copies.Has(diskOf("b")), "a standby needs no service")
+	}
+	assert.Contains(t, k.ask(MoveShard{Type: "t", To: "b"}).Err, "node b is unhealthy (the service of type t fails")
+
+	snapshot, err := k.m.Snapshot()
+	require.NoError(t, err)
+	restored := New(Config{})
+	require.NoError(t, restored.Restore(snapshot))
+	b, _ := restored.State().Member(who("b"))
+	assert.True(t, b.Conditions.Has(protocol.FaultService))
+
+	k.report(12 * time.Second)
+	k.settle()
+	assert.Equal(t, before, k.ownerNames())
+}
+
+func TestJoiningNodeNeedsItsService(t *testing.T) {
+	k := newKeepers(t, 12, 0, "a", "b", "c")
+	k.add("d")
+	k.report(2*time.Second, "d") // it has settled, and has no condition yet
+	assert.False(t, slices.ContainsFunc(k.shards(), func(s protocol.ShardRecord) bool { return s.Target.Node == "d" }))
+	k.report(time.Second)
+	k.settle()
+	assert.Contains(t, k.ownerNames(), sharding.NodeID("d"))
+}
+
+func TestSlownessIsNoReasonToDiscardState(t *testing.T) {
+	slowness := protocol.Conditions{{Fault: protocol.FaultSlowDisk}, {Fault: protocol.FaultPacketLoss}}
+	assert.Equal(t, healthy, severityFor(&typeState{name: "t"}, slowness))
+	assert.Equal(t, healthy, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness[:1]))
+	assert.Equal(t, slow, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness))
+	assert.Equal(t, healthy, severityFor(&typeState{name: "t"}, protocol.Conditions{{Fault: "service", Type: "u"}}))
+}
