@@ -1,0 +1,58 @@
+package consensus
+
+import (
+	"context"
+	"net"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+func followersOf(leader *server, servers []*server) []*server {
+	return slices.DeleteFunc(slices.Clone(servers), func(s *server) bool { return s == leader })
+}
+
+func TestResignsOnlyToAVoter(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { return c })
+	leader, stranger := (&committer{t: t}).commit(1, servers...), sharding.Incarnation{0xff}
+	leader.resign(coordinator.TransferLeadership{To: []sharding.Incarnation{stranger}})
+	assert.NoError(t, leader.resignation.err())
+
+	heir := followersOf(leader, servers)[1]
+	eventually(t, "the chosen voter leads", func() bool {
+		if l := leaderOf(servers); l != nil && l != heir {
+			l.resign(coordinator.TransferLeadership{To: []sharding.Incarnation{stranger, heir.id}})
+		}
+		return heir.rec.leads()
+	})
+}
+
+// noTransfers drops the request with which Raft hands over, and nothing else.
+type noTransfers struct{ StreamLayer }
+
+type noTransferConn struct{ net.Conn }
+
+func (s noTransfers) DialRaft(ctx context.Context, to sharding.Incarnation, address string) (net.Conn, error) {
+	c, err := s.StreamLayer.DialRaft(ctx, to, address)
+	return noTransferConn{c}, err
+}
+
+func (c noTransferConn) Write(b []byte) (int, error) {
+	const timeoutNow = 3 // the first byte of a request is its type
+	if len(b) > len(sharding.Incarnation{}) && b[0] == timeoutNow {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestFailedTransferForcesAnElection(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
+	leader := (&committer{t: t}).commit(1, servers...)
+	others, term := followersOf(leader, servers), leader.Term()
+	leader.resign(coordinator.TransferLeadership{To: []sharding.Incarnation{others[0].id}})
+	eventually(t, "there is an election", func() bool { l := leaderOf(servers); return l != nil && l.Term() > term })
+}
