@@ -180,7 +180,7 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 	}
 	switch p := o.peers[i]; {
 	case p.stage < Asked && (p.stage == Queued || msg.Try != o.join.try): // it is about an earlier copy in that store
-	case msg.Kind == Ack:
+	case msg.Kind == Ack && (p.stage != InSet || !s.showsAhead(msg)):
 		if p.stage >= Catching && msg.Mark.At > p.acked && s.has(msg.Mark) {
 			p.acked, p.sent, p.since = msg.Mark.At, max(p.sent, msg.Mark.At), m.at
 			o.compared = o.compared || p.stage == InSet && p.acked >= o.first
@@ -189,7 +189,7 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 		}
 	case p.stage < Asked:
 		m.joinAnswered(s, msg)
-	case msg.Kind == Ahead && p.stage == InSet && o.better == nil:
+	case s.showsAhead(msg) && p.stage == InSet && o.better == nil:
 		o.better, o.askAt = p, 0
 		m.reviewSet(s)
 	case msg.Lost && msg.Number < p.joined: // it is about the replica that the join has replaced

@@ -13,7 +13,11 @@ import "slices"
 // isAhead says that a new owner lacks changes which this copy has, and which may have been acknowledged.
 func (s *shard) isAhead(msg *Message) bool {
 	first := slices.IndexFunc(msg.Records, func(r Record) bool { return r.Term == msg.Term })
-	if first < 0 || !s.isWhole() || !s.head.Term.Less(msg.Term) {
+	if first < 0 || !s.isWhole() {
+		return false
+	}
+	// An earlier message may have brought the term: a part of a long log, or the answer to Sync.
+	if !s.head.Term.Less(msg.Term) && (!msg.Doubts || s.head.Lags || !s.conflictsWith(msg.Records[first].Mark)) {
 		return false
 	}
 	if msg.Records[first].Mark.At <= s.head.Applied.At {
@@ -31,4 +35,13 @@ func (s *shard) isAhead(msg *Message) bool {
 	differs := func(r Record) bool { return r.Mark.At == s.base.At && r.Mark != s.base }
 	return slices.ContainsFunc(msg.Records, differs) ||
 		slices.ContainsFunc(s.span(max(last.At, s.base.At), s.end()), Record.HasRows)
+}
+
+// conflictsWith reports whether the log has a different record at a mark's position.
+func (s *shard) conflictsWith(k Mark) bool { return k.At >= s.base.At && k.At <= s.end() && !s.has(k) }
+
+// showsAhead reports whether a replica's answer says that it is ahead. One that has applied records beyond the owner's
+// log has nothing left to compare, and acknowledges its own position.
+func (s *shard) showsAhead(answer *Message) bool {
+	return answer.Kind == Ahead || answer.Kind == Ack && answer.Mark.At > s.end()
 }

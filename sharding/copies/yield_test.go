@@ -1,0 +1,33 @@
+package copies
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// A standby can hear of a new term before it gets the term's first record. The owner must still yield.
+func TestOwnerYieldsIfItsFirstRecordComesInALaterMessage(t *testing.T) {
+	for name, lostRecords := range map[string]int{"logged": 1, "applied": 2, "applied long ago": 4} {
+		t.Run(name, func(t *testing.T) {
+			a, b, _, set := strictPair(t)
+			settle(a, b)
+			a.set("large", strings.Repeat("x", perMessage))
+			head, log := *a.head, maps.Clone(a.log)
+			for range lostRecords {
+				a.set("x", "2")
+				talk(a, b)
+			}
+			require.Equal(t, a.end(), a.sure)
+
+			a.head, a.log, a.rows["x"] = &head, log, "1"
+			a.restart()
+			tell(2, set, a, b)
+			settle(a, b)
+			assert.Equal(t, stores(b), a.lastAsked().Set)
+		})
+	}
+}
