@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -51,9 +52,10 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 			return nil, err
 		}
 		store, err := pebblestore.Open(pebblestore.Config{
-			Dir:    n.dir.Path(pebblestore.DirName),
-			ID:     n.dir.Identity().Store,
-			Logger: n.log,
+			Dir:        n.dir.Path(pebblestore.DirName),
+			ID:         n.dir.Identity().Store,
+			Logger:     n.log,
+			WitnessDir: sys.VolatileDir(),
 			OnCorrupt: func(err error) {
 				n.life.Fail(noStore(err, "start the node again: it moves the store aside and rebuilds its replicas"))
 			},

@@ -35,6 +35,9 @@ type Mutations struct {
 	Minimum     bool // C6: commit with a set below the minimum
 	Retain      bool // C6: remove a stalled replica that the minimum needs
 	Compare     bool // C6: remove replicas before the owner has compared logs with one
+	Rebuild     bool // C6: wait for that comparison even with a log that is proven complete
+	Lineage     bool // C6: accept a proof from before the store may have lost writes
+	Stamp       bool // C6: take a replica for complete that has not been in step with the set
 	Resume      bool // C7: catch up from a position without comparing hashes
 	KeepFormer  bool // C8: wipe a former replica before it is replaced
 	Handover    bool // C9: keep a shard whose disk is faulty
@@ -58,6 +61,8 @@ type Head struct {
 	Corrupt bool `cbor:"6,keyasint,omitempty"`
 	// Lags says that the replica is joining and has no record of Term yet, so an older term may have more.
 	Lags bool `cbor:"7,keyasint,omitempty"`
+	// Lineage is that of the store when the replica was last known to be complete. Older releases drop it.
+	Lineage Lineage `cbor:"8,keyasint,omitempty"`
 }
 
 // isWholeAt says that a copy whose log ends at a position is a state that its shard once had.
@@ -79,7 +84,10 @@ type Command interface{ command() }
 // The events.
 type (
 	// Loaded tells what the disk has: at the start, and when it is back after Lost.
-	Loaded struct{ Copies []Kept }
+	Loaded struct {
+		Copies  []Kept
+		Lineage Lineage
+	}
 	// Lost says that the disk has failed. Nobody knows what has become of the writes that it has not answered.
 	Lost struct{}
 	// Written says that so many more Write commands are done, in their order.

@@ -25,6 +25,7 @@ type Machine struct {
 	roll      roll
 
 	loaded        bool
+	lineage       Lineage
 	turn          uint64    // see Term
 	writing       []writing // that the disk has not answered, in order
 	unsure        int64     // bytes of all owners' records that are not sure
@@ -127,6 +128,7 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	case Ticked:
 		m.tick()
 	case Loaded:
+		m.lineage = ev.Lineage
 		m.load(ev.Copies)
 	case Lost:
 		m.lose()
@@ -293,6 +295,7 @@ func (m *Machine) write(s *shard, w *Write, then writing) {
 		if s.copies != nil {
 			s.head.Number = max(s.head.Number, s.copies.Number)
 		}
+		m.stampLineage(s)
 		w.Head = new(s.head)
 	}
 	if then.owner == nil {

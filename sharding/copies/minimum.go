@@ -12,8 +12,8 @@ import (
 
 func (m *Machine) belowMin(s *shard) bool { return s.copies.BelowMin() && !m.cfg.Off.Minimum }
 
-// mustCompare says that the owner may not change the set yet. It knows its log only from its disk, where damage at the
-// end looks like a torn write, so the other replicas may be the only ones with some acknowledged records.
+// mustCompare says that the owner knows its log only from its disk, where damage at the end looks like a torn write.
+// The other replicas may be the only ones with some acknowledged records, unless lineage.go proves otherwise.
 func (m *Machine) mustCompare(s *shard) bool {
 	return s.copies.Min > 1 && len(s.copies.Set) > 1 && !s.current && !s.owner.compared && !m.cfg.Off.Compare
 }
@@ -36,7 +36,7 @@ func (m *Machine) Blocked(p Place) string {
 	o, c := s.owner, s.copies
 	if i := slices.IndexFunc(o.peers, func(p *peer) bool { return p.retained }); i >= 0 {
 		return fmt.Sprintf("%s needs its replica on node %s for min_replicas = %d, and %s", p,
-			m.roll.names[o.peers[i].store], c.Min, o.peers[i].failed)
+			m.roll.names[o.peers[i].store], c.Min, o.peers[i].failed) + m.comparisonAdvice(s, o.peers[i])
 	}
 	wait := 3 * m.cfg.Patience
 	if o.join != nil {

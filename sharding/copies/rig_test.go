@@ -30,6 +30,8 @@ type site struct {
 	asked  []protocol.SetChange
 	strays []protocol.Stray
 	sure   Position
+
+	lineage Lineage
 }
 
 // sites makes a, b and c.
@@ -59,7 +61,7 @@ func (s *site) restart() {
 
 func (s *site) load() {
 	s.hangs, s.out = false, nil
-	var ev Loaded
+	ev := Loaded{Lineage: s.lineage}
 	if s.head != nil {
 		ev.Copies = []Kept{{Place: here, Head: *s.head}}
 		for _, at := range slices.Sorted(maps.Keys(s.log)) {

@@ -71,7 +71,7 @@ func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
 			want.Absent = c.Min > 0 && (p.failed == silent || p.failed == away || p.failed == ShuttingDown)
 		}
 	}
-	frozen := m.mustCompare(s)
+	frozen := m.awaitsComparison(s)
 	var spare, stalled, unhealthy []*peer
 	for _, p := range o.peers {
 		switch p.retained = false; {

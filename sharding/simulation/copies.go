@@ -54,6 +54,7 @@ func newReplica(p *process) *replica {
 		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: patience, Off: p.w.opts.Copies,
 		MaxTail: []int64{0, 0, 0, 4 << 10}[p.id%4],
 	})
+	p.mayReboot()
 	r.attach()
 	if p.w.opts.Replicate {
 		r.poll()
@@ -63,7 +64,7 @@ func newReplica(p *process) *replica {
 
 func (r *replica) attach() {
 	r.disk = newCopyDisk(r)
-	r.step(copies.Loaded{Copies: r.disk.kept()})
+	r.step(copies.Loaded{Copies: r.disk.kept(), Lineage: r.p.resumeLineage()})
 }
 
 // fail has the disk lose what is not durable, and come back.

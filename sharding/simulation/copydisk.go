@@ -117,6 +117,7 @@ func (d *copyDisk) commit() {
 		}
 		if slices.ContainsFunc(batch, func(c *copies.Write) bool { return !c.Lazy }) {
 			d.sync(len(d.unsynced))
+			p.node.witness = p.store.checkpoint
 		}
 		d.r.step(copies.Written{Count: len(batch)})
 		d.busy = false
@@ -128,6 +129,8 @@ func (d *copyDisk) commit() {
 func (d *copyDisk) sync(n int) {
 	s, w := d.r.p.store, d.r.p.w
 	for _, c := range d.unsynced[:n] {
+		s.checkpoint.Start = s.count.Start
+		s.checkpoint.Batches++
 		if c.Roster != nil {
 			s.roster = *c.Roster
 		}

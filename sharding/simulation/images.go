@@ -25,6 +25,7 @@ type store struct {
 	// With Options.Copy:
 	copies                map[sharding.ShardID]shardCopy // as they are durable
 	roster                copies.Roster
+	checkpoint            copies.Checkpoint
 	granted               protocol.StoreCount       // that the log surely knows of
 	isImage               bool                      // and no coordinator has let it in yet
 	behind                map[sharding.ShardID]bool // it lacks changes of these, and the log does not know
@@ -53,7 +54,7 @@ func (s *store) write(k ShardKey) {
 // image is a copy of the disk as it is now.
 func (s *store) image() *store {
 	return &store{
-		id: s.id, count: s.count, rows: maps.Clone(s.rows),
+		id: s.id, count: s.count, rows: maps.Clone(s.rows), checkpoint: s.checkpoint,
 		copies: maps.Clone(s.copies), roster: s.roster, behind: maps.Clone(s.behind), isImage: true,
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 	"github.com/droverhq/drover/sharding/whereabouts"
@@ -31,6 +32,8 @@ type node struct {
 	ailments
 
 	upgraded bool // has the newer release installed
+
+	witness copies.Checkpoint // in its machine's memory
 
 	// In its data_dir:
 	modules map[[32]byte]bool

@@ -24,6 +24,8 @@ import (
 // replication returns standby and min_replicas of the second type.
 func (w *world) replication() (standby, least uint8) {
 	switch n := w.opts.Seed / wireEvery; {
+	case w.opts.outage:
+		return 1 + uint8(n%2), 2
 	case w.opts.Replicate:
 		drawn := [][2]uint8{{2, 2}, {1, 2}, {2, 0}, {2, 2}, {1, 0}, {2, 3}, {1, 2}, {2, 2}, {0, 0}}[w.opts.Seed%9]
 		return drawn[0], drawn[1]

@@ -103,7 +103,7 @@ func TestSeeds(t *testing.T) {
 	if *simSeed != 0 {
 		plain := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
 		plain.DrainTypes = plain.Replicate
-		plain.health, plain.lasting = *simHealth, *simLasting
+		plain.health, plain.lasting, plain.outage = *simHealth, *simLasting, *simOutage
 		o := plain
 		if *simTrace {
 			o.Trace = os.Stdout

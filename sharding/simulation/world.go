@@ -47,6 +47,8 @@ type Options struct {
 	// Lower runs the newer release alone, and adds to the faults what only a wait for long leases withstands: see
 	// world.lower.
 	Lower bool
+	// outage is health with one staggered failure of all nodes in place of the usual faults: see outage.go.
+	outage bool
 	// Keep has the shards of the second type keep state in the stores of their nodes.
 	Keep bool
 	// Copy is Keep in a smaller cluster whose version lets that state move: see copies.go.
@@ -163,6 +165,8 @@ type world struct {
 	violation *Violation
 	steps     int
 	result    Result
+
+	lineages copies.Lineage // the last one that was handed out
 }
 
 // Run does one run and gives what it came to. It always gives the same for the same options.
@@ -190,7 +194,7 @@ func Run(o Options) Result {
 }
 
 func newWorld(o Options) *world {
-	o.health = o.health || o.lasting
+	o.health = o.health || o.lasting || o.outage
 	o.Replicate = o.Replicate || o.health
 	o.Copy = o.Copy || o.Replicate
 	o.Keep = o.Keep || o.Copy
@@ -297,6 +301,10 @@ func (w *world) setUp() {
 	w.schedule(int64(400*time.Millisecond), nil, w.createCluster)
 	if w.opts.lasting {
 		w.planLasting()
+		return
+	}
+	if w.opts.outage {
+		w.planOutage()
 		return
 	}
 	w.plan()

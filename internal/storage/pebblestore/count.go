@@ -42,6 +42,7 @@ func (s *Store) recount(d *database) error {
 		if h, err = decodeHead(b); err != nil {
 			return err
 		}
+		d.checkpoint = decodeCheckpoint(b[len(h.encode()):])
 	}
 	now := h.count()
 	if had := s.count.Load(); had != nil && now.Less(*had) {

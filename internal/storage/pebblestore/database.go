@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
 )
 
 // A store has the first format until it takes part in copying. So the release before that can still open it as long
@@ -36,8 +37,9 @@ type database struct {
 	kinds    map[sharding.TypeName]uint32 // the numbers of the types
 	heads    map[place]head               // the writer's: of the logs that it has written to
 
-	repairRefused time.Time   // the writer's
-	changes       gauge.Batch // the writer's: of the batch
+	checkpoint    copies.Checkpoint // the writer's: of the last batch
+	repairRefused time.Time         // the writer's
+	changes       gauge.Batch       // the writer's: of the batch
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken
@@ -80,7 +82,10 @@ func (s *Store) open() (*database, error) {
 	if err == nil && isReplicated(s.cfg) { // Attach would fail, too late for a quarantine
 		_, err = d.copies()
 	}
-	switch err = cmp.Or(d.guard.err(), err); {
+	if err = cmp.Or(d.guard.err(), err); err == nil {
+		err = s.resumeLineage(d)
+	}
+	switch {
 	case pebble.IsCorruptionError(err):
 		return nil, errors.Join(unopened(s.cfg.Dir, err), d.abandon())
 	case err != nil:

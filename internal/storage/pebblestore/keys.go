@@ -18,7 +18,7 @@ import (
 //	m                                     the other stores of the cluster (copies.Roster); any format may have it
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
-//	h 0 0                                 how far the store has come: see count.go
+//	h 0 0                                 how far the store has come: see count.go; then a checkpoint, which is optional
 //	c type shard                          the head of a copy (copies.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
 //	r type shard, length of id, id, key   a row; the length is an uvarint

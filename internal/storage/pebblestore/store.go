@@ -40,6 +40,8 @@ type Config struct {
 	ID     sharding.Incarnation // of a store that is made; zero: it gets one of its own
 	Logger *slog.Logger
 	FS     vfs.FS // nil: the machine's
+	// WitnessDir is a memory-backed directory: see witness. Without one, every Open starts a new lineage.
+	WitnessDir string
 	// OnCorrupt, if set, is called when a running store turns out so corrupt that only a restart can replace it. It may
 	// be called again, and must not block.
 	OnCorrupt func(error)
@@ -73,6 +75,8 @@ type Store struct {
 	swap  sync.RWMutex             // held to replace db, and for reading to become its user
 	gauge *gauge.Gauge
 	known heads // as they are durable
+
+	witness witness
 
 	filling sync.Mutex            // orders the changes of full and of journal.Full
 	full    atomic.Pointer[error] // set from when the store reaches its reserve
@@ -236,6 +240,7 @@ func (s *Store) Close() error {
 	s.end()
 	release := func() error {
 		s.done.Wait()
+		s.closeWitness()
 		return s.lock.Close()
 	}
 	if trouble != nil {

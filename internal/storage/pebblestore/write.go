@@ -203,8 +203,14 @@ func (w *writing) commit() error {
 	own := w.head(ownLog)
 	own.at += w.records
 	w.heads[ownLog] = own
+	w.db.checkpoint.Start = own.count().Start
+	w.db.checkpoint.Batches++
 	for p, h := range w.heads { // unordered: the batch is written as one
-		must(w.batch.Set(p.key(keyHead), h.encode(), nil))
+		value := h.encode()
+		if p == ownLog {
+			value = appendCheckpoint(value, w.db.checkpoint)
+		}
+		must(w.batch.Set(p.key(keyHead), value, nil))
 	}
 	w.putCopies()
 	w.db.garbage.observe(w.db)
@@ -217,6 +223,9 @@ func (w *writing) commit() error {
 	}
 	if err = cmp.Or(w.db.guard.err(), err); err != nil {
 		return err
+	}
+	if w.waits {
+		w.store.witness.record(w.db.checkpoint)
 	}
 	w.store.gauge.Apply(&w.db.changes)
 	w.db.lost.Store(new(w.lost))

@@ -120,7 +120,7 @@ func (s *Store) attach() error {
 		return errAway
 	}
 	a.put, s.disk = put, a
-	s.step(copies.Loaded{Copies: kept})
+	s.step(copies.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage()})
 	return nil
 }
 
