@@ -129,6 +129,8 @@ func (p *pod) schedule(objects files, hosts string) {
 			value = p.name
 		case field == "status.podIP":
 			value = p.address
+		case field == "metadata.labels['topology.kubernetes.io/zone']":
+			value = "zone-of-" + p.name
 		}
 		require.NotEmpty(t, value, e.Name)
 		values[e.Name] = value
@@ -240,6 +242,8 @@ func TestPods(t *testing.T) {
 		"drover-keys": {
 			"gossip": "uLxUlRxOhRMWNO0D9kYHYEQ1mrHYOhSUStHWEy1nsHk=",
 			"admin":  "01234567890123456789012345678901",
+			"client": "token-of-the-applications",
+			"read":   "token-of-prometheus",
 		},
 		"drover-tls": {},
 	}
@@ -296,8 +300,19 @@ func TestPods(t *testing.T) {
 		return string(out)
 	}
 	for _, p := range pods {
-		assert.Regexp(t, `(?m)^`+p.name+` +up .* `+p.address+`:7947 `, members())
+		assert.Regexp(t, `(?m)^`+p.name+` +up .* `+p.address+`:7947 +zone-of-`+p.name, members())
 	}
+
+	// Applications and Prometheus have tokens of their own, and neither may administer the cluster.
+	as := func(role string, args ...string) error {
+		args = append([]string{"/usr/bin/drover"}, args...)
+		return pods[0].command(append(args, "--token", objects["drover-keys"][role])...).Run()
+	}
+	ask := []string{"entity", "ask", "counter", "c", `{"add":1}`}
+	eventually(t, "an application writes", func() error { return as("client", ask...) })
+	assert.Error(t, as("client", "cluster", "pause"))
+	assert.NoError(t, as("read", "cluster", "members"))
+	assert.Error(t, as("read", ask...))
 
 	// A new token and a new gossip key reach the running pods.
 	keys := objects["drover-keys"]

@@ -85,6 +85,9 @@ spec:
           env:
             - name: DROVER_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # Kubernetes 1.35 and later copy this label from the worker. Without it, the node has no zone.
+            - name: DROVER_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: DROVER_GOSSIP_ADVERTISE, value: $(POD_IP)}
@@ -100,6 +103,9 @@ spec:
             - {name: DROVER_GOSSIP_KEYS_FILE, value: /etc/drover/keys/gossip}
             - {name: DROVER_HTTP_ADDRESS, value: "0.0.0.0:8080"}
             - {name: DROVER_HTTP_TOKENS_ADMIN_FILE, value: /etc/drover/keys/admin}
+            # For applications, and for Prometheus.
+            - {name: DROVER_HTTP_TOKENS_CLIENT_FILE, value: /etc/drover/keys/client}
+            - {name: DROVER_HTTP_TOKENS_READ_FILE, value: /etc/drover/keys/read}
             # For commands in the pod: kubectl exec drover-0 -- drover cluster members
             - {name: DROVER_TOKEN_FILE, value: /etc/drover/keys/admin}
           ports:
