@@ -65,7 +65,7 @@ var tables = []table{
 				doc: "The coordinator role lets the node vote and lead. You can define other roles and require " +
 					"them in a type or router. A node without a type's role only forwards its messages."},
 			{name: "zone", field: func(c *Config, _ int) any { return &c.Zone },
-				doc: "Optional failure domain, passed to strategies."},
+				doc: "Optional failure domain. Voters and replicas are spread over zones, and strategies see it."},
 			{name: "capacity", field: func(c *Config, _ int) any { return &c.Capacity }, min: 1, max: 1_000_000,
 				doc: "Relative weight of this node, passed to strategies; 100 is one unit. " +
 					"builtin:hash and builtin:leastshard ignore it. Range: 1 to 1_000_000."},

@@ -100,6 +100,7 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 	if a.peerWarnings != nil {
 		view.Warnings = append(view.Warnings, a.peerWarnings()...)
 	}
+	view.Warnings = append(view.Warnings, e.ZoneWarnings(a.peers.Members())...)
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
 	reads := a.upgrader.Supported()
 	for _, m := range a.peers.Members() {

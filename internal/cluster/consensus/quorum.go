@@ -61,11 +61,13 @@ func planRemoval(seats []seat, known []Server, id sharding.Incarnation, live map
 	}
 	c := change{Op: removeServer, ID: id}
 	if voters := len(votersAfter(seats, change{})); seats[at].Voter && live[id] && voters%2 == 1 && voters < MaxVoters {
+		byID := byServer(known)
+		zones := countVotes(seats, byID, func(s Server) bool { return s.ID == id })
 		for _, s := range sorted(seats) {
 			isReady := func(k Server) bool { return k.ID == s.ID && k.Registered && k.isSpare() }
-			if !s.Voter && s.ID != id && live[s.ID] && slices.ContainsFunc(known, isReady) {
+			better := c.Op != addVoter || zones[byID[s.ID].Zone] < zones[byID[c.ID].Zone]
+			if better && !s.Voter && s.ID != id && live[s.ID] && slices.ContainsFunc(known, isReady) {
 				c = change{addVoter, s.ID, s.Address}
-				break
 			}
 		}
 	}

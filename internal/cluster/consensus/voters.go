@@ -8,13 +8,14 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// MaxVoters bounds the voters.
+// MaxVoters bounds the voters. There is one more while a vote moves to another zone.
 const MaxVoters = 5
 
 // Server is a coordinator-capable node as membership knows it.
 type Server struct {
 	ID      sharding.Incarnation // the raft server's UUID
 	Address string               // of its transport
+	Zone    string
 	Up      bool
 	Left    bool          // its node has ended in order, as by SIGTERM
 	Ending  bool          // its node ends, and still votes until it has
@@ -86,6 +87,7 @@ const (
 //   - Without a spare a dead voter keeps its seat: a seat less makes the quorum no easier to reach for those who are
 //     left. Two seats less do: two that have been dead for long are given up together, down to three voters.
 //   - Who leads cannot give its own seat away. It brings the spare in, and the next leader does the rest.
+//   - Votes are spread over zones: see zones.go.
 func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace time.Duration) change {
 	known = slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return s.Leaving })
 	seats = sorted(seats)
@@ -97,8 +99,8 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 	if slices.ContainsFunc(seats, func(s seat) bool { return s.Voter && byID[s.ID].Ending }) {
 		grace = 0 // the next loss is certain: no other is worth waiting for
 	}
-	var spares, yielding []Server
-	var last, stray sharding.Incarnation
+	var spares, yielding, followers []Server
+	var stray sharding.Incarnation
 	voters, up, leaderEnds := 0, 0, false
 	for _, s := range seats {
 		k, isKnown := byID[s.ID]
@@ -116,7 +118,8 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 		case isKnown && k.yields(grace):
 			yielding = append(yielding, k)
 		default:
-			last = s.ID
+			k.ID = s.ID
+			followers = append(followers, k)
 		}
 		if s.Voter {
 			voters++
@@ -135,6 +138,9 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 		}
 		return cmp.Compare(b.Gone, a.Gone)
 	})
+	zones := countVotes(seats, byID, func(s Server) bool { return s.yields(grace) })
+	zones.sort(spares)
+	zones.sort(followers)
 	sound := voters - len(yielding)
 	if leaderEnds {
 		sound--
@@ -152,8 +158,10 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 		return change{Op: demoteVoter, ID: yielding[0].ID}
 	case voters < target && len(spares) > 0:
 		return change{addVoter, spares[0].ID, spares[0].Address}
-	case voters > target && !odd && sound == voters && !last.IsZero() && up == voters:
-		return change{Op: demoteVoter, ID: last} // the other half of a pair is gone: back to an odd number
+	case voters > target && !odd && sound == voters && len(followers) > 0 && up == voters:
+		return change{Op: demoteVoter, ID: followers[len(followers)-1].ID} // back to an odd number
+	case odd && sound == voters && up == voters && len(spares) > 0 && zones.improvedBy(spares[0], followers):
+		return change{addVoter, spares[0].ID, spares[0].Address}
 	case !stray.IsZero():
 		return change{Op: removeServer, ID: stray}
 	}

@@ -51,6 +51,7 @@ func (r *reconciler) run(ctx context.Context) {
 	var told time.Time
 	quorum := quorumLog{since: time.Now()}
 	var versionWarning string
+	var zones zoneLog
 	var settings leaseTTLs
 	for {
 		select {
@@ -84,6 +85,7 @@ func (r *reconciler) run(ctx context.Context) {
 			r.createCluster(ctx)
 		case lead:
 			r.monitor.logMixedVersions(&versionWarning)
+			r.monitor.logZones(&zones)
 			r.recordServers(ctx, servers)
 		}
 	}

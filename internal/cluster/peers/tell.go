@@ -170,13 +170,14 @@ func (p *Peers) servers() (list []consensus.Server) {
 		s := consensus.Server{
 			ID:      m.Server,
 			Address: m.Transport,
+			Zone:    m.Zone,
 			Up:      m.Status == gossip.Up,
 			Left:    m.Status == gossip.Left || m.Status == gossip.Leaving,
 			Ending:  p.ending[id],
 			Leaving: p.leaving[id] || m.Server.IsZero(),
 		}
 		if info := registered[id]; !info.Server.IsZero() {
-			s.ID, s.Address, s.Registered = info.Server, info.Address, true
+			s.ID, s.Address, s.Zone, s.Registered = info.Server, info.Address, info.Zone, true
 		}
 		if s.ID.IsZero() {
 			continue
