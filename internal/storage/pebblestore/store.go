@@ -25,6 +25,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/droverhq/drover/internal/base/malloc"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -181,6 +182,9 @@ func (s *Store) serve(d *database) (next *database, failed bool) {
 	defer s.done.Go(func() { // a long scan does not delay the next database
 		if err := d.close(); err != nil {
 			s.cfg.Logger.Warn("the store was not closed in order", "error", brief{err})
+		}
+		if s.ctx.Err() == nil { // another database follows
+			malloc.Trim()
 		}
 	})
 	ctx, stop := context.WithCancel(s.ctx)
