@@ -254,6 +254,7 @@ func (c *slowToSeal) Ask(ctx context.Context, node sharding.Member, r backup.Req
 	if r.Do != "seal" {
 		return c.Cluster.Ask(ctx, node, r)
 	}
+	r.Restore = nil // as an owner of an older release reads it
 	if c.first(); r.Shard == 1 {
 		c.empty.Wait()
 		return c.Cluster.Ask(ctx, node, r)

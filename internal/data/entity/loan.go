@@ -16,6 +16,9 @@ var ErrNotHere = errors.New("the node does not serve the shard at present")
 // Loan is the log of a shard in the hands of a backup or a restore. It is the log that the entities use, since a second
 // one would fence theirs.
 type Loan struct {
+	// Fence, if set, is asked before a step of a restore changes the shard. No other step runs in between.
+	Fence func(context.Context) error
+
 	storage *shardStorage
 	log     journal.Log
 }

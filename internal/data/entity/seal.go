@@ -90,6 +90,9 @@ func (l *Loan) Seal(ctx context.Context) error {
 	if err == nil {
 		err = l.Empty(ctx)
 	}
+	if err == nil {
+		err = l.admit(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -107,6 +110,13 @@ func (l *Loan) Seal(ctx context.Context) error {
 		return err
 	}
 	return f.wait(ctx, f.latest())
+}
+
+func (l *Loan) admit(ctx context.Context) error {
+	if l.Fence == nil {
+		return nil
+	}
+	return l.Fence(ctx)
 }
 
 // vacate returns once the entities that are in memory now have left it.
@@ -140,6 +150,9 @@ func (l *Loan) Fill(ctx context.Context, rows []journal.Row) error {
 	case !errors.Is(err, ErrSealed):
 		return err
 	}
+	if err := l.admit(ctx); err != nil {
+		return err
+	}
 	return l.write(ctx, rows...)
 }
 
@@ -162,6 +175,9 @@ func (l *Loan) unseal(ctx context.Context, onlyEmpty bool) error {
 		case err != nil:
 			return err
 		}
+	}
+	if err := l.admit(ctx); err != nil {
+		return err
 	}
 	if err := l.write(ctx, journal.Row{Key: []byte(sealKey)}); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // action is what a request asks for. The names travel between nodes.
@@ -37,6 +38,8 @@ type Request struct {
 	Rows   []Row                `cbor:"4,keyasint,omitempty"`
 	Above  sharding.Epoch       `cbor:"5,keyasint,omitempty"` // only an owner with a higher epoch may do it
 	Shards []ShardList          `cbor:"6,keyasint,omitempty"` // of doPrepare
+	// Restore is the one that a step belongs to: see fence.go.
+	Restore *protocol.Restore `cbor:"7,keyasint,omitempty"`
 }
 
 // Lend gives the log of a shard that this node serves.
@@ -46,6 +49,8 @@ type Lend func(context.Context, journal.Place) (*entity.Loan, error)
 type Owner struct {
 	lend    Lend
 	cursors cursors
+	// restoring asks the leader for the latest restore. NewService sets it.
+	restoring func(context.Context) (protocol.Restore, error)
 }
 
 // NewOwner makes an Owner, which has to be closed before the stores are.
@@ -67,7 +72,7 @@ func (o *Owner) Serve(ctx context.Context, r Request) (Page, error) {
 		return page, conflict(newCluster, "the cluster is not empty: %s has state", p)
 	case errors.Is(err, entity.ErrSealed) && r.Do == doRead:
 		return page, conflict("finish the restore with drover cluster restore", "%v", err)
-	case errors.Is(err, entity.ErrUnsealed) || errors.Is(err, entity.ErrSealed):
+	case errors.Is(err, entity.ErrUnsealed) || errors.Is(err, entity.ErrSealed) || errors.Is(err, errStaleStep):
 		return page, conflict("run drover cluster restore again, and only one at a time", "%s: %v", p, err)
 	case errors.Is(err, journal.ErrDamaged):
 		return page, conflict("docs/operations/recovery.md says what a damaged store needs", "%v", err)
@@ -124,9 +129,12 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 	if loan.Epoch() <= r.Above {
 		return errors.New("it has not got its new epoch yet")
 	}
+	if r.Restore != nil {
+		o.fence(loan, r)
+	}
 	switch r.Do {
 	case doCheck:
-		return loan.Empty(ctx)
+		return check(ctx, loan)
 	case doSeal:
 		return loan.Seal(ctx)
 	case doFill:

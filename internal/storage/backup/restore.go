@@ -34,8 +34,9 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 	if err != nil {
 		return err
 	}
+	r.id = at
 	if at.Stage == protocol.RestoreFilling {
-		if err = r.seal(ctx); err == nil {
+		if err = r.askEmpty(ctx, Survey{Types: r.types}, doSeal); err == nil {
 			err = r.fill(ctx)
 		} else if hasState(err) {
 			err = cmp.Or(r.abandon(ctx, at), err)
@@ -55,7 +56,8 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 type restore struct {
 	cluster Cluster
 	file    *Reader
-	types   []Type // those to restore, as the cluster has them
+	types   []Type           // those to restore, as the cluster has them
+	id      protocol.Restore // zero until it has begun
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
@@ -82,14 +84,7 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	case sameFile && slices.ContainsFunc(r.types, func(t Type) bool { return was.Covers(t.Name) }):
 		return at, r.refuseRepeat(ctx, was)
 	}
-	v.placeAll(r.cluster)
-	err = eachShard(ctx, v.Types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
-		if v.isBlank(p) {
-			return nil
-		}
-		return r.ask(ctx, p, Request{Do: doCheck})
-	})
-	if err != nil {
+	if err := r.askEmpty(ctx, v, doCheck); err != nil {
 		return at, err
 	}
 	return at, r.cluster.Advance(ctx, at)
@@ -135,8 +130,8 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	return r.cluster.Advance(ctx, at)
 }
 
-// undoIfOvertaken returns nil unless a concurrent restore of the same backup has filled all shards. This one may then
-// have sealed empty shards that the other had already unsealed, so it unseals them again.
+// undoIfOvertaken returns nil unless a concurrent restore of the same backup has filled all shards. On owners of older
+// releases, this one may then have sealed empty shards that the other had already unsealed, so it unseals them again.
 func (r *restore) undoIfOvertaken(ctx context.Context, at protocol.Restore) error {
 	v, err := r.cluster.Survey(ctx)
 	if err != nil || !v.Restore.Same(at) || v.Restore.Stage == protocol.RestoreFilling {
@@ -214,7 +209,7 @@ func (r *restore) askAll(ctx context.Context, q Request) error {
 }
 
 func (r *restore) ask(ctx context.Context, p journal.Place, q Request) error {
-	q.Type, q.Shard = p.Type, p.Shard
+	q.Type, q.Shard, q.Restore = p.Type, p.Shard, &r.id
 	return atOwner(ctx, r.cluster, p, func(ctx context.Context, owner sharding.Member) error {
 		_, err := r.cluster.Ask(ctx, owner, q)
 		return err

@@ -14,13 +14,16 @@ import (
 // finish, and would block backups of all other types. It has filled nothing yet, so it is abandoned: it releases the
 // shards, and then removes its record from the log. If that is interrupted, repeating the restore completes it.
 
-// seal seals all shards. It does not stop at one that has state, since a cancelled request could seal its shard after
-// the release.
-func (r *restore) seal(ctx context.Context) error {
+// askEmpty checks or seals all shards of v that are not blank. It does not stop at one that has state: a cancelled
+// request could seal its shard after the release, and a check has to reach every orphaned seal.
+func (r *restore) askEmpty(ctx context.Context, v Survey, do action) error {
 	var written atomic.Pointer[error]
-	Survey{Types: r.types}.placeAll(r.cluster)
-	err := eachShard(ctx, r.types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
-		err := r.ask(ctx, p, Request{Do: doSeal})
+	v.placeAll(r.cluster)
+	err := eachShard(ctx, v.Types, stepsAtOnce, func(ctx context.Context, p journal.Place) error {
+		if v.isBlank(p) {
+			return nil
+		}
+		err := r.ask(ctx, p, Request{Do: do})
 		if hasState(err) {
 			written.CompareAndSwap(nil, &err)
 			return nil
@@ -49,5 +52,9 @@ func (r *restore) abandon(ctx context.Context, at protocol.Restore) error {
 		return err
 	}
 	at.Stage = protocol.RestoreAbandoned
-	return r.cluster.Advance(ctx, at)
+	if err := r.cluster.Advance(ctx, at); err != nil {
+		return err
+	}
+	// Until then, a concurrent attempt could seal shards again.
+	return r.askEmpty(ctx, Survey{Types: r.types}, doCheck)
 }

@@ -17,11 +17,14 @@ import (
 
 // RPC methods.
 const (
-	callSurvey      = "backup.survey/1"  // nothing → backup.Survey; to the leader
+	callSurvey      = "backup.survey/1"  // nothing, or onlyRestore → backup.Survey; to the leader
 	callRestore     = "backup.restore/1" // protocol.Restore → nothing; to the leader
 	callBackupShard = "backup.shard/1"   // backup.Request → backup.Page; to the shard's owner
 	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
 )
+
+// onlyRestore asks for a Survey with nothing but its Restore. An older leader sends all of it.
+const onlyRestore = "restore"
 
 // Log is the replicated log. The other methods are called only if Leads is true.
 type Log interface {
@@ -55,6 +58,7 @@ func NewService(
 	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
 	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, calls: calls, log: log}
+	owner.restoring = s.restoring
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
@@ -84,8 +88,15 @@ func (s *Service) logCompleted(operation string, err error) error {
 }
 
 // Survey implements Cluster.
-func (s *Service) Survey(ctx context.Context) (v Survey, err error) {
-	answer, err := s.calls.CallLeader(ctx, callSurvey, nil, rpc.Read)
+func (s *Service) Survey(ctx context.Context) (Survey, error) { return s.survey(ctx, nil) }
+
+func (s *Service) restoring(ctx context.Context) (protocol.Restore, error) {
+	v, err := s.survey(ctx, []byte(onlyRestore))
+	return v.Restore, err
+}
+
+func (s *Service) survey(ctx context.Context, body []byte) (v Survey, err error) {
+	answer, err := s.calls.CallLeader(ctx, callSurvey, body, rpc.Read)
 	if err == nil {
 		err = rpc.Unmarshal(answer, &v)
 	}
@@ -130,14 +141,20 @@ func (s *Service) serveKinds(context.Context, transport.Peer, []byte) ([]byte, e
 	return cbor.Marshal(s.kinds)
 }
 
-func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
+func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte) ([]byte, error) {
 	// A deposed leader would report the shards that its successor has allocated as blank.
 	if !s.raft.Leads() || !s.raft.ConfirmLeadership(ctx) {
 		return nil, rpc.ErrNotLeader
 	}
 	var v *Survey
 	known := s.known()
-	s.raft.ViewState(func(state *coordinator.State) { v = new(SurveyOf(state, known)) })
+	s.raft.ViewState(func(state *coordinator.State) {
+		if string(body) == onlyRestore {
+			v = &Survey{Restore: state.Restoring()}
+		} else {
+			v = new(SurveyOf(state, known))
+		}
+	})
 	if v == nil { // the server has closed
 		return nil, rpc.ErrNotLeader
 	}
