@@ -86,3 +86,18 @@ func FuzzCheckpoint(f *testing.F) {
 		}
 	})
 }
+
+// Commit 0866833 wrote this store, with one replica and no checkpoint. Nothing proves that replica complete.
+func TestStoreWithoutCheckpointOpens(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/0866833")))
+	s, err := Open(Config{Dir: dir, WitnessDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	a, err := attach(s)
+	require.NoError(t, err)
+	assert.Equal(t, []copies.Kept{{Place: place7, Head: copies.Head{Number: 5}}}, a.kept)
+	assert.EqualValues(t, 4, s.Count().Start)
+	assert.NotZero(t, s.Lineage())
+	require.NoError(t, s.Close())
+}
