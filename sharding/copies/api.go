@@ -87,6 +87,7 @@ type (
 	Loaded struct {
 		Copies  []Kept
 		Lineage Lineage
+		Holders []Holder // of its roster; the map does not name nodes that are down
 	}
 	// Lost says that the disk has failed. Nobody knows what has become of the writes that it has not answered.
 	Lost struct{}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func TestLineageContinuesOnlyFromItsWitness(t *testing.T) {
@@ -60,4 +62,16 @@ func TestLoneReplicaRebuildsOnlyWithProof(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestBlockedShardNamesANodeThatLeftBeforeTheRestart(t *testing.T) {
+	a, b, _, set := strictPair(t)
+	saved := a.m.roll.now
+	a.m = New(Config{Self: a.self, Store: a.store})
+	a.step(Loaded{Copies: []Kept{{Place: here, Head: *a.head}}, Holders: saved.Stores})
+	tell(2, set, a)
+	a.step(MapAdvanced{Members: []protocol.MemberRecord{memberOf(0)}})
+	a.wait(2 * time.Second)
+	assert.Contains(t, a.m.Blocked(here), "drover cluster forget b")
+	assert.Contains(t, a.m.roll.now.Stores, Holder{b.store, "b"}, "for the next restart")
 }

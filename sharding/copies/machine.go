@@ -129,6 +129,7 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 		m.tick()
 	case Loaded:
 		m.lineage = ev.Lineage
+		m.roll.recall(ev.Holders)
 		m.load(ev.Copies)
 	case Lost:
 		m.lose()

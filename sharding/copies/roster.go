@@ -54,6 +54,13 @@ func newRoll() roll {
 	}
 }
 
+// recall takes the names that an earlier process has saved.
+func (r *roll) recall(holders []Holder) {
+	for _, h := range holders {
+		r.names[h.Store] = cmp.Or(r.names[h.Store], h.Node)
+	}
+}
+
 // follow counts the stores that shards rest on. A shard that has an owner and no copies rests on that of a member.
 func (r *roll) follow(ev MapChanged) {
 	sets := r.sets[ev.Type]

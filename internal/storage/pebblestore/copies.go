@@ -93,6 +93,17 @@ func (d *database) roster() (copies.Roster, error) {
 	return *r, nil
 }
 
+// Holders returns the stores of the roster, or nil if it cannot be read.
+func (s *Store) Holders() []copies.Holder {
+	db, done, err := s.hold()
+	if err != nil {
+		return nil
+	}
+	defer done()
+	r, _ := db.roster() // they only supply names for messages
+	return r.Stores
+}
+
 // Seen gives the revision of the newest map that the store has noted. It gives 0 if the store has no state to protect,
 // or cannot tell: one damaged block must not keep a node from serving the rest.
 func (s *Store) Seen() uint64 {

@@ -114,13 +114,14 @@ func (s *Store) attach() error {
 	if err != nil {
 		return err
 	}
+	holders := s.cfg.Disk.Holders()
 	s.mu.Lock()
 	defer s.unlock()
 	if a.lost {
 		return errAway
 	}
 	a.put, s.disk = put, a
-	s.step(copies.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage()})
+	s.step(copies.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
 	return nil
 }
 
