@@ -10,8 +10,11 @@ import (
 )
 
 // ZoneWarnings names the zones whose loss would cost the quorum. It is empty for a cluster in a single zone, where
-// nothing would be left to serve.
+// nothing would be left to serve, and for one with too few voters to survive any failure.
 func (e VoterSet) ZoneWarnings(members []gossip.Member) (warnings []string) {
+	if len(e.Voters) < 3 {
+		return nil
+	}
 	votes := map[string]int{}
 	for _, m := range members {
 		if e.Votes(m.Server) {
