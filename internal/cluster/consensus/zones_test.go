@@ -42,7 +42,8 @@ func TestVotesSpreadOverZones(t *testing.T) {
 			}
 		}
 		require.Len(rt, votersAfter(seats, change{}), n)
-		for _, spare := range slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return !isSpare(seats, s.ID) }) {
+		spares := slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return !isSpare(seats, s.ID) })
+		for _, spare := range spares {
 			for _, votes := range count() {
 				require.LessOrEqual(rt, votes, count()[spare.Zone]+1)
 			}
