@@ -91,6 +91,11 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.HandOffRefused{Type: "ledger", Shard: 1, Asked: most, Owner: me, Epoch: most},
 		&protocol.ShardsStopped{Type: "ledger", Shards: every},
 		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31}}},
+		&protocol.HealthReport{
+			Links:        []protocol.LinkReport{{Peer: me, Silent: true}, {Peer: nobody, Lossy: true, Late: math.MaxUint8}},
+			SyncMicros:   most,
+			Dependencies: []protocol.DependencyReport{{Type: "nope", Error: "x"}, {IdleMillis: math.MaxUint32}},
+		},
 		&protocol.Strays{Type: "ledger", Copies: []protocol.Stray{{Epoch: 1}, {Shard: 1 << 31, At: 1 << 60}}},
 		&protocol.ShardStarted{
 			Type:   "ledger",
