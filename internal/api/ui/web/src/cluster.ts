@@ -35,6 +35,12 @@ export interface ClusterNode extends Member {
 
 export const serves = (node: Member) => node.state === "up" || node.state === "draining";
 
+/** isUnhealthy is false for a node that is lost or has left, which matters more. */
+export const isUnhealthy = (node: Member): boolean =>
+  !!node.conditions?.length && node.state !== "failed" && node.state !== "left";
+
+export const changesMembership = (e: ClusterEvent): boolean => /^(node_(joined|left|lost)$|drain_)/.test(e.kind);
+
 /** unbroken gives the events since the last gap. What came before may have been undone. */
 export const unbroken = (events: ClusterEvent[]) => events.slice(events.findLastIndex((e) => e.kind === "gap") + 1);
 
@@ -42,7 +48,7 @@ function nodesOf(members: Member[], loads: Load[], events: ClusterEvent[]): Clus
   const loadOf = new Map(loads.map((load) => [load.node, load]));
   const lastOf = new Map(
     unbroken(events)
-      .filter((e) => /^(node|drain)_/.test(e.kind))
+      .filter(changesMembership)
       .map((e) => [e.node, e]),
   );
   const nodes = members.map((member): ClusterNode => {

@@ -1,6 +1,6 @@
 // The notices that come from GET /cluster/health: types that cannot be served, and the /readyz of every node.
 
-import type { Cluster } from "./cluster";
+import { type Cluster, isUnhealthy } from "./cluster";
 import type { Notice } from "./story";
 import type { NodeReadiness } from "./views";
 import { count, list, sentence } from "./words";
@@ -22,6 +22,14 @@ export function outages({ health }: Cluster): Notice[] {
   return notices;
 }
 
+export function unhealthyNodes({ nodes }: Cluster): Notice[] {
+  return nodes.filter(isUnhealthy).map(({ name, conditions = [] }) => ({
+    tone: "warn",
+    title: `Node ${name} is unhealthy.`,
+    lines: conditions.slice(0, MOST_LINES).map((c) => sentence(c.message)),
+  }));
+}
+
 /** perNode lists each remark once, with the nodes that make it. */
 function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [string, string]): Notice[] {
   const concerned = nodes.filter((node) => node[key].length);
@@ -34,7 +42,13 @@ function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [st
 }
 
 export function nodeTroubles({ health }: Cluster): Notice[] {
-  const nodes = health.data?.nodes ?? [];
+  // Conditions have their own notice, from unhealthyNodes.
+  const isOther = (text: string): boolean => !text.startsWith("this node is unhealthy: ");
+  const nodes = (health.data?.nodes ?? []).map((node) => ({
+    ...node,
+    waitsFor: node.waitsFor.filter(isOther),
+    warnings: node.warnings.filter(isOther),
+  }));
   return [
     ...perNode(nodes, "waitsFor", ["node is not ready", "nodes are not ready"]),
     ...perNode(nodes, "warnings", ["node has warnings", "nodes have warnings"]),

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import type { Action } from "./actions";
-import { type ClusterNode, usePage } from "./cluster";
+import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
 import type { Flow, Step } from "./views";
 import { figure } from "./words";
 
@@ -39,7 +39,10 @@ export function Health({ node }: { node: ClusterNode }) {
   return (
     <>
       {node.leader && <span class="tag">leader</span>}{" "}
-      <span class={`tag ${TONES[node.state]}`}>{node.loss ? "lost" : node.state}</span>
+      {(!isUnhealthy(node) || node.state === "draining") && (
+        <span class={`tag ${TONES[node.state]}`}>{node.loss ? "lost" : node.state}</span>
+      )}
+      {isUnhealthy(node) && <span class="tag warn">unhealthy</span>}
     </>
   );
 }

@@ -1,7 +1,7 @@
 // Sums up how the cluster is, in the words that one would say to a colleague who comes in.
 
-import { type Cluster, type ClusterNode, serves, unbroken } from "./cluster";
-import { doubt, nodeTroubles, outages } from "./health";
+import { type Cluster, type ClusterNode, changesMembership, serves, unbroken } from "./cluster";
+import { doubt, nodeTroubles, outages, unhealthyNodes } from "./health";
 import type { ClusterEvent, Flow } from "./views";
 import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
 
@@ -28,7 +28,7 @@ export function addFlows(events: { flows?: Flow[] }[]): Flow[] {
 /** heirs says where the shards of a node have gone that is lost or has left. */
 export function heirs(events: ClusterEvent[], node: ClusterNode, type?: string) {
   const end = node.loss ?? node.farewell;
-  const before = node.farewell && events.findLast((e) => e !== end && e.node === node.name);
+  const before = node.farewell && events.findLast((e) => e !== end && e.node === node.name && changesMembership(e));
   const start = before?.kind === "drain_begun" ? before : end;
   const its = (flow: Flow) => flow.from === node.name && !!flow.to;
   const since = start ? events.slice(events.indexOf(start)) : [];
@@ -143,6 +143,7 @@ function troubles(c: Cluster): Notice[] {
   }
   if (led) notices.push(...outages(c));
   notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
+  if (led) notices.push(...unhealthyNodes(c));
   notices.push(...replicationTrouble(c));
 
   for (const { type, state, source, lastFailure } of c.strategies.data?.strategies ?? []) {

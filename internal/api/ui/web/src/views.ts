@@ -27,6 +27,7 @@ export interface Member {
   leader: boolean;
   voter: boolean;
   shards: number;
+  conditions?: { cause: string; type?: string; message: string }[];
   drainingTypes?: { type: string; shards: number; standbys: number }[];
 }
 

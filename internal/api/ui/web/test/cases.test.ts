@@ -189,6 +189,35 @@ test("the summary is not calm while something cannot be served", async (t) => {
   await visitor.reads("Summary", /state is unknown.*Too busy/);
 });
 
+test("an unhealthy node is marked with its cause, which stays text", async (t) => {
+  const markup = "<img src=x><i>&amp;";
+  let broken = true;
+  const service = createServer((request, response) => {
+    if (broken && request.url === "/b") response.writeHead(503).end(markup);
+    else response.end(JSON.stringify({ v: 1, name: "counter", version: 1 }));
+  }).listen(0, "127.0.0.1");
+  await once(service, "listening");
+  const fleet = fleetOf(t, "type.counter.entity=http", "type.counter.place=eager");
+  t.after(() => service.close());
+  const url = `type.counter.url=http://127.0.0.1:${(service.address() as AddressInfo).port}`;
+  const a = await fleet.start("a", `${url}/a`);
+  const b = await fleet.start("b", `${url}/b`);
+  await page.goto(`${a.url}/ui`);
+
+  await visitor.reads("Summary", "Node b is unhealthy");
+  for (const part of ["Node b", "Members"]) await visitor.reads(part, "unhealthy");
+  for (const part of ["Summary", "Node b", "Timeline"]) await visitor.reads(part, markup);
+  assert.equal(await page.locator("img, i").count(), 0);
+  await visitor.part("Summary").getByText("has warnings").waitFor({ state: "hidden" });
+  await visitor.looks("unhealthy", true);
+  const { warnings } = await call(b, "GET", "/readyz");
+  assert.match(warnings.join("\n"), /^this node is unhealthy: .*$/);
+
+  broken = false;
+  await visitor.reads("Timeline", "Node b is healthy again");
+  await visitor.part("Node b").getByText("up", { exact: true }).waitFor();
+});
+
 test("tokens decide who looks and who acts", async (t) => {
   const [read, admin] = ["read-0123456789abcdef", "admin-0123456789abcdef"] as const;
   const a = await fleetOf(t, `http.tokens.read=${read}`, `http.tokens.admin=${admin}`).start("a");

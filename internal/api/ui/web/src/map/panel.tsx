@@ -1,10 +1,10 @@
 import { useMemo, useState } from "preact/hooks";
-import { usePage } from "../cluster";
+import { isUnhealthy, usePage } from "../cluster";
 import { EACH_RESOURCE, isHot } from "../load";
 import { Flows, Health, NodeName, Panel, Rest } from "../parts";
 import { heirs } from "../story";
 import type { ShardMap } from "../views";
-import { byName, count, figure } from "../words";
+import { byName, count, figure, sentence } from "../words";
 import { Field, PenCanvas } from "./field";
 import { Colouring, FairShare, Scale } from "./load";
 import { penKey, type Scene, sceneOf } from "./scene";
@@ -21,8 +21,9 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
   const waiting = useMemo(() => pen?.shards.filter((shard) => scene.waiting.has(shard)).length ?? 0, [pen, scene]);
   const flows = node ? heirs(events, node, type?.name).flows : [];
   const load = node?.load;
+  const state = node && isUnhealthy(node) ? "unhealthy" : (node?.state ?? "left");
   return (
-    <article class={`node ${node?.state ?? "left"} ${isHot(load) ? "hot" : ""}`} aria-label={`Node ${name}`}>
+    <article class={`node ${state} ${isHot(load) ? "hot" : ""}`} aria-label={`Node ${name}`}>
       <header class="row">
         <h4>
           <NodeName name={name} />
@@ -32,6 +33,11 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
           {node ? <Health node={node} /> : <span class="tag">offline</span>}
         </span>
       </header>
+      {node?.conditions?.map(({ cause, type, message }) => (
+        <p key={`${cause} ${type}`} class="remark warn">
+          {sentence(message)}
+        </p>
+      ))}
       <p class="dim">
         <b class="large">{figure(own)}</b> {own === 1 ? "shard" : "shards"}
         {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} waiting`}
@@ -63,7 +69,7 @@ function Zones({ map }: { map: ShardMap }) {
 
   const zoneOf = new Map(nodes.map((node) => [node.name, node.zone]));
   const troubled = nodes
-    .filter((node) => node.state === "failed" || node.state === "joining")
+    .filter((node) => node.state === "failed" || node.state === "joining" || isUnhealthy(node))
     .map((node) => node.name);
   const hot = nodes.filter((node) => isHot(node.load) && map.nodes.includes(node.name)).map((node) => node.name);
   const all = [...new Set([...troubled, ...hot, ...map.nodes])];

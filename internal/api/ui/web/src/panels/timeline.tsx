@@ -77,7 +77,7 @@ function Decisions({ events }: { events: ClusterEvent[] }) {
 
 function toneOf(e: ClusterEvent): string {
   if (e.kind === "node_lost") return "bad";
-  if (e.kind === "node_joined") return "good";
+  if (e.kind === "node_joined" || e.kind === "node_healthy") return "good";
   if (e.warning) return "warn";
   return e.decision ? "busy" : "";
 }
