@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -137,7 +138,7 @@ var alertCases = []alertCase{
 	},
 	{
 		name: "disk-full", fires: []string{`StorageFaulty store="embedded"`, `StorageFaulty store="raft"`},
-		allows: []string{"NoLeader", "NodeNotReady", "RequestsFailing"},
+		allows: []string{"NoLeader", "NodeNotReady", "NodeUnhealthy", "RequestsFailing"},
 		cause: func(m *monitored) {
 			a := m.define("a")
 			a.spawnFillable()
@@ -157,6 +158,18 @@ var alertCases = []alertCase{
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)
 		m.service.Close()
 	}},
+	{
+		name: "service-down-on-one-node", allows: []string{"ServiceFailing"},
+		fires: []string{`NodeUnhealthy node="b",cause="service",type="order"`},
+		cause: func(m *monitored) {
+			sidecar := httptest.NewServer(http.HandlerFunc(serveOrders))
+			defer sidecar.Close()
+			m.define("a")
+			m.define("b", "type.order.url="+sidecar.URL)
+			m.run()
+			m.await(`sum(drover_service_up{cluster="$cluster"}) == 2`)
+		},
+	},
 	{name: "send-fails", fires: []string{`WorkStuck type="order"`, "ServiceFailing"}, cause: func(m *monitored) {
 		m.run("a")
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)

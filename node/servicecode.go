@@ -106,16 +106,15 @@ func (n *Node) loadingServices() string {
 	return ""
 }
 
-// serviceWarnings names the services that are down. The node stays ready: every node sees the same outage, and the
-// other types go on.
-func (n *Node) serviceWarnings() (warnings []string) {
+// serviceErrors returns the error of each service that is down.
+func (n *Node) serviceErrors() map[sharding.TypeName]error {
+	errs := map[sharding.TypeName]error{}
 	for _, t := range n.cfg.Types {
 		if h := n.services[t.Name]; h != nil && !h.Starting() {
 			if err := cmp.Or(h.Err(), n.batchers[t.Name].Status().Err); err != nil {
-				warnings = append(warnings,
-					fmt.Sprintf("entities of type %s reject commands on this node: %v", t.Name, err))
+				errs[sharding.TypeName(t.Name)] = err
 			}
 		}
 	}
-	return warnings
+	return errs
 }

@@ -104,6 +104,8 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Life:       n.life,
 		Logger:     n.log,
 
+		ServiceErrors: n.serviceErrors,
+
 		PeerWarnings: n.peerWarnings,
 		RemovedTypes: n.backups.Warnings,
 		UnknownTypes: n.unknownTypes,
@@ -138,7 +140,6 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
 	return slices.Concat(
-		n.serviceWarnings(),
 		n.reloader.Warnings(),
 		n.certificates.warnings(),
 		n.peerWarnings(),

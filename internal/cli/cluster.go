@@ -67,10 +67,14 @@ func newMembersCommand() *cobra.Command {
 			}
 			row("NAME", "STATE", "LEADER", "VOTER", "SHARDS", "ADDRESS", "ZONE", "ROLES", "VERSION")
 			for _, m := range v.Members {
-				row(string(m.Name), m.State.String(), mark(m.Leader), mark(m.Voter), strconv.Itoa(m.Shards), m.Address,
+				row(string(m.Name), m.State.Label(m.Conditions), mark(m.Leader), mark(m.Voter),
+					strconv.Itoa(m.Shards), m.Address,
 					command.OrDash(m.Zone), command.OrDash(strings.Join(m.Roles, ",")), command.OrDash(m.Version))
 			}
 		})
+		if err == nil {
+			err = printConditions(cmd.OutOrStdout(), v.Members)
+		}
 		if err == nil {
 			err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
 		}
@@ -82,6 +86,17 @@ func newMembersCommand() *cobra.Command {
 		}
 		return errors.Join(err, tellWarnings(cmd, v.Warnings))
 	})
+}
+
+func printConditions(w io.Writer, members []httpapi.MemberView) error {
+	for _, m := range members {
+		for _, c := range m.Conditions {
+			if _, err := fmt.Fprintln(w, client.Printable(c.Describe(m.Name))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func newLeaderCommand() *cobra.Command {

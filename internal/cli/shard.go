@@ -71,6 +71,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseTimeout:    "the handoff took too long",
 	protocol.CauseStore:      "its state is there",
 	protocol.CauseStandby:    "its owner was gone",
+	protocol.CauseHealth:     "its owner was unhealthy",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 

@@ -47,6 +47,19 @@ groups:
           description: The node runs, but fails /readyz. Run `drover ready` on it.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-is-not-ready
 
+      # Every node reports the conditions of all members, so this also fires for a node that cannot be scraped.
+      - alert: DroverNodeUnhealthy
+        expr: max by (cluster, node, cause, type) (drover_member_unhealthy) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} is unhealthy.
+          description: >-
+            The cause is {{ $labels.cause }}{{ if $labels.type }}, for type {{ $labels.type }}{{ end }}.
+            Run `drover cluster members` for details.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-is-unhealthy
+
       # Any node can vouch for the leader, so a failed scrape of the leader alone does not fire this. Older releases
       # have only drover_leader, and a node that is down counts as 0.
       - alert: DroverNoLeader

@@ -102,6 +102,8 @@ type Config struct {
 
 	// PeerWarnings returns further warnings for the member list; may be nil.
 	PeerWarnings func() []string
+	// ServiceErrors says why services fail on this node. It may be nil.
+	ServiceErrors func() map[sharding.TypeName]error
 
 	Warnings   func() []string // further warnings for /readyz; may be nil
 	Loading    func() string   // names a service whose code is not loaded yet; may be nil

@@ -109,8 +109,9 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 			Roles: m.Roles, Zone: m.Zone, Version: m.Version, Reads: reads[id],
 			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m),
 			DrainingTypes: a.typeDrains(id)}
-		for _, c := range a.peers.Conditions(id) {
-			v.Conditions = append(v.Conditions, httpapi.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})
+		for _, c := range a.peers.LastConditions(m) {
+			v.Conditions = append(v.Conditions,
+				httpapi.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})
 		}
 		if v.Roles == nil {
 			v.Roles = []string{}

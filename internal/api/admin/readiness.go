@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +25,7 @@ type readinessAPI struct {
 	refusal   func() error
 	warnings  func() []string
 	loading   func() string
+	services  func() map[sharding.TypeName]error
 	session   Session
 	stores    map[string]journal.Store
 	raft      *control.Server
@@ -56,7 +56,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
 		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
-		loading: c.Loading, restores: restores, vote: vote,
+		loading: c.Loading, services: c.ServiceErrors, restores: restores, vote: vote,
 		health: func() protocol.Conditions { return c.Peers.Conditions(c.Self) },
 	}
 }
@@ -95,18 +95,17 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 			conditions = append(conditions, httpapi.Condition{Name: "services", Why: why})
 		}
 	}
-	warnings := slices.Concat(a.storageWarnings(), healthWarnings("this node", health), a.restores.warnings())
+	attributed := a.health()
+	warnings := slices.Concat(faultWarnings(a.localFaults(), attributed, fault != ""),
+		healthWarnings("this node", health), a.restores.warnings())
 	if at < power.LeaseUntil {
 		if why := a.vote.waitsFor(); why != "" {
 			conditions = append(conditions, httpapi.Condition{Name: "vote", Why: why})
 		}
 	}
-	// With any other fault, the node still forwards requests to healthy owners.
-	for _, c := range a.health() {
-		if why := "this node is unhealthy: " + c.Message; c.Fault.OfNetwork() {
-			conditions = append(conditions, httpapi.Condition{Name: "network", Why: why})
-		} else {
-			warnings = append(warnings, why)
+	for _, c := range attributed {
+		if c.Fault.OfNetwork() { // with any other fault, the node still forwards requests to healthy owners
+			conditions = append(conditions, httpapi.Condition{Name: "network", Why: unhealthyPrefix + c.Message})
 		}
 	}
 	if a.warnings != nil {
@@ -168,19 +167,6 @@ func placesText(places []journal.Place) string {
 		names = append(names, "…")
 	}
 	return strings.Join(names, ", ")
-}
-
-// storageWarnings names the storage engines that reject writes. That alone leaves the node ready: it still serves reads
-// and other types, and forwards messages. Also, a database outage affects every node, and would leave none for the load
-// balancer.
-func (a *readinessAPI) storageWarnings() (warnings []string) {
-	for _, where := range slices.Sorted(maps.Keys(a.stores)) {
-		if why := a.stores[where].Refuses(); why != nil {
-			warnings = append(warnings, fmt.Sprintf("entities with persistence = %q take no changes on this node: %s",
-				where, journal.Cause(why)))
-		}
-	}
-	return warnings
 }
 
 func (a *readinessAPI) whyUnregistered() string {

@@ -24,6 +24,8 @@ const (
 	NodeJoined       Kind = "node_joined"
 	NodeLeft         Kind = "node_left"
 	NodeLost         Kind = "node_lost"
+	NodeUnhealthy    Kind = "node_unhealthy"
+	NodeHealthy      Kind = "node_healthy"
 	DrainBegun       Kind = "drain_begun"
 	DrainEnded       Kind = "drain_ended"
 	TypeDrainBegun   Kind = "type_drain_begun"
@@ -60,7 +62,7 @@ func (k Kind) String() string { return string(k) }
 // warns says whether people should look at events of this kind.
 func (k Kind) warns() bool {
 	switch k {
-	case NodeLost, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
+	case NodeLost, NodeUnhealthy, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
 		ShardsBlocked, OwnerResigned, ReplicasDropped,
 		StrategyFailed, StrategyReverted, ServiceReverted, StoreGivenUp:
 		return true

@@ -124,7 +124,7 @@ func (n *Narrator) tellMember(e *protocol.Entry, r coordinator.Result) {
 		case len(r.Touched) == 0 && slices.ContainsFunc(n.members, drains): // an orderly end lets the lease lapse, too
 			n.tell(ofNode(NodeLeft, d.Member, "Node %s has left.", "It finished draining and owns no shards."))
 		default:
-			n.tell(departure(d, n.leaseTTL()))
+			n.tell(departure(d, n.leaseTTL(), n.conditionsOf(d.Member)))
 		}
 	case protocol.KindSetDrain:
 		if who := e.SetDrain.Member; e.SetDrain.On {
@@ -132,6 +132,8 @@ func (n *Narrator) tellMember(e *protocol.Entry, r coordinator.Result) {
 		} else {
 			n.tell(ofNode(DrainEnded, who, "Node %s accepts shards again.", byOperator))
 		}
+	case protocol.KindSetHealth:
+		n.tellHealth(e.SetHealth)
 	case protocol.KindSetTypeDrain:
 		n.tell(typeDrain(e.SetTypeDrain))
 	}

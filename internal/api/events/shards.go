@@ -64,6 +64,9 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[c
 			g.Decision = n.decision(p.name, g.decision, before)
 		}
 		g.Text, g.Why = whatShardsDo(&g.Event), whyShardsDo(&g.Event, g.decision.Cause)
+		if g.decision.Cause == protocol.CauseHealth { // such an entry concerns one owner
+			g.Why += n.whyUnhealthy(g.Flows[0].From)
+		}
 		n.tell(g.Event)
 	}
 }

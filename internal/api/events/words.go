@@ -21,6 +21,7 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseEager:      "The type allocates all its shards at startup.",
 	protocol.CauseMembership: "The previous owner is no longer available.",
 	protocol.CauseDrain:      "The owner is draining.",
+	protocol.CauseHealth:     "The owner is unhealthy.",
 	protocol.CauseRebalance:  "The cluster is rebalancing.",
 	protocol.CauseStore:      "The persisted state is already there.",
 	protocol.CauseStandby:    "An in-sync standby took over.",
@@ -46,10 +47,13 @@ func typeDrain(d *protocol.SetTypeDrain) Event {
 	return e
 }
 
-func departure(d *protocol.Deregister, ttl time.Duration) Event {
+func departure(d *protocol.Deregister, ttl time.Duration, last protocol.Conditions) Event {
 	switch d.Cause {
 	case protocol.CauseLapsed:
 		why := fmt.Sprintf("Its %s lease expired. It may have crashed, stalled or become unreachable.", ttl)
+		if !last.Connected() {
+			why = fmt.Sprintf("Its %s lease expired while it was unhealthy. %s", ttl, describeConditions(last))
+		}
 		return ofNode(NodeLost, d.Member, "Node %s was lost.", why)
 	case protocol.CauseSuperseded:
 		return ofNode(NodeLeft, d.Member, "The previous process of node %s has exited.", causes[d.Cause])

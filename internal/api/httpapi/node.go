@@ -179,9 +179,25 @@ func (s MemberState) String() string { return string(s) }
 
 // MemberCondition is a fault of a member.
 type MemberCondition struct {
-	Cause   string            `json:"cause"`
+	Cause   string            `json:"cause" oneOf:"partition,packet_loss,slow_disk,disk_fault,service,database"`
 	Type    sharding.TypeName `json:"type,omitempty"` // the only one that is affected
 	Message string            `json:"message"`
+}
+
+// Label is the state as people read it: a running member with conditions is unhealthy, not up or joining.
+func (s MemberState) Label(conditions []MemberCondition) string {
+	switch {
+	case len(conditions) == 0 || s == MemberFailed || s == MemberLeft:
+		return s.String()
+	case s == MemberDraining:
+		return "draining,unhealthy"
+	}
+	return "unhealthy"
+}
+
+// Describe returns a line about the condition of a node.
+func (c MemberCondition) Describe(node sharding.NodeID) string {
+	return "node " + string(node) + " is unhealthy (" + c.Cause + "): " + c.Message
 }
 
 // MemberView is one member.
@@ -457,7 +473,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health"`
 	// Reason is in the strategy's own words.
 	Reason string `json:"reason,omitempty"`
 	// Strategy is the source of the strategy that decided. It is empty where the host did, or where the

@@ -235,6 +235,7 @@ func (s scrape) cluster() {
 	for state, v := range states {
 		s.gauge("drover_members", float64(v), state)
 	}
+	s.conditions()
 	_, term := s.Data.Leader()
 	_, rev := s.Data.Registered()
 	leads := s.Raft.Leads()
@@ -247,6 +248,18 @@ func (s scrape) cluster() {
 	s.gauge("drover_active_version", float64(s.Data.Authority().Active))
 	if leads {
 		s.gauge("drover_members_behind", float64(s.Upgrader.Blockers()))
+	}
+}
+
+// conditions reports the unhealthy members. Without a leader, this node would not learn that they have recovered.
+func (s scrape) conditions() {
+	if !s.Data.Authority().Leads(sys.Now()) {
+		return
+	}
+	for _, m := range s.Peers.Members() {
+		for _, c := range s.Peers.LastConditions(m) {
+			s.gauge("drover_member_unhealthy", 1, string(m.Name), string(c.Fault), string(c.Type))
+		}
 	}
 }
 

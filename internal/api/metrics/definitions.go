@@ -39,6 +39,8 @@ var Definitions = []Definition{
 	{"drover_type_removed", "1 if every node has removed a type from its node.toml. Coordinators only.",
 		[]string{"type"}},
 	{"drover_members", "Members known to gossip, by state.", []string{"state"}},
+	{"drover_member_unhealthy", "1 for each condition of a member. Absent while this node hears from no leader.",
+		[]string{"node", "cause", "type"}},
 	{"drover_versions",
 		"Distinct releases on nodes that host shards. Above 1, built-in strategies stop rebalancing.", nil},
 	{"drover_leader", "1 if this node is the leader.", nil},

@@ -87,6 +87,9 @@ func (v *View) summary(s Sample) []string {
 	}
 	lines := []string{v.line(bold, fmt.Sprintf("%s  nodes %d/%d up  %s  shards %d  entities %d  messages %d/s",
 		s.Time.Format(time.TimeOnly), up, len(s.Nodes), leader, shards, entities, messages))}
+	for _, text := range unhealthyNodes(s.Nodes) {
+		lines = append(lines, v.line(red, text))
+	}
 	for _, text := range hotNodes(s.Nodes) {
 		lines = append(lines, v.line(yellow, text))
 	}
@@ -106,6 +109,20 @@ func (v *View) summary(s Sample) []string {
 	return lines
 }
 
+// unhealthyNodes describes the first few conditions, so that the table stays on the screen.
+func unhealthyNodes(nodes []Node) (lines []string) {
+	const most = 3
+	for _, n := range nodes {
+		for _, c := range n.Conditions {
+			lines = append(lines, c.Describe(n.Node))
+		}
+	}
+	if more := len(lines) - most; more > 1 {
+		return append(lines[:most], fmt.Sprintf("%d more conditions; see drover cluster members", more))
+	}
+	return lines
+}
+
 var stateStyles = map[httpapi.MemberState]string{httpapi.MemberFailed: red, httpapi.MemberDraining: yellow}
 
 func (v *View) nodes(all []Node) []string {
@@ -117,6 +134,9 @@ func (v *View) nodes(all []Node) []string {
 	styles := []string{heading}
 	for _, n := range shown {
 		style := stateStyles[n.State]
+		if len(n.Conditions) > 0 {
+			style = red
+		}
 		if isHot(n.RateShare) || isHot(n.BytesShare) {
 			style = cmp.Or(style, yellow)
 		}
@@ -160,8 +180,8 @@ func (v *View) nodeTable(nodes []Node, l layout) []string {
 	rows := [][]string{head}
 	for _, n := range nodes {
 		rows = append(rows, []string{
-			string(n.Node), n.State.String(), cmp.Or(n.Zone, "-"), fmt.Sprint(n.Shards), figure(n.Entities),
-			figure(n.Rate), percent(n.RateShare), size(n.Bytes), percent(n.BytesShare),
+			string(n.Node), n.State.Label(n.Conditions), cmp.Or(n.Zone, "-"), fmt.Sprint(n.Shards),
+			figure(n.Entities), figure(n.Rate), percent(n.RateShare), size(n.Bytes), percent(n.BytesShare),
 			figure(n.Depth), meter(n.CPU, l.bars), meter(n.Memory, l.bars),
 		})
 	}

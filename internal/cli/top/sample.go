@@ -40,6 +40,8 @@ type Node struct {
 	Zone   string              `json:"zone"`
 	Leader bool                `json:"leader"`
 	Shards int                 `json:"shards"`
+
+	Conditions []httpapi.MemberCondition `json:"conditions,omitempty"`
 }
 
 // Take takes the sample that follows another one. Without a leader it has the members, and a warning.
@@ -69,7 +71,7 @@ func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) 
 		loads[l.Node] = l
 	}
 	for _, m := range members.Members {
-		n := Node{State: m.State, Zone: m.Zone, Leader: m.Leader, Shards: m.Shards}
+		n := Node{State: m.State, Zone: m.Zone, Leader: m.Leader, Shards: m.Shards, Conditions: m.Conditions}
 		if m.State != httpapi.MemberFailed && m.State != httpapi.MemberLeft {
 			n.NodeLoadView = loads[m.Name]
 		}

@@ -82,3 +82,18 @@ func TestHotNodesStandOutInEightyColumns(t *testing.T) {
 	assert.Equal(t, "n29", lines[4][:3])
 	assert.Regexp(t, `blob +7 +n29 .* 3.0 GiB`, strings.Join(lines, "\n"))
 }
+
+func TestUnhealthyNodesAreShownWithTheirCause(t *testing.T) {
+	s := thirtyNodes()
+	for i, state := range []httpapi.MemberState{"up", "joining", "draining", "failed", "up"} {
+		s.Nodes[i].State = state
+		s.Nodes[i].Conditions = []httpapi.MemberCondition{{Cause: "slow_disk", Message: "it is slow"}}
+	}
+	text := strings.Join((&View{}).Draw(s), "\n")
+	for _, want := range []string{
+		`node n00 is unhealthy \(slow_disk\): it is slow`, "2 more conditions",
+		"n00 +unhealthy", "n01 +unhealthy", "n02 +draining,unhealthy", "n03 +failed", "n05 +up",
+	} {
+		assert.Regexp(t, want, text)
+	}
+}

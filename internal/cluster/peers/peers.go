@@ -40,6 +40,9 @@ type Peers struct {
 	leaving    map[sharding.Member]bool      // whose raft servers this node, as leader, takes out at their wish
 	ending     map[sharding.Member]bool      // who has told this node, as leader, that it ends
 	retired    bool                          // this node takes no new messages for its routees
+
+	// cutOff has the last conditions of members that lost their registration during a network fault.
+	cutOff map[sharding.Member]protocol.Conditions
 }
 
 // streams says which data streams stand between this node and a peer.
@@ -55,6 +58,7 @@ func New(self sharding.Member) *Peers {
 		broken:   map[sharding.Member]time.Time{},
 		leaving:  map[sharding.Member]bool{},
 		ending:   map[sharding.Member]bool{},
+		cutOff:   map[sharding.Member]protocol.Conditions{},
 	}
 }
 
@@ -78,6 +82,7 @@ func (p *Peers) HearGossip(members []gossip.Member) {
 	gone := func(m sharding.Member, _ bool) bool { return known[m.Node] != m.Incarnation }
 	maps.DeleteFunc(p.leaving, gone)
 	maps.DeleteFunc(p.ending, gone)
+	maps.DeleteFunc(p.cutOff, func(m sharding.Member, _ protocol.Conditions) bool { return gone(m, true) })
 	p.mu.Unlock()
 	p.tell(everything)
 }
@@ -87,9 +92,13 @@ func (p *Peers) HearCoordinator(registered []protocol.MemberRecord) {
 	p.mu.Lock()
 	for _, r := range p.registered {
 		p.departed[r.Member] = true
+		if !r.Conditions.Connected() {
+			p.cutOff[r.Member] = r.Conditions
+		}
 	}
 	for _, r := range registered {
 		delete(p.departed, r.Member)
+		delete(p.cutOff, r.Member)
 	}
 	p.registered = registered
 	p.mu.Unlock()
@@ -170,6 +179,18 @@ func (p *Peers) Conditions(m sharding.Member) protocol.Conditions {
 		}
 	}
 	return nil
+}
+
+// LastConditions is Conditions for operators. The log forgets a member whose lease expires. If that member had a
+// network fault and is still running, its last conditions explain why it does not register again.
+func (p *Peers) LastConditions(m gossip.Member) protocol.Conditions {
+	p.mu.Lock()
+	last := p.cutOff[m.Identity()]
+	p.mu.Unlock()
+	if last != nil && m.Status == gossip.Up {
+		return last
+	}
+	return p.Conditions(m.Identity())
 }
 
 // Others lists the members that gossip has as up, without this node.
