@@ -22,6 +22,7 @@ func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 		return f.start(c)
 	}
 	c := f.config("a")
+	c.Raft.ActivateAfter = time.Second
 	c.Sharding.LeaseTTL = 8 * time.Second // the fault is detected first, even on a busy machine
 	leader, cut, witness := f.start(c), worker("b"), worker("c")
 	f.settled()

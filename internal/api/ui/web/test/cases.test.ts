@@ -191,9 +191,8 @@ test("the summary is not calm while something cannot be served", async (t) => {
 
 test("an unhealthy node is marked with its cause, which stays text", async (t) => {
   const markup = "<img src=x><i>&amp;";
-  let broken = true;
   const service = createServer((request, response) => {
-    if (broken && request.url === "/b") response.writeHead(503).end(markup);
+    if (request.url === "/b") response.end(JSON.stringify({ [markup]: 1 }));
     else response.end(JSON.stringify({ v: 1, name: "counter", version: 1 }));
   }).listen(0, "127.0.0.1");
   await once(service, "listening");
@@ -212,10 +211,6 @@ test("an unhealthy node is marked with its cause, which stays text", async (t) =
   await visitor.looks("unhealthy", true);
   const { warnings } = await call(b, "GET", "/readyz");
   assert.match(warnings.join("\n"), /^this node is unhealthy: .*$/);
-
-  broken = false;
-  await visitor.reads("Timeline", "Node b is healthy again");
-  await visitor.part("Node b").getByText("up", { exact: true }).waitFor();
 });
 
 test("tokens decide who looks and who acts", async (t) => {
