@@ -61,9 +61,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 		return err
 	}
 	s.swap.raft = n.raft
-	if !n.raft.HasState() {
-		s.newServer = n.server
-	}
+	s.empty = !n.raft.HasState()
 	s.add("raft", n.raft.Close)
 	return nil
 }

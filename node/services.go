@@ -86,8 +86,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Stores:     n.stores,
 		Replicas:   n.copies,
 		Raft:       n.raft,
-		EmptyStore: s.emptyStore,
-		NewServer:  s.newServer,
+		Server:     n.server,
 		History:    &s.history,
 		Peers:      n.peers,
 		Membership: n.membership,
@@ -109,6 +108,9 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		PeerWarnings: n.peerWarnings,
 		RemovedTypes: n.backups.Warnings,
 		UnknownTypes: n.unknownTypes,
+
+		Empty:           s.empty,
+		ReplacementFile: n.dir.Path("JOINING"),
 	})
 	n.metrics.SetSources(metrics.Sources{
 		Self:       n.self,

@@ -15,7 +15,6 @@ import (
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -31,8 +30,7 @@ type startup struct {
 	dispatcher  *dispatch.Dispatcher
 	history     events.History
 	watches     *watch.Hub
-	emptyStore  bool                 // store had never been in a cluster
-	newServer   sharding.Incarnation // the Raft server, if its log was empty
+	empty       bool // the store or the Raft log has never been in a cluster
 	prober      *probe.Prober
 }
 

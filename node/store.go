@@ -75,7 +75,7 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 			return nil, errors.Join(noStore(err, "docs/operations/recovery.md says what a damaged store "+
 				"needs"), store.Close())
 		}
-		s.store, s.emptyStore = store, store.Seen() == 0
+		s.store, s.empty = store, s.empty || store.Seen() == 0
 		return n.copies, nil
 	}
 	store, err := postgres.Open(ctx, postgres.Config{

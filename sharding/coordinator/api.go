@@ -294,8 +294,9 @@ type (
 	}
 	// TransferLeadership asks Raft to make the first voter among To the leader, because this node is unfit to lead.
 	TransferLeadership struct {
-		To  []sharding.Incarnation
-		Why string
+		To       []sharding.Incarnation // empty: any voter
+		Why      string
+		Optional bool // only if To has a majority of the voters
 	}
 	// Answer ends a Requested. Err "" is success.
 	Answer struct {

@@ -21,7 +21,7 @@ func (m *Machine) hosts(t *typeState, living []sharding.Member) []sharding.Membe
 // candidates returns the hosts that may get shards of a type: the healthiest ones. The others are still fit, so they
 // get the shards of which they have the last replica.
 func (m *Machine) candidates(t *typeState, living []sharding.Member) (out []sharding.Member) {
-	least := failing
+	least := ^healthy
 	for _, who := range m.hosts(t, living) {
 		if grade := m.severityOf(t, who); grade < least {
 			least, out = grade, append(out[:0], who)
@@ -38,7 +38,7 @@ func (m *Machine) severityOf(t *typeState, who sharding.Member) (grade severity)
 		grade = m.state.severityAt(t, m.state.lookup[who])
 	}
 	if t.keepsState() && m.refuses(who) {
-		grade = max(grade, unwritable)
+		grade |= unwritable
 	}
 	return grade
 }
@@ -47,8 +47,8 @@ func (m *Machine) severityOf(t *typeState, who sharding.Member) (grade severity)
 // candidate, but a symptom is enough to keep a new one out.
 func (m *Machine) onProbation(t *typeState, who sharding.Member) bool {
 	r := m.run(t)
-	return (m.health.Unproven(who, t.name) || severityFor(t, m.health.Symptoms(who, 0)) != healthy) &&
-		len(r.candidates) > 0 && !m.isCandidate(r, who)
+	return len(r.candidates) > 0 && !m.isCandidate(r, who) &&
+		(m.health.Unproven(who, t.name) || severityFor(t, m.health.Symptoms(who, 0)) != healthy)
 }
 
 // replicaHosts returns the hosts that may get standbys. A standby needs no service.
@@ -96,7 +96,7 @@ func (m *Machine) watchCandidates() {
 			r.replicaHosts, r.copying.standbys.all = hosts, true
 		}
 		m.gathering = m.gathering || slices.ContainsFunc(live, func(who sharding.Member) bool {
-			return m.onProbation(t, who)
+			return m.onProbation(t, who) && m.severityOf(t, who) <= m.severityOf(t, r.candidates[0])
 		})
 		if slices.Equal(now, r.candidates) {
 			continue

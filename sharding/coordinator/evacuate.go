@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -62,29 +64,28 @@ func (m *Machine) driveEvacuation(r *run, t *typeState) {
 func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	s := m.state
 	owner, grade := s.slots[n].member, s.severityAt(t, n)
-	healthier := slices.DeleteFunc(slices.Clone(r.candidates), func(who sharding.Member) bool {
-		return !s.fit(t, who) || s.severityAt(t, s.lookup[who]) >= grade
+	fences := !s.conditionsAt(n).Connected() && !m.cfg.Off.Health.Fence
+	healthier := func(who sharding.Member) bool { return s.severityAt(t, s.lookup[who]) < grade }
+	hasTarget := slices.ContainsFunc(r.candidates, healthier)
+	heirs := s.holders(t) // a draining one can inherit a released shard, but is no target for a move
+	maps.DeleteFunc(heirs, func(_ sharding.Incarnation, h uint32) bool {
+		who := s.slots[h].member
+		return !healthier(who) || m.health.Unproven(who, t.name) && hasTarget && !m.isCandidate(r, who) ||
+			!fences && !s.fit(t, who)
 	})
-	if len(healthier) == 0 {
-		return e
-	}
-	byStore := map[sharding.Incarnation]uint32{}
-	for _, who := range healthier {
-		byStore[s.storeAt(s.lookup[who])] = s.lookup[who]
-	}
 	symptoms := slices.DeleteFunc(m.health.Symptoms(owner, time.Duration(s.settings.LeaseTTL)*time.Millisecond),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
 	lasted, unreachable := severityFor(t, symptoms).sheds(), m.health.Cut(m.cfg.Self, owner)
-	fences := !s.conditionsAt(n).Connected() && !m.cfg.Off.Health.Fence
 	room, promoted := int(m.leaveRoom(r, t)), map[uint32]int{}
 	for k, o := range t.owner {
 		i := uint32(k)
 		if o != n || t.state[i] == protocol.Fenced || len(e.fence) == homesPerEntry {
 			continue
 		}
-		heir := s.heirOf(t.copies[i], byStore, promoted)
+		heir := s.heirOf(t, i, heirs, promoted)
 		shared := t.persistence != "" && !t.keepsState()
 		switch {
+		case heir == 0 && !hasTarget:
 		case fences && (heir != 0 || shared || t.persistence == "" && lasted && unreachable):
 			e.fence = append(e.fence, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: t.epoch[i]})
 		case t.busy(i) || len(e.promote)+len(e.allocate) >= room:
@@ -93,21 +94,24 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 			e.promote = append(e.promote, protocol.Move{
 				Shard: sharding.ShardID(i), From: owner, Epoch: t.epoch[i], Target: s.slots[heir].member,
 			})
-		case (shared || lasted) && !unreachable && m.at >= r.reallocateAt && (grade > slow || !m.isResting(r, i)):
+		case (shared || lasted) && !unreachable && m.at >= r.reallocateAt && (grade >= cutOff || !m.isResting(r, i)):
 			e.allocate = append(e.allocate, i)
 		}
 	}
 	return e
 }
 
-// heirOf returns the slot with the fewest shards among those that have an in-sync replica, or 0.
-func (s *State) heirOf(c *protocol.Copies, byStore map[sharding.Incarnation]uint32, coming map[uint32]int) (heir uint32) {
-	if c == nil {
-		return 0
-	}
-	for _, store := range c.Set {
-		if n := byStore[store]; n != 0 && (heir == 0 || s.slots[n].shards+coming[n] < s.slots[heir].shards+coming[heir]) {
-			heir = n
+// heirOf returns the healthiest slot that has an in-sync replica, and among equals that with the fewest shards, or 0.
+func (s *State) heirOf(t *typeState, i uint32, slots map[sharding.Incarnation]uint32, coming map[uint32]int) uint32 {
+	var heir uint32
+	if c := t.copies[i]; c != nil {
+		for _, store := range c.Set {
+			n := slots[store]
+			order := cmp.Or(cmp.Compare(s.severityAt(t, n), s.severityAt(t, heir)),
+				cmp.Compare(s.slots[n].shards+coming[n], s.slots[heir].shards+coming[heir]))
+			if n != 0 && (heir == 0 || order < 0) {
+				heir = n
+			}
 		}
 	}
 	return heir
@@ -128,7 +132,7 @@ func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
 	}
 	mayInherit := func(store sharding.Incarnation) bool {
 		other := s.bringer(store, "")
-		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) == healthy
+		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) < cutOff
 	}
 	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
 }

@@ -14,33 +14,34 @@ import (
 // severity (candidates.go), and shards leave hosts with a higher one (evacuate.go). So a fault that all hosts share
 // moves nothing, and a slow host still takes shards from one that cannot serve at all.
 
-// severity says how badly a member serves a type.
+// severity says how badly a member serves a type. It is a set of bits, of which higher ones are worse.
 type severity uint8
 
 const (
-	healthy    severity = iota
-	slow                // requests take much longer
-	unwritable          // its store takes no new data; it hands shards over by itself (C9)
-	cutOff              // some nodes cannot reach it
-	failing             // every request fails
+	slow       severity = 1 << iota // requests take much longer
+	unwritable                      // its store takes no new data; it hands shards over by itself (C9)
+	cutOff                          // some nodes cannot reach it
+	failing                         // every request fails
+
+	healthy severity = 0
 )
 
 // sheds reports whether the leader moves shards away from such a member.
-func (s severity) sheds() bool { return s != healthy && s != unwritable }
+func (s severity) sheds() bool { return s&^unwritable != 0 }
 
 // severityFor ignores slowness for a type in memory, since a move discards its state.
 func severityFor(t *typeState, conditions protocol.Conditions) (worst severity) {
 	for _, c := range conditions {
 		switch {
 		case c.Type != "" && c.Type == t.name:
-			worst = failing
+			worst |= failing
 		case c.Fault == protocol.FaultPartition:
-			worst = max(worst, cutOff)
+			worst |= cutOff
 		case c.Fault == protocol.FaultDisk && t.keepsState():
-			worst = max(worst, unwritable)
+			worst |= unwritable
 		case c.Fault == protocol.FaultSlowDisk && t.keepsState(),
 			c.Fault == protocol.FaultPacketLoss && t.persistence != "":
-			worst = max(worst, slow)
+			worst |= slow
 		}
 	}
 	return worst
@@ -66,7 +67,8 @@ func (s *State) applySetHealth(h *protocol.SetHealth) Result {
 	c.conditions, c.changed = append(protocol.Conditions(nil), h.Conditions...), s.index
 	s.slots[n].reg = &c
 	for _, t := range s.types {
-		if now := severityFor(t, c.conditions); !now.sheds() || now <= severityFor(t, reg.conditions) {
+		// Slowness aborts no move, because the copy itself may be its cause.
+		if now := severityFor(t, c.conditions); now < cutOff || now <= severityFor(t, reg.conditions) {
 			continue
 		}
 		for _, i := range sortedKeys(t.copies) { // a standby takes over sooner than a copy can finish
@@ -90,6 +92,7 @@ func (m *Machine) judgeHealth() {
 	for _, n := range s.members() {
 		members = append(members, s.slots[n].member)
 	}
+	m.judgeAt = m.at.Add(pace(250 * len(members)))
 	m.health.Evaluate(m.at, members)
 	for _, who := range members {
 		m.commitHealth(who)
@@ -117,12 +120,12 @@ func (m *Machine) yieldLeadership() {
 		}
 		return sharding.Incarnation{}
 	}
-	members, why := m.health.Successors(func(who sharding.Member) bool { return !server(who).IsZero() })
-	if len(members) == 0 {
+	y := m.health.Yields(func(who sharding.Member) bool { return !server(who).IsZero() })
+	if y == nil {
 		return
 	}
-	transfer := TransferLeadership{Why: why}
-	for _, who := range members {
+	transfer := TransferLeadership{Why: y.Why, Optional: y.Slow}
+	for _, who := range y.To {
 		transfer.To = append(transfer.To, server(who))
 	}
 	m.do(transfer)

@@ -14,16 +14,12 @@ import (
 
 // report has all members report for a while. The service fails on the named nodes.
 func (k *keepers) report(d time.Duration, failing ...sharding.NodeID) {
-	for end := k.at.Add(d); k.at < end; k.at = k.at.Add(250 * time.Millisecond) {
-		for _, m := range k.m.State().Members() {
-			service := protocol.DependencyReport{Type: "t", Fault: protocol.FaultService}
-			if slices.Contains(failing, m.Member.Node) {
-				service.Error = "refused"
-			}
-			k.do(Received{m.Member, &protocol.HealthReport{Dependencies: []protocol.DependencyReport{service}}})
+	k.observe(d, func(node sharding.NodeID, r *protocol.HealthReport) {
+		r.Dependencies = []protocol.DependencyReport{{Type: "t", Fault: protocol.FaultService}}
+		if slices.Contains(failing, node) {
+			r.Dependencies[0].Error = "refused"
 		}
-		k.do(Ticked{Wall: 1})
-	}
+	})
 }
 
 func (k *keepers) ownerNames() (names []sharding.NodeID) {
@@ -73,4 +69,45 @@ func TestSlownessIsNoReasonToDiscardState(t *testing.T) {
 	assert.Equal(t, healthy, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness[:1]))
 	assert.Equal(t, slow, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness))
 	assert.Equal(t, healthy, severityFor(&typeState{name: "t"}, protocol.Conditions{{Fault: "service", Type: "u"}}))
+}
+
+// observe has all members report for a while, after edit has changed their reports.
+func (k *keepers) observe(d time.Duration, edit func(sharding.NodeID, *protocol.HealthReport)) {
+	for end := k.at.Add(d); k.at < end; k.at = k.at.Add(250 * time.Millisecond) {
+		for _, m := range k.m.State().Members() {
+			r := &protocol.HealthReport{SyncMicros: 2000}
+			edit(m.Member.Node, r)
+			k.do(Received{m.Member, r})
+		}
+		k.do(Ticked{Wall: 1})
+	}
+}
+
+func TestDrainingStandbyTakesOverFromAPartitionedOwner(t *testing.T) {
+	k := newKeepers(t, 12, 1, "a", "b", "c", "d")
+	s := k.shards()[slices.Index(k.ownerNames(), "b")]
+	require.Empty(t, k.ask(DrainNode{Node: k.m.state.nodeOf(s.Copies.Standby), On: true}).Err)
+	k.observe(5*time.Second, func(node sharding.NodeID, r *protocol.HealthReport) {
+		r.Links = []protocol.LinkReport{{Peer: who("b"), Silent: node != "b"}}
+	})
+	assert.Equal(t, s.Copies.Standby, diskOf(k.ownerNames()[s.Shard]))
+	assert.NotContains(t, k.ownerNames(), sharding.NodeID("b"))
+}
+
+func TestCopyThatSlowsItsTargetGoesOn(t *testing.T) {
+	k := newKeepers(t, 1, 0, "a", "b", "c")
+	require.Empty(t, k.ask(MoveShard{Type: "t", To: "b"}).Err)
+	k.observe(5*time.Second, func(node sharding.NodeID, r *protocol.HealthReport) {
+		if node == "b" {
+			r.SyncMicros = 60_000
+		}
+	})
+	assert.Equal(t, who("b"), k.shards()[0].Target)
+}
+
+func TestFullDiskDoesNotHideASlowOne(t *testing.T) {
+	both := protocol.Conditions{{Fault: protocol.FaultDisk}, {Fault: protocol.FaultSlowDisk}}
+	embedded := &typeState{store: []uint32{}}
+	assert.False(t, severityFor(embedded, both[:1]).sheds())
+	assert.True(t, severityFor(embedded, both).sheds())
 }

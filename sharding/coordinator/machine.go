@@ -51,6 +51,7 @@ type Machine struct {
 	lapses     map[sharding.Member]lapse
 	hinted     map[sharding.Member]sharding.Instant
 	offers     map[sharding.Incarnation]offer // by store
+	judgeAt    sharding.Instant               // a tick does not evaluate health before
 	replaceAt  sharding.Instant               // when to look for replaced stores
 	evicting   bool                           // an EvictStore is on its way
 	joined     bool                           // look at candidates again
@@ -581,7 +582,9 @@ func (m *Machine) tick() {
 	}
 	m.dropLapsed()
 	m.settleTTL()
-	m.judgeHealth()
+	if m.at >= m.judgeAt {
+		m.judgeHealth()
+	}
 	m.evictReplaced()
 	for _, n := range m.state.members() {
 		who := m.state.slots[n].member

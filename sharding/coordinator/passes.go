@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -256,10 +257,6 @@ func (m *Machine) leaveRoom(r *run, t *typeState) uint32 {
 }
 
 func (m *Machine) isCandidate(r *run, who sharding.Member) bool {
-	for _, c := range r.candidates {
-		if c == who {
-			return true
-		}
-	}
-	return false
+	i := sort.Search(len(r.candidates), func(i int) bool { return !r.candidates[i].Less(who) })
+	return i < len(r.candidates) && r.candidates[i] == who
 }

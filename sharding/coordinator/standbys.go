@@ -220,9 +220,9 @@ func (m *Machine) standbyFor(
 				best = sharding.Incarnation{}
 			}
 		case c.Has(present) && m.isStalled(r, t, i, present):
-		case reg != nil && !reg.conditions.Prompt() && needed:
+		case reg != nil && !reg.conditions.Prompt() && needed && (c.Has(present) || !reg.conditions.Connected()):
 			anyHealth = false
-		case reg != nil && !reg.conditions.Prompt() && !c.Has(present):
+		case reg != nil && !reg.conditions.Connected() && !c.Has(present): // a disk may be slow because of the copy
 			best = sharding.Incarnation{}
 		case reg == nil || newZone(reg.info.Zone) || m.strategyMayPlaceStandbys(r, t):
 			return present

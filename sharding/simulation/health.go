@@ -121,14 +121,20 @@ func (r *raft) winsPreVote() bool {
 }
 
 func (r *raft) resign(c coordinator.TransferLeadership) {
-	term := r.mem.term
+	if len(c.To) == 0 {
+		r.peers(func(slot int) { c.To = append(c.To, raftServer(slot)) })
+	}
+	term, majority := r.mem.term, 2*len(c.To) > r.w.servers
+	if c.Optional && !majority {
+		return
+	}
 	r.peers(func(slot int) {
 		if r.role == leader && raftServer(slot) == c.To[0] && r.match[slot] == r.mem.last() {
 			r.transfer(slot)
 		}
 	})
 	r.p.after(time.Second, func() {
-		if r.role == leader && r.mem.term == term {
+		if r.role == leader && r.mem.term == term && majority {
 			r.resignedUntil = r.w.now + int64(5*time.Second)
 		}
 	})

@@ -88,6 +88,11 @@ type Entities interface {
 
 // Config holds what the services need. Each of them keeps only its own part.
 type Config struct {
+	// Empty says that the node has started without its store or its Raft log. ReplacementFile exists from then until it
+	// is ready.
+	Empty           bool
+	ReplacementFile string
+
 	Self  sharding.Member
 	File  *config.Config
 	Kinds map[string]sharding.Kind // by name
@@ -112,8 +117,7 @@ type Config struct {
 	Entities   Entities
 	Stores     map[string]journal.Store // by persistence
 	Replicas   *replica.Store           // nil if no type uses the embedded storage engine
-	EmptyStore bool                     // Replicas had never been in a cluster when the node started
-	NewServer  sharding.Incarnation     // the Raft server, if its log was empty then
+	Server     sharding.Incarnation     // of Raft
 	Raft       *control.Server          // nil without the coordinator role
 	History    *events.History
 	Peers      *peers.Peers

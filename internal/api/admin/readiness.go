@@ -34,6 +34,7 @@ type readinessAPI struct {
 	replicas  *replica.Store // nil if no type uses the embedded storage engine
 	catchUp   *catchUpGate
 	vote      *voteGate
+	replaced  func()                     // once both gates are open
 	health    func() protocol.Conditions // of this node
 	restores  *restoreMonitor
 }
@@ -46,17 +47,19 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		atMinimum:  func() []copies.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
-	if c.EmptyStore {
-		gate.rebuilding = func() ([]copies.Place, bool) { return shardsToRebuild(c.ShardMap, c.Regions, c.Peers) }
+	losses := newReplacement(c)
+	replaces, replaced := resumeReplacement(c.ReplacementFile, c.Empty, c.Logger)
+	if replaces {
+		gate.rebuilding = losses.shardsToRebuild
 	}
 	vote := &voteGate{
-		server: c.NewServer, open: c.NewServer.IsZero(), countUp: c.Peers.CountUp,
+		server: c.Server, open: !replaces || c.Raft == nil, countUp: losses.countPresent,
 		voters: func() ([]sharding.Incarnation, error) { return c.Raft.VoterIDs() },
 	}
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,
 		monitor: c.Membership.Monitor, life: c.Life, replicas: c.Replicas, catchUp: gate, warnings: c.Warnings,
-		loading: c.Loading, services: c.ServiceErrors, restores: restores, vote: vote,
+		loading: c.Loading, services: c.ServiceErrors, restores: restores, vote: vote, replaced: replaced,
 		health: func() protocol.Conditions { return c.Peers.Conditions(c.Self) },
 	}
 }
@@ -101,6 +104,8 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 	if at < power.LeaseUntil {
 		if why := a.vote.waitsFor(); why != "" {
 			conditions = append(conditions, httpapi.Condition{Name: "vote", Why: why})
+		} else if behind == "" {
+			a.replaced()
 		}
 	}
 	for _, c := range attributed {

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -34,8 +35,10 @@ func TestNeedsRebuild(t *testing.T) {
 		"no source runs":    {protocol.Copies{Set: stores{lost}}, stores{a, b, c}, false},
 		"the cluster grows": {protocol.Copies{Set: stores{a, b}}, stores{a, b, c}, false},
 	} {
-		assert.Equal(t, tc.want, needsRebuild(&protocol.ShardRecord{Copies: &tc.copies}, 2, tc.hosts, running), name)
+		assert.Equal(t, tc.want, needsRebuild(&protocol.ShardRecord{Copies: &tc.copies}, 2, tc.hosts, running, running), name)
 	}
+	full := &protocol.ShardRecord{Copies: &protocol.Copies{Set: stores{a, b}}}
+	assert.True(t, needsRebuild(full, 1, stores{a, b, c}, running, peers.Volumes{a: "a", c: "c"}), "b was just killed")
 }
 
 func TestEmptyNodeNeverGivesUpOnALastReplica(t *testing.T) {
@@ -74,4 +77,32 @@ func TestNewCoordinatorWaitsForTheLostVote(t *testing.T) {
 	for _, voters = range [][]sharding.Incarnation{{a, b, self}, {a, b, lost}} {
 		assert.Empty(t, g.waitsFor(), "%v", voters)
 	}
+}
+
+func TestReplacementOutlastsARestart(t *testing.T) {
+	path, log := filepath.Join(t.TempDir(), "JOINING"), slog.New(slog.DiscardHandler)
+	resumeReplacement(path, true, log)
+	replaces, finish := resumeReplacement(path, false, log)
+	assert.True(t, replaces)
+	finish()
+	replaces, _ = resumeReplacement(path, false, log)
+	assert.False(t, replaces)
+}
+
+func TestRollCallRetriesTheSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members, back := []sharding.Member{{Node: "a"}, {Node: "b"}}, time.Now().Add(time.Second)
+		r := &rollCall{answers: map[sharding.Member]*rollCallAnswer{}, call: func(m sharding.Member) error {
+			if m.Node == "b" && time.Now().Before(back) {
+				time.Sleep(time.Second)
+				return context.DeadlineExceeded
+			}
+			return nil
+		}}
+		assert.Equal(t, map[sharding.Member]bool{members[0]: true}, r.present(members))
+		time.Sleep(2 * time.Second)
+		r.present(members)
+		synctest.Wait()
+		assert.Len(t, r.present(members), 2)
+	})
 }

@@ -50,18 +50,19 @@ func (p *Plane) resign(c coordinator.TransferLeadership) {
 	if err != nil || !p.leadsIn(term) {
 		return
 	}
-	for _, id := range c.To {
-		i := slices.IndexFunc(seats, func(s seat) bool { return s.ID == id && s.Voter })
-		if i < 0 {
-			continue
-		}
-		p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", seats[i].Address)
-		// With two voters, the other one cannot win unless its log is complete.
-		if err := p.transferTo(seats[i]); err != nil && p.leadsIn(term) && len(votersAfter(seats, change{})) > 2 {
-			p.cfg.Logger.Warn("the transfer of leadership has failed, so this node forces an election", "error", err)
-			p.resignation.until.Store(new(time.Now().Add(abstainFor * p.cfg.Heartbeat)))
-		}
+	successors := slices.DeleteFunc(slices.Clone(seats), func(s seat) bool {
+		return !s.Voter || s.ID == p.cfg.Server || len(c.To) > 0 && !slices.Contains(c.To, s.ID)
+	})
+	// An election that needs the vote of a slow server may time out again and again.
+	majority := 2*len(successors) > len(votersAfter(seats, change{}))
+	if len(successors) == 0 || c.Optional && !majority {
 		return
+	}
+	best := slices.MinFunc(successors, func(a, b seat) int { return slices.Index(c.To, a.ID) - slices.Index(c.To, b.ID) })
+	p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", best.Address)
+	if err := p.transferTo(best); err != nil && p.leadsIn(term) && majority {
+		p.cfg.Logger.Warn("the transfer of leadership has failed, so this node forces an election", "error", err)
+		p.resignation.until.Store(new(time.Now().Add(abstainFor * p.cfg.Heartbeat)))
 	}
 }
 

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"slices"
 	"testing"
@@ -52,7 +53,19 @@ func (c noTransferConn) Write(b []byte) (int, error) {
 func TestFailedTransferForcesAnElection(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
 	leader := (&committer{t: t}).commit(1, servers...)
-	others, term := followersOf(leader, servers), leader.Term()
-	leader.resign(coordinator.TransferLeadership{To: []sharding.Incarnation{others[0].id}})
+	term := leader.Term()
+	leader.resign(coordinator.TransferLeadership{})
 	eventually(t, "there is an election", func() bool { l := leaderOf(servers); return l != nil && l.Term() > term })
+}
+
+func TestSlowLeaderStaysIfItsVoteIsNeeded(t *testing.T) {
+	var log lockedBuffer
+	servers := threeVoters(t, func(_ int, c Config) Config {
+		c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		return c
+	})
+	leader := (&committer{t: t}).commit(1, servers...)
+	only := []sharding.Incarnation{followersOf(leader, servers)[0].id}
+	leader.resign(coordinator.TransferLeadership{To: only, Optional: true})
+	assert.Zero(t, log.count("gives up leadership"))
 }

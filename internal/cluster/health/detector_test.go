@@ -75,8 +75,8 @@ func (r *rig) run(w world, d time.Duration) string {
 			}
 		}
 		r.Evaluate(r.at, members)
-		if to, _ := r.Successors(func(sharding.Member) bool { return true }); to != nil {
-			r.successors = to
+		if y := r.Yields(func(sharding.Member) bool { return true }); y != nil {
+			r.successors = y.To
 		}
 	}
 	var all []string
@@ -152,4 +152,22 @@ func TestNewLeaderKeepsAConditionUntilItsNodeReports(t *testing.T) {
 	r.Adopt(r.at, member("b"), protocol.Conditions{{Fault: protocol.FaultSlowDisk}})
 	assert.Equal(t, "b:slow_disk", r.run(world{stopped: "b"}, time.Minute))
 	assert.Empty(t, r.run(world{}, minHold+time.Second))
+}
+
+func TestIsolatedLeaderYieldsUnlessAllAreIsolated(t *testing.T) {
+	yields := func(registered ...string) (y *Yield) {
+		r, w := newRig("abc"), world{cut: "ab ac bc"}
+		for end := r.at.Add(10 * time.Second); r.at < end && y == nil; r.at = r.at.Add(Interval) {
+			var members []sharding.Member
+			for _, x := range registered {
+				members = append(members, member(x))
+				r.Observe(r.at, member(x), w.reportOf(x, r.names))
+			}
+			r.Evaluate(r.at, members)
+			y = r.Yields(func(sharding.Member) bool { return true })
+		}
+		return y
+	}
+	assert.NotNil(t, yields("a"), "the leases of the others have expired")
+	assert.Nil(t, yields("a", "b", "c"), "only probes fail")
 }

@@ -26,34 +26,57 @@ func (d *Detector) handicap(n *node) (h int) {
 	return h + count(!d.Conditions(n.member).Prompt())
 }
 
-// Successors returns the members to which the leader should transfer its role now, the best first, and why. It
-// follows each Evaluate. eligible says who runs a Raft server.
-func (d *Detector) Successors(eligible func(sharding.Member) bool) (members []sharding.Member, why string) {
-	// An isolated leader has no reports to go by. But Raft would have deposed it if the others were not running.
+// Yield is a leader's wish to give up its role.
+type Yield struct {
+	To  []sharding.Member // the best first; none: any voter
+	Why string
+	// Slow says that the leader still works, so it must not risk an election that needs its own vote.
+	Slow bool
+}
+
+// Yields returns nil unless the leader should transfer its role now. It follows each Evaluate. eligible says who runs a
+// Raft server.
+func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
+	// An isolated leader may have no reports to go by. But Raft would have deposed it if the others were not running.
 	own, isolated := d.handicap(d.self), d.isolated(d.self, cutAfter)
+	blind, slow := isolated, !isolated && own == 1
 	var better []*node
 	for _, n := range d.members {
-		if n != d.self && (isolated || own > 0 && d.fresh(n) && d.handicap(n) < own) && eligible(n.member) {
+		if n == d.self || !isolated && own == 0 {
+			continue
+		}
+		blind = blind && !d.fresh(n)
+		if !d.isolated(n, 0) && (isolated || d.answers(n) && d.handicap(n) < own) && eligible(n.member) {
 			better = append(better, n)
 		}
 	}
 	switch {
-	case len(better) == 0 || d.off.Leadership:
+	case len(better) == 0 && !blind || d.off.Leadership:
 		d.yielding = 0
-		return nil, ""
+		return nil
 	case d.yielding == 0:
 		d.yielding = d.now
 	}
-	if d.now.Sub(d.yielding) < yieldAfter || d.now < d.yieldAt || own == 1 && d.now.Sub(d.began) < warmUp {
-		return nil, ""
+	if d.now.Sub(d.yielding) < yieldAfter || d.now < d.yieldAt || slow && d.now.Sub(d.began) < warmUp {
+		return nil
 	}
 	d.yieldAt, d.quiet = d.now.Add(yieldEvery), d.now.Add(yieldTakes)
+	y := &Yield{Why: "it cannot exchange messages with all nodes", Slow: slow}
+	if slow {
+		y.Why, d.yieldAt, d.quiet = d.Conditions(d.self.member)[0].Message, d.quiet, 0
+	}
 	slices.SortStableFunc(better, func(a, b *node) int { return d.handicap(a) - d.handicap(b) })
 	for _, n := range better {
-		members = append(members, n.member)
+		if !blind {
+			y.To = append(y.To, n.member)
+		}
 	}
-	if !isolated && own == 1 {
-		return members, d.Conditions(d.self.member)[0].Message
-	}
-	return members, "it cannot exchange messages with all nodes"
+	return y
+}
+
+// answers reports whether a node is in touch with the leader. The report of one that has just stopped is still fresh.
+func (d *Detector) answers(n *node) bool {
+	return d.fresh(n) && !slices.ContainsFunc(d.self.links, func(o observation) bool {
+		return o.peer == n && o.silent > n.running
+	})
 }

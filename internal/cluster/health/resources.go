@@ -75,22 +75,34 @@ type usage struct {
 	answers []sharding.Instant // the last one, for each node that reports no error
 }
 
-func (d *Detector) usageOf(s subject) (u usage) {
+// usages covers the dependencies that fail on some node.
+func (d *Detector) usages() map[subject]*usage {
+	all := map[subject]*usage{}
 	for _, n := range d.members {
-		if !d.fresh(n) {
-			continue
-		}
-		for _, r := range n.report.Dependencies {
-			if s != (subject{r.Fault, r.Type}) || r.Starting {
-				continue
-			}
-			if u.nodes++; r.Error == "" {
-				u.answers = append(u.answers, n.reportedAt.Add(-time.Duration(r.IdleMillis)*time.Millisecond))
+		for s := range n.failing { // unordered: fills a map
+			if all[s] == nil {
+				all[s] = &usage{}
 			}
 		}
 	}
-	slices.Sort(u.answers)
-	return u
+	for _, n := range d.members {
+		if len(all) == 0 || !d.fresh(n) {
+			continue
+		}
+		for _, r := range n.report.Dependencies {
+			if u := all[subject{r.Fault, r.Type}]; u != nil && !r.Starting {
+				if u.nodes++; r.Error == "" {
+					u.answers = append(u.answers, n.reportedAt.Add(-time.Duration(r.IdleMillis)*time.Millisecond))
+				}
+			}
+		}
+	}
+	for s, u := range all { // unordered: each is judged alone
+		if slices.Sort(u.answers); len(u.answers) == 0 && u.nodes > 1 {
+			d.sharedAt[s] = d.now
+		}
+	}
+	return all
 }
 
 // judgeDependencies blames a node if a third of the nodes have had an answer since its failure began. That a peer
@@ -101,7 +113,7 @@ func (d *Detector) judgeDependencies() {
 			delete(d.sharedAt, s)
 		}
 	}
-	usages := map[subject]usage{}
+	usages := d.usages()
 	for _, n := range d.members {
 		if !d.fresh(n) || len(n.failing) == 0 {
 			continue
@@ -111,14 +123,7 @@ func (d *Detector) judgeDependencies() {
 			if r.Error == "" {
 				continue
 			}
-			u, known := usages[s]
-			if !known {
-				u = d.usageOf(s)
-				usages[s] = u
-			}
-			if len(u.answers) == 0 && u.nodes > 1 {
-				d.sharedAt[s] = d.now
-			}
+			u := usages[s]
 			earlier, _ := slices.BinarySearch(u.answers, n.failing[s])
 			if _, shared := d.sharedAt[s]; !shared && 3*(len(u.answers)-earlier) >= max(u.nodes, 1) ||
 				n.confirmed(s) || d.off.Shared {
