@@ -19,6 +19,8 @@ import (
 //go:embed sharding/*[^t].go sharding/*[^s]t.go sharding/jsonvalue/*[^t].go internal/base/jsonscan/*[^t].go
 //go:embed internal/data/codec/*[^t].go internal/data/codec/*[^s]t.go internal/data/keeper/*[^t].go
 //go:embed internal/service/contract/*[^t].go internal/service/contract/*[^s]t.go
+//go:embed internal/base/secretfile/secretfile.go internal/base/savedtext/savedtext.go
+//go:embed internal/base/savedtext/json.go
 var source embed.FS
 
 func init() { hook.Source = source }

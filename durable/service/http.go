@@ -3,7 +3,6 @@
 package service
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/hmac"
@@ -20,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/secretfile"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -61,7 +61,7 @@ func newHTTPServer(kind sharding.Kind, options []Option) (*server, error) {
 
 // ListenAndServe serves a kind until ctx ends, and then lets open calls finish. It listens on $HOST and $PORT, by
 // default 127.0.0.1:9000, and prints the URL to stdout. If $DROVER_SECRET_FILE is set, it reads secrets from that
-// file, one a line.
+// file, one a line. Lines that begin with # are comments.
 func ListenAndServe(ctx context.Context, kind sharding.Kind, options ...Option) error {
 	if path := os.Getenv("DROVER_SECRET_FILE"); path != "" {
 		secrets, err := readSecrets(path)
@@ -103,10 +103,8 @@ func readSecrets(path string) (secrets [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
-		if line = bytes.TrimSpace(line); len(line) > 0 {
-			secrets = append(secrets, line)
-		}
+	if secrets, err = secretfile.Parse(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if len(secrets) == 0 {
 		return nil, fmt.Errorf("%s has no secret: write one on each line", path)

@@ -92,7 +92,8 @@ func testProcess(t *testing.T, dir string, env []string, command ...string) {
 		t.Skip("ALL_LANGUAGES is not set")
 	}
 	file := filepath.Join(t.TempDir(), "secrets")
-	require.NoError(t, os.WriteFile(file, append(bytes.Join(testSecrets, []byte("\n")), '\n'), 0o600))
+	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "\uFEFF%s\r\n#\r\n%s\r\n", testSecrets[0], testSecrets[1]),
+		0o600))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var output bytes.Buffer
@@ -203,6 +204,8 @@ func testSignatures(t *testing.T, url string, secrets [][]byte) {
 		{"empty", sign(describe, 0) + ",s=", refused},
 		{"malformed", "t=soon,s=xyz", refused},
 		{"wrong secret", sign(describe, 0, other), refused},
+		{"empty key", sign(describe, 0, nil), refused},
+		{"comment as key", sign(describe, 0, []byte("#")), refused},
 		{"other body", sign(describe+" ", 0, secrets[0]), refused},
 		{"seven minutes old", sign(describe, -7*time.Minute, secrets[0]), refused},
 		{"seven minutes ahead", sign(describe, 7*time.Minute, secrets[0]), refused},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/base/secretfile"
 )
 
 // Header carries the signatures of a call: t=SECONDS,s=HEX, with one s for each secret.
@@ -54,16 +55,14 @@ const (
 )
 
 // SecretFile reads a file with one secret a line, and returns a value for Config.Secrets, which is nil if path is
-// empty. It ignores empty lines, and white space around a secret. If w is not nil, it reloads the file under the name.
+// empty. If w is not nil, it reloads the file under the name.
 func SecretFile(w *reload.Watcher, name, path string) (func() [][]byte, error) {
 	if path == "" {
 		return nil, nil
 	}
 	value, err := reload.Open(w, name, []string{path}, func(contents [][]byte) (secrets [][]byte, err error) {
-		for line := range bytes.Lines(bytes.TrimPrefix(contents[0], []byte("\uFEFF"))) {
-			if line = bytes.TrimSpace(line); len(line) > 0 {
-				secrets = append(secrets, line)
-			}
+		if secrets, err = secretfile.Parse(contents[0]); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		if len(secrets) == 0 || len(secrets) > maxSecrets || len(contents[0]) > maxSecretFile {
 			return nil, fmt.Errorf("%s must have 1 to %d secrets, one a line, in at most 64 KiB: make one with "+

@@ -3,7 +3,9 @@
 import asyncio
 import hmac
 import inspect
+import json
 import os
+import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from concurrent.futures import ThreadPoolExecutor
@@ -193,10 +195,25 @@ def _read_secrets() -> list[bytes]:
     path = os.environ.get("DROVER_SECRET_FILE")
     if not path:
         return []
-    secrets = [line.strip() for line in Path(path).read_bytes().splitlines() if line.strip()]
+    secrets = parse_secrets(Path(path).read_bytes())
+    if secrets is None:
+        raise ValueError(f"DROVER_SECRET_FILE names {path}, which is not plain text: save it as UTF-8")
     if not secrets:
         raise ValueError(f"DROVER_SECRET_FILE names {path}, which has no secret: write one a line")
     return secrets
+
+
+def parse_secrets(contents: bytes) -> list[bytes] | None:
+    """Returns the lines that are neither blank nor comments, or None if the contents are not plain text."""
+    try:
+        text = contents.decode(json.detect_encoding(contents))
+    except UnicodeDecodeError:
+        return None
+    lines = [line.strip() for line in text.split("\n")]
+    # These characters show mixed encodings, and a NUL is HMAC's empty key.
+    if re.search(r"[\x00-\x08\x0e-\x1f\x85\ufeff]", text) or any("\r" in line for line in lines):
+        return None
+    return [line.encode() for line in lines if line and not line.startswith("#")]
 
 
 def _check_signature(secrets: list[bytes], header: bytes, body: bytes, now: float) -> str | None:

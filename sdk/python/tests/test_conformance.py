@@ -1,6 +1,7 @@
 """Runs sdk/conformance/cases.json through the built-in server and both adapters."""
 
 import asyncio
+import base64
 import http.client
 import io
 import json
@@ -11,6 +12,7 @@ from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
 from drover import App
+from drover._app import parse_secrets
 
 from .support import conformance_service, serve, shared_file
 
@@ -37,6 +39,11 @@ class ConformanceTest(unittest.TestCase):
         self.assertRegex(logs.output[0], r"(?s)command 'fail' of conformance 'a' failed\nTraceback.*boom")
         for body in (b"", b"[]", b"{}", b"\xff", b"[" * 100_000, b'{"v":1,"op":"turns","type":"t","entities":[1]}'):
             self.assertEqual(post(body)[0], 400, body[:50])
+
+    def test_secret_files(self) -> None:
+        for case in shared_file("secrets.json"):
+            secrets = parse_secrets(base64.b64decode(case["base64"])) or []
+            self.assertEqual([secret.decode() for secret in secrets], case["secrets"], case["name"])
 
     def test_server(self) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", serve(self, self.app)[1])

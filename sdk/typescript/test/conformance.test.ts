@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { parse, stringify } from "../src/json.ts";
+import { parseSecrets } from "../src/service/secrets.ts";
 
 interface Case {
   name: string;
@@ -43,4 +44,10 @@ test("the conformance service passes all cases, logs stacks, and ends on SIGTERM
   service.kill("SIGTERM");
   assert.deepEqual(await ended, [0, null]);
   assert.match(log, /"fail" of conformance "a" failed: Error: boom\n +at .*service\.js/);
+});
+
+test("secret files are read as the node reads them", () => {
+  for (const { name, base64, secrets } of JSON.parse(readFileSync("../conformance/secrets.json", "utf8"))) {
+    assert.deepEqual(parseSecrets(Buffer.from(base64, "base64")) ?? [], secrets, name);
+  }
 });

@@ -2,7 +2,8 @@
 import { isObject, parse } from "../json.js";
 import { MAX_BODY, PROTOCOL_VERSION } from "./protocol.js";
 import { describe, errorText, runEffect, runTurns } from "./run.js";
-import { secretsFromEnvironment, signatureProblem } from "./signature.js";
+import { secretsFromEnvironment } from "./secrets.js";
+import { signatureProblem } from "./signature.js";
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
 export function contentType({ status }) {

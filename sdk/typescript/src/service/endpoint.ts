@@ -4,7 +4,8 @@ import { isObject, parse } from "../json.ts";
 import type { Service } from "./definition.ts";
 import { type EffectInput, type EntityInput, MAX_BODY, PROTOCOL_VERSION } from "./protocol.ts";
 import { describe, type ErrorHandler, errorText, runEffect, runTurns } from "./run.ts";
-import { secretsFromEnvironment, signatureProblem } from "./signature.ts";
+import { secretsFromEnvironment } from "./secrets.ts";
+import { signatureProblem } from "./signature.ts";
 
 /** One service, for entities of any type; or several, each for the type that has its name. */
 export type Services = Service | readonly Service[];

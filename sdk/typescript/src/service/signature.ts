@@ -1,19 +1,8 @@
 // The Drover-Call header, which shows that a request comes from a node.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { readFileSync } from "node:fs";
 
 const MAX_SKEW_SECONDS = 300;
-
-/** Returns the secrets in the file DROVER_SECRET_FILE, or none if that variable is not set. */
-export function secretsFromEnvironment(): string[] {
-  const file = process.env.DROVER_SECRET_FILE;
-  if (!file) return [];
-  const lines = readFileSync(file, "utf8").split("\n");
-  const secrets = lines.map((line) => line.trim()).filter((line) => line !== "");
-  if (secrets.length === 0) throw new Error(`DROVER_SECRET_FILE ${file} is empty: write one secret a line`);
-  return secrets;
-}
 
 /** Returns what is wrong with the signature, or undefined if it is valid. `now` is in milliseconds. */
 export function signatureProblem(
