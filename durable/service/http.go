@@ -38,7 +38,7 @@ func WithSecrets(secrets ...[]byte) Option {
 }
 
 // NewHandler serves a kind that durable.New has made, at any path. Without WithSecrets it accepts calls from anyone
-// who can reach it.
+// who can reach it, except from web pages.
 func NewHandler(kind sharding.Kind, options ...Option) (http.Handler, error) {
 	s, err := newHTTPServer(kind, options)
 	if err != nil {
@@ -117,6 +117,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
 		http.Error(w, "this is a Drover service: send commands to a node", http.StatusMethodNotAllowed)
+		return
+	}
+	if _, fromBrowser := r.Header["Origin"]; fromBrowser && s.secrets == nil {
+		http.Error(w, "a web page may not call a service: send commands to a node", http.StatusForbidden)
 		return
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, contract.MaxBody))

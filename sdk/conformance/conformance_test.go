@@ -61,12 +61,16 @@ func TestLibraries(t *testing.T) {
 		t.Skip("-service is set")
 	}
 	t.Run("go", func(t *testing.T) {
-		handler, err := service.NewHandler(conformance.Kind(), service.WithRelease(conformance.Release),
-			service.WithSecrets(testSecrets...), service.WithLogger(slog.New(slog.DiscardHandler)))
-		require.NoError(t, err)
-		server := httptest.NewServer(handler)
-		defer server.Close()
-		testURL(t, server.URL, testSecrets)
+		serve := func(options ...service.Option) string {
+			handler, err := service.NewHandler(conformance.Kind(), append(options,
+				service.WithRelease(conformance.Release), service.WithLogger(slog.New(slog.DiscardHandler)))...)
+			require.NoError(t, err)
+			server := httptest.NewServer(handler)
+			t.Cleanup(server.Close)
+			return server.URL
+		}
+		testURL(t, serve(service.WithSecrets(testSecrets...)), testSecrets)
+		testWebPage(t, serve())
 	})
 	t.Run("go-module", func(t *testing.T) {
 		if !*goModule {
@@ -94,20 +98,26 @@ func testProcess(t *testing.T, dir string, env []string, command ...string) {
 	file := filepath.Join(t.TempDir(), "secrets")
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "\uFEFF%s\r\n#\r\n%s\r\n", testSecrets[0], testSecrets[1]),
 		0o600))
+	testURL(t, start(t, dir, env, file, command), testSecrets)
+	testWebPage(t, start(t, dir, env, "", command))
+}
+
+// start runs a service with a secret file, which may be "", and returns its URL.
+func start(t *testing.T, dir string, env []string, file string, command []string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	var output bytes.Buffer
 	process, err := launch.Start(ctx,
 		launch.Config{Command: command, Dir: dir, Env: append(env, "DROVER_SECRET_FILE="+file), Output: &output})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, &output)
 	}
-	defer func() {
+	t.Cleanup(func() {
 		if process.Stop(); t.Failed() {
 			t.Logf("output of the service:\n%s", &output)
 		}
-	}()
-	testURL(t, process.URL, testSecrets)
+	})
+	return process.URL
 }
 
 func testModule(t *testing.T, path string) {
@@ -127,6 +137,7 @@ func testURL(t *testing.T, url string, secrets [][]byte) {
 	require.NoError(t, err)
 	defer code.Close()
 	t.Run("invalid requests", func(t *testing.T) { testInvalidRequests(t, url, secrets) })
+	t.Run("web page", func(t *testing.T) { testWebPage(t, url) })
 	if secrets != nil {
 		t.Run("signatures", func(t *testing.T) { testSignatures(t, url, secrets) })
 	}
@@ -213,6 +224,19 @@ func testSignatures(t *testing.T, url string, secrets [][]byte) {
 		status, err := post(t, url, c.header, describe)
 		require.NoError(t, err, c.name)
 		assert.Equal(t, c.status, status, c.name)
+	}
+}
+
+// A browser sends a text/plain POST to any address without asking first.
+func testWebPage(t *testing.T, url string) {
+	for _, origin := range []string{"https://shop.example", "null"} {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(describe))
+		require.NoError(t, err)
+		request.Header = http.Header{"Content-Type": {"text/plain"}, "Origin": {origin}}
+		response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+		require.NoError(t, err)
+		response.Body.Close()
+		assert.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, response.StatusCode, origin)
 	}
 }
 
