@@ -8,7 +8,7 @@ import (
 )
 
 // Show returns the effective configuration as TOML. Secrets come out as if they were not set, with a comment that says
-// how many there are; apart from them it reads back to the same configuration.
+// how many there are; apart from them and the queries of URLs, it reads back to the same configuration.
 func (c *Config) Show() string {
 	var b strings.Builder
 	for _, t := range tables {
@@ -30,7 +30,7 @@ func (c *Config) showTable(b *strings.Builder, t table, i int) {
 		if c.omits(k, i) {
 			continue
 		}
-		field := k.field(c, i)
+		field := k.shown(c, i)
 		if isTable(field) {
 			own = &t.keys[j]
 			continue
@@ -53,6 +53,17 @@ func (c *Config) showTable(b *strings.Builder, t table, i int) {
 			fmt.Fprintf(b, "%s = %s\n", tomldoc.QuoteKey(name), tomldoc.FormatValue(entries[name]))
 		}
 	}
+}
+
+// shown is field without the credentials that the URL of a service or a routee may have.
+func (k key) shown(c *Config, i int) any {
+	field := k.field(c, i)
+	if address, ok := field.(*string); ok && k.name == "url" {
+		if base, query, _ := strings.Cut(*address, "?"); query != "" {
+			return new(base + "?REDACTED") // as redact.URL, which this package may not import
+		}
+	}
+	return field
 }
 
 func header(t table) string {
@@ -126,7 +137,7 @@ func (c *Config) fillTree(into map[string]any, t table, i int) {
 			}
 			at, name = inner, tail
 		}
-		field := k.field(c, i)
+		field := k.shown(c, i)
 		switch f := field.(type) {
 		case *map[string]string, *map[string]any:
 			own := asTable(field)

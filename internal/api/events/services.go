@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -33,7 +34,7 @@ func serviceChange(c *protocol.SetService) Event {
 }
 
 func codeName(c protocol.ServiceCode) string {
-	name := cmp.Or(c.URL, "the code in node.toml")
+	name := cmp.Or(redact.URL(c.URL), "the code in node.toml")
 	if c.Module != [32]byte{} {
 		name = cmp.Or(c.Source, fmt.Sprintf("%s%x…", digest.Prefix, c.Module[:6]))
 	}

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/router"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -32,6 +33,7 @@ func Post(node, target string, conns int) (f router.RouteeFunc, end func()) {
 	t := &http.Transport{MaxIdleConnsPerHost: conns, IdleConnTimeout: time.Minute}
 	client := &http.Client{Transport: t,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	service := fmt.Sprintf("the service of node %s at %s", node, redact.URL(target))
 	return func(ctx context.Context, payload []byte) ([]byte, error) {
 		if len(payload) == 0 || sharding.Format(payload[0]) != sharding.FormatJSON {
 			return nil, fmt.Errorf("%w: this routee takes JSON alone", sharding.ErrBadMessage)
@@ -41,7 +43,7 @@ func Post(node, target string, conns int) (f router.RouteeFunc, end func()) {
 			ctx, cancel = context.WithTimeout(ctx, tellTimeout)
 			defer cancel()
 		}
-		return post(ctx, client, fmt.Sprintf("the service of node %s at %s", node, target), target, payload[1:])
+		return post(ctx, client, service, target, payload[1:])
 	}, t.CloseIdleConnections
 }
 
@@ -69,6 +71,7 @@ func post(ctx context.Context, client *http.Client, service, target string, body
 	text := reply.Bytes()[1:]
 	switch {
 	case answer.StatusCode < 200 || answer.StatusCode > 299:
+		text = []byte(redact.Text(string(text), target))
 		return nil, fmt.Errorf("%s says %s: %s", service, answer.Status,
 			cmp.Or(string(bytes.TrimSpace(text[:min(len(text), 1000)])), "without a reason"))
 	case len(text) == 0:

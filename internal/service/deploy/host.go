@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -195,7 +196,7 @@ func (h *Host) prepare(ctx context.Context, c protocol.ServiceCode, from shardin
 	if d == nil {
 		if d, err = h.describe(ctx, l.code); err != nil {
 			return prepared{}, refused("nothing has changed; start the service, and test it with drover service check",
-				fmt.Errorf("%s gave no description: %w", h.resolve(c).URL, err))
+				fmt.Errorf("%s gave no description: %w", redact.URL(h.resolve(c).URL), err))
 		}
 	}
 	// The version of the active code decides what is allowed. A swap must also work while that code is down.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -49,7 +50,7 @@ func (l location) String() string {
 	if l.isModule() {
 		return l.module.String()
 	}
-	return cmp.Or(l.url, "the code in node.toml")
+	return cmp.Or(redact.URL(l.url), "the code in node.toml")
 }
 
 // target returns the code that every host must load before the change. It is nil if there is none.

@@ -3,6 +3,7 @@ package deploy
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -81,7 +82,7 @@ type ServiceDifferenceView struct {
 }
 
 func codeView(c protocol.ServiceCode) ServiceCodeView {
-	v := ServiceCodeView{URL: c.URL, Source: c.Source, Name: c.Name, Release: c.Release, Version: c.Version}
+	v := ServiceCodeView{URL: redact.URL(c.URL), Source: c.Source, Name: c.Name, Release: c.Release, Version: c.Version}
 	if l := locationOf(c); l.isModule() {
 		v.Digest = l.module.String()
 	}
