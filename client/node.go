@@ -231,6 +231,9 @@ func (r *request) setHeaders(h http.Header, authorization string) {
 	if authorization != "" {
 		h["Authorization"] = []string{authorization}
 	}
+	if path, _, _ := strings.Cut(r.target, "?"); strings.Contains(path, "%") { // a proxy may decode it
+		h["Drover-Path"] = []string{path}
+	}
 	if r.contentType != "" {
 		h["Content-Type"] = []string{r.contentType}
 	}

@@ -175,6 +175,9 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}
+	if strings.Contains(r.path, "%") { // a proxy may decode it
+		req.Header.Set("Drover-Path", r.path)
+	}
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}

@@ -261,6 +261,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeProblem(rec, p)
 		return
 	}
+	if changed := checkPath(r); changed != nil {
+		err = changed
+	}
 	c.params = ps
 	if s.Tracer != nil && route != nil && route.traced {
 		if c.span = s.Tracer.StartHTTP(r, route.pattern); c.span.Context() != "" {

@@ -146,6 +146,8 @@ class Pool:
         reader, writer = connection
         if body is not None:
             headers += f"Content-Length: {len(body)}\r\n"
+        if "%" in (written := path.partition("?")[0]):  # lets the node notice if a proxy decodes and resolves it
+            headers += f"Drover-Path: {written}\r\n"
         head = f"{'GET' if body is None else 'POST'} {path} HTTP/1.1\r\nHost: {address}\r\n"
         response = None
         try:

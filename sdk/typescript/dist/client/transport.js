@@ -76,7 +76,7 @@ export class Transport {
             port: peer.port,
             method,
             path,
-            headers: { ...this.#headers, ...cluster, ...headers },
+            headers: { ...this.#headers, ...cluster, ...pathHeader(path), ...headers },
         });
         let sent = false;
         let cancelled = false;
@@ -132,6 +132,11 @@ export class Transport {
         this.#peers.set(host, peer);
         return peer;
     }
+}
+/** Repeats a path that has escapes, so that the node notices if a proxy decodes and resolves it. */
+function pathHeader(target) {
+    const [path = ""] = target.split("?", 1);
+    return path.includes("%") ? { "Drover-Path": path } : undefined;
 }
 /** Node.js accepts a file without certificates, and then trusts nobody. */
 function readCA(path) {

@@ -114,7 +114,7 @@ export class Transport {
       port: peer.port,
       method,
       path,
-      headers: { ...this.#headers, ...cluster, ...headers },
+      headers: { ...this.#headers, ...cluster, ...pathHeader(path), ...headers },
     });
     let sent = false;
     let cancelled = false;
@@ -168,6 +168,12 @@ export class Transport {
     this.#peers.set(host, peer);
     return peer;
   }
+}
+
+/** Repeats a path that has escapes, so that the node notices if a proxy decodes and resolves it. */
+function pathHeader(target: string): OutgoingHttpHeaders | undefined {
+  const [path = ""] = target.split("?", 1);
+  return path.includes("%") ? { "Drover-Path": path } : undefined;
 }
 
 /** Node.js accepts a file without certificates, and then trusts nobody. */
