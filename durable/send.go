@@ -126,22 +126,25 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 func (e *entity[S]) effect(s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
 	effect, timeout := e.kind.effects[name], e.kind.tryFor
-	wanted, option := e.then(s) != "", "Options.EffectTimeout"
+	wanted := e.then(s) != ""
 	if e.remote != nil {
-		effect, option = e.remote.effect, "service.effect_timeout"
+		effect, timeout = e.remote.effect, 0 // see contract.Service
 	}
 	do := func(ctx context.Context, _ sharding.System) ([]byte, error) {
 		if effect == nil {
 			return nil, fmt.Errorf("the kind has no effect %q any more: add durable.Outside", name)
 		}
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
+		if timeout > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, timeout)
+			defer cancel()
+		}
 		reply, err := effect(ctx, key, payload)
 		if !wanted && errors.Is(err, errUnstorableResult) {
 			return nil, nil
 		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-			err = fmt.Errorf("%w: a try may take %s (%s)", err, timeout, option)
+			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
 		}
 		if err == nil && len(reply) > maxState {
 			err = fmt.Errorf("the effect has succeeded, but its result has %d bytes, and at most %d are kept: return "+

@@ -26,7 +26,7 @@ func (n *Node) isService(t config.Type) bool {
 // kindOf returns the kind of a type's entities.
 func (n *Node) kindOf(t config.Type) sharding.Kind {
 	if n.isService(t) {
-		return builtin.Service(t.Entity, t.Service.RetryFor, t.Service.EffectTimeout)
+		return builtin.Service(t.Entity, t.Service.RetryFor)
 	}
 	return n.kinds[t.Entity]
 }
@@ -51,6 +51,7 @@ func (n *Node) openServices(ctx context.Context, s *startup) error {
 		}
 		b := batcher.New(batcher.Config{
 			Type: t.Name, Timeout: t.Service.Timeout, Calls: t.Service.Calls, Effects: t.Service.Effects, Logger: n.log,
+			EffectTimeout: t.Service.EffectTimeout,
 		})
 		s.add("calls to the service of "+t.Name, func() error { b.Close(); return nil })
 		h, err := n.deployer.AddHost(ctx, deploy.HostConfig{Type: t, Batcher: b, OpenModule: n.moduleOpener(t)})

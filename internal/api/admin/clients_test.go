@@ -14,7 +14,7 @@ import (
 
 func TestKeysThatExpireSoonAreNotDurable(t *testing.T) {
 	for retryFor, want := range map[time.Duration]bool{time.Second: false, minRetryFor: true} {
-		c := Config{Kinds: map[string]sharding.Kind{"own": builtin.Service("own", retryFor, 0)}}
+		c := Config{Kinds: map[string]sharding.Kind{"own": builtin.Service("own", retryFor)}}
 		c.File = &config.Config{}
 		c.File.Types = []config.Type{
 			{Name: "compiled", Entity: "own"},

@@ -86,7 +86,7 @@ func (k *keeping) do(s sharding.Start) *sharding.Ended {
 	if ended.Err = ctx.Err(); ended.Err != nil {
 		return ended // another node may have the entity, and do it
 	}
-	if s.Effect != "" {
+	if s.Effect != "" && s.Within > 0 { // a service times its effects itself
 		defer k.cell.watch(s).Stop()
 	}
 	func() {

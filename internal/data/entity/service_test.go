@@ -93,7 +93,10 @@ func (a *adder) Turns(ctx context.Context, e *contract.Entity) (*contract.Result
 	return r, nil
 }
 
-func (a *adder) Effect(_ context.Context, id, name string, m json.RawMessage, key string) (contract.Answer, error) {
+func (a *adder) Effect(ctx context.Context, id, name string, m json.RawMessage, key string) (contract.Answer, error) {
+	if _, timed := ctx.Deadline(); timed {
+		return contract.Answer{}, errors.New("the timeout has begun before the effect has a slot")
+	}
 	a.set(func() { a.effects = append(a.effects, fmt.Sprint(id, " ", name, " ", key != "")) })
 	return contract.Answer{Value: m}, nil
 }
@@ -129,7 +132,7 @@ func (a *adder) during(s *shop, send func()) {
 func serviceTest(t *testing.T, test func(*testing.T, *shop, *adder)) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &adder{}
-		kind := builtin.Service(contract.KindHTTP, 0, 0)
+		kind := builtin.Service(contract.KindHTTP, 0)
 		test(t, newShopWith(t, kind, a, &disk{Memory: journal.NewMemory()}, 1, Habits{}), a)
 	})
 }

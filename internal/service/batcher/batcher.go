@@ -11,9 +11,7 @@ package batcher
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -21,16 +19,17 @@ import (
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding"
 )
 
 // Config configures a Batcher. A zero field has its default.
 type Config struct {
 	Type    string
-	Timeout time.Duration // of a call; default 5s. The context of an effect has its own.
+	Timeout time.Duration // of a call; default 5s
 	Calls   int           // concurrent calls with turns; default 4
 	Effects int           // concurrent effects; default 64
 	Logger  *slog.Logger
+
+	EffectTimeout time.Duration // of an attempt, from when it is sent; default 1m
 }
 
 // Target is the code of a service. The Batcher does not close it.
@@ -78,6 +77,7 @@ var (
 // New returns a Batcher without code. Until Activate is called, requests wait for up to Config.Timeout.
 func New(cfg Config) *Batcher {
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
+	cfg.EffectTimeout = cmp.Or(cfg.EffectTimeout, time.Minute)
 	cfg.Calls, cfg.Effects = cmp.Or(cfg.Calls, 4), cmp.Or(cfg.Effects, 64)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("type", cfg.Type)
 	b := &Batcher{
@@ -170,33 +170,6 @@ func (b *Batcher) Describe(ctx context.Context) (*contract.Description, error) {
 		}
 		if d, err := rel.description(ctx); !errors.Is(err, errReplaced) {
 			return d, err
-		}
-	}
-}
-
-// Effect implements contract.Service.
-func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (
-	contract.Answer, error,
-) {
-	select {
-	case b.effects <- struct{}{}:
-		defer func() { <-b.effects }()
-	case <-ctx.Done():
-		return contract.Answer{}, fmt.Errorf("%d other effects are running, which is the limit (service.effects): %w",
-			b.cfg.Effects, ctx.Err())
-	}
-	for {
-		rel, err := b.current(ctx)
-		if err != nil {
-			return contract.Answer{}, err
-		}
-		if rel.hold() {
-			defer rel.letGo()
-			var trace contract.Trace
-			trace.Traceparent, trace.Tracestate = sharding.TraceOf(ctx)
-			a, err := rel.effect(ctx, trace.AddTo(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key)))
-			b.counters.effect(a, err)
-			return a, err
 		}
 	}
 }

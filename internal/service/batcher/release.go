@@ -263,17 +263,3 @@ func (rel *release) report(c Call) {
 		(*f)(c)
 	}
 }
-
-func (rel *release) effect(ctx context.Context, request []byte) (contract.Answer, error) {
-	switch {
-	case rel.target.Effects == nil:
-		return contract.Answer{}, errNoEffects
-	case len(request) > contract.MaxBody:
-		return contract.Answer{}, errRequestTooLarge
-	}
-	body, err := rel.target.Effects.Call(ctx, request)
-	if err != nil {
-		return contract.Answer{}, err
-	}
-	return contract.DecodeAnswer(body)
-}

@@ -193,7 +193,8 @@ type Service interface {
 	// Turns runs the first turns of an entity, at least one. It does not change e. An error means that the service is
 	// unavailable, and says why; a turn that the code cannot handle has the outcome Failed.
 	Turns(ctx context.Context, e *Entity) (*Result, error)
-	// Effect makes one attempt at an effect. After an error it is tried again under the same key.
+	// Effect makes one attempt at an effect. After an error it is tried again under the same key. It applies
+	// the timeout itself, because the wait for other effects does not count.
 	Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (Answer, error)
 	// Describe returns the description of the active code. It calls the code only if there is none yet.
 	Describe(ctx context.Context) (*Description, error)

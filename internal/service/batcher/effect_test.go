@@ -1,0 +1,40 @@
+package batcher
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+)
+
+type codeFunc func(ctx context.Context, request []byte) ([]byte, error)
+
+func (f codeFunc) Call(ctx context.Context, request []byte) ([]byte, error) { return f(ctx, request) }
+
+// slowEffects take d each.
+func slowEffects(d time.Duration) codeFunc {
+	return func(ctx context.Context, _ []byte) ([]byte, error) { return []byte(`{"value":1}`), sleep(ctx, d) }
+}
+
+func TestEffectTimeout(t *testing.T) {
+	run(t, "excludes the wait for a slot", Config{}, func(t *testing.T, b *Batcher, f *fake) {
+		b.Activate(Target{Turns: f, Effects: slowEffects(20 * time.Second)})
+		began := time.Now()
+		var wg sync.WaitGroup
+		for range 500 {
+			wg.Go(func() {
+				_, err := b.Effect(t.Context(), "a", "charge", nil, "k")
+				assert.NoError(t, err)
+			})
+		}
+		wg.Wait()
+		assert.Equal(t, 8*20*time.Second, time.Since(began), "64 at a time")
+	})
+	run(t, "ends an attempt", Config{}, func(t *testing.T, b *Batcher, f *fake) {
+		b.Activate(Target{Turns: f, Effects: slowEffects(time.Hour)})
+		_, err := b.Effect(t.Context(), "a", "charge", nil, "k")
+		assert.EqualError(t, err, "no answer within 1m0s (service.effect_timeout)")
+	})
+}
