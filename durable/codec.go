@@ -8,6 +8,7 @@ import (
 	"reflect"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/jsonvalue"
 )
@@ -99,14 +100,16 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 			err = codec.VerifyJSON(&r, result[1:])
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w, so it will run again with the same key: %w", errUnstorableResult,
-				textOnly(err))
+			return nil, badResult(textOnly(err))
 		}
 		return result, nil
 	}
 }
 
-var errUnstorableResult = errors.New("the effect has succeeded, but its result cannot be stored")
+func badResult(cause error) *Error {
+	r := contract.BadResult(cause)
+	return newRefusal(r.Code, r.Text)
+}
 
 type effectFunc = func(ctx context.Context, key string, payload []byte) ([]byte, error)
 

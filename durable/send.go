@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -140,15 +141,14 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 			defer cancel()
 		}
 		reply, err := effect(ctx, key, payload)
-		if !wanted && errors.Is(err, errUnstorableResult) {
-			return nil, nil
-		}
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
 		}
 		if err == nil && len(reply) > maxState {
-			err = fmt.Errorf("the effect has succeeded, but its result has %d bytes, and at most %d are kept: return "+
-				"less", len(reply), maxState)
+			reply, err = nil, badResult(fmt.Errorf("it has %d bytes, and the limit is %d", len(reply), maxState))
+		}
+		if r := (result{err: err}).refusal(); !wanted && r != nil && r.Code == contract.CodeBadResult {
+			return nil, nil
 		}
 		return reply, err
 	}

@@ -194,7 +194,7 @@ func TestAcknowledgedEventsStayReadable(t *testing.T) {
 	assert.Equal(t, 3, n)
 }
 
-// Messages, replies and effect results that would not arrive equal fail the command or the attempt.
+// Messages and replies that would not arrive equal fail the command. Such a result of an effect becomes a refusal.
 func TestRefusedMessagesAndResults(t *testing.T) {
 	type box struct{ N int }
 	ref := durable.Type[box]("box").Ref("a")
@@ -207,7 +207,9 @@ func TestRefusedMessagesAndResults(t *testing.T) {
 		durable.Outside[box](effect, func(context.Context, string, int) (string, error) { return result, nil }),
 		durable.Read(many, func(*box, *durable.Turn, []int) ([]int, error) { return make([]int, 140_000), nil }),
 		durable.On(done, func(b *box, _ *durable.Turn, r durable.Result[string]) (durable.None, error) {
-			b.N += len(r.Value)
+			if b.N += len(r.Value); r.Refused != nil && r.Refused.Code == "bad-result" {
+				b.N += 100
+			}
 			return durable.None{}, nil
 		}),
 		durable.On(do, func(b *box, t *durable.Turn, what string) (string, error) {
@@ -241,7 +243,7 @@ func TestRefusedMessagesAndResults(t *testing.T) {
 	s.Advance(time.Second)
 	result = "fixed"
 	s.Settle()
-	assert.Equal(t, box{1 + len(result)}, durabletest.State(s, ref))
+	assert.Equal(t, box{101}, durabletest.State(s, ref), "the effect has not run again")
 }
 
 // A failed command is undone even if it has changed only what cannot be stored.

@@ -100,16 +100,17 @@ func TestWhatJSONWouldLoseFailsTheTurn(t *testing.T) {
 	}), ".Cents does not read back")
 }
 
-func TestAnEffectResultThatJSONWouldLoseIsAnError(t *testing.T) {
+func TestAnEffectResultThatJSONWouldLoseIsRefused(t *testing.T) {
 	handler, err := service.NewHandler(kindOf(durable.Outside[order](durable.Effect[int, stamped]{Name: "pay"},
 		func(_ context.Context, _ string, cents int) (stamped, error) { return stamped{Cents: cents}, nil })),
 		service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)
-	for cents, want := range []int{http.StatusOK, http.StatusInternalServerError} {
+	for cents, want := range []string{`{"value":`, `{"refused":{"code":"bad-result"`} {
 		body := fmt.Sprintf(`{"v":1,"op":"effect","type":"k","id":"a","name":"pay","key":"k","message":%d}`, cents)
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)))
-		assert.Equal(t, want, w.Code, w.Body)
+		assert.Equal(t, http.StatusOK, w.Code)
+		assert.Contains(t, w.Body.String(), want)
 	}
 }
 

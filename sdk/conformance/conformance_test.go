@@ -141,6 +141,7 @@ func testURL(t *testing.T, url string, secrets [][]byte) {
 	if secrets != nil {
 		t.Run("signatures", func(t *testing.T) { testSignatures(t, url, secrets) })
 	}
+	t.Run("unstorable result", func(t *testing.T) { testUnstorableResult(t, code) })
 	testCases(t, code, false)
 }
 

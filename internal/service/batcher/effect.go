@@ -3,6 +3,7 @@ package batcher
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/droverhq/drover/internal/service/contract"
@@ -68,6 +69,9 @@ func (rel *release) effect(ctx context.Context, request []byte) (contract.Answer
 		return contract.Answer{}, errRequestTooLarge
 	}
 	body, err := rel.target.Effects.Call(ctx, request)
+	if _, tooLarge := errors.AsType[*contract.Fault](err); tooLarge {
+		return contract.Answer{Refused: contract.BadResult(err)}, nil
+	}
 	if err != nil {
 		return contract.Answer{}, err
 	}

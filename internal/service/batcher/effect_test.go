@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/service/contract"
 )
 
 type codeFunc func(ctx context.Context, request []byte) ([]byte, error)
@@ -36,5 +38,15 @@ func TestEffectTimeout(t *testing.T) {
 		b.Activate(Target{Turns: f, Effects: slowEffects(time.Hour)})
 		_, err := b.Effect(t.Context(), "a", "charge", nil, "k")
 		assert.EqualError(t, err, "no answer within 1m0s (service.effect_timeout)")
+	})
+}
+
+func TestEffectWithTooLargeAResult(t *testing.T) {
+	run(t, "is final", Config{}, func(t *testing.T, b *Batcher, f *fake) {
+		f.with(func() { f.down = &contract.Fault{Text: "too large"} })
+		a, err := b.Effect(t.Context(), "a", "charge", nil, "k")
+		if assert.NoError(t, err) {
+			assert.Equal(t, contract.CodeBadResult, a.Refused.Code)
+		}
 	})
 }

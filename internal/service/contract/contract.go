@@ -130,6 +130,15 @@ type Refusal struct {
 	Text string `json:"text"`
 }
 
+// CodeBadResult is the refusal that stands for the result of an effect that has succeeded, if that result cannot be
+// stored. An error would make the effect run again.
+const CodeBadResult = "bad-result"
+
+// BadResult returns such a refusal.
+func BadResult(cause error) *Refusal {
+	return &Refusal{CodeBadResult, "the effect has succeeded, but its result cannot be stored: " + cause.Error()}
+}
+
 // Alarm comes back to the entity under its name.
 type Alarm struct {
 	At      int64           `json:"at"` // ms since 1970

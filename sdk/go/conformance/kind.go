@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/droverhq/drover/durable"
@@ -74,6 +75,8 @@ func Kind() sharding.Kind {
 		durable.Internal(ring, func(s *state, _ *turn, n int64) (null, error) { s.Count += n; return nil, nil }),
 		durable.On(sent, takeAnswer),
 		durable.Outside[state](charge, double),
+		durable.Outside[state](durable.Effect[anything, float64]{Name: "nan"},
+			func(context.Context, string, anything) (float64, error) { return math.NaN(), nil }),
 	)
 }
 

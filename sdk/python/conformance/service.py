@@ -122,5 +122,10 @@ def run_charge(effect: Effect, n: int) -> int:
     return 2 * n
 
 
+@service.effect
+def nan(effect: Effect) -> float:
+    return float("nan")
+
+
 if __name__ == "__main__":
     service.serve()

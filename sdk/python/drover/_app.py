@@ -47,13 +47,13 @@ class EffectCall:
             if self._handler.decode is not None:
                 message = self._handler.decode(message)
             value = self._handler.call((self._effect,), message)
-            return self._finish(value) if inspect.isawaitable(value) else (200, dumps({"value": to_json(value)}))
+            return self._finish(value) if inspect.isawaitable(value) else _success(value)
         except (Exception, SystemExit) as error:
             return self._failure(error)
 
     async def _finish(self, value: Awaitable[Any]) -> Response:
         try:
-            return 200, dumps({"value": to_json(await value)})
+            return _success(await value)
         except (Exception, SystemExit) as error:
             return self._failure(error)
 
@@ -185,6 +185,15 @@ class App:
             return _error(400, "unknown op: want turns, describe or effect")
         except (ValueError, LookupError, TypeError) as error:  # those of handlers do not get here
             return _error(400, f"the body is not a call from a Drover node: {type(error).__name__}: {error}")
+
+
+def _success(value: object) -> Response:
+    """Answers for an effect that has returned, which must not run again whatever its result."""
+    try:
+        return 200, dumps({"value": to_json(value)})
+    except Exception as error:
+        text = f"the effect has succeeded, but its result cannot be stored: {error}"
+        return 200, dumps({"refused": refusal(Refused("bad-result", text))})
 
 
 def _error(status: int, text: str) -> Response:

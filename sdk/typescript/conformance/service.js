@@ -66,6 +66,7 @@ const conformance = defineService({
     },
   },
   effects: {
+    nan: () => Number.NaN,
     charge(message) {
       const amount = int64(message);
       if (amount < 0n) throw new Error("cannot charge a negative amount");

@@ -27,13 +27,21 @@ export async function runEffect(service, input) {
     const handler = service.effects.get(name);
     if (!handler)
         throw new Error(unknownName("effect", name, [...service.effects.keys()]));
+    let value;
     try {
-        return `{"value":${stringify(await handler(message ?? null, context))}}`;
+        value = await handler(message ?? null, context);
     }
     catch (error) {
         if (error instanceof Refusal)
             return `{${refusedMember(error)}}`;
         throw error;
+    }
+    try {
+        return `{"value":${stringify(value)}}`;
+    }
+    catch (error) {
+        const text = `the effect has succeeded, but its result cannot be stored: ${errorText(error)}`;
+        return `{${refusedMember(new Refusal("bad-result", text))}}`;
     }
 }
 /**

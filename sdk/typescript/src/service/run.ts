@@ -34,11 +34,18 @@ export async function runEffect(service: Service, input: EffectInput): Promise<s
   const context = traceparent ? { type, id, key, traceparent, tracestate } : { type, id, key };
   const handler = service.effects.get(name);
   if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
+  let value: unknown;
   try {
-    return `{"value":${stringify(await handler(message ?? null, context))}}`;
+    value = await handler(message ?? null, context);
   } catch (error) {
     if (error instanceof Refusal) return `{${refusedMember(error)}}`;
     throw error;
+  }
+  try {
+    return `{"value":${stringify(value)}}`;
+  } catch (error) {
+    const text = `the effect has succeeded, but its result cannot be stored: ${errorText(error)}`;
+    return `{${refusedMember(new Refusal("bad-result", text))}}`;
   }
 }
 
