@@ -64,7 +64,11 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 	if effect == nil {
 		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", v.kind.name, r.Name)
 	}
-	ctx, cancel := context.WithTimeout(ctx, v.kind.tryFor)
+	timeout := v.kind.tryFor
+	if r.Timeout > 0 && r.Timeout < timeout.Milliseconds() {
+		timeout = time.Duration(r.Timeout) * time.Millisecond
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx = withTrace(ctx, r.Traceparent, r.Tracestate)
 	var value []byte

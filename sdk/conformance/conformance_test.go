@@ -142,6 +142,7 @@ func testURL(t *testing.T, url string, secrets [][]byte) {
 		t.Run("signatures", func(t *testing.T) { testSignatures(t, url, secrets) })
 	}
 	t.Run("unstorable result", func(t *testing.T) { testUnstorableResult(t, code) })
+	t.Run("cancellation", func(t *testing.T) { testCancellation(t, code) })
 	testCases(t, code, false)
 }
 

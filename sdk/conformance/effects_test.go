@@ -1,11 +1,14 @@
 package conformance_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/service/remote"
 )
 
 func effect(name, key string) []byte {
@@ -20,4 +23,25 @@ func testUnstorableResult(t *testing.T, code contract.Code) {
 	require.NoError(t, err)
 	require.NotNil(t, answer.Refused)
 	require.Equal(t, contract.CodeBadResult, answer.Refused.Code)
+}
+
+// A handler is cancelled at the request's timeout, and when its connection ends.
+func testCancellation(t *testing.T, code contract.Code) {
+	awaitHandlers := func(n string) {
+		require.Eventually(t, func() bool {
+			body, _ := code.Call(t.Context(), effect("waiting", "k"))
+			answer, _ := contract.DecodeAnswer(body)
+			return string(answer.Value) == n
+		}, patient, 10*time.Millisecond, "want %s running handlers", n)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	defer cancel()
+	_, err := code.Call(ctx, contract.AddTimeout(effect("wait", "k-1"), 20*time.Millisecond))
+	require.ErrorAs(t, err, new(*remote.StatusError))
+	awaitHandlers("0")
+
+	go code.Call(ctx, effect("wait", "k-2"))
+	awaitHandlers("1")
+	cancel()
+	awaitHandlers("0")
 }

@@ -5,7 +5,8 @@
 // whether to try again, and in how small a call (retry.go). Whether the turns or the service are to blame is told by a
 // request for the description (health.go).
 //
-// Goroutines: one for each call that serves the queue, and one for each target that asks for its description.
+// Goroutines: one for each call that serves the queue, one for each attempt at an effect, and one for each target that
+// asks for its description.
 package batcher
 
 import (

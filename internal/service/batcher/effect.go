@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -21,7 +22,7 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	var trace contract.Trace
 	trace.Traceparent, trace.Tracestate = sharding.TraceOf(ctx)
 	request := contract.AppendEffect(nil, b.cfg.Type, id, name, message, key)
-	a, err := rel.attempt(ctx, trace.AddTo(request))
+	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, b.cfg.EffectTimeout)))
 	b.counters.effect(a, err)
 	return a, err
 }
@@ -49,16 +50,30 @@ func (rel *release) freeSlot() {
 	<-rel.effects
 }
 
-// attempt calls the service, and frees the slot.
+// overtime is how long an attempt that has timed out may keep its slot. It bounds the harm of handlers that hang.
+const overtime = 5 * time.Minute
+
+// attempt calls the service, and fails at the timeout. The call stays open and keeps its slot until the service
+// answers, since only that shows that the handler has stopped. So the limit holds even if handlers ignore their
+// cancellation.
 func (rel *release) attempt(ctx context.Context, request []byte) (contract.Answer, error) {
-	defer rel.freeSlot()
-	timed, cancel := context.WithTimeout(ctx, rel.cfg.EffectTimeout)
-	defer cancel()
-	a, err := rel.effect(timed, request)
-	if err != nil && timed.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("%w (service.effect_timeout)", &timeoutError{rel.cfg.EffectTimeout})
+	var answer contract.Answer
+	done, timeout := make(chan error, 1), time.After(rel.cfg.EffectTimeout)
+	go func() {
+		defer rel.freeSlot()
+		open, cancel := context.WithTimeout(ctx, rel.cfg.EffectTimeout+overtime)
+		defer cancel()
+		defer context.AfterFunc(rel.ctx, cancel)()
+		var err error
+		answer, err = rel.effect(open, request)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return answer, err
+	case <-timeout:
+		return contract.Answer{}, fmt.Errorf("%w (service.effect_timeout)", &timeoutError{rel.cfg.EffectTimeout})
 	}
-	return a, err
 }
 
 func (rel *release) effect(ctx context.Context, request []byte) (contract.Answer, error) {

@@ -50,3 +50,21 @@ func TestEffectWithTooLargeAResult(t *testing.T) {
 		}
 	})
 }
+
+func TestAbandonedAttemptKeepsItsSlot(t *testing.T) {
+	for takes, held := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: time.Second + overtime} {
+		run(t, takes.String(), Config{Effects: 1, EffectTimeout: time.Second}, func(t *testing.T, b *Batcher, f *fake) {
+			b.Activate(Target{Turns: f, Effects: slowEffects(takes)})
+			began := time.Now()
+			_, err := b.Effect(t.Context(), "a", "charge", nil, "k")
+			assert.Error(t, err)
+			assert.Equal(t, time.Second, time.Since(began))
+
+			b.Activate(Target{Turns: f, Effects: f})
+			_, err = b.Effect(t.Context(), "a", "charge", nil, "k")
+			assert.NoError(t, err)
+			assert.Equal(t, held, time.Since(began).Truncate(time.Second))
+			assert.EqualValues(t, 1000, f.calls[0].Timeout)
+		})
+	}
+}

@@ -55,6 +55,7 @@ type Request struct {
 	Name     string          `json:"name,omitempty"`
 	Message  json.RawMessage `json:"message,omitempty"`
 	Key      string          `json:"key,omitempty"`
+	Timeout  int64           `json:"timeout,omitempty"` // ms after which the handler of an effect is cancelled
 	Trace
 }
 

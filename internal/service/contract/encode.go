@@ -3,6 +3,7 @@ package contract
 import (
 	"encoding/json"
 	"strconv"
+	"time"
 )
 
 // AppendTurns appends a request for turns. States and messages must be valid JSON, and strings valid UTF-8.
@@ -69,6 +70,11 @@ func AppendEffect(b []byte, typeName, id, name string, message json.RawMessage, 
 	b = AppendString(append(appendHead(b, OpEffect, typeName), `,"id":`...), id)
 	b = appendMessage(AppendString(append(b, `,"name":`...), name), message)
 	return append(AppendString(append(b, `,"key":`...), key), '}')
+}
+
+// AddTimeout adds the timeout of an attempt to the request for an effect.
+func AddTimeout(b []byte, timeout time.Duration) []byte {
+	return append(strconv.AppendInt(append(b[:len(b)-1], `,"timeout":`...), timeout.Milliseconds(), 10), '}')
 }
 
 func appendHead(b []byte, op, typeName string) []byte {

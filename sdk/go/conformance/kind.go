@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/durable"
@@ -56,6 +57,7 @@ var (
 
 // Kind returns the service.
 func Kind() sharding.Kind {
+	var waiting atomic.Int64
 	return durable.New("conformance", durable.Options[state]{Version: 2},
 		durable.From[state](1, func(old stateV1) state { return state{Count: old.N} }),
 		durable.On(add, func(s *state, _ *turn, n int64) (int64, error) { s.Count += n; return s.Count, nil }),
@@ -75,6 +77,15 @@ func Kind() sharding.Kind {
 		durable.Internal(ring, func(s *state, _ *turn, n int64) (null, error) { s.Count += n; return nil, nil }),
 		durable.On(sent, takeAnswer),
 		durable.Outside[state](charge, double),
+		durable.Outside[state](durable.Effect[anything, null]{Name: "wait"},
+			func(ctx context.Context, _ string, _ anything) (null, error) {
+				waiting.Add(1)
+				defer waiting.Add(-1)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}),
+		durable.Outside[state](durable.Effect[anything, int64]{Name: "waiting"},
+			func(context.Context, string, anything) (int64, error) { return waiting.Load(), nil }),
 		durable.Outside[state](durable.Effect[anything, float64]{Name: "nan"},
 			func(context.Context, string, anything) (float64, error) { return math.NaN(), nil }),
 	)

@@ -1,5 +1,6 @@
 """The service that sdk/conformance/README.md specifies. Run it with python3; it needs no installation."""
 
+import asyncio
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -125,6 +126,23 @@ def run_charge(effect: Effect, n: int) -> int:
 @service.effect
 def nan(effect: Effect) -> float:
     return float("nan")
+
+
+waiters: set[str] = set()
+
+
+@service.effect
+async def wait(effect: Effect) -> None:
+    waiters.add(effect.key)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        waiters.remove(effect.key)
+
+
+@service.effect
+def waiting(effect: Effect) -> int:
+    return len(waiters)
 
 
 if __name__ == "__main__":

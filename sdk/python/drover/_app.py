@@ -4,6 +4,7 @@ import asyncio
 import hmac
 import inspect
 import json
+import math
 import os
 import re
 import time
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 _MAX_SKEW = 300  # seconds
 _EFFECT_THREADS = 256
+_POLL = 0.25  # seconds between the checks of an effect's connection
 
 
 class EffectCall:
@@ -40,6 +42,18 @@ class EffectCall:
             request["type"], request["id"], request["key"], request.get("traceparent"), request.get("tracestate")
         )
         self._request = request
+        self._deadline = time.monotonic() + request.get("timeout", math.inf) / 1000
+        self._task: asyncio.Future[Response] | None = None
+
+    async def supervise(self, gone: Callable[[], bool]) -> None:
+        """Cancels the handler at the timeout, or once the node has gone. It runs on the same loop as the handler."""
+        while (left := self._deadline - time.monotonic()) > 0:
+            await asyncio.sleep(min(left, _POLL))
+            if gone():
+                break
+        self._effect.cancelled.set()
+        if self._task:
+            self._task.cancel()
 
     def start(self) -> Response | Awaitable[Response]:
         try:
@@ -52,6 +66,17 @@ class EffectCall:
             return self._failure(error)
 
     async def _finish(self, value: Awaitable[Any]) -> Response:
+        self._task = asyncio.ensure_future(self._outcome(value))
+        if self._effect.cancelled.is_set():
+            asyncio.get_running_loop().call_soon(self._task.cancel)
+        try:
+            return await self._task
+        except asyncio.CancelledError:
+            if not self._effect.cancelled.is_set():
+                raise
+            return _error(500, "the attempt was cancelled")
+
+    async def _outcome(self, value: Awaitable[Any]) -> Response:
         try:
             return _success(await value)
         except (Exception, SystemExit) as error:
@@ -155,13 +180,25 @@ class App:
         call = self._dispatch(bytes(body), headers.get(b"drover-call", b""))
         if isinstance(call, tuple):
             return call
-        result = call.start() if call.is_async else await asyncio.wrap_future(self._threads.submit(call.start))
-        return result if isinstance(result, tuple) else await result
+        disconnect = asyncio.ensure_future(_disconnect(receive))
+        supervisor = asyncio.create_task(call.supervise(lambda: disconnect.done() and disconnect.result()))
+        try:
+            result = call.start() if call.is_async else await asyncio.wrap_future(self._threads.submit(call.start))
+            return result if isinstance(result, tuple) else await result
+        finally:
+            supervisor.cancel()
+            disconnect.cancel()
 
-    def _respond(self, body: bytes, signature: bytes) -> Response:
+    def _respond(self, body: bytes, signature: bytes, gone: Callable[[], bool] = lambda: False) -> Response:
         call = self._dispatch(body, signature)
-        result = call if isinstance(call, tuple) else call.start()
-        return result if isinstance(result, tuple) else self._loop.run(result)
+        if isinstance(call, tuple):
+            return call
+        supervisor = self._loop.submit(call.supervise(gone))
+        try:
+            result = call.start()
+            return result if isinstance(result, tuple) else self._loop.run(result)
+        finally:
+            supervisor.cancel()
 
     def _dispatch(self, body: bytes, signature: bytes) -> Response | EffectCall:
         if self._secrets and (problem := _check_signature(self._secrets, signature, body, time.time())):
@@ -185,6 +222,10 @@ class App:
             return _error(400, "unknown op: want turns, describe or effect")
         except (ValueError, LookupError, TypeError) as error:  # those of handlers do not get here
             return _error(400, f"the body is not a call from a Drover node: {type(error).__name__}: {error}")
+
+
+async def _disconnect(receive: Callable[[], Awaitable[Any]]) -> bool:
+    return bool((await receive())["type"] == "http.disconnect")
 
 
 def _success(value: object) -> Response:

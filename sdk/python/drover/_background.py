@@ -5,7 +5,8 @@ import concurrent.futures
 import contextlib
 import os
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from types import CoroutineType
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -32,23 +33,27 @@ class BackgroundLoop:
         self._running: dict[int, tuple[asyncio.AbstractEventLoop, threading.Thread]] = {}  # by process
         self._stopped = False
 
-    def run(self, awaitable: Awaitable[T]) -> T:
-        """Waits for the result."""
-
-        async def wait() -> T:
-            return await awaitable
-
+    def submit(self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        """Starts a coroutine without waiting for it."""
         with self._lock:
             if self._stopped:
-                if asyncio.iscoroutine(awaitable):
-                    awaitable.close()
+                coroutine.close()
                 raise Stopped
             if os.getpid() not in self._running:
                 loop = asyncio.new_event_loop()
                 thread = threading.Thread(target=_run, args=(loop,), name=self._name, daemon=True)
                 thread.start()
                 self._running[os.getpid()] = loop, thread
-            future = asyncio.run_coroutine_threadsafe(wait(), self._running[os.getpid()][0])
+            return asyncio.run_coroutine_threadsafe(coroutine, self._running[os.getpid()][0])
+
+    def run(self, awaitable: Awaitable[T]) -> T:
+        """Waits for the result."""
+
+        async def wait() -> T:
+            return await awaitable
+
+        coroutine: Coroutine[Any, Any, T] = awaitable if isinstance(awaitable, CoroutineType) else wait()
+        future = self.submit(coroutine)
         try:
             return future.result()
         except concurrent.futures.CancelledError:

@@ -66,9 +66,9 @@ def _format(response: Response, close: bool) -> bytes:
 
 
 class Server:
-    """Listens at once. `respond` takes a body and its Drover-Call header."""
+    """Listens at once. `respond` takes a body, its Drover-Call header, and a test of whether the caller has gone."""
 
-    def __init__(self, respond: Callable[[bytes, bytes], Response], host: str, port: int) -> None:
+    def __init__(self, respond: Callable[[bytes, bytes, Callable[[], bool]], Response], host: str, port: int) -> None:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self._listener = socket.create_server((host, port), family=family, backlog=MAX_CONNECTIONS)
         self._listener.setblocking(False)
@@ -153,6 +153,13 @@ class Server:
         finally:
             del self._connections[connection]
 
+    def _is_gone(self, connection: socket.socket) -> bool:
+        """A node sends nothing during a call, so a readable socket was closed: by the node, or by `run`."""
+        with contextlib.suppress(OSError, ValueError), selectors.DefaultSelector() as selector:
+            selector.register(connection, selectors.EVENT_READ)
+            return bool(selector.select(0)) and not self._stopping
+        return False
+
     def _exchange(self, connection: socket.socket, data: bytes) -> bytes | None:
         """Answers one request. Returns the bytes after it, or None to close the connection."""
         while (end := data.find(b"\r\n\r\n", 0, MAX_HEAD)) < 0:
@@ -185,7 +192,7 @@ class Server:
                 chunks.append(chunk)
                 missing -= len(chunk)
             data = b"".join(chunks)
-        response = self._respond(data[start:end], headers.get(b"drover-call", b""))
+        response = self._respond(data[start:end], headers.get(b"drover-call", b""), lambda: self._is_gone(connection))
         close = self._stopping or line[3] == b"0" or b"close" in headers.get(b"connection", b"")
         connection.sendall(_format(response, close))
         return None if close else data[end:]

@@ -1,5 +1,6 @@
 """What a handler knows about its turn, and the follow-up work that it can request."""
 
+import threading
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -24,8 +25,23 @@ def outgoing(message: object) -> Any:
         raise error.within("message") from None
 
 
+class _Cancellable:
+    """Holds the event outside the fields of Effect, so that these remain plain data."""
+
+    __slots__ = ("_cancelled",)
+
+    def __post_init__(self) -> None:
+        self._cancelled: threading.Event
+        object.__setattr__(self, "_cancelled", threading.Event())
+
+    @property
+    def cancelled(self) -> threading.Event:
+        """Is set when the attempt has timed out or the node has gone. An async handler is also cancelled."""
+        return self._cancelled
+
+
 @dataclass(frozen=True, slots=True)
-class Effect:
+class Effect(_Cancellable):
     """One attempt at outside work. All attempts have the same `key`: pass it on as an idempotency key."""
 
     type: str

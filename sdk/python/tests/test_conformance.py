@@ -7,11 +7,12 @@ import io
 import json
 import unittest
 from collections.abc import Callable
+from dataclasses import make_dataclass
 from typing import Any
 from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
-from drover import App
+from drover import App, Service
 from drover._app import parse_secrets
 
 from .support import conformance_service, serve, shared_file
@@ -44,6 +45,18 @@ class ConformanceTest(unittest.TestCase):
         for case in shared_file("secrets.json"):
             secrets = parse_secrets(base64.b64decode(case["base64"])) or []
             self.assertEqual([secret.decode() for secret in secrets], case["secrets"], case["name"])
+
+    def test_a_sync_effect_sees_its_cancellation(self) -> None:
+        service = Service("t", make_dataclass("State", []))
+        service.effect(name="block")(lambda effect: effect.cancelled.wait(30))
+        app, request = App(service, secrets=[]), b'{"v":1,"op":"effect","type":"t","id":"a","name":"block","key":"k"'
+        self.assertEqual(app._respond(request + b',"timeout":10}', b""), (200, b'{"value":true}'))
+
+        received, sent = asyncio.Queue(), asyncio.Queue()
+        received.put_nowait({"type": "http.request", "body": request + b"}"})
+        received.put_nowait({"type": "http.disconnect"})
+        asyncio.run(app.asgi({"type": "http", "method": "POST", "path": "/", "headers": []}, received.get, sent.put))
+        self.assertEqual((sent.get_nowait()["status"], sent.get_nowait()["body"]), (200, b'{"value":true}'))
 
     def test_server(self) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", serve(self, self.app)[1])

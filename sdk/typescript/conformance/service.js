@@ -1,5 +1,6 @@
 // The service that sdk/conformance/cases.json tests. It is JavaScript, so that `node service.js` needs no build.
 
+import { once } from "node:events";
 import { BadMessage, defineService, Refusal, serve } from "@droverhq/drover";
 
 /** @typedef {{ count: number | bigint, notes: string[] }} State */
@@ -25,6 +26,8 @@ function add(state, amount) {
   state.count = BigInt(state.count) + int64(amount);
   return state.count;
 }
+
+let waiting = 0;
 
 const conformance = defineService({
   name: "conformance",
@@ -66,6 +69,13 @@ const conformance = defineService({
     },
   },
   effects: {
+    async wait(_, { signal }) {
+      waiting++;
+      await once(signal, "abort");
+      waiting--;
+      throw signal.reason;
+    },
+    waiting: () => waiting,
     nan: () => Number.NaN,
     charge(message) {
       const amount = int64(message);

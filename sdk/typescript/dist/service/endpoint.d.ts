@@ -13,6 +13,8 @@ export interface EndpointResponse {
     status: number;
     body: string;
 }
+/** Registers a listener for the end of the request's connection. */
+type OnGone = (listener: () => void) => void;
 export declare const NOT_POST: {
     status: number;
     body: string;
@@ -27,6 +29,7 @@ export declare class Endpoint {
     constructor(services: Services, { secrets, onError }: HandlerOptions);
     get checksSignatures(): boolean;
     /** Only an effect is answered with a promise, which never rejects. */
-    answer(body: Uint8Array, signature?: string, origin?: string): EndpointResponse | Promise<EndpointResponse>;
+    answer(body: Uint8Array, onGone: OnGone, signature?: string, origin?: string): EndpointResponse | Promise<EndpointResponse>;
 }
 export declare function indexByName(services: readonly Service[]): Map<string, Service>;
+export {};

@@ -35,7 +35,7 @@ export class Endpoint {
         return this.#secrets.length > 0;
     }
     /** Only an effect is answered with a promise, which never rejects. */
-    answer(body, signature, origin) {
+    answer(body, onGone, signature, origin) {
         if (this.checksSignatures) {
             const problem = signatureProblem(signature, body, this.#secrets, Date.now());
             if (problem)
@@ -64,16 +64,25 @@ export class Endpoint {
         if (request.op === "describe")
             return { status: 200, body: describe(service) };
         if (request.op === "effect" && isEffect(request))
-            return this.#effect(service, request);
+            return this.#effect(service, request, onGone);
         return { status: 400, body: "the request is not a valid turns, describe or effect request" };
     }
-    async #effect(service, input) {
+    async #effect(service, input, onGone) {
+        const attempt = new AbortController();
+        let running = true;
+        onGone(() => running && attempt.abort(new DOMException("the node has abandoned the attempt", "AbortError")));
+        const expire = () => attempt.abort(new DOMException("the attempt has timed out", "TimeoutError"));
+        const timer = typeof input.timeout === "number" ? setTimeout(expire, input.timeout).unref() : undefined;
         try {
-            return { status: 200, body: await runEffect(service, input) };
+            return { status: 200, body: await runEffect(service, input, attempt.signal) };
         }
         catch (error) {
             this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
             return { status: 500, body: errorText(error) };
+        }
+        finally {
+            running = false;
+            clearTimeout(timer);
         }
     }
 }

@@ -29,6 +29,7 @@ export interface EffectInput extends TraceInput {
     name: string;
     message?: unknown;
     key: string;
+    timeout?: number;
 }
 export interface Send {
     type: string;

@@ -5,5 +5,5 @@ export type ErrorHandler = (error: unknown, where: string) => void;
 export declare function describe({ name, release, version, reads }: Service): string;
 export declare function runTurns(service: Service, type: string, entities: EntityInput[], onError: ErrorHandler): string;
 /** Rejects if the effect has to be tried again. */
-export declare function runEffect(service: Service, input: EffectInput): Promise<string>;
+export declare function runEffect(service: Service, input: EffectInput, signal?: AbortSignal): Promise<string>;
 export declare function errorText(error: unknown): string;

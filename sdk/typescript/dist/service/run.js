@@ -21,9 +21,10 @@ export function runTurns(service, type, entities, onError) {
     return `{"entities":[${results}]}`;
 }
 /** Rejects if the effect has to be tried again. */
-export async function runEffect(service, input) {
+export async function runEffect(service, input, signal = new AbortController().signal) {
     const { type, id, name, message, key, traceparent, tracestate } = input;
-    const context = traceparent ? { type, id, key, traceparent, tracestate } : { type, id, key };
+    const context = traceparent ? { type, id, key, signal, traceparent, tracestate } : { type, id, key, signal };
+    Object.defineProperty(context, "signal", { enumerable: false }); // handlers may serialise the context
     const handler = service.effects.get(name);
     if (!handler)
         throw new Error(unknownName("effect", name, [...service.effects.keys()]));

@@ -84,7 +84,8 @@ function listener(endpoint, isClosing) {
             if (size > MAX_BODY)
                 return;
             const body = chunks.length === 1 ? chunks[0] : Buffer.concat(chunks);
-            const answer = endpoint.answer(body, headers["drover-call"]?.toString(), headers.origin);
+            const onGone = (gone) => response.once("close", gone);
+            const answer = endpoint.answer(body, onGone, headers["drover-call"]?.toString(), headers.origin);
             if (answer instanceof Promise)
                 answer.then((late) => respond(response, late));
             else
@@ -95,7 +96,8 @@ function listener(endpoint, isClosing) {
 /** Returns a function from Request to Response, for frameworks and runtimes that use the Fetch API. */
 export function createHandler(services, options = {}) {
     const endpoint = new Endpoint(services, options);
-    async function answer({ method, headers, body }) {
+    async function answer(request) {
+        const { method, headers, body } = request;
         if (method !== "POST")
             return NOT_POST;
         const chunks = [];
@@ -107,7 +109,8 @@ export function createHandler(services, options = {}) {
             chunks.push(chunk);
         }
         const signature = headers.get("Drover-Call") ?? undefined;
-        return endpoint.answer(Buffer.concat(chunks), signature, headers.get("Origin") ?? undefined);
+        const onGone = (gone) => request.signal.aborted ? gone() : request.signal.addEventListener("abort", gone);
+        return endpoint.answer(Buffer.concat(chunks), onGone, signature, headers.get("Origin") ?? undefined);
     }
     return async (request) => {
         const result = await answer(request);

@@ -70,6 +70,8 @@ export interface EffectContext {
   readonly id: string;
   /** The same in every attempt at this effect. Pass it on as an idempotency key. */
   readonly key: string;
+  /** Aborts when the attempt has timed out or the node has gone. Pass it on to whatever waits. */
+  readonly signal: AbortSignal;
   /** The W3C trace context of this attempt, within a trace. */
   readonly traceparent?: string | undefined;
   readonly tracestate?: string | undefined;

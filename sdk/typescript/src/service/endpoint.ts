@@ -23,6 +23,9 @@ export interface EndpointResponse {
   body: string;
 }
 
+/** Registers a listener for the end of the request's connection. */
+type OnGone = (listener: () => void) => void;
+
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
 
@@ -59,7 +62,12 @@ export class Endpoint {
   }
 
   /** Only an effect is answered with a promise, which never rejects. */
-  answer(body: Uint8Array, signature?: string, origin?: string): EndpointResponse | Promise<EndpointResponse> {
+  answer(
+    body: Uint8Array,
+    onGone: OnGone,
+    signature?: string,
+    origin?: string,
+  ): EndpointResponse | Promise<EndpointResponse> {
     if (this.checksSignatures) {
       const problem = signatureProblem(signature, body, this.#secrets, Date.now());
       if (problem) return { status: 401, body: problem };
@@ -84,16 +92,24 @@ export class Endpoint {
       return { status: 200, body: runTurns(service, type, request.entities, this.#onError) };
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
-    if (request.op === "effect" && isEffect(request)) return this.#effect(service, request);
+    if (request.op === "effect" && isEffect(request)) return this.#effect(service, request, onGone);
     return { status: 400, body: "the request is not a valid turns, describe or effect request" };
   }
 
-  async #effect(service: Service, input: EffectInput): Promise<EndpointResponse> {
+  async #effect(service: Service, input: EffectInput, onGone: OnGone): Promise<EndpointResponse> {
+    const attempt = new AbortController();
+    let running = true;
+    onGone(() => running && attempt.abort(new DOMException("the node has abandoned the attempt", "AbortError")));
+    const expire = () => attempt.abort(new DOMException("the attempt has timed out", "TimeoutError"));
+    const timer = typeof input.timeout === "number" ? setTimeout(expire, input.timeout).unref() : undefined;
     try {
-      return { status: 200, body: await runEffect(service, input) };
+      return { status: 200, body: await runEffect(service, input, attempt.signal) };
     } catch (error) {
       this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
       return { status: 500, body: errorText(error) };
+    } finally {
+      running = false;
+      clearTimeout(timer);
     }
   }
 }

@@ -35,6 +35,7 @@ export interface EffectInput extends TraceInput {
   name: string;
   message?: unknown;
   key: string;
+  timeout?: number;
 }
 
 export interface Send {

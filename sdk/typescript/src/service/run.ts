@@ -29,9 +29,14 @@ export function runTurns(service: Service, type: string, entities: EntityInput[]
 }
 
 /** Rejects if the effect has to be tried again. */
-export async function runEffect(service: Service, input: EffectInput): Promise<string> {
+export async function runEffect(
+  service: Service,
+  input: EffectInput,
+  signal: AbortSignal = new AbortController().signal,
+): Promise<string> {
   const { type, id, name, message, key, traceparent, tracestate } = input;
-  const context = traceparent ? { type, id, key, traceparent, tracestate } : { type, id, key };
+  const context = traceparent ? { type, id, key, signal, traceparent, tracestate } : { type, id, key, signal };
+  Object.defineProperty(context, "signal", { enumerable: false }); // handlers may serialise the context
   const handler = service.effects.get(name);
   if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
   let value: unknown;

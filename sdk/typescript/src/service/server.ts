@@ -106,7 +106,8 @@ function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener
     request.on("end", () => {
       if (size > MAX_BODY) return;
       const body = chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);
-      const answer = endpoint.answer(body, headers["drover-call"]?.toString(), headers.origin);
+      const onGone = (gone: () => void) => response.once("close", gone);
+      const answer = endpoint.answer(body, onGone, headers["drover-call"]?.toString(), headers.origin);
       if (answer instanceof Promise) answer.then((late) => respond(response, late));
       else respond(response, answer);
     });
@@ -120,7 +121,8 @@ export function createHandler(
 ): (request: Request) => Promise<Response> {
   const endpoint = new Endpoint(services, options);
 
-  async function answer({ method, headers, body }: Request): Promise<EndpointResponse> {
+  async function answer(request: Request): Promise<EndpointResponse> {
+    const { method, headers, body } = request;
     if (method !== "POST") return NOT_POST;
     const chunks: Uint8Array[] = [];
     let size = 0;
@@ -130,7 +132,9 @@ export function createHandler(
       chunks.push(chunk);
     }
     const signature = headers.get("Drover-Call") ?? undefined;
-    return endpoint.answer(Buffer.concat(chunks), signature, headers.get("Origin") ?? undefined);
+    const onGone = (gone: () => void) =>
+      request.signal.aborted ? gone() : request.signal.addEventListener("abort", gone);
+    return endpoint.answer(Buffer.concat(chunks), onGone, signature, headers.get("Origin") ?? undefined);
   }
 
   return async (request) => {
