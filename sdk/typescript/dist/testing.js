@@ -1,6 +1,7 @@
 // Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
 import { BadRequestError, FailedError, RefusedError } from "./errors.js";
 import { parse, stringify } from "./json.js";
+import { takeDeleted } from "./service/defaults.js";
 import { indexByName } from "./service/endpoint.js";
 import { checkId, MAX_STATE } from "./service/protocol.js";
 import { runEffect, runTurns } from "./service/run.js";
@@ -35,7 +36,9 @@ export class TestKit {
         return {
             ask: (command, ...[message = {}, options]) => this.#inOrder(() => this.#ask(entity, command, message, options?.key)),
             get state() {
-                return entity.stored && parse(entity.stored.text);
+                const state = entity.stored && parse(entity.stored.text);
+                takeDeleted(state);
+                return state;
             },
             get alarms() {
                 return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));

@@ -3,6 +3,7 @@
 import type { Arguments, CommandName, ReplyOf } from "./api.ts";
 import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
 import { parse, stringify } from "./json.ts";
+import { takeDeleted } from "./service/defaults.ts";
 import type { Answer, EffectContext, Service } from "./service/definition.ts";
 import { indexByName } from "./service/endpoint.ts";
 import { checkId, type EntityResult, MAX_STATE, type Outcome, type Send, type TurnInput } from "./service/protocol.ts";
@@ -75,7 +76,9 @@ export class TestKit {
       ask: (command, ...[message = {}, options]) =>
         this.#inOrder(() => this.#ask(entity, command, message, options?.key)) as Promise<never>,
       get state() {
-        return entity.stored && (parse(entity.stored.text) as never);
+        const state = entity.stored && parse(entity.stored.text);
+        takeDeleted(state);
+        return state as never;
       },
       get alarms() {
         return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));

@@ -1,5 +1,6 @@
 // Runs turns and effects, and returns their answers as JSON text.
-import { copy, equal, stringify } from "../json.js";
+import { copy, equal, isObject, stringify } from "../json.js";
+import { addDefaults, DELETED, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
 import { FULL_ANSWER, PROTOCOL_VERSION } from "./protocol.js";
 import { RecordingTurn } from "./turn.js";
@@ -56,6 +57,8 @@ class EntityRun {
     #type;
     #entity;
     #onError;
+    #deletedKeys;
+    #initial;
     #committed;
     /** Undefined if it has to be copied from #committed. */
     #working;
@@ -66,6 +69,7 @@ class EntityRun {
         this.#type = type;
         this.#entity = entity;
         this.#onError = onError;
+        this.#deletedKeys = takeDeleted(entity.state);
     }
     /** Stops once the outcomes have `room` bytes. */
     run(room) {
@@ -79,7 +83,8 @@ class EntityRun {
         }
         if (!this.#changed || this.#deleted)
             return `{"turns":[${outcomes}]}`;
-        return `{"version":${this.#service.version},"state":${stringify(this.#committed)},"turns":[${outcomes}]}`;
+        const state = withDeleted(this.#committed, this.#initial, this.#deletedKeys);
+        return `{"version":${this.#service.version},"state":${stringify(state)},"turns":[${outcomes}]}`;
     }
     #turn(input) {
         try {
@@ -115,6 +120,8 @@ class EntityRun {
         }
         const work = turn.workMembers();
         const next = copy(turn.state, "state");
+        if (isObject(next) && DELETED in next)
+            throw new TypeError(`the key ${DELETED} is reserved: use another`);
         if (input.command !== undefined && this.#service.reads.has(input.command)) {
             // #committed may still have what a copy drops, such as undefined properties.
             const unchanged = equal(next, this.#committed) || equal(next, copy(this.#committed, "state"));
@@ -131,10 +138,16 @@ class EntityRun {
         return `{${result}${work}}`;
     }
     #load() {
+        this.#initial = copy(this.#service.state(), "state");
+        if (this.#entity.state === undefined)
+            return this.#initial;
+        const state = this.#upgraded();
+        addDefaults(state, this.#initial, this.#deletedKeys);
+        return state;
+    }
+    #upgraded() {
         const { state, version = 1 } = this.#entity;
         const service = this.#service;
-        if (state === undefined)
-            return copy(service.state(), "state");
         if (version === service.version)
             return state;
         if (version > service.version || !service.upgrade) {

@@ -1,6 +1,7 @@
 // Runs turns and effects, and returns their answers as JSON text.
 
-import { copy, equal, stringify } from "../json.ts";
+import { copy, equal, isObject, stringify } from "../json.ts";
+import { addDefaults, DELETED, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
 import { type EffectInput, type EntityInput, FULL_ANSWER, PROTOCOL_VERSION, type TurnInput } from "./protocol.ts";
 import { RecordingTurn } from "./turn.ts";
@@ -65,6 +66,8 @@ class EntityRun {
   readonly #type: string;
   readonly #entity: EntityInput;
   readonly #onError: ErrorHandler;
+  readonly #deletedKeys: string[];
+  #initial: unknown;
   #committed: unknown;
   /** Undefined if it has to be copied from #committed. */
   #working: unknown;
@@ -76,6 +79,7 @@ class EntityRun {
     this.#type = type;
     this.#entity = entity;
     this.#onError = onError;
+    this.#deletedKeys = takeDeleted(entity.state);
   }
 
   /** Stops once the outcomes have `room` bytes. */
@@ -88,7 +92,8 @@ class EntityRun {
       if (this.#deleted || room <= 0) break;
     }
     if (!this.#changed || this.#deleted) return `{"turns":[${outcomes}]}`;
-    return `{"version":${this.#service.version},"state":${stringify(this.#committed)},"turns":[${outcomes}]}`;
+    const state = withDeleted(this.#committed, this.#initial, this.#deletedKeys);
+    return `{"version":${this.#service.version},"state":${stringify(state)},"turns":[${outcomes}]}`;
   }
 
   #turn(input: TurnInput): string {
@@ -121,6 +126,7 @@ class EntityRun {
 
     const work = turn.workMembers();
     const next = copy(turn.state, "state");
+    if (isObject(next) && DELETED in next) throw new TypeError(`the key ${DELETED} is reserved: use another`);
     if (input.command !== undefined && this.#service.reads.has(input.command)) {
       // #committed may still have what a copy drops, such as undefined properties.
       const unchanged = equal(next, this.#committed) || equal(next, copy(this.#committed, "state"));
@@ -137,9 +143,16 @@ class EntityRun {
   }
 
   #load(): unknown {
+    this.#initial = copy(this.#service.state(), "state");
+    if (this.#entity.state === undefined) return this.#initial;
+    const state = this.#upgraded();
+    addDefaults(state, this.#initial, this.#deletedKeys);
+    return state;
+  }
+
+  #upgraded(): unknown {
     const { state, version = 1 } = this.#entity;
     const service = this.#service;
-    if (state === undefined) return copy(service.state(), "state");
     if (version === service.version) return state;
     if (version > service.version || !service.upgrade) {
       throw new Error(`the state has version ${version}, but this code has ${service.version}: run the newer code`);

@@ -1,0 +1,7 @@
+export declare const DELETED = "$drover.deleted";
+/** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
+export declare function takeDeleted(stored: unknown): string[];
+/** Adds the keys of `initial` that `state` lacks and that were not deleted. It reports whether there were any. */
+export declare function addDefaults(state: unknown, initial: unknown, deleted: readonly string[]): boolean;
+/** Returns the state to store. Paths that were `deleted` before stay so, since a newer release may know them. */
+export declare function withDeleted(state: unknown, initial: unknown, deleted: readonly string[]): unknown;

@@ -1,0 +1,57 @@
+// Gives a stored state the fields that a newer release has added to its initial state.
+//
+// A missing key is either new or deleted. To tell which, a state that lacks keys of the initial state is stored with
+// their paths under DELETED. Handlers never see that key.
+
+import { isObject } from "../json.ts";
+
+export const DELETED = "$drover.deleted";
+
+/** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
+export function takeDeleted(stored: unknown): string[] {
+  if (!isObject(stored) || !Object.hasOwn(stored, DELETED)) return [];
+  const paths = stored[DELETED];
+  delete stored[DELETED];
+  return Array.isArray(paths) ? paths.filter((path) => typeof path === "string") : [];
+}
+
+/** Adds the keys of `initial` that `state` lacks and that were not deleted. It reports whether there were any. */
+export function addDefaults(state: unknown, initial: unknown, deleted: readonly string[]): boolean {
+  let added = false;
+  eachMissing(state, initial, "", (path, parent, key, value) => {
+    if (deleted.includes(path)) return;
+    Object.defineProperty(parent, key, { value, enumerable: true, writable: true, configurable: true });
+    added = true;
+  });
+  return added;
+}
+
+/** Returns the state to store. Paths that were `deleted` before stay so, since a newer release may know them. */
+export function withDeleted(state: unknown, initial: unknown, deleted: readonly string[]): unknown {
+  if (!isObject(state)) return state;
+  const paths = deleted.filter((path) => lookUp(state, path) === undefined);
+  eachMissing(state, initial, "", (path) => paths.push(path));
+  return paths.length === 0 ? state : { ...state, [DELETED]: [...new Set(paths)].sort() };
+}
+
+type Visitor = (path: string, parent: object, key: string, value: unknown) => void;
+
+function eachMissing(state: unknown, initial: unknown, prefix: string, visit: Visitor): void {
+  if (!isObject(state) || !isObject(initial)) return;
+  for (const key of Object.keys(initial)) {
+    const present = member(state, key);
+    if (present !== undefined && !isObject(present)) continue;
+    const path = `${prefix}/${key.replaceAll("~", "~0").replaceAll("/", "~1")}`;
+    if (present === undefined) visit(path, state, key, initial[key]);
+    else eachMissing(present, initial[key], path, visit);
+  }
+}
+
+function lookUp(state: unknown, path: string): unknown {
+  const steps = path.split("/").slice(1);
+  return steps.map((step) => step.replaceAll("~1", "/").replaceAll("~0", "~")).reduce(member, state);
+}
+
+function member(parent: unknown, key: string): unknown {
+  return isObject(parent) && Object.hasOwn(parent, key) ? parent[key] : undefined;
+}

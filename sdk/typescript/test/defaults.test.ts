@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { defineService } from "../src/index.ts";
+import { runTurns } from "../src/service/run.ts";
+
+type State = Record<string, unknown>;
+
+/** Returns a release with this initial state. It runs one command, which replies with the state that it leaves. */
+function release(state: () => State, version = 1) {
+  let step: (state: State) => unknown;
+  const service = defineService({
+    name: "t",
+    version,
+    state,
+    upgrade: (old: State) => old,
+    commands: {
+      run(turn) {
+        step(turn.state);
+        return turn.state;
+      },
+    },
+  });
+  return (stored: unknown, change: typeof step = () => {}): { stored: unknown; seen: unknown } => {
+    step = change;
+    const entity = {
+      id: "a",
+      epoch: 1,
+      version: 1,
+      state: structuredClone(stored),
+      turns: [{ command: "run", now: 0 }],
+    };
+    const [result] = JSON.parse(runTurns(service, "t", [entity], () => {})).entities;
+    return { stored: result.state, seen: result.turns[0].reply };
+  };
+}
+
+test("a stored state gets new fields, also in nested objects and after an upgrade", () => {
+  for (const version of [1, 2]) {
+    const run = release(() => ({ n: 0, constructor: 100, a: { b: 1, c: 2 }, list: [1], none: { x: 1 } }), version);
+    const { seen } = run({ n: 5, a: { b: 7 }, list: [], none: null });
+    assert.deepEqual(seen, { n: 5, constructor: 100, a: { b: 7, c: 2 }, list: [], none: null });
+  }
+});
+
+test("a deleted key stays deleted, even through a rollback, until it is set again", () => {
+  const older = release(() => ({ n: 0 }));
+  const newer = release(() => ({ n: 0, coupon: "welcome", stock: { "a/~b": 1 } }));
+  let { stored } = newer(undefined, (state) => Object.assign(state, { coupon: undefined, stock: {} }));
+  assert.deepEqual(newer(stored), { stored: undefined, seen: { n: 0, stock: {} } });
+  stored = older(stored, (state) => Object.assign(state, { n: 1 })).stored;
+  assert.deepEqual(newer(stored).seen, { n: 1, stock: {} });
+  const full = { n: 1, coupon: "again", stock: { "a/~b": 2 } };
+  assert.deepEqual(newer(stored, (state) => Object.assign(state, full)).stored, full);
+  assert.equal(newer(full, (state) => Object.assign(state, { "$drover.deleted": [] })).stored, undefined);
+});
