@@ -43,7 +43,7 @@ class Engine:
         self.handlers: dict[str, dict[str, Handler]] = {"command": {}, "alarm": {}, "answer": {}, "effect": {}}
         self.upgrades: dict[int, Callable[[Any], Any]] = {}
         try:
-            self.encode(state())
+            self._initial = self.encode(state())
         except (TypeError, Mismatch) as error:
             raise TypeError(f"{state.__name__}() must be the state of a new entity: {error}") from None
 
@@ -79,7 +79,7 @@ class Engine:
         try:
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
             committed = self.encode(state)
-            if new or committed != entity["state"]:
+            if derived := new or committed != entity["state"]:
                 state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:
             report(f"loading {type} {entity['id']!r}", error)
@@ -102,6 +102,8 @@ class Engine:
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
                         state = self._reload(after)
                         committed, changed = after, True
+                    elif derived and not changed and not deleted:  # the turn may have handed out a generated default
+                        changed = self._is_generated(entity, committed)
             except BadMessage as error:
                 outcome = dumps({"bad": printable(str(error))})
             except Exception as error:
@@ -116,6 +118,14 @@ class Engine:
         if changed:
             return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
         return b'{"turns":[%b]}' % b",".join(outcomes)
+
+    def _is_generated(self, entity: dict[str, Any], loaded: Any) -> bool:
+        """Reports whether loading the entity again could give another state, as with a default from uuid4."""
+        if self._initial is not None and self.encode(self.new_state()) != self._initial:
+            self._initial = None  # for good: a clock or a die may repeat itself
+        if self._initial is None:
+            return True
+        return "state" in entity and self.encode(self.load(entity["state"], entity["version"])) != loaded
 
     def _reload(self, form: Any) -> Any:
         """Decodes a state before it is committed. If that failed later, no turn could load the entity to repair it."""

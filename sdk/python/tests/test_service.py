@@ -9,7 +9,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import cached_property
 from typing import Any, ClassVar, Literal, NewType, NotRequired, TypedDict
-from uuid import UUID
+from uuid import UUID, uuid4
 
 from drover import App, BadMessage, Effect, Failed, Refused, Service, Turn
 from drover._codec import codec
@@ -159,6 +159,17 @@ class TurnsTest(unittest.TestCase):
         with self.assertLogs("drover"):
             result = self.batch("take", "take", state={"cents": 3})
         self.assertEqual((result["state"]["cents"], result["turns"][1]), (1, {"failed": "state: overdrawn"}))
+
+    def test_a_generated_default_is_stored_by_the_first_command(self) -> None:
+        ticket = make_dataclass("Ticket", [("id", UUID, field(default_factory=uuid4))])
+        tickets = make_dataclass("Tickets", [("all", list[ticket], field(default_factory=list))])
+        for cls, stored in ((ticket, None), (ticket, {"older": 1}), (tickets, {"all": [{}]})):
+            self.service = Service("t", cls)
+            self.service.command(name="show")(lambda state: state)
+            self.service.read(name="peek")(lambda state: state)
+            self.assertNotIn("state", self.batch("peek", state=stored))
+            first = self.batch("show", state=stored)
+            self.assertEqual(self.batch("show", state=first["state"]), {"turns": first["turns"]})
 
     def test_entities_share_no_default(self) -> None:
         shared: list[int] = []

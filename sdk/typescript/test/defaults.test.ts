@@ -53,3 +53,13 @@ test("a deleted key stays deleted, even through a rollback, until it is set agai
   assert.deepEqual(newer(stored, (state) => Object.assign(state, full)).stored, full);
   assert.equal(newer(full, (state) => Object.assign(state, { "$drover.deleted": [] })).stored, undefined);
 });
+
+test("a generated default is stored by the first command, even if that changes nothing", () => {
+  let next = 0;
+  const run = release(() => ({ n: 0, token: next++ }));
+  for (const before of [undefined, { n: 5 }]) {
+    const { stored, seen } = run(before);
+    assert.deepEqual(run(stored), { stored: undefined, seen });
+    assert.equal(release(() => ({ n: 0, token: 1 }))(before).stored, undefined);
+  }
+});

@@ -1,4 +1,8 @@
 export declare const DELETED = "$drover.deleted";
+/** Checks an initial state, and keeps it for `isGenerated`. */
+export declare function sampleInitial(make: () => unknown): void;
+/** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
+export declare function isGenerated(make: () => unknown, initial: unknown): boolean;
 /** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
 export declare function takeDeleted(stored: unknown): string[];
 /** Adds the keys of `initial` that `state` lacks and that were not deleted. It reports whether there were any. */

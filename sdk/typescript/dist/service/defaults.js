@@ -2,8 +2,20 @@
 //
 // A missing key is either new or deleted. To tell which, a state that lacks keys of the initial state is stored with
 // their paths under DELETED. Handlers never see that key.
-import { isObject } from "../json.js";
+import { copy, equal, isObject } from "../json.js";
 export const DELETED = "$drover.deleted";
+/** What each function for an initial state has returned at startup. One that has returned two values has no entry. */
+const samples = new WeakMap();
+/** Checks an initial state, and keeps it for `isGenerated`. */
+export function sampleInitial(make) {
+    samples.set(make, copy(make(), "state"));
+}
+/** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
+export function isGenerated(make, initial) {
+    if (!equal(samples.get(make), initial))
+        samples.delete(make);
+    return !samples.has(make);
+}
 /** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
 export function takeDeleted(stored) {
     if (!isObject(stored) || !Object.hasOwn(stored, DELETED))

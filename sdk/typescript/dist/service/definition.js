@@ -1,5 +1,5 @@
 // What the author of a service writes, and the types that follow from it.
-import { copy } from "../json.js";
+import { sampleInitial } from "./defaults.js";
 import { checkName, MAX_NAME } from "./protocol.js";
 /** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
 export class Refusal extends Error {
@@ -29,7 +29,7 @@ export function defineService(definition) {
         throw new TypeError(`version ${version} needs an upgrade function for older states`);
     if (typeof state !== "function")
         throw new TypeError("state must be a function that returns a new entity's state");
-    copy(state(), "state");
+    sampleInitial(state);
     const commands = table("commands", definition.commands);
     const reads = table("reads", definition.reads);
     for (const read of reads.keys()) {

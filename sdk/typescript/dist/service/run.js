@@ -1,6 +1,6 @@
 // Runs turns and effects, and returns their answers as JSON text.
 import { copy, equal, isObject, stringify } from "../json.js";
-import { addDefaults, DELETED, takeDeleted, withDeleted } from "./defaults.js";
+import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
 import { FULL_ANSWER, PROTOCOL_VERSION } from "./protocol.js";
 import { RecordingTurn } from "./turn.js";
@@ -62,6 +62,8 @@ class EntityRun {
     #committed;
     /** Undefined if it has to be copied from #committed. */
     #working;
+    /** Whether #committed has defaults, or the result of an upgrade, that are not stored. */
+    #derived = true;
     #changed = false;
     #deleted = false;
     constructor(service, type, entity, onError) {
@@ -129,7 +131,7 @@ class EntityRun {
                 throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
             }
         }
-        else if (this.#changed || !equal(next, this.#committed)) {
+        else if (this.#changed || !equal(next, this.#committed) || this.#hasGeneratedValues()) {
             this.#changed = true;
             this.#committed = turn.state;
         }
@@ -137,12 +139,16 @@ class EntityRun {
         this.#working = next;
         return `{${result}${work}}`;
     }
+    /** A command may have handed out such a value, so it must be stored even if the command has changed nothing. */
+    #hasGeneratedValues() {
+        return this.#derived && isGenerated(this.#service.state, this.#initial);
+    }
     #load() {
         this.#initial = copy(this.#service.state(), "state");
         if (this.#entity.state === undefined)
             return this.#initial;
         const state = this.#upgraded();
-        addDefaults(state, this.#initial, this.#deletedKeys);
+        this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== this.#entity.state;
         return state;
     }
     #upgraded() {

@@ -3,9 +3,23 @@
 // A missing key is either new or deleted. To tell which, a state that lacks keys of the initial state is stored with
 // their paths under DELETED. Handlers never see that key.
 
-import { isObject } from "../json.ts";
+import { copy, equal, isObject } from "../json.ts";
 
 export const DELETED = "$drover.deleted";
+
+/** What each function for an initial state has returned at startup. One that has returned two values has no entry. */
+const samples = new WeakMap<() => unknown, unknown>();
+
+/** Checks an initial state, and keeps it for `isGenerated`. */
+export function sampleInitial(make: () => unknown): void {
+  samples.set(make, copy(make(), "state"));
+}
+
+/** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
+export function isGenerated(make: () => unknown, initial: unknown): boolean {
+  if (!equal(samples.get(make), initial)) samples.delete(make);
+  return !samples.has(make);
+}
 
 /** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
 export function takeDeleted(stored: unknown): string[] {

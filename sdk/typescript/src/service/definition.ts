@@ -1,6 +1,6 @@
 // What the author of a service writes, and the types that follow from it.
 
-import { copy } from "../json.ts";
+import { sampleInitial } from "./defaults.ts";
 import { checkName, MAX_NAME } from "./protocol.ts";
 
 /** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
@@ -150,7 +150,7 @@ export function defineService<
   }
   if (version > 1 && !upgrade) throw new TypeError(`version ${version} needs an upgrade function for older states`);
   if (typeof state !== "function") throw new TypeError("state must be a function that returns a new entity's state");
-  copy(state(), "state");
+  sampleInitial(state);
 
   const commands = table<TurnHandler>("commands", definition.commands);
   const reads = table<TurnHandler>("reads", definition.reads);

@@ -1,7 +1,7 @@
 // Runs turns and effects, and returns their answers as JSON text.
 
 import { copy, equal, isObject, stringify } from "../json.ts";
-import { addDefaults, DELETED, takeDeleted, withDeleted } from "./defaults.ts";
+import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
 import { type EffectInput, type EntityInput, FULL_ANSWER, PROTOCOL_VERSION, type TurnInput } from "./protocol.ts";
 import { RecordingTurn } from "./turn.ts";
@@ -71,6 +71,8 @@ class EntityRun {
   #committed: unknown;
   /** Undefined if it has to be copied from #committed. */
   #working: unknown;
+  /** Whether #committed has defaults, or the result of an upgrade, that are not stored. */
+  #derived = true;
   #changed = false;
   #deleted = false;
 
@@ -133,7 +135,7 @@ class EntityRun {
       if (work !== "" || !unchanged) {
         throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
       }
-    } else if (this.#changed || !equal(next, this.#committed)) {
+    } else if (this.#changed || !equal(next, this.#committed) || this.#hasGeneratedValues()) {
       this.#changed = true;
       this.#committed = turn.state;
     }
@@ -142,11 +144,16 @@ class EntityRun {
     return `{${result}${work}}`;
   }
 
+  /** A command may have handed out such a value, so it must be stored even if the command has changed nothing. */
+  #hasGeneratedValues(): boolean {
+    return this.#derived && isGenerated(this.#service.state, this.#initial);
+  }
+
   #load(): unknown {
     this.#initial = copy(this.#service.state(), "state");
     if (this.#entity.state === undefined) return this.#initial;
     const state = this.#upgraded();
-    addDefaults(state, this.#initial, this.#deletedKeys);
+    this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== this.#entity.state;
     return state;
   }
 
