@@ -10,7 +10,7 @@ class State {
 
   fields(f: Fields): void {
     this.count = f.field("count", this.count);
-    this.notes = f.field("notes", this.notes);
+    this.notes = f.optional("notes", this.notes);
   }
 }
 

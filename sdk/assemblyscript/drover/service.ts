@@ -2,6 +2,7 @@ import { Decoder, Fields, fromJson, toJson } from "./convert";
 import { Json, MAX_DEPTH } from "./json";
 import { parseBytes } from "./reader";
 import { Outcome, Turn } from "./turn";
+import { hasUnknown, merge } from "./unknown";
 import { Writer } from "./writer";
 
 // An entity's remaining turns are left for the next call once the answer has this many bytes, or once the memory has
@@ -211,7 +212,14 @@ export class Service<S> extends AnyService {
     let state = changetype<S>(loaded);
     let committed = new Writer();
     let scratch = new Writer();
-    toJson<S>(state).write(committed);
+    const known = toJson<S>(state);
+    known.write(committed);
+    // The committed state with the fields that this code does not declare, if there are any.
+    let whole: Json | null = null;
+    if (hasUnknown(entity.get("state"), known) && fromJson<i32>(entity.get("version")) === this.version) {
+      entity.get("state").write(scratch);
+      whole = reread(scratch); // a copy, since a field of type Json shares its value with the request
+    }
     let changed = false;
 
     const id = entity.get("id").text;
@@ -224,7 +232,7 @@ export class Service<S> extends AnyService {
       if (i > 0) {
         out.ascii(",");
         // Each turn starts from the committed text. That undoes a turn, and parts values that a handler has aliased.
-        state = fromJson<S>(assert(parseBytes(committed.start, committed.length)));
+        state = fromJson<S>(reread(committed));
       }
       const input = inputs[i];
       const key = input.has("key") ? input.get("key").text : "";
@@ -240,11 +248,13 @@ export class Service<S> extends AnyService {
       let outcome = handler.run(state, input.get("message"), turn);
       if (outcome.commits) {
         scratch.length = 0;
-        toJson<S>(state).write(scratch);
+        const now = toJson<S>(state);
+        now.write(scratch);
         const differs = !scratch.equals(committed);
         if (handler.reads && (differs || turn.outcome.keys.length > 1)) {
           outcome = turn.fail(`${name} is a read, but it changes the state or requests work`);
         } else if (differs) {
+          if (whole !== null) whole = merge(whole, reread(committed), now);
           const previous = committed;
           committed = scratch;
           scratch = previous;
@@ -258,6 +268,13 @@ export class Service<S> extends AnyService {
       }
     }
     out.ascii("]");
-    if (changed) out.ascii(',"version":').ascii(this.version.toString()).ascii(',"state":').append(committed);
+    if (!changed) return;
+    out.ascii(',"version":').ascii(this.version.toString()).ascii(',"state":');
+    if (whole === null) out.append(committed);
+    else whole.write(out);
   }
+}
+
+function reread(text: Writer): Json {
+  return assert(parseBytes(text.start, text.length));
 }

@@ -3,6 +3,7 @@
 import { Fields, fromJson, Json, parse, Service, toJson } from "../drover";
 import { Decoder } from "../drover/convert";
 import { Entity, expect, START } from "../drover/testing";
+import { merge } from "../drover/unknown";
 import { Writer } from "../drover/writer";
 
 function read<T>(text: string): T {
@@ -142,4 +143,14 @@ export function testABatchBehavesLikeSingleTurns(): void {
   const answer = new Writer();
   service().handle(request.start, request.length, answer);
   expect(read<Json>(answer.toString()).get("entities").values[0].get("state").get("counts"), '{"a":[1],"b":[]}');
+}
+
+export function testUnknownFieldsFollowTheirElement(): void {
+  const stored = read<Json>('{"a":[{"n":1,"x":1},{"n":2,"x":2}]}');
+  const known = read<Json>('{"a":[{"n":1},{"n":2}]}');
+  expect(merge(stored, known, read<Json>('{"a":[{"n":2},{"n":1}]}')), '{"a":[{"n":2,"x":2},{"n":1,"x":1}]}');
+  expect(merge(stored, known, read<Json>('{"a":[{"n":2},{"n":2}]}')), '{"a":[{"n":2,"x":1},{"n":2,"x":2}]}');
+  expect(merge(stored, known, read<Json>('{"a":[{"n":2},{"n":3}]}')), '{"a":[{"n":2,"x":2},{"n":3}]}');
+  expect(merge(stored, known, read<Json>('{"a":[{"n":2}]}')), '{"a":[{"n":2,"x":2}]}');
+  expect(merge(stored, known, read<Json>('{"b":[{"n":1}]}')), '{"b":[{"n":1}]}');
 }

@@ -6,7 +6,7 @@ record! {
     #[derive(Clone, Default, PartialEq)]
     struct State {
         count: i64,
-        notes: Vec<String>,
+        notes: Vec<String> = Vec::new(),
     }
 
     struct StateV1 {

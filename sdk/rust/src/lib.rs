@@ -27,6 +27,7 @@ mod protocol;
 mod service;
 pub mod testing;
 mod turn;
+mod unknown;
 
 pub use error::{Answer, Error, Refusal, Result};
 pub use guest::{log, Level};

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use crate::json::{self, write_string, write_value, Reader, ToJson, Value};
 use crate::service::Cause;
 use crate::turn::Work;
+use crate::unknown::Unknown;
 use crate::{Error, Result, Service, State, Turn};
 
 /// An entity's remaining turns are left for the next call once the answer has this size.
@@ -89,7 +90,7 @@ impl<S: State> Service<S> {
                     out.push(']');
                     if let Some(state) = changed {
                         write_member(&mut out, "version", &self.version.to_json());
-                        write_member(&mut out, "state", &state.to_json());
+                        write_member(&mut out, "state", &state);
                     }
                     out.push('}');
                 }
@@ -112,9 +113,11 @@ impl<S: State> Service<S> {
     }
 
     /// Writes the outcomes of an entity's turns, and returns the state if it is to be stored.
-    fn run_entity(&self, entity: &Entity, out: &mut String) -> Option<S> {
+    fn run_entity(&self, entity: &Entity, out: &mut String) -> Option<Value> {
         let mut state = entity.state.map_or_else(|| Ok(S::default()), |text| self.load(entity.version, text));
         let mut changed = false;
+        let current = entity.state.filter(|_| entity.version == self.version);
+        let mut unknown = current.map_or(Unknown::None, Unknown::Unchecked);
         for (i, input) in entity.turns.iter().enumerate() {
             if i > 0 {
                 if out.len() >= FULL_ANSWER {
@@ -131,7 +134,7 @@ impl<S: State> Service<S> {
                 work: Work::default(),
             };
             let outcome = match &mut state {
-                Ok(state) => self.run_turn(state, &mut changed, input, &mut turn),
+                Ok(state) => self.run_turn(state, &mut unknown, &mut changed, input, &mut turn),
                 Err(error) => Err(error.clone()),
             };
             write_outcome(out, &outcome, &turn.work);
@@ -139,11 +142,18 @@ impl<S: State> Service<S> {
                 return None;
             }
         }
-        state.ok().filter(|_| changed)
+        state.ok().filter(|_| changed).map(|state| unknown.finish(&state))
     }
 
     /// Runs one turn, and undoes it unless it commits.
-    fn run_turn(&self, state: &mut S, changed: &mut bool, input: &Input, turn: &mut Turn) -> Result<Value> {
+    fn run_turn(
+        &self,
+        state: &mut S,
+        unknown: &mut Unknown,
+        changed: &mut bool,
+        input: &Input,
+        turn: &mut Turn,
+    ) -> Result<Value> {
         let handler = self.handler(input.cause, &input.name).ok_or_else(|| self.unknown(input.cause, &input.name))?;
         let message = input.message.unwrap_or("null").parse();
         let message = message.map_err(|error| Error::Bad(format!("{}: {}", handler.name, error)))?;
@@ -151,14 +161,21 @@ impl<S: State> Service<S> {
             return (handler.run)(state, message, turn);
         }
         let before = state.clone();
-        let outcome = (handler.run)(state, message, turn);
-        if matches!(outcome, Ok(_) | Err(Error::RefusedAndKept(_))) {
+        let mut outcome = (handler.run)(state, message, turn);
+        if commits(&outcome) && !turn.work.delete {
+            outcome = unknown.follow(&before, state).and(outcome);
+        }
+        if commits(&outcome) {
             *changed = *changed || *state != before;
         } else {
             (*state, turn.work) = (before, Work::default());
         }
         outcome
     }
+}
+
+fn commits(outcome: &Result<Value>) -> bool {
+    matches!(outcome, Ok(_) | Err(Error::RefusedAndKept(_)))
 }
 
 fn write_outcome(out: &mut String, outcome: &Result<Value>, work: &Work) {

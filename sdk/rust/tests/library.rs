@@ -112,3 +112,29 @@ fn a_delete_discards_only_the_alarms_before_it() {
     assert_eq!(entity.ask("end", ()), Ok(()));
     assert_eq!((entity.alarm("before"), entity.alarm("after")), (None, Some(START + 1)));
 }
+
+record! {
+    #[derive(Clone, PartialEq)]
+    struct Line { n: u8 }
+}
+
+#[test]
+fn unknown_fields_follow_their_element() {
+    type Lines = std::collections::BTreeMap<String, Vec<Line>>;
+    let service = Service::new("t").command("set", |state: &mut Lines, lines: Lines, _| {
+        *state = lines;
+        Ok(())
+    });
+    let stored = r#""version":1,"state":{"a":[{"n":1,"x":1},{"n":2,"x":2}]}"#;
+    for (message, want) in [
+        (r#"{"a":[{"n":2},{"n":1}]}"#, r#"{"a":[{"n":2,"x":2},{"n":1,"x":1}]}"#),
+        (r#"{"a":[{"n":2},{"n":2}]}"#, r#"{"a":[{"n":2,"x":1},{"n":2,"x":2}]}"#),
+        (r#"{"a":[{"n":2},{"n":3}]}"#, r#"{"a":[{"n":2,"x":2},{"n":3}]}"#),
+        (r#"{"a":[{"n":2}]}"#, r#"{"a":[{"n":2,"x":2}]}"#),
+        (r#"{"b":[{"n":1}]}"#, r#"{"b":[{"n":1}]}"#),
+    ] {
+        let turns = format!(r#""turns":[{{"command":"set","message":{}}}]"#, message);
+        let answer = service.handle(&format!(r#"{{"v":1,"op":"turns","entities":[{{{},{}}}]}}"#, stored, turns));
+        assert!(answer.as_ref().unwrap().contains(want), "{:?}", answer);
+    }
+}

@@ -1,0 +1,74 @@
+// Keeps the stored fields that the code does not declare, so that a rollback does not erase a newer release's data.
+// `known` is always `stored` as the code has read it and would write it.
+
+import { Json, Kind } from "./json";
+
+/** Reports whether `stored` has a member, at any depth, that `known` lacks. */
+export function hasUnknown(stored: Json, known: Json): bool {
+  if (!correspond(stored, known)) return false;
+  for (let i = 0; i < stored.values.length; i++) {
+    const inPlace = stored.kind === Kind.Array || (i < known.keys.length && known.keys[i] === stored.keys[i]);
+    const at = inPlace ? i : known.keys.indexOf(stored.keys[i]);
+    if (at < 0 || hasUnknown(stored.values[i], known.values[at])) return true;
+  }
+  return false;
+}
+
+function correspond(stored: Json, known: Json): bool {
+  return stored.kind === known.kind && (stored.kind !== Kind.Array || stored.values.length === known.values.length);
+}
+
+/** Returns `now` with the members that `stored` has and `known` lacks. */
+export function merge(stored: Json, known: Json, now: Json): Json {
+  if (now.kind !== known.kind || !hasUnknown(stored, known)) return now;
+  return now.kind === Kind.Array
+    ? mergeArrays(stored.values, known.values, now.values)
+    : mergeObjects(stored, known, now);
+}
+
+function index(object: Json): Map<string, Json> {
+  const members = new Map<string, Json>();
+  for (let i = 0; i < object.keys.length; i++) members.set(object.keys[i], object.values[i]);
+  return members;
+}
+
+function mergeObjects(stored: Json, known: Json, now: Json): Json {
+  const before = index(known);
+  const members = index(now);
+  for (let i = 0; i < stored.keys.length; i++) {
+    const key = stored.keys[i];
+    if (before.has(key) !== members.has(key)) continue; // the turn has added or deleted it
+    members.set(key, before.has(key) ? merge(stored.values[i], before.get(key), members.get(key)) : stored.values[i]);
+  }
+  const merged = Json.object();
+  merged.keys = members.keys();
+  merged.values = members.values();
+  return merged;
+}
+
+/** An element keeps its fields if it is unchanged, or changed in place in an array of the same length. */
+function mergeArrays(stored: Json[], known: Json[], now: Json[]): Json {
+  const sameLength = now.length === known.length;
+  const texts = now.map<string>((element) => element.toString());
+  const sources = new Array<i32>(now.length).fill(-1);
+  const free = new Array<bool>(known.length);
+  const byText = new Map<string, i32[]>();
+  for (let i = known.length - 1; i >= 0; i--) {
+    const text = known[i].toString();
+    free[i] = !sameLength || text !== texts[i];
+    if (!free[i]) sources[i] = i;
+    else if (byText.has(text)) byText.get(text).push(i);
+    else byText.set(text, [i]);
+  }
+  for (let i = 0; i < now.length; i++) {
+    if (sources[i] >= 0 || !byText.has(texts[i]) || byText.get(texts[i]).length === 0) continue;
+    sources[i] = byText.get(texts[i]).pop();
+    free[sources[i]] = false;
+  }
+  const merged = Json.array();
+  for (let i = 0; i < now.length; i++) {
+    const source = sources[i] < 0 && sameLength && free[i] ? i : sources[i];
+    merged.push(source < 0 ? now[i] : merge(stored[source], known[source], now[i]));
+  }
+  return merged;
+}

@@ -1,0 +1,97 @@
+//! Keeps the stored fields that the code does not declare, so that a rollback does not erase a newer release's data.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::{Error, Result, State, Value};
+
+/// An entity's stored state, for as long as it may hold more than the code knows.
+pub(crate) enum Unknown<'a> {
+    None,
+    Unchecked(&'a str),
+    Within(Value),
+}
+
+impl Unknown<'_> {
+    /// Applies a turn's change. After an error, nothing has changed.
+    pub(crate) fn follow<S: State>(&mut self, before: &S, after: &S) -> Result<()> {
+        if matches!(self, Self::None) || before == after {
+            return Ok(());
+        }
+        let known = before.to_json();
+        if let Self::Unchecked(text) = *self {
+            *self = if known.to_string() == text { Self::None } else { Self::Within(text.parse()?) };
+        }
+        if let Self::Within(stored) = self {
+            let now = after.to_json();
+            let merged = merge(stored, &known, &now);
+            if merged != now && S::from_json(merged.clone()).ok() != S::from_json(now).ok() {
+                let text = "the change would lose stored fields that this code does not write: run the newer code, \
+                    or raise the version and add an upgrade";
+                return Err(Error::Failed(text.to_owned()));
+            }
+            *stored = merged;
+        }
+        Ok(())
+    }
+
+    /// Returns what to store for the state after the last change.
+    pub(crate) fn finish(self, state: &impl State) -> Value {
+        match self {
+            Self::Within(merged) => merged,
+            _ => state.to_json(),
+        }
+    }
+}
+
+/// Returns `now` with the members that `stored` has and `known`, which is how the code has read it, lacks.
+fn merge(stored: &Value, known: &Value, now: &Value) -> Value {
+    match (stored, known, now) {
+        _ if stored == known => now.clone(),
+        (Value::Object(stored), Value::Object(known), Value::Object(now)) => merge_objects(stored, known, now),
+        (Value::Array(stored), Value::Array(known), Value::Array(now)) if stored.len() == known.len() => {
+            merge_arrays(stored, known, now)
+        }
+        (Value::Array(_), _, _) if known == now => stored.clone(),
+        _ => now.clone(),
+    }
+}
+
+type Members = [(String, Value)];
+
+fn index(members: &Members) -> BTreeMap<&str, &Value> {
+    members.iter().map(|(key, value)| (key.as_str(), value)).collect()
+}
+
+fn merge_objects(stored: &Members, known: &Members, now: &Members) -> Value {
+    let (mut stored, known) = (index(stored), index(known));
+    let mut merged = Vec::with_capacity(now.len());
+    for (key, now) in now {
+        let before = stored.remove(key.as_str()).zip(known.get(key.as_str()));
+        merged.push((key.clone(), before.map_or_else(|| now.clone(), |(stored, known)| merge(stored, known, now))));
+    }
+    let unknown = stored.into_iter().filter(|(key, _)| !known.contains_key(key));
+    merged.extend(unknown.map(|(key, value)| (key.to_owned(), value.clone())));
+    Value::Object(merged)
+}
+
+/// An element keeps its fields if it is unchanged, or changed in place in an array of the same length.
+fn merge_arrays(stored: &[Value], known: &[Value], now: &[Value]) -> Value {
+    let mut sources: Vec<_> =
+        (0..now.len()).map(|i| (now.len() == known.len() && now[i] == known[i]).then_some(i)).collect();
+    let mut free: Vec<_> = (0..known.len()).map(|i| sources.get(i) != Some(&Some(i))).collect();
+    let mut by_text = BTreeMap::<_, VecDeque<_>>::new();
+    for (i, element) in known.iter().enumerate().filter(|(i, _)| free[*i]) {
+        by_text.entry(element.to_string()).or_default().push_back(i);
+    }
+    for (source, element) in sources.iter_mut().zip(now).filter(|(source, _)| source.is_none()) {
+        *source = by_text.get_mut(&element.to_string()).and_then(VecDeque::pop_front);
+        if let Some(i) = *source {
+            free[i] = false;
+        }
+    }
+    let merged = now.iter().enumerate().map(|(i, element)| {
+        let source = sources[i].or_else(|| (now.len() == known.len() && free[i]).then_some(i));
+        source.map_or_else(|| element.clone(), |i| merge(&stored[i], &known[i], element))
+    });
+    Value::Array(merged.collect())
+}
