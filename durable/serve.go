@@ -91,7 +91,11 @@ func (v *served[S]) Turns(ctx context.Context, log *slog.Logger, typ string, e *
 	x := &servedContext{Context: ctx, typ: sharding.TypeName(typ), entity: e, log: log}
 	b := &servedBatch[S]{served: v, context: x}
 	if err := recovered(log, func() error { return b.load(e) }); err != nil {
-		return contract.Failure("the state cannot be read: " + err.Error()), 0
+		res := contract.Failure("the state cannot be read: " + err.Error())
+		if e.Version > v.kind.states.version { // tells the node to try another replica
+			res.Version = v.kind.states.version
+		}
+		return res, 0
 	}
 	res, size := &contract.Result{Turns: make([]contract.Outcome, 0, len(e.Turns))}, 0
 	for i := range e.Turns {

@@ -115,9 +115,11 @@ func encodeResults(results []*contract.Result) (b []byte, err error) {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		if b = append(b, '{'); r.State != nil {
-			b = strconv.AppendInt(append(b, `"version":`...), int64(r.Version), 10)
-			b = append(append(append(b, `,"state":`...), r.State...), ',')
+		if b = append(b, '{'); r.Version != 0 {
+			b = append(strconv.AppendInt(append(b, `"version":`...), int64(r.Version), 10), ',')
+		}
+		if r.State != nil {
+			b = append(append(append(b, `"state":`...), r.State...), ',')
 		}
 		b = append(b, `"turns":[`...)
 		for j := range r.Turns {

@@ -143,6 +143,7 @@ func testURL(t *testing.T, url string, secrets [][]byte) {
 	}
 	t.Run("unstorable result", func(t *testing.T) { testUnstorableResult(t, code) })
 	t.Run("cancellation", func(t *testing.T) { testCancellation(t, code) })
+	t.Run("newer state", func(t *testing.T) { testNewerState(t, code) })
 	testCases(t, code, false)
 }
 
@@ -227,6 +228,17 @@ func testSignatures(t *testing.T, url string, secrets [][]byte) {
 		require.NoError(t, err, c.name)
 		assert.Equal(t, c.status, status, c.name)
 	}
+}
+
+// A service that gets a newer state names its own version, so that the node tries another replica.
+func testNewerState(t *testing.T, code contract.Code) {
+	entities := []*contract.Entity{{ID: "a", Version: 3, State: []byte("{}"), Turns: []contract.Turn{{Command: "get"}}}}
+	body, err := code.Call(t.Context(), contract.AppendTurns(nil, "conformance", entities))
+	require.NoError(t, err)
+	results, invalid, err := contract.DecodeResults(body, entities)
+	require.NoError(t, err)
+	require.Empty(t, invalid)
+	assert.Equal(t, 2, results[0].Version)
 }
 
 // A browser sends a text/plain POST to any address without asking first.

@@ -403,7 +403,7 @@ func TestVersions(t *testing.T) {
 		require.Equal(t, oks(1), play(t, b, stored))
 
 		f.with(func() { f.version = 1 })
-		require.Contains(t, play(t, b, stored)[0], "$.entities[0].version: want at least 2")
+		require.Regexp(t, "^the entity's state has version 2, but the code", play(t, b, stored)[0])
 	})
 	run(t, "the description is kept current", Config{}, func(t *testing.T, b *Batcher, f *fake) {
 		f.with(func() { f.version = 2 })

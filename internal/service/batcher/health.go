@@ -38,6 +38,7 @@ func (rel *release) monitor() {
 		described := rel.described
 		rel.described = make(chan struct{})
 		rel.mu.Unlock()
+		rel.changeReplica()
 		_ = rel.describe(rel.life, rel.cfg.Timeout) // recorded in health
 		close(described)
 
@@ -154,6 +155,7 @@ func (rel *release) describe(ctx context.Context, timeout time.Duration) error {
 func (rel *release) up(d *contract.Description) {
 	rel.mu.Lock()
 	old, warned, outage := rel.desc.Swap(d), rel.warned, rel.outage
+	rel.sawVersion(d.Version)
 	switch {
 	case !outage.IsZero() && !rel.target.Module:
 		rel.window = 1

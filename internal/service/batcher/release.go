@@ -23,6 +23,8 @@ type release struct {
 	fuel    fuelMeter
 	crashes crashes
 
+	reconnect atomic.Bool // see changeReplica
+
 	mu       sync.Mutex
 	queue    queue
 	calls    int // with turns, under way
@@ -31,6 +33,8 @@ type release struct {
 	prefixes map[string]prefix
 	holds    int // effects under way, and the monitor
 	retired  bool
+	newest   int // the highest version that was described lately
+	newestAt time.Time
 	health
 }
 
@@ -238,6 +242,9 @@ func (rel *release) deliver(sent []*request, results []*contract.Result, invalid
 		switch {
 		case invalid != nil && invalid[i] != nil:
 			err = invalid[i]
+		case !rel.target.Module && isFromOlderCode(result, e):
+			r.err = errNewer
+			continue
 		case result.Version != 0 && result.Version < e.Version:
 			err = &contract.InvalidError{
 				Path:    fmt.Sprintf(".entities[%d].version", i),

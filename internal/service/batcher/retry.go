@@ -52,6 +52,8 @@ type retrier struct {
 	strikes     int
 	first       time.Time // when the first attempt failed
 	timedOut    bool
+	olders      int       // attempts that have met older code
+	firstOlder  time.Time // when the first of them did
 }
 
 // turns submits an entity's turns until it has a result, or gives up.
@@ -79,7 +81,7 @@ func (rel *release) turns(ctx context.Context, e *contract.Entity) (*contract.Re
 		case errors.Is(err, errDown):
 			err = rel.probe(ctx)
 		case errors.Is(err, errNewer):
-			err = rel.checkVersion(ctx, e)
+			err = t.afterOlderCode(ctx, rel, e)
 		}
 		if result != nil || err != nil {
 			return result, err
@@ -138,23 +140,6 @@ func (rel *release) failTurn(e *contract.Entity, cause error) *contract.Result {
 	result := contract.Failure(cause.Error())
 	rel.report(Call{Target: &rel.target, Entities: []*contract.Entity{e}, Results: []*contract.Result{result}})
 	return result
-}
-
-// checkVersion returns an error if the state of e is newer than the code, even by a new description.
-func (rel *release) checkVersion(ctx context.Context, e *contract.Entity) error {
-	if !rel.target.Module {
-		if err := rel.awaitDescription(ctx); err != nil {
-			return err
-		}
-	}
-	version := rel.desc.Load().Version
-	if e.Version <= version {
-		return nil
-	}
-	err := fmt.Errorf("the entity's state has version %d, but the code of the service has version %d: deploy code of "+
-		"version %[1]d or later", e.Version, version)
-	rel.warn("an entity is newer than the code of its service", "entity", e.ID, "error", err)
-	return err
 }
 
 // prefix limits the turns of an entity for its next calls. Without it, each call behind a shortened one would fail

@@ -200,12 +200,20 @@ func (c *Client) put(cn *conn) {
 // Close closes the idle connections. Calls under way finish, and then close theirs.
 func (c *Client) Close() error {
 	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.CloseIdle()
+	return nil
+}
+
+// CloseIdle closes the idle connections, so that the next call may reach another replica.
+func (c *Client) CloseIdle() {
+	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, cn := range c.idle {
 		cn.close()
 	}
-	c.idle, c.closed = nil, true
-	return nil
+	c.idle = nil
 }
 
 // StatusError is an HTTP status other than 200. It omits the body, in which a framework may have echoed a state.

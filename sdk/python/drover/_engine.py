@@ -83,6 +83,8 @@ class Engine:
                 state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:
             report(f"loading {type} {entity['id']!r}", error)
+            if entity.get("version", 1) > self.version:  # tells the node to try another replica
+                return b'{"version":%d,"turns":[%b]}' % (self.version, _failure(error))
             return b'{"turns":[%b]}' % _failure(error)
         changed = False
         outcomes = []

@@ -20,6 +20,8 @@ from .support import conformance_service, serve, shared_file
 
 def comparable(answer: dict[str, Any]) -> str:
     for entity in answer.get("entities", ()):
+        if "state" not in entity:
+            entity.pop("version", None)
         for outcome in entity["turns"]:
             outcome.update({key: "" for key in ("bad", "failed") if key in outcome})
     return json.dumps(answer, sort_keys=True)

@@ -93,9 +93,12 @@ class EntityRun {
       room -= outcome.length < 256 ? outcome.length : Buffer.byteLength(outcome);
       if (this.#deleted || room <= 0) break;
     }
+    const { version } = this.#service;
+    // A version below the stored one tells the node to try another replica.
+    if ((this.#entity.version ?? 1) > version) return `{"version":${version},"turns":[${outcomes}]}`;
     if (!this.#changed || this.#deleted) return `{"turns":[${outcomes}]}`;
     const state = withDeleted(this.#committed, this.#initial, this.#deletedKeys);
-    return `{"version":${this.#service.version},"state":${stringify(state)},"turns":[${outcomes}]}`;
+    return `{"version":${version},"state":${stringify(state)},"turns":[${outcomes}]}`;
   }
 
   #turn(input: TurnInput): string {
