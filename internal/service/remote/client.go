@@ -167,8 +167,9 @@ func cause(err error) error {
 	return err
 }
 
-// maxIdleTime is below the time after which NAT gateways and load balancers forget a connection without notice.
-const maxIdleTime = 50 * time.Second
+// maxAge is how long a connection gets new calls, so that the load spreads to replicas that are added. It is also below
+// the idle time after which NAT gateways and load balancers forget a connection without notice.
+const maxAge = 20 * time.Second
 
 // take returns the connection that was used last, or nil.
 func (c *Client) take() *conn {
@@ -178,7 +179,7 @@ func (c *Client) take() *conn {
 		last := len(c.idle) - 1
 		cn := c.idle[last]
 		c.idle[last], c.idle = nil, c.idle[:last]
-		if time.Since(cn.idleSince) < maxIdleTime {
+		if time.Now().Before(cn.expires) {
 			return cn
 		}
 		cn.close()
@@ -187,7 +188,6 @@ func (c *Client) take() *conn {
 }
 
 func (c *Client) put(cn *conn) {
-	cn.idleSince = time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || len(c.idle) >= c.maxIdle {

@@ -199,3 +199,16 @@ func TestSecretFileIsReadAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestBusyConnectionExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := open(t, Config{URL: "http://127.0.0.1:1/"}), time.Now()
+		nc, _ := net.Pipe()
+		for cn := newConn(nc); cn != nil; cn = c.take() {
+			require.Less(t, time.Since(began), maxAge)
+			c.put(cn)
+			<-time.After(time.Second)
+		}
+		require.GreaterOrEqual(t, time.Since(began), maxAge/2)
+	})
+}

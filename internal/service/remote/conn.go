@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"strconv"
@@ -23,16 +24,16 @@ const (
 
 // conn is an HTTP/1.1 connection. One call uses it at a time.
 type conn struct {
-	nc        net.Conn
-	limit     io.LimitedReader
-	in        *bufio.Reader
-	out       []byte
-	signer    signer
-	idleSince time.Time
+	nc      net.Conn
+	limit   io.LimitedReader
+	in      *bufio.Reader
+	out     []byte
+	signer  signer
+	expires time.Time
 }
 
 func newConn(nc net.Conn) *conn {
-	cn := &conn{nc: nc, limit: io.LimitedReader{R: nc}}
+	cn := &conn{nc: nc, limit: io.LimitedReader{R: nc}, expires: time.Now().Add(maxAge - rand.N(maxAge/2))}
 	cn.in = bufio.NewReaderSize(&cn.limit, 16<<10)
 	return cn
 }
