@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"bytes"
 	"encoding/json"
 	"strconv"
 	"time"
@@ -75,6 +76,11 @@ func AppendEffect(b []byte, typeName, id, name string, message json.RawMessage, 
 // AddTimeout adds the timeout of an attempt to the request for an effect.
 func AddTimeout(b []byte, timeout time.Duration) []byte {
 	return append(strconv.AppendInt(append(b[:len(b)-1], `,"timeout":`...), timeout.Milliseconds(), 10), '}')
+}
+
+// HasOp reports whether a request that this package has written is one of op.
+func HasOp(request []byte, op string) bool {
+	return bytes.HasPrefix(request, bytes.TrimSuffix(appendHead(nil, op, ""), []byte(`""`)))
 }
 
 func appendHead(b []byte, op, typeName string) []byte {

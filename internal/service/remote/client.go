@@ -34,6 +34,7 @@ type Config struct {
 
 // Client is a contract.Code. It opens as many connections as it has concurrent calls.
 type Client struct {
+	url     string
 	address string // host:port
 	head    string // of every request, up to the value of Content-Length
 	tls     *tls.Config
@@ -63,7 +64,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("%s is not loopback: set a secret file, or set insecure to permit unsigned calls",
 			u.Host)
 	}
-	c := &Client{ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns}
+	c := &Client{url: cfg.URL, ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns}
 	if c.maxIdle <= 0 {
 		c.maxIdle = 4
 	}
@@ -216,14 +217,18 @@ func (c *Client) CloseIdle() {
 	c.idle = nil
 }
 
-// StatusError is an HTTP status other than 200. It omits the body, in which a framework may have echoed a state.
+// StatusError is an HTTP status other than 200.
 type StatusError struct {
 	Address string
 	Code    int
+	Reason  string // the service's own explanation; may be empty
 }
 
 func (e *StatusError) Error() string {
 	text := strings.TrimSpace(fmt.Sprintf("%s answered %d %s", e.Address, e.Code, http.StatusText(e.Code)))
+	if e.Reason != "" && e.Reason != http.StatusText(e.Code) {
+		text += fmt.Sprintf(" (%q)", e.Reason)
+	}
 	switch {
 	case e.Code == http.StatusUnauthorized || e.Code == http.StatusForbidden:
 		return text + ": check that node and service share a secret, and that their clocks agree"

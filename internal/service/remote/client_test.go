@@ -212,3 +212,17 @@ func TestBusyConnectionExpires(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(began), maxAge/2)
 	})
 }
+
+func TestServiceExplainsItsFailure(t *testing.T) {
+	c := open(t, Config{URL: serve(t, func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "\x1bno body at "+r.RequestURI+"\na stack", http.StatusInternalServerError)
+	}) + "/?code=hunter2"})
+	for _, request := range [][]byte{
+		contract.AppendDescribe(nil, "t"), contract.AppendEffect(nil, "t", "a", "mail", nil, "k"),
+	} {
+		_, err := c.Call(t.Context(), request)
+		require.ErrorContains(t, err, `500 Internal Server Error ("\x1bno body at /?code=REDACTED")`)
+	}
+	_, err := c.Call(t.Context(), contract.AppendTurns(nil, "t", nil))
+	require.NotContains(t, err.Error(), "no body")
+}

@@ -11,8 +11,10 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -20,6 +22,9 @@ import (
 const (
 	maxHeader = 64 << 10 // bytes before the body of an answer
 	maxCopied = 64 << 10 // a request up to this size is written with its header in one piece
+	maxReason = 300      // characters
+
+	reasonTimeout = 500 * time.Millisecond
 )
 
 // conn is an HTTP/1.1 connection. One call uses it at a time.
@@ -74,7 +79,8 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 			c.address)
 	}
 	if resp.StatusCode != http.StatusOK { // Some servers send 408 when they close an idle connection.
-		return nil, resp.StatusCode == http.StatusRequestTimeout, &StatusError{c.address, resp.StatusCode}
+		err := &StatusError{Address: c.address, Code: resp.StatusCode, Reason: c.reason(cn, request, resp)}
+		return nil, resp.StatusCode == http.StatusRequestTimeout, err
 	}
 	cn.limit.N = 8 * contract.MaxBody // leaves room for the framing of chunks
 	if answer, err = c.readBody(resp); err != nil {
@@ -82,6 +88,22 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 	}
 	reusable = written && !resp.Close && cn.in.Buffered() == 0
 	return answer, false, nil
+}
+
+// reason returns the first line of a plain-text error response. It returns none for a request with states, which a
+// framework may have echoed.
+func (c *Client) reason(cn *conn, request []byte, resp *http.Response) string {
+	stateless := contract.HasOp(request, contract.OpDescribe) || contract.HasOp(request, contract.OpEffect)
+	if !stateless || !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain") {
+		return ""
+	}
+	cn.nc.SetDeadline(time.Now().Add(reasonTimeout))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHeader/2))
+	if err != nil { // it may end within a credential
+		return ""
+	}
+	line, _, _ := strings.Cut(strings.TrimSpace(redact.Text(string(body), c.url)), "\n")
+	return fmt.Sprintf("%.*s", maxReason, strings.TrimSpace(line))
 }
 
 func (c *Client) write(ctx context.Context, cn *conn, request []byte) error {

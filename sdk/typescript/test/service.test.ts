@@ -204,3 +204,9 @@ test("a listener reports a body that middleware has already read", { timeout: 50
   assert.equal(response.status, 500);
   assert.match(await response.text(), /body parser/);
 });
+
+test("a fetch handler reports a body that middleware has already read", async () => {
+  const request = post(DESCRIBE, {});
+  await request.text();
+  assert.match(await (await createHandler(empty, { secrets: [] })(request)).text(), /body parser/);
+});

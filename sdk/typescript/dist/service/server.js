@@ -100,6 +100,8 @@ export function createHandler(services, options = {}) {
         const { method, headers, body } = request;
         if (method !== "POST")
             return NOT_POST;
+        if (request.bodyUsed)
+            return ALREADY_READ;
         const chunks = [];
         let size = 0;
         for await (const chunk of body ?? []) {

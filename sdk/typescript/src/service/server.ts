@@ -124,6 +124,7 @@ export function createHandler(
   async function answer(request: Request): Promise<EndpointResponse> {
     const { method, headers, body } = request;
     if (method !== "POST") return NOT_POST;
+    if (request.bodyUsed) return ALREADY_READ;
     const chunks: Uint8Array[] = [];
     let size = 0;
     for await (const chunk of body ?? []) {
