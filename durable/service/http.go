@@ -28,6 +28,7 @@ const (
 	signatureHeader = "Drover-Call"
 	maxClockSkew    = 300 // seconds
 	headerTimeout   = 10 * time.Second
+	effectsTimeout  = time.Minute
 	shutdownTimeout = 10 * time.Second
 )
 
@@ -62,6 +63,8 @@ func newHTTPServer(kind sharding.Kind, options []Option) (*server, error) {
 // ListenAndServe serves a kind until ctx ends, and then lets open calls finish. It listens on $HOST and $PORT, by
 // default 127.0.0.1:9000, and prints the URL to stdout. If $DROVER_SECRET_FILE is set, it reads secrets from that
 // file, one a line. Lines that begin with # are comments.
+//
+// Once ctx has ended, running effects get up to a minute. Until they finish, it serves turns and refuses new effects.
 func ListenAndServe(ctx context.Context, kind sharding.Kind, options ...Option) error {
 	if path := os.Getenv("DROVER_SECRET_FILE"); path != "" {
 		secrets, err := readSecrets(path)
@@ -89,6 +92,11 @@ func ListenAndServe(ctx context.Context, kind sharding.Kind, options ...Option) 
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
+	}
+	web.SetKeepAlivesEnabled(false) // lets a load balancer move the calls to other replicas
+	select {
+	case <-s.effects.stop():
+	case <-time.After(effectsTimeout):
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
@@ -138,6 +146,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch answer, err := s.call(r.Context(), body); {
 	case errors.Is(err, errBadRequest):
 		http.Error(w, err.Error(), http.StatusBadRequest)
+	case errors.Is(err, errStopping):
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:

@@ -40,6 +40,7 @@ type server struct {
 	description contract.Description
 	log         *slog.Logger
 	secrets     [][]byte // nil: calls need no signature
+	effects     effects
 }
 
 func newServer(kind sharding.Kind, options []Option) (*server, error) {
@@ -82,6 +83,10 @@ func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
 	case contract.OpTurns:
 		return s.turns(ctx, r)
 	case contract.OpEffect:
+		if !s.effects.begin() {
+			return nil, errStopping
+		}
+		defer s.effects.running.Done()
 		answer, err := s.kind.Effect(ctx, s.log, r)
 		if err != nil {
 			s.log.Warn("an effect failed", "type", r.Type, "id", r.ID, "effect", r.Name, "error", err)

@@ -27,21 +27,22 @@ func testUnstorableResult(t *testing.T, code contract.Code) {
 
 // A handler is cancelled at the request's timeout, and when its connection ends.
 func testCancellation(t *testing.T, code contract.Code) {
-	awaitHandlers := func(n string) {
-		require.Eventually(t, func() bool {
-			body, _ := code.Call(t.Context(), effect("waiting", "k"))
-			answer, _ := contract.DecodeAnswer(body)
-			return string(answer.Value) == n
-		}, patient, 10*time.Millisecond, "want %s running handlers", n)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), patient)
 	defer cancel()
 	_, err := code.Call(ctx, contract.AddTimeout(effect("wait", "k-1"), 20*time.Millisecond))
 	require.ErrorAs(t, err, new(*remote.StatusError))
-	awaitHandlers("0")
+	awaitHandlers(t, code, "0")
 
 	go code.Call(ctx, effect("wait", "k-2"))
-	awaitHandlers("1")
+	awaitHandlers(t, code, "1")
 	cancel()
-	awaitHandlers("0")
+	awaitHandlers(t, code, "0")
+}
+
+func awaitHandlers(t *testing.T, code contract.Code, n string) {
+	require.Eventually(t, func() bool {
+		body, _ := code.Call(t.Context(), effect("waiting", "k"))
+		answer, _ := contract.DecodeAnswer(body)
+		return string(answer.Value) == n
+	}, patient, 10*time.Millisecond, "want %s running handlers", n)
 }

@@ -7,6 +7,7 @@ import json
 import math
 import os
 import re
+import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from concurrent.futures import ThreadPoolExecutor
@@ -109,6 +110,9 @@ class App:
             raise ValueError("a secret must not be empty")
         self._loop = BackgroundLoop("drover-effects")
         self._threads = ThreadPoolExecutor(_EFFECT_THREADS, "drover-effect")
+        self._lock = threading.Lock()
+        self._running = 0  # effects in `_respond`
+        self._stopping = False
 
     def serve(self, host: str | None = None, port: int | None = None) -> None:
         """Serves until SIGINT or SIGTERM. The defaults are the variables HOST and PORT, or else 127.0.0.1:9000."""
@@ -116,8 +120,9 @@ class App:
         text = (os.environ.get("PORT") or "9000") if port is None else str(port)
         if not (text.isascii() and text.isdigit() and int(text) < 65536):
             raise SystemExit(f"the port must be a number from 0 to 65535, not {text!r}")
+        self._stopping = False
         try:
-            server = _server.Server(self._respond, host, int(text))
+            server = _server.Server(self._respond, self._stop_effects, host, int(text))
         except OSError as error:
             raise SystemExit(f"cannot listen on {host}:{text}: {error.strerror}. Set HOST or PORT.") from None
         if not self._secrets and not server.is_loopback:
@@ -193,12 +198,24 @@ class App:
         call = self._dispatch(body, signature)
         if isinstance(call, tuple):
             return call
+        with self._lock:
+            if self._stopping:
+                return _error(503, "the service is stopping, and starts no more effects")
+            self._running += 1
         supervisor = self._loop.submit(call.supervise(gone))
         try:
             result = call.start()
             return result if isinstance(result, tuple) else self._loop.run(result)
         finally:
             supervisor.cancel()
+            with self._lock:
+                self._running -= 1
+
+    def _stop_effects(self) -> bool:
+        """Refuses further effects, and reports whether none is running."""
+        with self._lock:
+            self._stopping = True
+            return self._running == 0
 
     def _dispatch(self, body: bytes, signature: bytes) -> Response | EffectCall:
         if self._secrets and (problem := _check_signature(self._secrets, signature, body, time.time())):

@@ -24,6 +24,7 @@ MAX_BODY = 8 << 20
 MAX_HEAD = 32 << 10
 MAX_CONNECTIONS = 1024
 IDLE_SECONDS = 300
+EFFECT_SECONDS = 60
 STOP_SECONDS = 10
 
 TOO_LARGE: Response = 413, b"a call has at most 8 MiB\n"
@@ -66,9 +67,18 @@ def _format(response: Response, close: bool) -> bytes:
 
 
 class Server:
-    """Listens at once. `respond` takes a body, its Drover-Call header, and a test of whether the caller has gone."""
+    """Listens at once. `respond` takes a body, its Drover-Call header, and a test of whether the caller has gone.
 
-    def __init__(self, respond: Callable[[bytes, bytes, Callable[[], bool]], Response], host: str, port: int) -> None:
+    `stop_effects` makes it refuse further effects, and reports whether none is running.
+    """
+
+    def __init__(
+        self,
+        respond: Callable[[bytes, bytes, Callable[[], bool]], Response],
+        stop_effects: Callable[[], bool],
+        host: str,
+        port: int,
+    ) -> None:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self._listener = socket.create_server((host, port), family=family, backlog=MAX_CONNECTIONS)
         self._listener.setblocking(False)
@@ -76,6 +86,7 @@ class Server:
         self.url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
         self.is_loopback = ipaddress.ip_address(address).is_loopback
         self._respond = respond
+        self._stop_effects = stop_effects
         self._stopping = False
         self._wake, self._waker = socket.socketpair()
         self._connections: dict[socket.socket, threading.Thread] = {}
@@ -108,6 +119,12 @@ class Server:
             while not self._stopping:
                 # The timeout lets the handler run if another thread has received the signal.
                 if selector.select(1) and not self._stopping:
+                    self._accept()
+            # A supervisor starts the next process only when this one has ended, so turns go on until then.
+            selector.unregister(self._wake)
+            deadline = time.monotonic() + EFFECT_SECONDS
+            while not self._stop_effects() and time.monotonic() < deadline:
+                if selector.select(0.05):
                     self._accept()
         connections = self._connections.copy()
         for connection in connections:
@@ -157,7 +174,7 @@ class Server:
         """A node sends nothing during a call, so a readable socket was closed: by the node, or by `run`."""
         with contextlib.suppress(OSError, ValueError), selectors.DefaultSelector() as selector:
             selector.register(connection, selectors.EVENT_READ)
-            return bool(selector.select(0)) and not self._stopping
+            return bool(selector.select(0))
         return False
 
     def _exchange(self, connection: socket.socket, data: bytes) -> bytes | None:

@@ -23,7 +23,7 @@ def shared_file(name: str) -> Any:
 
 def serve(test: unittest.TestCase, app: App) -> tuple[Server, int]:
     """Serves on a free port until the test ends."""
-    server = Server(app._respond, "127.0.0.1", 0)
+    server = Server(app._respond, app._stop_effects, "127.0.0.1", 0)
     thread = threading.Thread(target=server.run)
     thread.start()
     test.addCleanup(thread.join)

@@ -90,8 +90,9 @@ class ServerTest(unittest.TestCase):
         idle = self.connect(post(DESCRIBE))
         self.assertEqual(self.read(idle)[0], 200)
         self.server.stop()
-        self.assertEqual(idle.recv(1), b"")
+        self.assertEqual(self.read(self.connect(post(DESCRIBE)))[0], 200)
         finish.set()
+        self.assertEqual(idle.recv(1), b"")
         self.assertEqual([self.read(call) for call in calls], [(200, b'{"value":"k"}')] * 4)
 
     def test_an_effect_that_exits_does_not_stop_the_others(self) -> None:

@@ -18,6 +18,8 @@ export class Endpoint {
     #find;
     #secrets;
     #onError;
+    #effects = new Set();
+    #stopping = false;
     constructor(services, { secrets = secretsFromEnvironment(), onError = logError }) {
         if (secrets.some((secret) => !secret))
             throw new TypeError("a secret must not be empty");
@@ -33,6 +35,11 @@ export class Endpoint {
     }
     get checksSignatures() {
         return this.#secrets.length > 0;
+    }
+    /** Refuses further effects, and resolves once none is running. */
+    async stopEffects() {
+        this.#stopping = true;
+        await Promise.allSettled(this.#effects);
     }
     /** Only an effect is answered with a promise, which never rejects. */
     answer(body, onGone, signature, origin) {
@@ -63,8 +70,13 @@ export class Endpoint {
         }
         if (request.op === "describe")
             return { status: 200, body: describe(service) };
-        if (request.op === "effect" && isEffect(request))
-            return this.#effect(service, request, onGone);
+        if (request.op === "effect" && isEffect(request)) {
+            if (this.#stopping)
+                return { status: 503, body: "the service is stopping, and starts no more effects" };
+            const attempt = this.#effect(service, request, onGone).finally(() => this.#effects.delete(attempt));
+            this.#effects.add(attempt);
+            return attempt;
+        }
         return { status: 400, body: "the request is not a valid turns, describe or effect request" };
     }
     async #effect(service, input, onGone) {

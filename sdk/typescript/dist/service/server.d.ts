@@ -12,7 +12,7 @@ export interface ServeOptions extends HandlerOptions {
 }
 export interface ServiceServer {
     readonly url: string;
-    /** Stops listening and lets open calls finish. After `graceMs` (10 s) it breaks them off. */
+    /** Serves only turns until the running effects finish, then stops. After `graceMs` (60 s) it breaks calls off. */
     close(graceMs?: number): Promise<void>;
 }
 /** Listens for the calls of nodes. */

@@ -22,13 +22,14 @@ export async function serve(services, options = {}) {
     catch (cause) {
         throw new Error(`cannot listen (${cause.message}): set PORT or HOST to another value`);
     }
-    function close(graceMs = 10_000) {
+    function close(graceMs = 60_000) {
         closed ??= new Promise((resolve) => {
             for (const signal of SIGNALS)
                 process.off(signal, onSignal);
-            const timer = setTimeout(() => server.closeAllConnections(), graceMs);
-            server.close(() => resolve(clearTimeout(timer)));
-            server.closeIdleConnections();
+            server.once("close", () => resolve(clearTimeout(timer)));
+            const timer = setTimeout(() => server.close().closeAllConnections(), graceMs);
+            // A supervisor starts the next process only when this one has ended, so turns go on until then.
+            void endpoint.stopEffects().then(() => server.close().closeIdleConnections());
         });
         return closed;
     }

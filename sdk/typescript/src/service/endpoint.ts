@@ -44,6 +44,8 @@ export class Endpoint {
   readonly #find: (type: string) => Service | undefined;
   readonly #secrets: readonly string[];
   readonly #onError: ErrorHandler;
+  readonly #effects = new Set<Promise<unknown>>();
+  #stopping = false;
 
   constructor(services: Services, { secrets = secretsFromEnvironment(), onError = logError }: HandlerOptions) {
     if (secrets.some((secret) => !secret)) throw new TypeError("a secret must not be empty");
@@ -59,6 +61,12 @@ export class Endpoint {
 
   get checksSignatures(): boolean {
     return this.#secrets.length > 0;
+  }
+
+  /** Refuses further effects, and resolves once none is running. */
+  async stopEffects(): Promise<void> {
+    this.#stopping = true;
+    await Promise.allSettled(this.#effects);
   }
 
   /** Only an effect is answered with a promise, which never rejects. */
@@ -92,7 +100,14 @@ export class Endpoint {
       return { status: 200, body: runTurns(service, type, request.entities, this.#onError) };
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
-    if (request.op === "effect" && isEffect(request)) return this.#effect(service, request, onGone);
+    if (request.op === "effect" && isEffect(request)) {
+      if (this.#stopping) return { status: 503, body: "the service is stopping, and starts no more effects" };
+      const attempt: Promise<EndpointResponse> = this.#effect(service, request, onGone).finally(() =>
+        this.#effects.delete(attempt),
+      );
+      this.#effects.add(attempt);
+      return attempt;
+    }
     return { status: 400, body: "the request is not a valid turns, describe or effect request" };
   }
 

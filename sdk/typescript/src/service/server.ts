@@ -27,7 +27,7 @@ export interface ServeOptions extends HandlerOptions {
 
 export interface ServiceServer {
   readonly url: string;
-  /** Stops listening and lets open calls finish. After `graceMs` (10 s) it breaks them off. */
+  /** Serves only turns until the running effects finish, then stops. After `graceMs` (60 s) it breaks calls off. */
   close(graceMs?: number): Promise<void>;
 }
 
@@ -53,12 +53,13 @@ export async function serve(services: Services, options: ServeOptions = {}): Pro
     throw new Error(`cannot listen (${(cause as Error).message}): set PORT or HOST to another value`);
   }
 
-  function close(graceMs = 10_000): Promise<void> {
+  function close(graceMs = 60_000): Promise<void> {
     closed ??= new Promise((resolve) => {
       for (const signal of SIGNALS) process.off(signal, onSignal);
-      const timer = setTimeout(() => server.closeAllConnections(), graceMs);
-      server.close(() => resolve(clearTimeout(timer)));
-      server.closeIdleConnections();
+      server.once("close", () => resolve(clearTimeout(timer)));
+      const timer = setTimeout(() => server.close().closeAllConnections(), graceMs);
+      // A supervisor starts the next process only when this one has ended, so turns go on until then.
+      void endpoint.stopEffects().then(() => server.close().closeIdleConnections());
     });
     return closed;
   }

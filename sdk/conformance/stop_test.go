@@ -1,0 +1,77 @@
+package conformance_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/service/remote"
+	"github.com/droverhq/drover/sdk/go/conformance"
+)
+
+// TestMain lets the test binary be the process of the Go service.
+func TestMain(m *testing.M) {
+	if os.Getenv("CONFORMANCE_SERVE") == "" {
+		os.Exit(m.Run())
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if err := service.ListenAndServe(ctx, conformance.Kind()); err != nil {
+		panic(err)
+	}
+}
+
+// After SIGTERM a service starts no effect, serves turns while one is running, and then ends.
+func TestServicesStopGracefully(t *testing.T) {
+	for language, command := range map[string][]string{
+		"go":         {os.Args[0]},
+		"typescript": {"node", "../typescript/conformance/service.js"},
+		"python":     {"python3", "-B", "../python/conformance/service.py"},
+	} {
+		t.Run(language, func(t *testing.T) {
+			if *target != "" || language != "go" && os.Getenv("ALL_LANGUAGES") == "" {
+				t.Skip("-service is set, or ALL_LANGUAGES is not")
+			}
+			cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+			cmd.Env = append(os.Environ(), "CONFORMANCE_SERVE=1", "HOST=", "PORT=0", "DROVER_SECRET_FILE=")
+			out, err := cmd.StdoutPipe()
+			require.NoError(t, err)
+			require.NoError(t, cmd.Start())
+			var url string
+			_, err = fmt.Fscanf(out, "listening on %s\n", &url)
+			require.NoError(t, err)
+			code, err := remote.New(remote.Config{URL: url})
+			require.NoError(t, err)
+			defer code.Close()
+
+			running, finish := context.WithCancel(t.Context())
+			defer finish()
+			go code.Call(running, effect("wait", "k-1"))
+			awaitHandlers(t, code, "1")
+			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+			require.Eventually(t, func() bool {
+				_, err := code.Call(t.Context(), effect("waiting", "k-2"))
+				status, ok := errors.AsType[*remote.StatusError](err)
+				return ok && status.Code == http.StatusServiceUnavailable
+			}, patient, 10*time.Millisecond)
+
+			code.CloseIdle()
+			turns := []*contract.Entity{{ID: "a", Turns: []contract.Turn{{Command: "get"}}}}
+			_, err = code.Call(t.Context(), contract.AppendTurns(nil, "conformance", turns))
+			require.NoError(t, err)
+			finish()
+			require.NoError(t, cmd.Wait())
+		})
+	}
+}
