@@ -318,6 +318,21 @@ func TestWatch(t *testing.T) {
 	})
 }
 
+func TestSlowWatcherSkipsAnswers(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.script(strings.Repeat("data: 1\n\ndata: 2\n\n", 100) + "data: 3\n\nhang")
+		outdated := 0
+		for reply, err := range c.Watch(t.Context(), "t", "x", 1) {
+			if require.NoError(t, err); string(reply) == "3" {
+				break
+			}
+			outdated++
+			advance(time.Second)
+		}
+		assert.LessOrEqual(t, outdated, 3)
+	})
+}
+
 func TestList(t *testing.T) {
 	inCluster(t, nil, func(t *testing.T, c *cluster) {
 		answers := []string{

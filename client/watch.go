@@ -18,6 +18,9 @@ import (
 // watchSilence is how long a stream may be silent. A node sends a comment every 15 seconds.
 const watchSilence = 45 * time.Second
 
+// watchBacklog is how many of the latest events wait for a busy consumer.
+const watchBacklog = 3
+
 // Watch yields the reply of a durable entity's reading command, now and whenever it changes. The command is encoded as
 // in [Client.Call]. A slow consumer may miss replies, but always gets the latest one.
 //
@@ -90,10 +93,32 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 		return f
 	}
 	defer r.close()
+	events := make(chan watchEvent, watchBacklog)
+	go func(established bool) {
+		defer close(events)
+		f = readEvents(r, events, silence, established)
+	}(w.giveUp.IsZero())
+	defer func() {
+		cancel()
+		for range events { // until the reader has ended
+		}
+	}()
+	for e := range events {
+		if !w.dispatch(e.name, e.data) {
+			return nil
+		}
+	}
+	return f
+}
+
+type watchEvent struct{ name, data string }
+
+// readEvents reads a stream to its end, and drops the oldest event when events is full. Once the watch is established
+// by a first event, each line restarts the timer.
+func readEvents(r *response, events chan watchEvent, silence *time.Timer, established bool) *failure {
 	lines := bufio.NewScanner(r.Body)
 	lines.Buffer(nil, maxResponse)
-	for event, data := "", ""; lines.Scan(); silence.Reset(w.patience()) {
-		silence.Stop() // the consumer may take its time
+	for event, data := "", ""; lines.Scan(); {
 		field, value, _ := bytes.Cut(lines.Bytes(), []byte{':'})
 		switch value = bytes.TrimPrefix(value, []byte{' '}); {
 		case string(field) == "event":
@@ -102,11 +127,21 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 			data = string(value)
 		case len(lines.Bytes()) > 0: // a comment, or an unknown field
 		case event == "problem":
-			return n.failureOf(0, []byte(data))
-		case data != "" && !w.dispatch(event, data):
-			return nil
+			return r.node.failureOf(0, []byte(data))
+		case data != "" && (event == "" || event == "refused"): // others are of a newer release
+			if len(events) == cap(events) {
+				select {
+				case <-events:
+				default:
+				}
+			}
+			events <- watchEvent{event, data}
+			event, data, established = "", "", true
 		default:
 			event, data = "", ""
+		}
+		if established {
+			silence.Reset(watchSilence)
 		}
 	}
 	if err := lines.Err(); err != nil {
@@ -124,9 +159,6 @@ func (w *watcher) patience() time.Duration {
 
 // dispatch yields an event, and reports whether the consumer wants more.
 func (w *watcher) dispatch(event, data string) bool {
-	if event != "" && event != "refused" { // of a newer release
-		return true
-	}
 	w.giveUp = time.Time{}
 	if event == w.lastEvent && data == w.lastData { // a new connection begins with the present reply
 		return true

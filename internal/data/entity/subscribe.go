@@ -23,6 +23,11 @@ type subscriptions struct {
 
 type subscription struct{ notify func(ended bool) }
 
+// changingCode is a service whose code can be replaced. Subscribers hear of that as they do of a record.
+type changingCode interface {
+	OnChange(notify func()) (cancel func())
+}
+
 // Subscribe calls notify(false) whenever an entity has appended a record. That is before the commit: a read that is
 // sent then waits for it. It calls notify(true) once this generation of the shard has ended, after which changes go
 // unreported. notify must not block, and may still be called while cancel runs.
@@ -43,8 +48,13 @@ func (r *Runtime) Subscribe(id sharding.ShardID, entity string, notify func(ende
 	}
 	all.byEntity[entity][sub] = struct{}{}
 	stop := context.AfterFunc(s.ctx, func() { notify(true) })
+	forgetCode := func() {}
+	if code, ok := r.cfg.Service.(changingCode); ok {
+		forgetCode = code.OnChange(func() { notify(false) })
+	}
 	return func() {
 		stop()
+		forgetCode()
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		if delete(all.byEntity[entity], sub); len(all.byEntity[entity]) == 0 {

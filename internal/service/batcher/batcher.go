@@ -62,6 +62,8 @@ type Batcher struct {
 	warnings logging.Limiter
 	counters counters
 
+	listeners sync.Map // see OnChange
+
 	mu        sync.Mutex // serialises Activate and Close
 	active    atomic.Pointer[release]
 	activated chan struct{} // closed by the first Activate
@@ -101,6 +103,7 @@ func (b *Batcher) Activate(t Target) (drained <-chan struct{}) {
 		old := b.active.Swap(rel)
 		b.wg.Go(rel.monitor)
 		if old != nil {
+			b.codeChanged()
 			return old.retire()
 		}
 		close(b.activated)

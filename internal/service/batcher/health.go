@@ -170,7 +170,11 @@ func (rel *release) up(d *contract.Description) {
 	if warned {
 		rel.cfg.Logger.Info("a service is available again", "after", time.Since(outage).Round(time.Millisecond))
 	}
-	if old != nil && (old.Version != d.Version || old.Release != d.Release) {
+	changed := old != nil && (old.Version != d.Version || old.Release != d.Release)
+	if changed || !outage.IsZero() {
+		rel.codeChanged()
+	}
+	if changed {
 		if ok, _ := rel.warnings.Pass("changed"); ok { // Several releases may answer behind one URL.
 			rel.cfg.Logger.Info("the code of a service has changed", "release", d.Release, "version", d.Version)
 		}

@@ -109,6 +109,9 @@ func (h *Host) Describe(ctx context.Context) (*contract.Description, error) {
 	return h.batcher.Describe(ctx)
 }
 
+// OnChange is batcher.Batcher.OnChange.
+func (h *Host) OnChange(notify func()) (cancel func()) { return h.batcher.OnChange(notify) }
+
 // admit holds a call while the code is being loaded or may have been replaced, for as long as a call may take.
 func (h *Host) admit(ctx context.Context) error {
 	var timeout <-chan time.Time

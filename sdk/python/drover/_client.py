@@ -7,6 +7,7 @@ import math
 import os
 import re
 import ssl
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
@@ -23,6 +24,7 @@ from .errors import Refused, Unavailable
 T = TypeVar("T")
 
 MAP_TIMEOUT = 2.0
+WATCH_BACKLOG = 3  # of the latest events wait for a busy consumer
 WATCH_SILENCE = 45.0  # a node writes a comment every 15 s
 
 _TYPE = re.compile(r"[\w-]{1,64}", re.ASCII)
@@ -310,7 +312,7 @@ class AsyncClient:
         while not self._closed:
             target = call.target(now())
             try:
-                async with contextlib.aclosing(self._events(target.address, path, target.timeout)) as events:
+                async with contextlib.aclosing(_latest(self._events(target.address, path, target.timeout))) as events:
                     async for event in events:
                         call = Call(self._router, type, None, math.inf, None, True)
                         if event != last:  # a new connection begins with the present answer
@@ -339,6 +341,33 @@ class AsyncClient:
                     if name in (b"message", b"refused"):
                         yield name == b"refused", data
         raise Broken(problem(NO_RESPONSE, f"{address} has ended the stream"))
+
+
+async def _latest(events: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
+    """Reads ahead of the consumer, and drops all but the latest events."""
+    backlog = deque[T](maxlen=WATCH_BACKLOG)
+    arrived = asyncio.Event()
+
+    async def read() -> None:
+        try:
+            async for event in events:
+                backlog.append(event)
+                arrived.set()
+        finally:
+            arrived.set()
+
+    reader = asyncio.create_task(read())
+    try:
+        while backlog or not reader.done():
+            if backlog:
+                yield backlog.popleft()
+            else:
+                arrived.clear()
+                await arrived.wait()
+        reader.result()
+    finally:
+        reader.cancel()
+        await asyncio.gather(reader, return_exceptions=True)
 
 
 async def _server_sent_events(response: Response) -> AsyncGenerator[tuple[bytes, bytes], None]:

@@ -8,10 +8,12 @@ import threading
 import unittest
 import warnings
 from collections import Counter
+from collections.abc import AsyncGenerator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from drover import AsyncClient, Client, Refused, Rejected, Unavailable, UnknownOutcome
+from drover._client import _latest
 
 from .mock_node import DROP, MockNode, Received, problem
 
@@ -135,6 +137,25 @@ class ClientTest(unittest.TestCase):
                 seen.append(value.code if isinstance(value, Refused) else value)
         self.assertEqual(seen, [1, "no", 2, 3])
         self.assertEqual(self.node.gets[0], ("/entities/t/a%2Fb/watch", {"command": '{"get":"a&b c"}'}))
+
+    def test_a_busy_watcher_skips_to_the_latest_answers(self) -> None:
+        async def watch() -> list[int]:
+            busy, sent = asyncio.Event(), asyncio.Event()
+
+            async def events() -> AsyncGenerator[int, None]:
+                for n in range(100):
+                    yield n
+                    await busy.wait()
+                sent.set()
+
+            seen = []
+            async for n in _latest(events()):
+                seen.append(n)
+                busy.set()
+                await sent.wait()
+            return seen
+
+        self.assertEqual(asyncio.run(asyncio.wait_for(watch(), 30)), [0, 97, 98, 99])
 
     def test_the_key_of_an_unknown_outcome_names_the_same_request(self) -> None:
         self.node.script = [DROP, problem(422, "entity-error")]

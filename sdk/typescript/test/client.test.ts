@@ -309,6 +309,16 @@ test("a watch closes its connection when the loop ends or the signal aborts", as
   await assert.rejects(connect(t, [node], { timeout: 20 }).entity("t", "a").watch("view").next(), /cannot watch/);
 });
 
+test("a watch skips to the latest answers", async (t) => {
+  const node = await MockNode.start(t, (response) => response.write(`${"data: 1\n\n".repeat(100)}data: 2\n\n`));
+  const seen: unknown[] = [];
+  for await (const answer of connect(t, [node]).entity("t", "a").watch("view")) {
+    seen.push(answer);
+    if (answer === 2) break;
+  }
+  assert.deepEqual(seen, [1, 1, 2]);
+});
+
 test("list follows pages and retries", async (t) => {
   const node = await MockNode.start(
     t,

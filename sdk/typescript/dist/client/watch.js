@@ -1,10 +1,13 @@
 // Follows the answers of a read over server-sent events, across reconnects.
+import { setImmediate as nextPass } from "node:timers/promises";
 import { BadRequestError, FailedError, NotDoneError, RefusedError } from "../errors.js";
 import { isObject, parse } from "../json.js";
 import { backoffMs, failureText, isFinal, onAbort, pause, problemText } from "./call.js";
 import { asProblem, avoid, readLines } from "./transport.js";
 /** The node sends a comment every 15 s. */
 const SILENCE_MS = 40_000;
+/** How many of the latest events wait for a busy consumer. */
+const BACKLOG = 3;
 /** It gives up if there is no first answer within `timeout`. After that it reconnects for as long as it takes. */
 export async function* watch(transport, path, timeout, closed, { signal, onRefused, onDisconnect }) {
     const stopped = () => closed.aborted || signal?.aborted;
@@ -16,7 +19,7 @@ export async function* watch(transport, path, timeout, closed, { signal, onRefus
         const stream = new EventStream(transport, peer, path, Math.min(SILENCE_MS, deadline - performance.now()));
         const removeListener = onAbort(signal, () => stream.close());
         try {
-            for await (const { name, data } of stream.events()) {
+            for await (const { name, data } of latest(stream.events())) {
                 if (stopped())
                     return;
                 deadline = Number.POSITIVE_INFINITY;
@@ -51,6 +54,33 @@ export async function* watch(transport, path, timeout, closed, { signal, onRefus
         await pause(wait, [signal, closed]);
     }
 }
+/** Reads ahead of the consumer, and drops all but the latest events. `events` must not throw. */
+async function* latest(events) {
+    const backlog = [];
+    let ended = false;
+    let wake = () => { };
+    void (async () => {
+        for await (const event of events) {
+            if (backlog.push(event) > BACKLOG)
+                backlog.shift();
+            wake();
+        }
+        ended = true;
+        wake();
+    })();
+    for (;;) {
+        await nextPass(); // takes in what has arrived while the consumer was blocking the event loop
+        const event = backlog.shift();
+        if (event)
+            yield event;
+        else if (ended)
+            return;
+        else
+            await new Promise((resolve) => {
+                wake = resolve;
+            });
+    }
+}
 /** One connection. */
 class EventStream {
     /** Why the events have ended. */
@@ -83,7 +113,8 @@ class EventStream {
                     this.failure = { kind: "problem", problem: asProblem(body, Number(isObject(body) && body.status) || 500) };
                     return;
                 }
-                yield event;
+                if (event.name === "message" || event.name === "refused")
+                    yield event;
             }
         }
         catch (cause) {

@@ -1,6 +1,7 @@
 // Follows the answers of a read over server-sent events, across reconnects.
 
 import type { IncomingMessage } from "node:http";
+import { setImmediate as nextPass } from "node:timers/promises";
 import { BadRequestError, FailedError, NotDoneError, RefusedError } from "../errors.ts";
 import { isObject, parse } from "../json.ts";
 import { backoffMs, type Failure, failureText, isFinal, onAbort, pause, problemText } from "./call.ts";
@@ -8,6 +9,8 @@ import { asProblem, avoid, type Exchange, type Peer, readLines, type Transport }
 
 /** The node sends a comment every 15 s. */
 const SILENCE_MS = 40_000;
+/** How many of the latest events wait for a busy consumer. */
+const BACKLOG = 3;
 
 export interface WatchOptions {
   /** Ends the iteration, without an error. */
@@ -40,7 +43,7 @@ export async function* watch(
     const stream = new EventStream(transport, peer, path, Math.min(SILENCE_MS, deadline - performance.now()));
     const removeListener = onAbort(signal, () => stream.close());
     try {
-      for await (const { name, data } of stream.events()) {
+      for await (const { name, data } of latest(stream.events())) {
         if (stopped()) return;
         deadline = Number.POSITIVE_INFINITY;
         failures = 0;
@@ -66,6 +69,31 @@ export async function* watch(
     if (performance.now() + wait >= deadline) throw new NotDoneError(`cannot watch: ${failureText(failure)}`);
     onDisconnect?.(failureText(failure));
     await pause(wait, [signal, closed]);
+  }
+}
+
+/** Reads ahead of the consumer, and drops all but the latest events. `events` must not throw. */
+async function* latest(events: AsyncIterable<ServerEvent>): AsyncGenerator<ServerEvent> {
+  const backlog: ServerEvent[] = [];
+  let ended = false;
+  let wake = () => {};
+  void (async () => {
+    for await (const event of events) {
+      if (backlog.push(event) > BACKLOG) backlog.shift();
+      wake();
+    }
+    ended = true;
+    wake();
+  })();
+  for (;;) {
+    await nextPass(); // takes in what has arrived while the consumer was blocking the event loop
+    const event = backlog.shift();
+    if (event) yield event;
+    else if (ended) return;
+    else
+      await new Promise<void>((resolve) => {
+        wake = resolve;
+      });
   }
 }
 
@@ -106,7 +134,7 @@ class EventStream {
           this.failure = { kind: "problem", problem: asProblem(body, Number(isObject(body) && body.status) || 500) };
           return;
         }
-        yield event;
+        if (event.name === "message" || event.name === "refused") yield event;
       }
     } catch (cause) {
       this.failure = { kind: "lost", sent: true, cause };
