@@ -30,11 +30,14 @@ type said struct {
 
 func (s *said) Write(b []byte) (int, error) { s.mu.Lock(); defer s.mu.Unlock(); return s.b.Write(b) }
 func (s *said) String() string              { s.mu.Lock(); defer s.mu.Unlock(); return s.b.String() }
+func (s *said) reset()                      { s.mu.Lock(); defer s.mu.Unlock(); s.b.Reset() }
 
 func openLoud(t testing.TB, url string) (*Store, *said) {
 	log := &said{}
 	s, err := Open(t.Context(), Config{URL: url, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	require.NoError(t, err)
+	require.Regexp(t, `^.*setting=fsync.*\n$`, log.String(), "test servers run without fsync")
+	log.reset()
 	s.Join(testCluster)
 	return s, log
 }

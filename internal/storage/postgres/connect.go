@@ -32,8 +32,8 @@ func parseURL(url string) (*pgxpool.Config, error) {
 			"postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode @, / and % in these parts")
 	}
 	conn := c.ConnConfig
-	if conn.RuntimeParams["application_name"] == "" {
-		conn.RuntimeParams["application_name"] = "drover"
+	if err := applyLibpq(&conn.Config); err != nil {
+		return nil, fmt.Errorf("postgres.url: %w", err)
 	}
 	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)
 	if conn.ValidateConnect == nil { // a replica takes no writes, and would load entities with old state

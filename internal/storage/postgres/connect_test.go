@@ -6,9 +6,11 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -105,4 +107,39 @@ func TestCredentialRotation(t *testing.T) {
 	connect()
 	require.NoError(t, os.Remove(caFile))
 	connect()
+}
+
+func TestParametersOfLibpq(t *testing.T) {
+	const url = "postgres://app@db.invalid/shop?"
+	c, err := parseURL(url + "keepalives=1&keepalives_idle=30&keepalives_interval=5&keepalives_count=3&" +
+		"gssencmode=disable&sslcompression=0&load_balance_hosts=random&fallback_application_name=shop&" +
+		"hostaddr=127.0.0.2&ssl_min_protocol_version=TLSv1.3&search_path=mine")
+	require.NoError(t, err)
+	assert.Equal(t, map[string]string{"application_name": "shop", "search_path": "mine"}, c.ConnConfig.RuntimeParams)
+	assert.EqualValues(t, tls.VersionTLS13, c.ConnConfig.TLSConfig.MinVersion)
+	found, _ := c.ConnConfig.LookupFunc(t.Context(), "db.invalid")
+	assert.Equal(t, []string{"127.0.0.2"}, found)
+
+	for name, value := range map[string]string{
+		"gssencmode": "require", "sslcrl": "crl.pem", "requiressl": "1", "keepalives_idle": "soon",
+		"hostaddr": "127.0.0.1,127.0.0.2", "ssl_max_protocol_version": "3",
+	} {
+		_, err := parseURL(url + name + "=" + value)
+		assert.ErrorContains(t, err, name)
+	}
+}
+
+func TestSettingsThatLoseWritesAreLoggedOnce(t *testing.T) {
+	db := pgtest.Start(t) // with fsync off
+	for value, warnings := range map[string]int{"on": 0, "off": 1} {
+		var log strings.Builder
+		s, err := Open(t.Context(), Config{
+			URL: db.URL + "&keepalives_idle=30&synchronous_commit=" + value, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		require.NoError(t, err)
+		require.NoError(t, s.pool.Ping(t.Context()))
+		s.Close()
+		assert.Equal(t, 1, strings.Count(log.String(), "setting=fsync"))
+		assert.Equal(t, warnings, strings.Count(log.String(), "setting=synchronous_commit"))
+	}
 }

@@ -88,6 +88,7 @@ type Store struct {
 	unconfirmed atomic.Uint64 // see onNotice
 	watching    sync.WaitGroup
 	rejected    sync.Map // journal.Place to the time.Time at which the shard may reopen: see isolate
+	durability  sync.Map // the name of a setting to its value: see checkDurability
 }
 
 var _ journal.Store = (*Store)(nil)
@@ -111,6 +112,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 				return err
 			}
 		}
+		s.checkDurability(ctx, conn)
 		s.id, err = identify(ctx, conn)
 		return err
 	})
@@ -119,8 +121,9 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	}
 	c.ConnConfig.OnNotice = s.onNotice
 	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
-	c.AfterConnect = func(context.Context, *pgx.Conn) error {
+	c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		s.connected.Store(true)
+		s.checkDurability(ctx, conn)
 		return nil
 	}
 	if s.pool, err = pgxpool.NewWithConfig(ctx, c); err != nil {
