@@ -22,6 +22,11 @@ func (n *Node) openTracing(ctx context.Context, s *startup) error {
 	if t.Endpoint == "" {
 		return nil
 	}
+	if name := otlp.DisabledBy(); name != "" {
+		n.log.Info("tracing is turned off by the environment", "variable", name)
+		return nil
+	}
+	t.Protocol = otlp.Protocol(t.Protocol)
 	exporter, err := otlp.Open(ctx, otlp.Config{
 		Options:  tracing.Options{SampleRatio: t.SampleRatio, EntityIDs: t.EntityIDs},
 		Endpoint: t.Endpoint,

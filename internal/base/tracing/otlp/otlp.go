@@ -31,7 +31,7 @@ const (
 	maxQueue      = 8192 // spans
 	maxBatch      = 1024
 	exportEvery   = time.Second
-	exportTimeout = 10 * time.Second // including retries
+	exportTimeout = 10 * time.Second // by default
 	closeTimeout  = time.Second
 	maxErrorText  = 300
 )
@@ -90,7 +90,7 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 	e := &Exporter{log: cfg.Logger, redactor: redactor, warned: logging.Limiter{Every: time.Minute}}
 	e.ctx, e.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	batcher := sdk.NewBatchSpanProcessor(sender{to, e}, sdk.WithMaxQueueSize(maxQueue),
-		sdk.WithMaxExportBatchSize(maxBatch), sdk.WithBatchTimeout(exportEvery), sdk.WithExportTimeout(exportTimeout))
+		sdk.WithMaxExportBatchSize(maxBatch), sdk.WithBatchTimeout(exportEvery), sdk.WithExportTimeout(batchTimeout()))
 	e.provider = sdk.NewTracerProvider(sdk.WithResource(origin), sdk.WithSpanProcessor(admission{batcher, e}),
 		sdk.WithSampler(sdk.ParentBased(sdk.AlwaysSample()))) // the Tracer applies the ratio before it starts a root
 	e.Tracer = tracing.New(e.provider, cfg.Options)
