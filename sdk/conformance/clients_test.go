@@ -2,13 +2,17 @@ package conformance_test
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // patient is the timeout of a call that must not time out.
@@ -39,5 +43,58 @@ func TestClientsRepeatAnEscapedPath(t *testing.T) {
 		for id, escaped := range map[string]string{"../a": "..%2Fa", "..": "%2E%2E", "%61": "%2561", "a;b": "a%3Bb"} {
 			assert.Equal(t, strconv.Quote("/entities/counter/"+escaped), add(id, patient))
 		}
+	})
+}
+
+// mapOf is the map of a durable type with one shard on each node.
+func mapOf(nodes ...net.Listener) string {
+	var views, owners, epochs []string
+	for i, n := range nodes {
+		views = append(views, fmt.Sprintf(`{"http":%q}`, n.Addr()))
+		owners, epochs = append(owners, strconv.Itoa(i)), append(epochs, "1")
+	}
+	return fmt.Sprintf(`{"cluster":"one","durable":true,"shards":%d,"nodes":[%s],"owners":[%s],"epochs":[%s]}`,
+		len(nodes), strings.Join(views, ","), strings.Join(owners, ","), strings.Join(epochs, ","))
+}
+
+func replyWith(text string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) }
+}
+
+// until repeats an attempt, which is numbered from 0, until it reports success.
+func until(t *testing.T, what string, attempt func(i int) bool) {
+	for i, began := 0, time.Now(); !attempt(i); i++ {
+		require.Less(t, time.Since(began), patient, what)
+	}
+}
+
+func TestClientsOutliveTheirOnlyAddress(t *testing.T) {
+	eachClient(t, func(t *testing.T, connect connectFunc) {
+		var shards atomic.Pointer[string]
+		shardMap := func() string { return *shards.Load() }
+		seed := mockNode(t, shardMap, replyWith("1"))
+		other := mockNode(t, shardMap, func(w http.ResponseWriter, r *http.Request) {
+			assert.Equal(t, "one", r.Header.Get("Drover-Cluster"))
+			fmt.Fprint(w, 2)
+		})
+		shards.Store(new(mapOf(seed.Listener, other.Listener)))
+		add := connect(seed.URL)
+		until(t, "the client uses the map", func(i int) bool { return add(strconv.Itoa(i), patient) == "2" })
+		seed.Close()
+		for i := range 10 {
+			require.Equal(t, "2", add(strconv.Itoa(i), patient))
+		}
+	})
+}
+
+// A client notices a silent owner even if each call gives up sooner than a connection would.
+func TestClientsAvoidASilentOwner(t *testing.T) {
+	eachClient(t, func(t *testing.T, connect connectFunc) {
+		silent, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		defer silent.Close()
+		add := connect(mockNode(t, func() string { return mapOf(silent) }, replyWith("1")).URL)
+		until(t, "the client tries the owner", func(int) bool { return add("a", time.Second/2) != "1" })
+		until(t, "the client avoids the owner", func(int) bool { return add("a", time.Second/2) == "1" })
 	})
 }

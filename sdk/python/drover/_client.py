@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
 
 from ._codec import codec
-from ._http import Broken, Pool, Response, tls_context
+from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, problem, split_address
 from ._sender import Command, Sender, entity_path
@@ -281,7 +281,7 @@ class AsyncClient:
         now = asyncio.get_running_loop().time
         while not self._closed:
             target = call.target(now())
-            result = await self._pool.get(target.address, path, target.timeout)
+            result = await self._pool.get(target.address, path, target.timeout, target.cluster)
             if result.status == 200:
                 return result.value
             await asyncio.sleep(call.failed(target, result, now()))
@@ -293,7 +293,9 @@ class AsyncClient:
         try:
             for _ in self._router.addresses:
                 address = self._router.any_node(now())
-                result = await self._pool.get(address, f"/cluster/map/{type}", MAP_TIMEOUT)
+                result = await self._pool.get(
+                    address, f"/cluster/map/{type}", MAP_TIMEOUT, self._router.cluster_at(address)
+                )
                 self._router.observe(address, result.status > NO_RESPONSE, now())
                 if result.status == 200:
                     self._router.merge(type, result.value, now())
@@ -326,7 +328,7 @@ class AsyncClient:
         """Yields whether each answer is a refusal, and its JSON. It always ends with Broken."""
         deadline = asyncio.get_running_loop().time() + timeout
         connection = await self._pool.connect(address, timeout / 2)
-        accept = "Accept: text/event-stream\r\n"
+        accept = "Accept: text/event-stream\r\n" + cluster_header(self._router.cluster_at(address))
         async with self._pool.exchange(address, connection, path, accept, None, deadline) as response:
             if response.status != 200:
                 async with asyncio.timeout_at(deadline):

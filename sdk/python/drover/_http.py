@@ -81,6 +81,10 @@ class Response:
         return Result(self.status, value, int(wait) if wait.isdecimal() else 0)
 
 
+def cluster_header(cluster: str | None) -> str:
+    return f"Drover-Cluster: {cluster}\r\n" if cluster else ""
+
+
 def _limit(size: int) -> int:
     if not 0 <= size <= MAX_RESPONSE:
         raise ValueError("the response has more than 64 MiB")
@@ -164,12 +168,12 @@ class Pool:
             else:
                 self._discard(writer)
 
-    async def get(self, address: str, path: str, timeout: float) -> Result:
+    async def get(self, address: str, path: str, timeout: float, cluster: str | None = None) -> Result:
         deadline = asyncio.get_running_loop().time() + timeout
         try:
             connection = await self.connect(address, timeout / 2)
             async with (
-                self.exchange(address, connection, path, "", None, deadline) as response,
+                self.exchange(address, connection, path, cluster_header(cluster), None, deadline) as response,
                 asyncio.timeout_at(deadline),
             ):
                 return await response.result()

@@ -181,12 +181,22 @@ class Router:
         return owner
 
     def any_node(self, now: float) -> str:
-        """Returns the given addresses in turn, and skips those that are down unless all are."""
+        """Returns the given addresses in turn, and skips those that are down. If all are, an owner stands in."""
+        if self.direct and not any(self.is_up(address, now) for address in self.addresses):
+            owners = {owner for known in self._maps.values() for owner in known.owners if owner}
+            if up := [owner for owner in owners if self.is_up(owner, now)]:
+                return random.choice(up)
         count = len(self.addresses)
         step = next((i for i in range(count) if self.is_up(self.addresses[(self._next + i) % count], now)), 0)
         index = (self._next + step) % count
         self._next = index + 1
         return self.addresses[index]
+
+    def cluster_at(self, address: str) -> str | None:
+        """Returns the cluster to name in a request to an advertised address, which may lead to another."""
+        if address in self.addresses:
+            return None
+        return next((known.cluster for known in self._maps.values() if address in known.owners), None)
 
     def is_up(self, address: str, now: float) -> bool:
         return address not in self._down or now >= self._down[address][0]
@@ -241,7 +251,8 @@ class Call:
             owner = self._redirect or self._router.owner(self._type, self._id)
             if owner and self._router.is_up(owner, now):
                 return Target(owner, True, timeout, None if owner in self._router.addresses else known.cluster)
-        return Target(self._router.any_node(now), False, timeout)
+        address = self._router.any_node(now)
+        return Target(address, False, timeout, self._router.cluster_at(address))
 
     def failed(self, target: Target, result: Result, now: float) -> float:
         """Returns the seconds to wait before the next attempt, or raises the call's error."""
@@ -251,6 +262,8 @@ class Call:
             self._forward = True
         error = error_of(result)
         self._redirect = None
+        if result.status == NO_RESPONSE:  # also if this call cannot be repeated
+            self._router.observe(target.address, False, now)
         if isinstance(error, Refused):
             raise error
         if isinstance(error, UnknownOutcome):

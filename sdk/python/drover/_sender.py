@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
-from ._http import Broken, Pool, Response
+from ._http import Broken, Pool, Response, cluster_header
 from ._json import dumps, loads
 from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, is_automatic, problem
 from ._trace import Trace
@@ -58,8 +58,7 @@ class Sender:
     def __init__(self, pool: Pool, address: str, type: str, direct: bool, cluster: str | None) -> None:
         self._pool, self._address, self._type = pool, address, type
         self._headers = "Drover-Route: direct\r\n" if direct else ""
-        if cluster:
-            self._headers += f"Drover-Cluster: {cluster}\r\n"
+        self._headers += cluster_header(cluster)
         self._loop = asyncio.get_running_loop()
         self._queue: deque[_Attempt] = deque()
         self._requests: dict[asyncio.Task[None], list[_Attempt]] = {}

@@ -25,7 +25,7 @@ export const problem =
 
 export class MockNode {
   address = "";
-  /** The requests so far, except those for the map. */
+  /** The requests so far, except probes and those for the map. */
   readonly seen: Seen[] = [];
   map: Responder = reply({ durable: true });
   #script: Responder[] = [];
@@ -33,6 +33,7 @@ export class MockNode {
   readonly #listener: RequestListener = async (request, response) => {
     const seen = { url: request.url ?? "", headers: request.headers, body: await text(request) };
     if (seen.url.startsWith("/cluster/map/")) return this.map(response, seen);
+    if (seen.url === "/healthz") return response.end();
     this.seen.push(seen);
     return (this.#script.length > 1 ? this.#script.shift() : this.#script[0])?.(response, seen);
   };

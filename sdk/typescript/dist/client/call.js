@@ -84,6 +84,7 @@ export class Call {
         const expire = () => {
             if (limit >= FIRST_ATTEMPT_MS)
                 avoid(peer);
+            peer.probe(); // the node may hang, or only the entity
             cancel(new Error(`${peer.address} has not answered in time`));
         };
         // The extra second lets a node that is alive report the timeout itself.

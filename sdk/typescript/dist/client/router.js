@@ -1,7 +1,7 @@
 // Takes one type's commands to their owners.
 import { Batcher } from "./batcher.js";
 import { ShardMap } from "./shardmap.js";
-import { avoid, isReachable } from "./transport.js";
+import { avoid, isForeign, isReachable } from "./transport.js";
 const MAX_REDIRECTS = 5;
 export class Router {
     #transport;
@@ -16,7 +16,7 @@ export class Router {
         this.#type = type;
         this.#batch = batch;
         this.#routesDirectly = direct;
-        this.#map = new ShardMap(transport, type);
+        this.#map = new ShardMap(transport, type, direct);
     }
     /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
     async send(command, call) {
@@ -66,9 +66,4 @@ export class Router {
         }
         return batcher;
     }
-}
-/** Reports whether the response may come from another program, or from a node of another cluster. */
-function isForeign({ type }) {
-    const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
-    return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }

@@ -3,7 +3,7 @@ export declare class ShardMap {
     #private;
     /** Whether the type's entities keep their keys when they move or restart. Undefined until a node has said. */
     durable: boolean | undefined;
-    constructor(transport: Transport, type: string);
+    constructor(transport: Transport, type: string, direct?: boolean);
     /** Returns the owner if it is known and reachable. No call waits for the map: it is fetched in the background. */
     owner(id: string): Peer | undefined;
     /** Fetches the map until it is known whether the type is durable, for a client that needs no owners. */

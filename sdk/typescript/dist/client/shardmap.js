@@ -13,12 +13,14 @@ export class ShardMap {
     durable;
     #transport;
     #type;
+    #direct;
     #shards = [];
     #requestedAt = Number.NEGATIVE_INFINITY;
     #startedAt = 0;
     #cluster;
     #refreshing;
-    constructor(transport, type) {
+    constructor(transport, type, direct = true) {
+        this.#direct = direct;
         this.#transport = transport;
         this.#type = type;
     }
@@ -80,6 +82,8 @@ export class ShardMap {
             this.#startedAt = performance.now();
         }
         const peers = nodes.map((node) => this.#transport.peer(node?.http));
+        if (this.#direct)
+            this.#transport.owners.set(this.#type, peers.filter((peer) => peer !== undefined));
         for (const [shard, index] of owners.entries())
             this.update(shard, peers[index], epochs[shard]);
         return true;

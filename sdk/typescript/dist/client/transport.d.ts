@@ -6,6 +6,10 @@ export interface Peer {
     readonly hostname: string;
     readonly port: string;
     avoidUntil: number;
+    /** Whether it has let a probe or a connection time out. It is then avoided until it answers a probe. */
+    silent: boolean;
+    /** Checks in the background whether it answers, so that no call has to find out. */
+    readonly probe: () => void;
 }
 export interface Request {
     method: "GET" | "POST";
@@ -47,6 +51,8 @@ export declare class Transport {
     readonly seeds: readonly Peer[];
     /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
     cluster: string | undefined;
+    /** The owners in the latest map of each type. They stand in while no configured address is reachable. */
+    readonly owners: Map<string, readonly Peer[]>;
     constructor({ addresses, token, ca, caFile }: TransportOptions);
     /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
     peer(address: unknown): Peer | undefined;
@@ -59,6 +65,8 @@ export declare function avoid(peer: Peer): void;
 export declare function isReachable(peer: Peer): boolean;
 /** Escapes one segment of a path. Dots are escaped too, for proxies that would resolve them. */
 export declare function segment(text: string): string;
+/** Reports whether the response may come from another program, or from a node of another cluster. */
+export declare function isForeign({ type }: Problem): boolean;
 export declare function asProblem(body: unknown, status: number): Problem;
 /** Yields the complete lines of a response, as many at a time as have arrived. */
 export declare function readLines(response: IncomingMessage): AsyncGenerator<string[]>;

@@ -10,18 +10,22 @@ const CONNECT_TIMEOUT_MS = 2000;
 const IDLE_TIMEOUT_MS = 60_000;
 /** How long other nodes are preferred to one that could not be reached. */
 const AVOID_MS = 5000;
+const PROBE_INTERVAL_MS = 1000;
 const CLOSED = "the client is closed";
 export class Transport {
     /** The configured addresses. */
     seeds;
     /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
     cluster;
+    /** The owners in the latest map of each type. They stand in while no configured address is reachable. */
+    owners = new Map();
     /** Whether all configured addresses are loopback addresses, so that advertised ones may be too. */
     #local;
     #scheme;
     #agent;
     #headers;
     #peers = new Map();
+    #nextProbe = new Map();
     #requests = new Set();
     #next = 0;
     #closed = false;
@@ -61,7 +65,9 @@ export class Transport {
     }
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
     anyPeer(previous) {
-        const reachable = this.seeds.filter(isReachable);
+        let reachable = this.seeds.filter(isReachable);
+        if (reachable.length === 0)
+            reachable = [...new Set([...this.owners.values()].flat())].filter(isReachable);
         const pool = reachable.length > 0 ? reachable : this.seeds;
         const candidates = pool.length > 1 ? pool.filter((peer) => peer !== previous) : pool;
         return candidates[this.#next++ % candidates.length] ?? pool[0];
@@ -88,7 +94,15 @@ export class Transport {
                 resolve({ kind: "lost", sent, cause });
             };
             request.on("error", (error) => lose(withHint(error)));
-            request.on("response", (response) => readResult(response, read).then(resolve, lose));
+            const settle = (outcome) => {
+                // An advertised address may lead elsewhere, so it must not end a watch or a listing. Router handles commands.
+                const astray = method === "GET" && outcome.kind === "problem" && isForeign(outcome.problem);
+                if (astray && !this.seeds.includes(peer))
+                    lose(`the advertised address ${peer.address} rejects requests`);
+                else
+                    resolve(outcome);
+            };
+            request.on("response", (response) => readResult(response, read).then(settle, lose));
         });
         request.on("socket", (socket) => {
             sent = request.reusedSocket || !socket.connecting;
@@ -97,7 +111,10 @@ export class Transport {
                 socket.on("error", () => { });
             if (sent)
                 return;
-            const timer = setTimeout(() => request.destroy(new Error("connecting has timed out")), CONNECT_TIMEOUT_MS);
+            const timer = setTimeout(() => {
+                peer.silent = true;
+                request.destroy(new Error("connecting has timed out"));
+            }, CONNECT_TIMEOUT_MS);
             request.once("close", () => clearTimeout(timer));
             socket.once(this.#scheme === "https:" ? "secureConnect" : "connect", () => {
                 clearTimeout(timer);
@@ -122,12 +139,24 @@ export class Transport {
             request.destroy(new Error(CLOSED));
         this.#agent.destroy();
     }
+    async #probe(peer) {
+        if (performance.now() < (this.#nextProbe.get(peer) ?? 0))
+            return;
+        this.#nextProbe.set(peer, Number.POSITIVE_INFINITY);
+        const { result, cancel } = this.exchange(peer, { method: "GET", path: "/healthz" }, readText);
+        const timer = setTimeout(cancel, CONNECT_TIMEOUT_MS).unref();
+        peer.silent = (await result).kind === "lost";
+        clearTimeout(timer);
+        this.#nextProbe.set(peer, performance.now() + PROBE_INTERVAL_MS);
+    }
     #intern({ host, hostname, port }) {
         const peer = this.#peers.get(host) ?? {
             address: host,
             hostname: hostname.replace(/[[\]]/g, ""),
             port,
             avoidUntil: 0,
+            silent: false,
+            probe: () => void this.#probe(peer),
         };
         this.#peers.set(host, peer);
         return peer;
@@ -159,7 +188,9 @@ export function avoid(peer) {
     peer.avoidUntil = performance.now() + AVOID_MS;
 }
 export function isReachable(peer) {
-    return peer.avoidUntil <= performance.now();
+    if (peer.silent)
+        peer.probe();
+    return !peer.silent && peer.avoidUntil <= performance.now();
 }
 /** Reports whether an address leads to the machine that connects to it. A URL has IP addresses in canonical form. */
 function isLoopback({ hostname }) {
@@ -192,6 +223,11 @@ async function readResult(response, read) {
     catch {
         return { kind: "problem", problem: { status }, retryAfterMs };
     }
+}
+/** Reports whether the response may come from another program, or from a node of another cluster. */
+export function isForeign({ type }) {
+    const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
+    return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }
 export function asProblem(body, status) {
     return { ...(isObject(body) && body), status };

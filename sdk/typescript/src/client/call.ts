@@ -111,6 +111,7 @@ export class Call {
     const { result, cancel } = send(this.#repeatable(map) ? limit : remaining);
     const expire = () => {
       if (limit >= FIRST_ATTEMPT_MS) avoid(peer);
+      peer.probe(); // the node may hang, or only the entity
       cancel(new Error(`${peer.address} has not answered in time`));
     };
     // The extra second lets a node that is alive report the timeout itself.

@@ -4,7 +4,7 @@ import type { Problem } from "../errors.ts";
 import { Batcher, type Command } from "./batcher.ts";
 import type { Call } from "./call.ts";
 import { ShardMap } from "./shardmap.ts";
-import { avoid, isReachable, type Peer, type Transport } from "./transport.ts";
+import { avoid, isForeign, isReachable, type Peer, type Transport } from "./transport.ts";
 
 const MAX_REDIRECTS = 5;
 
@@ -22,7 +22,7 @@ export class Router {
     this.#type = type;
     this.#batch = batch;
     this.#routesDirectly = direct;
-    this.#map = new ShardMap(transport, type);
+    this.#map = new ShardMap(transport, type, direct);
   }
 
   /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
@@ -72,10 +72,4 @@ export class Router {
     }
     return batcher;
   }
-}
-
-/** Reports whether the response may come from another program, or from a node of another cluster. */
-function isForeign({ type }: Problem): boolean {
-  const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
-  return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }

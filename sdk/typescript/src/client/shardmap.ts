@@ -16,13 +16,15 @@ export class ShardMap {
   durable: boolean | undefined;
   readonly #transport: Transport;
   readonly #type: string;
+  readonly #direct: boolean;
   #shards: { owner: Peer | undefined; epoch: number }[] = [];
   #requestedAt = Number.NEGATIVE_INFINITY;
   #startedAt = 0;
   #cluster: string | undefined;
   #refreshing: Promise<void> | undefined;
 
-  constructor(transport: Transport, type: string) {
+  constructor(transport: Transport, type: string, direct = true) {
+    this.#direct = direct;
     this.#transport = transport;
     this.#type = type;
   }
@@ -83,6 +85,11 @@ export class ShardMap {
       this.#startedAt = performance.now();
     }
     const peers = nodes.map((node) => this.#transport.peer(node?.http));
+    if (this.#direct)
+      this.#transport.owners.set(
+        this.#type,
+        peers.filter((peer) => peer !== undefined),
+      );
     for (const [shard, index] of owners.entries()) this.update(shard, peers[index], epochs[shard]);
     return true;
   }

@@ -13,6 +13,7 @@ const CONNECT_TIMEOUT_MS = 2000;
 const IDLE_TIMEOUT_MS = 60_000;
 /** How long other nodes are preferred to one that could not be reached. */
 const AVOID_MS = 5000;
+const PROBE_INTERVAL_MS = 1000;
 const CLOSED = "the client is closed";
 
 export interface Peer {
@@ -21,6 +22,10 @@ export interface Peer {
   readonly hostname: string;
   readonly port: string;
   avoidUntil: number;
+  /** Whether it has let a probe or a connection time out. It is then avoided until it answers a probe. */
+  silent: boolean;
+  /** Checks in the background whether it answers, so that no call has to find out. */
+  readonly probe: () => void;
 }
 
 export interface Request {
@@ -58,12 +63,15 @@ export class Transport {
   readonly seeds: readonly Peer[];
   /** The cluster's ID. Requests to advertised addresses carry it, so that a node of another cluster rejects them. */
   cluster: string | undefined;
+  /** The owners in the latest map of each type. They stand in while no configured address is reachable. */
+  readonly owners = new Map<string, readonly Peer[]>();
   /** Whether all configured addresses are loopback addresses, so that advertised ones may be too. */
   readonly #local: boolean;
   readonly #scheme: string;
   readonly #agent: http.Agent;
   readonly #headers: OutgoingHttpHeaders;
   readonly #peers = new Map<string, Peer>();
+  readonly #nextProbe = new Map<Peer, number>();
   readonly #requests = new Set<ClientRequest>();
   #next = 0;
   #closed = false;
@@ -99,7 +107,8 @@ export class Transport {
 
   /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
   anyPeer(previous?: Peer): Peer {
-    const reachable = this.seeds.filter(isReachable);
+    let reachable = this.seeds.filter(isReachable);
+    if (reachable.length === 0) reachable = [...new Set([...this.owners.values()].flat())].filter(isReachable);
     const pool = reachable.length > 0 ? reachable : this.seeds;
     const candidates = pool.length > 1 ? pool.filter((peer) => peer !== previous) : pool;
     return candidates[this.#next++ % candidates.length] ?? (pool[0] as Peer);
@@ -125,14 +134,23 @@ export class Transport {
         resolve({ kind: "lost", sent, cause });
       };
       request.on("error", (error) => lose(withHint(error)));
-      request.on("response", (response) => readResult(response, read).then(resolve, lose));
+      const settle = (outcome: Result) => {
+        // An advertised address may lead elsewhere, so it must not end a watch or a listing. Router handles commands.
+        const astray = method === "GET" && outcome.kind === "problem" && isForeign(outcome.problem);
+        if (astray && !this.seeds.includes(peer)) lose(`the advertised address ${peer.address} rejects requests`);
+        else resolve(outcome);
+      };
+      request.on("response", (response) => readResult(response, read).then(settle, lose));
     });
     request.on("socket", (socket) => {
       sent = request.reusedSocket || !socket.connecting;
       // When a response has just ended, the socket has no listener for the error of a request that is destroyed.
       if (!request.reusedSocket) socket.on("error", () => {});
       if (sent) return;
-      const timer = setTimeout(() => request.destroy(new Error("connecting has timed out")), CONNECT_TIMEOUT_MS);
+      const timer = setTimeout(() => {
+        peer.silent = true;
+        request.destroy(new Error("connecting has timed out"));
+      }, CONNECT_TIMEOUT_MS);
       request.once("close", () => clearTimeout(timer));
       socket.once(this.#scheme === "https:" ? "secureConnect" : "connect", () => {
         clearTimeout(timer);
@@ -158,12 +176,24 @@ export class Transport {
     this.#agent.destroy();
   }
 
+  async #probe(peer: Peer): Promise<void> {
+    if (performance.now() < (this.#nextProbe.get(peer) ?? 0)) return;
+    this.#nextProbe.set(peer, Number.POSITIVE_INFINITY);
+    const { result, cancel } = this.exchange(peer, { method: "GET", path: "/healthz" }, readText);
+    const timer = setTimeout(cancel, CONNECT_TIMEOUT_MS).unref();
+    peer.silent = (await result).kind === "lost";
+    clearTimeout(timer);
+    this.#nextProbe.set(peer, performance.now() + PROBE_INTERVAL_MS);
+  }
+
   #intern({ host, hostname, port }: URL): Peer {
-    const peer = this.#peers.get(host) ?? {
+    const peer: Peer = this.#peers.get(host) ?? {
       address: host,
       hostname: hostname.replace(/[[\]]/g, ""),
       port,
       avoidUntil: 0,
+      silent: false,
+      probe: () => void this.#probe(peer),
     };
     this.#peers.set(host, peer);
     return peer;
@@ -198,7 +228,8 @@ export function avoid(peer: Peer): void {
 }
 
 export function isReachable(peer: Peer): boolean {
-  return peer.avoidUntil <= performance.now();
+  if (peer.silent) peer.probe();
+  return !peer.silent && peer.avoidUntil <= performance.now();
 }
 
 /** Reports whether an address leads to the machine that connects to it. A URL has IP addresses in canonical form. */
@@ -231,6 +262,12 @@ async function readResult(response: IncomingMessage, read: BodyReader): Promise<
   } catch {
     return { kind: "problem", problem: { status }, retryAfterMs };
   }
+}
+
+/** Reports whether the response may come from another program, or from a node of another cluster. */
+export function isForeign({ type }: Problem): boolean {
+  const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
+  return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }
 
 export function asProblem(body: unknown, status: number): Problem {
