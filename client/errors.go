@@ -1,13 +1,16 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -25,10 +28,11 @@ const (
 
 // failure is how an attempt has failed. The calls of a batch may share one, so it is not changed once returned.
 type failure struct {
-	outcome  outcome
-	err      error // what the caller gets, unless the outcome is unknown
-	timedOut bool
-	redirect *problem
+	outcome    outcome
+	err        error // what the caller gets, unless the outcome is unknown
+	timedOut   bool
+	redirect   *problem
+	retryAfter time.Duration // that a gateway has asked for
 }
 
 func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
@@ -121,6 +125,18 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		f.outcome = unknown
 	}
 	return f
+}
+
+// gatewayDelay returns the Retry-After of a response that no node has written. After a node's, another may do better.
+func gatewayDelay(h http.Header, body []byte) time.Duration {
+	if bytes.Contains(body, []byte(problemPrefix)) {
+		return 0
+	}
+	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
+		return time.Until(date)
+	}
+	seconds, _ := strconv.ParseUint(h.Get("Retry-After"), 10, 31) // 0 if it is malformed
+	return time.Duration(seconds) * time.Second
 }
 
 // foreignFailure interprets a response that no node has written. A proxy may answer 503 after it has passed the request

@@ -56,7 +56,7 @@ func (c *Client) page(ctx context.Context, typ sharding.TypeName, query url.Valu
 			}
 			f = n.foreignFailure(http.StatusOK)
 		}
-		if f.isFinal() || !c.pause(ctx, retries, deadline) {
+		if f.isFinal() || !c.pause(ctx, f, retries, deadline) {
 			return nil, c.readError(ctx, f)
 		}
 	}

@@ -109,6 +109,7 @@ func (n *node) single(ctx context.Context, m *message, direct bool, deadline tim
 		return nil, f
 	case m.mode != modeAsk && response.StatusCode != http.StatusOK:
 		return nil, nil
+	case response.StatusCode != http.StatusOK: // such as a gateway's 202
 	case m.mode == modeAsk && contentType == codecType:
 		return payloadOf(sharding.FormatCodec, body), nil
 	case m.mode == modeAsk && contentType == "application/json":
@@ -277,7 +278,11 @@ func (r *response) readAll() ([]byte, *failure) {
 	case len(body) > maxResponse:
 		return nil, r.node.foreignFailure(r.StatusCode)
 	case r.StatusCode/100 != 2:
-		return nil, r.node.failureOf(r.StatusCode, body)
+		f := r.node.failureOf(r.StatusCode, body)
+		if r.node.isSeed { // otherwise the retry goes elsewhere
+			f.retryAfter = gatewayDelay(r.Header, body)
+		}
+		return nil, f
 	}
 	return body, nil
 }

@@ -99,7 +99,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 			s.follow(n, f.redirect)
 			continue
 		}
-		if !s.mayRetry(f) || !c.pause(ctx, s.retries, s.deadline) {
+		if !s.mayRetry(f) || !c.pause(ctx, f, s.retries, s.deadline) {
 			return nil, s.errorOf(ctx, f)
 		}
 		s.retries, s.failed = s.retries+1, n
@@ -207,9 +207,9 @@ func (s *call) errorOf(ctx context.Context, f *failure) error {
 
 // pause waits before a retry, with exponential backoff and jitter. It returns false if there should be none. A zero
 // deadline means none.
-func (c *Client) pause(ctx context.Context, retries int, deadline time.Time) bool {
+func (c *Client) pause(ctx context.Context, f *failure, retries int, deadline time.Time) bool {
 	d := min(firstPause<<min(retries, 10), maxPause)
-	d = d/2 + rand.N(d/2)
+	d = max(d/2+rand.N(d/2), f.retryAfter)
 	if !deadline.IsZero() && time.Until(deadline) < d+minAttempt {
 		return false
 	}

@@ -68,7 +68,7 @@ func (w *watcher) run(ctx context.Context, typ sharding.TypeName, id string, com
 		if f == nil {
 			return nil
 		}
-		if f.isFinal() || !w.client.pause(ctx, w.retries, w.giveUp) {
+		if f.isFinal() || !w.client.pause(ctx, f, w.retries, w.giveUp) {
 			return w.client.readError(ctx, f)
 		}
 		w.retries++

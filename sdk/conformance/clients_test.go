@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -96,5 +97,27 @@ func TestClientsAvoidASilentOwner(t *testing.T) {
 		add := connect(mockNode(t, func() string { return mapOf(silent) }, replyWith("1")).URL)
 		until(t, "the client tries the owner", func(int) bool { return add("a", time.Second/2) != "1" })
 		until(t, "the client avoids the owner", func(int) bool { return add("a", time.Second/2) == "1" })
+	})
+}
+
+func TestClientsAgreeOnAGatewaysAnswers(t *testing.T) {
+	eachClient(t, func(t *testing.T, connect connectFunc) {
+		var attempts atomic.Int32
+		add := connect(mockNode(t, nil, func(w http.ResponseWriter, r *http.Request) {
+			attempts.Add(1)
+			code, retryAfter, _ := strings.Cut(path.Base(r.URL.Path), " ") // the ID is the answer
+			status, _ := strconv.Atoi(code)
+			w.Header().Set("Retry-After", retryAfter)
+			w.WriteHeader(status)
+			fmt.Fprint(w, "{}")
+		}).URL)
+		for answer, want := range map[string]string{
+			"201": "unknown", "202": "unknown", "502": "unknown", "503": "unknown", "403": "rejected",
+			"429 3600": "unavailable",
+			"429 " + time.Now().Add(time.Hour).UTC().Format(http.TimeFormat): "unavailable",
+		} {
+			assert.Equal(t, want, add(answer, patient), answer)
+			assert.EqualValues(t, 1, attempts.Swap(0), answer)
+		}
 	})
 }

@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import os
 import ssl
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
+from email.utils import parsedate_to_datetime
 
 from ._json import loads, printable
 from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
@@ -64,25 +66,32 @@ class Response:
                 rest += last
                 _limit(len(rest))
 
-    async def result(self) -> Result:
-        """Reads the whole body."""
+    async def result(self, tell: bool = False) -> Result:
+        """Reads the whole body. A node answers 202 only to a tell."""
         body = b""
         async for chunk in self.chunks():
             body += chunk
             _limit(len(body))
         if self.status == 200:
             return Result(200, loads(body))
-        if self.status == 202:
+        if self.status == 202 and tell:
             return Result(200, None)
-        wait = self.headers.get("retry-after", "")
         value = loads(body) if "problem+json" in self.headers.get("content-type", "") else None
         if not isinstance(value, dict):
             value = {"detail": f"status {self.status}: {body[:200].decode(errors='replace').strip()!r}"}
-        return Result(self.status, value, int(wait) if wait.isdecimal() else 0)
+        return Result(self.status, value, _retry_after(self.headers.get("retry-after", "")))
 
 
 def cluster_header(cluster: str | None) -> str:
     return f"Drover-Cluster: {cluster}\r\n" if cluster else ""
+
+
+def _retry_after(value: str) -> float:
+    """Converts seconds or a date to seconds from now."""
+    try:
+        return float(value) if value.isdecimal() else max(parsedate_to_datetime(value).timestamp() - time.time(), 0)
+    except (ValueError, OverflowError):
+        return 0
 
 
 def _limit(size: int) -> int:

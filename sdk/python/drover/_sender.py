@@ -140,7 +140,7 @@ class Sender:
                     await _read_batch(response, attempts)
                     result = problem(NO_RESPONSE, f"the response of {self._address} to a batch is incomplete")
                 else:
-                    result = await response.result()
+                    result = await response.result(attempts[0].command.tell)
         except Broken as error:
             result = error.result
         too_large = result.status == 413

@@ -2,7 +2,7 @@
 import { isObject, parse } from "../json.js";
 import { isAutomatic } from "./keys.js";
 import { isSampled } from "./trace.js";
-import { asProblem, readLines, segment } from "./transport.js";
+import { asProblem, readAccepted, readLines, segment, } from "./transport.js";
 /** With this many commands in flight, further ones are batched. */
 const MAX_SINGLES = 8;
 const MAX_LINES = 1000;
@@ -37,7 +37,7 @@ export class Batcher {
         const headers = { ...this.#headers, ...trace, "Content-Type": "application/json" };
         if (key)
             headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
-        return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
+        return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body }, tell ? readAccepted : undefined);
     }
     #enqueue(command, timeoutMs) {
         const member = command.key && isAutomatic(command.key) ? "commandId" : "key";

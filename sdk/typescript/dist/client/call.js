@@ -2,7 +2,7 @@
 import { setMaxListeners } from "node:events";
 import { BadRequestError, FailedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
 import { isAutomatic } from "./keys.js";
-import { avoid } from "./transport.js";
+import { avoid, isForeign } from "./transport.js";
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
 /** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
@@ -122,8 +122,10 @@ export class Call {
         }
         if (mayBeApplied(failure))
             this.#attemptMs *= 2;
-        // Retry-After counts once a node fails the call for the second time: until then another one may do better.
-        const asked = failure.kind === "problem" && this.#failed.includes(peer) ? (failure.retryAfterMs ?? 0) : 0;
+        // A gateway's Retry-After counts at once. A node's counts from its second failure: another node may do better.
+        const asked = failure.kind === "problem" && (isForeign(failure.problem) || this.#failed.includes(peer))
+            ? (failure.retryAfterMs ?? 0)
+            : 0;
         const wait = Math.max(asked, backoffMs(this.#failed.length));
         this.#failed.push(peer);
         if (performance.now() + wait >= this.#deadline)

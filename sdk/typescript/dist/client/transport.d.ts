@@ -68,5 +68,7 @@ export declare function segment(text: string): string;
 /** Reports whether the response may come from another program, or from a node of another cluster. */
 export declare function isForeign({ type }: Problem): boolean;
 export declare function asProblem(body: unknown, status: number): Problem;
+/** Reads the response to a tell. */
+export declare function readAccepted(response: IncomingMessage): Promise<unknown>;
 /** Yields the complete lines of a response, as many at a time as have arrived. */
 export declare function readLines(response: IncomingMessage): AsyncGenerator<string[]>;

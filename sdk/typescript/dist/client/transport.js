@@ -216,7 +216,7 @@ async function readResult(response, read) {
     if (status >= 200 && status < 300)
         return { kind: "reply", value: await read(response) };
     const text = await readText(response);
-    const retryAfterMs = Number(response.headers["retry-after"]) * 1000 || 0;
+    const retryAfterMs = parseRetryAfter(response.headers["retry-after"] ?? "");
     try {
         return { kind: "problem", problem: asProblem(parse(text), status), retryAfterMs };
     }
@@ -229,12 +229,22 @@ export function isForeign({ type }) {
     const kind = /^urn:drover:problem:(.*)/.exec(String(type))?.[1];
     return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }
+/** Converts seconds or a date to milliseconds from now. */
+function parseRetryAfter(value) {
+    return (value.endsWith("GMT") ? Date.parse(value) - Date.now() : Number(value) * 1000) || 0;
+}
 export function asProblem(body, status) {
     return { ...(isObject(body) && body), status };
 }
 async function readJSON(response) {
     const text = await readText(response);
-    return response.statusCode === 202 ? null : parse(text);
+    if (response.statusCode === 200)
+        return parse(text);
+    throw new Error(`status ${response.statusCode} is not a node's reply: check the address and any proxy`);
+}
+/** Reads the response to a tell. */
+export function readAccepted(response) {
+    return response.statusCode === 202 ? readText(response) : readJSON(response);
 }
 function readText(response) {
     return new Promise((resolve, reject) => {

@@ -4,7 +4,16 @@ import type { IncomingMessage } from "node:http";
 import { isObject, parse } from "../json.ts";
 import { isAutomatic } from "./keys.ts";
 import { isSampled, type Trace } from "./trace.ts";
-import { asProblem, type Exchange, type Peer, type Result, readLines, segment, type Transport } from "./transport.ts";
+import {
+  asProblem,
+  type Exchange,
+  type Peer,
+  type Result,
+  readAccepted,
+  readLines,
+  segment,
+  type Transport,
+} from "./transport.ts";
 
 /** With this many commands in flight, further ones are batched. */
 const MAX_SINGLES = 8;
@@ -61,7 +70,11 @@ export class Batcher {
     const path = `${this.#path}/${segment(id)}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
     const headers: Record<string, string> = { ...this.#headers, ...trace, "Content-Type": "application/json" };
     if (key) headers[isAutomatic(key) ? "Drover-Command-Id" : "Idempotency-Key"] = key;
-    return this.#transport.exchange(this.#peer, { method: "POST", path, headers, body });
+    return this.#transport.exchange(
+      this.#peer,
+      { method: "POST", path, headers, body },
+      tell ? readAccepted : undefined,
+    );
   }
 
   #enqueue(command: Command, timeoutMs: number): Exchange {

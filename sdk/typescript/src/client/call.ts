@@ -11,7 +11,7 @@ import {
 } from "../errors.ts";
 import { isAutomatic } from "./keys.ts";
 import type { ShardMap } from "./shardmap.ts";
-import { avoid, type Exchange, type Peer, type Result } from "./transport.ts";
+import { avoid, type Exchange, isForeign, type Peer, type Result } from "./transport.ts";
 
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
@@ -145,8 +145,11 @@ export class Call {
     }
     if (mayBeApplied(failure)) this.#attemptMs *= 2;
 
-    // Retry-After counts once a node fails the call for the second time: until then another one may do better.
-    const asked = failure.kind === "problem" && this.#failed.includes(peer) ? (failure.retryAfterMs ?? 0) : 0;
+    // A gateway's Retry-After counts at once. A node's counts from its second failure: another node may do better.
+    const asked =
+      failure.kind === "problem" && (isForeign(failure.problem) || this.#failed.includes(peer))
+        ? (failure.retryAfterMs ?? 0)
+        : 0;
     const wait = Math.max(asked, backoffMs(this.#failed.length));
     this.#failed.push(peer);
     if (performance.now() + wait >= this.#deadline) throw this.#error();

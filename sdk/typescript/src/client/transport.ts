@@ -256,7 +256,7 @@ async function readResult(response: IncomingMessage, read: BodyReader): Promise<
   const status = response.statusCode ?? 0;
   if (status >= 200 && status < 300) return { kind: "reply", value: await read(response) };
   const text = await readText(response);
-  const retryAfterMs = Number(response.headers["retry-after"]) * 1000 || 0;
+  const retryAfterMs = parseRetryAfter(response.headers["retry-after"] ?? "");
   try {
     return { kind: "problem", problem: asProblem(parse(text), status), retryAfterMs };
   } catch {
@@ -270,13 +270,24 @@ export function isForeign({ type }: Problem): boolean {
   return kind === undefined || ["unauthorized", "forbidden", "not-found"].includes(kind);
 }
 
+/** Converts seconds or a date to milliseconds from now. */
+function parseRetryAfter(value: string): number {
+  return (value.endsWith("GMT") ? Date.parse(value) - Date.now() : Number(value) * 1000) || 0;
+}
+
 export function asProblem(body: unknown, status: number): Problem {
   return { ...(isObject(body) && body), status };
 }
 
 async function readJSON(response: IncomingMessage): Promise<unknown> {
   const text = await readText(response);
-  return response.statusCode === 202 ? null : parse(text);
+  if (response.statusCode === 200) return parse(text);
+  throw new Error(`status ${response.statusCode} is not a node's reply: check the address and any proxy`);
+}
+
+/** Reads the response to a tell. */
+export function readAccepted(response: IncomingMessage): Promise<unknown> {
+  return response.statusCode === 202 ? readText(response) : readJSON(response);
 }
 
 function readText(response: IncomingMessage): Promise<string> {
