@@ -7,8 +7,10 @@ export declare function parse(text: string): unknown;
  * undefined are left out. Any other value that would not survive causes a TypeError, whose path starts with `name`.
  */
 export declare function copy<T>(value: T, name: string): T;
+/** Like `copy`, but it also keeps what only a state can hold: Date, Map, Set, and bigints of any size. */
+export declare function copyState<T>(value: T, name?: string): T;
 /** Like JSON.stringify, with bigints and the checks of `copy`. A `value` that is undefined becomes null. */
 export declare function stringify(value: unknown, name?: string): string;
-/** Reports whether two copies have the same JSON text. */
+/** Reports whether two copies would be stored alike. */
 export declare function equal(a: unknown, b: unknown): boolean;
 export {};

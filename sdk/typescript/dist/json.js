@@ -1,4 +1,5 @@
 // JSON that neither rounds an integer nor changes a value silently.
+import { types } from "node:util";
 const MAX_DEPTH = 1000;
 const LONG_NUMBER = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -6,7 +7,9 @@ const INTEGER = /^-?\d+$/;
 /** The prototype of copies. It is empty, so "__proto__" and "constructor" are ordinary keys in them. */
 const BARE = Object.freeze(Object.create(null));
 export function isObject(value) {
-    return typeof value === "object" && value !== null && !Array.isArray(value);
+    if (typeof value !== "object" || value === null || Array.isArray(value))
+        return false;
+    return !(value instanceof Date || value instanceof Map || value instanceof Set);
 }
 /** Like JSON.parse, but an integer beyond ±(2^53 - 1) becomes a bigint. */
 export function parse(text) {
@@ -42,9 +45,16 @@ let metLargeNumber = false;
  * undefined are left out. Any other value that would not survive causes a TypeError, whose path starts with `name`.
  */
 export function copy(value, name) {
+    return copyAll(value, name, false);
+}
+/** Like `copy`, but it also keeps what only a state can hold: Date, Map, Set, and bigints of any size. */
+export function copyState(value, name = "state") {
+    return copyAll(value, name, true);
+}
+function copyAll(value, name, inState) {
     metLargeNumber = false;
     try {
-        return copyValue(value, 0);
+        return copyValue(value, 0, inState);
     }
     catch (error) {
         if (!(error instanceof Unsupported))
@@ -52,7 +62,7 @@ export function copy(value, name) {
         throw new TypeError(`${name}${error.path.slice(0, 200)} ${error.problem}`);
     }
 }
-function copyValue(value, depth) {
+function copyValue(value, depth, inState) {
     switch (typeof value) {
         case "string":
         case "boolean":
@@ -65,19 +75,19 @@ function copyValue(value, depth) {
             metLargeNumber = true;
             return value;
         case "bigint":
-            if (Number.isSafeInteger(Number(value)))
+            if (!inState && Number.isSafeInteger(Number(value)))
                 return Number(value);
             metLargeNumber = true;
             return value;
         case "object":
-            return value === null ? null : copyObject(value, depth + 1);
+            return value === null ? null : copyObject(value, depth + 1, inState);
         case "undefined":
             throw new Unsupported("is undefined, which JSON cannot hold: use null");
         default:
             throw new Unsupported(`is a ${typeof value}, which JSON cannot hold: use plain data`);
     }
 }
-function copyObject(value, depth) {
+function copyObject(value, depth, inState) {
     if (depth > MAX_DEPTH)
         throw new Unsupported(`contains itself, or is nested more than ${MAX_DEPTH} deep`);
     let key;
@@ -85,20 +95,29 @@ function copyObject(value, depth) {
         if (Array.isArray(value)) {
             const elements = [];
             for (key = 0; key < value.length; key++)
-                elements.push(copyValue(value[key], depth));
+                elements.push(copyValue(value[key], depth, inState));
             return elements;
         }
         const prototype = Object.getPrototypeOf(value);
         // The last test admits Object.prototype of any realm: some test runners have their own.
         if (prototype !== BARE && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
             const kind = prototype.constructor?.name || "a class";
+            if (inState && kind === "Map" && types.isMap(value))
+                return new Map(copyObject([...value], depth, true));
+            if (inState && kind === "Set" && types.isSet(value))
+                return new Set(copyObject([...value], depth, true));
+            if (inState && kind === "Date" && types.isDate(value)) {
+                if (Number.isNaN(value.getTime()))
+                    throw new Unsupported("is an invalid Date: check what it was made from");
+                return new Date(value.getTime());
+            }
             throw new Unsupported(`is an instance of ${kind}, which JSON cannot hold: use plain objects, arrays, strings and numbers`);
         }
         const members = Object.create(BARE);
         for (key of Object.keys(value)) {
             const member = value[key];
             if (member !== undefined)
-                members[key] = copyValue(member, depth);
+                members[key] = copyValue(member, depth, inState);
         }
         return members;
     }
@@ -129,12 +148,18 @@ function stringifyLarge(value) {
     const members = Object.keys(value).map((key) => `${JSON.stringify(key)}:${stringifyLarge(value[key])}`);
     return `{${members.join(",")}}`;
 }
-/** Reports whether two copies have the same JSON text. */
+/** Reports whether two copies would be stored alike. */
 export function equal(a, b) {
     if (a === b)
         return true;
     if (Array.isArray(a))
         return Array.isArray(b) && a.length === b.length && a.every((item, i) => equal(item, b[i]));
+    if (a instanceof Date)
+        return b instanceof Date && a.getTime() === b.getTime();
+    if (a instanceof Map)
+        return b instanceof Map && equal([...a], [...b]);
+    if (a instanceof Set)
+        return b instanceof Set && equal([...a], [...b]);
     if (!isObject(a) || !isObject(b))
         return false;
     const keys = Object.keys(a);

@@ -5,6 +5,7 @@ import { takeDeleted } from "./service/defaults.js";
 import { indexByName } from "./service/endpoint.js";
 import { checkId, MAX_STATE } from "./service/protocol.js";
 import { runEffect, runTurns } from "./service/run.js";
+import { pack, unpack } from "./service/stored.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
 export class TestKit {
@@ -38,13 +39,13 @@ export class TestKit {
             get state() {
                 const state = entity.stored && parse(entity.stored.text);
                 takeDeleted(state);
-                return state;
+                return unpack(state);
             },
             get alarms() {
                 return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
             },
             seed(state, version = service.version) {
-                entity.stored = { version, text: stringify(state, "state") };
+                entity.stored = { version, text: stringify(pack(state, undefined)) };
             },
         };
     }

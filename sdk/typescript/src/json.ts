@@ -1,5 +1,7 @@
 // JSON that neither rounds an integer nor changes a value silently.
 
+import { types } from "node:util";
+
 const MAX_DEPTH = 1000;
 const LONG_NUMBER = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -11,7 +13,8 @@ const BARE: object = Object.freeze(Object.create(null));
 type Members = Record<string, unknown>;
 
 export function isObject(value: unknown): value is Members {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  return !(value instanceof Date || value instanceof Map || value instanceof Set);
 }
 
 /** Like JSON.parse, but an integer beyond ±(2^53 - 1) becomes a bigint. */
@@ -52,16 +55,25 @@ let metLargeNumber = false;
  * undefined are left out. Any other value that would not survive causes a TypeError, whose path starts with `name`.
  */
 export function copy<T>(value: T, name: string): T {
+  return copyAll(value, name, false);
+}
+
+/** Like `copy`, but it also keeps what only a state can hold: Date, Map, Set, and bigints of any size. */
+export function copyState<T>(value: T, name = "state"): T {
+  return copyAll(value, name, true);
+}
+
+function copyAll<T>(value: T, name: string, inState: boolean): T {
   metLargeNumber = false;
   try {
-    return copyValue(value, 0) as T;
+    return copyValue(value, 0, inState) as T;
   } catch (error) {
     if (!(error instanceof Unsupported)) throw error;
     throw new TypeError(`${name}${error.path.slice(0, 200)} ${error.problem}`);
   }
 }
 
-function copyValue(value: unknown, depth: number): unknown {
+function copyValue(value: unknown, depth: number, inState: boolean): unknown {
   switch (typeof value) {
     case "string":
     case "boolean":
@@ -72,11 +84,11 @@ function copyValue(value: unknown, depth: number): unknown {
       metLargeNumber = true;
       return value;
     case "bigint":
-      if (Number.isSafeInteger(Number(value))) return Number(value);
+      if (!inState && Number.isSafeInteger(Number(value))) return Number(value);
       metLargeNumber = true;
       return value;
     case "object":
-      return value === null ? null : copyObject(value, depth + 1);
+      return value === null ? null : copyObject(value, depth + 1, inState);
     case "undefined":
       throw new Unsupported("is undefined, which JSON cannot hold: use null");
     default:
@@ -84,19 +96,25 @@ function copyValue(value: unknown, depth: number): unknown {
   }
 }
 
-function copyObject(value: object, depth: number): unknown {
+function copyObject(value: object, depth: number, inState: boolean): unknown {
   if (depth > MAX_DEPTH) throw new Unsupported(`contains itself, or is nested more than ${MAX_DEPTH} deep`);
   let key: string | number | undefined;
   try {
     if (Array.isArray(value)) {
       const elements: unknown[] = [];
-      for (key = 0; key < value.length; key++) elements.push(copyValue(value[key], depth));
+      for (key = 0; key < value.length; key++) elements.push(copyValue(value[key], depth, inState));
       return elements;
     }
     const prototype: object | null = Object.getPrototypeOf(value);
     // The last test admits Object.prototype of any realm: some test runners have their own.
     if (prototype !== BARE && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
       const kind = prototype.constructor?.name || "a class";
+      if (inState && kind === "Map" && types.isMap(value)) return new Map(copyObject([...value], depth, true) as []);
+      if (inState && kind === "Set" && types.isSet(value)) return new Set(copyObject([...value], depth, true) as []);
+      if (inState && kind === "Date" && types.isDate(value)) {
+        if (Number.isNaN(value.getTime())) throw new Unsupported("is an invalid Date: check what it was made from");
+        return new Date(value.getTime());
+      }
       throw new Unsupported(
         `is an instance of ${kind}, which JSON cannot hold: use plain objects, arrays, strings and numbers`,
       );
@@ -104,7 +122,7 @@ function copyObject(value: object, depth: number): unknown {
     const members: Members = Object.create(BARE);
     for (key of Object.keys(value)) {
       const member = (value as Members)[key];
-      if (member !== undefined) members[key] = copyValue(member, depth);
+      if (member !== undefined) members[key] = copyValue(member, depth, inState);
     }
     return members;
   } catch (error) {
@@ -133,10 +151,13 @@ function stringifyLarge(value: unknown): string {
   return `{${members.join(",")}}`;
 }
 
-/** Reports whether two copies have the same JSON text. */
+/** Reports whether two copies would be stored alike. */
 export function equal(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (Array.isArray(a)) return Array.isArray(b) && a.length === b.length && a.every((item, i) => equal(item, b[i]));
+  if (a instanceof Date) return b instanceof Date && a.getTime() === b.getTime();
+  if (a instanceof Map) return b instanceof Map && equal([...a], [...b]);
+  if (a instanceof Set) return b instanceof Set && equal([...a], [...b]);
   if (!isObject(a) || !isObject(b)) return false;
   const keys = Object.keys(a);
   const others = Object.keys(b);

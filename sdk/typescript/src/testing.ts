@@ -8,6 +8,7 @@ import type { Answer, EffectContext, Service } from "./service/definition.ts";
 import { indexByName } from "./service/endpoint.ts";
 import { checkId, type EntityResult, MAX_STATE, type Outcome, type Send, type TurnInput } from "./service/protocol.ts";
 import { runEffect, runTurns } from "./service/run.ts";
+import { pack, unpack } from "./service/stored.ts";
 
 const MAX_STEPS = 100_000;
 
@@ -78,13 +79,13 @@ export class TestKit {
       get state() {
         const state = entity.stored && parse(entity.stored.text);
         takeDeleted(state);
-        return state as never;
+        return unpack(state) as never;
       },
       get alarms() {
         return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
       },
       seed(state, version = service.version) {
-        entity.stored = { version, text: stringify(state, "state") };
+        entity.stored = { version, text: stringify(pack(state, undefined)) };
       },
     };
   }

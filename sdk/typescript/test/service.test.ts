@@ -55,9 +55,9 @@ test("a value that JSON cannot hold fails its own turn, with its path", () => {
     [Number.NaN, /^state\.x is NaN/],
     [{ "a b": [1 / 0] }, /^state\.x\["a b"\]\[0\] is Infinity/],
     [[undefined], /^state\.x\[0\] is undefined/],
-    [new Map(), /^state\.x is an instance of Map/],
-    [new Set(), /instance of Set/],
-    [new Date(0), /instance of Date/],
+    [new WeakMap(), /^state\.x is an instance of WeakMap/],
+    [new (class Tags extends Set {})(), /instance of Tags/],
+    [new Date(Number.NaN), /is an invalid Date/],
     [() => {}, /is a function/],
     [cycle, /contains itself/],
   ] as const) {
@@ -80,8 +80,8 @@ test("a turn in a batch sees the state that storage would give it", () => {
       return ["gone" in state, typeof state.small];
     },
   );
-  assert.deepEqual(state, { a: { n: 1 }, b: { n: 0 }, small: 1 });
-  assert.deepEqual(turns, [{ reply: { n: 0 } }, { reply: [false, "number"] }]);
+  assert.deepEqual(state, { a: { n: 1 }, b: { n: 0 }, small: 1, "$drover.types": { small: "bigint" } });
+  assert.deepEqual(turns, [{ reply: { n: 0 } }, { reply: [false, "bigint"] }]);
 });
 
 test("the names that objects inherit are ordinary keys in a state", () => {

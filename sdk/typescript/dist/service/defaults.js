@@ -2,13 +2,13 @@
 //
 // A missing key is either new or deleted. To tell which, a state that lacks keys of the initial state is stored with
 // their paths under DELETED. Handlers never see that key.
-import { copy, equal, isObject } from "../json.js";
+import { copyState, equal, isObject } from "../json.js";
 export const DELETED = "$drover.deleted";
 /** What each function for an initial state has returned at startup. One that has returned two values has no entry. */
 const samples = new WeakMap();
 /** Checks an initial state, and keeps it for `isGenerated`. */
 export function sampleInitial(make) {
-    samples.set(make, copy(make(), "state"));
+    samples.set(make, copyState(make()));
 }
 /** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
 export function isGenerated(make, initial) {

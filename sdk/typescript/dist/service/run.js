@@ -1,8 +1,9 @@
 // Runs turns and effects, and returns their answers as JSON text.
-import { copy, equal, isObject, stringify } from "../json.js";
+import { copyState, equal, isObject, stringify } from "../json.js";
 import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
 import { FULL_ANSWER, PROTOCOL_VERSION } from "./protocol.js";
+import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
 import { synchronous } from "./validate.js";
 const quote = JSON.stringify;
@@ -90,7 +91,7 @@ class EntityRun {
         if (!this.#changed || this.#deleted)
             return `{"turns":[${outcomes}]}`;
         const state = withDeleted(this.#committed, this.#initial, this.#deletedKeys);
-        return `{"version":${version},"state":${stringify(state)},"turns":[${outcomes}]}`;
+        return `{"version":${version},"state":${stringify(pack(state, this.#initial))},"turns":[${outcomes}]}`;
     }
     #turn(input) {
         try {
@@ -112,7 +113,7 @@ class EntityRun {
         if (this.#committed === undefined)
             this.#committed = this.#load();
         if (this.#working === undefined)
-            this.#working = copy(this.#committed, "state");
+            this.#working = this.#copy(this.#committed);
         const isNew = this.#entity.state === undefined && !this.#changed;
         const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, this.#working, isNew);
         let result;
@@ -125,12 +126,13 @@ class EntityRun {
             result = `${refusedMember(error)},"keep":true`;
         }
         const work = turn.workMembers();
-        const next = copy(turn.state, "state");
-        if (isObject(next) && DELETED in next)
-            throw new TypeError(`the key ${DELETED} is reserved: use another`);
+        const next = this.#copy(turn.state);
+        if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
+            throw new TypeError("keys that begin with $drover. are reserved: use another");
+        }
         if (input.command !== undefined && this.#service.reads.has(input.command)) {
             // #committed may still have what a copy drops, such as undefined properties.
-            const unchanged = equal(next, this.#committed) || equal(next, copy(this.#committed, "state"));
+            const unchanged = equal(next, this.#committed) || equal(next, this.#copy(this.#committed));
             if (work !== "" || !unchanged) {
                 throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
             }
@@ -147,24 +149,28 @@ class EntityRun {
     #hasGeneratedValues() {
         return this.#derived && isGenerated(this.#service.state, this.#initial);
     }
+    #copy(state) {
+        return alignNumbers(copyState(state), this.#initial);
+    }
     #load() {
-        this.#initial = copy(this.#service.state(), "state");
+        this.#initial = copyState(this.#service.state());
         if (this.#entity.state === undefined)
             return this.#initial;
-        const state = this.#upgraded();
-        this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== this.#entity.state;
-        return state;
+        const stored = unpack(this.#entity.state);
+        const state = this.#upgraded(stored);
+        this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== stored;
+        return alignNumbers(state, this.#initial);
     }
-    #upgraded() {
-        const { state, version = 1 } = this.#entity;
+    #upgraded(state) {
+        const { version = 1 } = this.#entity;
         const service = this.#service;
         if (version === service.version)
             return state;
         if (version > service.version || !service.upgrade) {
             throw new Error(`the state has version ${version}, but this code has ${service.version}: run the newer code`);
         }
-        const upgraded = service.upgrade(copy(state, "state"), version);
-        return copy(synchronous(upgraded, "upgrade must be synchronous"), "the upgraded state");
+        const upgraded = service.upgrade(copyState(state), version);
+        return copyState(synchronous(upgraded, "upgrade must be synchronous"), "the upgraded state");
     }
 }
 function findHandler({ commands, reads, alarms, answers }, input) {

@@ -3,7 +3,7 @@
 // A missing key is either new or deleted. To tell which, a state that lacks keys of the initial state is stored with
 // their paths under DELETED. Handlers never see that key.
 
-import { copy, equal, isObject } from "../json.ts";
+import { copyState, equal, isObject } from "../json.ts";
 
 export const DELETED = "$drover.deleted";
 
@@ -12,7 +12,7 @@ const samples = new WeakMap<() => unknown, unknown>();
 
 /** Checks an initial state, and keeps it for `isGenerated`. */
 export function sampleInitial(make: () => unknown): void {
-  samples.set(make, copy(make(), "state"));
+  samples.set(make, copyState(make()));
 }
 
 /** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
