@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-pins=(ruff==0.16.9 mypy==2.3.0 flit-core==4.0.2)
+pins=(ruff==0.16.9 mypy==2.3.0 flit-core==4.0.2 pydantic==2.14.1)
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/drover/python-tools-$(cksum <<<"${pins[*]}" | cut -d' ' -f1)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
@@ -29,6 +29,9 @@ unset PYTHONPATH DROVER_SECRET_FILE HOST
 "$tools/bin/ruff" format --no-cache --check .
 "$tools/bin/mypy" --cache-dir "$tools/mypy-cache" drover bench/counter.py template/service.py
 "$tools/bin/mypy" --cache-dir "$tools/mypy-cache" conformance/service.py
+
+# The environment below has no Pydantic, which shows that the package does not need it.
+"$tools/bin/python" -W error -m unittest tests.test_types
 
 "$tools/bin/python" -c 'import sys, flit_core.buildapi as b; print(b.build_wheel(sys.argv[1]))' "$tmp"
 python3 -m venv --without-pip "$tmp/env"

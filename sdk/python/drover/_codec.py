@@ -1,18 +1,21 @@
 """Converts between JSON values and Python values, as type hints say. Both directions check and copy."""
 
 import base64
+import contextlib
 import dataclasses
+import sys
 import threading
 import types
 import typing
-from collections import abc
+from collections import Counter, abc, deque
 from collections.abc import Callable
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, Flag
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
+from ._duration import parse_duration
 from ._json import (
     Mismatch,
     check_float,
@@ -21,11 +24,14 @@ from ._json import (
     convert_items,
     convert_members,
     copy_plain,
+    deque_form,
+    is_model,
     mismatch,
     sort_set,
     to_json,
     to_key,
 )
+from ._pydantic import decode_model, encode_model
 
 Unknown = Literal["refuse", "keep", "ignore"]
 """What happens to the members of an object that its class does not declare."""
@@ -80,6 +86,7 @@ _SCALARS: dict[Any, Codec] = {
     bytes: _text(bytes, lambda text: base64.b64decode(text, validate=True), "a string in base64"),
     datetime: _text(datetime, datetime.fromisoformat, "a time such as 2030-01-31T12:00:00Z"),
     date: _text(date, date.fromisoformat, "a date such as 2030-01-31"),
+    timedelta: _text(timedelta, parse_duration, "a duration such as PT90S"),
     Decimal: _text(Decimal, Decimal, 'a decimal in a string, such as "9.50"'),
     UUID: _text(UUID, UUID, "a UUID"),
 }
@@ -109,6 +116,17 @@ def codec(hint: Any, unknown: Unknown) -> Codec:
         return _array(list if origin is abc.Sequence else origin, codec(args[0] if args else Any, unknown))
     if origin in (dict, abc.Mapping):
         return _mapping(args[0] if args else str, codec(args[1] if args else Any, unknown))
+    if origin is deque:
+        return _deque(_array(list, codec(args[0] if args else Any, unknown)))
+    if origin is Counter:
+        counts = _mapping(args[0] if args else str, _SCALARS[int])
+        return Codec(lambda value: Counter(counts.decode(value)), counts.encode)
+    if is_model(hint):
+        return Codec(
+            lambda value: decode_model(hint, value, unknown == "keep"), lambda value: encode_model(hint, value)
+        )
+    if isinstance(hint, type) and issubclass(hint, Flag):
+        return _flags(hint)
     if isinstance(hint, type) and issubclass(hint, Enum):
         return _choice(tuple(hint))
     if isinstance(hint, type) and (dataclasses.is_dataclass(hint) or typing.is_typeddict(hint)):
@@ -131,6 +149,37 @@ def _choice(values: tuple[Any, ...]) -> Codec:
         return convert
 
     return Codec(lookup(by_form, forms), lookup(by_value, values))
+
+
+def _flags(cls: type[Flag]) -> Codec:
+    def decode(value: Any) -> Flag:
+        bits = check_int(value)
+        with contextlib.suppress(ValueError):
+            if isinstance(flags := cls(bits), cls) and flags.value == bits:  # cls(-1) has every flag
+                return flags
+        raise Mismatch(f"want a combination of the flags of {cls.__name__}")
+
+    def encode(value: Any) -> int:
+        if not isinstance(value, cls):
+            raise mismatch(cls.__name__, value)
+        return value.value
+
+    return Codec(decode, encode)
+
+
+def _deque(items: Codec) -> Codec:
+    def decode(value: Any) -> deque[Any]:
+        match value:
+            case {"maxlen": int(maxlen), "items": list(bounded)} if len(bounded) <= maxlen <= sys.maxsize:
+                return deque(items.decode(bounded), maxlen)
+        return deque(items.decode(value))
+
+    def encode(value: Any) -> Any:
+        if not isinstance(value, deque):
+            raise mismatch("deque", value)
+        return deque_form(items.encode(list(value)), value.maxlen)
+
+    return Codec(decode, encode)
 
 
 def _array(cls: Any, item: Codec) -> Codec:

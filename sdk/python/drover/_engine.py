@@ -11,7 +11,7 @@ from typing import Any
 
 from ._codec import codec
 from ._handler import Handler
-from ._json import Mismatch, dumps, printable, to_json
+from ._json import Mismatch, dumps, is_model, printable, to_json
 from ._turn import Turn
 from .errors import BadMessage, Refused
 
@@ -35,8 +35,8 @@ class Engine:
     """The handlers of a service and the format of its state."""
 
     def __init__(self, name: str, state: type, version: int, release: str) -> None:
-        if not (isinstance(state, type) and dataclasses.is_dataclass(state)):
-            raise TypeError("the state of a service must be a dataclass")
+        if not (isinstance(state, type) and (dataclasses.is_dataclass(state) or is_model(state))):
+            raise TypeError("the state of a service must be a dataclass or a Pydantic model")
         self.name, self.version, self.release = name, version, release
         self.new_state: Callable[[], Any] = state
         self.decode, self.encode = codec(state, "keep")
@@ -44,7 +44,7 @@ class Engine:
         self.upgrades: dict[int, Callable[[Any], Any]] = {}
         try:
             self._initial = self.encode(state())
-        except (TypeError, Mismatch) as error:
+        except (TypeError, ValueError) as error:
             raise TypeError(f"{state.__name__}() must be the state of a new entity: {error}") from None
 
     def describe(self) -> bytes:

@@ -4,12 +4,15 @@ import base64
 import dataclasses
 import json
 import math
+from collections import deque
 from collections.abc import Callable, Mapping
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from typing import Any
 from uuid import UUID
+
+from ._duration import format_duration
 
 MAX_DIGITS = 4000  # Python refuses to convert more than 4300
 _INT_LIMIT = 10**MAX_DIGITS
@@ -146,6 +149,24 @@ def sort_set(items: list[Any]) -> list[Any]:
     return sorted(items) if set(map(type, items)) in ({str}, {int}) else sorted(items, key=_encode)
 
 
+def deque_form(items: list[Any], maxlen: int | None) -> Any:
+    """The bound of a deque is not part of its type, so it is written with the items."""
+    return items if maxlen is None else {"maxlen": maxlen, "items": items}
+
+
+def is_model(cls: object) -> bool:
+    """Reports whether a class is a model of Pydantic 2."""
+    return isinstance(cls, type) and hasattr(cls, "model_validate_json") and hasattr(cls, "model_dump")
+
+
+def dump_model(model: Any) -> Any:
+    try:
+        form = model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False)
+    except ValueError:
+        raise Mismatch(f"{type(model).__name__} has a value that Pydantic cannot serialize") from None
+    return copy_plain(form)
+
+
 def to_key(value: Any) -> str:
     key = to_json(value)
     if type(key) not in (str, int):
@@ -194,4 +215,10 @@ def to_json(value: Any) -> Any:
         return str(value)
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
+    if isinstance(value, deque):
+        return deque_form(convert_items(value, to_json), value.maxlen)
+    if isinstance(value, timedelta):
+        return format_duration(value)
+    if is_model(kind):
+        return dump_model(value)
     raise mismatch("a value that JSON can hold", value)
