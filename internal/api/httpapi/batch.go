@@ -206,6 +206,7 @@ type resultWriter struct {
 func (w *resultWriter) stream(ctx context.Context, timeout time.Duration) bool {
 	h := w.call.w.Header()
 	h["Content-Type"], h["Cache-Control"] = []string{linesType}, noStore
+	h.Set("X-Accel-Buffering", "no") // nginx would hold all results back until the slowest
 	w.call.w.WriteHeader(http.StatusOK)
 	for w.missing > 0 && !w.broken {
 		select {

@@ -171,7 +171,7 @@ func (r *Routing) check(entity string) error {
 	if record.State == protocol.Moving && r.HTTP[record.Target.Node] != "" {
 		kind, to = problem.Ask, record.Target.Node
 	}
-	if to == "" || to == r.Self {
+	if to == "" || r.HTTP[to] == r.HTTP[r.Self] { // this node, or one behind the same load balancer
 		return nil
 	}
 	return &redirect{kind: kind, shard: shard, to: OwnerView{Name: to, HTTP: r.HTTP[to]}, epoch: record.Epoch}

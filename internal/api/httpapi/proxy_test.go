@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/sharding"
 )
 
 func TestPathThatAProxyHasChangedIsRejected(t *testing.T) {
@@ -23,4 +26,15 @@ func TestPathThatAProxyHasChangedIsRejected(t *testing.T) {
 	assert.Empty(t, n.Told())
 	w := send(s, "POST", "/entities/counter/a+b", `{"add":1}`, "Drover-Path", "/entities/counter/a%2Bb")
 	assert.Equal(t, 200, w.Code, "another spelling of the same ID")
+}
+
+func TestNoRedirectToTheNodesOwnAddress(t *testing.T) {
+	n := routed()
+	routing := n.OnRouting()
+	routing.HTTP["b"] = routing.HTTP["a"]
+	n.OnRouting = func() httpapi.Routing { return routing }
+	for shard, want := range map[sharding.ShardID]int{1: 200, 2: 421} {
+		w := send(open(t, n), "POST", "/entities/counter/"+idOn(shard), `{"add":1}`, "Drover-Route", "direct")
+		assert.Equal(t, want, w.Code)
+	}
 }
