@@ -19,6 +19,10 @@ func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
 		e.purge(out)
 	case e.damage != nil:
 		err = e.damage.err
+	case r.Op == keeper.Relay:
+		e.relayed(in, r.Work, r.Progress, out)
+		out.Reply = jsonPayload(orNull(nil))
+		return
 	case r.Op == keeper.Retry:
 		err = e.retry(r.Work)
 	case r.Op == keeper.Skip:
@@ -56,7 +60,9 @@ func (e *entity[S]) retry(number uint64) error {
 	}
 	for _, s := range e.outbox.open { // unordered: the queues have an order of their own
 		if number == 0 || s.number == number {
-			e.outbox.wake(s)
+			if s.Lease == nil { // otherwise it is running
+				e.outbox.wake(s)
+			}
 			found = true
 		}
 	}

@@ -124,7 +124,9 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 		if err := rowDecoding.Unmarshal(r.Value, s); err != nil {
 			return err
 		}
-		s.next = s.Retry.resume(e.host.Run())
+		if s.next = s.Retry.resume(e.host.Run()); s.Lease != nil {
+			s.next = s.Lease.Until
+		}
 		e.outbox.add(s)
 		return nil
 	}

@@ -22,6 +22,7 @@ type sending struct {
 	Skip   bool           `cbor:"8,keyasint,omitempty"` // an operator wants the receiver to refuse it
 	Answer *answer        `cbor:"9,keyasint,omitempty"` // received, but not handled yet
 	Retry  *retry         `cbor:"10,keyasint,omitempty"`
+	Lease  *lease         `cbor:"11,keyasint,omitempty"` // from cluster version 8
 
 	number  uint64
 	trace   string // see trace.go
@@ -148,7 +149,7 @@ func (o *outbox) park(s *sending, r *retry) {
 	}
 	q := o.queueOf(s)
 	q.detach(s)
-	s.Retry, s.next = r, r.resume(r.Run)
+	s.Retry, s.Lease, s.next = r, nil, r.resume(r.Run)
 	if r.Tries >= tracedAttempts {
 		s.trace = ""
 	}

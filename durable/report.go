@@ -125,7 +125,7 @@ func (s *sending) describe() keeper.Work {
 	switch {
 	case s.Skip && s.Answer == nil:
 		w.Status = "skipping"
-	case s.running:
+	case s.running, s.Lease != nil:
 		w.Status, w.Due = "running", time.Time{}
 	case s.Retry != nil:
 		w.Status = "parked"

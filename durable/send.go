@@ -165,7 +165,9 @@ func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
 	case err == nil:
 		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
 	default:
-		if refusal := (result{err: err}).refusal(); refusal != nil {
+		if h, ok := errors.AsType[keeper.HandedOver](err); ok {
+			e.extendLease(s, h.Run, out)
+		} else if refusal := (result{err: err}).refusal(); refusal != nil {
 			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {
 			e.park(s, s.failure(err), out)
@@ -213,7 +215,7 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
 		s.Payload = nil
 	}
-	s.Answer, s.Retry, s.next = &a, nil, 0
+	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
 	e.outbox.add(s)
 	// Earlier answers go first. A service may be unavailable, so its answers are always stored.
 	if e.remote != nil || e.full(out) || e.outbox.answers.ready(e.now) != s {

@@ -245,7 +245,7 @@ func (r *remote) effect(ctx context.Context, key string, payload []byte) ([]byte
 	case err != nil:
 		return nil, err
 	case a.Refused != nil:
-		return nil, newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes))
+		return nil, onTheWay(newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes))) // the runtime may relay it
 	default:
 		return jsonPayload(a.Value), nil
 	}

@@ -20,10 +20,19 @@ func (n *Node) shutdown() {
 		stop := n.membership.Handover.Announce(ctx)
 		defer stop()
 	}
+	// Effects get time before the drain too, because there may be no node left to take their results after it.
+	n.life.SetStage("the effects of services")
+	effects, cancelEffects := context.WithDeadline(ctx, n.deadline.Add(-n.cfg.ShutdownTimeout/2))
+	defer cancelEffects()
+	n.data.FinishEffects(effects)
 	n.life.SetStage("the drain")
 	n.membership.Drainer.Drain(drain)
 	if n.copies != nil {
 		n.copies.Retire()
+	}
+	n.life.SetStage("the effects of services")
+	if running := n.data.FinishEffects(drain); running > 0 {
+		n.log.Warn("effects were cut short, and will run again", "effects", running, "hint", "raise shutdown_timeout")
 	}
 	n.life.SetStage("HTTP requests")
 	answers, cancelAnswers := context.WithDeadline(ctx, n.deadline.Add(-min(n.cfg.ShutdownTimeout/5, 4*time.Second)))

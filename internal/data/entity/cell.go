@@ -316,6 +316,9 @@ func (c *cell) finish() bool {
 	s := c.shard
 	if c.behavior != nil {
 		c.stops()
+		if k, ok := c.behavior.(*keeping); ok && s.rt.cfg.Service != nil && s.leaves() {
+			c.guard(func() { k.handOver(&call{cell: c, mode: wake, sender: &nobody}) })
+		}
 		c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
 		c.lose()
 	}

@@ -86,7 +86,11 @@ func (k *keeping) do(s sharding.Start) *sharding.Ended {
 	if ended.Err = ctx.Err(); ended.Err != nil {
 		return ended // another node may have the entity, and do it
 	}
-	if s.Effect != "" && s.Within > 0 { // a service times its effects itself
+	if s.Effect != "" && k.cell.shard.rt.cfg.Service != nil { // a service times its effects itself
+		var done func() bool
+		ctx, done = k.flightContext(s.Number)
+		defer done()
+	} else if s.Effect != "" {
 		defer k.cell.watch(s).Stop()
 	}
 	func() {
@@ -103,6 +107,10 @@ func (k *keeping) do(s sharding.Start) *sharding.Ended {
 
 func (k *keeping) hear(ended *sharding.Ended) {
 	k.mu.Lock()
+	if k.endFlight(ended) {
+		k.mu.Unlock()
+		return
+	}
 	k.ended = append(k.ended, ended)
 	k.mu.Unlock()
 	k.cell.shard.wake(k.cell.id, 0)

@@ -37,6 +37,9 @@ type keeping struct {
 	timer     *time.Timer
 	held      []heldOutput // see release.go
 	releasing bool
+
+	flights    map[uint64]*flight // see handover.go
+	handedOver bool
 }
 
 var _ sharding.Behavior = (*keeping)(nil)

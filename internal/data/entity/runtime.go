@@ -101,6 +101,7 @@ type Runtime struct {
 	quiet     quiet
 	meter     *meter // nil only in the benchmark of its cost
 	effects   effects
+	flights   flights
 	admission *admission // nil unless the type is a service
 	stuck     stuck
 	loads     loads
@@ -399,6 +400,7 @@ func sortedKeys(m map[string]*cell) []string {
 
 // Close kills every shard, without Stopped.
 func (r *Runtime) Close() {
+	defer r.flights.cancel()
 	for _, s := range r.shards.all() {
 		r.Kill(s.id, s.epoch)
 	}

@@ -28,6 +28,8 @@ type Request struct {
 	Work uint64 `json:"work,omitempty"` // Work.Number; for Retry, 0 means all parked work
 	// Force makes Skip refuse a Send without asking its receiver, which may have applied it already.
 	Force bool `json:"force,omitempty"`
+
+	Progress Progress `json:"progress,omitzero"` // for Relay
 }
 
 // Payload encodes the request.

@@ -19,6 +19,10 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	if err != nil {
 		return contract.Answer{}, err
 	}
+	if err := contract.PassGate(ctx); err != nil {
+		rel.freeSlot()
+		return contract.Answer{}, err
+	}
 	var trace contract.Trace
 	trace.Traceparent, trace.Tracestate = sharding.TraceOf(ctx)
 	request := contract.AppendEffect(nil, b.cfg.Type, id, name, message, key)

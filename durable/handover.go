@@ -1,0 +1,44 @@
+package durable
+
+import (
+	"container/heap"
+	"errors"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// When a shard moves, the running attempts of a service's effects stay behind. The entity stores a lease with each, and
+// starts no other attempt before that expires. The former owner renews it, and finally reports the outcome. If it
+// fails, or if a clock is wrong, the effect runs again under its key, as after any failure.
+
+// lease is an attempt that runs on a former owner.
+type lease struct {
+	Run   uint64 `cbor:"0,keyasint"` // see keeper.HandedOver
+	Until int64  `cbor:"1,keyasint"` // ns since 1970
+}
+
+// extendLease postpones the next attempt at an effect.
+func (e *entity[S]) extendLease(s *sending, run uint64, out *output) {
+	e.outbox.effects.detach(s)
+	s.next = after(e.now, keeper.HandoverLease)
+	s.Lease = &lease{Run: run, Until: s.next}
+	heap.Push(&e.outbox.effects, s)
+	out.write(s.row())
+}
+
+// relayed handles a former owner's report. A repeated or outdated one changes nothing.
+func (e *entity[S]) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) {
+	switch s := e.outbox.open[number]; {
+	case s == nil || s.Answer != nil || s.Lease == nil || s.Lease.Run != p.Run:
+	case p.Value != nil:
+		e.answered(in, s, answer{Reply: jsonPayload(p.Value)}, out)
+	case p.Refused != nil:
+		e.answered(in, s, answer{Refused: newRefusal(p.Refused.Code, p.Refused.Text)}, out)
+	case s.running: // the lease has expired
+	case p.Error != "":
+		e.park(s, s.failure(errors.New(p.Error)), out)
+	default:
+		e.extendLease(s, p.Run, out)
+	}
+}

@@ -1,0 +1,129 @@
+package entity
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// slowEffects is an adder whose effects take longer than two leases.
+type slowEffects struct {
+	adder
+	attempts atomic.Int32
+}
+
+const effectTime = 48 * time.Second
+
+func (a *slowEffects) Effect(ctx context.Context, _, name string, m json.RawMessage, _ string) (contract.Answer, error) {
+	if err := contract.PassGate(ctx); err != nil {
+		return contract.Answer{}, err
+	}
+	attempt := a.attempts.Add(1)
+	select {
+	case <-time.After(effectTime):
+	case <-ctx.Done():
+		return contract.Answer{}, ctx.Err()
+	}
+	switch {
+	case name == "refuse":
+		return contract.Answer{Refused: &contract.Refusal{Code: "no"}}, nil
+	case name == "fail" && attempt == 1:
+		return contract.Answer{}, errors.New("boom")
+	}
+	return contract.Answer{Value: m}, nil
+}
+
+// handoverTest runs a test with a function that moves the shard to a new runtime.
+func handoverTest(t *testing.T, test func(t *testing.T, first *shop, a *slowEffects, move func() *shop)) {
+	synctest.Test(t, func(t *testing.T) {
+		a, kind, store := &slowEffects{}, builtin.Service(contract.KindHTTP, 0), &disk{Memory: journal.NewMemory()}
+		first := newShopWith(t, kind, a, store, 1, Habits{})
+		system := &currentOwner{shop: first}
+		system.owner.Store(first)
+		synctest.Wait()
+		first.cfg.System = system
+		test(t, first, a, func() *shop {
+			s, began := system.owner.Load(), time.Now()
+			s.Stop(0, s.epoch)
+			<-s.stopped
+			assert.Less(t, time.Since(began), handoffGrace, "a handoff does not wait")
+			system.owner.Store(newShopWith(t, kind, a, store, s.epoch+1, Habits{}))
+			return system.owner.Load()
+		})
+	})
+}
+
+type currentOwner struct {
+	*shop
+	owner atomic.Pointer[shop]
+}
+
+func (c *currentOwner) AskEntity(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
+	return c.owner.Load().AskEntity(ctx, t, id, payload)
+}
+
+func (s *shop) startEffect(name string) {
+	s.is(s.ask("e", "do", `{"reply":0,"effects":[{"name":"`+name+`","message":3,"then":"got"}]}`, 0), "0")
+	s.pass(time.Second)
+}
+
+func TestRunningEffectOutlivesTwoHandoffs(t *testing.T) {
+	for name, want := range map[string]struct {
+		attempts int32
+		state    string
+	}{"charge": {1, "3001"}, "refuse": {1, "1"}, "fail": {2, "3001"}} {
+		handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+			first.startEffect(name)
+			s := move()
+			s.is(s.ask("e", "plus", 1, 0), "1")
+			s.pass(7 * time.Second)
+			s = move()
+			assert.Equal(t, 1, first.StopEffects())
+			s.pass(2 * effectTime)
+			assert.Equal(t, []string{"do", "plus", "got"}, a.taken(), name)
+			s.is(s.ask("e", "show", 0, 0), want.state)
+			assert.Equal(t, want.attempts, a.attempts.Load(), name)
+			assert.Zero(t, first.StopEffects())
+		})
+	}
+}
+
+func TestEffectRunsAgainIfItsFormerOwnerDies(t *testing.T) {
+	handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+		first.startEffect("charge")
+		s := move()
+		first.Close()
+		s.pass(keeper.HandoverLease - time.Second)
+		assert.EqualValues(t, 1, a.attempts.Load())
+		s.pass(2*time.Second + effectTime)
+		s.is(s.ask("e", "show", 0, 0), "3000")
+	})
+}
+
+func TestEffectWithoutALeaseStartsOnTheNextOwner(t *testing.T) {
+	for attempts, prepare := range map[int32]func(*shop){
+		1: func(s *shop) { s.StopEffects() },
+		2: func(s *shop) { s.cfg.Version = func() uint8 { return versionOfHandover - 1 } },
+	} {
+		handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+			prepare(first)
+			first.startEffect("charge")
+			s := move()
+			s.pass(2 * time.Second)
+			assert.Equal(t, attempts, a.attempts.Load())
+			assert.Zero(t, first.StopEffects())
+		})
+	}
+}

@@ -1,0 +1,29 @@
+package keeper
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// HandoverLease is how long an entity waits for an attempt that runs on a former owner, after the last report of it.
+const HandoverLease = 20 * time.Second
+
+// HandedOver, as the error of a sharding.Ended, says that an attempt at an effect goes on while its shard leaves the
+// node. Its Progress follows in requests.
+type HandedOver struct {
+	Run uint64 // Host.Run of the shard that leaves
+}
+
+func (HandedOver) Error() string { return "the attempt continues on the shard's former owner" }
+
+// Relay is the operation with which a former owner reports Progress. Its reply is no Report.
+const Relay Op = "relay"
+
+// Progress is the state of an attempt that was handed over. With only Run set, it is still running.
+type Progress struct {
+	Run     uint64            `json:"run"`
+	Value   []byte            `json:"value,omitempty"` // JSON, byte for byte
+	Refused *contract.Refusal `json:"refused,omitempty"`
+	Error   string            `json:"error,omitempty"`
+}
