@@ -2,6 +2,7 @@ package durable
 
 import (
 	"fmt"
+	"strconv"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -20,8 +21,7 @@ func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
 	case e.damage != nil:
 		err = e.damage.err
 	case r.Op == keeper.Relay:
-		e.relayed(in, r.Work, r.Progress, out)
-		out.Reply = jsonPayload(orNull(nil))
+		out.Reply = jsonPayload(strconv.AppendBool(nil, e.relayed(in, r.Work, r.Progress, out)))
 		return
 	case r.Op == keeper.Retry:
 		err = e.retry(r.Work)

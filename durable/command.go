@@ -68,11 +68,23 @@ func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 // never.
 func (c Command[S, M, R]) At(t *Turn, when time.Time, m M) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.alarm(c.Name, &alarm{When: nanos(when), Payload: payload}, err)
+	t.alarm(c.Name, "", &alarm{When: nanos(when), Payload: payload}, err)
 }
 
 // Cancel takes the command's alarm away.
-func (c Command[S, M, R]) Cancel(t *Turn) { t.alarm(c.Name, nil, nil) }
+func (c Command[S, M, R]) Cancel(t *Turn) { t.alarm(c.Name, "", nil, nil) }
+
+// AtFor is At with one alarm for each item, named as in "remind:7". An entity has at most 1000 alarms.
+func (c Command[S, M, R]) AtFor(t *Turn, item string, when time.Time, m M) {
+	payload, err := encodeFrom(t, c.Name, m)
+	if t.on.perItem = true; !isName(c.Name + ":" + item) {
+		err = fmt.Errorf("the alarm %s and its item must be at most 200 bytes of UTF-8", c.Name)
+	}
+	t.alarm(c.Name, ":"+item, &alarm{When: nanos(when), Payload: payload}, err)
+}
+
+// CancelFor cancels the alarm that AtFor has set for an item.
+func (c Command[S, M, R]) CancelFor(t *Turn, item string) { t.alarm(c.Name, ":"+item, nil, nil) }
 
 // takes has only those commands be an Answer[R] whose message is a Result[R].
 func (c Command[S, M, R]) takes(M) string { return c.Name }

@@ -28,17 +28,20 @@ func (e *entity[S]) extendLease(s *sending, run uint64, out *output) {
 }
 
 // relayed handles a former owner's report. A repeated or outdated one changes nothing.
-func (e *entity[S]) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) {
+func (e *entity[S]) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) (wanted bool) {
 	switch s := e.outbox.open[number]; {
-	case s == nil || s.Answer != nil || s.Lease == nil || s.Lease.Run != p.Run:
+	case s == nil || s.Answer != nil:
+		return false
+	case s.Lease == nil || s.Lease.Run != p.Run:
 	case p.Value != nil:
 		e.answered(in, s, answer{Reply: jsonPayload(p.Value)}, out)
 	case p.Refused != nil:
 		e.answered(in, s, answer{Refused: newRefusal(p.Refused.Code, p.Refused.Text)}, out)
 	case s.running: // the lease has expired
 	case p.Error != "":
-		e.park(s, s.failure(errors.New(p.Error)), out)
+		e.attemptFailed(in, s, errors.New(p.Error), out)
 	default:
 		e.extendLease(s, p.Run, out)
 	}
+	return true
 }

@@ -76,6 +76,9 @@ func (e *entity[S]) keep(w *work, out *output) error {
 			e.setAlarm(name, w.alarms[name], out)
 		}
 	}
+	if len(w.cancels) > 0 {
+		e.cancelEffects(w.cancels, out)
+	}
 	for _, s := range w.sends {
 		s.trace = w.trace
 		e.enqueue(w.entity.Epoch(), s, out)
@@ -171,7 +174,7 @@ func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
 		size += len(out.Rows[out.stateAt-1].Value)
 	}
 	for _, s := range w.sends {
-		size += len(s.Type) + len(s.ID) + len(s.Effect) + len(s.Payload) + len(s.Then)
+		size += len(s.Type) + len(s.ID) + len(s.Effect) + len(s.Payload) + len(s.Then) + s.options().size()
 	}
 	for name, a := range w.alarms { // unordered: only counts
 		if a != nil {

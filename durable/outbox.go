@@ -22,7 +22,10 @@ type sending struct {
 	Skip   bool           `cbor:"8,keyasint,omitempty"` // an operator wants the receiver to refuse it
 	Answer *answer        `cbor:"9,keyasint,omitempty"` // received, but not handled yet
 	Retry  *retry         `cbor:"10,keyasint,omitempty"`
-	Lease  *lease         `cbor:"11,keyasint,omitempty"` // from cluster version 8
+	// The following fields are written from cluster version 8.
+	Lease   *lease   `cbor:"11,keyasint,omitempty"`
+	Options *options `cbor:"12,keyasint,omitempty"`
+	NotRun  int      `cbor:"13,keyasint,omitempty"` // failures that have reached no handler
 
 	number  uint64
 	trace   string // see trace.go
@@ -35,7 +38,7 @@ func (s *sending) row() sharding.Row { return rowOf(keyOf(rowOpen, s.number), s)
 
 // size estimates the memory that it takes.
 func (s *sending) size() int {
-	size := 256 + len(s.ID) + len(s.Payload)
+	size := 256 + len(s.ID) + len(s.Payload) + s.options().size()
 	if s.Answer != nil {
 		size += s.Answer.size()
 	}

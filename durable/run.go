@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,8 @@ type call struct {
 	automatic bool
 	// trace is the parent of the span of a Send or an answer.
 	trace string
+	// context is that of the Send or effect that is answered, in JSON.
+	context []byte
 }
 
 // result is how a command ended.
@@ -77,7 +80,7 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 		kind:   e.kind,
 		past:   e.past,
 	}
-	w.queued, w.noReply = c.queued, c.queued && !c.wantsReply
+	w.queued, w.noReply, w.context = c.queued, c.queued && !c.wantsReply, c.context
 	w.emit = func(h happened) error {
 		w.events = append(w.events, h)
 		return e.kind.replay(e.state, h)
@@ -132,9 +135,14 @@ func (e *entity[S]) handlerOf(ctx sharding.Context, name string, c call) (handle
 
 // commit accepts the changes of a handler that has succeeded.
 func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work, out *output) error {
+	if w.perItem {
+		w.fail(e.checkAlarms(w))
+	}
 	switch {
 	case w.err != nil:
 		return w.err
+	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.allowsOptions():
+		return errNoOptions
 	case h.reads && w.keeps() && e.remote == nil:
 		return fmt.Errorf("%q is declared with durable.Read, and so keeps nothing, and sends nothing but tells: "+
 			"declare it with durable.On", name)

@@ -1,10 +1,12 @@
 package durable
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -126,7 +128,8 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 // effect makes one attempt at an effect.
 func (e *entity[S]) effect(s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
-	effect, timeout := e.kind.effects[name], e.kind.tryFor
+	this := contract.Attempt{Number: s.attempt(), Timeout: time.Duration(s.options().Timeout) * time.Millisecond}
+	effect, timeout := e.kind.effects[name], cmp.Or(this.Timeout, e.kind.tryFor)
 	wanted := e.then(s) != ""
 	if e.remote != nil {
 		effect, timeout = e.remote.effect, 0 // see contract.Service
@@ -140,8 +143,8 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 			ctx, cancel = context.WithTimeout(ctx, timeout)
 			defer cancel()
 		}
-		reply, err := effect(ctx, key, payload)
-		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+		reply, err := effect(contract.WithAttempt(ctx, this), key, payload)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil && this.Timeout == 0 {
 			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
 		}
 		if err == nil && len(reply) > maxState {
@@ -170,7 +173,7 @@ func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
 		} else if refusal := (result{err: err}).refusal(); refusal != nil {
 			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {
-			e.park(s, s.failure(err), out)
+			e.attemptFailed(in, s, err, out)
 		}
 	}
 }
@@ -212,17 +215,22 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 		out.write(gone(keyOf(rowOpen, s.number)))
 		return
 	}
-	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
-		s.Payload = nil
-	}
-	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
-	e.outbox.add(s)
+	e.queueAnswer(s, a)
 	// Earlier answers go first. A service may be unavailable, so its answers are always stored.
 	if e.remote != nil || e.full(out) || e.outbox.answers.ready(e.now) != s {
 		out.write(s.row())
 		return
 	}
 	e.takeAnswer(in, s, out)
+}
+
+// queueAnswer puts work that was removed from the outbox back as an answer.
+func (e *entity[S]) queueAnswer(s *sending, a answer) {
+	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
+		s.Payload = nil
+	}
+	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
+	e.outbox.add(s)
 }
 
 var errAnswerLost = errors.New("the receiver has applied or refused the Send, but no longer has the answer, because " +
@@ -238,6 +246,7 @@ func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 	default:
 		key := keyOfWork(e.self, s.Salt, s.number)
 		c := call{payload: s.Answer.command(then), key: key, cause: byAnswer, queued: true, trace: s.trace}
+		c.context = s.options().context()
 		r = e.run(in, c, out)
 	}
 	if e.postpone(r) {

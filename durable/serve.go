@@ -65,12 +65,12 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", v.kind.name, r.Name)
 	}
 	timeout := v.kind.tryFor
-	if r.Timeout > 0 && r.Timeout < timeout.Milliseconds() {
+	if r.Timeout > 0 && (r.Timeout < timeout.Milliseconds() || timeout == defaultEffectTimeout) {
 		timeout = time.Duration(r.Timeout) * time.Millisecond
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ctx = withTrace(ctx, r.Traceparent, r.Tracestate)
+	ctx = withTrace(contract.WithAttempt(ctx, contract.Attempt{Number: r.Attempt}), r.Traceparent, r.Tracestate)
 	var value []byte
 	err := recovered(log, func() (err error) {
 		value, err = effect(ctx, r.Key, jsonCommand(r.Name, orNull(r.Message)))
@@ -150,7 +150,7 @@ func (b *servedBatch[S]) turn(t *contract.Turn) (o contract.Outcome) {
 		kind:   b.kind,
 		emit:   func(happened) error { return errors.New("a service has no events: change the state directly") },
 	}
-	w.noReply = t.Command == ""
+	w.noReply, w.context = t.Command == "", t.Context
 	err = recovered(b.context.log, func() error {
 		turn := &Turn{Context: withTrace(b.context, t.Traceparent, t.Tracestate), on: w}
 		reply, err := h.do(b.state, turn, jsonPayload(orNull(t.Message)))
@@ -188,7 +188,12 @@ func (b *servedBatch[S]) handlerOf(t *contract.Turn) (handler[S], error) {
 	case t.Answer != "":
 		by = byAnswer
 	}
-	h, known := k.commands[t.Name()]
+	name := t.Name()
+	h, known := k.commands[name]
+	for !known && by == byAlarm && strings.Contains(name, ":") { // see Command.AtFor
+		name = name[:strings.LastIndexByte(name, ':')]
+		h, known = k.commands[name]
+	}
 	switch {
 	case !known:
 		return h, fmt.Errorf("%w: the kind %s has no command %.200q: it has %s", sharding.ErrBadMessage, k.name,
@@ -196,7 +201,7 @@ func (b *servedBatch[S]) handlerOf(t *contract.Turn) (handler[S], error) {
 	case by == byAnswer && h.least != byAnswer:
 		return h, fmt.Errorf("%w: the command %q takes no answer", sharding.ErrBadMessage, t.Answer)
 	}
-	return h, k.allows(t.Name(), by)
+	return h, k.allows(name, by)
 }
 
 // outcomeOf is the outcome of a turn whose changes are discarded.
@@ -226,7 +231,7 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 		}
 		return name, message[1:]
 	}
-	o.Delete = w.deleted
+	o.Delete, o.Cancel = w.deleted, w.cancels
 	if len(w.alarms) > 0 {
 		o.Alarms = make(map[string]*contract.Alarm, len(w.alarms))
 	}
@@ -237,11 +242,16 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 		}
 	}
 	for _, s := range w.sends {
+		with := s.options()
 		if name, message := open(s.Payload); s.Effect != "" {
-			o.Effects = append(o.Effects, contract.Effect{Name: name, Message: message, Then: s.Then})
+			o.Effects = append(o.Effects, contract.Effect{
+				Name: name, Message: message, Then: s.Then,
+				Context: with.context(), ID: with.ID, Timeout: with.Timeout, Attempts: with.Attempts,
+			})
 		} else {
-			o.Sends = append(o.Sends,
-				contract.Send{Type: string(s.Type), ID: s.ID, Command: name, Message: message, Then: s.Then})
+			o.Sends = append(o.Sends, contract.Send{
+				Type: string(s.Type), ID: s.ID, Command: name, Message: message, Then: s.Then, Context: with.context(),
+			})
 		}
 	}
 	for _, t := range w.tells {
@@ -263,10 +273,10 @@ func outcomeSize(o *contract.Outcome) int {
 		}
 	}
 	for _, s := range slices.Concat(o.Sends, o.Tells) {
-		size += itemSize + len(s.Message)
+		size += itemSize + len(s.Message) + len(s.Context)
 	}
 	for _, e := range o.Effects {
-		size += itemSize + len(e.Message)
+		size += itemSize + len(e.Message) + len(e.Context)
 	}
 	return size
 }

@@ -96,7 +96,7 @@ func (e *entity[S]) turnOf(name string, message []byte, c call) (t contract.Turn
 	case byAlarm:
 		t.Alarm = name
 	case byAnswer:
-		t.Answer = name
+		t.Answer, t.Context = name, c.context
 	}
 	switch {
 	case !utf8.ValidString(e.remote.id):
@@ -189,8 +189,7 @@ func checkDecision(w *work, d *decision) error {
 	return nil
 }
 
-// checkAlarms bounds the alarms of an entity. A compiled-in kind has at most one for each command, but a service can
-// make up names.
+// checkAlarms bounds the alarms of an entity.
 func (e *entity[S]) checkAlarms(w *work) error {
 	count, size := len(e.alarms), e.alarmBytes
 	if w.deleted {
@@ -214,6 +213,7 @@ func (e *entity[S]) checkAlarms(w *work) error {
 }
 
 func queueWork(w *work, o *contract.Outcome) {
+	w.cancels = o.Cancel
 	if len(o.Alarms) > 0 {
 		w.alarms = make(map[string]*alarm, len(o.Alarms))
 	}
@@ -224,10 +224,15 @@ func queueWork(w *work, o *contract.Outcome) {
 	}
 	for _, s := range o.Sends {
 		payload := jsonCommand(s.Command, s.Message)
-		w.sends = append(w.sends, &sending{Type: sharding.TypeName(s.Type), ID: s.ID, Payload: payload, Then: s.Then})
+		w.sends = append(w.sends, &sending{
+			Type: sharding.TypeName(s.Type), ID: s.ID, Payload: payload, Then: s.Then,
+			Options: options{Context: string(s.Context)}.orNil(),
+		})
 	}
 	for _, f := range o.Effects {
-		w.sends = append(w.sends, &sending{Effect: f.Name, Payload: jsonCommand(f.Name, f.Message), Then: f.Then})
+		w.sends = append(w.sends, &sending{
+			Effect: f.Name, Payload: jsonCommand(f.Name, f.Message), Then: f.Then, Options: optionsOf(f),
+		})
 	}
 	for _, s := range o.Tells {
 		payload := jsonCommand(s.Command, s.Message)

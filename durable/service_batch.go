@@ -122,12 +122,12 @@ func (e *entity[S]) mayKnow(key []byte) bool {
 func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
 	// A name can grow sixfold when it is escaped.
 	perRow := len(ctx.ID()) + rowOverhead + 256
-	w := &work{entity: ctx}
+	w, optioned := &work{entity: ctx}, false
 	alarms, alarmBytes := len(e.alarms), e.alarmBytes
 	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes
 	for i := range decisions {
 		o := decisions[i].outcome
-		if checkDecision(w, &decisions[i]) != nil {
+		if checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 { // the rows of cancelled effects are not counted
 			return false
 		}
 		if other += 2*perRow + len(o.Reply); o.Refused != nil {
@@ -139,12 +139,14 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 			}
 		}
 		for _, s := range o.Sends {
-			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then)
+			optioned = optioned || s.Context != nil
+			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then) + len(s.Context)
 		}
 		for _, f := range o.Effects {
-			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then)
+			optioned = optioned || optionsOf(f) != nil
+			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then) + len(f.Context) + len(f.ID)
 		}
 	}
-	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes &&
+	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes && (!optioned || e.allowsOptions()) &&
 		queued+other+alarmBytes < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
 }

@@ -40,10 +40,16 @@ type work struct {
 	err       error // the first thing that could not be encoded
 	queued    bool  // see call
 	noReply   bool  // a Send without a callback, an alarm or an answer
+
+	context []byte   // see call
+	cancels []string // IDs of effects
+	perItem bool     // it sets an alarm for an item
 }
 
 // keeps says that the turn wants something to be kept, beside the state.
-func (w *work) keeps() bool { return w.deleted || len(w.sends)+len(w.alarms)+len(w.events) > 0 }
+func (w *work) keeps() bool {
+	return w.deleted || len(w.sends)+len(w.alarms)+len(w.events)+len(w.cancels) > 0
+}
 
 // known says of what a turn wants whether its kind has the parts for that.
 type known interface {
@@ -109,12 +115,12 @@ func (t *Turn) send(s *sending, err error) {
 	t.on.sends = append(t.on.sends, s)
 }
 
-func (t *Turn) alarm(name string, a *alarm, err error) {
+func (t *Turn) alarm(name, suffix string, a *alarm, err error) {
 	t.on.fail(cmp.Or(err, t.on.kind.canRing(name)))
 	if t.on.alarms == nil {
 		t.on.alarms = map[string]*alarm{}
 	}
-	t.on.alarms[name] = a
+	t.on.alarms[name+suffix] = a
 }
 
 func (w *work) fail(err error) {

@@ -220,6 +220,9 @@ func turnText(r *scenario.Record) string {
 	for _, s := range o.Tells {
 		line("tell %s/%s: %s %s", s.Type, s.ID, s.Command, compactJSON(s.Message))
 	}
+	for _, id := range o.Cancel {
+		line("cancel effect %q", id)
+	}
 	for _, e := range o.Effects {
 		line("effect %s %s%s", e.Name, compactJSON(e.Message), thenText(e.Then))
 	}

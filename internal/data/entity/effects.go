@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"context"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -91,7 +92,14 @@ func (k *keeping) do(s sharding.Start) *sharding.Ended {
 		ctx, done = k.flightContext(s.Number)
 		defer done()
 	} else if s.Effect != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		k.onCancel(s.Number, cancel)
 		defer k.cell.watch(s).Stop()
+	}
+	if ended.Err = ctx.Err(); ended.Err != nil { // the entity has cancelled it
+		return ended
 	}
 	func() {
 		defer func() {

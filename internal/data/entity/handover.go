@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -78,6 +79,7 @@ func (k *keeping) flightContext(number uint64) (_ context.Context, done func() b
 	s, f := k.cell.shard, &flight{}
 	f.ctx, f.cancel = context.WithCancel(context.WithoutCancel(s.ctx))
 	f.detach = context.AfterFunc(s.ctx, f.cancel)
+	k.onCancel(number, f.cancel)
 	return contract.WithGate(f.ctx, func() error {
 		if !s.leaves() && k.addFlight(number, f) {
 			return nil
@@ -117,8 +119,7 @@ func (k *keeping) endFlight(ended *sharding.Ended) (relayed bool) {
 // handOver is an entity's last work before its shard leaves. It stores the results that have arrived, and the leases.
 func (k *keeping) handOver(x *call) {
 	defer k.endTurn()
-	version := k.cell.shard.rt.cfg.Version
-	leases, run := version == nil || version() >= versionOfHandover, k.Run()
+	leases, run := k.EffectOptions(), k.Run()
 	k.mu.Lock()
 	k.handedOver = true
 	for number, f := range k.flights { // unordered: effects have no order
@@ -143,7 +144,9 @@ func (k *keeping) relay(f *flight, r keeper.Request) {
 	for {
 		select {
 		case <-time.After(renewEvery):
-			_ = k.report(f.ctx, r, renewEvery) // the next one may arrive
+			if errors.Is(k.report(f.ctx, r, renewEvery), errUnwanted) { // after another error, the next may arrive
+				return
+			}
 		case ended := <-f.ended:
 			switch refused, ok := errors.AsType[*sharding.EntityError](ended.Err); {
 			case ok:
@@ -161,13 +164,18 @@ func (k *keeping) relay(f *flight, r keeper.Request) {
 	}
 }
 
+var errUnwanted = errors.New("the effect has been cancelled or finished")
+
 // report sends a request to the entity until that has committed it, or the time is up.
 func (k *keeping) report(ctx context.Context, r keeper.Request, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cfg, payload := &k.cell.shard.rt.cfg, r.Payload()
 	for ctx.Err() == nil {
-		_, err := cfg.System.AskEntity(ctx, cfg.Type, k.cell.id, payload)
+		reply, err := cfg.System.AskEntity(ctx, cfg.Type, k.cell.id, payload)
+		if err == nil && !bytes.HasSuffix(reply, []byte(keeper.Wanted)) {
+			return errUnwanted
+		}
 		if err == nil || errors.Is(err, sharding.ErrBadMessage) {
 			return err
 		}
@@ -182,7 +190,7 @@ func (k *keeping) report(ctx context.Context, r keeper.Request, timeout time.Dur
 
 func (k *keeping) warnOfRepeat(err error) {
 	const what = "an effect may run again, because its outcome was not stored during a handoff"
-	if err == nil {
+	if err == nil || errors.Is(err, errUnwanted) {
 		return
 	}
 	if ok, hidden := k.cell.shard.rt.warned.Pass(what); ok {

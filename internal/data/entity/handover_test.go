@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // slowEffects is an adder whose effects take longer than two leases.
@@ -126,4 +127,36 @@ func TestEffectWithoutALeaseStartsOnTheNextOwner(t *testing.T) {
 			assert.Zero(t, first.StopEffects())
 		})
 	}
+}
+
+const effectWithID = `{"reply":0,"effects":[{"name":"charge","message":3,"then":"got","id":"pay"}]}`
+
+func TestCancelEndsTheRunningAttempt(t *testing.T) {
+	for _, moved := range []bool{false, true} {
+		handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+			s := first
+			s.is(s.ask("e", "do", effectWithID, 0), "0")
+			if s.pass(time.Second); moved {
+				s = move()
+			}
+			s.is(s.ask("e", "do", `{"reply":0,"cancel":["pay"]}`, 0), "0")
+			s.pass(renewEvery + time.Second)
+			assert.Zero(t, first.StopEffects())
+			s.pass(2 * effectTime)
+			assert.Equal(t, []string{"do", "do", "got"}, a.taken())
+			s.is(s.ask("e", "show", 0, 0), "0")
+			assert.EqualValues(t, 1, a.attempts.Load())
+		})
+	}
+}
+
+func TestEffectOptionsNeedTheirClusterVersion(t *testing.T) {
+	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
+		synctest.Wait()
+		s.cfg.Version = func() uint8 { return versionOfHandover - 1 }
+		var optioned, plain chan protocol.Reply
+		a.during(s, func() { optioned, plain = s.ask("e", "do", effectWithID, 0), s.ask("e", "plus", 1, 0) })
+		s.want(optioned, protocol.StatusFailed, "cluster version 8")
+		s.is(plain, "1")
+	})
 }

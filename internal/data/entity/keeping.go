@@ -32,8 +32,8 @@ type keeping struct {
 	fresh   bool   // no command has run since it was loaded
 
 	mu        sync.Mutex
-	started   map[uint64]struct{} // what it has started and has not handled the end of
-	ended     []*sharding.Ended   // of that; the cell is woken for them
+	started   map[uint64]started // what it has started and has not handled the end of
+	ended     []*sharding.Ended  // of that; the cell is woken for them
 	timer     *time.Timer
 	held      []heldOutput // see release.go
 	releasing bool

@@ -42,9 +42,9 @@ func (k *keeping) claim(number uint64) bool {
 		return false
 	}
 	if k.started == nil {
-		k.started = map[uint64]struct{}{}
+		k.started = map[uint64]started{}
 	}
-	k.started[number] = struct{}{}
+	k.started[number] = started{}
 	return true
 }
 

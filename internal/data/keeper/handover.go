@@ -17,8 +17,11 @@ type HandedOver struct {
 
 func (HandedOver) Error() string { return "the attempt continues on the shard's former owner" }
 
-// Relay is the operation with which a former owner reports Progress. Its reply is no Report.
+// Relay is the operation with which a former owner reports Progress. Its reply is Wanted, or another boolean.
 const Relay Op = "relay"
+
+// Wanted is the reply to Relay if the effect was still open.
+const Wanted = "true"
 
 // Progress is the state of an attempt that was handed over. With only Run set, it is still running.
 type Progress struct {

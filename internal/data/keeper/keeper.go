@@ -66,6 +66,14 @@ type Host interface {
 	Panicked(value any, stack []byte)
 }
 
+// EffectHost is the Host of a node.
+type EffectHost interface {
+	// EffectOptions reports whether cluster version 8 is active, so that every node honours the options of effects.
+	EffectOptions() bool
+	// CancelAttempt ends the context of an effect's attempt, if there is one.
+	CancelAttempt(number uint64)
+}
+
 // Key prefixes of the rows that are read on demand.
 const (
 	RecordPrefix = "k"     // idempotency records

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,7 +18,7 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 ) {
 	rel, err := b.takeSlot(ctx)
 	if err != nil {
-		return contract.Answer{}, err
+		return contract.Answer{}, contract.NotRun(err)
 	}
 	if err := contract.PassGate(ctx); err != nil {
 		rel.freeSlot()
@@ -25,8 +26,10 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	}
 	var trace contract.Trace
 	trace.Traceparent, trace.Tracestate = sharding.TraceOf(ctx)
-	request := contract.AppendEffect(nil, b.cfg.Type, id, name, message, key)
-	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, b.cfg.EffectTimeout)))
+	attempt := contract.AttemptOf(ctx)
+	timeout := cmp.Or(attempt.Timeout, b.cfg.EffectTimeout)
+	request := contract.AddAttempt(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key), attempt.Number)
+	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, timeout)), timeout)
 	b.counters.effect(a, err)
 	return a, err
 }
@@ -60,12 +63,12 @@ const overtime = 5 * time.Minute
 // attempt calls the service, and fails at the timeout. The call stays open and keeps its slot until the service
 // answers, since only that shows that the handler has stopped. So the limit holds even if handlers ignore their
 // cancellation.
-func (rel *release) attempt(ctx context.Context, request []byte) (contract.Answer, error) {
+func (rel *release) attempt(ctx context.Context, request []byte, timeout time.Duration) (contract.Answer, error) {
 	var answer contract.Answer
-	done, timeout := make(chan error, 1), time.After(rel.cfg.EffectTimeout)
+	done, expired := make(chan error, 1), time.After(timeout)
 	go func() {
 		defer rel.freeSlot()
-		open, cancel := context.WithTimeout(ctx, rel.cfg.EffectTimeout+overtime)
+		open, cancel := context.WithTimeout(ctx, timeout+overtime)
 		defer cancel()
 		defer context.AfterFunc(rel.ctx, cancel)()
 		var err error
@@ -75,8 +78,11 @@ func (rel *release) attempt(ctx context.Context, request []byte) (contract.Answe
 	select {
 	case err := <-done:
 		return answer, err
-	case <-timeout:
-		return contract.Answer{}, fmt.Errorf("%w (service.effect_timeout)", &timeoutError{rel.cfg.EffectTimeout})
+	case <-expired:
+		if timeout != rel.cfg.EffectTimeout {
+			return contract.Answer{}, &timeoutError{timeout}
+		}
+		return contract.Answer{}, fmt.Errorf("%w (service.effect_timeout)", &timeoutError{timeout})
 	}
 }
 

@@ -38,6 +38,13 @@ func TestEffectTimeout(t *testing.T) {
 		b.Activate(Target{Turns: f, Effects: slowEffects(time.Hour)})
 		_, err := b.Effect(t.Context(), "a", "charge", nil, "k")
 		assert.EqualError(t, err, "no answer within 1m0s (service.effect_timeout)")
+
+		own := contract.WithAttempt(t.Context(), contract.Attempt{Number: 3, Timeout: 2 * time.Minute})
+		_, err = b.Effect(own, "a", "charge", nil, "k")
+		assert.EqualError(t, err, "no answer within 2m0s")
+		b.Activate(Target{Turns: f, Effects: f})
+		b.Effect(own, "a", "charge", nil, "k")
+		assert.Equal(t, 3, f.calls[0].Attempt)
 	})
 }
 

@@ -34,15 +34,18 @@ func IsKind(entity string) bool { return entity == KindHTTP || entity == KindWas
 
 // Limits of the protocol.
 const (
-	MaxState       = 1 << 20 // bytes of a state
-	MaxBody        = 8 << 20 // bytes of a request or an answer
-	MaxName        = 200     // bytes of the name of a command, an alarm or an effect
-	MaxAlarms      = 1000    // of an entity
-	MaxAlarmBytes  = 4 << 20 // of all their names and messages
-	MaxVersion     = 1 << 30 // of a state
-	MaxEntityTurns = 64      // turns of one entity in a call
-	MaxCallTurns   = 256     // turns in a call
-	CallBytes      = 1 << 20 // no further entity or turn is added to a call of this size
+	MaxState       = 1 << 20   // bytes of a state
+	MaxBody        = 8 << 20   // bytes of a request or an answer
+	MaxName        = 200       // bytes of the name of a command, an alarm or an effect
+	MaxContext     = 16 << 10  // bytes of the context of a Send or an effect
+	MaxAttempts    = 1_000_000 // that an effect may be limited to
+	MaxTimeout     = 3_600_000 // ms of an attempt
+	MaxAlarms      = 1000      // of an entity
+	MaxAlarmBytes  = 4 << 20   // of all their names and messages
+	MaxVersion     = 1 << 30   // of a state
+	MaxEntityTurns = 64        // turns of one entity in a call
+	MaxCallTurns   = 256       // turns in a call
+	CallBytes      = 1 << 20   // no further entity or turn is added to a call of this size
 )
 
 // Request is any request. The fields after Type depend on Op.
@@ -56,6 +59,7 @@ type Request struct {
 	Message  json.RawMessage `json:"message,omitempty"`
 	Key      string          `json:"key,omitempty"`
 	Timeout  int64           `json:"timeout,omitempty"` // ms after which the handler of an effect is cancelled
+	Attempt  int             `json:"attempt,omitempty"` // from 1
 	Trace
 }
 
@@ -82,6 +86,7 @@ type Turn struct {
 	Message json.RawMessage `json:"message"`
 	Now     int64           `json:"now"` // ms since 1970
 	Key     string          `json:"key,omitempty"`
+	Context json.RawMessage `json:"context,omitempty"` // of the Send or effect that is answered
 	Trace
 }
 
@@ -113,6 +118,7 @@ type Outcome struct {
 	Sends   []Send            `json:"sends,omitempty"`
 	Tells   []Send            `json:"tells,omitempty"`
 	Effects []Effect          `json:"effects,omitempty"`
+	Cancel  []string          `json:"cancel,omitempty"` // IDs of the effects of earlier turns
 	Delete  bool              `json:"delete,omitempty"` // only in the last outcome of a Result
 }
 
@@ -120,7 +126,9 @@ type Outcome struct {
 func (o *Outcome) Commits() bool { return o.Reply != nil || o.Refused != nil && o.Keep }
 
 // HasWork reports whether the turn asks for something to be stored besides the state.
-func (o *Outcome) HasWork() bool { return o.Delete || len(o.Alarms)+len(o.Sends)+len(o.Effects) > 0 }
+func (o *Outcome) HasWork() bool {
+	return o.Delete || len(o.Alarms)+len(o.Sends)+len(o.Effects)+len(o.Cancel) > 0
+}
 
 // Failure returns the result of an entity whose first turn has failed.
 func Failure(text string) *Result { return &Result{Turns: []Outcome{{Failed: &text}}} }
@@ -153,13 +161,18 @@ type Send struct {
 	Command string          `json:"command"`
 	Message json.RawMessage `json:"message"`
 	Then    string          `json:"then,omitempty"`
+	Context json.RawMessage `json:"context,omitempty"`
 }
 
 // Effect is outside work, which the node requests with OpEffect once the turn is committed.
 type Effect struct {
-	Name    string          `json:"name"`
-	Message json.RawMessage `json:"message"`
-	Then    string          `json:"then,omitempty"`
+	Name     string          `json:"name"`
+	Message  json.RawMessage `json:"message"`
+	Then     string          `json:"then,omitempty"`
+	Context  json.RawMessage `json:"context,omitempty"`
+	ID       string          `json:"id,omitempty"`
+	Timeout  int64           `json:"timeout,omitempty"` // ms for each attempt
+	Attempts int             `json:"attempts,omitempty"`
 }
 
 // Answer is the answer to OpEffect, and the message of a turn that takes an answer. Exactly one field is set.

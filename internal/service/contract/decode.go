@@ -81,7 +81,7 @@ func (r *reader) result(turns int) *Result {
 
 func (r *reader) outcome(o *Outcome) {
 	ends := 0
-	r.object("reply, refused, bad, failed, keep, alarms, sends, tells, effects, delete", func(key string) bool {
+	r.object("reply, refused, bad, failed, keep, alarms, sends, tells, effects, cancel, delete", func(key string) bool {
 		switch key {
 		case "reply":
 			o.Reply, ends = r.value(), ends+1
@@ -101,6 +101,8 @@ func (r *reader) outcome(o *Outcome) {
 			r.array(func() { o.Sends = append(o.Sends, r.send(true)) })
 		case "tells":
 			r.array(func() { o.Tells = append(o.Tells, r.send(false)) })
+		case "cancel":
+			r.array(func() { o.Cancel = append(o.Cancel, r.name()) })
 		case "effects":
 			r.array(func() { o.Effects = append(o.Effects, r.effect()) })
 		default:
@@ -111,7 +113,7 @@ func (r *reader) outcome(o *Outcome) {
 	r.require(ends == 1, "exactly one of reply, refused, bad and failed")
 	r.require(!o.Keep || o.Refused != nil, "keep only with refused")
 	r.require(o.Commits() || !o.HasWork() && len(o.Tells) == 0,
-		"alarms, sends, tells, effects and delete only with reply, or with refused and keep")
+		"alarms, sends, tells, effects, cancel and delete only with reply, or with refused and keep")
 }
 
 func (r *reader) refusal() *Refusal {
@@ -164,7 +166,7 @@ func (r *reader) alarms() map[string]*Alarm {
 func (r *reader) send(answered bool) Send {
 	s, keys := Send{Message: null}, "type, id, command, message"
 	if answered {
-		keys = "type, id, command, message, then"
+		keys = "type, id, command, message, then, context"
 	}
 	r.object(keys, func(key string) bool {
 		switch {
@@ -179,6 +181,8 @@ func (r *reader) send(answered bool) Send {
 			s.Message = r.value()
 		case key == "then" && answered:
 			s.Then = r.name()
+		case key == "context" && answered:
+			s.Context = r.context()
 		default:
 			return false
 		}
@@ -190,7 +194,7 @@ func (r *reader) send(answered bool) Send {
 
 func (r *reader) effect() Effect {
 	e := Effect{Message: null}
-	r.object("name, message, then", func(key string) bool {
+	r.object("name, message, then, context, id, timeout, attempts", func(key string) bool {
 		switch key {
 		case "name":
 			e.Name = r.name()
@@ -198,6 +202,14 @@ func (r *reader) effect() Effect {
 			e.Message = r.value()
 		case "then":
 			e.Then = r.name()
+		case "context":
+			e.Context = r.context()
+		case "id":
+			e.ID = r.name()
+		case "timeout":
+			e.Timeout = r.integer(1, MaxTimeout)
+		case "attempts":
+			e.Attempts = int(r.integer(1, MaxAttempts))
 		default:
 			return false
 		}
@@ -205,6 +217,12 @@ func (r *reader) effect() Effect {
 	})
 	r.require(e.Name != "", "a name")
 	return e
+}
+
+func (r *reader) context() json.RawMessage {
+	value := r.value()
+	r.require(len(value) <= MaxContext, "at most 16 KiB")
+	return value
 }
 
 var null = json.RawMessage("null")

@@ -46,6 +46,9 @@ func appendTurn(b []byte, t *Turn) []byte {
 	if t.Key != "" {
 		b = AppendString(append(b, `,"key":`...), t.Key)
 	}
+	if t.Context != nil {
+		b = append(append(b, `,"context":`...), t.Context...)
+	}
 	return t.AddTo(append(b, '}'))
 }
 
@@ -76,6 +79,11 @@ func AppendEffect(b []byte, typeName, id, name string, message json.RawMessage, 
 // AddTimeout adds the timeout of an attempt to the request for an effect.
 func AddTimeout(b []byte, timeout time.Duration) []byte {
 	return append(strconv.AppendInt(append(b[:len(b)-1], `,"timeout":`...), timeout.Milliseconds(), 10), '}')
+}
+
+// AddAttempt adds the number of an attempt to the request for an effect.
+func AddAttempt(b []byte, number int) []byte {
+	return append(strconv.AppendInt(append(b[:len(b)-1], `,"attempt":`...), int64(number), 10), '}')
 }
 
 // HasOp reports whether a request that this package has written is one of op.
@@ -123,5 +131,5 @@ func (e *Entity) Size() int {
 
 // Size estimates the bytes that the turn adds to a request.
 func (t *Turn) Size() int {
-	return 64 + len(t.Name()) + len(t.Message) + len(t.Key) + len(t.Traceparent) + len(t.Tracestate)
+	return 64 + len(t.Name()) + len(t.Message) + len(t.Key) + len(t.Context) + len(t.Traceparent) + len(t.Tracestate)
 }

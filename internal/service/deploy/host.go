@@ -96,7 +96,7 @@ func (h *Host) Effect(
 	ctx context.Context, id, name string, message json.RawMessage, key string,
 ) (contract.Answer, error) {
 	if err := h.admit(ctx); err != nil {
-		return contract.Answer{}, err
+		return contract.Answer{}, contract.NotRun(err)
 	}
 	return h.batcher.Effect(ctx, id, name, message, key)
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/cafile"
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/service/contract"
 )
 
 // Config describes the endpoint of a service.
@@ -110,6 +111,9 @@ func LoadCA(path string) (*x509.CertPool, error) {
 // contract.MaxBody bytes is a *contract.Fault. If ctx ends first, the error wraps ctx.Err().
 func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
 	answer, err := c.call(ctx, request)
+	if s, ok := errors.AsType[*StatusError](err); ok && s.turnedAway() {
+		err = contract.NotRun(err)
+	}
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("no answer from %s: %w", c.address, ctx.Err())
 	}
@@ -120,7 +124,9 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if cn := c.take(); cn != nil {
+	cn := c.take()
+	sent := cn != nil
+	if sent {
 		answer, unanswered, err := c.exchange(ctx, cn, request)
 		if !unanswered || ctx.Err() != nil {
 			return answer, err
@@ -128,7 +134,9 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 		// The service has probably closed the idle connection. Every request may be repeated.
 	}
 	cn, err := c.dial(ctx)
-	if err != nil {
+	if err != nil && !sent {
+		return nil, contract.NotRun(err)
+	} else if err != nil {
 		return nil, err
 	}
 	answer, _, err := c.exchange(ctx, cn, request)
@@ -246,6 +254,15 @@ func (e *StatusError) Transient() bool {
 	switch e.Code {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusRequestTimeout,
 		http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return false
+}
+
+// turnedAway reports whether the status says that no handler has got the request.
+func (e *StatusError) turnedAway() bool {
+	switch e.Code {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return true
 	}
 	return false

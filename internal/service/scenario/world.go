@@ -128,7 +128,8 @@ type World struct {
 type entity struct {
 	state   State
 	alarms  map[string]alarm
-	deletes int // answers to work from before a delete are discarded
+	deletes int                                 // answers to work from before a delete are discarded
+	effects map[string][]func(*contract.Answer) // by ID: each answers an effect, unless that is finished
 }
 
 type alarm struct {
@@ -259,25 +260,50 @@ func (w *World) start(at Address, e *entity, o *contract.Outcome) {
 		}
 	}
 	deletes := e.deletes
-	queue := func(then string, do func(context.Context) (*contract.Answer, error)) {
-		w.queue = append(w.queue, func(ctx context.Context) error {
-			answer, err := do(ctx)
-			if answer != nil && then != "" {
-				w.queue = append(w.queue, func(ctx context.Context) (err error) {
-					if e.deletes == deletes {
-						_, err = w.run(ctx, at, contract.Turn{Answer: then, Message: jsonOf(answer)})
-					}
-					return err
-				})
+	answer := func(then string, with json.RawMessage, a *contract.Answer) {
+		if a == nil || then == "" {
+			return
+		}
+		w.queue = append(w.queue, func(ctx context.Context) (err error) {
+			if e.deletes == deletes {
+				_, err = w.run(ctx, at, contract.Turn{Answer: then, Message: jsonOf(a), Context: with})
 			}
 			return err
 		})
 	}
 	for _, s := range slices.Concat(o.Sends, o.Tells) {
-		queue(s.Then, func(ctx context.Context) (*contract.Answer, error) { return w.deliver(ctx, s) })
+		w.queue = append(w.queue, func(ctx context.Context) error {
+			a, err := w.deliver(ctx, s)
+			answer(s.Then, s.Context, a)
+			return err
+		})
+	}
+	for _, id := range o.Cancel {
+		for _, finish := range e.effects[id] {
+			finish(&contract.Answer{Refused: contract.Cancelled()})
+		}
+		delete(e.effects, id)
 	}
 	for _, effect := range o.Effects {
-		queue(effect.Then, func(ctx context.Context) (*contract.Answer, error) { return w.effect(ctx, at, effect) })
+		open := true
+		finish := func(a *contract.Answer) {
+			if open && a != nil {
+				open = false
+				answer(effect.Then, effect.Context, a)
+			}
+		}
+		if e.effects == nil {
+			e.effects = map[string][]func(*contract.Answer){}
+		}
+		e.effects[effect.ID] = append(e.effects[effect.ID], finish)
+		w.queue = append(w.queue, func(ctx context.Context) error {
+			if !open {
+				return nil
+			}
+			a, err := w.effect(ctx, at, effect)
+			finish(a)
+			return err
+		})
 	}
 }
 
@@ -310,13 +336,21 @@ func (w *World) effect(ctx context.Context, at Address, e contract.Effect) (*con
 		return nil, nil
 	}
 	// The outside world remembers keys, so they must differ from those of an earlier run.
-	body, err := service.Code.Call(ctx, contract.AppendEffect(nil, at.Type, at.ID, e.Name, e.Message, rand.Text()))
-	var answer contract.Answer
-	if err == nil {
-		answer, err = contract.DecodeAnswer(body)
+	key := rand.Text()
+	for attempt := 1; ; attempt++ {
+		request := contract.AddAttempt(contract.AppendEffect(nil, at.Type, at.ID, e.Name, e.Message, key), attempt)
+		body, err := service.Code.Call(ctx, request)
+		var answer contract.Answer
+		if err == nil {
+			answer, err = contract.DecodeAnswer(body)
+		}
+		switch {
+		case err == nil:
+			return &answer, nil
+		case e.Attempts == 0 || ctx.Err() != nil:
+			return nil, fmt.Errorf("%s: effect %s: %w", at, e.Name, err)
+		case attempt == e.Attempts:
+			return &contract.Answer{Refused: contract.GaveUp(attempt, err.Error())}, nil
+		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: effect %s: %w", at, e.Name, err)
-	}
-	return &answer, nil
 }

@@ -1,6 +1,6 @@
 // The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
 
-import { Fields, Json, Service, serve, toJson } from "../drover";
+import { Fields, Json, Kind, Service, serve, toJson } from "../drover";
 
 export * from "../drover/exports";
 
@@ -72,6 +72,14 @@ service.command<i64>("charge", (_, n, turn) => {
   turn.effect("charge", n, "sent");
   return turn.done();
 });
+service.command<Json>("plan", (_state, _, turn) => {
+  turn.setAlarm("ring:7", 5, 7);
+  turn.cancelAlarm("ring:8");
+  turn.send("other", "b", "add", 1, "sent", toJson("s"));
+  turn.cancelEffect("old");
+  turn.effect("charge", 1, "sent", { id: "new", timeout: 2000, attempts: 3, context: toJson("e") });
+  return turn.done();
+});
 service.command<Json>("delete", (_state, _, turn) => {
   turn.delete();
   return turn.done();
@@ -82,6 +90,7 @@ service.alarm<i64>("ring", (state, n, turn) => {
   return turn.done();
 });
 service.answer<i64>("sent", (state, answer, turn) => {
+  if (turn.context.kind === Kind.String) state.notes.push(turn.context.text);
   const refused = answer.refused;
   if (refused) state.notes.push(refused.code);
   else state.count += answer.value;

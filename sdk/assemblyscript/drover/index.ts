@@ -5,4 +5,4 @@ export { Level, log } from "./host";
 export { Json, Kind } from "./json";
 export { parse } from "./reader";
 export { Answer, Refusal, Service, serve } from "./service";
-export { Outcome, Turn } from "./turn";
+export { EffectOptions, Outcome, Turn } from "./turn";

@@ -161,6 +161,13 @@ export class Service<S> extends AnyService {
     return null;
   }
 
+  /** Like `find`, but an alarm may have an item, as in "remind:7". */
+  private route(cause: string, name: string): Handler<S> | null {
+    const handler = this.find(cause, name);
+    if (handler !== null || cause !== "alarm" || !name.includes(":")) return handler;
+    return this.route(cause, name.substring(0, name.lastIndexOf(":")));
+  }
+
   /** Answers a request of the protocol. */
   handle(start: usize, length: i32, out: Writer): void {
     const request = assert(parseBytes(start, length, ENVELOPE + MAX_DEPTH), "want JSON of at most 128 levels");
@@ -239,7 +246,8 @@ export class Service<S> extends AnyService {
       const turn = new Turn(id, epoch, fromJson<i64>(input.get("now")), key, !changed && !entity.has("state"));
       const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
       const name = input.get(cause).text;
-      const handler = this.find(cause, name);
+      if (cause === "answer") turn.context = input.get("context");
+      const handler = this.route(cause, name);
       if (handler === null) {
         turn.bad(`unknown ${cause} "${name.substring(0, 200)}"`).json.write(out);
         continue;

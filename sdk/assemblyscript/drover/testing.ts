@@ -29,6 +29,9 @@ export class Entity {
   sends: Json[] = [];
   tells: Json[] = [];
   effects: Json[] = [];
+  cancelled: Json[] = [];
+  /** The context of the next turn. Set it before `answer`. */
+  context: Json = Json.null();
 
   constructor(
     private service: AnyService,
@@ -84,6 +87,8 @@ export class Entity {
 
   private turn(cause: string, name: string, message: Json): Json {
     const turn = Json.object().set(cause, toJson(name)).set("message", message).set("now", toJson(this.now));
+    turn.set("context", this.context);
+    this.context = Json.null();
     const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1));
     if (this.version > 0) entity.set("version", toJson(this.version)).set("state", this.state);
     const request = new Writer().ascii('{"v":1,"op":"turns","entities":[');
@@ -114,6 +119,7 @@ export class Entity {
     }
     this.sends = this.sends.concat(outcome.get("sends").values);
     this.tells = this.tells.concat(outcome.get("tells").values);
+    this.cancelled = this.cancelled.concat(outcome.get("cancel").values);
     this.effects = this.effects.concat(outcome.get("effects").values);
   }
 }

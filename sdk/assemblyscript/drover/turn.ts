@@ -1,6 +1,18 @@
 import { toJson } from "./convert";
 import { Json } from "./json";
 
+/** The settings of one effect. An empty or zero one is not set. */
+export class EffectOptions {
+  /** Names the effect for `cancelEffect`. */
+  id: string = "";
+  /** The time for each attempt in milliseconds, up to an hour. */
+  timeout: i32 = 0;
+  /** After this many failures the answer is the refusal "gave-up". */
+  attempts: i32 = 0;
+  /** Comes back as `turn.context`. */
+  context: Json | null = null;
+}
+
 /**
  * What a handler knows about its turn, and the work that it requests. The node does that work once the turn is
  * committed.
@@ -8,6 +20,8 @@ import { Json } from "./json";
 export class Turn {
   /** The outcome so far, as the protocol has it. Only the library uses it. */
   outcome: Json = Json.object();
+  /** In an answer, the context of its send or effect; otherwise JSON's null. */
+  context: Json = Json.null();
 
   constructor(
     /** The id of the entity. */
@@ -59,8 +73,17 @@ export class Turn {
   }
 
   /** Sends a command to another entity, which handles it exactly once. `then` names the handler of the answer. */
-  send<T>(type: string, id: string, command: string, message: T, then: string = ""): void {
-    this.request("sends", address(type, id, command), toJson<T>(message), then);
+  send<T>(
+    type: string,
+    id: string,
+    command: string,
+    message: T,
+    then: string = "",
+    context: Json | null = null,
+  ): void {
+    const send = address(type, id, command);
+    if (context !== null) send.set("context", context);
+    this.request("sends", send, toJson<T>(message), then);
   }
 
   /** Sends a command to another entity at most once, without an answer. */
@@ -69,8 +92,19 @@ export class Turn {
   }
 
   /** Requests outside work, which is tried until it has an answer. `then` names the handler of that answer. */
-  effect<T>(name: string, message: T, then: string = ""): void {
-    this.request("effects", Json.object().set("name", toJson(name)), toJson<T>(message), then);
+  effect<T>(name: string, message: T, then: string = "", options: EffectOptions = new EffectOptions()): void {
+    const effect = Json.object().set("name", toJson(name));
+    if (options.id !== "") effect.set("id", toJson(options.id));
+    if (options.timeout !== 0) effect.set("timeout", toJson(options.timeout));
+    if (options.attempts !== 0) effect.set("attempts", toJson(options.attempts));
+    if (options.context !== null) effect.set("context", assert(options.context));
+    this.request("effects", effect, toJson<T>(message), then);
+  }
+
+  /** Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal "cancelled". */
+  cancelEffect(id: string): void {
+    if (!this.outcome.has("cancel")) this.outcome.set("cancel", Json.array());
+    this.outcome.get("cancel").push(toJson(id));
   }
 
   /** Deletes the state at the end of the turn, and the alarms except those set after this call. */

@@ -68,6 +68,7 @@ func Kind() sharding.Kind {
 		on("refuse", func(s *state, _ *turn, _ anything) error { s.Count++; return errNo }),
 		on("keep", func(s *state, _ *turn, _ anything) error { s.Count++; return durable.Keep(errNo) }),
 		on("fail", fail),
+		on("plan", plan),
 		on("arm", func(_ *state, t *turn, ms int64) error { ring.At(t, time.UnixMilli(ms), 7); return nil }),
 		on("disarm", func(_ *state, t *turn, _ anything) error { ring.Cancel(t); return nil }),
 		on("send", func(_ *state, t *turn, id string) error { add.Send(t, other.Ref(id), 1, sent); return nil }),
@@ -77,6 +78,8 @@ func Kind() sharding.Kind {
 		durable.Internal(ring, func(s *state, _ *turn, n int64) (null, error) { s.Count += n; return nil, nil }),
 		durable.On(sent, takeAnswer),
 		durable.Outside[state](charge, double),
+		durable.Outside[state](durable.Effect[anything, int]{Name: "attempt"},
+			func(ctx context.Context, _ string, _ anything) (int, error) { return durable.Attempt(ctx), nil }),
 		durable.Outside[state](durable.Effect[anything, null]{Name: "wait"},
 			func(ctx context.Context, _ string, _ anything) (null, error) {
 				waiting.Add(1)
@@ -112,7 +115,22 @@ func fail(s *state, t *turn, _ anything) error {
 	return errors.Join(add.Tell(t, other.Ref("lost"), 1), errors.New("boom"))
 }
 
-func takeAnswer(s *state, _ *turn, r durable.Result[int64]) (null, error) {
+func plan(_ *state, t *turn, _ anything) error {
+	ring.AtFor(t, "7", time.UnixMilli(5), 7)
+	ring.CancelFor(t, "8")
+	add.SendWith(t, other.Ref("b"), 1, sent, "s")
+	t.CancelEffect("old")
+	charge.StartWith(t, 1, sent, durable.EffectOptions{ID: "new", Timeout: 2 * time.Second, Attempts: 3, Context: "e"})
+	return nil
+}
+
+func takeAnswer(s *state, t *turn, r durable.Result[int64]) (null, error) {
+	var note string
+	if err := t.AnswerContext(&note); err != nil {
+		return nil, err
+	} else if note != "" {
+		s.Notes = append(s.Notes, note)
+	}
 	if s.Count += r.Value; r.Refused != nil {
 		s.Notes = append(s.Notes, r.Refused.Code)
 	}

@@ -3,6 +3,7 @@
 import asyncio
 import sys
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
@@ -106,8 +107,19 @@ def delete(state: State, turn: Turn) -> None:
     turn.delete()
 
 
+@service.command
+def plan(state: State, turn: Turn) -> None:
+    turn.set_alarm("ring:7", 5, 7)
+    turn.cancel_alarm("ring:8")
+    turn.send("other", "b", "add", 1, then="sent", context="s")
+    turn.cancel_effect("old")
+    turn.effect("charge", 1, then="sent", context="e", id="new", timeout=timedelta(seconds=2), attempts=3)
+
+
 @service.answer
 def sent(state: State, turn: Turn, answer: int | Refused) -> None:
+    if turn.context:
+        state.notes.append(turn.context)
     if isinstance(answer, Refused):
         state.notes.append(answer.code)
     else:
@@ -126,6 +138,11 @@ def run_charge(effect: Effect, n: int) -> int:
 @service.effect
 def nan(effect: Effect) -> float:
     return float("nan")
+
+
+@service.effect
+def attempt(effect: Effect) -> int:
+    return effect.attempt
 
 
 waiters: set[str] = set()

@@ -40,7 +40,12 @@ class EffectCall:
         self._report = report
         self._handler = handler
         self._effect = Effect(
-            request["type"], request["id"], request["key"], request.get("traceparent"), request.get("tracestate")
+            request["type"],
+            request["id"],
+            request["key"],
+            request.get("traceparent"),
+            request.get("tracestate"),
+            request.get("attempt", 1),
         )
         self._request = request
         self._deadline = time.monotonic() + request.get("timeout", math.inf) / 1000

@@ -12,7 +12,7 @@ from typing import Any
 from ._codec import codec
 from ._handler import Handler
 from ._json import Mismatch, dumps, is_model, printable, to_json
-from ._turn import Turn
+from ._turn import Turn, alarm_handler
 from .errors import BadMessage, Refused
 
 log = logging.getLogger("drover")
@@ -138,7 +138,7 @@ class Engine:
 
     def _turn(self, kind: str, name: str, message: Any, state: Any, turn: Turn) -> tuple[bytes, Any]:
         """Returns the outcome, and the JSON form of the state if the turn commits."""
-        handler = self.handlers[kind].get(name)
+        handler = self.handlers[kind].get(alarm_handler(self.handlers[kind], name) if kind == "alarm" else name)
         if handler is None:
             raise BadMessage(f"unknown {kind} {name!r:.60}: want {', '.join(sorted(self.handlers[kind])) or 'none'}")
         if handler.decode is not None:

@@ -50,6 +50,8 @@ class Effect(_Cancellable):
     traceparent: str | None = None
     """The W3C trace context of this attempt, within a trace."""
     tracestate: str | None = None
+    attempt: int = 1
+    """The number of this attempt."""
 
 
 class Turn:
@@ -94,6 +96,11 @@ class Turn:
         return self._request.get("key")
 
     @property
+    def context(self) -> Any:
+        """In an answer, the `context` of its Send or effect, as plain JSON."""
+        return self._request.get("context")
+
+    @property
     def traceparent(self) -> str | None:
         """The W3C trace context, within a trace. It is for telemetry only, and must not affect the outcome."""
         return self._request.get("traceparent")
@@ -122,38 +129,86 @@ class Turn:
         elif type(when) is not int or not -(2**63) <= when < 2**63:
             raise ValueError("an alarm needs a timedelta, a datetime with a time zone, or milliseconds since 1970")
         alarm = {"at": when, "message": outgoing(message)}
-        self._work.setdefault("alarms", {})[self._handled("alarm", name)] = alarm
+        self._handled("alarm", alarm_handler(self._declared["alarm"], check_name("the name of an alarm", name)))
+        self._work.setdefault("alarms", {})[name] = alarm
 
     def cancel_alarm(self, name: str) -> None:
         """Cancels an alarm, if it is set."""
         self._work.setdefault("alarms", {})[check_name("the name of an alarm", name)] = None
 
-    def send(self, type: str, id: str, command: str, message: object = None, *, then: str | None = None) -> None:
+    def send(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        then: str | None = None,
+        context: object = None,
+    ) -> None:
         """Sends a command that takes effect exactly once. The answer handler `then` gets the reply or refusal."""
-        self._request_work("sends", _command(type, id, command, message), then)
+        self._request_work("sends", _command(type, id, command, message), then, context)
 
     def tell(self, type: str, id: str, command: str, message: object = None) -> None:
         """Sends a command at most once, without an answer."""
-        self._request_work("tells", _command(type, id, command, message), None)
+        self._request_work("tells", _command(type, id, command, message), None, None)
 
-    def effect(self, name: str, message: object = None, *, then: str | None = None) -> None:
-        """Requests an effect, which runs until it returns or refuses. The answer handler `then` gets the result."""
-        self._request_work("effects", {"name": self._handled("effect", name), "message": outgoing(message)}, then)
+    def effect(
+        self,
+        name: str,
+        message: object = None,
+        *,
+        then: str | None = None,
+        context: object = None,
+        id: str | None = None,
+        timeout: timedelta | None = None,
+        attempts: int | None = None,
+    ) -> None:
+        """Requests an effect, which runs until it returns or refuses. The answer handler `then` gets the result.
+
+        `context` comes back as `turn.context`, and `id` is for `cancel_effect`. Each attempt has `timeout`. After
+        `attempts` failures, the answer is the refusal "gave-up".
+        """
+        work = {"name": self._handled("effect", name), "message": outgoing(message)}
+        if id is not None:
+            work["id"] = check_name("the ID of an effect", id)
+        if timeout is not None:
+            if not isinstance(timeout, timedelta) or not MILLISECOND <= timeout <= timedelta(hours=1):
+                raise ValueError("timeout must be a timedelta from a millisecond to an hour")
+            work["timeout"] = timeout // MILLISECOND
+        if attempts is not None:
+            if type(attempts) is not int or not 1 <= attempts <= 1_000_000:
+                raise ValueError("attempts must be an integer from 1 to 1000000")
+            work["attempts"] = attempts
+        self._request_work("effects", work, then, context)
+
+    def cancel_effect(self, id: str) -> None:
+        """Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal "cancelled"."""
+        self._work.setdefault("cancel", []).append(check_name("the ID of an effect", id))
 
     def delete(self) -> None:
         """Deletes the state and the alarms, except those set afterwards. Sends and effects still complete."""
         self._work.pop("alarms", None)
         self._work["delete"] = True
 
-    def _request_work(self, kind: str, work: dict[str, Any], then: str | None) -> None:
+    def _request_work(self, kind: str, work: dict[str, Any], then: str | None, context: object) -> None:
         if then is not None:
             work["then"] = self._handled("answer", then)
+            if context is not None:
+                work["context"] = outgoing(context)
         self._work.setdefault(kind, []).append(work)
 
     def _handled(self, kind: str, name: str) -> str:
         if name not in self._declared[kind]:
             raise ValueError(f"the service has no {kind} {name!r}: declare it with @service.{kind}")
         return name
+
+
+def alarm_handler(handlers: Container[str], name: str) -> str:
+    """Returns the name of the handler for an alarm, which may have an item, as in "remind:7"."""
+    while name not in handlers and ":" in name:
+        name = name.rpartition(":")[0]
+    return name
 
 
 def _command(type: str, id: str, command: str, message: object) -> dict[str, Any]:

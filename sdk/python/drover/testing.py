@@ -57,6 +57,7 @@ class Simulator:
         self._stubs: dict[tuple[str, str], Callable[[str, Any], object]] = {}
         self._effects = {name: ChainMap({}, engine.handlers["effect"]) for name, engine in self._engines.items()}
         self._deletions: Counter[_Address] = Counter()
+        self._open: dict[str, tuple[_Address, str | None]] = {}  # the entity and ID of each effect, by key
         self._numbers = itertools.count(1)
 
     @property
@@ -179,8 +180,12 @@ class Simulator:
             for send in outcome.get(kind, ()):
                 self.sent.append(Sent(send["type"], send["id"], send["command"], send["message"]))
                 self._work.append(partial(self._send, sender, send))
+        for id in outcome.get("cancel", ()):
+            self._open = {key: effect for key, effect in self._open.items() if effect != (address, id)}
         for effect in outcome.get("effects", ()):
-            self._work.append(partial(self._effect, sender, effect, f"effect-{next(self._numbers)}"))
+            key = f"effect-{next(self._numbers)}"
+            self._open[key] = address, effect.get("id")
+            self._work.append(partial(self._effect, sender, effect, key))
 
     def _send(self, sender: _Sender, send: dict[str, Any]) -> None:
         outcome = self._command((send["type"], send["id"]), send["command"], send["message"], None)
@@ -188,21 +193,28 @@ class Simulator:
         self._answer(sender, send, answer)
 
     def _effect(self, sender: _Sender, effect: dict[str, Any], key: str) -> None:
-        address = sender[0]
+        cancelled = {"refused": {"code": "cancelled", "text": "the effect was cancelled"}}
+        self._answer(sender, effect, self._attempts(sender[0], effect, key) if key in self._open else cancelled)
+        self._open.pop(key, None)
+
+    def _attempts(self, address: _Address, effect: dict[str, Any], key: str) -> dict[str, Any]:
         errors: list[BaseException] = []
-        request = {**effect, "type": address[0], "id": address[1], "key": key}
-        call = EffectCall(self._effects[address[0]][effect["name"]], request, lambda _, error: errors.append(error))
-        result = call.start()
-        _, body = result if isinstance(result, tuple) else _wait(result)
-        if errors:
-            raise Failed(f"effect {effect['name']!r}: {body.decode().strip()}") from errors[0]
-        self._answer(sender, effect, loads(body))
+        handler = self._effects[address[0]][effect["name"]]
+        for attempt in range(1, effect.get("attempts", 1) + 1):
+            request = {**effect, "type": address[0], "id": address[1], "key": key, "attempt": attempt}
+            result = EffectCall(handler, request, lambda _, error: errors.append(error)).start()
+            status, body = result if isinstance(result, tuple) else _wait(result)
+            if status == 200:
+                return dict(loads(body))
+        if "attempts" in effect:
+            return {"refused": {"code": "gave-up", "text": body.decode().strip()}}
+        raise Failed(f"effect {effect['name']!r}: {body.decode().strip()}") from errors[0]
 
     def _answer(self, sender: _Sender, work: dict[str, Any], answer: dict[str, Any]) -> None:
         def deliver() -> None:
             address, deletions = sender
             if self._deletions[address] == deletions:  # a delete discards the answers to earlier turns
-                self._turn(address, {"answer": work["then"], "message": answer})
+                self._turn(address, {"answer": work["then"], "message": answer, "context": work.get("context")})
 
         if "then" in work:
             self._work.append(deliver)

@@ -171,6 +171,21 @@ class TurnsTest(unittest.TestCase):
             first = self.batch("show", state=stored)
             self.assertEqual(self.batch("show", state=first["state"]), {"turns": first["turns"]})
 
+    def test_the_simulator_limits_attempts_and_cancels_effects(self) -> None:
+        log: list[object] = []
+
+        @self.service.command
+        def go(state: State, turn: Turn) -> None:
+            turn.tell("t", "a", "stop")
+            for id in "xy":
+                turn.effect("fail", then="done", context=id, id=id, attempts=2)
+
+        self.service.command(name="stop")(lambda state, turn: turn.cancel_effect("y"))
+        self.service.effect(name="fail")(lambda effect: log.append(effect.attempt) or 1 / 0)
+        self.service.answer(name="done")(lambda state, turn, answer: log.append((turn.context, answer.code)))
+        Simulator(self.service).ask("t", "a", "go")
+        self.assertEqual(log, [1, 2, ("x", "gave-up"), ("y", "cancelled")])
+
     def test_entities_share_no_default(self) -> None:
         shared: list[int] = []
         self.service = Service("t", make_dataclass("S", [("items", list[int], field(default_factory=lambda: shared))]))

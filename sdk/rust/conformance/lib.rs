@@ -1,6 +1,8 @@
 //! The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
 
-use drover_service::{export, record, Answer, Error, Result, Service, Turn};
+use std::time::Duration;
+
+use drover_service::{export, record, Answer, EffectOptions, Error, Result, Service, ToJson, Turn};
 
 record! {
     #[derive(Clone, Default, PartialEq)]
@@ -39,7 +41,19 @@ fn fail(state: &mut State, _: (), turn: &mut Turn) -> Result<()> {
     Err(Error::failed("boom"))
 }
 
-fn sent(state: &mut State, answer: Answer<i64>, _: &mut Turn) -> Result<()> {
+fn plan(_: &mut State, _: (), turn: &mut Turn) -> Result<()> {
+    turn.alarm_at("ring:7", 5, 7);
+    turn.cancel_alarm("ring:8");
+    turn.send_with("other", "b", "add", 1, "sent", "s");
+    turn.cancel_effect("old");
+    let timeout = Some(Duration::from_secs(2));
+    let options = EffectOptions { id: Some("new"), timeout, attempts: Some(3), context: "e".to_json() };
+    turn.effect_with("charge", 1, Some("sent"), options);
+    Ok(())
+}
+
+fn sent(state: &mut State, answer: Answer<i64>, turn: &mut Turn) -> Result<()> {
+    state.notes.extend(turn.context::<Option<String>>()?);
     match answer {
         Ok(n) => return add(state, n).map(drop),
         Err(refusal) => state.notes.push(refusal.code),
@@ -63,6 +77,7 @@ fn conformance() -> Service<State> {
         .command("refuse", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused("no", "refused"))))
         .command("keep", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused_and_kept("no", "refused"))))
         .command("fail", fail)
+        .command("plan", plan)
         .command("arm", |_, at, turn| Ok(turn.alarm_at("ring", at, 7)))
         .command("disarm", |_, (), turn| Ok(turn.cancel_alarm("ring")))
         .command("send", |_, id: String, turn| Ok(turn.send("other", &id, "add", 1, Some("sent"))))

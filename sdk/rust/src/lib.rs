@@ -33,4 +33,4 @@ pub use error::{Answer, Error, Refusal, Result};
 pub use guest::{log, Level};
 pub use json::{FromJson, ToJson, Value};
 pub use service::{Service, State};
-pub use turn::{Effect, Outgoing, Turn};
+pub use turn::{Effect, EffectOptions, Outgoing, Turn};

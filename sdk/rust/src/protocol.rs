@@ -33,6 +33,7 @@ struct Input<'a> {
     cause: Cause,
     name: Cow<'a, str>,
     message: Option<&'a str>,
+    context: Option<&'a str>,
     now: i64,
     key: Option<Cow<'a, str>>,
 }
@@ -68,6 +69,7 @@ fn read_input<'a>(reader: &mut Reader<'a>) -> json::Result<Input<'a>> {
         "alarm" => reader.string().map(|name| (input.cause, input.name) = (Cause::Alarm, name)),
         "answer" => reader.string().map(|name| (input.cause, input.name) = (Cause::Answer, name)),
         "message" => reader.skip().map(|message| input.message = Some(message)),
+        "context" => reader.skip().map(|context| input.context = Some(context)),
         "now" => reader.integer().map(|now| input.now = now),
         "key" => reader.string().map(|key| input.key = Some(key)),
         _ => reader.skip().map(drop),
@@ -130,6 +132,7 @@ impl<S: State> Service<S> {
                 epoch: entity.epoch,
                 now: input.now,
                 key: input.key.as_deref(),
+                context: input.context,
                 is_new: entity.state.is_none() && !changed,
                 work: Work::default(),
             };
@@ -154,7 +157,7 @@ impl<S: State> Service<S> {
         input: &Input,
         turn: &mut Turn,
     ) -> Result<Value> {
-        let handler = self.handler(input.cause, &input.name).ok_or_else(|| self.unknown(input.cause, &input.name))?;
+        let handler = self.route(input.cause, &input.name).ok_or_else(|| self.unknown(input.cause, &input.name))?;
         let message = input.message.unwrap_or("null").parse();
         let message = message.map_err(|error| Error::Bad(format!("{}: {}", handler.name, error)))?;
         if handler.reads {
@@ -195,6 +198,7 @@ fn write_outcome(out: &mut String, outcome: &Result<Value>, work: &Work) {
     write_list(out, "sends", &work.sends);
     write_list(out, "tells", &work.tells);
     write_list(out, "effects", &work.effects);
+    write_list(out, "cancel", &work.cancel);
     out.push_str(if work.delete { ",\"delete\":true}" } else { "}" });
 }
 

@@ -125,6 +125,12 @@ impl<S: State> Service<S> {
         self.handlers.iter().find(|handler| handler.cause == cause && handler.name == name)
     }
 
+    /// Like `handler`, but an alarm may have an item, as in `remind:7`.
+    pub(crate) fn route(&self, cause: Cause, name: &str) -> Option<&Handler<S>> {
+        let without_item = || name.rsplit_once(':').filter(|_| cause == Cause::Alarm);
+        self.handler(cause, name).or_else(|| self.route(cause, without_item()?.0))
+    }
+
     pub(crate) fn unknown(&self, cause: Cause, name: &str) -> Error {
         let known: Vec<_> = self.handlers.iter().filter(|h| h.cause == cause).map(|h| h.name).collect();
         Error::Bad(format!("unknown {} \"{:.200}\": {} has [{}]", cause.key(), name, self.name, known.join(", ")))

@@ -19,6 +19,10 @@ pub struct Entity<S> {
     pub tells: Vec<Outgoing>,
     /// Their effects.
     pub effects: Vec<Effect>,
+    /// The IDs of the effects that they have cancelled.
+    pub cancelled: Vec<String>,
+    /// The context of the next turn. Set it before [`Entity::answer`].
+    pub context: Value,
     service: Service<S>,
     id: String,
     now: i64,
@@ -29,8 +33,8 @@ pub struct Entity<S> {
 impl<S: State> Entity<S> {
     /// Returns a new entity.
     pub fn new(service: Service<S>, id: &str) -> Self {
-        let (sends, tells, effects, alarms) = Default::default();
-        Self { sends, tells, effects, service, id: id.into(), now: START, stored: None, alarms }
+        let (sends, tells, effects, cancelled, context, alarms) = Default::default();
+        Self { sends, tells, effects, cancelled, context, service, id: id.into(), now: START, stored: None, alarms }
     }
 
     /// Sets the stored state, for example to one of an older version.
@@ -84,7 +88,12 @@ impl<S: State> Entity<S> {
     }
 
     fn turn(&mut self, cause: Cause, name: &str, message: Value) -> Result<Value> {
-        let turn = Value::object([(cause.key(), name.to_json()), ("message", message), ("now", self.now.to_json())]);
+        let turn = Value::object([
+            (cause.key(), name.to_json()),
+            ("message", message),
+            ("now", self.now.to_json()),
+            ("context", std::mem::take(&mut self.context)),
+        ]);
         let mut entity = vec![("id", self.id.to_json()), ("epoch", 1.to_json()), ("turns", Value::Array(vec![turn]))];
         if let Some((version, state)) = &self.stored {
             entity.extend([("version", version.to_json()), ("state", state.clone())]);
@@ -119,6 +128,7 @@ impl<S: State> Entity<S> {
         }
         self.sends.extend(outcome.take_or("sends", Vec::<Outgoing>::new)?);
         self.tells.extend(outcome.take_or("tells", Vec::<Outgoing>::new)?);
+        self.cancelled.extend(outcome.take_or("cancel", Vec::<String>::new)?);
         self.effects.extend(outcome.take_or("effects", Vec::<Effect>::new)?);
         Ok(())
     }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::json::{ToJson, Value};
+use crate::json::{self, FromJson, ToJson, Value};
 
 /// What a handler knows about its turn, and the work that it requests. The node does that work once the turn is
 /// committed.
@@ -10,6 +10,7 @@ pub struct Turn<'a> {
     pub(crate) epoch: u64,
     pub(crate) now: i64,
     pub(crate) key: Option<&'a str>,
+    pub(crate) context: Option<&'a str>,
     pub(crate) is_new: bool,
     pub(crate) work: Work,
 }
@@ -17,9 +18,10 @@ pub struct Turn<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     pub(crate) alarms: Vec<(String, Option<Alarm>)>,
-    pub(crate) sends: Vec<Outgoing>,
+    pub(crate) sends: Vec<Value>,
     pub(crate) tells: Vec<Outgoing>,
-    pub(crate) effects: Vec<Effect>,
+    pub(crate) effects: Vec<Value>,
+    pub(crate) cancel: Vec<String>,
     pub(crate) delete: bool,
 }
 
@@ -57,6 +59,28 @@ crate::record! {
     }
 }
 
+/// The settings of one effect. Fill the rest with `..Default::default()`.
+#[derive(Clone, Debug, Default)]
+pub struct EffectOptions<'a> {
+    /// Names the effect for [`Turn::cancel_effect`].
+    pub id: Option<&'a str>,
+    /// The time for each attempt, up to an hour.
+    pub timeout: Option<Duration>,
+    /// After this many failures the answer is the refusal `gave-up`.
+    pub attempts: Option<u32>,
+    /// Comes back through [`Turn::context`].
+    pub context: Value,
+}
+
+/// Returns a record with those of the members that are not null.
+fn with(record: impl ToJson, members: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+    let mut value = record.to_json();
+    if let Value::Object(all) = &mut value {
+        all.extend(members.into_iter().filter(|(_, v)| *v != Value::Null).map(|(key, v)| (key.to_owned(), v)));
+    }
+    value
+}
+
 impl Outgoing {
     fn new(r#type: &str, id: &str, command: &str, message: Value, then: Option<&str>) -> Self {
         Self { r#type: r#type.into(), id: id.into(), command: command.into(), message, then: then.map(String::from) }
@@ -82,6 +106,11 @@ impl Turn<'_> {
     /// The idempotency key of the command.
     pub fn key(&self) -> Option<&str> {
         self.key
+    }
+
+    /// In an answer, the context of its send or effect. Without one it converts `null`.
+    pub fn context<T: FromJson>(&self) -> json::Result<T> {
+        T::from_json(self.context.unwrap_or("null").parse()?)
     }
 
     /// Whether no turn has changed the state yet.
@@ -111,7 +140,21 @@ impl Turn<'_> {
 
     /// Sends a command to another entity, which handles it exactly once. `then` names the handler of the answer.
     pub fn send(&mut self, r#type: &str, id: &str, command: &str, message: impl ToJson, then: Option<&str>) {
-        self.work.sends.push(Outgoing::new(r#type, id, command, message.to_json(), then));
+        self.work.sends.push(Outgoing::new(r#type, id, command, message.to_json(), then).to_json());
+    }
+
+    /// Like [`Turn::send`], with a value that comes back through [`Turn::context`].
+    pub fn send_with(
+        &mut self,
+        r#type: &str,
+        id: &str,
+        command: &str,
+        message: impl ToJson,
+        then: &str,
+        context: impl ToJson,
+    ) {
+        let send = Outgoing::new(r#type, id, command, message.to_json(), Some(then));
+        self.work.sends.push(with(send, [("context", context.to_json())]));
     }
 
     /// Sends a command to another entity at most once, without an answer.
@@ -121,7 +164,24 @@ impl Turn<'_> {
 
     /// Requests outside work, which is tried until it has an answer. `then` names the handler of that answer.
     pub fn effect(&mut self, name: &str, message: impl ToJson, then: Option<&str>) {
-        self.work.effects.push(Effect { name: name.into(), message: message.to_json(), then: then.map(String::from) });
+        self.effect_with(name, message, then, EffectOptions::default());
+    }
+
+    /// Like [`Turn::effect`], with options.
+    pub fn effect_with(&mut self, name: &str, message: impl ToJson, then: Option<&str>, options: EffectOptions) {
+        let effect = Effect { name: name.into(), message: message.to_json(), then: then.map(String::from) };
+        let members = [
+            ("id", options.id.to_json()),
+            ("timeout", options.timeout.map(|timeout| after(0, timeout)).to_json()),
+            ("attempts", options.attempts.to_json()),
+            ("context", options.context),
+        ];
+        self.work.effects.push(with(effect, members));
+    }
+
+    /// Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal `cancelled`.
+    pub fn cancel_effect(&mut self, id: &str) {
+        self.work.cancel.push(id.into());
     }
 
     /// Deletes the state at the end of the turn, and the alarms except those set after this call.

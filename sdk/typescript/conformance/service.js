@@ -58,12 +58,20 @@ const conformance = defineService({
     send: (turn, id) => turn.send("other", string(id), "add", 1, { answer: "sent" }),
     tell: (turn, id) => turn.tell("other", string(id), "add", 1),
     charge: (turn, amount) => turn.effect("charge", int64(amount), { answer: "sent" }),
+    plan(turn) {
+      turn.setAlarm("ring:7", 5, 7);
+      turn.cancelAlarm("ring:8");
+      turn.send("other", "b", "add", 1, { answer: "sent", context: "s" });
+      turn.cancelEffect("old");
+      turn.effect("charge", 1, { answer: "sent", context: "e", id: "new", timeout: 2000, attempts: 3 });
+    },
     delete: (turn) => turn.delete(),
   },
   reads: { get: ({ state }) => state.count },
   alarms: { ring: ({ state }, amount) => void add(state, amount) },
   answers: {
-    sent({ state }, { value, refused }) {
+    sent({ state, context }, { value, refused }) {
+      if (context) state.notes.push(string(context));
       if (refused) state.notes.push(refused.code);
       else add(state, value);
     },
@@ -75,6 +83,7 @@ const conformance = defineService({
       waiting--;
       throw signal.reason;
     },
+    attempt: (_, { attempt }) => attempt,
     waiting: () => waiting,
     nan: () => Number.NaN,
     charge(message) {

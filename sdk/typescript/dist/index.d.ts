@@ -4,7 +4,7 @@ export { type AskOptions, Client, type ClientOptions, type Entity, type ListOpti
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
-export type { Answer, Definition, EffectContext, ReadTurn, Service, Turn } from "./service/definition.ts";
+export type { Answer, Definition, EffectContext, EffectOptions, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
 export { BadMessage, defineService, Refusal } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";

@@ -3,8 +3,8 @@ import { BadRequestError, FailedError, RefusedError } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import { takeDeleted } from "./service/defaults.js";
 import { indexByName } from "./service/endpoint.js";
-import { checkId, MAX_STATE } from "./service/protocol.js";
-import { runEffect, runTurns } from "./service/run.js";
+import { checkId, MAX_STATE, } from "./service/protocol.js";
+import { errorText, runEffect, runTurns } from "./service/run.js";
 import { pack, unpack } from "./service/stored.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
@@ -70,6 +70,7 @@ export class TestKit {
             id,
             stored: undefined,
             deletions: 0,
+            effects: new Set(),
             alarms: new Map(),
             keys: new Map(),
         };
@@ -120,13 +121,13 @@ export class TestKit {
             entity.deletions++;
         }
         const { deletions } = entity;
-        const answer = (name, message) => {
+        const answer = ({ then: name, context }, message) => {
             if (name === undefined)
                 return;
             this.#queue.push(() => {
                 // A delete discards the answers to earlier turns.
                 if (entity.deletions === deletions)
-                    this.#turn(entity, { answer: name, message });
+                    this.#turn(entity, { answer: name, message, context });
             });
         };
         for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
@@ -136,23 +137,40 @@ export class TestKit {
                 entity.alarms.delete(name);
         }
         for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
-            this.#queue.push(() => this.#deliver(send, answer));
+            this.#queue.push(() => this.#deliver(send, (result) => answer(send, result)));
         }
-        for (const { name, message, then } of outcome.effects ?? []) {
-            this.#queue.push(async () => {
-                const effect = { type: entity.service.name, id: entity.id, name, message };
-                const key = `effect-${this.effects.push(effect)}`;
-                answer(then, parse(await runEffect(entity.service, { ...effect, key })));
-            });
+        for (const effect of entity.effects)
+            if (outcome.cancel?.includes(effect.id ?? ""))
+                entity.effects.delete(effect);
+        for (const effect of outcome.effects ?? []) {
+            entity.effects.add(effect);
+            this.#queue.push(async () => answer(effect, await this.#effect(entity, effect)));
         }
     }
-    #deliver({ type, id, command, message, then }, answer) {
+    async #effect(entity, effect) {
+        if (!entity.effects.delete(effect))
+            return { refused: { code: "cancelled", text: "the effect was cancelled" } };
+        const request = { type: entity.service.name, id: entity.id, name: effect.name, message: effect.message };
+        const key = `effect-${this.effects.push(request)}`;
+        for (let attempt = 1;; attempt++) {
+            try {
+                return parse(await runEffect(entity.service, { ...request, key, attempt }));
+            }
+            catch (error) {
+                if (!effect.attempts)
+                    throw error;
+                if (attempt === effect.attempts)
+                    return { refused: { code: "gave-up", text: errorText(error) } };
+            }
+        }
+    }
+    #deliver({ type, id, command, message }, answer) {
         this.sent.push({ type, id, command, message });
         const receiver = this.#find(type, id);
         if (!receiver)
             return;
         const { reply, refused } = this.#turn(receiver, { command, message });
-        answer(then, refused ? { refused } : { value: reply });
+        answer(refused ? { refused } : { value: reply });
     }
     /** Runs all queued work, and the alarms up to the time `until`. */
     async #settle(until) {

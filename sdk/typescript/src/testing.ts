@@ -6,8 +6,16 @@ import { parse, stringify } from "./json.ts";
 import { takeDeleted } from "./service/defaults.ts";
 import type { Answer, EffectContext, Service } from "./service/definition.ts";
 import { indexByName } from "./service/endpoint.ts";
-import { checkId, type EntityResult, MAX_STATE, type Outcome, type Send, type TurnInput } from "./service/protocol.ts";
-import { runEffect, runTurns } from "./service/run.ts";
+import {
+  checkId,
+  type Effect,
+  type EntityResult,
+  MAX_STATE,
+  type Outcome,
+  type Send,
+  type TurnInput,
+} from "./service/protocol.ts";
+import { errorText, runEffect, runTurns } from "./service/run.ts";
 import { pack, unpack } from "./service/stored.ts";
 
 const MAX_STEPS = 100_000;
@@ -35,6 +43,8 @@ export interface TestEntity<S extends Service> {
 
 interface Entity {
   deletions: number;
+  /** The effects that have not run yet. */
+  effects: Set<Effect>;
   service: Service;
   id: string;
   stored: { version: number; text: string } | undefined;
@@ -111,6 +121,7 @@ export class TestKit {
       id,
       stored: undefined,
       deletions: 0,
+      effects: new Set<Effect>(),
       alarms: new Map(),
       keys: new Map(),
     };
@@ -159,11 +170,11 @@ export class TestKit {
       entity.deletions++;
     }
     const { deletions } = entity;
-    const answer = (name: string | undefined, message: Answer) => {
+    const answer = ({ then: name, context }: Send | Effect, message: Answer) => {
       if (name === undefined) return;
       this.#queue.push(() => {
         // A delete discards the answers to earlier turns.
-        if (entity.deletions === deletions) this.#turn(entity, { answer: name, message });
+        if (entity.deletions === deletions) this.#turn(entity, { answer: name, message, context });
       });
     };
     for (const [name, alarm] of Object.entries(outcome.alarms ?? {})) {
@@ -171,26 +182,35 @@ export class TestKit {
       else entity.alarms.delete(name);
     }
     for (const send of [...(outcome.sends ?? []), ...(outcome.tells ?? [])]) {
-      this.#queue.push(() => this.#deliver(send, answer));
+      this.#queue.push(() => this.#deliver(send, (result) => answer(send, result)));
     }
-    for (const { name, message, then } of outcome.effects ?? []) {
-      this.#queue.push(async () => {
-        const effect = { type: entity.service.name, id: entity.id, name, message };
-        const key = `effect-${this.effects.push(effect)}`;
-        answer(then, parse(await runEffect(entity.service, { ...effect, key })) as Answer);
-      });
+    for (const effect of entity.effects) if (outcome.cancel?.includes(effect.id ?? "")) entity.effects.delete(effect);
+    for (const effect of outcome.effects ?? []) {
+      entity.effects.add(effect);
+      this.#queue.push(async () => answer(effect, await this.#effect(entity, effect)));
     }
   }
 
-  #deliver(
-    { type, id, command, message, then }: Send,
-    answer: (name: string | undefined, message: Answer) => void,
-  ): void {
+  async #effect(entity: Entity, effect: Effect): Promise<Answer> {
+    if (!entity.effects.delete(effect)) return { refused: { code: "cancelled", text: "the effect was cancelled" } };
+    const request = { type: entity.service.name, id: entity.id, name: effect.name, message: effect.message };
+    const key = `effect-${this.effects.push(request)}`;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return parse(await runEffect(entity.service, { ...request, key, attempt })) as Answer;
+      } catch (error) {
+        if (!effect.attempts) throw error;
+        if (attempt === effect.attempts) return { refused: { code: "gave-up", text: errorText(error) } };
+      }
+    }
+  }
+
+  #deliver({ type, id, command, message }: Send, answer: (message: Answer) => void): void {
     this.sent.push({ type, id, command, message });
     const receiver = this.#find(type, id);
     if (!receiver) return;
     const { reply, refused } = this.#turn(receiver, { command, message });
-    answer(then, refused ? { refused } : { value: reply });
+    answer(refused ? { refused } : { value: reply });
   }
 
   /** Runs all queued work, and the alarms up to the time `until`. */

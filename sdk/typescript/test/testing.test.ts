@@ -102,3 +102,29 @@ test("a delete discards the answers to earlier turns, as a node does", async () 
   await entity.ask("start");
   assert.equal(entity.state, undefined);
 });
+
+test("the kit limits attempts, cancels effects, and returns their context", async () => {
+  const attempts: number[] = [];
+  const service = defineService({
+    name: "t",
+    state: () => ({ log: [] as string[] }),
+    commands: {
+      go(turn) {
+        turn.tell("t", "a", "stop");
+        for (const id of ["x", "y"]) turn.effect("fail", null, { answer: "done", context: id, id, attempts: 2 });
+      },
+      stop: (turn) => turn.cancelEffect("y"),
+    },
+    effects: { fail: (_, { attempt }) => assert.fail(String(attempts.push(attempt))) },
+    answers: { done: ({ state, context }, { refused }) => state.log.push(`${context} ${refused?.code}`) },
+  });
+  const entity = new TestKit(service).entity(service, "a");
+  await entity.ask("go");
+  assert.deepEqual(
+    [entity.state?.log, attempts],
+    [
+      ["x gave-up", "y cancelled"],
+      [1, 2],
+    ],
+  );
+});

@@ -15,6 +15,7 @@ export interface TurnInput extends TraceInput {
     message?: unknown;
     now: number;
     key?: string;
+    context?: unknown;
 }
 export interface EntityInput {
     id: string;
@@ -30,6 +31,7 @@ export interface EffectInput extends TraceInput {
     message?: unknown;
     key: string;
     timeout?: number;
+    attempt?: number;
 }
 export interface Send {
     type: string;
@@ -37,6 +39,15 @@ export interface Send {
     command: string;
     message: unknown;
     then?: string;
+    context?: unknown;
+}
+export interface Effect {
+    name: string;
+    message: unknown;
+    then?: string;
+    context?: unknown;
+    id?: string;
+    attempts?: number;
 }
 export interface Outcome {
     reply?: unknown;
@@ -53,11 +64,8 @@ export interface Outcome {
     } | null>;
     sends?: Send[];
     tells?: Send[];
-    effects?: {
-        name: string;
-        message: unknown;
-        then?: string;
-    }[];
+    effects?: Effect[];
+    cancel?: string[];
     delete?: boolean;
 }
 export interface EntityResult {
@@ -67,6 +75,8 @@ export interface EntityResult {
 }
 /** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
 export declare function checkName(name: string, what: string): string;
+/** Returns the name of the handler for an alarm, which may have an item, as in "remind:7". */
+export declare function alarmHandler(handlers: ReadonlyMap<string, unknown>, alarm: string): string;
 /** Returns `id` if it is a valid entity ID. */
 export declare function checkId(id: string): string;
 export {};

@@ -12,6 +12,13 @@ export function checkName(name, what) {
     }
     return name;
 }
+/** Returns the name of the handler for an alarm, which may have an item, as in "remind:7". */
+export function alarmHandler(handlers, alarm) {
+    let name = alarm;
+    while (!handlers.has(name) && name.includes(":"))
+        name = name.slice(0, name.lastIndexOf(":"));
+    return name;
+}
 /** Returns `id` if it is a valid entity ID. */
 export function checkId(id) {
     if (typeof id !== "string" || id === "" || Buffer.byteLength(id) > 1024 || /\p{Surrogate}/u.test(id)) {

@@ -2,7 +2,7 @@
 import { copyState, equal, isObject, stringify } from "../json.js";
 import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { FULL_ANSWER, PROTOCOL_VERSION } from "./protocol.js";
+import { alarmHandler, FULL_ANSWER, PROTOCOL_VERSION, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
 import { synchronous } from "./validate.js";
@@ -24,9 +24,10 @@ export function runTurns(service, type, entities, onError) {
 }
 /** Rejects if the effect has to be tried again. */
 export async function runEffect(service, input, signal = new AbortController().signal) {
-    const { type, id, name, message, key, traceparent, tracestate } = input;
-    const context = traceparent ? { type, id, key, signal, traceparent, tracestate } : { type, id, key, signal };
-    Object.defineProperty(context, "signal", { enumerable: false }); // handlers may serialise the context
+    const { type, id, name, message, key, attempt = 1, traceparent, tracestate } = input;
+    const context = { type, id, key, attempt, signal, ...(traceparent && { traceparent, tracestate }) };
+    // A handler may send its context along, to a system that wants the same request for the same key.
+    Object.defineProperties(context, { attempt: { enumerable: false }, signal: { enumerable: false } });
     const handler = service.effects.get(name);
     if (!handler)
         throw new Error(unknownName("effect", name, [...service.effects.keys()]));
@@ -179,7 +180,7 @@ function findHandler({ commands, reads, alarms, answers }, input) {
         return commands.get(command) ?? reads.get(command) ?? missing("command", command, commands, reads);
     }
     if (alarm !== undefined)
-        return alarms.get(alarm) ?? missing("alarm", alarm, alarms);
+        return alarms.get(alarmHandler(alarms, alarm)) ?? missing("alarm", alarm, alarms);
     return answers.get(answer) ?? missing("answer", answer, answers);
 }
 function missing(kind, name, ...tables) {

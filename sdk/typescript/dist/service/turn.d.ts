@@ -1,4 +1,4 @@
-import type { Service, Turn } from "./definition.ts";
+import type { EffectOptions, SendOptions, Service, Turn } from "./definition.ts";
 import { type EntityInput, type TurnInput } from "./protocol.ts";
 export declare class RecordingTurn implements Turn<unknown> {
     #private;
@@ -8,6 +8,7 @@ export declare class RecordingTurn implements Turn<unknown> {
     readonly key: string | undefined;
     readonly traceparent: string | undefined;
     readonly tracestate: string | undefined;
+    readonly context: unknown;
     readonly epoch: number;
     readonly isNew: boolean;
     state: unknown;
@@ -15,13 +16,10 @@ export declare class RecordingTurn implements Turn<unknown> {
     constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean);
     setAlarm(name: string, at: number, message?: unknown): void;
     cancelAlarm(name: string): void;
-    send(type: string, id: string, command: string, message?: unknown, options?: {
-        answer?: string;
-    }): void;
+    send(type: string, id: string, command: string, message?: unknown, options?: SendOptions): void;
     tell(type: string, id: string, command: string, message?: unknown): void;
-    effect(name: string, message?: unknown, options?: {
-        answer?: string;
-    }): void;
+    effect(name: string, message?: unknown, options?: EffectOptions): void;
+    cancelEffect(id: string): void;
     delete(): void;
     /** Returns the members that the work adds to the outcome, each after a comma. */
     workMembers(): string;

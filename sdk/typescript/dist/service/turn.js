@@ -1,6 +1,6 @@
 // One turn, which records the work that its handler asks for as JSON text.
 import { stringify } from "../json.js";
-import { checkId, checkName } from "./protocol.js";
+import { alarmHandler, checkId, checkName } from "./protocol.js";
 const quote = JSON.stringify;
 /** Allocated only for the turns that have any. */
 class Work {
@@ -8,6 +8,7 @@ class Work {
     sends = [];
     tells = [];
     effects = [];
+    cancel = [];
 }
 export class RecordingTurn {
     type;
@@ -16,6 +17,7 @@ export class RecordingTurn {
     key;
     traceparent;
     tracestate;
+    context;
     epoch;
     isNew;
     state;
@@ -30,12 +32,13 @@ export class RecordingTurn {
         this.key = input.key;
         this.traceparent = input.traceparent;
         this.tracestate = input.tracestate;
+        this.context = input.context;
         this.epoch = entity.epoch;
         this.isNew = isNew;
         this.state = state;
     }
     setAlarm(name, at, message) {
-        this.#requireHandler("alarms", name);
+        this.#requireHandler("alarms", alarmHandler(this.#service.alarms, checkName(name, "the name of an alarm")));
         if (typeof at !== "number" || !Number.isSafeInteger(Math.ceil(at))) {
             throw new TypeError("the time of an alarm must be a number of milliseconds since 1970, such as turn.now + 1000");
         }
@@ -45,7 +48,7 @@ export class RecordingTurn {
         this.#record().alarms.set(checkName(name, "the name of an alarm"), "null");
     }
     send(type, id, command, message, options) {
-        const send = `{${commandMembers(type, id, command, message)}${this.#answerMember(options?.answer)}}`;
+        const send = `{${commandMembers(type, id, command, message)}${this.#answerMembers(options)}}`;
         this.#record().sends.push(send);
     }
     tell(type, id, command, message) {
@@ -54,8 +57,15 @@ export class RecordingTurn {
     }
     effect(name, message, options) {
         this.#requireHandler("effects", name);
-        const answer = this.#answerMember(options?.answer);
-        this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${answer}}`);
+        const { id, timeout, attempts } = options ?? {};
+        let rest = this.#answerMembers(options);
+        if (id !== undefined)
+            rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
+        rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+        this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
+    }
+    cancelEffect(id) {
+        this.#record().cancel.push(checkName(id, "the ID of an effect"));
     }
     delete() {
         this.deleted = true;
@@ -66,7 +76,7 @@ export class RecordingTurn {
         let text = this.deleted ? ',"delete":true' : "";
         if (!this.#work)
             return text;
-        const { alarms, sends, tells, effects } = this.#work;
+        const { alarms, sends, tells, effects, cancel } = this.#work;
         if (alarms.size > 0)
             text += `,"alarms":{${Array.from(alarms, ([name, alarm]) => `${quote(name)}:${alarm}`)}}`;
         if (sends.length > 0)
@@ -75,23 +85,33 @@ export class RecordingTurn {
             text += `,"tells":[${tells}]`;
         if (effects.length > 0)
             text += `,"effects":[${effects}]`;
+        if (cancel.length > 0)
+            text += `,"cancel":${quote(cancel)}`;
         return text;
     }
     #record() {
         this.#work ??= new Work();
         return this.#work;
     }
-    #answerMember(name) {
+    #answerMembers(options) {
+        const { answer: name, context } = options ?? {};
         if (name === undefined)
             return "";
         this.#requireHandler("answers", name);
-        return `,"then":${quote(name)}`;
+        return `,"then":${quote(name)}${context === undefined ? "" : `,"context":${stringify(context, "context")}`}`;
     }
     /** Work without a handler would be committed, and then be parked. */
     #requireHandler(section, name) {
         if (!this.#service[section].has(name))
             throw new TypeError(`${quote(name)} has no handler: add it to ${section}`);
     }
+}
+function limitMember(name, value, most) {
+    if (value === undefined)
+        return "";
+    if (Number.isInteger(value) && value >= 1 && value <= most)
+        return `,"${name}":${value}`;
+    throw new TypeError(`${name} must be an integer from 1 to ${most}`);
 }
 function commandMembers(type, id, command, message) {
     const receiver = `"type":${quote(checkName(type, "an entity type"))},"id":${quote(checkId(id))}`;

@@ -48,17 +48,37 @@ export interface Turn<
 > extends ReadTurn<State> {
   /** Change it in place, or replace it. */
   state: State;
-  /** Sets or replaces an alarm. `at` is in milliseconds since 1970. */
-  setAlarm(name: AlarmName, at: number, message?: unknown): void;
-  cancelAlarm(name: AlarmName): void;
+  /** In an answer, the `context` of its Send or effect. */
+  readonly context?: unknown;
+  /** Sets or replaces an alarm. `at` is in milliseconds since 1970. "remind:7" is one of many for "remind". */
+  setAlarm(name: AlarmName | `${AlarmName}:${string}`, at: number, message?: unknown): void;
+  cancelAlarm(name: AlarmName | `${AlarmName}:${string}`): void;
   /** Sends a command to an entity, exactly once and in order. The handler named by `answer` gets the result. */
-  send(type: string, id: string, command: string, message?: unknown, options?: { answer?: AnswerName }): void;
+  send(type: string, id: string, command: string, message?: unknown, options?: SendOptions<AnswerName>): void;
   /** Sends a command to an entity at most once. */
   tell(type: string, id: string, command: string, message?: unknown): void;
   /** Runs an effect after the commit, at least once. The handler named by `answer` gets the result. */
-  effect(name: EffectName, message?: unknown, options?: { answer?: AnswerName }): void;
+  effect(name: EffectName, message?: unknown, options?: EffectOptions<AnswerName>): void;
+  /** Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal "cancelled". */
+  cancelEffect(id: string): void;
   /** Deletes the entity's state when the turn ends, and its alarms except those set after this call. */
   delete(): void;
+}
+
+export interface SendOptions<AnswerName extends string = string> {
+  /** The handler that gets the result. */
+  answer?: AnswerName;
+  /** Comes back to that handler as `turn.context`. Its JSON has at most 16 KiB. */
+  context?: unknown;
+}
+
+export interface EffectOptions<AnswerName extends string = string> extends SendOptions<AnswerName> {
+  /** Names the effect for `cancelEffect`. */
+  id?: string;
+  /** The time for each attempt in milliseconds, up to an hour. By default it is service.effect_timeout. */
+  timeout?: number;
+  /** After this many failures the answer is the refusal "gave-up". By default there is no limit. */
+  attempts?: number;
 }
 
 /** The result of a Send or an effect. */
@@ -70,7 +90,9 @@ export interface EffectContext {
   readonly id: string;
   /** The same in every attempt at this effect. Pass it on as an idempotency key. */
   readonly key: string;
-  /** Aborts when the attempt has timed out or the node has gone. Pass it on to whatever waits. */
+  /** The number of this attempt, from 1. */
+  readonly attempt: number;
+  /** Aborts when the attempt has timed out, the effect is cancelled, or the node has gone. Pass it on to whatever waits. */
   readonly signal: AbortSignal;
   /** The W3C trace context of this attempt, within a trace. */
   readonly traceparent?: string | undefined;

@@ -19,6 +19,7 @@ export interface TurnInput extends TraceInput {
   message?: unknown;
   now: number;
   key?: string;
+  context?: unknown;
 }
 
 export interface EntityInput {
@@ -36,6 +37,7 @@ export interface EffectInput extends TraceInput {
   message?: unknown;
   key: string;
   timeout?: number;
+  attempt?: number;
 }
 
 export interface Send {
@@ -44,6 +46,16 @@ export interface Send {
   command: string;
   message: unknown;
   then?: string;
+  context?: unknown;
+}
+
+export interface Effect {
+  name: string;
+  message: unknown;
+  then?: string;
+  context?: unknown;
+  id?: string;
+  attempts?: number;
 }
 
 export interface Outcome {
@@ -55,7 +67,8 @@ export interface Outcome {
   alarms?: Record<string, { at: number; message: unknown } | null>;
   sends?: Send[];
   tells?: Send[];
-  effects?: { name: string; message: unknown; then?: string }[];
+  effects?: Effect[];
+  cancel?: string[];
   delete?: boolean;
 }
 
@@ -70,6 +83,13 @@ export function checkName(name: string, what: string): string {
   if (typeof name !== "string" || name === "" || Buffer.byteLength(name) > MAX_NAME) {
     throw new TypeError(`${what} must be a string of 1 to ${MAX_NAME} bytes`);
   }
+  return name;
+}
+
+/** Returns the name of the handler for an alarm, which may have an item, as in "remind:7". */
+export function alarmHandler(handlers: ReadonlyMap<string, unknown>, alarm: string): string {
+  let name = alarm;
+  while (!handlers.has(name) && name.includes(":")) name = name.slice(0, name.lastIndexOf(":"));
   return name;
 }
 

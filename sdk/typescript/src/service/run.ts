@@ -3,7 +3,14 @@
 import { copyState, equal, isObject, stringify } from "../json.ts";
 import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
-import { type EffectInput, type EntityInput, FULL_ANSWER, PROTOCOL_VERSION, type TurnInput } from "./protocol.ts";
+import {
+  alarmHandler,
+  type EffectInput,
+  type EntityInput,
+  FULL_ANSWER,
+  PROTOCOL_VERSION,
+  type TurnInput,
+} from "./protocol.ts";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.ts";
 import { RecordingTurn } from "./turn.ts";
 import { synchronous } from "./validate.ts";
@@ -36,9 +43,10 @@ export async function runEffect(
   input: EffectInput,
   signal: AbortSignal = new AbortController().signal,
 ): Promise<string> {
-  const { type, id, name, message, key, traceparent, tracestate } = input;
-  const context = traceparent ? { type, id, key, signal, traceparent, tracestate } : { type, id, key, signal };
-  Object.defineProperty(context, "signal", { enumerable: false }); // handlers may serialise the context
+  const { type, id, name, message, key, attempt = 1, traceparent, tracestate } = input;
+  const context = { type, id, key, attempt, signal, ...(traceparent && { traceparent, tracestate }) };
+  // A handler may send its context along, to a system that wants the same request for the same key.
+  Object.defineProperties(context, { attempt: { enumerable: false }, signal: { enumerable: false } });
   const handler = service.effects.get(name);
   if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
   let value: unknown;
@@ -185,7 +193,7 @@ function findHandler({ commands, reads, alarms, answers }: Service, input: TurnI
   if (command !== undefined) {
     return commands.get(command) ?? reads.get(command) ?? missing("command", command, commands, reads);
   }
-  if (alarm !== undefined) return alarms.get(alarm) ?? missing("alarm", alarm, alarms);
+  if (alarm !== undefined) return alarms.get(alarmHandler(alarms, alarm)) ?? missing("alarm", alarm, alarms);
   return answers.get(answer) ?? missing("answer", answer, answers);
 }
 

@@ -1,8 +1,8 @@
 // One turn, which records the work that its handler asks for as JSON text.
 
 import { stringify } from "../json.ts";
-import type { Service, Turn } from "./definition.ts";
-import { checkId, checkName, type EntityInput, type TurnInput } from "./protocol.ts";
+import type { EffectOptions, SendOptions, Service, Turn } from "./definition.ts";
+import { alarmHandler, checkId, checkName, type EntityInput, type TurnInput } from "./protocol.ts";
 
 const quote = JSON.stringify;
 
@@ -12,6 +12,7 @@ class Work {
   readonly sends: string[] = [];
   readonly tells: string[] = [];
   readonly effects: string[] = [];
+  readonly cancel: string[] = [];
 }
 
 export class RecordingTurn implements Turn<unknown> {
@@ -21,6 +22,7 @@ export class RecordingTurn implements Turn<unknown> {
   readonly key: string | undefined;
   readonly traceparent: string | undefined;
   readonly tracestate: string | undefined;
+  readonly context: unknown;
   readonly epoch: number;
   readonly isNew: boolean;
   state: unknown;
@@ -36,13 +38,14 @@ export class RecordingTurn implements Turn<unknown> {
     this.key = input.key;
     this.traceparent = input.traceparent;
     this.tracestate = input.tracestate;
+    this.context = input.context;
     this.epoch = entity.epoch;
     this.isNew = isNew;
     this.state = state;
   }
 
   setAlarm(name: string, at: number, message?: unknown): void {
-    this.#requireHandler("alarms", name);
+    this.#requireHandler("alarms", alarmHandler(this.#service.alarms, checkName(name, "the name of an alarm")));
     if (typeof at !== "number" || !Number.isSafeInteger(Math.ceil(at))) {
       throw new TypeError("the time of an alarm must be a number of milliseconds since 1970, such as turn.now + 1000");
     }
@@ -53,8 +56,8 @@ export class RecordingTurn implements Turn<unknown> {
     this.#record().alarms.set(checkName(name, "the name of an alarm"), "null");
   }
 
-  send(type: string, id: string, command: string, message?: unknown, options?: { answer?: string }): void {
-    const send = `{${commandMembers(type, id, command, message)}${this.#answerMember(options?.answer)}}`;
+  send(type: string, id: string, command: string, message?: unknown, options?: SendOptions): void {
+    const send = `{${commandMembers(type, id, command, message)}${this.#answerMembers(options)}}`;
     this.#record().sends.push(send);
   }
 
@@ -63,10 +66,17 @@ export class RecordingTurn implements Turn<unknown> {
     this.#record().tells.push(tell);
   }
 
-  effect(name: string, message?: unknown, options?: { answer?: string }): void {
+  effect(name: string, message?: unknown, options?: EffectOptions): void {
     this.#requireHandler("effects", name);
-    const answer = this.#answerMember(options?.answer);
-    this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${answer}}`);
+    const { id, timeout, attempts } = options ?? {};
+    let rest = this.#answerMembers(options);
+    if (id !== undefined) rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
+    rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+    this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
+  }
+
+  cancelEffect(id: string): void {
+    this.#record().cancel.push(checkName(id, "the ID of an effect"));
   }
 
   delete(): void {
@@ -78,11 +88,12 @@ export class RecordingTurn implements Turn<unknown> {
   workMembers(): string {
     let text = this.deleted ? ',"delete":true' : "";
     if (!this.#work) return text;
-    const { alarms, sends, tells, effects } = this.#work;
+    const { alarms, sends, tells, effects, cancel } = this.#work;
     if (alarms.size > 0) text += `,"alarms":{${Array.from(alarms, ([name, alarm]) => `${quote(name)}:${alarm}`)}}`;
     if (sends.length > 0) text += `,"sends":[${sends}]`;
     if (tells.length > 0) text += `,"tells":[${tells}]`;
     if (effects.length > 0) text += `,"effects":[${effects}]`;
+    if (cancel.length > 0) text += `,"cancel":${quote(cancel)}`;
     return text;
   }
 
@@ -91,16 +102,23 @@ export class RecordingTurn implements Turn<unknown> {
     return this.#work;
   }
 
-  #answerMember(name: string | undefined): string {
+  #answerMembers(options: SendOptions | undefined): string {
+    const { answer: name, context } = options ?? {};
     if (name === undefined) return "";
     this.#requireHandler("answers", name);
-    return `,"then":${quote(name)}`;
+    return `,"then":${quote(name)}${context === undefined ? "" : `,"context":${stringify(context, "context")}`}`;
   }
 
   /** Work without a handler would be committed, and then be parked. */
   #requireHandler(section: "alarms" | "answers" | "effects", name: string): void {
     if (!this.#service[section].has(name)) throw new TypeError(`${quote(name)} has no handler: add it to ${section}`);
   }
+}
+
+function limitMember(name: string, value: number | undefined, most: number): string {
+  if (value === undefined) return "";
+  if (Number.isInteger(value) && value >= 1 && value <= most) return `,"${name}":${value}`;
+  throw new TypeError(`${name} must be an integer from 1 to ${most}`);
 }
 
 function commandMembers(type: string, id: string, command: string, message: unknown): string {

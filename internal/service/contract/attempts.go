@@ -1,0 +1,43 @@
+package contract
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// Attempt describes one attempt at an effect.
+type Attempt struct {
+	Number  int           // from 1
+	Timeout time.Duration // the effect's own; 0: that of its type
+}
+
+type attemptKey struct{}
+
+// WithAttempt returns the context of an attempt.
+func WithAttempt(ctx context.Context, a Attempt) context.Context {
+	return context.WithValue(ctx, attemptKey{}, a)
+}
+
+// AttemptOf returns the attempt that a context belongs to, or else a first one.
+func AttemptOf(ctx context.Context) Attempt {
+	a, _ := ctx.Value(attemptKey{}).(Attempt)
+	a.Number = max(a.Number, 1)
+	return a
+}
+
+// NotRunError says that a call has reached no handler, so that it does not use up an effect's attempts.
+type NotRunError struct{ error }
+
+// NotRun returns a NotRunError with the text of err.
+func NotRun(err error) error { return NotRunError{err} }
+
+func (e NotRunError) Unwrap() error { return e.error }
+
+// Cancelled returns the answer to an effect that its entity has cancelled.
+func Cancelled() *Refusal { return &Refusal{"cancelled", "the effect was cancelled; it may have run"} }
+
+// GaveUp returns the answer to an effect whose last attempt has failed.
+func GaveUp(attempts int, cause string) *Refusal {
+	return &Refusal{"gave-up", fmt.Sprintf("attempt %d of %[1]d has failed: %s", attempts, cause)}
+}
