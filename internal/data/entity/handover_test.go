@@ -27,7 +27,9 @@ type slowEffects struct {
 
 const effectTime = 48 * time.Second
 
-func (a *slowEffects) Effect(ctx context.Context, _, name string, m json.RawMessage, _ string) (contract.Answer, error) {
+func (a *slowEffects) Effect(ctx context.Context, _, name string, m json.RawMessage, _ string) (
+	contract.Answer, error,
+) {
 	if err := contract.PassGate(ctx); err != nil {
 		return contract.Answer{}, err
 	}

@@ -59,7 +59,9 @@ func TestEffectWithTooLargeAResult(t *testing.T) {
 }
 
 func TestAbandonedAttemptKeepsItsSlot(t *testing.T) {
-	for takes, held := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: time.Second + overtime} {
+	for takes, held := range map[time.Duration]time.Duration{
+		time.Minute: time.Minute, time.Hour: time.Second + overtime,
+	} {
 		run(t, takes.String(), Config{Effects: 1, EffectTimeout: time.Second}, func(t *testing.T, b *Batcher, f *fake) {
 			b.Activate(Target{Turns: f, Effects: slowEffects(takes)})
 			began := time.Now()

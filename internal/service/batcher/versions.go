@@ -48,7 +48,8 @@ func (t *retrier) afterOlderCode(ctx context.Context, rel *release, e *contract.
 	if version := rel.desc.Load().Version; version < e.Version {
 		code = fmt.Sprintf("the code of the service has version %d", version)
 	}
-	err := fmt.Errorf("the entity's state has version %d, but %s: deploy code of version %[1]d or later", e.Version, code)
+	err := fmt.Errorf("the entity's state has version %d, but %s: deploy code of version %[1]d or later",
+		e.Version, code)
 	rel.warn("an entity is newer than the code of its service", "entity", e.ID, "error", err)
 	return err
 }

@@ -134,7 +134,8 @@ func TestSettingsThatLoseWritesAreLoggedOnce(t *testing.T) {
 	for value, warnings := range map[string]int{"on": 0, "off": 1} {
 		var log strings.Builder
 		s, err := Open(t.Context(), Config{
-			URL: db.URL + "&keepalives_idle=30&synchronous_commit=" + value, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			URL:    db.URL + "&keepalives_idle=30&synchronous_commit=" + value,
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		require.NoError(t, err)
 		require.NoError(t, s.pool.Ping(t.Context()))

@@ -92,7 +92,7 @@ export interface EffectContext {
   readonly key: string;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
-  /** Aborts when the attempt has timed out, the effect is cancelled, or the node has gone. Pass it on to whatever waits. */
+  /** Aborts at the timeout, on cancellation, or when the node has gone. Pass it on to whatever waits. */
   readonly signal: AbortSignal;
   /** The W3C trace context of this attempt, within a trace. */
   readonly traceparent?: string | undefined;
