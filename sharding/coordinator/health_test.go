@@ -111,3 +111,20 @@ func TestFullDiskDoesNotHideASlowOne(t *testing.T) {
 	assert.False(t, severityFor(embedded, both[:1]).sheds())
 	assert.True(t, severityFor(embedded, both).sheds())
 }
+
+func TestEmptyNodeEndsTheWaitForAnAbsentOne(t *testing.T) {
+	k := newKeepers(t, 1, 2, "a", "b", "c")
+	k.report(time.Second)
+	s := k.shards()[0]
+	k.do(Received{who(string(k.m.state.nodeOf(s.Copies.Second))), &protocol.Stopping{}})
+	evict := request(s, diskOf(s.Owner.Node), s.Copies.Standby)
+	change := &evict.Message.(*protocol.ChangeSets).Changes[0]
+	change.Failed, change.Absent = s.Copies.Second, true
+	k.do(evict)
+	k.do(Received{who("d"), &protocol.Register{
+		Info:    protocol.NodeInfo{Zone: "d", Store: diskOf("d"), MaxWire: protocol.Version},
+		Regions: []protocol.RegionInfo{k.region}, Count: &protocol.StoreCount{},
+	}})
+	k.report(3 * time.Second)
+	assert.True(t, k.shards()[0].Copies.IsStandby(diskOf("d")))
+}

@@ -50,15 +50,17 @@ type Machine struct {
 	coming     map[sharding.NodeID]int // shards that decisions on their way into the log bring, or take
 	lapses     map[sharding.Member]lapse
 	hinted     map[sharding.Member]sharding.Instant
-	offers     map[sharding.Incarnation]offer // by store
-	judgeAt    sharding.Instant               // a tick does not evaluate health before
-	replaceAt  sharding.Instant               // when to look for replaced stores
-	evicting   bool                           // an EvictStore is on its way
-	joined     bool                           // look at candidates again
-	changed    bool                           // registrations or drains have changed: whatever the look shows
-	live       []sharding.Member              // at the last look
-	refusing   []sharding.Member              // those of live whose store takes no new data
-	gathering  bool                           // some type gathers, or a host is on probation: look again though nothing has changed
+	offers     map[sharding.Incarnation]offer            // by store
+	judgeAt    sharding.Instant                          // a tick does not evaluate health before
+	replaceAt  sharding.Instant                          // when to look for replaced stores
+	heardAt    map[sharding.Incarnation]sharding.Instant // by store: the last health report of its node
+	emptyAt    sharding.Instant                          // when a node last joined with an empty store
+	evicting   bool                                      // an EvictStore is on its way
+	joined     bool                                      // look at candidates again
+	changed    bool                                      // registrations or drains have changed: whatever the look shows
+	live       []sharding.Member                         // at the last look
+	refusing   []sharding.Member                         // those of live whose store takes no new data
+	gathering  bool                                      // some type gathers, or a host is on probation: look again though nothing has changed
 }
 
 // sight is what Serf says of a member.
@@ -127,6 +129,7 @@ func (m *Machine) reset() {
 	m.health = health.NewDetector(m.cfg.Self, m.cfg.Off.Health)
 	m.coming, m.lapses = map[sharding.NodeID]int{}, map[sharding.Member]lapse{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
+	m.heardAt, m.emptyAt = map[sharding.Incarnation]sharding.Instant{}, 0
 	m.offers = map[sharding.Incarnation]offer{}
 }
 
@@ -539,6 +542,7 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.straysTold(from, msg)
 	case *protocol.HealthReport:
 		m.health.Observe(m.at, from, msg)
+		m.heardAt[m.state.storeAt(m.state.lookup[from])] = m.at
 		if from == m.cfg.Self { // holdsEviction depends on it, and cannot wait for a tick
 			m.judgeHealth()
 		}

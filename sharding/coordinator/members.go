@@ -84,6 +84,9 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registered(from, msg)
 		return
 	}
+	if c := msg.Count; c != nil && *c == (protocol.StoreCount{}) && m.state.hasHealth() {
+		m.emptyAt = m.at
+	}
 	p.registering = true
 	m.propose(&protocol.Entry{
 		Kind:     protocol.KindRegister,

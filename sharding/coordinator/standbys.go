@@ -168,7 +168,8 @@ func (m *Machine) isStalled(r *run, t *typeState, i uint32, store sharding.Incar
 	return is && m.at < at.Add(pauseFor)
 }
 
-// awaited returns the former replicas of a shard that are not to be replaced yet.
+// awaited returns the former replicas of a shard that are not to be replaced yet. An empty node that joins after
+// one has gone is probably its replacement, and is not ready before it has its replicas.
 func (m *Machine) awaited(r *run, t *typeState, i uint32, c *protocol.Copies) []sharding.Incarnation {
 	s, b := m.state, &r.copying.standbys
 	if len(c.Former) == 0 {
@@ -189,7 +190,7 @@ func (m *Machine) awaited(r *run, t *typeState, i uint32, c *protocol.Copies) []
 	return slices.DeleteFunc(slices.Clone(c.Former), func(store sharding.Incarnation) bool {
 		at, faulty := b.faulty[store]
 		reg := s.slots[s.newest(s.nodeOf(store))].reg
-		return faulty && m.at < at.Add(shunFor) ||
+		return faulty && m.at < at.Add(shunFor) || reg == nil && m.emptyAt > m.heardAt[store] ||
 			reg != nil && (reg.info.Store != store || !reg.hosts(t.name) || reg.drains(t.name) && !reg.ends)
 	})
 }
