@@ -15,14 +15,9 @@ type exceptions struct {
 }
 
 var allowed = exceptions{
-	moved: map[string]string{
-		"internal/dataplane": "internal/data/dataplane", // node.DeadLetter
-		"internal/digest":    "internal/base/digest",    // host.Digest
-		"internal/transport": "internal/net/transport",  // node.Options.Faults
-	},
 	changes: []string{
 		// The newest cluster version that a build reads. It grows by design.
-		"sharding/protocol: Version: value changed from 3 to ",
+		"sharding/protocol: Version: value changed from 7 to ",
 	},
 }
 
