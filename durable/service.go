@@ -250,7 +250,8 @@ func (r *remote) effect(ctx context.Context, key string, payload []byte) ([]byte
 	case err != nil:
 		return nil, err
 	case a.Refused != nil:
-		return nil, onTheWay(newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes))) // the runtime may relay it
+		// The runtime may relay it.
+		return nil, onTheWay(newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes)))
 	default:
 		return jsonPayload(a.Value), nil
 	}

@@ -127,7 +127,8 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes
 	for i := range decisions {
 		o := decisions[i].outcome
-		if checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 { // the rows of cancelled effects are not counted
+		// The rows of cancelled effects are not counted.
+		if checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 {
 			return false
 		}
 		if other += 2*perRow + len(o.Reply); o.Refused != nil {
@@ -140,7 +141,8 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 		}
 		for _, s := range o.Sends {
 			optioned = optioned || s.Context != nil
-			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then) + len(s.Context)
+			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then) +
+				len(s.Context)
 		}
 		for _, f := range o.Effects {
 			optioned = optioned || optionsOf(f) != nil

@@ -92,7 +92,8 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.ShardsStopped{Type: "ledger", Shards: every},
 		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31}}},
 		&protocol.HealthReport{
-			Links:        []protocol.LinkReport{{Peer: me, Silent: true}, {Peer: nobody, Lossy: true, Late: math.MaxUint8}},
+			Links: []protocol.LinkReport{{Peer: me, Silent: true},
+				{Peer: nobody, Lossy: true, Late: math.MaxUint8}},
 			SyncMicros:   most,
 			Dependencies: []protocol.DependencyReport{{Type: "nope", Error: "x"}, {IdleMillis: math.MaxUint32}},
 		},

@@ -380,7 +380,8 @@ func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) {
 
 func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	r := s.slots[n].reg
-	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining, Conditions: r.conditions}
+	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining,
+		Conditions: r.conditions}
 	rec.DrainingTypes = append(rec.DrainingTypes, r.drainingTypes...)
 	for _, g := range r.regions {
 		if g.Hosts {

@@ -89,7 +89,8 @@ func controls() []Message {
 		setChanges,
 		&Strays{Type: "counter", Copies: []Stray{{Shard: 7, Epoch: 3, Under: 2, At: 90}}},
 		&HealthReport{
-			Links:      []LinkReport{{Peer: sharding.Member{Node: "a", Incarnation: incA}, Silent: true, Lossy: true, Late: 9}},
+			Links: []LinkReport{{Peer: sharding.Member{Node: "a", Incarnation: incA}, Silent: true,
+				Lossy: true, Late: 9}},
 			SyncMicros: 800, DiskFault: "full",
 			Dependencies: []DependencyReport{{Type: "cart", Fault: FaultService, Error: "refused", IdleMillis: 7}},
 		},

@@ -84,7 +84,8 @@ func (w *world) demandCommit(t *simType, k ShardKey, everywhere bool) {
 		n.proc.client.send(t, t.entities[i], protocol.Ask, 5*time.Second, func(s protocol.Status) {
 			open, w.probes, succeeded = open-1, w.probes-1, succeeded || s == protocol.StatusOK
 			if everywhere && s != protocol.StatusOK || open == 0 && !succeeded {
-				w.fail("I28", "%s: %v commits nothing through %s: %v", w.lasting.names(), k, n.name, describe(w.canon[k]))
+				w.fail("I28", "%s: %v commits nothing through %s: %v", w.lasting.names(), k, n.name,
+					describe(w.canon[k]))
 			}
 		})
 	}
@@ -97,7 +98,8 @@ func (w *world) demandSpeed(k ShardKey) {
 	_, least := w.replication()
 	for _, n := range w.nodes {
 		if (n.slowDisk || n.lossy) && len(w.nodes) > int(least) && slices.Contains(w.setOf(k), n.store.id) {
-			w.fail("I28", "%s: the writes of %v still wait for %s: %v", w.lasting.names(), k, n.name, describe(w.canon[k]))
+			w.fail("I28", "%s: the writes of %v still wait for %s: %v", w.lasting.names(), k, n.name,
+				describe(w.canon[k]))
 		}
 	}
 }
@@ -113,7 +115,8 @@ func (l *lasting) names() (names []string) {
 func (w *world) judgeHarm(a Applied) {
 	l, e := &w.lasting, a.Entry
 	if seconds := uint64(w.now / int64(time.Second)); w.opts.lasting && a.Index > 100+40*seconds {
-		w.fail("I29", "%s: the log has %d entries after %d s, so decisions undo each other", l.names(), a.Index, seconds)
+		w.fail("I29", "%s: the log has %d entries after %d s, so decisions undo each other", l.names(), a.Index,
+			seconds)
 	}
 	if h := e.SetHealth; h != nil && w.opts.lasting && !l.healed {
 		switch {
@@ -125,7 +128,8 @@ func (w *world) judgeHarm(a Applied) {
 	}
 	for _, ch := range a.Changes {
 		conditions := a.Members[ch.Before.Owner].conditions
-		if ch.Key.Type != w.keeps() && forHealth(e) && len(conditions) > 0 && !conditions.Has(protocol.FaultPartition) &&
+		if ch.Key.Type != w.keeps() && forHealth(e) && len(conditions) > 0 &&
+			!conditions.Has(protocol.FaultPartition) &&
 			w.opts.lasting {
 			w.fail("I29", "%v loses its state in memory for %v", ch.Key, conditions)
 		}

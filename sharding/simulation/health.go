@@ -113,7 +113,8 @@ func (r *raft) winsPreVote() bool {
 			return
 		}
 		mine, theirs := &r.mem, &q.raft.mem
-		if a, b := mine.termAt(mine.last()), theirs.termAt(theirs.last()); a > b || a == b && mine.last() >= theirs.last() {
+		a, b := mine.termAt(mine.last()), theirs.termAt(theirs.last())
+		if a > b || a == b && mine.last() >= theirs.last() {
 			votes++
 		}
 	})

@@ -42,7 +42,8 @@ func TestHealthMutations(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := c.from; seed < c.from+2000; seed++ {
-				o := Options{Seed: seed, lasting: true, Coordinator: coordinator.Mutations{Health: c.health}, Copies: c.copies}
+				o := Options{Seed: seed, lasting: true, Coordinator: coordinator.Mutations{Health: c.health},
+					Copies: c.copies}
 				if v := Run(o).Violation; v != nil && v.Invariant == c.invariant &&
 					Run(Options{Seed: seed, lasting: true}).Violation == nil {
 					t.Logf("seed %d: %v", seed, v)

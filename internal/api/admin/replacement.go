@@ -35,7 +35,8 @@ func newReplacement(c Config) *replacement {
 		defer cancel()
 		return c.Calls.Query(ctx, m, callMailboxes, nil, new(uint64)) // any cheap call would do
 	}
-	return &replacement{c.ShardMap, c.Regions, c.Peers, &rollCall{call: call, answers: map[sharding.Member]*rollCallAnswer{}}}
+	return &replacement{c.ShardMap, c.Regions, c.Peers,
+		&rollCall{call: call, answers: map[sharding.Member]*rollCallAnswer{}}}
 }
 
 // resumeReplacement reports whether the node has started empty and has not been ready since. A file carries that over
@@ -89,7 +90,8 @@ func (r *replacement) presentVolumes(running peers.Volumes) peers.Volumes {
 }
 
 // needsRebuild counts only replicas that are present: the set of an idle shard names a lost one for a while.
-func needsRebuild(s *protocol.ShardRecord, standby int, hosts []sharding.Incarnation, running, present peers.Volumes) bool {
+func needsRebuild(s *protocol.ShardRecord, standby int, hosts []sharding.Incarnation,
+	running, present peers.Volumes) bool {
 	c, left := s.Copies, present.InSync(s)
 	isSpare := func(store sharding.Incarnation) bool { return running[store] != "" && !c.Has(store) }
 	return running.InSync(s) > 0 && left <= standby && (left < len(c.Set) || len(c.Former) > 0) &&

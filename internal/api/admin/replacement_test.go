@@ -35,7 +35,8 @@ func TestNeedsRebuild(t *testing.T) {
 		"no source runs":    {protocol.Copies{Set: stores{lost}}, stores{a, b, c}, false},
 		"the cluster grows": {protocol.Copies{Set: stores{a, b}}, stores{a, b, c}, false},
 	} {
-		assert.Equal(t, tc.want, needsRebuild(&protocol.ShardRecord{Copies: &tc.copies}, 2, tc.hosts, running, running), name)
+		assert.Equal(t, tc.want, needsRebuild(&protocol.ShardRecord{Copies: &tc.copies}, 2, tc.hosts, running,
+			running), name)
 	}
 	full := &protocol.ShardRecord{Copies: &protocol.Copies{Set: stores{a, b}}}
 	assert.True(t, needsRebuild(full, 1, stores{a, b, c}, running, peers.Volumes{a: "a", c: "c"}), "b was just killed")
@@ -60,7 +61,8 @@ func TestEmptyNodeNeverGivesUpOnALastReplica(t *testing.T) {
 }
 
 func TestNewCoordinatorWaitsForTheLostVote(t *testing.T) {
-	a, b, self, lost := sharding.Incarnation{1}, sharding.Incarnation{2}, sharding.Incarnation{3}, sharding.Incarnation{4}
+	a, b, self, lost := sharding.Incarnation{1}, sharding.Incarnation{2}, sharding.Incarnation{3},
+		sharding.Incarnation{4}
 	var voters []sharding.Incarnation
 	g := &voteGate{
 		server: self, voters: func() ([]sharding.Incarnation, error) { return voters, nil },

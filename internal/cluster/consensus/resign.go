@@ -58,7 +58,9 @@ func (p *Plane) resign(c coordinator.TransferLeadership) {
 	if len(successors) == 0 || c.Optional && !majority {
 		return
 	}
-	best := slices.MinFunc(successors, func(a, b seat) int { return slices.Index(c.To, a.ID) - slices.Index(c.To, b.ID) })
+	best := slices.MinFunc(successors, func(a, b seat) int {
+		return slices.Index(c.To, a.ID) - slices.Index(c.To, b.ID)
+	})
 	p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", best.Address)
 	if err := p.transferTo(best); err != nil && p.leadsIn(term) && majority {
 		p.cfg.Logger.Warn("the transfer of leadership has failed, so this node forces an election", "error", err)

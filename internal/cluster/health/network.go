@@ -171,7 +171,8 @@ func (d *Detector) cover(lossy bool) map[*node]bool {
 			if blamed[n] {
 				continue
 			}
-			var rank [4]int // among equals: whoever is blamed already, then the one with more late echoes, then a follower
+			// Among equals: whoever is blamed already, then the one with more late echoes, then a follower.
+			var rank [4]int
 			for _, e := range n.edges {
 				if e.peer.registered && !blamed[e.peer] && (e.cut || lossy) {
 					rank[0]++
