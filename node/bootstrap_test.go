@@ -149,6 +149,10 @@ func TestSecondCluster(t *testing.T) {
 	f.settled()
 	b := f.start(f.config("b"))
 	f.oneCluster()
+	require.Eventually(t, func() (recorded bool) {
+		b.raft.View(func() { recorded = len(b.raft.Machine.State().Servers()) == 2 })
+		return recorded
+	}, patience, poll, "the leader records the servers some time after they are ready")
 	require.NoError(t, f.stop(a))
 
 	f.alone = true
@@ -156,7 +160,7 @@ func TestSecondCluster(t *testing.T) {
 	second := f.start(again)
 	require.Eventually(t, func() bool { return second.admin.Ready().Ready }, patience, poll)
 	require.Error(t, b.gossip.Meet(t.Context(), second.addr.Gossip))
-	<-second.done
+	f.awaitEnd(second)
 	var e *SecondClusterError
 	require.ErrorAs(t, second.err, &e)
 	assert.True(t, IsConfig(second.err))

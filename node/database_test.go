@@ -61,7 +61,7 @@ func TestRefusedNodeClaimsNoDatabase(t *testing.T) {
 	require.Equal(t, 1, a.adds(t))
 
 	b := start("b", other)
-	<-b.done
+	f.awaitEnd(b)
 	require.ErrorContains(t, b.err, "postgres.url leads to the one with ID")
 	const claims = `SELECT count(*) FROM drover_rows WHERE type = '' AND key = 'cluster'`
 	assert.Equal(t, "1", ours.SQL(claims))

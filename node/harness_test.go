@@ -267,15 +267,20 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 // stop ends a node as SIGTERM does, and gives Run's error.
 func (f *fleet) stop(m *member) error {
 	m.cancel()
+	f.awaitEnd(m)
+	f.mu.Lock()
+	delete(f.nodes, m.cfg.Name)
+	f.mu.Unlock()
+	return m.err
+}
+
+func (f *fleet) awaitEnd(m *member) {
+	f.t.Helper()
 	select {
 	case <-m.done:
 	case <-time.After(patience):
 		f.t.Fatalf("%s does not end:\n%s", m.cfg.Name, m.log.tail())
 	}
-	f.mu.Lock()
-	delete(f.nodes, m.cfg.Name)
-	f.mu.Unlock()
-	return m.err
 }
 
 // settled waits until every node is ready and all see as many members.

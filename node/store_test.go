@@ -168,7 +168,7 @@ func TestStoreOfAnother(t *testing.T) {
 	fresh := f.keeping("a")
 	copyDir(t, its, filepath.Join(fresh.DataDir, "store"))
 	m := f.start(fresh)
-	<-m.done
+	f.awaitEnd(m)
 	var refused *RefusedError
 	require.ErrorAs(t, m.err, &refused)
 	assert.Contains(t, refused.Detail, "node a has state in data_dir/store of which this cluster knows "+
