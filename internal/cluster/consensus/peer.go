@@ -28,6 +28,7 @@ type addressed struct {
 	insistence
 	candidacy
 	resignation *resignation
+	election    *electionTimer
 }
 
 func at(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
@@ -58,7 +59,7 @@ func (t addressed) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.R
 	if err := cmp.Or(t.mayStand(), t.resignation.err()); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestVote(id, at(id, a), q, r)
+	return t.election.awaitVote(id, q.Term, func() error { return t.NetworkTransport.RequestVote(id, at(id, a), q, r) })
 }
 
 func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest,
@@ -66,7 +67,11 @@ func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raf
 	if err := cmp.Or(t.mayStand(), t.resignation.err()); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
+	err := t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
+	if err == nil && r.Granted {
+		t.election.preVoted.Store(id, q.Term)
+	}
+	return err
 }
 
 func (t addressed) InstallSnapshot(id raft.ServerID, a raft.ServerAddress, q *raft.InstallSnapshotRequest,

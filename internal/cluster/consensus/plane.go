@@ -114,6 +114,7 @@ type Plane struct {
 	saidAt  time.Time
 
 	resignation resignation
+	election    electionTimer
 	configured  configuration
 	handovers   atomic.Int32 // of leadership that are under way
 
@@ -182,6 +183,7 @@ func Open(cfg Config) (*Plane, error) {
 		quiet:   make(chan struct{}),
 	}
 	p.open.Store(1)
+	p.election.base = cfg.Heartbeat
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.faults = newFaults(cfg.Logger, cfg.patience, p.ctx.Done())
 	if err := p.openLog(walDir, logger.Named("wal")); err != nil {
@@ -202,8 +204,8 @@ func Open(cfg Config) (*Plane, error) {
 	rc.BatchApplyCh, rc.MaxAppendEntries = true, together
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
-		MaxRPCsInFlight: inFlight, Timeout: 10 * time.Second, Logger: logger}), insistence{p.ctx, p.replicates},
-		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation}
+		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
+		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
@@ -213,6 +215,7 @@ func Open(cfg Config) (*Plane, error) {
 		p.wg.Wait()
 		return nil, errors.Join(err, trans.Close(), p.closeLog())
 	}
+	p.election.raft.Store(p.raft)
 	p.log.committed = p.raft.CommitIndex
 	p.log.live.Store(true)
 	p.disk.run()
@@ -292,7 +295,7 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 	if err != nil {
 		return nil, err
 	}
-	return raft.NewRaft(rc, fsm{p}, log, p.log, snaps, trans)
+	return raft.NewRaft(rc, fsm{p}, log, timedVotes{p.log, &p.election}, snaps, trans)
 }
 
 // cachedEntries is how many of the newest entries stay in memory. A leader reads each entry once for each other server,

@@ -17,8 +17,16 @@ func followersOf(leader *server, servers []*server) []*server {
 	return slices.DeleteFunc(slices.Clone(servers), func(s *server) bool { return s == leader })
 }
 
+func closeAll(t *testing.T, servers []*server) {
+	t.Helper()
+	for _, s := range servers {
+		assert.NoError(t, s.Close())
+	}
+}
+
 func TestResignsOnlyToAVoter(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { return c })
+	defer closeAll(t, servers)
 	leader, stranger := (&committer{t: t}).commit(1, servers...), sharding.Incarnation{0xff}
 	leader.resign(coordinator.TransferLeadership{To: []sharding.Incarnation{stranger}})
 	assert.NoError(t, leader.resignation.err())
@@ -52,6 +60,7 @@ func (c noTransferConn) Write(b []byte) (int, error) {
 
 func TestFailedTransferForcesAnElection(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
+	defer closeAll(t, servers)
 	leader := (&committer{t: t}).commit(1, servers...)
 	term := leader.Term()
 	leader.resign(coordinator.TransferLeadership{})
@@ -64,6 +73,7 @@ func TestSlowLeaderStaysIfItsVoteIsNeeded(t *testing.T) {
 		c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		return c
 	})
+	defer closeAll(t, servers)
 	leader := (&committer{t: t}).commit(1, servers...)
 	only := []sharding.Incarnation{followersOf(leader, servers)[0].id}
 	leader.resign(coordinator.TransferLeadership{To: only, Optional: true})

@@ -34,6 +34,9 @@ func (p *Plane) steward() {
 		case <-p.kick:
 		case <-tick.C:
 		}
+		if _, _, known := p.Leader(); known {
+			p.election.reset()
+		}
 		for p.raft.State() == raft.Leader && p.ctx.Err() == nil {
 			changed, err := p.adjust(p.ctx)
 			if err != nil && p.ctx.Err() == nil {

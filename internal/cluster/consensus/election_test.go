@@ -1,0 +1,54 @@
+package consensus
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft-wal/types"
+	"github.com/stretchr/testify/require"
+)
+
+// slowVotes takes longer than any ordinary election for each write of a vote.
+type slowVotes struct {
+	types.MetaStore
+	slow *atomic.Bool
+}
+
+func (s slowVotes) SetStable(key, value []byte) error {
+	if s.slow.Load() {
+		time.Sleep(450 * time.Millisecond)
+	}
+	return s.MetaStore.SetStable(key, value)
+}
+
+func TestElectionWaitsForSlowDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	for _, disks := range []int{1, 2} {
+		t.Run(fmt.Sprint(disks), func(t *testing.T) {
+			t.Parallel()
+			var slow [3]atomic.Bool
+			servers := threeVoters(t, func(i int, c Config) Config {
+				c.files = func(f types.SegmentFiler) types.SegmentFiler { return f }
+				c.index = func(m types.MetaStore) types.MetaStore { return slowVotes{m, &slow[i]} }
+				return c
+			})
+			leader := (&committer{t: t}).commit(1, servers...)
+			rest := followersOf(leader, servers)
+			defer closeAll(t, rest)
+			for _, s := range rest[:disks] {
+				slow[s.id[0]-1].Store(true)
+			}
+			require.NoError(t, leader.Close())
+			(&committer{t: t}).commit(1, rest...)
+			for _, s := range rest {
+				eventually(t, "the timeout is reset", func() bool {
+					return s.raft.ReloadableConfig().ElectionTimeout == s.cfg.Heartbeat
+				})
+			}
+		})
+	}
+}
