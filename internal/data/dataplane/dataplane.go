@@ -152,6 +152,8 @@ type Plane struct {
 	owned   map[sharding.TypeName][]protocol.ShardEpoch
 	linked  map[sharding.Member]bool // those to which a data stream stands
 	closed  bool
+
+	previousMap uint64 // the index of the last map that is fully applied; belongs to the session's goroutine
 }
 
 // Counters count since the start. They are read while they grow.

@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // lose has a node vanish, as one that is killed: nothing comes from it, nobody reaches it, and the cluster takes its
@@ -178,4 +179,32 @@ func TestAsksThatWereHandedOnOutliveTheirNode(t *testing.T) {
 	c.asks.Note(n, way{to.self, "t", rec.Shard, now.Epoch})
 	c.Gone(to.self)
 	assert.Equal(t, statusGone, (<-reply).Status)
+}
+
+func TestAsksEndWhenTheirShardIsRevoked(t *testing.T) {
+	w := newWorld(t, "a", "b", "c*")
+	defer close(w.kinds.gate)
+	const id = "e"
+	_, err := w.node("c").ask(t, id, probeMsg{})
+	require.NoError(t, err)
+	owner, rec := w.owner(id)
+	askers := []*node{owner, w.node("c")}
+	ended := make(chan error, len(askers))
+	for _, n := range askers {
+		go func() {
+			_, err := n.ask(t, id, probeMsg{Do: "block"})
+			ended <- err
+		}()
+		require.Eventually(t, func() bool { return n.asks.Len() == 1 }, patience, poll)
+	}
+	rec.Epoch, rec.Chain, rec.Granted = rec.Epoch+1, rec.Epoch+1, 1<<40
+	revoked := region.ToRegion{Type: "t", Event: region.MapChanged{Records: []protocol.ShardRecord{rec}}}
+	for _, n := range askers {
+		n.call(func() { n.endRevokedAsks(revoked) })
+	}
+	for range askers {
+		err := <-ended
+		require.ErrorIs(t, err, sharding.ErrGone)
+		require.ErrorContains(t, err, "revoked")
+	}
 }

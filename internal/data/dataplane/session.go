@@ -94,6 +94,7 @@ func (p *Plane) do(c region.Command) {
 	case region.ToRegion:
 		p.tellCopies(c)
 		p.inherit(c)
+		p.endRevokedAsks(c)
 		p.toRegions(c)
 	case region.DropDirective:
 		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)
@@ -121,6 +122,7 @@ func (p *Plane) do(c region.Command) {
 			)
 		}
 	case region.MapAdvanced:
+		p.previousMap = c.Revision.Index
 		p.mapAdvanced()
 	case region.RegionRefused:
 		p.refusedFor(c.Refusal)

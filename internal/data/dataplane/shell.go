@@ -249,6 +249,9 @@ func (s *shell) run(c region.Command) {
 	case *region.Transmit:
 		s.transmit(c)
 	case *region.DeliverLocal:
+		if d := c.Deliver; d.Mode != protocol.Tell && d.Sender == s.p.cfg.Session.Self {
+			s.p.asks.Note(d.Ask, way{typ: d.Type, shard: c.Shard, epoch: c.Epoch})
+		}
 		s.runtime.Deliver(c.Shard, c.Epoch, c.Deliver)
 	case region.StartLocal:
 		s.runtime.Start(c.Shard, c.Epoch)
