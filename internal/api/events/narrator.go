@@ -119,10 +119,13 @@ func (n *Narrator) tellMember(e *protocol.Entry, r coordinator.Result) {
 	case protocol.KindDeregister:
 		d := e.Deregister
 		drains := func(m protocol.MemberRecord) bool { return m.Member == d.Member && m.Draining }
+		succeeds := func(m protocol.MemberRecord) bool { return m.Member != d.Member && m.Member.Node == d.Member.Node }
 		switch {
 		case len(d.Types) > 0:
 		case len(r.Touched) == 0 && slices.ContainsFunc(n.members, drains): // an orderly end lets the lease lapse, too
 			n.tell(ofNode(NodeLeft, d.Member, "Node %s has left.", "It finished draining and owns no shards."))
+		case d.Cause == protocol.CauseLapsed && slices.ContainsFunc(n.members, succeeds):
+			n.tell(ofNode(NodeLost, d.Member, "The previous process of node %s was lost.", "Its lease expired."))
 		default:
 			n.tell(departure(d, n.leaseTTL(), n.conditionsOf(d.Member)))
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // tellReplicas reports replicas that leave their sets because of a fault, and owners that resign. It returns the shards
-// of the latter. A replica that is only absent gets no event: that of its node says enough.
+// of the latter. A replica that is absent, or on a disk that is known to fail, gets no event: its node has one.
 func (n *Narrator) tellReplicas(e *protocol.Entry, r coordinator.Result) map[coordinator.TypeShard]bool {
 	if e.Kind != protocol.KindChangeSets && e.Kind != protocol.KindEvictStore {
 		return nil
@@ -48,7 +48,7 @@ func (n *Narrator) tellReplicas(e *protocol.Entry, r coordinator.Result) map[coo
 			resigned[ts] = true
 			add(Event{Kind: OwnerResigned, Type: ts.Type, Node: owner, Why: reported(ch.Why)},
 				Step{Shard: ts.Shard, From: owner, To: n.nodeOf(cmp.Or(ch.Heir, ch.Set[0]))})
-		case setChanged && !ch.Failed.IsZero() && !ch.Absent:
+		case setChanged && !ch.Failed.IsZero() && !ch.Absent && !n.hasDiskFault(ch.Failed):
 			node := n.nodeOf(ch.Failed)
 			add(Event{Kind: ReplicasDropped, Type: ts.Type, Node: node, Why: reported(ch.Why)},
 				Step{Shard: ts.Shard, From: node})
@@ -73,6 +73,12 @@ func (n *Narrator) nodeOf(store sharding.Incarnation) sharding.NodeID {
 		}
 	}
 	return ""
+}
+
+func (n *Narrator) hasDiskFault(store sharding.Incarnation) bool {
+	return slices.ContainsFunc(n.members, func(m protocol.MemberRecord) bool {
+		return m.Info.Store == store && m.Conditions.Has(protocol.FaultDisk)
+	})
 }
 
 func reported(why string) string { return fmt.Sprintf("Reason: %.400s.", why) }
