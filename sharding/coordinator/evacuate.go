@@ -14,7 +14,7 @@ import (
 // A shard leaves an unhealthy owner in the cheapest way that can work, whatever its strategy or pin says:
 //
 //   - If a healthier node has its state, as a standby or through a database, it moves at once. An owner with a network
-//     fault may never complete a handoff, so its shards are fenced and released instead.
+//     or database fault may never complete a handoff, so its shards are fenced and released instead.
 //   - Otherwise the state has to be copied, or is discarded. That waits until the fault has lasted as long as a lease,
 //     which is the outage that the operator has chosen to tolerate. A slow disk is no reason for either.
 
@@ -64,14 +64,16 @@ func (m *Machine) driveEvacuation(r *run, t *typeState) {
 func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	s := m.state
 	owner, grade := s.slots[n].member, s.severityAt(t, n)
-	fences := !s.conditionsAt(n).Connected() && !m.cfg.Off.Health.Fence
+	noDatabase := func(c protocol.Condition) bool { return c.Fault == protocol.FaultDatabase && c.Type == t.name }
+	stuck := !s.conditionsAt(n).Connected() || slices.ContainsFunc(s.conditionsAt(n), noDatabase)
+	fences := stuck && !m.cfg.Off.Health.Fence
 	healthier := func(who sharding.Member) bool { return s.severityAt(t, s.lookup[who]) < grade }
 	hasTarget := slices.ContainsFunc(r.candidates, healthier)
 	heirs := s.holders(t) // a draining one can inherit a released shard, but is no target for a move
 	maps.DeleteFunc(heirs, func(_ sharding.Incarnation, h uint32) bool {
 		who := s.slots[h].member
-		return !healthier(who) || m.health.Unproven(who, t.name) && hasTarget && !m.isCandidate(r, who) ||
-			!fences && !s.fit(t, who)
+		unproven := healthier(who) && m.health.Unproven(who, t.name) && hasTarget && !m.isCandidate(r, who)
+		return s.rankAsHeir(t, h) >= s.rankAsHeir(t, n) || unproven || !fences && !s.fit(t, who)
 	})
 	symptoms := slices.DeleteFunc(m.health.Symptoms(owner, time.Duration(s.settings.LeaseTTL)*time.Millisecond),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
@@ -101,13 +103,24 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	return e
 }
 
+// rankAsHeir orders the replicas of a shard. It is their severity, except that a node whose service fails goes before
+// one that is cut off, if there is a working host to which it can copy the shard.
+func (s *State) rankAsHeir(t *typeState, n uint32) severity {
+	grade := s.severityAt(t, n)
+	works := func(other uint32) bool { return s.severityAt(t, other) <= slow && s.fit(t, s.slots[other].member) }
+	if grade&^slow == failing && slices.ContainsFunc(s.members(), works) {
+		return cutOff - 1
+	}
+	return grade
+}
+
 // heirOf returns the healthiest slot that has an in-sync replica, and among equals that with the fewest shards, or 0.
 func (s *State) heirOf(t *typeState, i uint32, slots map[sharding.Incarnation]uint32, coming map[uint32]int) uint32 {
 	var heir uint32
 	if c := t.copies[i]; c != nil {
 		for _, store := range c.Set {
 			n := slots[store]
-			order := cmp.Or(cmp.Compare(s.severityAt(t, n), s.severityAt(t, heir)),
+			order := cmp.Or(cmp.Compare(s.rankAsHeir(t, n), s.rankAsHeir(t, heir)),
 				cmp.Compare(s.slots[n].shards+coming[n], s.slots[heir].shards+coming[heir]))
 			if n != 0 && (heir == 0 || order < 0) {
 				heir = n
@@ -127,12 +140,13 @@ func (m *Machine) reachableFrom(from sharding.Member, candidates []int, members 
 func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
 	s, n := m.state, t.owner[ch.Shard]
 	deposed := t.state[ch.Shard] == protocol.Fenced && !s.conditionsAt(n).Connected()
-	if !ch.Absent || !deposed && !m.health.Doubted(s.slots[n].member) || m.cfg.Off.Health.Hold {
+	doubted := ch.Absent && s.hasHealth() && m.health.Doubted(s.slots[n].member)
+	if !deposed && !doubted || m.cfg.Off.Health.Hold {
 		return false
 	}
 	mayInherit := func(store sharding.Incarnation) bool {
 		other := s.bringer(store, "")
-		return other != 0 && other != n && !s.parts(other) && s.severityAt(t, other) < cutOff
+		return other != 0 && other != n && !s.parts(other) && s.rankAsHeir(t, other) < cutOff
 	}
 	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
 }

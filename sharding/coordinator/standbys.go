@@ -141,7 +141,8 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 		back := slices.IndexFunc(awaited, func(store sharding.Incarnation) bool {
 			s := m.state
 			n := s.bringer(store, "")
-			return s.fit(t, s.slots[n].member) && s.conditionsAt(n).Prompt() && store != plan[1-k] &&
+			usable := s.conditionsAt(n).Prompt() || s.severityAt(t, n) == slow && s.blocksOnShutdown(c)
+			return s.fit(t, s.slots[n].member) && usable && store != plan[1-k] &&
 				!m.shuns(r, link{s.storeAt(t.owner[i]), store}, pauseFor)
 		})
 		if back >= 0 {
@@ -154,6 +155,19 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 		return plan[1], plan[0]
 	}
 	return plan[0], plan[1]
+}
+
+// blocksOnShutdown reports whether a shard needs a node that is shutting down, or else a slow one, for its minimum.
+func (s *State) blocksOnShutdown(c *protocol.Copies) bool {
+	parting, staying := false, 0
+	for _, store := range c.Set {
+		if n := s.bringer(store, ""); s.parts(n) {
+			parting = true
+		} else if s.conditionsAt(n).Prompt() {
+			staying++
+		}
+	}
+	return parting && staying < int(c.Min)
 }
 
 func (m *Machine) lookAgain(r *run) {
@@ -208,7 +222,7 @@ func (m *Machine) standbyFor(
 	newZone := func(zone string) bool { return zone != owner.Zone && (beside == nil || zone != beside.info.Zone) }
 
 	working := 1
-	if beside != nil && !m.isStalled(r, t, i, other) {
+	if beside != nil && !m.isStalled(r, t, i, other) && !s.blocksOnShutdown(c) {
 		working++
 	}
 	needed := working < max(2, int(c.Min))

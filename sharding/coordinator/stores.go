@@ -112,7 +112,7 @@ func (s *State) giveBack(t *typeState, i uint32, holders map[sharding.Incarnatio
 	c := s.copiesOf(t, i)
 	outdone := func(n uint32) bool {
 		return !s.off.Health.Heir && slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool {
-			return holders[store] != 0 && s.severityAt(t, holders[store]) < s.severityAt(t, n)
+			return holders[store] != 0 && s.rankAsHeir(t, holders[store]) < s.rankAsHeir(t, n)
 		})
 	}
 	if n := holders[last.id]; n != 0 && !outdone(n) {

@@ -22,6 +22,7 @@ type Machine struct {
 	members map[sharding.Incarnation]sharding.Member // by store
 	// unhealthy has the stores of members that would delay commits.
 	unhealthy map[sharding.Incarnation]bool
+	draining  map[sharding.Incarnation]bool
 	roll      roll
 
 	loaded        bool
@@ -252,16 +253,21 @@ func (m *Machine) belongs(c *protocol.Copies) bool {
 
 func (m *Machine) membersChanged(all []protocol.MemberRecord) {
 	members := make(map[sharding.Incarnation]sharding.Member, len(all))
-	unhealthy := map[sharding.Incarnation]bool{}
+	unhealthy, draining := map[sharding.Incarnation]bool{}, map[sharding.Incarnation]bool{}
 	for i := range all {
 		if store := all[i].Info.Store; !store.IsZero() {
 			members[store] = all[i].Member
 			if !all[i].Conditions.Prompt() {
 				unhealthy[store] = true
 			}
+			if all[i].Draining {
+				draining[store] = true
+			}
 		}
 	}
-	if maps.Equal(members, m.members) && maps.Equal(unhealthy, m.unhealthy) {
+	sameDrains := len(unhealthy) == 0 || maps.Equal(draining, m.draining)
+	m.draining = draining
+	if maps.Equal(members, m.members) && maps.Equal(unhealthy, m.unhealthy) && sameDrains {
 		return
 	}
 	m.members, m.unhealthy = members, unhealthy

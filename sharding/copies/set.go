@@ -122,7 +122,7 @@ func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
 }
 
 // C10: an owner evicts a replica on a node with a network fault or a slow disk, if two replicas and the minimum remain
-// without it. The replica keeps its data, and catches up when its node is healthy again.
+// on nodes that are not draining. The replica keeps its data, and catches up when its node is healthy again.
 
 // delaysCommits is false on an unhealthy owner, which would gain nothing by an eviction.
 func (m *Machine) delaysCommits(p *peer) bool {
@@ -132,7 +132,7 @@ func (m *Machine) delaysCommits(p *peer) bool {
 func (m *Machine) isRedundant(c *protocol.Copies, set []sharding.Incarnation) bool {
 	present := 0
 	for _, store := range set {
-		if _, there := m.members[store]; there {
+		if _, there := m.members[store]; there && !m.draining[store] {
 			present++
 		}
 	}

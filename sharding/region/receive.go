@@ -240,14 +240,22 @@ func (r *Region) drainAll(sh *shard) {
 	r.refreshLocal(sh)
 }
 
-// cutHolds ends holds that have lasted for HoldFor.
+// holdFor is short while a member is partitioned: it forwards neither messages nor the word that they are lost.
+func (r *Region) holdFor() time.Duration {
+	if r.partitioned {
+		return r.cfg.HoldFor / 5
+	}
+	return r.cfg.HoldFor
+}
+
+// cutHolds ends holds that have lasted for holdFor.
 func (r *Region) cutHolds(sh *shard) {
 	if sh.stage != serving || sh.suspended {
 		return
 	}
 	for _, m := range sh.sortedSenders() {
 		s := sh.senders[m]
-		if len(s.held) > 0 && r.now >= s.since.Add(r.cfg.HoldFor) {
+		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor()) {
 			r.stats.HoldsCut++
 			s.direct = true
 			r.drain(sh, s)

@@ -70,6 +70,8 @@ type Region struct {
 	forsaken     bool                          // Forsaken
 	endedAt      sharding.Instant              // when Stopping was last sent; 0: not yet
 	stats        Stats
+
+	partitioned bool // some member is
 }
 
 // Stats counts what a region did that no command shows.
@@ -217,6 +219,8 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.peerUp(ev.Peer)
 	case MemberCame:
 		r.memberCame(ev.Member)
+	case partitionChanged:
+		r.partitioned = bool(ev)
 	case MemberGone:
 		r.memberGone(ev.Member)
 	case MapChanged:

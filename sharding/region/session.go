@@ -58,6 +58,8 @@ type Session struct {
 
 	stopping, draining, drained bool
 	stopAt                      sharding.Instant
+
+	partitioned bool // some member is
 }
 
 type renewal struct {

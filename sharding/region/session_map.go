@@ -102,6 +102,9 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	for _, c := range came {
 		s.emit(ToRegion{Event: MemberCame{Member: c}})
 	}
+	if m.Full || len(m.Members)+len(gone) > 0 {
+		s.tellPartition()
+	}
 	tell := func(t sharding.TypeName) {
 		if records := changed[t]; len(records) > 0 || m.Full {
 			s.emit(ToRegion{Type: t, Event: MapChanged{Revision: m.To, Full: m.Full, Records: records}})
@@ -204,6 +207,22 @@ func (s *Session) mapMembers(m *protocol.ShardMapUpdate) (came, gone []sharding.
 	slices.SortFunc(came, compareMembers)
 	slices.SortFunc(gone, compareMembers)
 	return slices.Compact(came), slices.Compact(gone)
+}
+
+// partitionChanged tells the regions whether some member has the condition protocol.FaultPartition.
+type partitionChanged bool
+
+func (partitionChanged) event() {}
+
+func (s *Session) tellPartition() {
+	was := s.partitioned
+	s.partitioned = false
+	for _, r := range s.members { // unordered: any one decides
+		s.partitioned = s.partitioned || r.Conditions.Has(protocol.FaultPartition)
+	}
+	if s.partitioned != was {
+		s.emit(ToRegion{Event: partitionChanged(s.partitioned)})
+	}
 }
 
 func compareMembers(a, b sharding.Member) int {

@@ -95,7 +95,10 @@ func (w *world) demandCommit(t *simType, k ShardKey, everywhere bool) {
 }
 
 func (w *world) demandSpeed(k ShardKey) {
-	_, least := w.replication()
+	standbys, least := w.replication()
+	if standbys == 0 && slices.Contains(w.lasting.movedUnaware, k) {
+		return // like a shard whose only replica was on the slow disk from the start
+	}
 	for _, n := range w.nodes {
 		if (n.slowDisk || n.lossy) && len(w.nodes) > int(least) && slices.Contains(w.setOf(k), n.store.id) {
 			w.fail("I28", "%s: the writes of %v still wait for %s: %v", w.lasting.names(), k, n.name,
@@ -127,6 +130,10 @@ func (w *world) judgeHarm(a Applied) {
 		}
 	}
 	for _, ch := range a.Changes {
+		if to := ch.After.Target; w.opts.lasting && to != ch.Before.Target && !to.IsZero() &&
+			w.member(to).node.slowDisk && len(a.Members[to].conditions) == 0 {
+			l.movedUnaware = append(l.movedUnaware, ch.Key)
+		}
 		conditions := a.Members[ch.Before.Owner].conditions
 		if ch.Key.Type != w.keeps() && forHealth(e) && len(conditions) > 0 &&
 			!conditions.Has(protocol.FaultPartition) &&

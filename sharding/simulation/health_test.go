@@ -14,6 +14,22 @@ func TestHealth(t *testing.T) { runCopies(t, Options{health: true}, "health") }
 // TestLastingFaults checks that shards commit while partial faults last (I28), and that health does no harm (I29).
 func TestLastingFaults(t *testing.T) { runCopies(t, Options{lasting: true}, "lasting") }
 
+// Each of these seeds has left a shard unavailable.
+func TestLastingFaultRegressions(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		8027:  "a fenced owner evicts its heir",
+		8300:  "the only other replica has no service",
+		9087:  "a failed transfer of leadership is repeated late",
+		9290:  "an owner evicts its last standby before a new leader has reports",
+		17360: "leadership alternates with a lossy node",
+		19341: "a message waits for one that a partitioned owner cannot forward",
+	} {
+		if r := Run(Options{Seed: seed, lasting: true}); r.Violation != nil {
+			t.Errorf("seed %d, %s: %v", seed, what, r.Violation)
+		}
+	}
+}
+
 func TestHealthMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")

@@ -76,6 +76,8 @@ func lastingFaults() []lastingFault {
 
 // lasting is the state of such a run.
 type lasting struct {
+	movedUnaware []ShardKey // to a slow disk that had no condition yet
+
 	faults   []lastingFault
 	healed   bool
 	heals    []func()

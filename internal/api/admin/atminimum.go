@@ -14,6 +14,9 @@ import (
 func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members []protocol.MemberRecord) (
 	places []copies.Place,
 ) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m protocol.MemberRecord) bool {
+		return !m.Conditions.Prompt() // it gets no replica beyond the minimum
+	})
 	for _, r := range regions {
 		if !r.Hosts || r.Standby == 0 {
 			continue

@@ -36,6 +36,7 @@ type Detector struct {
 	sharedAt map[subject]sharding.Instant // when a dependency last failed on all nodes
 	yielding sharding.Instant             // since when another node would be a better leader; 0: none would
 	yieldAt  sharding.Instant             // leadership is not offered again before
+	offered  int                          // unless there are more successors than these
 	quiet    sharding.Instant             // until then a transfer is under way, and no network condition begins
 }
 
@@ -78,6 +79,7 @@ type record struct {
 	seen      bool             // by the current evaluation
 	since     sharding.Instant // the symptom has lasted; 0: there is none
 	clear     sharding.Instant // since when the node has reported without the symptom
+	cutAt     sharding.Instant // when the symptom last was a partition
 	hold      time.Duration
 	ended     sharding.Instant
 }
@@ -120,7 +122,7 @@ func (d *Detector) Adopt(now sharding.Instant, m sharding.Member, conditions pro
 	d.now = now
 	n := d.node(m)
 	for _, c := range conditions {
-		n.cases = append(n.cases, &record{condition: c, confirmed: true, clear: now, hold: minHold})
+		n.cases = append(n.cases, &record{condition: c, confirmed: true, clear: now, cutAt: now, hold: minHold})
 	}
 }
 
@@ -169,8 +171,12 @@ func (d *Detector) symptom(n *node, c protocol.Condition, confirmAfter time.Dura
 		r.since = d.now
 	}
 	r.seen, r.clear = true, d.now
-	// Each change is a log entry, so a condition keeps its message. Only loss may turn into a partition.
-	if !r.confirmed || r.condition.Fault != c.Fault && c.Fault == protocol.FaultPartition {
+	// Each change is a log entry, so a condition keeps its message, unless it changes between loss and a partition.
+	cut := c.Fault == protocol.FaultPartition
+	if cut {
+		r.cutAt = d.now
+	}
+	if !r.confirmed || r.condition.Fault != c.Fault && (cut || d.now.Sub(r.cutAt) > r.hold) {
 		r.condition = c
 	}
 	if !r.confirmed && d.now.Sub(r.since) >= confirmAfter {

@@ -171,3 +171,12 @@ func TestIsolatedLeaderYieldsUnlessAllAreIsolated(t *testing.T) {
 	assert.NotNil(t, yields("a"), "the leases of the others have expired")
 	assert.Nil(t, yields("a", "b", "c"), "only probes fail")
 }
+
+func TestRetransmissionsAreNoPartition(t *testing.T) {
+	r, lossy, cut := newRig("abcde"), world{lossy: "ba bc bd"}, world{lossy: "ba bc bd", cut: "be"}
+	assert.Equal(t, "b:packet_loss", r.run(lossy, 3*time.Second))
+	assert.Equal(t, "b:packet_loss", r.run(cut, 3*time.Second))
+	assert.Equal(t, "b:partition", r.run(cut, 3*time.Second))
+	assert.Equal(t, "b:partition", r.run(lossy, minHold-time.Second))
+	assert.Equal(t, "b:packet_loss", r.run(lossy, 2*time.Second))
+}

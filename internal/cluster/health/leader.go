@@ -18,10 +18,11 @@ const (
 	yieldEvery = 10 * time.Second
 )
 
-// handicap orders possible leaders: by the running nodes that they cannot reach, and then by their conditions.
+// handicap orders possible leaders: by the running nodes that they cannot reach, and then by their conditions. A
+// link that may be cut counts against a successor, but not against the leader.
 func (d *Detector) handicap(n *node) (h int) {
 	for _, e := range n.edges {
-		h += 2 * count(e.cut)
+		h += 2 * count(e.cut || e.silent && n != d.self)
 	}
 	return h + count(!d.Conditions(n.member).Prompt())
 }
@@ -57,10 +58,11 @@ func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
 	case d.yielding == 0:
 		d.yielding = d.now
 	}
-	if d.now.Sub(d.yielding) < yieldAfter || d.now < d.yieldAt || slow && d.now.Sub(d.began) < warmUp {
+	tooSoon := d.now < d.yieldAt && (d.now < d.quiet || len(better) <= d.offered)
+	if d.now.Sub(d.yielding) < yieldAfter || tooSoon || slow && d.now.Sub(d.began) < warmUp {
 		return nil
 	}
-	d.yieldAt, d.quiet = d.now.Add(yieldEvery), d.now.Add(yieldTakes)
+	d.yieldAt, d.quiet, d.offered = d.now.Add(yieldEvery), d.now.Add(yieldTakes), len(better)
 	y := &Yield{Why: "it cannot exchange messages with all nodes", Slow: slow}
 	if slow {
 		y.Why, d.yieldAt, d.quiet = d.Conditions(d.self.member)[0].Message, d.quiet, 0

@@ -79,8 +79,10 @@ func (l *link) echoed(now sharding.Instant, seq uint32, paused bool) {
 	if !l.waiting || seq != l.seq {
 		return
 	}
-	if l.answered && !paused {
-		l.sample(now.Sub(l.sentAt))
+	if rtt := now.Sub(l.sentAt); l.answered && !paused {
+		l.sample(rtt)
+	} else if l.late > 0 && !l.lossy { // or starvation would keep the link at the fast rate, which adds to the load
+		l.sample(l.fastest)
 	}
 	l.waiting, l.silent, l.answered = false, false, true
 }

@@ -14,8 +14,12 @@ const (
 	fastInterval = 25 * time.Millisecond // after a late echo, to tell loss from chance quickly
 	reportEvery  = time.Second
 
-	// A tick that is so late shows that the process was paused or starved of processor time.
+	// A tick that is so late shows that the process was paused.
 	pauseAfter = 50 * time.Millisecond
+	// Ticks that are so late on average show that it is starved of processor time. A round trip waits for the scheduler
+	// many times, so it can be late without any long pause.
+	starvedAfter = 5 * time.Millisecond
+	lagTicks     = 8 // in that moving average
 
 	// A node probes so many peers on each side of it, in the order of names: all peers in a cluster of up to nine. It
 	// also probes those to which a connection has broken, up to maxLinks in all.
@@ -35,6 +39,7 @@ type Monitor struct {
 	fast     bool             // it ticks often enough to notice every pause that makes an echo late
 	urgent   sharding.Instant // until then, some peer wants that
 	pausedAt sharding.Instant // the end of the last pause
+	lag      time.Duration    // of its ticks, on average
 
 	syncs     []time.Duration
 	syncBegan sharding.Instant // 0: no sync is in progress
@@ -105,7 +110,7 @@ func (m *Monitor) noticePause(now sharding.Instant) {
 	if m.due == 0 || pause < pauseAfter || m.off.Pauses {
 		return
 	}
-	m.due, m.pausedAt = now, now
+	m.due, m.pausedAt, m.lag = now, now, m.lag+pauseAfter/lagTicks
 	for _, l := range m.links {
 		l.sentAt = min(l.sentAt.Add(pause), now)
 	}
@@ -117,17 +122,18 @@ func (m *Monitor) noticePause(now sharding.Instant) {
 // Receive takes a probe, and returns its echo unless it is one.
 func (m *Monitor) Receive(now sharding.Instant, from sharding.Member, p Probe) (echo Probe, ok bool) {
 	m.noticePause(now)
+	starved := m.lag >= starvedAfter && !m.off.Pauses
 	switch l := m.link(from); {
 	case l == nil:
 	case p.Echo:
-		l.echoed(now, p.Seq, p.Paused || m.pausedAt >= l.sentAt || m.off.Loss)
+		l.echoed(now, p.Seq, p.Paused || starved || m.pausedAt >= l.sentAt || m.off.Loss)
 	case p.Urgent:
 		l.urgent = now.Add(time.Second)
 	}
 	if p.Urgent {
 		m.urgent = now.Add(time.Second)
 	}
-	paused := m.pausedAt != 0 && now.Sub(m.pausedAt) < lateAfter || p.Urgent && !m.fast
+	paused := starved || m.pausedAt != 0 && now.Sub(m.pausedAt) < lateAfter || p.Urgent && !m.fast
 	return Probe{Seq: p.Seq, Echo: true, Paused: paused}, !p.Echo
 }
 
@@ -161,6 +167,9 @@ func median(ds []time.Duration) time.Duration {
 // Tick must be called again after Output.Next.
 func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	m.noticePause(now)
+	if m.due != 0 {
+		m.lag += (max(now.Sub(m.due), 0) - m.lag) / lagTicks
+	}
 	out := Output{Next: Interval}
 	m.fast = now < m.urgent
 	r := &protocol.HealthReport{

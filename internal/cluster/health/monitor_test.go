@@ -18,6 +18,11 @@ func member(name string) sharding.Member { return sharding.Member{Node: sharding
 // probeFor runs a Monitor with one peer, whose echoes take rtt, or never come if that is negative. It returns the time
 // until the link is first reported as bad, and that report.
 func probeFor(limit time.Duration, rtt func(Probe) time.Duration) (time.Duration, protocol.LinkReport) {
+	return probeWithLag(limit, 0, rtt)
+}
+
+// probeWithLag is probeFor in a process whose ticks are late.
+func probeWithLag(limit, lag time.Duration, rtt func(Probe) time.Duration) (time.Duration, protocol.LinkReport) {
 	a, b := member("a"), member("b")
 	m := NewMonitor(a, Mutations{})
 	m.SetPeers([]sharding.Member{a, b}, nil)
@@ -33,7 +38,7 @@ func probeFor(limit time.Duration, rtt func(Probe) time.Duration) (time.Duration
 				echo, echoAt = Probe{Seq: s.Probe.Seq, Echo: true}, now.Add(d)
 			}
 		}
-		if now = now.Add(out.Next); echoAt != 0 && echoAt <= now {
+		if now = now.Add(out.Next + lag); echoAt != 0 && echoAt <= now {
 			m.Receive(echoAt, b, echo)
 			echoAt = 0
 		}
@@ -58,6 +63,11 @@ func TestHeavyLossIsNoticedAndLightLossIsNot(t *testing.T) {
 		_, r = probeFor(10*time.Minute, losing(1, time.Millisecond, seed))
 		assert.Zero(t, r)
 	}
+}
+
+func TestStarvationIsNoLoss(t *testing.T) {
+	_, r := probeWithLag(time.Minute, pauseAfter/2, losing(36, time.Millisecond, 0))
+	assert.Zero(t, r)
 }
 
 func TestDistanceIsNoFault(t *testing.T) {

@@ -36,9 +36,10 @@ type observation struct {
 
 // edge is a bad link, as either end has reported it.
 type edge struct {
-	peer *node
-	cut  bool // otherwise it is lossy
-	late int
+	peer   *node
+	cut    bool // otherwise it is lossy
+	silent bool // a lossy link may turn out to be cut
+	late   int
 }
 
 func (d *Detector) observeLinks(n *node, links []protocol.LinkReport) {
@@ -75,9 +76,14 @@ func (d *Detector) isolated(n *node, lasted time.Duration) bool {
 	})
 }
 
+func (n *node) losesPackets() bool {
+	r := n.record(network)
+	return r != nil && r.since != 0 && r.condition.Fault == protocol.FaultPacketLoss
+}
+
 func (n *node) addEdge(e edge) {
 	if i := slices.IndexFunc(n.edges, func(o edge) bool { return o.peer == e.peer }); i >= 0 {
-		n.edges[i] = edge{e.peer, e.cut || n.edges[i].cut, max(e.late, n.edges[i].late)}
+		n.edges[i] = edge{e.peer, e.cut || n.edges[i].cut, e.silent || n.edges[i].silent, max(e.late, n.edges[i].late)}
 	} else {
 		n.edges = append(n.edges, e)
 	}
@@ -93,7 +99,8 @@ func (d *Detector) findEdges() {
 				continue
 			}
 			timeout := cutAfter
-			if o.lossy != 0 {
+			lossy := o.lossy != 0 || n.losesPackets() || o.peer.losesPackets()
+			if lossy {
 				timeout = lossyCutAfter
 			}
 			cut := o.silent != 0 && d.now.Sub(o.silent) >= timeout
@@ -104,9 +111,9 @@ func (d *Detector) findEdges() {
 			if (runs || n == d.self) && !n.confirmed(network) {
 				o.peer.doubted = max(o.peer.doubted, since)
 			}
-			if runs && (cut || o.lossy != 0) {
-				n.addEdge(edge{o.peer, cut, o.late})
-				o.peer.addEdge(edge{n, cut, o.late})
+			if runs && (cut || lossy) {
+				n.addEdge(edge{o.peer, cut, o.silent != 0, o.late})
+				o.peer.addEdge(edge{n, cut, o.silent != 0, o.late})
 			}
 		}
 	}
@@ -232,8 +239,9 @@ func (d *Detector) Cut(a, b sharding.Member) bool {
 	return n != nil && slices.ContainsFunc(n.edges, func(e edge) bool { return e.cut && e.peer.member == b })
 }
 
-// Doubted reports whether a member's links have just begun to fail, so that it may soon get a condition.
+// Doubted reports whether a member's links have just begun to fail, so that it may soon get a condition. A new
+// leader doubts all members until their reports have arrived.
 func (d *Detector) Doubted(m sharding.Member) bool {
 	n := d.nodes[m]
-	return n != nil && n.doubted != 0 && d.now.Sub(n.doubted) < doubtFor
+	return d.began == 0 || d.now.Sub(d.began) < 2*Interval || n != nil && n.doubted != 0 && d.now.Sub(n.doubted) < doubtFor
 }

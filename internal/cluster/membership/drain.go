@@ -51,6 +51,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 		go d.watchSuccessors(handing, stop)
 		err = d.regions.Drain(handing, true)
 		stop(nil)
+		d.awaitSlowReplicas(ctx)
 	}
 	if errors.Is(err, errNoSuccessor) {
 		d.log.Info("no other node is left that could take a shard: those here end with it")
@@ -68,6 +69,45 @@ func (d *Drainer) Drain(ctx context.Context) {
 	if err != nil {
 		d.log.Warn("the drain was cut short: what was left here is taken over once its lease has lapsed", "error", err)
 	}
+}
+
+// awaitSlowReplicas keeps this node's replicas in service until the slow ones that the leader recalls are in sync.
+func (d *Drainer) awaitSlowReplicas(ctx context.Context) {
+	for logged := false; ctx.Err() == nil && d.needsSlowReplica(); logged = true {
+		if !logged {
+			d.log.Info("waiting for replicas on a slow node to catch up: min_replicas needs them without this node")
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+func (d *Drainer) needsSlowReplica() bool {
+	for _, t := range d.types {
+		var own sharding.Incarnation
+		var slow []sharding.Incarnation
+		for _, m := range d.peers.Registered() {
+			if m.Member == d.self {
+				own = m.Info.Store
+			} else if !m.Conditions.Prompt() && !m.Conditions.Has(protocol.FaultPartition, protocol.FaultDisk) &&
+				d.peers.IsUp(m.Member) && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type) {
+				slow = append(slow, m.Info.Store)
+			}
+		}
+		if len(slow) == 0 {
+			continue
+		}
+		shards, _ := d.regions.Records(t.Type)
+		for s := range dataplane.Allocated(shards) {
+			c := s.Copies
+			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > int(t.Standby) || !c.Has(own) {
+				continue
+			}
+			if slices.ContainsFunc(slow, func(store sharding.Incarnation) bool { return !c.Has(store) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // stopInPlace stops the regions without a handoff. The coordinator is first canceled that the node drains, or it would
