@@ -210,3 +210,23 @@ test("a fetch handler reports a body that middleware has already read", async ()
   await request.text();
   assert.match(await (await createHandler(empty, { secrets: [] })(request)).text(), /body parser/);
 });
+
+test("a server that closes delivers the whole result of its last effect", { timeout: 60_000 }, async () => {
+  const value = "x".repeat(8_000_000); // more than a socket takes at once
+  for (const closesFirst of [true, false]) {
+    const effects = {
+      async large(): Promise<string> {
+        await null;
+        if (closesFirst) void server.close(120_000);
+        else setImmediate(() => server.close(120_000));
+        return value;
+      },
+    };
+    const service = defineService({ name: "t", state: () => ({}), commands: {}, effects });
+    const server = await serve(service, { port: 0, quiet: true, signals: false, secrets: [] });
+    const body = JSON.stringify({ v: 1, op: "effect", type: "t", id: "a", name: "large", key: "k" });
+    const answer = await (await fetch(server.url, { method: "POST", body })).text();
+    assert.equal(answer.length, JSON.stringify({ value }).length);
+    await server.close();
+  }
+});

@@ -4,6 +4,8 @@ import { createServer } from "node:http";
 import { contentType, Endpoint, NOT_POST, TOO_LARGE, } from "./endpoint.js";
 import { MAX_BODY } from "./protocol.js";
 const SIGNALS = ["SIGINT", "SIGTERM"];
+/** A socket takes this many bytes at once. */
+const SMALL_BODY = 4096;
 const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 /** Listens for the calls of nodes. */
 export async function serve(services, options = {}) {
@@ -62,7 +64,11 @@ function listener(endpoint, isClosing) {
             response.setHeader("Allow", "POST");
         const length = Buffer.byteLength(answer.body);
         response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
-        response.end(answer.body);
+        if (length <= SMALL_BODY)
+            return void response.end(answer.body);
+        // A server that closes takes a connection for idle once end() was called, and discards what is not sent yet.
+        const { socket } = response;
+        response.write(answer.body, () => response.end(() => isClosing() && socket?.destroySoon()));
     }
     return (request, response) => {
         const { headers } = request;

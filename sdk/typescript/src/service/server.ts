@@ -32,6 +32,8 @@ export interface ServiceServer {
 }
 
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+/** A socket takes this many bytes at once. */
+const SMALL_BODY = 4096;
 const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 
 /** Listens for the calls of nodes. */
@@ -89,7 +91,10 @@ function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener
     if (answer === NOT_POST) response.setHeader("Allow", "POST");
     const length = Buffer.byteLength(answer.body);
     response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
-    response.end(answer.body);
+    if (length <= SMALL_BODY) return void response.end(answer.body);
+    // A server that closes takes a connection for idle once end() was called, and discards what is not sent yet.
+    const { socket } = response;
+    response.write(answer.body, () => response.end(() => isClosing() && socket?.destroySoon()));
   }
 
   return (request, response) => {
