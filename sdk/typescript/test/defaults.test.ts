@@ -6,13 +6,13 @@ import { runTurns } from "../src/service/run.ts";
 type State = Record<string, unknown>;
 
 /** Returns a release with this initial state. It runs one command, which replies with the state that it leaves. */
-function release(state: () => State, version = 1) {
+function release(state: () => State, version = 1, upgrade = (old: State) => old) {
   let step: (state: State) => unknown;
   const service = defineService({
     name: "t",
     version,
     state,
-    upgrade: (old: State) => old,
+    upgrade,
     commands: {
       run(turn) {
         step(turn.state);
@@ -62,4 +62,16 @@ test("a generated default is stored by the first command, even if that changes n
     assert.deepEqual(run(stored), { stored: undefined, seen });
     assert.equal(release(() => ({ n: 0, token: 1 }))(before).stored, undefined);
   }
+});
+
+test("a key that an upgrade deletes does not come back", () => {
+  const state = () => ({ n: 0, coupon: "welcome", stock: { apple: 5 }, limit: 100 });
+  const upgrade = ({ coupon: _, ...old }: State) => ({ ...old, stock: {}, limit: old.limit });
+  const run = release(state, 2, upgrade);
+  const { stored, seen } = run({ n: 1, coupon: "welcome", stock: { apple: 2 } }, (now) =>
+    Object.assign(now, { n: 2 }),
+  );
+  assert.deepEqual(seen, { n: 2, stock: {}, limit: 100 });
+  assert.deepEqual(release(state)(stored).seen, seen);
+  assert.deepEqual(run({ n: 1 }).seen, { ...state(), n: 1 });
 });

@@ -9,3 +9,5 @@ export declare function takeDeleted(stored: unknown): string[];
 export declare function addDefaults(state: unknown, initial: unknown, deleted: readonly string[]): boolean;
 /** Returns the state to store. Paths that were `deleted` before stay so, since a newer release may know them. */
 export declare function withDeleted(state: unknown, initial: unknown, deleted: readonly string[]): unknown;
+/** Returns the paths of `initial` that the `stored` state has, and its `upgraded` form lacks. */
+export declare function deletedByUpgrade(stored: unknown, upgraded: unknown, initial: unknown): string[];

@@ -43,6 +43,12 @@ export function withDeleted(state, initial, deleted) {
     eachMissing(state, initial, "", (path) => paths.push(path));
     return paths.length === 0 ? state : { ...state, [DELETED]: [...new Set(paths)].sort() };
 }
+/** Returns the paths of `initial` that the `stored` state has, and its `upgraded` form lacks. */
+export function deletedByUpgrade(stored, upgraded, initial) {
+    const paths = [];
+    eachMissing(upgraded, initial, "", (path) => paths.push(path));
+    return paths.filter((path) => lookUp(stored, path) !== undefined);
+}
 function eachMissing(state, initial, prefix, visit) {
     if (!isObject(state) || !isObject(initial))
         return;

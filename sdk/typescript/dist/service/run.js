@@ -1,6 +1,6 @@
 // Runs turns and effects, and returns their answers as JSON text.
 import { copyState, equal, isObject, stringify } from "../json.js";
-import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
+import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
 import { alarmHandler, FULL_ANSWER, PROTOCOL_VERSION, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
@@ -159,6 +159,8 @@ class EntityRun {
             return this.#initial;
         const stored = unpack(this.#entity.state);
         const state = this.#upgraded(stored);
+        if (state !== stored)
+            this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
         this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== stored;
         return alignNumbers(state, this.#initial);
     }

@@ -48,6 +48,13 @@ export function withDeleted(state: unknown, initial: unknown, deleted: readonly 
   return paths.length === 0 ? state : { ...state, [DELETED]: [...new Set(paths)].sort() };
 }
 
+/** Returns the paths of `initial` that the `stored` state has, and its `upgraded` form lacks. */
+export function deletedByUpgrade(stored: unknown, upgraded: unknown, initial: unknown): string[] {
+  const paths: string[] = [];
+  eachMissing(upgraded, initial, "", (path) => paths.push(path));
+  return paths.filter((path) => lookUp(stored, path) !== undefined);
+}
+
 type Visitor = (path: string, parent: object, key: string, value: unknown) => void;
 
 function eachMissing(state: unknown, initial: unknown, prefix: string, visit: Visitor): void {

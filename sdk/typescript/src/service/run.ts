@@ -1,7 +1,7 @@
 // Runs turns and effects, and returns their answers as JSON text.
 
 import { copyState, equal, isObject, stringify } from "../json.ts";
-import { addDefaults, DELETED, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
+import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
 import {
   alarmHandler,
@@ -172,6 +172,7 @@ class EntityRun {
     if (this.#entity.state === undefined) return this.#initial;
     const stored = unpack(this.#entity.state);
     const state = this.#upgraded(stored);
+    if (state !== stored) this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
     this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== stored;
     return alignNumbers(state, this.#initial);
   }
