@@ -137,9 +137,7 @@ func (e *entity[S]) cancelEffects(ids []string, out *output) {
 		if s.Answer != nil || !slices.Contains(ids, s.options().ID) {
 			continue
 		}
-		if h, ok := e.host.(keeper.EffectHost); ok {
-			h.CancelAttempt(number)
-		}
+		e.cancelAttempt(s)
 		if e.then(s) == "" {
 			e.discard(s, out)
 			continue
@@ -147,6 +145,13 @@ func (e *entity[S]) cancelEffects(ids []string, out *output) {
 		e.outbox.remove(s)
 		e.queueAnswer(s, answer{Refused: (*Error)(contract.Cancelled())})
 		out.write(s.row())
+	}
+}
+
+// cancelAttempt ends an effect's attempt on this node, whether it runs or waits for a slot.
+func (e *entity[S]) cancelAttempt(s *sending) {
+	if h, ok := e.host.(keeper.EffectHost); ok && s.Effect != "" {
+		h.CancelAttempt(s.number)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -38,6 +39,8 @@ func (e *entity[S]) relayed(in *sharding.Incoming, number uint64, p keeper.Progr
 	case p.Refused != nil:
 		e.answered(in, s, answer{Refused: newRefusal(p.Refused.Code, p.Refused.Text)}, out)
 	case s.running: // the lease has expired
+	case p.NotRun:
+		e.attemptFailed(in, s, contract.NotRun(errors.New(p.Error)), out)
 	case p.Error != "":
 		e.attemptFailed(in, s, errors.New(p.Error), out)
 	default:

@@ -128,7 +128,11 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 // effect makes one attempt at an effect.
 func (e *entity[S]) effect(s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
-	this := contract.Attempt{Number: s.attempt(), Timeout: time.Duration(s.options().Timeout) * time.Millisecond}
+	this := contract.Attempt{
+		Number:  s.attempt(),
+		Timeout: time.Duration(s.options().Timeout) * time.Millisecond,
+		Limited: s.options().Attempts > 0,
+	}
 	effect, timeout := e.kind.effects[name], cmp.Or(this.Timeout, e.kind.tryFor)
 	wanted := e.then(s) != ""
 	if e.remote != nil {
@@ -207,6 +211,9 @@ func (e *entity[S]) delivered(in *sharding.Incoming, to receiver, out *output) {
 // answered finishes a Send or an effect. Its answer is handled in the same record or stored in it, so neither the
 // receiver nor the effect is asked again.
 func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *output) {
+	if in.Ended == nil { // the answer comes from an operator or a former owner
+		e.cancelAttempt(s)
+	}
 	e.outbox.remove(s)
 	if e.then(s) == "" {
 		if a.Refused != nil {

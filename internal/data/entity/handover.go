@@ -153,6 +153,7 @@ func (k *keeping) relay(f *flight, r keeper.Request) {
 				r.Progress.Refused = &contract.Refusal{Code: refused.Code, Text: refused.Text}
 			case ended.Err != nil:
 				r.Progress.Error = ended.Err.Error()
+				_, r.Progress.NotRun = errors.AsType[contract.NotRunError](ended.Err)
 			case len(ended.Reply) == 0:
 				r.Progress.Value = []byte("null")
 			default:

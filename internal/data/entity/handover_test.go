@@ -23,6 +23,7 @@ import (
 type slowEffects struct {
 	adder
 	attempts atomic.Int32
+	limited  atomic.Bool // of the latest attempt
 }
 
 const effectTime = 48 * time.Second
@@ -34,6 +35,7 @@ func (a *slowEffects) Effect(ctx context.Context, _, name string, m json.RawMess
 		return contract.Answer{}, err
 	}
 	attempt := a.attempts.Add(1)
+	a.limited.Store(contract.AttemptOf(ctx).Limited)
 	select {
 	case <-time.After(effectTime):
 	case <-ctx.Done():
@@ -44,6 +46,8 @@ func (a *slowEffects) Effect(ctx context.Context, _, name string, m json.RawMess
 		return contract.Answer{Refused: &contract.Refusal{Code: "no"}}, nil
 	case name == "fail" && attempt == 1:
 		return contract.Answer{}, errors.New("boom")
+	case name == "unreachable" && attempt == 1:
+		return contract.Answer{}, contract.NotRun(errors.New("no route"))
 	}
 	return contract.Answer{Value: m}, nil
 }
@@ -71,9 +75,13 @@ func handoverTest(t *testing.T, test func(t *testing.T, first *shop, a *slowEffe
 type currentOwner struct {
 	*shop
 	owner atomic.Pointer[shop]
+	down  atomic.Bool
 }
 
 func (c *currentOwner) AskEntity(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
+	if c.down.Load() {
+		return nil, sharding.ErrUnavailable
+	}
 	return c.owner.Load().AskEntity(ctx, t, id, payload)
 }
 
@@ -160,5 +168,42 @@ func TestEffectOptionsNeedTheirClusterVersion(t *testing.T) {
 		a.during(s, func() { optioned, plain = s.ask("e", "do", effectWithID, 0), s.ask("e", "plus", 1, 0) })
 		s.want(optioned, protocol.StatusFailed, "cluster version 8")
 		s.is(plain, "1")
+	})
+}
+
+func TestRelayedCallThatReachedNoHandlerUsesUpNoAttempt(t *testing.T) {
+	handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+		const outcome = `{"reply":0,"effects":[{"name":"unreachable","message":3,"then":"got","attempts":1}]}`
+		first.is(first.ask("e", "do", outcome, 0), "0")
+		first.pass(time.Second)
+		s := move()
+		s.pass(3 * effectTime)
+		s.is(s.ask("e", "show", 0, 0), "3000")
+		assert.True(t, a.limited.Load())
+	})
+}
+
+// The attempt may still be waiting for a slot, and would then run long after the skip.
+func TestSkipEndsTheAttempt(t *testing.T) {
+	handoverTest(t, func(t *testing.T, s *shop, _ *slowEffects, _ func() *shop) {
+		s.startEffect("charge")
+		_, err := s.AskEntity(t.Context(), "t", "e", keeper.Request{Op: keeper.Skip, Work: 1}.Payload())
+		assert.NoError(t, err)
+		s.pass(time.Second)
+		assert.Zero(t, s.StopEffects())
+	})
+}
+
+func TestLateResultEndsTheAttemptThatReplacedIt(t *testing.T) {
+	handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+		first.startEffect("charge")
+		s, network := move(), first.cfg.System.(*currentOwner)
+		network.down.Store(true)
+		s.pass(effectTime - 5*time.Second)
+		assert.EqualValues(t, 2, a.attempts.Load())
+		network.down.Store(false)
+		s.pass(6 * time.Second)
+		s.is(s.ask("e", "show", 0, 0), "3000")
+		assert.Zero(t, s.StopEffects())
 	})
 }

@@ -29,6 +29,8 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	attempt := contract.AttemptOf(ctx)
 	timeout := cmp.Or(attempt.Timeout, b.cfg.EffectTimeout)
 	request := contract.AddAttempt(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key), attempt.Number)
+	attempt.Deadline = time.Now().Add(timeout)
+	ctx = contract.WithAttempt(ctx, attempt)
 	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, timeout)), timeout)
 	b.counters.effect(a, err)
 	return a, err
@@ -60,6 +62,8 @@ func (rel *release) freeSlot() {
 // overtime is how long an attempt that has timed out may keep its slot. It bounds the harm of handlers that hang.
 const overtime = 5 * time.Minute
 
+const warnOfOvertime = 10 * time.Second
+
 // attempt calls the service, and fails at the timeout. The call stays open and keeps its slot until the service
 // answers, since only that shows that the handler has stopped. So the limit holds even if handlers ignore their
 // cancellation.
@@ -71,6 +75,10 @@ func (rel *release) attempt(ctx context.Context, request []byte, timeout time.Du
 		open, cancel := context.WithTimeout(ctx, timeout+overtime)
 		defer cancel()
 		defer context.AfterFunc(rel.ctx, cancel)()
+		defer time.AfterFunc(timeout+warnOfOvertime, func() {
+			rel.warn("an effect still runs after its timeout, and keeps one of the service.effects slots",
+				"hint", "make its handler stop when it is cancelled")
+		}).Stop()
 		var err error
 		answer, err = rel.effect(open, request)
 		done <- err

@@ -10,7 +10,13 @@ import (
 type Attempt struct {
 	Number  int           // from 1
 	Timeout time.Duration // the effect's own; 0: that of its type
+	Limited bool          // the effect has a maximum number of attempts
+	// Deadline is when the attempt times out, once it has a slot. Its context lasts longer, but nothing is sent then.
+	Deadline time.Time
 }
+
+// Expired reports whether the attempt has timed out.
+func (a Attempt) Expired() bool { return !a.Deadline.IsZero() && !time.Now().Before(a.Deadline) }
 
 type attemptKey struct{}
 

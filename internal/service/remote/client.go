@@ -124,17 +124,23 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	cn := c.take()
+	// When an idle connection breaks, it is unknown whether a handler has run. An attempt that counts against a limit
+	// could then be neither repeated nor counted, so it gets a connection of its own.
+	attempt := contract.AttemptOf(ctx)
+	var cn *conn
+	if !attempt.Limited {
+		cn = c.take()
+	}
 	sent := cn != nil
 	if sent {
 		answer, unanswered, err := c.exchange(ctx, cn, request)
 		if !unanswered || ctx.Err() != nil {
 			return answer, err
 		}
-		// The service has probably closed the idle connection. Every request may be repeated.
+		// The service has probably closed the idle connection. A request may be repeated until its deadline.
 	}
-	cn, err := c.dial(ctx)
-	if err != nil && !sent {
+	cn, err := c.dial(ctx, attempt.Deadline)
+	if err != nil && !sent && !attempt.Expired() {
 		return nil, contract.NotRun(err)
 	} else if err != nil {
 		return nil, err
@@ -143,10 +149,11 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	return answer, err
 }
 
-func (c *Client) dial(ctx context.Context) (*conn, error) {
-	dial := (&net.Dialer{}).DialContext
+func (c *Client) dial(ctx context.Context, deadline time.Time) (*conn, error) {
+	dialer := &net.Dialer{Deadline: deadline}
+	dial := dialer.DialContext
 	if c.tls != nil {
-		dial = (&tls.Dialer{Config: c.tlsConfig()}).DialContext
+		dial = (&tls.Dialer{NetDialer: dialer, Config: c.tlsConfig()}).DialContext
 	}
 	nc, err := dial(ctx, "tcp", c.address)
 	if err != nil {

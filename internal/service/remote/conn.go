@@ -86,7 +86,7 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 	if answer, err = c.readBody(resp); err != nil {
 		return nil, false, err
 	}
-	reusable = written && !resp.Close && cn.in.Buffered() == 0
+	reusable = written && !resp.Close && cn.in.Buffered() == 0 && !contract.AttemptOf(ctx).Limited
 	return answer, false, nil
 }
 
@@ -117,6 +117,9 @@ func (c *Client) write(ctx context.Context, cn *conn, request []byte) error {
 		if b = append(append(b, "\r\ntraceparent: "...), traceparent...); tracestate != "" {
 			b = append(append(b, "\r\ntracestate: "...), tracestate...)
 		}
+	}
+	if contract.AttemptOf(ctx).Limited { // the service closes first, so that TIME_WAIT does not use up the node's ports
+		b = append(b, "\r\nConnection: close"...)
 	}
 	b = append(b, "\r\n\r\n"...)
 	if len(request) <= maxCopied {
