@@ -33,7 +33,7 @@ type release struct {
 	prefixes map[string]prefix
 	holds    int // effects under way, and the monitor
 	retired  bool
-	newest   int // the highest version that was described lately
+	newest   int // the highest version that was seen lately
 	newestAt time.Time
 	health
 }
@@ -235,7 +235,10 @@ func (rel *release) deliver(sent []*request, results []*contract.Result, invalid
 	final := Call{Target: &rel.target, Entities: make([]*contract.Entity, 0, len(sent)), Results: results[:0]}
 	for i, r := range sent {
 		result, e := results[i], &r.entity
-		if result.Version != 0 && result.Version != rel.desc.Load().Version {
+		if !rel.target.Module && result.Version != 0 && result.Version != rel.desc.Load().Version {
+			rel.mu.Lock()
+			rel.sawVersion(result.Version)
+			rel.mu.Unlock()
 			rel.askMonitor()
 		}
 		var err error

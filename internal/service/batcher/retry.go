@@ -52,8 +52,9 @@ type retrier struct {
 	strikes     int
 	first       time.Time // when the first attempt failed
 	timedOut    bool
-	olders      int       // attempts that have met older code
-	firstOlder  time.Time // when the first of them did
+	olders      int       // rounds of attempts that have met older code
+	resends     int       // since the last description
+	firstOlder  time.Time // when older code was first met
 }
 
 // turns submits an entity's turns until it has a result, or gives up.

@@ -12,8 +12,12 @@ import (
 // During a rolling deployment, replicas of two state versions answer behind one URL, and a description tells only of
 // the one that gave it. A turn that reaches code older than its state has not failed: another replica may run it.
 
-// rolloutMemory is how long a version counts as deployed after a replica has described itself with it.
+// rolloutMemory is how long a version counts as deployed after a replica has answered with it.
 const rolloutMemory = time.Minute
+
+// maxResends is how often a turn is sent again between two descriptions. If turns and descriptions alternated, a
+// round-robin balancer could give every turn to an old replica.
+const maxResends = 8
 
 // tooNew matches the failures with which released libraries reject a newer state without naming their own version.
 var tooNew = regexp.MustCompile(`^(ValueError: the state|the state cannot be read: it|the state) has version \d+, ` +
@@ -36,6 +40,11 @@ func (t *retrier) afterOlderCode(ctx context.Context, rel *release, e *contract.
 	}
 	if !rel.target.Module {
 		rel.reconnect.Store(true)
+		if t.resends++; t.resends <= maxResends && rel.desc.Load().Version >= e.Version {
+			rel.changeReplica()
+			return nil
+		}
+		t.resends = 0
 		if err := rel.awaitDescription(ctx); err != nil {
 			return err
 		}
@@ -54,7 +63,7 @@ func (t *retrier) afterOlderCode(ctx context.Context, rel *release, e *contract.
 	return err
 }
 
-// sawVersion records the version of a description; mu is held.
+// sawVersion records the version of a description or a result; mu is held.
 func (rel *release) sawVersion(version int) {
 	if version >= rel.newest || time.Since(rel.newestAt) > rolloutMemory {
 		rel.newest, rel.newestAt = version, time.Now()

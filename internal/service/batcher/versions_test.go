@@ -2,7 +2,10 @@ package batcher
 
 import (
 	"context"
+	"fmt"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -45,6 +48,37 @@ func TestTurnThatMeetsAnOlderReplicaGoesToAnother(t *testing.T) {
 
 			b.Activate(Target{Turns: lb})
 			require.Equal(t, oks(1), play(t, b, stored))
+		})
+	}
+}
+
+// roundRobin gives each request to the next replica, as nginx does. The second has version 2, and the others 1.
+func roundRobin(replicas int32) codeFunc {
+	var requests atomic.Int32
+	return func(ctx context.Context, request []byte) ([]byte, error) {
+		version, answer := 1, `{"entities":[{"version":%d,"state":0,"turns":[{"reply":0}]}]}`
+		if (requests.Add(1)-1)%replicas == 1 {
+			version = 2
+		}
+		if contract.HasOp(request, contract.OpDescribe) {
+			answer = `{"v":1,"name":"t","version":%d}`
+		}
+		return fmt.Appendf(nil, answer, version), sleep(ctx, time.Millisecond)
+	}
+}
+
+// Retries must not fall in step with the balancer, so that the new replica gets only the descriptions.
+func TestTurnFindsTheNewReplicaBehindRoundRobin(t *testing.T) {
+	for replicas := int32(2); replicas <= 6; replicas++ {
+		run(t, fmt.Sprint(replicas), Config{}, func(t *testing.T, b *Batcher, _ *fake) {
+			b.Activate(Target{Turns: roundRobin(replicas)})
+			stored := entity(0, "ok")
+			for turn := range 20 {
+				result, err := b.Turns(t.Context(), stored)
+				require.NoError(t, err, "turn %d", turn)
+				stored.Version, stored.State = result.Version, result.State
+			}
+			require.Equal(t, 2, stored.Version)
 		})
 	}
 }
