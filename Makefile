@@ -90,11 +90,12 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'Test(Standbys|Moves)Through' -e2e.rounds=200
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestPairedFaults -e2e.rounds=200
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLastingFaults -e2e.rounds=200
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart)' -e2e.long -e2e.bounds
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart|Effects)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
 
-services: ## services through 30 rounds of moves, swaps and kills; a module in Go against the conformance cases
+services: ## services through moves, swaps, kills and deployments; a module in Go against the conformance cases
 	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
+	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 15m -v -run TestLongEffectsThroughDeployments -e2e.long
 	ALL_LANGUAGES=1 $(GO) test ./sdk/conformance -count=1 -go-module
 
 postgres: ## 100 failovers of PostgreSQL under load, half of them through PgBouncer; an upgrade (needs the git history)

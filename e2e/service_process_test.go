@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -29,13 +30,26 @@ type serviceProcess struct {
 	cmd     *exec.Cmd
 }
 
-func startService(t *testing.T, command ...string) *serviceProcess {
+// lookPath finds a program. Without it the test is skipped, or fails if ALL_LANGUAGES is set.
+func lookPath(t *testing.T, program string) string {
 	t.Helper()
-	if _, err := exec.LookPath(command[0]); err != nil {
+	path, err := exec.LookPath(program)
+	if err != nil {
 		require.Empty(t, os.Getenv("ALL_LANGUAGES"), "%v", err)
 		t.Skip(err)
 	}
-	p := &serviceProcess{t: t, address: freeAddress(t), command: command, log: filepath.Join(t.TempDir(), "log")}
+	return path
+}
+
+func startService(t *testing.T, command ...string) *serviceProcess {
+	t.Helper()
+	return startServiceAt(t, freeAddress(t), command...)
+}
+
+func startServiceAt(t *testing.T, address string, command ...string) *serviceProcess {
+	t.Helper()
+	lookPath(t, command[0])
+	p := &serviceProcess{t: t, address: address, command: command, log: filepath.Join(t.TempDir(), "log")}
 	p.start()
 	t.Cleanup(func() {
 		if p.kill(); t.Failed() {
@@ -70,6 +84,15 @@ func (p *serviceProcess) start() {
 func (p *serviceProcess) kill() {
 	p.cmd.Process.Kill()
 	p.cmd.Wait()
+}
+
+// terminate stops the process gracefully.
+func (p *serviceProcess) terminate() {
+	p.t.Helper()
+	process := p.cmd.Process
+	require.NoError(p.t, process.Signal(syscall.SIGTERM))
+	defer time.AfterFunc(patience, func() { process.Kill() }).Stop()
+	require.NoError(p.t, p.cmd.Wait())
 }
 
 // doubler is a proxy that sends each third call to its service twice, and notes the keys of effects.
