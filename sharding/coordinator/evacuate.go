@@ -103,13 +103,17 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	return e
 }
 
-// rankAsHeir orders the replicas of a shard. It is their severity, except that a node whose service fails goes before
-// one that is cut off, if there is a working host to which it can copy the shard.
+// rankAsHeir orders the replicas of a shard. It is their severity, with two exceptions. A node that cannot reach the
+// leader comes last. A node whose service fails goes before one that is cut off, if there is a working host to which
+// it can copy the shard.
 func (s *State) rankAsHeir(t *typeState, n uint32) severity {
 	grade := s.severityAt(t, n)
 	works := func(other uint32) bool { return s.severityAt(t, other) <= slow && s.fit(t, s.slots[other].member) }
-	if grade&^slow == failing && slices.ContainsFunc(s.members(), works) {
-		return cutOff - 1
+	switch {
+	case slices.ContainsFunc(s.conditionsAt(n), func(c protocol.Condition) bool { return c.FromLeader }):
+		return ^healthy
+	case grade&^slow == failing && slices.ContainsFunc(s.members(), works):
+		return relays | grade&slow
 	}
 	return grade
 }

@@ -20,6 +20,7 @@ type severity uint8
 const (
 	slow       severity = 1 << iota // requests take much longer
 	unwritable                      // its store takes no new data; it hands shards over by itself (C9)
+	relays                          // only in rankAsHeir
 	cutOff                          // some nodes cannot reach it
 	failing                         // every request fails
 

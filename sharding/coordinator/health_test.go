@@ -128,3 +128,38 @@ func TestEmptyNodeEndsTheWaitForAnAbsentOne(t *testing.T) {
 	k.report(3 * time.Second)
 	assert.True(t, k.shards()[0].Copies.IsStandby(diskOf("d")))
 }
+
+func TestShutdownRecallsASlowStandby(t *testing.T) {
+	k := newKeepers(t, 1, 2, "a", "b", "c")
+	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
+	s := k.shards()[0]
+	slowly := func(node sharding.NodeID, r *protocol.HealthReport) {
+		if diskOf(node) == s.Copies.Second {
+			r.SyncMicros = 300_000
+		}
+	}
+	k.observe(4*time.Second, slowly)
+	k.do(request(s, diskOf(s.Owner.Node), s.Copies.Standby))
+	k.observe(2*time.Second, slowly)
+	require.Zero(t, k.shards()[0].Copies.Joiner())
+	k.do(Received{who(string(k.m.state.nodeOf(s.Copies.Standby))), &protocol.Stopping{Drain: true}})
+	assert.Equal(t, s.Copies.Second, k.shards()[0].Copies.Joiner())
+}
+
+func TestOwnerWithoutItsDatabaseIsFenced(t *testing.T) {
+	k := newKeepers(t, 3, 0)
+	k.region.Persistence = "postgres"
+	for _, n := range []string{"a", "b", "c"} {
+		k.add(n)
+	}
+	k.settle()
+	i := slices.Index(k.ownerNames(), "b")
+	k.observe(5*time.Second, func(node sharding.NodeID, r *protocol.HealthReport) {
+		r.Dependencies = []protocol.DependencyReport{{Type: "t", Fault: protocol.FaultDatabase}}
+		if node == "b" {
+			r.Dependencies[0].Error = "timeout"
+		}
+	})
+	s := k.shards()[i]
+	assert.True(t, s.State == protocol.Fenced || s.Owner != who("b"), "it is %s", s.State)
+}

@@ -141,7 +141,7 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 		back := slices.IndexFunc(awaited, func(store sharding.Incarnation) bool {
 			s := m.state
 			n := s.bringer(store, "")
-			usable := s.conditionsAt(n).Prompt() || s.severityAt(t, n) == slow && s.blocksOnShutdown(c)
+			usable := s.conditionsAt(n).Prompt() || s.severityAt(t, n)&^failing == slow && s.blocksOnShutdown(c)
 			return s.fit(t, s.slots[n].member) && usable && store != plan[1-k] &&
 				!m.shuns(r, link{s.storeAt(t.owner[i]), store}, pauseFor)
 		})

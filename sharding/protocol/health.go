@@ -27,6 +27,8 @@ type Condition struct {
 	Fault   Fault             `cbor:"0,keyasint"`
 	Type    sharding.TypeName `cbor:"1,keyasint,omitempty"` // empty: the whole node
 	Message string            `cbor:"2,keyasint,omitempty"`
+	// FromLeader says that a partition separates the member from the leader, so that it can serve no shard at all.
+	FromLeader bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Conditions is the health of a member. It is empty for a healthy one. Values are shared, and never modified.

@@ -193,6 +193,7 @@ func (r *Region) memberGone(m sharding.Member) {
 				r.drain(sh, s)
 			}
 		}
+		r.giveUpWay(sh, m)
 		if sh.way.dest == m {
 			sh.remote = false
 		}

@@ -78,7 +78,7 @@ func (r *Region) nextLook(sh *shard) sharding.Instant {
 			by(s.held[i].until)
 		}
 		if len(s.held) > 0 && sh.stage == serving && !sh.suspended {
-			by(s.since.Add(r.holdFor()))
+			by(s.since.Add(r.holdFor(sh)))
 		}
 	}
 	if sh.askedAt > 0 {

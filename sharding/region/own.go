@@ -43,6 +43,7 @@ func (r *Region) observe(sh *shard, rec protocol.ShardRecord) {
 		r.owns++
 	}
 	sh.home = rec
+	r.notePartition(sh)
 	r.cameBack(rec.Owner)
 	mine := rec.Owner == r.cfg.Self
 	if !mine && !rec.Owner.IsZero() {

@@ -240,14 +240,6 @@ func (r *Region) drainAll(sh *shard) {
 	r.refreshLocal(sh)
 }
 
-// holdFor is short while a member is partitioned: it forwards neither messages nor the word that they are lost.
-func (r *Region) holdFor() time.Duration {
-	if r.partitioned {
-		return r.cfg.HoldFor / 5
-	}
-	return r.cfg.HoldFor
-}
-
 // cutHolds ends holds that have lasted for holdFor.
 func (r *Region) cutHolds(sh *shard) {
 	if sh.stage != serving || sh.suspended {
@@ -255,7 +247,7 @@ func (r *Region) cutHolds(sh *shard) {
 	}
 	for _, m := range sh.sortedSenders() {
 		s := sh.senders[m]
-		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor()) {
+		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor(sh)) {
 			r.stats.HoldsCut++
 			s.direct = true
 			r.drain(sh, s)

@@ -71,7 +71,7 @@ type Region struct {
 	endedAt      sharding.Instant              // when Stopping was last sent; 0: not yet
 	stats        Stats
 
-	partitioned bool // some member is
+	partitioned []sharding.Member
 }
 
 // Stats counts what a region did that no command shows.
@@ -134,10 +134,12 @@ type shard struct {
 	started   bool           // StartLocal of epoch was given, and neither KillLocal nor the end of StopLocal
 	suspended bool
 	fenced    bool
-	ended     bool             // ShardStopped came while replies wait for the lease
-	handOff   bool             // ordered before StartShard came: complete as soon as it does
-	parted    bool             // it had no owner since it was owned here
-	hold      bool             // after a handoff: a sender's direct messages wait for the forwarded ones
+	ended     bool // ShardStopped came while replies wait for the lease
+	handOff   bool // ordered before StartShard came: complete as soon as it does
+	parted    bool // it had no owner since it was owned here
+	hold      bool // after a handoff: a sender's direct messages wait for the forwarded ones
+	lastWay   *endedWay
+	mayLack   bool             // messages to a former owner that is partitioned
 	source    sharding.Member  // who forwards
 	report    protocol.Message // HandOffComplete or ShardsStopped, repeated until the map shows another owner or epoch
 	reported  sharding.Instant
@@ -220,7 +222,7 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 	case MemberCame:
 		r.memberCame(ev.Member)
 	case partitionChanged:
-		r.partitioned = bool(ev)
+		r.partitionChanged(ev)
 	case MemberGone:
 		r.memberGone(ev.Member)
 	case MapChanged:

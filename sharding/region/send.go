@@ -155,6 +155,7 @@ func (r *Region) endWay(sh *shard) (lost span) {
 	if _, gone := r.gone[w.dest]; gone || r.down[w.dest] {
 		return span{w.first, sh.seq}
 	}
+	sh.lastWay = &endedWay{w.dest, span{w.first, sh.seq}, r.now}
 	r.emit(&Transmit{To: w.dest, Message: &protocol.SenderMoved{
 		Type:  r.cfg.Type,
 		Shard: sh.home.Shard,

@@ -59,7 +59,7 @@ type Session struct {
 	stopping, draining, drained bool
 	stopAt                      sharding.Instant
 
-	partitioned bool // some member is
+	partitioned []sharding.Member
 }
 
 type renewal struct {

@@ -209,22 +209,6 @@ func (s *Session) mapMembers(m *protocol.ShardMapUpdate) (came, gone []sharding.
 	return slices.Compact(came), slices.Compact(gone)
 }
 
-// partitionChanged tells the regions whether some member has the condition protocol.FaultPartition.
-type partitionChanged bool
-
-func (partitionChanged) event() {}
-
-func (s *Session) tellPartition() {
-	was := s.partitioned
-	s.partitioned = false
-	for _, r := range s.members { // unordered: any one decides
-		s.partitioned = s.partitioned || r.Conditions.Has(protocol.FaultPartition)
-	}
-	if s.partitioned != was {
-		s.emit(ToRegion{Event: partitionChanged(s.partitioned)})
-	}
-}
-
 func compareMembers(a, b sharding.Member) int {
 	switch {
 	case a.Less(b):

@@ -14,13 +14,16 @@ func TestHealth(t *testing.T) { runCopies(t, Options{health: true}, "health") }
 // TestLastingFaults checks that shards commit while partial faults last (I28), and that health does no harm (I29).
 func TestLastingFaults(t *testing.T) { runCopies(t, Options{lasting: true}, "lasting") }
 
-// Each of these seeds has left a shard unavailable.
+// Each of these seeds has found a bug.
 func TestLastingFaultRegressions(t *testing.T) {
 	for seed, what := range map[uint64]string{
+		5974:  "of two partitioned replicas, the one that cannot reach the leader is the owner",
 		8027:  "a fenced owner evicts its heir",
 		8300:  "the only other replica has no service",
 		9087:  "a failed transfer of leadership is repeated late",
 		9290:  "an owner evicts its last standby before a new leader has reports",
+		9410:  "a message waits for one that went to an earlier owner, which is gone",
+		18116: "one slow first echo counts as many",
 		17360: "leadership alternates with a lossy node",
 		19341: "a message waits for one that a partitioned owner cannot forward",
 	} {

@@ -10,7 +10,8 @@ import (
 
 // A vote costs its voter three synchronous writes. On a slow disk they outlast the election timeout, so if a majority
 // needs that vote, every election ends before its result. A candidate therefore extends its timeout while it waits for
-// its own disk, or for a voter that has just answered its pre-vote. The timeout is reset once there is a leader.
+// its own disk, or for a voter that has just answered its pre-vote. A pre-vote writes nothing, so each one begins with
+// the ordinary timeout.
 
 const (
 	writesPerVote = 3
@@ -23,6 +24,7 @@ type electionTimer struct {
 	base     time.Duration
 	raft     atomic.Pointer[raft.Raft] // nil until it runs
 	preVoted sync.Map                  // raft.ServerID → the term of the last pre-vote that it granted
+	ownVote  atomic.Int64              // the time that this server last took to store one
 
 	mu sync.Mutex // held to change Raft's configuration
 }
@@ -61,6 +63,12 @@ func (e *electionTimer) update(change func(*raft.ReloadableConfig) bool) {
 	}
 }
 
+// preVoteGranted extends the timeout in advance, because Raft starts the timer before it stores its own vote.
+func (e *electionTimer) preVoteGranted(voter raft.ServerID, term uint64) {
+	e.preVoted.Store(voter, term)
+	e.allow(time.Duration(e.ownVote.Load()))
+}
+
 // awaitVote runs a request for a vote.
 func (e *electionTimer) awaitVote(voter raft.ServerID, term uint64, request func() error) error {
 	if granted, _ := e.preVoted.LoadAndDelete(voter); granted != term {
@@ -89,7 +97,7 @@ type timedVotes struct {
 func (s timedVotes) Set(key, value []byte) error {
 	began := time.Now()
 	err := s.StableStore.Set(key, value)
-	s.timer.allow(writesPerVote * time.Since(began))
+	s.timer.ownVote.Store(int64(writesPerVote * time.Since(began)))
 	return err
 }
 

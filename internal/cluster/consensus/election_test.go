@@ -42,13 +42,23 @@ func TestElectionWaitsForSlowDisks(t *testing.T) {
 			for _, s := range rest[:disks] {
 				slow[s.id[0]-1].Store(true)
 			}
+			for _, s := range rest {
+				eventually(t, "it knows all voters", func() bool { return len(s.rec.log()) > 0 })
+			}
 			require.NoError(t, leader.Close())
 			(&committer{t: t}).commit(1, rest...)
-			for _, s := range rest {
-				eventually(t, "the timeout is reset", func() bool {
-					return s.raft.ReloadableConfig().ElectionTimeout == s.cfg.Heartbeat
-				})
-			}
 		})
 	}
+}
+
+func TestPreVoteEndsAnExtendedTimeout(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { return c })
+	last := (&committer{t: t}).commit(1, servers...)
+	defer closeAll(t, []*server{last})
+	closeAll(t, followersOf(last, servers))
+	eventually(t, "nobody leads", func() bool { _, _, known := last.Leader(); return !known })
+	last.election.allow(last.cfg.Heartbeat)
+	eventually(t, "the timeout is reset", func() bool {
+		return last.raft.ReloadableConfig().ElectionTimeout == last.cfg.Heartbeat
+	})
 }

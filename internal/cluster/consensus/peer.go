@@ -64,12 +64,13 @@ func (t addressed) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.R
 
 func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	r *raft.RequestPreVoteResponse) error {
+	t.election.reset()
 	if err := cmp.Or(t.mayStand(), t.resignation.err()); err != nil {
 		return err
 	}
 	err := t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
 	if err == nil && r.Granted {
-		t.election.preVoted.Store(id, q.Term)
+		t.election.preVoteGranted(id, q.Term)
 	}
 	return err
 }

@@ -62,6 +62,9 @@ func TestFailedTransferForcesAnElection(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
 	defer closeAll(t, servers)
 	leader := (&committer{t: t}).commit(1, servers...)
+	for _, s := range servers {
+		eventually(t, "it knows all voters", func() bool { return len(s.rec.log()) > 0 })
+	}
 	term := leader.Term()
 	leader.resign(coordinator.TransferLeadership{})
 	eventually(t, "there is an election", func() bool { l := leaderOf(servers); return l != nil && l.Term() > term })

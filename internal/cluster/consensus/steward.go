@@ -34,7 +34,7 @@ func (p *Plane) steward() {
 		case <-p.kick:
 		case <-tick.C:
 		}
-		if _, _, known := p.Leader(); known {
+		if _, _, known := p.Leader(); known { // an election after a transfer has no pre-vote
 			p.election.reset()
 		}
 		for p.raft.State() == raft.Leader && p.ctx.Err() == nil {

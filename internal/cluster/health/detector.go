@@ -79,7 +79,7 @@ type record struct {
 	seen      bool             // by the current evaluation
 	since     sharding.Instant // the symptom has lasted; 0: there is none
 	clear     sharding.Instant // since when the node has reported without the symptom
-	cutAt     sharding.Instant // when the symptom last was a partition
+	sameAt    sharding.Instant // when the symptom last was as bad as the condition
 	hold      time.Duration
 	ended     sharding.Instant
 }
@@ -122,7 +122,7 @@ func (d *Detector) Adopt(now sharding.Instant, m sharding.Member, conditions pro
 	d.now = now
 	n := d.node(m)
 	for _, c := range conditions {
-		n.cases = append(n.cases, &record{condition: c, confirmed: true, clear: now, cutAt: now, hold: minHold})
+		n.cases = append(n.cases, &record{condition: c, confirmed: true, clear: now, sameAt: now, hold: minHold})
 	}
 }
 
@@ -171,13 +171,13 @@ func (d *Detector) symptom(n *node, c protocol.Condition, confirmAfter time.Dura
 		r.since = d.now
 	}
 	r.seen, r.clear = true, d.now
-	// Each change is a log entry, so a condition keeps its message, unless it changes between loss and a partition.
-	cut := c.Fault == protocol.FaultPartition
-	if cut {
-		r.cutAt = d.now
+	// Each change is a log entry, so a condition keeps its message, unless its kind changes.
+	extent := func(c protocol.Condition) int { return count(c.Fault == protocol.FaultPartition) + count(c.FromLeader) }
+	if extent(c) == extent(r.condition) {
+		r.sameAt = d.now
 	}
-	if !r.confirmed || r.condition.Fault != c.Fault && (cut || d.now.Sub(r.cutAt) > r.hold) {
-		r.condition = c
+	if !r.confirmed || extent(c) > extent(r.condition) || d.now.Sub(r.sameAt) > r.hold {
+		r.condition, r.sameAt = c, d.now
 	}
 	if !r.confirmed && d.now.Sub(r.since) >= confirmAfter {
 		if d.now.Sub(r.ended) > relapseWithin {

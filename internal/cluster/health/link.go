@@ -81,8 +81,10 @@ func (l *link) echoed(now sharding.Instant, seq uint32, paused bool) {
 	}
 	if rtt := now.Sub(l.sentAt); l.answered && !paused {
 		l.sample(rtt)
-	} else if l.late > 0 && !l.lossy { // or starvation would keep the link at the fast rate, which adds to the load
-		l.sample(l.fastest)
+	} else if l.late > 0 && (!l.lossy || rtt < l.fastest+lateAfter) {
+		// Otherwise starvation would keep a link lossy, and at the fast rate, which adds to the load.
+		l.samples = slices.Delete(l.samples, 0, 1)
+		l.recount()
 	}
 	l.waiting, l.silent, l.answered = false, false, true
 }
@@ -92,6 +94,10 @@ func (l *link) sample(rtt time.Duration) {
 		l.samples = slices.Delete(l.samples, 0, 1)
 	}
 	l.samples = append(l.samples, rtt)
+	l.recount()
+}
+
+func (l *link) recount() {
 	l.fastest, l.late = slices.Min(l.samples), 0
 	for _, s := range l.samples {
 		if s >= l.fastest+lateAfter {

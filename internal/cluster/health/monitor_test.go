@@ -132,3 +132,17 @@ func FuzzDecodeProbe(f *testing.F) {
 		require.Equal(t, p, again)
 	})
 }
+
+func TestLossEndsDuringStarvation(t *testing.T) {
+	l := &link{answered: true}
+	l.sample(time.Millisecond)
+	for range lossyFrom {
+		l.sample(time.Second)
+	}
+	require.True(t, l.lossy)
+	for range linkSamples {
+		l.waiting = true
+		l.echoed(l.sentAt.Add(time.Millisecond), l.seq, true)
+	}
+	assert.False(t, l.lossy)
+}

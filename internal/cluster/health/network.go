@@ -148,7 +148,9 @@ func (d *Detector) judgeNetwork() {
 		switch {
 		case len(cut) > 0:
 			message := "it cannot exchange messages with " + nodeList(cut)
-			d.symptom(n, protocol.Condition{Fault: protocol.FaultPartition, Message: message}, confirmAfter)
+			d.symptom(n, protocol.Condition{
+				Fault: protocol.FaultPartition, Message: message, FromLeader: d.Cut(n.member, d.self.member),
+			}, confirmAfter)
 		case len(lossy) > 0:
 			message := "packets between it and " + nodeList(lossy) + " are lost or delayed"
 			d.symptom(n, protocol.Condition{Fault: protocol.FaultPacketLoss, Message: message}, confirmAfter)

@@ -73,7 +73,12 @@ func (d *Drainer) Drain(ctx context.Context) {
 
 // awaitSlowReplicas keeps this node's replicas in service until the slow ones that the leader recalls are in sync.
 func (d *Drainer) awaitSlowReplicas(ctx context.Context) {
-	for logged := false; ctx.Err() == nil && d.needsSlowReplica(); logged = true {
+	for logged := false; d.needsSlowReplica(); logged = true {
+		if ctx.Err() != nil {
+			d.log.Warn("some shards take no writes until their replicas on a slow node have caught up",
+				"hint", "start this node again, or raise shutdown_timeout")
+			return
+		}
 		if !logged {
 			d.log.Info("waiting for replicas on a slow node to catch up: min_replicas needs them without this node")
 		}
@@ -102,7 +107,8 @@ func (d *Drainer) needsSlowReplica() bool {
 			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > int(t.Standby) || !c.Has(own) {
 				continue
 			}
-			if slices.ContainsFunc(slow, func(store sharding.Incarnation) bool { return !c.Has(store) }) {
+			evicted := func(store sharding.Incarnation) bool { return !c.Has(store) }
+			if !s.Owner.IsZero() && slices.ContainsFunc(slow, evicted) {
 				return true
 			}
 		}
