@@ -18,7 +18,7 @@ type slowVotes struct {
 
 func (s slowVotes) SetStable(key, value []byte) error {
 	if s.slow.Load() {
-		time.Sleep(450 * time.Millisecond)
+		<-time.After(450 * time.Millisecond) // the injected latency; Raft runs on the real clock
 	}
 	return s.MetaStore.SetStable(key, value)
 }
