@@ -63,7 +63,7 @@ func TestServicesStopGracefully(t *testing.T) {
 			require.Eventually(t, func() bool {
 				_, err := code.Call(t.Context(), effect("waiting", "k-2"))
 				status, ok := errors.AsType[*remote.StatusError](err)
-				return ok && status.Code == http.StatusServiceUnavailable
+				return ok && status.Code == http.StatusServiceUnavailable && errors.As(err, new(contract.NotRunError))
 			}, patient, 10*time.Millisecond)
 
 			code.CloseIdle()

@@ -120,6 +120,10 @@ func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
 	return answer, err
 }
 
+// staleWithin is how soon a connection breaks if the service had already closed it. After a later break, an effect's
+// handler has probably run, so the attempt has failed.
+const staleWithin = 250 * time.Millisecond
+
 func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -133,8 +137,9 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	}
 	sent := cn != nil
 	if sent {
+		began := time.Now()
 		answer, unanswered, err := c.exchange(ctx, cn, request)
-		if !unanswered || ctx.Err() != nil {
+		if !unanswered || ctx.Err() != nil || !attempt.Deadline.IsZero() && time.Since(began) >= staleWithin {
 			return answer, err
 		}
 		// The service has probably closed the idle connection. A request may be repeated until its deadline.
@@ -269,8 +274,10 @@ func (e *StatusError) Transient() bool {
 // turnedAway reports whether the status says that no handler has got the request.
 func (e *StatusError) turnedAway() bool {
 	switch e.Code {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable:
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests:
 		return true
+	case http.StatusServiceUnavailable: // middleware and proxies also send it after they have started a handler
+		return strings.HasPrefix(e.Reason, "the service is stopping") || e.Reason == "too many connections"
 	}
 	return false
 }

@@ -1,0 +1,59 @@
+package remote
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+func clientOf(t *testing.T, handler http.HandlerFunc) *Client {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	c, err := New(Config{URL: server.URL})
+	require.NoError(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// Middleware and proxies answer 503 after they have started the handler.
+func TestOnlyALibrarys503UsesUpNoAttempt(t *testing.T) {
+	for reason, want := range map[string]bool{
+		"the service is stopping, and starts no more effects": true,
+		"too many connections":                                true,
+		"upstream connect error or disconnect":                false,
+		"":                                                    false,
+	} {
+		c := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, reason, http.StatusServiceUnavailable)
+		})
+		_, err := c.Call(t.Context(), []byte(`{"v":1,"op":"effect","type":"t"}`))
+		require.Error(t, err)
+		assert.Equal(t, want, errors.As(err, new(contract.NotRunError)), reason)
+	}
+}
+
+func TestAttemptIsNotResentAfterALateBreak(t *testing.T) {
+	var calls atomic.Int32
+	c := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if calls.Add(1) == 2 {
+			<-time.After(staleWithin) // the handler's work
+			panic(http.ErrAbortHandler)
+		}
+		io.WriteString(w, "{}")
+	})
+	_, err := c.Call(t.Context(), []byte("{}"))
+	require.NoError(t, err)
+	_, err = c.Call(contract.WithAttempt(t.Context(), contract.Attempt{Deadline: time.Now().Add(time.Hour)}), nil)
+	require.Error(t, err)
+	assert.EqualValues(t, 2, calls.Load())
+}
