@@ -78,6 +78,9 @@ func (e *electionTimer) awaitVote(voter raft.ServerID, term uint64, request func
 	for {
 		select {
 		case err := <-done:
+			if err != nil { // Raft does not ask again in this election
+				e.reset()
+			}
 			return err
 		case <-time.After(e.base / 4):
 			if r := e.raft.Load(); r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term {

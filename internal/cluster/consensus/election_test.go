@@ -2,10 +2,12 @@ package consensus
 
 import (
 	"fmt"
+	"io"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 )
@@ -49,6 +51,16 @@ func TestElectionWaitsForSlowDisks(t *testing.T) {
 			(&committer{t: t}).commit(1, rest...)
 		})
 	}
+}
+
+func TestFailedVoteEndsAnExtendedTimeout(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { return c })
+	defer closeAll(t, servers)
+	s := (&committer{t: t}).commit(1, servers...)
+	s.election.preVoted.Store(raft.ServerID("voter"), uint64(9))
+	s.election.allow(maxVoteTime)
+	require.Error(t, s.election.awaitVote("voter", 9, func() error { return io.EOF }))
+	require.Equal(t, s.cfg.Heartbeat, s.raft.ReloadableConfig().ElectionTimeout)
 }
 
 func TestPreVoteEndsAnExtendedTimeout(t *testing.T) {
