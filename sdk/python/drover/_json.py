@@ -164,7 +164,31 @@ def dump_model(model: Any) -> Any:
         form = model.model_dump(mode="json", by_alias=True, round_trip=True, warnings=False)
     except ValueError:
         raise Mismatch(f"{type(model).__name__} has a value that Pydantic cannot serialize") from None
-    return copy_plain(form)
+    form = copy_plain(form)
+    _sort_sets(model, form)
+    return form
+
+
+def _sort_sets(value: Any, form: Any) -> None:
+    """Pydantic writes a set in iteration order, which would make an unchanged state look changed."""
+    if not isinstance(form, (list, dict)):
+        return
+    if getattr(value, "__pydantic_root_model__", False):
+        _sort_sets(value.root, form)
+    elif is_model(type(value)) and isinstance(form, dict):
+        for name, field in type(value).model_fields.items():
+            _sort_sets(getattr(value, name, None), form.get(field.serialization_alias or name))
+    elif dataclasses.is_dataclass(value) and isinstance(form, dict):
+        for name, member in form.items():
+            _sort_sets(getattr(value, name, None), member)
+    elif isinstance(value, Mapping) and isinstance(form, dict):
+        for member, written in zip(value.values(), form.values(), strict=False):
+            _sort_sets(member, written)
+    elif isinstance(value, (list, tuple, deque, set, frozenset)) and isinstance(form, list):
+        for member, written in zip(value, form, strict=False):
+            _sort_sets(member, written)
+        if isinstance(value, (set, frozenset)):
+            form[:] = sort_set(form)
 
 
 def to_key(value: Any) -> str:

@@ -72,3 +72,9 @@ class TypesTest(unittest.TestCase):
         decode, encode = codec(Cart, "keep")
         self.assertRaisesRegex(Mismatch, "pin: would not read back", encode, Cart(pin="1234"))
         self.assertRaisesRegex(Mismatch, "would lose a stored field", decode, {"lines": [{"itemName": "a", "x": 1}]})
+
+        class Tagged(pydantic.BaseModel):
+            tags: dict[str, list[set[int]]] = pydantic.Field(alias="allTags")
+
+        form = codec(Tagged, "keep")[1](Tagged(allTags={"a": [{8, 0, 16, 1}]}))
+        self.assertEqual(form, {"allTags": {"a": [[0, 1, 8, 16]]}})
