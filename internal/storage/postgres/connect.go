@@ -23,7 +23,7 @@ const nextHostAfter = 2 * time.Second
 
 // parseURL returns the configuration of a URL, with Drover's defaults.
 func parseURL(url string) (*pgxpool.Config, error) {
-	c, err := pgxpool.ParseConfig(url)
+	c, err := pgxpool.ParseConfig(hostFromAddress(url))
 	if cause := tlsCause(err); cause != nil {
 		return nil, fmt.Errorf("the TLS options of postgres.url cannot be used: %w", cause)
 	}

@@ -120,9 +120,15 @@ func TestParametersOfLibpq(t *testing.T) {
 	found, _ := c.ConnConfig.LookupFunc(t.Context(), "db.invalid")
 	assert.Equal(t, []string{"127.0.0.2"}, found)
 
+	t.Setenv("PGHOST", "")
+	c, err = parseURL("postgres:///shop?hostaddr=127.0.0.2&sslkeylogfile=keys")
+	require.NoError(t, err)
+	assert.Equal(t, "127.0.0.2", c.ConnConfig.Host)
+	assert.NotContains(t, c.ConnConfig.RuntimeParams, "sslkeylogfile")
+
 	for name, value := range map[string]string{
 		"gssencmode": "require", "sslcrl": "crl.pem", "requiressl": "1", "keepalives_idle": "soon",
-		"hostaddr": "127.0.0.1,127.0.0.2", "ssl_max_protocol_version": "3",
+		"hostaddr": "127.0.0.1,127.0.0.2", "ssl_max_protocol_version": "3", "oauth_": "issuer",
 	} {
 		_, err := parseURL(url + name + "=" + value)
 		assert.ErrorContains(t, err, name)

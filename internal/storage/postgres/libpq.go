@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,12 +20,17 @@ import (
 // applyLibpq handles the connection parameters that libpq knows and pgx does not. pgx would send them to the server as
 // settings, and the server would refuse the connection.
 func applyLibpq(c *pgconn.Config) error {
-	for _, name := range []string{"sslcompression", "gsslib", "gssdelegation", "load_balance_hosts"} {
-		take(c, name) // obsolete, or irrelevant without GSSAPI and with one writable host
+	for _, name := range []string{"sslcompression", "gsslib", "gssdelegation", "load_balance_hosts", "sslkeylogfile"} {
+		take(c, name) // obsolete, for debugging, or irrelevant without GSSAPI and with one writable host
 	}
 	for _, name := range []string{"sslcrl", "sslcrldir", "requirepeer"} { // to ignore one would skip a security check
 		if take(c, name) != "" {
 			return fmt.Errorf("%s is not supported: remove it", name)
+		}
+	}
+	for name := range c.RuntimeParams {
+		if strings.HasPrefix(name, "oauth_") {
+			return errors.New("the oauth_ parameters are not supported: use a password or a client certificate")
 		}
 	}
 	if !slices.Contains([]string{"", "disable", "prefer"}, take(c, "gssencmode")) {
@@ -85,6 +92,17 @@ func applyTLSVersions(c *pgconn.Config) error {
 		}
 	}
 	return nil
+}
+
+// hostFromAddress gives a URL that has a hostaddr and no host that address as its host, as libpq does. pgx would use
+// a Unix socket.
+func hostFromAddress(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil || u.Hostname() != "" || u.Query().Has("host") || os.Getenv("PGHOST") != "" ||
+		u.Query().Get("hostaddr") == "" {
+		return raw
+	}
+	return raw + "&host=" + url.QueryEscape(u.Query().Get("hostaddr"))
 }
 
 // applyHostAddresses replaces the lookup of each host with its entry in hostaddr. TLS still verifies the name.
