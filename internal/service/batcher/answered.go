@@ -2,7 +2,8 @@ package batcher
 
 import "time"
 
-// Answered returns when the active code last answered any request, or zero. A module is always at hand.
+// Answered returns when the active code last answered any request, or zero. Descriptions do not count while turns
+// fail. A module is always at hand.
 func (b *Batcher) Answered() time.Time {
 	rel := b.active.Load()
 	if rel == nil {
@@ -13,7 +14,7 @@ func (b *Batcher) Answered() time.Time {
 	}
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
-	if rel.lastUp.After(rel.lastAnswer) {
+	if rel.lastUp.After(rel.lastAnswer) && len(rel.stall.entities) == 0 {
 		return rel.lastUp
 	}
 	return rel.lastAnswer

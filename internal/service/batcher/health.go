@@ -23,6 +23,7 @@ type health struct {
 	down       error
 	probing    bool // a request is probing
 	warned     bool // of this outage
+	stall      stall
 	lastAnswer time.Time
 	lastUp     time.Time     // of the last description
 	described  chan struct{} // closed when the monitor's next request has ended
@@ -162,6 +163,9 @@ func (rel *release) up(d *contract.Description) {
 	case rel.window == 0:
 		rel.window = rel.cfg.Calls
 	}
+	if !outage.IsZero() {
+		rel.stall = stall{}
+	}
 	rel.outage, rel.down, rel.warned = time.Time{}, nil, false
 	rel.lastUp = time.Now()
 	rel.settle()
@@ -217,7 +221,7 @@ func (rel *release) hangs(err error, began time.Time) bool {
 func (rel *release) answered(turns int, took time.Duration) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
-	rel.lastAnswer = time.Now()
+	rel.lastAnswer, rel.stall = time.Now(), stall{}
 	if took < rel.cfg.Timeout/4 && 2*turns > rel.maxTurns {
 		rel.maxTurns = min(2*rel.maxTurns, contract.MaxCallTurns)
 	}

@@ -193,6 +193,7 @@ func (rel *release) call(ctx context.Context, batch []*request) {
 		rel.counters.call(resultOf(err), turns, took, &rel.fuel)
 		failure := &callError{cause: err, entities: len(sent), began: began}
 		failure.blame, err = rel.diagnose(ctx, failure, turns), failure
+		rel.noteFailure(sent, failure)
 	}
 	if rel.ctx.Err() != nil {
 		err = errClosed

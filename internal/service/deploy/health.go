@@ -13,5 +13,5 @@ func (h *Host) Health() (answered time.Time, err error) {
 	case blocked != nil:
 		return time.Time{}, *blocked
 	}
-	return h.batcher.Answered(), h.batcher.Status().Err
+	return h.batcher.Answered(), h.batcher.Fault()
 }
