@@ -20,6 +20,8 @@ type Server struct {
 	Left    bool          // its node has ended in order, as by SIGTERM
 	Ending  bool          // its node ends, and still votes until it has
 	Gone    time.Duration // how long it has not been up
+	// CutOff is how long it has been up for gossip, but out of the leader's reach. After the grace it counts as failed.
+	CutOff time.Duration
 	// Registered: its node told the coordinator of ID and Address over an authenticated connection. Membership alone
 	// is a hint that anybody may give: without it no server enters, and none is noted at another address.
 	Registered bool
@@ -90,6 +92,11 @@ const (
 //   - Votes are spread over zones: see zones.go.
 func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace time.Duration) change {
 	known = slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return s.Leaving })
+	for i, s := range known {
+		if s.CutOff > grace && s.ID != leader {
+			known[i].Up, known[i].Gone = false, s.CutOff
+		}
+	}
 	seats = sorted(seats)
 	if c := planAddress(seats, known, leader); c.Op != noChange {
 		return c

@@ -206,6 +206,18 @@ func TestPlanSuccession(t *testing.T) {
 	}
 }
 
+func TestCutOffVoterYieldsToASpare(t *testing.T) {
+	seats, known := cast(t, "1 2 3 | 4")
+	known[1].CutOff = time.Second
+	require.Equal(t, change{}, planChange(seats, known, sid(1), time.Second))
+	known[1].CutOff++
+	require.Equal(t, change{addVoter, sid(4), seats[3].Address}, planChange(seats, known, sid(1), time.Second))
+	seats[3].Voter = true
+	require.Equal(t, change{Op: demoteVoter, ID: sid(2)}, planChange(seats, known, sid(1), time.Second))
+	seats[1].Voter = false
+	require.Equal(t, change{}, planChange(seats, known, sid(1), time.Second))
+}
+
 func (s seat) withVote(v bool) seat { s.Voter = v; return s }
 
 // From any start, with membership standing still, the changes end; each is one step;

@@ -204,6 +204,19 @@ func TestServers(t *testing.T) {
 		p.HearGossip([]gossip.Member{a, b, c})
 		assert.Zero(t, server(b).Gone)
 
+		cut := record(b)
+		cut.Conditions = protocol.Conditions{{Fault: protocol.FaultPartition, FromLeader: true}}
+		for i, records := range [][]protocol.MemberRecord{{record(a), cut}, {record(a)}} {
+			p.HearCoordinator(records)
+			p.TellServers()
+			time.Sleep(time.Minute)
+			p.TellServers()
+			assert.Equal(t, time.Duration(i+1)*time.Minute, server(b).CutOff)
+		}
+		p.HearCoordinator([]protocol.MemberRecord{record(a), record(b), record(c)})
+		p.TellServers()
+		assert.Zero(t, server(b).CutOff)
+
 		p.SetEnding(b.Identity())
 		p.SetLeaving([]sharding.Member{c.Identity()}, true)
 		assert.True(t, server(b).Ending)

@@ -1,6 +1,8 @@
 package peers
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/consensus"
@@ -161,10 +163,13 @@ func (p *Peers) targets() (targets []transport.Target) {
 func (p *Peers) servers() (list []consensus.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	registered := map[sharding.Member]protocol.NodeInfo{}
+	registered, reached := map[sharding.Member]protocol.NodeInfo{}, map[sharding.Member]bool{}
 	for _, r := range p.registered {
 		registered[r.Member] = r.Info
+		reached[r.Member] = !slices.ContainsFunc(r.Conditions, func(c protocol.Condition) bool { return c.FromLeader })
 	}
+	unreached := map[sharding.Member]time.Time{}
+	defer func() { p.unreached = unreached }()
 	for _, m := range p.members {
 		id := m.Identity()
 		s := consensus.Server{
@@ -184,6 +189,11 @@ func (p *Peers) servers() (list []consensus.Server) {
 		}
 		if since, ok := p.away[m.Name]; ok {
 			s.Gone = time.Since(since)
+		}
+		if s.Up && !reached[id] {
+			now := time.Now()
+			unreached[id] = cmp.Or(p.unreached[id], now)
+			s.CutOff = now.Sub(unreached[id])
 		}
 		list = append(list, s)
 	}
