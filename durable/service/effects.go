@@ -3,6 +3,7 @@ package service
 import (
 	"errors"
 	"sync"
+	"time"
 )
 
 var errStopping = errors.New("the service is stopping, and starts no more effects")
@@ -11,6 +12,7 @@ var errStopping = errors.New("the service is stopping, and starts no more effect
 type effects struct {
 	mu       sync.Mutex
 	stopping bool
+	began    bool
 	running  sync.WaitGroup
 }
 
@@ -19,6 +21,7 @@ func (e *effects) begin() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.stopping {
+		e.began = true
 		e.running.Add(1)
 	}
 	return !e.stopping
@@ -30,8 +33,12 @@ func (e *effects) stop() <-chan struct{} {
 	defer e.mu.Unlock()
 	e.stopping = true
 	done := make(chan struct{})
+	linger := e.began
 	go func() {
 		e.running.Wait()
+		if linger { // to refuse the effects that have waited for the last one's slot
+			time.Sleep(250 * time.Millisecond)
+		}
 		close(done)
 	}()
 	return done

@@ -55,6 +55,9 @@ func TestServicesStopGracefully(t *testing.T) {
 			require.NoError(t, err)
 			defer code.Close()
 
+			_, err = code.Call(t.Context(), effect("added-later", "k-0"))
+			require.ErrorAs(t, err, new(contract.NotRunError), "an older replica must not use up an attempt")
+
 			running, finish := context.WithCancel(t.Context())
 			defer finish()
 			go code.Call(running, effect("wait", "k-1"))

@@ -3,6 +3,7 @@ package remote
 import (
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -39,6 +40,24 @@ func TestOnlyALibrarys503UsesUpNoAttempt(t *testing.T) {
 		require.Error(t, err)
 		assert.Equal(t, want, errors.As(err, new(contract.NotRunError)), reason)
 	}
+}
+
+func TestUnreadRequestUsesUpNoAttempt(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	go func() {
+		for nc, err := listener.Accept(); err == nil; nc, err = listener.Accept() {
+			nc.Read(make([]byte, 1))
+			nc.Close()
+		}
+	}()
+	c, err := New(Config{URL: "http://" + listener.Addr().String()})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { // a reset that comes late does count
+		_, err := c.Call(t.Context(), []byte("{}"))
+		return errors.As(err, new(contract.NotRunError))
+	}, 10*time.Second, time.Millisecond)
 }
 
 func TestAttemptIsNotResentAfterALateBreak(t *testing.T) {

@@ -15,8 +15,10 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/cafile"
@@ -150,7 +152,13 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	answer, _, err := c.exchange(ctx, cn, request)
+	began := time.Now()
+	answer, unanswered, err := c.exchange(ctx, cn, request)
+	// A socket that is closed with unread data sends a reset, as do those in the backlog of a service that stops.
+	reset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if unanswered && reset && !sent && time.Since(began) < staleWithin {
+		return nil, contract.NotRun(err)
+	}
 	return answer, err
 }
 
@@ -271,11 +279,15 @@ func (e *StatusError) Transient() bool {
 	return false
 }
 
+var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect "|the kind \S+ has no effect ")`)
+
 // turnedAway reports whether the status says that no handler has got the request.
 func (e *StatusError) turnedAway() bool {
 	switch e.Code {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests:
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests:
 		return true
+	case http.StatusInternalServerError: // an older replica, in the words of the TypeScript and Go libraries
+		return unknownEffect.MatchString(e.Reason)
 	case http.StatusServiceUnavailable: // middleware and proxies also send it after they have started a handler
 		return strings.HasPrefix(e.Reason, "the service is stopping") || e.Reason == "too many connections"
 	}

@@ -25,6 +25,7 @@ MAX_HEAD = 32 << 10
 MAX_CONNECTIONS = 1024
 IDLE_SECONDS = 300
 EFFECT_SECONDS = 60
+LINGER_SECONDS = 0.3  # to refuse the effects that have waited for the last one's slot
 STOP_SECONDS = 10
 
 TOO_LARGE: Response = 413, b"a call has at most 8 MiB\n"
@@ -123,7 +124,12 @@ class Server:
             # A supervisor starts the next process only when this one has ended, so turns go on until then.
             selector.unregister(self._wake)
             deadline = time.monotonic() + EFFECT_SECONDS
-            while not self._stop_effects() and time.monotonic() < deadline:
+            linger = 0.0
+            while (now := time.monotonic()) < deadline:
+                if not self._stop_effects():
+                    linger = now + LINGER_SECONDS
+                elif now >= linger:
+                    break
                 if selector.select(0.05):
                     self._accept()
         connections = self._connections.copy()

@@ -28,7 +28,7 @@ export declare class Endpoint {
     #private;
     constructor(services: Services, { secrets, onError }: HandlerOptions);
     get checksSignatures(): boolean;
-    /** Refuses further effects, and resolves once none is running. */
+    /** Refuses further effects, and resolves once none is running and those that waited for them have been refused. */
     stopEffects(): Promise<void>;
     /** Only an effect is answered with a promise, which never rejects. */
     answer(body: Uint8Array, onGone: OnGone, signature?: string, origin?: string): EndpointResponse | Promise<EndpointResponse>;

@@ -36,10 +36,11 @@ export class Endpoint {
     get checksSignatures() {
         return this.#secrets.length > 0;
     }
-    /** Refuses further effects, and resolves once none is running. */
+    /** Refuses further effects, and resolves once none is running and those that waited for them have been refused. */
     async stopEffects() {
         this.#stopping = true;
-        await Promise.allSettled(this.#effects);
+        if ((await Promise.allSettled(this.#effects)).length > 0)
+            await new Promise((resolve) => setTimeout(resolve, 250));
     }
     /** Only an effect is answered with a promise, which never rejects. */
     answer(body, onGone, signature, origin) {

@@ -63,10 +63,10 @@ export class Endpoint {
     return this.#secrets.length > 0;
   }
 
-  /** Refuses further effects, and resolves once none is running. */
+  /** Refuses further effects, and resolves once none is running and those that waited for them have been refused. */
   async stopEffects(): Promise<void> {
     this.#stopping = true;
-    await Promise.allSettled(this.#effects);
+    if ((await Promise.allSettled(this.#effects)).length > 0) await new Promise((resolve) => setTimeout(resolve, 250));
   }
 
   /** Only an effect is answered with a promise, which never rejects. */
