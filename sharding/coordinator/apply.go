@@ -65,6 +65,9 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	s.touched = nil
 	r := s.apply(e)
 	s.reunite(e.Kind)
+	for _, t := range s.types { // or a follower's first step as the leader would index all shards
+		s.indexOf(t)
+	}
 	r.Touched, s.touched = s.touched, nil
 	return r
 }
@@ -241,6 +244,9 @@ func (s *State) slotFor(m sharding.Member) uint32 {
 		used[n] = used[n] || s.slots[n].reg != nil
 	}
 	for _, t := range s.types {
+		if slices.Index(used, false) == len(s.slots) {
+			break
+		}
 		for i := range t.owner {
 			used[t.owner[i]], used[t.target[i]], used[t.source[i]] = true, true, true
 		}

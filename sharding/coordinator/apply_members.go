@@ -84,7 +84,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 		reg.index, reg.draining, reg.ends, reg.drainingTypes = old.index, old.draining, old.ends, old.drainingTypes
 		reg.conditions = old.conditions
 	}
-	s.slots[n].reg, s.order = reg, nil
+	s.setRegistration(n, reg)
 	if at := s.numbers[r.Info.Store]; at != 0 {
 		s.stores[at-1].node = r.Member.Node
 	}
@@ -126,7 +126,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 		}
 	}
 	if len(d.Types) == 0 {
-		s.slots[n].reg, s.order = nil, nil
+		s.setRegistration(n, nil)
 		s.gone = append(s.gone, departed{d.Member, s.index, d.Cause == protocol.CauseSuperseded})
 		if len(s.gone) > maxGone {
 			s.goneFrom = max(s.goneFrom, s.gone[0].index)
@@ -137,7 +137,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 		c.changed = s.index
 		c.regions = slices.DeleteFunc(slices.Clone(c.regions),
 			func(g protocol.RegionInfo) bool { return slices.Contains(d.Types, g.Type) })
-		s.slots[n].reg = &c
+		s.setRegistration(n, &c)
 	}
 	s.mapChanged()
 	return Result{Members: true}
@@ -146,8 +146,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 // freeOwned takes every shard of a type from a member that serves it no more, and takes the member off as a target.
 func (s *State) freeOwned(t *typeState, n uint32, cause protocol.Cause) {
 	s.stopCopying(t, n, "is gone")
-	for i := range t.owner {
-		i := uint32(i)
+	for _, i := range union(s.indexOf(t).bySlot[n]) {
 		if t.target[i] == n {
 			t.target[i] = 0
 			s.touch(t, i)
@@ -185,7 +184,7 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	}
 	c := *reg
 	c.draining, c.ends, c.changed = d.On, ends, s.index
-	s.slots[n].reg = &c
+	s.setRegistration(n, &c)
 	for _, t := range s.types {
 		if ends {
 			s.stopCopying(t, n, "ends")

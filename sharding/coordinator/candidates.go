@@ -93,7 +93,7 @@ func (m *Machine) watchCandidates() {
 			hosts = m.replicaHosts(t, live)
 		}
 		if !slices.Equal(hosts, r.replicaHosts) {
-			r.replicaHosts, r.copying.standbys.all = hosts, true
+			r.replicaHosts, r.ring, r.copying.standbys.all = hosts, nil, true
 		}
 		m.gathering = m.gathering || slices.ContainsFunc(live, func(who sharding.Member) bool {
 			return m.onProbation(t, who) && m.severityOf(t, who) <= m.severityOf(t, r.candidates[0])

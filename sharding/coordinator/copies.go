@@ -69,6 +69,7 @@ func (s *State) setCopies(t *typeState, i uint32, c protocol.Copies) {
 		c.Task = s.index
 	}
 	t.copies[i] = &c
+	t.index.invalidate(i)
 }
 
 // replaceStandby puts a store in the place of a standby. A zero store leaves the place vacant.
@@ -217,7 +218,11 @@ func (s *State) inherit(t *typeState, i uint32, owner uint32) {
 // stopCopying ends the copying to a member that is gone or drains, and the moves from one that ends.
 func (s *State) stopCopying(t *typeState, n uint32, why string) {
 	store, reg := s.storeAt(n), s.slots[n].reg
-	for _, i := range sortedKeys(t.copies) {
+	x := s.indexOf(t)
+	for _, i := range union(x.byStore[store], x.bySlot[n]) {
+		if t.copies[i] == nil {
+			continue
+		}
 		c := *t.copies[i]
 		drained := reg.drains(t.name) && !reg.ends && slices.Contains(c.Former, store)
 		joins := drained || c.IsStandby(store) && !c.Has(store)
@@ -244,7 +249,7 @@ func (s *State) renumberJoins(store sharding.Incarnation) {
 		return
 	}
 	for _, t := range s.types {
-		for _, i := range sortedKeys(t.copies) {
+		for _, i := range union(s.indexOf(t).byStore[store]) {
 			if c := *t.copies[i]; c.Joiner() == store {
 				c.Task = s.index
 				t.copies[i] = &c

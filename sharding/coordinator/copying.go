@@ -49,7 +49,7 @@ func (m *Machine) reconcileCopies(r *run, t *typeState, i uint32) {
 		return
 	}
 	c := &r.copying
-	c.standbys.shards[i] = struct{}{}
+	c.standbys.changed.add(i)
 	c.regaining.follow(i, t.copies[i])
 	since, was := c.moves[i]
 	switch is := t.isCopying(i); {
@@ -107,7 +107,8 @@ func (m *Machine) replicasStalled(r *run, t *typeState, ch *protocol.SetChange) 
 		if reg := m.state.slots[m.state.newest(m.state.nodeOf(store))].reg; reg != nil && reg.info.Store != store {
 			m.evict(store)
 		}
-		b.failed[l], b.stalled[l], b.shards[uint32(ch.Shard)] = m.at, m.at, struct{}{}
+		b.failed[l], b.stalled[l] = m.at, m.at
+		b.changed.add(uint32(ch.Shard))
 	}
 }
 
@@ -132,6 +133,7 @@ func (m *Machine) driveSets(r *run, t *typeState) {
 	if c.changing || len(c.asked) == 0 {
 		return
 	}
+	m.charge(len(c.asked), costOfRecord)
 	body := &protocol.ChangeSets{Type: t.name}
 	for _, i := range sortedKeys(c.asked)[:min(len(c.asked), homesPerEntry)] {
 		if ch := c.asked[i]; m.state.mayChange(t, &ch) {

@@ -74,12 +74,14 @@ func (s *State) applySetTypeDrain(d *protocol.SetTypeDrain) Result {
 		return Result{}
 	}
 	c := *reg
-	c.changed, s.slots[n].reg = s.index, &c
+	c.changed = s.index
 	if d.On {
 		c.drainingTypes = slices.Insert(slices.Clone(reg.drainingTypes), i, d.Type)
+		s.setRegistration(n, &c)
 		s.stopCopying(s.typeAt(d.Type), n, "drains")
 	} else {
 		c.drainingTypes = slices.Delete(slices.Clone(reg.drainingTypes), i, i+1)
+		s.setRegistration(n, &c)
 		s.countHosts(s.typeAt(d.Type))
 	}
 	s.mapChanged()

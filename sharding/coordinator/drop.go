@@ -137,7 +137,8 @@ func (s *State) applyDropType(e *protocol.DropType) Result {
 	for _, n := range s.members() {
 		if i := slices.Index(s.slots[n].reg.drainingTypes, t.name); i >= 0 {
 			c := *s.slots[n].reg
-			c.drainingTypes, s.slots[n].reg = slices.Concat(c.drainingTypes[:i], c.drainingTypes[i+1:]), &c
+			c.drainingTypes = slices.Concat(c.drainingTypes[:i], c.drainingTypes[i+1:])
+			s.setRegistration(n, &c)
 		}
 	}
 	s.tombstonesChanged()

@@ -38,7 +38,7 @@ func (m *Machine) driveEvacuation(r *run, t *typeState) {
 	for range members {
 		r.evacuated = (r.evacuated + 1) % len(members)
 		n := members[r.evacuated]
-		if !s.severityAt(t, n).sheds() || !slices.Contains(t.owner, n) {
+		if !s.severityAt(t, n).sheds() || len(s.indexOf(t).bySlot[n]) == 0 {
 			continue
 		}
 		switch e := m.evacuationOf(r, t, n); {
@@ -69,7 +69,7 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	fences := stuck && !m.cfg.Off.Health.Fence
 	healthier := func(who sharding.Member) bool { return s.severityAt(t, s.lookup[who]) < grade }
 	hasTarget := slices.ContainsFunc(r.candidates, healthier)
-	heirs := s.holders(t) // a draining one can inherit a released shard, but is no target for a move
+	heirs := maps.Clone(s.holders(t)) // a draining one can inherit a released shard, but is no target for a move
 	maps.DeleteFunc(heirs, func(_ sharding.Incarnation, h uint32) bool {
 		who := s.slots[h].member
 		unproven := healthier(who) && m.health.Unproven(who, t.name) && hasTarget && !m.isCandidate(r, who)
@@ -79,9 +79,8 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
 	lasted, unreachable := severityFor(t, symptoms).sheds(), m.health.Cut(m.cfg.Self, owner)
 	room, promoted := int(m.leaveRoom(r, t)), map[uint32]int{}
-	for k, o := range t.owner {
-		i := uint32(k)
-		if o != n || t.state[i] == protocol.Fenced || len(e.fence) == homesPerEntry {
+	for _, i := range union(s.indexOf(t).bySlot[n]) {
+		if t.owner[i] != n || t.state[i] == protocol.Fenced || len(e.fence) == homesPerEntry {
 			continue
 		}
 		heir := s.heirOf(t, i, heirs, promoted)

@@ -202,7 +202,7 @@ func (m *Machine) handOffRefused(from sharding.Member, msg *protocol.HandOffRefu
 		return
 	}
 	if p := m.peers[from]; p != nil && p.synced && msg.Epoch < msg.Asked {
-		p.sent = sharding.Revision{}
+		p.sent, m.published = sharding.Revision{}, sharding.Revision{}
 	}
 	if t.state[i] == protocol.Moving && msg.Epoch == msg.Asked {
 		m.order(t, i, workStart, from)

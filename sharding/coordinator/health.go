@@ -66,14 +66,14 @@ func (s *State) applySetHealth(h *protocol.SetHealth) Result {
 	}
 	c := *reg
 	c.conditions, c.changed = append(protocol.Conditions(nil), h.Conditions...), s.index
-	s.slots[n].reg = &c
+	s.setRegistration(n, &c)
 	for _, t := range s.types {
 		// Slowness aborts no move, because the copy itself may be its cause.
 		if now := severityFor(t, c.conditions); now < cutOff || now <= severityFor(t, reg.conditions) {
 			continue
 		}
-		for _, i := range sortedKeys(t.copies) { // a standby takes over sooner than a copy can finish
-			if t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && len(t.copies[i].Set) > 1) {
+		for _, i := range union(s.indexOf(t).bySlot[n]) { // a standby takes over sooner than a copy can finish
+			if t.isCopying(i) && t.copies[i] != nil && (t.target[i] == n || t.owner[i] == n && len(t.copies[i].Set) > 1) {
 				s.abortMove(t, i, fmt.Sprintf("node %s is unhealthy", h.Member.Node))
 				s.touch(t, i)
 			}

@@ -55,14 +55,18 @@ func (m *Machine) driveHomes(r *run, t *typeState) {
 		return
 	}
 	r.wishing = m.at.Add(pace(len(r.wishes)))
-	var shards []uint32
+	var due shardQueue
 	r.wishDue = never
-	for i, w := range r.wishes { // unordered: sorted below
+	for i, w := range r.wishes { // unordered: into a set
 		if m.at >= w.notBefore {
-			shards = append(shards, i)
+			due.add(i)
 		} else {
 			r.wishDue = min(r.wishDue, w.notBefore)
 		}
+	}
+	var shards []uint32
+	for due.size > 0 {
+		shards = append(shards, due.pop())
 	}
 	if len(shards) == 0 {
 		return
@@ -84,7 +88,6 @@ func (m *Machine) driveHomes(r *run, t *typeState) {
 		})
 		return
 	}
-	slices.Sort(shards)
 	if len(shards) > HomesPerQuestion {
 		shards, r.wishing = shards[:HomesPerQuestion], 0 // the others follow as soon as these have their homes
 	}

@@ -12,19 +12,23 @@ func (m *Machine) standbys(in *pluginapi.Snapshot, t *typeState, index []uint32)
 	if len(t.copies) == 0 {
 		return
 	}
-	holders := m.state.holders(t)
-	for i, c := range t.copies { // unordered: each into its place, or sorted below
+	holders, nodes := m.state.holders(t), []uint32{pluginapi.NoOwner} // by the number of a store
+	for _, store := range m.state.stores {
+		nodes = append(nodes, index[holders[store.id]])
+	}
+	shards := m.state.indexOf(t).shards
+	for i := range shards {
 		column := &in.Standby
-		for _, store := range c.Standbys() {
-			switch node := index[holders[store]]; {
+		for k, number := range shards[i].standbys {
+			switch node := nodes[number]; {
 			case node == pluginapi.NoOwner:
-			case c.Has(store):
+			case shards[i].inSync[k]:
 				if *column == nil {
 					*column = slices.Repeat([]uint32{pluginapi.NoOwner}, int(t.numShards))
 				}
 				(*column)[i], column = node, &in.Standby2
 			default:
-				in.Joining = append(in.Joining, pluginapi.Pin{Shard: i, Node: int(node)})
+				in.Joining = append(in.Joining, pluginapi.Pin{Shard: uint32(i), Node: int(node)})
 			}
 		}
 	}

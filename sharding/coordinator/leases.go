@@ -81,7 +81,7 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 	}
 	p.hears(msg.Count)
 	p.arrived = m.at
-	p.renewal = &renewal{msg, m.at}
+	p.renewal, m.renewing = &renewal{msg, m.at}, true
 	if msg.Backup != nil {
 		m.restoreLoads(msg.Backup)
 	}
@@ -93,16 +93,18 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 // grant proposes one entry for all renewals that wait; those that come in meanwhile share the next. The
 // entry is appended after they came in, so once it has committed no later leader can have missed it.
 func (m *Machine) grant() {
-	if m.granting {
+	if m.granting || !m.renewing {
 		return
 	}
+	m.renewing = false
 	var members []sharding.Member
 	var waiting []*renewal
 	var counts []protocol.StoreCount
 	news := false
 	for _, n := range m.state.members() {
 		who := m.state.slots[n].member
-		if p := m.peers[who]; p != nil && p.renewal != nil && p.synced && !p.dropping {
+		p := m.peers[who]
+		if p != nil && p.renewal != nil && p.synced && !p.dropping {
 			members, waiting = append(members, who), append(waiting, p.renewal)
 			counts = append(counts, protocol.StoreCount{})
 			if c := m.state.news(who, p.renewal.msg.Count); c != nil {
@@ -110,6 +112,7 @@ func (m *Machine) grant() {
 			}
 			p.renewal = nil
 		}
+		m.renewing = m.renewing || p != nil && p.renewal != nil
 	}
 	if len(members) == 0 {
 		return

@@ -110,8 +110,7 @@ type report struct {
 	interval time.Duration // since the node's last one
 }
 
-// reported enters a node's report. It takes one pass over the owners of all shards, since what the node owns and does
-// not list is idle or empty.
+// reported enters a node's report. What the node owns and does not list is idle or empty.
 func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoad) {
 	m.loads.reports++
 	r := report{NodeLoad: load, number: m.loads.reports, slot: m.state.lookup[from], interval: time.Second}
@@ -154,7 +153,8 @@ func (m *Machine) unlisted(t *typeState, r report) {
 	loads.sized = loads.sized || r.State != nil && t.keepsState()
 	// An older release lists no shard that is in PostgreSQL.
 	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.keepsState())
-	for i, owner := range t.owner {
+	for i := range m.state.indexOf(t).bySlot[r.slot] { // unordered: each is entered alone, and the totals are sums
+		owner := t.owner[i]
 		if owner != r.slot {
 			continue
 		}

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
@@ -17,9 +18,13 @@ type Machine struct {
 	state *State
 	seed  uint64
 
-	at   sharding.Instant
-	wall int64
-	cmds []Command
+	at      sharding.Instant
+	wall    int64
+	cmds    []Command
+	updates map[sharding.Revision][]*protocol.ShardMapUpdate // see updateFrom
+
+	effort    time.Duration    // of this step: see effort.go
+	busyUntil sharding.Instant // background work has used its share of the time until then
 
 	lastResult Result // of the last committed entry
 
@@ -38,11 +43,15 @@ type Machine struct {
 	loads      loadTable
 	health     *health.Detector
 	runs       map[sharding.TypeName]*run
-	starts     []*starts               // by slot
-	pending    map[uint64]pending      // by command number
-	commands   uint64                  // last command number
-	asks       uint64                  // last ask number
-	granting   bool                    // one GrantLeases in flight
+	starts     []*starts          // by slot
+	pending    map[uint64]pending // by command number
+	commands   uint64             // last command number
+	asks       uint64             // last ask number
+	granting   bool               // one GrantLeases in flight
+	renewing   bool               // some renewal waits for the next one
+	published  sharding.Revision  // all members have been sent this revision, or wait for the draft
+	draft      *draft
+	resume     *typeState              // the first type for which the last step had no time
 	settled    sharding.Instant        // leases under a longer TTL than the present one have lapsed after this
 	shortening bool                    // a SettleTTL in flight
 	placing    *asking                 // the last question for homes, until it is answered; see mayPlace
@@ -51,6 +60,7 @@ type Machine struct {
 	lapses     map[sharding.Member]lapse
 	hinted     map[sharding.Member]sharding.Instant
 	offers     map[sharding.Incarnation]offer            // by store
+	watchAt    sharding.Instant                          // candidates are not looked at before
 	judgeAt    sharding.Instant                          // a tick does not evaluate health before
 	replaceAt  sharding.Instant                          // when to look for replaced stores
 	heardAt    map[sharding.Incarnation]sharding.Instant // by store: the last health report of its node
@@ -126,6 +136,7 @@ func (m *Machine) reset() {
 	m.pending = map[uint64]pending{}
 	m.starts, m.loads = nil, loadTable{}
 	m.placing, m.turn = nil, 0
+	m.published, m.draft, m.resume = sharding.Revision{}, nil, nil
 	m.health = health.NewDetector(m.cfg.Self, m.cfg.Off.Health)
 	m.coming, m.lapses = map[sharding.NodeID]int{}, map[sharding.Member]lapse{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
@@ -152,7 +163,7 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 		m.awake = at.Add(m.ttl() / 2)
 	}
 	m.at = max(m.at, at)
-	m.cmds = nil
+	m.cmds, m.updates, m.effort = nil, nil, 0
 	if !m.elected && len(m.pending) > 0 { // see Restore
 		m.fail(CodeUnknownOutcome)
 	}
@@ -229,11 +240,18 @@ func (m *Machine) lead() {
 	live := m.living()
 	for _, t := range m.state.types {
 		r := m.run(t)
-		for i := range t.state {
-			m.reconcile(r, t, uint32(i), true)
+		handed, indexed := t.handed(), m.state.indexOf(t).shards
+		for i := range t.numShards {
+			atRest := t.state[i] == protocol.Homed && t.target[i] == 0 && !handed.has(i) ||
+				t.state[i] == protocol.Unassigned && (t.epoch[i] == 0 || t.storeOf(i) != 0)
+			if !atRest || indexed[i].hasPreferred {
+				m.reconcile(r, t, i, true)
+			}
 		}
+		m.charge(len(t.state), costOfScan)
+		r.copying.standbys.all = true
 		r.candidates, r.none = m.candidates(t, live), m.state.index
-		r.replicaHosts = m.replicaHosts(t, live)
+		r.replicaHosts, r.ring = m.replicaHosts(t, live), nil
 		m.prepare(t)
 		if t.strategy.shadow.on() {
 			m.do(PrepareShadow{Type: t.name, Spec: t.strategy.shadow.spec})
@@ -314,6 +332,7 @@ func (m *Machine) committed(ev Committed) {
 		m.releaseDropped(dropping)
 	}
 	m.lastResult = r
+	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)
 	if r.Strategy != "" {
 		m.prepare(m.state.typeAt(r.Strategy))
@@ -551,15 +570,22 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 
 // drive does whatever is due. It looks at members and at types, and at shards only where something is due for them.
 func (m *Machine) drive() {
-	if m.joined {
-		m.joined = false
+	if m.joined && m.at >= m.watchAt {
+		m.joined, m.watchAt = false, m.at.Add(m.watchInterval())
 		m.watchCandidates()
 	}
 	m.publish()
 	m.grant()
 	first := m.turn
+	if m.resume != nil {
+		first, m.resume = max(slices.Index(m.state.types, m.resume), 0), nil
+	}
 	for i := range m.state.types {
 		t := m.state.types[(first+i)%len(m.state.types)]
+		if i > 0 && m.effort >= maxEffort {
+			m.resume = t
+			break
+		}
 		r := m.run(t)
 		if m.at < r.retryAt {
 			continue

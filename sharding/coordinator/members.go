@@ -147,28 +147,34 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 	m.publishTo(from, p)
 	n, _ := m.state.registered(from)
 	for _, t := range m.state.types {
-		r := m.run(t)
-		serves := make([]sharding.Epoch, t.numShards)
-		for _, ts := range msg.Owned {
-			if ts.Type != t.name {
-				continue
-			}
-			for _, se := range ts.Shards {
-				if uint32(se.Shard) < t.numShards {
-					serves[se.Shard] = se.Epoch
-				}
-			}
-		}
-		for i, o := range t.owner {
-			if o == n && t.state[i] == protocol.Homed && serves[i] != t.epoch[i] {
-				m.queueStart(r, t, uint32(i))
-			}
-		}
+		m.startMissing(t, n, msg.Owned)
 	}
 	for _, g := range msg.Regions {
 		m.proposeFromFile(g)
 	}
 	m.joined = true
+}
+
+// startMissing has a member start the shards that it owns and does not serve.
+func (m *Machine) startMissing(t *typeState, n uint32, owned []protocol.TypeShards) {
+	serves := make(shardSet, (t.numShards+63)/64)
+	for _, ts := range owned {
+		for _, se := range ts.Shards {
+			if ts.Type == t.name && t.owns(uint32(se.Shard), se.Epoch) {
+				serves.set(uint32(se.Shard))
+			}
+		}
+	}
+	var missing []uint32
+	for i := range m.state.indexOf(t).bySlot[n] { // unordered: sorted below
+		if t.owner[i] == n && t.state[i] == protocol.Homed && !serves.has(i) {
+			missing = append(missing, i)
+		}
+	}
+	slices.Sort(missing)
+	for _, i := range missing {
+		m.queueStart(m.run(t), t, i)
+	}
 }
 
 // refusals lists the regions that can't be registered, and why.
@@ -305,7 +311,12 @@ func (m *Machine) eager() {
 		if !t.eager || r.placed || uint32(len(m.live)) < t.expect || len(r.candidates) == 0 {
 			continue
 		}
+		if m.effort >= maxEffort {
+			m.changed = true // the next look goes on
+			return
+		}
 		r.placed = true
+		m.charge(len(t.state), costOfRecord)
 		for i, st := range t.state {
 			if st == protocol.Unassigned && t.storeOf(uint32(i)) == 0 {
 				r.wish(uint32(i), protocol.CauseEager)

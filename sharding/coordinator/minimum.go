@@ -191,7 +191,8 @@ func (m *Machine) forgetStore(node sharding.NodeID) (e *protocol.Entry) {
 		for _, t := range s.types {
 			b := &m.run(t).copying.standbys
 			b.faulty[st.id], b.all = m.at, true
-			if slices.ContainsFunc(sortedKeys(t.copies), func(i uint32) bool { return t.copies[i].Has(st.id) }) {
+			has := func(i uint32) bool { return t.copies[i].Has(st.id) }
+			if slices.ContainsFunc(union(s.indexOf(t).byStore[st.id]), has) {
 				e = &protocol.Entry{Kind: protocol.KindEvictStore, EvictStore: &protocol.EvictStore{Store: st.id}}
 			}
 		}
@@ -204,7 +205,7 @@ func (s *State) evictable(t *typeState, store sharding.Incarnation) []uint32 {
 	if s.bringer(store, "") != 0 {
 		return nil
 	}
-	return slices.DeleteFunc(sortedKeys(t.copies), func(i uint32) bool {
+	return slices.DeleteFunc(union(s.indexOf(t).byStore[store]), func(i uint32) bool {
 		return !t.copies[i].Has(store) || t.state[i] != protocol.Homed
 	})
 }

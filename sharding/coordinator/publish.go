@@ -10,8 +10,25 @@ import (
 // Delta gives what changed in the map since revision from, as of now: a full
 // map where from is zero, unknown, or too long ago.
 func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpdate {
+	return s.delta(term, from, func(t *typeState, since uint64) (records []protocol.ShardRecord) {
+		changed := t.changedSince(since)
+		records = slices.Grow(records, len(changed))
+		for _, i := range changed {
+			records = append(records, s.record(t, i))
+		}
+		return records
+	})
+}
+
+func (s *State) needsFullMap(from sharding.Revision) bool {
+	return from.Index == 0 || from.Index > s.revision.Index || from.Index < s.goneFrom
+}
+
+func (s *State) delta(
+	term uint64, from sharding.Revision, records func(t *typeState, since uint64) []protocol.ShardRecord,
+) *protocol.ShardMapUpdate {
 	u := &protocol.ShardMapUpdate{Term: term, From: from, To: s.revision}
-	if from.Index == 0 || from.Index > s.revision.Index || from.Index < s.goneFrom {
+	if s.needsFullMap(from) {
 		u.From, u.Full = sharding.Revision{}, true
 		u.Drops = s.Drops()
 	}
@@ -20,11 +37,7 @@ func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpd
 		if !u.Full && t.changed <= since && t.created <= since {
 			continue
 		}
-		d := protocol.TypeDelta{Type: t.name, NumShards: t.numShards}
-		for _, i := range t.changedSince(since) {
-			d.Shards = append(d.Shards, s.record(t, i))
-		}
-		u.Types = append(u.Types, d)
+		u.Types = append(u.Types, protocol.TypeDelta{Type: t.name, NumShards: t.numShards, Shards: records(t, since)})
 	}
 	for _, n := range s.members() {
 		if u.Full || s.slots[n].reg.changed > since {
@@ -59,26 +72,95 @@ func (t *typeState) changedSince(index uint64) (changed []uint32) {
 
 // publish sends each member that has registered with this leader what its map lacks.
 func (m *Machine) publish() {
-	var last []*protocol.ShardMapUpdate // most members lack the same
-	var from sharding.Revision
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
-		p := m.peers[who]
-		if p == nil || !p.synced || p.sent == m.state.revision {
-			continue
+	s := m.state
+	if m.published == s.revision && m.draft == nil {
+		return
+	}
+	full := m.finishDraft()
+	if m.published == s.revision && full == nil {
+		return
+	}
+	m.published = s.revision
+	for _, n := range s.members() {
+		who := s.slots[n].member
+		switch p := m.peers[who]; {
+		case p == nil || !p.synced || p.sent == s.revision:
+		case full != nil && s.needsFullMap(p.sent):
+			m.sendMap(who, p, full)
+		case !m.awaitsDraft(p):
+			m.sendMap(who, p, m.updateFrom(p.sent))
 		}
-		if last == nil || from != p.sent {
-			from = p.sent
-			last = m.state.Delta(m.term, from).Parts(m.cfg.MapPart)
-		}
-		m.sendMap(who, p, last)
 	}
 }
 
 func (m *Machine) publishTo(who sharding.Member, p *peer) {
-	if p.synced && p.sent != m.state.revision {
-		m.sendMap(who, p, m.state.Delta(m.term, p.sent).Parts(m.cfg.MapPart))
+	if p.synced && p.sent != m.state.revision && !m.awaitsDraft(p) {
+		m.sendMap(who, p, m.updateFrom(p.sent))
 	}
+}
+
+// updateFrom returns the parts of a delta. It makes each once in a step, because most members lack the same.
+func (m *Machine) updateFrom(from sharding.Revision) []*protocol.ShardMapUpdate {
+	if m.updates == nil {
+		m.updates = map[sharding.Revision][]*protocol.ShardMapUpdate{}
+	}
+	if parts := m.updates[from]; parts == nil || parts[0].To != m.state.revision {
+		m.updates[from] = m.state.Delta(m.term, from).Parts(m.cfg.MapPart)
+	}
+	return m.updates[from]
+}
+
+// draft is a full map that is too large to be made in one step. Shards that change meanwhile are corrected at the end,
+// so the result is the map of that moment. All members that need a full map by then share it.
+type draft struct {
+	began   uint64           // index of the log
+	next    sharding.Instant // of the next slice
+	records map[*typeState][]protocol.ShardRecord
+}
+
+// awaitsDraft reports whether a member has to wait for a draft, and begins one if so.
+func (m *Machine) awaitsDraft(p *peer) bool {
+	if !m.state.needsFullMap(p.sent) {
+		return false
+	}
+	shards := uint32(0)
+	for _, t := range m.state.types {
+		shards += t.numShards
+	}
+	if m.draft == nil && shards > sharding.MaxShards {
+		m.draft = &draft{began: m.state.index, records: map[*typeState][]protocol.ShardRecord{}}
+	}
+	return m.draft != nil
+}
+
+// finishDraft works on the draft, and returns its parts once it is complete.
+func (m *Machine) finishDraft() []*protocol.ShardMapUpdate {
+	s, d := m.state, m.draft
+	if d == nil || m.at < d.next { // not hasTime: a node without a map serves nothing, so it comes first
+		return nil
+	}
+	for _, t := range s.types {
+		records := slices.Grow(d.records[t], int(t.numShards)-len(d.records[t]))
+		for len(records) < int(t.numShards) && m.effort < maxEffort {
+			records = append(records, s.record(t, uint32(len(records))))
+			m.charge(1, costOfRecord)
+		}
+		if d.records[t] = records; len(records) < int(t.numShards) {
+			d.next = m.at.Add(2 * maxEffort)
+			return nil
+		}
+	}
+	m.draft = nil
+	return s.delta(m.term, sharding.Revision{}, func(t *typeState, _ uint64) []protocol.ShardRecord {
+		records := d.records[t]
+		for _, i := range t.changedSince(d.began) {
+			records[i] = s.record(t, i)
+		}
+		if !slices.Contains(t.changedAt, 0) {
+			return records
+		}
+		return slices.DeleteFunc(records, func(r protocol.ShardRecord) bool { return t.changedAt[r.Shard] == 0 })
+	}).Parts(m.cfg.MapPart)
 }
 
 // sendMap sends the parts of an update, which receivers share and must not change.

@@ -78,7 +78,8 @@ func (m *Machine) driveRegain(r *run, t *typeState) {
 	if g.since == 0 || len(moves) > 0 || away != g.away {
 		g.since = m.at
 	}
-	g.next, g.away = m.at.Add(regainEvery), away
+	m.charge(len(g.shards), costOfHost)
+	g.next, g.away = m.at.Add(max(regainEvery, 50*pace(len(g.shards)))), away
 	m.plan(r, t, protocol.Decision{Cause: protocol.CauseStore, Seq: t.strategy.seq}, moves)
 }
 

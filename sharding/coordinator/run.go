@@ -23,6 +23,7 @@ type run struct {
 	placed     bool              // eager placement has been asked for
 
 	replicaHosts []sharding.Member // may get standbys, as of the last look
+	ring         *ring             // of replicaHosts: see ringOf
 	evacuateAt   sharding.Instant  // unhealthy owners are not looked at before
 	reallocateAt sharding.Instant  // nor is the strategy asked about their shards
 	evacuated    int               // the place in State.members of the last one

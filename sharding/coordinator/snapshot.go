@@ -338,6 +338,7 @@ func (s *State) Restore(b []byte) error {
 		for i := range t.state {
 			n.count(t, uint32(i))
 		}
+		n.indexOf(t)
 	}
 	*s = *n
 	return nil

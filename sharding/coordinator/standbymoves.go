@@ -94,7 +94,8 @@ func (m *Machine) standbysPlanned(r *run, t *typeState, a *asking, plan pluginap
 		move := standbyMove{s.storeAt(s.lookup[a.members[mv.From]]), s.storeAt(s.lookup[a.members[mv.To]])}
 		_, taken := b.moves[i]
 		if !taken && planned < room && joiners[t.owner[i]] < maxJoiners && m.mayMoveStandby(r, t, i, move) {
-			b.moves[i], b.shards[i] = move, struct{}{}
+			b.moves[i] = move
+			b.changed.add(i)
 			joiners[t.owner[i]]++
 			planned++
 		}
@@ -157,10 +158,14 @@ func (m *Machine) balanceStandbys(r *run, t *typeState) {
 	if !b.due || m.at < b.notBefore || b.planning || r.phase != idle || r.moving > 0 || len(r.queue.moves) > 0 {
 		return
 	}
+	if m.effort >= maxEffort {
+		return
+	}
 	if b.due = false; s.paused || m.awaitsReturn(r) || s.standbysWanted(t) == 0 {
 		return
 	}
 	b.notBefore = m.at.Add(50 * pace(int(t.numShards)))
+	m.charge(len(t.owner), costOfRecord)
 	nodes, stores := m.standbyNodes(r)
 	shards, numbers, settled := m.standbyShards(t, stores, b.sizes)
 	if !settled || len(shards) == 0 {
@@ -171,19 +176,31 @@ func (m *Machine) balanceStandbys(r *run, t *typeState) {
 	})
 	for _, mv := range moves {
 		i := numbers[mv.Shard]
-		b.moves[i], b.shards[i] = standbyMove{stores[mv.From], stores[mv.To]}, struct{}{}
+		b.moves[i] = standbyMove{stores[mv.From], stores[mv.To]}
+		b.changed.add(i)
 	}
 	b.uneven = len(moves) > 0
 	m.noteStandbys(t, len(moves), "they are uneven")
 }
 
 func (m *Machine) standbyNodes(r *run) (nodes []spread.Node, stores []sharding.Incarnation) {
+	var members []sharding.Member
+	index := map[sharding.Member]int{}
 	for _, who := range r.candidates {
 		if _, reg := m.state.registered(who); reg != nil {
 			nodes = append(nodes, spread.Node{
 				Weight: float64(cmp.Or(reg.info.Capacity, 100)), Zone: reg.info.Zone, Room: m.diskRoom(who),
 			})
-			stores = append(stores, reg.info.Store)
+			index[who], members, stores = len(stores), append(members, who), append(stores, reg.info.Store)
+		}
+	}
+	if g := m.ringOf(r); g != nil {
+		for n, who := range members {
+			for _, neighbor := range g.neighborsOf(who) {
+				if k, is := index[neighbor]; is {
+					nodes[n].Neighbors = append(nodes[n].Neighbors, k)
+				}
+			}
 		}
 	}
 	return nodes, stores
@@ -194,23 +211,31 @@ func (m *Machine) standbyNodes(r *run) (nodes []spread.Node, stores []sharding.I
 func (m *Machine) standbyShards(t *typeState, stores []sharding.Incarnation, sizes []uint64) (
 	shards []spread.Shard, numbers []uint32, settled bool,
 ) {
-	index := make(map[sharding.Incarnation]int, len(stores))
+	s := m.state
+	byNumber := slices.Repeat([]int{spread.None}, len(s.stores)+1)
 	for n, store := range stores {
-		index[store] = n
+		if number := s.numbers[store]; number != 0 {
+			byNumber[number] = n
+		}
 	}
+	bySlot := make([]int, len(s.slots))
+	for n := range bySlot {
+		bySlot[n] = byNumber[s.numbers[s.storeAt(uint32(n))]]
+	}
+	indexed := s.indexOf(t).shards
+	shards, numbers = make([]spread.Shard, 0, len(t.copies)), make([]uint32, 0, len(t.copies))
 	for i := range t.numShards {
-		c := t.copies[i]
-		if c == nil || t.owner[i] == 0 || c.Standby.IsZero() && len(c.Former) == 0 {
+		e := &indexed[i]
+		if e.owner == 0 || e.standbys[0] == 0 && !e.hasFormer {
 			continue
 		}
-		if !t.isSettled(i) || sizes != nil && sizes[i] == pluginapi.UnknownBytes {
+		if !e.settled || sizes != nil && sizes[i] == pluginapi.UnknownBytes {
 			return nil, nil, false
 		}
-		owner, known := index[m.state.storeAt(t.owner[i])]
-		shard := spread.Shard{Owner: owner, Standbys: [2]int{spread.None, spread.None}}
-		for k, store := range c.Standbys() {
-			n, is := index[store]
-			shard.Standbys[k], known = n, known && is
+		shard := spread.Shard{Owner: bySlot[e.owner]}
+		known := shard.Owner != spread.None
+		for k, number := range e.standbys {
+			shard.Standbys[k], known = byNumber[number], known && (number == 0 || byNumber[number] != spread.None)
 		}
 		if sizes != nil {
 			shard.Bytes = float64(sizes[i])

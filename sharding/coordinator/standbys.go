@@ -11,7 +11,8 @@ import (
 )
 
 // The leader gives each shard as many standbys as its type asks for: in other zones than its other replicas where
-// possible, and else wherever a hash of shard and store says. So the shards of a lost node go to all the others.
+// possible, and else wherever a hash of shard and store says. So the shards of a lost node go to all its neighbors (see
+// neighbors.go).
 //
 // A standby stays until its owner drops it or reports it as stalled, an operator drains its node, another zone can have
 // it, or it is moved for balance (see standbymoves.go). The place of one that is only absent stays vacant for a
@@ -22,9 +23,11 @@ import (
 
 // standbys is what the leader has yet to see to.
 type standbys struct {
-	all      bool // members have changed: every shard is looked at
-	shards   map[uint32]struct{}
-	again    sharding.Instant // all are looked at then; 0: no
+	all      bool       // members have changed: every shard is to be looked at
+	changed  shardQueue // these come first
+	others   shardQueue
+	retries  delayed // a host that has just failed may be tried again
+	awaiting delayed // a former replica may come back, or be given up
 	planning bool
 	failed   map[link]sharding.Instant
 	stalled  map[link]sharding.Instant
@@ -33,9 +36,28 @@ type standbys struct {
 	standbyMoves
 }
 
+// delayed are shards that are looked at again after a while.
+type delayed struct {
+	shardQueue
+	since sharding.Instant
+}
+
+func (d *delayed) add(i uint32, now sharding.Instant) {
+	if d.size == 0 {
+		d.since = now
+	}
+	d.shardQueue.add(i)
+}
+
+// release moves the shards to a queue after pauseFor, or later if they are so many that they would keep the leader busy.
+func (d *delayed) release(to *shardQueue, now sharding.Instant) {
+	if d.size > 0 && now.Sub(d.since) >= max(pauseFor, 50*costOfStandbys*time.Duration(d.size)) {
+		to.absorb(&d.shardQueue)
+	}
+}
+
 func newStandbys() standbys {
 	return standbys{
-		shards:  map[uint32]struct{}{},
 		failed:  map[link]sharding.Instant{},
 		stalled: map[link]sharding.Instant{},
 		faulty:  map[sharding.Incarnation]sharding.Instant{},
@@ -66,12 +88,17 @@ func (m *Machine) shuns(r *run, l link, d time.Duration) bool {
 // standbysWanted is the most that the file of any host asks for, so a rolling restart raises it at its first node, and
 // lowers it at its last. It is never too few for min_replicas.
 func (s *State) standbysWanted(t *typeState) int {
-	wanted := int(t.minimum.value()) - 1
-	for _, n := range s.members() {
-		if g := s.slots[n].reg.region(t.name); g != nil && g.Hosts {
-			wanted = max(wanted, int(g.Standby))
+	cache := s.memberIndex().standbys
+	asked, known := cache[t]
+	if !known {
+		for _, n := range s.members() {
+			if g := s.slots[n].reg.region(t.name); g != nil && g.Hosts {
+				asked = max(asked, int(g.Standby))
+			}
 		}
+		cache[t] = asked
 	}
+	wanted := max(asked, int(t.minimum.value())-1)
 	if !s.hasMinimum() {
 		return min(wanted, 1)
 	}
@@ -80,46 +107,57 @@ func (s *State) standbysWanted(t *typeState) int {
 
 func (m *Machine) driveStandbys(r *run, t *typeState) {
 	b := &r.copying.standbys
-	if b.again != 0 && m.at >= b.again {
-		b.all, b.again = true, 0
-	}
 	m.balanceStandbys(r, t)
-	if b.planning || !b.all && len(b.shards) == 0 || !t.keepsState() {
+	if b.planning || !t.keepsState() {
 		return
 	}
-	shards, all := sortedKeys(b.shards), b.all
-	b.all, b.shards = false, map[uint32]struct{}{}
+	b.retries.release(&b.changed, m.at)
+	b.awaiting.release(&b.others, m.at)
+	if b.all {
+		b.all = false
+		b.others.fill(t.numShards)
+	}
+	if b.changed.size+b.others.size == 0 {
+		return
+	}
 	wanted := m.state.standbysWanted(t)
 	if !m.state.hasCopies() || wanted == 0 && len(t.copies) == 0 {
+		b.changed, b.others = shardQueue{}, shardQueue{}
 		return
 	}
-	if all {
-		shards = shards[:0]
-		for i := range t.numShards {
-			shards = append(shards, i)
-		}
+	if t.numShards <= plansPerEntry { // one entry can hold all
+		b.changed.absorb(&b.others)
 	}
-	body := &protocol.PlanStandbys{Type: t.name}
-	for _, i := range shards {
-		if t.store[i] == 0 || t.state[i] != protocol.Homed {
-			continue
-		}
-		plan := protocol.ShardStore{Shard: sharding.ShardID(i), Epoch: t.epoch[i]}
-		c := m.state.copiesOf(t, i)
-		plan.Store, plan.Second = m.standbysFor(r, t, i, &c, wanted)
-		if plan.Store != c.Standby || plan.Second != c.Second || len(c.Former) > 0 && len(c.Set) > wanted {
-			body.Standbys = append(body.Standbys, plan)
-		}
-		if b.all = len(body.Standbys) == homesPerEntry; b.all {
-			break
-		}
+	body := &protocol.PlanStandbys{Type: t.name, Standbys: m.planStandbys(r, t, &b.changed, wanted)}
+	if len(body.Standbys) == 0 {
+		body.Standbys = m.planStandbys(r, t, &b.others, wanted)
 	}
-	clear(b.moves)
 	if b.planning = len(body.Standbys) > 0; b.planning {
 		m.proposeFor(r, &protocol.Entry{Kind: protocol.KindPlanStandbys, PlanStandbys: body}, func(res Result) {
 			b.planning, b.all = false, b.all || res.isOpen()
 		})
 	}
+}
+
+// plansPerEntry keeps the step short that applies a PlanStandbys.
+const plansPerEntry = 1024
+
+// planStandbys takes shards from a queue while there is time, and returns the plans of those that need one.
+func (m *Machine) planStandbys(r *run, t *typeState, q *shardQueue, wanted int) (plans []protocol.ShardStore) {
+	for q.size > 0 && len(plans) < plansPerEntry && m.hasTime() {
+		m.charge(1, costOfStandbys)
+		i := q.pop()
+		if t.store[i] != 0 && t.state[i] == protocol.Homed {
+			plan := protocol.ShardStore{Shard: sharding.ShardID(i), Epoch: t.epoch[i]}
+			c := m.state.copiesOf(t, i)
+			plan.Store, plan.Second = m.standbysFor(r, t, i, &c, wanted)
+			if plan.Store != c.Standby || plan.Second != c.Second || len(c.Former) > 0 && len(c.Set) > wanted {
+				plans = append(plans, plan)
+			}
+		}
+		delete(r.copying.standbys.moves, i)
+	}
+	return plans
 }
 
 // standbysFor returns the stores that are to have a shard's standbys. first is zero only if both are.
@@ -149,7 +187,7 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 			plan[k] = awaited[back]
 		}
 		awaited = slices.Delete(awaited, max(back, 0), max(back, 0)+1)
-		m.lookAgain(r)
+		r.copying.standbys.awaiting.add(i, m.at)
 	}
 	if plan[0].IsZero() {
 		return plan[1], plan[0]
@@ -168,12 +206,6 @@ func (s *State) blocksOnShutdown(c *protocol.Copies) bool {
 		}
 	}
 	return parting && staying < int(c.Min)
-}
-
-func (m *Machine) lookAgain(r *run) {
-	if b := &r.copying.standbys; b.again == 0 {
-		b.again = m.at.Add(pauseFor)
-	}
 }
 
 // isStalled says that the owner of a shard has just reported a replica as stalled.
@@ -245,25 +277,26 @@ func (m *Machine) standbyFor(
 			anyZone, anyHealth = false, false
 		}
 	}
-	for _, who := range r.replicaHosts {
+	consider := func(who sharding.Member) {
+		m.charge(1, costOfHost)
 		_, reg := s.registered(who)
 		if !s.fit(t, who) || !anyZone && !newZone(reg.info.Zone) || !anyHealth && !reg.conditions.Prompt() {
-			continue
+			return
 		}
 		store := reg.info.Store
 		if store == owner.Store || store == other || store == present {
-			continue
+			return
 		}
 		l := link{owner.Store, store}
 		shunned, cut := m.shuns(r, l, shunFor), m.health.Cut(s.slots[t.owner[i]].member, who)
 		if shunned || cut {
-			m.lookAgain(r)
+			r.copying.standbys.retries.add(i, m.at)
 		}
 		if cut || shunned && !anyZone || m.shuns(r, l, pauseFor) {
 			if best.IsZero() && c.Has(present) { // a drained replica stays while its replacement is to be tried again
 				best = present
 			}
-			continue
+			return
 		}
 		rank := mix(binary.LittleEndian.Uint64(store[:])^mix(uint64(i)))>>6 | 1
 		merits := [...]bool{ // the least important first
@@ -277,6 +310,15 @@ func (m *Machine) standbyFor(
 		}
 		if rank > bestRank {
 			best, bestRank = store, rank
+		}
+	}
+	for _, who := range m.standbyHosts(r, s.slots[t.owner[i]].member, c.Set, c.Former) {
+		consider(who)
+	}
+	// A replica on a distant host is better than none, or than one that holds up commits.
+	if lacks := best.IsZero() || anyZone && best == present; lacks && r.ring != nil {
+		for _, who := range r.replicaHosts {
+			consider(who)
 		}
 	}
 	return best

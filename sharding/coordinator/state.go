@@ -40,8 +40,9 @@ type State struct {
 	types    []*typeState    // sorted by name
 	drops    []protocol.Drop // likewise: see drop.go
 
-	order   []uint32    // of members(); nil: to be made again
-	touched []TypeShard // by the entry being applied
+	order   []uint32     // of members(); nil: to be made again
+	derived *memberIndex // likewise
+	touched []TypeShard  // by the entry being applied
 }
 
 // slot is a member that is registered or that shards still refer to.
@@ -111,6 +112,8 @@ type typeState struct {
 	pins      map[uint32]sharding.NodeID
 	reasons   map[uint32]string
 	decisions map[uint64]*decision
+
+	index shardIndex // not replicated
 
 	strategy strategyState
 	service  protocol.ServiceRecord
@@ -199,6 +202,7 @@ func newType(name sharding.TypeName, n uint32, index uint64) *typeState {
 		pins:      map[uint32]sharding.NodeID{},
 		reasons:   map[uint32]string{},
 		decisions: map[uint64]*decision{},
+		index:     newShardIndex(n),
 	}
 }
 
@@ -272,6 +276,7 @@ func (s *State) newest(node sharding.NodeID) uint32 {
 // count keeps the members' numbers of shards in line with a shard that has changed. One in handoff counts at its
 // target, where that is known.
 func (s *State) count(t *typeState, i uint32) {
+	t.index.invalidate(i)
 	at := t.owner[i]
 	if t.target[i] != 0 {
 		at = t.target[i]

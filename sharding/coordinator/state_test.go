@@ -292,6 +292,7 @@ func checkWhole(t require.TestingT, s *State) {
 	for m, n := range s.lookup {
 		require.Equal(t, m, s.slots[n].member)
 	}
+	checkIndexes(t, s)
 }
 
 // checkStep holds every shard's change against what the entry's kind may do,

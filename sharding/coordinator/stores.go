@@ -70,15 +70,18 @@ func (s *State) parts(n uint32) bool {
 }
 
 // holders gives the members that may own shards of the type, by their stores. One that an operator drains is among
-// them: it has to own a shard to copy it.
+// them: it has to own a shard to copy it. Callers must not change the result.
 func (s *State) holders(t *typeState) map[sharding.Incarnation]uint32 {
-	holders := map[sharding.Incarnation]uint32{}
-	for _, n := range s.members() {
-		if s.newest(s.slots[n].member.Node) == n && s.slots[n].reg.hosts(t.name) && !s.parts(n) {
-			holders[s.storeAt(n)] = n
+	cache := s.memberIndex().holders
+	if cache[t] == nil {
+		cache[t] = make(map[sharding.Incarnation]uint32, len(s.members()))
+		for _, n := range s.members() {
+			if s.newest(s.slots[n].member.Node) == n && s.slots[n].reg.hosts(t.name) && !s.parts(n) {
+				cache[t][s.storeAt(n)] = n
+			}
 		}
 	}
-	return holders
+	return cache[t]
 }
 
 // reunite gives shards without an owner to the members that have their stores. It follows each entry that may have
@@ -90,13 +93,18 @@ func (s *State) reunite(kind protocol.Kind) {
 		if !t.keepsState() || !all && len(touched) == 0 {
 			continue
 		}
-		holders := s.holders(t)
-		for i := uint32(0); all && i < t.numShards; i++ {
-			s.giveBack(t, i, holders)
+		if waiting := s.indexOf(t).waiting; all && len(waiting) > 0 {
+			sets := []map[uint32]struct{}{waiting[sharding.Incarnation{}]}
+			for _, n := range s.members() {
+				sets = append(sets, waiting[s.storeAt(n)])
+			}
+			for _, i := range union(sets...) {
+				s.giveBack(t, i)
+			}
 		}
 		for _, ts := range touched {
 			if ts.Type == t.name {
-				s.giveBack(t, uint32(ts.Shard), holders)
+				s.giveBack(t, uint32(ts.Shard))
 			}
 		}
 	}
@@ -104,11 +112,11 @@ func (s *State) reunite(kind protocol.Kind) {
 
 // giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3). A healthier
 // holder goes first.
-func (s *State) giveBack(t *typeState, i uint32, holders map[sharding.Incarnation]uint32) {
+func (s *State) giveBack(t *typeState, i uint32) {
 	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
 		return
 	}
-	last := s.stores[t.store[i]-1]
+	last, holders := s.stores[t.store[i]-1], s.holders(t)
 	c := s.copiesOf(t, i)
 	outdone := func(n uint32) bool {
 		return !s.off.Health.Heir && slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool {
@@ -153,6 +161,9 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	t.persistence, t.store = g.Persistence, nil
 	dropped := s.Dropped(t.name).Index
 	if dropped != 0 {
+		for _, i := range sortedKeys(t.copies) {
+			t.index.invalidate(i)
+		}
 		clear(t.copies) // of shards that were given up
 	}
 	if g.Persistence != protocol.PersistEmbedded {
@@ -248,8 +259,8 @@ func (s *State) badStore(m sharding.Member, info *protocol.NodeInfo, c *protocol
 
 // bringer gives a member that has a store, of another node than one; 0: there is none.
 func (s *State) bringer(id sharding.Incarnation, but sharding.NodeID) uint32 {
-	for _, n := range s.members() {
-		if s.slots[n].member.Node != but && s.slots[n].reg.info.Store == id {
+	for _, n := range s.memberIndex().byStore[id] {
+		if s.slots[n].member.Node != but {
 			return n
 		}
 	}

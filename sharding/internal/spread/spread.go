@@ -17,6 +17,8 @@ type Node struct {
 	Weight float64
 	Zone   string
 	Room   float64 // bytes that it may still get
+	// Neighbors are the nodes that may get standbys of its shards. If no node has any, all may.
+	Neighbors []int
 }
 
 // None stands for a place in Shard.Standbys that is empty.
@@ -46,6 +48,7 @@ const (
 	bytesPerNode = 32 << 20
 	window       = 64   // shards of a large type among which one move is chosen, if there is any
 	maxSample    = 1024 // shards that one call considers
+	maxScans     = 4    // of the whole sample in one call, if nodes have neighbors
 	maxTargets   = 4    // nodes that one move considers, for each of count and bytes
 )
 
@@ -93,7 +96,7 @@ type Balance struct {
 	nodes        []Node
 	shards       []Shard
 	count, bytes measure
-	pairs        [][]float64 // standbys by owner and node
+	pairs        [][]float64 // standbys by owner and node; nil if nodes have neighbors
 	ofOwner      []float64   // standbys of the shards of each node
 	weight       float64
 }
@@ -102,9 +105,12 @@ type Balance struct {
 func New(nodes []Node, shards []Shard) *Balance {
 	b := &Balance{nodes: nodes, shards: shards, ofOwner: make([]float64, len(nodes))}
 	count, bytes := make([]float64, len(nodes)), make([]float64, len(nodes))
+	local := slices.ContainsFunc(nodes, func(n Node) bool { return n.Neighbors != nil })
 	for _, n := range nodes {
 		b.weight += n.Weight
-		b.pairs = append(b.pairs, make([]float64, len(nodes)))
+		if !local {
+			b.pairs = append(b.pairs, make([]float64, len(nodes)))
+		}
 	}
 	for _, s := range shards {
 		bytes[s.Owner] += s.Bytes
@@ -112,7 +118,9 @@ func New(nodes []Node, shards []Shard) *Balance {
 			if n != None {
 				count[n]++
 				bytes[n] += s.Bytes
-				b.pairs[s.Owner][n]++
+				if !local {
+					b.pairs[s.Owner][n]++
+				}
 				b.ofOwner[s.Owner]++
 			}
 		}
@@ -163,14 +171,15 @@ func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(Move) bool) (mov
 		return nil
 	}
 	received, bytes := make([]int, len(b.nodes)), make([]float64, len(b.nodes))
-	for len(moves) < maxMoves && len(sample) > 0 {
+	for scans := 0; len(moves) < maxMoves && len(sample) > 0 && (b.pairs != nil || scans < maxScans); {
 		best, found := Move{}, false
-		if stride > 1 {
+		if stride > 1 || b.pairs == nil {
 			first := len(moves) * window % len(sample)
 			best, found = b.best(sample[first:min(first+window, len(sample))], margin, allowed)
 		}
 		if !found {
 			best, found = b.best(sample, margin, allowed)
+			scans++
 		}
 		// A worse move to another node would have to be corrected later.
 		if !found || received[best.To] >= movesPerNode && bytes[best.To] >= bytesPerNode {
@@ -186,9 +195,15 @@ func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(Move) bool) (mov
 
 func (b *Balance) best(sample []int, margin float64, allowed func(Move) bool) (best Move, found bool) {
 	var most float64
-	targets := b.targets()
+	var targets []int
+	if b.pairs != nil {
+		targets = b.targets()
+	}
 	for _, i := range sample {
 		s := &b.shards[i]
+		if b.pairs == nil {
+			targets = b.nodes[s.Owner].Neighbors
+		}
 		for k, from := range s.Standbys {
 			for _, to := range targets {
 				if from == None || !b.fits(s, k, to) || s.Bytes > b.nodes[to].Room {
@@ -236,10 +251,13 @@ func (b *Balance) fits(s *Shard, k, to int) bool {
 }
 
 func (b *Balance) gain(s *Shard, margin float64, from, to int) float64 {
+	gain := b.count.netGain(1, margin, from, to) + bytesWeight*b.bytes.netGain(s.Bytes, margin, from, to)
+	if b.pairs == nil {
+		return gain
+	}
 	// A pair is measured in the share of its node, so that it weighs no more than the count.
 	pair := func(n int) float64 { return (b.pairs[s.Owner][n] - b.pairShare(s.Owner, n)) / b.count.share[n] }
-	return b.count.netGain(1, margin, from, to) + bytesWeight*b.bytes.netGain(s.Bytes, margin, from, to) +
-		b.count.gain(1, pair(from)-pair(to), from, to)
+	return gain + b.count.gain(1, pair(from)-pair(to), from, to)
 }
 
 func (b *Balance) apply(m Move) {
@@ -248,6 +266,8 @@ func (b *Balance) apply(m Move) {
 	b.nodes[m.To].Room -= s.Bytes
 	b.count.move(1, m.From, m.To)
 	b.bytes.move(s.Bytes, m.From, m.To)
-	b.pairs[s.Owner][m.From]--
-	b.pairs[s.Owner][m.To]++
+	if b.pairs != nil {
+		b.pairs[s.Owner][m.From]--
+		b.pairs[s.Owner][m.To]++
+	}
 }

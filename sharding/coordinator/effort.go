@@ -1,0 +1,85 @@
+package coordinator
+
+import (
+	"math/bits"
+	"time"
+)
+
+// One goroutine steps the machine, so renewals and lease expiries wait for whatever else it does. Work that grows with
+// the number of shards is therefore done in slices. The machine has no clock, so it charges an estimate for each slice.
+// A step starts no further slice once it has used maxEffort, and background work takes at most half of the time.
+// Small clusters never reach either limit.
+
+const maxEffort = 8 * time.Millisecond
+
+// Estimates for one shard, from BenchmarkLargeCluster.
+const (
+	costOfScan     = 50 * time.Nanosecond // a visit of its columns
+	costOfRecord   = 200 * time.Nanosecond
+	costOfStandbys = 2 * time.Microsecond  // a check of its standbys
+	costOfHost     = 300 * time.Nanosecond // and of one host that could get one
+	costOfChange   = 3 * time.Microsecond  // applying an entry to it
+)
+
+func (m *Machine) charge(count int, each time.Duration) {
+	cost := time.Duration(count) * each
+	m.effort += cost
+	m.busyUntil = max(m.busyUntil, m.at).Add(2 * cost)
+}
+
+// hasTime reports whether background work may go on in this step.
+func (m *Machine) hasTime() bool {
+	return m.effort < maxEffort && m.busyUntil.Sub(m.at) < 2*maxEffort
+}
+
+// watchInterval is the least time between two looks at the candidates, each of which visits every member for each type.
+func (m *Machine) watchInterval() time.Duration {
+	const fewMembers = 64
+	return min(pace(30*max(len(m.state.members())-fewMembers, 0)*len(m.state.types)), 250*time.Millisecond)
+}
+
+// shardQueue is a set of shards that are taken out in rotation, so that none waits for more than one round.
+type shardQueue struct {
+	set  shardSet
+	size int
+	next int // the word of set at which pop begins
+}
+
+func (q *shardQueue) add(i uint32) { q.addWord(int(i>>6), 1<<(i&63)) }
+
+func (q *shardQueue) addWord(w int, word uint64) {
+	for len(q.set) <= w {
+		q.set = append(q.set, 0)
+	}
+	q.size += bits.OnesCount64(word &^ q.set[w])
+	q.set[w] |= word
+}
+
+// fill adds all shards of a type.
+func (q *shardQueue) fill(shards uint32) {
+	for first := uint32(0); first < shards; first += 64 {
+		q.addWord(int(first>>6), 1<<min(shards-first, 64)-1)
+	}
+}
+
+// absorb moves the shards of another queue into this one.
+func (q *shardQueue) absorb(other *shardQueue) {
+	for w, word := range other.set {
+		q.addWord(w, word)
+	}
+	*other = shardQueue{}
+}
+
+// pop removes a shard from a queue that is not empty.
+func (q *shardQueue) pop() uint32 {
+	for q.set[q.next] == 0 {
+		q.next = (q.next + 1) % len(q.set)
+	}
+	w := q.next
+	i := uint32(w<<6 | bits.TrailingZeros64(q.set[w]))
+	q.set[w] &= q.set[w] - 1
+	if q.size--; q.size == 0 {
+		q.next = 0
+	}
+	return i
+}

@@ -1,0 +1,159 @@
+package coordinator
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The indexes let a step visit the shards of one member or store, instead of all shards. They are derived from the
+// replicated state, and are not in snapshots. A change marks its shard as stale, and the next read catches up.
+
+// shardIndex is the index of one type.
+type shardIndex struct {
+	shards  []indexed
+	stale   []uint32
+	bySlot  multimap[uint32]               // owner and target
+	byStore multimap[sharding.Incarnation] // every store that Copies names
+	waiting multimap[sharding.Incarnation] // shards without an owner, by the stores that could end the wait
+}
+
+// indexed is a shard as of its last indexing. It repeats what a scan of all shards needs of its Copies.
+type indexed struct {
+	copies        *protocol.Copies
+	owner, target uint32
+	awaits        uint32                       // the number of its last store, while it has no owner
+	standbys      [protocol.MaxStandbys]uint32 // numbers of stores; 0: none
+	inSync        [protocol.MaxStandbys]bool
+	hasFormer     bool
+	hasPreferred  bool
+	settled       bool
+	stale         bool
+}
+
+// multimap holds a set of shards for each key.
+type multimap[K comparable] map[K]map[uint32]struct{}
+
+// replace moves a shard from some keys to others.
+func (m multimap[K]) replace(i uint32, from, to []K) {
+	for _, k := range from {
+		if !slices.Contains(to, k) {
+			if delete(m[k], i); len(m[k]) == 0 {
+				delete(m, k)
+			}
+		}
+	}
+	for _, k := range to {
+		if !slices.Contains(from, k) {
+			if m[k] == nil {
+				m[k] = map[uint32]struct{}{}
+			}
+			m[k][i] = struct{}{}
+		}
+	}
+}
+
+func newShardIndex(shards uint32) shardIndex {
+	return shardIndex{
+		shards: make([]indexed, shards), bySlot: multimap[uint32]{},
+		byStore: multimap[sharding.Incarnation]{}, waiting: multimap[sharding.Incarnation]{},
+	}
+}
+
+func (x *shardIndex) invalidate(i uint32) {
+	if !x.shards[i].stale {
+		x.shards[i].stale, x.stale = true, append(x.stale, i)
+	}
+}
+
+// indexOf returns the up-to-date index of a type.
+func (s *State) indexOf(t *typeState) *shardIndex {
+	x := &t.index
+	var slots [2][2]uint32
+	var stores [2][12]sharding.Incarnation
+	for _, i := range x.stale {
+		was, now := &x.shards[i], s.describe(t, i)
+		x.bySlot.replace(i, was.slots(slots[0][:0]), now.slots(slots[1][:0]))
+		x.byStore.replace(i, was.stores(stores[0][:0]), now.stores(stores[1][:0]))
+		x.waiting.replace(i, s.heirs(was, stores[0][:0]), s.heirs(&now, stores[1][:0]))
+		*was = now
+	}
+	x.stale = nil
+	return x
+}
+
+func (s *State) describe(t *typeState, i uint32) indexed {
+	e := indexed{copies: t.copies[i], owner: t.owner[i], target: t.target[i], settled: t.isSettled(i)}
+	if t.state[i] == protocol.Unassigned {
+		e.awaits = t.storeOf(i)
+	}
+	if c := e.copies; c != nil {
+		e.hasFormer, e.hasPreferred = len(c.Former) > 0, !c.Preferred.IsZero()
+		for k, store := range c.Standbys() {
+			e.standbys[k], e.inSync[k] = s.numbers[store], c.Has(store)
+		}
+	}
+	return e
+}
+
+func (e *indexed) slots(buf []uint32) []uint32 {
+	return slices.DeleteFunc(append(buf, e.owner, e.target), func(n uint32) bool { return n == 0 })
+}
+
+func (e *indexed) stores(buf []sharding.Incarnation) []sharding.Incarnation {
+	if c := e.copies; c != nil {
+		buf = append(append(append(buf, c.Set...), c.Former...), c.Standby, c.Second, c.Target)
+	}
+	return slices.DeleteFunc(buf, sharding.Incarnation.IsZero)
+}
+
+// heirs returns the stores that a waiting shard could go to. The zero store stands for a shard that need not wait.
+func (s *State) heirs(e *indexed, buf []sharding.Incarnation) []sharding.Incarnation {
+	if e.awaits == 0 {
+		return nil
+	}
+	buf = append(e.stores(buf), s.stores[e.awaits-1].id)
+	if e.copies != nil && e.copies.Fresh {
+		buf = append(buf, sharding.Incarnation{})
+	}
+	return buf
+}
+
+// union returns the shards of several sets in ascending order.
+func union(sets ...map[uint32]struct{}) (shards []uint32) {
+	for _, set := range sets {
+		shards = slices.AppendSeq(shards, maps.Keys(set))
+	}
+	slices.Sort(shards)
+	return slices.Compact(shards)
+}
+
+// memberIndex holds what is derived from the registrations. setRegistration discards it.
+type memberIndex struct {
+	byStore  map[sharding.Incarnation][]uint32              // slots, in the order of members
+	holders  map[*typeState]map[sharding.Incarnation]uint32 // see State.holders
+	standbys map[*typeState]int                             // the most that any host asks for
+}
+
+func (s *State) setRegistration(n uint32, reg *registration) {
+	if (reg == nil) != (s.slots[n].reg == nil) {
+		s.order = nil
+	}
+	s.slots[n].reg, s.derived = reg, nil
+}
+
+func (s *State) memberIndex() *memberIndex {
+	if s.derived == nil {
+		s.derived = &memberIndex{
+			byStore:  make(map[sharding.Incarnation][]uint32, len(s.members())),
+			holders:  map[*typeState]map[sharding.Incarnation]uint32{},
+			standbys: map[*typeState]int{},
+		}
+		for _, n := range s.members() {
+			s.derived.byStore[s.storeAt(n)] = append(s.derived.byStore[s.storeAt(n)], n)
+		}
+	}
+	return s.derived
+}

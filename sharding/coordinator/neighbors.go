@@ -1,0 +1,102 @@
+package coordinator
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// If standbys could be anywhere, every pair of nodes would share some shard, and any two failures would block it. As
+// with copysets, an owner's standbys are therefore chosen among a few neighbors. The hosts form a ring on which each
+// zone is spread evenly, and the neighbors of a host are the nearest ones in both directions.
+//
+// A standby is not moved merely because the ring has changed.
+
+// neighborsPerSide weighs the chance that two failures meet against the number of nodes that share a failed one's load.
+const neighborsPerSide = 8
+
+// ring orders the hosts that may get standbys.
+type ring struct {
+	hosts     []ringHost
+	position  map[sharding.Member]int
+	zones     int
+	neighbors map[int][]sharding.Member // by position; filled on demand
+}
+
+type ringHost struct {
+	member sharding.Member
+	store  sharding.Incarnation
+	zone   string
+	angle  float64
+}
+
+// ringOf returns nil if there are so few hosts that all are neighbors.
+func (m *Machine) ringOf(r *run) *ring {
+	if r.ring != nil || len(r.replicaHosts) <= 2*neighborsPerSide+1 {
+		return r.ring
+	}
+	g := &ring{position: map[sharding.Member]int{}, neighbors: map[int][]sharding.Member{}}
+	size, placed := map[string]float64{}, map[string]float64{}
+	for _, who := range r.replicaHosts {
+		if _, reg := m.state.registered(who); reg != nil {
+			g.hosts = append(g.hosts, ringHost{member: who, store: reg.info.Store, zone: reg.info.Zone})
+			size[reg.info.Zone]++
+		}
+	}
+	// The IDs of stores are random, whereas similar names may share a rack.
+	slices.SortStableFunc(g.hosts, func(a, b ringHost) int { return bytes.Compare(a.store[:], b.store[:]) })
+	for k, h := range g.hosts {
+		g.hosts[k].angle = (placed[h.zone] + 0.5) / size[h.zone]
+		placed[h.zone]++
+	}
+	slices.SortFunc(g.hosts, func(a, b ringHost) int {
+		return cmp.Or(cmp.Compare(a.angle, b.angle), cmp.Compare(a.zone, b.zone))
+	})
+	for k, h := range g.hosts {
+		g.position[h.member] = k
+	}
+	g.zones, r.ring = len(size), g
+	return g
+}
+
+// neighborsOf returns the hosts for an owner's standbys. Beyond the nearest ones, it adds the next host of other zones
+// until each replica can have a zone of its own.
+func (g *ring) neighborsOf(owner sharding.Member) []sharding.Member {
+	n := len(g.hosts)
+	at, on := g.position[owner]
+	if !on && n > 0 { // it drains, for example
+		at = int(owner.Incarnation[0]) * n / 256
+	}
+	if list, known := g.neighbors[at]; known || n == 0 {
+		return list
+	}
+	var list []sharding.Member
+	zones := map[string]bool{g.hosts[at].zone: true}
+	for d := 1; 2*d <= n && (d <= neighborsPerSide || len(zones) < min(g.zones, maxReplicas)); d++ {
+		for _, h := range [...]ringHost{g.hosts[(at+d)%n], g.hosts[(at+n-d)%n]} {
+			if d <= neighborsPerSide || !zones[h.zone] {
+				list, zones[h.zone] = append(list, h.member), true
+			}
+		}
+	}
+	g.neighbors[at] = list
+	return list
+}
+
+// standbyHosts returns the hosts that are tried first for a shard: its owner's neighbors, and those that have its data.
+func (m *Machine) standbyHosts(r *run, owner sharding.Member, stores ...[]sharding.Incarnation) []sharding.Member {
+	g := m.ringOf(r)
+	if g == nil {
+		return r.replicaHosts
+	}
+	hosts := slices.Clip(g.neighborsOf(owner))
+	for _, store := range slices.Concat(stores...) {
+		who := m.state.slots[m.state.bringer(store, "")].member
+		if _, on := g.position[who]; on && who != owner && !slices.Contains(hosts, who) {
+			hosts = append(hosts, who)
+		}
+	}
+	return hosts
+}

@@ -1,0 +1,72 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// failoverBound is the lease, its margin, a tick and the resolution of largeCluster.until.
+const failoverBound = 6500 * time.Millisecond
+
+func TestStandbysStayAmongNeighbors(t *testing.T) {
+	c := newLargeCluster(t, 90, 2, 3000)
+	c.until("cold start", func() bool { return c.replicated(3) })
+	c.run(30 * time.Second) // the leader balances the standbys
+	c.until("balance", func() bool { return c.replicated(3) })
+
+	s := c.m.state
+	peers, standbys := map[uint32]map[sharding.Incarnation]bool{}, map[sharding.Incarnation]int{}
+	for _, ts := range s.types {
+		for i, owner := range ts.owner {
+			zones := map[string]bool{s.slots[owner].reg.info.Zone: true}
+			if peers[owner] == nil {
+				peers[owner] = map[sharding.Incarnation]bool{}
+			}
+			for _, store := range ts.copies[uint32(i)].Standbys() {
+				peers[owner][store], zones[s.slots[s.bringer(store, "")].reg.info.Zone] = true, true
+				standbys[store]++
+			}
+			require.Len(t, zones, 3)
+		}
+	}
+	for _, n := range s.members() {
+		assert.LessOrEqual(t, len(peers[n]), 2*neighborsPerSide)
+		assert.InEpsilon(t, 2*6000/90, standbys[s.storeAt(n)], 0.25)
+	}
+
+	assert.Less(t, c.kill(func(k int) bool { return k%3 == 0 }), failoverBound)
+	c.until("repair within two zones", func() bool {
+		return c.replicated(3) && len(s.indexOf(s.types[0]).byStore[c.nodes[0].register.Info.Store]) == 0
+	})
+}
+
+// A full map that is made in several steps includes what changes meanwhile.
+func TestDraftIsTheMapOfItsLastStep(t *testing.T) {
+	r := newRig(t, Config{})
+	r.cluster(sharding.MaxShards, "", "a")
+	regions := []protocol.RegionInfo{{Type: "u", NumShards: 10, Hosts: true}}
+	r.commit(r.step(Received{From: who("b"), Message: &protocol.Register{Regions: regions}}))
+	require.NotNil(t, r.m.draft)
+
+	var toB []*protocol.ShardMapUpdate
+	for shard := sharding.ShardID(0); len(toB) == 0; shard++ {
+		require.Less(t, shard, sharding.ShardID(100))
+		cmds := r.contact("a", shard)
+		r.at = r.at.Add(2 * maxEffort)
+		for _, c := range of[Send](append(cmds, r.step(Ticked{})...)) {
+			if u, ok := c.Message.(*protocol.ShardMapUpdate); ok && c.To == who("b") {
+				toB = append(toB, u)
+			}
+		}
+	}
+	require.Len(t, toB, 1)
+	require.Equal(t, r.m.state.Revision(), toB[0].To)
+	require.Equal(t, r.m.state.Delta(r.term, sharding.Revision{}).Types[0], toB[0].Types[0])
+	require.Greater(t, len(toB[0].Types[0].Shards), 1)
+}
