@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/droverhq/drover/sharding"
@@ -124,7 +123,9 @@ func (s *State) heirs(e *indexed, buf []sharding.Incarnation) []sharding.Incarna
 // union returns the shards of several sets in ascending order.
 func union(sets ...map[uint32]struct{}) (shards []uint32) {
 	for _, set := range sets {
-		shards = slices.AppendSeq(shards, maps.Keys(set))
+		for i := range set { // unordered: sorted below
+			shards = append(shards, i)
+		}
 	}
 	slices.Sort(shards)
 	return slices.Compact(shards)
