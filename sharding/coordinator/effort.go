@@ -6,7 +6,7 @@ import (
 )
 
 // One goroutine steps the machine, so renewals and lease expiries wait for whatever else it does. Work that grows with
-// the number of shards is therefore done in slices. The machine has no clock, so it charges an estimate for each slice.
+// the number of shards is therefore done in slices. The machine has no clock, so it charges an estimate for each.
 // A step starts no further slice once it has used maxEffort, and background work takes at most half of the time.
 // Small clusters never reach either limit.
 
@@ -32,7 +32,7 @@ func (m *Machine) hasTime() bool {
 	return m.effort < maxEffort && m.busyUntil.Sub(m.at) < 2*maxEffort
 }
 
-// watchInterval is the least time between two looks at the candidates, each of which visits every member for each type.
+// watchInterval is the least time between two looks at the candidates. Each visits every member for each type.
 func (m *Machine) watchInterval() time.Duration {
 	const fewMembers = 64
 	return min(pace(30*max(len(m.state.members())-fewMembers, 0)*len(m.state.types)), 250*time.Millisecond)

@@ -73,7 +73,8 @@ func (s *State) applySetHealth(h *protocol.SetHealth) Result {
 			continue
 		}
 		for _, i := range union(s.indexOf(t).bySlot[n]) { // a standby takes over sooner than a copy can finish
-			if t.isCopying(i) && t.copies[i] != nil && (t.target[i] == n || t.owner[i] == n && len(t.copies[i].Set) > 1) {
+			c := t.copies[i]
+			if t.isCopying(i) && c != nil && (t.target[i] == n || t.owner[i] == n && len(c.Set) > 1) {
 				s.abortMove(t, i, fmt.Sprintf("node %s is unhealthy", h.Member.Node))
 				s.touch(t, i)
 			}

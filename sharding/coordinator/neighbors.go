@@ -14,7 +14,7 @@ import (
 //
 // A standby is not moved merely because the ring has changed.
 
-// neighborsPerSide weighs the chance that two failures meet against the number of nodes that share a failed one's load.
+// neighborsPerSide weighs the chance that two failures meet against how many nodes share a failed one's load.
 const neighborsPerSide = 8
 
 // ring orders the hosts that may get standbys.
@@ -85,7 +85,7 @@ func (g *ring) neighborsOf(owner sharding.Member) []sharding.Member {
 	return list
 }
 
-// standbyHosts returns the hosts that are tried first for a shard: its owner's neighbors, and those that have its data.
+// standbyHosts returns the hosts to try first for a shard: its owner's neighbors, and those that have its data.
 func (m *Machine) standbyHosts(r *run, owner sharding.Member, stores ...[]sharding.Incarnation) []sharding.Member {
 	g := m.ringOf(r)
 	if g == nil {

@@ -11,8 +11,8 @@ import (
 )
 
 // The leader gives each shard as many standbys as its type asks for: in other zones than its other replicas where
-// possible, and else wherever a hash of shard and store says. So the shards of a lost node go to all its neighbors (see
-// neighbors.go).
+// possible, and else wherever a hash of shard and store says. So the shards of a lost node go to all its neighbors
+// (see neighbors.go).
 //
 // A standby stays until its owner drops it or reports it as stalled, an operator drains its node, another zone can have
 // it, or it is moved for balance (see standbymoves.go). The place of one that is only absent stays vacant for a
@@ -49,7 +49,7 @@ func (d *delayed) add(i uint32, now sharding.Instant) {
 	d.shardQueue.add(i)
 }
 
-// release moves the shards to a queue after pauseFor, or later if they are so many that they would keep the leader busy.
+// release moves the shards to a queue after pauseFor, or later if so many would keep the leader busy.
 func (d *delayed) release(to *shardQueue, now sharding.Instant) {
 	if d.size > 0 && now.Sub(d.since) >= max(pauseFor, 50*costOfStandbys*time.Duration(d.size)) {
 		to.absorb(&d.shardQueue)

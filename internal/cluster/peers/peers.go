@@ -34,7 +34,7 @@ type Peers struct {
 	members    []gossip.Member
 	registered []protocol.MemberRecord
 	away       map[sharding.NodeID]time.Time // since when a member is not up
-	unreached  map[sharding.Member]time.Time // since when a server is up, but has no lease or is cut off from the leader
+	unreached  map[sharding.Member]time.Time // since when a server is up, but out of the leader's reach
 	departed   map[sharding.Member]bool      // who was registered, and may still answer
 	streams    map[sharding.Member]streams   // the data streams that stand
 	broken     map[sharding.Member]time.Time // when a connection to a member broke last
