@@ -36,7 +36,8 @@ func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 		}
 	}
 	require.Eventually(t, func() bool { // until its first answer, a link has a longer timeout
-		return answeredProbes.MatchString(scrape(t, cut.addr.HTTP))
+		return answeredProbes.MatchString(scrape(t, cut.addr.HTTP)) &&
+			answeredProbes.MatchString(scrape(t, leader.addr.HTTP))
 	}, patience, poll)
 
 	leader.faults.Partition(transport.Where{Peer: cut.self.Node})
@@ -48,4 +49,5 @@ func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 	require.Eventually(t, shows(httpapi.MemberUp, false), patience, poll)
 }
 
-var answeredProbes = regexp.MustCompile(`drover_transport_frames_received_total\{class="probes"\} \d\d`)
+// The counter covers all peers, and their probes as well as their answers, so a small value proves little.
+var answeredProbes = regexp.MustCompile(`drover_transport_frames_received_total\{class="probes"\} \d{3}`)
