@@ -70,3 +70,17 @@ func TestDraftIsTheMapOfItsLastStep(t *testing.T) {
 	require.Equal(t, r.m.state.Delta(r.term, sharding.Revision{}).Types[0], toB[0].Types[0])
 	require.Greater(t, len(toB[0].Types[0].Shards), 1)
 }
+
+func TestSweepOfStandbysTakesSeveralSteps(t *testing.T) {
+	c := newLargeCluster(t, 3, 1, 10_000)
+	c.until("cold start", func() bool { return c.replicated(3) })
+	c.run(time.Second)
+	b := &c.m.runs["t0"].copying.standbys
+	b.all = true
+	c.step(Ticked{})
+	left := b.others.size
+	require.Positive(t, left)
+	require.Less(t, left, 10_000)
+	c.run(time.Second)
+	require.Zero(t, b.others.size)
+}
