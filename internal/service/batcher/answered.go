@@ -14,8 +14,12 @@ func (b *Batcher) Answered() time.Time {
 	}
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
-	if rel.lastUp.After(rel.lastAnswer) && len(rel.stall.entities) == 0 {
-		return rel.lastUp
+	described := rel.lastUp
+	if len(rel.stall.entities) > 0 {
+		described = rel.stall.described
+	}
+	if described.After(rel.lastAnswer) {
+		return described
 	}
 	return rel.lastAnswer
 }

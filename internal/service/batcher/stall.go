@@ -18,10 +18,11 @@ const (
 
 // stall follows the calls that have timed out or been turned away since the last answered one.
 type stall struct {
-	entities []string // one of each call, unless the call had one of them already
-	err      error
-	until    time.Time
-	hold     time.Duration
+	entities  []string  // one of each call, unless the call had one of them already
+	described time.Time // the last description before the first of those calls
+	err       error
+	until     time.Time
+	hold      time.Duration
 }
 
 func (s *stall) record(now time.Time, call []*request, cause error) {
@@ -47,6 +48,9 @@ func (rel *release) noteFailure(call []*request, f *callError) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	if (f.blame == blameSlow || f.blame == blameService) && !rel.target.Module && !rel.lastAnswer.After(f.began) {
+		if len(rel.stall.entities) == 0 {
+			rel.stall.described = rel.lastUp
+		}
 		rel.stall.record(time.Now(), call, f.cause)
 	}
 }

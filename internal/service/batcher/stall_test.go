@@ -59,6 +59,7 @@ func TestServiceThatAnswersNoTurnIsAFault(t *testing.T) {
 		require.NoError(t, b.Fault())
 		_, err := b.Turns(t.Context(), &contract.Entity{ID: id, Turns: []contract.Turn{{Command: "add"}}})
 		require.Error(t, err)
+		require.NotZero(t, b.Answered(), "a service that counts as starting gets no shards")
 	}
 	require.ErrorContains(t, b.Fault(), "answers no command")
 }
