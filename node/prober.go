@@ -11,11 +11,16 @@ import (
 
 // openProber connects the health probes to this node's links, disk, services and database.
 func (n *Node) openProber(_ context.Context, s *startup) error {
-	cfg := probe.Config{Self: n.self, Peers: n.peers, Session: n.data, Send: n.transport.Send}
+	cfg := probe.Config{
+		Self: n.self, Peers: n.peers, Session: n.data, Send: n.transport.Send, Unreachable: n.data.SetUnreachable,
+	}
 	if n.copies != nil {
 		cfg.Dir, cfg.DiskFault = n.dir.Path(pebblestore.DirName), n.copies.Unfit
 	} else if n.isServer {
 		cfg.Dir = n.cfg.DataDir
+	}
+	if n.raft != nil {
+		cfg.LogFault = n.raft.Fault
 	}
 	for _, t := range s.types {
 		if h := n.services[string(t.Info.Type)]; h != nil {

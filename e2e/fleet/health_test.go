@@ -5,6 +5,7 @@ package fleet
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"syscall"
 	"testing"
@@ -67,7 +68,26 @@ func cutOneLink(c *serviceCluster) {
 		}
 		return nil
 	})
+	c.eventually("no request waits for the cut link, even on the node that is not ready", patience, func() error {
+		return errors.Join(c.answersOrRefuses(followers[0]), c.answersOrRefuses(followers[1]))
+	})
 	heal()
+}
+
+// answersOrRefuses writes to many entities through a node, and gives up long before the requests' own timeout.
+func (c *serviceCluster) answersOrRefuses(via *machine) error {
+	client := &http.Client{Transport: &http.Transport{}}
+	defer client.CloseIdleConnections()
+	for id := range 2 * healthShards {
+		url := fmt.Sprintf("http://%s/entities/counter/other-%d?timeout=1m", via.at("8080"), id)
+		var reply []int
+		err := call(client, 5*time.Second, http.MethodPost, url,
+			`{"write":{"number":1,"acknowledged":0,"padding":""}}`, &reply)
+		if p, ok := errors.AsType[*problem](err); err != nil && (!ok || p.Status != http.StatusServiceUnavailable) {
+			return err
+		}
+	}
+	return nil
 }
 
 // A node loses its shards if its service dies, unless all nodes share that fault.

@@ -29,6 +29,8 @@ type Condition struct {
 	Message string            `cbor:"2,keyasint,omitempty"`
 	// FromLeader says that a partition separates the member from the leader, so that it can serve no shard at all.
 	FromLeader bool `cbor:"3,keyasint,omitempty"`
+	// OfLog says that a disk fault affects the Raft log, so that the member cannot vote.
+	OfLog bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Conditions is the health of a member. It is empty for a healthy one. Values are shared, and never modified.
@@ -59,6 +61,8 @@ type HealthReport struct {
 	// DiskFault says why its embedded store takes no new data, or is empty.
 	DiskFault    string             `cbor:"2,keyasint,omitempty"`
 	Dependencies []DependencyReport `cbor:"3,keyasint,omitempty"`
+	// LogFault says why its Raft log takes no entries, or is empty.
+	LogFault string `cbor:"4,keyasint,omitempty"`
 }
 
 // FrameKind implements Message.

@@ -46,6 +46,12 @@ func (r *Region) notePartition(sh *shard) {
 	}
 }
 
+// cutOffFrom reports whether this node is partitioned from a shard's owner. The shard will not move for that, so asks
+// are refused, and their callers can try another node.
+func (r *Region) cutOffFrom(sh *shard) bool {
+	return r.down[sh.home.Owner] && slices.Contains(r.partitioned, r.cfg.Self)
+}
+
 func (r *Region) holdFor(sh *shard) time.Duration {
 	if sh.mayLack {
 		return r.cfg.HoldFor / 5

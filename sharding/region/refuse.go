@@ -58,8 +58,9 @@ func (r *Region) expire(sh *shard) {
 	if r.forsaken {
 		why = DeadForsaken
 	}
+	cutOff := r.cutOffFrom(sh)
 	sh.unsent = slices.DeleteFunc(sh.unsent, func(u unsent) bool {
-		if !r.over(u.m.Deadline) {
+		if !r.over(u.m.Deadline) && (!cutOff || u.m.Deadline == 0) {
 			return false
 		}
 		r.free(sh, u.m.charge())

@@ -17,6 +17,7 @@ func TestLastingFaults(t *testing.T) { runCopies(t, Options{lasting: true}, "las
 // Each of these seeds has found a bug.
 func TestLastingFaultRegressions(t *testing.T) {
 	for seed, what := range map[uint64]string{
+		3109:  "the only successor lags at the first transfer of leadership",
 		5974:  "of two partitioned replicas, the one that cannot reach the leader is the owner",
 		8027:  "a fenced owner evicts its heir",
 		8300:  "the only other replica has no service",

@@ -20,7 +20,8 @@ type Server struct {
 	Left    bool          // its node has ended in order, as by SIGTERM
 	Ending  bool          // its node ends, and still votes until it has
 	Gone    time.Duration // how long it has not been up
-	// CutOff is how long it has been up for gossip, but out of the leader's reach. After the grace it counts as failed.
+	// CutOff is how long it has been up for gossip, but out of the leader's reach or with a failing disk. After the
+	// grace it counts as failed.
 	CutOff time.Duration
 	// Registered: its node told the coordinator of ID and Address over an authenticated connection. Membership alone
 	// is a hint that anybody may give: without it no server enters, and none is noted at another address.
@@ -116,7 +117,8 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 			k.Address = s.Address
 			spares = append(spares, k)
 		case !s.Voter:
-			if isKnown && !k.Up && k.Gone > sparePatience*patience && stray.IsZero() {
+			// One that still runs stays, because only a new entry can show that its log works again.
+			if isKnown && !k.Up && k.CutOff == 0 && k.Gone > sparePatience*patience && stray.IsZero() {
 				stray = s.ID
 			}
 			continue

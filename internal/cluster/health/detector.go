@@ -36,6 +36,7 @@ type Detector struct {
 	sharedAt map[subject]sharding.Instant // when a dependency last failed on all nodes
 	yielding sharding.Instant             // since when another node would be a better leader; 0: none would
 	yieldAt  sharding.Instant             // leadership is not offered again before
+	yieldGap time.Duration                // between the last offer and yieldAt
 	offered  int                          // unless there are more successors than these
 	quiet    sharding.Instant             // until then a transfer is under way, and no network condition begins
 }
@@ -172,7 +173,9 @@ func (d *Detector) symptom(n *node, c protocol.Condition, confirmAfter time.Dura
 	}
 	r.seen, r.clear = true, d.now
 	// Each change is a log entry, so a condition keeps its message, unless its kind changes.
-	extent := func(c protocol.Condition) int { return count(c.Fault == protocol.FaultPartition) + count(c.FromLeader) }
+	extent := func(c protocol.Condition) int {
+		return count(c.Fault == protocol.FaultPartition) + count(c.FromLeader) + count(c.OfLog)
+	}
 	if extent(c) == extent(r.condition) {
 		r.sameAt = d.now
 	}

@@ -15,7 +15,7 @@ import (
 // world describes a cluster whose nodes have names of one letter. Node a leads.
 type world struct {
 	cut, lossy, jittery  string // pairs of nodes, such as "ab bc"
-	stopped, slow        string
+	stopped, slow, noLog string
 	failing, idleService string
 }
 
@@ -39,6 +39,9 @@ func (w world) reportOf(x string, names []string) *protocol.HealthReport {
 	if strings.Contains(w.slow, x) {
 		r.SyncMicros = 300_000
 	}
+	if strings.Contains(w.noLog, x) {
+		r.LogFault = "input/output error"
+	}
 	service := protocol.DependencyReport{Type: "cart", Fault: protocol.FaultService}
 	if strings.Contains(w.failing, x) {
 		service.Error = "refused"
@@ -53,7 +56,7 @@ type rig struct {
 	*Detector
 	names      []string
 	at         sharding.Instant
-	successors []sharding.Member
+	successors []sharding.Member // of the first offer that names any
 }
 
 func newRig(names string) *rig {
@@ -75,7 +78,7 @@ func (r *rig) run(w world, d time.Duration) string {
 			}
 		}
 		r.Evaluate(r.at, members)
-		if y := r.Yields(func(sharding.Member) bool { return true }); y != nil {
+		if y := r.Yields(func(sharding.Member) bool { return true }); y != nil && r.successors == nil {
 			r.successors = y.To
 		}
 	}
@@ -121,6 +124,13 @@ func TestVerdicts(t *testing.T) {
 		}
 		assert.Equal(t, tc.successors, successors, name)
 	}
+}
+
+func TestAFailingRaftLogIsADiskFault(t *testing.T) {
+	r := newRig("abc")
+	assert.Equal(t, "b:disk_fault", r.run(world{noLog: "b"}, time.Second))
+	assert.True(t, r.Conditions(member("b"))[0].OfLog)
+	assert.Empty(t, r.run(world{}, time.Second))
 }
 
 func TestHysteresis(t *testing.T) {

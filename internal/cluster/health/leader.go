@@ -15,7 +15,10 @@ const (
 	yieldAfter = 500 * time.Millisecond  // less than confirmNetwork, so a bad leader blames nobody else
 	warmUp     = 2500 * time.Millisecond // until a new leader knows of the cuts between others
 	yieldTakes = 2 * time.Second
-	yieldEvery = 10 * time.Second
+
+	// A transfer can fail, as when the successor lags. The time until the next one doubles between these bounds.
+	minYieldGap = 3 * time.Second
+	maxYieldGap = 10 * time.Second
 )
 
 // handicap orders possible leaders: by the running nodes that they cannot reach, and then by their conditions. A
@@ -62,7 +65,8 @@ func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
 	if d.now.Sub(d.yielding) < yieldAfter || tooSoon || slow && d.now.Sub(d.began) < warmUp {
 		return nil
 	}
-	d.yieldAt, d.quiet, d.offered = d.now.Add(yieldEvery), d.now.Add(yieldTakes), len(better)
+	d.yieldGap = min(max(2*d.yieldGap, minYieldGap), maxYieldGap)
+	d.yieldAt, d.quiet, d.offered = d.now.Add(d.yieldGap), d.now.Add(yieldTakes), len(better)
 	y := &Yield{Why: "it cannot exchange messages with all nodes", Slow: slow}
 	if slow {
 		y.Why, d.yieldAt, d.quiet = d.Conditions(d.self.member)[0].Message, d.quiet, 0

@@ -56,6 +56,7 @@ func NewMonitor(self sharding.Member, off Mutations) *Monitor { return &Monitor{
 type Input struct {
 	Leader       sharding.Member
 	DiskFault    string
+	LogFault     string
 	Dependencies []protocol.DependencyReport
 }
 
@@ -102,6 +103,16 @@ func (m *Monitor) link(peer sharding.Member) *link {
 		return m.links[i]
 	}
 	return nil
+}
+
+// Silent returns the peers whose probes go unanswered.
+func (m *Monitor) Silent() (peers []sharding.Member) {
+	for _, l := range m.links {
+		if l.silent {
+			peers = append(peers, l.peer)
+		}
+	}
+	return peers
 }
 
 // noticePause keeps a pause of this process from counting against its peers or its disk.
@@ -173,7 +184,8 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	out := Output{Next: Interval}
 	m.fast = now < m.urgent
 	r := &protocol.HealthReport{
-		SyncMicros: uint64(m.syncTime(now).Microseconds()), DiskFault: in.DiskFault, Dependencies: in.Dependencies,
+		SyncMicros: uint64(m.syncTime(now).Microseconds()), DiskFault: in.DiskFault, LogFault: in.LogFault,
+		Dependencies: in.Dependencies,
 	}
 	for _, l := range m.links {
 		if p, due := l.tick(now); due {
@@ -205,6 +217,7 @@ func differ(a, b *protocol.HealthReport) bool {
 	sameDependency := func(x, y protocol.DependencyReport) bool {
 		return x.Starting == y.Starting && (x.Error == "") == (y.Error == "")
 	}
-	return a.DiskFault != b.DiskFault || !slices.EqualFunc(a.Links, b.Links, sameLink) ||
+	return a.DiskFault != b.DiskFault || (a.LogFault == "") != (b.LogFault == "") ||
+		!slices.EqualFunc(a.Links, b.Links, sameLink) ||
 		!slices.EqualFunc(a.Dependencies, b.Dependencies, sameDependency)
 }

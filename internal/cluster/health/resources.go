@@ -41,8 +41,8 @@ func (d *Detector) judgeDisks() {
 		if !d.fresh(n) {
 			continue
 		}
-		if why := n.report.DiskFault; why != "" {
-			d.symptom(n, protocol.Condition{Fault: protocol.FaultDisk, Message: why}, 0)
+		if why := cmp.Or(n.report.DiskFault, n.report.LogFault); why != "" {
+			d.symptom(n, protocol.Condition{Fault: protocol.FaultDisk, Message: why, OfLog: n.report.LogFault != ""}, 0)
 		}
 		limit := max(slowSync, slowFactor*usual)
 		if n.confirmed(subject{fault: protocol.FaultSlowDisk}) {

@@ -206,7 +206,9 @@ func TestServers(t *testing.T) {
 
 		cut := record(b)
 		cut.Conditions = protocol.Conditions{{Fault: protocol.FaultPartition, FromLeader: true}}
-		for i, records := range [][]protocol.MemberRecord{{record(a), cut}, {record(a)}} {
+		noLog := record(b)
+		noLog.Conditions = protocol.Conditions{{Fault: protocol.FaultDisk, OfLog: true}}
+		for i, records := range [][]protocol.MemberRecord{{record(a), cut}, {record(a), noLog}, {record(a)}} {
 			p.HearCoordinator(records)
 			p.TellServers()
 			time.Sleep(time.Minute)

@@ -166,7 +166,7 @@ func (p *Peers) servers() (list []consensus.Server) {
 	registered, reached := map[sharding.Member]protocol.NodeInfo{}, map[sharding.Member]bool{}
 	for _, r := range p.registered {
 		registered[r.Member] = r.Info
-		reached[r.Member] = !slices.ContainsFunc(r.Conditions, func(c protocol.Condition) bool { return c.FromLeader })
+		reached[r.Member] = !slices.ContainsFunc(r.Conditions, cannotVote)
 	}
 	unreached := map[sharding.Member]time.Time{}
 	defer func() { p.unreached = unreached }()
@@ -199,6 +199,9 @@ func (p *Peers) servers() (list []consensus.Server) {
 	}
 	return list
 }
+
+// cannotVote reports whether a condition keeps the leader's entries from a node's log.
+func cannotVote(c protocol.Condition) bool { return c.FromLeader || c.OfLog }
 
 // routees lists the nodes that messages for routees may go to: those that the coordinator has registered, and that
 // neither drain nor leave. Who drains gets nothing new, and handles what it was sent.

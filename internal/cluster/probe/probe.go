@@ -43,7 +43,10 @@ type Config struct {
 	Send         func(to sharding.Member, class transport.Class, frame ...[]byte) error
 	Dir          string        // on the disk to time; empty: nothing depends on this node's disk
 	DiskFault    func() string // nil without an embedded store
+	LogFault     func() error  // nil without a Raft server
 	Dependencies []Dependency
+	// Unreachable gets the silent peers while this node has a partition condition, and otherwise none.
+	Unreachable func([]sharding.Member)
 }
 
 // Prober owns a Monitor.
@@ -112,6 +115,11 @@ func (p *Prober) tick() (next time.Duration) {
 	if p.cfg.DiskFault != nil {
 		in.DiskFault = oneLine(p.cfg.DiskFault())
 	}
+	if p.cfg.LogFault != nil {
+		if err := p.cfg.LogFault(); err != nil {
+			in.LogFault = oneLine(err.Error())
+		}
+	}
 	for _, d := range p.cfg.Dependencies {
 		in.Dependencies = append(in.Dependencies, d.report())
 	}
@@ -120,8 +128,13 @@ func (p *Prober) tick() (next time.Duration) {
 	p.mu.Lock()
 	p.monitor.SetPeers(members, broken)
 	out := p.monitor.Tick(sys.Now(), in)
+	silent := p.monitor.Silent()
 	p.mu.Unlock()
 
+	if len(silent) > 0 && !p.cfg.Peers.Conditions(p.cfg.Self).Has(protocol.FaultPartition) {
+		silent = nil
+	}
+	p.cfg.Unreachable(silent)
 	for _, s := range out.Probes {
 		p.send(s.To, s.Probe)
 	}

@@ -143,8 +143,10 @@ type Plane struct {
 	room       *queue.Budget
 	cache      *entity.Cache
 	backlog    backlog
-	watches    watches
-	refused    logging.Limiter // what others sent and was dropped
+
+	unreachable []sharding.Member // see SetUnreachable
+	watches     watches
+	refused     logging.Limiter // what others sent and was dropped
 
 	byType  atomic.Pointer[byType] // regions, for each message
 	mu      sync.RWMutex

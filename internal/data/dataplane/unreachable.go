@@ -1,0 +1,30 @@
+package dataplane
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
+)
+
+// A stream whose packets are dropped breaks only after many seconds, and the shards at its other end stay where they
+// are if this node is the unhealthy one. Callers would wait for their whole timeout. So a partitioned node treats the
+// streams to silent peers as broken: its regions refuse asks for their shards, and asks in flight end.
+
+// SetUnreachable lists the peers that this node cannot reach while it has a partition condition. One goroutine calls
+// it, after each round of probes.
+func (p *Plane) SetUnreachable(peers []sharding.Member) {
+	for _, m := range p.unreachable {
+		if !slices.Contains(peers, m) && p.isLinked(m) {
+			p.toAll(region.PeerUp{Peer: m})
+		}
+	}
+	p.unreachable = peers
+	for _, m := range peers {
+		p.toAll(region.PeerDown{Peer: m})
+		p.asks.LoseIf(func(w way) bool { return w.to == m }, protocol.Reply{
+			Status: protocol.StatusUnknown, Payload: []byte("this node cannot reach node " + m.Node),
+		})
+	}
+}

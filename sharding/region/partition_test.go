@@ -1,0 +1,32 @@
+package region
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// An ask waits for the failover of an owner without a stream, unless this node is the one that is partitioned.
+func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
+	self, owner := member("a"), member("b")
+	for marked, refusals := range map[sharding.Member]int{self: 1, owner: 0} {
+		r := New(Config{Self: self, Type: "t", NumShards: 1, Hosts: true})
+		at := sharding.Instant(time.Second)
+		r.Step(at, MapChanged{Records: []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}})
+		r.Step(at, PeerDown{Peer: owner})
+		r.Step(at, partitionChanged{[]sharding.Member{marked}})
+		r.Submit(at, &Submitted{Mode: protocol.Tell, Entity: "e"}, nil)
+		r.Submit(at, &Submitted{Mode: protocol.Ask, Ask: 7, Entity: "e", Deadline: at.Add(time.Minute)}, nil)
+		for _, c := range r.Step(at.Add(time.Millisecond), Ticked{}) {
+			if c, ok := c.(ReplyLocal); ok && c.Reply.Status == protocol.StatusUnavailable {
+				refusals--
+			}
+		}
+		assert.Zero(t, refusals, "%s is partitioned", marked.Node)
+		assert.Equal(t, protocol.Tell, r.shards[0].unsent[0].m.Mode)
+	}
+}
