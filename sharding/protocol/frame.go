@@ -25,6 +25,7 @@ const (
 	FrameKillShard       FrameKind = 26
 	// 27 is kept for RememberedEntities, which names the entities to start again on a granted shard.
 	FrameLeading FrameKind = 28
+	// 29 is a compressed ShardMapUpdate: see internal/net/mapframe.
 
 	FrameDeliver     FrameKind = 64
 	FrameReply       FrameKind = 65

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -43,7 +42,7 @@ func (s *Server) Execute(c coordinator.Command) {
 
 // sendControl sends a control message. It may be lost: the coordinator repeats what matters.
 func (s *Server) sendControl(to sharding.Member, m protocol.Message) {
-	frame, err := s.updates.frameOf(m)
+	frame, err := s.updates.frameOf(s.Machine.State().Version(), m)
 	if err == nil {
 		err = s.transport.Send(to, transport.Control, frame)
 	}
@@ -62,16 +61,15 @@ func (s *Server) sendControl(to sharding.Member, m protocol.Message) {
 // sendPart sends the parts of a map update as one bulk transfer, because together they may exceed any queue. If the
 // transport rejects it, the coordinator sends it again when a lease renewal shows that it was not applied.
 func (s *Server) sendPart(to sharding.Member, part *protocol.ShardMapUpdate) {
-	parts := s.updates.gather(part) // shared with the updates of other members, and changed by nobody
+	parts := s.updates.gather(s.Machine.State().Version(), part)
 	if parts == nil {
 		return
 	}
 	err := s.transport.SendBulk(to, transport.Control, func(yield func([]byte) bool) {
-		var frame []byte
-		for _, u := range parts {
-			var err error
-			if frame, err = protocol.AppendFrame(frame[:0], u); err != nil {
-				s.log.Error("a part of the shard map cannot be sent: the node gets no map", "to", to, "part", u.Part,
+		for n, encode := range parts {
+			frame, err := encode()
+			if err != nil {
+				s.log.Error("a part of the shard map cannot be sent: the node gets no map", "to", to, "part", n,
 					"error", err)
 				return
 			}
@@ -122,38 +120,4 @@ func (s *Server) note(c coordinator.Note) {
 		attrs = append(attrs, "of", c.Node)
 	}
 	s.log.Log(context.Background(), level, c.Text, attrs...)
-}
-
-// mapUpdates holds the shard map updates that are being sent.
-type mapUpdates struct {
-	parts    []*protocol.ShardMapUpdate // of the update that is being sent
-	tooLarge logging.Limiter            // of warnings about messages that no queue takes
-	last     *protocol.ShardMapUpdate   // the latest update that was sent in one frame
-	frame    []byte                     // of last
-}
-
-// frameOf encodes a message. Most members get the same update in a row, so the last encoding is cached.
-func (u *mapUpdates) frameOf(m protocol.Message) ([]byte, error) {
-	update, isUpdate := m.(*protocol.ShardMapUpdate)
-	if isUpdate && update == u.last {
-		return u.frame, nil
-	}
-	frame, err := protocol.AppendFrame(nil, m)
-	if isUpdate && err == nil {
-		u.last, u.frame = update, frame
-	}
-	return frame, err
-}
-
-// gather collects the parts of an update, and returns all of them when the last one arrives.
-func (u *mapUpdates) gather(part *protocol.ShardMapUpdate) (whole []*protocol.ShardMapUpdate) {
-	if part.Part == 0 {
-		u.parts = nil
-	}
-	u.parts = append(u.parts, part)
-	if part.More {
-		return nil
-	}
-	whole, u.parts = u.parts, nil
-	return whole
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -111,7 +112,7 @@ func (d *Dispatcher) Frame(from transport.Peer, class transport.Class, frame []b
 }
 
 func (d *Dispatcher) control(from transport.Peer, frame []byte) {
-	m, err := protocol.DecodeFrame(frame)
+	m, err := mapframe.Decode(frame)
 	if err == nil && m.FrameKind() >= protocol.FrameDeliver {
 		err = fmt.Errorf("a %s travels on the data connection alone", m.FrameKind())
 	}
