@@ -166,6 +166,8 @@ type (
 		Head  *Head
 		// Roster takes the place of the store's roster. A write that has nothing else has no Place.
 		Roster *Roster
+		// Revision, unless it is 0, raises that of the store's roster.
+		Revision uint64
 		// Lazy says that the write is done once it can be read. It has to be durable only when a later one is.
 		Lazy bool
 	}

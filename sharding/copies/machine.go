@@ -297,7 +297,8 @@ func (m *Machine) received(ev Received) {
 
 // write gives a write to the disk, with the head as it is now.
 func (m *Machine) write(s *shard, w *Write, then writing) {
-	w.Place, w.Roster, then.shard = s.place, m.roll.take(), s
+	w.Place, then.shard = s.place, s
+	m.roll.addTo(w)
 	if s.kept {
 		if s.copies != nil {
 			s.head.Number = max(s.head.Number, s.copies.Number)
@@ -373,6 +374,6 @@ func (m *Machine) lose() {
 	}
 	m.loaded, m.writing, m.unsure, m.tails = false, nil, 0, 0
 	m.health.failed = [2]sharding.Instant{m.at, m.health.failed[0]}
-	m.roll.unsaved, m.roll.writes = m.roll.now.Revision > 0, 0
+	m.roll.unsaved, m.roll.stale, m.roll.writes = m.roll.now.Revision > 0, true, 0
 	m.turn++
 }

@@ -39,6 +39,7 @@ type Holder struct {
 type roll struct {
 	now     Roster
 	unsaved bool // the disk has not been given now
+	stale   bool // nor its stores, types and drops
 	writes  int  // of rosters with other stores, that the disk has not answered
 
 	sets  map[sharding.TypeName][][]sharding.Incarnation // by shard
@@ -117,7 +118,7 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 
 	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards) ||
 		!maps.Equal(next.Dropped, r.now.Dropped)
-	r.now, r.unsaved = next, true
+	r.now, r.unsaved, r.stale = next, true, r.stale || differs
 	return differs
 }
 
@@ -129,19 +130,26 @@ func distinct(all []Holder) []Holder {
 	return slices.CompactFunc(all, func(a, b Holder) bool { return a.Store == b.Store })
 }
 
-// take gives the roster if the disk lacks it. A roster in which only the revision is new rides on the next write.
-func (r *roll) take() *Roster {
-	if !r.unsaved {
-		return nil
+// largeRoster is the number of stores above which a roster is not written again for a new revision alone.
+const largeRoster = 64
+
+// addTo adds to a write what the disk lacks. A new revision alone rides on the next write.
+func (r *roll) addTo(w *Write) *Write {
+	switch {
+	case !r.unsaved:
+	case r.stale || len(r.now.Stores) <= largeRoster:
+		w.Roster = new(r.now)
+	default:
+		w.Revision = r.now.Revision
 	}
-	r.unsaved = false
-	return new(r.now)
+	r.unsaved, r.stale = false, false
+	return w
 }
 
 func (m *Machine) saveRoster() {
 	if m.loaded && m.roll.unsaved {
 		m.roll.writes++
 		m.beginWrite(writing{})
-		m.do(&Write{Roster: m.roll.take()})
+		m.do(m.roll.addTo(&Write{}))
 	}
 }

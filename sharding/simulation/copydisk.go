@@ -134,6 +134,7 @@ func (d *copyDisk) sync(n int) {
 		if c.Roster != nil {
 			s.roster = *c.Roster
 		}
+		s.roster.Revision = max(s.roster.Revision, c.Revision)
 		if c.Place.Type == "" {
 			continue
 		}

@@ -90,6 +90,9 @@ func (d *database) roster() (copies.Roster, error) {
 	if err != nil {
 		return copies.Roster{}, err
 	}
+	if b, _ = read(d.DB, rosterRevisionKey); len(b) == 8 { // without it, the roster holds for its own revision
+		r.Revision = max(r.Revision, binary.BigEndian.Uint64(b))
+	}
 	return *r, nil
 }
 
@@ -126,7 +129,11 @@ func (p place) record(at copies.Position) []byte {
 func (w *writing) change(c *copies.Write) {
 	if c.Roster != nil {
 		must(w.batch.Set([]byte{keyRoster}, copies.Encode(c.Roster), nil))
+		must(w.batch.Delete(rosterRevisionKey, nil))
 		w.replaced(rosterKey)
+	}
+	if c.Revision != 0 {
+		must(w.batch.Set(rosterRevisionKey, binary.BigEndian.AppendUint64(nil, c.Revision), nil))
 	}
 	p := w.placeOf(c.Place)
 	if c.Wipe {

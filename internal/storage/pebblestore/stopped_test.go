@@ -39,8 +39,8 @@ func TestStopped(t *testing.T) {
 	set := func(entity, value string) journal.Row { return journal.Row{Entity: entity, Value: []byte(value)} }
 	rows := []copies.Record{{Rows: []journal.Row{set("x", "1"), set("y", "1"), set("z", "1")}}}
 	copied, alone, wiped := copies.Place{Type: "t"}, copies.Place{Type: "t", Shard: 1}, copies.Place{Type: "u"}
-	put(&copies.Write{Roster: &copies.Roster{Revision: 7}})
-	put(&copies.Write{Place: alone, Apply: rows})
+	put(&copies.Write{Roster: &copies.Roster{Revision: 6}})
+	put(&copies.Write{Place: alone, Apply: rows, Revision: 7})
 	put(&copies.Write{Place: wiped, Apply: rows})
 	put(&copies.Write{Place: wiped, Wipe: true})
 	put(&copies.Write{Place: copied, Apply: rows, Head: &copies.Head{Term: copies.Term{Epoch: 4}}, Log: []copies.Record{
