@@ -11,8 +11,9 @@ import (
 
 // copying is the leader's part in the copies of one type's shards.
 type copying struct {
-	asked    map[uint32]protocol.SetChange // by owners, and not proposed yet
-	changing bool                          // such an entry is on its way
+	asked      map[uint32]protocol.SetChange // by owners, and not proposed yet
+	askedOrder shardQueue                    // has the keys of asked
+	changing   bool                          // such an entry is on its way
 
 	moves map[uint32]sharding.Instant // that are being copied, and since when
 	rests map[uint32]sharding.Instant // shards whose move was given up are left alone until then
@@ -31,7 +32,7 @@ func newCopying() copying {
 		moves:     map[uint32]sharding.Instant{},
 		rests:     map[uint32]sharding.Instant{},
 		standbys:  newStandbys(),
-		regaining: regaining{shards: map[uint32]struct{}{}},
+		regaining: regaining{shards: map[uint32]sharding.Incarnation{}},
 		strays:    map[uint32]stray{},
 		muted:     map[warning]sharding.Instant{},
 	}
@@ -81,6 +82,7 @@ func (m *Machine) setsAsked(from sharding.Member, msg *protocol.ChangeSets) {
 		c := t.copies[i]
 		if len(ch.Stalled) == 0 || !ch.Failed.IsZero() || !ch.Heir.IsZero() || !sameStores(ch.Set, c.Set) {
 			r.copying.asked[i] = ch
+			r.copying.askedOrder.add(i)
 		}
 	}
 }
@@ -133,10 +135,11 @@ func (m *Machine) driveSets(r *run, t *typeState) {
 	if c.changing || len(c.asked) == 0 {
 		return
 	}
-	m.charge(len(c.asked), costOfRecord)
 	body := &protocol.ChangeSets{Type: t.name}
-	for _, i := range sortedKeys(c.asked)[:min(len(c.asked), homesPerEntry)] {
-		if ch := c.asked[i]; m.state.mayChange(t, &ch) {
+	for c.askedOrder.size > 0 && len(body.Changes) < plansPerEntry {
+		m.charge(1, costOfRecord)
+		i := c.askedOrder.pop()
+		if ch, is := c.asked[i]; is && m.state.mayChange(t, &ch) {
 			body.Changes = append(body.Changes, ch)
 			m.copyFailed(r, t, &ch)
 		}

@@ -10,7 +10,10 @@ import (
 // A step starts no further slice once it has used maxEffort, and background work takes at most half of the time.
 // Small clusters never reach either limit.
 
-const maxEffort = 8 * time.Millisecond
+const (
+	maxEffort        = 8 * time.Millisecond
+	expiringTogether = 4096 // shards
+)
 
 // Estimates for one shard, from BenchmarkLargeCluster.
 const (
@@ -18,6 +21,7 @@ const (
 	costOfRecord   = 200 * time.Nanosecond
 	costOfStandbys = 2 * time.Microsecond  // a check of its standbys
 	costOfHost     = 300 * time.Nanosecond // and of one host that could get one
+	costOfReport   = 600 * time.Nanosecond // entering its load
 	costOfChange   = 3 * time.Microsecond  // applying an entry to it
 )
 
@@ -29,7 +33,7 @@ func (m *Machine) charge(count int, each time.Duration) {
 
 // hasTime reports whether background work may go on in this step.
 func (m *Machine) hasTime() bool {
-	return m.effort < maxEffort && m.busyUntil.Sub(m.at) < 2*maxEffort
+	return m.effort < maxEffort && !m.overdue && m.busyUntil.Sub(m.at) < 2*maxEffort
 }
 
 // watchInterval is the least time between two looks at the candidates. Each visits every member for each type.

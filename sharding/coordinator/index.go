@@ -131,7 +131,7 @@ func union(sets ...map[uint32]struct{}) (shards []uint32) {
 	return slices.Compact(shards)
 }
 
-// memberIndex holds what is derived from the registrations. setRegistration discards it.
+// memberIndex holds what is derived from the registrations. setRegistration discards or updates it.
 type memberIndex struct {
 	byStore  map[sharding.Incarnation][]uint32              // slots, in the order of members
 	holders  map[*typeState]map[sharding.Incarnation]uint32 // see State.holders
@@ -139,10 +139,31 @@ type memberIndex struct {
 }
 
 func (s *State) setRegistration(n uint32, reg *registration) {
+	if reg == nil && s.slots[n].reg != nil {
+		s.unregister(n)
+		return
+	}
 	if (reg == nil) != (s.slots[n].reg == nil) {
 		s.order = nil
 	}
 	s.slots[n].reg, s.derived = reg, nil
+}
+
+// unregister keeps what it can of the indexes, because the loss of a zone removes hundreds of members in a row.
+func (s *State) unregister(n uint32) {
+	store, node := s.storeAt(n), s.slots[n].member.Node
+	s.order = slices.DeleteFunc(slices.Clone(s.members()), func(other uint32) bool { return other == n })
+	s.slots[n].reg = nil
+	x := s.derived
+	if x == nil || s.newest(node) != 0 || len(x.byStore[store]) != 1 {
+		s.derived = nil
+		return
+	}
+	delete(x.byStore, store)
+	for _, holders := range x.holders { // unordered: each is changed alone
+		delete(holders, store)
+	}
+	clear(x.standbys)
 }
 
 func (s *State) memberIndex() *memberIndex {

@@ -99,7 +99,7 @@ func (c *largeCluster) every(first, interval time.Duration, f func()) {
 
 // until runs the cluster until a condition holds, and returns how long that took.
 func (c *largeCluster) until(what string, done func() bool) time.Duration {
-	for began := c.now; ; c.run(250 * time.Millisecond) {
+	for began := c.now; ; c.run(50 * time.Millisecond) {
 		if done() {
 			return c.now.Sub(began)
 		}
@@ -255,6 +255,12 @@ func (c *largeCluster) changeSets(n *modelNode) {
 // replicated reports whether every shard has a live owner, and that many in-sync replicas.
 func (c *largeCluster) replicated(replicas int) bool {
 	s := c.m.state
+	if len(s.types) == 0 || slices.ContainsFunc(c.nodes, func(n *modelNode) bool {
+		_, reg := s.registered(n.member)
+		return n.dead != (reg == nil)
+	}) {
+		return false
+	}
 	for _, t := range s.types {
 		for _, e := range s.indexOf(t).shards {
 			if e.owner == 0 || e.copies == nil || len(e.copies.Set) < replicas {
@@ -262,10 +268,7 @@ func (c *largeCluster) replicated(replicas int) bool {
 			}
 		}
 	}
-	return len(s.types) > 0 && !slices.ContainsFunc(c.nodes, func(n *modelNode) bool {
-		_, reg := s.registered(n.member)
-		return n.dead != (reg == nil)
-	})
+	return true
 }
 
 // kill returns the time until the nodes' shards have new owners. The first node has to die first.

@@ -28,7 +28,7 @@ type peer struct {
 	renewal  *renewal         // waits for the next GrantLeases
 	acks     []ack            // those that may still be good
 	load     *protocol.NodeLoad
-	loadAt   sharding.Instant     // when that came
+	loadAt   sharding.Instant     // when the last one came whose shards were entered
 	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
 }
@@ -178,13 +178,18 @@ func (m *Machine) uncovered(who sharding.Member, index uint64) (since sharding.I
 	return since, m.at > since
 }
 
-// dropLapsed deregisters members whose lease has lapsed, silent ones that never renewed included.
+// dropLapsed deregisters members whose lease has lapsed, silent ones that never renewed included. Raft applies
+// entries in batches, so it proposes only what one step can publish, and goes on as soon as that has committed.
 func (m *Machine) dropLapsed() {
+	m.overdue = false
 	for _, n := range m.state.members() {
 		who := m.state.slots[n].member
 		p := m.peers[who]
 		if p == nil || p.dropping || m.at <= m.lapseOf(p) {
 			continue
+		}
+		if m.overdue = m.expiring >= expiringTogether; m.overdue {
+			return
 		}
 		level := Warn
 		if m.seen[who].status == MemberLeft { // it said goodbye, and could not wait for the end of its lease

@@ -110,6 +110,16 @@ type report struct {
 	interval time.Duration // since the node's last one
 }
 
+// reportInterval is the least time between two reports of a node whose shards are entered, so that they take a tenth of
+// the leader's time at most. The figures are averages, so skipping a report only delays them.
+func (m *Machine) reportInterval() time.Duration {
+	shards := 0
+	for _, t := range m.state.types {
+		shards += int(t.numShards)
+	}
+	return (10 * costOfReport * time.Duration(shards)).Truncate(time.Second)
+}
+
 // reported enters a node's report. What the node owns and does not list is idle or empty.
 func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoad) {
 	m.loads.reports++
@@ -117,27 +127,35 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 	if p.load != nil {
 		r.interval = m.at.Sub(p.loadAt)
 	}
-	p.load, p.loadAt = load, m.at
+	if p.load = load; load.Averaged && p.loadAt != 0 && (r.interval < m.reportInterval() || m.overdue) {
+		return
+	}
+	p.loadAt = m.at
 
-	owned := func(name sharding.TypeName, i sharding.ShardID) *typeState {
-		if t := m.state.typeAt(name); t != nil && uint32(i) < t.numShards && t.owner[i] == r.slot {
-			return t
+	var t *typeState // of the last shard: reports list them by type
+	var loads *typeLoads
+	var grants []granting
+	owns := func(name sharding.TypeName, i sharding.ShardID) bool {
+		if t == nil || t.name != name {
+			if t = m.state.typeAt(name); t == nil {
+				return false
+			}
+			loads, grants = m.loads.of(t), m.ages.of(t)
 		}
-		return nil
+		return uint32(i) < t.numShards && t.owner[i] == r.slot
 	}
 	for _, s := range load.Shards {
-		if t := owned(s.Type, s.Shard); t != nil {
-			l := &m.loads.of(t).shards[s.Shard]
-			m.loads.set(l, m.withTraffic(*l, t, &m.ages.of(t)[s.Shard], &s, r), r.slot)
+		if owns(s.Type, s.Shard) {
+			l := &loads.shards[s.Shard]
+			m.loads.set(l, m.withTraffic(*l, t, &grants[s.Shard], &s, r), r.slot)
 			l.named = r.number
 		}
 	}
 	if load.State != nil {
 		for _, s := range load.State.Shards {
-			if t := owned(s.Type, s.Shard); t != nil {
-				loads := m.loads.of(t)
+			if owns(s.Type, s.Shard) {
 				l := &loads.shards[s.Shard]
-				m.loads.set(l, m.withState(*l, t, m.ages.of(t)[s.Shard], &s), r.slot)
+				m.loads.set(l, m.withState(*l, t, grants[s.Shard], &s), r.slot)
 				l.sized, l.sizedIn, loads.sized = r.number, t.epoch[s.Shard], true
 			}
 		}

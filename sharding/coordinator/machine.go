@@ -44,6 +44,9 @@ type Machine struct {
 	health     *health.Detector
 	runs       map[sharding.TypeName]*run
 	starts     []*starts          // by slot
+	starting   bool               // some member may have starts
+	expiring   int                // shards of the members whose expiry is on its way into the log
+	overdue    bool               // more leases have expired than those
 	pending    map[uint64]pending // by command number
 	commands   uint64             // last command number
 	asks       uint64             // last ask number
@@ -135,6 +138,7 @@ func (m *Machine) reset() {
 	m.runs = map[sharding.TypeName]*run{}
 	m.pending = map[uint64]pending{}
 	m.starts, m.loads = nil, loadTable{}
+	m.expiring, m.overdue = 0, false
 	m.placing, m.turn = nil, 0
 	m.published, m.draft, m.resume = sharding.Revision{}, nil, nil
 	m.health = health.NewDetector(m.cfg.Self, m.cfg.Off.Health)
@@ -570,6 +574,9 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 
 // drive does whatever is due. It looks at members and at types, and at shards only where something is due for them.
 func (m *Machine) drive() {
+	if m.overdue && m.expiring == 0 {
+		m.dropLapsed()
+	}
 	if m.joined && m.at >= m.watchAt {
 		m.joined, m.watchAt = false, m.at.Add(m.watchInterval())
 		m.watchCandidates()

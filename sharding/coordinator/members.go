@@ -237,11 +237,13 @@ func (m *Machine) deregister(who sharding.Member, types []sharding.TypeName, cau
 	}
 	p.dropping = true
 	m.joined = true
+	shards := m.state.slots[m.state.lookup[who]].shards
+	m.expiring += shards
 	m.propose(&protocol.Entry{
 		Kind:       protocol.KindDeregister,
 		Deregister: &protocol.Deregister{Member: who, Types: types, Cause: cause, Count: m.state.news(who, p.count)},
 	},
-		func(Result) { p.dropping = false })
+		func(Result) { p.dropping, m.expiring = false, max(m.expiring-shards, 0) })
 }
 
 // sees takes Serf's word: a hint. Leaving ends a candidate; a suspicion or failure does not, its lease does.

@@ -22,10 +22,10 @@ const (
 
 // regaining is the leader's part in that.
 type regaining struct {
-	shards map[uint32]struct{} // that have a preferred store
-	next   sharding.Instant    // they are not looked at before
-	since  sharding.Instant    // the strategy has waited
-	away   int                 // how many of them belonged on an absent node at the last look
+	shards map[uint32]sharding.Incarnation // that have a preferred store
+	next   sharding.Instant                // they are not looked at before
+	since  sharding.Instant                // the strategy has waited
+	away   int                             // how many of them belonged on an absent node at the last look
 }
 
 // notePreferred follows a change of the owner's store.
@@ -54,7 +54,7 @@ func (s *State) mayRegain(t *typeState, i uint32, who sharding.Member) bool {
 
 func (g *regaining) follow(i uint32, c *protocol.Copies) {
 	if delete(g.shards, i); c != nil && !c.Preferred.IsZero() {
-		g.shards[i] = struct{}{}
+		g.shards[i] = c.Preferred
 	}
 }
 
@@ -71,7 +71,7 @@ func (m *Machine) driveRegain(r *run, t *typeState) {
 		g.since, g.away = 0, 0
 		return
 	}
-	if r.phase != idle || m.at < g.next {
+	if r.phase != idle || m.at < g.next || m.overdue {
 		return
 	}
 	moves, away := m.regainMoves(r, t)
@@ -92,13 +92,16 @@ func (m *Machine) regainMoves(r *run, t *typeState) (moves []protocol.Move, away
 			back[s.storeAt(s.lookup[who])] = who
 		}
 	}
-	room := int(m.room(r, t))
-	for _, i := range sortedKeys(r.copying.regaining.shards) {
-		who, is := back[t.copies[i].Preferred]
-		if !is {
-			away++
-			continue
+	var due []uint32
+	for i, preferred := range r.copying.regaining.shards { // unordered: sorted below
+		if _, is := back[preferred]; is {
+			due = append(due, i)
 		}
+	}
+	slices.Sort(due)
+	away, room := len(r.copying.regaining.shards)-len(due), int(m.room(r, t))
+	for _, i := range due {
+		who := back[t.copies[i].Preferred]
 		move := protocol.Move{
 			Shard: sharding.ShardID(i), From: s.slots[t.owner[i]].member, Epoch: t.epoch[i], Target: who,
 			Reason: "that node owned it before its restart or fault",

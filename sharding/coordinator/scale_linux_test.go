@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"context"
 	"runtime"
+	"runtime/pprof"
 	"testing"
 	"time"
 
@@ -29,7 +31,8 @@ func BenchmarkLargeCluster(b *testing.B) {
 		phase := func(name string, run func() time.Duration) {
 			began := c.now
 			c.busy, c.worst = 0, 0
-			took := run()
+			var took time.Duration
+			pprof.Do(b.Context(), pprof.Labels("phase", name), func(context.Context) { took = run() })
 			b.Logf("%-12s %6.1f s; longest step %5.1f ms (%s); %2.0f %% of a core", name, took.Seconds(),
 				c.worst.Seconds()*1000, c.worstEvent, 100*c.busy.Seconds()/c.now.Sub(began).Seconds())
 		}

@@ -93,7 +93,9 @@ func (s *State) standbysWanted(t *typeState) int {
 	if !known {
 		for _, n := range s.members() {
 			if g := s.slots[n].reg.region(t.name); g != nil && g.Hosts {
-				asked = max(asked, int(g.Standby))
+				if asked = max(asked, int(g.Standby)); asked >= protocol.MaxStandbys {
+					break
+				}
 			}
 		}
 		cache[t] = asked
@@ -139,7 +141,7 @@ func (m *Machine) driveStandbys(r *run, t *typeState) {
 	}
 }
 
-// plansPerEntry keeps the step short that applies a PlanStandbys.
+// plansPerEntry keeps the step short that applies a PlanStandbys or ChangeSets.
 const plansPerEntry = 1024
 
 // planStandbys takes shards from a queue while there is time, and returns the plans of those that need one.

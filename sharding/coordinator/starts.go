@@ -54,6 +54,7 @@ func (w *work) leave() {
 func (m *Machine) queueStart(r *run, t *typeState, i uint32) {
 	epoch, s := t.epoch[i], m.startsOf(t.owner[i])
 	w := &r.work[i]
+	m.starting = true
 	if w.kind == workStart && w.epoch == epoch && w.starts == s {
 		if !w.open || w.stopped {
 			return // its turn comes, or the owner will never start it
@@ -70,6 +71,10 @@ func (m *Machine) queueStart(r *run, t *typeState, i uint32) {
 // the end of the queue: a shard that its owner never confirms holds up nobody
 // else (I17), and a member is sent no more than a window of repeats a second.
 func (m *Machine) driveStarts() {
+	if !m.starting {
+		return
+	}
+	m.starting = false
 	for _, slot := range m.state.members() {
 		if slot >= uint32(len(m.starts)) {
 			continue
@@ -99,5 +104,6 @@ func (m *Machine) driveStarts() {
 			s.sent = append(s.sent, e)
 			m.order(e.t, e.shard, workStart, m.state.slots[slot].member)
 		}
+		m.starting = m.starting || len(s.sent)+len(s.waiting) > 0
 	}
 }

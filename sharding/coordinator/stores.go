@@ -93,7 +93,8 @@ func (s *State) reunite(kind protocol.Kind) {
 		if !t.keepsState() || !all && len(touched) == 0 {
 			continue
 		}
-		if waiting := s.indexOf(t).waiting; all && len(waiting) > 0 {
+		if all && len(s.indexOf(t).waiting) > 0 {
+			waiting := t.index.waiting
 			sets := []map[uint32]struct{}{waiting[sharding.Incarnation{}]}
 			for _, n := range s.members() {
 				sets = append(sets, waiting[s.storeAt(n)])
@@ -136,7 +137,7 @@ func (s *State) giveBack(t *typeState, i uint32) {
 		if n := holders[store]; n != 0 && !outdone(n) {
 			s.grant(t, i, n)
 			s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
-				fmt.Sprintf("its standby has taken over from node %s", last.node))
+				"its standby has taken over from node "+string(last.node))
 			return
 		}
 	}
