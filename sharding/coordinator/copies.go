@@ -43,6 +43,24 @@ func (s *State) nodeOf(store sharding.Incarnation) sharding.NodeID {
 	return ""
 }
 
+// copiesAt takes a shard number that has not been checked.
+func (t *typeState) copiesAt(i uint32) *protocol.Copies {
+	if i >= t.numShards {
+		return nil
+	}
+	return t.copies[i]
+}
+
+// copied lists the shards that have copies.
+func (t *typeState) copied() (shards []uint32) {
+	for i, c := range t.copies {
+		if c != nil {
+			shards = append(shards, uint32(i))
+		}
+	}
+	return shards
+}
+
 // copiesOf gives the copies of a shard, for setCopies. Set is shared: it is replaced, never changed.
 func (s *State) copiesOf(t *typeState, i uint32) protocol.Copies {
 	if c := t.copies[i]; c != nil {
@@ -276,7 +294,7 @@ func (s *State) applyChangeSets(e *protocol.ChangeSets) Result {
 // or yields to another, and that it adds none but the joiner's (C2).
 func (s *State) mayChange(t *typeState, ch *protocol.SetChange) bool {
 	i := uint32(ch.Shard)
-	c := t.copies[i]
+	c := t.copiesAt(i)
 	if c == nil || t.owner[i] == 0 || t.store[i] == 0 {
 		return false
 	}
@@ -380,7 +398,7 @@ func (s *State) applyAbortMove(e *protocol.AbortMove) Result {
 		return r
 	}
 	i := uint32(e.Shard)
-	if c := t.copies[i]; c == nil || !t.isCopying(i) || c.Task != e.Task {
+	if c := t.copiesAt(i); c == nil || !t.isCopying(i) || c.Task != e.Task {
 		return refuse(CodeConflict, "the state of shard %d of %s is not being copied any more: only a new move "+
 			"leads back", e.Shard, e.Type)
 	}

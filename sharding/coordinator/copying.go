@@ -132,7 +132,7 @@ func (m *Machine) mayWarn(r *run, w warning) bool {
 // driveSets proposes what owners have asked for. What they ask for meanwhile shares the next entry.
 func (m *Machine) driveSets(r *run, t *typeState) {
 	c := &r.copying
-	if c.changing || len(c.asked) == 0 {
+	if c.changing || len(c.asked) == 0 || m.overdue { // shards without an owner come first
 		return
 	}
 	body := &protocol.ChangeSets{Type: t.name}

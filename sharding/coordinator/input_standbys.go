@@ -9,7 +9,7 @@ import (
 
 // standbys shows who has an in-sync standby of each shard, so that a move there costs nothing, and who is getting one.
 func (m *Machine) standbys(in *pluginapi.Snapshot, t *typeState, index []uint32) {
-	if len(t.copies) == 0 {
+	if len(m.state.indexOf(t).byStore) == 0 {
 		return
 	}
 	holders, nodes := m.state.holders(t), []uint32{pluginapi.NoOwner} // by the number of a store

@@ -243,7 +243,10 @@ func (m *Machine) deregister(who sharding.Member, types []sharding.TypeName, cau
 		Kind:       protocol.KindDeregister,
 		Deregister: &protocol.Deregister{Member: who, Types: types, Cause: cause, Count: m.state.news(who, p.count)},
 	},
-		func(Result) { p.dropping, m.expiring = false, max(m.expiring-shards, 0) })
+		func(r Result) {
+			p.dropping, m.expiring = false, max(m.expiring-shards, 0)
+			m.overdue = m.overdue && !r.isOpen() // after a failure, the next tick tries again
+		})
 }
 
 // sees takes Serf's word: a hint. Leaving ends a candidate; a suspicion or failure does not, its lease does.

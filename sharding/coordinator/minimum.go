@@ -82,7 +82,7 @@ func (s *State) followMinimum(t *typeState, c *protocol.Copies) {
 
 // spreadMinimum does that for all shards of a type.
 func (s *State) spreadMinimum(t *typeState) {
-	for _, i := range sortedKeys(t.copies) {
+	for _, i := range t.copied() {
 		c := *t.copies[i]
 		if s.followMinimum(t, &c); c.Min != t.copies[i].Min {
 			s.setCopies(t, i, c)

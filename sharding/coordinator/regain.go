@@ -48,7 +48,7 @@ func tidyPreferred(c *protocol.Copies) {
 
 // mayRegain says that a member has the preferred store of a shard, and is in sync.
 func (s *State) mayRegain(t *typeState, i uint32, who sharding.Member) bool {
-	c := t.copies[i]
+	c := t.copiesAt(i)
 	return c != nil && c.Has(c.Preferred) && c.Preferred == s.storeAt(s.lookup[who])
 }
 

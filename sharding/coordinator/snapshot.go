@@ -269,7 +269,7 @@ func (t *typeState) form() typeForm {
 	for i, st := range t.state {
 		f.State[i] = byte(st)
 	}
-	for _, i := range sortedKeys(t.copies) {
+	for _, i := range t.copied() {
 		f.Copies = append(f.Copies, copiesForm{i, *t.copies[i]})
 	}
 	for _, i := range sortedKeys(t.fenced) {

@@ -123,7 +123,7 @@ func (m *Machine) driveStandbys(r *run, t *typeState) {
 		return
 	}
 	wanted := m.state.standbysWanted(t)
-	if !m.state.hasCopies() || wanted == 0 && len(t.copies) == 0 {
+	if !m.state.hasCopies() || wanted == 0 && len(m.state.indexOf(t).byStore) == 0 {
 		b.changed, b.others = shardQueue{}, shardQueue{}
 		return
 	}

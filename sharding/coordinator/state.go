@@ -103,11 +103,11 @@ type typeState struct {
 	chain     []sharding.Epoch // first epoch since which every grant was handed over
 	granted   []uint64
 	changedAt []uint64
-	decided   []uint64 // key of decisions; 0: none
-	store     []uint32 // number of the store of the shard's last owner; 0: none yet; nil: the type needs none
+	decided   []uint64           // key of decisions; 0: none
+	store     []uint32           // number of the store of the shard's last owner; 0: none yet; nil: the type needs none
+	copies    []*protocol.Copies // see copies.go
 
-	copies    map[uint32]*protocol.Copies // see copies.go
-	fenced    map[uint32]uint64           // shard → index of the entry that fenced it
+	fenced    map[uint32]uint64 // shard → index of the entry that fenced it
 	handovers map[uint32][]protocol.SenderSeq
 	pins      map[uint32]sharding.NodeID
 	reasons   map[uint32]string
@@ -196,7 +196,7 @@ func newType(name sharding.TypeName, n uint32, index uint64) *typeState {
 		granted:   make([]uint64, n),
 		changedAt: make([]uint64, n),
 		decided:   make([]uint64, n),
-		copies:    map[uint32]*protocol.Copies{},
+		copies:    make([]*protocol.Copies, n),
 		fenced:    map[uint32]uint64{},
 		handovers: map[uint32][]protocol.SenderSeq{},
 		pins:      map[uint32]sharding.NodeID{},

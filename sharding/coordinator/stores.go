@@ -162,7 +162,7 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	t.persistence, t.store = g.Persistence, nil
 	dropped := s.Dropped(t.name).Index
 	if dropped != 0 {
-		for _, i := range sortedKeys(t.copies) {
+		for _, i := range t.copied() {
 			t.index.invalidate(i)
 		}
 		clear(t.copies) // of shards that were given up
