@@ -1,6 +1,10 @@
 """A small HTTP/1.1 server with a thread for each connection.
 
 A node keeps a few connections for turns and opens others for effects, so a slow effect holds up only its own thread.
+
+Every system call gives up the GIL. While turns keep other threads busy, getting it back takes a switch interval for
+each of them. So the server shortens that interval, and saves system calls in the threads that all effects depend on:
+the one that accepts connections, and the event loop.
 """
 
 import contextlib
@@ -17,16 +21,19 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 
 from ._engine import log
+from ._hangups import Hangups
 
 Response = tuple[int, bytes]
 
 MAX_BODY = 8 << 20
 MAX_HEAD = 32 << 10
 MAX_CONNECTIONS = 1024
+ACCEPT_BATCH = 128
 IDLE_SECONDS = 300
 EFFECT_SECONDS = 60
 LINGER_SECONDS = 0.3  # to refuse the effects that have waited for the last one's slot
 STOP_SECONDS = 10
+SWITCH_SECONDS = 0.0005  # Python's default is 0.005
 
 TOO_LARGE: Response = 413, b"a call has at most 8 MiB\n"
 
@@ -90,7 +97,8 @@ class Server:
         self._stop_effects = stop_effects
         self._stopping = False
         self._wake, self._waker = socket.socketpair()
-        self._connections: dict[socket.socket, threading.Thread] = {}
+        self._connections: dict[socket.socket, threading.Event] = {}  # set once the connection is closed
+        self._hangups = Hangups()
 
     def stop(self) -> None:
         """Makes `run` return once the calls in progress are answered."""
@@ -114,7 +122,7 @@ class Server:
                 signal.signal(number, handler)
 
     def run(self) -> None:
-        with self._listener, self._wake, self._waker, selectors.DefaultSelector() as selector:
+        with _short_switches(), self._listener, self._wake, self._waker, selectors.DefaultSelector() as selector:
             selector.register(self._listener, selectors.EVENT_READ)
             selector.register(self._wake, selectors.EVENT_READ)
             while not self._stopping:
@@ -124,44 +132,55 @@ class Server:
             # A supervisor starts the next process only when this one has ended, so turns go on until then.
             selector.unregister(self._wake)
             deadline = time.monotonic() + EFFECT_SECONDS
-            linger = 0.0
-            while (now := time.monotonic()) < deadline:
-                if not self._stop_effects():
-                    linger = now + LINGER_SECONDS
-                elif now >= linger:
-                    break
-                if selector.select(0.05):
-                    self._accept()
+            if not self._stop_effects():
+                self._accept_until(selector, lambda: self._stop_effects() or time.monotonic() >= deadline)
+                deadline = min(deadline, time.monotonic() + LINGER_SECONDS)
+                self._accept_until(selector, lambda: time.monotonic() >= deadline)
         connections = self._connections.copy()
         for connection in connections:
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RD)
         deadline = time.monotonic() + STOP_SECONDS
-        for thread in connections.values():
-            thread.join(max(0, deadline - time.monotonic()))
+        for closed in connections.values():
+            closed.wait(max(0, deadline - time.monotonic()))
+
+    def _accept_until(self, selector: selectors.BaseSelector, done: Callable[[], bool]) -> None:
+        while not done():
+            if selector.select(0.05):
+                self._accept()
 
     def _accept(self) -> None:
+        """Takes a batch of connections from the accept queue."""
+        accepted: list[socket.socket] = []
         try:
-            connection, _ = self._listener.accept()
+            while len(accepted) < ACCEPT_BATCH:
+                accepted.append(self._listener.accept()[0])
         except (BlockingIOError, ConnectionError):
-            return
+            pass
         except OSError as error:
             log.warning("cannot accept a connection: %s", error)
             time.sleep(0.1)
-            return
-        if len(self._connections) < MAX_CONNECTIONS:
-            thread = threading.Thread(target=self._serve, args=(connection,), name="drover-connection", daemon=True)
-            self._connections[connection] = thread
-            try:
-                thread.start()
-            except RuntimeError:  # the system has no more threads
-                del self._connections[connection]
-            else:
-                return
-        with connection, contextlib.suppress(OSError):
-            connection.send(_format((503, b"too many connections\n"), True))
+        room = MAX_CONNECTIONS - len(self._connections)
+        for connection in accepted[room:]:
+            _refuse(connection)
+        if accepted := accepted[:room]:
+            self._connections.update((connection, threading.Event()) for connection in accepted)
+            self._start(accepted)
 
-    def _serve(self, connection: socket.socket) -> None:
+    def _start(self, connections: list[socket.socket]) -> None:
+        try:
+            threading.Thread(target=self._serve, args=(connections,), name="drover-connection", daemon=True).start()
+        except RuntimeError:  # the system has no more threads
+            for connection in connections:
+                _refuse(connection)
+                self._connections.pop(connection).set()
+
+    def _serve(self, connections: list[socket.socket]) -> None:
+        """Serves the first connection. Starting a thread waits for the GIL, so the new threads share that work."""
+        while half := len(connections) // 2:
+            self._start(connections[half:])
+            connections = connections[:half]
+        connection = connections[0]
         try:
             with connection, contextlib.suppress(OSError):
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -174,14 +193,7 @@ class Server:
                 while rest is not None:
                     rest = self._exchange(connection, rest)
         finally:
-            del self._connections[connection]
-
-    def _is_gone(self, connection: socket.socket) -> bool:
-        """A node sends nothing during a call, so a readable socket was closed: by the node, or by `run`."""
-        with contextlib.suppress(OSError, ValueError), selectors.DefaultSelector() as selector:
-            selector.register(connection, selectors.EVENT_READ)
-            return bool(selector.select(0))
-        return False
+            self._connections.pop(connection).set()
 
     def _exchange(self, connection: socket.socket, data: bytes) -> bytes | None:
         """Answers one request. Returns the bytes after it, or None to close the connection."""
@@ -215,10 +227,26 @@ class Server:
                 chunks.append(chunk)
                 missing -= len(chunk)
             data = b"".join(chunks)
-        response = self._respond(data[start:end], headers.get(b"drover-call", b""), lambda: self._is_gone(connection))
+        with self._hangups.watch(connection) as call:
+            response = self._respond(data[start:end], headers.get(b"drover-call", b""), call.is_gone)
         close = self._stopping or line[3] == b"0" or b"close" in headers.get(b"connection", b"")
         connection.sendall(_format(response, close))
         return None if close else data[end:]
+
+
+@contextlib.contextmanager
+def _short_switches() -> Iterator[None]:
+    before = sys.getswitchinterval()
+    sys.setswitchinterval(min(before, SWITCH_SECONDS))
+    try:
+        yield
+    finally:
+        sys.setswitchinterval(before)
+
+
+def _refuse(connection: socket.socket) -> None:
+    with connection, contextlib.suppress(OSError):
+        connection.send(_format((503, b"too many connections\n"), True))
 
 
 def _reject(connection: socket.socket, response: Response) -> bytes | None:

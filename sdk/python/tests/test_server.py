@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
-from drover import App, Effect, Service
+from drover import App, Effect, Service, _hangups
+from drover._server import LINGER_SECONDS, SWITCH_SECONDS, Server
 
 from .support import SDK, serve
 
@@ -34,6 +35,56 @@ def effect_request(name: str) -> bytes:
 
 def post(body: bytes, headers: bytes = b"") -> bytes:
     return b"POST / HTTP/1.1\r\nHost: x\r\n%bContent-Length: %d\r\n\r\n%b" % (headers, len(body), body)
+
+
+class BusyServerTest(unittest.TestCase):
+    """While turns hold the GIL, each system call and each pause of the accepting thread is long."""
+
+    def test_a_burst_of_connections_takes_one_wake_up_and_one_thread_start(self) -> None:
+        server = Server(lambda *_: (200, b"{}"), lambda: True, "127.0.0.1", 0)
+        self.addCleanup(server.run)
+        self.addCleanup(server.stop)
+        address = "127.0.0.1", int(server.url.rpartition(":")[2])
+        calls = [self.enterContext(socket.create_connection(address, 30)) for _ in range(100)]
+        starters, start = [], threading.Thread.start
+
+        def record(thread: threading.Thread) -> None:
+            starters.append(threading.get_ident())
+            start(thread)
+
+        with mock.patch.object(threading.Thread, "start", record):
+            server._accept()
+            for call in calls:
+                call.sendall(post(DESCRIBE))
+                self.assertIn(b"200 OK", call.recv(100))
+        self.assertEqual(starters.count(threading.get_ident()), 1)
+
+    def test_one_poll_checks_all_calls(self) -> None:
+        hangups = _hangups.Hangups()
+        pairs = [[self.enterContext(end) for end in socket.socketpair()] for _ in range(3)]
+        calls = [self.enterContext(hangups.watch(ours)) for ours, _ in pairs]
+        pairs[1][1].close()
+        with (
+            mock.patch.object(_hangups, "POLL_SECONDS", 3600),
+            mock.patch.object(_hangups, "_Selector", wraps=_hangups._Selector) as selector,
+        ):
+            self.assertEqual([call.is_gone() for call in calls], [False, True, False])
+        selector.assert_called_once()
+
+    def test_the_wait_after_the_last_effect_outlasts_a_pause(self) -> None:
+        ended = []
+
+        def stop_effects() -> bool:
+            if ended:
+                return True
+            threading.Event().wait(LINGER_SECONDS)
+            ended.append(time.monotonic())
+            return False
+
+        server = Server(lambda *_: (200, b"{}"), stop_effects, "127.0.0.1", 0)
+        server.stop()
+        server.run()
+        self.assertGreaterEqual(time.monotonic() - ended[0], LINGER_SECONDS)
 
 
 class ServerTest(unittest.TestCase):
@@ -94,6 +145,10 @@ class ServerTest(unittest.TestCase):
         finish.set()
         self.assertEqual(idle.recv(1), b"")
         self.assertEqual([self.read(call) for call in calls], [(200, b'{"value":"k"}')] * 4)
+
+    def test_threads_switch_often_while_the_server_runs(self) -> None:
+        self.read(self.connect(post(DESCRIBE)))
+        self.assertLessEqual(sys.getswitchinterval(), SWITCH_SECONDS)
 
     def test_an_effect_that_exits_does_not_stop_the_others(self) -> None:
         async def leave() -> None:
