@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import {
@@ -229,4 +229,36 @@ test("a server that closes delivers the whole result of its last effect", { time
     assert.equal(answer.length, JSON.stringify({ value }).length);
     await server.close();
   }
+});
+
+test("a burst of connections does not wait for a turn each", async (t) => {
+  let turns = 0;
+  const service = defineService({
+    name: "t",
+    state: () => ({}),
+    commands: { work: () => ++turns },
+    effects: { count: () => turns },
+  });
+  const server = await serve(service, { port: 0, quiet: true, signals: false });
+  t.after(() => server.close());
+  const open = () => connect(Number(new URL(server.url).port), "127.0.0.1");
+  const post = (request: object, connection: string) => {
+    const body = JSON.stringify({ v: 1, type: "t", ...request });
+    return `POST / HTTP/1.1\r\nHost: x\r\nConnection: ${connection}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+  };
+
+  const busy = open();
+  const turn = post(
+    { op: "turns", entities: [{ id: "a", epoch: 1, turns: [{ command: "work", now: 0 }] }] },
+    "keep-alive",
+  );
+  busy.on("data", () => busy.write(turn)).write(turn);
+  await once(busy, "data");
+  const calls = Array.from({ length: 100 }, open);
+  for (const call of calls) call.write(post({ op: "effect", id: "a", name: "count", key: "k" }, "close"));
+  const answers = await Promise.all(calls.map((call) => text(call)));
+  await once(busy, "data"); // turns go on
+  busy.destroy();
+  const latest = Math.max(...answers.map((answer) => Number(/"value":(\d+)/.exec(answer)?.[1])));
+  assert.ok(latest < 10, `${latest} turns ran before the last effect`);
 });

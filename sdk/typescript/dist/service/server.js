@@ -6,6 +6,7 @@ import { MAX_BODY } from "./protocol.js";
 const SIGNALS = ["SIGINT", "SIGTERM"];
 /** A socket takes this many bytes at once. */
 const SMALL_BODY = 4096;
+const ACCEPT_BATCH = 128;
 const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 /** Listens for the calls of nodes. */
 export async function serve(services, options = {}) {
@@ -17,7 +18,7 @@ export async function serve(services, options = {}) {
     const server = createServer({ keepAlive: true, keepAliveInitialDelay: 60_000 });
     // Only the node closes idle connections. If the service did, it could close one that the node is about to use.
     server.keepAliveTimeout = 0;
-    server.on("request", listener(endpoint, () => closed !== undefined));
+    server.on("request", listener(endpoint, () => closed !== undefined, acceptFirst(server)));
     try {
         await once(server.listen(port, host), "listening");
     }
@@ -52,11 +53,35 @@ export async function serve(services, options = {}) {
         console.log(`listening on ${url}`);
     return { url, close };
 }
+/**
+ * Node.js accepts one connection in each iteration of its event loop, and turns make the iterations long. So calls wait
+ * while connections keep arriving, for up to ACCEPT_BATCH of those.
+ */
+function acceptFirst(server) {
+    let waiting;
+    let accepted = 0;
+    function check(before) {
+        if (accepted > before && accepted < ACCEPT_BATCH)
+            return void setImmediate(check, accepted);
+        const calls = waiting ?? [];
+        waiting = undefined;
+        accepted = 0;
+        for (const call of calls)
+            call();
+    }
+    server.on("connection", () => {
+        if (accepted++ > 0)
+            return;
+        waiting = [];
+        setImmediate(check, 0);
+    });
+    return (call) => (waiting ? waiting.push(call) : call());
+}
 /** Returns a listener for your own node:http or node:https server. It reads the body itself. */
 export function createListener(services, options = {}) {
     return listener(new Endpoint(services, options), () => false);
 }
-function listener(endpoint, isClosing) {
+function listener(endpoint, isClosing, schedule = (call) => call()) {
     function respond(response, answer) {
         if (isClosing() || answer === TOO_LARGE)
             response.setHeader("Connection", "close");
@@ -87,8 +112,9 @@ function listener(endpoint, isClosing) {
             else if (!response.headersSent)
                 respond(response, TOO_LARGE);
         });
-        request.on("end", () => {
-            if (size > MAX_BODY)
+        request.on("end", () => schedule(run));
+        function run() {
+            if (size > MAX_BODY || response.destroyed)
                 return;
             const body = chunks.length === 1 ? chunks[0] : Buffer.concat(chunks);
             const onGone = (gone) => response.once("close", gone);
@@ -97,7 +123,7 @@ function listener(endpoint, isClosing) {
                 answer.then((late) => respond(response, late));
             else
                 respond(response, answer);
-        });
+        }
     };
 }
 /** Returns a function from Request to Response, for frameworks and runtimes that use the Fetch API. */

@@ -1,7 +1,7 @@
 // Serves services with node:http, or as a fetch handler.
 
 import { once } from "node:events";
-import { createServer, type RequestListener, type ServerResponse } from "node:http";
+import { createServer, type RequestListener, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import {
   contentType,
@@ -31,9 +31,13 @@ export interface ServiceServer {
   close(graceMs?: number): Promise<void>;
 }
 
+/** Runs a call, now or soon. */
+type Schedule = (call: () => void) => void;
+
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 /** A socket takes this many bytes at once. */
 const SMALL_BODY = 4096;
+const ACCEPT_BATCH = 128;
 const ALREADY_READ = { status: 500, body: "the body has been read: mount this listener before any body parser" };
 
 /** Listens for the calls of nodes. */
@@ -47,7 +51,7 @@ export async function serve(services: Services, options: ServeOptions = {}): Pro
   server.keepAliveTimeout = 0;
   server.on(
     "request",
-    listener(endpoint, () => closed !== undefined),
+    listener(endpoint, () => closed !== undefined, acceptFirst(server)),
   );
   try {
     await once(server.listen(port, host), "listening");
@@ -80,12 +84,38 @@ export async function serve(services: Services, options: ServeOptions = {}): Pro
   return { url, close };
 }
 
+/**
+ * Node.js accepts one connection in each iteration of its event loop, and turns make the iterations long. So calls wait
+ * while connections keep arriving, for up to ACCEPT_BATCH of those.
+ */
+function acceptFirst(server: Server): Schedule {
+  let waiting: (() => void)[] | undefined;
+  let accepted = 0;
+  function check(before: number): void {
+    if (accepted > before && accepted < ACCEPT_BATCH) return void setImmediate(check, accepted);
+    const calls = waiting ?? [];
+    waiting = undefined;
+    accepted = 0;
+    for (const call of calls) call();
+  }
+  server.on("connection", () => {
+    if (accepted++ > 0) return;
+    waiting = [];
+    setImmediate(check, 0);
+  });
+  return (call) => (waiting ? waiting.push(call) : call());
+}
+
 /** Returns a listener for your own node:http or node:https server. It reads the body itself. */
 export function createListener(services: Services, options: HandlerOptions = {}): RequestListener {
   return listener(new Endpoint(services, options), () => false);
 }
 
-function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener {
+function listener(
+  endpoint: Endpoint,
+  isClosing: () => boolean,
+  schedule: Schedule = (call) => call(),
+): RequestListener {
   function respond(response: ServerResponse, answer: EndpointResponse): void {
     if (isClosing() || answer === TOO_LARGE) response.setHeader("Connection", "close");
     if (answer === NOT_POST) response.setHeader("Allow", "POST");
@@ -109,14 +139,15 @@ function listener(endpoint: Endpoint, isClosing: () => boolean): RequestListener
       if (size <= MAX_BODY) chunks.push(chunk);
       else if (!response.headersSent) respond(response, TOO_LARGE);
     });
-    request.on("end", () => {
-      if (size > MAX_BODY) return;
+    request.on("end", () => schedule(run));
+    function run(): void {
+      if (size > MAX_BODY || response.destroyed) return;
       const body = chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks);
       const onGone = (gone: () => void) => response.once("close", gone);
       const answer = endpoint.answer(body, onGone, headers["drover-call"]?.toString(), headers.origin);
       if (answer instanceof Promise) answer.then((late) => respond(response, late));
       else respond(response, answer);
-    });
+    }
   };
 }
 
