@@ -32,7 +32,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// After SIGTERM a service starts no effect, serves turns while one is running, and then ends.
+// After SIGTERM a service starts no effect, serves turns while one is running, and then ends. Before that it
+// listens a little longer, so that an effect which has waited for the last one's slot is refused and loses no attempt.
 func TestServicesStopGracefully(t *testing.T) {
 	for language, command := range map[string][]string{
 		"go":         {os.Args[0]},
@@ -63,17 +64,23 @@ func TestServicesStopGracefully(t *testing.T) {
 			go code.Call(running, effect("wait", "k-1"))
 			awaitHandlers(t, code, "1")
 			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-			require.Eventually(t, func() bool {
+			refuses := func() bool {
 				_, err := code.Call(t.Context(), effect("waiting", "k-2"))
 				status, ok := errors.AsType[*remote.StatusError](err)
 				return ok && status.Code == http.StatusServiceUnavailable && errors.As(err, new(contract.NotRunError))
-			}, patient, 10*time.Millisecond)
+			}
+			require.Eventually(t, refuses, patient, 10*time.Millisecond)
 
 			code.CloseIdle()
 			turns := []*contract.Entity{{ID: "a", Turns: []contract.Turn{{Command: "get"}}}}
 			_, err = code.Call(t.Context(), contract.AppendTurns(nil, "conformance", turns))
 			require.NoError(t, err)
+
+			finished := time.Now()
 			finish()
+			require.Eventually(t, func() bool { return !refuses() }, patient, 10*time.Millisecond)
+			// A stall of either process can only lengthen this time.
+			require.Greater(t, time.Since(finished), 200*time.Millisecond, "the service has stopped refusing too soon")
 			require.NoError(t, cmd.Wait())
 		})
 	}
