@@ -113,7 +113,7 @@ class App:
         self._secrets = [secret.encode() if isinstance(secret, str) else secret for secret in given]
         if not all(self._secrets):
             raise ValueError("a secret must not be empty")
-        self._loop = BackgroundLoop("drover-effects")
+        self._loop = BackgroundLoop("drover-effects", permanent=True)
         self._threads = ThreadPoolExecutor(_EFFECT_THREADS, "drover-effect")
         self._lock = threading.Lock()
         self._running = 0  # effects in `_respond`

@@ -25,10 +25,14 @@ def _run(loop: asyncio.AbstractEventLoop) -> None:
 
 
 class BackgroundLoop:
-    """Starts on first use, and again in the child of a fork. It is safe for concurrent use."""
+    """Starts on first use, and again in the child of a fork. It is safe for concurrent use.
 
-    def __init__(self, name: str) -> None:
+    A permanent loop is never stopped, so its callers need not wait for each other while they wake it.
+    """
+
+    def __init__(self, name: str, *, permanent: bool = False) -> None:
         self._name = name
+        self._permanent = permanent
         self._lock = threading.Lock()
         self._running: dict[int, tuple[asyncio.AbstractEventLoop, threading.Thread]] = {}  # by process
         self._stopped = False
@@ -44,7 +48,10 @@ class BackgroundLoop:
                 thread = threading.Thread(target=_run, args=(loop,), name=self._name, daemon=True)
                 thread.start()
                 self._running[os.getpid()] = loop, thread
-            return asyncio.run_coroutine_threadsafe(coroutine, self._running[os.getpid()][0])
+            loop = self._running[os.getpid()][0]
+            if not self._permanent:  # `stop` must find the task
+                return asyncio.run_coroutine_threadsafe(coroutine, loop)
+        return asyncio.run_coroutine_threadsafe(coroutine, loop)
 
     def run(self, awaitable: Awaitable[T]) -> T:
         """Waits for the result."""

@@ -99,6 +99,7 @@ class Server:
         self._wake, self._waker = socket.socketpair()
         self._connections: dict[socket.socket, threading.Event] = {}  # set once the connection is closed
         self._hangups = Hangups()
+        self._accepting = threading.Lock()
 
     def stop(self) -> None:
         """Makes `run` return once the calls in progress are answered."""
@@ -153,8 +154,9 @@ class Server:
         """Takes a batch of connections from the accept queue."""
         accepted: list[socket.socket] = []
         try:
-            while len(accepted) < ACCEPT_BATCH:
-                accepted.append(self._listener.accept()[0])
+            with self._accepting:
+                while len(accepted) < ACCEPT_BATCH:
+                    accepted.append(self._listener.accept()[0])
         except (BlockingIOError, ConnectionError):
             pass
         except OSError as error:
@@ -227,6 +229,9 @@ class Server:
                 chunks.append(chunk)
                 missing -= len(chunk)
             data = b"".join(chunks)
+        if self._accepting.locked():  # leave the GIL to the accepting thread until it has its batch
+            with self._accepting:
+                pass
         with self._hangups.watch(connection) as call:
             response = self._respond(data[start:end], headers.get(b"drover-call", b""), call.is_gone)
         close = self._stopping or line[3] == b"0" or b"close" in headers.get(b"connection", b"")

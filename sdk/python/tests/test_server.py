@@ -5,6 +5,7 @@ import hmac
 import http.client
 import json
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -58,6 +59,16 @@ class BusyServerTest(unittest.TestCase):
                 call.sendall(post(DESCRIBE))
                 self.assertIn(b"200 OK", call.recv(100))
         self.assertEqual(starters.count(threading.get_ident()), 1)
+
+    def test_calls_wait_while_a_batch_is_accepted(self) -> None:
+        server, port = serve(self, App(Service("a", Empty), secrets=[]))
+        call = self.enterContext(socket.create_connection(("127.0.0.1", port), 30))
+        call.sendall(post(DESCRIBE))
+        self.assertIn(b"200 OK", call.recv(1000))
+        with server._accepting:
+            call.sendall(post(DESCRIBE))
+            self.assertEqual(select.select([call], [], [], 0.05)[0], [])
+        self.assertIn(b"200 OK", call.recv(1000))
 
     def test_one_poll_checks_all_calls(self) -> None:
         hangups = _hangups.Hangups()
