@@ -95,7 +95,7 @@ class BusyServerTest(unittest.TestCase):
         server = Server(lambda *_: (200, b"{}"), stop_effects, "127.0.0.1", 0)
         server.stop()
         server.run()
-        self.assertGreaterEqual(time.monotonic() - ended[0], LINGER_SECONDS)
+        self.assertGreaterEqual(time.monotonic() - ended[0], 0.25)
 
 
 class ServerTest(unittest.TestCase):
