@@ -48,7 +48,7 @@ func (m *Machine) getShardHome(from sharding.Member, msg *protocol.GetShardHome)
 // driveHomes asks for homes of the shards that need one now, in one call as far as they
 // fit. Where there is no candidate they wait: a change of the candidates asks at once.
 func (m *Machine) driveHomes(r *run, t *typeState) {
-	if r.phase != idle || len(r.wishes) == 0 || m.at < r.wishDue || m.at < r.wishing || m.effort >= maxEffort {
+	if r.phase != idle || len(r.wishes) == 0 || m.at < r.wishDue || m.at < r.wishing {
 		return
 	}
 	if len(r.wishes) < HomesPerQuestion && !m.mayPlace() {

@@ -84,3 +84,18 @@ func TestSweepOfStandbysTakesSeveralSteps(t *testing.T) {
 	c.run(time.Second)
 	require.Zero(t, b.others.size)
 }
+
+func TestALostZoneExpiresInSlices(t *testing.T) {
+	c := newLargeCluster(t, 30, 1, 30_000)
+	c.until("cold start", func() bool { return c.replicated(3) })
+	for k, n := range c.nodes {
+		n.dead = k%3 == 0
+	}
+	for _, n := range c.nodes { // so that all expire at the same tick
+		c.m.peers[n.member].arrived = c.now.Add(time.Second)
+	}
+	most := 0
+	c.measure = func(step func()) time.Duration { step(); most = max(most, c.m.expiring); return 0 }
+	assert.Less(t, c.kill(func(int) bool { return false }), failoverBound+250*time.Millisecond)
+	assert.InDelta(t, expiringTogether+500, most, 500)
+}
