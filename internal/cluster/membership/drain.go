@@ -44,7 +44,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 		d.regions.Forsake()
 		return
 	}
-	began, sole := time.Now(), d.soleReplicas()
+	began, own := time.Now(), d.ownVolume()
 	err := errNoSuccessor
 	if d.hasSuccessor() {
 		handing, stop := context.WithCancelCause(ctx)
@@ -53,6 +53,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 		stop(nil)
 		d.awaitSlowReplicas(ctx)
 	}
+	sole := d.soleReplicas(own) // only now, because replicas fall behind and catch up during a drain
 	if errors.Is(err, errNoSuccessor) {
 		d.log.Info("no other node is left that could take a shard: those here end with it")
 		if sole > 0 {
@@ -87,13 +88,12 @@ func (d *Drainer) awaitSlowReplicas(ctx context.Context) {
 }
 
 func (d *Drainer) needsSlowReplica() bool {
+	own := d.ownVolume()
 	for _, t := range d.types {
-		var own sharding.Incarnation
 		var slow []sharding.Incarnation
 		for _, m := range d.peers.Registered() {
-			if m.Member == d.self {
-				own = m.Info.Store
-			} else if !m.Conditions.Prompt() && !m.Conditions.Has(protocol.FaultPartition, protocol.FaultDisk) &&
+			if m.Member != d.self && !m.Conditions.Prompt() &&
+				!m.Conditions.Has(protocol.FaultPartition, protocol.FaultDisk) &&
 				d.peers.IsUp(m.Member) && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type) {
 				slow = append(slow, m.Info.Store)
 			}
@@ -200,16 +200,25 @@ func (d *Drainer) hasSuccessor() bool {
 	return false
 }
 
-// soleReplicas counts the shards whose only running in-sync replica is on this node, whoever owns them.
-func (d *Drainer) soleReplicas() (count int) {
+// ownVolume returns the ID of this node's volume, or zero. The map forgets it if the node's lease expires.
+func (d *Drainer) ownVolume() sharding.Incarnation {
+	for _, m := range d.peers.Registered() {
+		if m.Member == d.self {
+			return m.Info.Store
+		}
+	}
+	return sharding.Incarnation{}
+}
+
+// soleReplicas counts the shards whose only running in-sync replica is on this node's volume, whoever owns them.
+func (d *Drainer) soleReplicas(own sharding.Incarnation) (count int) {
 	names := d.peers.RunningVolumes()
 	isElsewhere := func(store sharding.Incarnation) bool { return names[store] != "" && names[store] != d.self.Node }
-	isHere := func(store sharding.Incarnation) bool { return names[store] == d.self.Node }
 	for _, t := range embeddedTypes(d.types) {
 		shards, _ := d.regions.Records(t)
 		for s := range dataplane.Allocated(shards) {
-			if c := s.Copies; c == nil && s.Owner == d.self ||
-				c != nil && slices.ContainsFunc(c.Set, isHere) && !slices.ContainsFunc(c.Set, isElsewhere) {
+			if c := s.Copies; c == nil && (s.Owner == d.self || s.State == protocol.Waiting && s.Awaits == own) ||
+				c != nil && c.Has(own) && !slices.ContainsFunc(c.Set, isElsewhere) {
 				count++
 			}
 		}
