@@ -15,7 +15,7 @@ func (b *Batcher) Answered() time.Time {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	described := rel.lastUp
-	if len(rel.stall.entities) > 0 {
+	if !rel.stall.described.IsZero() {
 		described = rel.stall.described
 	}
 	if described.After(rel.lastAnswer) {

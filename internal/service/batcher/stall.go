@@ -19,7 +19,7 @@ const (
 // stall follows the calls that have timed out or been turned away since the last answered one.
 type stall struct {
 	entities  []string  // one of each call, unless the call had one of them already
-	described time.Time // the last description before the first of those calls
+	described time.Time // stands in for later descriptions, also after the report has expired
 	err       error
 	until     time.Time
 	hold      time.Duration
@@ -38,7 +38,7 @@ func (s *stall) record(now time.Time, call []*request, cause error) {
 
 func (s *stall) fault(now time.Time) error {
 	if s.err != nil && now.After(s.until) {
-		*s = stall{hold: s.hold}
+		*s = stall{hold: s.hold, described: s.described}
 	}
 	return s.err
 }
@@ -48,8 +48,8 @@ func (rel *release) noteFailure(call []*request, f *callError) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	if (f.blame == blameSlow || f.blame == blameService) && !rel.target.Module && !rel.lastAnswer.After(f.began) {
-		if len(rel.stall.entities) == 0 {
-			rel.stall.described = rel.lastUp
+		if rel.stall.described.IsZero() {
+			rel.stall.described = f.began // lastUp is already that of the diagnosis
 		}
 		rel.stall.record(time.Now(), call, f.cause)
 	}
