@@ -144,6 +144,7 @@ type Plane struct {
 	cache      *entity.Cache
 	backlog    backlog
 
+	linking     sync.Mutex        // so that regions hear of a stream's changes in order
 	unreachable []sharding.Member // see SetUnreachable
 	watches     watches
 	refused     logging.Limiter // what others sent and was dropped

@@ -15,12 +15,16 @@ func (p *Plane) PeerClosed(m sharding.Member) { p.toAll(region.PeerClosed{Peer: 
 
 // PeerDown says that the data stream to a peer has ended, or that none has come about.
 func (p *Plane) PeerDown(m sharding.Member) {
+	p.linking.Lock()
+	defer p.linking.Unlock()
 	p.link(m, false)
 	p.toAll(region.PeerDown{Peer: m})
 }
 
 // PeerUp says that a data stream to a peer stands.
 func (p *Plane) PeerUp(m sharding.Member) {
+	p.linking.Lock()
+	defer p.linking.Unlock()
 	p.link(m, true)
 	p.toAll(region.PeerUp{Peer: m})
 }

@@ -12,9 +12,11 @@ import (
 // are if this node is the unhealthy one. Callers would wait for their whole timeout. So a partitioned node treats the
 // streams to silent peers as broken: its regions refuse asks for their shards, and asks in flight end.
 
-// SetUnreachable lists the peers that this node cannot reach while it has a partition condition. One goroutine calls
-// it, after each round of probes.
+// SetUnreachable lists the peers that this node cannot reach while it has a partition condition. It follows each round
+// of probes.
 func (p *Plane) SetUnreachable(peers []sharding.Member) {
+	p.linking.Lock()
+	defer p.linking.Unlock()
 	for _, m := range p.unreachable {
 		if !slices.Contains(peers, m) && p.isLinked(m) {
 			p.toAll(region.PeerUp{Peer: m})
