@@ -32,7 +32,10 @@ func withLaterKeys(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
 	later.Nodes = append([]pluginapi.Node(nil), s.Nodes...)
 	for i := range later.Nodes {
 		l := &later.Nodes[i].Load
-		for _, f := range []*pluginapi.Figure{&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes} {
+		for _, f := range []*pluginapi.Figure{
+			&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes,
+			&l.OtherWork, &l.Busy, &l.Handled, &l.ServiceTime, &l.Delay, &l.Failures,
+		} {
 			*f = pluginapi.Known(r.Uint64N(1 << 32))
 		}
 	}

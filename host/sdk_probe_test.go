@@ -94,7 +94,9 @@ func toldAsStandbys(s *pluginapi.Snapshot) []pluginapi.StandbyMove {
 	low := func(f pluginapi.Figure) uint32 { return uint32(f.Or(math.MaxUint64)) }
 	for _, n := range s.Nodes {
 		tell(low(n.Load.RateFast), low(n.Load.RateSlow)>>1, low(n.Load.Work)>>1)
-		tell(low(n.Load.OtherRate), low(n.Load.OtherBytes)>>1, 0)
+		tell(low(n.Load.OtherRate), low(n.Load.OtherBytes)>>1, low(n.Load.OtherWork)>>1)
+		tell(low(n.Load.Busy), low(n.Load.Handled)>>1, low(n.Load.ServiceTime)>>1)
+		tell(low(n.Load.Delay), low(n.Load.Failures)>>1, 0)
 	}
 	for i, second := range s.Standby2 {
 		tell(second, s.Load.Age[i], s.Load.Work[i])

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -18,6 +19,7 @@ type gauge struct {
 	machine sys.Machine
 	at      time.Time
 	cpu     time.Duration
+	pool    *entity.Pool // has the saturation of each type
 
 	self       sharding.Member
 	database   *postgres.Store // nil: no type has one
@@ -60,6 +62,9 @@ func (g *gauge) measure(l *protocol.NodeLoad) {
 	if disk, ok := sys.DiskOf(g.dir); ok {
 		used := uint64(1000 * float64(disk.Used) / float64(disk.Total))
 		l.Disk, l.DiskFree = &used, &disk.Free
+	}
+	if g.pool != nil {
+		l.Types = g.pool.TakeSaturation()
 	}
 	if g.database != nil {
 		g.database.Measure(l, sys.Now())

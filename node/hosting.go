@@ -70,6 +70,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		}
 	}
 	gauge := newGauge(n.cfg.DataDir)
+	gauge.pool = n.pool
 	gauge.watchDatabase(n.self, s.types)
 	n.data = dataplane.Open(dataplane.Config{
 		Session: region.SessionConfig{

@@ -398,6 +398,18 @@ func (d *inputDecoder) nodeLoad(l *NodeLoad) error {
 			f = &l.OtherRate
 		case "other_bytes":
 			f = &l.OtherBytes
+		case "other_work":
+			f = &l.OtherWork
+		case "busy":
+			f = &l.Busy
+		case "handled":
+			f = &l.Handled
+		case "service_time":
+			f = &l.ServiceTime
+		case "delay":
+			f = &l.Delay
+		case "failures":
+			f = &l.Failures
 		default:
 			return d.skip(0)
 		}

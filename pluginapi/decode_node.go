@@ -88,7 +88,7 @@ func (d *inputDecoder) quickNode(n *Node) bool {
 			ok = d.coord(n) == nil
 		case wordLoad:
 			bit = 1 << 10
-			ok = d.nodeLoad(&n.Load) == nil
+			ok = d.quickLoad(&n.Load)
 		}
 		if !ok || bit == 0 || got&bit != 0 {
 			return false
@@ -97,6 +97,63 @@ func (d *inputDecoder) quickNode(n *Node) bool {
 	}
 	const required = 1<<len(requiredOfNode) - 1
 	return got&required == required
+}
+
+// loadKey is a key of a node's load as it is encoded, head included, in two little-endian words.
+type loadKey struct {
+	words, masks [2]uint64
+	size         int
+	offset       uintptr // of its figure in NodeLoad
+}
+
+// loadKeys are in the order in which hosts write them.
+var loadKeys = func() (keys [loadFigures]loadKey) {
+	var l NodeLoad
+	for i, f := range l.fields() {
+		var text, mask [16]byte
+		k := &keys[i]
+		k.size = len(appendText(text[:0], f.key))
+		for j := range k.size {
+			mask[j] = 0xff
+		}
+		k.words = [2]uint64{getLE64(text[:]), getLE64(text[8:])}
+		k.masks = [2]uint64{getLE64(mask[:]), getLE64(mask[8:])}
+		k.offset = uintptr(unsafe.Pointer(f.figure)) - uintptr(unsafe.Pointer(&l))
+	}
+	return keys
+}()
+
+// quickLoad reads a node's figures if their keys are all known and in order; it returns false otherwise.
+func (d *inputDecoder) quickLoad(l *NodeLoad) bool {
+	b := d.peek()
+	if b < majorMap || b > majorMap+loadFigures {
+		return false
+	}
+	d.pos++
+	next := 0
+	for range b - majorMap {
+		if len(d.data)-d.pos < 16 {
+			return false
+		}
+		at := (*[16]byte)(unsafe.Pointer(unsafe.SliceData(d.data[d.pos:])))
+		low, high := getLE64(at[:8]), getLE64(at[8:])
+		for ; next < loadFigures; next++ {
+			if k := &loadKeys[next]; low&k.masks[0] == k.words[0] && high&k.masks[1] == k.words[1] {
+				break
+			}
+		}
+		if next == loadFigures {
+			return false
+		}
+		d.pos += loadKeys[next].size
+		value, err := d.uint()
+		if err != nil {
+			return false
+		}
+		*(*Figure)(unsafe.Add(unsafe.Pointer(l), loadKeys[next].offset)) = Known(value)
+		next++
+	}
+	return true
 }
 
 func (d *inputDecoder) quickRoles(n *Node) bool {

@@ -145,18 +145,23 @@ func (n *Node) append(dst []byte) []byte {
 	return appendText(appendText(dst, "incarnation"), n.Incarnation)
 }
 
+// loadFigures is the number of fields of NodeLoad.
+const loadFigures = 22
+
 type loadField struct {
 	key    string
 	figure *Figure
 }
 
 // fields lists the figures in the order of their encoded keys.
-func (l *NodeLoad) fields() [16]loadField {
+func (l *NodeLoad) fields() [loadFigures]loadField {
 	return [...]loadField{
-		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"disk", &l.Disk}, {"rate", &l.Rate}, {"read", &l.Read},
-		{"work", &l.Work}, {"bytes", &l.Bytes}, {"depth", &l.Depth}, {"write", &l.Write}, {"shards", &l.Shards},
-		{"diskfree", &l.DiskFree}, {"entities", &l.Entities}, {"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow},
-		{"other_rate", &l.OtherRate}, {"other_bytes", &l.OtherBytes},
+		{"cpu", &l.CPU}, {"mem", &l.Mem}, {"busy", &l.Busy}, {"disk", &l.Disk}, {"rate", &l.Rate}, {"read", &l.Read},
+		{"work", &l.Work}, {"bytes", &l.Bytes}, {"delay", &l.Delay}, {"depth", &l.Depth}, {"write", &l.Write},
+		{"shards", &l.Shards}, {"handled", &l.Handled}, {"diskfree", &l.DiskFree}, {"entities", &l.Entities},
+		{"failures", &l.Failures}, {"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow},
+		{"other_rate", &l.OtherRate}, {"other_work", &l.OtherWork}, {"other_bytes", &l.OtherBytes},
+		{"service_time", &l.ServiceTime},
 	}
 }
 

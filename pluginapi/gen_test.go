@@ -45,6 +45,7 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 			for _, f := range []*pluginapi.Figure{
 				&l.CPU, &l.Mem, &l.Entities, &l.Rate, &l.Depth, &l.Disk, &l.DiskFree, &l.Read, &l.Write, &l.Shards,
 				&l.Bytes, &l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes,
+				&l.OtherWork, &l.Busy, &l.Handled, &l.ServiceTime, &l.Delay, &l.Failures,
 			} {
 				if rapid.Bool().Draw(t, "known") {
 					*f = pluginapi.Known(rapid.Uint64().Draw(t, "figure"))

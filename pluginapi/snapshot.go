@@ -176,6 +176,15 @@ type NodeLoad struct {
 	Work       Figure // microseconds per second in which handlers of all types ran, averaged over about a minute
 	OtherRate  Figure // the part of RateSlow that belongs to other types
 	OtherBytes Figure // of the shards of other types that it owns
+	OtherWork  Figure // the part of Work that belongs to other types
+
+	// The saturation of this type on the node, over about the last ten seconds. Unlike the sums above, these figures
+	// take that long to follow a move.
+	Busy        Figure // microseconds per second in which at least one entity ran or was ready to
+	Handled     Figure // messages per 1000 seconds
+	ServiceTime Figure // microseconds that a message takes if it does not have to wait
+	Delay       Figure // microseconds that a message waits on top of that: in its mailbox, for a CPU or for a service
+	Failures    Figure // thousandths of the messages that failed, other than those that their entity rejected
 }
 
 // HasRole tells whether the node has the role.

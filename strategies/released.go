@@ -27,6 +27,9 @@ var released = map[string]string{
 	"d7620e4faa3f46c338cd5fc6b17a6ac1e7bb695d8af1c5aff636f6b975d9bd88": "hash",
 	"43798f44e77c786aee021647a427fdb29050d0fc73597f931f266dc68a5f4c52": "leastshard",
 	"cc7e93c15be7f4b48d8c59a0b418f27dfb7b0c03a496449fb47cecb47791bd4b": "rendezvous",
+
+	// Revision 0866833. Its other modules are still the current ones.
+	"3498d1937b7adeff858f085bdd5b3bd6870ae3a4d6fd41ef6661a744f0a0904c": "balanced",
 }
 
 // known are released and the modules of this build.

@@ -151,7 +151,8 @@ func nodeLoad(path string, v any, l *pluginapi.NodeLoad) error {
 		"cpu": &l.CPU, "mem": &l.Mem, "entities": &l.Entities, "rate": &l.Rate, "depth": &l.Depth,
 		"disk": &l.Disk, "diskfree": &l.DiskFree, "read": &l.Read, "write": &l.Write, "shards": &l.Shards,
 		"bytes": &l.Bytes, "rate_fast": &l.RateFast, "rate_slow": &l.RateSlow, "work": &l.Work,
-		"other_rate": &l.OtherRate, "other_bytes": &l.OtherBytes,
+		"other_rate": &l.OtherRate, "other_bytes": &l.OtherBytes, "other_work": &l.OtherWork, "busy": &l.Busy,
+		"handled": &l.Handled, "service_time": &l.ServiceTime, "delay": &l.Delay, "failures": &l.Failures,
 	}
 	err = keys(path, m, loadKeys...)
 	if err != nil {

@@ -176,7 +176,8 @@ var (
 	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags",
 		"coord", "load"}
 	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
-		"bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes"}
+		"bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
+		"other_work", "busy", "handled", "service_time", "delay", "failures"}
 )
 
 // elsewhere names the map that has a key of that name, or of nearly that.

@@ -301,7 +301,8 @@ export enum State { Other, Up, Joining, Leaving, Draining, Unreachable, Away } /
 
 const states: StaticArray<string> = ["", "up", "joining", "leaving", "draining", "unreachable", "away"];
 const figures: StaticArray<string> = ["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write",
-  "shards", "bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes"];
+  "shards", "bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
+  "other_work", "busy", "handled", "service_time", "delay", "failures"];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
   "pinned", "standby", "load", "config", "standby2", "joining"];
@@ -333,7 +334,8 @@ export class Node {
   }
 
   // figure returns cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes, rate_fast, rate_slow or
-  // work, all of all types, or other_rate or other_bytes, of the other types; UNKNOWN where not told.
+  // work, all of all types, other_rate, other_bytes or other_work, of the other types, or busy, handled,
+  // service_time, delay or failures, of this type; UNKNOWN where not told.
   figure(name: string): u64 {
     const load = this.load;
     if (load !== null) for (let i = 0; i < figures.length; i++) if (figures[i] == name) return load[i];

@@ -56,6 +56,10 @@ typedef struct {
 		u64 cpu, mem, entities, rate, depth, disk, diskfree, read, write, shards, bytes;
 		u64 rate_fast, rate_slow, work; // of all types, in the units of a shard's load
 		u64 other_rate, other_bytes;    // of other types: their part of rate_slow, and the size of their shards
+		u64 other_work;                 // their part of work
+		u64 busy, handled;              // of this type, over about 10 s: microseconds a second; messages per 1000 s
+		u64 service_time, delay;        // microseconds that a message takes without waiting, and that it waits
+		u64 failures;                   // thousandths of this type's messages
 	} load;
 } drover_node;
 
@@ -445,7 +449,9 @@ static void drover_read_node_load(drover_reader *r, drover_node *n) {
 		{"disk", &n->load.disk}, {"diskfree", &n->load.diskfree}, {"read", &n->load.read}, {"write", &n->load.write},
 		{"shards", &n->load.shards}, {"bytes", &n->load.bytes},
 		{"rate_fast", &n->load.rate_fast}, {"rate_slow", &n->load.rate_slow}, {"work", &n->load.work},
-		{"other_rate", &n->load.other_rate}, {"other_bytes", &n->load.other_bytes}};
+		{"other_rate", &n->load.other_rate}, {"other_bytes", &n->load.other_bytes}, {"other_work", &n->load.other_work},
+		{"busy", &n->load.busy}, {"handled", &n->load.handled}, {"service_time", &n->load.service_time},
+		{"delay", &n->load.delay}, {"failures", &n->load.failures}};
 	enum { FIGURES = sizeof figures / sizeof *figures };
 	u32 got = 0;
 	drover_items it = drover_open(r, DROVER_MAP);
@@ -489,6 +495,8 @@ DROVER_CALL void drover_read_node(drover_input *in, drover_node *n) {
 	n->load.cpu = n->load.mem = n->load.entities = n->load.rate = n->load.depth = n->load.disk = DROVER_UNKNOWN;
 	n->load.diskfree = n->load.read = n->load.write = n->load.shards = n->load.bytes = DROVER_UNKNOWN;
 	n->load.rate_fast = n->load.rate_slow = n->load.work = n->load.other_rate = n->load.other_bytes = DROVER_UNKNOWN;
+	n->load.other_work = n->load.busy = n->load.handled = n->load.service_time = DROVER_UNKNOWN;
+	n->load.delay = n->load.failures = DROVER_UNKNOWN;
 	drover_items it = drover_open(r, DROVER_MAP);
 	while (drover_next(r, &it)) {
 		drover_text key = drover_string(r, DROVER_STRING);

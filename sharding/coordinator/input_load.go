@@ -5,6 +5,7 @@ import (
 
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // showLoads fills in the last known load of the type's shards, and the sums over each node's shards. A node's sums
@@ -31,6 +32,7 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 				others[in.Owners[i]].subtract(l.total())
 			}
 		}
+		m.anticipateOthers(others, t, index)
 	}
 	for k, who := range members {
 		p, node := m.peers[who], &in.Nodes[k].Load
@@ -42,8 +44,9 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 			node.OtherRate = pluginapi.Known(others[k].slow)
 		}
 		if p.load.Averaged {
-			node.Work = pluginapi.Known(all[k].work)
+			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		}
+		showSaturation(node, p.load, t.name)
 		if state := p.load.State; state != nil {
 			var read, write uint64
 			for _, s := range state.Shards {
@@ -51,6 +54,34 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 			}
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
 			node.Read, node.Write = pluginapi.Known(read), pluginapi.Known(write)
+		}
+	}
+}
+
+// anticipateOthers counts the shards of other types that are being copied at their targets. Otherwise, for as long as a
+// copy takes, every type would correct the same overload.
+func (m *Machine) anticipateOthers(others []loadTotal, t *typeState, index []uint32) {
+	for _, other := range m.state.types {
+		r, loads := m.runs[other.name], m.loads.types[other]
+		if other == t || r == nil || loads == nil {
+			continue
+		}
+		for i := range r.copying.moves { // unordered: only sums
+			l := &loads.shards[i]
+			if from, to := index[l.slot], index[other.target[i]]; from != pluginapi.NoOwner && to != pluginapi.NoOwner {
+				others[from].subtract(l.total())
+				others[to].add(l.total())
+			}
+		}
+	}
+}
+
+func showSaturation(node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName) {
+	for _, l := range report.Types {
+		if l.Type == name {
+			node.Busy, node.Handled = pluginapi.Known(uint64(l.Busy)), pluginapi.Known(uint64(l.Handled))
+			node.ServiceTime, node.Delay = pluginapi.Known(uint64(l.Service)), pluginapi.Known(uint64(l.Delay))
+			node.Failures = pluginapi.Known(uint64(l.Failures))
 		}
 	}
 }

@@ -65,6 +65,8 @@ type NodeLoad struct {
 	Averaged bool `cbor:"9,keyasint,omitempty"`
 	// Hottest are the entities with the most messages. They are for operators, never for strategies or metrics.
 	Hottest []EntityLoad `cbor:"10,keyasint,omitempty"`
+	// Types has the saturation of each hosted type, from VersionOfSaturation on.
+	Types []TypeLoad `cbor:"11,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.

@@ -35,6 +35,16 @@ func TrafficWeights(span, interval time.Duration) (fast, slow float64) {
 	return weight(fastWindow), weight(slowWindow)
 }
 
+// TypeLoad is the saturation of one type on a node, over about the last ten seconds.
+type TypeLoad struct {
+	Type     sharding.TypeName `cbor:"0,keyasint"`
+	Busy     uint32            `cbor:"1,keyasint,omitempty"` // µs per second in which an entity ran or was ready to
+	Handled  uint32            `cbor:"2,keyasint,omitempty"` // messages per 1000 s
+	Service  uint32            `cbor:"3,keyasint,omitempty"` // µs that a message takes if it does not have to wait
+	Delay    uint32            `cbor:"4,keyasint,omitempty"` // µs that it waits on top of that
+	Failures uint32            `cbor:"5,keyasint,omitempty"` // thousandths of the messages
+}
+
 // EntityLoad is the estimated traffic of one entity.
 type EntityLoad struct {
 	Type  sharding.TypeName `cbor:"0,keyasint"`

@@ -18,7 +18,7 @@ import (
 //	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
 //	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
 //	7  dropping a type; trace contexts in messages
-//	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff
+//	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation
 const (
 	Version       = 8
 	OldestVersion = 1
@@ -38,6 +38,8 @@ const (
 	VersionOfTraces = 7
 
 	VersionOfHealth = 8
+
+	VersionOfSaturation = 8
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

@@ -40,7 +40,8 @@ func allocate(s *pluginapi.Snapshot, set settings, shards []uint32) pluginapi.Ho
 		}
 		if !kept {
 			requests = append(requests, request{i, p.load[whole][traffic] + p.load[whole][storage]})
-		} else if homes.Nodes[i] = index; index != pluginapi.NoTarget && c.owners[shard] != uint32(index) {
+		} else if homes.Nodes[i] = index; index != pluginapi.NoTarget && c.owners[shard] != uint32(index) &&
+			c.byIndex[index] != nil {
 			c.byIndex[index].add(&p, 1)
 		}
 	}

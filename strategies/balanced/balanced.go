@@ -1,9 +1,9 @@
 // Package balanced keeps every node near its fair share of a type's traffic and bytes, in proportion to capacity, and
 // copies as little as it can. Without load it balances shard counts. It imports pluginapi alone.
 //
-// A call has three steps. signals.go and trend.go read each shard's load from the input, shares.go and slack.go compute
-// how far each node is from its share and may be, and rebalance.go or allocate.go decides.
-// DESIGN.md gives the reasons.
+// A call has four steps. signals.go, trend.go and expense.go read each shard's load from the input, saturation.go sets
+// slow and failing nodes aside, shares.go and slack.go compute how far each other node is from its share and may be,
+// and rebalance.go or allocate.go decides. DESIGN.md gives the reasons.
 //
 // Every floating-point product that feeds a sum is wrapped in float64(), which forbids fused multiply-add: the native
 // package then gives the same answers as the module on every architecture.
@@ -28,7 +28,8 @@ type settings struct {
 	minRate     uint64
 	minBytes    uint64
 	minDiskFree uint64
-	weighWork   bool
+	weighWork   bool // traffic is handler time
+	weighDear   bool // or else messages, and expensive ones count as several
 	limits      pluginapi.MoveLimits
 }
 
@@ -51,6 +52,9 @@ func read(c pluginapi.Config) (set settings, err error) {
 	if set.weighWork, err = c.Bool("weigh_work", false); err != nil {
 		return set, err
 	}
+	if set.weighDear, err = c.Bool("weigh_work", true); err != nil {
+		return set, err
+	}
 	set.limits, err = c.MoveLimitsOr(pluginapi.NoMoveLimits)
 	return set, err
 }
@@ -65,7 +69,7 @@ func (Strategy) Configure(c pluginapi.Config) error {
 func (Strategy) Describe() pluginapi.Description {
 	return pluginapi.Description{
 		Name:    "balanced",
-		Version: "1",
+		Version: "2",
 		Summary: "Balances traffic and bytes in proportion to capacity, and copies as little as it can.",
 		Config: append([]pluginapi.ConfigKey{
 			{Key: "tolerance", Type: "float", Default: defaultTolerance,
@@ -76,8 +80,8 @@ func (Strategy) Describe() pluginapi.Description {
 				Help: "a node within this many bytes of its share counts as balanced"},
 			{Key: "min_disk_free", Type: "uint", Default: uint64(defaultMinDiskFree),
 				Help: "bytes to keep free on each disk, or a tenth of the disk if that is less; 0 ignores disks"},
-			{Key: "weigh_work", Type: "bool", Default: false,
-				Help: "measure traffic by the time that handlers run, for types whose messages differ in cost"},
+			{Key: "weigh_work", Type: "bool",
+				Help: "true measures traffic by handler time, false by messages; unset, expensive ones count more"},
 		}, pluginapi.NoMoveLimits.Keys()...),
 	}
 }

@@ -49,6 +49,10 @@ type node struct {
 	doubted bool // its excess of traffic may be a burst, or may be over
 	stuck   bool // the last search found no move for it
 	others  uint64
+
+	gauge     gauge
+	condition condition
+	arriving  float64 // traffic that this call moves to it from slow nodes
 }
 
 // cluster is the state of one call. An excess is a node's load less its share, multiplied by unit: with enough load,
@@ -58,9 +62,13 @@ type cluster struct {
 	settings
 	s *pluginapi.Snapshot
 
-	nodes   []*node // the candidates
+	nodes   []*node // the candidates that are sound
 	byIndex []*node // nil for other nodes
 	tally   []tally // by node index
+
+	aside     []*node // the candidates that are slow or failing
+	working   []*node // those that report their saturation and do not fail
+	reference *node   // the one of them that the others are compared with
 
 	level load // the fair share of a node of weight 1
 	unit  load
@@ -73,7 +81,7 @@ type cluster struct {
 
 // newCluster measures the candidates. incoming are the shards that are being allocated.
 func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster {
-	c := &cluster{signals: readSignals(s, set.weighWork), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
+	c := &cluster{signals: readSignals(s, set), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
 	c.tally = c.tallies(len(s.Nodes))
 	nodes, weights := make([]node, len(s.Candidates)), 0.0
 	c.nodes = make([]*node, len(nodes))
@@ -101,8 +109,12 @@ func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster
 			n.room = -1
 		}
 	}
+	c.diagnose()
 	total := c.total(incoming)
 	c.drawSamples(total, len(incoming) > 0)
+	if c.setAside(); len(c.aside) > 0 {
+		total = c.total(incoming)
+	}
 	c.setShares(total)
 	return c
 }

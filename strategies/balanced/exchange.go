@@ -2,8 +2,8 @@ package balanced
 
 import "math"
 
-// offers is how many of its shards a node offers in an exchange.
-const offers = 16
+// exchangeOffers is how many of its shards a node offers in an exchange.
+const exchangeOffers = 16
 
 // exchange looks for two shards that change places, and reports whether it found them. It is for a node that no single
 // move helps: typically one with too much traffic and too few bytes, among nodes that are full of bytes. Half of an
@@ -19,9 +19,9 @@ func (r *search) exchange(t task, others []int) bool {
 	if math.Abs(e[traffic]) <= slack[traffic] && math.Abs(e[storage]) <= slack[storage] {
 		return false // within its slack, it is not worth two copies
 	}
-	var buffer [offers]piece
+	var buffer [exchangeOffers]piece
 	n, mine := t.node, buffer[:0]
-	for range min(len(n.shards[whole]), offers) {
+	for range min(len(n.shards[whole]), exchangeOffers) {
 		if p := &buffer[len(mine)]; r.draw(p, n, whole) && !p.hot {
 			mine = mine[:len(mine)+1]
 		}
@@ -63,6 +63,9 @@ func (r *search) scoreExchange(t task, mine *piece, other *node, theirs *piece) 
 	gain := n.penalty[whole] - n.penaltyWith(whole, &net, 1) + other.penalty[whole] - other.penaltyWith(whole, &net, -1)
 	gain -= r.margin(a) + r.margin(b)
 	if gain <= 0 || !other.accepts(mine) || gain <= r.doubt(mine, n, other)+r.doubt(theirs, other, n) {
+		return 0
+	}
+	if t.resource == traffic && !(r.pays(mine, n, other) && r.pays(theirs, other, n)) {
 		return 0
 	}
 	return gain / (r.cost(mine, other) + r.cost(theirs, n))

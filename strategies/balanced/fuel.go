@@ -2,9 +2,6 @@ package balanced
 
 // A strategy cannot read its fuel, so the search estimates what it uses and stops before the default of 50 million is
 // gone; the next call continues. The prices are rounded up from `drover strategy profile`.
-//
-// A large input starts a garbage collection that stays open for the whole call, and each pointer stored in the heap
-// then costs hundreds of units. That is why the inner loops keep node indices.
 const (
 	callFuel = 44_000_000
 	// minSearchFuel is for types so large that the fuel has to be raised anyway.
@@ -13,12 +10,13 @@ const (
 	maxSearchFuel = 32_000_000
 
 	// Decoding and measuring the input.
-	fuelPerShard  = 265
-	fuelPerTrend  = 550 // a shard whose averages are compared
-	fuelPerDetour = 30
-	fuelPerVisit  = 200
-	fuelPerNode   = 45_000
-	fuelPerListed = 1500 // a busy, pinned or joining shard
+	fuelPerShard   = 265
+	fuelPerTrend   = 550 // a shard whose averages are compared
+	fuelPerExpense = 900 // a shard whose handler time is weighed
+	fuelPerDetour  = 30
+	fuelPerVisit   = 200
+	fuelPerNode    = 55_000
+	fuelPerListed  = 1500 // a busy, pinned or joining shard
 
 	// The steps of the search.
 	fuelToRank     = 450  // a node
@@ -28,6 +26,7 @@ const (
 	fuelToConsider = 800  // a target
 	fuelToDoubt    = 400
 	fuelToExchange = 1100 // a pair of shards
+	fuelToOffer    = 4000 // a shard
 	fuelToMove     = 10_000
 )
 

@@ -60,6 +60,15 @@ var largeCases = []struct {
 			s.Load.Rate[i], s.Load.Bytes[i+150] = 4e6, 1<<40
 		}
 	}},
+	{"slow nodes", 50, func(s *pluginapi.Snapshot) {
+		for i := range s.Nodes {
+			if l := &s.Nodes[i].Load; i%10 == 0 {
+				l.Delay = pluginapi.Known(50_000)
+			} else {
+				l.Busy = pluginapi.Known(200_000)
+			}
+		}
+	}},
 	{"busy, waiting and pinned", 100, func(s *pluginapi.Snapshot) {
 		own(s, func(i int) int { return i % 90 })
 		for i := range uint32(1000) {
@@ -106,7 +115,8 @@ func large(change func(*pluginapi.Snapshot)) *pluginapi.Snapshot {
 		some, much := pluginapi.Known(500), pluginapi.Known(500e6)
 		s.Nodes[i].Load = pluginapi.NodeLoad{CPU: some, Mem: some, Entities: some, Depth: some, Disk: some,
 			DiskFree: pluginapi.Known(1 << 50), Read: some, Write: some, Shards: some, Bytes: much,
-			RateFast: much, RateSlow: much, Work: much, OtherRate: much, OtherBytes: much}
+			RateFast: much, RateSlow: much, Work: much, OtherRate: much, OtherBytes: much, OtherWork: much,
+			Busy: pluginapi.Known(900_000), Handled: much, ServiceTime: some, Delay: some, Failures: some}
 		s.Nodes[i].Load.Rate = pluginapi.Known(500e3)
 	}
 	change(s)

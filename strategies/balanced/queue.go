@@ -13,13 +13,13 @@ type queue struct {
 }
 
 func newQueue(c *cluster) *queue {
-	q := &queue{heap: slices.Clone(c.s.Candidates), nodes: c.byIndex, keys: make([]float64, len(c.byIndex)),
+	q := &queue{heap: make([]int, len(c.nodes)), nodes: c.byIndex, keys: make([]float64, len(c.byIndex)),
 		places: make([]int, len(c.byIndex))}
 	for r := range resources {
 		q.average += c.level[r] * c.unit[r] / max(c.level[count], 1e-9)
 	}
 	for i, n := range slices.Backward(c.nodes) {
-		q.places[n.index] = i
+		q.heap[i], q.places[n.index] = n.index, i
 		q.update(n)
 	}
 	return q

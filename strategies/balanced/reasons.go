@@ -11,6 +11,9 @@ func (c *cluster) resourceName(r resource) string {
 	if r == traffic && c.timed {
 		return "handler time"
 	}
+	if r == traffic && c.expensive {
+		return "traffic, weighted by handler time"
+	}
 	return resourceNames[r]
 }
 
@@ -39,14 +42,28 @@ func (c *cluster) taskText(t task) string {
 		return c.name(n) + " is cleared for a shard that exceeds any node's share of " + c.resourceName(r)
 	}
 	percent := 100 + 100*n.excess[whole][r]/(c.unit[r]*max(n.share[r], 0.01))
-	return c.name(n) + " has " + strconv.Itoa(int(min(positive(percent)+0.5, 1e9))) + "% of its share of " +
-		c.resourceName(r)
+	return c.name(n) + " has " + percentText(percent) + " of its share of " + c.resourceName(r)
 }
 
-// moveText is the reason of a move, before it is applied.
-func (c *cluster) moveText(t task, o option) string {
-	if c.hasStandby(o.to, o.shard) {
-		return c.taskText(t) + "; the standby takes over"
+func percentText(percent float64) string {
+	return strconv.Itoa(int(min(positive(percent)+0.5, 1e9))) + "%"
+}
+
+// slowText says why a slow node gives shards away.
+func (c *cluster) slowText(n *node) string {
+	times := strconv.Itoa(int(min(n.gauge.latency/c.reference.gauge.latency+0.5, 1e9)))
+	return c.name(n) + " is saturated: it is " + percentText(100*n.gauge.use) + " busy, and its messages take " +
+		times + " times as long as on " + c.name(c.reference)
+}
+
+// asideText names the first node that is set aside, as an addition to the reason of a plan.
+func (c *cluster) asideText() string {
+	if len(c.aside) == 0 {
+		return ""
 	}
-	return c.taskText(t)
+	n := c.aside[0]
+	if n.condition == failing {
+		return "; " + c.name(n) + " gets no shards: " + percentText(100*n.gauge.failures) + " of its messages fail"
+	}
+	return "; " + c.name(n) + " is slow, and keeps only what it can handle"
 }

@@ -26,10 +26,12 @@ const (
 // search is a rebalance in progress.
 type search struct {
 	*cluster
-	moves []pluginapi.Move
-	moved bitset
-	limit int
-	fuel  int // an estimate of what is left
+	moves  []pluginapi.Move
+	moved  bitset
+	limit  int
+	fuel   int     // an estimate of what is left
+	lasted float64 // seconds since the traffic changed; see payback.go
+	unpaid bool    // a move was refused because its gain may not outlast its cost
 }
 
 // task is a deviation to correct: a node that has too much of a resource, or too little.
@@ -53,9 +55,19 @@ func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
 		return pluginapi.Plan{Reason: "waiting for the first load report of " + c.name(n)}
 	}
 	r := search{cluster: c, limit: s.MoveLimit(c.placement.Homed, set.limits), fuel: c.searchFuel(),
-		moved: make(bitset, (len(s.Owners)+63)/64)}
+		lasted: c.lastedFor(), moved: make(bitset, (len(s.Owners)+63)/64)}
 	if r.limit == 0 {
 		return pluginapi.Plan{Reason: "no move is allowed"}
+	}
+	reason := r.relieve()
+	if reason == "" && r.unconfirmed && r.movedWithin(gaugeSeconds) {
+		reason = waitingForGauges
+	}
+	if reason == "" {
+		reason = r.separate()
+	}
+	if reason != "" {
+		return pluginapi.Plan{Moves: r.moves, Reason: reason}
 	}
 	worst, found := r.nextTask(whole)
 	state := c.balancedText()
@@ -71,10 +83,12 @@ func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
 	switch {
 	case !found && len(r.moves) > 0:
 		state = r.moves[0].Reason
+	case found && len(r.moves) == 0 && r.unpaid:
+		state += ", but that has not lasted long enough to be worth a copy"
 	case found && len(r.moves) == 0:
 		state += ", but no move that is allowed would help enough"
 	}
-	return pluginapi.Plan{Moves: r.moves, Reason: state}
+	return pluginapi.Plan{Moves: r.moves, Reason: state + c.asideText()}
 }
 
 // unreported returns a node with shards that a new leader has not yet heard from. To take its load for average, or all
@@ -165,7 +179,7 @@ func (r *search) work(t task) bool {
 		if best.score == 0 {
 			break
 		}
-		r.apply(best, r.moveText(t, best))
+		r.apply(best, r.taskText(t))
 		if r.done() || !r.open(t) {
 			break
 		}
@@ -336,6 +350,9 @@ func (r *search) consider(best *option, t task, p *piece, from, to *node, relief
 	if t.in == whole && gain <= margin+r.doubt(p, from, to) {
 		return
 	}
+	if t.resource == traffic && !r.pays(p, from, to) {
+		return
+	}
 	if t.in == whole && to.accepts(p) || t.in == bulky && to.fits(p) && r.relieves(t.resource, p, from, to) {
 		*best = option{p.shard, from.index, to.index, gain / cost}
 	}
@@ -353,11 +370,19 @@ func (r *search) relieves(res resource, p *piece, from, to *node) bool {
 func (r *search) apply(o option, reason string) {
 	var p piece
 	r.weigh(&p, o.shard)
-	r.moves = append(r.moves, pluginapi.Move{Shard: o.shard, Target: o.to, Reason: reason})
-	r.moved.set(o.shard)
-	r.fuel -= fuelToMove
 	from, to := r.byIndex[o.from], r.byIndex[o.to]
+	r.record(&p, to, reason)
 	from.add(&p, -1)
 	to.add(&p, 1)
-	to.room -= r.copied(o.shard, to)
+}
+
+// record adds a move to the plan.
+func (r *search) record(p *piece, to *node, reason string) {
+	if p.standbys.on(to.index) {
+		reason += "; the standby takes over"
+	}
+	r.moves = append(r.moves, pluginapi.Move{Shard: p.shard, Target: to.index, Reason: reason})
+	r.moved.set(p.shard)
+	r.fuel -= fuelToMove
+	to.room -= r.copied(p.shard, to)
 }

@@ -21,11 +21,20 @@ func (c *cluster) drawSamples(total load, allocating bool) {
 		}
 		all += surplus[i]
 	}
+	slowNodes := 0
+	for _, n := range c.nodes {
+		if n.condition == slow {
+			slowNodes++
+		}
+	}
 	samplers := make([]sampler, len(c.byIndex))
 	for i, n := range c.nodes {
 		size := uint64(max(sampleSize/len(c.nodes), 8))
 		if all > 0 {
 			size += uint64(sampleSize * surplus[i] / all)
+		}
+		if n.condition == slow {
+			size = max(size, uint64(reliefSample/slowNodes))
 		}
 		samplers[n.index] = newSampler(&c.tally[n.index], size, max(float64(len(c.owners))/maxVisits, 1))
 	}

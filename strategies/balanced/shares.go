@@ -28,7 +28,7 @@ func (c *cluster) setShares(total load) {
 	for r := range resources {
 		c.divide(r, held, pinned)
 	}
-	c.moving = c.smoothed && c.justMoved()
+	c.moving = c.smoothed && c.movedWithin(alertSeconds)
 	c.alert = c.moving || c.trend.fresh
 	for i, n := range c.nodes {
 		for r := range resources {

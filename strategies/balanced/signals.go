@@ -32,7 +32,11 @@ type signals struct {
 	smoothed   bool    // rate is an average
 	timed      bool    // rate is handler time
 	perMessage float64 // one message a second in the unit of rate
+	grain      float64 // likewise the message that its noise comes from, which is more if some are expensive
 	trend      trend
+
+	expensive   bool // expensive messages make up much of rate
+	unconfirmed bool // much handler time is left out of it, because the nodes' saturation does not bear it out
 
 	owners    []uint32 // where each shard is, or is going
 	pinned    bitset
@@ -44,18 +48,21 @@ type signals struct {
 	detours int
 }
 
-func readSignals(s *pluginapi.Snapshot, weighWork bool) signals {
+func readSignals(s *pluginapi.Snapshot, set settings) signals {
 	g := signals{rate: s.Load.Rate, bytes: s.Load.Bytes, standby: s.Standby, standby2: s.Standby2, age: s.Load.Age,
-		stateful: s.Load.Bytes != nil, perMessage: 1, owners: s.Owners, placement: s.Placement()}
+		stateful: s.Load.Bytes != nil, perMessage: 1, grain: 1, owners: s.Owners, placement: s.Placement()}
 	if len(s.Busy)+len(s.Pinned) > 0 {
 		g.anticipate(s)
 	}
 	if s.Load.RateSlow != nil {
-		g.smoothed, g.perMessage, g.trend = true, smoothedUnit, readTrend(s, g.owners)
-		if g.timed = weighWork && s.Load.Work != nil; g.timed {
+		g.smoothed, g.perMessage, g.grain, g.trend = true, smoothedUnit, smoothedUnit, readTrend(s, g.owners)
+		if g.timed = set.weighWork && s.Load.Work != nil; g.timed {
 			g.rate, g.trend.lead, g.trend.fresh = s.Load.Work, 0, false
 		} else {
 			g.rate = g.trend.heading(&s.Load)
+		}
+		if set.weighDear && !g.timed && len(g.owners) <= maxTrendShards {
+			g.addExpenses(s)
 		}
 	}
 	if g.rate == nil {
@@ -170,7 +177,7 @@ func (g *signals) tallies(nodes int) []tally {
 		t.rate += rate
 		t.bytes += bytes
 	}
-	g.detours = detours
+	g.detours += detours
 	g.estimate(all)
 	return all
 }
@@ -190,6 +197,7 @@ func (g *signals) estimate(all []tally) {
 			messages += g.trend.nodes[i].slow
 		}
 		g.perMessage = max(float64(rate)*smoothedUnit/max(messages, smoothedUnit), 1)
+		g.grain = g.perMessage
 	}
 	for i := range all {
 		t := &all[i]

@@ -113,7 +113,7 @@ func TestEitherStandbyIsFree(t *testing.T) {
 	assert.Equal(t, []int{3}, homes.Nodes, "the less loaded of the two")
 }
 
-func TestWorkCountsOnlyIfConfigured(t *testing.T) {
+func TestWorkCountsOnlyIfConfiguredOrFarAboveTheTypical(t *testing.T) {
 	s := smooth(even(cluster(4, 120), 1, 0))
 	for i := range s.Owners {
 		if s.Load.Work[i] = 10_000; i%4 == 0 {
@@ -126,6 +126,14 @@ func TestWorkCountsOnlyIfConfigured(t *testing.T) {
 	require.NotEmpty(t, moves)
 	assert.Equal(t, "n000 has 200% of its share of handler time", moves[0].Reason)
 	assert.InDeltaSlice(t, []float64{1, 1, 1, 1}, shares(s, s.Load.Work), 0.15)
+
+	s = smooth(even(cluster(3, 90), 10, 0))
+	for i := 0; i < 54; i += 3 {
+		s.Load.Work[i] = 500_000
+	}
+	moves, _ = settle(t, s)
+	require.NotEmpty(t, moves)
+	assert.InDeltaSlice(t, []float64{1, 1, 1}, shares(s, s.Load.Work), 0.25)
 }
 
 // tell gives a type the load of another.

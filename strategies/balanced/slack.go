@@ -1,6 +1,9 @@
 package balanced
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // Parts of the tolerance. All but the first need smoothed rates, since others are not precise enough.
 const (
@@ -24,14 +27,14 @@ const (
 	slowPart, lastPart = 0.25, 0.75
 )
 
-// justMoved reports whether a shard is moving, or has moved within alertSeconds.
-func (c *cluster) justMoved() bool {
+// movedWithin reports whether a shard is moving, or has moved within so many seconds.
+func (c *cluster) movedWithin(seconds uint32) bool {
 	if c.age == nil {
 		return false
 	}
-	for _, n := range c.nodes {
+	for _, n := range slices.Concat(c.nodes, c.aside) {
 		for _, shard := range n.sample {
-			if c.age[shard] < alertSeconds {
+			if c.age[shard] < seconds {
 				return true
 			}
 		}
@@ -78,7 +81,7 @@ func (c *cluster) surplus(r resource, n *node) float64 {
 
 // deviation returns the standard deviation that chance gives to a measure of that much traffic.
 func (c *cluster) deviation(variance, rate float64) float64 {
-	return math.Sqrt(variance * rate * c.perMessage)
+	return math.Sqrt(variance * rate * c.grain)
 }
 
 // rateMargin returns by how much a measure of a node's traffic must exceed a limit.

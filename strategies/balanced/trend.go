@@ -35,6 +35,7 @@ type trend struct {
 	lead      float64 // the weight of the fast average in the estimate
 	fresh     bool    // the change is about a minute old at most
 	unsettled bool    // the last second is far from the fast averages
+	lasted    float64 // seconds, roughly, since the change began; 0 if it has not lasted or is no change
 	scale     float64 // gives the fast averages the total of the slow ones
 	nodes     []rates // by node index
 }
@@ -126,6 +127,7 @@ func (t *trend) measure(l *pluginapi.ShardLoads, owners []uint32, scale rates) {
 		return
 	}
 	t.lead, t.scale = 1-likelyChange*chance/change, scale.fast
+	t.lasted = slowSeconds * risen / max(rising-risen, 1)
 	t.fresh = change > certainChange*chance && risen < maxProgress*rising
 }
 

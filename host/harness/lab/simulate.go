@@ -509,7 +509,8 @@ func (w *world) unload(shard uint32, node int) map[string]float64 {
 
 // stays tells whether a figure is unchanged by a move. Shards are counted by tally.
 func (f figure) stays() bool {
-	return slices.Contains([]string{"disk", "diskfree", "shards", "other_rate", "other_bytes"}, f.name)
+	return slices.Contains([]string{"disk", "diskfree", "shards", "other_rate", "other_bytes", "other_work",
+		"service_time", "failures"}, f.name)
 }
 
 // scaled tells of a figure that it is a part of the node's capacity.

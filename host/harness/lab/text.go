@@ -174,6 +174,8 @@ func figures(l *pluginapi.NodeLoad) []figure {
 		{"disk", &l.Disk}, {"diskfree", &l.DiskFree}, {"read", &l.Read}, {"write", &l.Write},
 		{"shards", &l.Shards}, {"bytes", &l.Bytes}, {"rate_fast", &l.RateFast}, {"rate_slow", &l.RateSlow},
 		{"work", &l.Work}, {"other_rate", &l.OtherRate}, {"other_bytes", &l.OtherBytes},
+		{"other_work", &l.OtherWork}, {"busy", &l.Busy}, {"handled", &l.Handled}, {"service_time", &l.ServiceTime},
+		{"delay", &l.Delay}, {"failures", &l.Failures},
 	}
 }
 

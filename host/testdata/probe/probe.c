@@ -51,7 +51,9 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	for (u32 i = 0; i < s->joining_count; i++) drover_move_standby(plan, s->joining[i].shard, s->joining[i].node, 0);
 	for (const drover_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
 		drover_move_standby(plan, (u32)n->load.rate_fast, (u32)n->load.rate_slow >> 1, (u32)n->load.work >> 1);
-		drover_move_standby(plan, (u32)n->load.other_rate, (u32)n->load.other_bytes >> 1, 0);
+		drover_move_standby(plan, (u32)n->load.other_rate, (u32)n->load.other_bytes >> 1, (u32)n->load.other_work >> 1);
+		drover_move_standby(plan, (u32)n->load.busy, (u32)n->load.handled >> 1, (u32)n->load.service_time >> 1);
+		drover_move_standby(plan, (u32)n->load.delay, (u32)n->load.failures >> 1, 0);
 	}
 	for (u32 i = 0; i < s->owners.count; i++) {
 		drover_move_standby(plan, drover_at(s->standby2, i), drover_at(s->load.age, i), drover_at(s->load.work, i));

@@ -73,7 +73,9 @@ impl Strategy for Probe {
         let low = |figure: Option<u64>| figure.unwrap_or(u64::MAX) as u32;
         for l in s.nodes.iter().map(|n| n.load) {
             plan.move_standby(low(l.rate_fast), low(l.rate_slow) >> 1, low(l.work) >> 1);
-            plan.move_standby(low(l.other_rate), low(l.other_bytes) >> 1, 0);
+            plan.move_standby(low(l.other_rate), low(l.other_bytes) >> 1, low(l.other_work) >> 1);
+            plan.move_standby(low(l.busy), low(l.handled) >> 1, low(l.service_time) >> 1);
+            plan.move_standby(low(l.delay), low(l.failures) >> 1, 0);
         }
         for i in 0..s.shard_count() {
             let at = |c: Column| c.at(i).unwrap_or(u32::MAX);

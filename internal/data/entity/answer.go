@@ -80,8 +80,12 @@ func (x *call) answer(reply []byte, err error) {
 		r.Status, r.Payload = protocol.StatusFailed, []byte(err.Error())
 		refused, coded := errors.AsType[*sharding.EntityError](err)
 		_, unbegun := errors.AsType[refusal](err)
+		badMessage := errors.Is(err, sharding.ErrBadMessage)
+		if !coded && !badMessage { // those would fail on any node
+			x.cell.shard.rt.activity.failures.Add(1)
+		}
 		switch {
-		case errors.Is(err, sharding.ErrBadMessage):
+		case badMessage:
 			r.Status = protocol.StatusBadMessage
 			if cfg := &x.cell.shard.rt.cfg; cfg.Service == nil {
 				r.Payload = fmt.Appendf(r.Payload, " (the entity is of the kind %s)", cfg.Kind.Name())
@@ -106,6 +110,7 @@ func (x *call) answer(reply []byte, err error) {
 	}
 	storage.afterCommit(x.cell.seen(), func(lost error) {
 		if lost != nil {
+			x.cell.shard.rt.activity.failures.Add(1)
 			r = protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte(lost.Error())}
 		}
 		x.send(r)

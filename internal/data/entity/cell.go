@@ -87,6 +87,7 @@ func (c *cell) push(d *protocol.Deliver, sender *sharding.Member) (wake, ok bool
 	}
 	c.mailbox.add().fill(c, d, sender)
 	c.mailbox.charge(sizeOf(d))
+	c.shard.stampArrival(c.mailbox.last)
 	if c.state != idle && !c.waitsInBackground() {
 		return false, true
 	}
@@ -254,7 +255,7 @@ func (c *cell) take() (now sharding.Instant, more bool) {
 			c.gather()
 		}
 		if c.left() <= 0 {
-			c.taken = c.mailbox.take()
+			c.taken = c.takeBag()
 			c.next.Store(0)
 		}
 		if c.taken != nil {

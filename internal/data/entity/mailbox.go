@@ -1,13 +1,16 @@
 package entity
 
+import "github.com/droverhq/drover/sharding"
+
 // bag holds calls in the order in which they came. It is never used again: who keeps the context of a message by
 // mistake must not act on another one.
 type bag struct {
 	calls      []call
 	next       *bag
-	bytes      int    // of the calls
-	slot       *slots // that was passed to the cell while it waited with this bag; see admission
-	background bool   // the cell waits for a background slot
+	bytes      int              // of the calls
+	slot       *slots           // that was passed to the cell while it waited with this bag; see admission
+	arrived    sharding.Instant // of its first call; 0 unless it is sampled
+	background bool             // the cell waits for a background slot
 }
 
 // mailbox is a queue of bags. The zero value is empty.

@@ -28,6 +28,8 @@ type meter struct {
 	mu       sync.Mutex
 	reported sharding.Instant
 	averages map[sharding.ShardID]*average // a shard without one has been idle
+
+	saturation saturation
 }
 
 // average is the traffic of one generation of a shard.
@@ -76,6 +78,7 @@ func (r *Runtime) Report() (out Report) {
 	m.reported = now
 
 	var begun uint64
+	var work time.Duration
 	measured := r.Measure()
 	add := func(sample Measured) {
 		if l, ok := m.update(r.shards.get(sample.Shard), sample, now, interval); ok {
@@ -90,11 +93,12 @@ func (r *Runtime) Report() (out Report) {
 		}
 	}
 	for _, sample := range measured {
-		out.Entities, begun = out.Entities+sample.Entities, begun+sample.Begun
+		out.Entities, begun, work = out.Entities+sample.Entities, begun+sample.Begun, work+sample.Work
 		add(sample)
 	}
 	slices.SortFunc(out.Shards, func(a, b protocol.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) })
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.report(r, interval, begun)
+	r.reportSaturation(period{length: interval, work: work, begun: begun})
 	return out
 }
 

@@ -33,7 +33,7 @@ func newMetered() *metered {
 	m := &metered{now: sharding.Instant(time.Hour), random: rand.New(rand.NewPCG(1, 2))}
 	m.reported = m.now
 	m.Runtime = New(Config{
-		Type: "t", Logger: slog.New(slog.DiscardHandler), Now: func() sharding.Instant { return m.now },
+		Pool: &Pool{}, Type: "t", Logger: slog.New(slog.DiscardHandler), Now: func() sharding.Instant { return m.now },
 		Kind: sharding.NewKind("metered", func(sharding.Context) sharding.Entity[msg, int] { return m },
 			sharding.Options[msg, int]{Messages: fixed{}}),
 	})

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Pool is the workers of a node, shared by all its types. It keeps as many as there are processors, and grows while
@@ -32,6 +34,7 @@ type Pool struct {
 	taken   uint64 // cells taken so far: shows progress to the monitor
 	closed  bool
 	wg      sync.WaitGroup
+	loads   []protocol.TypeLoad // see TakeSaturation
 }
 
 // worker is one goroutine of a Pool. The pool's lock guards it.
@@ -86,6 +89,9 @@ func (p *Pool) submit(cells ...*cell) {
 		return
 	}
 	p.queue = append(p.queue, cells...)
+	for _, c := range cells {
+		c.shard.rt.activated()
+	}
 	for range cells {
 		switch {
 		case p.idle > 0:
@@ -145,6 +151,9 @@ func (p *Pool) run(w *worker) {
 	defer p.wg.Done()
 	for {
 		p.mu.Lock()
+		if w.cell != nil {
+			w.cell.shard.rt.deactivated()
+		}
 		w.cell = nil
 		if p.head == len(p.queue) && !p.closed {
 			p.mu.Unlock()

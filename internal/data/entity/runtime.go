@@ -100,6 +100,7 @@ type Runtime struct {
 	fresh     fresh
 	quiet     quiet
 	meter     *meter // nil only in the benchmark of its cost
+	activity  activity
 	effects   effects
 	flights   flights
 	admission *admission // nil unless the type is a service
@@ -164,6 +165,7 @@ type shard struct {
 	lives    bool             // is among Runtime.lived
 	empty    sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
 	spot     *list.Element    // there
+	bags     uint32           // counts them, for stampArrival
 	measured uint64           // count at the last Measure
 	count    atomic.Uint64    // messages begun
 	work     atomic.Int64     // estimated time.Duration of handlers since the last Measure

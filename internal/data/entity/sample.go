@@ -30,8 +30,13 @@ func (c *cell) handleSampled(x *call, now sharding.Instant) bool {
 	if random&timing != 0 {
 		return c.handle(x)
 	}
+	alone := s.rt.activity.cells.Load() == 1
 	goOn := c.handle(x) // the cell may belong to another worker after this
-	s.work.Add(int64(s.rt.cfg.Now().Sub(now)) * int64(timing+1))
+	took := s.rt.cfg.Now().Sub(now)
+	s.work.Add(int64(took) * int64(timing+1))
+	if alone {
+		s.rt.activity.solo.add(took, int64(timing+1))
+	}
 	if random&hot == 0 {
 		m.hot.add(s.id, c.id, float64(hot)+1)
 	}

@@ -155,7 +155,7 @@ func (c *cell) gather() {
 		all.calls = append(all.calls, c.taken.calls[c.next.Load():]...)
 	}
 	for c.mailbox.first != nil && len(all.calls) < contract.MaxEntityTurns {
-		all.calls = append(all.calls, c.mailbox.take().calls...)
+		all.calls = append(all.calls, c.takeBag().calls...)
 	}
 	for i := range all.calls {
 		all.bytes += all.calls[i].size()

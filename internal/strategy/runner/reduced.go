@@ -61,7 +61,10 @@ func reduced(full *pluginapi.Snapshot) *pluginapi.Snapshot {
 	in.Nodes = slices.Clone(in.Nodes)
 	for i := range in.Nodes {
 		l := &in.Nodes[i].Load
-		for _, f := range [...]*pluginapi.Figure{&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes} {
+		for _, f := range [...]*pluginapi.Figure{
+			&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes,
+			&l.OtherWork, &l.Busy, &l.Handled, &l.ServiceTime, &l.Delay, &l.Failures,
+		} {
 			*f = pluginapi.Figure{}
 		}
 	}

@@ -96,6 +96,19 @@ pub struct NodeLoad {
     pub other_rate: Option<u64>,
     /// Bytes of the shards of other types that it owns.
     pub other_bytes: Option<u64>,
+    /// The part of `work` that belongs to other types.
+    pub other_work: Option<u64>,
+    /// Microseconds per second in which an entity of this type ran or was ready to. This figure and the next four cover
+    /// about ten seconds.
+    pub busy: Option<u64>,
+    /// Messages of this type per 1000 seconds.
+    pub handled: Option<u64>,
+    /// Microseconds that a message takes if it does not have to wait.
+    pub service_time: Option<u64>,
+    /// Microseconds that it waits on top of that.
+    pub delay: Option<u64>,
+    /// Thousandths of the messages that failed, other than those that their entity rejected.
+    pub failures: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -533,6 +546,7 @@ fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
     let names = &[
         "cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards", "bytes",
         "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
+        "other_work", "busy", "handled", "service_time", "delay", "failures",
     ];
     let mut keys = Keys { names, got: 0 };
     let mut l = NodeLoad::default();
@@ -554,6 +568,12 @@ fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
             Some("work") => &mut l.work,
             Some("other_rate") => &mut l.other_rate,
             Some("other_bytes") => &mut l.other_bytes,
+            Some("other_work") => &mut l.other_work,
+            Some("busy") => &mut l.busy,
+            Some("handled") => &mut l.handled,
+            Some("service_time") => &mut l.service_time,
+            Some("delay") => &mut l.delay,
+            Some("failures") => &mut l.failures,
             Some(_) => &mut l.shards,
             None => {
                 r.skip()?;

@@ -1,0 +1,86 @@
+package balanced_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// serve sets the load that waiting callers put on nodes with these speeds, in messages a second. They choose shards at
+// random, so the slowest node for its shards sets the pace. It returns the throughput.
+func serve(s *pluginapi.Snapshot, speeds ...float64) float64 {
+	counts, perShard := s.Placement().Counts, slices.Max(speeds)
+	for i, speed := range speeds {
+		perShard = min(perShard, 0.98*speed/float64(counts[i]))
+	}
+	smooth(even(s, uint32(perShard), 0))
+	for i, speed := range speeds {
+		l, rate := &s.Nodes[i].Load, perShard*float64(counts[i])
+		use, service := rate/speed, 1e6/speed
+		l.Busy, l.Handled = pluginapi.Known(uint64(1e6*use)), pluginapi.Known(uint64(1000*rate))
+		l.ServiceTime, l.Delay = pluginapi.Known(uint64(service)), pluginapi.Known(uint64(service*use/(1-use)))
+	}
+	return perShard * float64(len(s.Owners))
+}
+
+func TestSlowNodeIsRelieved(t *testing.T) {
+	s := cluster(3, 90)
+	serve(s, 4000, 4000, 1000)
+	assert.Contains(t, plan(t, s).Reason, "n002 is saturated")
+	s.Load.Age[0] = 3
+	assert.Empty(t, plan(t, s).Moves, "the figures have not followed the last move yet")
+	for range 3 {
+		serve(s, 4000, 4000, 1000)
+		apply(s, plan(t, s).Moves)
+	}
+	assert.Greater(t, serve(s, 4000, 4000, 1000), 0.9*0.98*9000)
+	assert.Empty(t, plan(t, s).Moves)
+
+	serve(s, 4000, 4000, 4000)
+	settle(t, s)
+	assert.InDelta(t, 30, s.Placement().Counts[2], 3, "it has recovered")
+}
+
+func TestFailingNodeGetsNoShards(t *testing.T) {
+	s := cluster(3, 90)
+	own(s, func(i int) int { return i % 5 / 2 })
+	serve(s, 4000, 4000, 4000)
+	require.NotEmpty(t, plan(t, s).Moves)
+	s.Nodes[2].Load.Failures = pluginapi.Known(400)
+	p := plan(t, s)
+	assert.Empty(t, p.Moves)
+	assert.Contains(t, p.Reason, "n002 gets no shards: 40% of its messages fail")
+}
+
+func TestHotShardLeavesOtherTypes(t *testing.T) {
+	s := even(cluster(3, 30), 10, 0)
+	s.Load.Rate[0] = 600
+	smooth(s)
+	s.Nodes[0].Load.OtherRate = pluginapi.Known(1_200_000)
+	moved := 0
+	for s.Seed = range uint64(30) {
+		if moves := plan(t, s).Moves; len(moves) > 0 {
+			assert.EqualValues(t, 0, moves[0].Shard)
+			moved++
+		}
+	}
+	assert.InDelta(t, 10, moved, 5, "the types take turns")
+}
+
+func TestLargeCopiesWaitUntilAChangeHasLasted(t *testing.T) {
+	for standbys, moves := range []bool{false, true} {
+		l := steady(t, 1, 2000)
+		if l.size = slices.Repeat([]float64{8192 * mib}, 100); standbys == 0 {
+			l.Standby = nil
+		}
+		for shard := 0; shard < 25; shard += 5 {
+			l.rate[shard] += 80
+		}
+		l.run(30)
+		assert.Equal(t, moves, l.moves > 0, "%d standbys", standbys)
+	}
+}
