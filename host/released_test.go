@@ -69,3 +69,27 @@ func TestReleasedModuleSkipsLaterKeys(t *testing.T) {
 	require.NoError(t, got.Err)
 	require.Equal(t, want.Plan, got.Plan)
 }
+
+// The balanced of release 0866833 decides as it did, whatever the saturation of the nodes.
+func TestReleasedBalancedIgnoresSaturation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a Go module")
+	}
+	digest, err := hex.DecodeString("3498d1937b7adeff858f085bdd5b3bd6870ae3a4d6fd41ef6661a744f0a0904c")
+	require.NoError(t, err)
+	wasm, ok := strategies.Module([32]byte(digest))
+	require.True(t, ok)
+	s, snap := load(t, host.Compiler, wasm, host.Limits{}), withLaterKeys(rand.New(rand.NewPCG(6, 0)), largest())
+	got := s.Rebalance(t.Context(), snap)
+	require.NoError(t, got.Err)
+	require.NotEmpty(t, got.Plan.Moves)
+	for i := range snap.Nodes {
+		l := &snap.Nodes[i].Load
+		for _, f := range []*pluginapi.Figure{
+			&l.OtherWork, &l.Busy, &l.Handled, &l.ServiceTime, &l.Delay, &l.Failures,
+		} {
+			*f = pluginapi.Figure{}
+		}
+	}
+	require.Equal(t, s.Rebalance(t.Context(), snap).Plan, got.Plan)
+}

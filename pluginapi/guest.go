@@ -42,13 +42,21 @@ func decide(st Strategy, op Op, data []byte) []byte {
 		if err != nil {
 			return AppendFailure(nil, err.Error())
 		}
-		return AppendHomes(make([]byte, 0, 64+3*len(homes.Nodes)), &homes)
+		size := 64 + 3*len(homes.Nodes) // a buffer that grows costs fuel for each copy, and for the garbage
+		for _, reason := range homes.Reasons {
+			size += 2 + len(reason)
+		}
+		return AppendHomes(make([]byte, 0, size), &homes)
 	}
 	plan, err := st.Rebalance(&in.Snapshot)
 	if err != nil {
 		return AppendFailure(nil, err.Error())
 	}
-	return AppendPlan(make([]byte, 0, 64+10*len(plan.Moves)), &plan)
+	size := 64 + len(plan.Reason)
+	for i := range plan.Moves {
+		size += 12 + len(plan.Moves[i].Reason)
+	}
+	return AppendPlan(make([]byte, 0, size), &plan)
 }
 
 func configure(st Strategy, data []byte) []byte {

@@ -1,6 +1,11 @@
 package pluginapi
 
-import "math/bits"
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+	"sort"
+)
 
 // Placement is where the shards of a snapshot are, or will be: a shard in handoff counts at its target, or at its owner
 // where no target is known. It is built once a call, in one pass over the owners.
@@ -12,7 +17,10 @@ type Placement struct {
 
 	fixed []uint64 // bit set: the shard is busy, waiting or pinned; nil where none is
 	s     *Snapshot
-	kept  map[uint32]int // built by the first call of Kept
+
+	// Built by the first call of Kept.
+	waiting []uint64 // bit set
+	kept    []Pin    // to candidates, by shard
 }
 
 // Placement counts the shards of each node.
@@ -104,25 +112,40 @@ func (p *Placement) Movable(shard uint32) bool {
 // Kept tells whether the home of a shard that Allocate is asked for is not the strategy's to choose: a shard that waits
 // for a node that is away is left without one (NoTarget), and one that is pinned to a candidate goes there.
 func (p *Placement) Kept(shard uint32) (node int, kept bool) {
-	if len(p.s.Waiting)+len(p.s.Pinned) == 0 {
+	if len(p.s.Waiting)+len(p.s.Pinned) == 0 || shard >= uint32(len(p.s.Owners)) || p.Movable(shard) {
 		return NoTarget, false
 	}
 	if p.kept == nil {
-		p.kept = make(map[uint32]int, len(p.s.Waiting)+len(p.s.Pinned))
-		candidate := p.s.candidateSet()
-		for _, pin := range p.s.Pinned {
-			if candidate[pin.Node] {
-				p.kept[pin.Shard] = pin.Node
-			}
-		}
-		for _, w := range p.s.Waiting {
-			p.kept[w] = NoTarget
+		p.indexKept()
+	}
+	if p.waiting[shard>>6]&(1<<(shard&63)) != 0 {
+		return NoTarget, true
+	}
+	if i := sort.Search(len(p.kept), func(i int) bool { return p.kept[i].Shard > shard }) - 1; i >= 0 &&
+		p.kept[i].Shard == shard {
+		return p.kept[i].Node, true
+	}
+	return NoTarget, false
+}
+
+// indexKept prepares the searches of Kept. A map would cost a guest several times the fuel.
+func (p *Placement) indexKept() {
+	p.waiting, p.kept = make([]uint64, len(p.fixed)), make([]Pin, 0, len(p.s.Pinned))
+	for _, shard := range p.s.Waiting {
+		if w := int(shard >> 6); w < len(p.waiting) {
+			p.waiting[w] |= 1 << (shard & 63)
 		}
 	}
-	if node, kept = p.kept[shard]; !kept {
-		node = NoTarget
+	candidate, sorted := p.s.candidateSet(), true
+	for i, pin := range p.s.Pinned {
+		if candidate[pin.Node] {
+			p.kept = append(p.kept, pin)
+		}
+		sorted = sorted && (i == 0 || p.s.Pinned[i-1].Shard <= pin.Shard)
 	}
-	return node, kept
+	if !sorted {
+		slices.SortStableFunc(p.kept, func(a, b Pin) int { return cmp.Compare(a.Shard, b.Shard) })
+	}
 }
 
 // Put counts one more shard at a node; NoTarget counts nowhere.

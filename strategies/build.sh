@@ -5,14 +5,11 @@
 #   strategies/build.sh verify   rebuild in a temporary folder and compare
 #
 # The bytes depend on the Go release, so it is pinned: a committed module changes only when its source does, or when the
-# pin is raised on purpose. The same goes for pluginapi: only the modules that read its newest keys are built with the
-# working tree's, and the others with that of a release, which git provides.
+# pin is raised on purpose.
 set -eu
 
 toolchain=go1.26.8
 modules="balanced hash leastshard rendezvous"
-released_sdk=0866833
-with_newest_sdk="balanced"
 mode=${1:-build}
 
 cd "$(dirname "$0")/.."
@@ -25,23 +22,9 @@ if [ "$have" != "$toolchain" ]; then
 	exit 1
 fi
 
-scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
-mkdir "$scratch/tree"
-if ! git archive -o "$scratch/sdk.tar" "$released_sdk" pluginapi; then
-	echo "strategies/build.sh: needs commit $released_sdk: run it in a clone with the whole history" >&2
-	exit 1
-fi
-tar -xf "$scratch/sdk.tar" -C "$scratch/tree"
-cp -R go.mod go.sum strategies plugins-examples "$scratch/tree"
-
 # build SOURCE OUT
 build() {
-	tree=$scratch/tree
-	case " $with_newest_sdk " in *" $name "*) tree=. ;; esac
-	GOOS=wasip1 GOARCH=wasm go build -C "$tree" -trimpath -buildvcs=false -ldflags='-s -w' -buildmode=c-shared \
-		-o "$scratch/built.wasm" "$1"
-	cp "$scratch/built.wasm" "$2"
+	GOOS=wasip1 GOARCH=wasm go build -trimpath -buildvcs=false -ldflags='-s -w' -buildmode=c-shared -o "$2" "$1"
 }
 
 # each COMMAND calls it with the source package and the module of every strategy and Go example.
@@ -71,6 +54,8 @@ build)
 	cat strategies/SHA256SUMS
 	;;
 verify)
+	scratch=$(mktemp -d)
+	trap 'rm -rf "$scratch"' EXIT
 	each verify
 	(cd strategies && sha256sum --check --strict SHA256SUMS)
 	;;

@@ -28,8 +28,11 @@ var released = map[string]string{
 	"43798f44e77c786aee021647a427fdb29050d0fc73597f931f266dc68a5f4c52": "leastshard",
 	"cc7e93c15be7f4b48d8c59a0b418f27dfb7b0c03a496449fb47cecb47791bd4b": "rendezvous",
 
-	// Revision 0866833. Its other modules are still the current ones.
+	// Revision 0866833.
 	"3498d1937b7adeff858f085bdd5b3bd6870ae3a4d6fd41ef6661a744f0a0904c": "balanced",
+	"eec41b32f947092e5510b3df37b29ce4872e9fc5d5f0d1bcb005f7ee43fba35b": "hash",
+	"fbf0d4a081dec0f4466a3fabab5643c3ad713ec7ef5f8cd546f638edf219bc1c": "leastshard",
+	"127b2af590eae7c9389593d978f0a2e70e0e8f63151bc0383ae919fbde084dc9": "rendezvous",
 }
 
 // known are released and the modules of this build.

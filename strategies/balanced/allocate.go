@@ -34,10 +34,7 @@ func allocate(s *pluginapi.Snapshot, set settings, shards []uint32) pluginapi.Ho
 	var p piece
 	for i, shard := range shards {
 		c.weigh(&p, shard)
-		index, kept := pluginapi.NoTarget, false
-		if !c.movable(shard) { // spares the index that Kept builds
-			index, kept = c.placement.Kept(shard)
-		}
+		index, kept := c.placement.Kept(shard)
 		if !kept {
 			requests = append(requests, request{i, p.load[whole][traffic] + p.load[whole][storage]})
 		} else if homes.Nodes[i] = index; index != pluginapi.NoTarget && c.owners[shard] != uint32(index) &&

@@ -49,6 +49,7 @@ type node struct {
 	doubted bool // its excess of traffic may be a burst, or may be over
 	stuck   bool // the last search found no move for it
 	others  uint64
+	yields  [resources]bool // its share is lowered for the load of other types
 
 	gauge     gauge
 	condition condition

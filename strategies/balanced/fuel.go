@@ -2,6 +2,9 @@ package balanced
 
 // A strategy cannot read its fuel, so the search estimates what it uses and stops before the default of 50 million is
 // gone; the next call continues. The prices are rounded up from `drover strategy profile`.
+//
+// A large input starts a garbage collection that stays open for the whole call, and each pointer stored in the heap
+// then costs hundreds of units. That is why the inner loops keep node indices.
 const (
 	callFuel = 44_000_000
 	// minSearchFuel is for types so large that the fuel has to be raised anyway.

@@ -27,6 +27,7 @@ func (c *cluster) parts(r resource) []float64 {
 	allowed, sum := median+max(c.tolerance*level, c.noise(r, 1)), 0.0
 	for i := range parts {
 		parts[i] = float64(parts[i] * (1 - min(positive(others[i]-allowed)/level, maxYield)))
+		c.nodes[i].yields[r] = others[i] > allowed
 		sum += parts[i]
 	}
 	for i := range parts {

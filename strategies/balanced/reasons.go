@@ -42,7 +42,11 @@ func (c *cluster) taskText(t task) string {
 		return c.name(n) + " is cleared for a shard that exceeds any node's share of " + c.resourceName(r)
 	}
 	percent := 100 + 100*n.excess[whole][r]/(c.unit[r]*max(n.share[r], 0.01))
-	return c.name(n) + " has " + percentText(percent) + " of its share of " + c.resourceName(r)
+	text := c.name(n) + " has " + percentText(percent) + " of its share of " + c.resourceName(r)
+	if n.yields[r] {
+		text += ", which is lowered for the load of other types"
+	}
+	return text
 }
 
 func percentText(percent float64) string {

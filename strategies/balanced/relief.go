@@ -8,9 +8,12 @@ import (
 )
 
 const (
-	// A slow node gives shards away above overUse times its target utilisation, and gets some below underUse times it,
-	// up to refillUse times it. The gaps keep one from undoing the other.
-	overUse, underUse, refillUse = 1.15, 0.75, 1.05
+	// A slow node gives shards away above overUse times the mean utilisation, and gets some below underUse times it.
+	// The gap keeps one from undoing the other. Both aim a little below the mean: an excess holds up all callers, but a
+	// shortfall only wastes some of the slow node's time.
+	overUse, underUse, aimedUse = 1.08, 0.7, 0.92
+	// refillFrom is the utilisation below which a sound node gains nothing from giving shards back.
+	refillFrom = 1.15 * lightUse
 	// dominantPart is the part of a node's traffic above which a shard stays: it may be what makes the node slow.
 	dominantPart = 0.6
 	// gaugeSeconds is how long a node's saturation takes to follow a move.
@@ -47,9 +50,9 @@ func (r *search) relieve() (reason string) {
 		}
 		before := len(r.moves)
 		if over {
-			r.shed(n, 1-target/least)
+			r.shed(n, 1-aimedUse*target/least)
 		} else {
-			r.refill(n, refillUse*target/most-1)
+			r.refill(n, aimedUse*target/most-1)
 		}
 		if reason == "" && len(r.moves) > before {
 			reason = r.moves[before].Reason
@@ -145,7 +148,7 @@ func (r *search) refill(n *node, part float64) {
 		return
 	}
 	from := slices.MaxFunc(r.nodes, func(a, b *node) int { return cmp.Compare(a.gauge.use, b.gauge.use) })
-	if from.gauge.use < overUse*lightUse { // nobody would gain
+	if from.gauge.use < refillFrom {
 		return
 	}
 	left, reason := float64(min(part, 1)*r.held(n)[traffic]), r.name(n)+" is slow, but less busy than "+r.name(from)

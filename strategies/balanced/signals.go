@@ -139,17 +139,36 @@ func (g *signals) hasStandby(index int, shard uint32) bool {
 // tally sums up the shards of one node.
 type tally struct {
 	shards, rate, bytes       uint64
+	batch                     uint64 // see oneShard
 	peakRate, peakBytes       uint64 // of a single shard
 	busiest, biggest          uint32 // the shards with those peaks
 	unknownRate, unknownBytes uint64 // shards without that figure
 }
 
-// tallies sums up the shards by node index, and sets the estimates. Its loop visits every shard, so all that is rare
-// lies behind one test: an unknown figure has all bits set, and so exceeds every peak.
+// oneShard lets one addition count a shard and sum up its rate: the rates of a batch stay below it.
+const oneShard, batchShards = 1 << 48, 1<<16 - 1
+
+// tallies sums up the shards by node index, and sets the estimates.
 func (g *signals) tallies(nodes int) []tally {
-	all, detours := make([]tally, nodes), 0
-	rates, sizes := g.rate[:len(g.owners)], g.bytes[:len(g.owners)]
-	for i, owner := range g.owners {
+	all := make([]tally, nodes)
+	for first := 0; first < len(g.owners); first += batchShards {
+		g.tallyBatch(all, first, min(first+batchShards, len(g.owners)))
+		for i := range all {
+			t := &all[i]
+			t.shards, t.rate, t.batch = t.shards+t.batch/oneShard, t.rate+t.batch%oneShard, 0
+		}
+	}
+	g.estimate(all)
+	return all
+}
+
+// tallyBatch visits every shard, so all that is rare lies behind one test: an unknown figure has all bits set, and so
+// exceeds every peak.
+func (g *signals) tallyBatch(all []tally, first, end int) {
+	owners, detours := g.owners[:end], 0
+	rates, sizes := g.rate[:len(owners)], g.bytes[:len(owners)]
+	for i := uint(first); i < uint(len(owners)); i++ {
+		owner := owners[i]
 		if uint(owner) >= uint(len(all)) {
 			continue
 		}
@@ -173,13 +192,10 @@ func (g *signals) tallies(nodes int) []tally {
 				t.peakBytes, t.biggest = bytes, uint32(i)
 			}
 		}
-		t.shards++
-		t.rate += rate
+		t.batch += oneShard + rate
 		t.bytes += bytes
 	}
 	g.detours += detours
-	g.estimate(all)
-	return all
 }
 
 // estimate counts every unknown figure as the mean of the known ones.
