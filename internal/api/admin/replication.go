@@ -102,6 +102,8 @@ func (a *replicationAPI) Replication(ctx context.Context) (v httpapi.Replication
 			v.Warnings = append(v.Warnings, fmt.Sprintf("%s has %s, with fewer than %d in-sync replicas", t,
 				counted(n, "under-replicated shard", "under-replicated shards"), row.Standby+1))
 		}
+		v.Warnings = append(v.Warnings,
+			loneZoneWarnings(t, row.Shards, row.Standby+1, a.replicasByNode(t), a.peers.Registered())...)
 	}
 	return v, nil
 }
@@ -127,6 +129,20 @@ func (a *replicationAPI) typeView(t sharding.TypeName, m minimum, reports []heal
 		}
 	}
 	return v
+}
+
+// replicasByNode counts the shards of a type that each node owns or has an in-sync standby of.
+func (a *replicationAPI) replicasByNode(t sharding.TypeName) map[sharding.NodeID]int {
+	names, held := a.peers.Volumes(), map[sharding.NodeID]int{}
+	var nodes []sharding.NodeID
+	shards, _ := a.shardMap.Records(t)
+	for s := range dataplane.Allocated(shards) {
+		nodes = names.AppendStandbys(append(nodes[:0], s.Owner.Node), s)
+		for _, node := range nodes {
+			held[node]++
+		}
+	}
+	return held
 }
 
 // minReplicasOf returns the minimum that is recorded for a shard, or 0.
