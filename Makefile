@@ -102,7 +102,7 @@ postgres: ## 100 failovers of PostgreSQL under load, half of them through PgBoun
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongDatabaseFailovers -e2e.long -e2e.rounds=100
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeInPostgres -e2e.long -e2e.released=e9a7720
 
-balance: ## five nodes balance skewed load, and then move nothing for ten minutes
+balance: ## real nodes balance skewed load, relieve a slow node, and then move nothing
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongBalance -e2e.long
 
 bank: ## a million transfers between accounts, through kills, upgrades and a rollback; needs the git history
