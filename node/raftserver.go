@@ -22,6 +22,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 		Self:              n.self,
 		RebalanceInterval: n.cfg.Sharding.RebalanceInterval,
 		MoveCooldown:      n.cfg.Sharding.MoveCooldown,
+		CopyBudget:        n.cfg.Sharding.CopyBudget,
 		Settle:            n.cfg.Sharding.Settle,
 		ReplaceAfter:      n.cfg.Migration.ReplaceAfter,
 		HandOffTimeout:    n.cfg.Sharding.HandoffTimeout,

@@ -111,6 +111,7 @@ func printExplanation(w io.Writer, v httpapi.ExplainView) error {
 			{"standby", joinNodes(standbysOf(v.Standby, v.Standbys))}, {"minimum", least},
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
+			{"last plan", v.LastRebalance}, {"deferred", v.Deferred},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

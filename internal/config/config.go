@@ -96,6 +96,7 @@ func (h HTTP) HasTLS() bool { return h.TLSCert != "" && h.TLSKey != "" }
 type Sharding struct {
 	RebalanceInterval time.Duration
 	MoveCooldown      time.Duration
+	CopyBudget        int // per cent of a type's state an hour
 	Settle            time.Duration
 	HandoffTimeout    time.Duration
 	LeaseTTL          time.Duration
@@ -314,6 +315,7 @@ func Default() *Config {
 		Sharding: Sharding{
 			RebalanceInterval: 2 * time.Second,
 			Settle:            time.Second,
+			CopyBudget:        100,
 			HandoffTimeout:    10 * time.Second,
 			LeaseTTL:          5 * time.Second,
 			BufferMessages:    100_000,

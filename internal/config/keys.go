@@ -220,6 +220,14 @@ var tables = []table{
 					"pause until a new node has its share. Range: 0s to 1h.",
 			},
 			{
+				name:  "copy_budget",
+				field: func(c *Config, _ int) any { return &c.Sharding.CopyBudget },
+				min:   0,
+				max:   1_000_000,
+				doc: "Percentage of a type's state that its strategy may copy in an hour. Drains, repairs and " +
+					"moves to a standby are exempt. 0 disables the limit. Range: 0 to 1_000_000.",
+			},
+			{
 				name:  "settle",
 				field: func(c *Config, _ int) any { return &c.Sharding.Settle },
 				min:   0,

@@ -18,6 +18,8 @@ type Config struct {
 	HandOffTimeout    time.Duration // default 10 s
 	// ReplaceAfter is how long a shard with enough other replicas waits for an absent one; default 2 minutes.
 	ReplaceAfter time.Duration
+	// CopyBudget is the part of a type's state, in per cent, that its strategy may copy in an hour; 0: no limit.
+	CopyBudget int
 	// MapPart is how many shards one part of a map update holds at most. With the default, 8 192, and the
 	// longest names a part fits into a frame of the transport.
 	MapPart int
@@ -354,6 +356,7 @@ const (
 	NoteShadowEnded      = "shadow_ended"
 	NotePassPlanned      = "pass_planned"
 	NoteStandbysPlanned  = "standbys_planned"
+	NoteCopiesDeferred   = "copies_deferred" // by the copy budget
 	NoteVersionActivated = "version_activated"
 	NoteSettingsChanged  = "settings_changed"
 	NoteEntryRefused     = "entry_refused" // a proposal of this leader changed nothing when it was applied

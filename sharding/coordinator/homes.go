@@ -214,12 +214,12 @@ func (m *Machine) answered(ev StrategyAnswered) {
 			return
 		}
 		failure := ev.check(a)
-		if a.op == pluginapi.OpRebalance {
-			m.standbysPlanned(r, t, a, ev.Plan, failure == nil)
+		if a.op == pluginapi.OpRebalance && failure != nil {
+			m.standbysPlanned(r, t, a, ev.Plan, false)
 		}
 		switch {
 		case a.op == pluginapi.OpRebalance && failure == nil:
-			m.planned(r, t, a, ev.Plan, ev.Record)
+			m.rebalanced(r, t, a, ev.Plan, ev.Record)
 		case a.op == pluginapi.OpRebalance || failure != nil && a.orders == protocol.CauseRebalance: // no move
 		case failure != nil:
 			m.allocated(r, t, a, m.fallback(a), ev.Record, failure.Verdict)

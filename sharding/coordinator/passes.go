@@ -128,6 +128,9 @@ func (m *Machine) planned(r *run, t *typeState, a *asking, plan pluginapi.Plan, 
 
 // plan proposes moves.
 func (m *Machine) plan(r *run, t *typeState, d protocol.Decision, moves []protocol.Move) {
+	if d.Cause == protocol.CauseRebalance {
+		moves = m.chargeCopies(r, t, moves)
+	}
 	if len(moves) == 0 {
 		return
 	}

@@ -53,6 +53,7 @@ type run struct {
 	rest    sharding.Instant    // and nothing is looked for before: see pace
 
 	copying copying
+	budget  budgeting
 
 	ending int // entries of driveWork on their way
 

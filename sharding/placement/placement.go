@@ -1,7 +1,7 @@
 // Package placement checks what a strategy answered before anyone acts on it,
 // and holds the one rule for a single move that the host applies to an answer
-// and the coordinator applies again to a log entry. It is pure and imports
-// pluginapi alone.
+// and the coordinator applies again to a log entry. It also has the budget of
+// copied bytes. It is pure and imports pluginapi alone.
 package placement
 
 import (

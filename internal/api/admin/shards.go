@@ -56,6 +56,9 @@ type explanation struct {
 	Pin      sharding.NodeID      `cbor:"3,keyasint"`
 	// Strategy is the source of the one that decided, where it is in force or among those that were before.
 	Strategy string `cbor:"4,keyasint,omitempty"`
+	// See coordinator.Machine.LastRebalance.
+	LastRebalance string `cbor:"5,keyasint,omitempty"`
+	Deferred      string `cbor:"6,keyasint,omitempty"`
 }
 
 // shardAPI lists shards and explains their allocation.
@@ -341,6 +344,9 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 		Strategy: swap.SourceOf(e.Strategy, e.Decision.Digest),
 		Pass:     e.Decision.Pass,
 
+		LastRebalance: e.LastRebalance,
+		Deferred:      e.Deferred,
+
 		MinReplicas: minReplicasOf(&e.Record),
 		Unhosted:    e.Record.State == protocol.Waiting && a.runsWithout(dataplane.NodeOf(e.Record), t),
 	}, nil
@@ -376,6 +382,7 @@ func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShar
 			Pin:      x.Pin,
 			Strategy: sourceOfDecision(x.Decision.Digest, v),
 		}
+		e.LastRebalance, e.Deferred = a.raft.Machine.LastRebalance(ts.Type, ts.Shard)
 	})
 	switch {
 	case !known:

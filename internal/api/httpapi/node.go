@@ -485,6 +485,10 @@ type ExplainView struct {
 	Record  string `json:"record,omitempty"` // digest of the input
 	// Pass is the rebalance pass that it was decided in: the index of its entry in the log.
 	Pass uint64 `json:"pass,omitempty"`
+	// LastRebalance is the strategy's reason for its latest plan for the type, which may have moved nothing.
+	LastRebalance string `json:"lastRebalance,omitempty"`
+	// Deferred describes a move of this shard in that plan that waits for the copy budget.
+	Deferred string `json:"deferred,omitempty"`
 	// Unhosted is set if the shard waits for a node that is up, but does not host the type any more.
 	Unhosted bool `json:"unhosted,omitempty"`
 }

@@ -1,0 +1,113 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// budgeted has twelve shards of 1 GiB on three nodes, and a budget for three copies an hour.
+type budgeted struct{ *keepers }
+
+func newBudgeted(t *testing.T, standby uint8) budgeted {
+	k := budgeted{newKeepers(t, 12, standby, "a", "b", "c")}
+	k.passes(3)
+	k.m.cfg.CopyBudget, k.moves = 25, 0
+	k.report()
+	return k
+}
+
+func (k budgeted) report() {
+	for _, node := range []string{"a", "b", "c"} {
+		load := &protocol.NodeLoad{State: &protocol.StateLoad{}}
+		for _, s := range k.shards() {
+			load.State.Shards = append(load.State.Shards,
+				protocol.ShardStateLoad{Type: "t", Shard: s.Shard, Bytes: 1 << 30})
+		}
+		k.do(Received{who(node), &protocol.Renew{Load: load}})
+	}
+}
+
+// rebalance answers the next pass with a plan, and carries out what the leader makes of it. It returns the warnings.
+func (k budgeted) rebalance(plan func(*pluginapi.Snapshot) pluginapi.Plan) (warnings []Note) {
+	k.at = k.at.Add(3 * time.Second)
+	asks := of[AskStrategy](k.commit(k.step(Ticked{Wall: 1})))
+	require.Len(k, asks, 1)
+	for _, n := range of[Note](k.do(StrategyAnswered{Ask: asks[0].Ask, Plan: plan(asks[0].Input)})) {
+		if n.Kind == NoteCopiesDeferred {
+			warnings = append(warnings, n)
+		}
+	}
+	return warnings
+}
+
+// copying counts the shards that are being copied or handed off.
+func (k budgeted) copying() (n int) {
+	for _, s := range k.shards() {
+		if s.State == protocol.Moving || !s.Copies.Joiner().IsZero() {
+			n++
+		}
+	}
+	return n
+}
+
+// rotate moves every shard that is at rest to the next node.
+func rotate(s *pluginapi.Snapshot) pluginapi.Plan {
+	plan, at := pluginapi.Plan{Reason: "restless"}, s.Placement()
+	for i, owner := range s.Owners {
+		if at.Movable(uint32(i)) {
+			plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: int(owner+1) % len(s.Nodes)})
+		}
+	}
+	return plan
+}
+
+func TestCopyBudgetDefersAStrategysCopies(t *testing.T) {
+	k := newBudgeted(t, 0)
+	warnings := k.rebalance(rotate)
+	assert.Equal(t, 3, k.copying())
+	require.Len(t, warnings, 1)
+	assert.Equal(t, 9, warnings[0].Count)
+	assert.Empty(t, k.rebalance(rotate), "it warns once a minute")
+	assert.Equal(t, 4, k.copying(), "what has been added since allows one more")
+	k.rebalance(rotate)
+	assert.Equal(t, 4, k.copying())
+	reason, deferred := k.m.LastRebalance("t", 11)
+	assert.Equal(t, "restless", reason)
+	assert.Regexp(t, `^the copy budget is used up: its move to . waits for at least 19m5.s$`, deferred)
+
+	k.ask(Pause{On: true})
+	k.settle()
+	k.ask(DrainNode{Node: "a", On: true})
+	k.settle()
+	for _, s := range k.shards() {
+		assert.NotEqual(t, sharding.NodeID("a"), s.Owner.Node, "a drain is exempt")
+	}
+}
+
+func TestPromotionsAreFree(t *testing.T) {
+	k := newBudgeted(t, 2)
+	k.m.cfg.CopyBudget = 1
+	assert.Empty(t, k.rebalance(rotate))
+	assert.Greater(t, k.copying(), 1)
+}
+
+func TestCopyBudgetCoversAStrategysStandbys(t *testing.T) {
+	k := newBudgeted(t, 1)
+	others := func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		for i, from := range s.Standby[:6] {
+			move := pluginapi.StandbyMove{Shard: uint32(i), From: int(from), To: int(3 - from - s.Owners[i])}
+			plan.Standbys = append(plan.Standbys, move)
+		}
+		return plan
+	}
+	assert.Len(t, k.rebalance(others), 1)
+	assert.Equal(t, 3, k.copying())
+	assert.Positive(t, k.m.runs["t"].budget.Take(time.Duration(k.at), 0), "they have been charged")
+}
