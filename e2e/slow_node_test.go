@@ -161,6 +161,14 @@ func TestLongBalanceRelievesASlowNode(t *testing.T) {
 		n.config = filepath.Join(t.TempDir(), "node.toml")
 		require.NoError(t, os.WriteFile(n.config, []byte(text), 0o600))
 	})
+	for _, n := range c.nodes {
+		eventually(t, "the strategy is compiled", func() error {
+			if !strings.Contains(n.log(), "name=balanced") {
+				return fmt.Errorf("not on node %s", n.name)
+			}
+			return nil
+		})
+	}
 	l := startWaitingLoad(c)
 	l.throughput("no node is slow", 2*rateWindow)
 
