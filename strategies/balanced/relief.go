@@ -11,9 +11,12 @@ const (
 	// A slow node gives shards away above overUse times the mean utilisation, and gets some below underUse times it.
 	// The gap keeps one from undoing the other. Both aim a little below the mean: an excess holds up all callers, but a
 	// shortfall only wastes some of the slow node's time.
-	overUse, underUse, aimedUse = 1.08, 0.7, 0.92
+	overUse, underUse, aimedUse = 1.15, 0.7, 0.92
+	// For finishSeconds after a move, finishUse replaces overUse. So relief ends well below the threshold that starts
+	// it, and noise does not start it again.
+	finishUse, finishSeconds = 1.02, 25
 	// refillFrom is the utilisation below which a sound node gains nothing from giving shards back.
-	refillFrom = 1.15 * lightUse
+	refillFrom = overUse * lightUse
 	// dominantPart is the part of a node's traffic above which a shard stays: it may be what makes the node slow.
 	dominantPart = 0.6
 	// gaugeSeconds is how long a node's saturation takes to follow a move.
@@ -33,6 +36,10 @@ func (r *search) relieve() (reason string) {
 			lasting += r.trend.nodes[n.index].slow
 		}
 	}
+	limit := overUse
+	if len(r.aside) > 0 && r.movedWithin(finishSeconds) {
+		limit = finishUse
+	}
 	for _, n := range r.aside {
 		if n.condition != slow {
 			continue
@@ -44,7 +51,7 @@ func (r *search) relieve() (reason string) {
 			steady = r.trend.nodes[n.index].slow / lasting * rate / g.speed()
 		}
 		least, most := min(g.use, steady), max(g.use, steady)
-		over := least > overUse*target && g.latency > lateFactor*r.reference.gauge.latency
+		over := least > limit*target && g.latency > lateFactor*r.reference.gauge.latency
 		if !over && (most >= underUse*target || n.room < 0) {
 			continue
 		}

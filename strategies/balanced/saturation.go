@@ -27,6 +27,9 @@ const (
 	lateFactor = 1.5
 	// lightUse is the utilisation up to which a node's speed does not matter.
 	lightUse = 0.4
+	// heavyPart raises lightUse for a node above its share. Expensive handlers look like a slow node, and relief stops
+	// at lightUse, so from there the search has to take over.
+	heavyPart = 1.25
 	// parallelUse is the utilisation of a node that is always busy but delays nothing: it runs messages in parallel.
 	parallelUse = 0.55
 	// A node fails if this part of its messages fail, on top of twice the part that fail on a typical node.
@@ -102,7 +105,8 @@ func (c *cluster) isSlow(n *node, part float64) bool {
 		factor = stillSlowFactor
 	}
 	return factor*g.speed() < ref.speed()*min(n.weight/c.reference.weight, 1) &&
-		(g.service > factor*ref.service || g.latency > lateFactor*ref.latency) && g.use > lightUse*min(part, 1)
+		(g.service > factor*ref.service || g.latency > lateFactor*ref.latency) &&
+		g.use > lightUse*min(part, heavyPart)
 }
 
 // setAside leaves the sound nodes to share the load.

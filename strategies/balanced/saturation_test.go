@@ -84,3 +84,35 @@ func TestLargeCopiesWaitUntilAChangeHasLasted(t *testing.T) {
 		assert.Equal(t, moves, l.moves > 0, "%d standbys", standbys)
 	}
 }
+
+// Six shards of one node get a fifth of the others' messages, which take a hundred times as long.
+func TestRareExpensiveHandlerIsWeighedByDefault(t *testing.T) {
+	s := even(cluster(3, 30), 50, 0)
+	own(s, func(i int) int { return i / 10 })
+	for shard := range 6 {
+		s.Load.Rate[shard] = 10
+	}
+	smooth(s)
+	s.Load.Work = slices.Concat(slices.Repeat([]uint32{10 * 10_000}, 6), slices.Repeat([]uint32{50 * 100}, 24))
+	for i, busy := range []uint64{420_000, 50_000, 50_000} { // too little for relief
+		l, rate := &s.Nodes[i].Load, []uint64{260, 500, 500}[i]
+		l.Busy, l.Handled, l.ServiceTime = pluginapi.Known(busy), pluginapi.Known(1000*rate), pluginapi.Known(busy/rate)
+	}
+	moves := plan(t, s).Moves
+	require.NotEmpty(t, moves)
+	assert.Contains(t, moves[0].Reason, "weighted by handler time")
+	for i := range s.Nodes {
+		s.Nodes[i].Load.Busy = pluginapi.Figure{} // it would follow the moves
+	}
+	settle(t, s)
+	assert.ElementsMatch(t, []uint32{0, 0, 1, 1, 2, 2}, s.Owners[:6])
+}
+
+func TestReliefEndsWellBelowItsThreshold(t *testing.T) {
+	s := cluster(3, 90)
+	own(s, func(i int) int { return max(i%2, 2*(i/79)) }) // the slow node has 11 shards, and a share of 10
+	serve(s, 4000, 4000, 1000)
+	assert.Empty(t, plan(t, s).Moves)
+	s.Load.Age[0] = 15
+	assert.Contains(t, plan(t, s).Reason, "n002 is saturated")
+}
