@@ -15,6 +15,9 @@ const (
 	// For finishSeconds after a move, finishUse replaces overUse. So relief ends well below the threshold that starts
 	// it, and noise does not start it again.
 	finishUse, finishSeconds = 1.02, 25
+	// Above fullUse, utilisation says little. So in that time a slow node also gives away at least crowdedPart of its
+	// traffic while it has crowdedFactor times as many messages in progress as any sound node.
+	fullUse, crowdedFactor, crowdedPart = 0.9, 1.5, 0.2
 	// refillFrom is the utilisation below which a sound node gains nothing from giving shards back.
 	refillFrom = overUse * lightUse
 	// dominantPart is the part of a node's traffic above which a shard stays: it may be what makes the node slow.
@@ -36,9 +39,13 @@ func (r *search) relieve() (reason string) {
 			lasting += r.trend.nodes[n.index].slow
 		}
 	}
-	limit := overUse
-	if len(r.aside) > 0 && r.movedWithin(finishSeconds) {
+	limit, longest := overUse, 0.0
+	finishing := len(r.aside) > 0 && r.movedWithin(finishSeconds)
+	if finishing {
 		limit = finishUse
+		for _, n := range r.nodes {
+			longest = max(longest, n.gauge.inProgress())
+		}
 	}
 	for _, n := range r.aside {
 		if n.condition != slow {
@@ -52,12 +59,16 @@ func (r *search) relieve() (reason string) {
 		}
 		least, most := min(g.use, steady), max(g.use, steady)
 		over := least > limit*target && g.latency > lateFactor*r.reference.gauge.latency
+		part := 1 - aimedUse*target/least
+		if finishing && g.use > fullUse && g.inProgress() > crowdedFactor*max(longest, 1) {
+			over, part = true, max(part, crowdedPart)
+		}
 		if !over && (most >= underUse*target || n.room < 0) {
 			continue
 		}
 		before := len(r.moves)
 		if over {
-			r.shed(n, 1-aimedUse*target/least)
+			r.shed(n, part)
 		} else {
 			r.refill(n, aimedUse*target/most-1)
 		}
@@ -135,7 +146,11 @@ func (r *search) refuge(p *piece, rate float64, from *node) (best *node) {
 	least := 0.0
 	for _, n := range r.nodes {
 		held := r.held(n)[traffic]
-		if !n.fits(p) || n.gauge.use*(held+n.arriving+rate) > from.gauge.use*max(held, rate) {
+		use := n.gauge.use
+		if from.gauge.use > fullUse { // a short queue shows spare time that the overhead of calls hides
+			use = min(use, max(n.gauge.inProgress()/(1+n.gauge.inProgress()), min(use, parallelUse)))
+		}
+		if !n.fits(p) || use*(held+n.arriving+rate) > from.gauge.use*max(held, rate) {
 			continue
 		}
 		key := (n.excess[whole][traffic] + p.load[whole][traffic]) / n.weight

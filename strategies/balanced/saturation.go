@@ -62,6 +62,9 @@ func readGauge(l *pluginapi.NodeLoad) gauge {
 // speed returns the messages a second that would use the node fully.
 func (g *gauge) speed() float64 { return g.rate / g.use }
 
+// inProgress returns the mean number of messages that wait or run, by Little's law.
+func (g *gauge) inProgress() float64 { return g.rate * g.latency / 1e6 }
+
 // diagnose sets the candidates' conditions. At least one stays sound.
 func (c *cluster) diagnose() {
 	var gauged []*node

@@ -115,4 +115,8 @@ func TestReliefEndsWellBelowItsThreshold(t *testing.T) {
 	assert.Empty(t, plan(t, s).Moves)
 	s.Load.Age[0] = 15
 	assert.Contains(t, plan(t, s).Reason, "n002 is saturated")
+	for i := range 2 {
+		s.Nodes[i].Load.Busy = pluginapi.Known(980_000) // as when calls have an overhead
+	}
+	assert.Len(t, plan(t, s).Moves, 2, "its queue is the longest by far")
 }
