@@ -11,13 +11,13 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The moves of owners and standbys that a strategy plans in a rebalance draw on its type's copy budget. A plan is first
-// cut to what the budget allows, and each move is charged when it begins, because the rest of a plan may be dropped. A
+// The moves of owners and standbys that a strategy plans in a rebalance draw on its type's copy budget. A plan is
+// cut to what the budget allows, and each move is charged when it begins, because the rest may be dropped. A
 // deferred move is not remembered: the strategy plans it again if it still wants it. Moves to an in-sync replica are
 // free, and drains, evacuations, repairs and operators' moves do not come here.
 //
-// The budget is not replicated. A new leader starts with a full one, and so does a new strategy, which may have to undo
-// what its predecessor did.
+// The budget is not replicated. A new leader starts with a full one, and so does a new strategy, which may have to
+// undo what its predecessor did.
 
 // noteDeferredEvery limits the warnings about a type's budget.
 const noteDeferredEvery = time.Minute
@@ -118,7 +118,7 @@ func (m *Machine) noteDeferred(r *run, t *typeState) {
 	}
 }
 
-// LastRebalance returns the reason that a type's strategy gave for its last plan in this term, and a sentence about the
+// LastRebalance returns the reason that a type's strategy gave for its last plan in this term, and describes the
 // shard's move if the copy budget deferred it. Both are empty before cluster version 8.
 func (m *Machine) LastRebalance(name sharding.TypeName, shard sharding.ShardID) (reason, deferred string) {
 	r, t := m.runs[name], m.state.typeAt(name)
