@@ -13,12 +13,13 @@ const (
 	maxSearchFuel = 32_000_000
 
 	// Decoding and measuring the input.
-	fuelPerShard  = 265
-	fuelPerTrend  = 550 // a shard whose averages are compared
-	fuelPerDetour = 30
-	fuelPerVisit  = 200
-	fuelPerNode   = 45_000
-	fuelPerListed = 1500 // a busy, pinned or joining shard
+	fuelPerShard   = 265
+	fuelPerTrend   = 550 // a shard whose averages are compared
+	fuelPerExpense = 900 // a shard whose handler time is weighed
+	fuelPerDetour  = 30
+	fuelPerVisit   = 200
+	fuelPerNode    = 55_000
+	fuelPerListed  = 1500 // a busy, pinned or joining shard
 
 	// The steps of the search.
 	fuelToRank     = 450  // a node
@@ -28,6 +29,7 @@ const (
 	fuelToConsider = 800  // a target
 	fuelToDoubt    = 400
 	fuelToExchange = 1100 // a pair of shards
+	fuelToOffer    = 4000 // a shard
 	fuelToMove     = 10_000
 )
 

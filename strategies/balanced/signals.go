@@ -32,7 +32,11 @@ type signals struct {
 	smoothed   bool    // rate is an average
 	timed      bool    // rate is handler time
 	perMessage float64 // one message a second in the unit of rate
+	grain      float64 // likewise the message that its noise comes from, which is more if some are expensive
 	trend      trend
+
+	expensive   bool // expensive messages make up much of rate
+	unconfirmed bool // much handler time is left out of it, because the nodes' saturation does not bear it out
 
 	owners    []uint32 // where each shard is, or is going
 	pinned    bitset
@@ -44,18 +48,21 @@ type signals struct {
 	detours int
 }
 
-func readSignals(s *pluginapi.Snapshot, weighWork bool) signals {
+func readSignals(s *pluginapi.Snapshot, set settings) signals {
 	g := signals{rate: s.Load.Rate, bytes: s.Load.Bytes, standby: s.Standby, standby2: s.Standby2, age: s.Load.Age,
-		stateful: s.Load.Bytes != nil, perMessage: 1, owners: s.Owners, placement: s.Placement()}
+		stateful: s.Load.Bytes != nil, perMessage: 1, grain: 1, owners: s.Owners, placement: s.Placement()}
 	if len(s.Busy)+len(s.Pinned) > 0 {
 		g.anticipate(s)
 	}
 	if s.Load.RateSlow != nil {
-		g.smoothed, g.perMessage, g.trend = true, smoothedUnit, readTrend(s, g.owners)
-		if g.timed = weighWork && s.Load.Work != nil; g.timed {
+		g.smoothed, g.perMessage, g.grain, g.trend = true, smoothedUnit, smoothedUnit, readTrend(s, g.owners)
+		if g.timed = set.weighWork && s.Load.Work != nil; g.timed {
 			g.rate, g.trend.lead, g.trend.fresh = s.Load.Work, 0, false
 		} else {
 			g.rate = g.trend.heading(&s.Load)
+		}
+		if set.weighDear && !g.timed && len(g.owners) <= maxTrendShards {
+			g.addExpenses(s)
 		}
 	}
 	if g.rate == nil {
@@ -132,17 +139,36 @@ func (g *signals) hasStandby(index int, shard uint32) bool {
 // tally sums up the shards of one node.
 type tally struct {
 	shards, rate, bytes       uint64
+	batch                     uint64 // see oneShard
 	peakRate, peakBytes       uint64 // of a single shard
 	busiest, biggest          uint32 // the shards with those peaks
 	unknownRate, unknownBytes uint64 // shards without that figure
 }
 
-// tallies sums up the shards by node index, and sets the estimates. Its loop visits every shard, so all that is rare
-// lies behind one test: an unknown figure has all bits set, and so exceeds every peak.
+// oneShard lets one addition count a shard and sum up its rate: the rates of a batch stay below it.
+const oneShard, batchShards = 1 << 48, 1<<16 - 1
+
+// tallies sums up the shards by node index, and sets the estimates.
 func (g *signals) tallies(nodes int) []tally {
-	all, detours := make([]tally, nodes), 0
-	rates, sizes := g.rate[:len(g.owners)], g.bytes[:len(g.owners)]
-	for i, owner := range g.owners {
+	all := make([]tally, nodes)
+	for first := 0; first < len(g.owners); first += batchShards {
+		g.tallyBatch(all, first, min(first+batchShards, len(g.owners)))
+		for i := range all {
+			t := &all[i]
+			t.shards, t.rate, t.batch = t.shards+t.batch/oneShard, t.rate+t.batch%oneShard, 0
+		}
+	}
+	g.estimate(all)
+	return all
+}
+
+// tallyBatch visits every shard, so all that is rare lies behind one test: an unknown figure has all bits set, and so
+// exceeds every peak.
+func (g *signals) tallyBatch(all []tally, first, end int) {
+	owners, detours := g.owners[:end], 0
+	rates, sizes := g.rate[:len(owners)], g.bytes[:len(owners)]
+	for i := uint(first); i < uint(len(owners)); i++ {
+		owner := owners[i]
 		if uint(owner) >= uint(len(all)) {
 			continue
 		}
@@ -166,13 +192,10 @@ func (g *signals) tallies(nodes int) []tally {
 				t.peakBytes, t.biggest = bytes, uint32(i)
 			}
 		}
-		t.shards++
-		t.rate += rate
+		t.batch += oneShard + rate
 		t.bytes += bytes
 	}
-	g.detours = detours
-	g.estimate(all)
-	return all
+	g.detours += detours
 }
 
 // estimate counts every unknown figure as the mean of the known ones.
@@ -190,6 +213,7 @@ func (g *signals) estimate(all []tally) {
 			messages += g.trend.nodes[i].slow
 		}
 		g.perMessage = max(float64(rate)*smoothedUnit/max(messages, smoothedUnit), 1)
+		g.grain = g.perMessage
 	}
 	for i := range all {
 		t := &all[i]
