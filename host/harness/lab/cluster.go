@@ -18,6 +18,7 @@ import (
 type Cluster struct {
 	s         pluginapi.Snapshot // without Candidates
 	candidate []bool             // by node index
+	health    map[string]health  // by node
 	err       error              // the first
 }
 
@@ -69,7 +70,7 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 
 // Clone returns a copy.
 func (c *Cluster) Clone() *Cluster {
-	return &Cluster{s: copyOf(&c.s), candidate: slices.Clone(c.candidate), err: c.err}
+	return &Cluster{s: copyOf(&c.s), candidate: slices.Clone(c.candidate), health: maps.Clone(c.health), err: c.err}
 }
 
 // Snapshot returns the snapshot that a strategy is asked about; it is the
@@ -192,6 +193,7 @@ func (c *Cluster) Remove(names ...string) *Cluster {
 		c.s.Busy = slices.DeleteFunc(c.s.Busy, func(b pluginapi.Busy) bool { return c.s.OwnerOf(b.Shard) == at })
 		c.s.Pinned = slices.DeleteFunc(c.s.Pinned, func(p pluginapi.Pin) bool { return p.Node == at })
 		c.s.Joining = slices.DeleteFunc(c.s.Joining, func(p pluginapi.Pin) bool { return p.Node == at })
+		delete(c.health, name)
 		c.s.Nodes = slices.Delete(c.s.Nodes, at, at+1)
 		c.candidate = slices.Delete(c.candidate, at, at+1)
 		c.reindex(func(i int) int {

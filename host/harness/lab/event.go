@@ -23,6 +23,10 @@ func (e Event) String() string {
 		return fmt.Sprintf("%s to %s %s", e.Kind, e.Node, shardsText(e.Shards))
 	case Weigh:
 		return fmt.Sprintf("%s %s %d", e.Kind, e.Node, e.Weight)
+	case Slow:
+		return fmt.Sprintf("%s %s %v times", e.Kind, e.Node, e.Factor)
+	case Fail:
+		return fmt.Sprintf("%s %s %.4g%%", e.Kind, e.Node, 100*e.Share)
 	case Upgrade:
 		return fmt.Sprintf("%s %s to %s", e.Kind, e.Node, e.Version)
 	}
@@ -72,6 +76,8 @@ func (w *world) happen(e Event) {
 		} else if w.c.has(e.Shards) {
 			w.c.unpin(e.Shards)
 		}
+	case Slow, Fail:
+		w.c.impair(e)
 	default:
 		w.c.fail("event %d: want one of %s", e.Kind, strings.Join(EventKinds(), ", "))
 	}

@@ -20,6 +20,8 @@ type RoundLoad struct {
 	Copied  uint64 `json:"copied"`  // bytes of the owners and standbys that went to a node without a replica
 	Undone  int    `json:"undone"`  // moves back to a node that a move left at most 15 rounds earlier
 	Unowned int    `json:"unowned"` // shards that allocate left without an owner, or on a node that drains or leaves
+
+	Served *Served `json:"served,omitempty"` // nil without a Service
 }
 
 const (
@@ -33,7 +35,8 @@ type meter struct {
 	c                *Cluster
 	round            int
 	actual, reported pluginapi.ShardLoads
-	load             *RoundLoad // of this round
+	load             *RoundLoad  // of this round
+	served           *servedType // nil without a Service
 
 	holder []string          // by shard, the node with its state; it outlasts the owner in a move without a target
 	known  []bool            // by shard: an owner has reported its load
@@ -77,6 +80,9 @@ func (m *meter) begin(r *Round, actual, reported pluginapi.ShardLoads) error {
 	}
 	r.Load = &RoundLoad{}
 	m.round, m.actual, m.reported, m.load = r.Number, actual, reported, r.Load
+	if m.served != nil {
+		m.served.replaceTraffic()
+	}
 	m.failOver()
 	m.replaceStandbys()
 	return nil

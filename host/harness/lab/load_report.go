@@ -14,6 +14,10 @@ func (m *meter) report() {
 	type figure = pluginapi.Figure
 	const unknown = pluginapi.UnknownLoad
 	s, l := &m.c.s, &m.reported
+	if m.served != nil {
+		m.served.reportOthers()
+		defer m.served.reportSaturation()
+	}
 	s.Load = pluginapi.ShardLoads{
 		Entities: column(m, l.Entities, unknown, func(n *load) *figure { return &n.Entities }),
 		Rate:     column(m, l.Rate, unknown, func(n *load) *figure { return &n.Rate }),
@@ -37,7 +41,7 @@ func (m *meter) report() {
 		if !n.Shards.Known { // tally keeps it up to date from now on
 			n.Shards = pluginapi.Known(uint64(count))
 		}
-		// The load of other types is what the cluster was given, and is constant.
+		// The load of other types is what the cluster was given, unless they are simulated.
 		if len(l.RateSlow) > 0 {
 			n.OtherRate.Known, n.RateSlow.Value = true, n.RateSlow.Value+n.OtherRate.Value
 		}

@@ -42,6 +42,9 @@ func (r *Run) Then(next *Run) {
 	if r.failed == nil {
 		r.failed, r.failedAt = next.failed, next.failedAt
 	}
+	if next.tally != nil {
+		r.count(next.tally)
+	}
 	r.Moves, r.Homes, r.End = r.Moves+next.Moves, r.Homes+next.Homes, next.End
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/strategy/queueing"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/strategies/hash"
@@ -31,12 +32,14 @@ const (
 	Upgrade                          // a node runs another version of the software
 	Pin                              // the host keeps shards on a node, and brings them there
 	Unpin                            // it does so no more
+	Slow                             // a node takes Factor times as long for a message; 1 restores it
+	Fail                             // a node fails a Share of its messages; 0 restores it
 )
 
 var eventNames = [...]string{
 	Join: "join", Leave: "leave", Crash: "crash", Demand: "demand", Drain: "drain", Unreachable: "unreachable",
 	Away: "away",
-	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin",
+	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin", Slow: "slow", Fail: "fail",
 }
 
 // EventKinds returns the names of the kinds.
@@ -75,6 +78,8 @@ type Event struct {
 	Version string   `json:"version,omitempty"`
 	Shards  []uint32 `json:"shards,omitempty"` // of Demand, Pin and Unpin; none means all, but for Pin
 	Rate    uint32   `json:"rate,omitempty"`   // of Demand: messages a second of each shard
+	Factor  float64  `json:"factor,omitempty"` // of Slow
+	Share   float64  `json:"share,omitempty"`  // of Fail
 
 	// Spec is of Join: what else there is to say of the node, such as roles,
 	// tags, coordinate and load. Its name is Node.
@@ -95,6 +100,8 @@ type Options struct {
 	// by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no cycles
 	// are reported. If the cluster has standbys, they take over after a crash and are replaced.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
+	// Service, if not nil, adds callers that wait and nodes with a service rate. It needs a Workload.
+	Service *Service
 }
 
 // NodeShare is what one node has at the end of a round.
@@ -147,6 +154,7 @@ type Run struct {
 	// failed is the first answer that was a failure, and about what.
 	failed   *Answer
 	failedAt *Cluster
+	tally    *queueing.Tally // what callers got; nil without a Service
 }
 
 // Simulate plays a strategy on a copy of a cluster. Each round the events of the round happen, moves
@@ -169,19 +177,11 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 	if err != nil {
 		return nil, err
 	}
-	w := newWorld(run.End)
-	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
-	if o.Workload != nil {
-		w.meter = newMeter(w.c)
+	if err := o.checkService(); err != nil {
+		return nil, err
 	}
-	for _, b := range w.c.s.Busy {
-		w.due = append(w.due, handoff{shard: b.Shard, round: 1 + o.Handoff})
-	}
-	for _, n := range w.c.s.Nodes {
-		if n.State == pluginapi.StateLeaving {
-			w.leaving = append(w.leaving, n.Name)
-		}
-	}
+	w := startWorld(s, run.End, o, run)
+	worlds := w.serve()
 	last := 0
 	for _, e := range o.Events {
 		if e.Round < 1 || e.Round > o.Rounds {
@@ -197,7 +197,7 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 		if o.Watch != nil {
 			o.Watch(n, o.Rounds)
 		}
-		if err := w.round(ctx, n); err != nil {
+		if err := playRound(ctx, worlds, n); err != nil {
 			return nil, err
 		}
 	}
@@ -233,6 +233,24 @@ func newWorld(c *Cluster) *world {
 	return w
 }
 
+// startWorld returns the world of one type at the start of a simulation.
+func startWorld(s *Strategy, c *Cluster, o Options, run *Run) *world {
+	w := newWorld(c)
+	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
+	if o.Workload != nil {
+		w.meter = newMeter(w.c)
+	}
+	for _, b := range w.c.s.Busy {
+		w.due = append(w.due, handoff{shard: b.Shard, round: 1 + o.Handoff})
+	}
+	for _, n := range w.c.s.Nodes {
+		if n.State == pluginapi.StateLeaving {
+			w.leaving = append(w.leaving, n.Name)
+		}
+	}
+	return w
+}
+
 // tally brings the nodes' numbers of shards of all types in line with where this type's are, or are going.
 func (w *world) tally() {
 	nodes := w.c.s.Nodes
@@ -252,9 +270,9 @@ func (w *world) tally() {
 	}
 }
 
-func (w *world) round(ctx context.Context, n int) error {
-	r := newRound(n)
-	s := &w.c.s
+// begin advances the time, and lets the events of a round happen.
+func (w *world) begin(r *Round) error {
+	s, n := &w.c.s, r.Number
 	s.Now, s.Revision, s.Seed = s.Now+1000, s.Revision+1, s.Seed*6364136223846793005+1442695040888963407
 	if w.meter != nil {
 		s.Now += workloadRound - 1000
@@ -278,20 +296,21 @@ func (w *world) round(ctx context.Context, n int) error {
 		clear(w.seen)
 		w.seen[w.key()], w.cycles = n-1, false
 	}
-	arrived, err := w.place(ctx, &r)
-	if err != nil {
-		return err
-	}
-	w.tally()
+	return nil
+}
+
+// end adds a round to the run, and looks for a cycle.
+func (w *world) end(r Round, arrived bool) {
+	n := r.Number
 	w.c.measure(&r)
 	w.run.Rounds = append(w.run.Rounds, r)
 	w.run.Moves, w.run.Homes = w.run.Moves+len(r.Moves), w.run.Homes+len(r.Homes)
 	if len(r.Events) == 0 && len(r.Moves)+len(r.Homes)+len(r.Standbys) == 0 && !arrived {
-		return nil
+		return
 	}
 	w.run.Settled = n
 	if w.meter != nil { // the load has changed, so the same placement is no cycle
-		return nil
+		return
 	}
 	key := w.key()
 	if from, ok := w.seen[key]; ok && !w.cycles && len(r.Moves)+len(r.Homes)+len(r.Standbys) > 0 {
@@ -299,10 +318,9 @@ func (w *world) round(ctx context.Context, n int) error {
 	} else if !ok {
 		w.seen[key] = n
 	}
-	return nil
 }
 
-// place ends the handoffs that are due, applies pins, allocates and rebalances.
+// place ends the handoffs that are due, applies pins and allocates.
 func (w *world) place(ctx context.Context, r *Round) (arrived bool, err error) {
 	m := w.meter
 	if m != nil {
@@ -320,12 +338,7 @@ func (w *world) place(ctx context.Context, r *Round) (arrived bool, err error) {
 		return false, err
 	}
 	w.leave()
-	if m != nil {
-		m.report()
-		m.measure(len(w.needy()))
-		defer m.settle()
-	}
-	return arrived, w.rebalance(ctx, r)
+	return arrived, nil
 }
 
 // key stands for where the shards are, and where they are going.

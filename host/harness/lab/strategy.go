@@ -181,6 +181,7 @@ type Move struct {
 	From   string `json:"from"`
 	To     string `json:"to"`
 	Reason string `json:"reason"`
+	Type   string `json:"type,omitempty"` // only of one of Service.Others
 }
 
 // String returns such as "3 a→b".
@@ -196,6 +197,7 @@ func (m Move) String() string {
 type Home struct {
 	Shard uint32 `json:"shard"`
 	Node  string `json:"node"`
+	Type  string `json:"type,omitempty"` // only of one of Service.Others
 }
 
 // String returns such as "3 on b".

@@ -77,6 +77,8 @@ var expectations = []expectation{
 	{"bytes_imbalance_at_most", []Op{Play}, (*parser).bytesImbalance},
 	{"copied_at_most", []Op{Play}, (*parser).copied},
 	{"undone_at_most", []Op{Play}, bound(lab.CheckOscillates, "undone move", 1, undoneOf)},
+	{"throughput_at_least", []Op{Play}, (*parser).throughput},
+	{"p99_ms_at_most", []Op{Play}, (*parser).p99},
 	{"counts", anyOp, (*parser).counts},
 	{"owners", anyOp, (*parser).ownersAfter},
 	{"on", anyOp, (*parser).on},

@@ -100,7 +100,7 @@ var eventKeys = map[lab.EventKind][]string{
 	lab.Join: append([]string{"node!"}, nodeKeys...), lab.Leave: {"node!"}, lab.Crash: {"node!"}, lab.Drain: {"node!"},
 	lab.Unreachable: {"node!"}, lab.Away: {"node!"}, lab.Up: {"node!"}, lab.Demand: {"rate!", "shards"},
 	lab.Weigh: {"node!", "weight!"}, lab.Upgrade: {"node!", "version!"}, lab.Pin: {"node!", "shards!"},
-	lab.Unpin: {"shards"},
+	lab.Unpin: {"shards"}, lab.Slow: {"node!", "factor!"}, lab.Fail: {"node!", "share!"},
 }
 
 // nodeKeys are those of a node of the cluster, beside its name.
@@ -120,6 +120,9 @@ func (p *parser) events(t *table, s *Step) []lab.Event {
 			continue
 		}
 		if event, ok := p.event(p.table(path, m), s); ok {
+			if event.Kind == lab.Slow || event.Kind == lab.Fail {
+				p.needsCallers(tomldoc.Join(path, "kind"), t, s)
+			}
 			out = append(out, event)
 		}
 	}
@@ -194,6 +197,8 @@ func (p *parser) event(t *table, s *Step) (e lab.Event, ok bool) {
 		if n, ok := t.number("weight", 0, math.MaxInt64); ok {
 			e.Weight = uint64(n)
 		}
+	case lab.Slow, lab.Fail:
+		p.impairment(t, &e)
 	case lab.Upgrade:
 		e.Version, _ = t.text("version")
 	}

@@ -34,8 +34,17 @@ func (p *parser) workload(step *table, s *Step) {
 			strings.Join(workload.Presets(), ", "))
 		return
 	}
-	known := append(workload.Keys(), "preset", "standby")
-	p.unknownKeys(t, known)
+	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "other_types"))
+	p.setKeys(t, &spec)
+	if n, ok := t.number("standby", 0, 2); ok {
+		s.standbys = int(n)
+	}
+	s.Play.Workload = spec.For(p.world.shards)
+	p.service(t, spec, s)
+}
+
+// setKeys changes a workload by the keys of a table.
+func (p *parser) setKeys(t *table, spec *workload.Spec) {
 	for _, key := range slices.Sorted(maps.Keys(t.m)) {
 		if slices.Contains(workload.Keys(), key) {
 			if err := spec.Set(key, t.m[key]); err != nil {
@@ -43,10 +52,6 @@ func (p *parser) workload(step *table, s *Step) {
 			}
 		}
 	}
-	if n, ok := t.number("standby", 0, 2); ok {
-		s.standbys = int(n)
-	}
-	s.Play.Workload = spec.For(p.world.shards)
 }
 
 // workloadExpectations are the keys of the table expect that need a workload.
@@ -58,6 +63,11 @@ func (p *parser) fitsWorkload(step, expect *table, s *Step) {
 	_, has := step.m["workload"]
 	if _, given := expect.m["cycles"]; given && has && s.Op == Play {
 		p.fail(expect.child("cycles"), "a workload changes the load in every round: expect undone_at_most instead")
+	}
+	for _, key := range []string{"throughput_at_least", "p99_ms_at_most"} {
+		if _, given := expect.m[key]; given && s.Op == Play {
+			p.needsCallers(expect.child(key), step, s)
+		}
 	}
 	for _, key := range workloadExpectations {
 		if _, given := expect.m[key]; given && !has && s.Op == Play {

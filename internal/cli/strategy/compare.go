@@ -78,13 +78,15 @@ func newStrategyCompareCommand() *cobra.Command {
 builtin:NAME. Each one lives with its own decisions: its moves are applied before its next call.
 
 The load is one of:
-  the default    six generated workloads: zipf, sizes, bursts, hotspot, growth, and a node that joins
+  the default    nine generated workloads: zipf, sizes, bursts, hotspot, growth, a node that joins,
+                 and with callers that wait: a slow node, a failing node, and three types
   --workload     generated workloads of your choice (docs/strategies/workloads.md)
   --scenarios    the scenarios of a file that have a workload
   --records      the load that a real cluster recorded in its leader's data_dir
 
 Imbalance is the load of the fullest node divided by its fair share, or by the largest shard if that
 is more. It is taken for traffic and for bytes, and the worse of the two is averaged over all rounds.
+A workload with callers also has throughput and p99 latency (docs/strategies/callers.md).
 
 ` + rankingRule + `
 
@@ -310,6 +312,12 @@ func (c *contender) score(workloads int) {
 
 // rank sorts the strategies. It fails if there was no load to judge them by.
 func (r *compareResult) rank() error {
+	var byWorkload [][]*workload.Score
+	var totals []*workload.Score
+	for _, c := range r.Strategies {
+		byWorkload, totals = append(byWorkload, c.Scores), append(totals, c.Total)
+	}
+	workload.SetCosts(byWorkload, totals)
 	scores := make([]workload.Score, len(r.Strategies))
 	for i, c := range r.Strategies {
 		if c.Total != nil {

@@ -70,7 +70,7 @@ func (f *compareFlags) generated(cmd *cobra.Command) (*comparedLoad, error) {
 	}
 	texts := f.workloads
 	if len(texts) == 0 {
-		texts = []string{"zipf", "sizes", "bursts", "hotspot", "growth", "skewed"}
+		texts = []string{"zipf", "sizes", "bursts", "hotspot", "growth", "skewed", "sticky", "waiting", "types"}
 	}
 	load := &comparedLoad{typ: anyType, withoutLoad: "give the cluster nodes and shards, and the workload a rate"}
 	for _, text := range texts {
@@ -84,16 +84,28 @@ func (f *compareFlags) generated(cmd *cobra.Command) (*comparedLoad, error) {
 		}
 		play.Name, load.plays = text, append(load.plays, play)
 	}
-	last := load.plays[len(texts)-1]
-	nodes := last.Cluster.Nodes()
+	nodes := load.plays[0].Cluster.Nodes()
 	if len(f.workloads) == 0 && len(f.events) == 0 {
-		last.Name = "skewed+join"
-		last.Steps[0].Play.Events = []lab.Event{{Round: f.rounds/2 + 1, Kind: lab.Join, Node: newNodeName(nodes)}}
+		addDefaultEvents(load.plays, nodes, f.rounds)
 	}
 	load.source = fmt.Sprintf("%s of %s on %s and %s, seed %d", command.Counted(len(texts), "workload"),
 		command.Counted(f.rounds, "round"), command.Counted(len(nodes), "node"), command.Counted(f.shards, "shard"),
 		*f.seed)
 	return load, nil
+}
+
+// addDefaultEvents lets a node join, become slow and fail, each in one of the default workloads.
+func addDefaultEvents(plays []*scenario.Scenario, nodes []string, rounds int) {
+	events := map[string]lab.Event{"skewed": {Round: rounds/2 + 1, Kind: lab.Join, Node: newNodeName(nodes)}}
+	if len(nodes) > 0 {
+		events["sticky"] = lab.Event{Round: rounds/4 + 1, Kind: lab.Slow, Node: nodes[0], Factor: 4}
+		events["waiting"] = lab.Event{Round: rounds/4 + 1, Kind: lab.Fail, Node: nodes[0], Share: 0.5}
+	}
+	for _, play := range plays {
+		if e, ok := events[play.Name]; ok {
+			play.Name, play.Steps[0].Play.Events = play.Name+"+"+e.Kind.String(), []lab.Event{e}
+		}
+	}
 }
 
 func (f *compareFlags) ofScenarios(cmd *cobra.Command) (*comparedLoad, error) {

@@ -25,10 +25,10 @@ const (
 
 // Where the columns of the ranking begin.
 const (
-	cmpName      = 74
-	cmpImbalance = 270
-	cmpCopied    = 470
-	cmpMoves     = 810 // where it ends
+	cmpName   = 74
+	cmpCost   = 270
+	cmpCopied = 470
+	cmpMoves  = 810 // where it ends
 )
 
 // cmpStyle tells the ranks apart by both colour and dash.
@@ -55,8 +55,8 @@ func (r *compareResult) picture(file string) []byte {
 	p.text(cmpMargin, 30, "title", title)
 	p.text(cmpMargin, 50, "dim", cut(r.source, 130))
 	r.drawRanking(p)
-	p.text(cmpMargin, float64(top-14), "dim", "Lines: the fullest node's traffic or bytes over its fair share, in "+
-		"each round; 1 is ideal. Marks below: rounds with moves.")
+	p.text(cmpMargin, float64(top-14), "dim", "Lines: the fullest node's load over its fair share (1 is ideal), "+
+		"or the callers' throughput. Marks below: rounds with moves.")
 	width := float64(cmpWidth-cmpMargin) / float64(across)
 	for i := range r.Workloads {
 		r.drawChart(p, i, cmpMargin+float64(width*float64(i%across)), float64(top+height*(i/across)), width-cmpMargin)
@@ -72,22 +72,22 @@ func (r *compareResult) description() string {
 		if c.Rank == nil {
 			fmt.Fprintf(&b, " %s: %s.", c.Label, failure(c.Total))
 		} else {
-			fmt.Fprintf(&b, " Rank %d, %s: imbalance %s, copied %s.", *c.Rank, c.Label, meanText(c.Total.Imbalance),
-				copiedText(c.Total))
+			fmt.Fprintf(&b, " Rank %d, %s: cost %.2f, imbalance %s, copied %s.", *c.Rank, c.Label, c.Total.Cost,
+				meanText(c.Total.Imbalance), copiedText(c.Total))
 		}
 	}
 	return b.String()
 }
 
 func (r *compareResult) drawRanking(p *picture) {
-	p.text(cmpImbalance, cmpTable, "dim", "Mean imbalance (bars from 1)")
+	p.text(cmpCost, cmpTable, "dim", "Cost (bars from 1)")
 	p.text(cmpCopied, cmpTable, "dim", "Copied (share of the state)")
 	p.text(cmpMoves, cmpTable, "dim end", "Moves")
 	p.text(cmpWidth-cmpMargin, cmpTable, "dim end", "Undone")
 	mostExcess, mostCopied := workload.Margin, 1.0
 	for _, c := range r.Strategies {
 		if c.Rank != nil {
-			mostExcess = max(mostExcess, c.Total.Imbalance.Mean-1)
+			mostExcess = max(mostExcess, c.Total.Cost-1)
 			mostCopied = max(mostCopied, float64(c.Total.Copied))
 		}
 	}
@@ -100,7 +100,7 @@ func (r *compareResult) drawRanking(p *picture) {
 		p.text(cmpMargin, y, class, c.rankText())
 		p.text(cmpName, y, class, cut(c.Label, 26))
 		if c.Rank == nil {
-			p.text(cmpImbalance, y, "loud", failure(c.Total))
+			p.text(cmpCost, y, "loud", failure(c.Total))
 			continue
 		}
 		p.add(`<path class="s s%d" d="M%d %.1fh28"/>`, i, cmpName-36, y-4)
@@ -109,7 +109,7 @@ func (r *compareResult) drawRanking(p *picture) {
 			p.add(`<rect class="f%d" x="%.0f" y="%.0f" width="%.0f" height="12"/>`, i, x, y-10, width)
 			p.text(x+width+6, y, class, text)
 		}
-		bar(cmpImbalance, (c.Total.Imbalance.Mean-1)/mostExcess, meanText(c.Total.Imbalance))
+		bar(cmpCost, (c.Total.Cost-1)/mostExcess, fmt.Sprintf("%.2f", c.Total.Cost))
 		bar(cmpCopied, float64(c.Total.Copied)/mostCopied, copiedText(c.Total))
 		p.text(cmpMoves, y, class+" end", fmt.Sprint(c.Total.Moves))
 		p.text(cmpWidth-cmpMargin, y, class+" end", fmt.Sprint(c.Total.Undone))
@@ -118,12 +118,13 @@ func (r *compareResult) drawRanking(p *picture) {
 
 // point is one or more rounds of a line.
 type point struct {
-	imbalance float64 // the mean; 0 without load
-	moves     bool
+	value  float64 // the mean throughput, or else imbalance
+	loaded bool
+	moves  bool
 }
 
 // points reduces the rounds that had a workload to at most cmpPoints, and returns the events by point.
-func points(run *lab.Run, rounds int) (line []point, events map[int][]lab.Event) {
+func points(run *lab.Run, rounds int, callers bool) (line []point, events map[int][]lab.Event) {
 	n := min(rounds, cmpPoints)
 	line, events = make([]point, n), map[int][]lab.Event{}
 	counts, played := make([]float64, n), 0
@@ -136,29 +137,38 @@ func points(run *lab.Run, rounds int) (line []point, events map[int][]lab.Event)
 			events[i] = append(events[i], r.Events...)
 		}
 		line[i].moves = line[i].moves || len(r.Moves) > 0
-		if x := workload.Worse(r.Load); x > 0 {
-			line[i].imbalance, counts[i] = line[i].imbalance+x, counts[i]+1
+		x := workload.Worse(r.Load)
+		if callers && r.Load.Served != nil {
+			x = r.Load.Served.Throughput
+		} else if callers || x == 0 {
+			continue
 		}
+		line[i].value, line[i].loaded, counts[i] = line[i].value+x, true, counts[i]+1
 	}
 	for i := range line {
-		line[i].imbalance /= max(1, counts[i])
+		line[i].value /= max(1, counts[i])
 	}
 	return line, events
 }
 
-// drawChart draws one workload: the imbalance of each ranked strategy over the rounds, and when it moved shards.
+// drawChart draws one workload: each ranked strategy's throughput or imbalance, and when it moved shards.
 func (r *compareResult) drawChart(p *picture, index int, left, top, width float64) {
 	load := r.Workloads[index]
-	p.text(left, top+12, "bold", cut(load.Name, int(width/7.5)))
+	first := r.Strategies[0].Scores[index]
+	callers, title, floor := first != nil && first.Served != nil, load.Name, 1.0
+	if callers {
+		title, floor = title+": replies a second", 0
+	}
+	p.text(left, top+12, "bold", cut(title, int(width/7.5)))
 	var lines [][]point // by rank
 	var events map[int][]lab.Event
 	peak := 1.2
 	for _, c := range r.Strategies {
 		if c.Rank != nil {
 			var line []point
-			line, events = points(c.runs[index], load.Rounds)
+			line, events = points(c.runs[index], load.Rounds, callers)
 			for _, at := range line {
-				peak = max(peak, at.imbalance)
+				peak = max(peak, at.value)
 			}
 			lines = append(lines, line)
 		}
@@ -167,14 +177,14 @@ func (r *compareResult) drawChart(p *picture, index int, left, top, width float6
 		return
 	}
 	left, width, top = left+cmpAxis, width-cmpAxis, top+26
-	n, bottom, step := len(lines[0]), top+cmpPlot, gridStep(peak-1)
-	steps := math.Ceil((peak - 1) / step)
+	n, bottom, step := len(lines[0]), top+cmpPlot, gridStep(peak-floor)
+	steps := math.Ceil((peak - floor) / step)
 	x := func(i int) float64 { return left + width*(float64(i)+.5)/float64(n) }
-	y := func(imbalance float64) float64 { return bottom - cmpPlot*(imbalance-1)/(steps*step) }
+	y := func(value float64) float64 { return bottom - cmpPlot*(value-floor)/(steps*step) }
 	for i := range int(steps) + 1 {
-		level := 1 + float64(float64(i)*step)
+		level := floor + float64(float64(i)*step)
 		p.add(`<path class="line" d="M%.1f %.1fh%.1f"/>`, left, y(level), width)
-		p.text(left-6, y(level)+4, "dim small end", fmt.Sprintf("%.4g", level))
+		p.text(left-6, y(level)+4, "dim small end", levelText(level))
 	}
 	for i := range n {
 		if len(events[i]) > 0 {
@@ -190,11 +200,11 @@ func (r *compareResult) drawChart(p *picture, index int, left, top, width float6
 				fmt.Fprintf(&marks, "M%.1f %.0fh%.1fv3h-%.1fz", x(i)-float64(mark/2), bottom+5+float64(4*rank),
 					mark, mark)
 			}
-			if at.imbalance == 0 {
+			if !at.loaded {
 				pen = "M"
 				continue
 			}
-			fmt.Fprintf(&line, "%s%.1f %.1f", pen, x(i), y(at.imbalance))
+			fmt.Fprintf(&line, "%s%.1f %.1f", pen, x(i), y(at.value))
 			pen = "L"
 		}
 		p.add(`<path class="s s%d" d="%s"/><path class="f%d" d="%s"/>`, rank, line.String(), rank, marks.String())
@@ -202,6 +212,17 @@ func (r *compareResult) drawChart(p *picture, index int, left, top, width float6
 	axis := bottom + float64(4*len(lines)) + 18
 	p.text(left, axis, "dim small", "round 1")
 	p.text(left+width, axis, "dim small end", fmt.Sprint(load.Rounds))
+}
+
+// levelText keeps the label of a grid line short.
+func levelText(level float64) string {
+	switch {
+	case level >= 1e6:
+		return fmt.Sprintf("%.4gM", level/1e6)
+	case level >= 1e3:
+		return fmt.Sprintf("%.4gk", level/1e3)
+	}
+	return fmt.Sprintf("%.4g", level)
 }
 
 // gridStep returns a round distance between grid lines that covers a span in at most four steps.

@@ -10,8 +10,10 @@ import (
 	"github.com/droverhq/drover/internal/strategy/workload"
 )
 
-var rankingRule = fmt.Sprintf(`The lowest imbalance wins. Within %v of it, fewer bytes copied win, then fewer moves.
-A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.Margin)
+var rankingRule = fmt.Sprintf(`Cost measures throughput, p99 and failures against the best, or is the imbalance without callers.
+Copying all state once in ten minutes adds %v.
+The lowest cost wins. Within %v of it, fewer bytes copied win, then fewer moves.
+A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.CopyPrice, workload.Margin)
 
 // failure says why a score does not count, or returns "".
 func failure(s *workload.Score) string {
@@ -33,6 +35,36 @@ func scoreCells(s *workload.Score) []string {
 	}
 	return []string{meanText(s.Imbalance), meanText(s.Traffic), meanText(s.Bytes), fmt.Sprint(s.Moves),
 		fmt.Sprint(s.Undone), copiedText(s)}
+}
+
+// costRows writes what decides the ranking: the cost of each ranked strategy, and what its callers got, if it had any.
+func (r *compareResult) costRows(row func(...string)) {
+	callers := r.Strategies[0].Total.Served != nil
+	write := func(name, strategy, cost string, served []string) {
+		cells := []string{strategy, cost}
+		if len(r.Workloads) > 1 {
+			cells = []string{name, strategy, cost}
+		}
+		if callers {
+			cells = append(cells, served...)
+		}
+		row(cells...)
+	}
+	section := func(name string, of func(*contender) *workload.Score) {
+		for _, c := range r.Strategies {
+			if c.Rank != nil {
+				write(name, c.Label, fmt.Sprintf("%.2f", of(c).Cost), servedCells(of(c).Served))
+				name = ""
+			}
+		}
+	}
+	write("WORKLOAD", "STRATEGY", "COST", []string{"THROUGHPUT", "P99", "FAILED"})
+	for i, load := range r.Workloads {
+		if len(r.Workloads) > 1 && r.Strategies[0].Scores[i].Served != nil {
+			section(load.Name, func(c *contender) *workload.Score { return c.Scores[i] })
+		}
+	}
+	section("all", func(c *contender) *workload.Score { return c.Total })
 }
 
 func (c *contender) rankText() string {
@@ -66,6 +98,9 @@ func (r *compareResult) print(w io.Writer, _ string) error {
 			row(append([]string{c.rankText(), c.Label}, scoreCells(c.Total)...)...)
 		}
 	})
+	if r.Strategies[0].Rank != nil {
+		tables = append(tables, r.costRows)
+	}
 	for _, rows := range tables {
 		b.WriteByte('\n')
 		if err := command.Table(&b, rows); err != nil {

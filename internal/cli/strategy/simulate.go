@@ -69,6 +69,11 @@ by any keys to change (docs/strategies/workloads.md):
 
   --workload zipf    --workload 'hotspot seed=7 rate=5000 standby=1'
 
+If the workload has callers, they wait for their replies and nodes have a service rate. The output
+then adds throughput and p99 latency, and nodes can be slow or fail (docs/strategies/callers.md):
+
+  --workload waiting --event '10 slow a factor=4' --event '30 fail b share=0.5'
+
 Exit codes:
   0  success, even if the strategy never converges (the output reports this)
   1  other failure
@@ -324,6 +329,10 @@ func parseEvent(text string) (map[string]any, error) {
 			e[key], err = strconv.ParseInt(value, 10, 64)
 		case "shards":
 			e[key], err = shardRanges(value)
+		case "factor", "share":
+			if e[key], err = strconv.ParseFloat(value, 64); err != nil {
+				return nil, fmt.Errorf("%s: %q is not a number", key, value)
+			}
 		case "roles":
 			e[key] = textList(value)
 		default:

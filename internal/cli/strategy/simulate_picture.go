@@ -55,7 +55,7 @@ func (r *simulateResult) strips() []strip {
 	}
 	optional := []strip{{"load imbalance", loadImbalance}}
 	if r.Load != nil {
-		optional = workloadStrips()
+		optional = append(workloadStrips(), servedStrips()...)
 	}
 	for _, s := range append(optional,
 		strip{"without an owner", func(r *lab.Round) int { return r.Homeless }},

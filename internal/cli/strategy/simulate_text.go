@@ -226,6 +226,10 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
+	if r.Load != nil && r.Load.Served != nil {
+		cells := servedCells(r.Load.Served)
+		line("callers", "throughput: %s; p99: %s; failed: %s", cells[0], cells[1], cells[2])
+	}
 	if r.first != 0 {
 		line("shards", "numbered from 0, as the strategy sees them: 0 is %d of the file", r.first)
 	}
@@ -247,6 +251,9 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	}}
 	if r.Load != nil {
 		tables = append(tables, func(row func(...string)) { r.loadRows(t, row) })
+	}
+	if r.Load != nil && r.Load.Served != nil {
+		tables = append(tables, func(row func(...string)) { r.servedRows(t, row) })
 	}
 	for _, rows := range tables {
 		b.WriteByte('\n')

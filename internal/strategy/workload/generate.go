@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/droverhq/drover/internal/strategy/queueing"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -28,7 +29,7 @@ type generator struct {
 	mu       sync.Mutex
 	round    int
 	counts   []float64 // of the round's last second
-	averages averages
+	averages queueing.Averages
 }
 
 // For returns the workload for a number of shards. Its load depends on the round alone, so every strategy meets the
@@ -98,7 +99,7 @@ func (g *generator) expected(round int) []float64 {
 // play counts the messages of both seconds of each round up to the given one.
 func (g *generator) play(round int) {
 	if round < g.round || g.round == 0 {
-		g.round, g.counts, g.averages = 0, make([]float64, len(g.share)), newAverages(len(g.share))
+		g.round, g.counts, g.averages = 0, make([]float64, len(g.share)), queueing.NewAverages(len(g.share))
 	}
 	for g.round < round {
 		g.round++
@@ -108,7 +109,7 @@ func (g *generator) play(round int) {
 			for shard, mean := range means {
 				g.counts[shard] = r.poisson(mean)
 			}
-			g.averages.add(g.counts)
+			g.averages.Add(g.counts)
 		}
 	}
 }
@@ -118,27 +119,19 @@ func (g *generator) load(round int) (actual, reported pluginapi.ShardLoads) {
 	defer g.mu.Unlock()
 	g.play(round)
 	shards := len(g.share)
-	actual.Rate = column(g.counts, 1)
-	reported = pluginapi.ShardLoads{Entities: g.entities, Rate: actual.Rate, RateFast: column(g.averages.fast, 1000),
-		RateSlow: column(g.averages.slow, 1000), Work: column(g.averages.slow, workPerMessage)}
+	actual.Rate = queueing.Column(g.counts, 1)
+	reported = pluginapi.ShardLoads{Entities: g.entities, Rate: actual.Rate,
+		RateFast: queueing.Column(g.averages.Fast, 1000), RateSlow: queueing.Column(g.averages.Slow, 1000),
+		Work: queueing.Column(g.averages.Slow, workPerMessage)}
 	if g.sizeMiB == 0 {
 		return actual, reported
 	}
 	actual.Bytes = make([]uint64, shards)
 	reported.Bytes = actual.Bytes
-	reported.Read, reported.Write = make([]uint32, shards), column(g.counts, bytesPerMessage)
+	reported.Read, reported.Write = make([]uint32, shards), queueing.Column(g.counts, bytesPerMessage)
 	grown := g.initialBytes() * g.growth * float64(round-1)
 	for shard, size := range g.size {
 		actual.Bytes[shard] = uint64(min(size+float64(grown*g.share[shard]), mostBytes))
 	}
 	return actual, reported
-}
-
-// column converts figures to a unit, and keeps them below the value that means unknown.
-func column(figures []float64, factor float64) []uint32 {
-	out := make([]uint32, len(figures))
-	for i, x := range figures {
-		out[i] = uint32(min(math.Round(x*factor), math.MaxUint32-1))
-	}
-	return out
 }

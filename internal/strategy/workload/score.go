@@ -26,6 +26,11 @@ type Score struct {
 	Stored    uint64     `json:"stored"`   // bytes at the end
 	Failures  int        `json:"failures"` // calls without a decision
 	Unowned   int        `json:"unowned"`  // the most shards that a round left without an owner
+
+	Served *lab.Served `json:"served,omitempty"` // nil without callers
+	Cost   float64     `json:"cost,omitempty"`   // what Rank orders by; see SetCosts
+
+	rounds int
 }
 
 // Worse returns the higher of a round's two ratios.
@@ -49,6 +54,7 @@ func ScoreOf(runs ...*lab.Run) Score {
 		}
 		s.Stored += min(stored, math.MaxUint64-s.Stored)
 	}
+	s.Served, s.rounds = lab.ServedIn(runs...), len(loads)
 	s.Imbalance = imbalanceOf(loads, Worse)
 	s.Traffic = imbalanceOf(loads, func(l *lab.RoundLoad) float64 { return l.Traffic })
 	s.Bytes = imbalanceOf(loads, func(l *lab.RoundLoad) float64 { return l.Bytes })
@@ -74,17 +80,71 @@ func imbalanceOf(loads []*lab.RoundLoad, ratio func(*lab.RoundLoad) float64) *Im
 // the host's fallback, or only a part of the load.
 func (s *Score) Failed() bool { return s.Failures > 0 || s.Unowned > 0 }
 
-// Margin is the difference in mean imbalance within which the cheaper strategy ranks higher.
-const Margin = 0.05
+const (
+	// Margin is the difference in cost within which the strategy that copies less ranks higher.
+	Margin = 0.05
+	// CopyPrice is the cost of copying all state once in copyPeriod.
+	CopyPrice = 0.1
+	// copyPeriod is ten minutes, in rounds. A shorter run counts as that long, because the gain of its moves outlasts it.
+	copyPeriod = 300
+)
 
-// Rank returns the rank of each score, from 1, or 0 for one that failed or met no load. The next rank goes to the
-// cheapest of the remaining scores within Margin of their lowest imbalance: the fewest bytes copied, then the fewest
-// moves, then the lowest imbalance. Scores that are equal in all three share a rank.
+// SetCosts sets the cost of each strategy on each workload, scores[strategy][workload], and in total. Scores that are
+// nil, failed or met no load get none.
+//
+// With callers, the cost is the best throughput of any strategy over this one's, times the fourth root of its p99 over
+// the best, over the part of its messages that succeeded. The root keeps p99, which varies far more than throughput,
+// from deciding alone. Without callers, the cost is the mean imbalance: the factor by which the fullest node lowers
+// what the cluster can take. Copies add to both. The total is the mean over all rounds.
+func SetCosts(scores [][]*Score, totals []*Score) {
+	for i, total := range totals {
+		if total == nil || total.Failed() {
+			continue
+		}
+		var sum, rounds float64
+		for w, s := range scores[i] {
+			if s.Imbalance == nil {
+				continue
+			}
+			cost := s.Imbalance.Mean
+			if s.Served != nil {
+				cost = 1 / max(1-s.Served.Failed, leastFigure)
+				cost = float64(cost * behindBest(scores, totals, w, s.Served))
+			}
+			if s.Stored > 0 {
+				cost += CopyPrice * float64(s.Copied) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
+			}
+			s.Cost = math.Round(1e4*cost) / 1e4
+			sum, rounds = sum+float64(s.Cost*float64(s.rounds)), rounds+float64(s.rounds)
+		}
+		total.Cost = math.Round(1e4*sum/max(rounds, 1)) / 1e4
+	}
+}
+
+// leastFigure stands in for a figure of 0 in a ratio.
+const leastFigure = 1e-4
+
+// behindBest compares throughput and p99 with the best of any strategy on a workload.
+func behindBest(scores [][]*Score, totals []*Score, workload int, own *lab.Served) float64 {
+	throughput, p99 := max(own.Throughput, leastFigure), max(own.P99, leastFigure)
+	highest, lowest := throughput, p99
+	for i, total := range totals {
+		if total != nil && !total.Failed() {
+			other := scores[i][workload].Served
+			highest, lowest = max(highest, other.Throughput), min(lowest, max(other.P99, leastFigure))
+		}
+	}
+	return highest / throughput * math.Sqrt(math.Sqrt(p99/lowest))
+}
+
+// Rank returns the rank of each score, from 1, or 0 for one that failed or met no load. The next rank goes to one of
+// the remaining scores within Margin of their lowest cost: that with the fewest bytes copied, then the fewest moves,
+// then the lowest cost. Scores that are equal in all three share a rank.
 func Rank(scores []Score) []int {
 	order := func(i, j int) int {
 		a, b := &scores[i], &scores[j]
 		return cmp.Or(cmp.Compare(a.Copied, b.Copied), cmp.Compare(a.Moves, b.Moves),
-			cmp.Compare(a.Imbalance.Mean, b.Imbalance.Mean))
+			cmp.Compare(a.Cost, b.Cost))
 	}
 	var rest []int
 	for i := range scores {
@@ -97,9 +157,9 @@ func Rank(scores []Score) []int {
 	for rank, previous := 1, -1; len(rest) > 0; rank++ {
 		lowest := math.Inf(1)
 		for _, i := range rest {
-			lowest = min(lowest, scores[i].Imbalance.Mean)
+			lowest = min(lowest, scores[i].Cost)
 		}
-		at := slices.IndexFunc(rest, func(i int) bool { return scores[i].Imbalance.Mean <= lowest+Margin+1e-9 })
+		at := slices.IndexFunc(rest, func(i int) bool { return scores[i].Cost <= lowest+Margin+1e-9 })
 		next := rest[at]
 		if ranks[next] = rank; previous >= 0 && order(previous, next) == 0 {
 			ranks[next] = ranks[previous]

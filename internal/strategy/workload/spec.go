@@ -21,6 +21,10 @@ type Spec struct {
 
 	hotShards, hotShare, shiftEvery     float64
 	burstShards, burstShare, burstEvery float64
+
+	callers                           float64 // of each type; 0: messages arrive at rate, whatever the placement
+	thinkMs, stickyShare, messageCost float64
+	serviceRate, types                float64
 }
 
 // DefaultPreset is what a table of keys starts from.
@@ -37,6 +41,11 @@ var presets = []struct {
 	{"bursts", func(s *Spec) { s.burstShare = 0.25 }},
 	{"hotspot", func(s *Spec) { s.hotShare = 0.4 }},
 	{"growth", func(s *Spec) { s.zipf, s.growth = 1, 0.03 }},
+	{"waiting", func(s *Spec) { s.callers = 400 }},
+	{"sticky", func(s *Spec) { s.callers, s.stickyShare = 400, 1 }},
+	{"types", func(s *Spec) {
+		s.types, s.callers, s.hotShare, s.hotShards, s.shiftEvery = 3, 130, 0.3, 1, 100_000
+	}},
 }
 
 // Presets returns the names of the presets.
@@ -50,7 +59,8 @@ func Presets() []string {
 
 // Preset returns the workload of a name.
 func Preset(name string) (Spec, bool) {
-	s := Spec{seed: 1, rate: 20_000, sizeMiB: 64, hotShards: 6, shiftEvery: 20, burstShards: 4, burstEvery: 5}
+	s := Spec{seed: 1, rate: 20_000, sizeMiB: 64, hotShards: 6, shiftEvery: 20, burstShards: 4, burstEvery: 5,
+		thinkMs: 100, messageCost: 1, serviceRate: 1000, types: 1}
 	for _, p := range presets {
 		if p.name == name {
 			p.change(&s)
@@ -81,6 +91,12 @@ var keys = []struct {
 	{"burst_share", false, 0, 100, func(s *Spec) *float64 { return &s.burstShare }},
 	{"burst_shards", true, 1, 1000, func(s *Spec) *float64 { return &s.burstShards }},
 	{"burst_every", true, 1, 100_000, func(s *Spec) *float64 { return &s.burstEvery }},
+	{"callers", true, 1, 100_000, func(s *Spec) *float64 { return &s.callers }},
+	{"think_ms", false, 0, 60_000, func(s *Spec) *float64 { return &s.thinkMs }},
+	{"sticky_share", false, 0, 1, func(s *Spec) *float64 { return &s.stickyShare }},
+	{"message_cost", false, 0.001, 1000, func(s *Spec) *float64 { return &s.messageCost }},
+	{"service_rate", false, 1, 1e7, func(s *Spec) *float64 { return &s.serviceRate }},
+	{"types", true, 1, MostTypes, func(s *Spec) *float64 { return &s.types }},
 }
 
 // Keys returns the keys that Set takes.

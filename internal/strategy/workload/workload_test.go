@@ -150,7 +150,7 @@ func TestKeys(t *testing.T) {
 
 func TestRank(t *testing.T) {
 	score := func(mean float64, copied uint64, moves int) Score {
-		return Score{Imbalance: &Imbalance{Mean: mean}, Copied: copied, Moves: moves}
+		return Score{Imbalance: &Imbalance{Mean: mean}, Cost: mean, Copied: copied, Moves: moves}
 	}
 	failed, unowned := score(1, 0, 0), score(1, 0, 0)
 	failed.Failures, unowned.Unowned = 1, 1
@@ -177,7 +177,8 @@ func TestScoreOf(t *testing.T) {
 		{Load: &lab.RoundLoad{Traffic: 1, Bytes: 1.5, Stored: 7}, Failures: []string{"trap"}},
 	}}
 	assert.Equal(t, Score{Imbalance: &Imbalance{1.75, 2, 1.5}, Traffic: &Imbalance{1.5, 2, 1},
-		Bytes: &Imbalance{1.25, 1.5, 1.5}, Moves: 4, Undone: 2, Copied: 6, Stored: 14, Failures: 2, Unowned: 2},
+		Bytes: &Imbalance{1.25, 1.5, 1.5}, Moves: 4, Undone: 2, Copied: 6, Stored: 14, Failures: 2, Unowned: 2,
+		rounds: 6},
 		ScoreOf(run, run))
 }
 
