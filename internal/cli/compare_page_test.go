@@ -47,3 +47,13 @@ func TestWorkloadsPage(t *testing.T) {
 	_, commands := runPage(t, string(page), t.TempDir())
 	require.Equal(t, 2, commands)
 }
+
+// docs/strategies/callers.md shows what its command prints, and its example scenarios hold.
+func TestCallersPage(t *testing.T) {
+	docs := filepath.Join("..", "..", "docs", "strategies")
+	page, err := os.ReadFile(filepath.Join(docs, "callers.md"))
+	require.NoError(t, err)
+	_, commands := runPage(t, string(page), t.TempDir())
+	require.Equal(t, 1, commands)
+	drover(t, 0, "strategy", "test", "builtin:balanced", filepath.Join(docs, "overload.toml"))
+}

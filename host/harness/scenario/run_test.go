@@ -140,6 +140,8 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 		{failing + "op = \"play\"\nrounds = 2\n", "failures_at_most", `3`, `2`, lab.CheckValid, nil, nil},
 	}
 	// a has all six shards in the first of four rounds, and two from then on.
+	const waiting = "nodes = 3\nshards = 6\nop = \"play\"\nrounds = 20\n" +
+		"workload = { callers = 1, think_ms = 0, service_rate = 100 }\n"
 	loaded := "nodes = 3\ncounts = [6, 0, 0]\nop = \"play\"\nrounds = 4\nworkload = { rate = 1_000_000 }\n"
 	rows = append(rows,
 		row{loaded, "traffic_imbalance_at_most", `1.7`, `1.4`, lab.CheckEven, nil, nil},
@@ -149,6 +151,8 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 		row{strings.Replace(loaded, "counts = [6, 0, 0]", `owners = ["a", "b", "c", "a", "b", ""]`, 1),
 			"bytes_imbalance_at_most", `1`, `9`, lab.CheckHomes, nil, lab.Native("still", still{})},
 		row{loaded, "copied_at_most", `0.67`, `0.66`, lab.CheckMostMoves, nil, nil},
+		row{waiting, "throughput_at_least", `90`, `110`, lab.CheckEven, nil, nil},
+		row{waiting, "p99_ms_at_most", `60`, `30`, lab.CheckEven, nil, nil},
 		row{loaded, "undone_at_most", `0`, `2`, lab.CheckOscillates, nil, bad},
 	)
 	for doc, after := range map[string]struct{ counts, owners, on, empty string }{

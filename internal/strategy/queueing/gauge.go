@@ -49,6 +49,10 @@ func (g *gauge) record(arrived, done float64, failed bool) {
 func (g *gauge) endPeriod(length float64) {
 	g.current.length = length
 	g.periods = appendToWindow(g.periods, g.current)
+	g.keepSolo()
+}
+
+func (g *gauge) keepSolo() {
 	if g.current.solo > 0 {
 		g.solo = appendToWindow(g.solo, g.current.soloWork/g.current.solo)
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// Timeout is how many seconds a caller waits for a reply.
+	// Timeout is how many seconds a caller waits for a reply: the default of service.timeout.
 	Timeout = 5.0
 	// failureCost is the part of its service time that a failing message takes.
 	failureCost = 0.1
@@ -87,9 +87,14 @@ func New(seed uint64, types []*Type) *Network {
 
 // Second plays one second, and adds what the callers got to a tally. nodes must include all owners.
 func (n *Network) Second(nodes []*Node, into *Tally) {
-	if !n.warm { // the queues fill in a second that does not count
+	if !n.warm { // the queues fill in a second of which only the service times count
 		n.warm = true
 		n.play(nodes, &Tally{})
+		for _, node := range nodes {
+			for k := range node.gauges {
+				node.gauges[k].keepSolo()
+			}
+		}
 	}
 	var second Tally
 	length := n.play(nodes, &second)

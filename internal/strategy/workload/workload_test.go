@@ -36,9 +36,19 @@ func sum[T uint32 | uint64](values []T) (total float64) {
 
 // Users' scenario files assert on these loads, so they must not change between platforms or releases.
 func TestPresetsAreStable(t *testing.T) {
-	h := sha256.New()
+	h, withCallers := sha256.New(), sha256.New()
 	for _, name := range Presets() {
-		load := preset(t, name, nil).For(500)
+		spec := preset(t, name, nil)
+		load := spec.For(500)
+		if spec.HasCallers() {
+			run, err := lab.Simulate(t.Context(), lab.Native("leastshard", leastshard.Strategy{}),
+				lab.NewCluster(3, 30).Even(), lab.Options{Rounds: 2, Workload: spec.For(30), Service: spec.Service(30)})
+			require.NoError(t, err)
+			end, err := run.End.Snapshot()
+			require.NoError(t, err)
+			fmt.Fprint(withCallers, *lab.ServedIn(run), end.Load, end.Nodes[0].Load.Delay)
+			continue
+		}
 		for _, round := range []int{1, 5, 21} {
 			actual, reported := load(round)
 			fmt.Fprint(h, actual.Rate, actual.Bytes, reported.Rate, reported.Bytes, reported.Entities, reported.Write,
@@ -46,6 +56,7 @@ func TestPresetsAreStable(t *testing.T) {
 		}
 	}
 	assert.Equal(t, "74cb69b295278f7c", fmt.Sprintf("%x", h.Sum(nil)[:8]))
+	assert.Equal(t, "ee24305d0bcd55a6", fmt.Sprintf("%x", withCallers.Sum(nil)[:8]))
 }
 
 func TestPow(t *testing.T) {

@@ -1,0 +1,40 @@
+package workload
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/host/harness/lab"
+)
+
+func TestCosts(t *testing.T) {
+	// Both copy a percentage of the state.
+	paced := func(imbalance float64, copied uint64, rounds int) Score {
+		return Score{Imbalance: &Imbalance{Mean: imbalance}, Copied: copied, Stored: 100, rounds: rounds}
+	}
+	waiting := func(throughput, p99, failed float64, copied uint64) Score {
+		s := paced(1, copied, 300)
+		s.Served = &lab.Served{Throughput: throughput, P99: p99, Failed: failed}
+		return s
+	}
+	trapped := waiting(9000, 1, 0, 0)
+	trapped.Failures = 1
+	for name, tc := range map[string]struct {
+		scores []Score
+		costs  []float64
+		ranks  []int
+	}{
+		"chasing hot spots":  {[]Score{paced(1.5, 600, 300), paced(1.7, 0, 300)}, []float64{2.1, 1.7}, []int{2, 1}},
+		"copies are a rate":  {[]Score{paced(1, 600, 3000), paced(1, 100, 3)}, []float64{1.06, 1.1}, []int{2, 1}},
+		"throughput":         {[]Score{waiting(100, 9, 0, 0), waiting(200, 9, 0, 50)}, []float64{2, 1.05}, []int{2, 1}},
+		"p99":                {[]Score{waiting(100, 16, 0, 0), waiting(100, 1, 0, 0)}, []float64{2, 1}, []int{2, 1}},
+		"failed messages":    {[]Score{waiting(100, 9, 0.5, 0), waiting(100, 9, 0, 0)}, []float64{2, 1}, []int{2, 1}},
+		"a trap sets no bar": {[]Score{trapped, waiting(100, 9, 0, 0)}, []float64{0, 1}, []int{0, 1}},
+	} {
+		first, second := tc.scores[0], tc.scores[1]
+		SetCosts([][]*Score{{&first}, {&second}, {nil}}, []*Score{&tc.scores[0], &tc.scores[1], nil})
+		assert.Equal(t, tc.costs, []float64{tc.scores[0].Cost, tc.scores[1].Cost}, name)
+		assert.Equal(t, tc.ranks, Rank(tc.scores), name)
+	}
+}
