@@ -247,7 +247,7 @@ func (m *modelCase) measure(c *cluster) (throughput, p99 float64) {
 // The simulator predicts the throughput and the p99 latency of real nodes whose services have a known rate. The test
 // logs the table of docs/strategies/callers.md. Only -e2e.bounds judges the error, since a stall adds to it.
 func TestLongModel(t *testing.T) {
-	c := newCluster(t, append(slices.Clone(calm), "raft.activate_after=0s")...)
+	c := newCluster(t, calm...)
 	var services []*pacedService
 	for i, name := range []string{"a", "b", "c"} {
 		services = append(services, &pacedService{random: rand.New(rand.NewPCG(2, uint64(i)))})
@@ -267,6 +267,11 @@ func TestLongModel(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		n.awaitReady()
+	}
+	eventually(t, "the newest cluster version is active", func() error {
+		return c.nodes[0].do(http.MethodPost, "/cluster/upgrade", nil, nil)
+	})
+	for _, n := range c.nodes {
 		eventually(t, "the service answers", func() error {
 			return n.do(http.MethodPost, "/entities/job/first", []byte(`{"run":1}`), nil)
 		})

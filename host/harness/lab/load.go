@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding/placement"
 )
 
 // RoundLoad is how a placement served the workload of one round. It is measured before the round's rebalance, so a
@@ -16,10 +17,11 @@ type RoundLoad struct {
 	Traffic float64 `json:"traffic"`
 	Bytes   float64 `json:"bytes"`
 
-	Stored  uint64 `json:"stored"`  // bytes of all shards
-	Copied  uint64 `json:"copied"`  // bytes of the owners and standbys that went to a node without a replica
-	Undone  int    `json:"undone"`  // moves back to a node that a move left at most 15 rounds earlier
-	Unowned int    `json:"unowned"` // shards that allocate left without an owner, or on a node that drains or leaves
+	Stored   uint64 `json:"stored"`             // bytes of all shards
+	Copied   uint64 `json:"copied"`             // bytes of the owners and standbys that went to a node without a replica
+	Undone   int    `json:"undone"`             // moves back to a node that a move left at most 15 rounds earlier
+	Unowned  int    `json:"unowned"`            // shards that allocate left without an owner, or on a node that drains or leaves
+	Deferred int    `json:"deferred,omitempty"` // moves that exceeded Options.CopyBudget
 
 	Served *Served `json:"served,omitempty"` // nil without a Service
 }
@@ -37,6 +39,7 @@ type meter struct {
 	actual, reported pluginapi.ShardLoads
 	load             *RoundLoad  // of this round
 	served           *servedType // nil without a Service
+	budget           placement.CopyBudget
 
 	holder []string          // by shard, the node with its state; it outlasts the owner in a move without a target
 	known  []bool            // by shard: an owner has reported its load

@@ -190,3 +190,17 @@ func TestStrategyPlacesStandbys(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, []lab.Cycle{{Length: 2}}, run.Cycles)
 }
+
+func TestCopyBudget(t *testing.T) {
+	all := []pluginapi.Move{{Shard: 0, Target: 1}, {Shard: 1, Target: 1}, {Shard: 2, Target: 1}, {Shard: 3, Target: 1}}
+	s := &scripted{moves: map[int][]pluginapi.Move{1: all},
+		standbys: map[int][]pluginapi.StandbyMove{2: {{Shard: 2, From: 2, To: 1}}}}
+	c := lab.NewCluster(3, 4).AllOn("a").Standby("c", 0, 1, 2).Standby("b", 3)
+	run := s.play(t, c, pluginapi.ShardLoads{Bytes: slices.Repeat([]uint64{1 << 30}, 4)},
+		lab.Options{Rounds: 2, CopyBudget: 30})
+	assert.Equal(t, []string{"b", "b", "a", "b"},
+		[]string{run.End.Owner(0), run.End.Owner(1), run.End.Owner(2), run.End.Owner(3)},
+		"the second copy overdraws the budget, and the move to a standby is free")
+	assert.Equal(t, []int{1, 1}, []int{run.Rounds[0].Load.Deferred, run.Rounds[1].Load.Deferred})
+	assert.Empty(t, run.Rounds[1].Standbys)
+}

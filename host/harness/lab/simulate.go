@@ -102,6 +102,9 @@ type Options struct {
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
 	// Service, if not nil, adds callers that wait and nodes with a service rate. It needs a Workload.
 	Service *Service
+	// CopyBudget is sharding.copy_budget: the percentage of a type's state that its rebalances may copy in an hour.
+	// 0 is no limit. It needs a Workload.
+	CopyBudget int
 }
 
 // NodeShare is what one node has at the end of a round.
@@ -670,6 +673,9 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 		return err
 	}
 	w.run.note(r, a, w.c)
+	if w.meter != nil && w.o.CopyBudget > 0 {
+		w.meter.afford(a, w.o.CopyBudget)
+	}
 	r.Moves, r.Standbys = append(r.Moves, a.Moves...), a.Standbys
 	w.placeStandbys(a.Standbys)
 	for _, m := range a.Moves {

@@ -54,6 +54,7 @@ func (r *Round) merge(typ string, other *Round) {
 	l := r.Load
 	l.Stored, l.Copied = l.Stored+other.Load.Stored, l.Copied+min(other.Load.Copied, math.MaxUint64-l.Copied)
 	l.Undone, l.Unowned = l.Undone+other.Load.Undone, l.Unowned+other.Load.Unowned
+	l.Deferred += other.Load.Deferred
 }
 
 // jointImbalance is RoundLoad.Traffic and Bytes of the shards of all types. A message counts by its cost.

@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/sharding/placement"
 )
 
 // workload reads the workload of a play: the name of a preset, or a table of keys that override a preset.
@@ -34,10 +35,16 @@ func (p *parser) workload(step *table, s *Step) {
 			strings.Join(workload.Presets(), ", "))
 		return
 	}
-	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "other_types"))
+	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "copy_budget", "other_types"))
 	p.setKeys(t, &spec)
 	if n, ok := t.number("standby", 0, 2); ok {
 		s.standbys = int(n)
+	}
+	if spec.HasCallers() { // the others were released without a budget, and must give the same placements
+		s.Play.CopyBudget = placement.DefaultCopyBudget
+	}
+	if n, ok := t.number("copy_budget", 0, 1_000_000); ok {
+		s.Play.CopyBudget = int(n)
 	}
 	s.Play.Workload = spec.For(p.world.shards)
 	p.service(t, spec, s)

@@ -226,6 +226,9 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
+	if r.Load != nil && r.Load.Deferred > 0 {
+		line("", "the copy budget deferred %s", command.Counted(r.Load.Deferred, "move"))
+	}
 	if r.Load != nil && r.Load.Served != nil {
 		cells := servedCells(r.Load.Served)
 		line("callers", "throughput: %s; p99: %s; failed: %s", cells[0], cells[1], cells[2])

@@ -27,8 +27,9 @@ type Score struct {
 	Failures  int        `json:"failures"` // calls without a decision
 	Unowned   int        `json:"unowned"`  // the most shards that a round left without an owner
 
-	Served *lab.Served `json:"served,omitempty"` // nil without callers
-	Cost   float64     `json:"cost,omitempty"`   // what Rank orders by; see SetCosts
+	Deferred int         `json:"deferred,omitempty"` // moves that exceeded the copy budget, each time they were planned
+	Served   *lab.Served `json:"served,omitempty"`   // nil without callers
+	Cost     float64     `json:"cost,omitempty"`     // what Rank orders by; see SetCosts
 
 	rounds int
 }
@@ -50,6 +51,7 @@ func ScoreOf(runs ...*lab.Run) Score {
 			}
 			loads, stored = append(loads, r.Load), r.Load.Stored
 			s.Moves, s.Undone, s.Unowned = s.Moves+len(r.Moves), s.Undone+r.Load.Undone, max(s.Unowned, r.Load.Unowned)
+			s.Deferred += r.Load.Deferred
 			s.Copied += min(r.Load.Copied, math.MaxUint64-s.Copied)
 		}
 		s.Stored += min(stored, math.MaxUint64-s.Stored)
