@@ -118,7 +118,7 @@ func (m *modelCase) typeName() string {
 
 // signals averages what a strategy is told of node c. As a strategy, it moves nothing.
 type signals struct {
-	sums  [5]float64
+	sums  [4]float64
 	calls float64
 }
 
@@ -128,7 +128,7 @@ func (s *signals) Allocate(*pluginapi.Snapshot, []uint32) (pluginapi.Homes, erro
 
 func (s *signals) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	l := &in.Nodes[in.NodeIndex("c")].Load
-	for i, f := range []pluginapi.Figure{l.Busy, l.Handled, l.ServiceTime, l.Delay, l.Work} {
+	for i, f := range []pluginapi.Figure{l.Busy, l.Handled, l.ServiceTime, l.Delay} {
 		s.sums[i] += float64(f.Value)
 	}
 	s.calls++
@@ -137,8 +137,8 @@ func (s *signals) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
 
 func (s *signals) String() string {
 	mean := func(i int) float64 { return s.sums[i] / s.calls / 1000 }
-	return fmt.Sprintf("busy %.0f %%, handled %.0f/s, service time %.1f ms, delay %.1f ms, work %.0f ms/s",
-		mean(0)/10, mean(1), mean(2), mean(3), mean(4))
+	return fmt.Sprintf("busy %.0f %%, handled %.0f/s, service time %.1f ms, delay %.1f ms",
+		mean(0)/10, mean(1), mean(2), mean(3))
 }
 
 // predict plays the case in the simulator.
@@ -205,7 +205,7 @@ func (m *modelCase) place(c *cluster) {
 	})
 }
 
-// measure returns the throughput of real callers, and their p99 in milliseconds. Each has its own entity in each shard.
+// measure returns the throughput of real callers, and their p99 in milliseconds. They share no entity.
 func (m *modelCase) measure(c *cluster) (throughput, p99 float64) {
 	var paths [modelShards][]string
 	for i := range 100 * modelShards * m.callers {

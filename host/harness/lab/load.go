@@ -17,11 +17,12 @@ type RoundLoad struct {
 	Traffic float64 `json:"traffic"`
 	Bytes   float64 `json:"bytes"`
 
-	Stored   uint64 `json:"stored"`             // bytes of all shards
-	Copied   uint64 `json:"copied"`             // bytes of the owners and standbys that went to a node without a replica
-	Undone   int    `json:"undone"`             // moves back to a node that a move left at most 15 rounds earlier
-	Unowned  int    `json:"unowned"`            // shards that allocate left without an owner, or on a node that drains or leaves
-	Deferred int    `json:"deferred,omitempty"` // moves that exceeded Options.CopyBudget
+	Stored  uint64 `json:"stored"`  // bytes of all shards
+	Copied  uint64 `json:"copied"`  // bytes of the owners and standbys that went to a node without a replica
+	Undone  int    `json:"undone"`  // moves back to a node that a move left at most 15 rounds earlier
+	Unowned int    `json:"unowned"` // shards that allocate left without an owner, or on a node that drains or leaves
+
+	Deferred int `json:"deferred,omitempty"` // moves that exceeded Options.CopyBudget
 
 	Served *Served `json:"served,omitempty"` // nil without a Service
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/droverhq/drover/internal/strategy/workload"
 )
 
-var rankingRule = fmt.Sprintf(`Cost measures throughput, p99 and failures against the best, or is the imbalance without callers.
+var rankingRule = fmt.Sprintf(
+	`Cost measures throughput, p99 and failures against the best, or is the imbalance without callers.
 Copying all state once in ten minutes adds %v.
 The lowest cost wins. Within %v of it, fewer bytes copied win, then fewer moves.
 A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.CopyPrice, workload.Margin)

@@ -87,7 +87,7 @@ const (
 	Margin = 0.05
 	// CopyPrice is the cost of copying all state once in copyPeriod.
 	CopyPrice = 0.1
-	// copyPeriod is ten minutes, in rounds. A shorter run counts as that long, because the gain of its moves outlasts it.
+	// copyPeriod is ten minutes, in rounds. A shorter run counts as that long: the gain of a move outlasts it.
 	copyPeriod = 300
 )
 
