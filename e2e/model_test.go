@@ -244,6 +244,27 @@ func (m *modelCase) measure(c *cluster) (throughput, p99 float64) {
 	return float64(len(all)) / modelFor.Seconds(), 1000 * all[len(all)*99/100].Seconds()
 }
 
+// check plays the case on real nodes and in the simulator, and logs both.
+func (m *modelCase) check(c *cluster, services []*pacedService) {
+	t := c.t
+	for i, slow := range []float64{1, 1, m.slow} {
+		services[i].pace(slow, m.constant)
+	}
+	m.place(c)
+	throughput, p99 := m.measure(c)
+	recorded := m.recorded(c)
+	model, predicted := m.predict(t)
+	throughputError, p99Error := model.Throughput/throughput-1, model.P99/p99-1
+	t.Logf("| %s | %v | %d | %.0f | %.0f (%+.0f %%) | %.0f | %.0f (%+.0f %%) |", m.name, m.counts, m.callers,
+		throughput, model.Throughput, 100*throughputError, p99, model.P99, 100*p99Error)
+	t.Logf("node c, real:  %v", recorded)
+	t.Logf("node c, model: %v", predicted)
+	if *bounds && !m.constant && !m.batched {
+		assert.LessOrEqual(t, math.Abs(throughputError), 0.15, "throughput")
+		assert.LessOrEqual(t, math.Abs(p99Error), 0.35, "p99")
+	}
+}
+
 // The simulator predicts the throughput and the p99 latency of real nodes whose services have a known rate. The test
 // logs the table of docs/strategies/callers.md. Only -e2e.bounds judges the error, since a stall adds to it.
 func TestLongModel(t *testing.T) {
@@ -289,21 +310,6 @@ func TestLongModel(t *testing.T) {
 		{name: "heavy load, constant service time", counts: even, callers: 36, think: think, slow: 1, constant: true},
 		{name: "heavy load, batches", counts: even, callers: 36, think: think, slow: 1, batched: true},
 	} {
-		for i, slow := range []float64{1, 1, m.slow} {
-			services[i].pace(slow, m.constant)
-		}
-		m.place(c)
-		throughput, p99 := m.measure(c)
-		recorded := m.recorded(c)
-		model, predicted := m.predict(t)
-		throughputError, p99Error := model.Throughput/throughput-1, model.P99/p99-1
-		t.Logf("| %s | %v | %d | %.0f | %.0f (%+.0f %%) | %.0f | %.0f (%+.0f %%) |", m.name, m.counts, m.callers,
-			throughput, model.Throughput, 100*throughputError, p99, model.P99, 100*p99Error)
-		t.Logf("node c, real:  %v", recorded)
-		t.Logf("node c, model: %v", predicted)
-		if *bounds && !m.constant && !m.batched {
-			assert.LessOrEqual(t, math.Abs(throughputError), 0.15, "%s: throughput", m.name)
-			assert.LessOrEqual(t, math.Abs(p99Error), 0.35, "%s: p99", m.name)
-		}
+		t.Run(m.name, func(t *testing.T) { m.check(&cluster{t: t, nodes: c.nodes}, services) })
 	}
 }
