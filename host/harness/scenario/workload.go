@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/sharding/placement"
 )
 
 // workload reads the workload of a play: the name of a preset, or a table of keys that override a preset.
@@ -34,8 +35,23 @@ func (p *parser) workload(step *table, s *Step) {
 			strings.Join(workload.Presets(), ", "))
 		return
 	}
-	known := append(workload.Keys(), "preset", "standby")
-	p.unknownKeys(t, known)
+	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "copy_budget", "other_types"))
+	p.setKeys(t, &spec)
+	if n, ok := t.number("standby", 0, 2); ok {
+		s.standbys = int(n)
+	}
+	if spec.HasCallers() { // the others were released without a budget, and must give the same placements
+		s.Play.CopyBudget = placement.DefaultCopyBudget
+	}
+	if n, ok := t.number("copy_budget", 0, 1_000_000); ok {
+		s.Play.CopyBudget = int(n)
+	}
+	s.Play.Workload = spec.For(p.world.shards)
+	p.service(t, spec, s)
+}
+
+// setKeys changes a workload by the keys of a table.
+func (p *parser) setKeys(t *table, spec *workload.Spec) {
 	for _, key := range slices.Sorted(maps.Keys(t.m)) {
 		if slices.Contains(workload.Keys(), key) {
 			if err := spec.Set(key, t.m[key]); err != nil {
@@ -43,10 +59,6 @@ func (p *parser) workload(step *table, s *Step) {
 			}
 		}
 	}
-	if n, ok := t.number("standby", 0, 2); ok {
-		s.standbys = int(n)
-	}
-	s.Play.Workload = spec.For(p.world.shards)
 }
 
 // workloadExpectations are the keys of the table expect that need a workload.
@@ -58,6 +70,11 @@ func (p *parser) fitsWorkload(step, expect *table, s *Step) {
 	_, has := step.m["workload"]
 	if _, given := expect.m["cycles"]; given && has && s.Op == Play {
 		p.fail(expect.child("cycles"), "a workload changes the load in every round: expect undone_at_most instead")
+	}
+	for _, key := range []string{"throughput_at_least", "p99_ms_at_most"} {
+		if _, given := expect.m[key]; given && s.Op == Play {
+			p.needsCallers(expect.child(key), step, s)
+		}
 	}
 	for _, key := range workloadExpectations {
 		if _, given := expect.m[key]; given && !has && s.Op == Play {
