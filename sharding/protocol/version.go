@@ -18,7 +18,8 @@ import (
 //	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
 //	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
 //	7  dropping a type; trace contexts in messages
-//	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation; compressed map updates
+//	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
+//	   compressed map updates; logs of entities
 const (
 	Version       = 8
 	OldestVersion = 1
