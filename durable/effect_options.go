@@ -25,6 +25,9 @@ type EffectOptions struct {
 	Attempts int
 	// Context comes back through Turn.AnswerContext. Its JSON has at most 16 KiB.
 	Context any
+	// LogAfter, if set, makes EffectLog return the log's entries after this position, up to the last one of this turn.
+	// If they have more than 4 MiB, the answer is the refusal "too-large".
+	LogAfter *uint64
 }
 
 // StartWith is Start with options.
@@ -73,6 +76,9 @@ type options struct {
 	Timeout  int64  `cbor:"1,keyasint,omitempty"` // ms
 	Attempts int    `cbor:"2,keyasint,omitempty"`
 	Context  string `cbor:"3,keyasint,omitempty"` // JSON
+	// The positions of the log that an effect gets, both inclusive.
+	LogFrom uint64 `cbor:"4,keyasint,omitempty"`
+	LogTo   uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 // orNil returns nil for options that are not set, so that their row stays as older releases write it.
@@ -100,12 +106,28 @@ func (s *sending) options() options {
 }
 
 func optionsOf(f contract.Effect) *options {
-	return options{ID: f.ID, Timeout: f.Timeout, Attempts: f.Attempts, Context: string(f.Context)}.orNil()
+	o := options{ID: f.ID, Timeout: f.Timeout, Attempts: f.Attempts, Context: string(f.Context)}
+	if f.Log != nil {
+		o.LogFrom = f.Log.After + 1
+	}
+	return o.orNil()
+}
+
+func (o options) logRange() *contract.LogRange {
+	if o.LogFrom == 0 {
+		return nil
+	}
+	return &contract.LogRange{After: o.LogFrom - 1}
 }
 
 // setOptions applies options to the latest Send or effect.
 func (w *work) setOptions(o EffectOptions) {
 	f := contract.Effect{ID: o.ID, Timeout: (o.Timeout + time.Millisecond - 1).Milliseconds(), Attempts: o.Attempts}
+	if o.LogAfter != nil {
+		if f.Log = (&contract.LogRange{After: min(*o.LogAfter, contract.MaxPosition)}); w.next == 0 {
+			w.fail(errNoLogs)
+		}
+	}
 	var err error
 	if o.Context != nil {
 		f.Context, err = checkedJSON(&o.Context)

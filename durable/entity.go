@@ -24,6 +24,7 @@ type entity[S any] struct {
 	stateErr error    // why the state cannot be read
 	damage   *damage  // other rows that cannot be read
 
+	entryBits  byte // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
 	batches    bool // it has rows of cluster version 4
 	alarms     map[string]*alarm
 	alarmBytes int // of their payloads
@@ -76,6 +77,8 @@ func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		e.administer(in, &out)
 	case e.damage != nil:
 		out.Err = unreadable(in.Context, e.damage.err)
+	case hasFormat(in.Payload, keeper.FormatLog):
+		e.serveLog(in, &out)
 	case in.Ended != nil:
 		e.ended(in, &out)
 	case in.Payload == nil:

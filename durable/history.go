@@ -109,7 +109,7 @@ const (
 // past reads a page of events from what lies aside.
 func (e *entity[S]) past(after uint64) (events []happenedAt, more bool, err error) {
 	last := e.meta.Event
-	after = max(after, e.meta.Over, last-min(last, e.kind.history))
+	after = max(after, e.expired(last))
 	if after >= last {
 		return nil, false, nil
 	}

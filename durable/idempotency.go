@@ -29,6 +29,8 @@ type record struct {
 	Text    string `cbor:"4,keyasint,omitempty"` // of an error that was returned with Keep
 	// Canonical is the fingerprint of the payload, if that differs from Sum.
 	Canonical uint64 `cbor:"5,keyasint,omitempty"`
+	// LogAfter is the latest position of the log before the command ran. It is written from cluster version 8 on.
+	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
 }
 
 // records is what an entity knows in memory about its idempotency records.
@@ -70,17 +72,18 @@ func (e *entity[S]) execute(in *sharding.Incoming, out *output) result {
 	if !client.IsZero() || seq != 0 {
 		c.key, c.automatic = keyText(client, seq), seq >= keeper.AutomaticSeq
 	}
+	logAfter := max(e.nextPosition(), 1) - 1
 	r := e.run(in, c, out)
 	if c.key != "" && (!c.automatic || !r.read) {
-		e.record(recordKey(client, seq), in, r, out)
+		e.record(recordKey(client, seq), in, r, logAfter, out)
 	}
 	r.replyTo(out)
 	return r
 }
 
 // record stores the reply to a request, if it is final.
-func (e *entity[S]) record(key []byte, in *sharding.Incoming, r result, out *output) {
-	rec := record{Reply: r.reply, Refused: r.refusal()}
+func (e *entity[S]) record(key []byte, in *sharding.Incoming, r result, logAfter uint64, out *output) {
+	rec := record{Reply: r.reply, Refused: r.refusal(), LogAfter: logAfter}
 	switch {
 	case rec.Refused != nil:
 	case !r.committed:

@@ -71,6 +71,7 @@ func (e *entity[S]) keep(w *work, out *output) error {
 	} else {
 		e.keepState(w, change, out)
 	}
+	e.keepLog(w, out)
 	if len(w.alarms) > 0 { // sorting nothing allocates
 		for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
 			e.setAlarm(name, w.alarms[name], out)
@@ -80,7 +81,9 @@ func (e *entity[S]) keep(w *work, out *output) error {
 		e.cancelEffects(w.cancels, out)
 	}
 	for _, s := range w.sends {
-		s.trace = w.trace
+		if s.trace = w.trace; s.options().LogFrom > 0 {
+			s.Options.LogTo = e.meta.Event
+		}
 		e.enqueue(w.entity.Epoch(), s, out)
 	}
 	return nil
@@ -166,8 +169,8 @@ const rowOverhead = 96
 
 // fits checks that the store will accept the record, so that a command that is too large fails like any other.
 func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
-	rows := len(out.Rows) + len(c.events) + len(w.sends) + len(w.alarms) + 4
-	size := w.reserve + out.bytes + c.bytes + rows*(len(w.entity.ID())+rowOverhead)
+	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + 4
+	size := w.reserve + out.bytes + c.bytes + appendedBytes(w.appends) + rows*(len(w.entity.ID())+rowOverhead)
 	if c.changed {
 		size += len(c.kept.all)
 	} else if out.stateAt > 0 {
@@ -206,7 +209,7 @@ func (e *entity[S]) keepState(w *work, c stateChange, out *output) {
 		}
 		e.log.noSnapshot = e.log.noSnapshot || c.postponed
 	}
-	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, c.last-min(c.last, e.kind.history)))
+	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, e.expired(c.last)))
 }
 
 func tooLarge(w *work, what string, size, most int) error {

@@ -28,8 +28,8 @@ type Options[S any] struct {
 	IdleAfter time.Duration
 	// MaxLive bounds the entities that a node has in memory. Default 0: no bound.
 	MaxLive int
-	// History is how many events of an entity are kept for the function History: the latest so many. Default 0: an
-	// event goes once the state that includes it is kept.
+	// History is how many events of an entity are kept for the function History, and shown as its log: the latest so
+	// many. Default 0: an event goes once the state that includes it is kept.
 	History int
 }
 

@@ -100,6 +100,11 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 	case rowRecord:
 		e.records.add(r.Key)
 		return nil
+	case rowLog:
+		if len(r.Value) == 1 && r.Value[0] > 0 {
+			e.entryBits = r.Value[0]
+			return nil
+		}
 	case rowFormat:
 		if e.batches = bytes.Equal(r.Value, []byte{e.kind.format()}); e.batches {
 			return nil

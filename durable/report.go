@@ -28,7 +28,8 @@ type item struct {
 }
 
 func (e *entity[S]) report(op keeper.Op) keeper.Report {
-	r := keeper.Report{Kind: e.kind.name, Exists: !e.isNew(), Stuck: e.Stuck(), Work: []keeper.Work{}}
+	exists := !e.isNew() || e.meta.Over < e.meta.Event
+	r := keeper.Report{Kind: e.kind.name, Exists: exists, Stuck: e.Stuck(), Work: []keeper.Work{}}
 	if err := e.Unreadable(); err != nil {
 		r.Exists, r.Unreadable = true, errorText(err)
 	}

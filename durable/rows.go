@@ -15,17 +15,19 @@ import (
 //
 //	a name             an alarm
 //	k client, seq (8)  an idempotency record; read on demand
+//	l                  entity.entryBits, once it has appended to its log; older releases refuse an entity with this row
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
 //	s                  the version of the state's type (uvarint), then the state
 //	v                  batchFormat or serviceFormat; older releases refuse an entity with this row
-//	0xff number (8)    an event; those after the stored state are read by Load
+//	0xff number (8)    an event or an entry of the log; those after the stored state are read by Load
 //	0xff p sender      what a sender has delivered; read on demand
 //
-// The rows v and 0xff p are written only once cluster version 4 is active.
+// The rows v and 0xff p are written only once cluster version 4 is active, and l once version 8 is.
 const (
 	rowAlarm  = 'a'
 	rowRecord = 'k'
+	rowLog    = 'l'
 	rowMeta   = 'm'
 	rowOpen   = 'o'
 	rowState  = 's'

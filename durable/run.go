@@ -79,6 +79,7 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 		key:    c.key,
 		kind:   e.kind,
 		past:   e.past,
+		next:   e.nextPosition(),
 	}
 	w.queued, w.noReply, w.context = c.queued, c.queued && !c.wantsReply, c.context
 	w.emit = func(h happened) error {
@@ -138,7 +139,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 	if w.perItem {
 		w.fail(e.checkAlarms(w))
 	}
-	switch {
+	switch w.fail(e.checkLog(w)); {
 	case w.err != nil:
 		return w.err
 	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.allowsOptions():

@@ -35,7 +35,7 @@ func (e *entity[S]) startReady(in *sharding.Incoming, out *output) {
 	}
 	for s := o.effects.ready(e.now); s != nil; s = o.effects.ready(e.now) {
 		o.effects.begin(s)
-		start := e.effect(s)
+		start := e.effect(in.Context, s)
 		if tracer, ok := in.System.(keeper.Tracer); ok && s.trace != "" {
 			start = traceEffect(tracer, s.trace, start)
 		}
@@ -126,7 +126,7 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 }
 
 // effect makes one attempt at an effect.
-func (e *entity[S]) effect(s *sending) sharding.Start {
+func (e *entity[S]) effect(of sharding.Context, s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
 	this := contract.Attempt{
 		Number:  s.attempt(),
@@ -138,7 +138,8 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 	if e.remote != nil {
 		effect, timeout = e.remote.effect, 0 // see contract.Service
 	}
-	do := func(ctx context.Context, _ sharding.System) ([]byte, error) {
+	typ, id, with := of.Type(), of.ID(), s.options()
+	do := func(ctx context.Context, system sharding.System) ([]byte, error) {
 		if effect == nil {
 			return nil, fmt.Errorf("the kind has no effect %q any more: add durable.Outside", name)
 		}
@@ -147,7 +148,7 @@ func (e *entity[S]) effect(s *sending) sharding.Start {
 			ctx, cancel = context.WithTimeout(ctx, timeout)
 			defer cancel()
 		}
-		reply, err := effect(contract.WithAttempt(ctx, this), key, payload)
+		reply, err := effect(withLog(contract.WithAttempt(ctx, this), system, typ, id, with), key, payload)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil && this.Timeout == 0 {
 			err = fmt.Errorf("%w: a try may take %s (Options.EffectTimeout)", err, timeout)
 		}

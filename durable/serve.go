@@ -71,6 +71,7 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ctx = withTrace(contract.WithAttempt(ctx, contract.Attempt{Number: r.Attempt}), r.Traceparent, r.Tracestate)
+	ctx = contract.WithLog(ctx, func(context.Context) ([]contract.Entry, error) { return r.Log, nil })
 	var value []byte
 	err := recovered(log, func() (err error) {
 		value, err = effect(ctx, r.Key, jsonCommand(r.Name, orNull(r.Message)))
@@ -89,7 +90,7 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 func (v *served[S]) Turns(ctx context.Context, log *slog.Logger, typ string, e *contract.Entity, room int,
 ) (*contract.Result, int) {
 	x := &servedContext{Context: ctx, typ: sharding.TypeName(typ), entity: e, log: log}
-	b := &servedBatch[S]{served: v, context: x}
+	b := &servedBatch[S]{served: v, context: x, next: e.Next}
 	if err := recovered(log, func() error { return b.load(e) }); err != nil {
 		res := contract.Failure("the state cannot be read: " + err.Error())
 		if e.Version > v.kind.states.version { // tells the node to try another replica
@@ -101,6 +102,7 @@ func (v *served[S]) Turns(ctx context.Context, log *slog.Logger, typ string, e *
 	for i := range e.Turns {
 		o := b.turn(&e.Turns[i])
 		res.Turns = append(res.Turns, o)
+		b.next += uint64(len(o.Append))
 		if size += outcomeSize(&o); o.Delete {
 			return res, size
 		}
@@ -125,6 +127,7 @@ type servedBatch[S any] struct {
 	stored  []byte // the same with the fields that this program does not know; nil: the entity is new
 	unknown bool   // there are such fields
 	changed bool
+	next    uint64 // position in the log
 }
 
 func (b *servedBatch[S]) undo() error {
@@ -148,6 +151,7 @@ func (b *servedBatch[S]) turn(t *contract.Turn) (o contract.Outcome) {
 		isNew:  b.stored == nil,
 		key:    t.Key,
 		kind:   b.kind,
+		next:   b.next,
 		emit:   func(happened) error { return errors.New("a service has no events: change the state directly") },
 	}
 	w.noReply, w.context = t.Command == "", t.Context
@@ -231,7 +235,7 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 		}
 		return name, message[1:]
 	}
-	o.Delete, o.Cancel = w.deleted, w.cancels
+	o.Delete, o.Cancel, o.Append, o.Trim = w.deleted, w.cancels, w.appends, w.trim
 	if len(w.alarms) > 0 {
 		o.Alarms = make(map[string]*contract.Alarm, len(w.alarms))
 	}
@@ -247,6 +251,7 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 			o.Effects = append(o.Effects, contract.Effect{
 				Name: name, Message: message, Then: s.Then,
 				Context: with.context(), ID: with.ID, Timeout: with.Timeout, Attempts: with.Attempts,
+				Log: with.logRange(),
 			})
 		} else {
 			o.Sends = append(o.Sends, contract.Send{
@@ -263,7 +268,7 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 
 // outcomeSize estimates the bytes of an outcome in an answer.
 func outcomeSize(o *contract.Outcome) int {
-	size := itemSize + len(o.Reply)
+	size := itemSize + len(o.Reply) + appendedBytes(o.Append)
 	if o.Refused != nil {
 		size += len(o.Refused.Text)
 	}

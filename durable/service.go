@@ -118,6 +118,7 @@ func (e *entity[S]) callService(ctx sharding.Context, turns []contract.Turn) (*c
 	s := e.serviceState()
 	result, err := e.remote.service.Turns(ctx, &contract.Entity{
 		ID: e.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
+		Next: e.nextPosition(),
 	})
 	if err != nil {
 		return nil, &unavailable{err}
@@ -149,7 +150,7 @@ func (e *entity[S]) follow(t *Turn, d *decision, read bool) (reply []byte, err e
 		return nil, errors.New("the turn has failed: " + shorten(*o.Failed, maxErrorText))
 	case read && o.HasWork():
 		return nil, errors.New("the service describes the command as a read, and so it must not delete the entity, " +
-			"or start alarms, Sends or effects")
+			"change its log, or start alarms, Sends or effects")
 	case o.Refused != nil:
 		if err = newRefusal(o.Refused.Code, shorten(o.Refused.Text, batchBytes)); !o.Keep || read {
 			return nil, err
@@ -177,6 +178,9 @@ func (e *entity[S]) follow(t *Turn, d *decision, read bool) (reply []byte, err e
 func checkDecision(w *work, d *decision) error {
 	if size := len(d.state.JSON); size > contract.MaxState && !d.outcome.Delete {
 		return tooLarge(w, "the state", size, contract.MaxState)
+	}
+	if err := checkAppends(w, d.outcome.Append); err != nil {
+		return err
 	}
 	for _, sends := range [...][]contract.Send{d.outcome.Sends, d.outcome.Tells} {
 		for _, s := range sends {
@@ -213,7 +217,7 @@ func (e *entity[S]) checkAlarms(w *work) error {
 }
 
 func queueWork(w *work, o *contract.Outcome) {
-	w.cancels = o.Cancel
+	w.cancels, w.appends, w.trim = o.Cancel, o.Append, o.Trim
 	if len(o.Alarms) > 0 {
 		w.alarms = make(map[string]*alarm, len(o.Alarms))
 	}
@@ -248,7 +252,7 @@ func (r *remote) effect(ctx context.Context, key string, payload []byte) ([]byte
 	}
 	switch a, err := r.service.Effect(ctx, r.id, name, message[1:], key); {
 	case err != nil:
-		return nil, err
+		return nil, onTheWay(err) // the log may be too large
 	case a.Refused != nil:
 		// The runtime may relay it.
 		return nil, onTheWay(newRefusal(a.Refused.Code, shorten(a.Refused.Text, batchBytes)))

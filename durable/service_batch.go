@@ -134,6 +134,8 @@ func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *
 		if other += 2*perRow + len(o.Reply); o.Refused != nil {
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}
+		other += len(o.Append)*perRow + appendedBytes(o.Append)
+		optioned = optioned || len(o.Append) > 0 || o.Trim > 0
 		for name, a := range o.Alarms { // unordered: only counts
 			if other += perRow + len(name); a != nil {
 				alarms, alarmBytes = alarms+1, alarmBytes+len(jsonCommand(name, nil))+len(a.Message)

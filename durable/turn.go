@@ -3,6 +3,7 @@ package durable
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"log/slog"
 	"time"
 
@@ -44,11 +45,15 @@ type work struct {
 	context []byte   // see call
 	cancels []string // IDs of effects
 	perItem bool     // it sets an alarm for an item
+
+	next    uint64 // position in the log at the start of the turn; 0 before cluster version 8
+	appends []json.RawMessage
+	trim    uint64
 }
 
 // keeps says that the turn wants something to be kept, beside the state.
 func (w *work) keeps() bool {
-	return w.deleted || len(w.sends)+len(w.alarms)+len(w.events)+len(w.cancels) > 0
+	return w.deleted || w.trim > 0 || len(w.sends)+len(w.alarms)+len(w.events)+len(w.cancels)+len(w.appends) > 0
 }
 
 // known says of what a turn wants whether its kind has the parts for that.
@@ -76,9 +81,9 @@ func (t *Turn) Epoch() sharding.Epoch { return t.on.entity.Epoch() }
 // Logger adds type, shard and id.
 func (t *Turn) Logger() *slog.Logger { return t.on.entity.Logger() }
 
-// Delete removes the entity's state, events and alarms with this turn, except alarms that are set after the call. The
-// next command finds a new entity. Sends and effects of earlier turns still complete, but their answers are discarded.
-// Retries are still recognised.
+// Delete removes the entity's state, events, log and alarms with this turn, except alarms that are set after the call.
+// The next command finds a new entity. Sends and effects of earlier turns still complete, but their answers are
+// discarded. Retries are still recognised.
 func (t *Turn) Delete() { t.on.deleted, t.on.alarms = true, nil }
 
 // askFor is how long an Ask within a turn may take where nobody says so: the entity does nothing else meanwhile.

@@ -40,7 +40,7 @@ func (s *server) warmUp() {
 	for _, name := range s.kind.Commands() {
 		for _, message := range []string{`{}`, `[]`, `""`, `1`} {
 			m := json.RawMessage(message)
-			e := &contract.Entity{ID: "warm-up", Turns: []contract.Turn{
+			e := &contract.Entity{ID: "warm-up", Next: 1, Turns: []contract.Turn{
 				{Command: name, Message: m}, {Alarm: name, Message: m}, {Answer: name, Message: m},
 			}}
 			_, _ = quiet.call(context.Background(), contract.AppendTurns(nil, "warm-up", []*contract.Entity{e}))

@@ -50,6 +50,9 @@ func (s *scanner) entity() *contract.Entity {
 		s.expect(`,"state":`)
 		e.State = s.value()
 	}
+	if s.skip(`,"next":`) {
+		e.Next = s.number(64)
+	}
 	s.expect(`,"turns":[`)
 	for more := true; more; more = s.skip(",") {
 		e.Turns = append(e.Turns, s.turn())

@@ -23,6 +23,7 @@ func newEntityCommand() *cobra.Command {
 		newAskCommand(),
 		newTellCommand(),
 		newEntityWatchCommand(),
+		newEntityLogCommand(),
 		newEntityListCommand(),
 		newInspectCommand(),
 		newStuckCommand(),

@@ -21,6 +21,7 @@ import (
 type EntityWatcher interface {
 	// WatchEntity is that of watch.Hub.
 	WatchEntity(t sharding.TypeName, id string, command []byte) (answers <-chan *watch.Answer, stop func(), err error)
+	LogReader
 }
 
 // Refusal is the data of a watch's event "refused". The code is empty if the command has failed.
@@ -100,13 +101,8 @@ func (s *Server) watchEntity(c *call) error {
 		}
 	}
 	defer s.watches.open.Add(-1)
-	if limit := s.watchLimit(); s.watches.open.Add(1) > limit {
-		c.w.Header().Set("Connection", "close")
-		return &problem.Error{
-			Kind:   problem.Busy,
-			Detail: fmt.Sprintf("this node has reached its limit of %d watches", limit),
-			Hint:   "watch through another node; see docs/reference/limits.md",
-		}
+	if err := s.admitWatch(c); err != nil {
+		return err
 	}
 	answers, stop, err := s.node.WatchEntity(t, id, command)
 	if err != nil {
@@ -122,7 +118,20 @@ func (s *Server) watchEntity(c *call) error {
 	return nil
 }
 
-// watchStream writes the events of one watch.
+// admitWatch counts a watch or a follower as open, even if it refuses it.
+func (s *Server) admitWatch(c *call) error {
+	if limit := s.watchLimit(); s.watches.open.Add(1) > limit {
+		c.w.Header().Set("Connection", "close")
+		return &problem.Error{
+			Kind:   problem.Busy,
+			Detail: fmt.Sprintf("this node has reached its limit of %d watches", limit),
+			Hint:   "watch through another node; see docs/reference/limits.md",
+		}
+	}
+	return nil
+}
+
+// watchStream writes the events of one watch or follower.
 type watchStream struct {
 	*call
 	control *http.ResponseController
@@ -167,7 +176,7 @@ func (w *watchStream) follow(answers <-chan *watch.Answer, g *guard) error {
 	return errWatchesEnd
 }
 
-// send writes an answer. A large one counts against the budget of replies meanwhile.
+// send writes an answer.
 func (w *watchStream) send(a *watch.Answer) (sent bool, err error) {
 	head, data := "data: ", a.Reply
 	if a.Refusal != nil {
@@ -176,6 +185,11 @@ func (w *watchStream) send(a *watch.Answer) (sent bool, err error) {
 			return false, err
 		}
 	}
+	return w.sendData(head, data)
+}
+
+// sendData is write, but large data counts against the budget of replies meanwhile.
+func (w *watchStream) sendData(head string, data []byte) (sent bool, err error) {
 	if len(data) <= unbudgeted {
 		return w.write(head, data), nil
 	}

@@ -107,7 +107,7 @@ var (
 var routes = slices.Concat(
 	baseRoutes, entityAdminRoutes, stuckRoutes, upgradeRoutes, migrationRoutes, replicationRoutes, backupRoutes,
 	watchRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes, entityWatchRoutes, entityListRoutes,
-	healthRoutes, dropRoutes,
+	healthRoutes, dropRoutes, entityLogRoutes,
 )
 
 var baseRoutes = []route{

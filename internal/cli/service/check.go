@@ -78,7 +78,7 @@ func checkService(ctx context.Context, t *targets) *checkResult {
 		{"answer", contract.Turn{Answer: unknown, Message: []byte(`{"value":null}`)}},
 	} {
 		probe.turn.Now = scenario.DefaultStart.UnixMilli()
-		entity := &contract.Entity{ID: "check", Epoch: 1, Turns: []contract.Turn{probe.turn}}
+		entity := &contract.Entity{ID: "check", Epoch: 1, Next: 1, Turns: []contract.Turn{probe.turn}}
 		results, err := s.Turns(ctx, t.main, entity)
 		if err != nil {
 			res.Problems = append(res.Problems, fmt.Sprintf("an unknown %s: %v", probe.what, err))

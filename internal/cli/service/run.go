@@ -214,6 +214,12 @@ func turnText(r *scenario.Record) string {
 			line("alarm %s in %s", name, time.UnixMilli(a.At).Sub(time.UnixMilli(r.Turn.Now)))
 		}
 	}
+	for i, value := range o.Append {
+		line("append %d: %s", r.Next+uint64(i), compactJSON(value))
+	}
+	if o.Trim > 0 {
+		line("trim %d", o.Trim)
+	}
 	for _, s := range o.Sends {
 		line("send %s/%s: %s %s%s", s.Type, s.ID, s.Command, compactJSON(s.Message), thenText(s.Then))
 	}

@@ -16,6 +16,18 @@ import (
 // CheckStored returns why the entities of a type cannot be watched or listed, as far as this node can tell without
 // asking another. operation names the request in the error.
 func (p *Plane) CheckStored(t sharding.TypeName, operation string) error {
+	return p.checkStored(t, operation, protocol.VersionOfServices)
+}
+
+// versionOfLogs is the cluster version from which entities have logs.
+const versionOfLogs = 8
+
+// CheckLogs is CheckStored for reading logs.
+func (p *Plane) CheckLogs(t sharding.TypeName) error {
+	return p.checkStored(t, "reading a log", versionOfLogs)
+}
+
+func (p *Plane) checkStored(t sharding.TypeName, operation string, version uint8) error {
 	s, err := p.region(t)
 	switch active := p.active.Load(); {
 	case err != nil:
@@ -24,12 +36,11 @@ func (p *Plane) CheckStored(t sharding.TypeName, operation string) error {
 		return NotDurable(t)
 	case active == 0:
 		return &problem.Error{Kind: problem.Unavailable, Detail: "this node has not joined its cluster yet"}
-	case active < protocol.VersionOfServices:
+	case uint8(active) < version:
 		return &problem.Error{
-			Kind: problem.Conflict,
-			Detail: fmt.Sprintf("%s needs cluster version %d, and version %d is active", operation,
-				protocol.VersionOfServices, active),
-			Hint: "drover cluster upgrade shows what the next version waits for",
+			Kind:   problem.Conflict,
+			Detail: fmt.Sprintf("%s needs cluster version %d, and version %d is active", operation, version, active),
+			Hint:   "drover cluster upgrade shows what the next version waits for",
 		}
 	}
 	return nil
@@ -40,7 +51,7 @@ func NotDurable(t sharding.TypeName) error {
 	return &problem.Error{
 		Kind:   problem.NotDurable,
 		Detail: fmt.Sprintf("the entities of type %q are not durable", t),
-		Hint:   "only entities with a stored state can be watched and listed: send this one a message instead",
+		Hint:   "only entities with a stored state have logs, and can be watched and listed: send this one a message instead",
 	}
 }
 

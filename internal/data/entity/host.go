@@ -79,6 +79,18 @@ func (k *keeping) Rows(from []byte, limit int) ([]sharding.Row, error) {
 	return ownRows(log.Rows(ctx, max(k.last, k.storage.left(id)), id, from, limit))
 }
 
+var _ keeper.LogHost = (*keeping)(nil)
+
+// CommittedRows implements keeper.LogHost. What was written before load is visible, because load has waited.
+func (k *keeping) CommittedRows(from []byte, limit int) ([]sharding.Row, error) {
+	ctx := k.cell.shard.ctx
+	log, err := k.storage.open(ctx)
+	if err != nil {
+		return nil, refusal{err}
+	}
+	return ownRows(log.Rows(ctx, 0, k.cell.id, from, limit))
+}
+
 func ownRows(kept []journal.Row, err error) ([]sharding.Row, error) {
 	if errors.Is(err, journal.ErrDamaged) {
 		return nil, err // nobody is told to try it again

@@ -16,6 +16,7 @@ const (
 	// FormatRead is followed by the payload of a command. The entity runs it only if it is declared to change nothing,
 	// and replies sharding.ErrBadMessage otherwise. Its tells are dropped.
 	FormatRead sharding.Format = 0x82
+	FormatLog  sharding.Format = 0x83 // a LogQuery or a LogPage
 )
 
 // Limits of the transport and the stores. An entity checks them before it accepts work that could never be completed.
@@ -68,7 +69,8 @@ type Host interface {
 
 // EffectHost is the Host of a node.
 type EffectHost interface {
-	// EffectOptions reports whether cluster version 8 is active, so that every node honours the options of effects.
+	// EffectOptions reports whether cluster version 8 is active, so that every node honours the options of effects,
+	// and keeps logs.
 	EffectOptions() bool
 	// CancelAttempt ends the context of an effect's attempt, if there is one.
 	CancelAttempt(number uint64)

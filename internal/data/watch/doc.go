@@ -1,4 +1,5 @@
-// Package watch reports the answer of an entity's reading command whenever it changes.
+// Package watch reports the answer of an entity's reading command whenever it changes, and reads and follows the logs
+// of entities (follow.go).
 //
 // The watching node runs one feed for each entity and command, however many clients watch it (feed.go). A feed
 // subscribes to the entity at the owner of its shard, and then reads with an ordinary ask. The owner reports that the

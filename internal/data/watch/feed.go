@@ -32,7 +32,7 @@ var (
 type feed struct {
 	hub    *Hub
 	key    key
-	place  place
+	tail   *tail           // set if it reads the log instead; see follow.go
 	ctx    context.Context // ends with the last watcher
 	cancel context.CancelFunc
 	wake   chan struct{} // has a token if a read is due
@@ -99,6 +99,9 @@ func (f *feed) begin() uint64 {
 // read runs the command and publishes the result. It reports whether that stands until the entity changes: a failure
 // without a code may pass by itself.
 func (f *feed) read() bool {
+	if f.tail != nil {
+		return f.readLog()
+	}
 	number := f.begin()
 	ctx, cancel := context.WithTimeout(f.ctx, readTimeout)
 	defer cancel()

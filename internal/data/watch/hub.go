@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"sync"
+	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -16,6 +17,7 @@ import (
 // Plane is the node's data plane.
 type Plane interface {
 	CheckStored(t sharding.TypeName, operation string) error
+	CheckLogs(t sharding.TypeName) error
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
 	NumShards(sharding.TypeName) (uint32, error)
 	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
@@ -45,6 +47,8 @@ type Hub struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	tailBytes atomic.Int64 // see follow.go
+
 	mu    sync.Mutex // also guards the watchers of feeds, and the contents of links
 	feeds map[key]*feed
 	links map[sharding.Member]*link
@@ -54,7 +58,7 @@ type Hub struct {
 type key struct {
 	typ     sharding.TypeName
 	id      string
-	payload string
+	payload string // empty for a log
 }
 
 // New starts a Hub and registers its RPC handlers.
@@ -98,8 +102,7 @@ func (h *Hub) WatchEntity(t sharding.TypeName, id string, command []byte) (
 	if err := h.plane.CheckStored(t, "watching an entity"); err != nil {
 		return nil, nil, err
 	}
-	shards, err := h.plane.NumShards(t)
-	if err != nil {
+	if _, err := h.plane.NumShards(t); err != nil {
 		return nil, nil, err
 	}
 	payload := bytes.NewBuffer([]byte{byte(keeper.FormatRead), byte(sharding.FormatJSON)})
@@ -115,12 +118,7 @@ func (h *Hub) WatchEntity(t sharding.TypeName, id string, command []byte) (
 	}
 	f := h.feeds[k]
 	if f == nil {
-		f = &feed{
-			hub: h, key: k, place: place{t, sharding.ShardOf(id, shards)},
-			wake: make(chan struct{}, 1), watchers: map[*watcher]struct{}{},
-		}
-		f.ctx, f.cancel = context.WithCancel(h.ctx)
-		h.feeds[k] = f
+		f = h.newFeed(k)
 		h.wg.Go(f.run)
 	}
 	w := &watcher{answers: make(chan *Answer, 1), joined: f.reads}
@@ -131,6 +129,14 @@ func (h *Hub) WatchEntity(t sharding.TypeName, id string, command []byte) (
 		defer h.mu.Unlock()
 		f.remove(w)
 	}, nil
+}
+
+// newFeed adds a feed, which the caller runs. h.mu is held.
+func (h *Hub) newFeed(k key) *feed {
+	f := &feed{hub: h, key: k, wake: make(chan struct{}, 1), watchers: map[*watcher]struct{}{}}
+	f.ctx, f.cancel = context.WithCancel(h.ctx)
+	h.feeds[k] = f
+	return f
 }
 
 // signal puts a token into a channel that has room for one.

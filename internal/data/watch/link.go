@@ -29,6 +29,7 @@ type place struct {
 type subscription struct {
 	feed    *feed
 	link    *link
+	place   place
 	number  uint64
 	epoch   sharding.Epoch
 	settled chan struct{} // has a token once the owner has accepted it, or it has ended
@@ -54,20 +55,27 @@ type link struct {
 
 // subscribe returns a subscription that the owner has accepted, or an error.
 func (h *Hub) subscribe(f *feed) (*subscription, error) {
-	home := h.plane.Home(f.place.typ, f.place.shard)
+	shards, err := h.plane.NumShards(f.key.typ)
+	if err != nil {
+		return nil, err
+	}
+	at := place{f.key.typ, sharding.ShardOf(f.key.id, shards)}
+	home := h.plane.Home(at.typ, at.shard)
 	if home.Owner.IsZero() {
 		return nil, errNoSubscription
 	}
 	h.mu.Lock()
 	l := h.linkTo(home.Owner)
 	l.numbered++
-	s := &subscription{feed: f, link: l, number: l.numbered, epoch: home.Epoch, settled: make(chan struct{}, 1)}
+	s := &subscription{
+		feed: f, link: l, place: at, number: l.numbered, epoch: home.Epoch, settled: make(chan struct{}, 1),
+	}
 	l.subs[s.number], l.add = s, append(l.add, s)
 	signal(l.wake)
 	h.mu.Unlock()
 
 	// checkHomes has not seen s if the map advanced just now.
-	if now := h.plane.Home(f.place.typ, f.place.shard); now.Owner != home.Owner || now.Epoch != home.Epoch {
+	if now := h.plane.Home(at.typ, at.shard); now.Owner != home.Owner || now.Epoch != home.Epoch {
 		h.unsubscribe(s)
 	}
 	select {
@@ -110,7 +118,7 @@ func (h *Hub) checkHomes() {
 	h.mu.Lock()
 	for _, l := range h.links { // unordered: each is checked alone
 		for _, s := range l.subs {
-			byShard[s.feed.place] = append(byShard[s.feed.place], s)
+			byShard[s.place] = append(byShard[s.place], s)
 		}
 	}
 	h.mu.Unlock()

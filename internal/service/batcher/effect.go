@@ -20,6 +20,11 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	if err != nil {
 		return contract.Answer{}, contract.NotRun(err)
 	}
+	entries, err := contract.LogOf(ctx)
+	if err != nil {
+		rel.freeSlot()
+		return contract.Answer{}, contract.NotRun(err)
+	}
 	if err := contract.PassGate(ctx); err != nil {
 		rel.freeSlot()
 		return contract.Answer{}, err
@@ -29,6 +34,7 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	attempt := contract.AttemptOf(ctx)
 	timeout := cmp.Or(attempt.Timeout, b.cfg.EffectTimeout)
 	request := contract.AddAttempt(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key), attempt.Number)
+	request = contract.AddLog(request, entries)
 	attempt.Deadline = time.Now().Add(timeout)
 	ctx = contract.WithAttempt(ctx, attempt)
 	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, timeout)), timeout)

@@ -60,6 +60,7 @@ type Request struct {
 	Key      string          `json:"key,omitempty"`
 	Timeout  int64           `json:"timeout,omitempty"` // ms after which the handler of an effect is cancelled
 	Attempt  int             `json:"attempt,omitempty"` // from 1
+	Log      []Entry         `json:"log,omitempty"`     // that the effect has asked for
 	Trace
 }
 
@@ -75,6 +76,7 @@ type Entity struct {
 	Epoch   uint64          `json:"epoch"`
 	Version int             `json:"version,omitempty"` // of the state; 0: the entity is new
 	State   json.RawMessage `json:"state,omitempty"`
+	Next    uint64          `json:"next,omitempty"` // position in the log; 0 before cluster version 8
 	Turns   []Turn          `json:"turns"`
 }
 
@@ -120,6 +122,8 @@ type Outcome struct {
 	Effects []Effect          `json:"effects,omitempty"`
 	Cancel  []string          `json:"cancel,omitempty"` // IDs of the effects of earlier turns
 	Delete  bool              `json:"delete,omitempty"` // only in the last outcome of a Result
+	Append  []json.RawMessage `json:"append,omitempty"` // entries of the log
+	Trim    uint64            `json:"trim,omitempty"`   // removes the entries up to and including this position
 }
 
 // Commits reports whether the turn's changes are kept.
@@ -127,7 +131,7 @@ func (o *Outcome) Commits() bool { return o.Reply != nil || o.Refused != nil && 
 
 // HasWork reports whether the turn asks for something to be stored besides the state.
 func (o *Outcome) HasWork() bool {
-	return o.Delete || len(o.Alarms)+len(o.Sends)+len(o.Effects)+len(o.Cancel) > 0
+	return o.Delete || o.Trim > 0 || len(o.Alarms)+len(o.Sends)+len(o.Effects)+len(o.Cancel)+len(o.Append) > 0
 }
 
 // Failure returns the result of an entity whose first turn has failed.
@@ -173,6 +177,7 @@ type Effect struct {
 	ID       string          `json:"id,omitempty"`
 	Timeout  int64           `json:"timeout,omitempty"` // ms for each attempt
 	Attempts int             `json:"attempts,omitempty"`
+	Log      *LogRange       `json:"log,omitempty"`
 }
 
 // Answer is the answer to OpEffect, and the message of a turn that takes an answer. Exactly one field is set.

@@ -81,7 +81,8 @@ func (r *reader) result(turns int) *Result {
 
 func (r *reader) outcome(o *Outcome) {
 	ends := 0
-	r.object("reply, refused, bad, failed, keep, alarms, sends, tells, effects, cancel, delete", func(key string) bool {
+	const keys = "reply, refused, bad, failed, keep, alarms, sends, tells, effects, cancel, delete, append, trim"
+	r.object(keys, func(key string) bool {
 		switch key {
 		case "reply":
 			o.Reply, ends = r.value(), ends+1
@@ -95,6 +96,10 @@ func (r *reader) outcome(o *Outcome) {
 			o.Keep = r.boolean()
 		case "delete":
 			o.Delete = r.boolean()
+		case "append":
+			r.array(func() { o.Append = append(o.Append, r.value()) })
+		case "trim":
+			o.Trim = uint64(r.integer(0, MaxPosition))
 		case "alarms":
 			o.Alarms = r.alarms()
 		case "sends":
@@ -112,6 +117,8 @@ func (r *reader) outcome(o *Outcome) {
 	})
 	r.require(ends == 1, "exactly one of reply, refused, bad and failed")
 	r.require(!o.Keep || o.Refused != nil, "keep only with refused")
+	r.require(o.Commits() || len(o.Append) == 0 && o.Trim == 0,
+		"append and trim only with reply, or with refused and keep")
 	r.require(o.Commits() || !o.HasWork() && len(o.Tells) == 0,
 		"alarms, sends, tells, effects, cancel and delete only with reply, or with refused and keep")
 }
@@ -194,7 +201,7 @@ func (r *reader) send(answered bool) Send {
 
 func (r *reader) effect() Effect {
 	e := Effect{Message: null}
-	r.object("name, message, then, context, id, timeout, attempts", func(key string) bool {
+	r.object("name, message, then, context, id, timeout, attempts, log", func(key string) bool {
 		switch key {
 		case "name":
 			e.Name = r.name()
@@ -210,6 +217,8 @@ func (r *reader) effect() Effect {
 			e.Timeout = r.integer(1, MaxTimeout)
 		case "attempts":
 			e.Attempts = int(r.integer(1, MaxAttempts))
+		case "log":
+			e.Log = r.logRange()
 		default:
 			return false
 		}
@@ -217,6 +226,17 @@ func (r *reader) effect() Effect {
 	})
 	r.require(e.Name != "", "a name")
 	return e
+}
+
+func (r *reader) logRange() *LogRange {
+	l := &LogRange{}
+	r.object("after", func(key string) bool {
+		if key == "after" {
+			l.After = uint64(r.integer(0, MaxPosition))
+		}
+		return key == "after"
+	})
+	return l
 }
 
 func (r *reader) context() json.RawMessage {

@@ -20,6 +20,9 @@ func AppendTurns(b []byte, typeName string, entities []*Entity) []byte {
 			b = strconv.AppendInt(append(b, `,"version":`...), int64(e.Version), 10)
 			b = append(append(b, `,"state":`...), e.State...)
 		}
+		if e.Next > 0 {
+			b = strconv.AppendUint(append(b, `,"next":`...), e.Next, 10)
+		}
 		b = append(b, `,"turns":[`...)
 		for j := range e.Turns {
 			if j > 0 {

@@ -251,8 +251,8 @@ var outcomes = []string{"reply", "refused", "bad", "failed"}
 // expectations returns each expectation as JSON, in the form that step.observe gives.
 func (t table) expectations(hasCommand bool) map[string]json.RawMessage {
 	t.only("reply", "reply_json", "refused", "bad", "failed", "state", "state_json", "exists", "alarms", "sends",
-		"tells", "effects")
-	all := map[string]json.RawMessage{"reply": t.json("reply"), "state": t.json("state")}
+		"tells", "effects", "log", "log_json")
+	all := map[string]json.RawMessage{"reply": t.json("reply"), "state": t.json("state"), "log": t.json("log")}
 	if t.has("refused") {
 		all["refused"] = jsonOf(t.text("refused"))
 	}

@@ -105,6 +105,12 @@ func (s *step) observe(key string, w *World, records []*Record) json.RawMessage 
 	switch key {
 	case "state":
 		return e.state.JSON
+	case "log":
+		values := []json.RawMessage{}
+		for _, entry := range e.log.entries {
+			values = append(values, entry.Value)
+		}
+		return jsonOf(values)
 	case "exists":
 		return jsonOf(e.state.JSON != nil)
 	case "alarms":

@@ -86,6 +86,7 @@ type Record struct {
 	Turn          contract.Turn
 	Outcome       contract.Outcome
 	Before, After State
+	Next          uint64 // position in the log before the turn
 }
 
 // String names the turn.
@@ -101,7 +102,9 @@ func (r *Record) String() string {
 
 // request returns the entity as it was sent, with the given turns.
 func (r *Record) request(turns ...contract.Turn) *contract.Entity {
-	return &contract.Entity{ID: r.ID, Epoch: 1, Version: r.Before.Version, State: r.Before.JSON, Turns: turns}
+	return &contract.Entity{
+		ID: r.ID, Epoch: 1, Version: r.Before.Version, State: r.Before.JSON, Next: r.Next, Turns: turns,
+	}
 }
 
 // Stub answers an effect, or a Send to a type. Without a Command it matches every command.
@@ -127,6 +130,7 @@ type World struct {
 
 type entity struct {
 	state   State
+	log     entryLog
 	alarms  map[string]alarm
 	deletes int                                 // answers to work from before a delete are discarded
 	effects map[string][]func(*contract.Answer) // by ID: each answers an effect, unless that is finished
@@ -214,7 +218,7 @@ func (w *World) nextKey() string {
 func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract.Outcome, error) {
 	service, e := w.Services[at.Type], w.entity(at)
 	t.Now, t.Key = w.Now.UnixMilli(), w.nextKey()
-	r := &Record{Address: at, Turn: t, Before: e.state}
+	r := &Record{Address: at, Turn: t, Before: e.state, Next: e.log.last + 1}
 	if len(w.Records) >= w.limit {
 		return nil, fmt.Errorf("%s: one step has caused %d turns: end the loop, or wait for less time", r, maxTurns)
 	}
@@ -231,6 +235,7 @@ func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract
 		clear(e.alarms)
 		e.deletes++
 	}
+	e.log.apply(&r.Outcome)
 	w.start(at, e, &r.Outcome)
 	return &r.Outcome, nil
 }
@@ -248,7 +253,7 @@ func (s *Service) checkResult(t *contract.Turn, r *contract.Result) error {
 	case slices.Contains(s.Description.Reads, t.Command) && (r.State != nil || o.HasWork()):
 		return errors.New("it is described as a read, but has changed something: make it a command")
 	}
-	return nil
+	return checkAppends(&r.Turns[0])
 }
 
 // start sets the alarms of an outcome and queues its other work.
@@ -259,7 +264,7 @@ func (w *World) start(at Address, e *entity, o *contract.Outcome) {
 			e.alarms[name] = alarm{*o.Alarms[name], w.keys}
 		}
 	}
-	deletes := e.deletes
+	deletes, last := e.deletes, e.log.last
 	answer := func(then string, with json.RawMessage, a *contract.Answer) {
 		if a == nil || then == "" {
 			return
@@ -300,7 +305,7 @@ func (w *World) start(at Address, e *entity, o *contract.Outcome) {
 			if !open {
 				return nil
 			}
-			a, err := w.effect(ctx, at, effect)
+			a, err := w.effect(ctx, at, effect, last)
 			finish(a)
 			return err
 		})
@@ -324,8 +329,12 @@ func (w *World) deliver(ctx context.Context, s contract.Send) (*contract.Answer,
 	return &contract.Answer{Value: o.Reply, Refused: o.Refused}, nil
 }
 
-// effect returns the answer to an effect, or nil if there is none.
-func (w *World) effect(ctx context.Context, at Address, e contract.Effect) (*contract.Answer, error) {
+// effect returns the answer to an effect, or nil if there is none. last is the log's position after the effect's turn.
+func (w *World) effect(ctx context.Context, at Address, e contract.Effect, last uint64) (*contract.Answer, error) {
+	entries, refusal := w.entity(at).log.forEffect(e.Log, last)
+	if refusal != nil {
+		return &contract.Answer{Refused: refusal}, nil
+	}
 	for _, stub := range slices.Backward(w.Stubs) {
 		if stub.Effect == e.Name {
 			return &stub.Answer, nil
@@ -339,7 +348,7 @@ func (w *World) effect(ctx context.Context, at Address, e contract.Effect) (*con
 	key := rand.Text()
 	for attempt := 1; ; attempt++ {
 		request := contract.AddAttempt(contract.AppendEffect(nil, at.Type, at.ID, e.Name, e.Message, key), attempt)
-		body, err := service.Code.Call(ctx, request)
+		body, err := service.Code.Call(ctx, contract.AddLog(request, entries))
 		var answer contract.Answer
 		if err == nil {
 			answer, err = contract.DecodeAnswer(body)

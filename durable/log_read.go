@@ -1,0 +1,211 @@
+package durable
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Entry is an entry of an entity's log.
+type Entry struct {
+	Position uint64          `json:"position"`
+	Value    json.RawMessage `json:"value"`
+}
+
+// ReadLog yields the entries of an entity's log after a position, through a node or the test kit; package client has
+// its own methods. If the first position is above after+1, the entries between were trimmed. An error is the last
+// element.
+func ReadLog[S any](ctx context.Context, s sharding.System, of Ref[S], after uint64) iter.Seq2[Entry, error] {
+	return readLog(ctx, s, of.Type, of.ID, keeper.LogQuery{After: after})
+}
+
+func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, from keeper.LogQuery,
+) iter.Seq2[Entry, error] {
+	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0)
+	return func(yield func(Entry, error) bool) {
+		for q := from; ; {
+			var p keeper.LogPage
+			reply, err := s.AskEntity(ctx, t, id, keeper.EncodeLog(q))
+			if err == nil {
+				p, err = keeper.DecodeLog[keeper.LogPage](reply)
+			}
+			if err != nil {
+				yield(Entry{}, err)
+				return
+			}
+			for _, e := range p.Entries {
+				if q.After = e.Position; !yield(Entry(e), nil) {
+					return
+				}
+			}
+			if len(p.Entries) == 0 || q.After == p.Last || q.After+1 == q.Before {
+				return
+			}
+		}
+	}
+}
+
+// EffectLog returns the entries that an effect has asked for with EffectOptions.LogAfter. ctx is the effect's. If it
+// fails, return the error from the effect.
+func EffectLog(ctx context.Context) ([]Entry, error) {
+	entries, err := contract.LogOf(ctx)
+	own := make([]Entry, len(entries))
+	for i, e := range entries {
+		own[i] = Entry(e)
+	}
+	return own, err
+}
+
+// withLog lets an attempt read the entries that its effect has asked for. It asks the entity, because the attempt runs
+// outside of it, and perhaps on its former owner.
+func withLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, o options) context.Context {
+	if o.LogFrom == 0 || o.LogFrom > o.LogTo {
+		return ctx
+	}
+	return contract.WithLog(ctx, func(ctx context.Context) (entries []contract.Entry, _ error) {
+		size := 0
+		for e, err := range readLog(ctx, s, t, id, keeper.LogQuery{After: o.LogFrom - 1, Before: o.LogTo + 1}) {
+			if err != nil { // not wrapped: a refusal in it would end the effect
+				return nil, fmt.Errorf("cannot read the log: %s", errorText(err))
+			}
+			if size += contract.Entry(e).Size(); size > contract.MaxEffectLog {
+				return nil, (*Error)(contract.LogTooLarge(o.LogFrom - 1))
+			}
+			entries = append(entries, contract.Entry(e))
+		}
+		return entries, nil
+	})
+}
+
+// serveLog answers a keeper.LogQuery.
+func (e *entity[S]) serveLog(in *sharding.Incoming, out *output) {
+	q, err := keeper.DecodeLog[keeper.LogQuery](in.Payload)
+	if err != nil {
+		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
+		return
+	}
+	if len(e.kind.events) > 0 && e.kind.history == 0 {
+		out.Err = &sharding.EntityError{Code: keeper.CodeNoLog,
+			Text: fmt.Sprintf("the kind %s has events, and keeps no history of them", e.kind.name)}
+		return
+	}
+	if q.ByCommand() {
+		rec, err := e.findRecord(recordKey(q.Client, q.Seq))
+		if out.Err, out.Unbegun = err, err != nil; err != nil {
+			return
+		}
+		if rec == nil {
+			out.Err = &sharding.EntityError{Code: keeper.CodeNoCommand,
+				Text: "the entity has not run a command with this key, or has forgotten it"}
+			return
+		}
+		q.After = rec.LogAfter
+	}
+	page := keeper.LogPage{First: e.expired(e.meta.Event) + 1, Last: e.meta.Event, After: q.After}
+	if out.Err = e.protect(func() error { return e.fillPage(&page, q) }); out.Err == nil {
+		out.Reply = keeper.EncodeLog(page)
+	}
+}
+
+// fillPage reads the entries of a query, in chunks whose size in memory is bounded.
+func (e *entity[S]) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
+	// The entries that are left to read are those after low, up to high.
+	low, high := max(q.After, p.First-1), min(cmp.Or(q.Before, keeper.LogEnd)-1, p.Last)
+	limit, room := within(q.Limit, keeper.MaxPageEntries), within(q.Bytes, keeper.MaxPageBytes)
+	chunk := uint64(16) // events, whose size is not known
+	if e.entryBits > 0 {
+		chunk = max(uint64(2*room)>>e.entryBits, 4)
+	}
+	for full := false; low < high && len(p.Entries) < limit && !full; {
+		n := min(chunk, high-low, uint64(limit-len(p.Entries)))
+		from := low + 1
+		if q.Backward {
+			from, high = high-n+1, high-n
+		} else {
+			low += n
+		}
+		rows, err := e.logRows(from, int(n), q.NoWait)
+		if err != nil {
+			return err
+		}
+		if full = len(rows) < int(n); q.Backward {
+			slices.Reverse(rows)
+		}
+		for _, r := range rows {
+			entry, err := e.entryIn(r)
+			if err != nil {
+				return err
+			}
+			if room -= entry.Size(); room < 0 && len(p.Entries) > 0 {
+				full = true
+				break
+			}
+			p.Entries = append(p.Entries, entry)
+		}
+	}
+	if q.Backward {
+		slices.Reverse(p.Entries)
+	}
+	return nil
+}
+
+// within returns n if it is from 1 to most, and otherwise most.
+func within(n, most int) int {
+	if n < 1 || n > most {
+		return most
+	}
+	return n
+}
+
+// logRows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
+// the entity waits for its latest record only if it needs that one.
+func (e *entity[S]) logRows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
+	if host, ok := e.host.(keeper.LogHost); ok {
+		rows, err := host.CommittedRows(keyOf(rowEvent, from), n)
+		if rows = consecutive(rows, from); err != nil || len(rows) == n || noWait {
+			return rows, err
+		}
+	}
+	rows, err := e.host.Rows(keyOf(rowEvent, from), n)
+	if rows = consecutive(rows, from); err == nil && len(rows) < n {
+		err = fmt.Errorf("entry %d of the log is missing", from+uint64(len(rows)))
+	}
+	return rows, err
+}
+
+// consecutive returns the first rows that are events from a number on, without a gap.
+func consecutive(rows []sharding.Row, from uint64) []sharding.Row {
+	for i, r := range rows {
+		if number, err := numberIn(r.Key); err != nil || number != from+uint64(i) {
+			return rows[:i]
+		}
+	}
+	return rows
+}
+
+// entryIn returns an event as the log shows it.
+func (e *entity[S]) entryIn(r sharding.Row) (entry contract.Entry, err error) {
+	number, h, err := eventIn(r)
+	switch entry.Position = number; {
+	case err != nil:
+	case h.Name == "":
+		err = rowDecoding.Unmarshal(h.Event, (*[]byte)(&entry.Value))
+	default:
+		var past pastEvent
+		if past, err = e.kind.show(happenedAt{number, h}, sharding.FormatJSON); err == nil {
+			entry.Value, err = codec.JSON(nil, &past)
+		}
+	}
+	if err != nil {
+		return entry, fmt.Errorf("entry %d of the log cannot be read: %w", number, err)
+	}
+	return entry, nil
+}

@@ -1,0 +1,207 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// LogReader reads the logs of entities. Its methods are those of watch.Hub.
+type LogReader interface {
+	ReadLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error)
+	FollowLog(t sharding.TypeName, id string, from watch.Start) (watch.Follower, error)
+}
+
+// LogView is a page of GET /entities/{type}/{id}/log.
+type LogView struct {
+	Entries []contract.Entry `json:"entries"`
+	First   uint64           `json:"first"` // the oldest position that is kept; last+1 if none is
+	Last    uint64           `json:"last"`  // the latest position that was used
+}
+
+const defaultLogLimit = 100
+
+var entityLogRoutes = []route{{
+	method:  http.MethodGet,
+	pattern: "/entities/{type}/{id}/log",
+	access:  client,
+	summary: "Read a page of a durable entity's log, or follow the log as server-sent events",
+	query: []param{
+		{name: "after", doc: "only entries after this position, or end; by default from the oldest entry that is kept"},
+		{name: "before", doc: "only entries before this position, or end; the page then has the last of them"},
+		{name: "limit", doc: "the most entries of the page: 1 to 1000, default 100"},
+		{name: "follow", doc: "stream all entries, including future ones; it needs no value"},
+		{name: "key", doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
+		{name: "command_id", doc: "like key, for a command with this " + commandHeader},
+	},
+	headers: []param{{name: LastEventHeader, doc: "with follow, resume after this position"}},
+	status:  200,
+	reply:   LogView{},
+	ownTime: true,
+	problems: []problem.Kind{
+		problem.BadEntityID, problem.UnknownType, problem.NotDurable, problem.Conflict, problem.EntityError,
+		problem.Unavailable, problem.Busy,
+	},
+	handle: (*Server).entityLog,
+}}
+
+func (s *Server) entityLog(c *call) error {
+	t, id := sharding.TypeName(c.params[0]), c.params[1]
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
+	from, follow, err := logQuery(c)
+	if err != nil {
+		return err
+	}
+	if follow {
+		return s.followLog(c, t, id, from)
+	}
+	page, err := s.node.ReadLog(c.r.Context(), t, id, from.Query)
+	if err != nil {
+		return s.withTypes(t, err)
+	}
+	body := contract.AppendEntries([]byte(`{"entries":`), page.Entries)
+	return c.relay("application/json", fmt.Appendf(body, `,"first":%d,"last":%d}`, page.First, page.Last))
+}
+
+func badLogQuery(detail, hint string) error {
+	return &problem.Error{Kind: problem.BadRequest, Detail: detail, Hint: hint}
+}
+
+func logQuery(c *call) (from watch.Start, follow bool, err error) {
+	has, q := c.query.Has, &from.Query
+	if has("follow") {
+		if follow, err = strconv.ParseBool(cmp.Or(c.query.Get("follow"), "true")); err != nil {
+			return from, false, badLogQuery("parameter follow is "+quote(c.query.Get("follow")),
+				"write ?follow, or give it the value true or false")
+		}
+	}
+	var command protocol.Command
+	switch resumed := c.r.Header.Get(LastEventHeader); {
+	case follow && (has("before") || has("limit")):
+		err = badLogQuery("follow cannot be combined with before or limit",
+			"read a page first, then follow after its last position")
+	case has("after") && (has("key") || has("command_id")), has("key") && has("command_id"):
+		err = badLogQuery("the request has more than one of after, key and command_id", "send one of them")
+	case follow && resumed != "":
+		q.After, err = positionOf("header "+LastEventHeader, resumed)
+	case has("after"):
+		q.After, err = positionOf("parameter after", c.query.Get("after"))
+	case has("key"):
+		command, err = commandOfKey("parameter key", c.query.Get("key"))
+	case has("command_id"):
+		command, err = commandOfID("parameter command_id", c.query.Get("command_id"))
+	default:
+		from.Oldest = true
+	}
+	if q.Client, q.Seq = command.Client, command.Seq; err != nil || follow {
+		return from, follow, err
+	}
+	if q.Backward = has("before"); q.Backward {
+		if q.Before, err = positionOf("parameter before", c.query.Get("before")); err != nil {
+			return from, false, err
+		}
+		q.Before = max(q.Before, 1)
+	}
+	if q.Limit = defaultLogLimit; has("limit") {
+		text := c.query.Get("limit")
+		if q.Limit, err = strconv.Atoi(text); err != nil || q.Limit < 1 || q.Limit > keeper.MaxPageEntries {
+			err = badLogQuery(fmt.Sprintf("parameter limit is %s: want 1 to %d", quote(text), keeper.MaxPageEntries),
+				"for more entries, pass the position of the last one as after")
+		}
+	}
+	return from, false, err
+}
+
+func positionOf(what, text string) (uint64, error) {
+	if text == "end" {
+		return keeper.LogEnd, nil
+	}
+	position, err := strconv.ParseUint(text, 10, 53)
+	if err != nil {
+		return 0, badLogQuery(what+" is "+quote(text)+": want a position, or end",
+			"positions are whole numbers, and the first entry comes after 0")
+	}
+	return position, nil
+}
+
+func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.Start) error {
+	defer s.watches.open.Add(-1)
+	if err := s.admitWatch(c); err != nil {
+		return err
+	}
+	follower, err := s.node.FollowLog(t, id, from)
+	if err != nil {
+		return s.withTypes(t, err)
+	}
+	defer follower.Close()
+	stream := watchStream{call: c, control: http.NewResponseController(c.w), ending: s.watches.ending}
+	if err = s.withTypes(t, stream.followLog(follower, s.guard)); err == nil || !stream.begun {
+		return err
+	}
+	stream.write("event: problem\ndata: ", bodyOf(err).text())
+	return nil
+}
+
+// followLog sends entries until the client is gone, or returns the reason why the node ends the stream.
+func (w *watchStream) followLog(follower watch.Follower, g *guard) error {
+	ctx, cancel := context.WithCancel(w.r.Context())
+	defer cancel()
+	defer context.AfterFunc(w.ending, cancel)()
+	pulse := time.NewTicker(WatchPulse)
+	defer pulse.Stop()
+	tokensReplaced, denied := g.checkStream(w.r, client)
+	for denied == nil && ctx.Err() == nil {
+		b, err := follower.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if events := logEvents(b, !w.begun); len(events) > 0 {
+			// write adds the blank line after the last event.
+			if sent, err := w.sendData("", events[:len(events)-2]); !sent || w.r.Method == http.MethodHead {
+				return err
+			}
+		}
+		select {
+		case <-b.More:
+		case <-tokensReplaced:
+			tokensReplaced, denied = g.checkStream(w.r, client)
+		case <-pulse.C:
+			if !w.write(":", nil) {
+				return nil
+			}
+		case <-ctx.Done():
+		}
+	}
+	if denied == nil && w.ending.Err() != nil {
+		return errWatchesEnd
+	}
+	return denied
+}
+
+// logEvents returns the server-sent events of a batch. A stream without entries begins with a bare ID, so that a
+// browser resumes from there even if it has asked for the end of the log.
+func logEvents(b watch.Batch, first bool) (events []byte) {
+	switch {
+	case b.Trimmed:
+		events = fmt.Appendf(nil, "id: %d\nevent: trimmed\ndata: {\"first\":%d}\n\n", b.After, b.After+1)
+	case first && len(b.Entries) == 0:
+		return fmt.Appendf(nil, "id: %d\n\n", b.After)
+	}
+	for _, e := range b.Entries {
+		events = strconv.AppendUint(append(events, "id: "...), e.Position, 10)
+		events = append(contract.AppendEntry(append(events, "\ndata: "...), e), "\n\n"...)
+	}
+	return events
+}

@@ -1,0 +1,152 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+func newEntityLogCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "log TYPE ID",
+		Short: "Print the log of an entity, or follow it",
+		Long: `Print the entries of a durable entity's log, oldest first: on each line a position, a tab and a value.
+With --follow, go on printing new entries until you press Ctrl-C, and reconnect if the node becomes
+unreachable. --json prints one object per line, with the members position and value.`,
+		Example: `  drover entity log room lobby
+  drover entity log room lobby -f --tail 10`,
+		Args: command.Wants("TYPE", "ID"),
+	}
+	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	asJSON := command.JSONFlag(cmd)
+	follow := cmd.Flags().BoolP("follow", "f", false, "wait for new entries")
+	after := cmd.Flags().Uint64("after", 0, "print only the entries after this `position`")
+	tail := cmd.Flags().Uint64("tail", 0, "begin with the last `n` entries")
+	count := cmd.Flags().Uint64("count", 0, "exit after `n` entries; 0 is no limit")
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if err := sharding.CheckEntityID(args[1]); err != nil {
+			return command.UsageError(err, "name an entity, with 1 to 1,024 bytes")
+		}
+		if cmd.Flags().Changed("after") && cmd.Flags().Changed("tail") {
+			return command.UsageError(errors.New("--after and --tail both say where to begin"), "use one of them")
+		}
+		p := logPrinter{
+			client: c, typ: args[0], id: args[1], out: cmd.OutOrStdout(), remarks: cmd.ErrOrStderr(),
+			asJSON: *asJSON, count: *count, after: *after,
+		}
+		ends, err := c.ReadLog(cmd.Context(), p.typ, p.id, url.Values{"after": {"end"}})
+		switch {
+		case err != nil:
+			return err
+		case cmd.Flags().Changed("tail"):
+			p.after = max(ends.First-1, ends.Last-min(ends.Last, *tail))
+		case !cmd.Flags().Changed("after"):
+			p.after = ends.First - 1
+		}
+		if *follow {
+			return p.follow(cmd.Context())
+		}
+		return p.read(cmd.Context(), ends.Last)
+	})
+}
+
+type logPrinter struct {
+	client         *client.Client
+	typ, id        string
+	out, remarks   io.Writer
+	asJSON         bool
+	after          uint64
+	count, printed uint64
+}
+
+func (p *logPrinter) done() bool { return p.count > 0 && p.printed >= p.count }
+
+// read prints pages until it has reached a position.
+func (p *logPrinter) read(ctx context.Context, last uint64) error {
+	for p.after < last && !p.done() {
+		page, err := p.client.ReadLog(ctx, p.typ, p.id, url.Values{
+			"after": {strconv.FormatUint(p.after, 10)}, "limit": {strconv.Itoa(keeper.MaxPageEntries)},
+		})
+		if err != nil {
+			return err
+		}
+		if p.skipTo(page.First); len(page.Entries) == 0 {
+			break
+		}
+		for _, e := range page.Entries {
+			if err := p.print(e); err != nil || p.done() {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// follow prints a stream, and opens another one each time that it ends for a passing reason.
+func (p *logPrinter) follow(ctx context.Context) error {
+	for interrupted := false; ; {
+		stream, err := p.client.FollowLog(ctx, p.typ, p.id, strconv.FormatUint(p.after, 10))
+		if err == nil {
+			interrupted, err = false, p.printAll(stream)
+		}
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return nil
+		case !mayPass(err):
+			return err
+		case !interrupted:
+			fmt.Fprintf(p.remarks, "drover: warning: %s; retrying every second\n", client.Printable(err.Error()))
+			interrupted = true
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (p *logPrinter) printAll(stream *client.LogStream) error {
+	defer stream.Close()
+	for !p.done() {
+		e, err := stream.Next()
+		if err == nil {
+			err = p.print(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// skipTo reports the entries before a position that were trimmed before they could be printed.
+func (p *logPrinter) skipTo(position uint64) {
+	if position > p.after+1 {
+		fmt.Fprintf(p.remarks, "drover: warning: the entries %d to %d were trimmed\n", p.after+1, position-1)
+		p.after = position - 1
+	}
+}
+
+func (p *logPrinter) print(e contract.Entry) (err error) {
+	p.skipTo(e.Position)
+	p.after = e.Position
+	if p.printed++; p.asJSON {
+		_, err = fmt.Fprintln(p.out, printableJSON(contract.AppendEntry(nil, e)))
+	} else {
+		_, err = fmt.Fprintf(p.out, "%d\t%s\n", e.Position, printableJSON(e.Value))
+	}
+	return err
+}

@@ -1,0 +1,81 @@
+package keeper
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A log is read with an ordinary ask, whose payload is FormatLog and a LogQuery, and whose reply is FormatLog and a
+// LogPage. So a page is routed and fenced like any reply, and leaves only once all that it shows is committed.
+
+// Limits of a page. It has at least one entry, whatever its size.
+const (
+	MaxPageEntries = 1000
+	MaxPageBytes   = 1 << 20
+)
+
+// LogEnd is a position after all entries.
+const LogEnd = 1<<64 - 1
+
+// The codes of the sharding.EntityError for a query that cannot be answered.
+const (
+	CodeNoLog     = "no-log"      // the kind has events, and keeps no history
+	CodeNoCommand = "unknown-key" // there is no idempotency record for LogQuery.Client
+)
+
+// LogQuery asks for the entries between two positions, both exclusive.
+type LogQuery struct {
+	After    uint64 `cbor:"0,keyasint,omitempty"`
+	Before   uint64 `cbor:"1,keyasint,omitempty"` // 0: LogEnd
+	Backward bool   `cbor:"2,keyasint,omitempty"` // the last entries of the range, instead of the first
+	Limit    int    `cbor:"3,keyasint,omitempty"` // 0: MaxPageEntries
+	Bytes    int    `cbor:"4,keyasint,omitempty"` // 0: MaxPageBytes
+	// NoWait leaves out entries that are still being committed, so that the entity does not wait for them. The reply
+	// does wait, so the next query finds them. It excludes Backward.
+	NoWait bool `cbor:"5,keyasint,omitempty"`
+	// Client and Seq, if set, replace After with the end of the log just before that command ran.
+	Client sharding.Incarnation `cbor:"6,keyasint,omitzero"`
+	Seq    uint64               `cbor:"7,keyasint,omitempty"`
+}
+
+// ByCommand reports whether the range begins at a command.
+func (q LogQuery) ByCommand() bool { return !q.Client.IsZero() || q.Seq != 0 }
+
+// LogPage has consecutive entries in ascending order.
+type LogPage struct {
+	Entries []contract.Entry `cbor:"0,keyasint,omitempty"`
+	First   uint64           `cbor:"1,keyasint"` // the oldest position that is kept; Last+1 if none is
+	Last    uint64           `cbor:"2,keyasint"` // the latest position that was used
+	After   uint64           `cbor:"3,keyasint"` // of the query, or of its command
+}
+
+// EncodeLog encodes a query or a page as a payload.
+func EncodeLog[T LogQuery | LogPage](v T) []byte {
+	b, err := cbor.Marshal(v)
+	if err != nil {
+		panic("keeper: " + err.Error()) // it has only bytes and numbers
+	}
+	return append([]byte{byte(FormatLog)}, b...)
+}
+
+// DecodeLog reverses EncodeLog.
+func DecodeLog[T LogQuery | LogPage](payload []byte) (v T, err error) {
+	if len(payload) == 0 || payload[0] != byte(FormatLog) {
+		return v, errors.New("the payload is no query or page of a log")
+	}
+	if err := cbor.Unmarshal(payload[1:], &v); err != nil {
+		return v, fmt.Errorf("a query or page of a log cannot be read: %w", err)
+	}
+	return v, nil
+}
+
+// LogHost is the Host of a node.
+type LogHost interface {
+	// CommittedRows is Host.Rows, but does not wait for a commit, and so may lack the entity's latest records.
+	CommittedRows(from []byte, limit int) ([]sharding.Row, error)
+}

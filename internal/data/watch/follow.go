@@ -1,0 +1,262 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// All followers of a log on one node share a feed. Whenever the entity changes, the feed reads the new entries into its
+// tail, a window of consecutive entries that ends with the latest one. A follower is only a position. Within the window
+// it takes entries from there, and before it, it reads pages from the entity. Nothing is queued for a follower, so a
+// slow one delays nobody, and costs one page of memory.
+
+const (
+	feedBytes    = 256 << 10 // of a page that a feed reads
+	catchUpBytes = 64 << 10  // of a page that a follower reads
+	batchBytes   = 12 << 10  // that a follower takes from the tail at once
+	tailBytes    = 1 << 20   // of a tail, apart from its latest page
+	allTailBytes = 64 << 20  // of all tails, likewise
+	tailLife     = 5 * time.Second
+	catchUps     = 4 // followers of a feed that read at the same time, so that they leave the entity to its writers
+)
+
+// tail is the latest entries of a log.
+type tail struct {
+	all     *atomic.Int64 // bytes of all tails
+	readers chan struct{} // has a token for each follower that reads a page
+	last    uint64        // LogPage.Last of the feed's previous read
+	users   int           // followers; Hub.mu guards it
+
+	mu      sync.Mutex
+	known   bool   // the feed has found the end of the log
+	after   uint64 // the position before entries
+	entries []contract.Entry
+	bytes   int
+	rewinds int           // how often the log has gone back, as after a restore
+	changed chan struct{} // is closed and replaced with each change
+	expiry  *time.Timer   // empties the tail of an idle log
+}
+
+func (t *tail) end() uint64 { return t.after + uint64(len(t.entries)) }
+
+// drop removes the oldest entries until the tail has at most keep bytes. t.mu is held.
+func (t *tail) drop(keep int) {
+	n, before := 0, t.bytes
+	for ; t.bytes > keep; n++ {
+		t.bytes -= t.entries[n].Size()
+	}
+	clear(t.entries[:n])
+	if t.entries, t.after = t.entries[n:], t.after+uint64(n); len(t.entries) == 0 {
+		t.entries = nil
+	}
+	t.all.Add(int64(t.bytes - before))
+}
+
+func (t *tail) empty() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.drop(0)
+}
+
+// add takes in the feed's next page, and wakes the followers. It returns the new end of the tail.
+func (t *tail) add(p keeper.LogPage) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case !t.known:
+		t.known, t.after = true, p.Last
+	case p.Last < t.end():
+		t.drop(0)
+		t.after = p.Last
+		t.rewinds++
+	case p.First-1 > t.end():
+		t.drop(0)
+		t.after = p.First - 1
+	case len(p.Entries) == 0:
+		return t.end()
+	}
+	if t.all.Load() > allTailBytes {
+		t.drop(0)
+	}
+	t.drop(tailBytes)
+	size := 0
+	for _, e := range p.Entries {
+		size += e.Size()
+	}
+	t.entries, t.bytes = append(t.entries, p.Entries...), t.bytes+size
+	t.all.Add(int64(size))
+	t.expiry.Reset(tailLife)
+	close(t.changed)
+	t.changed = make(chan struct{})
+	return t.end()
+}
+
+// readLog reads a page into the tail. It reports whether the feed may wait until it is woken.
+func (f *feed) readLog() bool {
+	t := f.tail
+	drain(f.wake)
+	q := keeper.LogQuery{After: keeper.LogEnd, Bytes: feedBytes, NoWait: true}
+	t.mu.Lock()
+	if t.known {
+		q.After = t.end()
+	}
+	t.mu.Unlock()
+	p, err := f.hub.ReadLog(f.ctx, f.key.typ, f.key.id, q)
+	if err != nil {
+		return false
+	}
+	end, committed := t.add(p), t.last
+	if t.last = p.Last; end == q.After && end < committed { // the store does not show what it has committed
+		return false
+	}
+	if end < p.Last {
+		signal(f.wake)
+	}
+	return true
+}
+
+// Batch is what a follower gets at once.
+type Batch struct {
+	// After is the position before Entries, and the follower's new one if there are none.
+	After uint64
+	// Trimmed says that entries up to After, which the follower has not had, are gone.
+	Trimmed bool
+	Entries []contract.Entry
+	// More is closed once Next may have more.
+	More <-chan struct{}
+}
+
+// Follower reads every committed entry of a log, once and in order. It is for one goroutine.
+type Follower interface {
+	// Next returns the following entries, or none if there are none yet. The first call fails if the log cannot be
+	// read. After an error the follower is over, and a new one continues from its position.
+	Next(ctx context.Context) (Batch, error)
+	Close()
+}
+
+// Start is where a follower begins.
+type Start struct {
+	// Query has After, which may be keeper.LogEnd, or a command.
+	Query keeper.LogQuery
+	// Oldest begins with the oldest entry that is kept, without reporting those before it as trimmed.
+	Oldest bool
+}
+
+type follower struct {
+	feed     *feed
+	start    *Start // nil after the first read
+	position uint64
+	rewinds  int
+}
+
+// FollowLog starts to follow an entity's log.
+func (h *Hub) FollowLog(t sharding.TypeName, id string, from Start) (Follower, error) {
+	if err := h.plane.CheckLogs(t); err != nil {
+		return nil, err
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ctx.Err() != nil {
+		return nil, errClosed
+	}
+	k := key{typ: t, id: id}
+	f := h.feeds[k]
+	if f == nil {
+		f = h.newFeed(k)
+		f.tail = &tail{all: &h.tailBytes, readers: make(chan struct{}, catchUps), changed: make(chan struct{})}
+		f.tail.expiry = time.AfterFunc(tailLife, f.tail.empty)
+		h.wg.Go(func() {
+			f.run()
+			f.tail.expiry.Stop()
+			f.tail.empty()
+		})
+	}
+	f.tail.users++
+	return &follower{feed: f, start: &from}, nil
+}
+
+func (w *follower) Close() {
+	f := w.feed
+	f.hub.mu.Lock()
+	defer f.hub.mu.Unlock()
+	if f.tail.users--; f.tail.users == 0 {
+		delete(f.hub.feeds, f.key)
+		f.cancel()
+	}
+}
+
+var atOnce = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+func (w *follower) Next(ctx context.Context) (Batch, error) {
+	b, ok := w.fromTail()
+	if !ok {
+		var err error
+		if b, err = w.fromEntity(ctx); err != nil {
+			return Batch{}, err
+		}
+	}
+	w.position = b.After + uint64(len(b.Entries))
+	return b, nil
+}
+
+// fromTail reports false if the follower has to ask the entity.
+func (w *follower) fromTail() (b Batch, ok bool) {
+	t := w.feed.tail
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w.start != nil || w.rewinds != t.rewinds || t.known && w.position < t.after {
+		w.rewinds = t.rewinds
+		return b, false
+	}
+	b = Batch{After: w.position, More: t.changed}
+	if !t.known || w.position >= t.end() {
+		return b, true
+	}
+	rest := t.entries[w.position-t.after:]
+	n := 1
+	for size := rest[0].Size(); n < len(rest) && size+rest[n].Size() <= batchBytes; n++ {
+		size += rest[n].Size()
+	}
+	if b.Entries = slices.Clone(rest[:n]); n < len(rest) {
+		b.More = atOnce
+	}
+	return b, true
+}
+
+func (w *follower) fromEntity(ctx context.Context) (Batch, error) {
+	f, from := w.feed, Start{Query: keeper.LogQuery{After: w.position}}
+	if w.start != nil {
+		from, w.start = *w.start, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	select {
+	case f.tail.readers <- struct{}{}:
+		defer func() { <-f.tail.readers }()
+	case <-ctx.Done():
+		return Batch{}, answerOf(nil, ctx.Err()).Err
+	}
+	from.Query.Bytes = catchUpBytes
+	p, err := f.hub.ReadLog(ctx, f.key.typ, f.key.id, from.Query)
+	switch {
+	case err != nil:
+		return Batch{}, err
+	case p.After == keeper.LogEnd:
+		p.After = p.Last
+	case p.After > p.Last:
+		return Batch{}, errAhead(p.After, p.Last)
+	}
+	trimmed := p.After < p.First-1 && !from.Oldest
+	return Batch{After: max(p.After, p.First-1), Trimmed: trimmed, Entries: p.Entries, More: atOnce}, nil
+}

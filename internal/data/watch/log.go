@@ -1,0 +1,55 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// ReadLog returns a page of an entity's log.
+func (h *Hub) ReadLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error) {
+	if err := h.plane.CheckLogs(t); err != nil {
+		return keeper.LogPage{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	reply, err := h.plane.Ask(ctx, t, id, keeper.EncodeLog(q), protocol.Command{})
+	if err != nil {
+		return keeper.LogPage{}, logError(t, err)
+	}
+	page, err := keeper.DecodeLog[keeper.LogPage](reply)
+	if err != nil { // a plain entity that answers any message
+		return page, dataplane.NotDurable(t)
+	}
+	return page, nil
+}
+
+// logError is what a client is told about a failed read.
+func logError(t sharding.TypeName, err error) error {
+	refusal, _ := errors.AsType[*sharding.EntityError](err)
+	switch {
+	case errors.Is(err, sharding.ErrBadMessage):
+		return dataplane.NotDurable(t)
+	case refusal == nil:
+		return answerOf(nil, err).Err
+	case refusal.Code == keeper.CodeNoLog:
+		return &problem.Error{Kind: problem.Conflict, Detail: refusal.Text, Hint: "set Options.History of the kind"}
+	case refusal.Code == keeper.CodeNoCommand:
+		return &problem.Error{Kind: problem.Conflict, Detail: refusal.Text, Hint: "send the command first"}
+	}
+	return err
+}
+
+func errAhead(after, last uint64) error {
+	return &problem.Error{
+		Kind:   problem.Conflict,
+		Detail: fmt.Sprintf("the log ends at position %d, before position %d", last, after),
+		Hint:   "check the entity's id; after a restore from a backup, read the log again from the start",
+	}
+}
