@@ -51,7 +51,7 @@ func NotDurable(t sharding.TypeName) error {
 	return &problem.Error{
 		Kind:   problem.NotDurable,
 		Detail: fmt.Sprintf("the entities of type %q are not durable", t),
-		Hint:   "only entities with a stored state have logs, and can be watched and listed: send this one a message instead",
+		Hint:   "only entities with a stored state can be watched and listed: send this one a message instead",
 	}
 }
 
