@@ -42,16 +42,23 @@ type page struct {
 }
 
 func (c *Client) page(ctx context.Context, typ sharding.TypeName, query url.Values) (*page, error) {
+	return getPage(ctx, c, typ, query.Get("after"), typePath(typ)+"?"+query.Encode(), parsePage)
+}
+
+// getPage reads from any node, with retries. spread selects the first one. parse returns nil for a foreign body.
+func getPage[P any](
+	ctx context.Context, c *Client, typ sharding.TypeName, spread, target string, parse func([]byte) *P,
+) (*P, error) {
 	deadline := deadlineOf(ctx)
 	t, err := c.tableOf(ctx, typ, deadline)
 	if err != nil {
 		return nil, err
 	}
 	for retries := 0; ; retries++ {
-		n := t.anyNode(query.Get("after"), retries)
-		body, f := n.get(ctx, typePath(typ)+"?"+query.Encode(), deadline)
+		n := t.anyNode(spread, retries)
+		body, f := n.get(ctx, target, deadline)
 		if f == nil {
-			if p := parsePage(body); p != nil {
+			if p := parse(body); p != nil {
 				return p, nil
 			}
 			f = n.foreignFailure(http.StatusOK)

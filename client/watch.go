@@ -1,14 +1,10 @@
 package client
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"iter"
-	"net/http"
 	"net/url"
 	"time"
 
@@ -82,18 +78,12 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 	defer cancel()
 	silence := time.AfterFunc(w.patience(), cancel)
 	defer silence.Stop()
-	r, f := n.open(ctx, request{method: http.MethodGet, target: target})
+	r, f := n.openEvents(ctx, target)
 	if f != nil {
 		return f
 	}
-	if r.StatusCode != http.StatusOK || r.contentType() != "text/event-stream" {
-		if _, f = r.readAll(); f == nil {
-			f = n.foreignFailure(r.StatusCode)
-		}
-		return f
-	}
 	defer r.close()
-	events := make(chan watchEvent, watchBacklog)
+	events := make(chan event, watchBacklog)
 	go func(established bool) {
 		defer close(events)
 		f = readEvents(r, events, silence, established)
@@ -111,43 +101,27 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 	return f
 }
 
-type watchEvent struct{ name, data string }
-
 // readEvents reads a stream to its end, and drops the oldest event when events is full. Once the watch is established
 // by a first event, each line restarts the timer.
-func readEvents(r *response, events chan watchEvent, silence *time.Timer, established bool) *failure {
-	lines := bufio.NewScanner(r.Body)
-	lines.Buffer(nil, maxResponse)
-	for event, data := "", ""; lines.Scan(); {
-		field, value, _ := bytes.Cut(lines.Bytes(), []byte{':'})
-		switch value = bytes.TrimPrefix(value, []byte{' '}); {
-		case string(field) == "event":
-			event = string(value)
-		case string(field) == "data":
-			data = string(value)
-		case len(lines.Bytes()) > 0: // a comment, or an unknown field
-		case event == "problem":
-			return r.node.failureOf(0, []byte(data))
-		case data != "" && (event == "" || event == "refused"): // others are of a newer release
-			if len(events) == cap(events) {
-				select {
-				case <-events:
-				default:
-				}
-			}
-			events <- watchEvent{event, data}
-			event, data, established = "", "", true
-		default:
-			event, data = "", ""
-		}
+func readEvents(r *response, events chan event, silence *time.Timer, established bool) *failure {
+	return scanEvents(r, func() {
 		if established {
 			silence.Reset(watchSilence)
 		}
-	}
-	if err := lines.Err(); err != nil {
-		return r.broken(err)
-	}
-	return r.broken(io.ErrUnexpectedEOF)
+	}, func(e event) bool {
+		if e.data == "" || e.name != "" && e.name != "refused" { // others are of a newer release
+			return true
+		}
+		if len(events) == cap(events) {
+			select {
+			case <-events:
+			default:
+			}
+		}
+		events <- e
+		established = true
+		return true
+	})
 }
 
 func (w *watcher) patience() time.Duration {
@@ -158,13 +132,13 @@ func (w *watcher) patience() time.Duration {
 }
 
 // dispatch yields an event, and reports whether the consumer wants more.
-func (w *watcher) dispatch(event, data string) bool {
+func (w *watcher) dispatch(name, data string) bool {
 	w.giveUp = time.Time{}
-	if event == w.lastEvent && data == w.lastData { // a new connection begins with the present reply
+	if name == w.lastEvent && data == w.lastData { // a new connection begins with the present reply
 		return true
 	}
-	w.lastEvent, w.lastData, w.retries = event, data, 0
-	if event == "" {
+	w.lastEvent, w.lastData, w.retries = name, data, 0
+	if name == "" {
 		return w.yield(json.RawMessage(data), nil)
 	}
 	refusal := &sharding.EntityError{}

@@ -22,14 +22,26 @@ type addFunc func(id string, timeout time.Duration) string
 // connectFunc makes a client with one address.
 type connectFunc func(address string) addFunc
 
+// driver runs an operation of the README.
+type driver func(op, id string, timeout time.Duration) string
+
 // eachClient runs a test for the client of each language.
 func eachClient(t *testing.T, test func(t *testing.T, connect connectFunc)) {
+	eachDriver(t, func(t *testing.T, connect func(address string) driver) {
+		test(t, func(address string) addFunc {
+			run := connect(address)
+			return func(id string, timeout time.Duration) string { return run("add", id, timeout) }
+		})
+	})
+}
+
+func eachDriver(t *testing.T, test func(t *testing.T, connect func(address string) driver)) {
 	if testing.Short() || *target != "" {
 		t.Skip("-short or -service is set")
 	}
 	t.Run("go", func(t *testing.T) {
 		t.Parallel()
-		test(t, func(address string) addFunc { return goClient(t, address) })
+		test(t, func(address string) driver { return goClient(t, address) })
 	})
 	for language, command := range map[string][]string{
 		"typescript": {"node", "../typescript/conformance/client.js"},
@@ -40,22 +52,23 @@ func eachClient(t *testing.T, test func(t *testing.T, connect connectFunc)) {
 				t.Skip("ALL_LANGUAGES is not set")
 			}
 			t.Parallel()
-			test(t, func(address string) addFunc { return processClient(t, append(command, address)) })
+			test(t, func(address string) driver { return processClient(t, append(command, address)) })
 		})
 	}
 }
 
-func goClient(t *testing.T, address string) addFunc {
+func goClient(t *testing.T, address string) driver {
 	c, err := client.New(client.Config{Addresses: []string{address}})
 	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
-	return func(id string, timeout time.Duration) string {
+	return func(op, id string, timeout time.Duration) string {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		var reply json.RawMessage
-		switch err := c.Call(ctx, "counter", id, map[string]int{"add": 1}, &reply); {
+		switch result, err := runInGo(ctx, c, op, id); {
 		case err == nil:
-			return string(reply)
+			text, err := json.Marshal(result)
+			require.NoError(t, err)
+			return string(text)
 		case errors.Is(err, sharding.ErrUnavailable):
 			return "unavailable"
 		case errors.Is(err, sharding.ErrGone), errors.Is(err, context.DeadlineExceeded):
@@ -65,7 +78,30 @@ func goClient(t *testing.T, address string) addFunc {
 	}
 }
 
-func processClient(t *testing.T, command []string) addFunc {
+func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) {
+	var reply json.RawMessage
+	switch add := map[string]int{"add": 1}; op {
+	case "add":
+		err := c.Call(ctx, "counter", id, add, &reply)
+		return reply, err
+	case "page":
+		return c.ReadLog(ctx, "counter", id, client.LogQuery{Before: client.LogEnd, Limit: 2})
+	case "wait":
+		return c.CallAndWait(ctx, "counter", id, add, &reply,
+			func(e client.Entry) bool { return string(e.Value) == string(reply) })
+	}
+	var seen []int
+	for e, err := range c.Follow(ctx, "counter", id, client.LogEnd) {
+		if trimmed, ok := errors.AsType[*client.TrimmedError](err); ok {
+			seen = append(seen, -int(trimmed.First))
+		} else if seen = append(seen, int(e.Position)); err != nil || string(e.Value) == `"end"` {
+			return seen, err
+		}
+	}
+	return seen, nil
+}
+
+func processClient(t *testing.T, command []string) driver {
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Stderr = t.Output()
 	in, err := cmd.StdinPipe()
@@ -75,8 +111,9 @@ func processClient(t *testing.T, command []string) addFunc {
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { cmd.Wait() })
 	lines := bufio.NewScanner(out)
-	return func(id string, timeout time.Duration) string {
-		require.NoError(t, json.NewEncoder(in).Encode(map[string]any{"id": id, "timeout": timeout.Milliseconds()}))
+	return func(op, id string, timeout time.Duration) string {
+		line := map[string]any{"op": op, "id": id, "timeout": timeout.Milliseconds()}
+		require.NoError(t, json.NewEncoder(in).Encode(line))
 		require.True(t, lines.Scan(), "the client has ended")
 		return lines.Text()
 	}

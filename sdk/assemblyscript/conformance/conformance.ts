@@ -84,6 +84,19 @@ service.command<Json>("delete", (_state, _, turn) => {
   turn.delete();
   return turn.done();
 });
+service.command<string>("post", (_, text, turn) => turn.reply(turn.append(text)));
+service.command<Json>("unpost", (_state, _, turn) => {
+  turn.append("lost");
+  return turn.refuse("no", "refused");
+});
+service.command<u64>("trim", (_, position, turn) => {
+  turn.trim(position);
+  return turn.reply(turn.nextPosition);
+});
+service.command<i64>("recall", (_, after, turn) => {
+  turn.effect("recall", 0, "sent", { logAfter: after });
+  return turn.done();
+});
 service.command<i32>("panic", (state, i, turn) => turn.reply(state.notes[i]));
 service.alarm<i64>("ring", (state, n, turn) => {
   state.count += n;

@@ -10,6 +10,8 @@ import { Writer } from "./writer";
 const FULL_ANSWER = 4 << 20;
 const FULL_PAGES = 128;
 
+const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
+
 /** The levels of a request around a message. */
 const ENVELOPE = 5;
 
@@ -231,6 +233,7 @@ export class Service<S> extends AnyService {
 
     const id = entity.get("id").text;
     const epoch = fromJson<u64>(entity.get("epoch"));
+    let next = entity.has("next") ? fromJson<u64>(entity.get("next")) : 0;
     const inputs = entity.get("turns").values;
     const fullPages = memory.size() + FULL_PAGES;
     out.ascii('"turns":[');
@@ -244,6 +247,7 @@ export class Service<S> extends AnyService {
       const input = inputs[i];
       const key = input.has("key") ? input.get("key").text : "";
       const turn = new Turn(id, epoch, fromJson<i64>(input.get("now")), key, !changed && !entity.has("state"));
+      turn.next = next;
       const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
       const name = input.get(cause).text;
       if (cause === "answer") turn.context = input.get("context");
@@ -254,6 +258,7 @@ export class Service<S> extends AnyService {
       }
 
       let outcome = handler.run(state, input.get("message"), turn);
+      if (turn.lacksLog) outcome = turn.fail(NO_LOGS);
       if (outcome.commits) {
         scratch.length = 0;
         const now = toJson<S>(state);
@@ -269,6 +274,7 @@ export class Service<S> extends AnyService {
           changed = true;
         }
       }
+      if (outcome.commits) next = turn.next;
       outcome.json.write(out);
       if (outcome.commits && outcome.json.has("delete")) {
         changed = false;

@@ -30,6 +30,9 @@ export class Entity {
   tells: Json[] = [];
   effects: Json[] = [];
   cancelled: Json[] = [];
+  /** The entries of the log, as `{"position","value"}`. */
+  log: Json[] = [];
+  private next: u64 = 1;
   /** The context of the next turn. Set it before `answer`. */
   context: Json = Json.null();
 
@@ -89,7 +92,7 @@ export class Entity {
     const turn = Json.object().set(cause, toJson(name)).set("message", message).set("now", toJson(this.now));
     turn.set("context", this.context);
     this.context = Json.null();
-    const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1));
+    const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1)).set("next", toJson(this.next));
     if (this.version > 0) entity.set("version", toJson(this.version)).set("state", this.state);
     const request = new Writer().ascii('{"v":1,"op":"turns","entities":[');
     entity.set("turns", Json.array().push(turn)).write(request);
@@ -107,7 +110,18 @@ export class Entity {
   }
 
   private commit(outcome: Json): void {
+    const values = outcome.get("append").values;
+    for (let i = 0; i < values.length; i++) {
+      this.log.push(
+        Json.object()
+          .set("position", toJson(this.next++))
+          .set("value", values[i]),
+      );
+    }
+    const trim = outcome.has("trim") ? fromJson<u64>(outcome.get("trim")) : 0;
+    while (this.log.length > 0 && fromJson<u64>(this.log[0].get("position")) <= trim) this.log.shift();
     if (outcome.has("delete")) {
+      this.log = [];
       this.state = Json.null();
       this.version = 0;
       this.alarms.clear();

@@ -1,7 +1,9 @@
-import { toJson } from "./convert";
+import { fromJson, toJson } from "./convert";
 import { Json } from "./json";
 
-/** The settings of one effect. An empty or zero one is not set. */
+const MAX_POSITION: u64 = 9_007_199_254_740_991;
+
+/** The settings of one effect. An empty or zero one is not set, except `logAfter`. */
 export class EffectOptions {
   /** Names the effect for `cancelEffect`. */
   id: string = "";
@@ -11,6 +13,8 @@ export class EffectOptions {
   attempts: i32 = 0;
   /** Comes back as `turn.context`. */
   context: Json | null = null;
+  /** Unless negative, gives the effect the log's entries after this position, up to the last one of this turn. */
+  logAfter: i64 = -1;
 }
 
 /**
@@ -22,6 +26,10 @@ export class Turn {
   outcome: Json = Json.object();
   /** In an answer, the context of its send or effect; otherwise JSON's null. */
   context: Json = Json.null();
+  /** The next position, or 0 if the node keeps no logs. Only the library uses it. */
+  next: u64 = 0;
+  /** Whether the handler has used a log that the node does not keep. Only the library uses it. */
+  lacksLog: bool = false;
 
   constructor(
     /** The id of the entity. */
@@ -98,6 +106,7 @@ export class Turn {
     if (options.timeout !== 0) effect.set("timeout", toJson(options.timeout));
     if (options.attempts !== 0) effect.set("attempts", toJson(options.attempts));
     if (options.context !== null) effect.set("context", assert(options.context));
+    if (options.logAfter >= 0) effect.set("log", Json.object().set("after", toJson(options.logAfter)));
     this.request("effects", effect, toJson<T>(message), then);
   }
 
@@ -107,7 +116,28 @@ export class Turn {
     this.outcome.get("cancel").push(toJson(id));
   }
 
-  /** Deletes the state at the end of the turn, and the alarms except those set after this call. */
+  /** The position that the next entry of the log gets. If the node is too old to keep logs, the turn fails. */
+  get nextPosition(): u64 {
+    if (this.next === 0) this.lacksLog = true;
+    return this.next;
+  }
+
+  /** Adds a value, as JSON of at most 1 MiB, to the entity's log, and returns its position. */
+  append<T>(value: T): u64 {
+    const position = this.nextPosition;
+    if (!this.outcome.has("append")) this.outcome.set("append", Json.array());
+    this.outcome.get("append").push(toJson<T>(value));
+    this.next++;
+    return position;
+  }
+
+  /** Removes the log's entries up to and including a position. */
+  trim(position: u64): void {
+    const earlier = this.outcome.has("trim") ? fromJson<u64>(this.outcome.get("trim")) : 0;
+    if (this.nextPosition > 0 && position > earlier) this.outcome.set("trim", toJson(min(position, MAX_POSITION)));
+  }
+
+  /** Deletes the state and the log at the end of the turn, and the alarms except those set after this call. */
   delete(): void {
     if (this.outcome.has("alarms")) this.outcome.set("alarms", Json.object());
     this.outcome.set("delete", toJson(true));

@@ -154,3 +154,19 @@ export function testUnknownFieldsFollowTheirElement(): void {
   expect(merge(stored, known, read<Json>('{"a":[{"n":2}]}')), '{"a":[{"n":2,"x":2}]}');
   expect(merge(stored, known, read<Json>('{"b":[{"n":1}]}')), '{"b":[{"n":1}]}');
 }
+
+export function testTheKitKeepsALog(): void {
+  const room = new Service<Order>("room");
+  room.command<string>("post", (_, text, turn) => {
+    if (text === "last") turn.trim(1);
+    if (text === "delete") turn.delete();
+    return turn.reply(turn.append(text));
+  });
+  const entity = new Entity(room, "a");
+  entity.ask("post", "first");
+  entity.ask("post", "last");
+  expect(entity.log, '[{"position":2,"value":"last"}]');
+  entity.ask("post", "delete");
+  expect(entity.log, "[]");
+  expect(entity.ask("post", "again"), "4");
+}

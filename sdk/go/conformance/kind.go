@@ -51,6 +51,7 @@ var (
 	ring   = durable.Command[state, int64, null]{Name: "ring"}
 	sent   = durable.Command[state, durable.Result[int64], null]{Name: "sent"}
 	charge = durable.Effect[int64, int64]{Name: "charge"}
+	recall = durable.Effect[int64, int64]{Name: "recall"}
 
 	errNo = &durable.Error{Code: "no", Text: "refused"}
 )
@@ -75,6 +76,19 @@ func Kind() sharding.Kind {
 		on("tell", func(_ *state, t *turn, id string) error { return add.Tell(t, other.Ref(id), 1) }),
 		on("charge", func(_ *state, t *turn, n int64) error { charge.Start(t, n, sent); return nil }),
 		on("delete", func(_ *state, t *turn, _ anything) error { t.Delete(); return nil }),
+		durable.On(durable.Command[state, string, uint64]{Name: "post"},
+			func(_ *state, t *turn, text string) (uint64, error) { return t.Append(text), nil }),
+		on("unpost", func(_ *state, t *turn, _ anything) error { t.Append("lost"); return errNo }),
+		durable.On(durable.Command[state, uint64, uint64]{Name: "trim"},
+			func(_ *state, t *turn, last uint64) (uint64, error) { t.Trim(last); return t.NextPosition(), nil }),
+		on("recall", func(_ *state, t *turn, after uint64) error {
+			recall.StartWith(t, 0, sent, durable.EffectOptions{LogAfter: &after})
+			return nil
+		}),
+		durable.Outside[state](durable.Effect[anything, []durable.Entry]{Name: "recall"},
+			func(ctx context.Context, _ string, _ anything) ([]durable.Entry, error) {
+				return durable.EffectLog(ctx)
+			}),
 		durable.Internal(ring, func(s *state, _ *turn, n int64) (null, error) { s.Count += n; return nil, nil }),
 		durable.On(sent, takeAnswer),
 		durable.Outside[state](charge, double),

@@ -1,6 +1,7 @@
 """The client that sdk/conformance drives. Its README has the format of the lines."""
 
 import json
+import operator
 import sys
 from pathlib import Path
 
@@ -9,9 +10,25 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from drover import Client, DroverError, Unavailable, UnknownOutcome
 
 
-def call(client: Client, id: str, timeout: int) -> str:
+def run(client: Client, op: str, id: str, timeout: float) -> object:
+    if op == "add":
+        return client.ask("counter", id, "add", 1, timeout=timeout)
+    if op == "page":
+        page = client.read_log("counter", id, before="end", limit=2, timeout=timeout)
+        return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}
+    if op == "wait":
+        return client.ask_and_wait("counter", id, "add", 1, until=operator.eq, timeout=timeout)._asdict()
+    seen: list[int] = []
+    for entry in client.follow("counter", id, after="end", on_trimmed=lambda first: seen.append(-first)):
+        seen.append(entry.position)
+        if entry.value == "end":
+            break
+    return seen
+
+
+def call(client: Client, op: str, id: str, timeout: int) -> str:
     try:
-        return json.dumps(client.ask("counter", id, "add", 1, timeout=timeout / 1000), separators=(",", ":"))
+        return json.dumps(run(client, op, id, timeout / 1000), separators=(",", ":"))
     except UnknownOutcome:
         return "unknown"
     except DroverError as error:

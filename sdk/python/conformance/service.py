@@ -108,6 +108,28 @@ def delete(state: State, turn: Turn) -> None:
 
 
 @service.command
+def post(state: State, turn: Turn, text: str) -> int:
+    return turn.append(text)
+
+
+@service.command
+def unpost(state: State, turn: Turn) -> None:
+    turn.append("lost")
+    raise Refused("no", "refused")
+
+
+@service.command
+def trim(state: State, turn: Turn, position: int) -> int:
+    turn.trim(position)
+    return turn.next_position
+
+
+@service.command
+def recall(state: State, turn: Turn, after: int) -> None:
+    turn.effect("recall", 0, then="sent", log_after=after)
+
+
+@service.command
 def plan(state: State, turn: Turn) -> None:
     turn.set_alarm("ring:7", 5, 7)
     turn.cancel_alarm("ring:8")
@@ -133,6 +155,11 @@ def run_charge(effect: Effect, n: int) -> int:
     if n < 0:
         raise RuntimeError("cannot charge a negative amount")
     return 2 * n
+
+
+@service.effect(name="recall")
+def run_recall(effect: Effect) -> list[dict[str, object]]:
+    return [entry._asdict() for entry in effect.log]
 
 
 @service.effect

@@ -3,9 +3,10 @@
 from ._app import App
 from ._blocking import Client
 from ._client import AsyncClient, Page
+from ._log import Entry, LogPage
 from ._service import Service
 from ._turn import Effect, Turn
-from .errors import BadMessage, DroverError, Failed, NotDone, Refused, Rejected, Unavailable, UnknownOutcome
+from .errors import BadMessage, DroverError, Failed, NotDone, Refused, Rejected, Trimmed, Unavailable, UnknownOutcome
 
 __all__ = [
     "App",
@@ -14,12 +15,15 @@ __all__ = [
     "Client",
     "DroverError",
     "Effect",
+    "Entry",
     "Failed",
+    "LogPage",
     "NotDone",
     "Page",
     "Refused",
     "Rejected",
     "Service",
+    "Trimmed",
     "Turn",
     "Unavailable",
     "UnknownOutcome",

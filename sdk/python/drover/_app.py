@@ -20,6 +20,7 @@ from ._background import BackgroundLoop
 from ._engine import Report, log, log_failure, refusal
 from ._handler import Handler
 from ._json import dumps, loads, printable, to_json
+from ._log import entry_of
 from ._server import MAX_BODY, TOO_LARGE, Response, content_type, screen
 from ._turn import Effect
 from .errors import Refused
@@ -47,6 +48,7 @@ class EffectCall:
             request.get("tracestate"),
             request.get("attempt", 1),
         )
+        self._effect.log.extend(map(entry_of, request.get("log", ())))
         self._request = request
         self._deadline = time.monotonic() + request.get("timeout", math.inf) / 1000
         self._task: asyncio.Future[Response] | None = None

@@ -3,12 +3,13 @@
 import functools
 import os
 import ssl
-from collections.abc import AsyncGenerator, Generator, Iterable
-from typing import Any, Self, TypeVar, overload
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable
+from typing import Any, Literal, Self, TypeVar, overload
 
 from ._background import BackgroundLoop, Stopped
 from ._client import AsyncClient, Page
 from ._http import tls_context
+from ._log import Entry, LogPage
 from ._trace import InjectTrace
 from .errors import Refused
 
@@ -172,6 +173,65 @@ class Client:
         `timeout` is for the first answer. After that it reconnects for as long as it takes.
         """
         return self._iterate(self._client.watch(type, id, command, message, timeout=timeout, returns=returns))
+
+    def read_log(
+        self,
+        type: str,
+        id: str,
+        *,
+        after: int | None = None,
+        before: int | Literal["end"] | None = None,
+        limit: int = 100,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> LogPage:
+        """Returns up to `limit` entries of the log: the first after `after`, or the last before `before`.
+
+        Their values are JSON, or converted to the type `returns`.
+        """
+        return self._loop.run(
+            self._client.read_log(type, id, after=after, before=before, limit=limit, timeout=timeout, returns=returns)
+        )
+
+    def follow(
+        self,
+        type: str,
+        id: str,
+        *,
+        after: int | Literal["end"] | None = None,
+        on_trimmed: Callable[[int], object] | None = None,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> Generator[Entry, None, None]:
+        """Yields every committed entry after `after`, once and in order, including future ones.
+
+        If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
+        goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
+        `on_trimmed` runs in the client's thread, and must not call the client.
+        """
+        return self._iterate(
+            self._client.follow(type, id, after=after, on_trimmed=on_trimmed, timeout=timeout, returns=returns)
+        )
+
+    def ask_and_wait(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        until: Callable[[Any, Any], object],
+        key: str | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Runs a command, and returns the first entry since then for which `until(value, reply)` is true.
+
+        A call with the same key runs nothing again, and finds the same entry. If `timeout` passes without one, it
+        raises UnknownOutcome with the key. `until` runs in the client's thread, and must not call the client.
+        """
+        return self._loop.run(
+            self._client.ask_and_wait(type, id, command, message, until=until, key=key, timeout=timeout)
+        )
 
     def list_ids(self, type: str, *, prefix: str = "") -> Generator[str, None, None]:
         """Yields the IDs of the entities that have a state, by shard and then by ID."""

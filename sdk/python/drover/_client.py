@@ -7,19 +7,21 @@ import math
 import os
 import re
 import ssl
+import uuid
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterable
-from typing import Any, NamedTuple, Self, TypeVar, overload
+from typing import Any, Literal, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
 
 from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
-from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, problem, split_address
+from ._log import Entry, LogPage, entry_of
+from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, is_automatic, problem, split_address
 from ._sender import Command, Sender, entity_path
 from ._trace import InjectTrace, current_trace
 from ._turn import check_name, outgoing
-from .errors import Refused, Unavailable
+from .errors import NotDone, Refused, Trimmed, Unavailable, UnknownOutcome
 
 T = TypeVar("T")
 
@@ -38,6 +40,12 @@ class Page(NamedTuple):
     """The value of `after` for the next page, or None on the last."""
     skipped: list[int]
     """With `partial`, the shards that could not be listed."""
+
+
+class _Event(NamedTuple):
+    name: bytes  # empty if the event has only an ID
+    id: bytes | None
+    data: bytes
 
 
 class AsyncClient:
@@ -217,6 +225,79 @@ class AsyncClient:
         """
         return self._watch(type, id, _body(command, message), timeout, _reply_decoder(returns))
 
+    async def read_log(
+        self,
+        type: str,
+        id: str,
+        *,
+        after: int | None = None,
+        before: int | Literal["end"] | None = None,
+        limit: int = 100,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> LogPage:
+        """Returns up to `limit` entries of the log: the first after `after`, or the last before `before`.
+
+        Their values are JSON, or converted to the type `returns`.
+        """
+        decode = _value_decoder(returns)
+        query = {"after": after, "before": before, "limit": limit}
+        path = _log_path(type, id) + urlencode({name: value for name, value in query.items() if value is not None})
+        page = await self._get(self._begin(type, None, timeout, None, True), path)
+        return LogPage([entry_of(entry, decode) for entry in page["entries"]], page["first"], page["last"])
+
+    def follow(
+        self,
+        type: str,
+        id: str,
+        *,
+        after: int | Literal["end"] | None = None,
+        on_trimmed: Callable[[int], object] | None = None,
+        timeout: float | None = None,
+        returns: Any = None,
+    ) -> AsyncGenerator[Entry, None]:
+        """Yields every committed entry after `after`, once and in order, including future ones.
+
+        If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
+        goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
+        """
+        start = {} if after is None else {"after": str(after)}
+        return self._follow(type, id, start, on_trimmed, timeout, _value_decoder(returns))
+
+    async def ask_and_wait(
+        self,
+        type: str,
+        id: str,
+        command: str,
+        message: object = None,
+        *,
+        until: Callable[[Any, Any], object],
+        key: str | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Runs a command, and returns the first entry since then for which `until(value, reply)` is true.
+
+        A call with the same key runs nothing again, and finds the same entry. If `timeout` passes without one, it
+        raises UnknownOutcome with the key.
+        """
+        key = str(uuid.uuid4()) if key is None else key
+        deadline = asyncio.get_running_loop().time() + (self._timeout if timeout is None else _check_timeout(timeout))
+        reply = await self.ask(type, id, command, message, key=key, timeout=timeout)
+        # The entity's record of the key says where its log ended before the command, so a retry misses no entry.
+        start = {"command_id" if is_automatic(key) else "key": key}
+        limit = asyncio.timeout_at(deadline)
+        try:
+            async with limit, contextlib.aclosing(self._follow(type, id, start, None, timeout, _same)) as entries:
+                async for entry in entries:
+                    if until(entry.value, reply):
+                        return entry
+        except NotDone as error:
+            raise UnknownOutcome(f"the command has run, but its log cannot be followed: {error}", key) from error
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        raise UnknownOutcome("the command has run, but no entry has matched yet: call again with this key", key)
+
     async def list_ids(self, type: str, *, prefix: str = "") -> AsyncGenerator[str, None]:
         """Yields the IDs of the entities that have a state, by shard and then by ID."""
         after = None
@@ -314,18 +395,50 @@ class AsyncClient:
         while not self._closed:
             target = call.target(now())
             try:
-                async with contextlib.aclosing(_latest(self._events(target.address, path, target.timeout))) as events:
+                answers = _latest(self._events(target.address, path, target.timeout), _is_answer)
+                async with contextlib.aclosing(answers) as events:
                     async for event in events:
                         call = Call(self._router, type, None, math.inf, None, True)
                         if event != last:  # a new connection begins with the present answer
                             last = event
-                            value = loads(event[1])
-                            yield Refused(value["code"], value.get("text", "")) if event[0] else decode(value)
+                            value = loads(event.data)
+                            refused = event.name == b"refused"
+                            yield Refused(value["code"], value.get("text", "")) if refused else decode(value)
             except Broken as error:
                 await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
 
-    async def _events(self, address: str, path: str, timeout: float) -> AsyncGenerator[tuple[bool, bytes], None]:
-        """Yields whether each answer is a refusal, and its JSON. It always ends with Broken."""
+    async def _follow(
+        self,
+        type: str,
+        id: str,
+        start: dict[str, str],
+        on_trimmed: Callable[[int], object] | None,
+        timeout: float | None,
+        decode: Callable[[Any], Any],
+    ) -> AsyncGenerator[Entry, None]:
+        call = self._begin(type, None, timeout, None, True)
+        now = asyncio.get_running_loop().time
+        while not self._closed:
+            target = call.target(now())
+            path = _log_path(type, id) + urlencode({"follow": "true", **start}, quote_via=quote)
+            try:
+                async with contextlib.aclosing(self._events(target.address, path, target.timeout)) as events:
+                    async for name, position, data in events:
+                        if position is None:
+                            continue
+                        call = Call(self._router, type, None, math.inf, None, True)
+                        start = {"after": position.decode()}
+                        if name == b"message":
+                            yield entry_of(loads(data), decode)
+                        elif name == b"trimmed":
+                            if on_trimmed is None:
+                                raise Trimmed(loads(data)["first"])
+                            on_trimmed(loads(data)["first"])
+            except Broken as error:
+                await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
+
+    async def _events(self, address: str, path: str, timeout: float) -> AsyncGenerator[_Event, None]:
+        """Yields the events of one connection. It always ends with Broken."""
         deadline = asyncio.get_running_loop().time() + timeout
         connection = await self._pool.connect(address, timeout / 2)
         accept = "Accept: text/event-stream\r\n" + cluster_header(self._router.cluster_at(address))
@@ -334,18 +447,23 @@ class AsyncClient:
                 async with asyncio.timeout_at(deadline):
                     raise Broken(await response.result())
             async with contextlib.aclosing(_server_sent_events(response)) as events:
-                async for name, data in events:
-                    if name == b"problem":
-                        match loads(data):
+                async for event in events:
+                    if event.name == b"problem":
+                        match loads(event.data):
                             case {"status": int(status)} as body if status >= 400:
                                 raise Broken(Result(status, body))
                         break
-                    if name in (b"message", b"refused"):
-                        yield name == b"refused", data
+                    yield event
         raise Broken(problem(NO_RESPONSE, f"{address} has ended the stream"))
 
 
-async def _latest(events: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
+def _is_answer(event: _Event) -> bool:
+    return event.name in (b"message", b"refused")
+
+
+async def _latest(
+    events: AsyncGenerator[T, None], keep: Callable[[T], bool] = lambda _: True
+) -> AsyncGenerator[T, None]:
     """Reads ahead of the consumer, and drops all but the latest events."""
     backlog = deque[T](maxlen=WATCH_BACKLOG)
     arrived = asyncio.Event()
@@ -353,8 +471,9 @@ async def _latest(events: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
     async def read() -> None:
         try:
             async for event in events:
-                backlog.append(event)
-                arrived.set()
+                if keep(event):
+                    backlog.append(event)
+                    arrived.set()
         finally:
             arrived.set()
 
@@ -372,8 +491,8 @@ async def _latest(events: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
         await asyncio.gather(reader, return_exceptions=True)
 
 
-async def _server_sent_events(response: Response) -> AsyncGenerator[tuple[bytes, bytes], None]:
-    name, data = b"message", list[bytes]()
+async def _server_sent_events(response: Response) -> AsyncGenerator[_Event, None]:
+    name, id, data = b"message", None, list[bytes]()
     async with contextlib.aclosing(response.lines()) as lines:
         while True:
             async with asyncio.timeout(WATCH_SILENCE):
@@ -383,29 +502,47 @@ async def _server_sent_events(response: Response) -> AsyncGenerator[tuple[bytes,
             field, _, value = line.partition(b":")
             if field == b"event":
                 name = value.strip()
+            elif field == b"id":
+                id = value.strip()
             elif field == b"data":
                 data.append(value.removeprefix(b" "))
             elif not line:
-                if data:
-                    yield name, b"\n".join(data)
-                name, data = b"message", []
+                if data or id is not None:
+                    yield _Event(name if data else b"", id, b"\n".join(data))
+                name, id, data = b"message", None, []
 
 
 def _body(command: str, message: object) -> bytes:
     return dumps({check_name("a command", command): outgoing(message)})
 
 
-@functools.lru_cache(256)
+def _log_path(type: str, id: str) -> str:
+    return f"{entity_path(type, check_name('an ID', id, 1024))}/log?"
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
 def _reply_decoder(hint: Any) -> Callable[[Any], Any]:
+    return _decoder(hint, "reply", "the command has run, but its reply does not fit")
+
+
+def _value_decoder(hint: Any) -> Callable[[Any], Any]:
+    return _decoder(hint, "value", "an entry of the log does not fit")
+
+
+@functools.lru_cache(256)
+def _decoder(hint: Any, name: str, text: str) -> Callable[[Any], Any]:
     if hint is None:
-        return lambda reply: reply
+        return _same
     decode = codec(hint, "ignore").decode
 
-    def convert(reply: Any) -> Any:
+    def convert(value: Any) -> Any:
         try:
-            return decode(reply)
+            return decode(value)
         except Mismatch as error:
-            raise TypeError(f"the command has run, but its reply does not fit: {error.within('reply')}") from None
+            raise TypeError(f"{text}: {error.within(name)}") from None
 
     return convert
 

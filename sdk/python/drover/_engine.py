@@ -106,6 +106,8 @@ class Engine:
                         committed, changed = after, True
                     elif derived and not changed and not deleted:  # the turn may have handed out a generated default
                         changed = self._is_generated(entity, committed)
+                    if "append" in turn._work:
+                        entity["next"] = turn.next_position
             except BadMessage as error:
                 outcome = dumps({"bad": printable(str(error))})
             except Exception as error:
@@ -163,7 +165,9 @@ class Engine:
             outcome = b'{"reply":%d}' % reply if type(reply) is int and not work else dumps({"reply": reply, **work})
         if handler.read:
             if work:
-                raise TypeError("a read cannot set alarms, send, request effects or delete: use @service.command")
+                raise TypeError(
+                    "a read cannot set alarms, send, append, request effects or delete: use @service.command"
+                )
             return outcome, None
         try:
             return outcome, self.encode(state)

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from ._json import Mismatch, check_str, to_json
+from ._log import Entry, check_position
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
@@ -25,23 +26,30 @@ def outgoing(message: object) -> Any:
         raise error.within("message") from None
 
 
-class _Cancellable:
-    """Holds the event outside the fields of Effect, so that these remain plain data."""
+class _Attempt:
+    """Holds the event and the log outside the fields of Effect, so that these remain small and plain data."""
 
-    __slots__ = ("_cancelled",)
+    __slots__ = ("_cancelled", "_log")
 
     def __post_init__(self) -> None:
         self._cancelled: threading.Event
         object.__setattr__(self, "_cancelled", threading.Event())
+        self._log: list[Entry]
+        object.__setattr__(self, "_log", [])
 
     @property
     def cancelled(self) -> threading.Event:
         """Is set when the attempt has timed out or the node has gone. An async handler is also cancelled."""
         return self._cancelled
 
+    @property
+    def log(self) -> list[Entry]:
+        """The entries that `log_after` has asked for. Their values are plain JSON."""
+        return self._log
+
 
 @dataclass(frozen=True, slots=True)
-class Effect(_Cancellable):
+class Effect(_Attempt):
     """One attempt at outside work. All attempts have the same `key`: pass it on as an idempotency key."""
 
     type: str
@@ -120,6 +128,27 @@ class Turn:
         """The same time, in milliseconds since 1970."""
         return int(self._request["now"])
 
+    @property
+    def next_position(self) -> int:
+        """The position that the next entry of the log gets."""
+        return self._first_position() + len(self._work.get("append", ()))
+
+    def append(self, value: object) -> int:
+        """Adds a value, as JSON of at most 1 MiB, to the entity's log, and returns its position."""
+        position = self.next_position
+        try:
+            entry = to_json(value)
+        except Mismatch as error:
+            raise error.within("entry") from None
+        self._work.setdefault("append", []).append(entry)
+        return position
+
+    def trim(self, position: int) -> None:
+        """Removes the log's entries up to and including a position."""
+        self._first_position()
+        if check_position(position) > self._work.get("trim", 0):
+            self._work["trim"] = position
+
     def set_alarm(self, name: str, when: timedelta | datetime | int, message: object = None) -> None:
         """Sets or replaces an alarm: after a timedelta, at a datetime, or at milliseconds since 1970."""
         if isinstance(when, timedelta):
@@ -163,11 +192,13 @@ class Turn:
         id: str | None = None,
         timeout: timedelta | None = None,
         attempts: int | None = None,
+        log_after: int | None = None,
     ) -> None:
         """Requests an effect, which runs until it returns or refuses. The answer handler `then` gets the result.
 
         `context` comes back as `turn.context`, and `id` is for `cancel_effect`. Each attempt has `timeout`. After
-        `attempts` failures, the answer is the refusal "gave-up".
+        `attempts` failures, the answer is the refusal "gave-up". `effect.log` has the entries after the position
+        `log_after`, up to the last one of this turn.
         """
         work = {"name": self._handled("effect", name), "message": outgoing(message)}
         if id is not None:
@@ -180,6 +211,9 @@ class Turn:
             if type(attempts) is not int or not 1 <= attempts <= 1_000_000:
                 raise ValueError("attempts must be an integer from 1 to 1000000")
             work["attempts"] = attempts
+        if log_after is not None:
+            self._first_position()
+            work["log"] = {"after": check_position(log_after)}
         self._request_work("effects", work, then, context)
 
     def cancel_effect(self, id: str) -> None:
@@ -187,9 +221,16 @@ class Turn:
         self._work.setdefault("cancel", []).append(check_name("the ID of an effect", id))
 
     def delete(self) -> None:
-        """Deletes the state and the alarms, except those set afterwards. Sends and effects still complete."""
+        """Deletes the state, the log, and the alarms except those set afterwards. Sends and effects still complete."""
         self._work.pop("alarms", None)
         self._work["delete"] = True
+
+    def _first_position(self) -> int:
+        if "next" not in self._entity:
+            raise RuntimeError(
+                "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade"
+            )
+        return int(self._entity["next"])
 
     def _request_work(self, kind: str, work: dict[str, Any], then: str | None, context: object) -> None:
         if then is not None:

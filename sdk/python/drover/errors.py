@@ -51,3 +51,14 @@ class UnknownOutcome(DroverError):
     def __init__(self, text: str, key: str | None = None) -> None:
         super().__init__(text)
         self.key = key
+
+
+class Trimmed(DroverError):
+    """Entries of a log were trimmed before the follower got them. `first` is the oldest position that is kept."""
+
+    def __init__(self, first: int) -> None:
+        super().__init__(first)
+        self.first = first
+
+    def __str__(self) -> str:
+        return f"the entries before position {self.first} have been trimmed: follow the log after {self.first - 1}"

@@ -13,6 +13,7 @@ from ._app import EffectCall
 from ._engine import Engine
 from ._handler import adapt
 from ._json import dumps, loads, to_json
+from ._log import Entry, entry_of
 from ._service import Service
 from ._turn import EPOCH, MILLISECOND
 from .errors import BadMessage, Failed, Refused
@@ -26,7 +27,9 @@ _Sender = tuple[_Address, int]  # and how often it had been deleted
 _START = datetime(2030, 1, 1, tzinfo=UTC)
 _RETRY_FOR = 3_600_000  # ms
 _MAX_STEPS = 100_000
-_MAX_STATE = 1 << 20
+_MAX_STATE = _MAX_ENTRY = 1 << 20
+_MAX_APPENDS = 10_000
+_MAX_EFFECT_LOG = 4 << 20
 
 
 class Sent(NamedTuple):
@@ -51,6 +54,8 @@ class Simulator:
         self._engines = {service.name: service._engine for service in services}
         self._now = (now - EPOCH) // MILLISECOND
         self._states: dict[_Address, dict[str, Any]] = {}
+        self._logs: dict[_Address, list[dict[str, Any]]] = {}
+        self._appended: Counter[_Address] = Counter()
         self._alarms: dict[tuple[_Address, str], dict[str, Any]] = {}
         self._keys: dict[tuple[_Address, str], tuple[int, Any, dict[str, Any]]] = {}
         self._work: deque[Callable[[], object]] = deque()
@@ -99,6 +104,10 @@ class Simulator:
             for (address, name), alarm in self._alarms.items()
             if address == (service.name, id)
         }
+
+    def log(self, service: Service[Any], id: str) -> list[Entry]:
+        """Returns a copy of an entity's log."""
+        return [entry_of(entry, to_json) for entry in self._logs.get((service.name, id), ())]
 
     def stub_command(self, type: str, command: str, function: Callable[[str, Any], object]) -> None:
         """Lets `function(id, message)` answer a command of any type. It may raise Refused."""
@@ -150,6 +159,7 @@ class Simulator:
 
     def _turn(self, address: _Address, turn: dict[str, Any]) -> dict[str, Any]:
         entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [{**turn, "now": self._now}]}
+        entity["next"] = self._appended[address] + 1
         errors: list[BaseException] = []
         answer = self._engine(address[0]).turns(address[0], [entity], lambda _, error: errors.append(error))
         result = loads(answer)["entities"][0]
@@ -158,6 +168,9 @@ class Simulator:
             raise Failed(outcome["failed"]) from errors[0]
         if "bad" in outcome:
             raise BadMessage(outcome["bad"])
+        values = outcome.get("append", ())
+        if len(values) > _MAX_APPENDS or any(len(dumps(value)) > _MAX_ENTRY for value in values):
+            raise Refused("too-large", f"a turn can append {_MAX_APPENDS} entries of up to 1 MiB each")
         if "state" in result:
             if len(dumps(result["state"])) > _MAX_STATE:
                 raise Failed("the state has more than 1 MiB")
@@ -166,7 +179,14 @@ class Simulator:
         return outcome
 
     def _commit(self, address: _Address, outcome: dict[str, Any]) -> None:
+        log = self._logs.setdefault(address, [])
+        for value in outcome.get("append", ()):
+            self._appended[address] += 1
+            log.append({"position": self._appended[address], "value": value})
+        if "trim" in outcome:
+            log[:] = [entry for entry in log if entry["position"] > outcome["trim"]]
         if outcome.get("delete"):
+            log.clear()
             self._states.pop(address, None)
             self._alarms = {key: alarm for key, alarm in self._alarms.items() if key[0] != address}
             self._deletions[address] += 1
@@ -185,7 +205,7 @@ class Simulator:
         for effect in outcome.get("effects", ()):
             key = f"effect-{next(self._numbers)}"
             self._open[key] = address, effect.get("id")
-            self._work.append(partial(self._effect, sender, effect, key))
+            self._work.append(partial(self._effect, sender, {**effect, "last": self._appended[address]}, key))
 
     def _send(self, sender: _Sender, send: dict[str, Any]) -> None:
         outcome = self._command((send["type"], send["id"]), send["command"], send["message"], None)
@@ -200,8 +220,13 @@ class Simulator:
     def _attempts(self, address: _Address, effect: dict[str, Any], key: str) -> dict[str, Any]:
         errors: list[BaseException] = []
         handler = self._effects[address[0]][effect["name"]]
+        after = effect["log"]["after"] if "log" in effect else effect["last"]
+        log = [entry for entry in self._logs[address] if after < entry["position"] <= effect["last"]]
+        if sum(len(dumps(entry["value"])) + 40 for entry in log) > _MAX_EFFECT_LOG:
+            return {"refused": {"code": "too-large", "text": "an effect can get 4 MiB of the log"}}
         for attempt in range(1, effect.get("attempts", 1) + 1):
             request = {**effect, "type": address[0], "id": address[1], "key": key, "attempt": attempt}
+            request["log"] = to_json(log)
             result = EffectCall(handler, request, lambda _, error: errors.append(error)).start()
             status, body = result if isinstance(result, tuple) else _wait(result)
             if status == 200:

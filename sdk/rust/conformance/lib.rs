@@ -47,7 +47,8 @@ fn plan(_: &mut State, _: (), turn: &mut Turn) -> Result<()> {
     turn.send_with("other", "b", "add", 1, "sent", "s");
     turn.cancel_effect("old");
     let timeout = Some(Duration::from_secs(2));
-    let options = EffectOptions { id: Some("new"), timeout, attempts: Some(3), context: "e".to_json() };
+    let options =
+        EffectOptions { id: Some("new"), timeout, attempts: Some(3), context: "e".to_json(), log_after: None };
     turn.effect_with("charge", 1, Some("sent"), options);
     Ok(())
 }
@@ -84,6 +85,13 @@ fn conformance() -> Service<State> {
         .command("tell", |_, id: String, turn| Ok(turn.tell("other", &id, "add", 1)))
         .command("charge", |_, n: i64, turn| Ok(turn.effect("charge", n, Some("sent"))))
         .command("delete", |_, (), turn| Ok(turn.delete()))
+        .command("post", |_, text: String, turn| turn.append(text))
+        .command("unpost", |_, (), turn| turn.append("lost").and(Err::<(), _>(Error::refused("no", "refused"))))
+        .command("trim", |_, position, turn| turn.trim(position).and(turn.next_position()))
+        .command("recall", |_, after, turn| {
+            let options = EffectOptions { log_after: Some(after), ..Default::default() };
+            Ok(turn.effect_with("recall", 0, Some("sent"), options))
+        })
         .command("panic", |state, i: usize, _| Ok(state.notes[i].clone()))
         .alarm("ring", |state, n, _| add(state, n).map(drop))
         .answer("sent", sent)

@@ -25,6 +25,7 @@ struct Entity<'a> {
     epoch: u64,
     version: u32,
     state: Option<&'a str>,
+    next: u64,
     turns: Vec<Input<'a>>,
 }
 
@@ -56,6 +57,7 @@ fn read_entity<'a>(reader: &mut Reader<'a>) -> json::Result<Entity<'a>> {
         "epoch" => reader.integer().map(|epoch| entity.epoch = epoch),
         "version" => reader.integer().map(|version| entity.version = version),
         "state" => reader.skip().map(|state| entity.state = Some(state)),
+        "next" => reader.integer().map(|next| entity.next = next),
         "turns" => reader.array(read_input).map(|turns| entity.turns = turns),
         _ => reader.skip().map(drop),
     })?;
@@ -117,7 +119,7 @@ impl<S: State> Service<S> {
     /// Writes the outcomes of an entity's turns, and returns the state if it is to be stored.
     fn run_entity(&self, entity: &Entity, out: &mut String) -> Option<Value> {
         let mut state = entity.state.map_or_else(|| Ok(S::default()), |text| self.load(entity.version, text));
-        let mut changed = false;
+        let (mut changed, mut next) = (false, entity.next);
         let current = entity.state.filter(|_| entity.version == self.version);
         let mut unknown = current.map_or(Unknown::None, Unknown::Unchecked);
         for (i, input) in entity.turns.iter().enumerate() {
@@ -134,6 +136,7 @@ impl<S: State> Service<S> {
                 key: input.key.as_deref(),
                 context: input.context,
                 is_new: entity.state.is_none() && !changed,
+                next,
                 work: Work::default(),
             };
             let outcome = match &mut state {
@@ -141,6 +144,7 @@ impl<S: State> Service<S> {
                 Err(error) => Err(error.clone()),
             };
             write_outcome(out, &outcome, &turn.work);
+            next += turn.work.append.len() as u64;
             if turn.work.delete {
                 return None;
             }
@@ -199,6 +203,12 @@ fn write_outcome(out: &mut String, outcome: &Result<Value>, work: &Work) {
     write_list(out, "tells", &work.tells);
     write_list(out, "effects", &work.effects);
     write_list(out, "cancel", &work.cancel);
+    if !work.append.is_empty() {
+        write_member(out, "append", &work.append.to_json());
+    }
+    if work.trim > 0 {
+        write_member(out, "trim", &work.trim.to_json());
+    }
     out.push_str(if work.delete { ",\"delete\":true}" } else { "}" });
 }
 

@@ -23,6 +23,9 @@ pub struct Entity<S> {
     pub cancelled: Vec<String>,
     /// The context of the next turn. Set it before [`Entity::answer`].
     pub context: Value,
+    /// The entries of its log, by position.
+    pub log: BTreeMap<u64, Value>,
+    next: u64,
     service: Service<S>,
     id: String,
     now: i64,
@@ -33,8 +36,21 @@ pub struct Entity<S> {
 impl<S: State> Entity<S> {
     /// Returns a new entity.
     pub fn new(service: Service<S>, id: &str) -> Self {
-        let (sends, tells, effects, cancelled, context, alarms) = Default::default();
-        Self { sends, tells, effects, cancelled, context, service, id: id.into(), now: START, stored: None, alarms }
+        let (sends, tells, effects, cancelled, context, log, stored, alarms) = Default::default();
+        Self {
+            sends,
+            tells,
+            effects,
+            cancelled,
+            context,
+            log,
+            next: 1,
+            service,
+            id: id.into(),
+            now: START,
+            stored,
+            alarms,
+        }
     }
 
     /// Sets the stored state, for example to one of an older version.
@@ -95,6 +111,7 @@ impl<S: State> Entity<S> {
             ("context", std::mem::take(&mut self.context)),
         ]);
         let mut entity = vec![("id", self.id.to_json()), ("epoch", 1.to_json()), ("turns", Value::Array(vec![turn]))];
+        entity.push(("next", self.next.to_json()));
         if let Some((version, state)) = &self.stored {
             entity.extend([("version", version.to_json()), ("state", state.clone())]);
         }
@@ -116,7 +133,13 @@ impl<S: State> Entity<S> {
     }
 
     fn commit(&mut self, outcome: &mut Value) -> json::Result<()> {
+        for value in outcome.take_or("append", Vec::<Value>::new)? {
+            self.log.insert(self.next, value);
+            self.next += 1;
+        }
+        self.log = self.log.split_off(&(outcome.take_or("trim", || 0u64)? + 1));
         if outcome.take_or("delete", || false)? {
+            self.log.clear();
             self.stored = None;
             self.alarms.clear();
         }

@@ -1,6 +1,9 @@
 use std::time::Duration;
 
 use crate::json::{self, FromJson, ToJson, Value};
+use crate::{Error, Result};
+
+const MAX_POSITION: u64 = (1 << 53) - 1;
 
 /// What a handler knows about its turn, and the work that it requests. The node does that work once the turn is
 /// committed.
@@ -12,6 +15,7 @@ pub struct Turn<'a> {
     pub(crate) key: Option<&'a str>,
     pub(crate) context: Option<&'a str>,
     pub(crate) is_new: bool,
+    pub(crate) next: u64,
     pub(crate) work: Work,
 }
 
@@ -23,6 +27,8 @@ pub(crate) struct Work {
     pub(crate) effects: Vec<Value>,
     pub(crate) cancel: Vec<String>,
     pub(crate) delete: bool,
+    pub(crate) append: Vec<Value>,
+    pub(crate) trim: u64,
 }
 
 crate::record! {
@@ -70,6 +76,8 @@ pub struct EffectOptions<'a> {
     pub attempts: Option<u32>,
     /// Comes back through [`Turn::context`].
     pub context: Value,
+    /// Gives the effect the log's entries after this position, up to the last one of this turn.
+    pub log_after: Option<u64>,
 }
 
 /// Returns a record with those of the members that are not null.
@@ -175,6 +183,7 @@ impl Turn<'_> {
             ("timeout", options.timeout.map(|timeout| after(0, timeout)).to_json()),
             ("attempts", options.attempts.to_json()),
             ("context", options.context),
+            ("log", options.log_after.map(|after| Value::object([("after", after.to_json())])).to_json()),
         ];
         self.work.effects.push(with(effect, members));
     }
@@ -184,7 +193,31 @@ impl Turn<'_> {
         self.work.cancel.push(id.into());
     }
 
-    /// Deletes the state at the end of the turn, and the alarms except those set after this call.
+    /// The position that the next entry of the log gets. It fails if the node is too old to keep logs.
+    pub fn next_position(&self) -> Result<u64> {
+        if self.next == 0 {
+            return Err(Error::failed(
+                "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade",
+            ));
+        }
+        Ok(self.next + self.work.append.len() as u64)
+    }
+
+    /// Adds a value, as JSON of at most 1 MiB, to the entity's log, and returns its position.
+    pub fn append(&mut self, value: impl ToJson) -> Result<u64> {
+        let position = self.next_position()?;
+        self.work.append.push(value.to_json());
+        Ok(position)
+    }
+
+    /// Removes the log's entries up to and including a position.
+    pub fn trim(&mut self, position: u64) -> Result<()> {
+        self.next_position()?;
+        self.work.trim = self.work.trim.max(position.min(MAX_POSITION));
+        Ok(())
+    }
+
+    /// Deletes the state and the log at the end of the turn, and the alarms except those set after this call.
     pub fn delete(&mut self) {
         self.work.alarms.clear();
         self.work.delete = true;

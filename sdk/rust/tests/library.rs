@@ -138,3 +138,22 @@ fn unknown_fields_follow_their_element() {
         assert!(answer.as_ref().unwrap().contains(want), "{:?}", answer);
     }
 }
+
+#[test]
+fn the_kit_keeps_a_log() {
+    let service = Service::<i64>::new("room")
+        .command("post", |_, text: String, turn| turn.append(text))
+        .command("trim", |_, position, turn| turn.trim(position))
+        .command("delete", |_, (), turn| {
+            turn.delete();
+            Ok(())
+        });
+    let mut room = Entity::new(service, "a");
+    assert_eq!(room.ask("post", "x"), Ok(1));
+    assert_eq!(room.ask("post", "y"), Ok(2));
+    assert_eq!(room.ask("trim", 1), Ok(()));
+    assert_eq!(room.log, [(2, "y".to_json())].into());
+    assert_eq!(room.ask("delete", ()), Ok(()));
+    assert!(room.log.is_empty());
+    assert_eq!(room.ask("post", "z"), Ok(3));
+}

@@ -3,11 +3,29 @@
 import { createInterface } from "node:readline";
 import { BadRequestError, Client, NotDoneError, UnknownOutcomeError } from "@droverhq/drover";
 
+/** @typedef {import("@droverhq/drover").Entity<unknown>} Entity */
+
+/** @type {Record<string, (entity: Entity, timeout: number) => Promise<unknown>>} */
+const operations = {
+  add: (entity, timeout) => entity.ask("add", 1, { timeout }),
+  page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
+  wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
+  async follow(entity) {
+    /** @type {number[]} */
+    const seen = [];
+    for await (const { position, value } of entity.follow({ after: "end", onTrimmed: (first) => seen.push(-first) })) {
+      seen.push(position);
+      if (value === "end") break;
+    }
+    return seen;
+  },
+};
+
 const client = new Client({ addresses: process.argv.slice(2) });
 for await (const line of createInterface(process.stdin)) {
-  const { id, timeout } = JSON.parse(line);
+  const { op, id, timeout } = JSON.parse(line);
   try {
-    console.log(JSON.stringify(await client.entity("counter", id).ask("add", 1, { timeout })));
+    console.log(JSON.stringify(await operations[op]?.(client.entity("counter", id), timeout)));
   } catch (error) {
     if (error instanceof UnknownOutcomeError) console.log("unknown");
     else

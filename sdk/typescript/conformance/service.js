@@ -66,6 +66,16 @@ const conformance = defineService({
       turn.effect("charge", 1, { answer: "sent", context: "e", id: "new", timeout: 2000, attempts: 3 });
     },
     delete: (turn) => turn.delete(),
+    post: (turn, text) => turn.append(string(text)),
+    unpost(turn) {
+      turn.append("lost");
+      throw new Refusal("no", "refused");
+    },
+    trim(turn, position) {
+      turn.trim(Number(int64(position)));
+      return turn.nextPosition;
+    },
+    recall: (turn, after) => turn.effect("recall", 0, { answer: "sent", logAfter: Number(int64(after)) }),
   },
   reads: { get: ({ state }) => state.count },
   alarms: { ring: ({ state }, amount) => void add(state, amount) },
@@ -84,6 +94,7 @@ const conformance = defineService({
       throw signal.reason;
     },
     attempt: (_, { attempt }) => attempt,
+    recall: (_, { log }) => log,
     waiting: () => waiting,
     nan: () => Number.NaN,
     charge(message) {

@@ -40,4 +40,11 @@ export declare class UnknownOutcomeError extends DroverError {
     readonly key: string | undefined;
     constructor(message: string, key: string | undefined, details?: Details);
 }
+/** Entries of a log were trimmed before the follower got them. */
+export declare class TrimmedError extends DroverError {
+    readonly name: string;
+    /** The oldest position that is kept. */
+    readonly first: number;
+    constructor(first: number);
+}
 export {};

@@ -37,3 +37,13 @@ export class UnknownOutcomeError extends DroverError {
         this.key = key;
     }
 }
+/** Entries of a log were trimmed before the follower got them. */
+export class TrimmedError extends DroverError {
+    name = "TrimmedError";
+    /** The oldest position that is kept. */
+    first;
+    constructor(first) {
+        super(`the entries before position ${first} have been trimmed: follow the log after ${first - 1}`);
+        this.first = first;
+    }
+}

@@ -1,10 +1,11 @@
 export type { CommandName, MessageOf, ReadName, ReplyOf } from "./api.ts";
 export type { CallOptions } from "./client/call.ts";
-export { type AskOptions, Client, type ClientOptions, type Entity, type ListOptions, type Page, } from "./client/client.ts";
+export { type AskOptions, Client, type ClientOptions, type Entity, type ListOptions, type Page, type WaitOptions, } from "./client/client.ts";
+export type { FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
-export type { Answer, Definition, EffectContext, EffectOptions, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
+export type { Answer, Definition, EffectContext, EffectOptions, LogEntry, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
 export { BadMessage, defineService, Refusal } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";

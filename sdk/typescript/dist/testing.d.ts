@@ -1,5 +1,5 @@
 import type { Arguments, CommandName, ReplyOf } from "./api.ts";
-import type { EffectContext, Service } from "./service/definition.ts";
+import type { EffectContext, LogEntry, Service } from "./service/definition.ts";
 export interface TestKitOptions {
     /** The time at the start, in milliseconds since 1970. */
     now?: number;
@@ -17,6 +17,8 @@ export interface TestEntity<S extends Service> {
     readonly state: ReturnType<S["state"]> | undefined;
     /** The times of the alarms that are set, by name. */
     readonly alarms: Record<string, number>;
+    /** A copy of the entries of the log. */
+    readonly log: LogEntry[];
     /** Stores a state, such as one of an older version. */
     seed(state: unknown, version?: number): void;
 }

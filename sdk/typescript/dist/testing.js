@@ -6,6 +6,7 @@ import { indexByName } from "./service/endpoint.js";
 import { checkId, MAX_STATE, } from "./service/protocol.js";
 import { errorText, runEffect, runTurns } from "./service/run.js";
 import { pack, unpack } from "./service/stored.js";
+import { fitsAnEffect, TestLog } from "./testlog.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
 export class TestKit {
@@ -44,6 +45,9 @@ export class TestKit {
             get alarms() {
                 return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
             },
+            get log() {
+                return entity.log.between(0, entity.log.next);
+            },
             seed(state, version = service.version) {
                 entity.stored = { version, text: stringify(pack(state, undefined)) };
             },
@@ -71,6 +75,7 @@ export class TestKit {
             stored: undefined,
             deletions: 0,
             effects: new Set(),
+            log: new TestLog(),
             alarms: new Map(),
             keys: new Map(),
         };
@@ -94,7 +99,8 @@ export class TestKit {
     #turn(entity, input) {
         const { service, id, stored } = entity;
         const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
-        const request = { id, epoch: 1, turns, ...(stored && { version: stored.version, state: parse(stored.text) }) };
+        const state = stored && { version: stored.version, state: parse(stored.text) };
+        const request = { id, epoch: 1, next: entity.log.next, turns, ...state };
         let cause;
         const answer = runTurns(service, service.name, [request], (error) => {
             cause = error;
@@ -105,12 +111,12 @@ export class TestKit {
             throw new BadRequestError(outcome.bad);
         if (outcome.failed !== undefined)
             throw new FailedError(outcome.failed, { cause });
-        if (result.state !== undefined) {
-            const text = stringify(result.state);
-            if (Buffer.byteLength(text) > MAX_STATE)
-                throw new FailedError("the state has more than 1 MiB: split the entity");
+        const text = result.state === undefined ? "" : stringify(result.state);
+        if (Buffer.byteLength(text) > MAX_STATE)
+            throw new FailedError("the state has more than 1 MiB: split the entity");
+        entity.log.apply(outcome);
+        if (text)
             entity.stored = { version: service.version, text };
-        }
         this.#schedule(entity, outcome);
         return outcome;
     }
@@ -121,6 +127,7 @@ export class TestKit {
             entity.deletions++;
         }
         const { deletions } = entity;
+        const { next } = entity.log;
         const answer = ({ then: name, context }, message) => {
             if (name === undefined)
                 return;
@@ -144,17 +151,20 @@ export class TestKit {
                 entity.effects.delete(effect);
         for (const effect of outcome.effects ?? []) {
             entity.effects.add(effect);
-            this.#queue.push(async () => answer(effect, await this.#effect(entity, effect)));
+            this.#queue.push(async () => answer(effect, await this.#effect(entity, effect, next)));
         }
     }
-    async #effect(entity, effect) {
+    async #effect(entity, effect, next) {
         if (!entity.effects.delete(effect))
             return { refused: { code: "cancelled", text: "the effect was cancelled" } };
+        const log = entity.log.between(effect.log?.after ?? next, next);
+        if (!fitsAnEffect(log))
+            return { refused: { code: "too-large", text: "an effect can get 4 MiB of the log" } };
         const request = { type: entity.service.name, id: entity.id, name: effect.name, message: effect.message };
         const key = `effect-${this.effects.push(request)}`;
         for (let attempt = 1;; attempt++) {
             try {
-                return parse(await runEffect(entity.service, { ...request, key, attempt }));
+                return parse(await runEffect(entity.service, { ...request, key, attempt, log }));
             }
             catch (error) {
                 if (!effect.attempts)

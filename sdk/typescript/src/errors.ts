@@ -61,3 +61,15 @@ export class UnknownOutcomeError extends DroverError {
     this.key = key;
   }
 }
+
+/** Entries of a log were trimmed before the follower got them. */
+export class TrimmedError extends DroverError {
+  override readonly name: string = "TrimmedError";
+  /** The oldest position that is kept. */
+  readonly first: number;
+
+  constructor(first: number) {
+    super(`the entries before position ${first} have been trimmed: follow the log after ${first - 1}`);
+    this.first = first;
+  }
+}

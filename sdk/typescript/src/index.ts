@@ -7,7 +7,9 @@ export {
   type Entity,
   type ListOptions,
   type Page,
+  type WaitOptions,
 } from "./client/client.ts";
+export type { FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
@@ -16,6 +18,7 @@ export type {
   Definition,
   EffectContext,
   EffectOptions,
+  LogEntry,
   ReadTurn,
   SendOptions,
   Service,

@@ -4,7 +4,7 @@ import type { Arguments, CommandName, ReplyOf } from "./api.ts";
 import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
 import { parse, stringify } from "./json.ts";
 import { takeDeleted } from "./service/defaults.ts";
-import type { Answer, EffectContext, Service } from "./service/definition.ts";
+import type { Answer, EffectContext, LogEntry, Service } from "./service/definition.ts";
 import { indexByName } from "./service/endpoint.ts";
 import {
   checkId,
@@ -17,6 +17,7 @@ import {
 } from "./service/protocol.ts";
 import { errorText, runEffect, runTurns } from "./service/run.ts";
 import { pack, unpack } from "./service/stored.ts";
+import { fitsAnEffect, TestLog } from "./testlog.ts";
 
 const MAX_STEPS = 100_000;
 
@@ -37,6 +38,8 @@ export interface TestEntity<S extends Service> {
   readonly state: ReturnType<S["state"]> | undefined;
   /** The times of the alarms that are set, by name. */
   readonly alarms: Record<string, number>;
+  /** A copy of the entries of the log. */
+  readonly log: LogEntry[];
   /** Stores a state, such as one of an older version. */
   seed(state: unknown, version?: number): void;
 }
@@ -45,6 +48,7 @@ interface Entity {
   deletions: number;
   /** The effects that have not run yet. */
   effects: Set<Effect>;
+  log: TestLog;
   service: Service;
   id: string;
   stored: { version: number; text: string } | undefined;
@@ -94,6 +98,9 @@ export class TestKit {
       get alarms() {
         return Object.fromEntries(Array.from(entity.alarms, ([name, { at }]) => [name, at]));
       },
+      get log() {
+        return entity.log.between(0, entity.log.next);
+      },
       seed(state, version = service.version) {
         entity.stored = { version, text: stringify(pack(state, undefined)) };
       },
@@ -122,6 +129,7 @@ export class TestKit {
       stored: undefined,
       deletions: 0,
       effects: new Set<Effect>(),
+      log: new TestLog(),
       alarms: new Map(),
       keys: new Map(),
     };
@@ -144,7 +152,8 @@ export class TestKit {
   #turn(entity: Entity, input: Omit<TurnInput, "now">): Outcome {
     const { service, id, stored } = entity;
     const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
-    const request = { id, epoch: 1, turns, ...(stored && { version: stored.version, state: parse(stored.text) }) };
+    const state = stored && { version: stored.version, state: parse(stored.text) };
+    const request = { id, epoch: 1, next: entity.log.next, turns, ...state };
     let cause: unknown;
     const answer = runTurns(service, service.name, [request], (error) => {
       cause = error;
@@ -153,12 +162,10 @@ export class TestKit {
     const [outcome] = result.turns as [Outcome];
     if (outcome.bad !== undefined) throw new BadRequestError(outcome.bad);
     if (outcome.failed !== undefined) throw new FailedError(outcome.failed, { cause });
-    if (result.state !== undefined) {
-      const text = stringify(result.state);
-      if (Buffer.byteLength(text) > MAX_STATE)
-        throw new FailedError("the state has more than 1 MiB: split the entity");
-      entity.stored = { version: service.version, text };
-    }
+    const text = result.state === undefined ? "" : stringify(result.state);
+    if (Buffer.byteLength(text) > MAX_STATE) throw new FailedError("the state has more than 1 MiB: split the entity");
+    entity.log.apply(outcome);
+    if (text) entity.stored = { version: service.version, text };
     this.#schedule(entity, outcome);
     return outcome;
   }
@@ -170,6 +177,7 @@ export class TestKit {
       entity.deletions++;
     }
     const { deletions } = entity;
+    const { next } = entity.log;
     const answer = ({ then: name, context }: Send | Effect, message: Answer) => {
       if (name === undefined) return;
       this.#queue.push(() => {
@@ -187,17 +195,19 @@ export class TestKit {
     for (const effect of entity.effects) if (outcome.cancel?.includes(effect.id ?? "")) entity.effects.delete(effect);
     for (const effect of outcome.effects ?? []) {
       entity.effects.add(effect);
-      this.#queue.push(async () => answer(effect, await this.#effect(entity, effect)));
+      this.#queue.push(async () => answer(effect, await this.#effect(entity, effect, next)));
     }
   }
 
-  async #effect(entity: Entity, effect: Effect): Promise<Answer> {
+  async #effect(entity: Entity, effect: Effect, next: number): Promise<Answer> {
     if (!entity.effects.delete(effect)) return { refused: { code: "cancelled", text: "the effect was cancelled" } };
+    const log = entity.log.between(effect.log?.after ?? next, next);
+    if (!fitsAnEffect(log)) return { refused: { code: "too-large", text: "an effect can get 4 MiB of the log" } };
     const request = { type: entity.service.name, id: entity.id, name: effect.name, message: effect.message };
     const key = `effect-${this.effects.push(request)}`;
     for (let attempt = 1; ; attempt++) {
       try {
-        return parse(await runEffect(entity.service, { ...request, key, attempt })) as Answer;
+        return parse(await runEffect(entity.service, { ...request, key, attempt, log })) as Answer;
       } catch (error) {
         if (!effect.attempts) throw error;
         if (attempt === effect.attempts) return { refused: { code: "gave-up", text: errorText(error) } };

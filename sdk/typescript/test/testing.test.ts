@@ -128,3 +128,32 @@ test("the kit limits attempts, cancels effects, and returns their context", asyn
     ],
   );
 });
+
+test("the kit keeps a log, and gives an effect its part", async () => {
+  const seen: unknown[] = [];
+  const room = defineService({
+    name: "room",
+    state: () => ({}),
+    commands: {
+      post: (turn, text: string) => turn.append(text),
+      trim: (turn, position: number) => turn.trim(position),
+      recall(turn) {
+        turn.append("asked");
+        turn.effect("recall", null, { logAfter: 2, answer: "recalled" });
+      },
+      delete: (turn) => turn.delete(),
+    },
+    answers: { recalled: (turn) => turn.append("answered") },
+    effects: { recall: (_, { log }) => void seen.push(...log.map(({ value }) => value)) },
+  });
+  const a = new TestKit(room).entity(room, "a");
+  for (const text of ["x", "y", "z"]) await a.ask("post", text);
+  await a.ask("recall");
+  assert.deepEqual(seen, ["z", "asked"]);
+  await a.ask("trim", 4);
+  await assert.rejects(a.ask("post", "x".repeat(1 << 20)), { code: "too-large" });
+  assert.deepEqual(a.log, [{ position: 5, value: "answered" }]);
+  await a.ask("delete");
+  assert.deepEqual(a.log, []);
+  assert.equal(await a.ask("post", "again"), 6);
+});

@@ -1,5 +1,7 @@
-import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
+import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
+import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
+import { type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
 export interface ClientOptions {
@@ -23,6 +25,12 @@ export interface ClientOptions {
 export interface AskOptions extends CallOptions {
     /** The idempotency key. By default each call gets a new one. With null, an unknown outcome is not retried. */
     key?: string | null | undefined;
+}
+export interface WaitOptions<Reply = unknown, Value = unknown> extends CallOptions {
+    /** Gets the value of each entry since the command ran, and the command's reply, until it returns true. */
+    until: (value: Value, reply: Reply) => boolean;
+    /** The idempotency key. A call with the same key runs nothing again, and finds the same entry. */
+    key?: string | undefined;
 }
 export interface ListOptions extends CallOptions {
     prefix?: string;
@@ -52,6 +60,12 @@ export interface Entity<S = unknown> {
     tell<Name extends CommandName<S>>(command: Name, ...rest: Arguments<S, Name, CallOptions>): Promise<void>;
     /** Yields the answer of a read: at once, whenever it changes, and after each reconnect. */
     watch<Name extends ReadName<S>>(command: Name, ...rest: Arguments<S, Name, WatchOptions>): AsyncGenerator<ReplyOf<S, Name>, void>;
+    /** Returns a page of the log. */
+    readLog<Value = unknown>(options?: ReadLogOptions): Promise<LogPage<Value>>;
+    /** Yields every committed entry of the log once and in order, including future ones. */
+    follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<LogEntry<Value>, void>;
+    /** Sends a command, and returns the first matching entry since it ran. The timeout covers both. */
+    askAndWait<Name extends CommandName<S>, Value = unknown>(command: Name, message: MessageOf<S, Name>, options: WaitOptions<ReplyOf<S, Name>, Value>): Promise<LogEntry<Value>>;
 }
 export declare class Client {
     #private;

@@ -1,8 +1,11 @@
 // The client of a cluster's entities.
+import { randomUUID } from "node:crypto";
+import { NotDoneError, UnknownOutcomeError } from "../errors.js";
 import { stringify } from "../json.js";
 import { checkId, checkName } from "../service/protocol.js";
-import { Call, checkTimeout } from "./call.js";
-import { automaticKey } from "./keys.js";
+import { Call, checkTimeout, onAbort } from "./call.js";
+import { automaticKey, isAutomatic } from "./keys.js";
+import { follow } from "./log.js";
 import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
 import { segment, Transport } from "./transport.js";
@@ -37,6 +40,16 @@ export class Client {
                 const path = `/entities/${segment(type)}/${segment(id)}/watch?command=${query}`;
                 return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
             },
+            readLog: ({ after, before, limit, ...options } = {}) => {
+                const query = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
+                const text = query.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
+                return this.#get(`${logPath(type, id)}?${text}`, options);
+            },
+            follow: (options = {}) => {
+                const start = options.after === undefined ? "" : `after=${encodeURIComponent(options.after)}`;
+                return follow(this.#transport, logPath(type, id), start, this.#timeout, this.#closing.signal, options);
+            },
+            askAndWait: (command, message, options) => this.#askAndWait(type, id, command, message, options),
         };
         return entity;
     }
@@ -55,7 +68,7 @@ export class Client {
         } while (after);
     }
     async listPage(type, options = {}) {
-        const { prefix, after, limit, onSkipped, timeout = this.#timeout, signal } = options;
+        const { prefix, after, limit, onSkipped } = options;
         const query = new URLSearchParams();
         if (prefix)
             query.set("prefix", prefix);
@@ -66,22 +79,54 @@ export class Client {
         if (onSkipped)
             query.set("partial", "1");
         const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
-        const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
-        for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
-            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
-            if (result.kind === "reply") {
-                const { ids, escapedIds, next, skipped } = result.value;
-                if (skipped?.length)
-                    onSkipped?.(skipped);
-                return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
-            }
-            await call.recover(peer, result);
-        }
+        const { ids, escapedIds, next, skipped } = (await this.#get(path, options));
+        if (skipped?.length)
+            onSkipped?.(skipped);
+        return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
     }
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close() {
         this.#closing.abort(new Error("the client is closed"));
         this.#transport.close();
+    }
+    async #get(path, { timeout = this.#timeout, signal }) {
+        const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+        for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
+            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+            if (result.kind === "reply")
+                return result.value;
+            await call.recover(peer, result);
+        }
+    }
+    /** The entity's record of the key says where its log ended before the command, so a retry misses no entry. */
+    async #askAndWait(type, id, command, message, options) {
+        const { until, timeout = this.#timeout, signal } = options;
+        if (typeof until !== "function")
+            throw new TypeError("until must be a function that recognises the entry");
+        const key = options.key ?? randomUUID();
+        const deadline = performance.now() + timeout;
+        const reply = await this.#send(type, id, command, message, { key, timeout, signal }, false);
+        const over = new AbortController();
+        const timer = setTimeout(() => over.abort(), signal?.aborted ? 0 : Math.max(0, deadline - performance.now()));
+        const removeListener = onAbort(signal, () => over.abort());
+        const start = `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}`;
+        const entries = follow(this.#transport, logPath(type, id), start, Infinity, this.#closing.signal, over);
+        try {
+            for await (const entry of entries)
+                if (until(entry.value, reply))
+                    return entry;
+        }
+        catch (cause) {
+            if (!(cause instanceof NotDoneError))
+                throw cause;
+            const text = `the command has run, but its log cannot be followed: ${cause.message}`;
+            throw new UnknownOutcomeError(text, key, { problem: cause.problem, cause });
+        }
+        finally {
+            clearTimeout(timer);
+            removeListener();
+        }
+        throw new UnknownOutcomeError("the command has run, but no entry has matched yet: call again with this error's key", key);
     }
     async #send(type, id, command, message, options, tell) {
         const key = this.#key(options.key);
@@ -103,6 +148,9 @@ export class Client {
             return given;
         throw new TypeError("a key must have 1 to 255 printable ASCII characters, and no spaces or quotes around it");
     }
+}
+function logPath(type, id) {
+    return `/entities/${segment(type)}/${segment(id)}/log`;
 }
 /** A missing message is sent as {}: compiled-in kinds do not accept null. */
 function commandBody(command, message = {}) {

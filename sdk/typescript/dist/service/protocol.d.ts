@@ -1,6 +1,10 @@
+import type { LogEntry } from "./definition.ts";
 export declare const PROTOCOL_VERSION = 1;
 export declare const MAX_BODY: number;
 export declare const MAX_STATE: number;
+export declare const MAX_ENTRY: number;
+export declare const MAX_APPENDS = 10000;
+export declare const MAX_EFFECT_LOG: number;
 export declare const MAX_NAME = 200;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export declare const FULL_ANSWER: number;
@@ -22,6 +26,7 @@ export interface EntityInput {
     epoch: number;
     version?: number;
     state?: unknown;
+    next?: number;
     turns: TurnInput[];
 }
 export interface EffectInput extends TraceInput {
@@ -32,6 +37,7 @@ export interface EffectInput extends TraceInput {
     key: string;
     timeout?: number;
     attempt?: number;
+    log?: LogEntry[];
 }
 export interface Send {
     type: string;
@@ -48,6 +54,9 @@ export interface Effect {
     context?: unknown;
     id?: string;
     attempts?: number;
+    log?: {
+        after: number;
+    };
 }
 export interface Outcome {
     reply?: unknown;
@@ -67,6 +76,8 @@ export interface Outcome {
     effects?: Effect[];
     cancel?: string[];
     delete?: boolean;
+    append?: unknown[];
+    trim?: number;
 }
 export interface EntityResult {
     version?: number;

@@ -2,6 +2,9 @@
 export const PROTOCOL_VERSION = 1;
 export const MAX_BODY = 8 << 20;
 export const MAX_STATE = 1 << 20;
+export const MAX_ENTRY = 1 << 20;
+export const MAX_APPENDS = 10_000;
+export const MAX_EFFECT_LOG = 4 << 20;
 export const MAX_NAME = 200;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;

@@ -24,10 +24,11 @@ export function runTurns(service, type, entities, onError) {
 }
 /** Rejects if the effect has to be tried again. */
 export async function runEffect(service, input, signal = new AbortController().signal) {
-    const { type, id, name, message, key, attempt = 1, traceparent, tracestate } = input;
-    const context = { type, id, key, attempt, signal, ...(traceparent && { traceparent, tracestate }) };
+    const { type, id, name, message, key, attempt = 1, log = [], traceparent, tracestate } = input;
+    const context = { type, id, key, attempt, signal, log, ...(traceparent && { traceparent, tracestate }) };
     // A handler may send its context along, to a system that wants the same request for the same key.
-    Object.defineProperties(context, { attempt: { enumerable: false }, signal: { enumerable: false } });
+    for (const hidden of ["attempt", "signal", "log"])
+        Object.defineProperty(context, hidden, { enumerable: false });
     const handler = service.effects.get(name);
     if (!handler)
         throw new Error(unknownName("effect", name, [...service.effects.keys()]));
@@ -142,6 +143,7 @@ class EntityRun {
             this.#changed = true;
             this.#committed = turn.state;
         }
+        turn.commitLog();
         this.#deleted = turn.deleted;
         this.#working = next;
         return `{${result}${work}}`;

@@ -20,6 +20,11 @@ export declare class RecordingTurn implements Turn<unknown> {
     tell(type: string, id: string, command: string, message?: unknown): void;
     effect(name: string, message?: unknown, options?: EffectOptions): void;
     cancelEffect(id: string): void;
+    get nextPosition(): number;
+    append(value: unknown): number;
+    trim(position: number): void;
+    /** Lets the next turn continue the log. */
+    commitLog(): void;
     delete(): void;
     /** Returns the members that the work adds to the outcome, each after a comma. */
     workMembers(): string;

@@ -2,6 +2,7 @@
 import { stringify } from "../json.js";
 import { alarmHandler, checkId, checkName } from "./protocol.js";
 const quote = JSON.stringify;
+const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
 /** Allocated only for the turns that have any. */
 class Work {
     alarms = new Map();
@@ -9,6 +10,8 @@ class Work {
     tells = [];
     effects = [];
     cancel = [];
+    append = [];
+    trim = 0;
 }
 export class RecordingTurn {
     type;
@@ -23,9 +26,11 @@ export class RecordingTurn {
     state;
     deleted = false;
     #service;
+    #entity;
     #work;
     constructor(service, type, entity, input, state, isNew) {
         this.#service = service;
+        this.#entity = entity;
         this.type = type;
         this.id = entity.id;
         this.now = input.now;
@@ -57,15 +62,37 @@ export class RecordingTurn {
     }
     effect(name, message, options) {
         this.#requireHandler("effects", name);
-        const { id, timeout, attempts } = options ?? {};
+        const { id, timeout, attempts, logAfter } = options ?? {};
         let rest = this.#answerMembers(options);
         if (id !== undefined)
             rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
         rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+        if (logAfter !== undefined)
+            rest += `,"log":{"after":${this.#checkPosition(logAfter)}}`;
         this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
     }
     cancelEffect(id) {
         this.#record().cancel.push(checkName(id, "the ID of an effect"));
+    }
+    get nextPosition() {
+        if (this.#entity.next === undefined)
+            throw new Error(NO_LOGS);
+        return this.#entity.next + (this.#work?.append.length ?? 0);
+    }
+    append(value) {
+        const position = this.nextPosition;
+        const entry = stringify(value, "entry");
+        this.#record().append.push(entry);
+        return position;
+    }
+    trim(position) {
+        if (this.#checkPosition(position) > 0)
+            this.#record().trim = Math.max(this.#record().trim, position);
+    }
+    /** Lets the next turn continue the log. */
+    commitLog() {
+        if (this.#work?.append.length)
+            this.#entity.next = this.nextPosition;
     }
     delete() {
         this.deleted = true;
@@ -76,7 +103,7 @@ export class RecordingTurn {
         let text = this.deleted ? ',"delete":true' : "";
         if (!this.#work)
             return text;
-        const { alarms, sends, tells, effects, cancel } = this.#work;
+        const { alarms, sends, tells, effects, cancel, append, trim } = this.#work;
         if (alarms.size > 0)
             text += `,"alarms":{${Array.from(alarms, ([name, alarm]) => `${quote(name)}:${alarm}`)}}`;
         if (sends.length > 0)
@@ -87,7 +114,18 @@ export class RecordingTurn {
             text += `,"effects":[${effects}]`;
         if (cancel.length > 0)
             text += `,"cancel":${quote(cancel)}`;
+        if (append.length > 0)
+            text += `,"append":[${append}]`;
+        if (trim > 0)
+            text += `,"trim":${trim}`;
         return text;
+    }
+    #checkPosition(position) {
+        if (this.#entity.next === undefined)
+            throw new Error(NO_LOGS);
+        if (Number.isSafeInteger(position) && position >= 0)
+            return position;
+        throw new TypeError("a position must be a whole number from 0");
     }
     #record() {
         this.#work ??= new Work();

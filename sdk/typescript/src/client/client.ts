@@ -1,10 +1,14 @@
 // The client of a cluster's entities.
 
-import type { Arguments, CommandName, ReadName, ReplyOf } from "../api.ts";
+import { randomUUID } from "node:crypto";
+import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
+import { NotDoneError, UnknownOutcomeError } from "../errors.ts";
 import { stringify } from "../json.ts";
+import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
-import { Call, type CallOptions, checkTimeout } from "./call.ts";
-import { automaticKey } from "./keys.ts";
+import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
+import { automaticKey, isAutomatic } from "./keys.ts";
+import { type FollowOptions, follow, type LogPage, type ReadLogOptions } from "./log.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
 import { type Peer, segment, Transport } from "./transport.ts";
@@ -32,6 +36,13 @@ export interface ClientOptions {
 export interface AskOptions extends CallOptions {
   /** The idempotency key. By default each call gets a new one. With null, an unknown outcome is not retried. */
   key?: string | null | undefined;
+}
+
+export interface WaitOptions<Reply = unknown, Value = unknown> extends CallOptions {
+  /** Gets the value of each entry since the command ran, and the command's reply, until it returns true. */
+  until: (value: Value, reply: Reply) => boolean;
+  /** The idempotency key. A call with the same key runs nothing again, and finds the same entry. */
+  key?: string | undefined;
 }
 
 export interface ListOptions extends CallOptions {
@@ -67,6 +78,16 @@ export interface Entity<S = unknown> {
     command: Name,
     ...rest: Arguments<S, Name, WatchOptions>
   ): AsyncGenerator<ReplyOf<S, Name>, void>;
+  /** Returns a page of the log. */
+  readLog<Value = unknown>(options?: ReadLogOptions): Promise<LogPage<Value>>;
+  /** Yields every committed entry of the log once and in order, including future ones. */
+  follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<LogEntry<Value>, void>;
+  /** Sends a command, and returns the first matching entry since it ran. The timeout covers both. */
+  askAndWait<Name extends CommandName<S>, Value = unknown>(
+    command: Name,
+    message: MessageOf<S, Name>,
+    options: WaitOptions<ReplyOf<S, Name>, Value>,
+  ): Promise<LogEntry<Value>>;
 }
 
 export class Client {
@@ -101,6 +122,24 @@ export class Client {
         const path = `/entities/${segment(type)}/${segment(id)}/watch?command=${query}`;
         return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
       },
+      readLog: ({ after, before, limit, ...options } = {}) => {
+        const query = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
+        const text = query.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
+        return this.#get(`${logPath(type, id)}?${text}`, options) as Promise<never>;
+      },
+      follow: (options = {}) => {
+        const start = options.after === undefined ? "" : `after=${encodeURIComponent(options.after)}`;
+        return follow(
+          this.#transport,
+          logPath(type, id),
+          start,
+          this.#timeout,
+          this.#closing.signal,
+          options,
+        ) as never;
+      },
+      askAndWait: (command, message, options) =>
+        this.#askAndWait(type, id, command, message, options as WaitOptions) as Promise<never>,
     };
     return entity as Entity<S>;
   }
@@ -120,30 +159,60 @@ export class Client {
   }
 
   async listPage(type: string, options: ListOptions = {}): Promise<Page> {
-    const { prefix, after, limit, onSkipped, timeout = this.#timeout, signal } = options;
+    const { prefix, after, limit, onSkipped } = options;
     const query = new URLSearchParams();
     if (prefix) query.set("prefix", prefix);
     if (after) query.set("after", after);
     if (limit !== undefined) query.set("limit", String(limit));
     if (onSkipped) query.set("partial", "1");
     const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
-
-    const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
-    for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
-      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
-      if (result.kind === "reply") {
-        const { ids, escapedIds, next, skipped } = result.value as Page & { skipped?: number[] };
-        if (skipped?.length) onSkipped?.(skipped);
-        return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
-      }
-      await call.recover(peer, result);
-    }
+    const { ids, escapedIds, next, skipped } = (await this.#get(path, options)) as Page & { skipped?: number[] };
+    if (skipped?.length) onSkipped?.(skipped);
+    return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
   }
 
   /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
   close(): void {
     this.#closing.abort(new Error("the client is closed"));
     this.#transport.close();
+  }
+
+  async #get(path: string, { timeout = this.#timeout, signal }: CallOptions): Promise<unknown> {
+    const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+    for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
+      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+      if (result.kind === "reply") return result.value;
+      await call.recover(peer, result);
+    }
+  }
+
+  /** The entity's record of the key says where its log ended before the command, so a retry misses no entry. */
+  async #askAndWait(type: string, id: string, command: string, message: unknown, options: WaitOptions) {
+    const { until, timeout = this.#timeout, signal } = options;
+    if (typeof until !== "function") throw new TypeError("until must be a function that recognises the entry");
+    const key = options.key ?? randomUUID();
+    const deadline = performance.now() + timeout;
+    const reply = await this.#send(type, id, command, message, { key, timeout, signal }, false);
+
+    const over = new AbortController();
+    const timer = setTimeout(() => over.abort(), signal?.aborted ? 0 : Math.max(0, deadline - performance.now()));
+    const removeListener = onAbort(signal, () => over.abort());
+    const start = `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}`;
+    const entries = follow(this.#transport, logPath(type, id), start, Infinity, this.#closing.signal, over);
+    try {
+      for await (const entry of entries) if (until(entry.value, reply)) return entry;
+    } catch (cause) {
+      if (!(cause instanceof NotDoneError)) throw cause;
+      const text = `the command has run, but its log cannot be followed: ${cause.message}`;
+      throw new UnknownOutcomeError(text, key, { problem: cause.problem, cause });
+    } finally {
+      clearTimeout(timer);
+      removeListener();
+    }
+    throw new UnknownOutcomeError(
+      "the command has run, but no entry has matched yet: call again with this error's key",
+      key,
+    );
   }
 
   async #send(type: string, id: string, command: string, message: unknown, options: AskOptions, tell: boolean) {
@@ -167,6 +236,10 @@ export class Client {
     if (/^[ -~]{1,255}$/.test(given) && !/^[ "]| $/.test(given)) return given;
     throw new TypeError("a key must have 1 to 255 printable ASCII characters, and no spaces or quotes around it");
   }
+}
+
+function logPath(type: string, id: string): string {
+  return `/entities/${segment(type)}/${segment(id)}/log`;
 }
 
 /** A missing message is sent as {}: compiled-in kinds do not accept null. */

@@ -33,6 +33,8 @@ export interface ReadTurn<State> {
   readonly epoch: number;
   /** Whether the entity has no stored state yet. */
   readonly isNew: boolean;
+  /** The position that the next entry of the log gets. */
+  readonly nextPosition: number;
   /** The W3C trace context, within a trace. It is for telemetry only, and must not affect the outcome. */
   readonly traceparent?: string | undefined;
   readonly tracestate?: string | undefined;
@@ -61,7 +63,11 @@ export interface Turn<
   effect(name: EffectName, message?: unknown, options?: EffectOptions<AnswerName>): void;
   /** Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal "cancelled". */
   cancelEffect(id: string): void;
-  /** Deletes the entity's state when the turn ends, and its alarms except those set after this call. */
+  /** Adds a JSON value of at most 1 MiB to the entity's log, and returns its position. */
+  append(value: unknown): number;
+  /** Removes the log's entries up to and including a position. */
+  trim(position: number): void;
+  /** Deletes the entity's state and log when the turn ends, and its alarms except those set after this call. */
   delete(): void;
 }
 
@@ -79,6 +85,13 @@ export interface EffectOptions<AnswerName extends string = string> extends SendO
   timeout?: number;
   /** After this many failures the answer is the refusal "gave-up". By default there is no limit. */
   attempts?: number;
+  /** Gives the effect the log's entries after this position, up to the last one of this turn. At most 4 MiB. */
+  logAfter?: number;
+}
+
+export interface LogEntry<Value = unknown> {
+  position: number;
+  value: Value;
 }
 
 /** The result of a Send or an effect. */
@@ -94,6 +107,8 @@ export interface EffectContext {
   readonly attempt: number;
   /** Aborts at the timeout, on cancellation, or when the node has gone. Pass it on to whatever waits. */
   readonly signal: AbortSignal;
+  /** The entries that the option `logAfter` has asked for. */
+  readonly log: readonly LogEntry[];
   /** The W3C trace context of this attempt, within a trace. */
   readonly traceparent?: string | undefined;
   readonly tracestate?: string | undefined;

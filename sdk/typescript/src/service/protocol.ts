@@ -1,8 +1,13 @@
 // The wire format between a node and a service. docs/services/protocol.md specifies it.
 
+import type { LogEntry } from "./definition.ts";
+
 export const PROTOCOL_VERSION = 1;
 export const MAX_BODY = 8 << 20;
 export const MAX_STATE = 1 << 20;
+export const MAX_ENTRY = 1 << 20;
+export const MAX_APPENDS = 10_000;
+export const MAX_EFFECT_LOG = 4 << 20;
 export const MAX_NAME = 200;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
@@ -27,6 +32,7 @@ export interface EntityInput {
   epoch: number;
   version?: number;
   state?: unknown;
+  next?: number;
   turns: TurnInput[];
 }
 
@@ -38,6 +44,7 @@ export interface EffectInput extends TraceInput {
   key: string;
   timeout?: number;
   attempt?: number;
+  log?: LogEntry[];
 }
 
 export interface Send {
@@ -56,6 +63,7 @@ export interface Effect {
   context?: unknown;
   id?: string;
   attempts?: number;
+  log?: { after: number };
 }
 
 export interface Outcome {
@@ -70,6 +78,8 @@ export interface Outcome {
   effects?: Effect[];
   cancel?: string[];
   delete?: boolean;
+  append?: unknown[];
+  trim?: number;
 }
 
 export interface EntityResult {

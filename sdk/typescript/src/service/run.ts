@@ -43,10 +43,10 @@ export async function runEffect(
   input: EffectInput,
   signal: AbortSignal = new AbortController().signal,
 ): Promise<string> {
-  const { type, id, name, message, key, attempt = 1, traceparent, tracestate } = input;
-  const context = { type, id, key, attempt, signal, ...(traceparent && { traceparent, tracestate }) };
+  const { type, id, name, message, key, attempt = 1, log = [], traceparent, tracestate } = input;
+  const context = { type, id, key, attempt, signal, log, ...(traceparent && { traceparent, tracestate }) };
   // A handler may send its context along, to a system that wants the same request for the same key.
-  Object.defineProperties(context, { attempt: { enumerable: false }, signal: { enumerable: false } });
+  for (const hidden of ["attempt", "signal", "log"]) Object.defineProperty(context, hidden, { enumerable: false });
   const handler = service.effects.get(name);
   if (!handler) throw new Error(unknownName("effect", name, [...service.effects.keys()]));
   let value: unknown;
@@ -153,6 +153,7 @@ class EntityRun {
       this.#changed = true;
       this.#committed = turn.state;
     }
+    turn.commitLog();
     this.#deleted = turn.deleted;
     this.#working = next;
     return `{${result}${work}}`;

@@ -5,6 +5,7 @@ import type { EffectOptions, SendOptions, Service, Turn } from "./definition.ts"
 import { alarmHandler, checkId, checkName, type EntityInput, type TurnInput } from "./protocol.ts";
 
 const quote = JSON.stringify;
+const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
 
 /** Allocated only for the turns that have any. */
 class Work {
@@ -13,6 +14,8 @@ class Work {
   readonly tells: string[] = [];
   readonly effects: string[] = [];
   readonly cancel: string[] = [];
+  readonly append: string[] = [];
+  trim = 0;
 }
 
 export class RecordingTurn implements Turn<unknown> {
@@ -28,10 +31,12 @@ export class RecordingTurn implements Turn<unknown> {
   state: unknown;
   deleted = false;
   readonly #service: Service;
+  readonly #entity: EntityInput;
   #work: Work | undefined;
 
   constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean) {
     this.#service = service;
+    this.#entity = entity;
     this.type = type;
     this.id = entity.id;
     this.now = input.now;
@@ -68,15 +73,37 @@ export class RecordingTurn implements Turn<unknown> {
 
   effect(name: string, message?: unknown, options?: EffectOptions): void {
     this.#requireHandler("effects", name);
-    const { id, timeout, attempts } = options ?? {};
+    const { id, timeout, attempts, logAfter } = options ?? {};
     let rest = this.#answerMembers(options);
     if (id !== undefined) rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
     rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+    if (logAfter !== undefined) rest += `,"log":{"after":${this.#checkPosition(logAfter)}}`;
     this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
   }
 
   cancelEffect(id: string): void {
     this.#record().cancel.push(checkName(id, "the ID of an effect"));
+  }
+
+  get nextPosition(): number {
+    if (this.#entity.next === undefined) throw new Error(NO_LOGS);
+    return this.#entity.next + (this.#work?.append.length ?? 0);
+  }
+
+  append(value: unknown): number {
+    const position = this.nextPosition;
+    const entry = stringify(value, "entry");
+    this.#record().append.push(entry);
+    return position;
+  }
+
+  trim(position: number): void {
+    if (this.#checkPosition(position) > 0) this.#record().trim = Math.max(this.#record().trim, position);
+  }
+
+  /** Lets the next turn continue the log. */
+  commitLog(): void {
+    if (this.#work?.append.length) this.#entity.next = this.nextPosition;
   }
 
   delete(): void {
@@ -88,13 +115,21 @@ export class RecordingTurn implements Turn<unknown> {
   workMembers(): string {
     let text = this.deleted ? ',"delete":true' : "";
     if (!this.#work) return text;
-    const { alarms, sends, tells, effects, cancel } = this.#work;
+    const { alarms, sends, tells, effects, cancel, append, trim } = this.#work;
     if (alarms.size > 0) text += `,"alarms":{${Array.from(alarms, ([name, alarm]) => `${quote(name)}:${alarm}`)}}`;
     if (sends.length > 0) text += `,"sends":[${sends}]`;
     if (tells.length > 0) text += `,"tells":[${tells}]`;
     if (effects.length > 0) text += `,"effects":[${effects}]`;
     if (cancel.length > 0) text += `,"cancel":${quote(cancel)}`;
+    if (append.length > 0) text += `,"append":[${append}]`;
+    if (trim > 0) text += `,"trim":${trim}`;
     return text;
+  }
+
+  #checkPosition(position: number): number {
+    if (this.#entity.next === undefined) throw new Error(NO_LOGS);
+    if (Number.isSafeInteger(position) && position >= 0) return position;
+    throw new TypeError("a position must be a whole number from 0");
   }
 
   #record(): Work {

@@ -1,0 +1,208 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// LogEnd stands for the present end of a log.
+const LogEnd uint64 = math.MaxUint64
+
+// Entry is an entry of a durable entity's log.
+type Entry struct {
+	Position uint64          `json:"position"`
+	Value    json.RawMessage `json:"value"`
+}
+
+// LogQuery selects a page of a log.
+type LogQuery struct {
+	// After leaves out the entries up to this position.
+	After uint64
+	// Before, unless it is 0, selects the last entries before this position, which may be LogEnd.
+	Before uint64
+	// Limit is the most entries of the page, up to 1 000. The default is 100.
+	Limit int
+}
+
+// LogPage has consecutive entries in ascending order.
+type LogPage struct {
+	Entries []Entry `json:"entries"`
+	First   uint64  `json:"first"` // the oldest position that is kept; Last+1 if none is
+	Last    uint64  `json:"last"`  // the latest position that was used
+}
+
+// TrimmedError says that entries were trimmed before a follower got them.
+type TrimmedError struct {
+	First uint64 `json:"first"` // the oldest position that is kept
+}
+
+func (e *TrimmedError) Error() string {
+	return fmt.Sprintf("the entries before position %d have been trimmed", e.First)
+}
+
+func positionText(position uint64) string {
+	if position == LogEnd {
+		return "end"
+	}
+	return strconv.FormatUint(position, 10)
+}
+
+// ReadLog returns a page of an entity's log.
+func (c *Client) ReadLog(ctx context.Context, t sharding.TypeName, id string, q LogQuery) (*LogPage, error) {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return nil, err
+	}
+	query := url.Values{}
+	if q.After != 0 {
+		query.Set("after", positionText(q.After))
+	}
+	if q.Before != 0 {
+		query.Set("before", positionText(q.Before))
+	}
+	if q.Limit != 0 {
+		query.Set("limit", strconv.Itoa(q.Limit))
+	}
+	return getPage(ctx, c, t, id, entityPath(t, id)+"/log?"+query.Encode(), func(body []byte) *LogPage {
+		var p LogPage
+		if json.Unmarshal(body, &p) != nil || p.Entries == nil {
+			return nil
+		}
+		return &p
+	})
+}
+
+// Follow yields every committed entry after a position, which may be LogEnd, once and in order, including future ones.
+//
+// If entries that it has not had are gone, Follow yields a *[TrimmedError] and goes on. Any other error is the last
+// element, as in [Client.Watch]. Once a node has accepted it, Follow reconnects for as long as it takes.
+func (c *Client) Follow(ctx context.Context, t sharding.TypeName, id string, after uint64) iter.Seq2[Entry, error] {
+	return c.follow(ctx, t, id, "after="+positionText(after), defaultTimeout)
+}
+
+// CallAndWait is Call, and then returns the first entry since the command ran that until accepts. reply is set before
+// until is called. Without a deadline of ctx, both together have 30 seconds.
+//
+// To retry it safely, give ctx a key with durable.WithKey: a call with the same key runs nothing again, and finds the
+// same entry. A wait that ends without an entry returns the context's error, or a *[TrimmedError].
+func (c *Client) CallAndWait(
+	ctx context.Context, t sharding.TypeName, id string, message, reply any, until func(Entry) bool,
+) (Entry, error) {
+	deadline := deadlineOf(ctx)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	client, seq := sharding.CommandOf(ctx)
+	if client.IsZero() && seq == 0 {
+		client, seq = sharding.NewIncarnation(), 1
+		ctx = sharding.WithCommand(ctx, client, seq)
+	}
+	if err := c.Call(ctx, t, id, message, reply); err != nil {
+		return Entry{}, err
+	}
+	// The entity's record of the key says where its log ended before the command, so a retry misses no entry.
+	var entry Entry
+	var err error
+	for entry, err = range c.follow(ctx, t, id, fmt.Sprintf("command_id=%s-%d", client, seq), math.MaxInt64) {
+		if err != nil || until(entry) {
+			break
+		}
+	}
+	if errors.Is(err, sharding.ErrUnavailable) { // which would say that the command has not run
+		err = fmt.Errorf("%w: %s", sharding.ErrGone, err.Error())
+	}
+	if err != nil {
+		return Entry{}, fmt.Errorf("the command has run, but no entry has matched: %w", err)
+	}
+	return entry, nil
+}
+
+func (c *Client) follow(
+	ctx context.Context, t sharding.TypeName, id, start string, patience time.Duration,
+) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		f := follower{client: c, yield: yield, from: start, giveUp: time.Now().Add(patience)}
+		if err := f.run(ctx, t, id); err != nil {
+			yield(Entry{}, err)
+		}
+	}
+}
+
+// follower is one iteration of Follow.
+type follower struct {
+	client  *Client
+	yield   func(Entry, error) bool
+	from    string    // the parameter with which the next connection begins
+	giveUp  time.Time // zero after the first event
+	retries int       // since the latest event
+}
+
+// run returns nil once the consumer has stopped.
+func (w *follower) run(ctx context.Context, typ sharding.TypeName, id string) error {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
+	t, err := w.client.tableOf(ctx, typ, w.giveUp)
+	if err != nil {
+		return err
+	}
+	n, _ := t.route(id)
+	for connections := 1; ; connections++ {
+		f := w.stream(ctx, n, entityPath(typ, id)+"/log?follow&"+w.from)
+		if f == nil {
+			return nil
+		}
+		if f.isFinal() || !w.client.pause(ctx, f, w.retries, w.giveUp) {
+			return w.client.readError(ctx, f)
+		}
+		w.retries++
+		n = t.anyNode(id, connections)
+	}
+}
+
+// stream yields the entries of one connection. It returns nil if the consumer has stopped.
+func (w *follower) stream(ctx context.Context, n *node, target string) *failure {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(firstAnswer, cancel)
+	defer silence.Stop()
+	r, f := n.openEvents(ctx, target)
+	if f != nil {
+		return f
+	}
+	defer r.close()
+	var garbled *failure
+	f = scanEvents(r, func() { silence.Reset(watchSilence) }, func(e event) bool {
+		var entry Entry
+		var trimmed TrimmedError
+		switch {
+		case e.id == "":
+			return true
+		case e.name == "" && e.data != "" && json.Unmarshal([]byte(e.data), &entry) != nil,
+			e.name == "trimmed" && json.Unmarshal([]byte(e.data), &trimmed) != nil:
+			garbled = n.foreignFailure(http.StatusOK)
+			return false
+		}
+		w.from, w.giveUp, w.retries = "after="+url.QueryEscape(e.id), time.Time{}, 0
+		silence.Stop() // the consumer may take its time
+		if trimmed.First != 0 {
+			return w.yield(Entry{}, &trimmed)
+		}
+		return entry.Position == 0 || w.yield(entry, nil)
+	})
+	if garbled != nil {
+		return garbled
+	}
+	return f
+}
+
+// firstAnswer is how long a node may take to accept a follower. Its own read of the log takes at most 10 seconds.
+const firstAnswer = 12 * time.Second

@@ -1,0 +1,106 @@
+package conformance_test
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+)
+
+// mockLog answers commands with 7, and requests for a log with handle.
+func mockLog(t *testing.T, handle func(w http.ResponseWriter, r *http.Request, lastKey string)) string {
+	var key atomic.Value
+	key.Store("")
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch {
+		case r.Method == http.MethodPost:
+			key.Store(cmp.Or(r.Header.Get("Idempotency-Key"), r.Header.Get("Drover-Command-Id")))
+			fmt.Fprint(w, 7)
+		case strings.HasSuffix(r.URL.Path, "/log"):
+			if r.URL.Query().Has("follow") {
+				w.Header().Set("Content-Type", "text/event-stream")
+			}
+			handle(w, r, key.Load().(string))
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func entryEvent(position int, value string) string {
+	return fmt.Sprintf("id: %d\ndata: {\"position\":%[1]d,\"value\":%s}\n\n", position, value)
+}
+
+func problemOf(kind string, status int) string {
+	return fmt.Sprintf(`{"type":"urn:drover:problem:%s","status":%d,"detail":"no"}`, kind, status)
+}
+
+func TestClientsReadAPageOfALog(t *testing.T) {
+	const page = `{"entries":[{"position":4,"value":{"a":1}},{"position":5,"value":null}],"first":2,"last":5}`
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		var attempts atomic.Int32
+		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, _ string) {
+			assert.Equal(t, "/entities/counter/a%2Fb/log?before=end&limit=2", r.URL.RequestURI())
+			if attempts.Add(1) == 1 {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				fmt.Fprint(w, problemOf("unavailable", 503))
+				return
+			}
+			fmt.Fprint(w, page)
+		}))
+		assert.JSONEq(t, page, run("page", "a/b", patient))
+	})
+}
+
+// Each connection ends in another way. An event counts only once its blank line has arrived.
+func TestClientsResumeALogWhereItBrokeOff(t *testing.T) {
+	streams := map[string]string{
+		"end": "id: 3\n\n",
+		"3":   entryEvent(4, "1") + ":\n\n" + strings.TrimSuffix(entryEvent(5, "1"), "\n"),
+		"4":   entryEvent(5, `"`+strings.Repeat("x", 1<<20-2)+`"`) + "id: 6\ndata: {\"posi",
+		"5":   "id: 7\nevent: trimmed\ndata: {\"first\":8}\n\nevent: problem\ndata: " + problemOf("unavailable", 503) + "\n\n",
+		"7":   "event: newer\ndata: 1\n\n" + entryEvent(8, "1") + entryEvent(9, `"end"`),
+	}
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, _ string) {
+			stream, known := streams[r.URL.Query().Get("after")]
+			if !known || strings.Contains(r.URL.Path, "/ahead/") {
+				stream = "event: problem\ndata: " + problemOf("conflict", 409) + "\n\n"
+			}
+			fmt.Fprint(w, stream)
+		}))
+		assert.Equal(t, "[4,5,-8,8,9]", run("follow", "a", patient))
+		assert.Equal(t, "rejected", run("follow", "ahead", patient))
+	})
+}
+
+func TestClientsWaitForAnEntrySinceTheirCommand(t *testing.T) {
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, key string) {
+			switch query := r.URL.Query(); {
+			case strings.Contains(r.URL.Path, "/late/"):
+				fmt.Fprint(w, "id: 1\n\n")
+				w.(http.Flusher).Flush()
+				<-r.Context().Done()
+			case query.Has("after"):
+				assert.Equal(t, "2", query.Get("after"))
+				fmt.Fprint(w, entryEvent(3, "7"))
+			default:
+				assert.NotEmpty(t, key)
+				assert.Equal(t, key, cmp.Or(query.Get("key"), query.Get("command_id")))
+				fmt.Fprint(w, entryEvent(2, "6"))
+			}
+		}))
+		assert.JSONEq(t, `{"position":3,"value":7}`, run("wait", "a", patient))
+		assert.Equal(t, "unknown", run("wait", "late", 2*time.Second))
+	})
+}

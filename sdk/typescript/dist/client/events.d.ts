@@ -1,0 +1,18 @@
+import { type Failure } from "./call.ts";
+import { type Peer, type Transport } from "./transport.ts";
+export interface ServerEvent {
+    /** Empty if the event has only an ID. */
+    name: string;
+    id: string | undefined;
+    data: string;
+}
+/** Throws if another connection would end in the same way. */
+export declare function throwIfFinal(failure: Failure): void;
+export declare class EventStream {
+    #private;
+    /** Why the events have ended. */
+    failure: Failure;
+    constructor(transport: Transport, peer: Peer, path: string, openWithinMs: number);
+    events(): AsyncGenerator<ServerEvent>;
+    close(): void;
+}

@@ -1,0 +1,80 @@
+// One connection of server-sent events.
+import { BadRequestError, FailedError, RefusedError } from "../errors.js";
+import { isObject, parse } from "../json.js";
+import { isFinal, problemText } from "./call.js";
+import { asProblem, avoid, readLines } from "./transport.js";
+/** The node sends a comment every 15 s. */
+const SILENCE_MS = 40_000;
+/** Throws if another connection would end in the same way. */
+export function throwIfFinal(failure) {
+    if (failure.kind !== "problem" || !isFinal(failure.problem))
+        return;
+    const { problem } = failure;
+    if (problem.code)
+        throw new RefusedError(problem.code, problemText(problem), { problem });
+    throw new (problem.status === 422 ? FailedError : BadRequestError)(problemText(problem), { problem });
+}
+export class EventStream {
+    /** Why the events have ended. */
+    failure = { kind: "lost", sent: true, cause: "the node has ended the stream" };
+    #exchange;
+    #peer;
+    #openTimer;
+    constructor(transport, peer, path, openWithinMs) {
+        const request = { method: "GET", path, headers: { Accept: "text/event-stream" } };
+        this.#exchange = transport.exchange(peer, request, async (response) => response);
+        this.#peer = peer;
+        this.#openTimer = setTimeout(() => this.#exchange.cancel(`${peer.address} has not answered in time`), Math.min(SILENCE_MS, openWithinMs));
+    }
+    async *events() {
+        const result = await this.#exchange.result;
+        clearTimeout(this.#openTimer);
+        if (result.kind !== "reply") {
+            this.failure = result;
+            return;
+        }
+        const response = result.value;
+        response.setTimeout(SILENCE_MS, () => {
+            avoid(this.#peer);
+            response.destroy(new Error(`${this.#peer.address} has gone silent`));
+        });
+        try {
+            for await (const event of parseEvents(response)) {
+                if (event.name === "problem") {
+                    const body = parse(event.data);
+                    this.failure = { kind: "problem", problem: asProblem(body, Number(isObject(body) && body.status) || 500) };
+                    return;
+                }
+                yield event;
+            }
+        }
+        catch (cause) {
+            this.failure = { kind: "lost", sent: true, cause };
+        }
+    }
+    close() {
+        this.#exchange.cancel("the stream has ended");
+    }
+}
+async function* parseEvents(response) {
+    let name = "message";
+    let id;
+    let data = [];
+    for await (const lines of readLines(response)) {
+        for (const line of lines) {
+            if (line.startsWith("event:"))
+                name = line.slice("event:".length).trim();
+            if (line.startsWith("id:"))
+                id = line.slice("id:".length).trim();
+            if (line.startsWith("data:"))
+                data.push(line.slice("data:".length));
+            if (line !== "" && line !== "\r")
+                continue;
+            if (data.length > 0 || id !== undefined)
+                yield { name: data.length > 0 ? name : "", id, data: data.join("\n") };
+            name = "message";
+            id = undefined;
+            data = [];
+        }
+    }
+}

@@ -1,0 +1,88 @@
+// Follows an entity's log. After a lost connection it resumes on any node, from the last position that it has seen.
+
+import { NotDoneError, TrimmedError } from "../errors.ts";
+import { parse } from "../json.ts";
+import type { LogEntry } from "../service/definition.ts";
+import { backoffMs, type CallOptions, failureText, onAbort, pause } from "./call.ts";
+import { EventStream, throwIfFinal } from "./events.ts";
+import type { Peer, Transport } from "./transport.ts";
+
+export interface ReadLogOptions extends CallOptions {
+  /** Only entries after this position. By default, from the oldest that is kept. */
+  after?: number | undefined;
+  /** Only entries before this position, or before the end. The page then has the last of them. */
+  before?: number | "end" | undefined;
+  /** At most this many entries: 1 to 1000, by default 100. */
+  limit?: number | undefined;
+}
+
+export interface LogPage<Value = unknown> {
+  /** In ascending order. */
+  entries: LogEntry<Value>[];
+  /** The oldest position that is kept; `last + 1` if none is. */
+  first: number;
+  /** The latest position that was used. */
+  last: number;
+}
+
+export interface FollowOptions {
+  /** Begins after this position, or after the present end. By default, with the oldest entry that is kept. */
+  after?: number | "end" | undefined;
+  /** Ends the iteration, without an error. */
+  signal?: AbortSignal | undefined;
+  /** Is told that the entries before `first` are gone, and the iteration goes on. Without it, that throws. */
+  onTrimmed?: (first: number) => void;
+  /** Is called whenever a connection is lost or cannot be made. */
+  onDisconnect?: (reason: string) => void;
+}
+
+/** It gives up if no node has accepted it within `timeout`. After that it reconnects for as long as it takes. */
+export async function* follow(
+  transport: Transport,
+  path: string,
+  start: string,
+  timeout: number,
+  closed: AbortSignal,
+  { signal, onTrimmed, onDisconnect }: FollowOptions,
+): AsyncGenerator<LogEntry, void> {
+  const stopped = () => closed.aborted || signal?.aborted;
+  let deadline = performance.now() + timeout;
+  let from = start;
+  let failures = 0;
+  let peer: Peer | undefined;
+  while (!stopped()) {
+    peer = transport.anyPeer(peer);
+    const stream = new EventStream(
+      transport,
+      peer,
+      `${path}?follow${from && `&${from}`}`,
+      deadline - performance.now(),
+    );
+    const removeListener = onAbort(signal, () => stream.close());
+    try {
+      for await (const { name, id, data } of stream.events()) {
+        if (stopped()) return;
+        if (id === undefined) continue;
+        deadline = Number.POSITIVE_INFINITY;
+        failures = 0;
+        from = `after=${encodeURIComponent(id)}`;
+        if (name === "message") yield parse(data) as LogEntry;
+        if (name !== "trimmed") continue;
+        const { first } = parse(data) as { first: number };
+        if (!onTrimmed) throw new TrimmedError(first);
+        onTrimmed(first);
+      }
+    } finally {
+      removeListener();
+      stream.close();
+    }
+    if (stopped()) return;
+
+    throwIfFinal(stream.failure);
+    const reason = failureText(stream.failure);
+    const wait = backoffMs(failures++);
+    if (performance.now() + wait >= deadline) throw new NotDoneError(`cannot follow the log: ${reason}`);
+    onDisconnect?.(reason);
+    await pause(wait, [signal, closed]);
+  }
+}
