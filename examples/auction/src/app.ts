@@ -5,10 +5,17 @@ import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { json } from "node:stream/consumers";
 import { type Client, NotDoneError, RefusedError } from "@droverhq/drover";
-import type { auction, View } from "./auction.ts";
+import type { AcceptedBid, auction, View } from "./auction.ts";
 import type { Listing } from "./catalog.ts";
 
-/** An event for the page. `now` lets it count down by the server's clock. */
+/** An event for the page, for each entry of a lot's log. */
+export interface BidEvent {
+  id: string;
+  position: number;
+  value: AcceptedBid;
+}
+
+/** An event for the page, for each change of a lot. `now` lets it count down by the server's clock. */
 export interface Update {
   id: string;
   view: View;
@@ -18,6 +25,7 @@ export interface Update {
 type Route = (request: IncomingMessage, response: ServerResponse) => unknown;
 
 const MAX_BODY = 1024;
+const EARLIER_BIDS = 50;
 
 export function createApp(client: Client, catalog: Listing[]): Server {
   const lot = (id: string) => client.entity<typeof auction>("auction", id);
@@ -36,7 +44,13 @@ export function createApp(client: Client, catalog: Listing[]): Server {
         if (!send("lot", { id, view, now: Date.now() } satisfies Update)) await once(response, "drain", { signal });
       }
     });
-    await Promise.all(watches);
+    const histories = catalog.map(async ({ id }) => {
+      const { last } = await lot(id).readLog({ before: "end", limit: 1, signal });
+      for await (const entry of lot(id).follow<AcceptedBid>({ after: Math.max(0, last - EARLIER_BIDS), signal })) {
+        if (!send("bid", { id, ...entry } satisfies BidEvent)) await once(response, "drain", { signal });
+      }
+    });
+    await Promise.all([...watches, ...histories]);
   }
 
   const routes = new Map<string, Route>([

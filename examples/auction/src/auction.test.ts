@@ -34,6 +34,7 @@ test("only a late bid moves the end, and the alarm closes the lot", async () => 
   await assert.rejects(lot.ask("bid", { bidder: "Bo", amount: 24 }), { code: "too-low" });
   await kit.advance(15);
   assert.equal(lot.state?.sold, true);
+  assert.deepEqual(lot.log.at(-1), { position: 3, value: { bidder: "Ada", amount: 20, extended: true } });
   await assert.rejects(lot.ask("bid", { bidder: "Bo", amount: 99 }), { code: "closed" });
 });
 
@@ -119,6 +120,9 @@ test("two browsers see each other's bids, a refusal, an extension and the sale",
   await shows(ada.print, "time extended");
   await bid(ada.print, 150);
   await shows(ada.print, "<b>Bo</b> has bid €200. Bid at least €210.");
+  await bo.page.reload();
+  await bo.print.getByRole("listitem").nth(1).waitFor();
+  assert.deepEqual(await bo.print.locator("li span").allTextContents(), ["€200", "€120"]);
 
   await bid(ada.gouache);
   await shows(ada.gouache, "You have won this lot");
@@ -126,5 +130,6 @@ test("two browsers see each other's bids, a refusal, an extension and the sale",
   await ada.page.screenshot({ path: "build/auction.png" });
   await bo.gouache.getByRole("button", { name: "Offer it again" }).click();
   await shows(ada.gouache, "The first bid starts the clock");
+  assert.equal(await ada.gouache.getByRole("listitem").count(), 0);
   assert.deepEqual(errors, []);
 });

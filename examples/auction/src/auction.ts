@@ -17,21 +17,26 @@ interface Bid {
   amount: number;
 }
 
+/** An entry of a lot's log. */
+export interface AcceptedBid extends Bid {
+  extended: boolean;
+}
+
 interface Lot {
   terms: Terms | null;
-  /** The latest bids, highest first. */
-  bids: (Bid & { extended: boolean })[];
+  highest: Bid | null;
+  /** The position in the log at which the bids of this sale begin. */
+  since: number;
   count: number;
   endsAt: number | null;
   sold: boolean;
 }
 
-const KEPT_BIDS = 5;
 const MAX_AMOUNT = 1_000_000;
 
-const newLot = (): Lot => ({ terms: null, bids: [], count: 0, endsAt: null, sold: false });
+const newLot = (): Lot => ({ terms: null, highest: null, since: 1, count: 0, endsAt: null, sold: false });
 
-function minimumBid({ terms, bids: [highest] }: Readonly<Lot>): number {
+function minimumBid({ terms, highest }: Readonly<Lot>): number {
   if (!terms) return 0;
   return highest ? highest.amount + terms.increment : terms.startingBid;
 }
@@ -51,11 +56,14 @@ function parseBid(message: unknown): Bid {
 export const auction = defineService({
   name: "auction",
   state: newLot,
+  version: 2,
+  upgrade: ({ bids, ...lot }: Lot & { bids: Bid[] }) => ({ ...lot, highest: bids[0] ?? null, since: 1 }),
 
   commands: {
     /** Offers a new or sold lot. It leaves a running auction alone. */
     offer(turn, terms: Terms) {
-      if (!turn.state.terms || turn.state.sold) turn.state = { ...newLot(), terms };
+      if (turn.state.terms && !turn.state.sold) return;
+      turn.state = { ...newLot(), terms, since: turn.nextPosition };
     },
 
     bid: validated(parseBid, (turn, bid) => {
@@ -64,14 +72,15 @@ export const auction = defineService({
       // The time decides, because the alarm may run a moment late.
       if (lot.sold || turn.now >= (lot.endsAt ?? Infinity)) throw new Refusal("closed", "Bidding has closed.");
       if (bid.amount < minimumBid(lot)) {
-        const reason = lot.bids[0] ? `${lot.bids[0].bidder} has bid €${lot.bids[0].amount}. ` : "";
+        const reason = lot.highest ? `${lot.highest.bidder} has bid €${lot.highest.amount}. ` : "";
         throw new Refusal("too-low", `${reason}Bid at least €${minimumBid(lot)}.`);
       }
 
       const extended = lot.endsAt !== null && lot.endsAt < turn.now + lot.terms.extensionMs;
       if (extended) lot.endsAt = turn.now + lot.terms.extensionMs;
       lot.endsAt ??= turn.now + lot.terms.durationMs;
-      lot.bids = [{ ...bid, extended }, ...lot.bids].slice(0, KEPT_BIDS);
+      lot.highest = bid;
+      turn.append({ ...bid, extended } satisfies AcceptedBid);
       lot.count++;
       turn.setAlarm("close", lot.endsAt);
     }),

@@ -1,7 +1,7 @@
 // The script of the page. All text goes in through textContent, so a bidder's name cannot become markup.
 
-import type { Update } from "./app.ts";
-import type { View } from "./auction.ts";
+import type { BidEvent, Update } from "./app.ts";
+import type { AcceptedBid, View } from "./auction.ts";
 import type { Listing } from "./catalog.ts";
 
 function find<E extends Element = HTMLElement>(selector: string, within: ParentNode = document): E {
@@ -22,6 +22,8 @@ class Card {
   readonly element = fromTemplate("#lot");
   readonly #id: string;
   readonly #amount = find<HTMLInputElement>("input", this.element);
+  /** By position, so that a reconnect adds no bid twice. */
+  readonly #bids = new Map<number, AcceptedBid>();
   #view: View | undefined;
 
   constructor({ id, title, description }: Listing) {
@@ -47,17 +49,29 @@ class Card {
     if (typed === before?.minimum || !inUse) this.#amount.valueAsNumber = view.minimum;
     if (view.sold !== before?.sold) this.#write(".error", "");
 
-    const [highest] = view.bids;
-    const me = nameField.value.trim();
-    const [standing, text] = describeStanding(view, me);
-    this.element.dataset.standing = standing;
+    const { highest } = view;
     this.element.classList.toggle("sold", view.sold);
-    this.#write(".standing", text);
     this.#write(".price", euros(highest?.amount ?? view.minimum));
     this.#write(".caption", highest ? `${view.count} ${view.count === 1 ? "bid" : "bids"}` : "Starting bid");
     if (before && view.count > before.count) find(".price", this.element).animate({ opacity: [0.2, 1] }, 400);
+    this.#showBids();
+    this.tick();
+  }
 
-    const rows = view.bids.map(({ bidder, amount, extended }) => {
+  add(position: number, bid: AcceptedBid): void {
+    this.#bids.set(position, bid);
+    this.#showBids();
+  }
+
+  #showBids(): void {
+    const view = this.#view;
+    if (!view) return;
+    for (const position of this.#bids.keys()) if (position < view.since) this.#bids.delete(position);
+    const bids = [...this.#bids.values()].reverse();
+    const [standing, text] = describeStanding(view, bids, nameField.value.trim());
+    this.element.dataset.standing = standing;
+    this.#write(".standing", text);
+    const rows = bids.map(({ bidder, amount, extended }) => {
       const row = fromTemplate("#bid");
       find("bdi", row).textContent = bidder;
       find("small", row).textContent = extended ? "time extended" : "";
@@ -65,7 +79,6 @@ class Card {
       return row;
     });
     find("ol", this.element).replaceChildren(...rows);
-    this.tick();
   }
 
   tick(): void {
@@ -94,8 +107,7 @@ class Card {
   }
 }
 
-function describeStanding({ bids, sold }: View, me: string): [standing: string, text: string] {
-  const [highest] = bids;
+function describeStanding({ highest, sold }: View, bids: AcceptedBid[], me: string): [standing: string, text: string] {
   if (!highest) return ["none", "The first bid starts the clock"];
   if (highest.bidder === me) return ["ahead", sold ? "You have won this lot" : "You are the highest bidder"];
   if (sold) return ["none", `Sold to ${highest.bidder}`];
@@ -128,6 +140,10 @@ events.addEventListener("lot", ({ data }) => {
   clockOffset = now - Date.now();
   cards.get(id)?.show(view);
   showConnection(true);
+});
+events.addEventListener("bid", ({ data }) => {
+  const { id, position, value } = JSON.parse(data) as BidEvent;
+  cards.get(id)?.add(position, value);
 });
 for (const event of ["offline", "error"]) events.addEventListener(event, () => showConnection(false));
 setInterval(() => {
