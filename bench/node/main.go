@@ -60,7 +60,7 @@ func measureAll() error {
 	r.addFlags()
 	served := flag.Bool("services", false, "measure services and clients, instead, on the disk of the temporary "+
 		"directory (TMPDIR), with turns of "+serviceTurn.String()+"; -only matches 'SECTION: SIDE: LOAD', with the "+
-		"sections counters, shadow, routing, watch and pipeline")
+		"sections counters, logs, shadow, routing, watch and pipeline")
 	var s services
 	s.addFlags()
 	flag.Parse()

@@ -72,7 +72,7 @@ func (s *services) run(o options, binaries []string) (err error) {
 	if err := s.build(plan, len(binaries) == 0 && o.profiles == ""); err != nil {
 		return err
 	}
-	if uses(plan, workerd) || uses(plan, restate) {
+	if uses(plan, workerd) || uses(plan, workerdChat) || uses(plan, restate) {
 		child, err := s.startIsolated()
 		if err == nil {
 			return child.Wait()

@@ -39,6 +39,15 @@ var serviceSections = []section{{
 		{ours: typeScript, theirs: restate, targets: []bound{0, 2.5, 2.5}, selector: restate},
 	},
 }, {
+	name:  "logs",
+	title: "Appending to a log",
+	text:  "Each add appends a message of 200 bytes to one room: to its log, or to a table of the Durable Object.",
+	loads: counterLoads[:2],
+	pairs: []pair{
+		{ours: longChat, theirs: chat, targets: []bound{0.84, 0.84}}, // at most 20 % more time
+		{ours: chat, theirs: workerdChat, targets: []bound{0, 2}, selector: workerdChat},
+	},
+}, {
 	name:  "shadow",
 	title: "The cost of a shadow",
 	text:  "The shadow is a second process with the same code.",

@@ -8,9 +8,13 @@ const config :Workerd.Config = (
       compatibilityDate = "2025-10-01",
       durableObjectNamespaces = [
         (className = "Counter", uniqueKey = "counter", enableSql = true, preventEviction = true),
+        (className = "Chat", uniqueKey = "chat", enableSql = true, preventEviction = true),
       ],
       durableObjectStorage = (localDisk = "disk"),
-      bindings = [(name = "COUNTERS", durableObjectNamespace = "Counter")],
+      bindings = [
+        (name = "COUNTERS", durableObjectNamespace = "Counter"),
+        (name = "CHATS", durableObjectNamespace = "Chat"),
+      ],
     )),
     (name = "disk", disk = (writable = true)),
   ],
