@@ -95,7 +95,7 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 
 services: ## services through moves, swaps, kills and deployments; a module in Go against the conformance cases
 	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
-	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 15m -v -run TestLongEffectsThroughDeployments -e2e.long
+	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 15m -v -run 'TestLong(EffectsThrough|Followers)' -e2e.long
 	ALL_LANGUAGES=1 $(GO) test ./sdk/conformance -count=1 -go-module
 
 postgres: ## 100 failovers of PostgreSQL under load, half of them through PgBouncer; an upgrade (needs the git history)
@@ -209,7 +209,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 	scripts/dist.sh '$(VERSION)'
 
 # The longest tests, which nightly runs only once, through their own targets.
-OWN_TARGETS := TestLong(Balance|Alerts|Soak|LargeMove|RollingRestart)
+OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|RollingRestart)
 
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'

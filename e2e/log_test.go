@@ -76,8 +76,9 @@ func followThroughAKill(t *testing.T, followers, posts int) {
 		posted.Store(int64(last))
 		require.False(t, t.Failed())
 		for _, n := range c.live() {
-			t.Logf("after %d posts, node %s has %.0f MiB of heap in use", last, n.name,
-				n.metric("go_memstats_heap_inuse_bytes")/(1<<20))
+			require.NoError(t, n.get("/debug/pprof/heap?gc=1", nil))
+			heap := n.metric("go_memstats_heap_alloc_bytes") / (1 << 20)
+			t.Logf("after %d posts, node %s has a heap of %.0f MiB", last, n.name, heap)
 		}
 	}
 	postUpTo(posts/4, func() {})
