@@ -76,9 +76,9 @@ func followThroughAKill(t *testing.T, followers, posts int) {
 		posted.Store(int64(last))
 		require.False(t, t.Failed())
 		for _, n := range c.live() {
-			require.NoError(t, n.get("/debug/pprof/heap?gc=1", nil))
-			heap := n.metric("go_memstats_heap_alloc_bytes") / (1 << 20)
-			t.Logf("after %d posts, node %s has a heap of %.0f MiB", last, n.name, heap)
+			t.Logf("after %d posts, node %s has %.0f goroutines, a heap goal of %.0f MiB, and %.0f MiB resident", last,
+				n.name, n.metric("go_goroutines"), n.metric("go_memstats_next_gc_bytes")/(1<<20),
+				n.metric("process_resident_memory_bytes")/(1<<20))
 		}
 	}
 	postUpTo(posts/4, func() {})
