@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,7 +40,7 @@ type tail struct {
 	after   uint64 // the position before entries
 	entries []contract.Entry
 	bytes   int
-	rewinds int           // how often the log has gone back, as after a restore
+	rereads int           // how often the followers had to ask the entity: the log has gone back, or is unreadable
 	changed chan struct{} // is closed and replaced with each change
 	expiry  *time.Timer   // empties the tail of an idle log
 }
@@ -75,7 +76,7 @@ func (t *tail) add(p keeper.LogPage) uint64 {
 	case p.Last < t.end():
 		t.drop(0)
 		t.after = p.Last
-		t.rewinds++
+		t.rereads++
 	case p.First-1 > t.end():
 		t.drop(0)
 		t.after = p.First - 1
@@ -93,9 +94,22 @@ func (t *tail) add(p keeper.LogPage) uint64 {
 	t.entries, t.bytes = append(t.entries, p.Entries...), t.bytes+size
 	t.all.Add(int64(size))
 	t.expiry.Reset(tailLife)
+	t.wakeFollowers()
+	return t.end()
+}
+
+// wakeFollowers announces a change. t.mu is held.
+func (t *tail) wakeFollowers() {
 	close(t.changed)
 	t.changed = make(chan struct{})
-	return t.end()
+}
+
+// reread has each follower ask the entity, so that it gets the error that keeps the feed from reading on.
+func (t *tail) reread() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.rereads++
+	t.wakeFollowers()
 }
 
 // readLog reads a page into the tail. It reports whether the feed may wait until it is woken.
@@ -109,6 +123,9 @@ func (f *feed) readLog() bool {
 	}
 	t.mu.Unlock()
 	p, err := f.hub.ReadLog(f.ctx, f.key.typ, f.key.id, q)
+	if _, failed := errors.AsType[*sharding.EntityError](err); failed { // an unavailable entity is only retried
+		t.reread()
+	}
 	if err != nil {
 		return false
 	}
@@ -153,7 +170,7 @@ type follower struct {
 	feed     *feed
 	start    *Start // nil after the first read
 	position uint64
-	rewinds  int
+	rereads  int
 }
 
 // FollowLog starts to follow an entity's log.
@@ -215,8 +232,8 @@ func (w *follower) fromTail() (b Batch, ok bool) {
 	t := w.feed.tail
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if w.start != nil || w.rewinds != t.rewinds || t.known && w.position < t.after {
-		w.rewinds = t.rewinds
+	if w.start != nil || w.rereads != t.rereads || t.known && w.position < t.after {
+		w.rereads = t.rereads
 		return b, false
 	}
 	b = Batch{After: w.position, More: t.changed}
