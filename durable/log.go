@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
 
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -47,6 +48,8 @@ var (
 		"cluster upgrade")
 	errLogOfEvents = errors.New("the log of a kind with events is its events: use Emit and Options.History instead " +
 		"of Append and Trim")
+	errNoHistory = errors.New("an effect asks for the log, but the kind keeps no history of its events: set " +
+		"Options.History")
 )
 
 // nextPosition returns the position of the next entry, or 0 until cluster version 8 is active.
@@ -57,9 +60,14 @@ func (e *entity[S]) nextPosition() uint64 {
 	return e.meta.Event + 1
 }
 
-// checkLog refuses changes of the log that cannot be stored.
+// hasLog is false for a kind that has events, and keeps no history of them.
+func (e *entity[S]) hasLog() bool { return len(e.kind.events) == 0 || e.kind.history > 0 }
+
+// checkLog refuses changes of the log that cannot be stored, and effects that could never read it.
 func (e *entity[S]) checkLog(w *work) error {
 	switch {
+	case !e.hasLog() && slices.ContainsFunc(w.sends, func(s *sending) bool { return s.options().LogFrom > 0 }):
+		return errNoHistory
 	case len(w.appends) == 0 && w.trim == 0:
 		return nil
 	case len(e.kind.events) > 0:

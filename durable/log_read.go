@@ -65,21 +65,28 @@ func EffectLog(ctx context.Context) ([]Entry, error) {
 }
 
 // withLog lets an attempt read the entries that its effect has asked for. It asks the entity, because the attempt runs
-// outside of it, and perhaps on its former owner.
+// outside of it, and perhaps on its former owner. A trim between two pages has also removed the earlier ones.
 func withLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, o options) context.Context {
 	if o.LogFrom == 0 || o.LogFrom > o.LogTo {
 		return ctx
 	}
 	return contract.WithLog(ctx, func(ctx context.Context) (entries []contract.Entry, _ error) {
-		size := 0
+		size, last := 0, uint64(0)
 		for e, err := range readLog(ctx, s, t, id, keeper.LogQuery{After: o.LogFrom - 1, Before: o.LogTo + 1}) {
 			if err != nil { // not wrapped: a refusal in it would end the effect
 				return nil, fmt.Errorf("cannot read the log: %s", errorText(err))
 			}
+			if e.Position != last+1 {
+				entries, size = nil, 0
+			}
+			last = e.Position
 			if size += contract.Entry(e).Size(); size > contract.MaxEffectLog {
 				return nil, (*Error)(contract.LogTooLarge(o.LogFrom - 1))
 			}
 			entries = append(entries, contract.Entry(e))
+		}
+		if last != o.LogTo {
+			return nil, nil
 		}
 		return entries, nil
 	})
@@ -92,7 +99,7 @@ func (e *entity[S]) serveLog(in *sharding.Incoming, out *output) {
 		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 		return
 	}
-	if len(e.kind.events) > 0 && e.kind.history == 0 {
+	if !e.hasLog() {
 		out.Err = &sharding.EntityError{Code: keeper.CodeNoLog,
 			Text: fmt.Sprintf("the kind %s has events, and keeps no history of them", e.kind.name)}
 		return
