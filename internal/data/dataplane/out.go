@@ -116,10 +116,15 @@ func (w *wait) await(ctx context.Context) (r protocol.Reply, open bool, err erro
 // deadline gives the instant until which a message may wait to be begun. It is a little before the asker gives up:
 // word that the message was surely not begun must be here by then, else the asker calls the outcome unknown.
 func (p *Plane) deadline(now sharding.Instant, patience time.Duration) sharding.Instant {
-	if limit := p.leaderless.Load(); limit > 0 && now > sharding.Instant(limit) {
+	if p.isLeaderless(now) {
 		patience = min(patience, leaderlessPatience)
 	}
 	return now.Add(max(patience-min(patience/10, 250*time.Millisecond), 1))
+}
+
+func (p *Plane) isLeaderless(now sharding.Instant) bool {
+	limit := p.leaderless.Load()
+	return limit > 0 && now > sharding.Instant(limit)
 }
 
 // leaderlessPatience is how long a message may be buffered where nobody has led for longer than any election takes:

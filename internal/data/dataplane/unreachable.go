@@ -30,3 +30,11 @@ func (p *Plane) SetUnreachable(peers []sharding.Member) {
 		})
 	}
 }
+
+// CutOff reports whether this node cannot reach some of its peers, or has long had no leader. Another node may then
+// serve what this one cannot.
+func (p *Plane) CutOff() bool {
+	p.linking.Lock()
+	defer p.linking.Unlock()
+	return len(p.unreachable) > 0 || p.isLeaderless(p.cfg.Now())
+}

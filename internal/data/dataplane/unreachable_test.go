@@ -20,9 +20,11 @@ func TestAsksToAnUnreachablePeerEnd(t *testing.T) {
 	answer := <-w.kinds.later
 	caller.SetUnreachable([]sharding.Member{owner.self})
 	require.ErrorIs(t, <-result, sharding.ErrGone)
+	require.True(t, caller.CutOff())
 	answer(1, nil)
 
 	caller.SetUnreachable(nil)
+	require.False(t, caller.CutOff())
 	_, err = caller.ask(t, "e", probeMsg{})
 	require.NoError(t, err)
 }

@@ -107,7 +107,7 @@ func (f *feed) read() bool {
 	defer cancel()
 	a := answerOf(f.hub.plane.Ask(ctx, f.key.typ, f.key.id, []byte(f.key.payload), protocol.Command{}))
 	permanent := errors.Is(a.Err, sharding.ErrBadMessage) || errors.Is(a.Err, errNotJSON)
-	f.publish(number, a, !permanent)
+	f.publish(number, a, !permanent && (a.Err == nil || !f.hub.plane.CutOff())) // else the client tries another node
 	return a.Err == nil && (a.Refusal == nil || a.Refusal.Code != "")
 }
 

@@ -123,7 +123,8 @@ func (f *feed) readLog() bool {
 	}
 	t.mu.Unlock()
 	p, err := f.hub.ReadLog(f.ctx, f.key.typ, f.key.id, q)
-	if _, failed := errors.AsType[*sharding.EntityError](err); failed { // an unavailable entity is only retried
+	// An unavailable entity is only retried, unless the clients would do better on another node.
+	if _, failed := errors.AsType[*sharding.EntityError](err); failed || err != nil && f.hub.plane.CutOff() {
 		t.reread()
 	}
 	if err != nil {

@@ -169,3 +169,14 @@ func TestFollowerEndsAtAnUnreadableEntry(t *testing.T) {
 		require.ErrorContains(t, r.read(t), "entry 1 of the log cannot be read")
 	})
 }
+
+func TestFollowerEndsOnANodeThatIsCutOff(t *testing.T) {
+	runLog(t, func(t *testing.T, l *fakeLog) {
+		r := l.follow(t, 0)
+		r.reaches(t, 0)
+		l.cutOff.Store(true)
+		l.locked(func() { l.err = sharding.ErrUnavailable })
+		l.set(1)
+		require.ErrorIs(t, r.read(t), sharding.ErrUnavailable)
+	})
+}

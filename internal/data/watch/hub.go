@@ -19,6 +19,7 @@ type Plane interface {
 	CheckStored(t sharding.TypeName, operation string) error
 	CheckLogs(t sharding.TypeName) error
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
+	CutOff() bool
 	NumShards(sharding.TypeName) (uint32, error)
 	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
 	MapAdvances() (advanced <-chan struct{}, stop func())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,7 @@ import (
 
 // fake is a cluster in which all entities have one value. One Hub plays the watching node and every owner.
 type fake struct {
+	cutOff atomic.Bool
 	*Hub
 	rpc.Transport // only SelfPeer is called
 	client        *rpc.Client
@@ -49,6 +51,7 @@ func run(t *testing.T, test func(*testing.T, *fake)) {
 func (f *fake) SelfPeer() transport.Peer                    { return transport.Peer{Member: f.client.Self} }
 func (f *fake) CheckStored(sharding.TypeName, string) error { return nil }
 func (f *fake) CheckLogs(sharding.TypeName) error           { return nil }
+func (f *fake) CutOff() bool                                { return f.cutOff.Load() }
 func (f *fake) NumShards(sharding.TypeName) (uint32, error) { return 1, nil }
 func (f *fake) MapAdvances() (<-chan struct{}, func())      { return f.advanced, func() {} }
 
@@ -283,4 +286,16 @@ func TestFailedReadIsRetriedAndRefusedReadIsNot(t *testing.T) {
 			assert.Equal(t, want, latest(answers))
 		})
 	}
+}
+
+func TestWatchEndsOnANodeThatIsCutOff(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		answers, stop := f.watch(t, "a", `{"get":true}`)
+		defer stop()
+		require.NoError(t, (<-answers).Err)
+		f.cutOff.Store(true)
+		f.locked(func() { f.err = sharding.ErrUnavailable })
+		f.set(1)
+		require.ErrorIs(t, (<-answers).Err, sharding.ErrUnavailable)
+	})
 }
