@@ -119,6 +119,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 		return r
 	}
 	s.version, s.activated = a.Version, s.now
+	s.derived = nil // the holders depend on the version
 	s.trackMembers()
 	for _, t := range s.types {
 		s.spreadMinimum(t)
