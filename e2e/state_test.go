@@ -162,6 +162,13 @@ func TestLostDisk(t *testing.T) {
 		_, err := a.addTo(fmt.Sprint("kept-", i), 1)
 		require.NoError(t, err)
 	}
+	eventually(t, "node c has shards", func() error { // it may not have settled when they were placed
+		m := a.shards()
+		if m.counts()["c"] == 0 {
+			return errors.New("it has none")
+		}
+		return m.settled()
+	})
 	lost.kill()
 	var waits []shardRow
 	eventually(t, "shards wait for node c", func() error {

@@ -46,7 +46,7 @@ func (m *Machine) watchInterval() time.Duration {
 type shardQueue struct {
 	set  shardSet
 	size int
-	next int // the word of set at which pop begins
+	next uint32 // the shard at which pop begins
 }
 
 func (q *shardQueue) add(i uint32) { q.addWord(int(i>>6), 1<<(i&63)) }
@@ -76,12 +76,14 @@ func (q *shardQueue) absorb(other *shardQueue) {
 
 // pop removes a shard from a queue that is not empty.
 func (q *shardQueue) pop() uint32 {
-	for q.set[q.next] == 0 {
-		q.next = (q.next + 1) % len(q.set)
+	w := int(q.next>>6) % len(q.set)
+	word := q.set[w] >> (q.next & 63) << (q.next & 63)
+	for ; word == 0; word = q.set[w] {
+		w = (w + 1) % len(q.set)
 	}
-	w := q.next
-	i := uint32(w<<6 | bits.TrailingZeros64(q.set[w]))
-	q.set[w] &= q.set[w] - 1
+	i := uint32(w<<6 | bits.TrailingZeros64(word))
+	q.set[w] &^= 1 << (i & 63)
+	q.next = i + 1
 	if q.size--; q.size == 0 {
 		q.next = 0
 	}

@@ -99,3 +99,14 @@ func TestALostZoneExpiresInSlices(t *testing.T) {
 	assert.Less(t, c.kill(func(int) bool { return false }), failoverBound+250*time.Millisecond)
 	assert.InDelta(t, expiringTogether+500, most, 500)
 }
+
+func TestARefilledShardDoesNotStarveTheOthers(t *testing.T) {
+	var q shardQueue
+	for _, i := range []uint32{1, 5, 127} {
+		q.add(i)
+	}
+	for _, want := range []uint32{1, 5, 127, 1, 5} {
+		require.Equal(t, want, q.pop())
+		q.add(want)
+	}
+}

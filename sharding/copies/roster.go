@@ -40,6 +40,7 @@ type roll struct {
 	now     Roster
 	unsaved bool // the disk has not been given now
 	stale   bool // nor its stores, types and drops
+	skipped int  // revisions that were written without the roster since it was
 	writes  int  // of rosters with other stores, that the disk has not answered
 
 	sets  map[sharding.TypeName][][]sharding.Incarnation // by shard
@@ -130,17 +131,22 @@ func distinct(all []Holder) []Holder {
 	return slices.CompactFunc(all, func(a, b Holder) bool { return a.Store == b.Store })
 }
 
-// largeRoster is the number of stores above which a roster is not written again for a new revision alone.
-const largeRoster = 64
+// A roster of more than largeRoster stores is not written again for a new revision alone, up to maxSkipped times in a
+// row. That bound replaces one that a damaged block has taken with it.
+const (
+	largeRoster = 64
+	maxSkipped  = 63
+)
 
 // addTo adds to a write what the disk lacks. A new revision alone rides on the next write.
 func (r *roll) addTo(w *Write) *Write {
 	switch {
 	case !r.unsaved:
-	case r.stale || len(r.now.Stores) <= largeRoster:
-		w.Roster = new(r.now)
+	case r.stale || len(r.now.Stores) <= largeRoster || r.skipped == maxSkipped:
+		w.Roster, r.skipped = new(r.now), 0
 	default:
 		w.Revision = r.now.Revision
+		r.skipped++
 	}
 	r.unsaved, r.stale = false, false
 	return w

@@ -27,4 +27,8 @@ func TestALargeRosterIsWrittenOnlyWhenItsStoresChange(t *testing.T) {
 	require.Equal(t, &Write{Revision: 4}, write(4, largeRoster+1))
 	require.Equal(t, &Write{}, write(4))
 	require.Len(t, write(5, largeRoster+2, largeRoster+2).Roster.Stores, largeRoster+2)
+	for revision := range uint64(maxSkipped) {
+		require.Nil(t, write(6+revision, largeRoster+2).Roster)
+	}
+	require.NotNil(t, write(100, largeRoster+2).Roster)
 }

@@ -217,7 +217,10 @@ type (
 	// PeerDown; the shell says that of each one to which it has no stream, before any record names it as an owner. So
 	// no message is given to a connection that has yet to be made.
 	PeerDown struct{ Peer sharding.Member }
-	PeerUp   struct{ Peer sharding.Member }
+	// PeerUnreachable is PeerDown on a node that is partitioned from the peer, whose shards will not move for that.
+	// Until the next PeerUp or PeerDown, asks for them are refused, so that their callers can try another node.
+	PeerUnreachable struct{ Peer sharding.Member }
+	PeerUp          struct{ Peer sharding.Member }
 	// MemberCame: the map has the incarnation; it is told before the records of the same update. MemberGone: it has
 	// left the map, and is fenced until it registers again.
 	MemberCame struct{ Member sharding.Member }
@@ -264,6 +267,7 @@ func (Arrived) event()            {}
 func (SenderMovedArrived) event() {}
 func (SenderDoneArrived) event()  {}
 func (PeerClosed) event()         {}
+func (PeerUnreachable) event()    {}
 func (PeerDown) event()           {}
 func (PeerUp) event()             {}
 func (MemberCame) event()         {}

@@ -46,10 +46,11 @@ func (r *Region) notePartition(sh *shard) {
 	}
 }
 
-// cutOffFrom reports whether this node is partitioned from a shard's owner. The shard will not move for that, so asks
-// are refused, and their callers can try another node.
-func (r *Region) cutOffFrom(sh *shard) bool {
-	return r.down[sh.home.Owner] && slices.Contains(r.partitioned, r.cfg.Self)
+func (r *Region) setUnreachable(peer sharding.Member, is bool) {
+	r.unreachable = slices.DeleteFunc(r.unreachable, func(m sharding.Member) bool { return m == peer })
+	if is {
+		r.unreachable = append(r.unreachable, peer)
+	}
 }
 
 func (r *Region) holdFor(sh *shard) time.Duration {

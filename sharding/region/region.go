@@ -71,6 +71,7 @@ type Region struct {
 	endedAt      sharding.Instant              // when Stopping was last sent; 0: not yet
 	stats        Stats
 
+	unreachable []sharding.Member // see PeerUnreachable
 	partitioned []sharding.Member
 }
 
@@ -217,7 +218,12 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.peerClosed(ev.Peer)
 	case PeerDown:
 		r.peerDown(ev.Peer)
+		r.setUnreachable(ev.Peer, false)
+	case PeerUnreachable:
+		r.peerDown(ev.Peer)
+		r.setUnreachable(ev.Peer, true)
 	case PeerUp:
+		r.setUnreachable(ev.Peer, false)
 		r.peerUp(ev.Peer)
 	case MemberCame:
 		r.memberCame(ev.Member)

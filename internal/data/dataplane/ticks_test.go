@@ -30,7 +30,9 @@ func TestRoutineLetsTheNodeRest(t *testing.T) {
 
 func TestReportsContinueTheLoadOfAStartOrder(t *testing.T) {
 	now := func() sharding.Instant { return 1 }
-	runtime := entity.New(entity.Config{Type: "t", Now: now, Logger: slog.New(slog.DiscardHandler)})
+	pool := entity.NewPool()
+	defer pool.Close()
+	runtime := entity.New(entity.Config{Type: "t", Now: now, Pool: pool, Logger: slog.New(slog.DiscardHandler)})
 	p := &Plane{cfg: Config{Now: now, Session: region.SessionConfig{Regions: []protocol.RegionInfo{{Type: "t"}}}}}
 	p.regions = map[sharding.TypeName]*shell{"t": {runtime: runtime, inbox: queue.New[regionItem](0)}}
 	p.byType.Store(&byType{all: p.regions})

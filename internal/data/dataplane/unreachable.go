@@ -18,13 +18,17 @@ func (p *Plane) SetUnreachable(peers []sharding.Member) {
 	p.linking.Lock()
 	defer p.linking.Unlock()
 	for _, m := range p.unreachable {
-		if !slices.Contains(peers, m) && p.isLinked(m) {
+		switch {
+		case slices.Contains(peers, m):
+		case p.isLinked(m):
 			p.toAll(region.PeerUp{Peer: m})
+		default:
+			p.toAll(region.PeerDown{Peer: m})
 		}
 	}
 	p.unreachable = peers
 	for _, m := range peers {
-		p.toAll(region.PeerDown{Peer: m})
+		p.toAll(region.PeerUnreachable{Peer: m})
 		p.asks.LoseIf(func(w way) bool { return w.to == m }, protocol.Reply{
 			Status: protocol.StatusUnknown, Payload: []byte("this node cannot reach node " + m.Node),
 		})
