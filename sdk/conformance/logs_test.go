@@ -67,8 +67,9 @@ func TestClientsResumeALogWhereItBrokeOff(t *testing.T) {
 		"end": "id: 3\n\n",
 		"3":   entryEvent(4, "1") + ":\n\n" + strings.TrimSuffix(entryEvent(5, "1"), "\n"),
 		"4":   entryEvent(5, `"`+strings.Repeat("x", 1<<20-2)+`"`) + "id: 6\ndata: {\"posi",
-		"5":   "id: 7\nevent: trimmed\ndata: {\"first\":8}\n\nevent: problem\ndata: " + problemOf("unavailable", 503) + "\n\n",
-		"7":   "event: newer\ndata: 1\n\n" + entryEvent(8, "1") + entryEvent(9, `"end"`),
+		"5": "id: 7\nevent: trimmed\ndata: {\"first\":8}\n\n" +
+			"event: problem\ndata: " + problemOf("unavailable", 503) + "\n\n",
+		"7": "event: newer\ndata: 1\n\n" + entryEvent(8, "1") + entryEvent(9, `"end"`),
 	}
 	eachDriver(t, func(t *testing.T, connect func(string) driver) {
 		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, _ string) {

@@ -32,7 +32,8 @@ func (m *Machine) straysTold(from sharding.Member, msg *protocol.Strays) {
 	for _, c := range msg.Copies {
 		i := uint32(c.Shard)
 		best, known := m.stray(t, i)
-		if t.copiesAt(i) != nil && (!known || cmp.Or(cmp.Compare(c.Under, best.Under), cmp.Compare(c.At, best.At)) >= 0) {
+		if t.copiesAt(i) != nil &&
+			(!known || cmp.Or(cmp.Compare(c.Under, best.Under), cmp.Compare(c.At, best.At)) >= 0) {
 			strays[i] = stray{c, m.state.storeAt(m.state.lookup[from]), m.at}
 		}
 	}
