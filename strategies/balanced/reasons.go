@@ -57,7 +57,7 @@ func percentText(percent float64) string {
 func (c *cluster) slowText(n *node) string {
 	times := strconv.Itoa(int(min(n.gauge.latency/c.reference.gauge.latency+0.5, 1e9)))
 	return c.name(n) + " is saturated: it is " + percentText(100*n.gauge.use) + " busy, and its messages take " +
-		times + " times as long as on " + c.name(c.reference)
+		times + " times as long as on " + c.name(c.reference) + ", including their wait"
 }
 
 // asideText names the first node that is set aside, as an addition to the reason of a plan.

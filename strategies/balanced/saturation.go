@@ -1,6 +1,7 @@
 package balanced
 
 import (
+	"math"
 	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -23,6 +24,9 @@ const (
 	// A node becomes slow when it is slower than the reference by the first factor. Once it has less than relievedPart
 	// of its share, it stays so down to the second.
 	slowFactor, stillSlowFactor, relievedPart = 1.6, 1.25, 0.85
+	// A speed that is measured over few messages is noisy. Either factor grows to 1 plus so much of the relative
+	// deviation of one second's counts, if that is more.
+	slowDeviations, stillSlowDeviations = 3, 1.5
 	// lateFactor is how much longer than at the reference its messages must take for that to matter to callers.
 	lateFactor = 1.5
 	// lightUse is the utilisation up to which a node's speed does not matter.
@@ -47,7 +51,7 @@ type gauge struct {
 
 func readGauge(l *pluginapi.NodeLoad) gauge {
 	busy, rate := min(float64(l.Busy.Or(0))/1e6, 1), float64(l.Handled.Or(0))/smoothedUnit
-	if !l.Busy.Known || !l.Handled.Known || rate < 1 && busy < lightUse {
+	if !l.Busy.Known || !l.Handled.Known || rate < 1 && busy < lightUse/4 {
 		return gauge{}
 	}
 	service, delay := max(float64(l.ServiceTime.Or(0)), 1), float64(l.Delay.Or(0))
@@ -80,21 +84,28 @@ func (c *cluster) diagnose() {
 	slices.Sort(failures)
 	usual := failures[(len(failures)-1)/2]
 	var speeds []float64
-	var held, weight float64
+	var held, rate, weight float64
 	for _, n := range gauged {
 		if n.gauge.failures > failingPart+float64(2*usual) {
 			n.condition = failing
 			continue
 		}
 		c.working, speeds = append(c.working, n), append(speeds, n.gauge.speed()/n.weight)
-		held, weight = held+c.held(n)[traffic], weight+n.weight
+		held, rate, weight = held+c.held(n)[traffic], rate+n.gauge.rate, weight+n.weight
 	}
 	// The reference is at the upper quartile, so that it is sound even if most nodes are slow.
 	quartile := slices.Sorted(slices.Values(speeds))[3*len(speeds)/4]
 	c.reference = c.working[slices.Index(speeds, quartile)]
 	for _, n := range c.working {
-		if c.isSlow(n, max(c.held(n)[traffic], 1)/max(held, 1)*weight/n.weight) {
+		part := max(c.held(n)[traffic], 1) / max(held, 1) * weight / n.weight
+		// Slowness makes messages look expensive, which inflates that part. A node that is slow for its part of the
+		// messages takes no more shards, but while it is above its share, the search can still move some away.
+		bySpeed := c.isSlow(n, n.gauge.rate/rate*weight/n.weight)
+		switch {
+		case c.isSlow(n, part) || bySpeed && part < 1:
 			n.condition = slow
+		case bySpeed:
+			n.room = -1
 		}
 	}
 }
@@ -103,9 +114,10 @@ func (c *cluster) diagnose() {
 // proof, because a node that works in parallel seems faster the more it has to do.
 func (c *cluster) isSlow(n *node, part float64) bool {
 	g, ref := &n.gauge, &c.reference.gauge
-	factor := slowFactor
+	noise := math.Sqrt(1/g.rate + 1/ref.rate)
+	factor := max(slowFactor, 1+float64(slowDeviations*noise))
 	if part < relievedPart {
-		factor = stillSlowFactor
+		factor = max(stillSlowFactor, 1+float64(stillSlowDeviations*noise))
 	}
 	return factor*g.speed() < ref.speed()*min(n.weight/c.reference.weight, 1) &&
 		(g.service > factor*ref.service || g.latency > lateFactor*ref.latency) &&

@@ -120,3 +120,16 @@ func TestReliefEndsWellBelowItsThreshold(t *testing.T) {
 	}
 	assert.Len(t, plan(t, s).Moves, 2, "its queue is the longest by far")
 }
+
+// The slow node has few messages, whose handler time makes it look loaded, and less than its share of bytes.
+func TestSlowNodeThatLooksLoadedGetsNoShards(t *testing.T) {
+	s := even(cluster(3, 18), 2, 64*mib)
+	own(s, func(i int) int { return max(i%2, 2*(i/16)) })
+	smooth(s)
+	s.Load.Work = slices.Concat(slices.Repeat([]uint32{2 * 20_000}, 16), slices.Repeat([]uint32{2 * 200_000}, 2))
+	for i, busy := range []uint64{320_000, 320_000, 440_000} {
+		l, rate := &s.Nodes[i].Load, []uint64{16, 16, 4}[i]
+		l.Busy, l.Handled, l.ServiceTime = pluginapi.Known(busy), pluginapi.Known(1000*rate), pluginapi.Known(busy/rate)
+	}
+	assert.Empty(t, plan(t, s).Moves)
+}

@@ -134,8 +134,14 @@ func (s *saturation) load() protocol.TypeLoad {
 		Handled:  figure(1000 * float64(all.begun) / all.length.Seconds()),
 		Service:  figure(float64(service) / 1e3),
 		Delay:    figure(float64(max(latency-service, 0)) / 1e3),
-		Failures: figure(1000 * median(failures)),
+		Failures: figure(1000 * failureRate(failures)),
 	}
+}
+
+// failureRate returns the median of the periods' rates, or the rate of the last two if that is higher. A node that
+// fails quickly looks fast, so strategies must learn of the failures first.
+func failureRate(rates []float64) float64 {
+	return max(median(rates), median(rates[max(len(rates)-2, 0):]))
 }
 
 // median returns the lower median, or 0 if there are no values.

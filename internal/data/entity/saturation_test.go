@@ -33,3 +33,13 @@ func TestSaturationNeedsItsClusterVersion(t *testing.T) {
 	m.after(time.Second)
 	assert.EqualValues(t, 500_000, m.cfg.Pool.TakeSaturation()[0].Busy, "one of two seconds")
 }
+
+func TestSaturationShowsFailuresAfterTwoPeriods(t *testing.T) {
+	var s saturation
+	var shown []uint32
+	for _, failed := range []uint64{0, 0, 0, 0, 0, 0, 0, 90, 90} {
+		s.add(period{length: time.Second, begun: 100, failed: failed}, 0)
+		shown = append(shown, s.load().Failures)
+	}
+	assert.Equal(t, []uint32{0, 0, 900}, shown[6:])
+}

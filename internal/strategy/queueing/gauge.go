@@ -78,8 +78,9 @@ func (n *Node) Saturation(typ int) (Saturation, bool) {
 	}
 	busy, latency := min(all.busy, all.length), median(latencies)
 	service := max(min(cmp.Or(median(g.solo), latency), latency), busy/max(all.begun, 1))
+	failed := max(median(failures), median(failures[max(len(failures)-2, 0):]))
 	return Saturation{Busy: busy / all.length, Handled: all.begun / all.length, Service: service,
-		Delay: max(latency-service, 0), Failures: median(failures)}, true
+		Delay: max(latency-service, 0), Failures: failed}, true
 }
 
 // median returns the lower median, or 0 if there are no values.
