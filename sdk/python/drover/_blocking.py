@@ -1,12 +1,15 @@
 """The blocking client. It runs an AsyncClient in a thread, so the calls of many threads share batches."""
 
+import contextlib
 import functools
+import itertools
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable
 from typing import Any, Literal, Self, TypeVar, overload
 
 from ._background import BackgroundLoop, Stopped
+from ._batches import Batches
 from ._client import AsyncClient, Page
 from ._http import tls_context
 from ._log import Entry, LogPage
@@ -207,11 +210,20 @@ class Client:
 
         If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
         goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
-        `on_trimmed` runs in the client's thread, and must not call the client.
         """
-        return self._iterate(
-            self._client.follow(type, id, after=after, on_trimmed=on_trimmed, timeout=timeout, returns=returns)
-        )
+        batches: Batches[Entry | int] = Batches()  # a number is the oldest position after a trim
+        trimmed = None if on_trimmed is None else batches.put
+        source = self._client.follow(type, id, after=after, on_trimmed=trimmed, timeout=timeout, returns=returns)
+
+        def entries() -> Generator[Entry, None, None]:
+            with contextlib.closing(self._iterate(batches.read(source))) as received:
+                for item in itertools.chain.from_iterable(received):
+                    if isinstance(item, Entry):
+                        yield item
+                    elif on_trimmed is not None:
+                        on_trimmed(item)
+
+        return entries()
 
     def ask_and_wait(
         self,
