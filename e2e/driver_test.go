@@ -124,6 +124,9 @@ func (c *cluster) end() {
 				c.t.Error(err)
 			}
 		}
+		if _, stack, found := strings.Cut(n.log(), "an HTTP handler panicked"); found {
+			c.t.Errorf("an HTTP handler of node %s panicked: %.3000s", n.name, stack)
+		}
 		if c.t.Failed() {
 			c.t.Logf("log of node %s (%s), its last lines:\n%s", n.name, n.http, tail(n.log(), 60))
 		}

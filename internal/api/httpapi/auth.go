@@ -80,9 +80,12 @@ func (g *guard) check(r *http.Request, need access) *problem.Error {
 }
 
 // checkStream is check for a request that does not end by itself. Check again when the channel is closed.
-func (g *guard) checkStream(r *http.Request, need access) (<-chan struct{}, *problem.Error) {
+func (g *guard) checkStream(r *http.Request, need access) (<-chan struct{}, error) {
 	tokens := g.tokens.Load()
-	return tokens.replaced, g.checkWith(tokens, r, need)
+	if denied := g.checkWith(tokens, r, need); denied != nil {
+		return tokens.replaced, denied
+	}
+	return tokens.replaced, nil
 }
 
 func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *problem.Error {

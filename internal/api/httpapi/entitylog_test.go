@@ -1,8 +1,11 @@
 package httpapi_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/config"
 )
 
 func TestLogPages(t *testing.T) {
@@ -69,4 +73,16 @@ func TestLogStream(t *testing.T) {
 		assert.Equal(t, tc.want, events, "%+v", tc)
 		assert.Regexp(t, `^data: \{.*"status":503,.*\}\n\n$`, last)
 	}
+}
+
+func TestLogStreamEndsQuietlyWhenTheClientLeaves(t *testing.T) {
+	var log strings.Builder
+	node := &httpapitest.Node{}
+	s := httpapi.New(config.Default().HTTP, node, "v1", slog.New(slog.NewTextHandler(&log, nil)))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "http://127.0.0.1/entities/counter/a/log?follow", nil))
+	assert.Empty(t, w.Body.String())
+	assert.Empty(t, log.String())
 }
