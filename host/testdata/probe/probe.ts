@@ -49,7 +49,8 @@ class Probe extends Strategy {
     for (let i = 0; i < s.nodes.length; i++) {
       const n = s.nodes[i];
       plan.moveStandby(<u32>n.figure("rate_fast"), <u32>n.figure("rate_slow") >> 1, <u32>n.figure("work") >> 1);
-      plan.moveStandby(<u32>n.figure("other_rate"), <u32>n.figure("other_bytes") >> 1, <u32>n.figure("other_work") >> 1);
+      plan.moveStandby(<u32>n.figure("other_rate"), <u32>n.figure("other_bytes") >> 1,
+        <u32>n.figure("other_work") >> 1);
       plan.moveStandby(<u32>n.figure("busy"), <u32>n.figure("handled") >> 1, <u32>n.figure("service_time") >> 1);
       plan.moveStandby(<u32>n.figure("delay"), <u32>n.figure("failures") >> 1, 0);
     }

@@ -245,5 +245,6 @@ func (d *Detector) Cut(a, b sharding.Member) bool {
 // leader doubts all members until their reports have arrived.
 func (d *Detector) Doubted(m sharding.Member) bool {
 	n := d.nodes[m]
-	return d.began == 0 || d.now.Sub(d.began) < 2*Interval || n != nil && n.doubted != 0 && d.now.Sub(n.doubted) < doubtFor
+	return d.began == 0 || d.now.Sub(d.began) < 2*Interval ||
+		n != nil && n.doubted != 0 && d.now.Sub(n.doubted) < doubtFor
 }

@@ -153,7 +153,8 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 	if err := k.load(x); err != nil {
 		return nil, err
 	}
-	if k.fresh && (len(payload) == 0 || payload[0] != byte(keeper.FormatAdmin) && payload[0] != byte(keeper.FormatLog)) {
+	if k.fresh && (len(payload) == 0 ||
+		payload[0] != byte(keeper.FormatAdmin) && payload[0] != byte(keeper.FormatLog)) {
 		// An alarm that became due while the entity was away comes before what is sent only now.
 		if _, err := k.act(x, k.alarmsDue(), time.Second); err != nil {
 			return nil, err

@@ -24,9 +24,10 @@ func TestTurnThatMeetsAnOlderReplicaGoesToAnother(t *testing.T) {
 	stored := entity(0, "ok")
 	stored.Version, stored.State = 2, []byte("0")
 	for name, result := range map[string]string{
-		"names its version":   `"version":1,"turns":[{"failed":"no"}]`,
-		"writes":              `"version":1,"state":0,"turns":[{"reply":0}]`,
-		"released TypeScript": `"turns":[{"failed":"the state has version 2, but this code has 1: run the newer code"}]`,
+		"names its version": `"version":1,"turns":[{"failed":"no"}]`,
+		"writes":            `"version":1,"state":0,"turns":[{"reply":0}]`,
+		"released TypeScript": `"turns":[{"failed":"the state has version 2, but this code has 1: ` +
+			`run the newer code"}]`,
 		"released Python": `"turns":[{"failed":"ValueError: the state has version 2, and this code knows only ` +
 			`up to 1"}]`,
 		"released Go": `"turns":[{"failed":"the state cannot be read: it has version 2, and this program knows ` +
