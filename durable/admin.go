@@ -17,7 +17,7 @@ func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
 		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	case r.Op == keeper.Inspect, r.Op == keeper.Stuck:
 	case r.Op == keeper.Delete:
-		e.purge(out)
+		err = e.purge(out)
 	case e.damage != nil:
 		err = e.damage.err
 	case r.Op == keeper.Relay:
@@ -36,7 +36,12 @@ func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
 }
 
 // purge deletes the entity, and the rows that cannot be read.
-func (e *entity[S]) purge(out *output) {
+func (e *entity[S]) purge(out *output) error {
+	if e.damage.has(rowMeta) {
+		if err := e.recoverPositions(); err != nil {
+			return err
+		}
+	}
 	e.delete(out)
 	if e.damage != nil {
 		for _, key := range e.damage.keys {
@@ -48,6 +53,7 @@ func (e *entity[S]) purge(out *output) {
 		e.meta.Next = max(e.meta.Next, number) // the meta row may have been damaged
 		e.meta.Deleted = e.meta.Next
 	}
+	return nil
 }
 
 // retry ends the backoff of the work with a number, or of all work if that is 0.

@@ -18,6 +18,11 @@ type damage struct {
 	err  error // of the first
 }
 
+// has reports whether the row with a key of one byte is damaged. d may be nil.
+func (d *damage) has(key byte) bool {
+	return d != nil && slices.ContainsFunc(d.keys, func(k []byte) bool { return bytes.Equal(k, []byte{key}) })
+}
+
 // firstRows is the size of the first read. It covers most entities, and few of the rows can be large replies.
 const firstRows = 8
 

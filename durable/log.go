@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -127,6 +128,47 @@ func (e *entity[S]) keepLog(w *work, out *output) {
 	if e.meta != before && len(out.Rows) == 0 { // otherwise handle writes it
 		out.write(e.meta.row())
 	}
+}
+
+// recoverPositions replaces the counters of a damaged meta row, for an entity that is about to be deleted. The stored
+// entries have no gaps, so a binary search finds the last one. If all were trimmed, nothing records the last position:
+// the log then continues at the Unix time in milliseconds, which no count of entries reaches.
+func (e *entity[S]) recoverPositions() error {
+	first, err := e.storedFrom(1)
+	if err != nil {
+		return err
+	}
+	var swept, last uint64
+	switch {
+	case first > 0:
+		swept, last = first-1, first
+		for end := uint64(contract.MaxPosition); last < end; {
+			middle := end - (end-last)/2
+			switch found, err := e.storedFrom(middle); {
+			case err != nil:
+				return err
+			case found > 0:
+				last = found
+			default:
+				end = middle - 1
+			}
+		}
+	case e.entryBits > 0:
+		last = uint64(max(e.now, 0) / int64(time.Millisecond))
+		swept = last
+	}
+	e.meta.Event, e.meta.Stated, e.meta.Over, e.meta.Swept = last, last, swept, swept
+	return nil
+}
+
+// storedFrom returns the first position from a given one on that has a row, or 0 if there is none.
+func (e *entity[S]) storedFrom(position uint64) (uint64, error) {
+	rows, err := e.eventRows(position, 1)
+	if err != nil || len(rows) == 0 {
+		return 0, err
+	}
+	found, _ := numberIn(rows[0].Key) // a key without a number must not prevent the deletion
+	return found, nil
 }
 
 // oneLine removes the line breaks of valid JSON, which can only be white space.

@@ -249,3 +249,31 @@ func TestEffectAsksForALogThatIsNotKept(t *testing.T) {
 	_, err = editDiary.Ask(t.Context(), s, diaryRef, diaryEdit{Append: 1})
 	require.ErrorContains(t, err, "use Emit")
 }
+
+// The damaged row is the one that counts the positions.
+func TestDeleteOfADamagedEntityReusesNoPosition(t *testing.T) {
+	for _, trim := range []uint64{0, 1200, 2499, 2500} {
+		t.Run(fmt.Sprint("trimmed to ", trim), func(t *testing.T) {
+			s := durabletest.New(t, diaryKind())
+			_, err := editDiary.Ask(t.Context(), s, diaryRef, diaryEdit{Append: 2500, Trim: trim})
+			require.NoError(t, err)
+			s.Advance(0)
+			s.Write(diaryRef.Type, diaryRef.ID, sharding.Row{Key: []byte("m"), Value: []byte("\xff")})
+			_, err = s.AskEntity(t.Context(), diaryRef.Type, diaryRef.ID, keeper.Request{Op: keeper.Delete}.Payload())
+			require.NoError(t, err)
+			s.Restart()
+			s.Advance(0)
+			assert.Zero(t, storedEntries(s))
+
+			_, err = editDiary.Ask(t.Context(), s, diaryRef, diaryEdit{Append: 1})
+			require.NoError(t, err)
+			p := diaryPage(t, s, keeper.LogQuery{})
+			require.Len(t, p.Entries, 1)
+			if trim < 2500 {
+				assert.EqualValues(t, 2501, p.First)
+			}
+			assert.Greater(t, p.First, uint64(2500))
+			assert.Less(t, p.First, uint64(contract.MaxPosition/2))
+		})
+	}
+}
