@@ -34,10 +34,15 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	attempt := contract.AttemptOf(ctx)
 	timeout := cmp.Or(attempt.Timeout, b.cfg.EffectTimeout)
 	request := contract.AddAttempt(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key), attempt.Number)
-	request = contract.AddLog(request, entries)
+	request = trace.AddTo(contract.AddTimeout(contract.AddLog(request, entries), timeout))
+	if a := (contract.Answer{Refused: contract.CheckEffectSize(request, entries)}); a.Refused != nil {
+		rel.freeSlot()
+		b.counters.effect(a, nil)
+		return a, nil
+	}
 	attempt.Deadline = time.Now().Add(timeout)
 	ctx = contract.WithAttempt(ctx, attempt)
-	a, err := rel.attempt(ctx, trace.AddTo(contract.AddTimeout(request, timeout)), timeout)
+	a, err := rel.attempt(ctx, request, timeout)
 	b.counters.effect(a, err)
 	return a, err
 }

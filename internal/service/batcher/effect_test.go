@@ -1,12 +1,15 @@
 package batcher
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/service/contract"
 )
@@ -55,6 +58,24 @@ func TestEffectWithTooLargeAResult(t *testing.T) {
 		if assert.NoError(t, err) {
 			assert.Equal(t, contract.CodeBadResult, a.Refused.Code)
 		}
+	})
+}
+
+// Each is within its own limit. No retry could succeed, so the effect ends.
+func TestEffectWithTooLargeAMessageAndLog(t *testing.T) {
+	run(t, "is refused", Config{Effects: 1}, func(t *testing.T, b *Batcher, f *fake) {
+		b.Activate(Target{Turns: f, Effects: slowEffects(0)})
+		ctx := contract.WithLog(t.Context(), func(context.Context) ([]contract.Entry, error) {
+			return slices.Repeat([]contract.Entry{{Value: bytes.Repeat([]byte("1"), contract.MaxEntry)}}, 3), nil
+		})
+		a, err := b.Effect(ctx, "a", "recall", bytes.Repeat([]byte("1"), 5<<20), "k")
+		require.NoError(t, err)
+		require.NotNil(t, a.Refused)
+		assert.Equal(t, "too-large", a.Refused.Code)
+
+		a, err = b.Effect(ctx, "a", "recall", bytes.Repeat([]byte("1"), 4<<20), "k")
+		require.NoError(t, err)
+		assert.Nil(t, a.Refused)
 	})
 }
 

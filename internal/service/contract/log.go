@@ -35,6 +35,15 @@ func LogTooLarge(after uint64) *Refusal {
 		"get: ask for the entries after a later position", after)}
 }
 
+// CheckEffectSize returns the answer to an effect whose entries make its request too large, and otherwise nil.
+func CheckEffectSize(request []byte, entries []Entry) *Refusal {
+	if len(entries) == 0 || len(request) <= MaxBody {
+		return nil
+	}
+	return &Refusal{"too-large", "the effect's message and its entries of the log have more than the 8 MiB of a " +
+		"request: shorten the message, or ask for the entries after a later position"}
+}
+
 // AppendEntry appends an entry as JSON.
 func AppendEntry(b []byte, e Entry) []byte {
 	b = strconv.AppendUint(append(b, `{"position":`...), e.Position, 10)

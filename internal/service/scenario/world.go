@@ -348,7 +348,11 @@ func (w *World) effect(ctx context.Context, at Address, e contract.Effect, last 
 	key := rand.Text()
 	for attempt := 1; ; attempt++ {
 		request := contract.AddAttempt(contract.AppendEffect(nil, at.Type, at.ID, e.Name, e.Message, key), attempt)
-		body, err := service.Code.Call(ctx, contract.AddLog(request, entries))
+		request = contract.AddLog(request, entries)
+		if refusal := contract.CheckEffectSize(request, entries); refusal != nil {
+			return &contract.Answer{Refused: refusal}, nil
+		}
+		body, err := service.Code.Call(ctx, request)
 		var answer contract.Answer
 		if err == nil {
 			answer, err = contract.DecodeAnswer(body)
