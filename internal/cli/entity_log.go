@@ -54,6 +54,9 @@ unreachable. --json prints one object per line, with the members position and va
 			p.after = max(ends.First-1, ends.Last-min(ends.Last, *tail))
 		case !cmd.Flags().Changed("after"):
 			p.after = ends.First - 1
+		case p.after > ends.Last:
+			return fmt.Errorf("the log ends at position %d, before position %d: check the entity's id, or leave out "+
+				"--after if the cluster was restored from a backup", ends.Last, p.after)
 		}
 		if *follow {
 			return p.follow(cmd.Context())

@@ -122,7 +122,7 @@ func (f *feed) readLog() bool {
 		q.After = t.end()
 	}
 	t.mu.Unlock()
-	p, err := f.hub.ReadLog(f.ctx, f.key.typ, f.key.id, q)
+	p, err := f.hub.askLog(f.ctx, f.key.typ, f.key.id, q)
 	// An unavailable entity is only retried, unless the clients would do better on another node.
 	if _, failed := errors.AsType[*sharding.EntityError](err); failed || err != nil && f.hub.plane.CutOff() {
 		t.reread()
@@ -267,13 +267,11 @@ func (w *follower) fromEntity(ctx context.Context) (Batch, error) {
 	}
 	from.Query.Bytes = catchUpBytes
 	p, err := f.hub.ReadLog(ctx, f.key.typ, f.key.id, from.Query)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Batch{}, err
-	case p.After == keeper.LogEnd:
+	}
+	if p.After == keeper.LogEnd {
 		p.After = p.Last
-	case p.After > p.Last:
-		return Batch{}, errAhead(p.After, p.Last)
 	}
 	trimmed := p.After < p.First-1 && !from.Oldest
 	return Batch{After: max(p.After, p.First-1), Trimmed: trimmed, Entries: p.Entries, More: atOnce}, nil

@@ -180,3 +180,14 @@ func TestFollowerEndsOnANodeThatIsCutOff(t *testing.T) {
 		require.ErrorIs(t, r.read(t), sharding.ErrUnavailable)
 	})
 }
+
+// Otherwise a reader that polls after a restore would miss the entries up to its position.
+func TestPageAheadOfTheLog(t *testing.T) {
+	runLog(t, func(t *testing.T, l *fakeLog) {
+		l.set(3)
+		for after, ahead := range map[uint64]bool{3: false, 4: true, keeper.LogEnd: false} {
+			_, err := l.ReadLog(t.Context(), "t", "x", keeper.LogQuery{After: after})
+			assert.Equal(t, ahead, rpc.HasKind(err, problem.Conflict), "after %d: %v", after, err)
+		}
+	})
+}

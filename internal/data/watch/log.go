@@ -12,8 +12,16 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// ReadLog returns a page of an entity's log.
+// ReadLog returns a page of an entity's log. It fails if the query is ahead of the log, as after a restore.
 func (h *Hub) ReadLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error) {
+	p, err := h.askLog(ctx, t, id, q)
+	if err == nil && p.After > p.Last && p.After != keeper.LogEnd {
+		return keeper.LogPage{}, errAhead(p.After, p.Last)
+	}
+	return p, err
+}
+
+func (h *Hub) askLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error) {
 	if err := h.plane.CheckLogs(t); err != nil {
 		return keeper.LogPage{}, err
 	}
