@@ -6,10 +6,43 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
 )
 
 // event is a server-sent event.
 type event struct{ name, id, data string }
+
+// reconnector keeps a stream of an entity open, on any node.
+type reconnector struct {
+	client  *Client
+	giveUp  time.Time // zero after the first event
+	retries int       // since the latest event
+}
+
+// run calls stream for each connection, first with the entity's owner. It returns nil once stream does.
+func (r *reconnector) run(ctx context.Context, typ sharding.TypeName, id string, stream func(*node) *failure) error {
+	if err := sharding.CheckEntityID(id); err != nil {
+		return err
+	}
+	t, err := r.client.tableOf(ctx, typ, r.giveUp)
+	if err != nil {
+		return err
+	}
+	n, _ := t.route(id)
+	for connections := 1; ; connections++ {
+		f := stream(n)
+		if f == nil {
+			return nil
+		}
+		if f.isFinal() || !r.client.pause(ctx, f, r.retries, r.giveUp) {
+			return r.client.readError(ctx, f)
+		}
+		r.retries++
+		n = t.anyNode(id, connections)
+	}
+}
 
 // openEvents requests a stream of server-sent events.
 func (n *node) openEvents(ctx context.Context, target string) (*response, *failure) {

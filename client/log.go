@@ -129,8 +129,11 @@ func (c *Client) follow(
 	ctx context.Context, t sharding.TypeName, id, start string, patience time.Duration,
 ) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		f := follower{client: c, yield: yield, from: start, giveUp: time.Now().Add(patience)}
-		if err := f.run(ctx, t, id); err != nil {
+		f := follower{reconnector{client: c, giveUp: time.Now().Add(patience)}, yield, start}
+		err := f.run(ctx, t, id, func(n *node) *failure {
+			return f.stream(ctx, n, entityPath(t, id)+"/log?follow&"+f.from)
+		})
+		if err != nil {
 			yield(Entry{}, err)
 		}
 	}
@@ -138,34 +141,9 @@ func (c *Client) follow(
 
 // follower is one iteration of Follow.
 type follower struct {
-	client  *Client
-	yield   func(Entry, error) bool
-	from    string    // the parameter with which the next connection begins
-	giveUp  time.Time // zero after the first event
-	retries int       // since the latest event
-}
-
-// run returns nil once the consumer has stopped.
-func (w *follower) run(ctx context.Context, typ sharding.TypeName, id string) error {
-	if err := sharding.CheckEntityID(id); err != nil {
-		return err
-	}
-	t, err := w.client.tableOf(ctx, typ, w.giveUp)
-	if err != nil {
-		return err
-	}
-	n, _ := t.route(id)
-	for connections := 1; ; connections++ {
-		f := w.stream(ctx, n, entityPath(typ, id)+"/log?follow&"+w.from)
-		if f == nil {
-			return nil
-		}
-		if f.isFinal() || !w.client.pause(ctx, f, w.retries, w.giveUp) {
-			return w.client.readError(ctx, f)
-		}
-		w.retries++
-		n = t.anyNode(id, connections)
-	}
+	reconnector
+	yield func(Entry, error) bool
+	from  string // the parameter with which the next connection begins
 }
 
 // stream yields the entries of one connection. It returns nil if the consumer has stopped.

@@ -27,8 +27,13 @@ func (c *Client) Watch(
 	ctx context.Context, t sharding.TypeName, id string, command any,
 ) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
-		w := watcher{client: c, yield: yield, giveUp: time.Now().Add(defaultTimeout)}
-		if err := w.run(ctx, t, id, command); err != nil {
+		text, err := encodeJSON(command)
+		if err == nil {
+			w := watcher{reconnector: reconnector{client: c, giveUp: time.Now().Add(defaultTimeout)}, yield: yield}
+			target := entityPath(t, id) + "/watch?command=" + url.QueryEscape(string(text))
+			err = w.run(ctx, t, id, func(n *node) *failure { return w.stream(ctx, n, target) })
+		}
+		if err != nil {
 			yield(nil, err)
 		}
 	}
@@ -36,40 +41,9 @@ func (c *Client) Watch(
 
 // watcher is one iteration of Watch.
 type watcher struct {
-	client *Client
-	yield  func(json.RawMessage, error) bool
-	giveUp time.Time // zero after the first event
-
+	reconnector
+	yield               func(json.RawMessage, error) bool
 	lastEvent, lastData string
-	retries             int // since the latest event
-}
-
-// run returns nil once the consumer has stopped.
-func (w *watcher) run(ctx context.Context, typ sharding.TypeName, id string, command any) error {
-	if err := sharding.CheckEntityID(id); err != nil {
-		return err
-	}
-	text, err := encodeJSON(command)
-	if err != nil {
-		return err
-	}
-	t, err := w.client.tableOf(ctx, typ, w.giveUp)
-	if err != nil {
-		return err
-	}
-	target := entityPath(typ, id) + "/watch?command=" + url.QueryEscape(string(text))
-	n, _ := t.route(id)
-	for connections := 1; ; connections++ {
-		f := w.stream(ctx, n, target)
-		if f == nil {
-			return nil
-		}
-		if f.isFinal() || !w.client.pause(ctx, f, w.retries, w.giveUp) {
-			return w.client.readError(ctx, f)
-		}
-		w.retries++
-		n = t.anyNode(id, connections)
-	}
 }
 
 // stream yields the events of one connection. It returns nil if the consumer has stopped.
