@@ -16,7 +16,7 @@ import (
 //
 //	s                                     the version of this format (1 byte) and the store's ID
 //	m                                     the other stores of the cluster (copies.Roster); any format may have it
-//	m 0                                   a later revision of that roster (8 bytes); optional, in any format
+//	m 0                                   a later revision of that roster (8 bytes); optional, from cluster version 8 on
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
 //	h 0 0                                 how far the store has come: see count.go; then a checkpoint, which is optional
