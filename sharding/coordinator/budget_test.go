@@ -111,3 +111,46 @@ func TestCopyBudgetCoversAStrategysStandbys(t *testing.T) {
 	assert.Equal(t, 3, k.copying())
 	assert.Positive(t, k.m.runs["t"].budget.Take(time.Duration(k.at), 0), "they have been charged")
 }
+
+// paced lets the window, and not moves_per_pass, limit the moves.
+func (k budgeted) paced() budgeted {
+	k.m.state.types[0].strategy.spec.MovesPass = 0
+	return k
+}
+
+// failCopies has the owners give up their copies to a node, and returns how many there were.
+func (k budgeted) failCopies(to sharding.NodeID) (n int) {
+	for _, s := range k.shards() {
+		if s.Copies.Joiner() == diskOf(to) {
+			giveUp := request(s, s.Copies.Set...)
+			giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = diskOf(to)
+			k.do(giveUp)
+			n++
+		}
+	}
+	return n
+}
+
+// moving plans the moves of all shards at rest between pairs of nodes, which are given as indices.
+func moving(pairs ...[2]int) func(*pluginapi.Snapshot) pluginapi.Plan {
+	return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		at := s.Placement()
+		for _, pair := range pairs {
+			for i, owner := range s.Owners {
+				if int(owner) == pair[0] && at.Movable(uint32(i)) {
+					plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: pair[1]})
+				}
+			}
+		}
+		return plan
+	}
+}
+
+func TestQueuedMovesAvoidATargetThatHasFailed(t *testing.T) {
+	k := newBudgeted(t, 0).paced()
+	k.m.cfg.CopyBudget = 0
+	k.rebalance(moving([2]int{0, 2}, [2]int{1, 2}))
+	require.Equal(t, fewMoves, k.failCopies("c"))
+	k.commit(k.step(Ticked{Wall: 1}))
+	assert.Zero(t, k.copying())
+}

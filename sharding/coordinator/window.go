@@ -118,7 +118,7 @@ func (m *Machine) driveQueue(r *run, t *typeState) {
 	for len(moves) < room && len(r.queue.moves) > 0 {
 		mv := r.queue.moves[0]
 		r.queue.moves = r.queue.moves[1:]
-		if m.state.movable(t, uint32(mv.Shard), mv) {
+		if !m.postpones(r, t, mv) && m.state.movable(t, uint32(mv.Shard), mv) {
 			moves = append(moves, mv)
 		}
 	}
