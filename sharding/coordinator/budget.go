@@ -50,10 +50,16 @@ func (m *Machine) rebalanced(r *run, t *typeState, a *asking, plan pluginapi.Pla
 	}
 	trial := b.CopyBudget
 	plan.Moves = slices.DeleteFunc(slices.Clone(plan.Moves), func(mv pluginapi.Move) bool {
-		return !m.affordsMove(r, t, &trial, mv.Shard, a.memberAt(mv.Target))
+		p := protocol.Move{
+			Shard: sharding.ShardID(mv.Shard), From: m.state.slots[t.owner[mv.Shard]].member,
+			Target: a.memberAt(mv.Target),
+		}
+		skipped := m.isResting(r, mv.Shard) || m.postpones(r, t, p) // it must not take the place of one that can begin
+		return !skipped && !m.affordsMove(r, t, &trial, mv.Shard, p.Target)
 	})
 	plan.Standbys = slices.DeleteFunc(slices.Clone(plan.Standbys), func(mv pluginapi.StandbyMove) bool {
-		return !m.affords(r, &trial, mv.Shard, deferral{to: a.members[mv.To].Node, standby: true})
+		return m.mayMoveStandby(r, t, mv.Shard, m.standbyMoveOf(a, mv)) &&
+			!m.affords(r, &trial, mv.Shard, deferral{to: a.members[mv.To].Node, standby: true})
 	})
 	// Only some moves of standbys are taken, and those begin at once.
 	taken := func(i uint32) bool { _, is := r.copying.standbys.moves[i]; return is }

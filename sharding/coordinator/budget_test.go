@@ -154,3 +154,10 @@ func TestQueuedMovesAvoidATargetThatHasFailed(t *testing.T) {
 	k.commit(k.step(Ticked{Wall: 1}))
 	assert.Zero(t, k.copying())
 }
+
+func TestSkippedMovesLeaveTheBudgetToOthers(t *testing.T) {
+	k := newBudgeted(t, 0)
+	k.m.runs["t"].copying.standbys.faulty[diskOf("c")] = k.at
+	k.rebalance(moving([2]int{0, 2}, [2]int{1, 0}))
+	assert.Equal(t, 3, k.copying(), "the moves from b to a")
+}

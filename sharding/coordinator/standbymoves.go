@@ -90,8 +90,7 @@ func (m *Machine) standbysPlanned(r *run, t *typeState, a *asking, plan pluginap
 		joiners[t.owner[j.Shard]]++
 	}
 	for _, mv := range plan.Standbys {
-		i := mv.Shard
-		move := standbyMove{s.storeAt(s.lookup[a.members[mv.From]]), s.storeAt(s.lookup[a.members[mv.To]])}
+		i, move := mv.Shard, m.standbyMoveOf(a, mv)
 		_, taken := b.moves[i]
 		if !taken && planned < room && joiners[t.owner[i]] < maxJoiners && m.mayMoveStandby(r, t, i, move) {
 			b.moves[i] = move
@@ -101,6 +100,11 @@ func (m *Machine) standbysPlanned(r *run, t *typeState, a *asking, plan pluginap
 		}
 	}
 	m.noteStandbys(t, planned, "the strategy has chosen them")
+}
+
+func (m *Machine) standbyMoveOf(a *asking, mv pluginapi.StandbyMove) standbyMove {
+	s := m.state
+	return standbyMove{s.storeAt(s.lookup[a.members[mv.From]]), s.storeAt(s.lookup[a.members[mv.To]])}
 }
 
 func (m *Machine) noteStandbys(t *typeState, n int, why string) {
