@@ -23,6 +23,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 		RebalanceInterval: n.cfg.Sharding.RebalanceInterval,
 		MoveCooldown:      n.cfg.Sharding.MoveCooldown,
 		CopyBudget:        n.cfg.Sharding.CopyBudget,
+		CopyRate:          int64(n.cfg.Migration.Rate),
 		Settle:            n.cfg.Sharding.Settle,
 		ReplaceAfter:      n.cfg.Migration.ReplaceAfter,
 		HandOffTimeout:    n.cfg.Sharding.HandoffTimeout,

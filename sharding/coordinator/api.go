@@ -20,6 +20,8 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// CopyBudget is the part of a type's state, in per cent, that its strategy may copy in an hour; 0: no limit.
 	CopyBudget int
+	// CopyRate is the most bytes a second that a node sends as snapshots; 0: an aborted copy is charged in full.
+	CopyRate int64
 	// MapPart is how many shards one part of a map update holds at most. With the default, 8 192, and the
 	// longest names a part fits into a frame of the transport.
 	MapPart int

@@ -28,6 +28,7 @@ type budgeting struct {
 	seq      uint64 // of the strategy
 	reason   string // of its last plan
 	deferred map[uint32]deferral
+	charged  map[uint32]bool  // shards whose owner's move is being copied at the budget's expense
 	noteAt   sharding.Instant // no warning before
 }
 
@@ -85,20 +86,41 @@ func (m *Machine) chargeCopies(r *run, t *typeState, moves []protocol.Move) []pr
 	moves = slices.DeleteFunc(moves, func(mv protocol.Move) bool {
 		return !m.affordsMove(r, t, &r.budget.CopyBudget, uint32(mv.Shard), mv.Target)
 	})
+	if r.budget.charged == nil {
+		r.budget.charged = map[uint32]bool{}
+	}
+	for _, mv := range moves {
+		if i := uint32(mv.Shard); m.isBudgeted(t, i, mv.Target) {
+			r.budget.charged[i] = true
+		}
+	}
 	m.noteDeferred(r, t)
 	return moves
 }
 
-// affordsMove charges the move of a shard's owner, unless it is free. One without a target is charged when it has one.
+// copyEnded refunds what an aborted move had no time to send. Otherwise a target that refuses every copy would use up
+// the budget of all others.
+func (m *Machine) copyEnded(r *run, i uint32, took time.Duration, aborted bool) {
+	if b := &r.budget; aborted && b.charged[i] && m.cfg.CopyRate > 0 {
+		b.Refund(time.Duration(m.at), i, float64(m.cfg.CopyRate)*took.Seconds())
+	}
+	delete(r.budget.charged, i)
+}
+
+// needsCopy says that a move has a target, which lacks the shard's state.
+func (s *State) needsCopy(t *typeState, i uint32, to sharding.Member) bool {
+	return !to.IsZero() && t.storeOf(i) != 0 && !t.copies[i].Has(s.storeAt(s.lookup[to]))
+}
+
+// isBudgeted says that the move of a shard's owner is not free. One without a target is charged when it has one.
+func (m *Machine) isBudgeted(t *typeState, i uint32, to sharding.Member) bool {
+	reg := m.state.slots[t.owner[i]].reg
+	return m.state.needsCopy(t, i, to) && (reg == nil || !reg.drains(t.name))
+}
+
+// affordsMove charges the move of a shard's owner, unless it is free.
 func (m *Machine) affordsMove(r *run, t *typeState, b *placement.CopyBudget, i uint32, to sharding.Member) bool {
-	s := m.state
-	if to.IsZero() || t.storeOf(i) == 0 || t.copies[i].Has(s.storeAt(s.lookup[to])) {
-		return true
-	}
-	if reg := s.slots[t.owner[i]].reg; reg != nil && reg.drains(t.name) {
-		return true
-	}
-	return m.affords(r, b, i, deferral{to: to.Node})
+	return !m.isBudgeted(t, i, to) || m.affords(r, b, i, deferral{to: to.Node})
 }
 
 // affords charges the copy of a shard, or records its deferral.

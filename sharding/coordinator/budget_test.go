@@ -161,3 +161,15 @@ func TestSkippedMovesLeaveTheBudgetToOthers(t *testing.T) {
 	k.rebalance(moving([2]int{0, 2}, [2]int{1, 0}))
 	assert.Equal(t, 3, k.copying(), "the moves from b to a")
 }
+
+func TestAFailedCopyCostsWhatItCanHaveSent(t *testing.T) {
+	for took, want := range map[time.Duration]int{time.Second: 3, time.Minute: 1} {
+		k := newBudgeted(t, 0)
+		k.m.cfg.CopyRate = 100 << 20
+		k.rebalance(moving([2]int{0, 2}))
+		k.at = k.at.Add(took)
+		require.Equal(t, 3, k.failCopies("c"))
+		k.rebalance(moving([2]int{1, 0}))
+		assert.Equal(t, want, k.copying(), "after %s", took)
+	}
+}

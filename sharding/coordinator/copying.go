@@ -62,7 +62,10 @@ func (m *Machine) reconcileCopies(r *run, t *typeState, i uint32) {
 		delete(c.moves, i)
 		r.moving--
 		r.lastMove = m.at
-		if d := t.decisions[t.decided[i]]; d != nil && d.Cause == protocol.CauseAborted {
+		d := t.decisions[t.decided[i]]
+		aborted := d != nil && d.Cause == protocol.CauseAborted
+		m.copyEnded(r, i, m.at.Sub(since), aborted)
+		if aborted {
 			c.rests[i] = m.at.Add(min(max(restsLonger*m.at.Sub(since), m.cfg.RebalanceInterval), time.Hour))
 			m.note(Note{Kind: NoteMoveAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(i),
 				Node: m.state.slots[t.owner[i]].member.Node, Text: t.reasons[i]})

@@ -54,12 +54,23 @@ func (b *CopyBudget) Take(now time.Duration, shard uint32) (wait time.Duration) 
 		const longest = 1e6 // hours, within the range of a Duration
 		return time.Duration(min((b.spent-b.allowance)/b.allowance, longest)*float64(time.Hour)) + 1
 	}
-	if size := b.sizes[shard]; size == pluginapi.UnknownBytes {
-		b.spent += float64(b.mean)
-	} else {
-		b.spent += float64(size)
-	}
+	b.spent += b.size(shard)
 	return 0
+}
+
+// Refund returns the charge for a copy that was aborted, less the bytes that it may have sent.
+func (b *CopyBudget) Refund(now time.Duration, shard uint32, sent float64) {
+	if int(shard) < len(b.sizes) {
+		b.refill(now)
+		b.spent = max(b.spent-max(b.size(shard)-sent, 0), 0)
+	}
+}
+
+func (b *CopyBudget) size(shard uint32) float64 {
+	if b.sizes[shard] == pluginapi.UnknownBytes {
+		return float64(b.mean)
+	}
+	return float64(b.sizes[shard])
 }
 
 func (b *CopyBudget) refill(now time.Duration) {
