@@ -87,7 +87,9 @@ func (r *replica) follow(c region.Command) {
 			r.step(copies.MapChanged{Type: c.Type, Shards: r.p.session.NumShards(c.Type), Records: ev.Records})
 		}
 	case region.MapAdvanced:
-		r.step(copies.MapAdvanced{Revision: c.Revision.Index, Members: r.p.session.Members()})
+		r.step(copies.MapAdvanced{
+			Revision: c.Revision.Index, Members: r.p.session.Members(), Version: r.p.session.Authority().Active,
+		})
 	}
 }
 
