@@ -173,3 +173,31 @@ func TestAFailedCopyCostsWhatItCanHaveSent(t *testing.T) {
 		assert.Equal(t, want, k.copying(), "after %s", took)
 	}
 }
+
+// A node that becomes overloaded must not wait for the copies of an earlier plan, which may take hours.
+func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
+	k := newBudgeted(t, 1).paced()
+	k.m.cfg.CopyBudget = 0
+	each := func(target func(s *pluginapi.Snapshot, i int) uint32) func(*pluginapi.Snapshot) pluginapi.Plan {
+		return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+			at := s.Placement()
+			for i := range s.Owners {
+				if at.Movable(uint32(i)) {
+					plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: int(target(s, i))})
+				}
+			}
+			return plan
+		}
+	}
+	copies := each(func(s *pluginapi.Snapshot, i int) uint32 { return 3 - s.Owners[i] - s.Standby[i] })
+	k.rebalance(copies)
+	require.Equal(t, fewMoves, k.copying())
+
+	k.at = k.at.Add(10 * time.Second)
+	k.rebalance(copies)
+	require.Equal(t, fewMoves, k.copying(), "further copies wait")
+
+	k.at = k.at.Add(10 * time.Second)
+	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 { return s.Standby[i] }))
+	assert.Equal(t, 2*fewMoves, k.copying())
+}

@@ -25,7 +25,9 @@ func (m *Machine) drivePass(r *run, t *typeState) {
 	cause, onward := r.passDue, false
 	if cause == "" && len(r.queue.moves) > 0 {
 		m.driveQueue(r, t)
-		return
+		if r.phase != idle || len(r.copying.moves) == 0 || m.at < r.lastPass.Add(stalePlan) {
+			return
+		}
 	}
 	if m.room(r, t) == 0 {
 		return
@@ -120,7 +122,7 @@ func (m *Machine) planned(r *run, t *typeState, a *asking, plan pluginapi.Plan, 
 	}
 	decision := a.decision(protocol.CauseRebalance, record, verdictOK, plan.Reason)
 	if isPaced(&a.spec) {
-		r.enqueue(a, decision, moves, uint64(len(plan.Moves)) >= a.input.MaxMoves)
+		r.enqueue(a, decision, m.state.copiesLast(t, moves), uint64(len(plan.Moves)) >= a.input.MaxMoves)
 		return
 	}
 	m.plan(r, t, decision, moves)

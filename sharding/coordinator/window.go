@@ -19,6 +19,9 @@ import (
 //
 // A strategy that has taken all that it was offered is asked for more as soon as the queue is empty. One that has not
 // is asked again at the interval. Shards that go to and fro are no such work: see enqueue.
+//
+// Copies of large shards can fill the window for hours, while a node becomes overloaded. So a plan that waits for
+// copies is replaced after stalePlan, and moves that copy nothing go first and do not wait for them.
 
 const (
 	// fewMoves are under way at least, and at first.
@@ -29,6 +32,8 @@ const (
 	slowMove = 2 * quickMove
 	// heldMoves is how many moves a pass may make with a shard among them that the strategy has moved already.
 	heldMoves = 100
+	// stalePlan is how long a plan may wait for copies before the strategy is asked again.
+	stalePlan = 10 * time.Second
 )
 
 // isPaced says that no number limits the moves of a strategy.
@@ -47,8 +52,9 @@ func (w *window) restart() { w.size, w.shrunk = fewMoves, 0 }
 
 // room is how many of the wanted moves may begin. It is none until a quarter of the window is free, so that an entry of
 // the log holds several, or until some have waited for a moment: the others under way may be stuck (I17).
-func (w *window) room(wanted int, at sharding.Instant) int {
-	free := min(w.size-len(w.since), wanted)
+// ignored is how many of the moves under way do not count.
+func (w *window) room(wanted, ignored int, at sharding.Instant) int {
+	free := min(w.size-len(w.since)+ignored, wanted)
 	if free <= 0 || free < min(w.size/4, wanted) && at < w.last.Add(quickMove/4) {
 		return 0
 	}
@@ -105,17 +111,39 @@ func (r *run) enqueue(a *asking, d protocol.Decision, moves []protocol.Move, ful
 	r.queue = queue{decision: d, moves: moves}
 }
 
+// copiesLast puts the moves that copy state behind the others, and keeps the order within each kind.
+func (s *State) copiesLast(t *typeState, moves []protocol.Move) []protocol.Move {
+	var free, copying []protocol.Move
+	for _, mv := range moves {
+		if s.needsCopy(t, uint32(mv.Shard), mv.Target) {
+			copying = append(copying, mv)
+		} else {
+			free = append(free, mv)
+		}
+	}
+	return append(free, copying...)
+}
+
 // drop forgets the rest of a plan.
 func (r *run) drop() { r.queue, r.onward = queue{}, "" }
 
 // driveQueue begins as many planned moves as the window has room for.
 func (m *Machine) driveQueue(r *run, t *typeState) {
-	room := r.window.room(len(r.queue.moves), m.at)
+	nextCopies := func() bool { return m.state.needsCopy(t, uint32(r.queue.moves[0].Shard), r.queue.moves[0].Target) }
+	overtaken := 0
+	if len(r.copying.moves) > 0 && !nextCopies() {
+		for i := range r.window.since { // unordered: only counts
+			if _, is := r.copying.moves[i]; is {
+				overtaken++
+			}
+		}
+	}
+	room := r.window.room(len(r.queue.moves), overtaken, m.at)
 	if room == 0 || r.moving >= uint32(r.window.size+heldMoves) { // a node that drains comes first
 		return
 	}
 	var moves []protocol.Move
-	for len(moves) < room && len(r.queue.moves) > 0 {
+	for len(moves) < room && len(r.queue.moves) > 0 && (overtaken == 0 || !nextCopies()) {
 		mv := r.queue.moves[0]
 		r.queue.moves = r.queue.moves[1:]
 		if !m.postpones(r, t, mv) && m.state.movable(t, uint32(mv.Shard), mv) {
