@@ -27,6 +27,7 @@ type budgeting struct {
 	placement.CopyBudget
 	seq      uint64 // of the strategy
 	reason   string // of its last plan
+	unsized  bool   // no size was known for that plan, so its copies cannot be charged
 	deferred map[uint32]deferral
 	charged  map[uint32]bool  // shards whose owner's move is being copied at the budget's expense
 	noteAt   sharding.Instant // no warning before
@@ -48,6 +49,8 @@ func (m *Machine) rebalanced(r *run, t *typeState, a *asking, plan pluginapi.Pla
 	b.reason, b.deferred = clip(plan.Reason), nil
 	if t.keepsState() && len(plan.Moves)+len(plan.Standbys) > 0 {
 		b.Measure(time.Duration(m.at), m.cfg.CopyBudget, a.input.Load.Bytes)
+		b.unsized = m.cfg.CopyBudget > 0 &&
+			!slices.ContainsFunc(a.input.Load.Bytes, func(size uint64) bool { return size != pluginapi.UnknownBytes })
 	}
 	trial := b.CopyBudget
 	plan.Moves = slices.DeleteFunc(slices.Clone(plan.Moves), func(mv pluginapi.Move) bool {
@@ -125,6 +128,9 @@ func (m *Machine) affordsMove(r *run, t *typeState, b *placement.CopyBudget, i u
 
 // affords charges the copy of a shard, or records its deferral.
 func (m *Machine) affords(r *run, b *placement.CopyBudget, i uint32, d deferral) bool {
+	if r.budget.unsized { // until the first report to a new leader
+		return false
+	}
 	wait := b.Take(time.Duration(m.at), i)
 	if wait == 0 {
 		return true

@@ -201,3 +201,16 @@ func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
 	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 { return s.Standby[i] }))
 	assert.Equal(t, 2*fewMoves, k.copying())
 }
+
+func TestNewLeaderCopiesNothingBeforeItKnowsASize(t *testing.T) {
+	k := newBudgeted(t, 0)
+	k.lead(2)
+	for _, node := range []string{"a", "b", "c"} {
+		k.add(node)
+	}
+	assert.Empty(t, k.rebalance(rotate), "the budget is not used up")
+	require.Zero(t, k.copying())
+	k.report()
+	k.rebalance(rotate)
+	assert.Equal(t, 3, k.copying())
+}
