@@ -27,7 +27,9 @@ type budgeting struct {
 	placement.CopyBudget
 	seq      uint64 // of the strategy
 	reason   string // of its last plan
+	unsized  bool   // no size was known for that plan, so its copies cannot be charged
 	deferred map[uint32]deferral
+	charged  map[uint32]bool  // shards whose owner's move is being copied at the budget's expense
 	noteAt   sharding.Instant // no warning before
 }
 
@@ -47,13 +49,21 @@ func (m *Machine) rebalanced(r *run, t *typeState, a *asking, plan pluginapi.Pla
 	b.reason, b.deferred = clip(plan.Reason), nil
 	if t.keepsState() && len(plan.Moves)+len(plan.Standbys) > 0 {
 		b.Measure(time.Duration(m.at), m.cfg.CopyBudget, a.input.Load.Bytes)
+		b.unsized = m.cfg.CopyBudget > 0 &&
+			!slices.ContainsFunc(a.input.Load.Bytes, func(size uint64) bool { return size != pluginapi.UnknownBytes })
 	}
 	trial := b.CopyBudget
 	plan.Moves = slices.DeleteFunc(slices.Clone(plan.Moves), func(mv pluginapi.Move) bool {
-		return !m.affordsMove(r, t, &trial, mv.Shard, a.memberAt(mv.Target))
+		p := protocol.Move{
+			Shard: sharding.ShardID(mv.Shard), From: m.state.slots[t.owner[mv.Shard]].member,
+			Target: a.memberAt(mv.Target),
+		}
+		skipped := m.isResting(r, mv.Shard) || m.postpones(r, t, p) // it must not take the place of one that can begin
+		return !skipped && !m.affordsMove(r, t, &trial, mv.Shard, p.Target)
 	})
 	plan.Standbys = slices.DeleteFunc(slices.Clone(plan.Standbys), func(mv pluginapi.StandbyMove) bool {
-		return !m.affords(r, &trial, mv.Shard, deferral{to: a.members[mv.To].Node, standby: true})
+		return m.mayMoveStandby(r, t, mv.Shard, m.standbyMoveOf(a, mv)) &&
+			!m.affords(r, &trial, mv.Shard, deferral{to: a.members[mv.To].Node, standby: true})
 	})
 	// Only some moves of standbys are taken, and those begin at once.
 	taken := func(i uint32) bool { _, is := r.copying.standbys.moves[i]; return is }
@@ -79,24 +89,48 @@ func (m *Machine) chargeCopies(r *run, t *typeState, moves []protocol.Move) []pr
 	moves = slices.DeleteFunc(moves, func(mv protocol.Move) bool {
 		return !m.affordsMove(r, t, &r.budget.CopyBudget, uint32(mv.Shard), mv.Target)
 	})
+	if r.budget.charged == nil {
+		r.budget.charged = map[uint32]bool{}
+	}
+	for _, mv := range moves {
+		if i := uint32(mv.Shard); m.isBudgeted(t, i, mv.Target) {
+			r.budget.charged[i] = true
+		}
+	}
 	m.noteDeferred(r, t)
 	return moves
 }
 
-// affordsMove charges the move of a shard's owner, unless it is free. One without a target is charged when it has one.
+// copyEnded refunds what an aborted move had no time to send. Otherwise a target that refuses every copy would use up
+// the budget of all others.
+func (m *Machine) copyEnded(r *run, i uint32, took time.Duration, aborted bool) {
+	if b := &r.budget; aborted && b.charged[i] && m.cfg.CopyRate > 0 {
+		b.Refund(time.Duration(m.at), i, float64(m.cfg.CopyRate)*took.Seconds())
+	}
+	delete(r.budget.charged, i)
+}
+
+// needsCopy says that a move has a target, which lacks the shard's state.
+func (s *State) needsCopy(t *typeState, i uint32, to sharding.Member) bool {
+	return !to.IsZero() && t.storeOf(i) != 0 && !t.copies[i].Has(s.storeAt(s.lookup[to]))
+}
+
+// isBudgeted says that the move of a shard's owner is not free. One without a target is charged when it has one.
+func (m *Machine) isBudgeted(t *typeState, i uint32, to sharding.Member) bool {
+	reg := m.state.slots[t.owner[i]].reg
+	return m.state.needsCopy(t, i, to) && (reg == nil || !reg.drains(t.name))
+}
+
+// affordsMove charges the move of a shard's owner, unless it is free.
 func (m *Machine) affordsMove(r *run, t *typeState, b *placement.CopyBudget, i uint32, to sharding.Member) bool {
-	s := m.state
-	if to.IsZero() || t.storeOf(i) == 0 || t.copies[i].Has(s.storeAt(s.lookup[to])) {
-		return true
-	}
-	if reg := s.slots[t.owner[i]].reg; reg != nil && reg.drains(t.name) {
-		return true
-	}
-	return m.affords(r, b, i, deferral{to: to.Node})
+	return !m.isBudgeted(t, i, to) || m.affords(r, b, i, deferral{to: to.Node})
 }
 
 // affords charges the copy of a shard, or records its deferral.
 func (m *Machine) affords(r *run, b *placement.CopyBudget, i uint32, d deferral) bool {
+	if r.budget.unsized { // until the first report to a new leader
+		return false
+	}
 	wait := b.Take(time.Duration(m.at), i)
 	if wait == 0 {
 		return true

@@ -111,3 +111,106 @@ func TestCopyBudgetCoversAStrategysStandbys(t *testing.T) {
 	assert.Equal(t, 3, k.copying())
 	assert.Positive(t, k.m.runs["t"].budget.Take(time.Duration(k.at), 0), "they have been charged")
 }
+
+// paced lets the window, and not moves_per_pass, limit the moves.
+func (k budgeted) paced() budgeted {
+	k.m.state.types[0].strategy.spec.MovesPass = 0
+	return k
+}
+
+// failCopies has the owners give up their copies to a node, and returns how many there were.
+func (k budgeted) failCopies(to sharding.NodeID) (n int) {
+	for _, s := range k.shards() {
+		if s.Copies.Joiner() == diskOf(to) {
+			giveUp := request(s, s.Copies.Set...)
+			giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = diskOf(to)
+			k.do(giveUp)
+			n++
+		}
+	}
+	return n
+}
+
+// moving plans the moves of all shards at rest between pairs of nodes, which are given as indices.
+func moving(pairs ...[2]int) func(*pluginapi.Snapshot) pluginapi.Plan {
+	return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		at := s.Placement()
+		for _, pair := range pairs {
+			for i, owner := range s.Owners {
+				if int(owner) == pair[0] && at.Movable(uint32(i)) {
+					plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: pair[1]})
+				}
+			}
+		}
+		return plan
+	}
+}
+
+func TestQueuedMovesAvoidATargetThatHasFailed(t *testing.T) {
+	k := newBudgeted(t, 0).paced()
+	k.m.cfg.CopyBudget = 0
+	k.rebalance(moving([2]int{0, 2}, [2]int{1, 2}))
+	require.Equal(t, fewMoves, k.failCopies("c"))
+	k.commit(k.step(Ticked{Wall: 1}))
+	assert.Zero(t, k.copying())
+}
+
+func TestSkippedMovesLeaveTheBudgetToOthers(t *testing.T) {
+	k := newBudgeted(t, 0)
+	k.m.runs["t"].copying.standbys.faulty[diskOf("c")] = k.at
+	k.rebalance(moving([2]int{0, 2}, [2]int{1, 0}))
+	assert.Equal(t, 3, k.copying(), "the moves from b to a")
+}
+
+func TestAFailedCopyCostsWhatItCanHaveSent(t *testing.T) {
+	for took, want := range map[time.Duration]int{time.Second: 3, time.Minute: 1} {
+		k := newBudgeted(t, 0)
+		k.m.cfg.CopyRate = 100 << 20
+		k.rebalance(moving([2]int{0, 2}))
+		k.at = k.at.Add(took)
+		require.Equal(t, 3, k.failCopies("c"))
+		k.rebalance(moving([2]int{1, 0}))
+		assert.Equal(t, want, k.copying(), "after %s", took)
+	}
+}
+
+// A node that becomes overloaded must not wait for the copies of an earlier plan, which may take hours.
+func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
+	k := newBudgeted(t, 1).paced()
+	k.m.cfg.CopyBudget = 0
+	each := func(target func(s *pluginapi.Snapshot, i int) uint32) func(*pluginapi.Snapshot) pluginapi.Plan {
+		return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+			at := s.Placement()
+			for i := range s.Owners {
+				if at.Movable(uint32(i)) {
+					plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: int(target(s, i))})
+				}
+			}
+			return plan
+		}
+	}
+	copies := each(func(s *pluginapi.Snapshot, i int) uint32 { return 3 - s.Owners[i] - s.Standby[i] })
+	k.rebalance(copies)
+	require.Equal(t, fewMoves, k.copying())
+
+	k.at = k.at.Add(10 * time.Second)
+	k.rebalance(copies)
+	require.Equal(t, fewMoves, k.copying(), "further copies wait")
+
+	k.at = k.at.Add(10 * time.Second)
+	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 { return s.Standby[i] }))
+	assert.Equal(t, 2*fewMoves, k.copying())
+}
+
+func TestNewLeaderCopiesNothingBeforeItKnowsASize(t *testing.T) {
+	k := newBudgeted(t, 0)
+	k.lead(2)
+	for _, node := range []string{"a", "b", "c"} {
+		k.add(node)
+	}
+	assert.Empty(t, k.rebalance(rotate), "the budget is not used up")
+	require.Zero(t, k.copying())
+	k.report()
+	k.rebalance(rotate)
+	assert.Equal(t, 3, k.copying())
+}
