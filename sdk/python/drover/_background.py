@@ -35,6 +35,7 @@ class BackgroundLoop:
         self._permanent = permanent
         self._lock = threading.Lock()
         self._running: dict[int, tuple[asyncio.AbstractEventLoop, threading.Thread]] = {}  # by process
+        self._generators: dict[AsyncGenerator[Any, None], int] = {}  # the open ones, with their process
         self._stopped = False
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
@@ -69,15 +70,24 @@ class BackgroundLoop:
             future.cancel()  # after KeyboardInterrupt
             raise
 
+    def advance(self, generator: AsyncGenerator[T, None]) -> T:
+        """Waits for the next value. The generator stays open until `discard` or `stop`."""
+
+        async def step() -> T:
+            self._generators[generator] = os.getpid()
+            return await anext(generator)
+
+        return self.run(step())
+
     def discard(self, generator: AsyncGenerator[Any, None]) -> None:
         """Closes a generator. It takes no lock and does not wait, because the garbage collector may call it."""
-
-        async def close() -> None:
-            with contextlib.suppress(RuntimeError):  # it is running, and was cancelled
-                await generator.aclose()
-
         if not self._stopped and (running := self._running.get(os.getpid())):
-            running[0].call_soon_threadsafe(lambda: asyncio.ensure_future(close()))
+            running[0].call_soon_threadsafe(lambda: asyncio.ensure_future(self._close(generator)))
+
+    async def _close(self, generator: AsyncGenerator[Any, None]) -> None:
+        self._generators.pop(generator, None)
+        with contextlib.suppress(RuntimeError):  # it is running, and was cancelled
+            await generator.aclose()
 
     def stop(self, last: Callable[[], Awaitable[None]]) -> None:
         """Runs `last`, which must make all other tasks end, then waits for them and ends the thread."""
@@ -88,6 +98,10 @@ class BackgroundLoop:
                 for task in (await asyncio.wait(others, timeout=5))[1]:
                     task.cancel()
                 await asyncio.wait(others)
+            # shutdown_asyncgens would close nested generators at the same time as those that use them.
+            for generator, process in list(self._generators.items()):
+                if process == os.getpid():
+                    await self._close(generator)
             await loop.shutdown_asyncgens()
 
         with self._lock:

@@ -272,7 +272,7 @@ class Client:
     def _iterate(self, values: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         try:
             while True:
-                yield self._loop.run(anext(values))
+                yield self._loop.advance(values)
         except (StopAsyncIteration, Stopped):
             return
         finally:

@@ -84,7 +84,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.respond(200, {**view, "cluster": "one", "durable": True})
             return
         node.gets.append((path, dict(parse_qsl(query))))
-        if path.endswith("/watch"):
+        if path.endswith("/watch") or query.startswith("follow"):
             self.stream(node.streams.pop(0))
         else:
             self.respond(*node.script.pop(0))

@@ -1,6 +1,7 @@
 """The clients, against mock nodes."""
 
 import asyncio
+import gc
 import json
 import os
 import socket
@@ -11,6 +12,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from unittest import mock
 
 from drover import AsyncClient, Client, Refused, Rejected, Unavailable, UnknownOutcome
 from drover._client import _latest
@@ -103,6 +105,16 @@ class ClientTest(unittest.TestCase):
             self.assertIsInstance(call.exception(), UnknownOutcome)
         self.assertNotIn("drover-client", [thread.name for thread in threading.enumerate()])
         self.assertRaisesRegex(RuntimeError, "closed", self.client.ask, "t", "a", "add", 1)
+
+    def test_closing_ends_a_paused_follower_quietly(self) -> None:
+        self.node.streams = [b"".join(b'id: %d\ndata: {"position":%d,"value":0}\n\n' % (n, n) for n in range(1, 500))]
+        entries = self.client.follow("t", "a")
+        self.assertEqual(next(entries).position, 1)
+        with self.assertNoLogs("asyncio", "ERROR"), mock.patch("sys.unraisablehook") as unraisable:
+            self.client.close()
+            del entries
+            gc.collect()
+        unraisable.assert_not_called()
 
     def test_threads_share_a_client(self) -> None:
         ids = [str(i) for i in range(100)]
