@@ -26,6 +26,7 @@ type Mutations struct {
 	EpochCheck bool // serve whatever arrives for a shard that was ever owned, and let effects of an old epoch pass
 	Holds      bool // deliver a sender's direct messages at once after a move
 	Lease      bool // never suspend
+	Refusal    bool // keep asks for an unreachable owner until their deadline
 }
 
 // Event happens to a Session or a Region.

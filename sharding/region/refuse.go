@@ -58,7 +58,7 @@ func (r *Region) expire(sh *shard) {
 	if r.forsaken {
 		why = DeadForsaken
 	}
-	cutOff := slices.Contains(r.unreachable, sh.home.Owner)
+	cutOff := slices.Contains(r.unreachable, sh.home.Owner) && !r.cfg.Off.Refusal
 	sh.unsent = slices.DeleteFunc(sh.unsent, func(u unsent) bool {
 		if !r.over(u.m.Deadline) && (!cutOff || u.m.Deadline == 0) {
 			return false

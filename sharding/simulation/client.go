@@ -74,6 +74,7 @@ func (c *client) send(t *simType, entity string, mode protocol.Mode, wait time.D
 		s.Deadline = p.now().Add(wait)
 		a := &asked{command: s.Command, payload: s.Payload, done: done}
 		c.asks[s.Ask] = a
+		c.demandRefusal(key, s.Ask)
 		p.after(wait, func() {
 			if c.asks[s.Ask] == a {
 				delete(c.asks, s.Ask)

@@ -46,6 +46,7 @@ func (p *process) tickMonitor() {
 	out := p.monitor.Tick(p.now(), health.Input{
 		Leader: p.following, DiskFault: p.replica.machine.Fault(), Dependencies: []protocol.DependencyReport{service},
 	})
+	p.noteUnreachable()
 	for _, s := range out.Probes {
 		p.sendProbe(w.member(s.To), s.Probe)
 	}

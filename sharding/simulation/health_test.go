@@ -6,6 +6,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // TestHealth adds partial faults and health conditions to the faults of TestReplicas. No invariant may suffer.
@@ -41,6 +42,7 @@ func TestHealthMutations(t *testing.T) {
 	for name, c := range map[string]struct {
 		health    health.Mutations
 		copies    copies.Mutations
+		region    region.Mutations
 		invariant string
 		from      uint64 // where the harm is rare, a seed near one that shows it
 	}{
@@ -56,6 +58,7 @@ func TestHealthMutations(t *testing.T) {
 		"the healthiest replica inherits":   {health: health.Mutations{Heir: true}, invariant: "I28"},
 		"a doubted owner keeps its standby": {health: health.Mutations{Hold: true}, invariant: "I28", from: 440},
 		"a needed replica is recalled":      {health: health.Mutations{Recall: true}, invariant: "I28", from: 630},
+		"a partitioned node refuses asks":   {region: region.Mutations{Refusal: true}, invariant: "I28"},
 		"C10 a slow replica is evicted":     {copies: copies.Mutations{Evict: true}, invariant: "I28"},
 		"C10 two replicas remain":           {copies: copies.Mutations{Floor: true}, invariant: "I29"},
 	} {
@@ -63,7 +66,7 @@ func TestHealthMutations(t *testing.T) {
 			t.Parallel()
 			for seed := c.from; seed < c.from+2000; seed++ {
 				o := Options{Seed: seed, lasting: true, Coordinator: coordinator.Mutations{Health: c.health},
-					Copies: c.copies}
+					Copies: c.copies, Region: c.region}
 				if v := Run(o).Violation; v != nil && v.Invariant == c.invariant &&
 					Run(Options{Seed: seed, lasting: true}).Violation == nil {
 					t.Logf("seed %d: %v", seed, v)

@@ -81,8 +81,12 @@ type process struct {
 	replica *replica                         // nil without Options.Copy
 	isOld   bool                             // its store was refused for an old one
 
-	linked     map[sharding.Member]bool // those to which it was told that a data stream stands
-	closedFrom map[int]int64            // process id: when the last data stream from it was reported closed
+	linked map[sharding.Member]bool // those to which it was told that a data stream stands
+
+	unreachable        []sharding.Member // see noteUnreachable
+	unreachableChanges int
+
+	closedFrom map[int]int64 // process id: when the last data stream from it was reported closed
 }
 
 // host is a region with the runtime of its entities.
@@ -463,6 +467,8 @@ func (h *host) introduce(ev region.Event) {
 	case region.PeerUp:
 		delete(h.away, ev.Peer)
 	case region.PeerDown:
+		h.away[ev.Peer] = true
+	case region.PeerUnreachable:
 		h.away[ev.Peer] = true
 	case region.MemberGone:
 		delete(h.met, ev.Member)
