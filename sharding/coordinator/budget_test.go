@@ -174,22 +174,27 @@ func TestAFailedCopyCostsWhatItCanHaveSent(t *testing.T) {
 	}
 }
 
+// each plans a move for every shard that is at rest.
+func each(target func(s *pluginapi.Snapshot, i int) uint32) func(*pluginapi.Snapshot) pluginapi.Plan {
+	return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		at := s.Placement()
+		for i := range s.Owners {
+			if at.Movable(uint32(i)) {
+				plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: int(target(s, i))})
+			}
+		}
+		return plan
+	}
+}
+
+func toStandby(s *pluginapi.Snapshot, i int) uint32   { return s.Standby[i] }
+func toThirdNode(s *pluginapi.Snapshot, i int) uint32 { return 3 - s.Owners[i] - s.Standby[i] }
+
 // A node that becomes overloaded must not wait for the copies of an earlier plan, which may take hours.
 func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
 	k := newBudgeted(t, 1).paced()
 	k.m.cfg.CopyBudget = 0
-	each := func(target func(s *pluginapi.Snapshot, i int) uint32) func(*pluginapi.Snapshot) pluginapi.Plan {
-		return func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
-			at := s.Placement()
-			for i := range s.Owners {
-				if at.Movable(uint32(i)) {
-					plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: int(target(s, i))})
-				}
-			}
-			return plan
-		}
-	}
-	copies := each(func(s *pluginapi.Snapshot, i int) uint32 { return 3 - s.Owners[i] - s.Standby[i] })
+	copies := each(toThirdNode)
 	k.rebalance(copies)
 	require.Equal(t, fewMoves, k.copying())
 
@@ -198,7 +203,7 @@ func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
 	require.Equal(t, fewMoves, k.copying(), "further copies wait")
 
 	k.at = k.at.Add(10 * time.Second)
-	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 { return s.Standby[i] }))
+	k.rebalance(each(toStandby))
 	assert.Equal(t, 2*fewMoves, k.copying())
 }
 
@@ -213,4 +218,20 @@ func TestNewLeaderCopiesNothingBeforeItKnowsASize(t *testing.T) {
 	k.report()
 	k.rebalance(rotate)
 	assert.Equal(t, 3, k.copying())
+}
+
+// Small shards let the window grow, so large ones behind them can begin by the hundred.
+func TestManyLongCopiesDoNotHoldUpPromotions(t *testing.T) {
+	const copies = 2 * heldMoves
+	k := budgeted{newKeepers(t, copies+12, 1, "a", "b", "c")}
+	k.passes(3)
+	k.paced()
+	k.rebalance(each(toThirdNode))
+	k.m.runs["t"].window.size = copies
+	k.commit(k.step(Ticked{Wall: 1}))
+	require.Equal(t, copies, k.copying())
+
+	k.at = k.at.Add(stalePlan)
+	k.rebalance(each(toStandby))
+	assert.Equal(t, copies+fewMoves, k.copying())
 }

@@ -139,7 +139,7 @@ func (m *Machine) driveQueue(r *run, t *typeState) {
 		}
 	}
 	room := r.window.room(len(r.queue.moves), overtaken, m.at)
-	if room == 0 || r.moving >= uint32(r.window.size+heldMoves) { // a node that drains comes first
+	if room == 0 || r.moving >= uint32(r.window.size+overtaken+heldMoves) { // a node that drains comes first
 		return
 	}
 	var moves []protocol.Move
