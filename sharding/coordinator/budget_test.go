@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -234,4 +235,32 @@ func TestManyLongCopiesDoNotHoldUpPromotions(t *testing.T) {
 	k.at = k.at.Add(stalePlan)
 	k.rebalance(each(toStandby))
 	assert.Equal(t, copies+fewMoves, k.copying())
+}
+
+// Copies that end every second leave no rest, and a queue of them can last for a quarter of an hour.
+func TestAStreamOfCopiesDoesNotKeepTheStrategyWaiting(t *testing.T) {
+	k := budgeted{newKeepers(t, 60, 1, "a", "b", "c")}
+	k.passes(3)
+	k.paced()
+	k.rebalance(each(toThirdNode))
+	for range 2 * stalePlan / time.Second {
+		k.at = k.at.Add(time.Second)
+		if len(of[AskStrategy](k.commit(k.step(Ticked{Wall: 1})))) > 0 {
+			return
+		}
+		k.finishCopy()
+	}
+	t.Fatal("the strategy was not asked")
+}
+
+// finishCopy completes the first move that is being copied.
+func (k budgeted) finishCopy() {
+	i := slices.IndexFunc(k.shards(), func(s protocol.ShardRecord) bool { return !s.Target.IsZero() })
+	require.GreaterOrEqual(k, i, 0)
+	s := k.shards()[i]
+	k.do(request(s, append(slices.Clone(s.Copies.Set), s.Copies.Joiner())...))
+	k.do(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Shard: s.Shard, Epoch: s.Epoch}})
+	s = k.shards()[i]
+	started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
+	k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
 }

@@ -22,10 +22,11 @@ func (m *Machine) drivePass(r *run, t *typeState) {
 	if r.phase != idle || m.awaitsReturn(r) || m.overdue {
 		return
 	}
-	cause, onward := r.passDue, false
+	cause, onward, stale := r.passDue, false, false
 	if cause == "" && len(r.queue.moves) > 0 {
 		m.driveQueue(r, t)
-		if r.phase != idle || len(r.copying.moves) == 0 || m.at < r.lastPass.Add(stalePlan) {
+		stale = len(r.copying.moves) > 0 && m.at >= r.lastPass.Add(stalePlan)
+		if r.phase != idle || !stale {
 			return
 		}
 	}
@@ -36,10 +37,14 @@ func (m *Machine) drivePass(r *run, t *typeState) {
 	case cause != "":
 	case r.onward != "" && m.at >= r.lastMove.Add(m.cfg.MoveCooldown):
 		cause, onward = r.onward, true
-	case m.at < r.lastPass.Add(m.cfg.RebalanceInterval) || m.at < r.lastMove.Add(m.rest()):
+	case m.at < r.lastPass.Add(m.cfg.RebalanceInterval):
 		return
-	default:
+	case m.at >= r.lastMove.Add(m.rest()):
 		cause = protocol.CauseInterval
+	case stale && m.at >= r.lastMove.Add(m.cfg.MoveCooldown): // copies that keep ending would leave no rest
+		cause, onward = protocol.CauseInterval, true
+	default:
+		return
 	}
 	r.drop()
 	r.passDue, r.lastPass = "", m.at
