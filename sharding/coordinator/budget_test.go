@@ -264,3 +264,16 @@ func (k budgeted) finishCopy() {
 	started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
 	k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
 }
+
+func TestPromotionsGoBeforeTheCopiesOfTheirPlan(t *testing.T) {
+	k := newBudgeted(t, 1).paced()
+	k.m.cfg.CopyBudget = 0
+	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 {
+		if i == len(s.Owners)-1 {
+			return toStandby(s, i)
+		}
+		return toThirdNode(s, i)
+	}))
+	shards := k.shards()
+	assert.Equal(t, protocol.Moving, shards[len(shards)-1].State)
+}
