@@ -117,7 +117,7 @@ func (m *Machine) commitHealth(who sharding.Member) {
 
 func (m *Machine) yieldLeadership() {
 	server := func(who sharding.Member) sharding.Incarnation {
-		if _, reg := m.state.registered(who); !reg.ends {
+		if _, reg := m.state.registered(who); reg != nil && !reg.ends {
 			return reg.info.Server
 		}
 		return sharding.Incarnation{}

@@ -21,6 +21,7 @@ func TestLastingFaultRegressions(t *testing.T) {
 		3109:  "the only successor lags at the first transfer of leadership",
 		5974:  "of two partitioned replicas, the one that cannot reach the leader is the owner",
 		8027:  "a fenced owner evicts its heir",
+		8257:  "the leader and its successor each miss one node, and only the leader's has a replica",
 		8300:  "the only other replica has no service",
 		9087:  "a failed transfer of leadership is repeated late",
 		9290:  "an owner evicts its last standby before a new leader has reports",

@@ -56,6 +56,8 @@ type node struct {
 	edges   []edge
 	doubted sharding.Instant // when the latest unexplained trouble with its links began; 0: there is none
 	cases   []*record
+
+	reachesMajority bool // of the Raft servers; up to date while the leader has a bad link
 }
 
 // subject is what a condition is about. A bad link changes between silence and loss, so both are one subject.

@@ -22,12 +22,28 @@ const (
 )
 
 // handicap orders possible leaders: by the running nodes that they cannot reach, and then by their conditions. A
-// link that may be cut counts against a successor, but not against the leader.
+// link that may be cut counts against a successor, but not against the leader. A node that reaches a majority of the
+// Raft servers counts twice: it may have the only replica of a shard, which that majority must be able to serve.
 func (d *Detector) handicap(n *node) (h int) {
 	for _, e := range n.edges {
-		h += 2 * count(e.cut || e.silent && n != d.self)
+		h += 2 * count(e.cut || e.silent && n != d.self) * (1 + count(e.peer.reachesMajority))
 	}
 	return h + count(!d.Conditions(n.member).Prompt())
+}
+
+// findMajorities sets reachesMajority.
+func (d *Detector) findMajorities(isServer func(sharding.Member) bool) {
+	servers := 0
+	for _, n := range d.members {
+		servers += count(isServer(n.member))
+	}
+	for _, n := range d.nodes { // unordered: each is set by itself
+		reached := servers
+		for _, e := range n.edges {
+			reached -= count(e.cut && e.peer.registered && isServer(e.peer.member))
+		}
+		n.reachesMajority = 2*reached > servers
+	}
 }
 
 // Yield is a leader's wish to give up its role.
@@ -41,6 +57,9 @@ type Yield struct {
 // Yields returns nil unless the leader should transfer its role now. It follows each Evaluate. eligible says who runs a
 // Raft server.
 func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
+	if len(d.self.edges) > 0 {
+		d.findMajorities(eligible)
+	}
 	// An isolated leader may have no reports to go by. But Raft would have deposed it if the others were not running.
 	own, isolated := d.handicap(d.self), d.isolated(d.self, cutAfter)
 	blind, slow := isolated, !isolated && own == 1
