@@ -13,11 +13,13 @@ import (
 const (
 	maxEffort        = 8 * time.Millisecond
 	expiringTogether = 4096 // shards
+	fewMembers       = 64
 )
 
 // Estimates for one shard, from BenchmarkLargeCluster.
 const (
 	costOfScan     = 50 * time.Nanosecond // a visit of its columns
+	costOfInput    = 2 * costOfScan       // showing it to a strategy
 	costOfRecord   = 200 * time.Nanosecond
 	costOfStandbys = 2 * time.Microsecond  // a check of its standbys
 	costOfHost     = 300 * time.Nanosecond // and of one host that could get one
@@ -36,9 +38,14 @@ func (m *Machine) hasTime() bool {
 	return m.effort < maxEffort && !m.overdue && m.busyUntil.Sub(m.at) < 2*maxEffort
 }
 
+// fitsStep reports whether work that cannot be sliced may be done in this step. If it is long, it waits for a step of
+// its own.
+func (m *Machine) fitsStep(count int, each time.Duration) bool {
+	return m.effort == 0 || m.effort+time.Duration(count)*each <= maxEffort
+}
+
 // watchInterval is the least time between two looks at the candidates. Each visits every member for each type.
 func (m *Machine) watchInterval() time.Duration {
-	const fewMembers = 64
 	return min(pace(30*max(len(m.state.members())-fewMembers, 0)*len(m.state.types)), 250*time.Millisecond)
 }
 

@@ -54,6 +54,9 @@ func (m *Machine) driveHomes(r *run, t *typeState) {
 	if len(r.wishes) < HomesPerQuestion && !m.mayPlace() {
 		return
 	}
+	if len(m.state.members()) > fewMembers && !m.fitsStep(len(t.owner), costOfInput) { // the next event comes soon
+		return
+	}
 	r.wishing = m.at.Add(pace(len(r.wishes)))
 	var due shardQueue
 	r.wishDue = never

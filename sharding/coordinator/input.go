@@ -11,7 +11,7 @@ import (
 // has not lapsed yet are shown on the same node, and busy. members is by node index.
 func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members []sharding.Member) {
 	s := m.state
-	m.charge(len(t.owner), 2*costOfScan)
+	m.charge(len(t.owner), costOfInput)
 	in = &pluginapi.Snapshot{
 		Type: string(t.name), Revision: s.revision.Index, Now: uint64(max(s.now, 0)),
 		Owners: make([]uint32, t.numShards), MaxMoves: uint64(m.room(r, t)), Config: t.strategy.spec.Config,

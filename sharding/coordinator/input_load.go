@@ -48,12 +48,8 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 		}
 		showSaturation(node, p.load, t.name)
 		if state := p.load.State; state != nil {
-			var read, write uint64
-			for _, s := range state.Shards {
-				read, write = read+uint64(s.Read), write+uint64(s.Write)
-			}
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
-			node.Read, node.Write = pluginapi.Known(read), pluginapi.Known(write)
+			node.Read, node.Write = pluginapi.Known(p.read), pluginapi.Known(p.write)
 		}
 	}
 }

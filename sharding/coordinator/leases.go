@@ -28,7 +28,9 @@ type peer struct {
 	renewal  *renewal         // waits for the next GrantLeases
 	acks     []ack            // those that may still be good
 	load     *protocol.NodeLoad
-	loadAt   sharding.Instant     // when the last one came whose shards were entered
+	loadAt   sharding.Instant // when the last one came whose shards were entered
+	read     uint64           // the sums over those shards
+	write    uint64
 	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
 }

@@ -110,14 +110,14 @@ type report struct {
 	interval time.Duration // since the node's last one
 }
 
-// reportInterval is the least time between two reports of a node whose shards are entered, so that they take a tenth of
+// reportInterval is the least time between two reports of a node whose shards are entered, so that they take 5 % of
 // the leader's time at most. The figures are averages, so skipping a report only delays them.
 func (m *Machine) reportInterval() time.Duration {
 	shards := 0
 	for _, t := range m.state.types {
 		shards += int(t.numShards)
 	}
-	return (10 * costOfReport * time.Duration(shards)).Truncate(time.Second)
+	return (20 * costOfReport * time.Duration(shards)).Truncate(time.Second)
 }
 
 // reported enters a node's report. What the node owns and does not list is idle or empty.
@@ -151,8 +151,9 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 			l.named = r.number
 		}
 	}
-	if load.State != nil {
+	if p.read, p.write = 0, 0; load.State != nil {
 		for _, s := range load.State.Shards {
+			p.read, p.write = p.read+uint64(s.Read), p.write+uint64(s.Write)
 			if owns(s.Type, s.Shard) {
 				l := &loads.shards[s.Shard]
 				m.loads.set(l, m.withState(*l, t, grants[s.Shard], &s), r.slot)

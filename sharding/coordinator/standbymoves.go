@@ -162,7 +162,7 @@ func (m *Machine) balanceStandbys(r *run, t *typeState) {
 	if !b.due || m.at < b.notBefore || b.planning || r.phase != idle || r.moving > 0 || len(r.queue.moves) > 0 {
 		return
 	}
-	if m.effort >= maxEffort {
+	if !m.fitsStep(len(t.owner), costOfRecord) {
 		return
 	}
 	if b.due = false; s.paused || m.awaitsReturn(r) || s.standbysWanted(t) == 0 {

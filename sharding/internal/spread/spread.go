@@ -46,10 +46,11 @@ const (
 	// A node gets further moves only below one of these limits, so that a repair never waits long behind them.
 	movesPerNode = 8
 	bytesPerNode = 32 << 20
-	window       = 64   // shards of a large type among which one move is chosen, if there is any
-	maxSample    = 1024 // shards that one call considers
-	maxScans     = 4    // of the whole sample in one call, if nodes have neighbors
-	maxTargets   = 4    // nodes that one move considers, for each of count and bytes
+	window       = 64             // shards of a large type among which one move is chosen, if there is any
+	maxSample    = 1024           // shards that one call considers
+	largeType    = 64 * maxSample // shards, above which it considers a third as many
+	maxScans     = 4              // of the whole sample in one call, if nodes have neighbors
+	maxTargets   = 4              // nodes that one move considers, for each of count and bytes
 )
 
 // measure is a quantity that is divided among the nodes.
@@ -164,6 +165,9 @@ func (b *Balance) Moves(ongoing bool, seed uint64, allowed func(Move) bool) (mov
 	}
 	var sample []int
 	stride := len(b.shards)/maxSample + 1
+	if len(b.shards) > largeType { // listing them has used much of the caller's time
+		stride *= 3
+	}
 	for i := int(seed % uint64(stride)); i < len(b.shards); i += stride {
 		sample = append(sample, i)
 	}
