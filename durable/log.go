@@ -86,8 +86,8 @@ func checkAppends(w *work, values []json.RawMessage) error {
 	}
 	for _, v := range values {
 		if len(v) > contract.MaxEntry {
-			return &Error{Code: "too-large", Text: fmt.Sprintf("a log entry of %s/%s has %d bytes, and the limit is "+
-				"%d: append it in parts", w.entity.Type(), w.entity.ID(), len(v), contract.MaxEntry)}
+			return &Error{Code: "too-large", Text: fmt.Sprintf("an entry of the log of %s/%s has %d bytes, and the "+
+				"limit is %d: append it in parts", w.entity.Type(), w.entity.ID(), len(v), contract.MaxEntry)}
 		}
 	}
 	return nil
