@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -77,25 +77,14 @@ func (n *node) noAnswer(cause error) *failure {
 }
 
 // problem is the body of an error response.
-type problem struct {
-	Type   string `json:"type"`
-	Title  string `json:"title"`
-	Status int    `json:"status"`
-	Detail string `json:"detail"`
-	Code   string `json:"code"`
-	Hint   string `json:"hint"`
-
-	Shard sharding.ShardID `json:"shard"`
-	HTTP  string           `json:"http"`
-	Epoch sharding.Epoch   `json:"epoch"`
-}
+type problem = wire.Problem
 
 const problemPrefix = "urn:drover:problem:"
 
 // failureOf interprets an error response. A status of 0 stands for the one in the body.
 func (n *node) failureOf(status int, body []byte) *failure {
 	var p problem
-	if json.Unmarshal(body, &p) != nil || !strings.HasPrefix(p.Type, problemPrefix) {
+	if json.Unmarshal(body, &p) != nil || p.Kind() == "" {
 		return n.foreignFailure(status)
 	}
 	err := &callError{text: cmp.Or(p.Detail, p.Title)}
@@ -103,7 +92,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.text += " (" + p.Hint + ")"
 	}
 	f := &failure{outcome: rejected, err: err}
-	switch kind, status := p.Type[len(problemPrefix):], cmp.Or(status, p.Status); {
+	switch kind, status := p.Kind(), cmp.Or(status, p.Status); {
 	case kind == "entity-error":
 		f.outcome, f.err = answered, &sharding.EntityError{Text: p.Detail, Code: p.Code}
 	case kind == "bad-message", kind == "too-large":

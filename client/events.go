@@ -1,18 +1,15 @@
 package client
 
 import (
-	"bufio"
-	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
-
-// event is a server-sent event.
-type event struct{ name, id, data string }
 
 // reconnector keeps a stream of an entity open, on any node.
 type reconnector struct {
@@ -50,7 +47,7 @@ func (n *node) openEvents(ctx context.Context, target string) (*response, *failu
 	if f != nil {
 		return nil, f
 	}
-	if r.StatusCode != http.StatusOK || r.contentType() != "text/event-stream" {
+	if r.StatusCode != http.StatusOK || r.contentType() != wire.EventStream {
 		if _, f = r.readAll(); f == nil {
 			f = n.foreignFailure(r.StatusCode)
 		}
@@ -61,29 +58,17 @@ func (n *node) openEvents(ctx context.Context, target string) (*response, *failu
 
 // scanEvents calls take for each complete event, and progress after each line. It returns why the stream has ended, or
 // nil if take has returned false.
-func scanEvents(r *response, progress func(), take func(event) bool) *failure {
-	lines := bufio.NewScanner(r.Body)
-	lines.Buffer(nil, maxResponse)
-	for e := (event{}); lines.Scan(); progress() {
-		field, value, _ := bytes.Cut(lines.Bytes(), []byte{':'})
-		switch value = bytes.TrimPrefix(value, []byte{' '}); {
-		case string(field) == "event":
-			e.name = string(value)
-		case string(field) == "id":
-			e.id = string(value)
-		case string(field) == "data":
-			e.data = string(value)
-		case len(lines.Bytes()) > 0: // a comment, or an unknown field
-		case e.name == "problem":
-			return r.node.failureOf(0, []byte(e.data))
-		case e != event{} && !take(e):
+func scanEvents(r *response, progress func(), take func(wire.Event) bool) *failure {
+	for events := wire.NewEventReader(r.Body, maxResponse, progress); ; progress() {
+		switch e, err := events.Next(); {
+		case errors.Is(err, io.EOF):
+			return r.broken(io.ErrUnexpectedEOF)
+		case err != nil:
+			return r.broken(err)
+		case e.Name == wire.ProblemEvent:
+			return r.node.failureOf(0, []byte(e.Data))
+		case !take(e):
 			return nil
-		default:
-			e = event{}
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return r.broken(err)
-	}
-	return r.broken(io.ErrUnexpectedEOF)
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -158,18 +159,18 @@ func (w *follower) stream(ctx context.Context, n *node, target string) *failure 
 	}
 	defer r.close()
 	var garbled *failure
-	f = scanEvents(r, func() { silence.Reset(watchSilence) }, func(e event) bool {
+	f = scanEvents(r, func() { silence.Reset(watchSilence) }, func(e wire.Event) bool {
 		var entry Entry
 		var trimmed TrimmedError
 		switch {
-		case e.id == "":
+		case e.ID == "":
 			return true
-		case e.name == "" && e.data != "" && json.Unmarshal([]byte(e.data), &entry) != nil,
-			e.name == "trimmed" && json.Unmarshal([]byte(e.data), &trimmed) != nil:
+		case e.Name == "" && e.Data != "" && json.Unmarshal([]byte(e.Data), &entry) != nil,
+			e.Name == "trimmed" && json.Unmarshal([]byte(e.Data), &trimmed) != nil:
 			garbled = n.foreignFailure(http.StatusOK)
 			return false
 		}
-		w.from, w.giveUp, w.retries = "after="+url.QueryEscape(e.id), time.Time{}, 0
+		w.from, w.giveUp, w.retries = "after="+url.QueryEscape(e.ID), time.Time{}, 0
 		silence.Stop() // the consumer may take its time
 		if trimmed.First != 0 {
 			return w.yield(Entry{}, &trimmed)

@@ -137,16 +137,16 @@ func (t *table) anyNode(id string, retries int) *node {
 func (t *table) redirected(r *problem) *node {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	moved := r.Type == problemPrefix+"moved"
+	moved := r.Kind() == "moved"
 	if moved {
 		t.refresh() // shards seldom move alone
 	}
-	if uint64(r.Shard) >= uint64(len(t.shards)) || r.Epoch < t.shards[r.Shard].epoch {
+	if r.Shard == nil || uint64(*r.Shard) >= uint64(len(t.shards)) || r.Epoch < t.shards[*r.Shard].epoch {
 		return nil
 	}
 	n := t.nodeAt(r.HTTP)
 	if moved {
-		t.shards[r.Shard] = shard{n, r.Epoch, n == nil}
+		t.shards[*r.Shard] = shard{n, r.Epoch, n == nil}
 	}
 	return n
 }

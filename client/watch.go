@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -57,7 +58,7 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 		return f
 	}
 	defer r.close()
-	events := make(chan event, watchBacklog)
+	events := make(chan wire.Event, watchBacklog)
 	go func(established bool) {
 		defer close(events)
 		f = readEvents(r, events, silence, established)
@@ -68,7 +69,7 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 		}
 	}()
 	for e := range events {
-		if !w.dispatch(e.name, e.data) {
+		if !w.dispatch(e.Name, e.Data) {
 			return nil
 		}
 	}
@@ -77,13 +78,13 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 
 // readEvents reads a stream to its end, and drops the oldest event when events is full. Once the watch is established
 // by a first event, each line restarts the timer.
-func readEvents(r *response, events chan event, silence *time.Timer, established bool) *failure {
+func readEvents(r *response, events chan wire.Event, silence *time.Timer, established bool) *failure {
 	return scanEvents(r, func() {
 		if established {
 			silence.Reset(watchSilence)
 		}
-	}, func(e event) bool {
-		if e.data == "" || e.name != "" && e.name != "refused" { // others are of a newer release
+	}, func(e wire.Event) bool {
+		if e.Data == "" || e.Name != "" && e.Name != "refused" { // others are of a newer release
 			return true
 		}
 		if len(events) == cap(events) {

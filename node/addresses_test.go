@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/sharding"
 )
@@ -127,7 +127,7 @@ func TestForgottenNodeReturns(t *testing.T) {
 				return false
 			}
 			for _, v := range view.Members {
-				if v.State != httpapi.MemberUp {
+				if v.State != spec.MemberUp {
 					return false
 				}
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/metrics"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -395,7 +396,7 @@ func TestSwap(t *testing.T) {
 	for s := range numShards {
 		c.add(t, accountOn(sharding.ShardID(s)), 1)
 	}
-	agree := func(want func(httpapi.StrategyView) bool) {
+	agree := func(want func(spec.StrategyView) bool) {
 		t.Helper()
 		require.Eventually(t, func() bool {
 			for _, m := range f.all() {
@@ -411,7 +412,7 @@ func TestSwap(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.admin.Swap(t.Context(), httpapi.SwapRequest{Type: "ledger", Module: other, Source: "log-some.wasm"})
 	require.NoError(t, err)
-	agree(func(v httpapi.StrategyView) bool { return v.Source == "log-some.wasm" })
+	agree(func(v spec.StrategyView) bool { return v.Source == "log-some.wasm" })
 
 	fuel := uint64(77_000_000)
 	v, err := b.admin.Swap(t.Context(), httpapi.SwapRequest{
@@ -421,7 +422,7 @@ func TestSwap(t *testing.T) {
 	})
 	require.NoError(t, err)
 	assert.Equal(t, fuel, v.Fuel.Limit)
-	agree(func(v httpapi.StrategyView) bool { return v.Fuel.Limit == fuel && v.Source == "log-some.wasm" })
+	agree(func(v spec.StrategyView) bool { return v.Fuel.Limit == fuel && v.Source == "log-some.wasm" })
 
 	first, err := os.ReadFile(smallModule(t, "well-behaved"))
 	require.NoError(t, err)
@@ -432,7 +433,7 @@ func TestSwap(t *testing.T) {
 	require.NoError(t, os.MkdirAll(c.dir.Path("modules"), 0o700))
 	_, err = c.admin.Swap(t.Context(), httpapi.SwapRequest{Type: "ledger", Digest: &d})
 	require.NoError(t, err)
-	agree(func(v httpapi.StrategyView) bool { return v.Digest == d.String() && v.Fuel.Limit == fuel })
+	agree(func(v spec.StrategyView) bool { return v.Digest == d.String() && v.Fuel.Limit == fuel })
 
 	for name, r := range map[problem.Kind]httpapi.SwapRequest{
 		problem.RefusedStrategy: {Type: "ledger", Module: []byte("no wasm")},
@@ -443,7 +444,7 @@ func TestSwap(t *testing.T) {
 		_, err := b.admin.Swap(t.Context(), r)
 		assert.Equal(t, name, kindOf(err), "%v", err)
 	}
-	agree(func(v httpapi.StrategyView) bool { return v.Digest == d.String() })
+	agree(func(v spec.StrategyView) bool { return v.Digest == d.String() })
 
 	// A server that has lost its modules fetches what is active as soon as it knows what that is.
 	require.NoError(t, f.stop(b))

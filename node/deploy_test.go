@@ -18,7 +18,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
@@ -83,12 +85,12 @@ func (f *fleet) deploying(name string, set func(*config.Type)) *Config {
 	return c
 }
 
-func (m *member) deploy(t *testing.T, c deploy.Change, upload ...deploy.Upload) (deploy.ServiceView, error) {
+func (m *member) deploy(t *testing.T, c deploy.Change, upload ...deploy.Upload) (spec.ServiceView, error) {
 	c.Type = "cart"
 	return m.api(t).ChangeService(t.Context(), c, append(upload, deploy.Upload{})[0])
 }
 
-func (m *member) service(t require.TestingT) deploy.ServiceView {
+func (m *member) service(t require.TestingT) spec.ServiceView {
 	v, err := m.deployer.Services(context.Background())
 	require.NoError(t, err)
 	require.Len(t, v.Services, 1)
@@ -129,7 +131,7 @@ func TestDeployAService(t *testing.T) {
 	f.settled()
 	a.awaitHosts(t, 2)
 	b.awaitHosts(t, 2)
-	change := func(at *member, c deploy.Change, want string) deploy.ServiceView {
+	change := func(at *member, c deploy.Change, want string) spec.ServiceView {
 		v, err := at.deploy(t, c)
 		require.NoError(t, err)
 		require.Equal(t, []string{want, want, want}, []string{v.Active.Release, a.runs(t), b.runs(t)})
@@ -167,7 +169,7 @@ func TestDeployAService(t *testing.T) {
 		assert.Zero(c, commands[0].Different, "add")
 		assert.Equal(c, commands[1].Compared, commands[1].Different, "who")
 	}, patience, poll)
-	latest, err := a.api(t).ServiceDifferences(t.Context(), "cart")
+	latest, err := client.Call(t.Context(), a.api(t), spec.ServiceDifferences, spec.TypeRequest{Type: "cart"})
 	require.NoError(t, err)
 	assert.Equal(t, `"two"`, latest.Differences[0].Shadow)
 	assert.Nil(t, change(a, deploy.Change{Op: deploy.Promote}, "two").Shadow)

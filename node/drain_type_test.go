@@ -10,8 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
@@ -60,16 +61,18 @@ func TestDrainOfAType(t *testing.T) {
 	drained.becomesReady(t)
 	second.awaitEvent(t, events.TypeDrainBegun, "Node "+name+" is draining kv")
 
-	v, err := drained.api(t).Members(ctx)
+	v, err := client.Get(ctx, drained.api(t), spec.Members)
 	require.NoError(t, err)
-	i := slices.IndexFunc(v.Members, func(m httpapi.MemberView) bool { return m.Name == drained.self.Node })
-	assert.Equal(t, httpapi.MemberUp, v.Members[i].State)
-	assert.Equal(t, []httpapi.TypeDrainView{{Type: "kv"}}, v.Members[i].DrainingTypes)
+	i := slices.IndexFunc(v.Members, func(m spec.MemberView) bool { return m.Name == drained.self.Node })
+	assert.Equal(t, spec.MemberUp, v.Members[i].State)
+	assert.Equal(t, []spec.TypeDrainView{{Type: "kv"}}, v.Members[i].DrainingTypes)
 	members, err := drained.Members()
 	require.NoError(t, err)
 	assert.Equal(t, []sharding.TypeName{"kv"}, members[i].DrainingTypes)
 
-	requireProblem(t, api.DrainType(ctx, "", "kv", true), problem.Conflict, "its min_replicas is 2")
+	requireProblem(t, client.Do(ctx, api, spec.Drain, spec.DrainRequest{
+		Type: new(sharding.TypeName("kv")), On: true,
+	}), problem.Conflict, "its min_replicas is 2")
 	require.ErrorIs(t, drained.DrainType(ctx, "nope"), sharding.ErrNoType)
 	require.NoError(t, drained.UndrainType(ctx, "kv"))
 	drained.awaitStandbys(t, 2)

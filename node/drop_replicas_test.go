@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 )
@@ -38,9 +39,9 @@ func TestDropWithStandbysAcrossALeaderChange(t *testing.T) {
 	}
 	awaitStandbys := func() {
 		require.Eventually(t, func() bool {
-			v, err := p.client().Shards(t.Context(), "jar")
+			v, err := client.Call(t.Context(), p.client(), spec.Shards, spec.TypeQuery{Type: "jar"})
 			return err == nil && len(v.Shards) > 0 &&
-				!slices.ContainsFunc(v.Shards, func(s httpapi.ShardView) bool { return len(s.Standbys) < 2 })
+				!slices.ContainsFunc(v.Shards, func(s spec.ShardView) bool { return len(s.Standbys) < 2 })
 		}, patience, 5*poll)
 	}
 	fill := func(ids, beans, want int) {
@@ -64,9 +65,9 @@ func TestDropWithStandbysAcrossALeaderChange(t *testing.T) {
 	late := p.all()[2]
 	require.NoError(t, p.stop(late))
 	p.settled()
-	v, err := p.client().DropType(t.Context(), "jar", true)
+	v, err := client.Call(t.Context(), p.client(), spec.DropType, spec.DropRequest{Type: "jar", Confirm: true})
 	require.NoError(t, err)
-	require.Equal(t, httpapi.DropDone, v.State)
+	require.Equal(t, spec.DropDone, v.State)
 	require.NoError(t, late.dir.RecordPurge("jar", 1<<60)) // so that it does not purge its old replicas
 	start(late.cfg.Name, 0)
 	p.settled()

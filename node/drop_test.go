@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
@@ -73,8 +74,8 @@ func (c *dropCluster) fill(beans int) (had int, lowest, highest sharding.Epoch) 
 	return had, slices.Min(epochs), slices.Max(epochs)
 }
 
-func (c *dropCluster) drop(confirm bool) httpapi.DropView {
-	v, err := c.client().DropType(c.t.Context(), "jar", confirm)
+func (c *dropCluster) drop(confirm bool) spec.DropView {
+	v, err := client.Call(c.t.Context(), c.client(), spec.DropType, spec.DropRequest{Type: "jar", Confirm: confirm})
 	require.NoError(c.t, err)
 	return v
 }
@@ -86,12 +87,12 @@ func (c *dropCluster) awaitPurge() {
 func TestDropEmbeddedType(t *testing.T) {
 	t.Parallel()
 	c := newDropCluster(t, "")
-	_, err := c.client().DropType(t.Context(), "jar", true)
+	_, err := client.Call(t.Context(), c.client(), spec.DropType, spec.DropRequest{Type: "jar", Confirm: true})
 	require.ErrorContains(t, err, "in the node.toml of node b")
 	_, _, oldEpoch := c.fill(1)
 	c.restartB(0)
-	assert.Equal(t, httpapi.DropView{
-		Type: "jar", State: httpapi.DropRemoved, Shards: jarShards, Persistence: "embedded",
+	assert.Equal(t, spec.DropView{
+		Type: "jar", State: spec.DropRemoved, Shards: jarShards, Persistence: "embedded",
 		Nodes: []sharding.NodeID{"b"},
 	}, c.drop(false))
 	require.Eventually(t, func() bool {
@@ -102,7 +103,7 @@ func TestDropEmbeddedType(t *testing.T) {
 	// b is down during the drop. It returns with a new type of that name, and its deletion comes late.
 	dir := c.b.dir
 	c.stopB()
-	assert.Equal(t, httpapi.DropDone, c.drop(true).State)
+	assert.Equal(t, spec.DropDone, c.drop(true).State)
 	require.NoError(t, dir.RecordPurge("jar", 1<<60))
 	c.restartB(jarShards + 1)
 	had, newEpoch, _ := c.fill(7)
@@ -144,15 +145,15 @@ func TestDropPostgresType(t *testing.T) {
 	c := newDropCluster(t, pgtest.Start(t).URL)
 	_, _, oldEpoch := c.fill(1)
 	c.stopB()
-	_, err := c.client().DropType(t.Context(), "jar", true)
+	_, err := client.Call(t.Context(), c.client(), spec.DropType, spec.DropRequest{Type: "jar", Confirm: true})
 	require.ErrorContains(t, err, "of absent node b")
 	require.NoError(t, c.a.gossip.Forget("b")) // as after 24 hours
 	require.Eventually(t, func() bool { return c.a.admin.Forget(t.Context(), "b") == nil }, patience, poll)
 
-	assert.Equal(t, httpapi.DropDeleting, c.drop(true).State, "no running node has the database")
+	assert.Equal(t, spec.DropDeleting, c.drop(true).State, "no running node has the database")
 	require.Eventually(t, func() bool { return len(c.a.drops.Warnings()) == 1 }, patience, poll)
 	c.restartB(0)
-	require.Eventually(t, func() bool { return c.drop(false).State == httpapi.DropDone }, patience, poll)
+	require.Eventually(t, func() bool { return c.drop(false).State == spec.DropDone }, patience, poll)
 
 	c.restartB(jarShards)
 	had, newEpoch, _ := c.fill(1)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
 )
 
 func TestANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
@@ -31,7 +32,7 @@ func TestANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
 		}
 		assert.Subset(try, texts, []string{"Node a is the leader now.", "Node w has joined.", "Rebalancing is paused."})
 
-		load, err := c.Load(t.Context())
+		load, err := client.Call(t.Context(), c, spec.Load, spec.LoadQuery{})
 		require.NoError(try, err)
 		assert.Len(try, load.Nodes, 2)
 	}, patience, poll)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/sharding"
@@ -52,7 +52,7 @@ func TestOneNode(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, view.Members, 1)
 	assert.True(t, view.Members[0].Leader)
-	assert.Equal(t, httpapi.MemberUp, view.Members[0].State)
+	assert.Equal(t, spec.MemberUp, view.Members[0].State)
 	leader, err := a.admin.Leader(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, a.addr.Transport, leader.Address)

@@ -8,19 +8,19 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )
 
-func (m *member) condition(name string) httpapi.Condition {
+func (m *member) condition(name string) spec.Condition {
 	for _, c := range m.admin.Ready().Conditions {
 		if c.Name == name {
 			return c
 		}
 	}
-	return httpapi.Condition{}
+	return spec.Condition{}
 }
 
 // Without a majority of the voters nobody leads, and a node says so everywhere: it is not ready, it names no leader,

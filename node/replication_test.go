@@ -17,7 +17,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
@@ -78,11 +78,11 @@ func (m *member) put(t *testing.T, id string, bytes int) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, m.tryPut(id, bytes)) }, patience, poll)
 }
 
-func (m *member) awaitStandbys(t *testing.T, count int) (shard httpapi.ShardView) {
+func (m *member) awaitStandbys(t *testing.T, count int) (shard spec.ShardView) {
 	t.Helper()
 	api, ctx := m.api(t), t.Context()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		v, err := api.Shards(ctx, "kv")
+		v, err := client.Call(ctx, api, spec.Shards, spec.TypeQuery{Type: "kv"})
 		require.NoError(t, err)
 		require.Len(t, v.Shards, 1)
 		require.Len(t, v.Shards[0].Standbys, count)
@@ -92,14 +92,14 @@ func (m *member) awaitStandbys(t *testing.T, count int) (shard httpapi.ShardView
 }
 
 // awaitStatus waits for the status of the type, and for one warning that contains each text.
-func (m *member) awaitStatus(t *testing.T, want httpapi.TypeReplicationView, warnings ...string) {
+func (m *member) awaitStatus(t *testing.T, want spec.TypeReplicationView, warnings ...string) {
 	t.Helper()
 	api, ctx := m.api(t), t.Context()
 	want.Type, want.Standby, want.Shards = "kv", 2, 1
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		v, err := api.Replication(ctx)
+		v, err := client.Get(ctx, api, spec.Replication)
 		require.NoError(t, err)
-		assert.Equal(t, []httpapi.TypeReplicationView{want}, v.Types)
+		assert.Equal(t, []spec.TypeReplicationView{want}, v.Types)
 		require.Len(t, v.Warnings, len(warnings))
 		for i, text := range warnings {
 			assert.Contains(t, v.Warnings[i], text)
@@ -139,7 +139,7 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 	for i := range 40 {
 		owner.put(t, fmt.Sprint(i), 100<<10)
 	}
-	owner.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1}, "1 under-replicated shard")
+	owner.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1}, "1 under-replicated shard")
 	assert.Contains(t, scrape(t, owner.addr.HTTP), `drover_shards_under_replicated{type="kv"} 1`)
 	assert.Contains(t, scrape(t, owner.addr.HTTP), `drover_shards_without_standby{type="kv"} 0`)
 
@@ -158,16 +158,22 @@ func TestDrainAndLeaveKeepTheMinimum(t *testing.T) {
 	assert.Equal(t, shard.Standbys[0], shard.Standby)
 	assert.Equal(t, 2, shard.MinReplicas)
 
-	require.NoError(t, owner.api(t).Drain(t.Context(), goes.cfg.Name, true))
+	require.NoError(t, client.Do(t.Context(), owner.api(t), spec.Drain, spec.DrainRequest{
+		Node: sharding.NodeID(goes.cfg.Name), On: true,
+	}))
 	assert.Equal(t, stays.self.Node, owner.awaitStandbys(t, 1).Standby)
 	const why = "would leave kv with 1 host, and its min_replicas is 2"
-	requireProblem(t, owner.api(t).Drain(t.Context(), stays.cfg.Name, true), problem.Conflict, why)
-	requireProblem(t, stays.api(t).Leave(t.Context()), problem.Conflict, why)
+	requireProblem(t, client.Do(t.Context(), owner.api(t), spec.Drain, spec.DrainRequest{
+		Node: sharding.NodeID(stays.cfg.Name), On: true,
+	}), problem.Conflict, why)
+	requireProblem(t, client.Do(t.Context(), stays.api(t), spec.Leave, spec.None{}), problem.Conflict, why)
 	assert.False(t, stays.life.Leaving())
-	require.NoError(t, owner.api(t).Drain(t.Context(), goes.cfg.Name, false))
+	require.NoError(t, client.Do(t.Context(), owner.api(t), spec.Drain, spec.DrainRequest{
+		Node: sharding.NodeID(goes.cfg.Name),
+	}))
 	owner.awaitStandbys(t, 2)
 
-	require.NoError(t, owner.api(t).Leave(t.Context()))
+	require.NoError(t, client.Do(t.Context(), owner.api(t), spec.Leave, spec.None{}))
 	select {
 	case <-owner.done:
 	case <-time.After(patience):
@@ -187,17 +193,17 @@ func TestMinReplicasFromOneNodeOn(t *testing.T) {
 	a.becomesReady(t)
 	a.put(t, "alone", 10)
 	const few = "min_replicas of kv is 2, but the cluster has only had 1 host"
-	a.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1, BelowMinReplicas: 1},
+	a.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1, BelowMinReplicas: 1},
 		few, "under-replicated")
 	require.Eventually(t, func() bool { return a.log.contains(few) }, patience, poll)
 
 	c := f.replicating("b")
 	c.Roles = []string{"compute"} // it has no Raft state, and has to ask the leader
 	b := f.start(c)
-	b.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1}, "under-replicated")
+	b.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1}, "under-replicated")
 	require.NoError(t, f.stop(b))
 	require.Error(t, a.tryPut("blocked", 10))
-	a.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1, Blocked: 1},
+	a.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1, Blocked: 1},
 		"node a rejects writes to 1 shard", "under-replicated")
 	ready := a.admin.Ready()
 	assert.True(t, ready.Ready)
@@ -205,16 +211,20 @@ func TestMinReplicasFromOneNodeOn(t *testing.T) {
 	assert.Contains(t, scrape(t, a.addr.HTTP), `drover_shards_blocked{type="kv"} 1`)
 
 	api, name := a.api(t), "type.kv.min_replicas"
-	requireProblem(t, api.Set(t.Context(), name, "4"), problem.BadRequest, "from 1 to 3")
-	requireProblem(t, api.Set(t.Context(), "type.nope.min_replicas", "1"), problem.UnknownType, "nope")
-	require.NoError(t, api.Set(t.Context(), name, "1"))
-	settings, err := api.Settings(t.Context())
+	requireProblem(t, client.Do(t.Context(), api, spec.Set, spec.SetRequest{
+		Name: name, Value: "4",
+	}), problem.BadRequest, "from 1 to 3")
+	requireProblem(t, client.Do(t.Context(), api, spec.Set, spec.SetRequest{
+		Name: "type.nope.min_replicas", Value: "1",
+	}), problem.UnknownType, "nope")
+	require.NoError(t, client.Do(t.Context(), api, spec.Set, spec.SetRequest{Name: name, Value: "1"}))
+	settings, err := client.Get(t.Context(), api, spec.Settings)
 	require.NoError(t, err)
 	assert.Contains(t, settings.Settings,
-		httpapi.SettingView{Name: name, Value: "1", Drift: []httpapi.FiledView{{Node: "a", Value: "2"}}})
+		spec.SettingView{Name: name, Value: "1", Drift: []spec.FiledView{{Node: "a", Value: "2"}}})
 	a.put(t, "unblocked", 10)
 	const drift = "min_replicas of kv is 1 in the cluster, but the file says 2 on node a"
-	a.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 1, UnderReplicated: 1}, drift, "under-replicated")
+	a.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 1, UnderReplicated: 1}, drift, "under-replicated")
 	require.Eventually(t, func() bool { return a.log.contains(drift) }, patience, poll)
 	a.awaitEvent(t, events.SettingsChanged, "Type kv now has min_replicas = 1")
 }
@@ -237,16 +247,16 @@ func flipBit(t *testing.T, c *Config) {
 	require.NoError(t, os.WriteFile(path, largest, 0o600))
 }
 
-func (m *member) scrubs(t *testing.T, of *member) (health httpapi.NodeHealthView) {
+func (m *member) scrubs(t *testing.T, of *member) (health spec.NodeHealthView) {
 	t.Helper()
 	api, ctx := m.api(t), t.Context()
-	started, err := api.Scrub(ctx, of.cfg.Name)
+	started, err := client.Call(ctx, api, spec.Scrub, spec.NodeRequest{Node: sharding.NodeID(of.cfg.Name)})
 	require.NoError(t, err)
 	require.Len(t, started.Nodes, 1)
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		v, err := api.Replication(ctx)
+		v, err := client.Get(ctx, api, spec.Replication)
 		require.NoError(t, err)
-		i := slices.IndexFunc(v.Nodes, func(n httpapi.NodeHealthView) bool { return n.Node == of.self.Node })
+		i := slices.IndexFunc(v.Nodes, func(n spec.NodeHealthView) bool { return n.Node == of.self.Node })
 		require.GreaterOrEqual(t, i, 0)
 		require.False(t, v.Nodes[i].Scrub.Running)
 		health = v.Nodes[i]
@@ -271,7 +281,7 @@ func TestScrubRepairsACorruptReplica(t *testing.T) {
 				owner.put(t, fmt.Sprint(i), 10<<10)
 			}
 			assert.Zero(t, owner.scrubs(t, victim).Found)
-			_, err := owner.api(t).Scrub(t.Context(), "zoe")
+			_, err := client.Call(t.Context(), owner.api(t), spec.Scrub, spec.NodeRequest{Node: "zoe"})
 			requireProblem(t, err, problem.UnknownNode, "zoe")
 
 			require.NoError(t, f.stop(victim))
@@ -287,7 +297,7 @@ func TestScrubRepairsACorruptReplica(t *testing.T) {
 			assert.EqualValues(t, 1, owner.scrubs(t, victim).Found)
 			assert.Contains(t, scrape(t, victim.addr.HTTP), "drover_corruptions_total 1")
 			owner.awaitEvent(t, tc.kind, tc.text)
-			owner.awaitStatus(t, httpapi.TypeReplicationView{MinReplicas: 2})
+			owner.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2})
 			after := owner.scrubs(t, victim)
 			assert.Zero(t, after.Corrupt)
 			assert.EqualValues(t, 1, after.Found)

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
@@ -200,7 +200,7 @@ func TestMessagesOfANodeThatHasLeft(t *testing.T) {
 		assert.Eventually(t, func() bool {
 			v, err := m.admin.Members(t.Context())
 			left := v.Members[1]
-			return assert.NoError(t, err) && left.State == httpapi.MemberLeft && left.Messages != nil &&
+			return assert.NoError(t, err) && left.State == spec.MemberLeft && left.Messages != nil &&
 				*left.Messages == 1
 		}, patience, poll, m.cfg.Name)
 	}
@@ -335,9 +335,9 @@ func TestRouteesOfPrograms(t *testing.T) {
 	a.routing.Named = append(a.routing.Named, routing.Router{Config: all, Router: opened})
 	reply, err := a.admin.AskRouter(t.Context(), "all", []byte("\x01{\"N\":1}"))
 	require.NoError(t, err)
-	var v httpapi.AnswersView
+	var v spec.AnswersView
 	require.NoError(t, json.Unmarshal(reply[1:], &v))
-	assert.Equal(t, []httpapi.AnswerView{{Node: "a", Answer: "a"}}, v.Answers)
+	assert.Equal(t, []spec.AnswerView{{Node: "a", Answer: "a"}}, v.Answers)
 	require.Len(t, v.Failed, 1)
 	assert.Equal(t, problem.NoRoutee.Type(), v.Failed[0].Type)
 	assert.Equal(t, sharding.NodeID("b"), v.Failed[0].Node)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
@@ -24,7 +25,7 @@ func TestShadowPromoteRollback(t *testing.T) {
 	for s := range sharding.ShardID(numShards / 2) {
 		third.add(t, accountOn(s), 1)
 	}
-	view := func(m *member) httpapi.StrategyView {
+	view := func(m *member) spec.StrategyView {
 		v, err := m.admin.Strategies(t.Context())
 		require.NoError(t, err)
 		require.Len(t, v.Strategies, 1)
@@ -59,12 +60,12 @@ func TestShadowPromoteRollback(t *testing.T) {
 	require.NotNil(t, shadowed.Shadow)
 	d, err := digest.Parse(shadowed.Shadow.Digest)
 	require.NoError(t, err)
-	var seen *httpapi.ShadowView
+	var seen *spec.ShadowView
 	require.Eventually(t, func() bool {
 		seen = view(follower).Shadow
 		return seen != nil && seen.Compared > 1
 	}, patience, poll)
-	assert.Equal(t, httpapi.ShadowRunning, seen.State)
+	assert.Equal(t, spec.ShadowRunning, seen.State)
 	assert.Equal(t, "mine.wasm", seen.Source)
 	assert.Equal(t, fuel, seen.Fuel.Limit)
 	assert.NotNil(t, seen.Since)
@@ -127,7 +128,7 @@ func TestShadowPromoteRollback(t *testing.T) {
 	assert.False(t, strings.Contains(ended.Digest, hex))
 }
 
-func second(_ httpapi.StrategyView, err error) error { return err }
+func second(_ spec.StrategyView, err error) error { return err }
 
 // A shadow outlives its leader. The next one has it ready, and compares anew.
 func TestShadowOutlivesTheLeader(t *testing.T) {

@@ -3,12 +3,12 @@ package node
 import (
 	"context"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
 // listShards gives the shards of a type as a node shows them, all at once.
-func listShards(ctx context.Context, n *Node, t sharding.TypeName) (httpapi.ShardsView, error) {
+func listShards(ctx context.Context, n *Node, t sharding.TypeName) (spec.ShardsView, error) {
 	v, err := n.admin.Shards(ctx, t)
 	if err != nil {
 		return v, err

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -58,14 +58,14 @@ func TestStrangersInGossip(t *testing.T) {
 	assert.False(t, a.log.contains("127.0.0.1:1 "), "a server is sought where a stranger says")
 	assert.False(t, a.log.contains("could not be changed"))
 	// Nor are they up: no coordinator has registered them.
-	want := map[string]httpapi.MemberState{"a": httpapi.MemberUp, "b": httpapi.MemberUp, "c": httpapi.MemberUp,
-		"s1": httpapi.MemberJoining, "s2": httpapi.MemberJoining, "s3": httpapi.MemberJoining}
+	want := map[string]spec.MemberState{"a": spec.MemberUp, "b": spec.MemberUp, "c": spec.MemberUp,
+		"s1": spec.MemberJoining, "s2": spec.MemberJoining, "s3": spec.MemberJoining}
 	require.Eventually(t, func() bool { // on a busy machine gossip takes one for failed now and then
 		view, err := a.admin.Members(t.Context())
-		states := map[string]httpapi.MemberState{}
+		states := map[string]spec.MemberState{}
 		for _, m := range view.Members {
 			states[string(m.Name)] = m.State
-			assert.False(t, want[string(m.Name)] == httpapi.MemberJoining && m.State == httpapi.MemberUp, m.Name)
+			assert.False(t, want[string(m.Name)] == spec.MemberJoining && m.State == spec.MemberUp, m.Name)
 		}
 		return err == nil && maps.Equal(want, states)
 	}, patience, poll)

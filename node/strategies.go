@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -48,7 +48,7 @@ func (n *Node) openStrategies(ctx context.Context, s *startup) error {
 		Recorder:    n.records,
 		BuiltinName: n.opts.builtinName,
 		ReleaseFile: n.dir.Path(builtinsFile),
-		Patience:    httpapi.SwapTimeout,
+		Patience:    spec.SwapTimeout,
 		Count:       n.metrics.CountFileChange,
 		Logger:      n.log,
 	})

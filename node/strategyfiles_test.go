@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -49,9 +49,9 @@ func (f *fleet) filed(name string, wasm []byte) (*Config, string) {
 }
 
 // view gives the ledger's strategy, as a node tells it.
-func (m *member) view(t *testing.T) httpapi.StrategyView {
+func (m *member) view(t *testing.T) spec.StrategyView {
 	t.Helper()
-	var v httpapi.StrategiesView
+	var v spec.StrategiesView
 	require.Eventually(t, func() bool {
 		var err error
 		v, err = m.admin.Strategies(t.Context())
@@ -60,9 +60,9 @@ func (m *member) view(t *testing.T) httpapi.StrategyView {
 	return v.Strategies[0]
 }
 
-func (m *member) awaitDigest(t *testing.T, digest string) httpapi.StrategyView {
+func (m *member) awaitDigest(t *testing.T, digest string) spec.StrategyView {
 	t.Helper()
-	var v httpapi.StrategyView
+	var v spec.StrategyView
 	require.Eventually(t, func() bool {
 		v = m.view(t)
 		return v.Digest == digest
@@ -76,7 +76,7 @@ func (m *member) awaitLog(t *testing.T, text string) {
 	require.Eventually(t, said, patience, poll, "%s does not say %q", m.cfg.Name, text)
 }
 
-func drifting(v httpapi.StrategyView) (out []string) {
+func drifting(v spec.StrategyView) (out []string) {
 	for _, d := range v.Drift {
 		out = append(out, fmt.Sprint(d.Node, " ", d.Differs))
 	}
@@ -338,7 +338,7 @@ func TestWhatWasTakenBackStaysOut(t *testing.T) {
 			all[0].add(t, accountOn(shard), 1)
 			shard++
 		}
-		return all[0].view(t).State == httpapi.StrategyReverted
+		return all[0].view(t).State == spec.StrategyReverted
 	}, patience, poll)
 	put(t, paths[1], bad)
 	require.Eventually(t, func() bool { return all[1].changes(t, swap.FileRefused) == 1 }, patience, poll)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -33,7 +34,7 @@ func TestNoModuleIsNeededAfterARollbackToNothing(t *testing.T) {
 	a.add(t, accountOn(3), 1)
 	require.Eventually(t, func() bool {
 		v, err := a.admin.Strategies(t.Context())
-		return err == nil && len(v.Strategies) == 1 && v.Strategies[0].State == httpapi.StrategyReverted
+		return err == nil && len(v.Strategies) == 1 && v.Strategies[0].State == spec.StrategyReverted
 	}, patience, poll)
 	// Why it failed is told after the rollback too, by verdict and text.
 	v, err := a.admin.Strategies(t.Context())
@@ -82,20 +83,20 @@ func TestModuleThatComesLate(t *testing.T) {
 	a := f.start(c)
 	f.settled()
 	a.add(t, accountOn(3), 1)
-	is := func(state httpapi.StrategyState) func() bool {
+	is := func(state spec.StrategyState) func() bool {
 		return func() bool {
 			v, err := a.admin.Strategies(t.Context())
 			return err == nil && len(v.Strategies) == 1 &&
 				v.Strategies[0].State == state && v.Strategies[0].Digest == c.Types[0].Strategy
 		}
 	}
-	require.Eventually(t, is(httpapi.StrategyMissing), patience, poll)
+	require.Eventually(t, is(spec.StrategyMissing), patience, poll)
 	e, err := a.admin.Explain(t.Context(), "ledger", 3)
 	require.NoError(t, err)
 	assert.Equal(t, "missing", e.Verdict)
 	_, err = a.modules.Put(wasm)
 	require.NoError(t, err)
-	require.Eventually(t, is(httpapi.StrategyActive), patience, poll)
+	require.Eventually(t, is(spec.StrategyActive), patience, poll)
 	a.add(t, accountOn(4), 1)
 	e, err = a.admin.Explain(t.Context(), "ledger", 4)
 	require.NoError(t, err)

@@ -20,6 +20,8 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/base/tracing/tracingtest"
 	"github.com/droverhq/drover/internal/config"
@@ -187,7 +189,7 @@ func TestTraceAcrossThreeNodes(t *testing.T) {
 		return replicated("order") && replicated("stock") && a.data.Activated() && b.data.Activated() &&
 			c.data.Activated()
 	}, patience, poll)
-	_, err := a.api(t).MoveShard(t.Context(), "stock", 0, "c")
+	_, err := client.Call(t.Context(), a.api(t), spec.MoveShard, spec.PlaceRequest{Type: "stock", Shard: 0, Node: "c"})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(f.all(), func(m *member) bool {

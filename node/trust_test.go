@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/modules"
@@ -111,7 +112,7 @@ func TestPinBindsPromoteAndRollback(t *testing.T) {
 	v := a.view(t)
 	assert.Equal(t, sumText(two), v.Digest)
 	if assert.NotNil(t, v.Shadow) {
-		assert.Equal(t, httpapi.ShadowMissing, v.Shadow.State, "a shadow that is forbidden does not run")
+		assert.Equal(t, spec.ShadowMissing, v.Shadow.State, "a shadow that is forbidden does not run")
 	}
 }
 
@@ -128,13 +129,13 @@ func TestLeaderThatMayNotRunTheStrategy(t *testing.T) {
 	a.add(t, accountOn(0), 1)
 	require.NoError(t, a.Reload(again(a, func(c *Config) { c.Types[0].Digest = sumText(two) })))
 	a.awaitLog(t, "event=strategy_forbidden")
-	assert.Equal(t, httpapi.StrategyMissing, a.view(t).State)
+	assert.Equal(t, spec.StrategyMissing, a.view(t).State)
 	a.add(t, accountOn(1), 1)
 	e, err := a.admin.Explain(t.Context(), "ledger", 1)
 	require.NoError(t, err)
 	assert.Equal(t, "missing", e.Verdict)
 	require.NoError(t, a.Reload(a.cfg))
-	require.Eventually(t, func() bool { return a.view(t).State == httpapi.StrategyActive }, patience, poll)
+	require.Eventually(t, func() bool { return a.view(t).State == spec.StrategyActive }, patience, poll)
 	a.add(t, accountOn(2), 1)
 	e, err = a.admin.Explain(t.Context(), "ledger", 2)
 	require.NoError(t, err)
@@ -171,7 +172,7 @@ func TestSignaturesAreEnforced(t *testing.T) {
 	f.settled()
 	a, b := f.all()[0], f.all()[1]
 	a.awaitDigest(t, sumText(one))
-	require.Eventually(t, func() bool { return a.view(t).State == httpapi.StrategyActive }, patience, poll)
+	require.Eventually(t, func() bool { return a.view(t).State == spec.StrategyActive }, patience, poll)
 
 	send := func(wasm []byte, by ...trust.Signature) error {
 		_, err := b.admin.Swap(t.Context(), httpapi.SwapRequest{Type: "ledger", Module: wasm, Signatures: by})
@@ -221,7 +222,7 @@ func TestSignaturesAreEnforced(t *testing.T) {
 	require.Eventually(t, func() bool { return len(a.modules.Signatures(sha256.Sum256(three))) == 2 }, patience, poll)
 	require.NoError(t, a.Reload(again(a, func(c *Config) { c.Types[0].SigningKeys = []string{nextPublic} })))
 	a.awaitLog(t, "keys=type.ledger.signing_keys")
-	assert.Equal(t, httpapi.StrategyActive, a.view(t).State)
+	assert.Equal(t, spec.StrategyActive, a.view(t).State)
 	old := digest.Of(one)
 	_, err = a.admin.Swap(t.Context(), httpapi.SwapRequest{Type: "ledger", Digest: &old})
 	untrusted(t, err, "no valid signature")

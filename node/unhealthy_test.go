@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/net/transport"
 )
 
@@ -26,7 +26,7 @@ func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 	c.Sharding.LeaseTTL = 8 * time.Second // the fault is detected first, even on a busy machine
 	leader, cut, witness := f.start(c), worker("b"), worker("c")
 	f.settled()
-	shows := func(state httpapi.MemberState, unhealthy bool) func() bool {
+	shows := func(state spec.MemberState, unhealthy bool) func() bool {
 		return func() bool {
 			const series = `drover_member_unhealthy{cause="partition",node="b",type=""} 1`
 			v, err := witness.admin.Members(t.Context())
@@ -42,11 +42,11 @@ func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 
 	leader.faults.Partition(transport.Where{Peer: cut.self.Node})
 	cut.faults.Partition(transport.Where{Peer: leader.self.Node})
-	require.Eventually(t, shows(httpapi.MemberJoining, true), patience, poll)
+	require.Eventually(t, shows(spec.MemberJoining, true), patience, poll)
 
 	leader.faults.Heal()
 	cut.faults.Heal()
-	require.Eventually(t, shows(httpapi.MemberUp, false), patience, poll)
+	require.Eventually(t, shows(spec.MemberUp, false), patience, poll)
 }
 
 // The counter covers all peers, and their probes as well as their answers, so a small value proves little.

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/strategies"
 )
@@ -99,7 +100,7 @@ func TestUpgradeKeepsAPinnedBuiltin(t *testing.T) {
 	a.awaitLog(t, "event=strategy_drift")
 	v = a.view(t)
 	assert.Equal(t, old.String(), v.Digest)
-	assert.NotEqual(t, httpapi.StrategyMissing, v.State, "it is allowed without a signature")
+	assert.NotEqual(t, spec.StrategyMissing, v.State, "it is allowed without a signature")
 }
 
 // A file that pins a built-in strategy as the first release built it starts new nodes too.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -122,7 +122,7 @@ func TestWatchFollowsItsEntity(t *testing.T) {
 		defer w.Close()
 		first, err := w.Next()
 		require.NoError(t, err)
-		require.Equal(t, &httpapi.Refusal{Code: "empty", Text: "nothing was added"}, first.Refused)
+		require.Equal(t, &spec.Refusal{Code: "empty", Text: "nothing was added"}, first.Refused)
 		watches = append(watches, w)
 	}
 	assert.Contains(t, scrape(t, a.addr.HTTP), "\ndrover_watches 2\n")
@@ -154,9 +154,11 @@ func TestWatchFollowsItsEntity(t *testing.T) {
 	watches = watches[:2]
 
 	// Without a standby the shard waits for b. The other streams stay open.
-	page, err := a.api(t).ListEntities(ctx, "tally", "", "", 1, true)
+	page, err := client.Call(ctx, a.api(t), spec.ListEntities, spec.ListRequest{
+		Type: "tally", Limit: 1, Partial: true,
+	})
 	require.NoError(t, err)
-	assert.Equal(t, httpapi.EntityListView{IDs: []string{}, Skipped: []sharding.ShardID{0}}, page)
+	assert.Equal(t, spec.EntityListView{IDs: []string{}, Skipped: []sharding.ShardID{0}}, page)
 	f.start(b.cfg)
 	change("the owner's restart")
 }
@@ -165,10 +167,12 @@ func TestWatchFollowsItsEntity(t *testing.T) {
 func (m *member) listAll(t *testing.T, typ, prefix string, limit int, between func()) (ids []string) {
 	t.Helper()
 	for after := ""; ; between() {
-		var page httpapi.EntityListView
+		var page spec.EntityListView
 		require.EventuallyWithT(t, func(c *assert.CollectT) { // a move may take long on a busy machine
 			var err error
-			page, err = m.api(t).ListEntities(t.Context(), typ, prefix, after, limit, false)
+			page, err = client.Call(t.Context(), m.api(t), spec.ListEntities, spec.ListRequest{
+				Type: sharding.TypeName(typ), Prefix: prefix, After: after, Limit: limit,
+			})
 			assert.NoError(c, err)
 		}, patience, poll/10)
 		require.LessOrEqual(t, len(page.IDs)+len(page.EscapedIDs), limit)
@@ -215,7 +219,7 @@ func TestListThroughMoves(t *testing.T) {
 
 	a.addTo(t, "counter", "a/\xff", 1)
 	assert.Equal(t, []string{"a%2F%FF"}, b.listAll(t, "counter", "", 1, func() {}))
-	_, err = a.api(t).ListEntities(t.Context(), "ledger", "", "", 1, false)
+	_, err = client.Call(t.Context(), a.api(t), spec.ListEntities, spec.ListRequest{Type: "ledger", Limit: 1})
 	requireKind(t, problem.NotDurable, err)
 }
 

@@ -14,13 +14,13 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -191,49 +191,66 @@ type rude struct{ *httpapitest.Node }
 
 const escape = "\x1b[2Jx\u009b2J\r\nok\t\x7f"
 
-func (rude) Members(context.Context) (httpapi.MembersView, error) {
-	return httpapi.MembersView{Members: []httpapi.MemberView{{Name: escape, Address: escape, State: escape,
+func (n rude) Register(s *httpapi.Server) {
+	n.Node.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(n.Members))
+	httpapi.Handle(s, spec.Leader, httpapi.NoRequest(n.Leader))
+	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(n.Strategies))
+	httpapi.Handle(s, spec.Routers, httpapi.Local(n.Routers))
+	httpapi.Handle(s, spec.Ready, httpapi.Local(n.Ready))
+	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(n.DeadLetters))
+	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
+		return n.Shards(ctx, r.Type)
+	})
+	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
+		return n.Explain(ctx, r.Type, r.Shard)
+	})
+	httpapi.Handle(s, spec.MoveShard, n.Mover(n.Explain))
+}
+
+func (rude) Members(context.Context) (spec.MembersView, error) {
+	return spec.MembersView{Members: []spec.MemberView{{Name: escape, Address: escape, State: escape,
 		Roles: []string{escape}, Zone: escape, Version: escape}}, Warnings: []string{escape}}, nil
 }
 
-func (rude) Leader(context.Context) (httpapi.LeaderView, error) {
-	return httpapi.LeaderView{Name: escape, Address: escape}, nil
+func (rude) Leader(context.Context) (spec.LeaderView, error) {
+	return spec.LeaderView{Name: escape, Address: escape}, nil
 }
 
-func (rude) Shards(_ context.Context, t sharding.TypeName) (httpapi.ShardsView, error) {
-	return httpapi.ShardsView{Type: escape, NumShards: 1, Shards: []httpapi.ShardView{{Node: escape, State: escape}},
-		Regions: []httpapi.RegionView{{Node: escape}}, Warnings: []string{escape}}, nil
+func (rude) Shards(_ context.Context, t sharding.TypeName) (spec.ShardsView, error) {
+	return spec.ShardsView{Type: escape, NumShards: 1, Shards: []spec.ShardView{{Node: escape, State: escape}},
+		Regions: []spec.RegionView{{Node: escape}}, Warnings: []string{escape}}, nil
 }
 
-func (rude) Explain(context.Context, sharding.TypeName, sharding.ShardID) (httpapi.ExplainView, error) {
-	return httpapi.ExplainView{Type: escape, Node: escape, State: escape, Pinned: escape, Cause: escape, Reason: escape,
+func (rude) Explain(context.Context, sharding.TypeName, sharding.ShardID) (spec.ExplainView, error) {
+	return spec.ExplainView{Type: escape, Node: escape, State: escape, Pinned: escape, Cause: escape, Reason: escape,
 		Digest: escape, Verdict: escape, Record: escape}, nil
 }
 
-var rudeStrategy = httpapi.StrategyView{Type: escape, Name: escape, Source: escape, Digest: escape, State: escape,
-	LastFailure: &httpapi.FailureView{Source: escape, Verdict: escape, Text: escape},
-	Drift:       []httpapi.DriftView{{Node: escape, Source: escape, Digest: escape, Differs: []string{escape}}}}
+var rudeStrategy = spec.StrategyView{Type: escape, Name: escape, Source: escape, Digest: escape, State: escape,
+	LastFailure: &spec.FailureView{Source: escape, Verdict: escape, Text: escape},
+	Drift:       []spec.DriftView{{Node: escape, Source: escape, Digest: escape, Differs: []string{escape}}}}
 
-func (rude) Strategies(context.Context) (httpapi.StrategiesView, error) {
-	return httpapi.StrategiesView{Strategies: []httpapi.StrategyView{rudeStrategy}}, nil
+func (rude) Strategies(context.Context) (spec.StrategiesView, error) {
+	return spec.StrategiesView{Strategies: []spec.StrategyView{rudeStrategy}}, nil
 }
 
-func (rude) Swap(context.Context, httpapi.SwapRequest) (httpapi.SwapView, error) {
-	return httpapi.SwapView{StrategyView: rudeStrategy,
+func (rude) Swap(context.Context, httpapi.SwapRequest) (spec.SwapView, error) {
+	return spec.SwapView{StrategyView: rudeStrategy,
 		Warnings: []problem.Finding{{Rule: escape, Message: escape, Fix: escape}}}, nil
 }
 
-func (rude) Routers() httpapi.RoutersView {
-	return httpapi.RoutersView{Routers: []httpapi.RouterView{{Name: escape, Path: escape, Strategy: escape,
-		Routees: []httpapi.RouteeView{{Node: escape}}}}}
+func (rude) Routers() spec.RoutersView {
+	return spec.RoutersView{Routers: []spec.RouterView{{Name: escape, Path: escape, Strategy: escape,
+		Routees: []spec.RouteeView{{Node: escape}}}}}
 }
 
-func (rude) Ready() httpapi.ReadyView {
-	return httpapi.ReadyView{Ready: true, Warnings: []string{escape}}
+func (rude) Ready() spec.ReadyView {
+	return spec.ReadyView{Ready: true, Warnings: []string{escape}}
 }
 
-func (rude) DeadLetters() httpapi.DeadLettersView {
-	return httpapi.DeadLettersView{Letters: []httpapi.DeadLetterView{{Time: escape, Path: escape, From: escape,
+func (rude) DeadLetters() spec.DeadLettersView {
+	return spec.DeadLettersView{Letters: []spec.DeadLetterView{{Time: escape, Path: escape, From: escape,
 		Reason: escape}, {Time: escape, Entity: escape}}}
 }
 
@@ -297,17 +314,22 @@ func TestDrainWaits(t *testing.T) {
 // it does not tell.
 type busy struct {
 	*httpapitest.Node
-	state httpapi.MemberState
+	state spec.MemberState
 	left  []int
 }
 
-func (b *busy) Members(context.Context) (httpapi.MembersView, error) {
-	m := httpapi.MemberView{Name: "b", State: b.state}
+func (b *busy) Register(s *httpapi.Server) {
+	b.Node.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(b.Members))
+}
+
+func (b *busy) Members(context.Context) (spec.MembersView, error) {
+	m := spec.MemberView{Name: "b", State: b.state}
 	if n := uint64(b.left[0]); b.left[0] >= 0 {
 		m.Messages = &n
 	}
 	b.left = b.left[min(1, len(b.left)-1):]
-	return httpapi.MembersView{Members: []httpapi.MemberView{m}}, nil
+	return spec.MembersView{Members: []spec.MemberView{m}}, nil
 }
 
 // A node that has given all its shards away may still have messages of routers, which end with it: --wait waits for
@@ -318,15 +340,15 @@ func TestDrainWaitsForRoutees(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		want  string
-		state httpapi.MemberState
+		state spec.MemberState
 		left  []int
 	}{
-		{"b has no shards and no messages\n", httpapi.MemberDraining, []int{-1, 3, 0, 9}},
-		{"drover: b still holds 3 messages after ", httpapi.MemberDraining, []int{3}},
-		{"drover: b did not report what it still holds ", httpapi.MemberDraining, []int{3, -1}},
+		{"b has no shards and no messages\n", spec.MemberDraining, []int{-1, 3, 0, 9}},
+		{"drover: b still holds 3 messages after ", spec.MemberDraining, []int{3}},
+		{"drover: b did not report what it still holds ", spec.MemberDraining, []int{3, -1}},
 		// One that says goodbye before its routees are done is waited for, too, until it answers no more.
-		{"drover: b still holds 3 messages after ", httpapi.MemberLeft, []int{3}},
-		{"b has no shards and no messages\n", httpapi.MemberLeft, []int{3, -1}},
+		{"drover: b still holds 3 messages after ", spec.MemberLeft, []int{3}},
+		{"b has no shards and no messages\n", spec.MemberLeft, []int{3, -1}},
 	} {
 		server := httptest.NewServer(httpapi.New(config.Default().HTTP, &busy{&httpapitest.Node{}, tc.state, tc.left},
 			"v1", slog.New(slog.DiscardHandler)))
@@ -340,7 +362,7 @@ func TestDrainWaitsForRoutees(t *testing.T) {
 
 func TestExplanationOfAShardWithoutAHome(t *testing.T) {
 	var b bytes.Buffer
-	require.NoError(t, printExplanation(&b, httpapi.ExplainView{Type: "counter", Shard: 3, State: "unassigned",
+	require.NoError(t, printExplanation(&b, spec.ExplainView{Type: "counter", Shard: 3, State: "unassigned",
 		Pinned: "b"}))
 	assert.Equal(t, "counter 3: without an owner (unassigned), epoch 0\n  pinned to  b\n", b.String())
 }
@@ -350,7 +372,7 @@ func TestExplainedCause(t *testing.T) {
 	for cause, want := range map[protocol.Cause]string{protocol.CauseContact: "contact: it received a message and " +
 		"had no owner", protocol.CauseRebalance: "rebalance"} {
 		var b strings.Builder
-		require.NoError(t, printExplanation(&b, httpapi.ExplainView{Type: "counter", Node: "a", State: "homed",
+		require.NoError(t, printExplanation(&b, spec.ExplainView{Type: "counter", Node: "a", State: "homed",
 			Cause: cause}))
 		require.Regexp(t, `(?m)^  cause +`+want+`$`, b.String())
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
@@ -51,7 +51,7 @@ func newMembersCommand() *cobra.Command {
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Members(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Members)
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func newMembersCommand() *cobra.Command {
 	})
 }
 
-func printConditions(w io.Writer, members []httpapi.MemberView) error {
+func printConditions(w io.Writer, members []spec.MemberView) error {
 	for _, m := range members {
 		for _, c := range m.Conditions {
 			if _, err := fmt.Fprintln(w, client.Printable(c.Describe(m.Name))); err != nil {
@@ -106,7 +106,7 @@ func newLeaderCommand() *cobra.Command {
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Leader(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Leader)
 		if err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ next message arrives. "?" means that a node did not report in time.`,
 		if len(args) == 1 {
 			typ = args[0]
 		}
-		v, err := c.Shards(cmd.Context(), typ)
+		v, err := client.Call(cmd.Context(), c, spec.Shards, spec.TypeQuery{Type: sharding.TypeName(typ)})
 		answer, refused := errors.AsType[*client.Error](err)
 		switch {
 		case typ == "" && refused && answer.Kind() == problem.BadRequest && len(answer.Known) > 0:
@@ -175,7 +175,7 @@ func known(n *int) string {
 // standbyCounts says how many standbys each node has.
 type standbyCounts map[sharding.NodeID]int
 
-func countStandbys(v httpapi.ShardsView) standbyCounts {
+func countStandbys(v spec.ShardsView) standbyCounts {
 	counts := standbyCounts{}
 	for _, s := range v.Shards {
 		for _, node := range standbysOf(s.Standby, s.Standbys) {
@@ -209,7 +209,7 @@ func (c standbyCounts) cell(text string) string {
 	return command.OrDash(text)
 }
 
-func listShards(w io.Writer, v httpapi.ShardsView) error {
+func listShards(w io.Writer, v spec.ShardsView) error {
 	standbys := countStandbys(v)
 	return command.Table(w, func(row func(...string)) {
 		row("SHARD", "NODE", "STATE", "EPOCH", "ENTITIES", standbys.cell("STANDBY"))
@@ -221,7 +221,7 @@ func listShards(w io.Writer, v httpapi.ShardsView) error {
 }
 
 // drawShards draws one bar a node.
-func drawShards(w io.Writer, v httpapi.ShardsView) error {
+func drawShards(w io.Writer, v spec.ShardsView) error {
 	states := map[string]int{}
 	for _, s := range v.Shards {
 		states[s.State]++
@@ -238,11 +238,11 @@ func drawShards(w io.Writer, v httpapi.ShardsView) error {
 	fmt.Fprintf(w, "%s: %s: %s; revision %s\n", client.Printable(string(v.Type)),
 		command.Counted(int(v.NumShards), "shard"), strings.Join(parts, ", "), v.Revision)
 
-	hosts := slices.DeleteFunc(slices.Clone(v.Regions), func(r httpapi.RegionView) bool { return r.Proxy })
+	hosts := slices.DeleteFunc(slices.Clone(v.Regions), func(r spec.RegionView) bool { return r.Proxy })
 	if len(hosts) == 0 {
 		return nil
 	}
-	most := slices.MaxFunc(hosts, func(a, b httpapi.RegionView) int { return cmp.Compare(a.Shards, b.Shards) }).Shards
+	most := slices.MaxFunc(hosts, func(a, b spec.RegionView) int { return cmp.Compare(a.Shards, b.Shards) }).Shards
 	fmt.Fprintln(w)
 	standbys := countStandbys(v)
 	return command.Table(w, func(row func(...string)) {
@@ -263,7 +263,7 @@ contains only the messages that the node at --address discarded.`,
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.DeadLetters(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.DeadLetters)
 		if err != nil {
 			return err
 		}
@@ -326,11 +326,13 @@ transfer makes progress.`,
 		var err error
 		switch {
 		case *typ != "":
-			err = c.DrainType(cmd.Context(), node, *typ, !*undo)
+			err = client.Do(cmd.Context(), c, spec.Drain, spec.DrainRequest{
+				Node: sharding.NodeID(node), Type: new(sharding.TypeName(*typ)), On: !*undo,
+			})
 		case cmd.Flags().Changed("type"): // such as an unset variable, which must not drain everything
 			err = command.UsageError(errors.New("--type is empty"), "name a type, or omit it to drain the whole node")
 		default:
-			err = c.Drain(cmd.Context(), node, !*undo)
+			err = client.Do(cmd.Context(), c, spec.Drain, spec.DrainRequest{Node: sharding.NodeID(node), On: !*undo})
 		}
 		if err == nil && *wait > 0 {
 			err = waitDrained(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), node, *typ, *wait)
@@ -340,7 +342,7 @@ transfer makes progress.`,
 		}
 		err = done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+drainResult(*typ, *undo, *wait > 0))
 		if err == nil && *undo && *typ == "" && !*asJSON { // drains of single types go on
-			if v, unknown := c.Members(cmd.Context()); unknown == nil {
+			if v, unknown := client.Get(cmd.Context(), c, spec.Members); unknown == nil {
 				err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
 			}
 		}
@@ -361,7 +363,7 @@ func drainResult(typ string, undone, waited bool) string {
 }
 
 // tellTypeDrains lists the drains of single types, which a member's state does not show.
-func tellTypeDrains(w io.Writer, members []httpapi.MemberView) (err error) {
+func tellTypeDrains(w io.Writer, members []spec.MemberView) (err error) {
 	for _, m := range members {
 		for _, d := range m.DrainingTypes {
 			_, failed := fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s is draining %s: %s and %s left", m.Name,
@@ -406,7 +408,7 @@ closed its HTTP port.`,
 	wait := cmd.Flags().Bool("wait", false, "wait for the node to shut down, and show progress on a terminal")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if err := c.Leave(cmd.Context()); err != nil {
+		if err := client.Do(cmd.Context(), c, spec.Leave, spec.None{}); err != nil {
 			return err
 		}
 		if !*wait {
@@ -428,7 +430,9 @@ func newForgetCommand() *cobra.Command {
 	command.CompleteArgs(cmd, -1, command.CompleteNodes)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := c.Forget(cmd.Context(), args[0]); err != nil {
+		if err := client.Do(cmd.Context(), c, spec.Forget, spec.NodeRequest{
+			Node: sharding.NodeID(args[0]),
+		}); err != nil {
 			return err
 		}
 		return done(cmd, *asJSON, args[0]+" is forgotten")
@@ -444,14 +448,15 @@ func newPauseCommand(on bool) *cobra.Command {
 Shards without an owner are still allocated. Drains, shutdowns, pins and "drover shard move" still
 move shards.`,
 	}
+	op := spec.Pause
 	text := "rebalancing is paused: no strategy moves a shard; allocations, drains, pins and manual moves continue"
 	if !on {
 		cmd = &cobra.Command{Use: "resume", Short: "Resume rebalancing"}
-		text = "rebalancing has resumed"
+		text, op = "rebalancing has resumed", spec.Resume
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if err := c.Pause(cmd.Context(), on); err != nil {
+		if err := client.Do(cmd.Context(), c, op, spec.None{}); err != nil {
 			return err
 		}
 		return done(cmd, *asJSON, text)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 )
 
@@ -18,7 +19,7 @@ func TestEventsGoOnWhereTheStreamEnded(t *testing.T) {
 	api := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
 	asked := make(chan string, 2)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if asked <- r.Header.Get(httpapi.LastEventHeader); len(asked) == 2 {
+		if asked <- r.Header.Get(spec.LastEventHeader); len(asked) == 2 {
 			http.NotFound(w, r) // this does not pass, so the command ends
 			return
 		}

@@ -13,27 +13,33 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 )
 
 // typeDrainer is a cluster in which b keeps shards of other types, and lists the next drains each time it is asked.
 type typeDrainer struct {
 	*httpapitest.Node
-	drains [][]httpapi.TypeDrainView
+	drains [][]spec.TypeDrainView
 	asked  atomic.Int64
 }
 
-func (d *typeDrainer) Members(context.Context) (httpapi.MembersView, error) {
+func (d *typeDrainer) Register(s *httpapi.Server) {
+	d.Node.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(d.Members))
+}
+
+func (d *typeDrainer) Members(context.Context) (spec.MembersView, error) {
 	drains := d.drains[min(int(d.asked.Add(1)), len(d.drains))-1]
-	b := httpapi.MemberView{Name: "b", State: httpapi.MemberUp, Shards: 9, DrainingTypes: drains}
-	return httpapi.MembersView{Members: []httpapi.MemberView{b}}, nil
+	b := spec.MemberView{Name: "b", State: spec.MemberUp, Shards: 9, DrainingTypes: drains}
+	return spec.MembersView{Members: []spec.MemberView{b}}, nil
 }
 
 // --wait follows the shards and standbys of its type alone, and does not take a canceled drain for a complete one.
 func TestDrainOfAType(t *testing.T) {
-	type drains = []httpapi.TypeDrainView
-	other := httpapi.TypeDrainView{Type: "cart", Shards: 1}
-	standby := httpapi.TypeDrainView{Type: "counter", Standbys: 1}
+	type drains = []spec.TypeDrainView
+	other := spec.TypeDrainView{Type: "cart", Shards: 1}
+	standby := spec.TypeDrainView{Type: "counter", Standbys: 1}
 	const wait = "cluster drain b --type counter --wait 1m"
 	for _, tc := range []struct {
 		line, want string

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -66,11 +66,11 @@ func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, 
 
 // look asks once what the node still holds, and shows it.
 func (d *draining) look(ctx context.Context) (empty bool, err error) {
-	v, err := d.client.Members(ctx)
+	v, err := client.Get(ctx, d.client, spec.Members)
 	if err != nil {
 		return false, err
 	}
-	i := slices.IndexFunc(v.Members, func(m httpapi.MemberView) bool { return m.Name == d.node })
+	i := slices.IndexFunc(v.Members, func(m spec.MemberView) bool { return m.Name == d.node })
 	if i < 0 {
 		return true, nil
 	}
@@ -101,7 +101,7 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 		d.drawShards(t, m.Shards)
 	case held > 0:
 		d.drawStandbys(t, held)
-	case m.State == httpapi.MemberFailed || m.State == httpapi.MemberLeft && m.Messages == nil:
+	case m.State == spec.MemberFailed || m.State == spec.MemberLeft && m.Messages == nil:
 		return true, nil // its messages have gone with it
 	case m.Messages == nil:
 		d.left = ""
@@ -114,8 +114,8 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 }
 
 // lookAtType is look for the drain of one type.
-func (d *draining) lookAtType(ctx context.Context, drains []httpapi.TypeDrainView) (empty bool, err error) {
-	i := slices.IndexFunc(drains, func(v httpapi.TypeDrainView) bool { return v.Type == d.typ })
+func (d *draining) lookAtType(ctx context.Context, drains []spec.TypeDrainView) (empty bool, err error) {
+	i := slices.IndexFunc(drains, func(v spec.TypeDrainView) bool { return v.Type == d.typ })
 	switch {
 	case i < 0 && d.seen:
 		return false, command.WithHint(fmt.Errorf("the drain of %s ended early: it was canceled, or %s stopped or "+
@@ -136,7 +136,7 @@ func (d *draining) lookAtType(ctx context.Context, drains []httpapi.TypeDrainVie
 		return false, err
 	}
 	t := transferOf(slices.DeleteFunc(slices.Concat(moves, standbys),
-		func(m httpapi.MigrationView) bool { return m.Type != d.typ })...)
+		func(m spec.MigrationView) bool { return m.Type != d.typ })...)
 	if d.copied = t.bytes; held.Shards > 0 {
 		d.drawShards(t, held.Shards)
 	} else {
@@ -163,7 +163,7 @@ func isUnavailable(err error) bool {
 
 // standbysHeld counts the node's in-sync standbys.
 func (d *draining) standbysHeld(ctx context.Context) (count int, err error) {
-	v, err := d.client.Replication(ctx)
+	v, err := client.Get(ctx, d.client, spec.Replication)
 	for _, n := range v.Nodes {
 		if n.Node == d.node {
 			count += n.Standbys
@@ -174,15 +174,15 @@ func (d *draining) standbysHeld(ctx context.Context) (count int, err error) {
 
 // migrationsOff gives the moves away from some nodes, and the migrations that replace a standby on one of them.
 func migrationsOff(ctx context.Context, c *client.Client, nodes ...sharding.NodeID) (
-	moves, standbys []httpapi.MigrationView, err error,
+	moves, standbys []spec.MigrationView, err error,
 ) {
-	v, err := c.Migrations(ctx)
+	v, err := client.Get(ctx, c, spec.Migrations)
 	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.NotFound {
 		return nil, nil, nil // the node runs an older release
 	}
 	there := map[sharding.TypeName]map[sharding.ShardID]bool{}
 	for _, m := range v.Migrations {
-		if m.Purpose == httpapi.PurposeMove {
+		if m.Purpose == spec.PurposeMove {
 			if slices.Contains(nodes, m.From) {
 				moves = append(moves, m)
 			}
@@ -203,7 +203,7 @@ func migrationsOff(ctx context.Context, c *client.Client, nodes ...sharding.Node
 func standbysOn(ctx context.Context, c *client.Client, t sharding.TypeName, nodes []sharding.NodeID) (
 	map[sharding.ShardID]bool, error,
 ) {
-	v, err := c.Shards(ctx, string(t))
+	v, err := client.Call(ctx, c, spec.Shards, spec.TypeQuery{Type: t})
 	there := map[sharding.ShardID]bool{}
 	for _, s := range v.Shards {
 		for _, node := range standbysOf(s.Standby, s.Standbys) {
@@ -218,7 +218,8 @@ func waitLeft(ctx context.Context, c *client.Client, show *command.Progress) err
 	defer show.End()
 	copied, left := false, 0 // state was seen on its way; shards at the last look
 	for rested(ctx, movePoll) {
-		v, err := c.Members(ctx) // a node that is about to end answers with problems, or breaks a connection
+		// A node that is about to end answers with problems, or breaks a connection.
+		v, err := client.Get(ctx, c, spec.Members)
 		switch {
 		case reach.Refused(err) && copied && left > 0:
 			return fmt.Errorf("the node has exited with %s left to hand over: keep its data_dir, and restart it if "+
@@ -233,14 +234,14 @@ func waitLeft(ctx context.Context, c *client.Client, show *command.Progress) err
 		var nodes []sharding.NodeID
 		shards := 0
 		for _, m := range v.Members {
-			if m.State == httpapi.MemberDraining {
+			if m.State == spec.MemberDraining {
 				nodes, shards = append(nodes, m.Name), shards+m.Shards
 			}
 		}
 		left = shards
 		if moves, standbys, err := migrationsOff(ctx, c, nodes...); err == nil {
-			copied = copied || slices.ContainsFunc(moves, func(m httpapi.MigrationView) bool {
-				return m.Phase != httpapi.PhaseSwitching
+			copied = copied || slices.ContainsFunc(moves, func(m spec.MigrationView) bool {
+				return m.Phase != spec.PhaseSwitching
 			})
 			t := transferOf(slices.Concat(moves, standbys)...)
 			show.Draw(t.line(t.bytes, t.total, command.Counted(shards, "shard")+" to hand over"))

@@ -8,9 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/sharding"
 )
 
 const dropPollEvery = 250 * time.Millisecond
@@ -35,17 +36,19 @@ PostgreSQL are deleted by the nodes that have postgres.url, and the command wait
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to wait for the deletion in PostgreSQL")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		v, err := c.DropType(cmd.Context(), args[0], *confirm)
+		v, err := client.Call(cmd.Context(), c, spec.DropType, spec.DropRequest{
+			Type: sharding.TypeName(args[0]), Confirm: *confirm,
+		})
 		if err == nil {
 			v.State, err = awaitDrop(cmd.Context(), c, v, *timeout)
 		}
 		switch {
 		case err != nil:
 			return err
-		case v.State == httpapi.DropRemoved:
+		case v.State == spec.DropRemoved:
 			return command.UsageError(fmt.Errorf("this would delete %s; nothing was changed", describeDrop(v)),
 				"add --confirm to delete it for good")
-		case v.State == httpapi.DropDeleting:
+		case v.State == spec.DropDeleting:
 			return command.WithHint(fmt.Errorf("type %s is dropped, but its rows are still in PostgreSQL", v.Type),
 				"nodes with postgres.url keep deleting them, and log any failure; if no node has that key, set it "+
 					"on one and restart it; run this command again to wait")
@@ -58,14 +61,14 @@ PostgreSQL are deleted by the nodes that have postgres.url, and the command wait
 }
 
 // awaitDrop returns the state of a drop once it is no longer deleting, or after the timeout.
-func awaitDrop(ctx context.Context, c *client.Client, v httpapi.DropView, timeout time.Duration) (string, error) {
-	for deadline := time.Now().Add(timeout); v.State == httpapi.DropDeleting && time.Now().Before(deadline); {
+func awaitDrop(ctx context.Context, c *client.Client, v spec.DropView, timeout time.Duration) (string, error) {
+	for deadline := time.Now().Add(timeout); v.State == spec.DropDeleting && time.Now().Before(deadline); {
 		select {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-time.After(dropPollEvery):
 		}
-		now, err := c.DropType(ctx, string(v.Type), false)
+		now, err := client.Call(ctx, c, spec.DropType, spec.DropRequest{Type: v.Type})
 		if err != nil {
 			return "", command.WithHint(fmt.Errorf("type %s was dropped, but the wait for its rows failed: %w",
 				v.Type, err), "drover cluster members shows a warning until they are deleted")
@@ -75,7 +78,7 @@ func awaitDrop(ctx context.Context, c *client.Client, v httpapi.DropView, timeou
 	return v.State, nil
 }
 
-func describeDrop(v httpapi.DropView) string {
+func describeDrop(v spec.DropView) string {
 	what := fmt.Sprintf("type %s (%s)", v.Type, command.Counted(int(v.Shards), "shard"))
 	switch v.Persistence {
 	case string(config.PersistPostgres):

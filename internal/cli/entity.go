@@ -118,7 +118,7 @@ func printAnswer(cmd *cobra.Command, asJSON bool, timeout time.Duration, f func(
 	}
 	reply, err := f()
 	if p, ok := errors.AsType[*client.Error](err); ok && asJSON && p.Code != "" { // a refusal is an answer too
-		return errors.Join(err, command.WriteJSON(cmd.OutOrStdout(), p.Body))
+		return errors.Join(err, command.WriteJSON(cmd.OutOrStdout(), p.Problem))
 	}
 	if err != nil {
 		return err

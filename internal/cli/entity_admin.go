@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 )
@@ -84,7 +84,7 @@ func (e entityCall) print(v any, lines ...string) error {
 }
 
 // commandFor returns the command line of an operation on an entity.
-func commandFor(op string, n httpapi.EntityName) string {
+func commandFor(op string, n spec.EntityName) string {
 	if n.Shown() != n.ID {
 		op += " --escaped"
 	}
@@ -101,7 +101,9 @@ This works even if the entity's state is unreadable. Requires the admin token.`,
 		Args:    command.Wants("TYPE", "ID"),
 	}
 	return entityCommand(cmd, func(e entityCall) error {
-		v, err := e.client.InspectEntity(e.cmd.Context(), e.typ, e.id)
+		v, err := client.Call(e.cmd.Context(), e.client, spec.InspectEntity, spec.EntityRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id,
+		})
 		if err != nil {
 			return err
 		}
@@ -112,7 +114,7 @@ This works even if the entity's state is unreadable. Requires the admin token.`,
 	})
 }
 
-func printEntity(w io.Writer, v httpapi.EntityView) error {
+func printEntity(w io.Writer, v spec.EntityView) error {
 	var b strings.Builder
 	field := func(name, value string) {
 		if value != "" {
@@ -177,11 +179,11 @@ func timeCell(rfc3339 string) string {
 	return t.Format(time.RFC3339)
 }
 
-func findWork(v httpapi.EntityView, number uint64) (httpapi.WorkView, bool) {
-	if i := slices.IndexFunc(v.Work, func(w httpapi.WorkView) bool { return w.Number == number }); i >= 0 {
+func findWork(v spec.EntityView, number uint64) (spec.WorkView, bool) {
+	if i := slices.IndexFunc(v.Work, func(w spec.WorkView) bool { return w.Number == number }); i >= 0 {
 		return v.Work[i], true
 	}
-	return httpapi.WorkView{}, false
+	return spec.WorkView{}, false
 }
 
 func newRetryCommand() *cobra.Command {
@@ -210,7 +212,9 @@ The command does not wait for the result. Parked work is also retried automatica
 		if err != nil {
 			return err
 		}
-		v, err := c.RetryWork(cmd.Context(), e.typ, e.id, e.work)
+		v, err := client.Call(cmd.Context(), c, spec.RetryWork, spec.RetryRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id, Work: e.work,
+		})
 		if err != nil {
 			return err
 		}
@@ -244,7 +248,9 @@ exit code is 1.`,
 	force := cmd.Flags().Bool("force", false,
 		"fail a Send without consulting its receiver, which may already have applied it")
 	return entityCommand(cmd, func(e entityCall) error {
-		v, err := e.client.SkipWork(e.cmd.Context(), e.typ, e.id, e.work, *force)
+		v, err := client.Call(e.cmd.Context(), e.client, spec.SkipWork, spec.SkipRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id, Work: e.work, Force: *force,
+		})
 		if err != nil {
 			return err
 		}
@@ -281,7 +287,9 @@ undone. The entity's pending Sends and effects still complete, but their replies
 	}
 	accept := cmd.Flags().Bool("accept-data-loss", false, "confirm that the state will be lost permanently")
 	return entityCommand(cmd, func(e entityCall) error {
-		v, err := e.client.InspectEntity(e.cmd.Context(), e.typ, e.id)
+		v, err := client.Call(e.cmd.Context(), e.client, spec.InspectEntity, spec.EntityRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id,
+		})
 		if err != nil {
 			return err
 		}
@@ -294,7 +302,9 @@ undone. The entity's pending Sends and effects still complete, but their replies
 				command.Counted(v.StateBytes, "byte"), name),
 				"check it with "+commandFor("inspect", v.EntityName)+", then add --accept-data-loss")
 		}
-		if v, err = e.client.DeleteEntity(e.cmd.Context(), e.typ, e.id); err != nil {
+		if v, err = client.Call(e.cmd.Context(), e.client, spec.DeleteEntity, spec.DeleteRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id, AcceptDataLoss: true,
+		}); err != nil {
 			return err
 		}
 		if v.Open > 0 {

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/node"
 	"github.com/droverhq/drover/sharding"
@@ -199,13 +199,13 @@ func (j *jobs) awaitStuck(want map[string]string) (numbers map[string]string) {
 		for after, more := "", true; more; more = after != "" {
 			code, out := j.try("entity", "stuck", "--json", "--limit", "2", "--after", after)
 			require.Zero(c, code, out)
-			var v httpapi.StuckView
+			var v spec.StuckView
 			require.NoError(c, json.Unmarshal([]byte(out), &v))
 			for _, e := range v.Entities {
 				got[e.EscapedID] += e.Work[0].Kind
 				numbers[e.EscapedID] = fmt.Sprint(e.Work[0].Number)
-				total := httpapi.StuckTotalView{Type: "job", Work: len(want), Entities: len(want)}
-				require.Equal(c, []httpapi.StuckTotalView{total}, v.Totals)
+				total := spec.StuckTotalView{Type: "job", Work: len(want), Entities: len(want)}
+				require.Equal(c, []spec.StuckTotalView{total}, v.Totals)
 			}
 			after = v.Next
 		}
@@ -255,7 +255,7 @@ func (j *jobs) retryUntil(tries int, retry func()) {
 	j.eventually(func(c *assert.CollectT) {
 		retry()
 		_, out := j.try("entity", "stuck", "--json")
-		var v httpapi.StuckView
+		var v spec.StuckView
 		require.NoError(c, json.Unmarshal([]byte(out), &v))
 		require.NotEmpty(c, v.Entities)
 		for _, e := range v.Entities {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/sharding"
@@ -35,13 +35,15 @@ entity is loaded. An id that a shell or a terminal would misread is printed perc
 		if *limit < 0 {
 			return command.UsageError(fmt.Errorf("--limit is %d: want 0 or more", *limit), "leave it out to list all")
 		}
-		all := httpapi.EntityListView{IDs: []string{}, Next: *after}
+		all := spec.EntityListView{IDs: []string{}, Next: *after}
 		for listed := 0; ; {
 			size := listing.MaxLimit
 			if *limit > 0 {
 				size = min(size, *limit-listed)
 			}
-			page, err := c.ListEntities(cmd.Context(), args[0], *prefix, all.Next, size, *partial)
+			page, err := client.Call(cmd.Context(), c, spec.ListEntities, spec.ListRequest{
+				Type: sharding.TypeName(args[0]), Prefix: *prefix, After: all.Next, Limit: size, Partial: *partial,
+			})
 			if err != nil {
 				return err
 			}
@@ -66,10 +68,10 @@ entity is loaded. An id that a shell or a terminal would misread is printed perc
 	})
 }
 
-func printIDs(to io.Writer, page httpapi.EntityListView) error {
+func printIDs(to io.Writer, page spec.EntityListView) error {
 	out := bufio.NewWriter(to)
 	for _, id := range page.IDs {
-		fmt.Fprintln(out, httpapi.NameOf(id).Shown())
+		fmt.Fprintln(out, spec.NameOf("", id).Shown())
 	}
 	for _, id := range page.EscapedIDs {
 		fmt.Fprintln(out, client.Printable(id))

@@ -11,8 +11,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/entityadmin"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/sharding"
 )
 
 func newStuckCommand() *cobra.Command {
@@ -25,8 +26,8 @@ code 1. Requires the admin token.`,
 		Args: command.Wants("[TYPE]"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
-	limit := cmd.Flags().Int("limit", entityadmin.DefaultLimit,
-		fmt.Sprintf("maximum number of entities to list, from 1 to %d", entityadmin.MaxLimit))
+	limit := cmd.Flags().Int("limit", spec.DefaultStuckLimit,
+		fmt.Sprintf("maximum number of entities to list, from 1 to %d", spec.MaxStuckLimit))
 	after := cmd.Flags().String("after", "", "continue from the `cursor` printed with the previous page")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -34,15 +35,17 @@ code 1. Requires the admin token.`,
 		if err != nil {
 			return err
 		}
-		if *limit < 1 || *limit > entityadmin.MaxLimit {
-			return command.UsageError(fmt.Errorf("--limit is %d: want 1 to %d", *limit, entityadmin.MaxLimit),
+		if *limit < 1 || *limit > spec.MaxStuckLimit {
+			return command.UsageError(fmt.Errorf("--limit is %d: want 1 to %d", *limit, spec.MaxStuckLimit),
 				"list further entities with --after")
 		}
 		if _, err := entityadmin.ParseCursor(*after); err != nil {
 			return command.UsageError(fmt.Errorf("--after is %q: want the cursor of the previous page", *after),
 				"leave it out for the first page")
 		}
-		v, err := c.Stuck(cmd.Context(), typ, *after, *limit)
+		v, err := client.Call(cmd.Context(), c, spec.Stuck, spec.StuckRequest{
+			Type: sharding.TypeName(typ), After: *after, Limit: *limit,
+		})
 		switch {
 		case err != nil:
 		case *asJSON:
@@ -68,7 +71,7 @@ func optionalType(args []string) (string, error) {
 	return args[0], nil
 }
 
-func printStuck(w io.Writer, v httpapi.StuckView, typ string, limit int) error {
+func printStuck(w io.Writer, v spec.StuckView, typ string, limit int) error {
 	if len(v.Totals) == 0 {
 		if len(v.SilentNodes) > 0 {
 			return command.WriteText(w, "no work is stuck on the nodes that replied\n")
@@ -95,7 +98,7 @@ func printStuck(w io.Writer, v httpapi.StuckView, typ string, limit int) error {
 	for _, t := range v.Totals {
 		fmt.Fprintf(&b, "%s: %d stuck in %s\n", t.Type, t.Work, countedEntities(t.Entities))
 	}
-	if slices.ContainsFunc(v.Entities, func(e httpapi.StuckEntityView) bool { return e.Shown() != e.ID }) {
+	if slices.ContainsFunc(v.Entities, func(e spec.StuckEntityView) bool { return e.Shown() != e.ID }) {
 		b.WriteString("an ID with % is percent-encoded: pass it with --escaped\n")
 	}
 	if typ != "" {
@@ -121,7 +124,7 @@ func countedEntities(n int) string {
 }
 
 // warnSilent names what did not reply, and makes the command fail if there is any. JSON output has the names already.
-func warnSilent(cmd *cobra.Command, s httpapi.Silent, asJSON bool) error {
+func warnSilent(cmd *cobra.Command, s spec.Silent, asJSON bool) error {
 	var warnings []string
 	for _, n := range s.SilentNodes {
 		warnings = append(warnings, fmt.Sprintf("the stuck work of node %s is not included: %s", n.Node, n.Reason))
@@ -147,11 +150,13 @@ func retryAll(cmd *cobra.Command, c *client.Client, args []string, asJSON bool) 
 	if err != nil {
 		return err
 	}
-	sum := httpapi.RetriedView{Silent: httpapi.Silent{
-		SilentNodes: []httpapi.SilentNodeView{}, SilentEntities: []httpapi.SilentEntityView{},
+	sum := spec.RetriedView{Silent: spec.Silent{
+		SilentNodes: []spec.SilentNodeView{}, SilentEntities: []spec.SilentEntityView{},
 	}}
 	for more := true; more; more = sum.Next != "" {
-		page, err := c.RetryStuck(cmd.Context(), typ, sum.Next, entityadmin.MaxLimit)
+		page, err := client.Call(cmd.Context(), c, spec.RetryStuck, spec.StuckRequest{
+			Type: sharding.TypeName(typ), After: sum.Next, Limit: spec.MaxStuckLimit,
+		})
 		if err != nil {
 			return err
 		}

@@ -14,9 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -25,6 +22,9 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sdk/go/conformance"
@@ -94,27 +94,42 @@ func (s *shape) String() string {
 // full is a cluster that tells everything that there is to tell.
 type full struct{ *httpapitest.Node }
 
-func (f full) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (httpapi.ExplainView, error) {
+func (f full) Register(s *httpapi.Server) {
+	f.Node.Register(s)
+	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(f.Strategies))
+	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		return f.Promote(ctx, r.Type, r.Expected())
+	})
+	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		return f.Rollback(ctx, r.Type, r.Expected())
+	})
+	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
+		return f.Explain(ctx, r.Type, r.Shard)
+	})
+	httpapi.Handle(s, spec.MoveShard, f.Mover(f.Explain))
+}
+
+func (f full) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (spec.ExplainView, error) {
 	if s == 0 {
-		return httpapi.ExplainView{Node: "a", State: "moving"}, nil
+		return spec.ExplainView{Node: "a", State: "moving"}, nil
 	}
 	if s == 2 { // it waits for its state
 		return f.Node.Explain(ctx, t, s)
 	}
-	return httpapi.ExplainView{Type: t, Shard: s, Node: "a", Epoch: 7, State: "homed", Pinned: "a", Cause: "rebalance",
+	return spec.ExplainView{Type: t, Shard: s, Node: "a", Epoch: 7, State: "homed", Pinned: "a", Cause: "rebalance",
 		Reason: "r", Strategy: "mine.wasm", Digest: "sha256:1", Verdict: "ok", Record: "sha256:2", Pass: 9,
 		LastRebalance: "l", Deferred: "d"}, nil
 }
 
-func (f full) Strategies(ctx context.Context) (httpapi.StrategiesView, error) {
+func (f full) Strategies(ctx context.Context) (spec.StrategiesView, error) {
 	v, err := f.Node.Strategies(ctx)
 	fill(&v.Strategies[0])
 	return v, err
 }
 
-func fill(v *httpapi.StrategyView) {
-	v.LastFailure, v.Previous = &httpapi.FailureView{Digest: "sha256:1", Verdict: "trap"},
-		&httpapi.PreviousView{Digest: "sha256:2"}
+func fill(v *spec.StrategyView) {
+	v.LastFailure, v.Previous = &spec.FailureView{Digest: "sha256:1", Verdict: "trap"},
+		&spec.PreviousView{Digest: "sha256:2"}
 	if v.Shadow != nil {
 		s := *v.Shadow
 		s.LastFailure = v.LastFailure
@@ -122,19 +137,19 @@ func fill(v *httpapi.StrategyView) {
 	}
 }
 
-func (f full) Promote(ctx context.Context, t sharding.TypeName, d *digest.Digest) (httpapi.StrategyView, error) {
+func (f full) Promote(ctx context.Context, t sharding.TypeName, d *digest.Digest) (spec.StrategyView, error) {
 	v, err := f.Node.Promote(ctx, t, d)
 	fill(&v)
 	return v, err
 }
 
-func (f full) Rollback(ctx context.Context, t sharding.TypeName, d *digest.Digest) (httpapi.StrategyView, error) {
+func (f full) Rollback(ctx context.Context, t sharding.TypeName, d *digest.Digest) (spec.StrategyView, error) {
 	v, err := f.Node.Rollback(ctx, t, d)
 	fill(&v)
 	return v, err
 }
 
-func (f full) Swap(ctx context.Context, r httpapi.SwapRequest) (httpapi.SwapView, error) {
+func (f full) Swap(ctx context.Context, r httpapi.SwapRequest) (spec.SwapView, error) {
 	v, err := f.Node.Swap(ctx, r)
 	fill(&v.StrategyView)
 	v.Warnings = []problem.Finding{{Rule: "config-unknown-key"}}

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -34,7 +34,7 @@ copied. The total size and the remaining time are estimates.`,
 			defer stop()
 			return watchMigrations(ctx, cmd, c, *asJSON)
 		}
-		v, err := c.Migrations(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Migrations)
 		if err != nil {
 			return err
 		}
@@ -51,9 +51,9 @@ func watchMigrations(ctx context.Context, cmd *cobra.Command, c *client.Client, 
 	if command.ProgressOf(w).OnTerminal() {
 		between = "\x1b[H\x1b[2J"
 	}
-	var last *httpapi.MigrationsView
+	var last *spec.MigrationsView
 	for more := true; more; more = rested(ctx, time.Second) {
-		v, err := c.Migrations(ctx)
+		v, err := client.Get(ctx, c, spec.Migrations)
 		switch {
 		case err != nil || reflect.DeepEqual(&v, last):
 		case asJSON:
@@ -82,7 +82,7 @@ func rested(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func printMigrations(cmd *cobra.Command, v httpapi.MigrationsView) error {
+func printMigrations(cmd *cobra.Command, v spec.MigrationsView) error {
 	var warnings []string
 	for _, node := range v.Silent {
 		warnings = append(warnings, fmt.Sprintf("node %s did not reply: its migrations are unknown", node))
@@ -90,7 +90,7 @@ func printMigrations(cmd *cobra.Command, v httpapi.MigrationsView) error {
 	return errors.Join(listMigrations(cmd.OutOrStdout(), v.Migrations), tellWarnings(cmd, warnings))
 }
 
-func listMigrations(w io.Writer, all []httpapi.MigrationView) error {
+func listMigrations(w io.Writer, all []spec.MigrationView) error {
 	if len(all) == 0 {
 		_, err := fmt.Fprintln(w, "no shard is migrating or getting a standby")
 		return err
@@ -107,7 +107,7 @@ func listMigrations(w io.Writer, all []httpapi.MigrationView) error {
 }
 
 // transferOf adds migrations up. They take as long as the slowest one, if each has an estimate.
-func transferOf(all ...httpapi.MigrationView) (t transfer) {
+func transferOf(all ...spec.MigrationView) (t transfer) {
 	estimated := true
 	for _, m := range all {
 		t.bytes += m.Bytes

@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
@@ -34,9 +35,22 @@ type copying struct {
 	looks   atomic.Uint64
 }
 
-func (c *copying) Migrations(context.Context) (v httpapi.MigrationsView, _ error) {
-	m := httpapi.MigrationView{
-		Type: "counter", Shard: 1, From: "a", To: "d", Purpose: c.purpose, Phase: httpapi.PhaseCopying,
+func (c *copying) Register(s *httpapi.Server) {
+	c.Node.Register(s)
+	httpapi.Handle(s, spec.Migrations, httpapi.NoRequest(c.Migrations))
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(c.Members))
+	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
+		return c.Shards(ctx, r.Type)
+	})
+	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
+		return c.Explain(ctx, r.Type, r.Shard)
+	})
+	httpapi.Handle(s, spec.MoveShard, c.Mover(c.Explain))
+}
+
+func (c *copying) Migrations(context.Context) (v spec.MigrationsView, _ error) {
+	m := spec.MigrationView{
+		Type: "counter", Shard: 1, From: "a", To: "d", Purpose: c.purpose, Phase: spec.PhaseCopying,
 		Bytes: c.looks.Add(1) << 20, Total: c.steps << 20, Rate: 5 << 20, SecondsLeft: new(uint64(3)), Note: "slow\a",
 	}
 	if c.stalls {
@@ -48,24 +62,24 @@ func (c *copying) Migrations(context.Context) (v httpapi.MigrationsView, _ error
 	return v, nil
 }
 
-func (c *copying) Explain(context.Context, sharding.TypeName, sharding.ShardID) (httpapi.ExplainView, error) {
-	v := httpapi.ExplainView{Type: "counter", Shard: 1, Node: "a", State: "moving", Standby: "b"}
+func (c *copying) Explain(context.Context, sharding.TypeName, sharding.ShardID) (spec.ExplainView, error) {
+	v := spec.ExplainView{Type: "counter", Shard: 1, Node: "a", State: "moving", Standby: "b"}
 	if c.looks.Load() >= c.steps {
 		v.Node, v.State, v.Reason = c.ends, "homed", "writes outrun copying"
 	}
 	return v, nil
 }
 
-func (c *copying) Shards(context.Context, sharding.TypeName) (httpapi.ShardsView, error) {
-	return httpapi.ShardsView{
-		Shards:  []httpapi.ShardView{{Shard: 1, Node: "a", State: "moving", Standby: "b"}},
-		Regions: []httpapi.RegionView{{Node: "a", Shards: 1}, {Node: "b"}},
+func (c *copying) Shards(context.Context, sharding.TypeName) (spec.ShardsView, error) {
+	return spec.ShardsView{
+		Shards:  []spec.ShardView{{Shard: 1, Node: "a", State: "moving", Standby: "b"}},
+		Regions: []spec.RegionView{{Node: "a", Shards: 1}, {Node: "b"}},
 	}, nil
 }
 
-func (c *copying) Members(context.Context) (v httpapi.MembersView, _ error) {
+func (c *copying) Members(context.Context) (v spec.MembersView, _ error) {
 	for _, name := range []sharding.NodeID{"a", "b", "c"} {
-		m := httpapi.MemberView{Name: name, State: httpapi.MemberDraining, Messages: new(uint64)}
+		m := spec.MemberView{Name: name, State: spec.MemberDraining, Messages: new(uint64)}
 		if name == "a" && c.looks.Load() < c.steps {
 			m.Shards = 1
 		}
@@ -127,7 +141,7 @@ func withClock(t *testing.T, n httpapi.Node, test func(*testing.T, *client.Clien
 }
 
 func TestMoveShowsItsProgress(t *testing.T) {
-	withClock(t, &copying{steps: 4, purpose: httpapi.PurposeMove}, func(t *testing.T, c *client.Client) {
+	withClock(t, &copying{steps: 4, purpose: spec.PurposeMove}, func(t *testing.T, c *client.Client) {
 		var shown bytes.Buffer
 		_, err := waitMoved(t.Context(), c, command.NewProgress(&shown), "counter", 1)
 		require.NoError(t, err)
@@ -140,8 +154,8 @@ func TestMoveShowsItsProgress(t *testing.T) {
 // The copy takes ten times as long as the limit.
 func TestDrainWaitsWhileBytesAdvance(t *testing.T) {
 	for _, tc := range []struct{ node, purpose, holds string }{
-		{"a", httpapi.PurposeMove, "1 shard"},
-		{"b", httpapi.PurposeStandby, "1 standby"},
+		{"a", spec.PurposeMove, "1 shard"},
+		{"b", spec.PurposeStandby, "1 standby"},
 	} {
 		withClock(t, &copying{steps: 50, purpose: tc.purpose}, func(t *testing.T, c *client.Client) {
 			var shown bytes.Buffer
@@ -171,7 +185,7 @@ func TestMigrationsAreWatched(t *testing.T) {
 
 // A script may wipe the disk after a leave, so the end of a node that still copies is no success.
 func TestLeaveThatIsCutShort(t *testing.T) {
-	n := &copying{steps: 9, purpose: httpapi.PurposeMove}
+	n := &copying{steps: 9, purpose: spec.PurposeMove}
 	server := httptest.NewServer(handlerOf(n))
 	c, err := client.New(server.URL, "")
 	require.NoError(t, err)

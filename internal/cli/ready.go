@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,11 +10,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
 const readyEvery = 250 * time.Millisecond
+
+// readyTimeout bounds one probe.
+const readyTimeout = 10 * time.Second
 
 func newReadyCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -37,7 +41,9 @@ Use --wait to block until the node is ready, for example after a restart:
 		tick := time.NewTicker(readyEvery)
 		defer tick.Stop()
 		for {
-			v, err := c.Ready(cmd.Context())
+			probe, cancel := context.WithTimeout(cmd.Context(), readyTimeout)
+			v, err := client.Get(probe, c, spec.Ready)
+			cancel()
 			if err == nil && v.Ready || *wait == 0 {
 				return tellReady(cmd, c, v, err, *asJSON)
 			}
@@ -52,7 +58,7 @@ Use --wait to block until the node is ready, for example after a restart:
 	})
 }
 
-func tellReady(cmd *cobra.Command, c *client.Client, v httpapi.ReadyView, err error, asJSON bool) error {
+func tellReady(cmd *cobra.Command, c *client.Client, v spec.ReadyView, err error, asJSON bool) error {
 	if err != nil {
 		return err
 	}

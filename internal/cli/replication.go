@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -25,7 +25,7 @@ raised. BLOCKED shards reject writes until they have their minimum of in-sync re
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Replication(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Replication)
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ raised. BLOCKED shards reject writes until they have their minimum of in-sync re
 	})
 }
 
-func printReplication(w io.Writer, v httpapi.ReplicationView) error {
+func printReplication(w io.Writer, v spec.ReplicationView) error {
 	if len(v.Types) == 0 {
 		_, err := fmt.Fprintln(w, "no type has embedded persistence")
 		return err
@@ -61,7 +61,7 @@ func printReplication(w io.Writer, v httpapi.ReplicationView) error {
 	}))
 }
 
-func scrubText(s httpapi.ScrubView) string {
+func scrubText(s spec.ScrubView) string {
 	switch {
 	case s.Running:
 		return fmt.Sprintf("running: %d of %d", s.Checked, s.Total)

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -39,7 +39,7 @@ if no other node is left.`,
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Routers(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Routers)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ if no other node is left.`,
 	})
 }
 
-func printRouters(w io.Writer, v httpapi.RoutersView) error {
+func printRouters(w io.Writer, v spec.RoutersView) error {
 	return command.Table(w, func(row func(...string)) {
 		row("ROUTER", "STRATEGY", "PATH", "ROLE", "NODE", "STATE", "SENT", "DEPTH", "AGE")
 		for _, r := range v.Routers {
@@ -110,12 +110,12 @@ reply. The exit code is 1 if no node replied.`,
 // noneAnswered says whether a reply is that of a router which broadcasts, without any answer. A routee's own may look
 // the same.
 func noneAnswered(ctx context.Context, c *client.Client, router string, reply json.RawMessage) bool {
-	var all httpapi.AnswersView
+	var all spec.AnswersView
 	if json.Unmarshal(reply, &all) != nil || len(all.Answers) > 0 || len(all.Failed) == 0 {
 		return false
 	}
-	v, err := c.Routers(ctx)
-	return err == nil && slices.ContainsFunc(v.Routers, func(r httpapi.RouterView) bool {
+	v, err := client.Get(ctx, c, spec.Routers)
+	return err == nil && slices.ContainsFunc(v.Routers, func(r spec.RouterView) bool {
 		return r.Name == router &&
 			r.Strategy == "broadcast"
 	})

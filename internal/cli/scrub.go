@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 )
@@ -46,7 +46,7 @@ finished, and exits with code 1 if a replica was corrupt, even if it has been re
 		if len(args) == 1 {
 			node = args[0]
 		}
-		started, err := c.Scrub(cmd.Context(), node)
+		started, err := client.Call(cmd.Context(), c, spec.Scrub, spec.NodeRequest{Node: sharding.NodeID(node)})
 		if err != nil {
 			return err
 		}
@@ -82,10 +82,10 @@ finished, and exits with code 1 if a replica was corrupt, even if it has been re
 
 // await polls until every scrub has finished or its node has stopped. before has the nodes in the order of r.Nodes.
 func (r *scrubResult) await(ctx context.Context, c *client.Client, show *command.Progress,
-	before []httpapi.NodeHealthView) error {
+	before []spec.NodeHealthView) error {
 	defer show.End()
 	for rested(ctx, movePoll) {
-		v, err := c.Replication(ctx)
+		v, err := client.Get(ctx, c, spec.Replication)
 		if isUnavailable(err) {
 			continue // the scrubs outlast an election
 		} else if err != nil {
@@ -94,7 +94,7 @@ func (r *scrubResult) await(ctx context.Context, c *client.Client, show *command
 		running, checked, total := false, 0, 0
 		for i, was := range before {
 			result := &r.Nodes[i]
-			k := slices.IndexFunc(v.Nodes, func(n httpapi.NodeHealthView) bool {
+			k := slices.IndexFunc(v.Nodes, func(n spec.NodeHealthView) bool {
 				return n.Node == was.Node && n.Incarnation == was.Incarnation
 			})
 			switch {

@@ -9,38 +9,45 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
 // scrubbing is a cluster whose node a still scrubs at the first look, and is as in end from then on.
 type scrubbing struct {
 	httpapitest.Node
-	end   httpapi.NodeHealthView
+	end   spec.NodeHealthView
 	looks atomic.Int64
 }
 
-func (s *scrubbing) Scrub(context.Context, sharding.NodeID) (httpapi.NodesHealthView, error) {
-	return httpapi.NodesHealthView{Nodes: []httpapi.NodeHealthView{{Node: "a", Found: 5}}}, nil
+func (n *scrubbing) Register(s *httpapi.Server) {
+	n.Node.Register(s)
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(n.Replication))
+	httpapi.Handle(s, spec.Scrub, n.Scrub)
 }
 
-func (s *scrubbing) Replication(context.Context) (httpapi.ReplicationView, error) {
-	n := s.end
-	if n.Node, n.Scrub.Checked = "a", 7; s.looks.Add(1) == 1 {
-		n = httpapi.NodeHealthView{Node: "a", Found: 5, Scrub: httpapi.ScrubView{Running: true, Checked: 1, Total: 7}}
+func (n *scrubbing) Scrub(context.Context, spec.NodeRequest) (spec.NodesHealthView, error) {
+	return spec.NodesHealthView{Nodes: []spec.NodeHealthView{{Node: "a", Found: 5}}}, nil
+}
+
+func (n *scrubbing) Replication(context.Context) (spec.ReplicationView, error) {
+	v := n.end
+	if v.Node, v.Scrub.Checked = "a", 7; n.looks.Add(1) == 1 {
+		v = spec.NodeHealthView{Node: "a", Found: 5, Scrub: spec.ScrubView{Running: true, Checked: 1, Total: 7}}
 	}
-	return httpapi.ReplicationView{Nodes: []httpapi.NodeHealthView{n}}, nil
+	return spec.ReplicationView{Nodes: []spec.NodeHealthView{v}}, nil
 }
 
 func TestScrubWaits(t *testing.T) {
 	for name, tc := range map[string]struct {
-		end  httpapi.NodeHealthView
+		end  spec.NodeHealthView
 		want string
 		code int
 	}{
-		"healthy":      {httpapi.NodeHealthView{Found: 5}, `^NODE +CHECKED +CORRUPT\na +7 +0\n$`, 0},
-		"rebuilt":      {httpapi.NodeHealthView{Found: 7}, `a +7 +2\n.*found 2 corrupt replicas`, 1},
-		"known before": {httpapi.NodeHealthView{Found: 5, Corrupt: 1}, `found 1 corrupt replica`, 1},
-		"restarted":    {httpapi.NodeHealthView{Incarnation: sharding.Incarnation{1}}, `not scrubbed: a\n`, 1},
+		"healthy":      {spec.NodeHealthView{Found: 5}, `^NODE +CHECKED +CORRUPT\na +7 +0\n$`, 0},
+		"rebuilt":      {spec.NodeHealthView{Found: 7}, `a +7 +2\n.*found 2 corrupt replicas`, 1},
+		"known before": {spec.NodeHealthView{Found: 5, Corrupt: 1}, `found 1 corrupt replica`, 1},
+		"restarted":    {spec.NodeHealthView{Incarnation: sharding.Incarnation{1}}, `not scrubbed: a\n`, 1},
 	} {
 		out, code := against(&scrubbing{end: tc.end}, "cluster", "scrub", "--wait")
 		assert.Regexp(t, tc.want, out, name)
@@ -65,14 +72,20 @@ type dropping struct {
 	standbys atomic.Int64
 }
 
-func (d *dropping) Members(ctx context.Context) (httpapi.MembersView, error) {
+func (d *dropping) Register(s *httpapi.Server) {
+	d.copying.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(d.Members))
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(d.Replication))
+}
+
+func (d *dropping) Members(ctx context.Context) (spec.MembersView, error) {
 	v, err := d.copying.Members(ctx)
 	v.Active = 5
 	return v, err
 }
 
-func (d *dropping) Replication(context.Context) (v httpapi.ReplicationView, _ error) {
-	v.Nodes = []httpapi.NodeHealthView{{Node: "a", Standbys: 9}, {Node: "b", Standbys: int(d.standbys.Add(-1))}}
+func (d *dropping) Replication(context.Context) (v spec.ReplicationView, _ error) {
+	v.Nodes = []spec.NodeHealthView{{Node: "a", Standbys: 9}, {Node: "b", Standbys: int(d.standbys.Add(-1))}}
 	return v, nil
 }
 

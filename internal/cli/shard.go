@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -49,7 +49,9 @@ func newShardExplainCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		v, err := c.Explain(cmd.Context(), args[0], shard)
+		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
+			Type: sharding.TypeName(args[0]), Shard: shard,
+		})
 		if err != nil {
 			return err
 		}
@@ -75,7 +77,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseAborted:    "its migration was aborted",
 }
 
-func printExplanation(w io.Writer, v httpapi.ExplainView) error {
+func printExplanation(w io.Writer, v spec.ExplainView) error {
 	where := "on " + string(v.Node) + ", " + v.State
 	switch {
 	case v.Node == "":
@@ -129,7 +131,9 @@ func newShardPinCommand() *cobra.Command {
 	}
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		node string) (string, error) {
-		return fmt.Sprintf("%s %d is pinned to %s", typ, shard, node), c.PinShard(cmd.Context(), typ, shard, node)
+		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard, Node: sharding.NodeID(node)}
+		return fmt.Sprintf("%s %d is pinned to %s", typ, shard, node),
+			client.Do(cmd.Context(), c, spec.PinShard, r)
 	})
 }
 
@@ -141,7 +145,9 @@ func newShardUnpinCommand() *cobra.Command {
 	}
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		_ string) (string, error) {
-		return fmt.Sprintf("%s %d is no longer pinned", typ, shard), c.PinShard(cmd.Context(), typ, shard, "")
+		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard}
+		return fmt.Sprintf("%s %d is no longer pinned", typ, shard),
+			client.Do(cmd.Context(), c, spec.PinShard, r)
 	})
 }
 
@@ -164,7 +170,9 @@ that later starts with it is rejected, and its data is not used.`,
 	accept := cmd.Flags().Bool("accept-data-loss", false, "confirm that the volume is permanently lost")
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		_ string) (string, error) {
-		v, err := c.Explain(cmd.Context(), typ, shard)
+		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
+			Type: sharding.TypeName(typ), Shard: shard,
+		})
 		if err != nil {
 			return "", err
 		}
@@ -179,7 +187,9 @@ that later starts with it is rejected, and its data is not used.`,
 		}
 		return fmt.Sprintf("the missing state of node %s is declared lost: its shards continue "+
 				"without it", v.Node),
-			c.RecoverShard(cmd.Context(), typ, shard)
+			client.Do(cmd.Context(), c, spec.RecoverShard, spec.RecoverRequest{
+				Type: sharding.TypeName(typ), Shard: shard, AcceptDataLoss: true,
+			})
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -29,11 +29,13 @@ finished.`,
 	wait := cmd.Flags().Bool("wait", false, "wait for the move to finish, and show progress on a terminal")
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		node string) (string, error) {
-		moves, err := c.MoveShard(cmd.Context(), typ, shard, node)
+		there, err := client.Call(cmd.Context(), c, spec.MoveShard, spec.PlaceRequest{
+			Type: sharding.TypeName(typ), Shard: shard, Node: sharding.NodeID(node),
+		})
 		switch {
 		case err != nil:
 			return "", err
-		case !moves:
+		case there != nil:
 			return fmt.Sprintf("%s %d is already on %s", typ, shard, node), nil
 		case !*wait:
 			return fmt.Sprintf("%s %d moves to %s", typ, shard, node), nil
@@ -52,17 +54,17 @@ finished.`,
 
 // waitMoved tells where a shard is once it moves no more.
 func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, typ string, shard sharding.ShardID) (
-	httpapi.ExplainView, error,
+	spec.ExplainView, error,
 ) {
 	defer show.End()
 	for {
-		v, err := c.Explain(ctx, typ, shard)
+		v, err := client.Call(ctx, c, spec.Explain, spec.ShardRequest{Type: sharding.TypeName(typ), Shard: shard})
 		if err != nil || v.State != protocol.Moving.String() {
 			return v, err
 		}
-		all, _ := c.Migrations(ctx) // only the bar needs them, and an older release has none
+		all, _ := client.Get(ctx, c, spec.Migrations) // only the bar needs them, and an older release has none
 		for _, m := range all.Migrations {
-			if m.Type == v.Type && m.Shard == shard && m.Purpose == httpapi.PurposeMove {
+			if m.Type == v.Type && m.Shard == shard && m.Purpose == spec.PurposeMove {
 				t := transferOf(m)
 				show.Draw(t.line(t.bytes, t.total, m.Phase))
 			}
@@ -73,7 +75,7 @@ func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, ty
 	}
 }
 
-func notMoved(v httpapi.ExplainView, to string) error {
+func notMoved(v spec.ExplainView, to string) error {
 	where := "is on " + string(v.Node)
 	switch {
 	case v.Node == "":
@@ -98,7 +100,9 @@ it again.`,
 	}
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		_ string) (string, error) {
-		v, err := c.Explain(cmd.Context(), typ, shard)
+		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
+			Type: sharding.TypeName(typ), Shard: shard,
+		})
 		if err != nil {
 			return "", err
 		}
@@ -106,7 +110,9 @@ it again.`,
 			return "", command.WithHint(fmt.Errorf("%s %d is %s: it has no move to abort", typ, shard, v.State),
 				"drover cluster migrations shows which shards move")
 		}
-		_, err = c.MoveShard(cmd.Context(), typ, shard, string(v.Node))
+		_, err = client.Call(cmd.Context(), c, spec.MoveShard, spec.PlaceRequest{
+			Type: sharding.TypeName(typ), Shard: shard, Node: v.Node,
+		})
 		return client.Printable(fmt.Sprintf("%s %d stays on %s", typ, shard, v.Node)), err
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -26,11 +26,11 @@ activation, the previous release can no longer run in this cluster.`,
 	activate := cmd.Flags().Bool("activate", false, "activate the next cluster version; this cannot be undone")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		look := c.Upgrade
+		op := spec.Upgrade
 		if *activate {
-			look = c.Activate
+			op = spec.Activate
 		}
-		v, err := look(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, op)
 		if err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ activation, the previous release can no longer run in this cluster.`,
 }
 
 // upgradeText says in a sentence where the cluster stands.
-func upgradeText(v httpapi.UpgradeView) string {
+func upgradeText(v spec.UpgradeView) string {
 	text := fmt.Sprintf("version %d is active", v.Active)
 	if v.Activated != nil {
 		text += " since " + *v.Activated
@@ -66,7 +66,7 @@ func upgradeText(v httpapi.UpgradeView) string {
 }
 
 // waitText says who holds up a version.
-func waitText(version uint32, list []httpapi.WaitView) string {
+func waitText(version uint32, list []spec.WaitView) string {
 	names := make([]string, len(list))
 	for i, w := range list {
 		names[i] = w.Why
@@ -75,7 +75,7 @@ func waitText(version uint32, list []httpapi.WaitView) string {
 }
 
 // tellBehind adds to the list of members who holds up the next version. Where nobody does it is no trouble of theirs.
-func tellBehind(w io.Writer, v httpapi.MembersView) error {
+func tellBehind(w io.Writer, v spec.MembersView) error {
 	if v.Next == nil || len(v.WaitsFor) == 0 {
 		return nil
 	}
@@ -108,12 +108,14 @@ can raise but never lower.`,
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if len(args) == 2 {
-			if err := c.Set(cmd.Context(), args[0], args[1]); err != nil {
+			if err := client.Do(cmd.Context(), c, spec.Set, spec.SetRequest{
+				Name: args[0], Value: args[1],
+			}); err != nil {
 				return err
 			}
 			return done(cmd, *asJSON, args[0]+" is "+args[1]+"; write it into the files of the nodes too")
 		}
-		v, err := c.Settings(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Settings)
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,7 @@
 // Package admin implements httpapi.Node: it builds the views and runs the operations behind the HTTP routes. It also
 // serves the RPC methods through which a node collects these views from the others.
 //
-// Each group of routes is a small service with its own file:
+// Each group of routes is a small service with its own file, which registers its operations:
 //
 //	entities.go    ask, tell, dead letters, and the entity admin routes
 //	routers.go     routers
@@ -34,6 +34,7 @@ import (
 	"github.com/droverhq/drover/internal/api/entityadmin"
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -194,6 +195,33 @@ func New(c Config) *Backend {
 	}
 }
 
+// Register implements httpapi.Node.
+func (b *Backend) Register(s *httpapi.Server) {
+	b.entityAPI.register(s)
+	b.routerAPI.register(s)
+	b.memberAPI.register(s)
+	b.shardAPI.register(s)
+	b.migrationAPI.register(s)
+	b.replicationAPI.register(s)
+	b.operationAPI.register(s)
+	b.settingsAPI.register(s)
+	b.upgradeAPI.register(s)
+	b.strategyAPI.register(s)
+	b.readinessAPI.register(s)
+	b.healthAPI.register(s)
+	b.dashboardAPI.register(s)
+	b.dropAPI.register(s)
+	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
+}
+
+// moveUnlessThere explains a shard that is already on the node, and otherwise moves it.
+func (b *Backend) moveUnlessThere(ctx context.Context, r spec.PlaceRequest) (*spec.ExplainView, error) {
+	if v, err := b.Explain(ctx, r.Type, r.Shard); err == nil && v.IsSettledOn(r.Node) {
+		return &v, nil
+	}
+	return nil, b.MoveShard(ctx, r.Type, r.Shard, r.Node)
+}
+
 // Run does the background work until ctx ends.
 func (b *Backend) Run(ctx context.Context) {
 	var wg sync.WaitGroup
@@ -206,7 +234,7 @@ func (b *Backend) Run(ctx context.Context) {
 // Deployer implements httpapi.Node.
 func (b *Backend) Deployer() httpapi.Deployer { return b.deployer }
 
-// Metrics implements httpapi.Observer.
+// Metrics implements httpapi.Node.
 func (b *Backend) Metrics() prometheus.Gatherer { return b.metrics }
 
 // catalog lists the entity types: those of the cluster and those of this node's file.
@@ -215,7 +243,7 @@ type catalog struct {
 	shardMap   ShardMap
 }
 
-// Types implements httpapi.Cluster.
+// Types implements httpapi.Node.
 func (a catalog) Types() []sharding.TypeName {
 	types := a.shardMap.Types()
 	for _, t := range a.configured {

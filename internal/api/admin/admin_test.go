@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -64,7 +65,7 @@ func TestAskNamesTheFullDisk(t *testing.T) {
 
 // A move that waits for the disk of its source names that node, and not the target.
 func TestMoveOffAFullDisk(t *testing.T) {
-	m := httpapi.MigrationView{From: "a", To: "b"}
+	m := spec.MigrationView{From: "a", To: "b"}
 	showProgress(&m, replica.Progress{Stage: copies.Starting, Refuses: journal.Cause(errFull)})
 	assert.Equal(t, "node a cannot begin: the disk of data_dir is full: free 129 MiB at least", m.Note)
 }

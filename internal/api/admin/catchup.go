@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -31,7 +31,7 @@ type catchUpGate struct {
 	recovering func() int
 	atMinimum  func() []copies.Place
 	rebuilding func() (places []copies.Place, last bool) // nil unless the store was empty at the start
-	migrations func(context.Context) (httpapi.MigrationsView, error)
+	migrations func(context.Context) (spec.MigrationsView, error)
 	log        *slog.Logger
 
 	open atomic.Bool
@@ -74,7 +74,7 @@ func (g *catchUpGate) run(ctx context.Context) {
 	for g.waitsFor() != "" {
 		lost, last := g.toRebuild()
 		own, others := g.recovering(), append(lost, g.atMinimum()...)
-		awaited := func(m httpapi.MigrationView) bool {
+		awaited := func(m spec.MigrationView) bool {
 			return m.To == g.self || slices.Contains(others, copies.Place{Type: m.Type, Shard: m.Shard})
 		}
 		if n := own + len(others); !g.hasMap() {
@@ -107,7 +107,7 @@ type transfer struct {
 
 // advance records the migrations, and reports whether one has progressed. Only those of owners with an awaited
 // migration count. That includes their other migrations, behind which it may be queued.
-func (p transferProgress) advance(all []httpapi.MigrationView, awaited func(httpapi.MigrationView) bool) (is bool) {
+func (p transferProgress) advance(all []spec.MigrationView, awaited func(spec.MigrationView) bool) (is bool) {
 	var owners []sharding.NodeID
 	for _, m := range all {
 		if !slices.Contains(owners, m.From) && awaited(m) {
@@ -115,7 +115,7 @@ func (p transferProgress) advance(all []httpapi.MigrationView, awaited func(http
 		}
 	}
 	for _, m := range all {
-		if m.Phase == httpapi.PhaseWaiting || !slices.Contains(owners, m.From) {
+		if m.Phase == spec.PhaseWaiting || !slices.Contains(owners, m.From) {
 			continue
 		}
 		key := transfer{copies.Place{Type: m.Type, Shard: m.Shard}, m.To}
@@ -123,7 +123,7 @@ func (p transferProgress) advance(all []httpapi.MigrationView, awaited func(http
 		if m.Bytes > best.bytes {
 			best.bytes, is = m.Bytes, true
 		}
-		if m.Phase == httpapi.PhaseCatchingUp && m.Total > 0 && (best.backlog == 0 || m.Total < best.backlog) {
+		if m.Phase == spec.PhaseCatchingUp && m.Total > 0 && (best.backlog == 0 || m.Total < best.backlog) {
 			best.backlog, is = m.Total, true
 		}
 		p[key] = best

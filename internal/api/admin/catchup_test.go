@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -36,11 +36,11 @@ func TestCatchUpGateLatches(t *testing.T) {
 // Each case progresses for five minutes in its own way, and then stalls.
 func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 	const steps = 300
-	copying := func(from, to sharding.NodeID, step int) httpapi.MigrationView {
-		return httpapi.MigrationView{From: from, To: to, Phase: httpapi.PhaseCopying, Bytes: uint64(step)}
+	copying := func(from, to sharding.NodeID, step int) spec.MigrationView {
+		return spec.MigrationView{From: from, To: to, Phase: spec.PhaseCopying, Bytes: uint64(step)}
 	}
-	queued := httpapi.MigrationView{Shard: 1, From: "a", To: "c", Phase: httpapi.PhaseWaiting}
-	type list = []httpapi.MigrationView
+	queued := spec.MigrationView{Shard: 1, From: "a", To: "c", Phase: spec.PhaseWaiting}
+	type list = []spec.MigrationView
 	for name, tc := range map[string]struct {
 		at    func(step int) (recovering int, migrations list)
 		waits bool
@@ -48,12 +48,12 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 		"fewer replicas": {func(i int) (int, list) { return 1 + steps - i, nil }, true},
 		"a snapshot":     {func(i int) (int, list) { return 1, list{copying("a", "c", i)} }, true},
 		"a shrinking backlog": {func(i int) (int, list) {
-			return 1, list{{From: "a", To: "c", Phase: httpapi.PhaseCatchingUp, Total: uint64(steps - i)}}
+			return 1, list{{From: "a", To: "c", Phase: spec.PhaseCatchingUp, Total: uint64(steps - i)}}
 		}, true},
 		"queued behind another": {func(i int) (int, list) { return 1, list{copying("a", "d", i), queued} }, true},
 		"an unrelated snapshot": {func(i int) (int, list) { return 1, list{copying("b", "d", i), queued} }, false},
 		"a shard at its minimum": {func(i int) (int, list) {
-			return 0, list{{Shard: 7, From: "a", To: "d", Phase: httpapi.PhaseCopying, Bytes: uint64(i)}}
+			return 0, list{{Shard: 7, From: "a", To: "d", Phase: spec.PhaseCopying, Bytes: uint64(i)}}
 		}, true},
 		"a snapshot that restarts": {func(i int) (int, list) { return 1, list{copying("a", "c", i%20)} }, false},
 		"a flapping replica":       {func(i int) (int, list) { return 1 + i%2, nil }, false},
@@ -66,7 +66,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 					self: "c", log: slog.New(slog.NewTextHandler(&log, nil)), hasMap: func() bool { return true },
 					recovering: func() int { n, _ := tc.at(int(step.Load())); return n },
 					atMinimum:  func() []copies.Place { return []copies.Place{{Shard: 7}} },
-					migrations: func(context.Context) (v httpapi.MigrationsView, _ error) {
+					migrations: func(context.Context) (v spec.MigrationsView, _ error) {
 						_, v.Migrations = tc.at(int(step.Load()))
 						return v, nil
 					},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -23,8 +24,8 @@ import (
 
 const (
 	callEvents  = "events/1"  // event ID → events.Page, in JSON; to a Raft server
-	callLoad    = "load/1"    // httpapi.LoadQuery or nothing → httpapi.LoadView, in JSON; to the leader
-	callHottest = "hottest/1" // node name or nothing → httpapi.HottestView, in JSON; to the leader
+	callLoad    = "load/1"    // spec.LoadQuery or nothing → spec.LoadView, in JSON; to the leader
+	callHottest = "hottest/1" // node name or nothing → spec.HottestView, in JSON; to the leader
 )
 
 // dashboardAPI provides the views that the dashboard and drover top poll.
@@ -54,11 +55,17 @@ func newDashboardAPI(c Config, types catalog) *dashboardAPI {
 	return a
 }
 
-// Overview implements httpapi.Watcher.
-func (a *dashboardAPI) Overview() httpapi.OverviewView {
-	v := httpapi.OverviewView{Cluster: a.cfg.Cluster, Node: a.self.Node}
+func (a *dashboardAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Overview, httpapi.Local(a.Overview))
+	httpapi.Handle(s, spec.Load, a.Load)
+	httpapi.Handle(s, spec.Hottest, a.Hottest)
+}
+
+// Overview names the cluster, this node and the types.
+func (a *dashboardAPI) Overview() spec.OverviewView {
+	v := spec.OverviewView{Cluster: a.cfg.Cluster, Node: a.self.Node}
 	for _, name := range a.types.Types() {
-		row := httpapi.TypeView{Name: name}
+		row := spec.TypeView{Name: name}
 		if t, ok := a.cfg.Type(string(name)); ok {
 			row.Persistence = t.Persistence.String()
 			if kind, known := a.kinds[t.Entity]; known && !kind.Keeps() {
@@ -70,7 +77,7 @@ func (a *dashboardAPI) Overview() httpapi.OverviewView {
 	return v
 }
 
-// Map implements httpapi.Watcher.
+// Map implements httpapi.Node.
 func (a *dashboardAPI) Map(t sharding.TypeName) (m httpapi.ShardMap) {
 	m.Pages, m.Revision = a.shardMap.Records(t)
 	for _, r := range a.peers.Registered() {
@@ -81,8 +88,8 @@ func (a *dashboardAPI) Map(t sharding.TypeName) (m httpapi.ShardMap) {
 	return m
 }
 
-// Load implements httpapi.Watcher. It does not wait for an election, because its callers poll.
-func (a *dashboardAPI) Load(ctx context.Context, q httpapi.LoadQuery) (v httpapi.LoadView, err error) {
+// Load returns what the nodes have last reported to the leader. Callers poll, so it awaits no election.
+func (a *dashboardAPI) Load(ctx context.Context, q spec.LoadQuery) (v spec.LoadView, err error) {
 	body, err := json.Marshal(q) // the leader of an older release ignores it
 	if err != nil {
 		return v, err
@@ -91,8 +98,9 @@ func (a *dashboardAPI) Load(ctx context.Context, q httpapi.LoadQuery) (v httpapi
 	return v, err
 }
 
-// Hottest implements httpapi.Watcher.
-func (a *dashboardAPI) Hottest(ctx context.Context, node sharding.NodeID) (v httpapi.HottestView, err error) {
+// Hottest lists the entities with the most traffic on a node, or on all if none is named.
+func (a *dashboardAPI) Hottest(ctx context.Context, r spec.NodeRequest) (v spec.HottestView, err error) {
+	node := r.Node
 	if _, known := a.peers.Named(node); node != "" && !known {
 		return v, &problem.Error{
 			Kind:   problem.UnknownNode,
@@ -129,7 +137,7 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 	if !a.raft.Leads() {
 		return nil, rpc.ErrNotLeader
 	}
-	var q httpapi.LoadQuery
+	var q spec.LoadQuery
 	if len(body) > 0 {
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, fmt.Errorf("load: %w", err)
@@ -149,7 +157,7 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 	return json.Marshal(v)
 }
 
-// Events implements httpapi.Watcher. A node without the log asks the leader, and then each other raft server.
+// Events implements httpapi.Node. A node without the log asks the leader, and then each other raft server.
 func (a *dashboardAPI) Events(ctx context.Context, after events.ID) (events.Page, error) {
 	if a.raft != nil {
 		return a.history.After(after), nil

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -18,7 +18,7 @@ import (
 
 const drainPollInterval = 100 * time.Millisecond
 
-// DrainType implements httpapi.Operator.
+// DrainType is Drain for one type. The node keeps hosting its other types.
 func (a *operationAPI) DrainType(ctx context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error {
 	err := a.submit(ctx, operation{Op: opDrainType, Node: cmp.Or(node, a.self.Node), Type: t, On: on})
 	_, unexplained := errors.AsType[*transport.RemoteError](err) // as from a leader that does not know the operation
@@ -32,7 +32,7 @@ func (a *operationAPI) DrainType(ctx context.Context, node sharding.NodeID, t sh
 }
 
 // typeDrains counts what a member still holds of each type that it drains.
-func (a *memberAPI) typeDrains(who sharding.Member) (drains []httpapi.TypeDrainView) {
+func (a *memberAPI) typeDrains(who sharding.Member) (drains []spec.TypeDrainView) {
 	members := a.peers.Registered()
 	i := slices.IndexFunc(members, func(m protocol.MemberRecord) bool { return m.Member == who })
 	if i < 0 {
@@ -40,7 +40,7 @@ func (a *memberAPI) typeDrains(who sharding.Member) (drains []httpapi.TypeDrainV
 	}
 	var standbys []sharding.NodeID
 	for _, t := range members[i].DrainingTypes {
-		v, names := httpapi.TypeDrainView{Type: t}, a.peers.Volumes()
+		v, names := spec.TypeDrainView{Type: t}, a.peers.Volumes()
 		shards, _ := a.shardMap.Records(t)
 		for s := range dataplane.Allocated(shards) {
 			if standbys = names.AppendStandbys(standbys[:0], s); s.Owner == who {
@@ -61,7 +61,7 @@ func (a *memberAPI) AwaitDrained(ctx context.Context, t sharding.TypeName) error
 	shownBy := time.Now().Add(applyTimeout) // the shard map may show the drain a moment after the log
 	for seen := false; ; {
 		drains := a.typeDrains(a.self)
-		i := slices.IndexFunc(drains, func(d httpapi.TypeDrainView) bool { return d.Type == t })
+		i := slices.IndexFunc(drains, func(d spec.TypeDrainView) bool { return d.Type == t })
 		switch {
 		case i >= 0 && drains[i].Shards+drains[i].Standbys == 0:
 			return nil

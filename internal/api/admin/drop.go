@@ -5,24 +5,27 @@ import (
 	"context"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/drop"
-	"github.com/droverhq/drover/sharding"
 )
 
 type dropAPI struct{ drops *drop.Service }
 
-// DropType implements httpapi.TypeDropper.
-func (a *dropAPI) DropType(ctx context.Context, t sharding.TypeName, confirm bool) (httpapi.DropView, error) {
-	s, err := a.drops.DropType(ctx, t, confirm)
-	v := httpapi.DropView{Type: t, State: httpapi.DropRemoved, Shards: s.Shards, Nodes: s.Nodes}
+func (a *dropAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.DropType, a.dropType)
+}
+
+func (a *dropAPI) dropType(ctx context.Context, r spec.DropRequest) (spec.DropView, error) {
+	s, err := a.drops.DropType(ctx, r.Type, r.Confirm)
+	v := spec.DropView{Type: r.Type, State: spec.DropRemoved, Shards: s.Shards, Nodes: s.Nodes}
 	if s.Shards > 0 {
 		v.Persistence = cmp.Or(s.Persistence, string(config.PersistMemory))
 	}
 	if s.Pending {
-		v.State = httpapi.DropDeleting
+		v.State = spec.DropDeleting
 	} else if s.Dropped {
-		v.State = httpapi.DropDone
+		v.State = spec.DropDone
 	}
 	return v, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/entityadmin"
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
@@ -43,6 +44,11 @@ func newEntityAPI(c Config) *entityAPI {
 	return &entityAPI{
 		cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster, durable: durableTypes(c),
 	}
+}
+
+func (a *entityAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(a.DeadLetters))
+	entityadmin.Admin{Cluster: a.cluster}.Register(s)
 }
 
 // Ask implements httpapi.Entities.
@@ -92,12 +98,12 @@ func (a *entityAPI) diskFullHint(t sharding.TypeName, id string) string {
 	return "it was not executed: free disk space on " + where + ", then send it again"
 }
 
-// DeadLetters implements httpapi.Observer.
-func (a *entityAPI) DeadLetters() httpapi.DeadLettersView {
+// DeadLetters lists this node's dead letters, newest first.
+func (a *entityAPI) DeadLetters() spec.DeadLettersView {
 	list, total := a.entities.DeadLetters().List()
-	view := httpapi.DeadLettersView{Total: total, Letters: make([]httpapi.DeadLetterView, 0, len(list))}
+	view := spec.DeadLettersView{Total: total, Letters: make([]spec.DeadLetterView, 0, len(list))}
 	for _, l := range slices.Backward(list) {
-		v := httpapi.DeadLetterView{
+		v := spec.DeadLetterView{
 			Time:   l.At.UTC().Format(time.RFC3339Nano),
 			Type:   l.Type,
 			Entity: l.Entity,
@@ -113,9 +119,6 @@ func (a *entityAPI) DeadLetters() httpapi.DeadLettersView {
 	}
 	return view
 }
-
-// EntityAdmin implements httpapi.Node.
-func (a *entityAPI) EntityAdmin() entityadmin.Admin { return entityadmin.Admin{Cluster: a.cluster} }
 
 // entityCluster implements entityadmin.Cluster.
 type entityCluster struct {

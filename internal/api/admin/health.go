@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
@@ -29,7 +30,7 @@ type readinessReport struct {
 
 // healthAPI collects what keeps the cluster from serving.
 type healthAPI struct {
-	ready    func() httpapi.ReadyView
+	ready    func() spec.ReadyView
 	raft     *control.Server
 	shardMap ShardMap
 	peers    *peers.Peers
@@ -42,8 +43,12 @@ func newHealthAPI(c Config, readiness *readinessAPI) *healthAPI {
 	return a
 }
 
-// Health implements httpapi.HealthReporter.
-func (a *healthAPI) Health(ctx context.Context) (v httpapi.HealthView) {
+func (a *healthAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Health, httpapi.NoRequest(a.Health))
+}
+
+// Health reports on each type and node.
+func (a *healthAPI) Health(ctx context.Context) (v spec.HealthView, _ error) {
 	up := slices.DeleteFunc(slices.Clone(a.peers.Registered()),
 		func(m protocol.MemberRecord) bool { return !a.peers.IsUp(m.Member) })
 	slices.SortFunc(up, func(x, y protocol.MemberRecord) int {
@@ -69,15 +74,15 @@ func (a *healthAPI) Health(ctx context.Context) (v httpapi.HealthView) {
 			v.Silent = append(v.Silent, node)
 			continue
 		}
-		v.Nodes = append(v.Nodes, httpapi.NodeReadinessView{Node: node, WaitsFor: r.WaitsFor, Warnings: r.Warnings})
+		v.Nodes = append(v.Nodes, spec.NodeReadinessView{Node: node, WaitsFor: r.WaitsFor, Warnings: r.Warnings})
 		v.Restoring = v.Restoring || r.Restoring
 	}
-	return v
+	return v, nil
 }
 
 // typeHealth also reports whether the type is in use. The member list warns of one that was removed from node.toml.
-func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) (httpapi.TypeHealthView, bool) {
-	row, listed := httpapi.TypeHealthView{Type: t}, false
+func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) (spec.TypeHealthView, bool) {
+	row, listed := spec.TypeHealthView{Type: t}, false
 	for _, m := range up {
 		if slices.Contains(m.Hosts, t) {
 			row.Hosts++

@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -53,6 +54,11 @@ func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
 	return a
 }
 
+func (a *memberAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(a.Members))
+	httpapi.Handle(s, spec.Leader, httpapi.NoRequest(a.Leader))
+}
+
 // typeWarnings names the types that were removed from node.toml. It asks the leader only if there may be one.
 func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
 	if a.drops != nil {
@@ -75,8 +81,8 @@ func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
 	return append(warnings, a.removedTypes(ctx)...)
 }
 
-// Members implements httpapi.Cluster.
-func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
+// Members lists every member that gossip knows, by name.
+func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	states := MemberStates(a.self, a.peers.Registered())
 	owned := map[sharding.Member]int{}
 	for _, t := range a.shardMap.Types() {
@@ -91,8 +97,8 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 	}
 	e := a.voters.Get(ctx)
 	a.restores.refresh(ctx)
-	view := httpapi.MembersView{
-		Members:  []httpapi.MemberView{},
+	view := spec.MembersView{
+		Members:  []spec.MemberView{},
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
 		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings()),
@@ -105,13 +111,13 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 	reads := a.upgrader.Supported()
 	for _, m := range a.peers.Members() {
 		id := m.Identity()
-		v := httpapi.MemberView{Name: m.Name, Address: m.Transport, HTTP: m.HTTP, Incarnation: m.Incarnation,
+		v := spec.MemberView{Name: m.Name, Address: m.Transport, HTTP: m.HTTP, Incarnation: m.Incarnation,
 			Roles: m.Roles, Zone: m.Zone, Version: m.Version, Reads: reads[id],
 			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m),
 			DrainingTypes: a.typeDrains(id)}
 		for _, c := range a.peers.LastConditions(m) {
 			v.Conditions = append(v.Conditions,
-				httpapi.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})
+				spec.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})
 		}
 		if v.Roles == nil {
 			v.Roles = []string{}
@@ -120,7 +126,7 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 	}
 	var wg sync.WaitGroup
 	for i := range view.Members { // for other members the count would be stale at once
-		if v := &view.Members[i]; v.State == httpapi.MemberDraining || v.State == httpapi.MemberLeft {
+		if v := &view.Members[i]; v.State == spec.MemberDraining || v.State == spec.MemberLeft {
 			m := sharding.Member{Node: v.Name, Incarnation: v.Incarnation}
 			wg.Go(func() { v.Messages = a.mailboxDepth(ctx, m) })
 		}
@@ -129,14 +135,14 @@ func (a *memberAPI) Members(ctx context.Context) (httpapi.MembersView, error) {
 	return view, nil
 }
 
-// Leader implements httpapi.Cluster.
-func (a *memberAPI) Leader(ctx context.Context) (httpapi.LeaderView, error) {
+// Leader returns the leader that this node follows, or a problem that says why there is none.
+func (a *memberAPI) Leader(ctx context.Context) (spec.LeaderView, error) {
 	power := a.session.Authority()
 	if !power.Leads(sys.Now()) {
-		return httpapi.LeaderView{}, a.monitor.NoLeaderError(ctx)
+		return spec.LeaderView{}, a.monitor.NoLeaderError(ctx)
 	}
 	leader, term := power.Leader, power.Term
-	v := httpapi.LeaderView{Name: leader.Node, Term: term}
+	v := spec.LeaderView{Name: leader.Node, Term: term}
 	if m, known := a.peers.Named(leader.Node); known && m.Identity() == leader {
 		v.Address = m.Transport
 	}
@@ -166,24 +172,24 @@ func (a *memberAPI) serveMailboxes(context.Context, transport.Peer, []byte) ([]b
 
 // MemberStates returns a function that gives the state of a gossip member. Anyone with the gossip key can appear in
 // gossip, so a member is not up until the coordinator has registered it.
-func MemberStates(self sharding.Member, records []protocol.MemberRecord) func(gossip.Member) httpapi.MemberState {
+func MemberStates(self sharding.Member, records []protocol.MemberRecord) func(gossip.Member) spec.MemberState {
 	registered := map[sharding.Member]protocol.MemberRecord{}
 	for _, r := range records {
 		registered[r.Member] = r
 	}
 	_, informed := registered[self] // otherwise this node's list may be stale or empty
-	return func(m gossip.Member) httpapi.MemberState {
+	return func(m gossip.Member) spec.MemberState {
 		record, known := registered[m.Identity()]
 		switch {
 		case m.Status == gossip.Left || m.Status == gossip.Leaving:
-			return httpapi.MemberLeft
+			return spec.MemberLeft
 		case m.Status == gossip.Failed:
-			return httpapi.MemberFailed
+			return spec.MemberFailed
 		case !known && (informed || m.Identity() == self):
-			return httpapi.MemberJoining
+			return spec.MemberJoining
 		case record.Draining:
-			return httpapi.MemberDraining
+			return spec.MemberDraining
 		}
-		return httpapi.MemberUp
+		return spec.MemberUp
 	}
 }

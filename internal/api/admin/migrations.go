@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -35,27 +36,31 @@ func newMigrationAPI(c Config) *migrationAPI {
 	return a
 }
 
-// Migrations implements httpapi.Migrator. The shard map lists the migrations, and the owners report their progress.
-func (a *migrationAPI) Migrations(ctx context.Context) (view httpapi.MigrationsView, _ error) {
+func (a *migrationAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Migrations, httpapi.NoRequest(a.Migrations))
+}
+
+// Migrations lists the migrations of the whole cluster. The shard map has them, and the owners report their progress.
+func (a *migrationAPI) Migrations(ctx context.Context) (view spec.MigrationsView, _ error) {
 	names, owners := a.peers.Volumes(), map[sharding.Member]bool{}
 	for _, t := range a.shardMap.Types() {
 		shards, _ := a.shardMap.Records(t)
 		for s := range dataplane.Allocated(shards) {
-			m := httpapi.MigrationView{
+			m := spec.MigrationView{
 				Type: t, Shard: s.Shard, From: s.Owner.Node, To: s.Target.Node,
-				Purpose: httpapi.PurposeMove, Phase: httpapi.PhaseSwitching,
+				Purpose: spec.PurposeMove, Phase: spec.PhaseSwitching,
 			}
 			if m.To == "" {
-				m.To, m.Purpose = names[s.Copies.Joiner()], httpapi.PurposeStandby
+				m.To, m.Purpose = names[s.Copies.Joiner()], spec.PurposeStandby
 			}
 			if m.To == "" {
 				continue
 			}
-			if s.State == protocol.Homed || m.Purpose == httpapi.PurposeStandby {
-				m.Phase, owners[s.Owner] = httpapi.PhaseWaiting, true
+			if s.State == protocol.Homed || m.Purpose == spec.PurposeStandby {
+				m.Phase, owners[s.Owner] = spec.PhaseWaiting, true
 			}
 			view.Migrations = append(view.Migrations, m)
-			if c := s.Copies; m.Purpose == httpapi.PurposeStandby && c.Joiner() == c.Standby && !c.Has(c.Second) {
+			if c := s.Copies; m.Purpose == spec.PurposeStandby && c.Joiner() == c.Standby && !c.Has(c.Second) {
 				if m.To, m.Note = names[c.Second], "the standby on node "+string(m.To)+" is built first"; m.To != "" {
 					view.Migrations = append(view.Migrations, m)
 				}
@@ -66,7 +71,7 @@ func (a *migrationAPI) Migrations(ctx context.Context) (view httpapi.MigrationsV
 	for i := range view.Migrations {
 		m := &view.Migrations[i]
 		place := copies.Place{Type: m.Type, Shard: m.Shard}
-		if p, runs := joins[place]; runs && m.Phase == httpapi.PhaseWaiting {
+		if p, runs := joins[place]; runs && m.Phase == spec.PhaseWaiting {
 			showProgress(m, p)
 		}
 		delete(joins, place) // a shard builds one replica at a time
@@ -75,7 +80,7 @@ func (a *migrationAPI) Migrations(ctx context.Context) (view httpapi.MigrationsV
 	return view, nil
 }
 
-func showProgress(m *httpapi.MigrationView, p replica.Progress) {
+func showProgress(m *spec.MigrationView, p replica.Progress) {
 	m.Bytes, m.Total, m.Rate = uint64(p.Bytes), uint64(p.Total), uint64(max(p.Rate, 0))
 	if p.Left != nil {
 		m.SecondsLeft = new(uint64(math.Ceil(p.Left.Seconds())))
@@ -91,11 +96,11 @@ func showProgress(m *httpapi.MigrationView, p replica.Progress) {
 	case p.Stage < copies.Filling:
 		m.Note = "node " + string(m.To) + " has yet to take it"
 	case p.Stage > copies.Filling:
-		m.Phase = httpapi.PhaseCatchingUp
+		m.Phase = spec.PhaseCatchingUp
 	case p.Paused != "":
-		m.Phase, m.Note = httpapi.PhasePaused, p.Paused
+		m.Phase, m.Note = spec.PhasePaused, p.Paused
 	default:
-		m.Phase = httpapi.PhaseCopying
+		m.Phase = spec.PhaseCopying
 	}
 }
 

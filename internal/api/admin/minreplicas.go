@@ -11,7 +11,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -90,14 +90,14 @@ func (a *replicationAPI) serveMinimums(ctx context.Context, _ transport.Peer, _ 
 }
 
 // minReplicasSettings lists min_replicas of each type as a cluster-wide setting. It is empty without a leader.
-func (a *replicationAPI) minReplicasSettings(ctx context.Context) (views []httpapi.SettingView) {
+func (a *replicationAPI) minReplicasSettings(ctx context.Context) (views []spec.SettingView) {
 	all, _ := a.minimums(ctx)
 	if len(all) == 0 {
 		return nil
 	}
 	reports, _ := a.collect(ctx, callHealth, a.storageNodes())
 	for _, t := range all.types() {
-		views = append(views, httpapi.SettingView{
+		views = append(views, spec.SettingView{
 			Name: minReplicasSetting(t), Value: strconv.Itoa(all[t].Value), Drift: driftOf(t, all[t], reports),
 		})
 	}
@@ -105,10 +105,10 @@ func (a *replicationAPI) minReplicasSettings(ctx context.Context) (views []httpa
 }
 
 // driftOf lists the nodes whose files have another min_replicas than the cluster.
-func driftOf(t sharding.TypeName, m minimum, reports []healthReport) (drift []httpapi.FiledView) {
+func driftOf(t sharding.TypeName, m minimum, reports []healthReport) (drift []spec.FiledView) {
 	for _, r := range reports {
 		if filed, hosts := r.Filed[t]; hosts && filed.MinReplicas != m.Value {
-			drift = append(drift, httpapi.FiledView{Node: r.member.Node, Value: strconv.Itoa(filed.MinReplicas)})
+			drift = append(drift, spec.FiledView{Node: r.member.Node, Value: strconv.Itoa(filed.MinReplicas)})
 		}
 	}
 	return drift

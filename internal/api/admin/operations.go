@@ -9,6 +9,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -96,7 +98,34 @@ func newOperationAPI(c Config) *operationAPI {
 	return a
 }
 
-// Drain implements httpapi.Operator.
+func (a *operationAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Drain, httpapi.NoReply(func(ctx context.Context, r spec.DrainRequest) error {
+		if r.Type != nil {
+			return a.DrainType(ctx, r.Node, *r.Type, r.On)
+		}
+		return a.Drain(ctx, r.Node, r.On)
+	}))
+	httpapi.Handle(s, spec.Leave, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
+		return a.Leave(ctx)
+	}))
+	httpapi.Handle(s, spec.Forget, httpapi.NoReply(func(ctx context.Context, r spec.NodeRequest) error {
+		return a.Forget(ctx, r.Node)
+	}))
+	httpapi.Handle(s, spec.Pause, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
+		return a.Pause(ctx, true)
+	}))
+	httpapi.Handle(s, spec.Resume, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
+		return a.Pause(ctx, false)
+	}))
+	httpapi.Handle(s, spec.PinShard, httpapi.NoReply(func(ctx context.Context, r spec.PlaceRequest) error {
+		return a.PinShard(ctx, r.Type, r.Shard, r.Node)
+	}))
+	httpapi.Handle(s, spec.RecoverShard, httpapi.NoReply(func(ctx context.Context, r spec.RecoverRequest) error {
+		return a.RecoverShard(ctx, r.Type, r.Shard)
+	}))
+}
+
+// Drain begins or cancels the drain of a node, by default this one. It returns once that is recorded.
 func (a *operationAPI) Drain(ctx context.Context, node sharding.NodeID, on bool) error {
 	if node == "" {
 		node = a.self.Node
@@ -104,36 +133,36 @@ func (a *operationAPI) Drain(ctx context.Context, node sharding.NodeID, on bool)
 	return a.submit(ctx, operation{Op: opDrain, Node: node, On: on})
 }
 
-// Forget implements httpapi.Operator.
+// Forget removes a dead node from Raft and gossip.
 func (a *operationAPI) Forget(ctx context.Context, node sharding.NodeID) error {
 	return a.submit(ctx, operation{Op: opForget, Node: node})
 }
 
-// Pause implements httpapi.Operator.
+// Pause stops or resumes rebalancing.
 func (a *operationAPI) Pause(ctx context.Context, on bool) error {
 	return a.submit(ctx, operation{Op: opPause, On: on})
 }
 
-// MoveShard implements httpapi.Operator.
+// MoveShard moves a shard regardless of the strategy. It returns once the move is recorded.
 func (a *operationAPI) MoveShard(
 	ctx context.Context, t sharding.TypeName, s sharding.ShardID, to sharding.NodeID,
 ) error {
 	return a.submit(ctx, operation{Op: opMove, Type: t, Shard: s, Node: to})
 }
 
-// RecoverShard implements httpapi.Operator.
+// RecoverShard abandons the volume that a shard waits for. All shards that it held start empty.
 func (a *operationAPI) RecoverShard(ctx context.Context, t sharding.TypeName, s sharding.ShardID) error {
 	return a.submit(ctx, operation{Op: opRecover, Type: t, Shard: s})
 }
 
-// PinShard implements httpapi.Operator.
+// PinShard pins a shard to a node, or unpins it if the node is empty.
 func (a *operationAPI) PinShard(
 	ctx context.Context, t sharding.TypeName, s sharding.ShardID, to sharding.NodeID,
 ) error {
 	return a.submit(ctx, operation{Op: opPin, Type: t, Shard: s, Node: to})
 }
 
-// Leave implements httpapi.Operator.
+// Leave removes this node from Raft. After the reply, the node drains and shuts down.
 func (a *operationAPI) Leave(ctx context.Context) error { return a.leaver.Leave(ctx, a) }
 
 // RemoveSelf implements membership.Operator. It does not wait for the local log, which no longer advances.

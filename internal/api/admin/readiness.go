@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -69,8 +70,12 @@ func isRegistered(p *peers.Peers, who sharding.Member) bool {
 	return slices.ContainsFunc(p.Registered(), func(m protocol.MemberRecord) bool { return m.Member == who })
 }
 
-// Ready implements httpapi.Observer.
-func (a *readinessAPI) Ready() httpapi.ReadyView {
+func (a *readinessAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Ready, httpapi.Local(a.Ready))
+}
+
+// Ready lists the conditions for serving, always the same ones in the same order.
+func (a *readinessAPI) Ready() spec.ReadyView {
 	power, at := a.session.Authority(), sys.Now()
 	var disk error
 	if a.raft != nil {
@@ -83,8 +88,8 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 		fault = faultOf(a.replicas, health)
 	}
 	behind := a.catchUp.waitsFor()
-	conditions := []httpapi.Condition{
-		{Name: httpapi.Joined, OK: !a.clusterID().IsZero(), Why: a.monitor.WhyNoCluster()},
+	conditions := []spec.Condition{
+		{Name: spec.Joined, OK: !a.clusterID().IsZero(), Why: a.monitor.WhyNoCluster()},
 		{Name: "leader", OK: power.Leads(at) || a.session.Refused(), Why: a.monitor.WhyNoLeader(power, at)},
 		{Name: "regions", OK: power.Registered, Why: a.whyUnregistered()},
 		{Name: "lease", OK: at < power.LeaseUntil, Why: whyNoLease(power, at)},
@@ -95,7 +100,7 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 	}
 	if a.loading != nil {
 		if why := a.loading(); why != "" {
-			conditions = append(conditions, httpapi.Condition{Name: "services", Why: why})
+			conditions = append(conditions, spec.Condition{Name: "services", Why: why})
 		}
 	}
 	attributed := a.health()
@@ -103,20 +108,20 @@ func (a *readinessAPI) Ready() httpapi.ReadyView {
 		healthWarnings("this node", health), a.restores.warnings())
 	if at < power.LeaseUntil {
 		if why := a.vote.waitsFor(); why != "" {
-			conditions = append(conditions, httpapi.Condition{Name: "vote", Why: why})
+			conditions = append(conditions, spec.Condition{Name: "vote", Why: why})
 		} else if behind == "" {
 			a.replaced()
 		}
 	}
 	for _, c := range attributed {
 		if c.Fault.OfNetwork() { // with any other fault, the node still forwards requests to healthy owners
-			conditions = append(conditions, httpapi.Condition{Name: "network", Why: unhealthyPrefix + c.Message})
+			conditions = append(conditions, spec.Condition{Name: "network", Why: unhealthyPrefix + c.Message})
 		}
 	}
 	if a.warnings != nil {
 		warnings = append(warnings, a.warnings()...)
 	}
-	view := httpapi.ReadyView{Ready: true, Warnings: warnings}
+	view := spec.ReadyView{Ready: true, Warnings: warnings}
 	for _, c := range conditions {
 		if c.OK {
 			c.Why = ""

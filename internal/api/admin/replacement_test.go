@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -49,7 +49,7 @@ func TestEmptyNodeNeverGivesUpOnALastReplica(t *testing.T) {
 			log: slog.New(slog.DiscardHandler), hasMap: func() bool { return true },
 			recovering: func() int { return 0 }, atMinimum: func() []copies.Place { return nil },
 			rebuilding: func() ([]copies.Place, bool) { return make([]copies.Place, 1), !second.Load() },
-			migrations: func(context.Context) (v httpapi.MigrationsView, _ error) { return v, nil },
+			migrations: func(context.Context) (v spec.MigrationsView, _ error) { return v, nil },
 		}
 		go g.run(t.Context())
 		time.Sleep(time.Hour)

@@ -12,6 +12,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -82,8 +83,13 @@ func newReplicationAPI(c Config) *replicationAPI {
 	return a
 }
 
-// Replication implements httpapi.Replicator.
-func (a *replicationAPI) Replication(ctx context.Context) (v httpapi.ReplicationView, err error) {
+func (a *replicationAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(a.Replication))
+	httpapi.Handle(s, spec.Scrub, a.Scrub)
+}
+
+// Replication returns the status of the whole cluster. A node that does not reply is no error.
+func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationView, err error) {
 	all, err := a.minimums(ctx)
 	if err != nil {
 		return v, err
@@ -109,8 +115,8 @@ func (a *replicationAPI) Replication(ctx context.Context) (v httpapi.Replication
 }
 
 func (a *replicationAPI) typeView(t sharding.TypeName, m minimum, reports []healthReport,
-	active uint8) httpapi.TypeReplicationView {
-	v := httpapi.TypeReplicationView{Type: t, MinReplicas: m.Value, Standby: m.Value - 1}
+	active uint8) spec.TypeReplicationView {
+	v := spec.TypeReplicationView{Type: t, MinReplicas: m.Value, Standby: m.Value - 1}
 	for _, r := range reports {
 		v.Standby, v.Blocked = max(v.Standby, r.Filed[t].Standby), v.Blocked+r.Blocked[t]
 	}
@@ -153,7 +159,7 @@ func minReplicasOf(s *protocol.ShardRecord) int {
 	return int(s.Copies.Min)
 }
 
-func (a *replicationAPI) nodeViews(reports []healthReport) (views []httpapi.NodeHealthView) {
+func (a *replicationAPI) nodeViews(reports []healthReport) (views []spec.NodeHealthView) {
 	names, standbys := a.peers.Volumes(), map[sharding.NodeID]int{}
 	var nodes []sharding.NodeID
 	for _, t := range a.shardMap.Types() {
@@ -166,10 +172,10 @@ func (a *replicationAPI) nodeViews(reports []healthReport) (views []httpapi.Node
 		}
 	}
 	for _, r := range reports {
-		v := httpapi.NodeHealthView{
+		v := spec.NodeHealthView{
 			Node: r.member.Node, Incarnation: r.member.Incarnation, Standbys: standbys[r.member.Node],
 			Recovering: r.Recovering, Corrupt: r.Corrupt, Found: r.Found, Fault: r.Fault,
-			Scrub: httpapi.ScrubView{Running: r.Scrubbing, Checked: r.Checked, Total: r.Total},
+			Scrub: spec.ScrubView{Running: r.Scrubbing, Checked: r.Checked, Total: r.Total},
 		}
 		if r.Scrubbed != 0 {
 			v.Scrub.Finished = new(time.Unix(r.Scrubbed, 0).UTC().Format(time.RFC3339))
@@ -179,8 +185,9 @@ func (a *replicationAPI) nodeViews(reports []healthReport) (views []httpapi.Node
 	return views
 }
 
-// Scrub implements httpapi.Replicator.
-func (a *replicationAPI) Scrub(ctx context.Context, node sharding.NodeID) (v httpapi.NodesHealthView, _ error) {
+// Scrub starts a scrub on a node, or on all if none is named. It does not wait for the scrub.
+func (a *replicationAPI) Scrub(ctx context.Context, r spec.NodeRequest) (v spec.NodesHealthView, _ error) {
+	node := r.Node
 	nodes := slices.DeleteFunc(a.storageNodes(), func(m sharding.Member) bool { return node != "" && m.Node != node })
 	if _, known := a.peers.Named(node); node != "" && !known {
 		return v, &problem.Error{Kind: problem.UnknownNode, Detail: fmt.Sprintf("there is no node %q to scrub", node)}
@@ -193,7 +200,7 @@ func (a *replicationAPI) Scrub(ctx context.Context, node sharding.NodeID) (v htt
 		}
 	}
 	reports, silent := a.collect(ctx, callScrub, nodes)
-	return httpapi.NodesHealthView{Nodes: a.nodeViews(reports), Silent: silent}, nil
+	return spec.NodesHealthView{Nodes: a.nodeViews(reports), Silent: silent}, nil
 }
 
 // storageNodes lists the registered members that have an embedded storage engine.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/router"
@@ -17,19 +18,23 @@ import (
 // routerAPI sends HTTP clients' messages through the routers of node.toml.
 type routerAPI struct{ routing *routing.Service }
 
-// Routers implements httpapi.Routers.
-func (a *routerAPI) Routers() httpapi.RoutersView {
-	v := httpapi.RoutersView{Routers: []httpapi.RouterView{}}
+func (a *routerAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Routers, httpapi.Local(a.Routers))
+}
+
+// Routers lists the routers in the order of node.toml.
+func (a *routerAPI) Routers() spec.RoutersView {
+	v := spec.RoutersView{Routers: []spec.RouterView{}}
 	for _, r := range a.routing.Hub.Routers() {
-		one := httpapi.RouterView{
+		one := spec.RouterView{
 			Name:     r.Name(),
 			Path:     r.Path(),
 			Strategy: r.Strategy().String(),
 			Role:     r.Role(),
-			Routees:  []httpapi.RouteeView{},
+			Routees:  []spec.RouteeView{},
 		}
 		for _, s := range r.Stats() {
-			routee := httpapi.RouteeView{Node: s.Node, Taken: s.Taken, Sent: s.Sent}
+			routee := spec.RouteeView{Node: s.Node, Taken: s.Taken, Sent: s.Sent}
 			if s.Depth >= 0 {
 				age := s.Age.Milliseconds()
 				routee.Depth, routee.Age = &s.Depth, &age
@@ -64,7 +69,7 @@ func (a *routerAPI) AskRouter(ctx context.Context, name string, payload []byte) 
 	if err != nil {
 		return nil, routerProblem(err)
 	}
-	v := httpapi.AnswersView{Answers: []httpapi.AnswerView{}, Failed: []httpapi.FailedAnswerView{}}
+	v := spec.AnswersView{Answers: []spec.AnswerView{}, Failed: []spec.FailedAnswerView{}}
 	for _, one := range all {
 		if one.Err == nil && !isJSON(one.Reply) { // the answers of the others count
 			one.Err = &router.RouteeError{
@@ -75,7 +80,7 @@ func (a *routerAPI) AskRouter(ctx context.Context, name string, payload []byte) 
 			v.Failed = append(v.Failed, httpapi.FailedAnswer(one.Node, routerProblem(one.Err)))
 			continue
 		}
-		v.Answers = append(v.Answers, httpapi.AnswerView{Node: one.Node, Answer: json.RawMessage(one.Reply[1:])})
+		v.Answers = append(v.Answers, spec.AnswerView{Node: one.Node, Answer: json.RawMessage(one.Reply[1:])})
 	}
 	b, err := json.Marshal(v)
 	return append([]byte{byte(sharding.FormatJSON)}, b...), err

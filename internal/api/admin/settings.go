@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -58,19 +59,26 @@ func newSettingsAPI(c Config, operations *operationAPI, replication *replication
 	return a
 }
 
-// Settings implements httpapi.Upgrader.
-func (a *settingsAPI) Settings(ctx context.Context) (httpapi.SettingsView, error) {
+func (a *settingsAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Settings, httpapi.NoRequest(a.Settings))
+	httpapi.Handle(s, spec.Set, httpapi.NoReply(func(ctx context.Context, r spec.SetRequest) error {
+		return a.Set(ctx, r.Name, r.Value)
+	}))
+}
+
+// Settings lists the settings, with the nodes whose files differ.
+func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	ttl := time.Duration(a.voters.Get(ctx).Millis) * time.Millisecond
 	if ttl == 0 { // no raft server answers, or all are of an older release
 		ttl = a.session.Authority().TTL
 	}
 	if ttl == 0 {
-		return httpapi.SettingsView{}, &problem.Error{Kind: problem.Unavailable,
+		return spec.SettingsView{}, &problem.Error{Kind: problem.Unavailable,
 			Detail: "this node has not received the cluster's settings yet"}
 	}
-	v := httpapi.SettingView{Name: settingLeaseTTL, Value: ttl.String()}
+	v := spec.SettingView{Name: settingLeaseTTL, Value: ttl.String()}
 	var wg sync.WaitGroup
-	var ofTypes []httpapi.SettingView
+	var ofTypes []spec.SettingView
 	wg.Go(func() { ofTypes = a.replication.minReplicasSettings(ctx) })
 	asking, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
@@ -87,17 +95,17 @@ func (a *settingsAPI) Settings(ctx context.Context) (httpapi.SettingsView, error
 			}
 			if filed := time.Duration(binary.BigEndian.Uint64(body)) * time.Millisecond; filed != ttl {
 				mu.Lock()
-				v.Drift = append(v.Drift, httpapi.FiledView{Node: m.Name, Value: filed.String()})
+				v.Drift = append(v.Drift, spec.FiledView{Node: m.Name, Value: filed.String()})
 				mu.Unlock()
 			}
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(v.Drift, func(x, y httpapi.FiledView) int { return cmp.Compare(x.Node, y.Node) })
-	return httpapi.SettingsView{Settings: append([]httpapi.SettingView{v}, ofTypes...)}, nil
+	slices.SortFunc(v.Drift, func(x, y spec.FiledView) int { return cmp.Compare(x.Node, y.Node) })
+	return spec.SettingsView{Settings: append([]spec.SettingView{v}, ofTypes...)}, nil
 }
 
-// Set implements httpapi.Upgrader.
+// Set changes a setting.
 func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 	if t, ok := typeOfSetting(name); ok {
 		return a.setMinReplicas(ctx, t, value)

@@ -11,6 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -88,10 +89,19 @@ func newShardAPI(c Config, types catalog) *shardAPI {
 	return a
 }
 
-// Shards implements httpapi.Cluster.
-func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (httpapi.ShardsView, error) {
+func (a *shardAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
+		return a.Shards(ctx, r.Type)
+	})
+	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
+		return a.Explain(ctx, r.Type, r.Shard)
+	})
+}
+
+// Shards lists the allocated shards of a type. Those of a region that does not reply in time are marked stale.
+func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.ShardsView, error) {
 	if a.life.Stopping() {
-		return httpapi.ShardsView{}, &problem.Error{
+		return spec.ShardsView{}, &problem.Error{
 			Kind:   problem.Left,
 			Detail: "this node is leaving the cluster: its shard map is stale",
 		}
@@ -102,7 +112,7 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (httpapi.Sha
 		for _, k := range a.types.Types() {
 			p.Known = append(p.Known, string(k))
 		}
-		return httpapi.ShardsView{}, p
+		return spec.ShardsView{}, p
 	}
 	var hosts []sharding.Member
 	members := a.peers.Registered()
@@ -113,16 +123,16 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (httpapi.Sha
 	}
 	stats := a.collectStats(ctx, t, hosts)
 	names := a.peers.Volumes()
-	view := httpapi.ShardsView{
+	view := spec.ShardsView{
 		Type:     t,
 		Revision: rev,
 		Warnings: a.monitor.StaleWarning(),
 		Regions:  a.regionViews(t, members, ownedBy(shards), stats),
-		Rows: func(yield func(*httpapi.ShardView) bool) {
-			var row httpapi.ShardView
+		Rows: func(yield func(*spec.ShardView) bool) {
+			var row spec.ShardView
 			var entities int
 			for s := range dataplane.Allocated(shards) {
-				row = httpapi.ShardView{
+				row = spec.ShardView{
 					Shard:       s.Shard,
 					Node:        dataplane.NodeOf(*s),
 					Incarnation: s.Owner.Incarnation,
@@ -162,11 +172,11 @@ func ownedBy(shards region.Records) map[sharding.Member]int {
 
 // regionViews returns the regions of a type, sorted by node.
 func (a *shardAPI) regionViews(t sharding.TypeName, members []protocol.MemberRecord, owned map[sharding.Member]int,
-	stats map[sharding.Member]*statsCursor) []httpapi.RegionView {
-	views := []httpapi.RegionView{}
+	stats map[sharding.Member]*statsCursor) []spec.RegionView {
+	views := []spec.RegionView{}
 	left, states := map[sharding.Member]bool{}, MemberStates(a.self, a.peers.Registered())
 	for _, m := range a.peers.Members() {
-		left[m.Identity()] = states(m) == httpapi.MemberLeft
+		left[m.Identity()] = states(m) == spec.MemberLeft
 	}
 	for _, m := range members {
 		if left[m.Member] && owned[m.Member] == 0 { // its region is on the way out
@@ -176,7 +186,7 @@ func (a *shardAPI) regionViews(t sharding.TypeName, members []protocol.MemberRec
 		if !isProxy && !slices.Contains(m.Hosts, t) {
 			continue
 		}
-		r := httpapi.RegionView{
+		r := spec.RegionView{
 			Node:        m.Member.Node,
 			Incarnation: m.Member.Incarnation,
 			Proxy:       isProxy,
@@ -193,7 +203,7 @@ func (a *shardAPI) regionViews(t sharding.TypeName, members []protocol.MemberRec
 		}
 		views = append(views, r)
 	}
-	slices.SortFunc(views, func(x, y httpapi.RegionView) int { return cmp.Compare(x.Node, y.Node) })
+	slices.SortFunc(views, func(x, y spec.RegionView) int { return cmp.Compare(x.Node, y.Node) })
 	return views
 }
 
@@ -312,22 +322,22 @@ func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard)
 	return cbor.Marshal(h)
 }
 
-// Explain implements httpapi.Cluster.
-func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (httpapi.ExplainView, error) {
+// Explain says why a shard is where it is.
+func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (spec.ExplainView, error) {
 	body, err := cbor.Marshal(typeShard{t, s})
 	if err != nil {
-		return httpapi.ExplainView{}, err
+		return spec.ExplainView{}, err
 	}
 	out, err := a.calls.CallLeader(ctx, callExplain, body, rpc.Read)
 	if err != nil {
-		return httpapi.ExplainView{}, err
+		return spec.ExplainView{}, err
 	}
 	var e explanation
 	if err := rpc.Unmarshal(out, &e); err != nil {
-		return httpapi.ExplainView{}, fmt.Errorf("explain: %w", err)
+		return spec.ExplainView{}, fmt.Errorf("explain: %w", err)
 	}
 	names := a.peers.Volumes()
-	return httpapi.ExplainView{
+	return spec.ExplainView{
 		Type:     t,
 		Shard:    s,
 		Node:     dataplane.NodeOf(e.Record),

@@ -10,6 +10,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
@@ -20,20 +21,33 @@ import (
 // strategyAPI translates between the HTTP types and those of package swap.
 type strategyAPI struct{ strategies *swap.Service }
 
-// Strategies implements httpapi.Strategies, as do the following.
-func (a *strategyAPI) Strategies(ctx context.Context) (httpapi.StrategiesView, error) {
+func (a *strategyAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(a.Strategies))
+	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		return a.Promote(ctx, r.Type, r.Expected())
+	})
+	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		return a.Rollback(ctx, r.Type, r.Expected())
+	})
+	httpapi.Handle(s, spec.EndShadow, func(ctx context.Context, r spec.TypeRequest) (spec.StrategyView, error) {
+		return a.EndShadow(ctx, r.Type)
+	})
+}
+
+// Strategies lists the strategies, by type.
+func (a *strategyAPI) Strategies(ctx context.Context) (spec.StrategiesView, error) {
 	all, err := a.strategies.All(ctx)
 	if err != nil {
-		return httpapi.StrategiesView{}, err
+		return spec.StrategiesView{}, err
 	}
-	view := httpapi.StrategiesView{Strategies: []httpapi.StrategyView{}}
+	view := spec.StrategiesView{Strategies: []spec.StrategyView{}}
 	for _, s := range all {
 		view.Strategies = append(view.Strategies, strategyView(s))
 	}
 	return view, nil
 }
 
-func (a *strategyAPI) Swap(ctx context.Context, r httpapi.SwapRequest) (httpapi.SwapView, error) {
+func (a *strategyAPI) Swap(ctx context.Context, r httpapi.SwapRequest) (spec.SwapView, error) {
 	now, odd, err := a.strategies.Swap(ctx, swap.Request{
 		Type:       r.Type,
 		Module:     r.Module,
@@ -44,40 +58,40 @@ func (a *strategyAPI) Swap(ctx context.Context, r httpapi.SwapRequest) (httpapi.
 		Shadow:     r.Shadow,
 		Signatures: r.Signatures,
 	})
-	return httpapi.SwapView{StrategyView: strategyView(now), Warnings: odd}, err
+	return spec.SwapView{StrategyView: strategyView(now), Warnings: odd}, err
 }
 
 func (a *strategyAPI) Promote(
 	ctx context.Context, t sharding.TypeName, want *digest.Digest,
-) (httpapi.StrategyView, error) {
+) (spec.StrategyView, error) {
 	now, err := a.strategies.Promote(ctx, t, want)
 	return strategyView(now), err
 }
 
 func (a *strategyAPI) Rollback(
 	ctx context.Context, t sharding.TypeName, from *digest.Digest,
-) (httpapi.StrategyView, error) {
+) (spec.StrategyView, error) {
 	now, err := a.strategies.Rollback(ctx, t, from)
 	return strategyView(now), err
 }
 
-func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (httpapi.StrategyView, error) {
+func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (spec.StrategyView, error) {
 	now, err := a.strategies.EndShadow(ctx, t)
 	return strategyView(now), err
 }
 
 // strategyView converts the status of a type's strategy for HTTP.
-func strategyView(s swap.Status) httpapi.StrategyView {
-	v := httpapi.StrategyView{
+func strategyView(s swap.Status) spec.StrategyView {
+	v := spec.StrategyView{
 		Type:     s.Type,
 		Name:     s.Name,
 		Digest:   digestText(s.Spec.Digest),
 		Source:   swap.SourceOf(s.Spec.Source, s.Spec.Digest),
-		State:    httpapi.StrategyState(s.State),
+		State:    spec.StrategyState(s.State),
 		Calls:    s.Calls,
 		Failures: s.Failures,
-		Fuel:     httpapi.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
-		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
+		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
+		Time:     spec.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 		Shadow:   shadowView(s.Shadow),
 		Worked:   s.Worked,
 		Drift:    driftView(s.Drift),
@@ -87,20 +101,20 @@ func strategyView(s swap.Status) httpapi.StrategyView {
 		v.LastFailure = failureView(f)
 	}
 	if p := s.Previous; p.Digest != [32]byte{} {
-		v.Previous = &httpapi.PreviousView{Digest: digestText(p.Digest), Source: swap.SourceOf(p.Source, p.Digest)}
+		v.Previous = &spec.PreviousView{Digest: digestText(p.Digest), Source: swap.SourceOf(p.Source, p.Digest)}
 	}
 	return v
 }
 
-func shadowView(s *swap.Shadow) *httpapi.ShadowView {
+func shadowView(s *swap.Shadow) *spec.ShadowView {
 	if s == nil {
 		return nil
 	}
-	v := &httpapi.ShadowView{
+	v := &spec.ShadowView{
 		Name:     s.Name,
 		Digest:   digestText(s.Spec.Digest),
 		Source:   swap.SourceOf(s.Spec.Source, s.Spec.Digest),
-		State:    httpapi.ShadowState(s.State),
+		State:    spec.ShadowState(s.State),
 		Set:      timeText(time.UnixMilli(s.Set)),
 		Calls:    s.Calls,
 		Failures: s.Failures,
@@ -108,9 +122,9 @@ func shadowView(s *swap.Shadow) *httpapi.ShadowView {
 		Compared: s.Compared,
 		Differed: s.Differed,
 		Agreed:   s.Agreed,
-		Moves:    httpapi.BothCounts{Active: s.Moves[0], Shadow: s.Moves[1]},
-		Fuel:     httpapi.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
-		Time:     httpapi.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
+		Moves:    spec.BothCounts{Active: s.Moves[0], Shadow: s.Moves[1]},
+		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
+		Time:     spec.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 	}
 	if s.Since != 0 {
 		since := timeText(time.Unix(0, s.Since))
@@ -120,24 +134,24 @@ func shadowView(s *swap.Shadow) *httpapi.ShadowView {
 		v.LastFailure = failureView(f)
 	}
 	if c := s.Last; c != nil {
-		v.Last = &httpapi.DifferenceView{
+		v.Last = &spec.DifferenceView{
 			Op:     c.Op.String(),
 			At:     timeText(time.Unix(0, c.At)),
 			Active: movesView(c.Moves[0]),
 			Shadow: movesView(c.Moves[1]),
-			Counts: httpapi.BothCounts{Active: uint64(c.Count[0]), Shadow: uint64(c.Count[1])},
+			Counts: spec.BothCounts{Active: uint64(c.Count[0]), Shadow: uint64(c.Count[1])},
 		}
 		if only := c.Standbys; only != nil {
-			v.Last.Standbys = &httpapi.StandbyDifferenceView{Active: movesView(only[0]), Shadow: movesView(only[1])}
+			v.Last.Standbys = &spec.StandbyDifferenceView{Active: movesView(only[0]), Shadow: movesView(only[1])}
 		}
 	}
 	return v
 }
 
-func movesView(moves []swap.Move) []httpapi.MoveView {
-	out := make([]httpapi.MoveView, 0, len(moves))
+func movesView(moves []swap.Move) []spec.MoveView {
+	out := make([]spec.MoveView, 0, len(moves))
 	for _, m := range moves {
-		out = append(out, httpapi.MoveView{
+		out = append(out, spec.MoveView{
 			Shard:  sharding.ShardID(m.Shard),
 			From:   sharding.NodeID(m.From),
 			To:     sharding.NodeID(m.To),
@@ -147,10 +161,10 @@ func movesView(moves []swap.Move) []httpapi.MoveView {
 	return out
 }
 
-func driftView(list []swap.Drift) []httpapi.DriftView {
-	out := []httpapi.DriftView{}
+func driftView(list []swap.Drift) []spec.DriftView {
+	out := []spec.DriftView{}
 	for _, d := range list {
-		v := httpapi.DriftView{Node: d.Node, Source: swap.SourceOf(d.Source, d.Digest), Digest: d.Digest.String()}
+		v := spec.DriftView{Node: d.Node, Source: swap.SourceOf(d.Source, d.Digest), Digest: d.Digest.String()}
 		for _, part := range d.Differs {
 			v.Differs = append(v.Differs, part.String())
 		}
@@ -159,8 +173,8 @@ func driftView(list []swap.Drift) []httpapi.DriftView {
 	return out
 }
 
-func failureView(f *swap.Failure) *httpapi.FailureView {
-	return &httpapi.FailureView{
+func failureView(f *swap.Failure) *spec.FailureView {
+	return &spec.FailureView{
 		Digest:  digestText(f.Digest),
 		Source:  swap.SourceOf(f.Source, f.Digest),
 		Verdict: f.Verdict,

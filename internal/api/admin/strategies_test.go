@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -34,11 +34,11 @@ func TestViewShowsTheConfiguration(t *testing.T) {
 // The states that nodes tell one another are those that HTTP documents.
 func TestViewKnowsTheStates(t *testing.T) {
 	t.Parallel()
-	assert.Equal(t, httpapi.StrategyActive, strategyView(swap.Status{State: swap.Active}).State)
-	assert.Equal(t, httpapi.StrategyPreparing, strategyView(swap.Status{State: swap.Preparing}).State)
-	assert.Equal(t, httpapi.StrategyMissing, strategyView(swap.Status{State: swap.Missing}).State)
-	assert.Equal(t, httpapi.StrategyReverted, strategyView(swap.Status{State: swap.Reverted}).State)
-	assert.Equal(t, httpapi.ShadowRunning, shadowView(&swap.Shadow{State: swap.Running}).State)
-	assert.Equal(t, httpapi.ShadowPreparing, shadowView(&swap.Shadow{State: swap.Preparing}).State)
-	assert.Equal(t, httpapi.ShadowMissing, shadowView(&swap.Shadow{State: swap.Missing}).State)
+	assert.Equal(t, spec.StrategyActive, strategyView(swap.Status{State: swap.Active}).State)
+	assert.Equal(t, spec.StrategyPreparing, strategyView(swap.Status{State: swap.Preparing}).State)
+	assert.Equal(t, spec.StrategyMissing, strategyView(swap.Status{State: swap.Missing}).State)
+	assert.Equal(t, spec.StrategyReverted, strategyView(swap.Status{State: swap.Reverted}).State)
+	assert.Equal(t, spec.ShadowRunning, shadowView(&swap.Shadow{State: swap.Running}).State)
+	assert.Equal(t, spec.ShadowPreparing, shadowView(&swap.Shadow{State: swap.Preparing}).State)
+	assert.Equal(t, spec.ShadowMissing, shadowView(&swap.Shadow{State: swap.Missing}).State)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/sharding"
@@ -18,21 +19,26 @@ type upgradeAPI struct {
 	peers    *peers.Peers
 }
 
-// Upgrade implements httpapi.Upgrader.
-func (a *upgradeAPI) Upgrade(ctx context.Context) (httpapi.UpgradeView, error) {
+func (a *upgradeAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Upgrade, httpapi.NoRequest(a.Upgrade))
+	httpapi.Handle(s, spec.Activate, httpapi.NoRequest(a.Activate))
+}
+
+// Upgrade reports the active version, and what the next one waits for.
+func (a *upgradeAPI) Upgrade(ctx context.Context) (spec.UpgradeView, error) {
 	return a.view(a.upgrader.Status(ctx))
 }
 
-// Activate implements httpapi.Upgrader.
-func (a *upgradeAPI) Activate(ctx context.Context) (httpapi.UpgradeView, error) {
+// Activate activates the newest version that every node supports.
+func (a *upgradeAPI) Activate(ctx context.Context) (spec.UpgradeView, error) {
 	return a.view(a.upgrader.Activate(ctx))
 }
 
-func (a *upgradeAPI) view(r membership.UpgradeStatus, err error) (httpapi.UpgradeView, error) {
+func (a *upgradeAPI) view(r membership.UpgradeStatus, err error) (spec.UpgradeView, error) {
 	if err != nil {
-		return httpapi.UpgradeView{}, err
+		return spec.UpgradeView{}, err
 	}
-	v := httpapi.UpgradeView{Active: uint32(r.Active), Activated: timestamp(r.Activated), Due: timestamp(r.Due)}
+	v := spec.UpgradeView{Active: uint32(r.Active), Activated: timestamp(r.Activated), Due: timestamp(r.Due)}
 	v.Next, v.WaitsFor = blockersView(r)
 	reads := a.upgrader.Supported()
 	present := map[sharding.NodeID]sharding.Member{}
@@ -44,19 +50,19 @@ func (a *upgradeAPI) view(r membership.UpgradeStatus, err error) (httpapi.Upgrad
 			continue // a former process, until its lease expires
 		}
 		v.Nodes = append(v.Nodes,
-			httpapi.ReleaseView{Name: m.Member.Node, Version: m.Info.Version, Reads: reads[m.Member]})
+			spec.ReleaseView{Name: m.Member.Node, Version: m.Info.Version, Reads: reads[m.Member]})
 	}
-	slices.SortFunc(v.Nodes, func(x, y httpapi.ReleaseView) int { return cmp.Compare(x.Name, y.Name) })
+	slices.SortFunc(v.Nodes, func(x, y spec.ReleaseView) int { return cmp.Compare(x.Name, y.Name) })
 	return v, nil
 }
 
 // blockersView returns the next version, or nil if there is none, and the nodes that delay it.
-func blockersView(s membership.UpgradeStatus) (next *uint32, list []httpapi.WaitView) {
+func blockersView(s membership.UpgradeStatus) (next *uint32, list []spec.WaitView) {
 	if v := uint32(s.Next); v != 0 {
 		next = &v
 	}
 	for _, b := range s.Behind {
-		list = append(list, httpapi.WaitView{Node: b.Node, Why: b.Why})
+		list = append(list, spec.WaitView{Node: b.Node, Why: b.Why})
 	}
 	return next, list
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 )
 
 // backupSilence is how long a node may send nothing of a backup. It gives up on a shard well before that.
@@ -22,14 +22,14 @@ func (c *Client) Backup(ctx context.Context, read func(io.Reader) error) error {
 	silence := time.AfterFunc(backupSilence, func() { cancel(errors.New("the node has sent nothing for 5 minutes")) })
 	defer silence.Stop()
 	r := request{method: http.MethodPost, path: "/cluster/backup"}
-	r.header = http.Header{httpapi.CompressionHeader: {httpapi.Zstandard}}
+	r.header = http.Header{spec.CompressionHeader: {spec.Zstandard}}
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= 300 {
-		_, err := c.bodyOf(resp, 0)
+		_, err := c.bodyOf(resp)
 		return err
 	}
 	return read(heard{resp.Body, silence})
@@ -48,7 +48,7 @@ func (h heard) Read(p []byte) (int, error) {
 
 // Restore sends a backup, and returns once the cluster serves the types in only, or else all of them.
 func (c *Client) Restore(ctx context.Context, from io.Reader, only ...string) error {
-	r := request{method: http.MethodPost, path: "/cluster/restore", contentType: httpapi.BackupType, stream: from}
+	r := request{method: http.MethodPost, path: "/cluster/restore", contentType: spec.BackupType, stream: from}
 	if len(only) > 0 { // not a header: an older node rejects an unknown parameter
 		r.query = url.Values{"types": {strings.Join(only, ",")}}
 	}
@@ -57,6 +57,6 @@ func (c *Client) Restore(ctx context.Context, from io.Reader, only ...string) er
 		return err
 	}
 	defer resp.Body.Close()
-	_, err = c.bodyOf(resp, 0)
+	_, err = c.bodyOf(resp)
 	return err
 }

@@ -1,5 +1,5 @@
 // Package client talks to a node's HTTP API, for the command line. It owns addresses,
-// tokens and the decoding of problems; what the answers mean is internal/api/httpapi's.
+// tokens and the decoding of problems; what the answers mean is internal/api/spec's.
 package client
 
 import (
@@ -14,12 +14,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
-	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/net/reach"
 )
 
@@ -62,7 +62,7 @@ func New(address, token string) (*Client, error) {
 func (c *Client) Address() string { return c.base }
 
 // Error is a problem that the node answered with.
-type Error struct{ httpapi.Body }
+type Error struct{ wire.Problem }
 
 // Error gives what is the matter here (the detail), then what kind of problem
 // that is (the title), then one line a finding.
@@ -84,13 +84,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Kind is the problem's kind.
-func (e *Error) Kind() problem.Kind {
-	return problem.Kind(strings.TrimPrefix(e.Type, problem.Kind("").Type()))
-}
-
 // Hint gives the next step; it may be empty.
-func (e *Error) Hint() string { return Printable(e.Body.Hint) }
+func (e *Error) Hint() string { return Printable(e.Problem.Hint) }
 
 // UnreachableError says that no node answered.
 type UnreachableError struct {
@@ -138,7 +133,7 @@ type request struct {
 	stream       io.Reader // in the place of body, of any size
 	header       http.Header
 	timeout      time.Duration
-	also         int // a status whose body is an answer too, beside those of success
+	also         []int // statuses whose body is a reply too, besides those of success
 }
 
 // do sends a request and gives the body of a 2xx answer. Errors: *Error, *UnreachableError.
@@ -153,7 +148,7 @@ func (c *Client) do(ctx context.Context, r request) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	return c.bodyOf(resp, r.also)
+	return c.bodyOf(resp, r.also...)
 }
 
 // send sends a request, and waits for the head of its answer.
@@ -189,17 +184,17 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 }
 
 // bodyOf reads an answer. Any status but 2xx and also is an error.
-func (c *Client) bodyOf(resp *http.Response, also int) ([]byte, error) {
+func (c *Client) bodyOf(resp *http.Response, also ...int) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return nil, &UnreachableError{Address: c.base, Err: err}
 	}
-	if resp.StatusCode >= 200 && resp.StatusCode < 300 || resp.StatusCode == also {
+	if resp.StatusCode >= 200 && resp.StatusCode < 300 || slices.Contains(also, resp.StatusCode) {
 		return body, nil
 	}
 	contentType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	var p Error
-	if contentType == "application/problem+json" && json.Unmarshal(body, &p.Body) == nil && p.Title != "" {
+	if contentType == wire.ProblemType && json.Unmarshal(body, &p.Problem) == nil && p.Title != "" {
 		return nil, &p
 	}
 	return nil, c.foreign(fmt.Sprintf("%s, %s", resp.Status, contentType))
@@ -209,9 +204,9 @@ func (c *Client) foreign(what string) error {
 	return fmt.Errorf("%s does not reply like a Drover node (%s)", c.base, Printable(what))
 }
 
-// get decodes the answer of a GET.
-func get[T any](ctx context.Context, c *Client, path string, query url.Values) (v T, err error) {
-	body, err := c.do(ctx, request{method: http.MethodGet, path: path, query: query})
+// fetch sends a request and decodes its reply.
+func fetch[T any](ctx context.Context, c *Client, r request) (v T, err error) {
+	body, err := c.do(ctx, r)
 	if err != nil {
 		return v, err
 	}

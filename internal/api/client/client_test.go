@@ -12,14 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 )
 
@@ -92,7 +92,7 @@ func TestForeignAnswers(t *testing.T) {
 		server := httptest.NewServer(h)
 		c, err := client.New(server.URL, "token")
 		require.NoError(t, err)
-		_, err = c.Members(t.Context())
+		_, err = client.Get(t.Context(), c, spec.Members)
 		assert.ErrorContains(t, err, server.URL+" does not reply like a Drover node", name)
 		assert.NotContains(t, err.Error(), "\x1b", name)
 		assert.NotContains(t, err.Error(), "\n", name)
@@ -109,7 +109,7 @@ func TestProblems(t *testing.T) {
 	defer server.Close()
 	c, err := client.New(server.URL, "")
 	require.NoError(t, err)
-	err = c.Pause(t.Context(), true)
+	err = client.Do(t.Context(), c, spec.Pause, spec.None{})
 	e, ok := errors.AsType[*client.Error](err)
 	require.True(t, ok, "%v", err)
 	assert.Equal(t, problem.RefusedStrategy, e.Kind())

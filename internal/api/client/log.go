@@ -5,16 +5,18 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func logPath(typ, id string) string { return "/entities/" + segment(typ) + "/" + segment(id) + "/log" }
+func logPath(typ, id string) string {
+	return "/entities/" + spec.Segment(typ) + "/" + spec.Segment(id) + "/log"
+}
 
 // ReadLog returns a page of an entity's log.
-func (c *Client) ReadLog(ctx context.Context, typ, id string, query url.Values) (httpapi.LogView, error) {
-	return get[httpapi.LogView](ctx, c, logPath(typ, id), query)
+func (c *Client) ReadLog(ctx context.Context, typ, id string, query url.Values) (spec.LogView, error) {
+	return fetch[spec.LogView](ctx, c, request{method: http.MethodGet, path: logPath(typ, id), query: query})
 }
 
 // LogStream is an open stream of an entity's log.
@@ -23,7 +25,7 @@ type LogStream struct{ stream *Stream }
 // FollowLog opens a stream of the entries after a position.
 func (c *Client) FollowLog(ctx context.Context, typ, id, after string) (*LogStream, error) {
 	r := request{method: http.MethodGet, path: logPath(typ, id), query: url.Values{"follow": {"1"}, "after": {after}}}
-	stream, err := c.openStream(ctx, r, 3*httpapi.WatchPulse, 2*protocol.MaxReply)
+	stream, err := c.openStream(ctx, r, 3*spec.WatchPulse, 2*protocol.MaxReply)
 	if err != nil {
 		return nil, err
 	}
@@ -41,12 +43,6 @@ func (s *LogStream) Next() (contract.Entry, error) {
 			return contract.Entry{}, &UnreachableError{Address: c.base, Err: errStreamEnded}
 		case event == "":
 			return decode[contract.Entry](c, data)
-		case event == "problem":
-			body, err := decode[httpapi.Body](c, data)
-			if err == nil {
-				err = &Error{body}
-			}
-			return contract.Entry{}, err
 		}
 	}
 }

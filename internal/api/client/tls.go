@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/wire"
 )
 
 // Trust makes the client verify an https address with these CAs instead of the system's. Call it before any request.
@@ -30,7 +30,7 @@ func explainTLS(address string, err error) (cause, hint string) {
 	}
 	subject := "the certificate of " + address
 	if e, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fmt.Sprintf("%s is valid for %s, not for %q", subject, httpapi.CertificateNames(e.Certificate), e.Host),
+		return fmt.Sprintf("%s is valid for %s, not for %q", subject, wire.CertificateNames(e.Certificate), e.Host),
 			"use a name of the certificate in --address or DROVER_ADDRESS, or issue one with this name"
 	}
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {

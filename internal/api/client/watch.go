@@ -1,41 +1,31 @@
 package client
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/events"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 )
 
 const (
 	maxEvent      = 4 << 20
-	streamSilence = 3 * httpapi.StreamPulse
+	streamSilence = 3 * spec.StreamPulse
 )
-
-// Load gives the load of the nodes.
-func (c *Client) Load(ctx context.Context) (httpapi.LoadView, error) {
-	return get[httpapi.LoadView](ctx, c, "/cluster/load", nil)
-}
-
-// Hottest is GET /cluster/load/entities.
-func (c *Client) Hottest(ctx context.Context) (httpapi.HottestView, error) {
-	return get[httpapi.HottestView](ctx, c, "/cluster/load/entities", nil)
-}
 
 var errStreamEnded = errors.New("the stream has ended")
 
 // Stream is an open stream of server-sent events.
 type Stream struct {
 	client  *Client
-	lines   *bufio.Scanner
+	events  *wire.EventReader
 	silence time.Duration
 	silent  *time.Timer // ends the request after that
 	// Close ends the stream.
@@ -48,7 +38,7 @@ func (c *Client) Events(ctx context.Context, after events.ID, follow bool) (*Str
 		method: http.MethodGet,
 		path:   "/cluster/events",
 		query:  url.Values{"follow": {strconv.FormatBool(follow)}},
-		header: http.Header{httpapi.LastEventHeader: {after.String()}},
+		header: http.Header{spec.LastEventHeader: {after.String()}},
 	}, streamSilence, maxEvent)
 }
 
@@ -62,15 +52,15 @@ func (c *Client) openStream(ctx context.Context, r request, silence time.Duratio
 		return nil, err
 	}
 
-	s := &Stream{client: c, lines: bufio.NewScanner(resp.Body), silence: silence, silent: silent}
-	s.lines.Buffer(nil, maxLine)
+	s := &Stream{client: c, silence: silence, silent: silent}
+	s.events = wire.NewEventReader(resp.Body, maxLine, func() { silent.Reset(silence) })
 	s.Close = func() {
 		cancel(nil)
 		resp.Body.Close()
 	}
-	if kind := resp.Header.Get("Content-Type"); kind != httpapi.EventStream {
+	if kind := resp.Header.Get("Content-Type"); kind != wire.EventStream {
 		defer s.Close()
-		_, err := c.bodyOf(resp, 0)
+		_, err := c.bodyOf(resp)
 		return nil, cmp.Or(err, c.foreign(kind))
 	}
 	return s, nil
@@ -85,22 +75,21 @@ func (s *Stream) Next() (*events.Event, error) {
 	return decode[*events.Event](s.client, data)
 }
 
-// next waits for an event. Its data is valid until the next call, and nil at the end of the stream.
+// next waits for an event with data, which is nil at the end of the stream. An event with a problem is an *Error.
 func (s *Stream) next() (event string, data []byte, err error) {
+	s.silent.Reset(s.silence)
 	defer s.silent.Stop()
 	for {
-		s.silent.Reset(s.silence)
-		more := s.lines.Scan()
-		if err := s.lines.Err(); err != nil { // first, for the line may be half of one
-			return "", nil, &UnreachableError{Address: s.client.base, Err: err}
-		}
-		if !more {
+		switch e, err := s.events.Next(); {
+		case errors.Is(err, io.EOF):
 			return "", nil, nil
-		}
-		if name, ok := bytes.CutPrefix(s.lines.Bytes(), []byte("event: ")); ok {
-			event = string(name)
-		} else if data, ok := bytes.CutPrefix(s.lines.Bytes(), []byte("data: ")); ok {
-			return event, data, nil
+		case err != nil:
+			return "", nil, &UnreachableError{Address: s.client.base, Err: err}
+		case e.Name == wire.ProblemEvent:
+			p, err := decode[wire.Problem](s.client, []byte(e.Data))
+			return "", nil, cmp.Or[error](err, &Error{p})
+		case e.Data != "":
+			return e.Name, []byte(e.Data), nil
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -21,9 +22,8 @@ import (
 
 // Limits of a page.
 const (
-	DefaultLimit = 100  // entities
-	MaxLimit     = 1000 // entities
-	MaxListed    = 20   // pieces of work of one entity
+	MaxLimit  = spec.MaxStuckLimit // entities
+	MaxListed = 20                 // pieces of work of one entity
 
 	replyTimeout = 3 * time.Second  // for one node or entity
 	pageTimeout  = 15 * time.Second // after which no further entity is asked, and the page ends early

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 )
 
@@ -103,17 +103,16 @@ func TestClientToken(t *testing.T) {
 	assert.Equal(t, problem.BadEntityID, kindOf(problemIn(t, w)), "a mistake in the path is named")
 }
 
-type unreadable struct{ httpapitest.Node }
-
-func (*unreadable) DeadLetters() httpapi.DeadLettersView {
-	return httpapi.DeadLettersView{Letters: []httpapi.DeadLetterView{
+func unreadableLetters() spec.DeadLettersView {
+	return spec.DeadLettersView{Letters: []spec.DeadLetterView{
 		{Type: "cart", Entity: "alice", Reason: "the state of cart/alice is there, and cannot be read"},
 	}}
 }
 
 func TestReadTokenSeesNoIDsInDeadLetters(t *testing.T) {
 	c := config.HTTP{AdminToken: adminToken, ReadToken: readToken}
-	s := httpapi.New(c, &unreadable{}, "v1", slog.New(slog.DiscardHandler))
+	s := httpapi.New(c, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
+	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(unreadableLetters))
 	letters := func(token string) string {
 		return send(s, "GET", "/cluster/dead-letters", "", "Authorization", "Bearer "+token).Body.String()
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
@@ -20,17 +21,10 @@ type Archivist interface {
 	Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
 }
 
-// BackupType is the content type of a backup.
-const BackupType = "application/octet-stream"
-
-// CompressionHeader with the value Zstandard asks for a compressed backup. It is a header because older nodes reject
-// unknown query parameters.
-const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"
-
 var compressionParam = param{
-	name:  CompressionHeader,
-	doc:   "compress the backup, from cluster version 6; older releases cannot read the result",
-	oneOf: []string{Zstandard},
+	Name:  spec.CompressionHeader,
+	Doc:   "compress the backup, from cluster version 6; older releases cannot read the result",
+	OneOf: []string{spec.Zstandard},
 }
 
 var backupRoutes = []route{
@@ -51,8 +45,8 @@ var backupRoutes = []route{
 		pattern:  "/cluster/restore",
 		access:   admin,
 		summary:  "Restore a backup into empty types, or resume an interrupted restore",
-		query:    []param{{name: "types", doc: "only these types, separated by commas; from cluster version 7"}},
-		body:     []media{{BackupType, nil, "the backup, of any size"}},
+		query:    []param{{Name: "types", Doc: "only these types, separated by commas; from cluster version 7"}},
+		body:     []media{{spec.BackupType, nil, "the backup, of any size"}},
 		status:   204,
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
 		ownTime:  true,
@@ -61,9 +55,9 @@ var backupRoutes = []route{
 }
 
 func (s *Server) backup(c *call) error {
-	c.w.Header().Set("Content-Type", BackupType)
+	c.w.Header().Set("Content-Type", spec.BackupType)
 	c.w.Header()["Cache-Control"] = noStore
-	return s.node.Backup(c.r.Context(), s.bulkOf(c), c.r.Header.Get(CompressionHeader) == Zstandard)
+	return s.node.Backup(c.r.Context(), s.bulkOf(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
 }
 
 func (s *Server) restore(c *call) error {

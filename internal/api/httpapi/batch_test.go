@@ -16,13 +16,14 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/wire"
 )
 
 type resultLine struct {
 	Index, Status int
 	Reply         json.RawMessage
 	Codec         string
-	Problem       httpapi.Body
+	Problem       wire.Problem
 }
 
 // resultsIn returns the results of a batch by index, and checks that each line has exactly one.

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
@@ -98,24 +98,5 @@ func NameWarning(cert *x509.Certificate, advertised string) string {
 		return ""
 	}
 	return fmt.Sprintf("http.tls.cert is valid for %s, not for the advertised host %q, so clients cannot route to "+
-		"this node: add that name to the certificate, or set http.advertise", CertificateNames(cert), host)
-}
-
-// CertificateNames lists the host names and IP addresses for which cert is valid, quoted.
-func CertificateNames(cert *x509.Certificate) string {
-	var names []string
-	for _, name := range cert.DNSNames {
-		names = append(names, quote(name))
-	}
-	for _, ip := range cert.IPAddresses {
-		names = append(names, quote(ip.String()))
-	}
-	const most = 8
-	switch {
-	case len(names) == 0:
-		return "no host (it has no subject alternative name)"
-	case len(names) > most:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
+		"this node: add that name to the certificate, or set http.advertise", wire.CertificateNames(cert), host)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -25,29 +26,10 @@ type Routing struct {
 	Durable *bool // nil: the type is not in this node's file
 }
 
-// RoutingView is GET /cluster/map/{type}.
-type RoutingView struct {
-	Cluster string            `json:"cluster,omitempty"` // its ID, for the header Drover-Cluster
-	Type    sharding.TypeName `json:"type"`
-	Shards  uint32            `json:"shards"`
-	Nodes   []OwnerView       `json:"nodes"`
-	Owners  []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
-	Epochs  []sharding.Epoch  `json:"epochs"` // by shard
-	// Durable says whether the entities store their keys long enough for retries.
-	// It is absent if this node cannot tell.
-	Durable *bool `json:"durable,omitempty"`
-}
-
-// OwnerView is a node that owns shards.
-type OwnerView struct {
-	Name sharding.NodeID `json:"name"`
-	HTTP string          `json:"http"`
-}
-
 var routeParam = param{
-	name:  routeHeader,
-	doc:   "a node that does not own the shard answers 421 instead of forwarding",
-	oneOf: []string{"direct"},
+	Name:  routeHeader,
+	Doc:   "a node that does not own the shard answers 421 instead of forwarding",
+	OneOf: []string{"direct"},
 }
 
 var directRoutes = []route{{
@@ -56,7 +38,7 @@ var directRoutes = []route{{
 	access:   anyToken,
 	summary:  "Show the owners of a type's shards with their HTTP addresses, for clients that route",
 	status:   200,
-	reply:    RoutingView{},
+	reply:    spec.RoutingView{},
 	problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
 	handle:   (*Server).routingMap,
 }}
@@ -99,9 +81,9 @@ func (s *Server) checkCluster(h http.Header) *problem.Error {
 	}
 }
 
-func (r *Routing) view(t sharding.TypeName) RoutingView {
-	v := RoutingView{
-		Type: t, Shards: r.Shards, Nodes: []OwnerView{}, Durable: r.Durable,
+func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
+	v := spec.RoutingView{
+		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable,
 		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards),
 	}
 	indexes := map[sharding.NodeID]int{"": -1}
@@ -111,7 +93,7 @@ func (r *Routing) view(t sharding.TypeName) RoutingView {
 		index, listed := indexes[owner]
 		if !listed {
 			index = len(v.Nodes)
-			indexes[owner], v.Nodes = index, append(v.Nodes, OwnerView{Name: owner, HTTP: r.HTTP[owner]})
+			indexes[owner], v.Nodes = index, append(v.Nodes, spec.OwnerView{Name: owner, HTTP: r.HTTP[owner]})
 		}
 		v.Owners[shard], v.Epochs[shard] = index, record.Epoch
 	}
@@ -140,7 +122,7 @@ func (r *Routing) owner(record *protocol.ShardRecord) sharding.NodeID {
 type redirect struct {
 	kind  problem.Kind // Moved or Ask
 	shard sharding.ShardID
-	to    OwnerView
+	to    spec.OwnerView
 	epoch sharding.Epoch
 }
 
@@ -174,7 +156,7 @@ func (r *Routing) check(entity string) error {
 	if to == "" || r.HTTP[to] == r.HTTP[r.Self] { // this node, or one behind the same load balancer
 		return nil
 	}
-	return &redirect{kind: kind, shard: shard, to: OwnerView{Name: to, HTTP: r.HTTP[to]}, epoch: record.Epoch}
+	return &redirect{kind: kind, shard: shard, to: spec.OwnerView{Name: to, HTTP: r.HTTP[to]}, epoch: record.Epoch}
 }
 
 // directRouting returns the routing of a type if the request asks for redirects, and nil otherwise.

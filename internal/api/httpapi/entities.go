@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -167,26 +165,12 @@ func (c *call) ask(what, name, late string, f func(ctx context.Context) ([]byte,
 	return c.relay(contentType, reply[1:])
 }
 
-// withTypes adds the types that there are where the one asked for is not.
+// withTypes explains sharding.ErrNoType, and returns any other error unchanged.
 func (s *Server) withTypes(t sharding.TypeName, err error) error {
-	if !errors.Is(err, sharding.ErrNoType) {
-		return err
+	if errors.Is(err, sharding.ErrNoType) {
+		return s.Types().NoHost(t)
 	}
-	types := s.node.Types()
-	if slices.Contains(types, t) {
-		return &problem.Error{
-			Kind:   problem.UnknownType,
-			Detail: "no node that is in the cluster now hosts type " + quote(string(t)) + ": those that did are gone",
-			Hint: "start a node whose node.toml has the type, and its role: drover cluster members and GET " +
-				"/cluster/members list the nodes",
-		}
-	}
-	return &problem.Error{
-		Kind:   problem.UnknownType,
-		Detail: "no node hosts a type " + quote(string(t)),
-		Hint:   typesHint(types),
-		Known:  names(types),
-	}
+	return err
 }
 
 func timeoutOf(s string) (time.Duration, error) {

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 )
@@ -88,7 +88,7 @@ func TestEntityAdminErrors(t *testing.T) {
 func TestEscapedIDs(t *testing.T) {
 	for _, id := range []string{httpapitest.OddID, "..", "a/retry", "50%", "a+b", "$x&y", "~", "é"} {
 		n := &httpapitest.Node{}
-		var v httpapi.EntityView
+		var v spec.EntityView
 		w := send(open(t, n), "GET", "/cluster/entities/counter/"+url.PathEscape(id), "")
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &v))
 		assert.Regexp(t, `^[%\w][%\w.-]*$`, v.EscapedID)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/watch"
@@ -22,13 +23,6 @@ type LogReader interface {
 	FollowLog(t sharding.TypeName, id string, from watch.Start) (watch.Follower, error)
 }
 
-// LogView is a page of GET /entities/{type}/{id}/log.
-type LogView struct {
-	Entries []contract.Entry `json:"entries"`
-	First   uint64           `json:"first"` // the oldest position that is kept; last+1 if none is
-	Last    uint64           `json:"last"`  // the latest position that was used
-}
-
 const defaultLogLimit = 100
 
 var entityLogRoutes = []route{{
@@ -37,16 +31,16 @@ var entityLogRoutes = []route{{
 	access:  client,
 	summary: "Read a page of a durable entity's log, or follow the log as server-sent events",
 	query: []param{
-		{name: "after", doc: "only entries after this position, or end; by default from the oldest entry that is kept"},
-		{name: "before", doc: "only entries before this position, or end; the page then has the last of them"},
-		{name: "limit", doc: "the most entries of the page: 1 to 1000, default 100"},
-		{name: "follow", doc: "stream all entries, including future ones; it needs no value"},
-		{name: "key", doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
-		{name: "command_id", doc: "like key, for a command with this " + commandHeader},
+		{Name: "after", Doc: "only entries after this position, or end; by default from the oldest entry that is kept"},
+		{Name: "before", Doc: "only entries before this position, or end; the page then has the last of them"},
+		{Name: "limit", Doc: "the most entries of the page: 1 to 1000, default 100"},
+		{Name: "follow", Doc: "stream all entries, including future ones; it needs no value"},
+		{Name: "key", Doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
+		{Name: "command_id", Doc: "like key, for a command with this " + commandHeader},
 	},
-	headers: []param{{name: LastEventHeader, doc: "with follow, resume after this position"}},
+	headers: []param{{Name: spec.LastEventHeader, Doc: "with follow, resume after this position"}},
 	status:  200,
-	reply:   LogView{},
+	reply:   spec.LogView{},
 	ownTime: true,
 	problems: []problem.Kind{
 		problem.BadEntityID, problem.UnknownType, problem.NotDurable, problem.Conflict, problem.EntityError,
@@ -88,14 +82,14 @@ func logQuery(c *call) (from watch.Start, follow bool, err error) {
 		}
 	}
 	var command protocol.Command
-	switch resumed := c.r.Header.Get(LastEventHeader); {
+	switch resumed := c.r.Header.Get(spec.LastEventHeader); {
 	case follow && (has("before") || has("limit")):
 		err = badLogQuery("follow cannot be combined with before or limit",
 			"read a page first, then follow after its last position")
 	case has("after") && (has("key") || has("command_id")), has("key") && has("command_id"):
 		err = badLogQuery("the request has more than one of after, key and command_id", "send one of them")
 	case follow && resumed != "":
-		q.After, err = positionOf("header "+LastEventHeader, resumed)
+		q.After, err = positionOf("header "+spec.LastEventHeader, resumed)
 	case has("after"):
 		q.After, err = positionOf("parameter after", c.query.Get("after"))
 	case has("key"):
@@ -159,7 +153,7 @@ func (w *watchStream) followLog(follower watch.Follower, g *guard) error {
 	ctx, cancel := context.WithCancel(w.r.Context())
 	defer cancel()
 	defer context.AfterFunc(w.ending, cancel)()
-	pulse := time.NewTicker(WatchPulse)
+	pulse := time.NewTicker(spec.WatchPulse)
 	defer pulse.Stop()
 	tokensReplaced, denied := g.checkStream(w.r, client)
 	for denied == nil && ctx.Err() == nil {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 )
@@ -24,7 +26,7 @@ func TestLogPages(t *testing.T) {
 		"": "34", "after=4": "56", "after=3&limit=1": "4", "after=end": "", "follow=false": "34",
 		"before=end": "56", "before=6&limit=1": "5", "after=4&before=6": "5", "before=0": "",
 	} {
-		var page httpapi.LogView
+		var page spec.LogView
 		w := send(s, "GET", "/entities/counter/a/log?"+query, "")
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &page), query)
 		require.NotNil(t, page.Entries, query)
@@ -47,7 +49,7 @@ func TestBadLogQueries(t *testing.T) {
 		w := send(s, "GET", "/entities/counter/a/log?"+query, "")
 		assert.Equal(t, problem.BadRequest, kindOf(problemIn(t, w)), query)
 	}
-	w := send(s, "GET", "/entities/counter/a/log?follow", "", httpapi.LastEventHeader, "x")
+	w := send(s, "GET", "/entities/counter/a/log?follow", "", spec.LastEventHeader, "x")
 	assert.Equal(t, problem.BadRequest, kindOf(problemIn(t, w)))
 	for _, query := range []string{"", "follow"} {
 		assert.Equal(t, problem.UnknownType, kindOf(problemIn(t, send(s, "GET", "/entities/nope/a/log?"+query, ""))))
@@ -67,8 +69,8 @@ func TestLogStream(t *testing.T) {
 		{"&after=end", "4", entry(5) + entry(6)},
 		{"&key=k", "5", entry(6)},
 	} {
-		w := send(s, "GET", "/entities/counter/a/log?follow"+tc.query, "", httpapi.LastEventHeader, tc.lastID)
-		assert.Equal(t, httpapi.EventStream, w.Header().Get("Content-Type"))
+		w := send(s, "GET", "/entities/counter/a/log?follow"+tc.query, "", spec.LastEventHeader, tc.lastID)
+		assert.Equal(t, wire.EventStream, w.Header().Get("Content-Type"))
 		events, last, _ := strings.Cut(w.Body.String(), "event: problem\n")
 		assert.Equal(t, tc.want, events, "%+v", tc)
 		assert.Regexp(t, `^data: \{.*"status":503,.*\}\n\n$`, last)

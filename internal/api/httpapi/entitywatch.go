@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/sharding"
@@ -23,15 +25,6 @@ type EntityWatcher interface {
 	WatchEntity(t sharding.TypeName, id string, command []byte) (answers <-chan *watch.Answer, stop func(), err error)
 	LogReader
 }
-
-// Refusal is the data of a watch's event "refused". The code is empty if the command has failed.
-type Refusal struct {
-	Code string `json:"code"`
-	Text string `json:"text"`
-}
-
-// WatchPulse is the interval of the comments that keep a watch's stream alive.
-const WatchPulse = 15 * time.Second
 
 const (
 	maxWatches = 10_000
@@ -57,9 +50,9 @@ var entityWatchRoutes = []route{{
 	pattern: "/entities/{type}/{id}/watch",
 	access:  client,
 	summary: "Stream the reply of a durable entity's reading command as server-sent events, whenever it changes",
-	query:   []param{{name: "command", doc: `a reading command as JSON, such as {"get":true}`, required: true}},
+	query:   []param{{Name: "command", Doc: `a reading command as JSON, such as {"get":true}`, Required: true}},
 	status:  200,
-	reply:   textOf(EventStream),
+	reply:   textOf(wire.EventStream),
 	ownTime: true,
 	problems: []problem.Kind{
 		problem.BadEntityID, problem.BadMessage, problem.UnknownType, problem.NotDurable, problem.Conflict,
@@ -142,7 +135,7 @@ type watchStream struct {
 
 // follow sends answers until the client is gone, or returns the reason why the node ends the watch.
 func (w *watchStream) follow(answers <-chan *watch.Answer, g *guard) error {
-	pulse := time.NewTicker(WatchPulse)
+	pulse := time.NewTicker(spec.WatchPulse)
 	defer pulse.Stop()
 	var last watch.Answer // only its Sum
 	tokensReplaced, denied := g.checkStream(w.r, client)
@@ -181,7 +174,7 @@ func (w *watchStream) send(a *watch.Answer) (sent bool, err error) {
 	head, data := "data: ", a.Reply
 	if a.Refusal != nil {
 		head = "event: refused\ndata: "
-		if data, err = marshal(Refusal{Code: a.Refusal.Code, Text: a.Refusal.Text}); err != nil {
+		if data, err = marshal(spec.Refusal{Code: a.Refusal.Code, Text: a.Refusal.Text}); err != nil {
 			return false, err
 		}
 	}
@@ -208,7 +201,7 @@ func (w *watchStream) write(head string, data []byte) bool {
 	if !w.begun {
 		w.begun = true
 		h := w.w.Header()
-		h.Set("Content-Type", EventStream)
+		h.Set("Content-Type", wire.EventStream)
 		h.Set("X-Accel-Buffering", "no") // nginx would hold events back
 		h.Set("Connection", "close")     // its write deadline is not that of other requests
 		h["Cache-Control"] = noStore

@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/watch"
@@ -22,7 +23,7 @@ import (
 
 func TestWatchStream(t *testing.T) {
 	w := send(open(t, &httpapitest.Node{}), "GET", "/entities/counter/a/watch?command=1", "")
-	assert.Equal(t, httpapi.EventStream, w.Header().Get("Content-Type"))
+	assert.Equal(t, wire.EventStream, w.Header().Get("Content-Type"))
 	events := strings.Split(w.Body.String(), "\n\n")
 	require.Len(t, events, 4)
 	assert.Equal(t, "data: {\"value\":\"\u009b2J\"}", events[0])

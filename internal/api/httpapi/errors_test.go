@@ -17,13 +17,13 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 )
@@ -180,19 +180,15 @@ func TestAskTimeout(t *testing.T) {
 	}
 }
 
-// stuck is a node that answers nothing.
-type stuck struct{ *httpapitest.Node }
-
-func (stuck) Members(ctx context.Context) (httpapi.MembersView, error) {
-	<-ctx.Done()
-	return httpapi.MembersView{}, ctx.Err()
-}
-
 // TestEveryRequestEnds: requests other than asks end after 30 s, or with their client.
 func TestEveryRequestEnds(t *testing.T) {
 	for gone, want := range map[time.Duration]time.Duration{time.Hour: 30 * time.Second, time.Second: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			s := httpapi.New(config.Default().HTTP, stuck{&httpapitest.Node{}}, "v1", slog.New(slog.DiscardHandler))
+			s := open(t, &httpapitest.Node{})
+			httpapi.Handle(s, spec.Members, func(ctx context.Context, _ spec.None) (spec.MembersView, error) {
+				<-ctx.Done()
+				return spec.MembersView{}, ctx.Err()
+			})
 			ctx, cancel := context.WithTimeout(t.Context(), gone)
 			defer cancel()
 			w, began := httptest.NewRecorder(), time.Now()

@@ -7,15 +7,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
-)
-
-// What clients need to know of GET /cluster/events.
-const (
-	EventStream     = "text/event-stream"
-	LastEventHeader = "Last-Event-ID"
-	// StreamPulse is the longest silence of a stream. A comment then tells clients and proxies that it is alive.
-	StreamPulse = 5 * time.Second
 )
 
 const (
@@ -31,11 +25,11 @@ type streams struct {
 }
 
 func (s *Server) events(c *call) error {
-	last, err := events.ParseID(c.r.Header.Get(LastEventHeader))
+	last, err := events.ParseID(c.r.Header.Get(spec.LastEventHeader))
 	if err != nil {
 		return &problem.Error{
 			Kind:   problem.BadRequest,
-			Detail: LastEventHeader + ": " + err.Error(),
+			Detail: spec.LastEventHeader + ": " + err.Error(),
 			Hint:   "send the id of the last event that you have, or none for the whole history",
 		}
 	}
@@ -67,7 +61,7 @@ func (s *Server) stream(c *call, last events.ID) error {
 		if err != nil {
 			return err
 		}
-		if len(page.Events) > 0 || time.Since(wrote) >= StreamPulse {
+		if len(page.Events) > 0 || time.Since(wrote) >= spec.StreamPulse {
 			if !c.sendEvents(page.Events) {
 				return nil
 			}
@@ -94,7 +88,7 @@ func (s *Server) stream(c *call, last events.ID) error {
 // sendEvents writes events, or a comment if there are none. It is false once the client is gone or does not read.
 func (c *call) sendEvents(list []*events.Event) bool {
 	h := c.w.Header()
-	h.Set("Content-Type", EventStream)
+	h.Set("Content-Type", wire.EventStream)
 	h.Set("X-Accel-Buffering", "no") // nginx would hold events back
 	h["Cache-Control"] = noStore
 
@@ -110,7 +104,23 @@ func (c *call) sendEvents(list []*events.Event) bool {
 		text = []byte(":\n\n")
 	}
 	control := http.NewResponseController(c.w)
-	_ = control.SetWriteDeadline(time.Now().Add(2 * StreamPulse)) // a writer of tests has none
+	_ = control.SetWriteDeadline(time.Now().Add(2 * spec.StreamPulse)) // a writer of tests has none
 	_, err := c.w.Write(text)
 	return err == nil && control.Flush() == nil
+}
+
+var eventRoutes = []route{
+	{
+		method:   http.MethodGet,
+		pattern:  "/cluster/events",
+		access:   read,
+		summary:  "Stream past and live events as server-sent events; the data of each is an Event",
+		query:    []param{{Name: "follow", Doc: "false stops after past events", OneOf: []string{"true", "false"}}},
+		headers:  []param{{Name: spec.LastEventHeader, Doc: "resume after this event; works on any node"}},
+		status:   200,
+		reply:    textOf(wire.EventStream),
+		problems: []problem.Kind{problem.Unavailable, problem.Busy},
+		ownTime:  true,
+		handle:   (*Server).events,
+	},
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 )
 
@@ -47,7 +48,7 @@ func Replies() []any {
 
 // Reply answers a GET with a value.
 func Reply(w http.ResponseWriter, v any) error {
-	if shards, ok := v.(ShardsView); ok {
+	if shards, ok := v.(spec.ShardsView); ok {
 		v = shardsText{shards}
 	}
 	c := &call{w: w, r: httptest.NewRequest(http.MethodGet, "/", http.NoBody), turn: new(sync.Mutex)}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/trust"
@@ -54,10 +55,10 @@ func send(s http.Handler, method, target, body string, header ...string) *httpte
 }
 
 // problem decodes an error and checks that it is well formed.
-func problemIn(t *testing.T, w *httptest.ResponseRecorder) httpapi.Body {
+func problemIn(t *testing.T, w *httptest.ResponseRecorder) wire.Problem {
 	t.Helper()
 	assert.Equal(t, "application/problem+json", w.Header().Get("Content-Type"), w.Body.String())
-	var p httpapi.Body
+	var p wire.Problem
 	require.NoError(t, json.Unmarshal(w.Body.Bytes(), &p), w.Body.String())
 	assert.Equal(t, w.Code, p.Status)
 	assert.NotEmpty(t, p.Title)
@@ -65,7 +66,7 @@ func problemIn(t *testing.T, w *httptest.ResponseRecorder) httpapi.Body {
 	return p
 }
 
-func kindOf(p httpapi.Body) problem.Kind {
+func kindOf(p wire.Problem) problem.Kind {
 	return problem.Kind(strings.TrimPrefix(p.Type, "urn:drover:problem:"))
 }
 

@@ -3,25 +3,17 @@ package httpapi
 import (
 	"math/bits"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
-// LevelsView grades each shard of a type by one resource, in one byte per shard.
-type LevelsView struct {
-	Type sharding.TypeName `json:"type"`
-	By   Resource          `json:"by"`
-	// Bounds are the lowest values of levels 1 to 5. Level 0 is below the first.
-	Bounds []uint64 `json:"bounds"`
-	Shards string   `json:"shards"` // a digit for each shard
-}
-
 // LevelsOf answers a query about a type that has so many shards. It returns nil if the query asks for no levels.
-func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
-	if q.Levels != ByRate && q.Levels != ByBytes {
+func LevelsOf(reports Reports, q spec.LoadQuery, shards uint32) *spec.LevelsView {
+	if q.Levels != spec.ByRate && q.Levels != spec.ByBytes {
 		return nil
 	}
 	values, least := make([]uint64, shards), uint64(1)
-	if q.Levels == ByBytes {
+	if q.Levels == spec.ByBytes {
 		least = 1 << 10
 	}
 	note := func(t sharding.TypeName, shard sharding.ShardID, n uint64) {
@@ -30,7 +22,7 @@ func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
 		}
 	}
 	for _, l := range reports {
-		if q.Levels == ByBytes {
+		if q.Levels == spec.ByBytes {
 			for _, s := range stateOf(l) {
 				note(s.Type, s.Shard, s.Bytes)
 			}
@@ -50,7 +42,7 @@ func LevelsOf(reports Reports, q LoadQuery, shards uint32) *LevelsView {
 			}
 		}
 	}
-	return &LevelsView{Type: q.Type, By: q.Levels, Bounds: bounds, Shards: string(digits)}
+	return &spec.LevelsView{Type: q.Type, By: q.Levels, Bounds: bounds, Shards: string(digits)}
 }
 
 // boundsOf chooses powers of two, so that the scale rarely changes between reports. Level 2 starts above the mean, so

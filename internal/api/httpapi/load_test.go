@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -23,7 +24,7 @@ type loaded struct {
 	restarted        bool
 }
 
-func loadOf(nodes ...loaded) httpapi.LoadView {
+func loadOf(nodes ...loaded) spec.LoadView {
 	reports := httpapi.Reports{}
 	var members []protocol.MemberRecord
 	for i, n := range nodes {
@@ -51,7 +52,7 @@ func loadOf(nodes ...loaded) httpapi.LoadView {
 	return httpapi.LoadOf(reports, members)
 }
 
-func shareText(s *httpapi.FairShareView) string {
+func shareText(s *spec.FairShareView) string {
 	switch {
 	case s == nil:
 		return "unknown"
@@ -118,8 +119,8 @@ func TestFairSharesOfBytes(t *testing.T) {
 	assert.Equal(t, new(uint64(8<<20)), v.Nodes[0].Bytes)
 	assert.Nil(t, v.Nodes[2].Bytes)
 
-	large := httpapi.ShardLoadView{Type: "t", Node: "a", Rate: 1, MeanRate: 1, Bytes: 8 << 20}
-	assert.Equal(t, []httpapi.ShardLoadView{large, v.Busiest[0]}, v.Largest)
+	large := spec.ShardLoadView{Type: "t", Node: "a", Rate: 1, MeanRate: 1, Bytes: 8 << 20}
+	assert.Equal(t, []spec.ShardLoadView{large, v.Busiest[0]}, v.Largest)
 	assert.Equal(t, large, v.Busiest[2])
 
 	v = loadOf(loaded{rates: rate(0), bytes: 1 << 20}, loaded{rates: rate(0), bytes: 1})
@@ -164,17 +165,17 @@ func TestLevels(t *testing.T) {
 		reports["other"] = &protocol.NodeLoad{Shards: []protocol.ShardLoad{
 			{Type: "u", Shard: 1, Rate: 999}, {Type: "t", Shard: 999, Rate: 999}, {Type: "t", Shard: 0},
 		}}
-		for _, by := range []httpapi.Resource{httpapi.ByRate, httpapi.ByBytes} {
-			v := httpapi.LevelsOf(reports, httpapi.LoadQuery{Type: "t", Levels: by}, uint32(len(values)))
+		for _, by := range []spec.Resource{spec.ByRate, spec.ByBytes} {
+			v := httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: by}, uint32(len(values)))
 			assert.Equal(t, want, v.Shards, by)
 		}
 	}
 
 	reports, _ := spread(1, 1, func(int) uint32 { return 300 })
-	q := httpapi.LoadQuery{Type: "t", Levels: httpapi.ByRate}
+	q := spec.LoadQuery{Type: "t", Levels: spec.ByRate}
 	assert.Equal(t, []uint64{1, 32, 64, 128, 256}, httpapi.LevelsOf(reports, q, 1000).Bounds, "one hot shard")
 	assert.Empty(t, httpapi.LevelsOf(reports, q, 0).Shards, "a type that has not registered")
-	assert.Nil(t, httpapi.LevelsOf(reports, httpapi.LoadQuery{}, 1))
+	assert.Nil(t, httpapi.LevelsOf(reports, spec.LoadQuery{}, 1))
 }
 
 func TestLoadQueries(t *testing.T) {
@@ -204,8 +205,8 @@ func TestViewsUseAverages(t *testing.T) {
 	v := httpapi.LoadOf(reports, members)
 	assert.Equal(t, new(uint64(120)), v.Nodes[0].Rate)
 	assert.Equal(t, "120% of 100 hot", shareText(v.Nodes[0].RateShare))
-	assert.Equal(t, httpapi.ShardLoadView{Type: "t", Shard: 2, Node: "n0", Rate: 1, MeanRate: 0.7}, v.Busiest[0])
-	assert.Equal(t, "1010", httpapi.LevelsOf(reports, httpapi.LoadQuery{Type: "t", Levels: httpapi.ByRate}, 4).Shards)
+	assert.Equal(t, spec.ShardLoadView{Type: "t", Shard: 2, Node: "n0", Rate: 1, MeanRate: 0.7}, v.Busiest[0])
+	assert.Equal(t, "1010", httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: spec.ByRate}, 4).Shards)
 }
 
 func TestHottestEntities(t *testing.T) {
@@ -217,9 +218,9 @@ func TestHottestEntities(t *testing.T) {
 	}
 	all := httpapi.HottestOf(reports, "").Entities
 	require.Len(t, all, 50)
-	name := httpapi.EntityName{ID: "e", EscapedID: "e"}
-	assert.Equal(t, httpapi.EntityLoadView{EntityName: name, Node: "n59", Rate: 29.5}, all[0])
-	assert.Equal(t, []httpapi.EntityLoadView{{EntityName: name, Node: "n1", Rate: 0.5}},
+	name := spec.EntityName{ID: "e", EscapedID: "e"}
+	assert.Equal(t, spec.EntityLoadView{EntityName: name, Node: "n59", Rate: 29.5}, all[0])
+	assert.Equal(t, []spec.EntityLoadView{{EntityName: name, Node: "n1", Rate: 0.5}},
 		httpapi.HottestOf(reports, "n1").Entities)
 
 	s := open(t, &httpapitest.Node{})
@@ -233,6 +234,6 @@ func BenchmarkLoad(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		httpapi.LoadOf(reports, members)
-		httpapi.LevelsOf(reports, httpapi.LoadQuery{Type: "t", Levels: httpapi.ByRate}, shards)
+		httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: spec.ByRate}, shards)
 	}
 }

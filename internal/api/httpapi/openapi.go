@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 )
 
@@ -29,8 +31,8 @@ func common(a access) []problem.Kind {
 // describe makes openapi.json (OpenAPI 3.1) of the routes.
 func describe(version string) []byte {
 	schemas := schemas{"Problem": nil}
-	schemas["Problem"] = schemas.object(reflect.TypeFor[Body]())
-	schemas.of(reflect.TypeFor[AnswersView]()) // no route always answers so
+	schemas["Problem"] = schemas.object(reflect.TypeFor[wire.Problem]())
+	schemas.of(reflect.TypeFor[spec.AnswersView]()) // no route always answers so
 	paths := object{}
 	for i := range routes {
 		r := &routes[i]
@@ -81,10 +83,10 @@ func (r *route) operation(s schemas) object {
 		}
 	}
 	for _, p := range r.query {
-		parameters = append(parameters, p.describe("query"))
+		parameters = append(parameters, describeParam(p, "query"))
 	}
 	for _, p := range r.headers {
-		parameters = append(parameters, p.describe("header"))
+		parameters = append(parameters, describeParam(p, "header"))
 	}
 	if parameters != nil {
 		op["parameters"] = parameters
@@ -95,7 +97,7 @@ func (r *route) operation(s schemas) object {
 			schema := object{"description": m.doc}
 			if m.of != nil {
 				schema = object{"allOf": []object{s.of(reflect.TypeOf(m.of))}, "description": m.doc}
-			} else if m.contentType == "application/wasm" || m.contentType == BackupType || m.contentType == codecType {
+			} else if slices.Contains([]string{"application/wasm", spec.BackupType, codecType}, m.contentType) {
 				schema["type"], schema["format"] = "string", "binary"
 			}
 			content[m.contentType] = object{"schema": schema}
@@ -170,7 +172,7 @@ func (r *route) success(s schemas, status int) object {
 	case []byte:
 		return object{
 			"description": r.summary,
-			"content":     object{BackupType: object{"schema": object{"type": "string", "format": "binary"}}},
+			"content":     object{spec.BackupType: object{"schema": object{"type": "string", "format": "binary"}}},
 		}
 	case map[string]any:
 		return object{
@@ -185,12 +187,12 @@ func (r *route) success(s schemas, status int) object {
 	}
 }
 
-func (p param) describe(in string) object {
+func describeParam(p param, in string) object {
 	schema := object{"type": "string"}
-	if p.oneOf != nil {
-		schema["enum"] = p.oneOf
+	if p.OneOf != nil {
+		schema["enum"] = p.OneOf
 	}
-	return object{"name": p.name, "in": in, "required": p.required, "description": p.doc, "schema": schema}
+	return object{"name": p.Name, "in": in, "required": p.Required, "description": p.Doc, "schema": schema}
 }
 
 // schemas are the named ones, by Go type.

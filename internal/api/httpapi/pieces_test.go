@@ -25,6 +25,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 )
@@ -76,7 +77,7 @@ func TestAnswersInPieces(t *testing.T) {
 			w := httptest.NewRecorder()
 			require.NoError(t, httpapi.Reply(w, v.Interface()))
 			got := w.Body.String()
-			if s, ok := v.Interface().(httpapi.ShardsView); ok && s.Shards == nil {
+			if s, ok := v.Interface().(spec.ShardsView); ok && s.Shards == nil {
 				got = strings.Replace(got, `"shards":[]`, `"shards":null`, 1) // which no handler says
 			}
 			var want strings.Builder
@@ -96,15 +97,23 @@ type large struct {
 
 const many = 100_000
 
-func (n *large) Members(context.Context) (httpapi.MembersView, error) {
-	one := httpapi.MemberView{Name: "a", Roles: []string{"x"}}
-	return httpapi.MembersView{Members: slices.Repeat([]httpapi.MemberView{one}, many/4)}, nil
+func (n *large) Register(s *httpapi.Server) {
+	n.Node.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(n.Members))
+	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
+		return n.Shards(ctx, r.Type)
+	})
 }
 
-func (n *large) Shards(_ context.Context, t sharding.TypeName) (httpapi.ShardsView, error) {
-	return httpapi.ShardsView{Type: t, NumShards: many, Rows: func(yield func(*httpapi.ShardView) bool) {
+func (n *large) Members(context.Context) (spec.MembersView, error) {
+	one := spec.MemberView{Name: "a", Roles: []string{"x"}}
+	return spec.MembersView{Members: slices.Repeat([]spec.MemberView{one}, many/4)}, nil
+}
+
+func (n *large) Shards(_ context.Context, t sharding.TypeName) (spec.ShardsView, error) {
+	return spec.ShardsView{Type: t, NumShards: many, Rows: func(yield func(*spec.ShardView) bool) {
 		for i := range many {
-			row := httpapi.ShardView{Shard: sharding.ShardID(i), Node: "a", State: "homed"}
+			row := spec.ShardView{Shard: sharding.ShardID(i), Node: "a", State: "homed"}
 			if i > many/2 && i%100 == 0 {
 				n.most.Store(max(n.most.Load(), n.working.Add(1)))
 				runtime.Gosched()

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -79,23 +79,6 @@ var kinds = map[problem.Kind]struct {
 	problem.Internal: {http.StatusInternalServerError, "A fault of this node", "its log has the cause"},
 }
 
-// Body is a problem as it is sent.
-type Body struct {
-	Type     string            `json:"type"`
-	Title    string            `json:"title"`
-	Status   int               `json:"status"`
-	Detail   string            `json:"detail,omitempty"`
-	Code     string            `json:"code,omitempty"`
-	Hint     string            `json:"hint,omitempty"`
-	Findings []problem.Finding `json:"findings,omitempty"`
-	Known    []string          `json:"known,omitempty"`
-	// Only a redirect has these.
-	Shard *sharding.ShardID `json:"shard,omitempty"`
-	Node  sharding.NodeID   `json:"node,omitempty"`
-	HTTP  string            `json:"http,omitempty"`
-	Epoch sharding.Epoch    `json:"epoch,omitempty"`
-}
-
 // problemOf turns any error into what the client is told. Only a *problem.Error
 // chooses its own words; an error that nobody foresaw says nothing.
 func problemOf(err error) *problem.Error {
@@ -145,7 +128,7 @@ func detailOf(p *problem.Error) string {
 func writeProblem(w http.ResponseWriter, err error) {
 	p := problemOf(err)
 	h := w.Header()
-	h.Set("Content-Type", "application/problem+json")
+	h.Set("Content-Type", wire.ProblemType)
 	h.Set("Cache-Control", "no-store")
 	after := p.RetryAfter
 	if after == 0 && (p.Kind == problem.Unavailable || p.Kind == problem.Busy || p.Kind == problem.NoRoutees) {
@@ -165,10 +148,10 @@ func writeProblem(w http.ResponseWriter, err error) {
 }
 
 // bodyOf returns the problem of an error as it is sent.
-func bodyOf(err error) Body {
+func bodyOf(err error) problemBody {
 	p := problemOf(err)
 	k := kinds[p.Kind]
-	body := Body{
+	body := problemBody{
 		Type:     p.Kind.Type(),
 		Title:    k.title,
 		Status:   k.status,
@@ -184,8 +167,11 @@ func bodyOf(err error) Body {
 	return body
 }
 
+// problemBody is a problem as it is sent.
+type problemBody wire.Problem
+
 // text returns the body as one line of JSON.
-func (b Body) text() []byte {
+func (b problemBody) text() []byte {
 	text, err := marshal(b)
 	if err != nil { // text, numbers and slices of them: cannot be
 		return []byte(`{}`)

@@ -157,11 +157,4 @@ func JSONHint(err error, quotes string) string {
 	return ""
 }
 
-// quote shows text of a client: short, and without control characters.
-func quote(s string) string {
-	const most = 80
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "…"
-	}
-	return strconv.Quote(s)
-}
+func quote(s string) string { return problem.Quote(s) }

@@ -4,15 +4,13 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/droverhq/drover/sharding"
 )
 
 // Routers sends through the routers of node.toml.
 type Routers interface {
-	// Routers shows them, in the order of the file.
-	Routers() RoutersView
 	// AskRouter sends a message to a routee, and gives its answer; of a router that broadcasts, an
 	// AnswersView. Payload and reply begin with their sharding.Format; without a deadline it waits for 30 s. Problems:
 	// problem.UnknownRouter, problem.NoRoutees, problem.NoRoutee, problem.Busy, problem.RouteeError.
@@ -21,61 +19,15 @@ type Routers interface {
 	TellRouter(name string, payload []byte) error
 }
 
-// RoutersView is GET /routers.
-type RoutersView struct {
-	Routers []RouterView `json:"routers"`
-}
-
-// RouterView is one router of the node that answers.
-type RouterView struct {
-	Name     string       `json:"name"`
-	Path     string       `json:"path"`
-	Strategy string       `json:"strategy" oneOf:"round-robin,random,consistent-hashing,smallest-mailbox,broadcast"`
-	Role     string       `json:"role"`    // empty: any node
-	Routees  []RouteeView `json:"routees"` // by node
-}
-
-// RouteeView is a node as the router sees it.
-type RouteeView struct {
-	Node sharding.NodeID `json:"node"`
-	// Taken is false where gossip takes the node for failed or the connection to it is broken, and others are
-	// left.
-	Taken bool   `json:"taken"`
-	Sent  uint64 `json:"sent"`  // messages of this router
-	Depth *int64 `json:"depth"` // messages that wait there, with smallest-mailbox; nil: not known
-	Age   *int64 `json:"age"`   // of the report behind Depth, in ms
-}
-
-// AnswersView is what a router that broadcasts answers.
-type AnswersView struct {
-	Answers []AnswerView       `json:"answers"` // by node
-	Failed  []FailedAnswerView `json:"failed"`  // those that gave none, by node
-}
-
-// AnswerView is the answer of one node.
-type AnswerView struct {
-	Node   sharding.NodeID `json:"node"`
-	Answer any             `json:"answer"` // any JSON
-}
-
-// FailedAnswerView says why a node gave no answer, as a problem does.
-type FailedAnswerView struct {
-	Node   sharding.NodeID `json:"node"`
-	Type   string          `json:"type"`
-	Detail string          `json:"detail"`
-}
-
 // FailedAnswer makes the view of an error.
-func FailedAnswer(node sharding.NodeID, err error) FailedAnswerView {
+func FailedAnswer(node sharding.NodeID, err error) spec.FailedAnswerView {
 	p := problemOf(err)
-	return FailedAnswerView{Node: node, Type: p.Kind.Type(), Detail: detailOf(p)}
+	return spec.FailedAnswerView{Node: node, Type: p.Kind.Type(), Detail: detailOf(p)}
 }
 
 // HintTwice is the next step where nobody knows whether a routee has handled a
 // message: it does not know a retry from another message, as an entity does.
 const HintTwice = "send it again if it does no harm twice"
-
-func (s *Server) routers(c *call) error { return c.json(http.StatusOK, s.node.Routers()) }
 
 // router asks or tells a routee.
 func (s *Server) router(c *call) error {

@@ -6,35 +6,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 )
 
-// access says who may use a route.
-type access uint8
-
-const (
-	public   access = iota // everybody: probes have no token
-	anyToken               // any of the three tokens
-	read                   // the read token or the admin token
-	client                 // the client token or the admin token
-	admin                  // the admin token
+// Shorter names for the routes that are written by hand.
+type (
+	access = spec.Access
+	param  = spec.Param
 )
 
-func (a access) String() string {
-	switch a {
-	case public:
-		return "public"
-	case anyToken:
-		return "client, read or admin"
-	case read:
-		return "read"
-	case client:
-		return "client"
-	case admin:
-		return "admin"
-	}
-	return "unknown"
-}
+const public, anyToken, read, client, admin = spec.Public, spec.AnyToken, spec.Read, spec.Client, spec.Admin
 
 // route is one row of the API. The router, the authorization and /openapi.json all follow it.
 type route struct {
@@ -60,13 +42,6 @@ type route struct {
 // textOf is the reply of a route that answers with text of this content type.
 type textOf string
 
-// param is a query parameter or a header.
-type param struct {
-	name, doc string
-	required  bool
-	oneOf     []string
-}
-
 // media is one form of a request body.
 type media struct {
 	contentType string
@@ -74,40 +49,28 @@ type media struct {
 	doc         string
 }
 
-// acceptDataLoss is the parameter without which nothing is given up for lost.
-const acceptDataLoss = "accept_data_loss"
-
 var (
-	typeParam    = param{name: "type", doc: "entity type; optional if the cluster has only one"}
 	timeoutParam = param{
-		name: "timeout",
-		doc:  "how long to wait for the reply: 1ms to 5m, default 30s",
+		Name: "timeout",
+		Doc:  "how long to wait for the reply: 1ms to 5m, default 30s",
 	}
 	keyHeader = param{
-		name: "Idempotency-Key",
-		doc: "1 to 255 printable ASCII characters. A retry with the same key returns the first reply and is not " +
+		Name: "Idempotency-Key",
+		Doc: "1 to 255 printable ASCII characters. A retry with the same key returns the first reply and is not " +
 			"applied again. Durable entities remember a key for an hour by default; other entities remember their " +
 			"latest 64 keys while they are in memory",
 	}
 	commandParam = param{
-		name: commandHeader,
-		doc:  "UUID-NUMBER: a client and its request, as in sharding.WithCommand; an alternative to Idempotency-Key",
+		Name: commandHeader,
+		Doc:  "UUID-NUMBER: a client and its request, as in sharding.WithCommand; an alternative to Idempotency-Key",
 	}
-	anyJSON   = []media{{"application/json", nil, "one JSON value, regardless of content type"}}
-	operating = []problem.Kind{
-		problem.UnknownNode, problem.Conflict, problem.Unavailable, problem.UnknownOutcome, problem.NotYet,
-	}
-	changing = []problem.Kind{
-		problem.UnknownType, problem.UnknownModule, problem.RefusedStrategy, problem.Untrusted,
-		problem.Conflict, problem.Unavailable, problem.UnknownOutcome,
-	}
+	anyJSON = []media{{"application/json", nil, "one JSON value, regardless of content type"}}
 )
 
-// routes is the API. It is not changed after start.
+// routes is the API: those that are written by hand, and the operations of package spec. It is not changed after start.
 var routes = slices.Concat(
-	baseRoutes, entityAdminRoutes, stuckRoutes, upgradeRoutes, migrationRoutes, replicationRoutes, backupRoutes,
-	watchRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes, entityWatchRoutes, entityListRoutes,
-	healthRoutes, dropRoutes, entityLogRoutes,
+	baseRoutes, backupRoutes, eventRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes, entityWatchRoutes,
+	entityLogRoutes, declaredRoutes(),
 )
 
 var baseRoutes = []route{
@@ -119,16 +82,6 @@ var baseRoutes = []route{
 		status:  200,
 		reply:   "ok",
 		handle:  (*Server).healthz,
-	},
-	{
-		method:  http.MethodGet,
-		pattern: "/readyz",
-		access:  public,
-		summary: "Readiness probe with its conditions; 503 during startup and shutdown, or if the disk fails",
-		status:  200,
-		reply:   ReadyView{},
-		also:    []int{503},
-		handle:  (*Server).readyz,
 	},
 	{
 		method:  http.MethodGet,
@@ -148,92 +101,6 @@ var baseRoutes = []route{
 		reply:   map[string]any{},
 		handle:  (*Server).openapi,
 	},
-
-	{
-		method:   http.MethodGet,
-		pattern:  "/cluster/members",
-		access:   read,
-		summary:  "List the members of the cluster",
-		status:   200,
-		reply:    MembersView{},
-		problems: []problem.Kind{problem.Unavailable, problem.Left},
-		handle:   (*Server).members,
-	},
-	{
-		method:   http.MethodGet,
-		pattern:  "/cluster/leader",
-		access:   read,
-		summary:  "Show the leader",
-		status:   200,
-		reply:    LeaderView{},
-		problems: []problem.Kind{problem.Unavailable},
-		handle:   (*Server).leader,
-	},
-	{
-		method:   http.MethodGet,
-		pattern:  "/cluster/shards",
-		access:   read,
-		summary:  "List the allocated shards of a type, cluster-wide",
-		query:    []param{typeParam},
-		status:   200,
-		reply:    ShardsView{},
-		problems: []problem.Kind{problem.UnknownType, problem.Unavailable, problem.Left},
-		handle:   (*Server).shards,
-	},
-	{
-		method:  http.MethodGet,
-		pattern: "/cluster/shards/{type}/{shard}/explain",
-		access:  read,
-		summary: "Explain the placement of a shard",
-		status:  200,
-		reply:   ExplainView{},
-		problems: []problem.Kind{
-			problem.UnknownType, problem.UnknownShard, problem.Unavailable, problem.Left, problem.NotYet,
-		},
-		handle: (*Server).explain,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/shards/{type}/{shard}/move",
-		access:   admin,
-		summary:  "Move a shard to a node; 200 with an explanation if it is already there",
-		query:    []param{{name: "node", doc: "where to", required: true}},
-		status:   202,
-		inPlace:  ExplainView{},
-		problems: append([]problem.Kind{problem.UnknownType, problem.UnknownShard}, operating...),
-		handle:   (*Server).moveShard,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/shards/{type}/{shard}/pin",
-		access:   admin,
-		summary:  "Pin a shard to a node, or unpin it",
-		query:    []param{{name: "node", doc: "the node to pin the shard to; omit it to unpin"}},
-		status:   204,
-		problems: append([]problem.Kind{problem.UnknownType, problem.UnknownShard}, operating...),
-		handle:   (*Server).pinShard,
-	},
-	{
-		method:  http.MethodPost,
-		pattern: "/cluster/shards/{type}/{shard}/recover",
-		access:  admin,
-		summary: "Abandon the state that a shard waits for, and all other state on that volume",
-		query: []param{{name: acceptDataLoss, doc: "1: the disk is lost for good", required: true,
-			oneOf: []string{"1"}}},
-		status:   204,
-		problems: append([]problem.Kind{problem.UnknownType, problem.UnknownShard}, operating...),
-		handle:   (*Server).recoverShard,
-	},
-	{
-		method:   http.MethodGet,
-		pattern:  "/cluster/strategies",
-		access:   read,
-		summary:  "List the strategies with their fuel, time and failures",
-		status:   200,
-		reply:    StrategiesView{},
-		problems: []problem.Kind{problem.Unavailable, problem.Left},
-		handle:   (*Server).strategies,
-	},
 	{
 		method:  http.MethodPut,
 		pattern: "/cluster/strategies/{type}",
@@ -241,21 +108,21 @@ var baseRoutes = []route{
 		summary: "Swap the strategy of a type; on failure, the old one stays active",
 		query: []param{
 			{
-				name: "shadow",
-				doc: "1 runs it as a shadow, whose decisions have no effect; omitted configuration and limits " +
+				Name: "shadow",
+				Doc: "1 runs it as a shadow, whose decisions have no effect; omitted configuration and limits " +
 					"default to those of the active strategy",
-				oneOf: []string{"0", "1"},
+				OneOf: []string{"0", "1"},
 			},
-			{name: "source", doc: "label for the origin of the module: builtin:NAME or a file name"},
+			{Name: "source", Doc: "label for the origin of the module: builtin:NAME or a file name"},
 		},
-		headers: []param{{name: SignatureHeader,
-			doc: "base64 Ed25519 signature, if the body is the module"}},
+		headers: []param{{Name: spec.SignatureHeader,
+			Doc: "base64 Ed25519 signature, if the body is the module"}},
 		body: []media{
 			{"application/wasm", nil, "the module, up to 8 MiB; configuration and limits are unchanged"},
-			{"application/json", SwapBody{}, "the fields to change; omitted fields are unchanged"},
+			{"application/json", spec.SwapBody{}, "the fields to change; omitted fields are unchanged"},
 		},
 		status: 200,
-		reply:  SwapView{},
+		reply:  spec.SwapView{},
 		problems: []problem.Kind{
 			problem.TooLarge, problem.UnknownType, problem.UnknownModule, problem.RefusedStrategy,
 			problem.Untrusted, problem.Conflict, problem.Unavailable, problem.UnknownOutcome,
@@ -263,103 +130,6 @@ var baseRoutes = []route{
 		ownTime: true,
 		handle:  (*Server).swap,
 	},
-	{
-		method:      http.MethodPost,
-		pattern:     "/cluster/strategies/{type}/promote",
-		access:      admin,
-		summary:     "Activate the shadow of a type",
-		body:        []media{{"application/json", ChangeBody{}, "optional digest that the shadow must have"}},
-		mayLackBody: true,
-		status:      200,
-		reply:       StrategyView{},
-		problems:    changing,
-		ownTime:     true,
-		handle:      (*Server).promote,
-	},
-	{
-		method:      http.MethodPost,
-		pattern:     "/cluster/strategies/{type}/rollback",
-		access:      admin,
-		summary:     "Roll back to the previous working strategy",
-		body:        []media{{"application/json", ChangeBody{}, "optional digest that the active strategy must have"}},
-		mayLackBody: true,
-		status:      200,
-		reply:       StrategyView{},
-		problems:    changing,
-		ownTime:     true,
-		handle:      (*Server).rollback,
-	},
-	{
-		method:   http.MethodDelete,
-		pattern:  "/cluster/strategies/{type}/shadow",
-		access:   admin,
-		summary:  "Remove the shadow of a type",
-		status:   200,
-		reply:    StrategyView{},
-		problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
-		handle:   (*Server).endShadow,
-	},
-	{
-		method:  http.MethodGet,
-		pattern: "/cluster/dead-letters",
-		access:  read,
-		summary: "List this node's undelivered messages",
-		status:  200,
-		reply:   DeadLettersView{},
-		handle:  (*Server).deadLetters,
-	},
-	{
-		method:  http.MethodPost,
-		pattern: "/cluster/drain",
-		access:  admin,
-		summary: "Drain a node: move its shards away and allocate no new ones to it",
-		query: []param{
-			{name: "node", doc: "default: this node"},
-			{name: "type", doc: "drain only this type; default: the whole node"},
-			{name: "on", doc: "false cancels the drain", oneOf: []string{"true", "false"}},
-		},
-		status:   202,
-		problems: append([]problem.Kind{problem.UnknownType}, operating...),
-		handle:   (*Server).drain,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/leave",
-		access:   admin,
-		summary:  "Drain this node, remove it from the cluster and shut it down",
-		status:   202,
-		problems: operating,
-		handle:   (*Server).leave,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/forget",
-		access:   admin,
-		summary:  "Remove a dead node from the cluster",
-		query:    []param{{name: "node", doc: "the dead node", required: true}},
-		status:   204,
-		problems: operating,
-		handle:   (*Server).forget,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/pause",
-		access:   admin,
-		summary:  "Pause rebalancing; allocation, drains, pins and manual moves continue",
-		status:   204,
-		problems: operating,
-		handle:   (*Server).pause,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/resume",
-		access:   admin,
-		summary:  "Resume rebalancing",
-		status:   204,
-		problems: operating,
-		handle:   (*Server).resume,
-	},
-
 	{
 		method:  http.MethodPost,
 		pattern: "/entities/{type}/{id}",
@@ -369,9 +139,9 @@ var baseRoutes = []route{
 			"is one escaped path segment: write a slash as %2F",
 		query: []param{
 			{
-				name:  "mode",
-				doc:   "default ask; start takes no body, starts the entity and returns 204",
-				oneOf: []string{"ask", "tell", "start"},
+				Name:  "mode",
+				Doc:   "default ask; start takes no body, starts the entity and returns 204",
+				OneOf: []string{"ask", "tell", "start"},
 			},
 			timeoutParam,
 		},
@@ -391,23 +161,13 @@ var baseRoutes = []route{
 		},
 		handle: (*Server).entity,
 	},
-
-	{
-		method:  http.MethodGet,
-		pattern: "/routers",
-		access:  read,
-		summary: "List this node's routers and their target nodes",
-		status:  200,
-		reply:   RoutersView{},
-		handle:  (*Server).routers,
-	},
 	{
 		method:  http.MethodPost,
 		pattern: "/routers/{name}",
 		access:  admin,
 		summary: "Send a message through a router and return the routee's reply; mode=tell returns 202 without " +
 			"waiting. A broadcast returns Answers. Idempotency-Key is rejected: put your own key in the message",
-		query:   []param{{name: "mode", doc: "default ask", oneOf: []string{"ask", "tell"}}, timeoutParam},
+		query:   []param{{Name: "mode", Doc: "default ask", OneOf: []string{"ask", "tell"}}, timeoutParam},
 		body:    anyJSON,
 		status:  200,
 		reply:   nil,
@@ -533,7 +293,7 @@ func bind(pattern, segments []string) (params, bool) {
 
 // checkQuery refuses what the route does not know: a misspelt parameter would silently do something else.
 func (r *route) checkQuery(raw string) (url.Values, error) {
-	if raw == "" && !slices.ContainsFunc(r.query, func(p param) bool { return p.required }) {
+	if raw == "" && !slices.ContainsFunc(r.query, func(p param) bool { return p.Required }) {
 		return nil, nil
 	}
 	q, err := url.ParseQuery(raw)
@@ -542,22 +302,22 @@ func (r *route) checkQuery(raw string) (url.Values, error) {
 	}
 	known := make([]string, 0, len(r.query))
 	for _, p := range r.query {
-		known = append(known, p.name)
-		v, given := q[p.name]
+		known = append(known, p.Name)
+		v, given := q[p.Name]
 		switch {
 		case len(v) > 1:
-			return nil, &problem.Error{Kind: problem.BadRequest, Detail: "parameter " + p.name +
+			return nil, &problem.Error{Kind: problem.BadRequest, Detail: "parameter " + p.Name +
 				" is there more than once"}
-		case p.required && (!given || v[0] == ""):
+		case p.Required && (!given || v[0] == ""):
 			return nil, &problem.Error{
 				Kind:   problem.BadRequest,
-				Detail: "parameter " + p.name + " is missing: " + p.doc,
-				Hint:   "add ?" + p.name + "=…",
+				Detail: "parameter " + p.Name + " is missing: " + p.Doc,
+				Hint:   "add ?" + p.Name + "=…",
 			}
-		case given && p.oneOf != nil && !slices.Contains(p.oneOf, v[0]):
+		case given && p.OneOf != nil && !slices.Contains(p.OneOf, v[0]):
 			return nil, &problem.Error{
 				Kind:   problem.BadRequest,
-				Detail: "parameter " + p.name + " is " + quote(v[0]) + ": want " + strings.Join(p.oneOf, " or "),
+				Detail: "parameter " + p.Name + " is " + quote(v[0]) + ": want " + strings.Join(p.OneOf, " or "),
 			}
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/base/tracing"
@@ -49,6 +50,7 @@ type Server struct {
 	handshakeErrors prometheus.Counter
 
 	node        Node
+	handlers    map[*spec.Route]func(*call) error // not changed once the server is used
 	log         *slog.Logger
 	guard       *guard
 	maxBody     int64
@@ -98,6 +100,7 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 	s.registry.MustRegister(s.requests, s.seconds, s.handshakeErrors)
 	s.setLimits(sys.MaxOpenFiles(), sys.Limit())
 	s.initWatches()
+	s.register()
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: headerTimeout,

@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"net/http"
+	"reflect"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -14,24 +16,8 @@ type ShardMap struct {
 	Hosts    []sharding.NodeID
 }
 
-// MapView is GET /cluster/map. It asks no other node and takes two bytes a shard, so a page can ask for it often.
-type MapView struct {
-	Type     sharding.TypeName  `json:"type"`
-	Revision sharding.Revision  `json:"revision"`
-	Nodes    []sharding.NodeID  `json:"nodes"` // that host the type, or that a shard waits for
-	Homes    []int              `json:"homes"` // by shard: an index into Nodes; -1: it has no home
-	Moving   []TargetView       `json:"moving"`
-	Waiting  []sharding.ShardID `json:"waiting"` // for the node that Homes names
-}
-
-// TargetView says where a shard is going.
-type TargetView struct {
-	Shard sharding.ShardID `json:"shard"`
-	To    sharding.NodeID  `json:"to"` // empty: that is not decided yet
-}
-
 func (s *Server) shardMap(c *call) error {
-	t, err := s.oneType(sharding.TypeName(c.query.Get("type")))
+	t, err := s.Types().One(sharding.TypeName(c.query.Get("type")))
 	if err != nil {
 		return err
 	}
@@ -50,8 +36,8 @@ func (s *Server) mapText(t sharding.TypeName) ([]byte, error) {
 	return marshal(m.view(t))
 }
 
-func (m ShardMap) view(t sharding.TypeName) MapView {
-	v := MapView{Type: t, Revision: m.Revision}
+func (m ShardMap) view(t sharding.TypeName) spec.MapView {
+	v := spec.MapView{Type: t, Revision: m.Revision}
 	numbers := map[sharding.NodeID]int{"": -1}
 	number := func(node sharding.NodeID) int {
 		n, known := numbers[node]
@@ -73,12 +59,11 @@ func (m ShardMap) view(t sharding.TypeName) MapView {
 			case r.State == protocol.Waiting:
 				home, v.Waiting = r.Source.Node, append(v.Waiting, r.Shard)
 			case r.State == protocol.Moving, r.State == protocol.Fenced, !r.Target.IsZero():
-				v.Moving = append(v.Moving, TargetView{Shard: r.Shard, To: r.Target.Node})
+				v.Moving = append(v.Moving, spec.TargetView{Shard: r.Shard, To: r.Target.Node})
 			}
 			v.Homes = append(v.Homes, number(home))
 		}
 	}
-	v.Nodes, v.Homes = orEmpty(v.Nodes), orEmpty(v.Homes)
-	v.Moving, v.Waiting = orEmpty(v.Moving), orEmpty(v.Waiting)
+	fillLists(reflect.ValueOf(&v))
 	return v
 }

@@ -4,11 +4,12 @@ import (
 	"reflect"
 	"strconv"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
 // shardsText writes a ShardsView with its shards one at a time, whichever way they are given.
-type shardsText struct{ view ShardsView }
+type shardsText struct{ view spec.ShardsView }
 
 func (t shardsText) write(p *pieces) error {
 	v := t.view
@@ -22,12 +23,12 @@ func (t shardsText) write(p *pieces) error {
 	}
 	p.buf = append(append(p.buf, head[:len(head)-1]...), `,"shards":[`...)
 	first := true
-	one := func(s *ShardView) bool {
+	one := func(s *spec.ShardView) bool {
 		if !first {
 			p.buf = append(p.buf, ',')
 		}
 		first = false
-		p.buf = s.append(p.buf)
+		p.buf = appendShard(p.buf, s)
 		return p.wrote()
 	}
 	for i := range v.Shards {
@@ -50,8 +51,8 @@ func (t shardsText) write(p *pieces) error {
 	return nil
 }
 
-// append adds the text that marshal makes of a shard, in a tenth of its time: there may be 100 000.
-func (v *ShardView) append(b []byte) []byte {
+// appendShard adds the text that marshal makes of a shard, in a tenth of its time: there may be 100 000.
+func appendShard(b []byte, v *spec.ShardView) []byte {
 	b = strconv.AppendUint(append(b, `{"shard":`...), uint64(v.Shard), 10)
 	b = appendText(append(b, `,"node":`...), string(v.Node))
 	b = append(append(append(b, `,"incarnation":"`...), v.Incarnation.String()...), '"')

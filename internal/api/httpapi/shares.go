@@ -5,16 +5,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
-
-// FairShareView compares a node's use of one resource with its fair share.
-type FairShareView struct {
-	Fair    uint64  `json:"fair"`    // in the unit of the resource
-	Percent *uint64 `json:"percent"` // of Fair; nil if the node is due nothing
-	Hot     bool    `json:"hot"`
-}
 
 const (
 	hotPercent      = 115
@@ -52,7 +46,7 @@ func (u usage) add(node sharding.NodeID, t sharding.TypeName, n uint64) {
 // node's fair share is the sum over its types. A node is hot if it exceeds that by both hotPercent and the noise.
 func (u usage) shares(
 	members []protocol.MemberRecord, noise func(fair float64) float64,
-) map[sharding.NodeID]*FairShareView {
+) map[sharding.NodeID]*spec.FairShareView {
 	hosts := map[sharding.NodeID]protocol.MemberRecord{} // a restarted node can be registered twice, and counts once
 	for _, m := range members {
 		if _, measures := u.byNode[m.Member.Node]; measures && !m.Draining {
@@ -68,13 +62,13 @@ func (u usage) shares(
 		}
 	}
 
-	shares := make(map[sharding.NodeID]*FairShareView, len(u.byNode))
+	shares := make(map[sharding.NodeID]*spec.FairShareView, len(u.byNode))
 	for node, n := range u.byNode {
 		used, fair, m := float64(n)/u.unit, 0.0, hosts[node]
 		for _, t := range m.Hosts {
 			fair += float64(u.byType[t]) / u.unit * capacityOf(m) / capacities[t]
 		}
-		share := &FairShareView{Fair: uint64(math.Round(fair))}
+		share := &spec.FairShareView{Fair: uint64(math.Round(fair))}
 		if fair > 0 {
 			share.Percent = new(uint64(math.Round(100 * used / fair)))
 			share.Hot = *share.Percent > hotPercent && used-fair > noise(fair)

@@ -12,12 +12,13 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"reflect"
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -30,30 +31,9 @@ const (
 	maxModule   = 8 << 20
 	maxConfig   = 1 << 20
 	maxSwapJSON = maxModule/3*4 + maxConfig + 1<<10
-
-	maxChangeJSON = 1 << 10
 )
 
-// SwapTimeout bounds a swap: the node that is asked and the leader compile the
-// module, and each of them compiles one after another.
-const SwapTimeout = 5 * time.Minute
-
 var wasmMagic = []byte("\x00asm")
-
-// SwapBody is the JSON body of PUT /cluster/strategies/{type}: one of Digest and Module,
-// or neither to change configuration and limits alone. What is left out stays as it is.
-type SwapBody struct {
-	Digest string          `json:"digest,omitempty"` // sha256:… of a module that the cluster has
-	Module []byte          `json:"module,omitempty"` // base64
-	Config json.RawMessage `json:"config,omitempty"` // an object, handed to the strategy
-	Limits *SwapLimits     `json:"limits,omitempty"`
-	// Signature is of the module, base64 of the 64 bytes of ed25519; the header
-	// Drover-Signature carries it beside a module that is a body of its own.
-	Signature string `json:"signature,omitempty"`
-}
-
-// SignatureHeader carries the signature of a module.
-const SignatureHeader = "Drover-Signature"
 
 // takeSignature reads a signature; an empty text is none.
 func (r *SwapRequest) takeSignature(text string) error {
@@ -72,17 +52,8 @@ func (r *SwapRequest) takeSignature(text string) error {
 	return nil
 }
 
-// SwapLimits has the names, units and ranges of node.toml.
-type SwapLimits struct {
-	Fuel         *uint64 `json:"fuel,omitempty"`
-	Budget       *string `json:"budget,omitempty"`
-	Memory       *string `json:"memory,omitempty"`
-	MaxFailures  *uint32 `json:"max_failures,omitempty"`
-	MovesPerPass *uint32 `json:"moves_per_pass,omitempty"`
-}
-
 func (s *Server) swap(c *call) error {
-	t, err := s.oneType(sharding.TypeName(c.params[0]))
+	t, err := s.Types().One(sharding.TypeName(c.params[0]))
 	if err != nil {
 		return err
 	}
@@ -90,7 +61,7 @@ func (s *Server) swap(c *call) error {
 	if len(r.Source) > 255 {
 		return &problem.Error{Kind: problem.BadRequest, Detail: "parameter source is longer than 255 bytes"}
 	}
-	if err := r.takeSignature(c.r.Header.Get(SignatureHeader)); err != nil {
+	if err := r.takeSignature(c.r.Header.Get(spec.SignatureHeader)); err != nil {
 		return err
 	}
 	contentType, _, _ := mime.ParseMediaType(c.r.Header.Get("Content-Type"))
@@ -123,83 +94,13 @@ func (s *Server) swap(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), SwapTimeout)
+	ctx, cancel := context.WithTimeout(c.r.Context(), spec.SwapTimeout)
 	defer cancel()
 	v, err := s.node.Swap(ctx, r)
 	if err != nil {
 		return err
 	}
-	v.Warnings, v.Drift = orEmpty(v.Warnings), orEmpty(v.Drift)
-	return c.json(http.StatusOK, v)
-}
-
-// ChangeBody is the optional JSON body of a promote and of a rollback.
-type ChangeBody struct {
-	// Digest makes sure of what is meant: the shadow to promote, or the active strategy to go back from.
-	Digest string `json:"digest,omitempty"`
-}
-
-func (s *Server) promote(c *call) error { return s.change(c, s.node.Promote) }
-
-func (s *Server) rollback(c *call) error { return s.change(c, s.node.Rollback) }
-
-func (s *Server) change(c *call, do func(context.Context, sharding.TypeName, *digest.Digest) (StrategyView,
-	error)) error {
-	t, err := s.oneType(sharding.TypeName(c.params[0]))
-	if err != nil {
-		return err
-	}
-	raw, err := c.read(maxChangeJSON, "a request about a strategy")
-	if err != nil {
-		return err
-	}
-	var want *digest.Digest
-	if len(bytes.TrimSpace(raw)) > 0 {
-		if want, err = readChangeBody(raw); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), SwapTimeout)
-	defer cancel()
-	v, err := do(ctx, t, want)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, v)
-}
-
-func readChangeBody(raw []byte) (*digest.Digest, error) {
-	raw, err := readJSON(raw)
-	if err != nil {
-		return nil, err
-	}
-	b, err := jsonvalue.Decode[ChangeBody](raw)
-	if err != nil {
-		return nil, &problem.Error{
-			Kind:   problem.BadRequest,
-			Detail: strings.TrimPrefix(err.Error(), "json: "),
-			Hint:   `want {"digest":"sha256:…"}, or no body`,
-		}
-	}
-	if b.Digest == "" {
-		return nil, nil
-	}
-	d, err := digest.Parse(b.Digest)
-	if err != nil {
-		return nil, &problem.Error{Kind: problem.BadRequest, Detail: "digest: " + err.Error()}
-	}
-	return &d, nil
-}
-
-func (s *Server) endShadow(c *call) error {
-	t, err := s.oneType(sharding.TypeName(c.params[0]))
-	if err != nil {
-		return err
-	}
-	v, err := s.node.EndShadow(c.r.Context(), t)
-	if err != nil {
-		return err
-	}
+	fillLists(reflect.ValueOf(&v))
 	return c.json(http.StatusOK, v)
 }
 
@@ -211,7 +112,7 @@ func (s *Server) readSwapBody(c *call, r *SwapRequest) error {
 	if raw, err = readJSON(raw); err != nil {
 		return err
 	}
-	b, err := jsonvalue.Decode[SwapBody](raw)
+	b, err := jsonvalue.Decode[spec.SwapBody](raw)
 	if err != nil {
 		if _, ok := errors.AsType[base64.CorruptInputError](err); ok {
 			return &problem.Error{Kind: problem.BadRequest, Detail: "module is not base64"}
@@ -266,11 +167,11 @@ func (s *Server) readSwapBody(c *call, r *SwapRequest) error {
 		}
 		r.Config = config
 	}
-	r.Limits, err = b.Limits.parse()
+	r.Limits, err = parseLimits(b.Limits)
 	return err
 }
 
-func (l *SwapLimits) parse() (*Limits, error) {
+func parseLimits(l *spec.SwapLimits) (*Limits, error) {
 	if l == nil {
 		return nil, nil
 	}

@@ -18,13 +18,15 @@ import (
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 )
 
 func TestAnEventIsOneLineWhateverItsTextHolds(t *testing.T) {
 	w := send(open(t, &httpapitest.Node{}), "GET", "/cluster/events?follow=false", "")
-	assert.Equal(t, httpapi.EventStream, w.Header().Get("Content-Type"))
+	assert.Equal(t, wire.EventStream, w.Header().Get("Content-Type"))
 	assert.Regexp(t, `^id: 00000001-9-0\ndata: \{.*mine.wasm.*\}\n\n$`, w.Body.String())
 }
 
@@ -49,7 +51,7 @@ func TestStreamsPulseAreBoundedAndEndWithTheServer(t *testing.T) {
 		for range cap(ended) {
 			go func() { ended <- send(s, http.MethodGet, "/cluster/events", "") }()
 		}
-		time.Sleep(httpapi.StreamPulse + time.Second)
+		time.Sleep(spec.StreamPulse + time.Second)
 		assert.Equal(t, problem.Busy, kindOf(problemIn(t, send(s, http.MethodGet, "/cluster/events", ""))))
 
 		require.NoError(t, s.Shutdown(t.Context()))

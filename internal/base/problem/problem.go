@@ -2,7 +2,11 @@
 // people. internal/api/httpapi gives each kind its status.
 package problem
 
-import "time"
+import (
+	"strconv"
+	"strings"
+	"time"
+)
 
 // Kind names an error for machines. It is the last part of a problem's type, and stable.
 type Kind string
@@ -78,3 +82,12 @@ type Finding struct {
 
 // Error gives kind and detail.
 func (p *Error) Error() string { return string(p.Kind) + ": " + p.Detail }
+
+// Quote formats a client's text for a detail: short, and without control characters.
+func Quote(s string) string {
+	const most = 80
+	if len(s) > most {
+		s = strings.ToValidUTF8(s[:most], "") + "…"
+	}
+	return strconv.Quote(s)
+}

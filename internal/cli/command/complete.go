@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/sharding"
 )
 
 // completePatience bounds what a shell waits for a cluster when it completes a word.
@@ -78,7 +80,7 @@ func CompleteTypes(ctx context.Context, c *client.Client, _ []string) (out []str
 	if c == nil {
 		return nil
 	}
-	v, err := c.Strategies(ctx) // a cluster that does not answer completes nothing
+	v, err := client.Get(ctx, c, spec.Strategies) // a cluster that does not answer completes nothing
 	if err != nil {
 		return nil
 	}
@@ -93,7 +95,7 @@ func CompleteRouters(ctx context.Context, c *client.Client, _ []string) (out []s
 	if c == nil {
 		return nil
 	}
-	v, err := c.Routers(ctx)
+	v, err := client.Get(ctx, c, spec.Routers)
 	if err != nil {
 		return nil
 	}
@@ -108,7 +110,7 @@ func CompleteNodes(ctx context.Context, c *client.Client, _ []string) (out []str
 	if c == nil {
 		return nil
 	}
-	v, err := c.Members(ctx)
+	v, err := client.Get(ctx, c, spec.Members)
 	if err != nil {
 		return nil
 	}
@@ -123,7 +125,7 @@ func CompleteShards(ctx context.Context, c *client.Client, args []string) (out [
 	if c == nil || len(args) == 0 {
 		return nil
 	}
-	v, err := c.Shards(ctx, args[0])
+	v, err := client.Call(ctx, c, spec.Shards, spec.TypeQuery{Type: sharding.TypeName(args[0])})
 	if err != nil {
 		return nil
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/service/deploy"
 )
 
 func newListCommand() *cobra.Command {
@@ -23,7 +23,7 @@ without an error, and all of them. "drover cluster members" lists the nodes that
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Services(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Services)
 		if err != nil {
 			return err
 		}
@@ -34,7 +34,7 @@ without an error, and all of them. "drover cluster members" lists the nodes that
 	})
 }
 
-func writeServices(w io.Writer, list []deploy.ServiceView) error {
+func writeServices(w io.Writer, list []spec.ServiceView) error {
 	if len(list) == 0 {
 		return writeLines(w, []string{`no node that is up hosts a type whose entity is "http" or "wasm"`})
 	}
@@ -59,7 +59,7 @@ func writeServices(w io.Writer, list []deploy.ServiceView) error {
 	return writeLines(w, notes)
 }
 
-func serviceNotes(s deploy.ServiceView) (notes []string) {
+func serviceNotes(s spec.ServiceView) (notes []string) {
 	if s.Failure != "" {
 		notes = append(notes, "newer code was rolled back automatically: "+s.Failure)
 	}
@@ -81,7 +81,7 @@ func serviceNotes(s deploy.ServiceView) (notes []string) {
 	return append(notes, nodeErrors(s)...)
 }
 
-func nodeErrors(s deploy.ServiceView) (lines []string) {
+func nodeErrors(s spec.ServiceView) (lines []string) {
 	for _, n := range s.Nodes {
 		if n.Error != "" {
 			lines = append(lines, fmt.Sprintf("node %s: %s", n.Node, n.Error))
@@ -90,14 +90,14 @@ func nodeErrors(s deploy.ServiceView) (lines []string) {
 	return lines
 }
 
-func locationText(c deploy.ServiceCodeView) string {
+func locationText(c spec.ServiceCodeView) string {
 	if c.Source != "" {
 		return c.Source + " " + command.ShortDigest(c.Digest)
 	}
 	return cmp.Or(c.URL, command.ShortDigest(c.Digest), "the code in node.toml")
 }
 
-func codeText(c deploy.ServiceCodeView) string {
+func codeText(c spec.ServiceCodeView) string {
 	switch {
 	case c.Version == 0:
 		return locationText(c)

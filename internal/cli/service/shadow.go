@@ -10,9 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/sharding"
 )
 
 func newShadowCommand() *cobra.Command {
@@ -47,20 +49,22 @@ Use "drover service promote" to activate the shadow, or --off to remove it.`,
 
 // shadowReport is what "service shadow TYPE" shows.
 type shadowReport struct {
-	deploy.ServiceView
-	Differences []deploy.ServiceDifferenceView `json:"differences"` // nil without the admin token
+	spec.ServiceView
+	Differences []spec.ServiceDifferenceView `json:"differences"` // nil without the admin token
 }
 
 func showShadow(cmd *cobra.Command, c *client.Client, typ string, asJSON bool) error {
-	list, err := c.Services(cmd.Context())
+	list, err := client.Get(cmd.Context(), c, spec.Services)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(list.Services, func(s deploy.ServiceView) bool { return string(s.Type) == typ })
+	i := slices.IndexFunc(list.Services, func(s spec.ServiceView) bool { return string(s.Type) == typ })
 	if i < 0 {
 		return command.WithHint(fmt.Errorf("no node that is up hosts a service %q", typ), "see drover service list")
 	}
-	latest, err := c.ServiceDifferences(cmd.Context(), typ)
+	latest, err := client.Call(cmd.Context(), c, spec.ServiceDifferences, spec.TypeRequest{
+		Type: sharding.TypeName(typ),
+	})
 	if p, ok := errors.AsType[*client.Error](err); err != nil && (!ok || p.Kind() != problem.Forbidden) {
 		return err
 	}
@@ -108,7 +112,7 @@ func writeShadow(w io.Writer, r shadowReport) error {
 	return writeLines(w, lines)
 }
 
-func shadowSummary(s *deploy.ServiceShadowView) string {
+func shadowSummary(s *spec.ServiceShadowView) string {
 	return fmt.Sprintf("shadow %s: %d turns compared, %d different, %d skipped, %d with errors",
 		codeText(s.ServiceCodeView), s.Compared, s.Different, s.Skipped, s.Errors)
 }

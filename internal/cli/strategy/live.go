@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
@@ -30,7 +30,7 @@ func newStrategyListCommand() *cobra.Command {
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		v, err := c.Strategies(cmd.Context())
+		v, err := client.Get(cmd.Context(), c, spec.Strategies)
 		if err != nil {
 			return err
 		}
@@ -41,7 +41,7 @@ func newStrategyListCommand() *cobra.Command {
 	})
 }
 
-func listStrategies(w io.Writer, list []httpapi.StrategyView) error {
+func listStrategies(w io.Writer, list []spec.StrategyView) error {
 	err := command.Table(w, func(row func(...string)) {
 		row("TYPE", "STRATEGY", "STATE", "CALLS", "FAILURES", "FUEL LAST", "P99", "LIMIT", "TIME LAST", "P99", "DIGEST",
 			"SOURCE")
@@ -81,9 +81,9 @@ func listStrategies(w io.Writer, list []httpapi.StrategyView) error {
 
 // driftLines names the nodes whose files say something else than what is in force; those that say the same in one
 // line.
-func driftLines(drift []httpapi.DriftView) (lines []string) {
+func driftLines(drift []spec.DriftView) (lines []string) {
 	for i, d := range drift {
-		same := func(o httpapi.DriftView) bool {
+		same := func(o spec.DriftView) bool {
 			return o.Source == d.Source && o.Digest == d.Digest && slices.Equal(o.Differs, d.Differs)
 		}
 		if slices.ContainsFunc(drift[:i], same) {
@@ -217,8 +217,8 @@ func addChangeFlags(cmd *cobra.Command) *changeFlags {
 
 // body makes the request's, with the strategy that the first argument names, if there is one, and gives that
 // strategy's source, which is of no use to the node where it is a digest: see sourceParam.
-func (c *changeFlags) body(args []string) (body httpapi.SwapBody, source string, err error) {
-	var limits httpapi.SwapLimits
+func (c *changeFlags) body(args []string) (body spec.SwapBody, source string, err error) {
+	var limits spec.SwapLimits
 	for name, set := range map[string]func(){
 		"fuel": func() { limits.Fuel = c.fuel }, "budget": func() { limits.Budget = c.budget },
 		"memory":         func() { limits.Memory = c.memory },
@@ -273,26 +273,26 @@ func warn(cmd *cobra.Command, warnings []problem.Finding) {
 }
 
 // nameOf is what a strategy calls itself, or where it is from until that is known.
-func nameOf(v httpapi.StrategyView) string {
+func nameOf(v spec.StrategyView) string {
 	return command.OrDash(cmp.Or(v.Name, command.ShortDigest(v.Source)))
 }
 
 // whatOf names a strategy on a terminal.
-func whatOf(v httpapi.StrategyView) string {
+func whatOf(v spec.StrategyView) string {
 	return client.Printable(fmt.Sprintf("%s (%s)", nameOf(v), command.ShortDigest(v.Digest)))
 }
 
 // swapped says how a swap stands.
-func swapped(v httpapi.StrategyView) string {
+func swapped(v spec.StrategyView) string {
 	typ, what := client.Printable(string(v.Type)), whatOf(v)
 	switch {
-	case v.State == httpapi.StrategyPreparing:
+	case v.State == spec.StrategyPreparing:
 		return fmt.Sprintf("%s: %s is recorded and is being prepared; drover strategy list shows when it is active",
 			typ, what)
-	case v.State == httpapi.StrategyMissing:
+	case v.State == spec.StrategyMissing:
 		return fmt.Sprintf("%s: %s is recorded, and its module is currently unavailable; drover strategy list shows "+
 			"when it is active", typ, what)
-	case v.State == httpapi.StrategyReverted:
+	case v.State == spec.StrategyReverted:
 		return fmt.Sprintf("%s runs %s again: the one asked for failed", typ, what)
 	case !v.Worked && v.LastFailure != nil:
 		return fmt.Sprintf("%s runs %s, whose last call failed: %s", typ, what, failureText(*v.LastFailure))
@@ -310,12 +310,12 @@ const askAgain = "drover strategy run FILE --input DATA_DIR --record failed, wit
 
 // waitWorked returns once the strategy that was asked for has given a decision, or the time is up and nobody has asked
 // it. Any other end is an error.
-func waitWorked(ctx context.Context, c *client.Client, asked httpapi.StrategyView,
-	limit time.Duration) (httpapi.StrategyView, error) {
+func waitWorked(ctx context.Context, c *client.Client, asked spec.StrategyView,
+	limit time.Duration) (spec.StrategyView, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for v := asked; ; {
-		replaced := v.Digest != asked.Digest || v.State == httpapi.StrategyReverted
+		replaced := v.Digest != asked.Digest || v.State == spec.StrategyReverted
 		f := v.LastFailure
 		switch {
 		case replaced && f != nil && f.Digest == asked.Digest:
@@ -336,21 +336,21 @@ func waitWorked(ctx context.Context, c *client.Client, asked httpapi.StrategyVie
 		}
 		select {
 		case <-ctx.Done():
-			if v.State == httpapi.StrategyActive {
+			if v.State == spec.StrategyActive {
 				return v, nil
 			}
 			return v, command.WithHint(fmt.Errorf("%s is still %s after %s", whatOf(v),
 				client.Printable(v.State.String()), limit), "it may become active later: drover strategy list")
 		case <-time.After(swapPoll):
 		}
-		list, err := c.Strategies(ctx)
+		list, err := client.Get(ctx, c, spec.Strategies)
 		if ctx.Err() != nil {
 			continue // the time is up: say so above
 		}
 		if err != nil {
 			return v, err
 		}
-		i := slices.IndexFunc(list.Strategies, func(s httpapi.StrategyView) bool { return s.Type == asked.Type })
+		i := slices.IndexFunc(list.Strategies, func(s spec.StrategyView) bool { return s.Type == asked.Type })
 		if i < 0 {
 			return v, fmt.Errorf("the cluster has no type %s any more", asked.Type)
 		}
@@ -359,7 +359,7 @@ func waitWorked(ctx context.Context, c *client.Client, asked httpapi.StrategyVie
 }
 
 // failureText gives verdict and text of a failure on one line.
-func failureText(f httpapi.FailureView) string {
+func failureText(f spec.FailureView) string {
 	if f.Verdict == "" {
 		return client.Printable(f.Text)
 	}
@@ -368,7 +368,7 @@ func failureText(f httpapi.FailureView) string {
 
 // takeStrategy puts the named strategy into the body and gives its source: builtin:NAME, the name of a file, or the
 // digest.
-func takeStrategy(body *httpapi.SwapBody, arg string) (source string, err error) {
+func takeStrategy(body *spec.SwapBody, arg string) (source string, err error) {
 	if strings.HasPrefix(arg, command.DigestPrefix) {
 		if _, err := digest.Parse(arg); err != nil {
 			return "", command.UsageError(err, "drover strategy list --json shows complete digests")

@@ -8,27 +8,27 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 )
 
 func TestSwapText(t *testing.T) {
-	v := httpapi.StrategyView{Type: "counter", Source: "mine.wasm", Digest: "sha256:12",
-		State: httpapi.StrategyPreparing}
+	v := spec.StrategyView{Type: "counter", Source: "mine.wasm", Digest: "sha256:12",
+		State: spec.StrategyPreparing}
 	assert.Equal(t, "counter: mine.wasm (sha256:12) is recorded and is being prepared; drover strategy list shows "+
 		"when it is active", swapped(v))
-	v.Name, v.State = "mine", httpapi.StrategyActive
+	v.Name, v.State = "mine", spec.StrategyActive
 	assert.Equal(t, "counter runs mine (sha256:12), which has not decided anything yet", swapped(v))
-	v.LastFailure = &httpapi.FailureView{Source: "mine.wasm", Verdict: "fuel", Text: "out of it"}
+	v.LastFailure = &spec.FailureView{Source: "mine.wasm", Verdict: "fuel", Text: "out of it"}
 	assert.Equal(t, "counter runs mine (sha256:12), whose last call failed: fuel: out of it", swapped(v))
 	v.Worked = true
 	assert.Equal(t, "counter runs mine (sha256:12)", swapped(v))
-	v.State = httpapi.StrategyReverted
+	v.State = spec.StrategyReverted
 	assert.Equal(t, "counter runs mine (sha256:12) again: the one asked for failed", swapped(v))
 	var b bytes.Buffer
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	assert.NoError(t,
-		listStrategies(&b, []httpapi.StrategyView{{Type: "counter", Source: "mine.wasm",
-			State: httpapi.StrategyPreparing}, {Type: "x", Source: digest}, v}))
+		listStrategies(&b, []spec.StrategyView{{Type: "counter", Source: "mine.wasm",
+			State: spec.StrategyPreparing}, {Type: "x", Source: digest}, v}))
 	assert.Regexp(t, `(?m)^counter +mine\.wasm +preparing `, b.String())
 	assert.Regexp(t, `(?m)^x +sha256:abababababab… .* sha256:abababababab…$`, b.String())
 	assert.Regexp(t, `(?m)^counter: the last failure, of mine\.wasm: fuel: out of it$`, b.String())
@@ -36,7 +36,7 @@ func TestSwapText(t *testing.T) {
 
 // Nodes whose files say the same are named in one line.
 func TestDriftLines(t *testing.T) {
-	old := httpapi.DriftView{Node: "a", Source: "old.wasm", Digest: "sha256:ab", Differs: []string{"module"}}
+	old := spec.DriftView{Node: "a", Source: "old.wasm", Digest: "sha256:ab", Differs: []string{"module"}}
 	other := old
 	other.Node, other.Differs = "b", []string{"config"}
 	third := old
@@ -44,7 +44,7 @@ func TestDriftLines(t *testing.T) {
 	require.Equal(t, []string{
 		"the files of nodes a, c name another strategy, old.wasm (sha256:ab): they differ in module",
 		"the file of node b names another strategy, old.wasm (sha256:ab): it differs in config",
-	}, driftLines([]httpapi.DriftView{old, other, third}))
+	}, driftLines([]spec.DriftView{old, other, third}))
 }
 
 func TestUnits(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
@@ -58,7 +58,7 @@ Use "drover strategy promote" to activate the shadow, or --off to remove it.`,
 				"--off removes a shadow and --watch follows one: use only one, "+
 					"without the arguments that start a shadow"), "drover strategy shadow "+typ+" --watch")
 		case *off:
-			v, err := c.EndShadow(cmd.Context(), typ)
+			v, err := client.Call(cmd.Context(), c, spec.EndShadow, spec.TypeRequest{Type: sharding.TypeName(typ)})
 			if err != nil {
 				return err
 			}
@@ -107,11 +107,11 @@ undo a promotion.`,
 		Args:    command.Wants("TYPE"),
 	}
 	digest := cmd.Flags().String("digest", "", "promote only if the shadow has this `sha256:HEX` digest")
-	return changeCommand(cmd, digest, func(ctx context.Context, c *client.Client, typ string) (httpapi.StrategyView,
+	return changeCommand(cmd, digest, func(ctx context.Context, c *client.Client, typ string) (spec.StrategyView,
 		error) {
-		return c.Promote(ctx, typ, *digest)
+		return client.Call(ctx, c, spec.Promote, spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *digest})
 	},
-		func(v httpapi.StrategyView) string {
+		func(v spec.StrategyView) string {
 			return "go back: drover strategy rollback " + client.Printable(string(v.Type))
 		})
 }
@@ -128,11 +128,11 @@ With --from, nothing changes if a different strategy is active, so a retry canno
 		Args:    command.Wants("TYPE"),
 	}
 	from := cmd.Flags().String("from", "", "roll back only if the active strategy has this `sha256:HEX` digest")
-	return changeCommand(cmd, from, func(ctx context.Context, c *client.Client, typ string) (httpapi.StrategyView,
+	return changeCommand(cmd, from, func(ctx context.Context, c *client.Client, typ string) (spec.StrategyView,
 		error) {
-		return c.Rollback(ctx, typ, *from)
+		return client.Call(ctx, c, spec.Rollback, spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *from})
 	},
-		func(v httpapi.StrategyView) string {
+		func(v spec.StrategyView) string {
 			if v.Previous == nil {
 				return ""
 			}
@@ -142,7 +142,7 @@ With --from, nothing changes if a different strategy is active, so a retry canno
 
 // changeCommand finishes a command that activates a strategy which the cluster has.
 func changeCommand(cmd *cobra.Command, only *string, do func(context.Context, *client.Client,
-	string) (httpapi.StrategyView, error), next func(httpapi.StrategyView) string) *cobra.Command {
+	string) (spec.StrategyView, error), next func(spec.StrategyView) string) *cobra.Command {
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	wait := waitFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
@@ -176,10 +176,10 @@ func changeCommand(cmd *cobra.Command, only *string, do func(context.Context, *c
 }
 
 // strategyOf gives a type's entry.
-func strategyOf(ctx context.Context, c *client.Client, t sharding.TypeName) (httpapi.StrategyView, error) {
-	list, err := c.Strategies(ctx)
+func strategyOf(ctx context.Context, c *client.Client, t sharding.TypeName) (spec.StrategyView, error) {
+	list, err := client.Get(ctx, c, spec.Strategies)
 	if err != nil {
-		return httpapi.StrategyView{}, err
+		return spec.StrategyView{}, err
 	}
 	var known []string
 	for _, s := range list.Strategies {
@@ -188,18 +188,18 @@ func strategyOf(ctx context.Context, c *client.Client, t sharding.TypeName) (htt
 		}
 		known = append(known, string(s.Type))
 	}
-	return httpapi.StrategyView{},
+	return spec.StrategyView{},
 		command.WithHint(fmt.Errorf("the cluster has no type %s", client.Printable(fmt.Sprintf("%q", string(t)))),
 			client.Printable("it has: "+command.OrDash(strings.Join(known, ", "))))
 }
 
-func noShadow(v httpapi.StrategyView) error {
+func noShadow(v spec.StrategyView) error {
 	return command.WithHint(fmt.Errorf("%s has no shadow", client.Printable(string(v.Type))),
 		fmt.Sprintf("start one: drover strategy shadow %s FILE", client.Printable(string(v.Type))))
 }
 
 // shadowBegun says what a shadow is beside, and how to go on.
-func shadowBegun(w io.Writer, v httpapi.StrategyView) error {
+func shadowBegun(w io.Writer, v spec.StrategyView) error {
 	typ := client.Printable(string(v.Type))
 	if v.Shadow == nil { // ended meanwhile
 		return noShadow(v)
@@ -266,12 +266,12 @@ func watchShadow(ctx context.Context, w io.Writer, c *client.Client, t sharding.
 	}
 }
 
-func whatOfShadow(s *httpapi.ShadowView) string {
+func whatOfShadow(s *spec.ShadowView) string {
 	return client.Printable(fmt.Sprintf("%s (%s)", command.OrDash(cmp.Or(s.Name, command.ShortDigest(s.Source))),
 		command.ShortDigest(s.Digest)))
 }
 
-func previousText(v httpapi.StrategyView) string {
+func previousText(v spec.StrategyView) string {
 	p, with := v.Previous, ""
 	if p.Digest == v.Digest {
 		with = " with the configuration and limits before these"
@@ -281,9 +281,9 @@ func previousText(v httpapi.StrategyView) string {
 }
 
 // verdictOfShadow says in a few words how a shadow compares.
-func verdictOfShadow(s *httpapi.ShadowView) string {
+func verdictOfShadow(s *spec.ShadowView) string {
 	switch {
-	case s.State != httpapi.ShadowRunning:
+	case s.State != spec.ShadowRunning:
 		return client.Printable(s.State.String())
 	case s.Calls == 0:
 		return "not asked yet"
@@ -296,7 +296,7 @@ func verdictOfShadow(s *httpapi.ShadowView) string {
 }
 
 // comparison shows how a shadow compares, for people.
-func comparison(v httpapi.StrategyView) string {
+func comparison(v spec.StrategyView) string {
 	var b strings.Builder
 	s := v.Shadow
 	fmt.Fprintf(&b, "%s: %s beside %s, %s\n", client.Printable(string(v.Type)), whatOfShadow(s), whatOf(v),
@@ -341,7 +341,7 @@ func clock(text string) string {
 const mostRows = 40
 
 // differenceText shows side by side what both would do.
-func differenceText(b *strings.Builder, d *httpapi.DifferenceView) {
+func differenceText(b *strings.Builder, d *spec.DifferenceView) {
 	unmoved, nowhere := "stays", "anywhere"
 	if d.Op == "allocate" {
 		unmoved, nowhere = "-", "none"
@@ -358,14 +358,14 @@ func differenceText(b *strings.Builder, d *httpapi.DifferenceView) {
 	}
 }
 
-func ownerDifferenceText(b *strings.Builder, d *httpapi.DifferenceView, unmoved, nowhere string) {
+func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, nowhere string) {
 	type row struct {
 		from sharding.NodeID
 		to   [2]string
 	}
 	rows := map[sharding.ShardID]*row{}
 	var order []sharding.ShardID
-	for i, moves := range [2][]httpapi.MoveView{d.Active, d.Shadow} {
+	for i, moves := range [2][]spec.MoveView{d.Active, d.Shadow} {
 		for _, m := range moves {
 			r := rows[m.Shard]
 			if r == nil {

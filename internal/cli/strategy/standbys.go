@@ -6,7 +6,7 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -52,12 +52,12 @@ func (f *standbyFinding) print(b *strings.Builder, name string) {
 }
 
 // standbyDifferenceText lists the standbys that only the active strategy, or only the shadow, would move or place.
-func standbyDifferenceText(b *strings.Builder, d *httpapi.StandbyDifferenceView) {
+func standbyDifferenceText(b *strings.Builder, d *spec.StandbyDifferenceView) {
 	more := 0
 	// The writer is memory, and cannot fail.
 	_ = command.Table(b, func(write func(...string)) {
 		write("STANDBY OF", "FROM", "TO", "ONLY BY")
-		for i, moves := range [2][]httpapi.MoveView{d.Active, d.Shadow} {
+		for i, moves := range [2][]spec.MoveView{d.Active, d.Shadow} {
 			who, shown := [2]string{"active", "shadow"}[i], moves[:min(len(moves), mostRows/2)]
 			more += len(moves) - len(shown)
 			for _, m := range shown {

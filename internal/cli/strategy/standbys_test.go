@@ -9,7 +9,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -75,8 +75,8 @@ func TestBacktestComparesStandbys(t *testing.T) {
 
 func TestShadowShowsStandbys(t *testing.T) {
 	var b strings.Builder
-	differenceText(&b, &httpapi.DifferenceView{Op: "rebalance", Standbys: &httpapi.StandbyDifferenceView{
-		Shadow: []httpapi.MoveView{{Shard: 3, From: "b", To: "c\x1b"}}}})
+	differenceText(&b, &spec.DifferenceView{Op: "rebalance", Standbys: &spec.StandbyDifferenceView{
+		Shadow: []spec.MoveView{{Shard: 3, From: "b", To: "c\x1b"}}}})
 	require.Regexp(t, `\nSTANDBY OF +FROM +TO +ONLY BY\n3 +b +\S+ +shadow\n$`, b.String())
 	require.NotContains(t, b.String(), "\x1b")
 	require.NotContains(t, b.String(), "SHARD", "no owner differs")

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -77,7 +77,7 @@ func (v *View) summary(s Sample) []string {
 	var up, shards, entities, messages uint64
 	leader := "no leader"
 	for _, n := range s.Nodes {
-		if n.State == httpapi.MemberUp || n.State == httpapi.MemberDraining {
+		if n.State == spec.MemberUp || n.State == spec.MemberDraining {
 			up++
 		}
 		if n.Leader {
@@ -123,7 +123,7 @@ func unhealthyNodes(nodes []Node) (lines []string) {
 	return lines
 }
 
-var stateStyles = map[httpapi.MemberState]string{httpapi.MemberFailed: red, httpapi.MemberDraining: yellow}
+var stateStyles = map[spec.MemberState]string{spec.MemberFailed: red, spec.MemberDraining: yellow}
 
 func (v *View) nodes(all []Node) []string {
 	shown := v.Sorted(all)
@@ -193,7 +193,7 @@ func (v *View) nodeTable(nodes []Node, l layout) []string {
 	return align(rows)
 }
 
-func (v *View) shards(shards []httpapi.ShardLoadView) []string {
+func (v *View) shards(shards []spec.ShardLoadView) []string {
 	rows := [][]string{{"TYPE", "SHARD", "NODE", "ENTITIES", "RATE", "BYTES"}}
 	for _, s := range shards {
 		rows = append(rows, []string{
@@ -205,7 +205,7 @@ func (v *View) shards(shards []httpapi.ShardLoadView) []string {
 	return v.table(rows)
 }
 
-func (v *View) entities(entities []httpapi.EntityLoadView) []string {
+func (v *View) entities(entities []spec.EntityLoadView) []string {
 	rows := [][]string{{"TYPE", "SHARD", "NODE", "RATE", "ENTITY"}} // an id can be long, so it comes last
 	for _, e := range entities {
 		rows = append(rows, []string{string(e.Type), fmt.Sprint(e.Shard), string(e.Node), rate(e.Rate), e.Shown()})

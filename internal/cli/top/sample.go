@@ -10,7 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -21,13 +21,13 @@ const (
 
 // Sample is a cluster at one moment.
 type Sample struct {
-	Time     time.Time                `json:"time"`
-	Nodes    []Node                   `json:"nodes"`
-	Busiest  []httpapi.ShardLoadView  `json:"busiest"`
-	Largest  []httpapi.ShardLoadView  `json:"largest"`
-	Paused   bool                     `json:"paused"`
-	Warnings []string                 `json:"warnings"`
-	Hottest  []httpapi.EntityLoadView `json:"hottest"` // empty without the admin token
+	Time     time.Time             `json:"time"`
+	Nodes    []Node                `json:"nodes"`
+	Busiest  []spec.ShardLoadView  `json:"busiest"`
+	Largest  []spec.ShardLoadView  `json:"largest"`
+	Paused   bool                  `json:"paused"`
+	Warnings []string              `json:"warnings"`
+	Hottest  []spec.EntityLoadView `json:"hottest"` // empty without the admin token
 
 	events  []*events.Event // the latest, oldest first
 	failure error           // why there is no newer sample
@@ -35,44 +35,44 @@ type Sample struct {
 
 // Node is a member with its load.
 type Node struct {
-	httpapi.NodeLoadView
-	State  httpapi.MemberState `json:"state"`
-	Zone   string              `json:"zone"`
-	Leader bool                `json:"leader"`
-	Shards int                 `json:"shards"`
+	spec.NodeLoadView
+	State  spec.MemberState `json:"state"`
+	Zone   string           `json:"zone"`
+	Leader bool             `json:"leader"`
+	Shards int              `json:"shards"`
 
-	Conditions []httpapi.MemberCondition `json:"conditions,omitempty"`
+	Conditions []spec.MemberCondition `json:"conditions,omitempty"`
 }
 
 // Take takes the sample that follows another one. Without a leader it has the members, and a warning.
 func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	members, err := c.Members(ctx)
+	members, err := client.Get(ctx, c, spec.Members)
 	if err != nil {
 		return before, err
 	}
 	s := Sample{Time: time.Now(), Paused: members.Paused, Warnings: members.Warnings}
 
-	load, err := c.Load(ctx)
+	load, err := client.Call(ctx, c, spec.Load, spec.LoadQuery{})
 	if err != nil {
 		s.Warnings = append(s.Warnings, err.Error())
 	}
-	s.Busiest = append([]httpapi.ShardLoadView{}, load.Busiest...)
-	s.Largest = append([]httpapi.ShardLoadView{}, load.Largest...)
-	s.Hottest = []httpapi.EntityLoadView{}
+	s.Busiest = append([]spec.ShardLoadView{}, load.Busiest...)
+	s.Largest = append([]spec.ShardLoadView{}, load.Largest...)
+	s.Hottest = []spec.EntityLoadView{}
 	if err == nil {
 		// It fails for the read token and on older releases, which is no cause for a warning.
-		hottest, _ := c.Hottest(ctx)
+		hottest, _ := client.Call(ctx, c, spec.Hottest, spec.NodeRequest{})
 		s.Hottest = append(s.Hottest, hottest.Entities...)
 	}
-	loads := map[sharding.NodeID]httpapi.NodeLoadView{}
+	loads := map[sharding.NodeID]spec.NodeLoadView{}
 	for _, l := range load.Nodes {
 		loads[l.Node] = l
 	}
 	for _, m := range members.Members {
 		n := Node{State: m.State, Zone: m.Zone, Leader: m.Leader, Shards: m.Shards, Conditions: m.Conditions}
-		if m.State != httpapi.MemberFailed && m.State != httpapi.MemberLeft {
+		if m.State != spec.MemberFailed && m.State != spec.MemberLeft {
 			n.NodeLoadView = loads[m.Name]
 		}
 		n.Node = m.Name

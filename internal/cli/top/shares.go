@@ -5,21 +5,21 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 )
 
 var resources = []struct {
 	name  string
-	share func(Node) *httpapi.FairShareView
+	share func(Node) *spec.FairShareView
 }{
-	{"traffic", func(n Node) *httpapi.FairShareView { return n.RateShare }},
-	{"bytes", func(n Node) *httpapi.FairShareView { return n.BytesShare }},
+	{"traffic", func(n Node) *spec.FairShareView { return n.RateShare }},
+	{"bytes", func(n Node) *spec.FairShareView { return n.BytesShare }},
 }
 
-func isHot(s *httpapi.FairShareView) bool { return s != nil && s.Hot }
+func isHot(s *spec.FairShareView) bool { return s != nil && s.Hot }
 
 // percent marks a hot share with "!", for terminals without colour.
-func percent(s *httpapi.FairShareView) string {
+func percent(s *spec.FairShareView) string {
 	switch {
 	case s == nil || s.Percent == nil:
 		return "-"

@@ -10,18 +10,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/events"
-	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 )
 
 func thirtyNodes() (s Sample) {
 	for i := range uint64(30) {
-		load := httpapi.NodeLoadView{Node: sharding.NodeID(fmt.Sprintf("n%02d", i)), CPU: new(i * 50)}
-		s.Nodes = append(s.Nodes, Node{NodeLoadView: load, State: httpapi.MemberUp, Zone: "z\x1b[2J\n"})
-		s.Busiest = append(s.Busiest, httpapi.ShardLoadView{Type: "cart"})
+		load := spec.NodeLoadView{Node: sharding.NodeID(fmt.Sprintf("n%02d", i)), CPU: new(i * 50)}
+		s.Nodes = append(s.Nodes, Node{NodeLoadView: load, State: spec.MemberUp, Zone: "z\x1b[2J\n"})
+		s.Busiest = append(s.Busiest, spec.ShardLoadView{Type: "cart"})
 	}
-	s.Hottest = []httpapi.EntityLoadView{
-		{EntityName: httpapi.EntityName{ID: "e\x1b[2J\n", EscapedID: "e%1B"}, Rate: 0.5},
+	s.Hottest = []spec.EntityLoadView{
+		{EntityName: spec.EntityName{ID: "e\x1b[2J\n", EscapedID: "e%1B"}, Rate: 0.5},
 	}
 	s.events = []*events.Event{{Text: "a\x1b[2J\nb"}}
 	return s
@@ -63,11 +63,11 @@ func TestHotNodesStandOutInEightyColumns(t *testing.T) {
 	s := thirtyNodes()
 	for i, share := range map[int]uint64{0: 130, 1: 80, 29: 240} {
 		n := &s.Nodes[i]
-		n.Rate, n.RateShare = new(100*share), &httpapi.FairShareView{Percent: &share, Hot: share > 115}
-		n.Bytes, n.BytesShare = new(share<<20), &httpapi.FairShareView{Percent: new(share / 4)}
+		n.Rate, n.RateShare = new(100*share), &spec.FairShareView{Percent: &share, Hot: share > 115}
+		n.Bytes, n.BytesShare = new(share<<20), &spec.FairShareView{Percent: new(share / 4)}
 		n.Memory = new(uint64(1000))
 	}
-	s.Largest = []httpapi.ShardLoadView{{Type: "blob", Shard: 7, Node: "n29", Bytes: 3 << 30}}
+	s.Largest = []spec.ShardLoadView{{Type: "blob", Shard: 7, Node: "n29", Bytes: 3 << 30}}
 
 	v := View{width: 80, height: 24}
 	lines := v.Draw(s)
@@ -85,9 +85,9 @@ func TestHotNodesStandOutInEightyColumns(t *testing.T) {
 
 func TestUnhealthyNodesAreShownWithTheirCause(t *testing.T) {
 	s := thirtyNodes()
-	for i, state := range []httpapi.MemberState{"up", "joining", "draining", "failed", "up"} {
+	for i, state := range []spec.MemberState{"up", "joining", "draining", "failed", "up"} {
 		s.Nodes[i].State = state
-		s.Nodes[i].Conditions = []httpapi.MemberCondition{{Cause: "slow_disk", Message: "it is slow"}}
+		s.Nodes[i].Conditions = []spec.MemberCondition{{Cause: "slow_disk", Message: "it is slow"}}
 	}
 	text := strings.Join((&View{}).Draw(s), "\n")
 	for _, want := range []string{

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -30,7 +31,7 @@ type prepareRequest struct {
 const syncTimeout = 10 * time.Second
 
 // Change makes a change, and returns the type's status once the hosts that are up have applied it.
-func (m *Manager) Change(ctx context.Context, c Change, upload Upload) (v ServiceView, err error) {
+func (m *Manager) Change(ctx context.Context, c Change, upload Upload) (v spec.ServiceView, err error) {
 	if len(upload.Module) > 0 {
 		if c.Code.Module, err = m.Modules.KeepServiceModule(ctx, c.Type, upload.Module, upload.Signatures); err != nil {
 			return v, err

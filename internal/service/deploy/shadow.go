@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -56,8 +57,8 @@ type shadow struct {
 
 	mu          sync.Mutex
 	throttle    throttle
-	counts      ServiceShadowView
-	differences []ServiceDifferenceView // oldest first
+	counts      spec.ServiceShadowView
+	differences []spec.ServiceDifferenceView // oldest first
 }
 
 func newShadow(typeName string, code contract.Code, isModule bool, version int, timeout time.Duration) *shadow {
@@ -137,7 +138,7 @@ func (s *shadow) call(ctx context.Context, entities []*contract.Entity, active [
 	case isFault && turns == 1:
 		s.record(entities[0], compare(entities[0], active[0], contract.Failure(fault.Text), reads))
 	case isFault: // as active code it would have got the batch in parts
-		s.update(func(c *ServiceShadowView) { c.Skipped += turns })
+		s.update(func(c *spec.ServiceShadowView) { c.Skipped += turns })
 	case err != nil:
 		s.fail(turns, err)
 	default:
@@ -164,14 +165,14 @@ func (s *shadow) ask(ctx context.Context, entities []*contract.Entity) ([]*contr
 	return contract.DecodeResults(body, entities)
 }
 
-func (s *shadow) update(f func(*ServiceShadowView)) {
+func (s *shadow) update(f func(*spec.ServiceShadowView)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(&s.counts)
 }
 
 func (s *shadow) fail(turns uint64, err error) {
-	s.update(func(c *ServiceShadowView) { c.Errors, c.LastError = c.Errors+turns, clip(err.Error()) })
+	s.update(func(c *spec.ServiceShadowView) { c.Errors, c.LastError = c.Errors+turns, clip(err.Error()) })
 }
 
 func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
@@ -179,15 +180,15 @@ func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
 	defer s.mu.Unlock()
 	s.counts.Skipped += uint64(len(e.Turns) - len(mismatches))
 	for i, m := range mismatches {
-		count := ServiceCommandView{Command: turnName(&e.Turns[i]), Compared: 1}
+		count := spec.ServiceCommandView{Command: turnName(&e.Turns[i]), Compared: 1}
 		if m != nil {
 			count.Different = 1
-			s.differences = append(s.differences, ServiceDifferenceView{
+			s.differences = append(s.differences, spec.ServiceDifferenceView{
 				Time: timestamp(time.Now()), ID: e.ID, Command: count.Command,
 				Message: clip(string(e.Turns[i].Message)), Path: m.path, Active: m.active, Shadow: m.shadow,
 			})
 		}
-		s.counts.add(count)
+		addCounts(&s.counts, count)
 	}
 	s.differences = slices.Delete(s.differences, 0, max(len(s.differences)-maxDifferences, 0))
 }
@@ -202,7 +203,7 @@ func turnName(t *contract.Turn) string {
 	return t.Command
 }
 
-func (s *shadow) snapshot() (ServiceShadowView, []ServiceDifferenceView) {
+func (s *shadow) snapshot() (spec.ServiceShadowView, []spec.ServiceDifferenceView) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counts := s.counts
@@ -210,10 +211,10 @@ func (s *shadow) snapshot() (ServiceShadowView, []ServiceDifferenceView) {
 	return counts, slices.Clone(s.differences)
 }
 
-// add adds to the totals and to the counts of a command.
-func (v *ServiceShadowView) add(c ServiceCommandView) {
+// addCounts adds to the totals and to the counts of a command.
+func addCounts(v *spec.ServiceShadowView, c spec.ServiceCommandView) {
 	find := func(name string) (int, bool) {
-		return slices.BinarySearchFunc(v.Commands, name, func(c ServiceCommandView, name string) int {
+		return slices.BinarySearchFunc(v.Commands, name, func(c spec.ServiceCommandView, name string) int {
 			return strings.Compare(c.Command, name)
 		})
 	}
@@ -223,7 +224,7 @@ func (v *ServiceShadowView) add(c ServiceCommandView) {
 		i, found = find(otherCommands)
 	}
 	if !found {
-		v.Commands = slices.Insert(v.Commands, i, ServiceCommandView{Command: c.Command})
+		v.Commands = slices.Insert(v.Commands, i, spec.ServiceCommandView{Command: c.Command})
 	}
 	v.Commands[i].Compared += c.Compared
 	v.Commands[i].Different += c.Different

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -109,11 +110,13 @@ func TestShadowCounts(t *testing.T) {
 		counts, differences := s.snapshot()
 		assert.Contains(t, counts.LastError, "replay")
 		counts.LastError = ""
-		assert.Equal(t, ServiceShadowView{
+		assert.Equal(t, spec.ServiceShadowView{
 			Compared: 3, Different: 2, Skipped: 1, Errors: 2,
-			Commands: []ServiceCommandView{{"add", 2, 1}, {"get", 1, 1}},
+			Commands: []spec.ServiceCommandView{
+				{Command: "add", Compared: 2, Different: 1}, {Command: "get", Compared: 1, Different: 1},
+			},
 		}, counts)
-		assert.Equal(t, ServiceDifferenceView{
+		assert.Equal(t, spec.ServiceDifferenceView{
 			Time: differences[0].Time, ID: "e", Command: "add", Message: "7", Path: "reply", Active: "2", Shadow: "1",
 		}, differences[0])
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -20,12 +21,12 @@ type statusRequest struct {
 
 // hostStatus is what a host knows of one type.
 type hostStatus struct {
-	Seq         uint64                  `cbor:"0,keyasint"` // of the record that it has read last
-	File        protocol.ServiceCode    `cbor:"1,keyasint"`
-	Running     *protocol.ServiceCode   `cbor:"2,keyasint,omitempty"`
-	Error       string                  `cbor:"3,keyasint,omitempty"`
-	Shadow      ServiceShadowView       `cbor:"4,keyasint"`
-	Differences []ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
+	Seq         uint64                       `cbor:"0,keyasint"` // of the record that it has read last
+	File        protocol.ServiceCode         `cbor:"1,keyasint"`
+	Running     *protocol.ServiceCode        `cbor:"2,keyasint,omitempty"`
+	Error       string                       `cbor:"3,keyasint,omitempty"`
+	Shadow      spec.ServiceShadowView       `cbor:"4,keyasint"`
+	Differences []spec.ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
 }
 
 // nodeStatus has the service types that a node hosts.
@@ -52,14 +53,14 @@ func (m *Manager) statuses(ctx context.Context, of []protocol.MemberRecord, q st
 }
 
 // Services lists the service types that have a host that is up.
-func (m *Manager) Services(ctx context.Context) (ServicesView, error) {
+func (m *Manager) Services(ctx context.Context) (spec.ServicesView, error) {
 	members := m.Cluster.Up()
 	statuses, errs := m.statuses(ctx, members, statusRequest{})
 	types := nodeStatus{}
 	for _, s := range statuses {
 		maps.Copy(types, s)
 	}
-	v := ServicesView{Services: []ServiceView{}}
+	v := spec.ServicesView{Services: []spec.ServiceView{}}
 	for _, t := range slices.Sorted(maps.Keys(types)) {
 		r, err := m.read(ctx, readRequest{Type: t})
 		if err != nil {
@@ -71,27 +72,28 @@ func (m *Manager) Services(ctx context.Context) (ServicesView, error) {
 }
 
 // Differences returns the latest differences of a type's shadow on the hosts that reply.
-func (m *Manager) Differences(ctx context.Context, t sharding.TypeName) (ServiceDifferencesView, error) {
+func (m *Manager) Differences(ctx context.Context, t sharding.TypeName) (spec.ServiceDifferencesView, error) {
 	hosts := m.hostsOf(t)
 	statuses, _ := m.statuses(ctx, hosts, statusRequest{Type: t, Differences: true})
-	all := []ServiceDifferenceView{}
+	all := []spec.ServiceDifferenceView{}
 	for i, s := range statuses {
 		for _, d := range slices.Backward(s[t].Differences) {
 			d.Node = hosts[i].Member.Node
 			all = append(all, d)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b ServiceDifferenceView) int { return cmp.Compare(b.Time, a.Time) })
-	return ServiceDifferencesView{Differences: all[:min(len(all), maxDifferences)]}, nil
+	slices.SortStableFunc(all, func(a, b spec.ServiceDifferenceView) int { return cmp.Compare(b.Time, a.Time) })
+	return spec.ServiceDifferencesView{Differences: all[:min(len(all), maxDifferences)]}, nil
 }
 
 // serviceView combines a record with the replies of members, of which those that do not host the type are ignored.
 func serviceView(
 	t sharding.TypeName, reply readReply, members []protocol.MemberRecord, statuses []nodeStatus, errs []error,
-) ServiceView {
+) spec.ServiceView {
 	r := reply.Record
-	v := ServiceView{
-		Type: t, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation, Nodes: []ServiceNodeView{},
+	v := spec.ServiceView{
+		Type: t, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation,
+		Nodes: []spec.ServiceNodeView{},
 	}
 	fromFile := locationOf(r.Active) == location{}
 	if fromFile {
@@ -104,7 +106,7 @@ func serviceView(
 		v.Previous = new(codeView(*r.Previous))
 	}
 	if r.Shadow != nil {
-		v.Shadow = &ServiceShadowView{ServiceCodeView: codeView(*r.Shadow), Commands: []ServiceCommandView{}}
+		v.Shadow = &spec.ServiceShadowView{ServiceCodeView: codeView(*r.Shadow), Commands: []spec.ServiceCommandView{}}
 	}
 	var current []prepared
 	for i, member := range members {
@@ -112,7 +114,7 @@ func serviceView(
 			continue
 		}
 		s, isService := statuses[i][t]
-		node := ServiceNodeView{Node: member.Member.Node, Error: s.Error}
+		node := spec.ServiceNodeView{Node: member.Member.Node, Error: s.Error}
 		switch {
 		case errs[i] != nil:
 			node.Error = "no reply: " + clip(detailOf(errs[i]))
@@ -130,22 +132,22 @@ func serviceView(
 			node.Drift = new(codeView(s.File))
 		}
 		if v.Shadow != nil && s.Seq == r.Seq {
-			v.Shadow.merge(s.Shadow)
+			mergeCounts(v.Shadow, s.Shadow)
 		}
 		v.Nodes = append(v.Nodes, node)
 	}
-	slices.SortFunc(v.Nodes, func(a, b ServiceNodeView) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(v.Nodes, func(a, b spec.ServiceNodeView) int { return cmp.Compare(a.Node, b.Node) })
 	if v.Active = codeView(r.Active); len(current) > 0 {
 		v.Active = codeView(running(r.Active, current))
 	}
 	return v
 }
 
-func (v *ServiceShadowView) merge(other ServiceShadowView) {
+func mergeCounts(v *spec.ServiceShadowView, other spec.ServiceShadowView) {
 	v.Skipped += other.Skipped
 	v.Errors += other.Errors
 	v.LastError = cmp.Or(v.LastError, other.LastError)
 	for _, c := range other.Commands {
-		v.add(c)
+		addCounts(v, c)
 	}
 }

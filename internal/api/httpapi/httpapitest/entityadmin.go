@@ -16,7 +16,7 @@ import (
 // OddID is the id of a stuck entity that neither JSON nor a command line can carry as it is.
 const OddID = "-a/b c\n\x00\xff"
 
-// EntityAdmin implements httpapi.Node. Every entity has the same stuck Send, number 7, whose skip completes at once,
+// EntityAdmin serves the entities. Every entity has the same stuck Send, number 7, whose skip completes at once,
 // and the same alarm. The list has OddID, "ada", and "down", which does not reply; nor does node c. The entity
 // "broken" cannot be read, and "plain" is not durable. Requests that change something are noted in Calls.
 func (n *Node) EntityAdmin() entityadmin.Admin { return entityadmin.Admin{Cluster: adminCluster{n}} }

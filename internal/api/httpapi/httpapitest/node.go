@@ -12,12 +12,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/base/problem"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -33,9 +33,9 @@ type Node struct {
 	// Known are the types; default counter alone.
 	Known []sharding.TypeName
 	// SwapView, where set, answers swaps.
-	SwapView *httpapi.SwapView
+	SwapView *spec.SwapView
 	// OnStrategies, where set, gives the strategies.
-	OnStrategies func() httpapi.StrategiesView
+	OnStrategies func() spec.StrategiesView
 	// Archive is what a backup consists of.
 	Archive []byte
 	// NoLeader and NotReady take them away.
@@ -46,7 +46,7 @@ type Node struct {
 	calls  []string
 	told   []httpapi.Message
 	swaps  []httpapi.SwapRequest
-	shadow *httpapi.ShadowView
+	shadow *spec.ShadowView
 }
 
 var _ httpapi.Node = (*Node)(nil)
@@ -124,17 +124,17 @@ func (n *Node) Tell(m httpapi.Message) error {
 	return nil
 }
 
-// Routers implements httpapi.Routers: work has three nodes, one of which is down.
-func (n *Node) Routers() httpapi.RoutersView {
+// Routers serves spec.Routers: work has three nodes, one of which is down.
+func (n *Node) Routers() spec.RoutersView {
 	depth, age := int64(4), int64(120)
-	return httpapi.RoutersView{Routers: []httpapi.RouterView{
+	return spec.RoutersView{Routers: []spec.RouterView{
 		{Name: "work", Path: "/user/worker", Strategy: "smallest-mailbox", Role: "compute",
-			Routees: []httpapi.RouteeView{
+			Routees: []spec.RouteeView{
 				{Node: "a", Taken: true, Sent: 17, Depth: &depth, Age: &age},
 				{Node: "b", Taken: true, Sent: 12},
 				{Node: "c", Sent: 3},
 			}},
-		{Name: "all", Path: "/user/cache", Strategy: "broadcast", Routees: []httpapi.RouteeView{}},
+		{Name: "all", Path: "/user/cache", Strategy: "broadcast", Routees: []spec.RouteeView{}},
 	}}
 }
 
@@ -144,12 +144,12 @@ func (n *Node) AskRouter(_ context.Context, name string, payload []byte) ([]byte
 	if err := n.TellRouter(name, payload); err != nil || name != "all" {
 		return payload, err
 	}
-	v := httpapi.AnswersView{
-		Answers: []httpapi.AnswerView{},
-		Failed:  []httpapi.FailedAnswerView{httpapi.FailedAnswer("c", context.DeadlineExceeded)},
+	v := spec.AnswersView{
+		Answers: []spec.AnswerView{},
+		Failed:  []spec.FailedAnswerView{httpapi.FailedAnswer("c", context.DeadlineExceeded)},
 	}
 	if string(payload[1:]) != "null" {
-		v.Answers = append(v.Answers, httpapi.AnswerView{Node: "a", Answer: json.RawMessage(payload[1:])})
+		v.Answers = append(v.Answers, spec.AnswerView{Node: "a", Answer: json.RawMessage(payload[1:])})
 	}
 	b, err := json.Marshal(v)
 	return append(payload[:1:1], b...), err
@@ -182,20 +182,20 @@ func (n *Node) types() []sharding.TypeName {
 	return n.Known
 }
 
-// Types implements httpapi.Cluster.
+// Types implements httpapi.Node.
 func (n *Node) Types() []sharding.TypeName { return n.types() }
 
-// Members implements httpapi.Cluster: a leads, b drains, c failed.
-func (n *Node) Members(ctx context.Context) (httpapi.MembersView, error) {
-	upgrade, _ := n.Upgrade(ctx)
+// Members serves spec.Members: a leads, b drains, c failed.
+func (n *Node) Members(context.Context) (spec.MembersView, error) {
+	upgrade := pendingUpgrade()
 	roles, messages := []string{"coordinator", "compute"}, uint64(3)
-	return httpapi.MembersView{Members: []httpapi.MemberView{
+	return spec.MembersView{Members: []spec.MemberView{
 		{
 			Name:        "a",
 			Address:     "127.0.0.1:7947",
 			HTTP:        "127.0.0.1:8080",
 			Incarnation: incarnation(0xaa),
-			State:       httpapi.MemberUp,
+			State:       spec.MemberUp,
 			Roles:       roles,
 			Zone:        "z1",
 			Version:     "v1.2.3",
@@ -207,35 +207,35 @@ func (n *Node) Members(ctx context.Context) (httpapi.MembersView, error) {
 			Name:        "b",
 			Address:     "127.0.0.1:8947",
 			Incarnation: incarnation(0xbb),
-			State:       httpapi.MemberDraining,
+			State:       spec.MemberDraining,
 			Roles:       roles,
 			Version:     "v1.2.3",
 			Voter:       true,
 			Shards:      1,
 			Messages:    &messages,
 		},
-		{Name: "c", Address: "127.0.0.1:9947", Incarnation: incarnation(0xcc), State: httpapi.MemberFailed},
+		{Name: "c", Address: "127.0.0.1:9947", Incarnation: incarnation(0xcc), State: spec.MemberFailed},
 	}, Paused: n.paused(), Active: 1, Next: upgrade.Next, WaitsFor: upgrade.WaitsFor}, n.Err
 }
 
-// Leader implements httpapi.Cluster.
-func (n *Node) Leader(context.Context) (httpapi.LeaderView, error) {
+// Leader serves spec.Leader.
+func (n *Node) Leader(context.Context) (spec.LeaderView, error) {
 	if n.NoLeader {
-		return httpapi.LeaderView{}, &problem.Error{
+		return spec.LeaderView{}, &problem.Error{
 			Kind:   problem.Unavailable,
 			Detail: "there is no leader now",
 			Hint:   "1 of 3 voters are up",
 		}
 	}
-	return httpapi.LeaderView{Name: "a", Address: "127.0.0.1:7947", Term: 3}, nil
+	return spec.LeaderView{Name: "a", Address: "127.0.0.1:7947", Term: 3}, nil
 }
 
-// Shards implements httpapi.Cluster: two shards on a, and one on b, which does not answer.
-func (n *Node) Shards(_ context.Context, t sharding.TypeName) (httpapi.ShardsView, error) {
+// Shards serves spec.Shards: two shards on a, and one on b, which does not answer.
+func (n *Node) Shards(_ context.Context, t sharding.TypeName) (spec.ShardsView, error) {
 	two, one, three := 2, 1, 3
-	return httpapi.ShardsView{
+	return spec.ShardsView{
 		Type: t, Revision: sharding.Revision{Term: 3, Index: 120}, NumShards: 4,
-		Shards: []httpapi.ShardView{
+		Shards: []spec.ShardView{
 			{
 				Shard:       0,
 				Node:        "a",
@@ -258,25 +258,25 @@ func (n *Node) Shards(_ context.Context, t sharding.TypeName) (httpapi.ShardsVie
 			},
 			{Shard: 3, Node: "b", Incarnation: incarnation(0xbb), Epoch: 2, State: "homed", Stale: true},
 		},
-		Regions: []httpapi.RegionView{
+		Regions: []spec.RegionView{
 			{Node: "a", Incarnation: incarnation(0xaa), Shards: 2, Entities: &three},
 			{Node: "b", Incarnation: incarnation(0xbb), Shards: 1, Stale: true},
 		},
 	}, n.Err
 }
 
-// Explain implements httpapi.Cluster. Shard 2 waits for its state.
-func (n *Node) Explain(_ context.Context, t sharding.TypeName, s sharding.ShardID) (httpapi.ExplainView, error) {
+// Explain serves spec.Explain. Shard 2 waits for its state.
+func (n *Node) Explain(_ context.Context, t sharding.TypeName, s sharding.ShardID) (spec.ExplainView, error) {
 	if s >= 4 {
-		return httpapi.ExplainView{}, &problem.Error{
+		return spec.ExplainView{}, &problem.Error{
 			Kind:   problem.UnknownShard,
 			Detail: fmt.Sprintf("%s has shards 0 to 3", t),
 		}
 	}
 	if s == 2 {
-		return httpapi.ExplainView{Type: t, Shard: s, Node: "c", Epoch: 4, State: "waiting", Cause: "lapsed"}, n.Err
+		return spec.ExplainView{Type: t, Shard: s, Node: "c", Epoch: 4, State: "waiting", Cause: "lapsed"}, n.Err
 	}
-	return httpapi.ExplainView{
+	return spec.ExplainView{
 		Type:    t,
 		Shard:   s,
 		Node:    "a",
@@ -288,8 +288,8 @@ func (n *Node) Explain(_ context.Context, t sharding.TypeName, s sharding.ShardI
 	}, n.Err
 }
 
-// Strategies implements httpapi.Strategies.
-func (n *Node) Strategies(context.Context) (httpapi.StrategiesView, error) {
+// Strategies serves spec.Strategies.
+func (n *Node) Strategies(context.Context) (spec.StrategiesView, error) {
 	if n.OnStrategies != nil {
 		return n.OnStrategies(), n.Err
 	}
@@ -297,17 +297,17 @@ func (n *Node) Strategies(context.Context) (httpapi.StrategiesView, error) {
 	defer n.mu.Unlock()
 	v := strategy("counter", [32]byte{1}, "builtin:leastshard")
 	v.Shadow = n.shadow
-	return httpapi.StrategiesView{Strategies: []httpapi.StrategyView{v}}, n.Err
+	return spec.StrategiesView{Strategies: []spec.StrategyView{v}}, n.Err
 }
 
 // Shadow is what a shadow looks like that has differed.
-func Shadow(digest [32]byte, source string) *httpapi.ShadowView {
+func Shadow(digest [32]byte, source string) *spec.ShadowView {
 	fuel, p99, micros, since := uint64(40_500), uint64(41_000), uint64(210), "2026-12-01T10:02:03Z"
-	return &httpapi.ShadowView{
+	return &spec.ShadowView{
 		Name:     "mine",
 		Digest:   "sha256:" + hex.EncodeToString(digest[:]),
 		Source:   source,
-		State:    httpapi.ShadowRunning,
+		State:    spec.ShadowRunning,
 		Set:      "2026-12-01T10:02:00Z",
 		Since:    &since,
 		Calls:    12,
@@ -315,35 +315,35 @@ func Shadow(digest [32]byte, source string) *httpapi.ShadowView {
 		Compared: 11,
 		Differed: 2,
 		Agreed:   3,
-		Moves:    httpapi.BothCounts{Active: 4, Shadow: 1},
-		Fuel:     httpapi.FuelView{Last: &fuel, P99: &p99, Limit: 500_000_000},
-		Time:     httpapi.TimeView{Last: &micros, P99: &micros},
-		Last: &httpapi.DifferenceView{
+		Moves:    spec.BothCounts{Active: 4, Shadow: 1},
+		Fuel:     spec.FuelView{Last: &fuel, P99: &p99, Limit: 500_000_000},
+		Time:     spec.TimeView{Last: &micros, P99: &micros},
+		Last: &spec.DifferenceView{
 			Op:     "rebalance",
 			At:     "2026-12-01T10:03:00Z",
-			Counts: httpapi.BothCounts{Active: 2, Shadow: 1},
-			Active: []httpapi.MoveView{{Shard: 3, From: "a", To: "b", Reason: "fewest shards"},
+			Counts: spec.BothCounts{Active: 2, Shadow: 1},
+			Active: []spec.MoveView{{Shard: 3, From: "a", To: "b", Reason: "fewest shards"},
 				{Shard: 7, From: "a", To: "c"}},
-			Shadow: []httpapi.MoveView{{Shard: 7, From: "a", To: "b"}},
+			Shadow: []spec.MoveView{{Shard: 7, From: "a", To: "b"}},
 		},
 	}
 }
 
-// Promote implements httpapi.Strategies, as do the following.
-func (n *Node) Promote(_ context.Context, t sharding.TypeName, want *digest.Digest) (httpapi.StrategyView, error) {
+// Promote serves spec.Promote.
+func (n *Node) Promote(_ context.Context, t sharding.TypeName, want *digest.Digest) (spec.StrategyView, error) {
 	if err := n.note("promote %s %s", t, digestText(want)); err != nil {
-		return httpapi.StrategyView{}, err
+		return spec.StrategyView{}, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.shadow == nil {
-		return httpapi.StrategyView{}, &problem.Error{
+		return spec.StrategyView{}, &problem.Error{
 			Kind:   problem.Conflict,
 			Detail: string(t) + " has no shadow to promote",
 		}
 	}
 	v := strategy(t, [32]byte{2}, n.shadow.Source)
-	v.Name, v.Digest, v.Previous = n.shadow.Name, n.shadow.Digest, &httpapi.PreviousView{
+	v.Name, v.Digest, v.Previous = n.shadow.Name, n.shadow.Digest, &spec.PreviousView{
 		Digest: strategy(t, [32]byte{1}, "").Digest,
 		Source: "builtin:leastshard",
 	}
@@ -352,12 +352,12 @@ func (n *Node) Promote(_ context.Context, t sharding.TypeName, want *digest.Dige
 }
 
 // Rollback goes back to builtin:leastshard.
-func (n *Node) Rollback(_ context.Context, t sharding.TypeName, from *digest.Digest) (httpapi.StrategyView, error) {
+func (n *Node) Rollback(_ context.Context, t sharding.TypeName, from *digest.Digest) (spec.StrategyView, error) {
 	return strategy(t, [32]byte{1}, "builtin:leastshard"), n.note("rollback %s %s", t, digestText(from))
 }
 
 // EndShadow ends the shadow that Swap has set.
-func (n *Node) EndShadow(_ context.Context, t sharding.TypeName) (httpapi.StrategyView, error) {
+func (n *Node) EndShadow(_ context.Context, t sharding.TypeName) (spec.StrategyView, error) {
 	err := n.note("end-shadow %s", t)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -372,21 +372,21 @@ func digestText(d *digest.Digest) string {
 	return hex.EncodeToString(d[:4])
 }
 
-func strategy(t sharding.TypeName, digest [32]byte, source string) httpapi.StrategyView {
+func strategy(t sharding.TypeName, digest [32]byte, source string) spec.StrategyView {
 	fuel, p99, micros := uint64(81_234), uint64(90_000), uint64(412)
-	return httpapi.StrategyView{
+	return spec.StrategyView{
 		Type:     t,
 		Name:     "leastshard",
 		Digest:   "sha256:" + hex.EncodeToString(digest[:]),
 		Source:   source,
 		Config:   json.RawMessage(`{"threshold":1}`),
-		State:    httpapi.StrategyActive,
+		State:    spec.StrategyActive,
 		Calls:    17,
 		Failures: 1,
 		Worked:   true,
-		Fuel:     httpapi.FuelView{Last: &fuel, P99: &p99, Limit: 500_000_000},
-		Time:     httpapi.TimeView{Last: &micros, P99: &micros},
-		Drift: []httpapi.DriftView{{
+		Fuel:     spec.FuelView{Last: &fuel, P99: &p99, Limit: 500_000_000},
+		Time:     spec.TimeView{Last: &micros, P99: &micros},
+		Drift: []spec.DriftView{{
 			Node:    "c",
 			Source:  "old.wasm",
 			Digest:  "sha256:" + hex.EncodeToString(make([]byte, 32)),
@@ -395,16 +395,16 @@ func strategy(t sharding.TypeName, digest [32]byte, source string) httpapi.Strat
 	}
 }
 
-// Swap implements httpapi.Strategies.
-func (n *Node) Swap(_ context.Context, r httpapi.SwapRequest) (httpapi.SwapView, error) {
+// Swap implements httpapi.Node.
+func (n *Node) Swap(_ context.Context, r httpapi.SwapRequest) (spec.SwapView, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.swaps = append(n.swaps, r)
 	if n.Err != nil {
-		return httpapi.SwapView{}, n.Err
+		return spec.SwapView{}, n.Err
 	}
 	if r.Module != nil && !strings.HasPrefix(string(r.Module), "\x00asm") {
-		return httpapi.SwapView{}, &problem.Error{Kind: problem.RefusedStrategy,
+		return spec.SwapView{}, &problem.Error{Kind: problem.RefusedStrategy,
 			Detail: "the module is refused by 1 rule",
 			Findings: []problem.Finding{{
 				Rule:     "wasm-invalid",
@@ -424,30 +424,9 @@ func (n *Node) Swap(_ context.Context, r httpapi.SwapRequest) (httpapi.SwapView,
 		n.shadow = Shadow(digest, r.Source)
 		v := strategy(r.Type, [32]byte{1}, "builtin:leastshard")
 		v.Shadow = n.shadow
-		return httpapi.SwapView{StrategyView: v}, nil
+		return spec.SwapView{StrategyView: v}, nil
 	}
-	return httpapi.SwapView{StrategyView: strategy(r.Type, digest, r.Source)}, nil
-}
-
-// Drain implements httpapi.Operator.
-func (n *Node) Drain(_ context.Context, node sharding.NodeID, on bool) error {
-	return n.note("drain %s %t", node, on)
-}
-
-// DrainType implements httpapi.Operator.
-func (n *Node) DrainType(_ context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error {
-	return n.note("drain %s %s %t", node, t, on)
-}
-
-// Leave implements httpapi.Operator.
-func (n *Node) Leave(context.Context) error { return n.note("leave") }
-
-// Forget implements httpapi.Operator.
-func (n *Node) Forget(_ context.Context, node sharding.NodeID) error {
-	if node == "a" {
-		return &problem.Error{Kind: problem.Conflict, Detail: "node a is up", Hint: "only a dead node can be forgotten"}
-	}
-	return n.note("forget %s", node)
+	return spec.SwapView{StrategyView: strategy(r.Type, digest, r.Source)}, nil
 }
 
 // paused says whether the last of pause and resume was a pause.
@@ -462,37 +441,19 @@ func (n *Node) paused() bool {
 	return false
 }
 
-// Pause implements httpapi.Operator.
-func (n *Node) Pause(_ context.Context, on bool) error { return n.note("pause %t", on) }
-
-// MoveShard implements httpapi.Operator.
-func (n *Node) MoveShard(_ context.Context, t sharding.TypeName, s sharding.ShardID, to sharding.NodeID) error {
-	return n.note("move %s %d %s", t, s, to)
-}
-
-// PinShard implements httpapi.Operator.
-func (n *Node) PinShard(_ context.Context, t sharding.TypeName, s sharding.ShardID, node sharding.NodeID) error {
-	return n.note("pin %s %d %s", t, s, node)
-}
-
-// RecoverShard implements httpapi.Operator.
-func (n *Node) RecoverShard(_ context.Context, t sharding.TypeName, s sharding.ShardID) error {
-	return n.note("recover %s %d", t, s)
-}
-
-// Ready implements httpapi.Observer.
-func (n *Node) Ready() httpapi.ReadyView {
-	c := []httpapi.Condition{{Name: "joined", OK: true}, {Name: "regions", OK: !n.NotReady}}
+// Ready serves spec.Ready.
+func (n *Node) Ready() spec.ReadyView {
+	c := []spec.Condition{{Name: "joined", OK: true}, {Name: "regions", OK: !n.NotReady}}
 	if n.NotReady {
 		c[1].Why = "the region of counter is not registered yet"
 	}
-	return httpapi.ReadyView{Ready: !n.NotReady, Conditions: c}
+	return spec.ReadyView{Ready: !n.NotReady, Conditions: c}
 }
 
-// DeadLetters implements httpapi.Observer.
-func (n *Node) DeadLetters() httpapi.DeadLettersView {
+// DeadLetters serves spec.DeadLetters.
+func (n *Node) DeadLetters() spec.DeadLettersView {
 	shard := sharding.ShardID(3)
-	return httpapi.DeadLettersView{Total: 9, Letters: []httpapi.DeadLetterView{
+	return spec.DeadLettersView{Total: 9, Letters: []spec.DeadLetterView{
 		{Time: "2026-01-02T03:04:06Z", Path: "/user/worker", From: "a", Reason: "the mailbox is full", Bytes: 20},
 		{
 			Time:   "2026-01-02T03:04:05Z",
@@ -506,7 +467,7 @@ func (n *Node) DeadLetters() httpapi.DeadLettersView {
 	}}
 }
 
-// Metrics implements httpapi.Observer.
+// Metrics implements httpapi.Node.
 func (n *Node) Metrics() prometheus.Gatherer {
 	r := prometheus.NewRegistry()
 	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: "drover_shards", Help: "Shards on this node."})

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/sharding"
 )
@@ -14,30 +15,30 @@ func (n *Node) Deployer() httpapi.Deployer { return deployer{n} }
 
 type deployer struct{ n *Node }
 
-func service() deploy.ServiceView {
-	code := func(port, release string) deploy.ServiceCodeView {
-		return deploy.ServiceCodeView{URL: "http://127.0.0.1:" + port + "/", Name: "cart", Release: release, Version: 1}
+func service() spec.ServiceView {
+	code := func(port, release string) spec.ServiceCodeView {
+		return spec.ServiceCodeView{URL: "http://127.0.0.1:" + port + "/", Name: "cart", Release: release, Version: 1}
 	}
 	active := code("9001", "1.1")
-	return deploy.ServiceView{
+	return spec.ServiceView{
 		Type: "counter", Cause: "swap", Changed: new("2026-01-02T03:04:05Z"), Probation: true,
 		Active: active, Previous: new(code("9000", "1.0")),
-		Shadow: &deploy.ServiceShadowView{
+		Shadow: &spec.ServiceShadowView{
 			ServiceCodeView: code("9002", "1.2"), Compared: 120, Different: 1, Skipped: 30,
-			Commands: []deploy.ServiceCommandView{{Command: "add", Compared: 120, Different: 1}},
+			Commands: []spec.ServiceCommandView{{Command: "add", Compared: 120, Different: 1}},
 		},
-		Nodes: []deploy.ServiceNodeView{
-			{Node: "a", Running: &active, Drift: &deploy.ServiceCodeView{URL: "http://127.0.0.1:9000/"}},
+		Nodes: []spec.ServiceNodeView{
+			{Node: "a", Running: &active, Drift: &spec.ServiceCodeView{URL: "http://127.0.0.1:9000/"}},
 			{Node: "b", Error: "no reply: \x1b[2Jtimeout"},
 		},
 	}
 }
 
-func (d deployer) Services(context.Context) (deploy.ServicesView, error) {
-	return deploy.ServicesView{Services: []deploy.ServiceView{service()}}, d.n.Err
+func (d deployer) Services(context.Context) (spec.ServicesView, error) {
+	return spec.ServicesView{Services: []spec.ServiceView{service()}}, d.n.Err
 }
 
-func (d deployer) Change(_ context.Context, c deploy.Change, u deploy.Upload) (deploy.ServiceView, error) {
+func (d deployer) Change(_ context.Context, c deploy.Change, u deploy.Upload) (spec.ServiceView, error) {
 	op := map[deploy.Op]string{
 		deploy.Swap: "swap", deploy.Shadow: "shadow", deploy.EndShadow: "end-shadow", deploy.Promote: "promote",
 		deploy.Rollback: "rollback",
@@ -46,8 +47,8 @@ func (d deployer) Change(_ context.Context, c deploy.Change, u deploy.Upload) (d
 		op, c.Type, c.Code.URL, c.Code.Module[:1], c.Code.Source, len(u.Module), len(u.Signatures), c.OneWay, c.Force)
 }
 
-func (d deployer) Differences(context.Context, sharding.TypeName) (deploy.ServiceDifferencesView, error) {
-	return deploy.ServiceDifferencesView{Differences: []deploy.ServiceDifferenceView{{
+func (d deployer) Differences(context.Context, sharding.TypeName) (spec.ServiceDifferencesView, error) {
+	return spec.ServiceDifferencesView{Differences: []spec.ServiceDifferenceView{{
 		Time: "2026-01-02T03:04:06.000Z", Node: "a", ID: "ada", Command: "add", Message: "2", Path: "state.total",
 		Active: "5", Shadow: "6",
 	}}}, d.n.Err

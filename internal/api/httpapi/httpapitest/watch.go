@@ -6,12 +6,13 @@ import (
 
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Events implements httpapi.Watcher. It has one event, and then ends each stream.
+// Events implements httpapi.Node. It has one event, and then ends each stream.
 func (n *Node) Events(_ context.Context, after events.ID) (events.Page, error) {
 	if after != (events.ID{}) {
 		return events.Page{}, &problem.Error{Kind: problem.Unavailable, Detail: "no coordinator can be reached"}
@@ -34,13 +35,13 @@ func (n *Node) Events(_ context.Context, after events.ID) (events.Page, error) {
 	}}}, n.Err
 }
 
-// Overview implements httpapi.Watcher.
-func (n *Node) Overview() httpapi.OverviewView {
-	return httpapi.OverviewView{Cluster: "drover", Node: "a", Types: []httpapi.TypeView{{Name: "counter"}}}
+// Overview serves spec.Overview.
+func (n *Node) Overview() spec.OverviewView {
+	return spec.OverviewView{Cluster: "drover", Node: "a", Types: []spec.TypeView{{Name: "counter"}}}
 }
 
-// Load implements httpapi.Watcher.
-func (n *Node) Load(_ context.Context, q httpapi.LoadQuery) (httpapi.LoadView, error) {
+// Load serves spec.Load.
+func (n *Node) Load(_ context.Context, q spec.LoadQuery) (spec.LoadView, error) {
 	reports := httpapi.Reports{"a": {
 		CPU:    new(uint64(250)),
 		Rate:   new(uint64(40)),
@@ -53,13 +54,13 @@ func (n *Node) Load(_ context.Context, q httpapi.LoadQuery) (httpapi.LoadView, e
 	return v, n.Err
 }
 
-// Hottest implements httpapi.Watcher.
-func (n *Node) Hottest(_ context.Context, node sharding.NodeID) (httpapi.HottestView, error) {
+// Hottest serves spec.Hottest.
+func (n *Node) Hottest(_ context.Context, r spec.NodeRequest) (spec.HottestView, error) {
 	hottest := []protocol.EntityLoad{{Type: "counter", Shard: 1, ID: []byte("<b>\x1b[2J\xff"), Rate: 31_500}}
-	return httpapi.HottestOf(httpapi.Reports{"a": {Hottest: hottest}}, node), n.Err
+	return httpapi.HottestOf(httpapi.Reports{"a": {Hottest: hottest}}, r.Node), n.Err
 }
 
-// Map implements httpapi.Watcher.
+// Map implements httpapi.Node.
 func (n *Node) Map(sharding.TypeName) httpapi.ShardMap {
 	a, b, c := sharding.Member{Node: "a"}, sharding.Member{Node: "b"}, sharding.Member{Node: "c"}
 	return httpapi.ShardMap{Hosts: []sharding.NodeID{"a", "b"}, Pages: [][]protocol.ShardRecord{

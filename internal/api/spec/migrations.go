@@ -1,18 +1,16 @@
-package httpapi
+package spec
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
 
-// Migrator shows the shards that are on their way to another node.
-type Migrator interface {
-	// Migrations lists them for the whole cluster, by type and shard. A node that does not answer is no error.
-	Migrations(ctx context.Context) (MigrationsView, error)
-}
+// Migrations is GET /cluster/migrations.
+var Migrations = declare[None, MigrationsView](Route{
+	Method: "GET", Pattern: "/cluster/migrations", Access: Read,
+	Summary:  "List migrations to new owners and standbys, with their progress",
+	Problems: []problem.Kind{problem.Unavailable, problem.Left},
+})
 
 // MigrationsView is GET /cluster/migrations.
 type MigrationsView struct {
@@ -48,24 +46,4 @@ type MigrationView struct {
 	Rate        uint64            `json:"rate"`        // bytes a second
 	SecondsLeft *uint64           `json:"secondsLeft"` // nil: there is no estimate
 	Note        string            `json:"note"`        // why it waits or pauses, for people
-}
-
-var migrationRoutes = []route{{
-	method:   http.MethodGet,
-	pattern:  "/cluster/migrations",
-	access:   read,
-	summary:  "List migrations to new owners and standbys, with their progress",
-	status:   200,
-	reply:    MigrationsView{},
-	problems: []problem.Kind{problem.Unavailable, problem.Left},
-	handle:   (*Server).migrations,
-}}
-
-func (s *Server) migrations(c *call) error {
-	v, err := s.node.Migrations(c.r.Context())
-	if err != nil {
-		return err
-	}
-	v.Migrations, v.Silent = orEmpty(v.Migrations), orEmpty(v.Silent)
-	return c.json(http.StatusOK, v)
 }

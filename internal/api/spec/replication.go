@@ -1,20 +1,24 @@
-package httpapi
+package spec
 
 import (
-	"context"
-	"net/http"
-
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
 
-// Replicator reports on the replicas of the embedded storage engine, and has them verified.
-type Replicator interface {
-	// Replication returns the status of the whole cluster. A node that does not reply is no error.
-	Replication(ctx context.Context) (ReplicationView, error)
-	// Scrub starts a scrub on a node, or on all if node is empty. It does not wait for the scrub.
-	Scrub(ctx context.Context, node sharding.NodeID) (NodesHealthView, error)
-}
+// Replication is GET /cluster/replication.
+var Replication = declare[None, ReplicationView](Route{
+	Method: "GET", Pattern: "/cluster/replication", Access: Read,
+	Summary:  "Show the replication status of each type and node",
+	Problems: []problem.Kind{problem.Unavailable},
+})
+
+// Scrub is POST /cluster/scrub.
+var Scrub = declare[NodeRequest, NodesHealthView](Route{
+	Method: "POST", Pattern: "/cluster/scrub", Access: Admin, Status: 202,
+	Summary:  "Start verifying the checksums of all replicas",
+	Query:    []Param{{Name: "node", Doc: "default: all nodes"}},
+	Problems: []problem.Kind{problem.UnknownNode, problem.Conflict, problem.Unavailable},
+})
 
 // ReplicationView is GET /cluster/replication.
 type ReplicationView struct {
@@ -62,46 +66,4 @@ type ScrubView struct {
 	Checked  int     `json:"checked"` // replicas
 	Total    int     `json:"total"`
 	Finished *string `json:"finished"` // RFC 3339, UTC; nil: no scrub has finished since the node started
-}
-
-var replicationRoutes = []route{
-	{
-		method:   http.MethodGet,
-		pattern:  "/cluster/replication",
-		access:   read,
-		summary:  "Show the replication status of each type and node",
-		status:   200,
-		reply:    ReplicationView{},
-		problems: []problem.Kind{problem.Unavailable},
-		handle:   (*Server).replication,
-	},
-	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/scrub",
-		access:   admin,
-		summary:  "Start verifying the checksums of all replicas",
-		query:    []param{{name: "node", doc: "default: all nodes"}},
-		status:   202,
-		reply:    NodesHealthView{},
-		problems: []problem.Kind{problem.UnknownNode, problem.Conflict, problem.Unavailable},
-		handle:   (*Server).scrub,
-	},
-}
-
-func (s *Server) replication(c *call) error {
-	v, err := s.node.Replication(c.r.Context())
-	if err != nil {
-		return err
-	}
-	v.Types, v.Nodes, v.Silent, v.Warnings = orEmpty(v.Types), orEmpty(v.Nodes), orEmpty(v.Silent), orEmpty(v.Warnings)
-	return c.json(http.StatusOK, v)
-}
-
-func (s *Server) scrub(c *call) error {
-	v, err := s.node.Scrub(c.r.Context(), sharding.NodeID(c.query.Get("node")))
-	if err != nil {
-		return err
-	}
-	v.Nodes, v.Silent = orEmpty(v.Nodes), orEmpty(v.Silent)
-	return c.json(http.StatusAccepted, v)
 }

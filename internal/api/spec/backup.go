@@ -1,0 +1,8 @@
+package spec
+
+// BackupType is the content type of a backup.
+const BackupType = "application/octet-stream"
+
+// CompressionHeader with the value Zstandard asks for a compressed backup. It is a header because older nodes reject
+// unknown query parameters.
+const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"

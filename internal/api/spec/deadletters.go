@@ -1,0 +1,42 @@
+package spec
+
+import (
+	"strings"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// DeadLetters is GET /cluster/dead-letters.
+var DeadLetters = declare[None, DeadLettersView](Route{
+	Method: "GET", Pattern: "/cluster/dead-letters", Access: Read,
+	Summary: "List this node's undelivered messages",
+})
+
+// DeadLettersView is GET /cluster/dead-letters, of one node.
+type DeadLettersView struct {
+	Total   uint64           `json:"total"`   // since the start
+	Letters []DeadLetterView `json:"letters"` // the latest, newest first
+}
+
+// DeadLetterView is one message that reached no entity, or no routee: then Path
+// is set, and Type, Shard and Entity are not. The payload is not kept.
+type DeadLetterView struct {
+	Time   string            `json:"time"` // RFC 3339, UTC
+	Type   sharding.TypeName `json:"type"`
+	Shard  *sharding.ShardID `json:"shard"`
+	Entity string            `json:"entity"` // bytes that are no UTF-8 are replaced; empty for the read token
+	Path   string            `json:"path"`   // of a router's message
+	From   sharding.NodeID   `json:"from"`   // the node that sent it
+	Reason string            `json:"reason"`
+	Bytes  int               `json:"bytes"`
+}
+
+// Restrict implements Restricter: the read token sees no entity IDs. A storage error repeats the ID as TYPE/ID.
+func (v *DeadLettersView) Restrict(admin bool) {
+	for i := range v.Letters {
+		if l := &v.Letters[i]; !admin && l.Entity != "" {
+			l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
+			l.Entity = ""
+		}
+	}
+}

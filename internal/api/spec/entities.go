@@ -1,0 +1,75 @@
+package spec
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// ListEntities is GET /entities/{type}.
+var ListEntities = declare[ListRequest, EntityListView](Route{
+	Method: "GET", Pattern: "/entities/{type}", Access: Client,
+	Summary: "List the durable entities that have a state, by shard and id. A page may be short without being the last",
+	Query: []Param{
+		{Name: "prefix", Doc: "only ids that begin with it"},
+		{Name: "after", Doc: "the value of next from the previous page"},
+		{Name: "limit", Doc: "the most ids of the page: 1 to 1000, default 1000"},
+		{Name: "partial", Doc: "1 names unavailable shards in skipped, instead of failing", OneOf: zeroOrOne},
+	},
+	Problems: []problem.Kind{problem.UnknownType, problem.NotDurable, problem.Conflict, problem.Unavailable},
+})
+
+// ListRequest selects a page of entities.
+type ListRequest struct {
+	Type    sharding.TypeName `path:"type"`
+	Prefix  string            `query:"prefix"`
+	After   string            `query:"after"`
+	Limit   int               `query:"limit"`
+	Partial bool              `query:"partial"`
+}
+
+// EntityListView is a page of GET /entities/{type}.
+type EntityListView struct {
+	IDs []string `json:"ids"`
+	// EscapedIDs are the page's ids that JSON cannot hold, because they are not UTF-8. They are percent-encoded.
+	EscapedIDs []string           `json:"escapedIds,omitempty"`
+	Next       string             `json:"next,omitempty"` // the value of after for the next page; absent on the last
+	Skipped    []sharding.ShardID `json:"skipped,omitempty"`
+}
+
+// LogView is a page of GET /entities/{type}/{id}/log.
+type LogView struct {
+	Entries []contract.Entry `json:"entries"`
+	First   uint64           `json:"first"` // the oldest position that is kept; last+1 if none is
+	Last    uint64           `json:"last"`  // the latest position that was used
+}
+
+// Refusal is the data of a watch's event "refused". The code is empty if the command has failed.
+type Refusal struct {
+	Code string `json:"code"`
+	Text string `json:"text"`
+}
+
+// WatchPulse is the interval of the comments that keep a watch's stream alive.
+const WatchPulse = 15 * time.Second
+
+// RoutingView is GET /cluster/map/{type}.
+type RoutingView struct {
+	Cluster string            `json:"cluster,omitempty"` // its ID, for the header Drover-Cluster
+	Type    sharding.TypeName `json:"type"`
+	Shards  uint32            `json:"shards"`
+	Nodes   []OwnerView       `json:"nodes"`
+	Owners  []int             `json:"owners"` // by shard: an index into Nodes; -1: no owner now
+	Epochs  []sharding.Epoch  `json:"epochs"` // by shard
+	// Durable says whether the entities store their keys long enough for retries.
+	// It is absent if this node cannot tell.
+	Durable *bool `json:"durable,omitempty"`
+}
+
+// OwnerView is a node that owns shards.
+type OwnerView struct {
+	Name sharding.NodeID `json:"name"`
+	HTTP string          `json:"http"`
+}

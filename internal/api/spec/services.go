@@ -1,0 +1,151 @@
+package spec
+
+import (
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Services is GET /cluster/services.
+var Services = declare[None, ServicesView](Route{
+	Method: "GET", Pattern: "/cluster/services", Access: Read,
+	Summary:  "List the services with their active, previous and shadow code",
+	Problems: []problem.Kind{problem.Unavailable},
+})
+
+// PromoteService is POST /cluster/services/{type}/promote.
+var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
+	Method: "POST", Pattern: "/cluster/services/{type}/promote", Access: Admin,
+	Summary:  "Activate the shadow of a service",
+	Query:    []Param{OneWayParam, ForceParam},
+	Problems: Deploying(),
+	Timeout:  SwapTimeout,
+})
+
+// RollbackService is POST /cluster/services/{type}/rollback.
+var RollbackService = declare[RollbackServiceRequest, ServiceView](Route{
+	Method: "POST", Pattern: "/cluster/services/{type}/rollback", Access: Admin,
+	Summary:  "Roll a service back to its previous code",
+	Query:    []Param{ForceParam},
+	Problems: Deploying(),
+	Timeout:  SwapTimeout,
+})
+
+// EndServiceShadow is DELETE /cluster/services/{type}/shadow.
+var EndServiceShadow = declare[TypeRequest, ServiceView](Route{
+	Method: "DELETE", Pattern: "/cluster/services/{type}/shadow", Access: Admin,
+	Summary:  "Remove the shadow of a service",
+	Problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
+	Timeout:  SwapTimeout,
+})
+
+// ServiceDifferences is GET /cluster/services/{type}/differences.
+var ServiceDifferences = declare[TypeRequest, ServiceDifferencesView](Route{
+	Method: "GET", Pattern: "/cluster/services/{type}/differences", Access: Admin,
+	Summary:  "List the latest turns on which the shadow differed, with parts of their messages and states",
+	Problems: []problem.Kind{problem.UnknownType},
+})
+
+// The parameters that allow a change of the state version.
+var (
+	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
+	ForceParam  = Param{Name: "force", Doc: "1 allows a lower state version or another name", OneOf: zeroOrOne}
+)
+
+// Deploying returns the problems of a change to a service's code, and more.
+func Deploying(more ...problem.Kind) []problem.Kind {
+	return append(more, problem.UnknownType, problem.UnknownModule, problem.RefusedCode, problem.Conflict,
+		problem.Unavailable, problem.UnknownOutcome)
+}
+
+// PromoteServiceRequest activates the shadow of a service.
+type PromoteServiceRequest struct {
+	Type   sharding.TypeName `path:"type,known"`
+	OneWay bool              `query:"one_way"`
+	Force  bool              `query:"force"`
+}
+
+// RollbackServiceRequest activates the previous code of a service.
+type RollbackServiceRequest struct {
+	Type  sharding.TypeName `path:"type,known"`
+	Force bool              `query:"force"`
+}
+
+// ServiceBody is the JSON body of PUT /cluster/services/{type}. Exactly one field is set.
+type ServiceBody struct {
+	URL    string `json:"url,omitempty"`
+	Digest string `json:"digest,omitempty"` // sha256:… of a module that the cluster has
+	File   bool   `json:"file,omitempty"`   // each node runs the code in its node.toml
+}
+
+// ServicesView is GET /cluster/services.
+type ServicesView struct {
+	Services []ServiceView `json:"services"` // by type
+}
+
+// ServiceView is the code of a type.
+type ServiceView struct {
+	Type sharding.TypeName `json:"type"`
+	// Cause is what has activated the code. With file, each node runs the code in its node.toml.
+	Cause   string  `json:"cause" oneOf:"file,swap,promote,rollback"`
+	Changed *string `json:"changed"`           // RFC 3339, UTC; nil: never
+	Failure string  `json:"failure,omitempty"` // why the latest rollback was automatic
+	// Probation says that the active code may still be rolled back automatically.
+	Probation bool               `json:"probation"`
+	Active    ServiceCodeView    `json:"active"`
+	Previous  *ServiceCodeView   `json:"previous"`
+	Shadow    *ServiceShadowView `json:"shadow"`
+	Nodes     []ServiceNodeView  `json:"nodes"` // the hosts that are up, by name
+}
+
+// ServiceCodeView is one release. Without URL and Digest, it is whatever each node's node.toml names.
+type ServiceCodeView struct {
+	URL     string `json:"url,omitempty"`
+	Digest  string `json:"digest,omitempty"`
+	Source  string `json:"source,omitempty"` // the module's file name
+	Name    string `json:"name"`
+	Release string `json:"release"`
+	Version int    `json:"version"` // of the state; 0: unknown
+}
+
+// ServiceNodeView is a host of a type.
+type ServiceNodeView struct {
+	Node    sharding.NodeID  `json:"node"`
+	Running *ServiceCodeView `json:"running"`         // nil: nothing, and Error says why
+	Drift   *ServiceCodeView `json:"drift"`           // the code in its node.toml, if that is not the active code
+	Error   string           `json:"error,omitempty"` // why it cannot run the code, or did not reply
+}
+
+// ServiceShadowView is a shadow with its counts of turns, summed over the hosts that are up.
+type ServiceShadowView struct {
+	ServiceCodeView
+	Compared  uint64               `json:"compared"`
+	Different uint64               `json:"different"`           // of Compared
+	Skipped   uint64               `json:"skipped"`             // not sampled, or with a state too new for the shadow
+	Errors    uint64               `json:"errors"`              // sent, without a valid answer
+	LastError string               `json:"lastError,omitempty"` // of any host
+	Commands  []ServiceCommandView `json:"commands"`            // by name
+}
+
+// ServiceCommandView counts the compared turns of one command, "alarm NAME" or "answer NAME".
+type ServiceCommandView struct {
+	Command   string `json:"command"`
+	Compared  uint64 `json:"compared"`
+	Different uint64 `json:"different"`
+}
+
+// ServiceDifferencesView is GET /cluster/services/{type}/differences.
+type ServiceDifferencesView struct {
+	Differences []ServiceDifferenceView `json:"differences"` // newest first
+}
+
+// ServiceDifferenceView is a turn on which the shadow has disagreed. It holds user data. Long values are clipped.
+type ServiceDifferenceView struct {
+	Time    string          `json:"time"` // RFC 3339, UTC
+	Node    sharding.NodeID `json:"node"`
+	ID      string          `json:"id"`
+	Command string          `json:"command"`
+	Message string          `json:"message"` // JSON
+	Path    string          `json:"path"`    // of the first difference: outcome, reply.total, state.items[2]
+	Active  string          `json:"active"`  // JSON; empty: there is no such value
+	Shadow  string          `json:"shadow"`
+}
