@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -296,8 +297,8 @@ func TestHostileFrames(t *testing.T) {
 		random := rand.New(rand.NewPCG(3, 4))
 		methods := []string{
 			"raft.ready/1", "shards/1", "operate/1", "explain/1", "electorate/1", "shard/1", "mailboxes/1", "", "nope",
-			swap.CallStatus, swap.CallPropose, swap.CallChoose, swap.CallGetModule, swap.CallPutModule,
-			swap.CallGetSignatures, swap.CallPutSignatures,
+			swap.CallStatus, swap.CallPropose, swap.CallChoose, registry.CallGetModule, registry.CallPutModule,
+			registry.CallGetSignatures, registry.CallPutSignatures,
 		}
 		bodies := [][]byte{
 			nil, {0xff}, {0xa0}, []byte("\xbb\xff\xff\xff\xff\xff\xff\xff\xff"),

@@ -36,7 +36,7 @@ func (n *Node) kindOf(t config.Type) sharding.Kind {
 func (n *Node) openServices(ctx context.Context, s *startup) error {
 	n.batchers, n.services = map[string]*batcher.Batcher{}, map[string]*deploy.Host{}
 	n.deployer = deploy.New(deploy.Config{
-		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: n.strategies, Logger: n.log,
+		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: s.registry, Logger: n.log,
 		Reloader: n.reloader,
 	})
 	s.add("the code of services", n.deployer.Close)

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -27,6 +28,7 @@ type startup struct {
 	httpAddress string                          // as advertised
 	store       *pebblestore.Store              // nil if no type uses the embedded storage engine
 	swap        *swapCluster
+	registry    *registry.Registry
 	dispatcher  *dispatch.Dispatcher
 	history     events.History
 	watches     *watch.Hub

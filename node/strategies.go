@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/records"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -36,14 +37,25 @@ func (n *Node) openStrategies(ctx context.Context, s *startup) error {
 	n.records = records.Open(records.Config{Dir: n.dir.Path(records.Dir), Logger: n.log})
 	s.add("the records of strategy calls", func() error { n.records.Close(); return nil })
 	s.swap = &swapCluster{life: n.life, peers: n.peers}
-	n.strategies, err = swap.New(swap.Config{
+	s.registry, err = registry.New(registry.Config{
+		Node: n.self.Node, Types: n.cfg.Types, Store: n.modules, Cluster: s.swap, BuiltinName: n.opts.builtinName,
+		Logger: n.log,
+	})
+	if err != nil {
+		return err
+	}
+	n.mux.HandleGroup(registry.Serves,
+		func(_ context.Context, from transport.Peer, method string, body []byte) ([]byte, error) {
+			return s.registry.Serve(method, body, from.Coordinator)
+		})
+	n.strategies = swap.New(swap.Config{
 		Node:        n.self.Node,
 		Server:      n.server,
 		File:        n.cfg,
 		Reloads:     n.reloads,
 		Cluster:     s.swap,
 		Log:         s.swap,
-		Modules:     n.modules,
+		Registry:    s.registry,
 		Runtime:     n.runtime,
 		Recorder:    n.records,
 		BuiltinName: n.opts.builtinName,
@@ -52,12 +64,9 @@ func (n *Node) openStrategies(ctx context.Context, s *startup) error {
 		Count:       n.metrics.CountFileChange,
 		Logger:      n.log,
 	})
-	if err != nil {
-		return err
-	}
 	s.add("strategies", n.strategies.Close)
-	serve := func(ctx context.Context, from transport.Peer, method string, body []byte) ([]byte, error) {
-		return n.strategies.Serve(ctx, method, body, from.Coordinator)
+	serve := func(ctx context.Context, _ transport.Peer, method string, body []byte) ([]byte, error) {
+		return n.strategies.Serve(ctx, method, body)
 	}
 	n.mux.HandleGroup(swap.Serves, serve)
 	s.types, err = n.types(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -74,9 +75,9 @@ func (c *swapCluster) AskMember(ctx context.Context, to sharding.Member, method 
 	return c.calls.Call(ctx, to, method, body)
 }
 
-func (c *swapCluster) Others() (out []swap.Peer) {
+func (c *swapCluster) Others() (out []registry.Peer) {
 	for _, m := range c.peers.Others() {
-		out = append(out, swap.Peer{Member: m.Identity(), Server: m.Server})
+		out = append(out, registry.Peer{Member: m.Identity(), Server: m.Server})
 	}
 	return out
 }

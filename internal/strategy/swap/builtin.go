@@ -28,13 +28,6 @@ func SourceOf(source string, d digest.Digest) string {
 	return source
 }
 
-// isBuiltin says that a module is part of this release or of an earlier one, which the cluster may go on with after
-// an upgrade.
-func (s *Service) isBuiltin(d digest.Digest) bool {
-	_, ok := s.cfg.BuiltinName(d)
-	return ok
-}
-
 // unpack stores a module if it is a built-in strategy of an earlier release.
 func (s *Service) unpack(d digest.Digest) (err error) {
 	if s.modules.Has(d) {

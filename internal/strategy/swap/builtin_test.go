@@ -37,7 +37,7 @@ func TestReleasedBuiltinIsFoundByDigest(t *testing.T) {
 	require.NoError(t, err)
 	assert.True(t, newTown(t).add("a", file(releasedLeastshard)).modules.Has(released))
 
-	wasm, err := newTown(t).add("a", file("builtin:hash")).anyModule(t.Context(), released)
+	wasm, err := newTown(t).add("a", file("builtin:hash")).registry.Strategy(t.Context(), released)
 	require.NoError(t, err)
 	assert.Equal(t, released, digest.Of(wasm))
 }

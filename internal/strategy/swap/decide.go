@@ -18,10 +18,10 @@ func (s *Service) decide(ctx context.Context, p Proposal) error {
 	if err := s.raft.Leads(); err != nil {
 		return err
 	}
-	if err := s.judge(ctx, p.Type, p.Spec.Digest, p.Signatures...); err != nil {
+	if err := s.registry.CheckStrategy(ctx, p.Type, p.Spec.Digest, p.Signatures...); err != nil {
 		return err
 	}
-	if err := s.keepSignatures(p.Spec.Digest, p.Signatures); err != nil {
+	if err := s.registry.PutSignatures(p.Spec.Digest, p.Signatures); err != nil {
 		return s.notKept(err)
 	}
 	var change coordinator.Request = coordinator.SwapStrategy{
@@ -61,7 +61,7 @@ func (s *Service) decideChoice(ctx context.Context, c Choice) error {
 	if !isCurrent || spec.Digest == (digest.Digest{}) {
 		return s.raft.Order(ctx, change) // the coordinator refuses it, in its own words
 	}
-	if err := s.judge(ctx, c.Type, spec.Digest); err != nil {
+	if err := s.registry.CheckStrategy(ctx, c.Type, spec.Digest); err != nil {
 		return err
 	}
 	return s.spread(ctx, spec, nil, change)

@@ -105,7 +105,7 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 	}
 	wasm := f.wasm
 	if wasm == nil {
-		if wasm, err = w.s.anyModule(ctx, f.spec.Digest); err != nil {
+		if wasm, err = w.s.registry.Strategy(ctx, f.spec.Digest); err != nil {
 			return "", err
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/modules"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -121,22 +122,26 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		reloads: make(chan *config.Config, 1),
 		counts:  map[FileOutcome]int{},
 	}
-	r.Service, err = New(Config{
+	log := slog.New(slog.NewTextHandler(&r.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	shared, err := registry.New(registry.Config{
+		Node: name, Types: cfg.Types, Store: store, Cluster: r, BuiltinName: strategies.NameOf, Logger: log,
+	})
+	require.NoError(w.t, err)
+	r.Service = New(Config{
 		Node:        name,
 		Server:      r.server,
 		File:        cfg,
 		Reloads:     r.reloads,
 		Cluster:     r,
 		Log:         r,
-		Modules:     store,
+		Registry:    shared,
 		Runtime:     rt,
 		BuiltinName: strategies.NameOf,
 		ReleaseFile: filepath.Join(dir, "builtins"),
 		Patience:    patience,
 		Count:       r.count,
-		Logger:      slog.New(slog.NewTextHandler(&r.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Logger:      log,
 	})
-	require.NoError(w.t, err)
 	w.t.Cleanup(func() {
 		assert.NoError(w.t, r.Close())
 		assert.NoError(w.t, rt.Close(context.Background()))
@@ -241,22 +246,22 @@ func (r *resident) AskLeader(ctx context.Context, method string, body []byte) ([
 	if leader != r && (r.town.isAway(leader.self.Node) || r.town.isAway(r.self.Node)) {
 		return nil, &problem.Error{Kind: problem.Unavailable, Detail: "no coordinator can be reached"}
 	}
-	return leader.Serve(ctx, method, body, true)
+	return leader.Serve(ctx, method, body)
 }
 
-func (r *resident) AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error) {
+func (r *resident) AskMember(_ context.Context, to sharding.Member, method string, body []byte) ([]byte, error) {
 	all := r.town.all()
 	i := slices.IndexFunc(all, func(o *resident) bool { return o.self == to })
 	if i < 0 || r.town.isAway(to.Node) || r.town.isAway(r.self.Node) {
 		return nil, fmt.Errorf("%s is away", to)
 	}
-	return all[i].Serve(ctx, method, body, true)
+	return all[i].registry.Serve(method, body, true)
 }
 
-func (r *resident) Others() (out []Peer) {
+func (r *resident) Others() (out []registry.Peer) {
 	for _, o := range r.town.all() {
 		if o != r && !r.town.isAway(o.self.Node) {
-			out = append(out, Peer{Member: o.self, Server: o.server})
+			out = append(out, registry.Peer{Member: o.self, Server: o.server})
 		}
 	}
 	return out

@@ -2,80 +2,16 @@ package swap
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/strategies"
 )
-
-// modulePatience is how long another node may take to send a module.
-const modulePatience = 5 * time.Second
-
-// keep stores a module and its signatures on this node.
-func (s *Service) keep(wasm []byte, signatures []trust.Signature) (digest.Digest, error) {
-	d, err := s.modules.Put(wasm)
-	if err == nil {
-		err = s.keepSignatures(d, signatures)
-	}
-	return d, err
-}
-
-// anyModule gives a module from this node's store, or from another node.
-func (s *Service) anyModule(ctx context.Context, d digest.Digest) ([]byte, error) {
-	s.modules.Touch(d)
-	wasm, err := s.modules.Get(d)
-	if errors.Is(err, modules.ErrNotHere) {
-		wasm, err = s.fetchModule(ctx, d)
-	}
-	if err != nil {
-		return nil, &problem.Error{Kind: problem.UnknownModule, Detail: err.Error()}
-	}
-	return wasm, nil
-}
-
-// fetchModule gets a module from this program, or from any node that has it.
-func (s *Service) fetchModule(ctx context.Context, d digest.Digest) ([]byte, error) {
-	if wasm, released := strategies.Module(d); released {
-		return wasm, nil
-	}
-	if !s.cluster.Stands() {
-		return nil, errors.New("the node is stopping")
-	}
-	return s.askForModule(ctx, d, s.cluster.Others(), modulePatience)
-}
-
-// askForModule asks the peers in turn.
-func (s *Service) askForModule(
-	ctx context.Context, d digest.Digest, peers []Peer, patience time.Duration,
-) ([]byte, error) {
-	for _, p := range peers {
-		one, cancel := context.WithTimeout(ctx, patience)
-		wasm, err := s.cluster.AskMember(one, p.Member, CallGetModule, d[:])
-		cancel()
-		if err == nil && digest.Of(wasm) == d {
-			return wasm, nil
-		}
-	}
-	return nil, fmt.Errorf("no node that is up has module %s: %w", d, modules.ErrNotHere)
-}
-
-// sendModule has another node store a module, and what is known of its signatures.
-func (s *Service) sendModule(ctx context.Context, to sharding.Member, d digest.Digest, wasm []byte) error {
-	if err := s.sendSignatures(ctx, to, d); err != nil {
-		return err
-	}
-	_, err := s.cluster.AskMember(ctx, to, CallPutModule, wasm)
-	return err
-}
 
 // needed lists the modules that the types' strategies need, now or after a promote, a rollback or a revert, as this
 // server's log has them.
@@ -113,7 +49,7 @@ func (s *Service) SendModules(ctx context.Context, to sharding.Member) {
 	for _, d := range s.needed() {
 		wasm, err := s.modules.Get(d)
 		if err == nil {
-			err = s.sendModule(ctx, to, d, wasm)
+			err = s.registry.Send(ctx, to, d, wasm)
 		}
 		if err != nil {
 			s.log.Debug("a module could not be copied to a new server", "to", to, "digest", d, "error", err)
@@ -138,4 +74,16 @@ func readModule(path string) ([]byte, error) {
 			host.MaxModuleBytes)
 	}
 	return wasm, nil
+}
+
+// besideModule reads the signature beside a module's file. Where no signing keys are set, a file that is no signature
+// is passed over.
+func (s *Service) besideModule(t sharding.TypeName, path string) ([]trust.Signature, error) {
+	signatures, err := modules.ReadSignature(path)
+	if err != nil && !s.registry.RequiresSignature(t) {
+		s.log.Warn("the file beside a strategy is no signature: it is passed over",
+			"type", t, "file", path+modules.SignatureSuffix, "error", err)
+		return nil, nil
+	}
+	return signatures, err
 }

@@ -42,7 +42,7 @@ func (s *Service) prepare(t sharding.TypeName, spec protocol.StrategySpec, as ro
 	if as == shadow {
 		ready = s.Strategist.PrepareShadow
 	}
-	if spec.Digest == (digest.Digest{}) || s.refusal(t, spec.Digest) == nil {
+	if spec.Digest == (digest.Digest{}) || s.registry.Refusal(t, spec.Digest) == nil {
 		ready(t, spec)
 		return
 	}
@@ -76,7 +76,7 @@ func (s *Service) prepareAll() {
 // allowed judges what the cluster has in force already. What this node may not run it says loudly, once a minute:
 // without a strategy to be asked, the built-in hash gives homes and nothing moves.
 func (s *Service) allowed(ctx context.Context, t sharding.TypeName, d digest.Digest) error {
-	err := s.judge(ctx, t, d)
+	err := s.registry.CheckStrategy(ctx, t, d)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 // kept on this node, and then the leader is asked. It gives what is odd about the strategy, short of a refusal.
 func (s *Service) propose(ctx context.Context, p Proposal) ([]problem.Finding, error) {
 	// A module that is not trusted is not run, not even to be examined: so it is judged first.
-	if err := s.judge(ctx, p.Type, digest.Of(p.Module), p.Signatures...); err != nil {
+	if err := s.registry.CheckStrategy(ctx, p.Type, digest.Of(p.Module), p.Signatures...); err != nil {
 		return nil, err
 	}
 	described, warnings, err := s.Strategist.Admit(ctx, p.Module, p.Spec)
@@ -24,7 +24,7 @@ func (s *Service) propose(ctx context.Context, p Proposal) ([]problem.Finding, e
 		return nil, notAdmitted(err)
 	}
 	s.warn(p.Type, p.Spec.Source, warnings)
-	if p.Spec.Digest, err = s.keep(p.Module, p.Signatures); err != nil {
+	if p.Spec.Digest, err = s.registry.Put(p.Module, p.Signatures); err != nil {
 		return nil, s.notKept(err)
 	}
 	if p.Spec.Source == "" {

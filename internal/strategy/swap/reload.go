@@ -37,8 +37,7 @@ func (w *files) reload(cfg *config.Config) {
 			f.reload(entry)
 		}
 	}
-	if trusted, err := policiesOf(w.entries()); err == nil { // they have been validated
-		w.s.policies.Store(&trusted)
+	if w.s.registry.SetTypes(w.entries()) == nil { // they have been validated
 		w.s.prepareAll()
 	}
 	if len(taken) > 0 {

@@ -75,9 +75,9 @@ func (s *Service) moduleOf(ctx context.Context, r Request, inForce digest.Digest
 	case len(r.Module) > 0:
 		return r.Module, nil
 	case r.Digest != nil:
-		return s.anyModule(ctx, *r.Digest)
+		return s.registry.Strategy(ctx, *r.Digest)
 	case inForce != (digest.Digest{}):
-		return s.anyModule(ctx, inForce)
+		return s.registry.Strategy(ctx, inForce)
 	}
 	return nil, &problem.Error{
 		Kind: problem.Conflict,

@@ -64,7 +64,7 @@ func (sp *spreading) do(ctx context.Context, c rollout.Command) rollout.Event {
 	case rollout.Fetch:
 		var err error
 		if len(sp.wasm) == 0 {
-			sp.wasm, err = s.anyModule(ctx, sp.spec.Digest)
+			sp.wasm, err = s.registry.Strategy(ctx, sp.spec.Digest)
 		}
 		return rollout.Fetched{Err: err}
 	case rollout.Admit: // that another node has admitted the module is only what that node says
@@ -105,7 +105,7 @@ func (sp *spreading) storeAt(ctx context.Context, server sharding.Incarnation) {
 		err := errors.New("the server is not up")
 		for _, p := range sp.s.cluster.Others() {
 			if p.Server == server {
-				err = sp.s.sendModule(one, p.Member, digest.Of(wasm), wasm)
+				err = sp.s.registry.Send(one, p.Member, digest.Of(wasm), wasm)
 				break
 			}
 		}

@@ -43,7 +43,7 @@ func (s *Service) startSpec(ctx context.Context, entry config.Type) (protocol.St
 		return spec, err
 	}
 	// A module that the cluster has to have is judged once it is there, with its signatures.
-	if refused := s.refusal(t, spec.Digest); refused != nil && s.modules.Builtin(spec.Digest) {
+	if refused := s.registry.Refusal(t, spec.Digest); refused != nil && s.modules.Builtin(spec.Digest) {
 		return spec, refused
 	}
 	return spec, nil
@@ -62,7 +62,7 @@ func (s *Service) startFile(
 	if err != nil {
 		return spec, err
 	}
-	if refused := s.refusal(t, digest.Of(wasm), signatures...); refused != nil {
+	if refused := s.registry.Refusal(t, digest.Of(wasm), signatures...); refused != nil {
 		return spec, refused
 	}
 	described, warnings, err := s.Strategist.Admit(ctx, wasm, spec)
@@ -71,7 +71,7 @@ func (s *Service) startFile(
 	}
 	s.warn(t, spec.Source, warnings)
 	s.warnOfCapacity(entry, described)
-	spec.Digest, err = s.keep(wasm, signatures)
+	spec.Digest, err = s.registry.Put(wasm, signatures)
 	return spec, err
 }
 

@@ -186,7 +186,7 @@ func (s *Service) addSeen(one *Status, v *coordinator.StrategyView) {
 	state, name := s.Strategist.State(one.Spec)
 	one.Name = name
 	switch {
-	case state == runner.Missing, s.refusal(one.Type, one.Spec.Digest) != nil:
+	case state == runner.Missing, s.registry.Refusal(one.Type, one.Spec.Digest) != nil:
 		one.State = Missing
 	case state == runner.Preparing:
 		one.State = Preparing
@@ -222,7 +222,7 @@ func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *coordinator.Stra
 		P99Micros:  c.P99Micros,
 	}
 	switch {
-	case state == runner.Missing, s.refusal(t, v.Shadow.Spec.Digest) != nil:
+	case state == runner.Missing, s.registry.Refusal(t, v.Shadow.Spec.Digest) != nil:
 		out.State = Missing
 	case state == runner.Preparing, state == runner.Unknown:
 		out.State = Preparing

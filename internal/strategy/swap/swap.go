@@ -6,12 +6,12 @@
 //  1. A change comes in at any node, in one of three ways. Swap, Promote, Rollback and EndShadow take requests, from
 //     the command line or by HTTP (request.go, choice.go). WatchFiles sees changes of a module's file and of node.toml
 //     (files.go, reload.go, filechange.go). Start takes what the files say when the node starts (start.go).
-//  2. That node proposes the change (propose.go): it judges whether this node's file trusts the module (trust.go),
+//  2. That node proposes the change (propose.go): it judges whether node.toml trusts the module (package registry),
 //     admits the module, which examines and compiles it, keeps it, and asks the leader.
 //  3. The leader decides (decide.go): it judges and admits the module too, spreads it over a majority of the voters
 //     (spread.go), and orders one entry in the replicated log. A step that fails leaves the old strategy in force.
 //  4. Every raft server that applies the entry prepares the strategy (prepare.go), so that the next leader has it
-//     ready. A server that lacks the module gets it from another node (modules.go).
+//     ready. A server that lacks the module gets it from another node.
 //
 // status.go tells what is in force, with what the leader has seen of it; drift.go tells which nodes' files name
 // something else; wire.go has the calls between nodes.
@@ -24,7 +24,6 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/host"
@@ -32,6 +31,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/modules"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -40,8 +40,7 @@ import (
 
 // Cluster is the cluster as any node reaches it.
 type Cluster interface {
-	// Stands waits until the node's parts stand, and says whether they do: false means that the node ends.
-	Stands() bool
+	registry.Cluster
 	// Stopping says that the node hands off its shards: it proposes nothing any more.
 	Stopping() bool
 	// Registered says that the leader knows this node, and what its files say.
@@ -53,10 +52,6 @@ type Cluster interface {
 	// AskLeader makes a call to the node that leads, which may be this one, and waits out an election. A failure that
 	// the same call would meet again is a *LastingError, or a *problem.Error that says so by its kind.
 	AskLeader(ctx context.Context, method string, body []byte) ([]byte, error)
-	// AskMember makes a call to another node.
-	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
-	// Others lists the other nodes that are up.
-	Others() []Peer
 }
 
 // Log is the replicated log, as a raft server has it. On other nodes it is empty, and never led.
@@ -71,12 +66,6 @@ type Log interface {
 	Order(ctx context.Context, change coordinator.Request) error
 	// Answer hands a strategy's answer to the coordinator that asked.
 	Answer(coordinator.Event)
-}
-
-// Peer is another node that is up.
-type Peer struct {
-	Member sharding.Member
-	Server sharding.Incarnation // zero: it is no raft server
 }
 
 // LastingError is the failure of a call that would fail in the same way again.
@@ -97,7 +86,7 @@ type Config struct {
 	Cluster Cluster
 	Log     Log
 
-	Modules     *modules.Store
+	Registry    *registry.Registry
 	Runtime     *host.Runtime
 	Recorder    host.Recorder
 	BuiltinName func([32]byte) (string, bool) // of this release's built-in modules, and of earlier ones'
@@ -113,15 +102,14 @@ type Service struct {
 	// Strategist runs the strategies. The node hands it the coordinator's questions.
 	Strategist *runner.Strategist
 
-	cfg     Config
-	cluster Cluster
-	raft    Log
-	modules *modules.Store
-	log     *slog.Logger
+	cfg      Config
+	cluster  Cluster
+	raft     Log
+	registry *registry.Registry
+	modules  *modules.Store
+	log      *slog.Logger
 
-	policies  atomic.Pointer[policies] // of the file as it was read last
-	lookups   logging.Limiter          // bounds how often the others are asked for signatures, by module
-	forbidden logging.Limiter          // bounds what is said of strategies that may not run here
+	forbidden logging.Limiter // bounds what is said of strategies that may not run here
 
 	files files    // Start's, then WatchFiles'
 	named sync.Map // type → the digest.Digest that this node's files name
@@ -132,32 +120,28 @@ type Service struct {
 }
 
 // New makes the service; Close ends it. Start comes next, once for each type.
-func New(cfg Config) (*Service, error) {
+func New(cfg Config) *Service {
 	s := &Service{
-		cfg:     cfg,
-		cluster: cfg.Cluster,
-		raft:    cfg.Log,
-		modules: cfg.Modules,
-		log:     cfg.Logger,
+		cfg:      cfg,
+		cluster:  cfg.Cluster,
+		raft:     cfg.Log,
+		registry: cfg.Registry,
+		modules:  cfg.Registry.Store(),
+		log:      cfg.Logger,
 	}
-	s.lookups.Every, s.forbidden.Every = 2*time.Second, time.Minute
-	trusted, err := policiesOf(cfg.File.Types)
-	if err != nil {
-		return nil, err
-	}
-	s.policies.Store(&trusted)
+	s.forbidden.Every = time.Minute
 	s.files.s = s
 	s.looking, s.stop = context.WithCancel(context.Background())
 	s.Strategist = runner.New(runner.Config{
 		Runtime:  cfg.Runtime,
-		Modules:  cfg.Modules,
-		Fetch:    s.fetchModule,
+		Modules:  s.modules,
+		Fetch:    s.registry.FetchStrategy,
 		Allowed:  s.allowed,
 		Recorder: cfg.Recorder,
 		Post:     cfg.Log.Answer,
 		Logger:   cfg.Logger,
 	})
-	return s, nil
+	return s
 }
 
 // Close waits for what still runs.

@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/modules"
+	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/trust"
 )
 
@@ -65,18 +66,18 @@ func TestJunkDisplacesNoSignature(t *testing.T) {
 	cfg := file(path)
 	cfg.Types[0].SigningKeys = []string{public}
 	a := newTown(t).add("a", cfg)
-	require.Nil(t, a.refusal("ledger", d))
-	junk := Signatures{Digest: d}
+	require.Nil(t, a.registry.Refusal("ledger", d))
+	junk := registry.Signatures{Digest: d}
 	for i := range 100 {
 		junk.Signatures = append(junk.Signatures, trust.Signature{byte(i), 1})
 	}
 	body, err := cbor.Marshal(junk)
 	require.NoError(t, err)
-	_, err = a.Serve(t.Context(), CallPutSignatures, body, false)
+	_, err = a.registry.Serve(registry.CallPutSignatures, body, false)
 	require.Error(t, err, "from a node that is no coordinator")
-	_, err = a.Serve(t.Context(), CallPutSignatures, body, true)
+	_, err = a.registry.Serve(registry.CallPutSignatures, body, true)
 	require.NoError(t, err)
-	assert.Nil(t, a.refusal("ledger", d))
+	assert.Nil(t, a.registry.Refusal("ledger", d))
 }
 
 // A node that lacks the signature of a module asks the others for it, before it takes the module for forbidden.
@@ -94,7 +95,7 @@ func TestSignaturesComeFromOthers(t *testing.T) {
 	cfg := file("builtin:hash")
 	cfg.Types[0].SigningKeys = []string{public}
 	b := w.add("b", cfg)
-	require.NotNil(t, b.refusal("ledger", d))
-	require.NoError(t, b.judge(t.Context(), "ledger", d))
-	assert.Nil(t, b.refusal("ledger", d), "it keeps what it has got")
+	require.NotNil(t, b.registry.Refusal("ledger", d))
+	require.NoError(t, b.registry.CheckStrategy(t.Context(), "ledger", d))
+	assert.Nil(t, b.registry.Refusal("ledger", d), "it keeps what it has got")
 }

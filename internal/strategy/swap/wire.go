@@ -2,12 +2,10 @@ package swap
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -15,13 +13,9 @@ import (
 
 // The calls between nodes. Names and fields are part of the wire: nodes of other releases use them too.
 const (
-	CallStatus        = "strategies/1"     // nothing → []Status; to the leader
-	CallPropose       = "swap/1"           // Proposal → nothing; to the leader
-	CallChoose        = "change/1"         // Choice → nothing; to the leader
-	CallGetModule     = "module.get/1"     // digest → module
-	CallPutModule     = "module.put/1"     // module → digest; from coordinators alone
-	CallGetSignatures = "signatures.get/1" // digest → Signatures
-	CallPutSignatures = "signatures.put/1" // Signatures → nothing; from coordinators alone
+	CallStatus  = "strategies/1" // nothing → []Status; to the leader
+	CallPropose = "swap/1"       // Proposal → nothing; to the leader
+	CallChoose  = "change/1"     // Choice → nothing; to the leader
 )
 
 // Proposal asks the leader to put a strategy in force, or to run it as a shadow. The asking node has admitted it.
@@ -64,12 +58,6 @@ const (
 	ChooseEndShadow ChoiceOp = "end-shadow" // the shadow ends
 )
 
-// Signatures carries signatures of a module.
-type Signatures struct {
-	Digest     digest.Digest     `cbor:"0,keyasint"`
-	Signatures []trust.Signature `cbor:"1,keyasint"`
-}
-
 // decoding reads what other nodes send.
 var decoding = func() cbor.DecMode {
 	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: 16}.DecMode()
@@ -81,16 +69,11 @@ var decoding = func() cbor.DecMode {
 
 // Serves says whether a call is one of this package's.
 func Serves(method string) bool {
-	switch method {
-	case CallStatus, CallPropose, CallChoose, CallGetModule, CallPutModule, CallGetSignatures, CallPutSignatures:
-		return true
-	}
-	return false
+	return method == CallStatus || method == CallPropose || method == CallChoose
 }
 
-// Serve answers a call of another node, or of this one to itself as leader. isCoordinator says that the caller may be
-// a raft server.
-func (s *Service) Serve(ctx context.Context, method string, body []byte, isCoordinator bool) ([]byte, error) {
+// Serve answers a call of another node, or of this one to itself as leader.
+func (s *Service) Serve(ctx context.Context, method string, body []byte) ([]byte, error) {
 	switch method {
 	case CallStatus:
 		return s.serveStatus()
@@ -106,32 +89,6 @@ func (s *Service) Serve(ctx context.Context, method string, body []byte, isCoord
 			return nil, fmt.Errorf("change: %w", err)
 		}
 		return nil, s.decideChoice(ctx, c)
-	case CallGetModule:
-		if len(body) != len(digest.Digest{}) {
-			return nil, errors.New("module.get wants a digest of 32 bytes")
-		}
-		return s.modules.Get(digest.Digest(body))
-	case CallPutModule:
-		if !isCoordinator {
-			return nil, errors.New("only a coordinator stores modules on other nodes")
-		}
-		d, err := s.modules.Put(body)
-		return d[:], err
-	case CallGetSignatures:
-		if len(body) != len(digest.Digest{}) {
-			return nil, errors.New("signatures wants a digest of 32 bytes")
-		}
-		d := digest.Digest(body)
-		return cbor.Marshal(Signatures{Digest: d, Signatures: s.modules.Signatures(d)})
-	case CallPutSignatures:
-		if !isCoordinator {
-			return nil, errors.New("only a coordinator stores signatures on other nodes")
-		}
-		var sent Signatures
-		if err := decoding.Unmarshal(body, &sent); err != nil {
-			return nil, fmt.Errorf("signatures: %w", err)
-		}
-		return nil, s.keepSignatures(sent.Digest, sent.Signatures)
 	}
 	return nil, fmt.Errorf("this node does not know the call %q: it runs another release", method)
 }

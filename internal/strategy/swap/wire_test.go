@@ -10,6 +10,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/strategy/registry"
 )
 
 // Nodes of an earlier release take part in the same changes during an upgrade: what they send is read whole, and sent
@@ -19,10 +21,10 @@ func TestWireOfTheEarlierRelease(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("testdata", "wire.txt"))
 	require.NoError(t, err)
 	bodies := map[string]any{
-		CallPropose:       new(Proposal),
-		CallChoose:        new(Choice),
-		CallGetSignatures: new(Signatures),
-		CallStatus:        new([]Status),
+		CallPropose:                new(Proposal),
+		CallChoose:                 new(Choice),
+		registry.CallGetSignatures: new(registry.Signatures),
+		CallStatus:                 new([]Status),
 	}
 	for line := range strings.Lines(string(text)) {
 		call, digits, _ := strings.Cut(strings.TrimSpace(line), " ")

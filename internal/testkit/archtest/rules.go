@@ -247,9 +247,9 @@ var Rules = []Rule{
 		Deny:   []string{"internal/api/admin/...", "internal/api/metrics/...", "internal/net/dispatch/..."},
 	},
 	{
-		Name:   "swap imports nothing that runs the cluster",
+		Name:   "swap and registry import nothing that runs the cluster",
 		Reason: "a change of strategy reaches the cluster through interfaces that it declares, in a node as in its tests",
-		In:     []string{"internal/strategy/swap/..."},
+		In:     []string{"internal/strategy/swap/...", "internal/strategy/registry"},
 		Tests:  true,
 		Deny: []string{
 			"node/...", "internal/api/httpapi/...", "internal/data/dataplane/...",
