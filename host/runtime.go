@@ -71,6 +71,8 @@ type Options struct {
 // Runtime compiles and runs modules in one engine. It is safe for concurrent
 // use. Close releases everything that was compiled with it.
 type Runtime struct {
+	serviceLoader
+
 	engine Engine
 	log    *slog.Logger
 	wazero wazero.Runtime
@@ -101,6 +103,7 @@ func NewRuntime(ctx context.Context, o Options) (*Runtime, error) {
 		o.Engine = Interpreter
 	}
 	r := &Runtime{engine: o.Engine, log: o.Logger, compiling: make(chan struct{}, 1), codes: map[codeKey]*code{}}
+	r.serviceLoader = r.newServiceLoader()
 	if r.log == nil {
 		r.log = slog.New(slog.DiscardHandler)
 	}

@@ -11,9 +11,16 @@ import (
 	"github.com/droverhq/drover/internal/service/hook"
 )
 
-func init() {
-	hook.LoadService = func(ctx context.Context, r *Runtime, wasm []byte, l Limits) (hook.Service[Finding], error) {
-		return r.loadService(ctx, wasm, l)
+// serviceLoader gives internal packages access to Runtime.loadService.
+type serviceLoader = hook.Loader[Limits, Finding]
+
+func (r *Runtime) newServiceLoader() serviceLoader {
+	return func(ctx context.Context, wasm []byte, l Limits) (hook.Service[Finding], error) {
+		s, err := r.loadService(ctx, wasm, l)
+		if err != nil {
+			return nil, err
+		}
+		return s, nil
 	}
 }
 

@@ -1,5 +1,4 @@
-// Package hook lets public packages hand things to internal ones without exporting them. Each variable is set by an
-// init function.
+// Package hook lets public packages hand things to internal ones without exporting them.
 package hook
 
 import (
@@ -7,16 +6,29 @@ import (
 	"io/fs"
 )
 
-// Source has the packages that a service in Go needs. The module's root package sets it.
+// Source has the packages that a service in Go needs. The module's root package sets it in an init function.
 var Source fs.FS
-
-// LoadService is a func(context.Context, *host.Runtime, []byte, host.Limits) (Service[host.Finding], error). Package
-// host sets it, so its types cannot be named here.
-var LoadService any
 
 // Service is the module of a service in the sandbox. See host/service.go.
 type Service[Finding any] interface {
 	Call(ctx context.Context, request []byte) (answer []byte, fuel int64, err error)
 	Warnings() []Finding
 	Close(ctx context.Context) error
+}
+
+// Loader admits, compiles and initialises the module of a service. host.Runtime embeds one under an unexported name,
+// which makes it a Runtime and adds nothing to its public API. The type parameters stand for types of package host,
+// which imports this one.
+type Loader[Limits, Finding any] func(ctx context.Context, wasm []byte, l Limits) (Service[Finding], error)
+
+func (load Loader[Limits, Finding]) loader() Loader[Limits, Finding] { return load }
+
+// Runtime is a type that embeds a Loader.
+type Runtime[Limits, Finding any] interface {
+	loader() Loader[Limits, Finding]
+}
+
+// LoaderOf returns the Loader that r embeds.
+func LoaderOf[Limits, Finding any](r Runtime[Limits, Finding]) Loader[Limits, Finding] {
+	return r.loader()
 }

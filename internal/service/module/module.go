@@ -34,15 +34,11 @@ type Limits struct {
 
 // Module is a contract.Code. Its calls do not wait for those of other modules or of strategies.
 type Module struct {
-	service sandboxed
+	service hook.Service[host.Finding]
 	fuel    atomic.Uint64
 }
 
 var _ contract.Code = (*Module)(nil)
-
-type sandboxed = hook.Service[host.Finding]
-
-var load = hook.LoadService.(func(context.Context, *host.Runtime, []byte, host.Limits) (sandboxed, error))
 
 // Open admits, compiles and initialises a module. The error is a *host.RefusedError if the module is at fault.
 func Open(ctx context.Context, rt *host.Runtime, wasm []byte, l Limits) (*Module, error) {
@@ -50,7 +46,7 @@ func Open(ctx context.Context, rt *host.Runtime, wasm []byte, l Limits) (*Module
 	if pages < 1 || pages > host.MaxMemoryPages {
 		return nil, fmt.Errorf("memory of %d bytes: want 64KiB to 64MiB", l.Memory)
 	}
-	service, err := load(ctx, rt, wasm, host.Limits{
+	service, err := hook.LoaderOf(rt)(ctx, wasm, host.Limits{
 		Fuel: cmp.Or(l.Fuel, DefaultFuel), Budget: cmp.Or(l.Budget, DefaultBudget), MemoryPages: uint32(pages),
 	})
 	if err != nil {
