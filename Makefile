@@ -12,6 +12,8 @@ LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 # Go compiles every library again for each set of flags, so builds, tests and the programs that tests build share one.
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# As in a release. With cgo, the build would also compile a zstd in C that no release contains.
+export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
@@ -126,6 +128,8 @@ BENCH_ROUNDS ?= 15
 # The absolute path of a node_modules directory with workerd and Restate. Without it, bench leaves them out.
 BENCH_NODE_MODULES ?=
 
+# Go's default: cgo if there is a C compiler.
+bench: CGO_ENABLED :=
 bench: ## all benchmarks, and the ratios of host, router and node with their targets (wasmtime's need a C compiler)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 	cd host/bench && $(GO) run ./attacks -runs $(BENCH_RUNS)
@@ -135,16 +139,16 @@ bench: ## all benchmarks, and the ratios of host, router and node with their tar
 	cd bench/node && $(GO) run . -state -rounds $(BENCH_ROUNDS)
 	cd bench/node && $(GO) run . -services -rounds $(BENCH_ROUNDS) -node-modules '$(BENCH_NODE_MODULES)'
 
-# The benchmarks against others are modules of their own; without cgo, for which not everybody has a C compiler.
+# The benchmarks against others are modules of their own.
 lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds the tool on first use)
 	@echo "Looking at all Go code with golangci-lint, which takes minutes. The first time the tool is built before that."
 	$(GO) run $(LINT) run ./...
-	cd host/bench && CGO_ENABLED=0 $(GO) run $(LINT) run --config ../../.golangci.yml ./...
-	cd bench && CGO_ENABLED=0 $(GO) run $(LINT) run --config ../.golangci.yml ./...
+	cd host/bench && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
+	cd bench && $(GO) run $(LINT) run --config ../.golangci.yml ./...
 	cd packaging/schema && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
 	cd scripts/apidiff && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
 
-wasm: ## rebuild the built-in strategies (pinned toolchain), their checksums and the examples
+wasm: ## rebuild the examples and unreleased built-in strategies (pinned toolchain); REBUILD=NAME: a released one
 	strategies/build.sh
 	plugins-examples/build.sh
 	sdk/build.sh
@@ -213,7 +217,7 @@ OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|RollingRestart)
 
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
-	$(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
+	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
 	$(MAKE) partial-faults

@@ -6,6 +6,10 @@
 #
 # The bytes depend on the Go release, so it is pinned: a committed module changes only when its source does, or when the
 # pin is raised on purpose.
+#
+# The program carries every module that was ever released, about 0.6 MB each. So a module whose digest is in released.go
+# is neither rebuilt nor compared: the tests of package host check that it still decides as its source does. When its
+# behaviour changes, name it in REBUILD="hash balanced", which moves the old module to strategies/released.
 set -eu
 
 toolchain=go1.26.8
@@ -27,10 +31,24 @@ build() {
 	GOOS=wasip1 GOARCH=wasm go build -trimpath -buildvcs=false -ldflags='-s -w' -buildmode=c-shared -o "$2" "$1"
 }
 
+is_released() { [ -f "$1" ] && grep -qF "\"$(sha256sum <"$1" | cut -c1-64)\"" strategies/released.go; }
+
 # each COMMAND calls it with the source package and the module of every strategy and Go example.
 each() {
 	for name in $modules; do
-		"$1" "./strategies/$name/guest" "strategies/$name/$name.wasm"
+		module=strategies/$name/$name.wasm
+		if is_released "$module"; then
+			case "$1: ${REBUILD-} " in
+			build:*" $name "*)
+				gzip -9n <"$module" >"strategies/released/$name-$(sha256sum <"$module" | cut -c1-7).wasm.gz"
+				;;
+			*)
+				echo "$module: as released; if its behaviour has changed, run make wasm REBUILD=$name"
+				continue
+				;;
+			esac
+		fi
+		"$1" "./strategies/$name/guest" "$module"
 	done
 	for source in plugins-examples/*/guest/main.go; do
 		name=$(basename "$(dirname "$(dirname "$source")")")

@@ -11,8 +11,8 @@ import (
 )
 
 // released are the modules of earlier releases, by digest. A cluster's log goes on naming them after an upgrade, and a
-// node's file may pin them. What a release has in SHA256SUMS comes in here as soon as the modules are built anew, and
-// its modules into the folder released.
+// node's file may pin them. Each release adds its SHA256SUMS here. build.sh then keeps those modules until their
+// behaviour changes, and moves one that it replaces into the folder released.
 var released = map[string]string{
 	"6f53e02204a7b99c8316f6027e74367f994264a2466e1f7aa2c0a4dd64c8baa7": "hash",
 	"8b97ff4367f536258a6e28a7882b49c476db872955c1b324f7313905c4c09d60": "leastshard",
