@@ -191,6 +191,7 @@ func (m *Machine) dropLapsed() {
 			continue
 		}
 		if m.overdue = m.expiring >= expiringTogether; m.overdue {
+			m.failoverUntil = m.at.Add(failoverPause)
 			return
 		}
 		level := Warn

@@ -19,7 +19,7 @@ func (m *Machine) drivePass(r *run, t *typeState) {
 		r.drop()
 		return
 	}
-	if r.phase != idle || m.awaitsReturn(r) || m.overdue {
+	if r.phase != idle || m.awaitsReturn(r) || m.inMassFailover() {
 		return
 	}
 	cause, onward, stale := r.passDue, false, false
