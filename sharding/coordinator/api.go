@@ -22,6 +22,8 @@ type Config struct {
 	CopyBudget int
 	// CopyRate is the most bytes a second that a node sends as snapshots; 0: an aborted copy is charged in full.
 	CopyRate int64
+	// SplitSettle is how long both shards of a split stay in place after the switch; default 5 s.
+	SplitSettle time.Duration
 	// MapPart is how many shards one part of a map update holds at most. With the default, 8 192, and the
 	// longest names a part fits into a frame of the transport.
 	MapPart int
@@ -47,6 +49,7 @@ type Mutations struct {
 	LostStores   bool // take a store that was given up for lost
 	StaleSets    bool // C2: change a set on a request that is outdated
 	Inherit      bool // C3: give a shard to a copy that is not in the set yet
+	StaleSplits  bool // switch on the request of an earlier attempt
 	Fence        bool // give a shard to its target once that has caught up, without a handoff
 
 	Health health.Mutations
@@ -344,6 +347,8 @@ const (
 	NoteMemberUnhealthy  = "member_unhealthy"
 	NoteMemberHealthy    = "member_healthy"
 	NoteTypeDropped      = "type_dropped"
+	NoteReshard          = "reshard" // started, paused or complete; Count is the number of shards
+	NoteSplitAborted     = "split_aborted"
 	NoteStoreGivenUp     = "store_given_up"    // Node had it
 	NoteMoveAborted      = "move_aborted"      // Node keeps the shard
 	NoteCopyFailed       = "copy_failed"       // Node had it, or was to get it

@@ -64,6 +64,7 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	s.now = max(s.now, e.Now)
 	s.touched = nil
 	r := s.apply(e)
+	s.reviewSplits(r.Members)
 	s.reunite(e.Kind)
 	for _, t := range s.types { // or a follower's first step as the leader would index all shards
 		s.indexOf(t)
@@ -108,6 +109,10 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetTypeDrain(e.SetTypeDrain)
 	case protocol.KindSetHealth:
 		return s.applySetHealth(e.SetHealth)
+	case protocol.KindReshard:
+		return s.applyReshard(e.Reshard)
+	case protocol.KindAdvanceSplits:
+		return s.applyAdvanceSplits(e.AdvanceSplits)
 	case protocol.KindSetService:
 		return s.applySetService(e.SetService, e.Now)
 	case protocol.KindForgetNode:

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -60,10 +61,13 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 				continue
 			}
 			t = newType(g.Type, g.NumShards, s.index)
+			if g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, g.NumShards) {
+				t.adoptSplits(g.InitialShards)
+			}
 			i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= g.Type })
 			s.types = slices.Insert(s.types, i, t)
 		}
-		if t.numShards != g.NumShards || s.takePersistence(t, &g, r.Member) != "" {
+		if !t.hasHad(g.NumShards) || s.takePersistence(t, &g, r.Member) != "" {
 			continue
 		}
 		if g.Hosts {

@@ -90,7 +90,7 @@ func (s *State) movable(t *typeState, i uint32, m protocol.Move) bool {
 }
 
 // board is the state as the rule for moves and homes sees it: nodes are slots. A pin
-// does not hold against a move to the pinned node, nor where the owner is draining or unhealthy.
+// does not hold against a move to the pinned node. Neither it nor a split holds if the owner is draining or unhealthy.
 type board struct {
 	s  *State
 	t  *typeState
@@ -127,7 +127,8 @@ func (b board) Owner(shard uint32) int {
 func (b board) Pinned(shard uint32) bool {
 	pin, pinned := b.t.pins[shard]
 	reg := b.s.slots[b.t.owner[shard]].reg
-	return pinned && pin != b.to && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).sheds())
+	held := pinned && pin != b.to || b.t.inSplit(shard)
+	return held && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).sheds())
 }
 
 func (b board) Candidate(node int) bool {
@@ -147,7 +148,7 @@ func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {
 	}
 	for _, h := range a.Homes {
 		i := uint32(h.Shard)
-		if i >= t.numShards {
+		if i >= t.numShards || t.isAlias(i) {
 			continue
 		}
 		if !s.off.RecheckApply && (t.state[i] != protocol.Unassigned || t.epoch[i] != h.Epoch ||

@@ -19,7 +19,7 @@ const (
 func (s *State) noRoom(g *protocol.RegionInfo) string {
 	all := uint64(g.NumShards)
 	for _, t := range s.types {
-		all += uint64(t.numShards)
+		all += uint64(t.goal())
 	}
 	switch {
 	case g.Type == "" || len(g.Type) > protocol.MaxName:

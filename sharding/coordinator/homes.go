@@ -35,7 +35,7 @@ func (m *Machine) getShardHome(from sharding.Member, msg *protocol.GetShardHome)
 	for _, shard := range msg.Shards[:min(len(msg.Shards), int(t.numShards))] { // each once is all that anybody needs
 		i := uint32(shard)
 		switch {
-		case i >= t.numShards:
+		case i >= t.numShards || t.isAlias(i):
 		case t.state[i] == protocol.Unassigned && t.storeOf(i) == 0:
 			r.wish(i, protocol.CauseContact)
 		case told < homesPerAnswer:

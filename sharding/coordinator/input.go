@@ -63,7 +63,7 @@ func (m *Machine) input(r *run, t *typeState) (in *pluginapi.Snapshot, members [
 // held shows which shards stay where they are: those that an operator has pinned, and those whose state cannot move
 // at present. The latter wait where their node is away.
 func (m *Machine) held(in *pluginapi.Snapshot, r *run, t *typeState, index []uint32) {
-	if !t.keepsState() {
+	if !t.keepsState() && !t.isDoubling() {
 		for _, i := range sortedKeys(t.pins) {
 			if n := in.NodeIndex(string(t.pins[i])); n != pluginapi.NoTarget {
 				in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
@@ -76,7 +76,10 @@ func (m *Machine) held(in *pluginapi.Snapshot, r *run, t *typeState, index []uin
 		if pin, pinned := t.pins[i]; pinned {
 			n = in.NodeIndex(string(pin))
 		}
-		if t.store[i] != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || m.isResting(r, i)) {
+		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner && m.state.obstacleAt(t, t.owner[i]) == "" {
+			n = int(index[t.owner[i]])
+		}
+		if t.storeOf(i) != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || m.isResting(r, i)) {
 			if n = pluginapi.NoTarget; index[t.owner[i]] != pluginapi.NoOwner {
 				n = int(index[t.owner[i]])
 			} else {

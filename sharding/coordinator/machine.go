@@ -111,6 +111,7 @@ func New(cfg Config) *Machine {
 	}
 	def(&cfg.RebalanceInterval, 2*time.Second)
 	def(&cfg.Settle, time.Second)
+	def(&cfg.SplitSettle, settleFor)
 	def(&cfg.HandOffTimeout, 10*time.Second)
 	if cfg.MapPart <= 0 {
 		cfg.MapPart = 8192
@@ -337,6 +338,9 @@ func (m *Machine) committed(ev Committed) {
 	if dropping != nil && dropping.dropped {
 		m.releaseDropped(dropping)
 	}
+	if t := m.state.typeAt(reshardedBy(ev.Entry)); t != nil {
+		m.followDoubling(t)
+	}
 	m.lastResult = r
 	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)
@@ -393,6 +397,8 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			})
 		}
 		m.tellFreed(d, r)
+	case protocol.KindReshard, protocol.KindAdvanceSplits:
+		m.tellReshard(m.state.typeAt(reshardedBy(e)), e, r)
 	case protocol.KindSetHealth:
 		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:
@@ -563,6 +569,8 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.shardStarted(from, msg)
 	case *protocol.ChangeSets:
 		m.setsAsked(from, msg)
+	case *protocol.AdvanceSplits:
+		m.splitsAsked(from, msg)
 	case *protocol.Strays:
 		m.straysTold(from, msg)
 	case *protocol.HealthReport:
@@ -601,6 +609,7 @@ func (m *Machine) drive() {
 		}
 		m.driveWork(r, t)
 		m.driveHandovers(r, t)
+		m.driveSplits(r, t)
 		m.driveSets(r, t)
 		m.driveStandbys(r, t)
 		m.driveStrategy(r, t)

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -114,7 +115,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg *protocol.Register) bool {
 	n := 0
 	for _, g := range m.state.withoutWrongDatabase(msg.Regions) {
-		if num, ok := m.state.NumShards(g.Type); ok && num != g.NumShards || !ok && m.state.noRoom(&g) != "" {
+		if t := m.state.typeAt(g.Type); t != nil && !t.hasHad(g.NumShards) || t == nil && m.state.noRoom(&g) != "" {
 			continue
 		}
 		if m.keepsElsewhere(from, &g) != "" {
@@ -129,6 +130,9 @@ func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg 
 		}
 		if m.state.version < protocol.VersionOfServices {
 			g.Database = sharding.Incarnation{}
+		}
+		if m.state.version < protocol.VersionOfSplits {
+			g.InitialShards = 0
 		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
@@ -190,7 +194,11 @@ func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []proto
 		}
 		num, ok := m.state.NumShards(g.Type)
 		switch {
-		case ok && num != g.NumShards:
+		case ok && num < g.NumShards && split.Reaches(num, g.NumShards):
+			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
+				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
+					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d", g.Type, num, g.NumShards)})
+		case ok && !m.state.typeAt(g.Type).hasHad(g.NumShards):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
 					"shards = %d", g.Type, num, g.NumShards, num)})
@@ -323,7 +331,7 @@ func (m *Machine) eager() {
 		r.placed = true
 		m.charge(len(t.state), costOfRecord)
 		for i, st := range t.state {
-			if st == protocol.Unassigned && t.storeOf(uint32(i)) == 0 {
+			if st == protocol.Unassigned && t.storeOf(uint32(i)) == 0 && !t.isAlias(uint32(i)) {
 				r.wish(uint32(i), protocol.CauseEager)
 			}
 		}

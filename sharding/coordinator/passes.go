@@ -15,7 +15,7 @@ import (
 // it was let; else at the interval, and not within the rest after a move. One pass at a time a type. Where
 // moves_per_pass is a number, moves in flight and new ones together stay within it; else see window.
 func (m *Machine) drivePass(r *run, t *typeState) {
-	if m.state.paused || len(r.candidates) == 0 || !t.usable() {
+	if m.state.paused || len(r.candidates) == 0 || !t.usable() || t.holdsPasses() {
 		r.drop()
 		return
 	}
@@ -197,7 +197,7 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 			Target: s.slots[n].member,
 			Reason: "pinned",
 		}
-		if m.isResting(r, i) {
+		if m.isResting(r, i) || t.inSplit(i) {
 			r.lookAgain = m.at.Add(m.cfg.RebalanceInterval)
 		} else if s.movable(t, i, p) {
 			moves = append(moves, p)

@@ -37,7 +37,10 @@ func (s *State) delta(
 		if !u.Full && t.changed <= since && t.created <= since {
 			continue
 		}
-		u.Types = append(u.Types, protocol.TypeDelta{Type: t.name, NumShards: t.numShards, Shards: records(t, since)})
+		u.Types = append(u.Types, protocol.TypeDelta{
+			Type: t.name, NumShards: t.numShards, Shards: records(t, since), Initial: t.reshard.Initial,
+			Doubling: t.isDoubling(),
+		})
 	}
 	for _, n := range s.members() {
 		if u.Full || s.slots[n].reg.changed > since {

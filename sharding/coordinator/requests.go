@@ -62,6 +62,10 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return m.drainType(q)
 	case SetService:
 		return m.setService(q)
+	case Reshard:
+		return m.reshard(q)
+	case PauseReshard:
+		return m.pauseReshard(q)
 	case DropType:
 		return m.dropType(q)
 	case FinishDrop:
@@ -196,6 +200,9 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	to, i := m.state.slots[n].member, uint32(q.Shard)
 	d := protocol.Decision{Cause: protocol.CauseOperator}
 	switch owner := m.state.slots[t.owner[i]].member; {
+	case t.isAlias(i) || t.inSplit(i) && owner != to && !t.isCopying(i) && t.owner[i] != 0:
+		return nil, refuse(CodeConflict, "shard %d of %s cannot move until its split is done: see drover cluster "+
+			"reshard %[2]s --status", q.Shard, q.Type)
 	case owner == to && t.isCopying(i):
 		body := &protocol.AbortMove{Type: q.Type, Shard: q.Shard, Task: t.copies[i].Task}
 		return &protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: body}, Result{}

@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -37,6 +39,10 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 	if !was.Same(*r) {
 		if was.UnderWay() {
 			return refuse(CodeConflict, "another restore, of backup %s, is not finished", was.Backup)
+		}
+		if i := slices.IndexFunc(s.types, (*typeState).isDoubling); i >= 0 {
+			return refuse(CodeConflict, "type %s is being resharded: let drover cluster reshard %[1]s finish first",
+				s.types[i].name)
 		}
 		was = protocol.Restore{}
 	}

@@ -55,6 +55,8 @@ type run struct {
 	copying copying
 	budget  budgeting
 
+	splitting splitting
+
 	ending int // entries of driveWork on their way
 
 	started   []protocol.ShardEpoch // confirmed; their handovers can be forgotten
@@ -166,6 +168,9 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 	case protocol.Unassigned:
 		unasked := w.unasked
 		m.disarm(r, i)
+		if t.isAlias(i) {
+			break
+		}
 		if t.epoch[i] > 0 && t.storeOf(i) == 0 {
 			r.wish(i, protocol.CauseMembership) // its home is gone
 		}
@@ -184,6 +189,9 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 		r.lastMove = m.at
 	}
 	m.reconcileCopies(r, t, i)
+	if i >= t.whole() {
+		m.reconcileSplit(r, t, i)
+	}
 	if !t.busy(i) || t.state[i] == protocol.Fenced {
 		r.window.end(i, m.at) // else it ends once its new owner has started it
 	}

@@ -103,6 +103,8 @@ type typeForm struct {
 	Database sharding.Incarnation `cbor:"27,keyasint,omitzero" since:"6"`
 
 	Usage usage `cbor:"28,keyasint,omitzero" since:"7"`
+
+	Reshard resharding `cbor:"29,keyasint,omitzero" since:"8"`
 }
 
 type copiesForm struct {
@@ -262,6 +264,7 @@ func (t *typeState) form() typeForm {
 		Minimum:     t.minimum,
 		Service:     t.service,
 		Usage:       t.usage,
+		Reshard:     t.reshard,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -403,7 +406,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 		}
 		return nil
 	}
-	var err error
+	err := t.restoreResharding(f.Reshard)
 	for _, x := range f.Copies {
 		if int(x.Shard) >= len(t.store) {
 			return nil, fmt.Errorf("copies of shard %d, and %d shards keep state", x.Shard, len(t.store))

@@ -113,7 +113,10 @@ type typeState struct {
 	reasons   map[uint32]string
 	decisions map[uint64]*decision
 
-	index shardIndex // not replicated
+	reshard resharding // see apply_splits.go
+
+	index  shardIndex // not replicated
+	splits splitIndex // likewise
 
 	strategy strategyState
 	service  protocol.ServiceRecord
@@ -310,6 +313,7 @@ func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
 		Source:  source,
 		Chain:   t.chain[i],
 		Copies:  t.copies[i],
+		Split:   t.splitOf(i),
 	}
 }
 

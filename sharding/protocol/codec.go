@@ -76,6 +76,8 @@ func newControl(k FrameKind) Message {
 		return new(ChangeSets)
 	case FrameStrays:
 		return new(Strays)
+	case FrameAdvanceSplits:
+		return new(AdvanceSplits)
 	case FrameHealthReport:
 		return new(HealthReport)
 	case FrameRegisterAck:
@@ -250,6 +252,8 @@ func (e *Entry) check() error {
 		{KindEvictStore, e.EvictStore != nil},
 		{KindSetMinReplicas, e.SetMinReplicas != nil},
 		{KindSetHealth, e.SetHealth != nil},
+		{KindReshard, e.Reshard != nil},
+		{KindAdvanceSplits, e.AdvanceSplits != nil},
 	} {
 		if b.set {
 			set++

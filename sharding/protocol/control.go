@@ -218,7 +218,8 @@ func (m *ShardMapUpdate) Parts(shards int) []*ShardMapUpdate {
 			}
 			n := min(room, len(left))
 			last := parts[len(parts)-1]
-			last.Types = append(last.Types, TypeDelta{Type: t.Type, NumShards: t.NumShards, Shards: left[:n:n]})
+			t.Shards = left[:n:n]
+			last.Types = append(last.Types, t)
 			left, room = left[n:], room-n
 			if len(left) == 0 {
 				break
@@ -245,6 +246,10 @@ type TypeDelta struct {
 	Type      sharding.TypeName `cbor:"0,keyasint"`
 	NumShards uint32            `cbor:"1,keyasint"`
 	Shards    []ShardRecord     `cbor:"2,keyasint,omitempty"`
+	// Initial is the number of shards that the type was created with, if it has been doubled since.
+	Initial uint32 `cbor:"3,keyasint,omitempty"`
+	// Doubling says that each shard in the upper half is an alias, unless its record shows the switch.
+	Doubling bool `cbor:"4,keyasint,omitempty"`
 }
 
 // ShardState is what a shard is doing, as GET /cluster/shards shows it.
@@ -293,6 +298,8 @@ type ShardRecord struct {
 	Copies *Copies `cbor:"8,keyasint,omitempty"`
 	// Awaits is the store of the last owner, while the shard is Waiting.
 	Awaits sharding.Incarnation `cbor:"9,keyasint,omitzero"`
+	// Split is the state of the split that creates this shard.
+	Split SplitState `cbor:"10,keyasint,omitempty"`
 }
 
 // Shown is the state that people see. A shard whose state is being copied is still served, and is moving all the same.

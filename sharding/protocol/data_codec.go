@@ -28,6 +28,7 @@ const (
 //	Reply        flags, uv ask, status, [name type, uv shard, member owner, uv epoch], payload to the end
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
 //	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
+//	SenderSplit  name type, uv child, uv seq
 const (
 	flagMode     = 0x03 // bits 0–1 of a Deliver: the mode
 	flagAsk      = 0x04
@@ -89,6 +90,12 @@ func appendData(dst []byte, m Message) ([]byte, error) {
 		return appendDeliver(dst, m)
 	case *Reply:
 		return appendReply(dst, m)
+	case *SenderSplit:
+		dst, err := appendName(dst, string(m.Type), "type", MaxName)
+		if err != nil {
+			return nil, err
+		}
+		return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(m.Child)), m.Seq), nil
 	case *SenderMoved:
 		dst, err := appendName(dst, string(m.Type), "type", MaxName)
 		if err != nil {
@@ -258,6 +265,13 @@ func decodeData(kind FrameKind, body []byte) (Message, error) {
 			return nil, err
 		}
 		return &m, nil
+	case FrameSenderSplit:
+		m := &SenderSplit{Type: sharding.TypeName(r.name(MaxName)), Child: r.shard(), Seq: r.uvarint()}
+		r.end()
+		if r.err != nil {
+			return nil, fmt.Errorf("sender-moved frame: %w", r.err)
+		}
+		return m, nil
 	case FrameSenderMoved:
 		m := &SenderMoved{
 			Type:  sharding.TypeName(r.name(MaxName)),

@@ -43,6 +43,8 @@ const (
 	KindEvictStore       Kind = 61
 	KindSetMinReplicas   Kind = 62
 	KindSetHealth        Kind = 63
+	KindReshard          Kind = 64
+	KindAdvanceSplits    Kind = 65
 )
 
 // Command identifies one request of one client, so that a retry is known.
@@ -98,6 +100,8 @@ type Entry struct {
 	EvictStore       *EvictStore       `cbor:"61,keyasint,omitempty"`
 	SetMinReplicas   *SetMinReplicas   `cbor:"62,keyasint,omitempty"`
 	SetHealth        *SetHealth        `cbor:"63,keyasint,omitempty"`
+	Reshard          *Reshard          `cbor:"64,keyasint,omitempty"`
+	AdvanceSplits    *AdvanceSplits    `cbor:"65,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -190,6 +194,8 @@ type RegionInfo struct {
 	MinReplicas uint8 `cbor:"9,keyasint,omitempty" since:"5"`
 	// Database is the ID of the external database in which the node keeps the type's state, if it uses one.
 	Database sharding.Incarnation `cbor:"10,keyasint,omitzero" since:"6"`
+	// InitialShards is set if the database shows that NumShards is the result of doubling this number.
+	InitialShards uint32 `cbor:"11,keyasint,omitempty" since:"8"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -230,6 +236,7 @@ const (
 	CauseStandby    Cause = "standby"  // a copy has taken over
 	CauseAborted    Cause = "aborted"  // its move was given up
 	CauseHealth     Cause = "health"   // its owner is unhealthy
+	CauseSplit      Cause = "split"
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their

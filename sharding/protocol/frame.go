@@ -16,6 +16,7 @@ const (
 	FrameChangeSets      FrameKind = 9
 	FrameStrays          FrameKind = 10
 	FrameHealthReport    FrameKind = 11
+	FrameAdvanceSplits   FrameKind = 12
 	FrameRegisterAck     FrameKind = 20
 	FrameLeaseAck        FrameKind = 21
 	FrameShardMapUpdate  FrameKind = 22
@@ -35,6 +36,8 @@ const (
 	FrameRouteReply  FrameKind = 69
 	FrameDepthQuery  FrameKind = 70
 	FrameDepths      FrameKind = 71
+
+	FrameSenderSplit FrameKind = 72
 )
 
 // Message is any body that travels in a frame.

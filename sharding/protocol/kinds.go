@@ -56,6 +56,8 @@ var entryKinds = [256]kind{
 	KindDropType:         {"drop_type", 7},
 	KindFinishDrop:       {"finish_drop", 7},
 	KindSetHealth:        {"set_health", 8},
+	KindReshard:          {"reshard", 8},
+	KindAdvanceSplits:    {"advance_splits", 8},
 }
 
 // String gives the kind's name.
@@ -88,6 +90,7 @@ var frameKinds = [256]kind{
 	FrameChangeSets:      {"ChangeSets", 3},
 	FrameStrays:          {"Strays", 3},
 	FrameHealthReport:    {"HealthReport", 8},
+	FrameAdvanceSplits:   {"AdvanceSplits", 8},
 	FrameRegisterAck:     {"RegisterAck", 1},
 	FrameLeaseAck:        {"LeaseAck", 1},
 	FrameShardMapUpdate:  {"ShardMapUpdate", 1},
@@ -104,6 +107,7 @@ var frameKinds = [256]kind{
 	FrameRouteReply:      {"RouteReply", 1},
 	FrameDepthQuery:      {"DepthQuery", 1},
 	FrameDepths:          {"Depths", 1},
+	FrameSenderSplit:     {"SenderSplit", 8},
 }
 
 // String gives the message's name.

@@ -46,6 +46,7 @@ func usualRecord(b []byte) (ShardRecord, bool) {
 		Target:  r.member(5),
 		Source:  r.member(6),
 		Chain:   sharding.Epoch(r.number(7, math.MaxUint64)),
+		Split:   SplitState(r.number(10, math.MaxUint8)),
 	}
 	return s, r.done()
 }

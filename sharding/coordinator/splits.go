@@ -1,0 +1,259 @@
+package coordinator
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The leader begins the splits of a doubling, a few on each node, and commits the steps that their owners request. It
+// ends a split once late messages to the parent have had time to arrive. apply_splits.go has the replicated part.
+
+const (
+	splitsPerNode = 4
+	// settleFor is the time for which a region holds messages behind those that may be on their way.
+	settleFor = 5 * time.Second
+	// splitEvery is the time between two looks at a doubling in which nothing has happened.
+	splitEvery    = 250 * time.Millisecond
+	maxSplitRetry = 30 * time.Second
+)
+
+// splitting is the leader's part in one doubling.
+type splitting struct {
+	count    uint32                        // of shards after the doubling
+	asked    map[uint32]protocol.SplitStep // by owners, and not proposed yet
+	progress map[uint32]*splitProgress     // by child, for splits that have begun in this term or before
+	proposed bool
+	next     sharding.Instant // of the next look
+	obstacle string           // why some split could not begin at the last look
+}
+
+type splitProgress struct {
+	state      protocol.SplitState
+	switchedAt sharding.Instant
+	switchedIn uint64 // a revision that shows the switch
+	failures   int
+	retryAt    sharding.Instant
+}
+
+// followDoubling adapts what the machine keeps by shard to a type that has grown. It runs on every server.
+func (m *Machine) followDoubling(t *typeState) {
+	if ages := m.ages.types[t]; ages != nil {
+		m.ages.types[t] = grown(ages, t.numShards)
+	}
+	if loads := m.loads.types[t]; loads != nil {
+		loads.shards = grown(loads.shards, t.numShards)
+	}
+	if r := m.runs[t.name]; r != nil && len(r.work) < int(t.numShards) {
+		r.work, r.moved, r.copying.standbys.sizes = grown(r.work, t.numShards), nil, nil
+	}
+}
+
+// reshardedBy returns the type that an entry may double, or "".
+func reshardedBy(e *protocol.Entry) sharding.TypeName {
+	switch {
+	case e.Reshard != nil:
+		return e.Reshard.Type
+	case e.AdvanceSplits != nil:
+		return e.AdvanceSplits.Type
+	}
+	return ""
+}
+
+// splitsOf returns the leader's part in the present doubling of a type.
+func (r *run) splitsOf(t *typeState) *splitting {
+	if sp := &r.splitting; sp.count != t.numShards {
+		sp.count, sp.asked, sp.progress = t.numShards, map[uint32]protocol.SplitStep{}, map[uint32]*splitProgress{}
+	}
+	return &r.splitting
+}
+
+func (m *Machine) splitsAsked(from sharding.Member, msg *protocol.AdvanceSplits) {
+	t := m.state.typeAt(msg.Type)
+	for _, step := range msg.Steps {
+		if t == nil || !m.state.mayAdvance(t, step) || step.To == protocol.SplitPreparing ||
+			step.To == protocol.SplitDone {
+			continue
+		}
+		of := uint32(step.Child)
+		if step.To == protocol.SplitCleaned {
+			of -= t.whole()
+		}
+		if m.state.slots[t.owner[of]].member == from {
+			step.Why = clip(step.Why)
+			m.run(t).splitsOf(t).asked[uint32(step.Child)] = step
+		}
+	}
+}
+
+// reconcileSplit follows a change of a child's record, or the start of a term.
+func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
+	sp, state := r.splitsOf(t), t.splitOf(child)
+	p := sp.progress[child]
+	if p == nil {
+		p = &splitProgress{}
+		sp.progress[child] = p
+	}
+	was := p.state
+	p.state, sp.next = state, min(sp.next, m.at.Add(pace(int(t.numShards))))
+	switch parent := child - t.whole(); {
+	case state == protocol.SplitDone:
+		delete(sp.progress, child)
+	case state >= protocol.SplitSwitched && p.switchedAt == 0:
+		p.switchedAt, p.switchedIn = m.at, m.state.revision.Index
+		if loads := m.loads.types[t]; loads != nil && was != protocol.SplitNone {
+			m.loads.set(&loads.shards[parent], shardLoad{}, t.owner[parent])
+			m.loads.set(&loads.shards[child], shardLoad{}, t.owner[child])
+		}
+	case state == protocol.SplitNone && was != protocol.SplitNone:
+		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))
+		p.failures++
+		sp.obstacle = fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", parent, t.reasons[child])
+		m.note(Note{Kind: NoteSplitAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(parent),
+			Text: sp.obstacle})
+	}
+}
+
+func (m *Machine) driveSplits(r *run, t *typeState) {
+	if !t.isDoubling() {
+		return
+	}
+	sp := r.splitsOf(t)
+	if sp.proposed {
+		return
+	}
+	body := &protocol.AdvanceSplits{Type: t.name}
+	for _, child := range sortedKeys(sp.asked) {
+		if step := sp.asked[child]; m.state.mayAdvance(t, step) {
+			body.Steps = append(body.Steps, step)
+		}
+	}
+	clear(sp.asked)
+	if m.at >= sp.next && m.hasTime() {
+		m.charge(int(t.whole()), costOfScan)
+		sp.next = m.at.Add(splitEvery)
+		body.Steps = slices.Concat(body.Steps, m.settledSplits(r, t), m.nextSplits(r, t))
+	}
+	if sp.proposed = len(body.Steps) > 0; sp.proposed {
+		e := &protocol.Entry{Kind: protocol.KindAdvanceSplits, AdvanceSplits: body}
+		m.proposeFor(r, e, func(Result) { sp.proposed = false })
+	}
+}
+
+// settledSplits returns the steps that end the splits of which every member knows. A member whose map lags for longer
+// than a lease is not waited for.
+func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitStep) {
+	applied := m.state.revision.Index
+	for _, n := range m.state.members() {
+		if p := m.peers[m.state.slots[n].member]; p != nil {
+			applied = min(applied, p.applied.Index)
+		}
+	}
+	for _, child := range slices.Sorted(maps.Keys(t.splits.active)) {
+		if r.splitting.progress[child] == nil {
+			m.reconcileSplit(r, t, child)
+		}
+		p := r.splitting.progress[child]
+		for _, i := range [...]uint32{child, child - t.whole()} {
+			if t.owner[i] == 0 && t.storeOf(i) == 0 && !t.isAlias(child) {
+				r.wish(i, protocol.CauseContact) // the remaining steps need both owners
+			}
+		}
+		since := m.at.Sub(p.switchedAt) - m.cfg.SplitSettle
+		if p.state == protocol.SplitCleaned && len(steps) < plansPerEntry &&
+			(since >= 0 && applied >= p.switchedIn || since >= m.ttl()) {
+			steps = append(steps, protocol.SplitStep{Child: sharding.ShardID(child), To: protocol.SplitDone})
+		}
+	}
+	return steps
+}
+
+// nextSplits returns the steps that begin splits, and asks for owners of the parents that have none.
+func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) {
+	s, sp := m.state, &r.splitting
+	if t.reshard.Paused {
+		return nil
+	}
+	running := map[uint32]int{}          // by slot
+	for child := range t.splits.active { // unordered: only counts
+		if t.splitOf(child) < protocol.SplitCleaned {
+			running[t.owner[child-t.whole()]]++
+		}
+	}
+	obstacle := ""
+	for parent := uint32(0); parent < t.whole() && len(steps) < plansPerEntry; parent++ {
+		child, owner := parent+t.whole(), t.owner[parent]
+		if t.splitOf(child) != protocol.SplitNone || running[owner] >= splitsPerNode {
+			continue
+		}
+		if p := sp.progress[child]; p != nil && p.failures > 0 && obstacle == "" {
+			obstacle = fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", parent, t.reasons[child])
+		}
+		if p := sp.progress[child]; p != nil && m.at < p.retryAt {
+			continue
+		}
+		if owner == 0 && t.storeOf(parent) == 0 {
+			r.wish(parent, protocol.CauseContact)
+		}
+		if why := m.splitObstacle(t, parent); why != "" {
+			if obstacle == "" {
+				obstacle = fmt.Sprintf("shard %d cannot be split yet: %s", parent, why)
+			}
+			continue
+		}
+		step := protocol.SplitStep{Child: sharding.ShardID(child), Epoch: t.epoch[parent], To: protocol.SplitPreparing}
+		if s.mayAdvance(t, step) {
+			steps = append(steps, step)
+			running[owner]++
+		}
+	}
+	sp.obstacle = obstacle
+	return steps
+}
+
+func (m *Machine) splitObstacle(t *typeState, parent uint32) string {
+	s := m.state
+	switch {
+	case t.owner[parent] == 0 && t.storeOf(parent) != 0:
+		return fmt.Sprintf("it waits for node %s, which has its state", s.stores[t.store[parent]-1].node)
+	case t.owner[parent] == 0:
+		return "it has no owner"
+	case t.busy(parent):
+		return "it is moving"
+	case t.storeOf(parent) != 0:
+		for _, store := range s.copiesOf(t, parent).Set {
+			who := s.slots[s.bringer(store, "")].member
+			if size := m.sizeOf(t, parent); size > 0 && m.splitRoom(who) < float64(size/2) {
+				return fmt.Sprintf("node %s has too little disk space", who.Node)
+			}
+		}
+	}
+	return s.obstacleAt(t, t.owner[parent])
+}
+
+// holdsPasses reports whether the strategy must wait. During a doubling it would move shards to even out counts that
+// are about to change.
+func (t *typeState) holdsPasses() bool { return t.isDoubling() && !t.reshard.Paused }
+
+// tellReshard makes the notes of an entry that may have begun or ended a doubling.
+func (m *Machine) tellReshard(t *typeState, e *protocol.Entry, r Result) {
+	note := Note{Kind: NoteReshard, Type: t.name, Count: int(t.numShards)}
+	switch {
+	case e.Reshard != nil && !t.isDoubling():
+		return
+	case e.Reshard != nil && t.reshard.Paused:
+		note.Text = fmt.Sprintf("the reshard of %s is paused", t.name)
+	case e.Reshard != nil:
+		note.Text = fmt.Sprintf("%s is being resharded to %d shards", t.name, t.reshard.Goal)
+	case !t.isDoubling() && len(r.Touched) > 0:
+		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.name, t.numShards)
+		m.run(t).passDue = protocol.CauseInterval
+	default:
+		return
+	}
+	m.note(note)
+}
