@@ -35,7 +35,7 @@ func (n *Node) openStores(ctx context.Context, s *startup) error {
 		t.Store = open[where]
 		if database, is := t.Store.(*postgres.Store); is {
 			t.Info.Database = database.ID()
-			if err := n.checkShards(ctx, t.Info.Type, t.Info.NumShards, database); err != nil {
+			if err := n.checkShards(ctx, &t.Info, database); err != nil {
 				return err
 			}
 		}

@@ -99,6 +99,7 @@ type (
 	MapChanged struct {
 		Type    sharding.TypeName
 		Shards  uint32 // that the type has
+		Initial uint32 // that it was created with, if it has been doubled
 		Records []protocol.ShardRecord
 	}
 	// MapAdvanced follows the records of a revision, and has all members of the map.

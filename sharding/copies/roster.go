@@ -27,6 +27,8 @@ type Roster struct {
 	Stores []Holder `cbor:"3,keyasint"`
 	// Dropped has the index of the latest drop of each name.
 	Dropped map[sharding.TypeName]uint64 `cbor:"4,keyasint,omitempty"`
+	// Initial has the number of shards that each doubled type was created with.
+	Initial map[sharding.TypeName]uint32 `cbor:"5,keyasint,omitempty"`
 }
 
 // Holder is a store, and the node that had it last. The node is empty if the roster's store has never met it.
@@ -47,6 +49,8 @@ type roll struct {
 	sets  map[sharding.TypeName][][]sharding.Incarnation // by shard
 	uses  map[sharding.Incarnation]int                   // in sets
 	names map[sharding.Incarnation]sharding.NodeID
+
+	initial map[sharding.TypeName]uint32 // nil until a type is doubled
 }
 
 func newRoll() roll {
@@ -66,6 +70,12 @@ func (r *roll) recall(holders []Holder) {
 
 // follow counts the stores that shards rest on. A shard that has an owner and no copies rests on that of a member.
 func (r *roll) follow(ev MapChanged) {
+	if ev.Initial > 0 {
+		if r.initial == nil {
+			r.initial = map[sharding.TypeName]uint32{}
+		}
+		r.initial[ev.Type] = ev.Initial
+	}
 	sets := r.sets[ev.Type]
 	if more := int(ev.Shards) - len(sets); more > 0 {
 		sets = append(sets, make([][]sharding.Incarnation, more)...)
@@ -101,7 +111,7 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	for name, sets := range r.sets { // unordered: into a map
 		next.Shards[name] = uint32(len(sets))
 	}
-	if len(ev.Drops) > 0 {
+	if next.Initial = maps.Clone(r.initial); len(ev.Drops) > 0 {
 		next.Dropped = map[sharding.TypeName]uint64{}
 	}
 	for _, d := range ev.Drops {

@@ -16,7 +16,8 @@ type Remains struct {
 
 // Salvage says how the state of a cluster is put together from the stores that are left.
 type Salvage struct {
-	Shards map[sharding.TypeName]uint32
+	Shards  map[sharding.TypeName]uint32
+	Initial map[sharding.TypeName]uint32 // as in Roster
 	// Best has the newest whole copy of each shard that has one.
 	Best map[Place]Choice
 	// Missing are the stores that may have more. If there is none, Best has all that was acknowledged.
@@ -58,6 +59,12 @@ func Salvaged(all []Remains) Salvage {
 	}
 	for name, r := range newest { // unordered: sorted below
 		s.Shards[name], s.Missing = r.Shards[name], append(s.Missing, r.Stores...)
+		if r.Initial[name] > 0 {
+			if s.Initial == nil {
+				s.Initial = map[sharding.TypeName]uint32{}
+			}
+			s.Initial[name] = r.Initial[name]
+		}
 	}
 	s.Missing = slices.DeleteFunc(distinct(s.Missing), func(h Holder) bool { return there[h.Store] })
 	return s

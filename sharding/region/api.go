@@ -3,6 +3,7 @@ package region
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -27,6 +28,7 @@ type Mutations struct {
 	Holds      bool // deliver a sender's direct messages at once after a move
 	Lease      bool // never suspend
 	Refusal    bool // keep asks for an unreachable owner until their deadline
+	SplitOrder bool // let direct messages to a child overtake those sent to its parent
 }
 
 // Event happens to a Session or a Region.
@@ -231,6 +233,7 @@ type (
 		Revision sharding.Revision
 		Full     bool
 		Records  []protocol.ShardRecord
+		Layout   *split.Layout // nil unless the type has been doubled
 	}
 	// Covered: the lease covers, until Until, every owned (shard, epoch) granted at or before Revision.
 	Covered struct {

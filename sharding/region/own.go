@@ -7,8 +7,8 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// mapChanged follows the map. A record older than what ShardHome or StartShard told already is ignored.
-func (r *Region) mapChanged(ev MapChanged) {
+// followRecords applies the records of a map. A record older than what ShardHome or StartShard told already is ignored.
+func (r *Region) followRecords(ev MapChanged) {
 	told := map[sharding.ShardID]bool{}
 	for _, rec := range ev.Records {
 		sh := r.shard(rec.Shard)
@@ -44,6 +44,7 @@ func (r *Region) observe(sh *shard, rec protocol.ShardRecord) {
 	}
 	sh.home = rec
 	r.notePartition(sh)
+	r.noteSplit(sh)
 	r.cameBack(rec.Owner)
 	mine := rec.Owner == r.cfg.Self
 	if !mine && !rec.Owner.IsZero() {
@@ -96,6 +97,9 @@ func (r *Region) grant(sh *shard) {
 	sh.stage, sh.epoch, sh.granted, sh.chain = granted, sh.home.Epoch, sh.home.Granted, sh.home.Chain
 	sh.briefed, sh.suspended, sh.fenced, sh.handOff, sh.ended = false, false, false, false, false
 	sh.ownedAt = r.now
+	if sh.home.Split == protocol.SplitPreparing || sh.home.Split == protocol.SplitFilling {
+		sh.born = sh.epoch
+	}
 	sh.arrived = slices.DeleteFunc(sh.arrived, func(w waiting) bool {
 		if w.d == nil || !overtaken(w.d, sh.chain) {
 			return false
@@ -124,6 +128,7 @@ func (r *Region) tryStart(sh *shard) bool {
 	}
 	sh.stage = serving
 	r.setStarted(sh, true)
+	r.noteSplit(sh)
 	gen := []protocol.ShardEpoch{{Shard: sh.home.Shard, Epoch: sh.epoch}}
 	r.emit(StartLocal{Shard: sh.home.Shard, Epoch: sh.epoch})
 	r.emit(ExtendLocal{Shards: gen, Until: r.until})

@@ -22,9 +22,12 @@ func (r *Region) arrived(at sharding.Instant, from sharding.Member, d *protocol.
 	r.begin(at, out)
 	r.heard(from)
 	sh := r.shard(d.Shard)
+	if sh == nil && d.Sender == from && r.refuseEarly(d) {
+		return r.finish()
+	}
 	if sh == nil || d.Seq == 0 || d.Mode > protocol.Start || d.Hops == 0 && d.Sender != from || d.Deadline < 0 ||
 		d.Sender == r.cfg.Self && d.Seq > sh.seq || // this node never sent it
-		sharding.CheckEntityID(d.Entity) != nil || sharding.ShardOf(d.Entity, r.cfg.NumShards) != d.Shard {
+		sharding.CheckEntityID(d.Entity) != nil || !r.mayHave(d.Shard, d.Entity) {
 		r.emit(DeadLetter{Deliver: d, Reason: DeadBadFrame}) // unanswered: its sender is as doubtful as the rest
 		return r.finish()
 	}
@@ -79,7 +82,7 @@ func (r *Region) serves(sh *shard, believed sharding.Epoch) bool {
 	if r.cfg.Off.EpochCheck {
 		return sh.stage == serving && !sh.suspended
 	}
-	return sh.stage == serving && !sh.suspended && believed <= sh.epoch
+	return sh.stage == serving && !sh.suspended && believed <= sh.epoch && !r.isAlias(sh)
 }
 
 // pump serves or forwards what has arrived, in order, as far as it can.
@@ -130,6 +133,9 @@ func (r *Region) accept(sh *shard, w waiting) {
 		r.refuse(sh, w, DeadUnknownSender)
 		return
 	}
+	if s.after > 0 {
+		r.drain(sh, s)
+	}
 	overstated := s.overstated(d, sh.epoch)
 	if overstated {
 		s.last, s.direct = d.Seq-1, true
@@ -141,6 +147,8 @@ func (r *Region) accept(sh *shard, w waiting) {
 	case w.until > 0 && r.now >= w.until && d.Mode != protocol.Tell:
 		r.refuse(sh, w, DeadDeadline)
 		r.drain(sh, s)
+	case s.after > 0:
+		r.holdBack(sh, s, w)
 	case !sh.hold || s.direct || s.next(d.Seq) || r.cfg.Off.Holds:
 		r.start(sh, s, w)
 		if sh.hold && (len(s.held) > 0 || s == sh.self) || overstated {
@@ -165,8 +173,13 @@ func (r *Region) start(sh *shard, s *sender, w waiting) {
 	if w.until > 0 && w.at < r.now {
 		w.d.Deadline = left(w.until, r.now)
 	}
+	to := r.servingShard(sh, w.d)
+	if to == nil {
+		r.refuse(sh, w, DeadOvertaken)
+		return
+	}
 	x := r.piece()
-	x.local = DeliverLocal{Shard: w.d.Shard, Epoch: sh.epoch, Deliver: w.d}
+	x.local = DeliverLocal{Shard: to.home.Shard, Epoch: to.epoch, Deliver: w.d}
 	r.emit(&x.local)
 }
 
@@ -202,6 +215,9 @@ func (r *Region) holdBack(sh *shard, s *sender, w waiting) {
 
 // drain begins what is held of a sender, as far as it is next.
 func (r *Region) drain(sh *shard, s *sender) {
+	if r.awaitsParent(sh, s) {
+		return
+	}
 	for len(s.held) > 0 {
 		w := s.held[0]
 		if w.d.Seq > s.last && sh.hold && !s.direct && !s.next(w.d.Seq) {
@@ -249,7 +265,7 @@ func (r *Region) cutHolds(sh *shard) {
 		s := sh.senders[m]
 		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor(sh)) {
 			r.stats.HoldsCut++
-			s.direct = true
+			s.direct, s.after = true, 0
 			r.drain(sh, s)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -71,6 +72,10 @@ type Region struct {
 	endedAt      sharding.Instant              // when Stopping was last sent; 0: not yet
 	stats        Stats
 
+	layout    *split.Layout
+	awaiting  []sharding.ShardID // children that may hold messages behind their parent's
+	splitsDue []sharding.ShardID // shards whose split the runtime is told of when the step ends
+
 	unreachable []sharding.Member // see PeerUnreachable
 	partitioned []sharding.Member
 }
@@ -123,7 +128,10 @@ type shard struct {
 	askedAt       sharding.Instant // GetShardHome was sent; 0: not
 	lookAt        sharding.Instant // when a tick is to look at it; 0: it is not watched
 
+	after uint64 // the last number given for the parent, until the child has been told
+
 	// as an owner
+	born    sharding.Epoch // under which it was filled here
 	stage   stage
 	epoch   sharding.Epoch
 	granted uint64
@@ -181,6 +189,7 @@ func New(cfg Config) *Region {
 		strangers: map[sharding.Member]sharding.Instant{},
 		brought:   map[sharding.Member]int{},
 	}
+	r.layout = split.NewLayout(cfg.NumShards, cfg.NumShards, nil)
 	for i := range r.shards {
 		r.shards[i].home.Shard = sharding.ShardID(i)
 	}
@@ -214,6 +223,9 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.heard(ev.From)
 		m := ev.Message
 		r.claimArrived(ev.From, m.Shard, &m, false)
+	case SenderSplitArrived:
+		r.heard(ev.From)
+		r.senderSplit(ev.From, ev.Message)
 	case PeerClosed:
 		r.peerClosed(ev.Peer)
 	case PeerDown:
@@ -240,7 +252,7 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 	case ShardStopped:
 		r.shardStopped(ev)
 	case HomeWanted:
-		if sh := r.shard(ev.Shard); sh != nil {
+		if sh := r.shard(r.layout.Serving(ev.Shard)); sh != nil {
 			sh.wanted = !sh.routable()
 			r.wantHome(sh)
 		}
@@ -269,6 +281,9 @@ func (r *Region) begin(at sharding.Instant, out []Command) {
 
 // finish ends a step with what was gathered in it.
 func (r *Region) finish() []Command {
+	if len(r.awaiting)+len(r.splitsDue) > 0 {
+		r.finishSplits()
+	}
 	enough := len(r.stops) >= shardsTogether || r.now >= r.stopsAt.Add(manyEvery)
 	if len(r.stops) > 0 && (enough || !r.ending || r.started == 0) {
 		r.tellStops()

@@ -22,7 +22,7 @@ func (r *Region) submit(at sharding.Instant, m *Submitted, out []Command) []Comm
 		r.refuseUnsent(0, m, DeadBadFrame)
 		return r.finish()
 	}
-	sh := &r.shards[sharding.ShardOf(m.Entity, r.cfg.NumShards)]
+	sh := &r.shards[r.layout.ShardOf(m.Entity)]
 	switch {
 	case sh.local:
 		x := r.piece()
@@ -173,6 +173,9 @@ func (r *Region) sendUnsent(sh *shard) {
 	if own := sh.way.dest == r.cfg.Self; !open && own && sh.home.Owner == r.cfg.Self {
 		open = true // fenced: buffered here as it would be with the owner
 	}
+	if open = open && !r.isAlias(sh); open && sh.after > 0 {
+		r.tellSplit(sh)
+	}
 	if open && len(sh.unsent) > 0 {
 		queue := sh.unsent
 		sh.unsent = nil
@@ -196,7 +199,7 @@ func (r *Region) sendUnsent(sh *shard) {
 func (r *Region) refreshLocal(sh *shard) {
 	sh.local = sh.stage == serving && !sh.suspended &&
 		len(sh.arrived) == 0 && len(sh.unsent) == 0 &&
-		sh.way.dest == r.cfg.Self && sh.way.epoch == sh.epoch
+		sh.way.dest == r.cfg.Self && sh.way.epoch == sh.epoch && !r.isAlias(sh)
 	if !sh.local {
 		return
 	}
@@ -204,7 +207,7 @@ func (r *Region) refreshLocal(sh *shard) {
 		sh.self = r.sender(sh, r.cfg.Self)
 	}
 	s := sh.self
-	sh.local = len(s.held) == 0 && s.last <= sh.seq && (!sh.hold || s.direct)
+	sh.local = len(s.held) == 0 && s.after == 0 && s.last <= sh.seq && (!sh.hold || s.direct)
 }
 
 func (r *Region) peerDown(p sharding.Member) {

@@ -31,6 +31,7 @@ type sender struct {
 	// when the hold began, former owners' part included; 0: none. What is held may expire, the hold does not begin
 	// anew
 	since sharding.Instant
+	after uint64 // its last number for the parent, while the parent may still pass one on; see split.go
 }
 
 type span struct{ from, to uint64 }

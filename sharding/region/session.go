@@ -287,6 +287,9 @@ func (s *Session) directive(ev DirectiveReceived) {
 		// its region asks for a renewal where the lease does not cover it yet: each one costs a look at every shard
 		s.pass(ev, m.Type)
 	case *protocol.ShardHome:
+		if s.revision.Index == 0 && s.active >= protocol.VersionOfSplits {
+			return // without a map, the region may have chosen the parent of a shard that has been split
+		}
 		s.pass(ev, m.Type)
 		if m.Shard.Owner == s.cfg.Self {
 			s.renewSoon()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -41,6 +42,7 @@ func (s *Session) Drops() []protocol.Drop { return s.drops }
 type typeMap struct {
 	numShards uint32
 	records   pages
+	layout    *split.Layout // nil unless the type has been doubled
 }
 
 // mapUpdated applies a delta that begins no later than what is there, or a full map that is newer; what is old is
@@ -74,6 +76,9 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			continue
 		}
 		t := s.types[d.Type]
+		if t != nil && t.numShards != d.NumShards && t.doubled(d) {
+			t.grow(d.NumShards)
+		}
 		if t == nil || t.numShards != d.NumShards {
 			if t != nil {
 				s.mine -= t.owned(s.cfg.Self)
@@ -96,6 +101,9 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			t.records.set(uint32(r.Shard), r)
 			changed[d.Type] = append(changed[d.Type], r)
 		}
+		if t.followLayout(d) && changed[d.Type] == nil {
+			changed[d.Type] = []protocol.ShardRecord{}
+		}
 	}
 	came, gone := s.mapMembers(m)
 	s.revision = m.To
@@ -106,8 +114,9 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		s.tellPartition()
 	}
 	tell := func(t sharding.TypeName) {
-		if records := changed[t]; len(records) > 0 || m.Full {
-			s.emit(ToRegion{Type: t, Event: MapChanged{Revision: m.To, Full: m.Full, Records: records}})
+		if records := changed[t]; records != nil || m.Full {
+			ev := MapChanged{Revision: m.To, Full: m.Full, Records: records, Layout: s.Layout(t)}
+			s.emit(ToRegion{Type: t, Event: ev})
 		}
 	}
 	for _, r := range s.cfg.Regions {
@@ -299,9 +308,12 @@ func (s *Session) NumShards(t sharding.TypeName) uint32 {
 	return 0
 }
 
-// Home gives the record of one shard; Epoch 0: it has no home and never had one.
+// Home gives the record of one shard, or of the parent of an alias; Epoch 0: it has no home and never had one.
 func (s *Session) Home(t sharding.TypeName, id sharding.ShardID) protocol.ShardRecord {
 	if m := s.types[t]; m != nil && uint32(id) < m.numShards {
+		if m.layout != nil {
+			id = m.layout.Serving(id)
+		}
 		return *m.records.at(uint32(id))
 	}
 	return protocol.ShardRecord{}

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -22,13 +23,21 @@ func (p *Plane) followDrops() {
 	p.drops.Store(&drops)
 	for _, d := range drops {
 		s := p.shell(d.Type)
-		if s == nil || s.numShards == p.session.NumShards(d.Type) {
+		if s == nil || s.fits(p.session) {
 			continue
 		}
 		if !slices.ContainsFunc(p.cfg.Session.Regions, func(g protocol.RegionInfo) bool { return g.Type == d.Type }) {
 			p.closeProxy(s)
 		}
 	}
+}
+
+// fits reports whether the region can follow the type that the map has under its name.
+func (s *shell) fits(session *region.Session) bool {
+	if layout := session.Layout(s.typ); layout != nil {
+		return split.Reaches(layout.Initial(), s.numShards()) && s.numShards() <= layout.Count()
+	}
+	return !s.layout.Load().Doubled() && s.numShards() == session.NumShards(s.typ)
 }
 
 func (p *Plane) closeProxy(s *shell) {

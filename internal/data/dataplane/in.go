@@ -145,6 +145,11 @@ func (a *arrival) word(frame []byte) error {
 			m.Type, m.Sender = s.typ, lasting(m.Sender, a.from)
 			s.inbox.PutWait(regionItem{event: region.SenderDoneArrived{From: a.from, Message: *m}}, 0)
 		}
+	case *protocol.SenderSplit:
+		if s := a.p.claimed(a.from, m.Type); s != nil {
+			m.Type = s.typ
+			s.inbox.PutWait(regionItem{event: region.SenderSplitArrived{From: a.from, Message: *m}}, 0)
+		}
 	default:
 		a.p.counts.BadFrames.Add(1)
 		a.p.sayBad("a control message came over the data connection: it is dropped", a.from, "kind", m.FrameKind())

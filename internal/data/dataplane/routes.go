@@ -25,11 +25,11 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 	if r := s.routes.Load(); r != nil && r.hosts == p.hosts.Load() && r.Version == p.version() {
 		return r, nil
 	}
-	r := &Routes{Shards: s.numShards, Version: p.version(), HTTP: map[sharding.NodeID]string{}}
+	r := &Routes{Shards: s.numShards(), Version: p.version(), HTTP: map[sharding.NodeID]string{}}
 	running := p.call(func() {
 		r.hosts = p.hosts.Load()
-		if p.session.NumShards(t) == s.numShards {
-			r.Records = p.session.Lend(t)
+		if s.fits(p.session) {
+			r.Shards, r.Records = p.session.NumShards(t), p.session.Routes(t)
 		}
 		for _, m := range p.session.Members() {
 			r.HTTP[m.Member.Node] = m.Info.HTTP

@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -18,15 +19,15 @@ import (
 
 // shell runs one region; runtime is nil for a proxy.
 type shell struct {
-	p         *Plane
-	typ       sharding.TypeName
-	hosts     bool
-	hostedIn  atomic.Pointer[map[sharding.TypeName]bool] // see hosted
-	routes    atomic.Pointer[Routes]
-	numShards uint32
-	region    *region.Region
-	runtime   *entity.Runtime
-	inbox     *queue.Queue[regionItem]
+	p        *Plane
+	typ      sharding.TypeName
+	hosts    bool
+	hostedIn atomic.Pointer[map[sharding.TypeName]bool] // see hosted
+	routes   atomic.Pointer[Routes]
+	layout   atomic.Pointer[split.Layout] // of the region
+	region   *region.Region
+	runtime  *entity.Runtime
+	inbox    *queue.Queue[regionItem]
 
 	_ cpu.CacheLinePad // all senders read what is above, while the one at work writes what is below
 
@@ -64,12 +65,11 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 	}
 	share := p.room.Share()
 	s := &shell{
-		p:         p,
-		typ:       t.Info.Type,
-		hosts:     t.Info.Hosts,
-		numShards: t.Info.NumShards,
-		met:       map[sharding.Member]bool{},
-		inbox:     queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
+		p:     p,
+		typ:   t.Info.Type,
+		hosts: t.Info.Hosts,
+		met:   map[sharding.Member]bool{},
+		inbox: queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
 	}
 	s.region = region.New(region.Config{
 		Self:      p.cfg.Session.Self,
@@ -79,6 +79,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		Budget:    share,
 		Off:       p.cfg.Session.Off,
 	})
+	s.layout.Store(s.region.Layout())
 	if t.Info.Hosts {
 		s.runtime = entity.New(entity.Config{
 			Type:     t.Info.Type,
@@ -100,6 +101,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Version:  p.version,
 			Commits:  &s.latencies.Commits,
 			Tracer:   p.cfg.Tracer,
+			Advance:  s.advanceSplit,
 		})
 	}
 	for _, ev := range first {
@@ -112,7 +114,13 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 	return s
 }
 
-func (s *shell) shardOf(id string) sharding.ShardID { return sharding.ShardOf(id, s.numShards) }
+func (s *shell) shardOf(id string) sharding.ShardID { return s.layout.Load().ShardOf(id) }
+
+func (s *shell) numShards() uint32 { return s.layout.Load().Count() }
+
+func (s *shell) advanceSplit(step protocol.SplitStep) {
+	s.p.ToLeader(&protocol.AdvanceSplits{Type: s.typ, Steps: []protocol.SplitStep{step}}, protocol.VersionOfSplits)
+}
 
 // own is the region's goroutine. It handles what came while somebody was at work, and all that is no message.
 func (s *shell) own() {
@@ -264,6 +272,13 @@ func (s *shell) run(c region.Command) {
 		s.runtime.Stop(c.Shard, c.Epoch)
 	case region.KillLocal:
 		s.runtime.Kill(c.Shard, c.Epoch)
+	case region.LayoutLocal:
+		if s.layout.Store(c.Layout); s.runtime != nil {
+			s.runtime.SetLayout(c.Layout)
+		}
+		s.p.watches.wake()
+	case region.SplitLocal:
+		s.runtime.Split(c.Child, c.Epoch, c.State)
 	case region.ReplyLocal:
 		s.p.asks.End(c.Reply.Ask, c.Reply)
 	case region.Reach:
@@ -361,7 +376,9 @@ func (p *Plane) proxy(t sharding.TypeName) (*shell, error) {
 		for r := range p.session.Map(t) {
 			records = append(records, r)
 		}
-		first = append(first, region.MapChanged{Revision: p.session.Revision(), Full: true, Records: records})
+		first = append(first, region.MapChanged{
+			Revision: p.session.Revision(), Full: true, Records: records, Layout: p.session.Layout(t),
+		})
 		// On this goroutine no change of the map slips between the copy and the region's first event.
 		s = p.addRegion(Type{Info: protocol.RegionInfo{Type: t, NumShards: shards}}, first...)
 	})

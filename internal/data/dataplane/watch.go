@@ -97,7 +97,7 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	var members []protocol.MemberRecord
 	p.call(func() {
 		c.Revision, c.NumShards = p.session.Revision(), p.session.NumShards(t)
-		records, members = p.session.Lend(t), p.session.Members()
+		records, members = p.session.Routes(t), p.session.Members()
 	})
 	shards := map[sharding.Member]int{}
 	for _, page := range records {
@@ -135,7 +135,7 @@ func (p *Plane) Want(t sharding.TypeName, shard sharding.ShardID) error {
 	if err != nil {
 		return err
 	}
-	if err := sharding.CheckShard(t, shard, s.numShards); err != nil {
+	if err := sharding.CheckShard(t, shard, s.numShards()); err != nil {
 		return err
 	}
 	if !s.inbox.Put(regionItem{event: region.HomeWanted{Shard: shard}}) {
@@ -151,7 +151,7 @@ func (p *Plane) NumShards(t sharding.TypeName) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	return s.numShards, nil
+	return s.numShards(), nil
 }
 
 // Home gives the present record of a shard; Epoch 0: it never had a home.

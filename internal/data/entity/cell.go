@@ -203,6 +203,14 @@ func (c *cell) run() (all int) {
 			c.park(now)
 			return all
 		}
+		if level := c.frozen(); level != thawed {
+			if level == stopped {
+				c.shutDown()
+			}
+			c.retire = false
+			c.park(now)
+			return all
+		}
 		if admission != nil && slot == nil {
 			var admitted bool
 			if slot, admitted = admission.admit(c); !admitted {
@@ -301,7 +309,7 @@ func (c *cell) park(now sharding.Instant) {
 	c.mu.Unlock()
 	s := c.shard
 	s.mu.Lock()
-	back := int64(now) < s.until()
+	back := int64(now) < s.until() && c.frozenLocked() == thawed
 	if !back {
 		s.parked = append(s.parked, c)
 	}
@@ -311,18 +319,28 @@ func (c *cell) park(now sharding.Instant) {
 	}
 }
 
+// shutDown stops the entity, if it is in memory. Only the worker calls it.
+func (c *cell) shutDown() {
+	if c.behavior == nil {
+		return
+	}
+	c.stops()
+	k, durable := c.behavior.(*keeping)
+	departs := durable && c.frozen() == stopped
+	if durable && c.shard.rt.cfg.Service != nil && (departs || c.shard.leaves()) {
+		c.guard(func() { k.handOver(&call{cell: c, mode: wake, sender: &nobody}) })
+	}
+	c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
+	if c.lose(); departs {
+		k.depart()
+	}
+}
+
 // finish ends an entity with an empty mailbox: Stop, then out of the shard. It returns false if a message came
 // meanwhile.
 func (c *cell) finish() bool {
 	s := c.shard
-	if c.behavior != nil {
-		c.stops()
-		if k, ok := c.behavior.(*keeping); ok && s.rt.cfg.Service != nil && s.leaves() {
-			c.guard(func() { k.handOver(&call{cell: c, mode: wake, sender: &nobody}) })
-		}
-		c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
-		c.lose()
-	}
+	c.shutDown()
 	s.mu.Lock()
 	c.mu.Lock()
 	c.retire = false
@@ -334,6 +352,7 @@ func (c *cell) finish() bool {
 	}
 	c.state = dead
 	delete(s.cells, c.id)
+	delete(s.departing, c)
 	s.rt.cfg.Cache.remove(c)
 	s.rt.live.Add(-1)
 	if len(s.cells) == 0 {

@@ -26,14 +26,6 @@ func dueKey(at int64, id string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(id)), uint64(at)), id...)
 }
 
-// OwnerOf returns the entity whose shard has a row: the row's own, or the one that a row of the index wakes.
-func OwnerOf(r journal.Row) (id string, ok bool) {
-	if r.Entity == "" && len(r.Key) > 8 {
-		return string(r.Key[8:]), true
-	}
-	return r.Entity, r.Entity != ""
-}
-
 // indexed are the times of an entity in the index; 0: it has no such row.
 type indexed struct{ due, expires int64 }
 
@@ -156,7 +148,11 @@ func (f *shardStorage) wakeSome(log journal.Log, from []byte) (next []byte, paus
 	if f.shard.leaves() {
 		return nil, 0 // the next owner looks for itself
 	}
-	rows, err := log.Rows(f.shard.ctx, f.latest(), "", from, wakeTogether+1)
+	var rows []journal.Row
+	err := f.live(f.shard.ctx, log) // which may change the rows
+	if err == nil {
+		rows, err = log.Rows(f.shard.ctx, f.latest(), "", from, wakeTogether+1)
+	}
 	if err == nil {
 		if from == nil {
 			f.seal.learn(rows)

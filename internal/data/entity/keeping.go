@@ -105,7 +105,7 @@ func (s *shard) wake(id string, at int64) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.killed.Load() || s.stopping || !s.cell(id).poke(at) {
+	if s.killed.Load() || s.stopping || !s.serves(id) || !s.cell(id).poke(at) {
 		s.rt.left(1, len(id)) // the index still says when it is due
 	}
 }

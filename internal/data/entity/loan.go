@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,19 +22,32 @@ type Loan struct {
 
 	storage *shardStorage
 	log     journal.Log
+	shard   sharding.ShardID
+	layout  *split.Layout // nil unless the type has been doubled
+	alias   bool          // the log is that of the parent
 }
 
 // Lend gives the log of a shard that this node holds a lease for. The shard does not rest before Return, but it may
 // leave the node.
 func (r *Runtime) Lend(ctx context.Context, id sharding.ShardID) (*Loan, error) {
-	s := r.shards.get(id)
+	layout, from := r.splits.layout.Load(), id
+	if layout != nil {
+		from = layout.Serving(id)
+	}
+	s := r.shards.get(from)
 	if s == nil || s.storage == nil || s.leaves() || int64(r.cfg.Now()) >= s.until() {
 		return nil, ErrNotHere
 	}
-	l := &Loan{storage: s.storage}
+	if from != id && !s.lendAlias(id) {
+		return r.lendLater(ctx, id)
+	}
+	l := &Loan{storage: s.storage, shard: id, layout: layout, alias: from != id}
 	s.storage.need(1)
 	var err error
-	if l.log, err = s.storage.open(ctx); err != nil {
+	if l.log, err = s.storage.open(ctx); err == nil {
+		err = s.storage.live(ctx, l.log)
+	}
+	if err != nil {
 		l.Return()
 		return nil, err
 	}
@@ -48,7 +62,45 @@ func (f *shardStorage) need(more int) {
 }
 
 // Return ends the loan.
-func (l *Loan) Return() { l.storage.need(-1) }
+func (l *Loan) Return() {
+	if l.storage.need(-1); l.alias {
+		s := l.storage.shard
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.aliasLoans--
+	}
+}
+
+// lendAlias keeps a child from switching until the loan is returned. It returns false if it is too late for that.
+func (s *shard) lendAlias(child sharding.ShardID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a := s.attempt.Load(); a != nil && a.freeze.Load() != thawed || !s.rt.splits.layout.Load().IsAlias(child) {
+		return false
+	}
+	s.aliasLoans++
+	return true
+}
+
+func (r *Runtime) lendLater(ctx context.Context, id sharding.ShardID) (*Loan, error) {
+	if err := sleep(ctx, splitTick/10); err != nil {
+		return nil, err
+	}
+	return r.Lend(ctx, id)
+}
+
+// Rows says where a snapshot has the shard's rows, and which of the rows there are its own. An alias has those of its
+// parent that will depart, and a parent none of them.
+func (l *Loan) Rows() (from journal.Place, has func(journal.Row) bool) {
+	layout, shard := l.layout, l.shard
+	return l.storage.shard.place(), func(r journal.Row) bool {
+		if layout == nil {
+			return true
+		}
+		id, ok := split.EntityOf(r)
+		return ok && sharding.ShardOf(id, layout.Count()) == shard
+	}
+}
 
 // Epoch is that of this node's ownership.
 func (l *Loan) Epoch() sharding.Epoch { return l.storage.shard.epoch }

@@ -60,6 +60,15 @@ func (r *Runtime) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad) {
 	}
 }
 
+// forget drops the averages of a shard that has been split.
+func (m *meter) forget(id sharding.ShardID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if a := m.averages[id]; a != nil {
+		*a = average{epoch: a.epoch, started: true}
+	}
+}
+
 // Report is the load of a runtime.
 type Report struct {
 	Entities int

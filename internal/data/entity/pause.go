@@ -45,6 +45,9 @@ func (p *pause) begin(until <-chan struct{}) error {
 		case <-*earlier:
 			p.until.CompareAndSwap(earlier, nil)
 		default:
+			if *earlier == until { // for an alias and for its parent
+				return nil
+			}
 		}
 	}
 	if !p.until.CompareAndSwap(nil, &until) {

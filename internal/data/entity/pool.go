@@ -35,6 +35,7 @@ type Pool struct {
 	closed  bool
 	wg      sync.WaitGroup
 	loads   []protocol.TypeLoad // see TakeSaturation
+	bulk    chan struct{}       // see beginBulk
 }
 
 // worker is one goroutine of a Pool. The pool's lock guards it.
@@ -52,6 +53,7 @@ const (
 // NewPool starts an empty pool.
 func NewPool() *Pool {
 	p := &Pool{base: runtime.GOMAXPROCS(0), max: maxWorkers, all: map[*worker]struct{}{}}
+	p.bulk = make(chan struct{}, 1)
 	p.work.L, p.watch.L = &p.mu, &p.mu
 	p.wg.Add(1)
 	go p.monitor()

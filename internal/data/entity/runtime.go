@@ -70,6 +70,8 @@ type Config struct {
 	Commits *latency.Histogram
 	// Tracer records the spans of messages that have a trace. Default: none.
 	Tracer *tracing.Tracer
+	// Advance sends a step of a split to the leader. The runtime repeats it while it matters.
+	Advance func(protocol.SplitStep)
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.
@@ -106,6 +108,7 @@ type Runtime struct {
 	admission *admission // nil unless the type is a service
 	stuck     stuck
 	loads     loads
+	splits    splits
 	warned    logging.Limiter // of what entities do by themselves and fail with
 	recalls   sync.Mutex      // held by the one who remembers entities
 	began     time.Time
@@ -153,22 +156,25 @@ type shard struct {
 	since   atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
 	ctx     context.Context
 	cancel  context.CancelFunc
-	storage *shardStorage // nil: the entities keep no state
+	storage *shardStorage           // nil: the entities keep no state
+	attempt atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
 	// calls is the context of calls to the type's service, if it has one.
 	calls    context.Context
 	endCalls context.CancelFunc
 
-	mu       sync.Mutex
-	cells    map[string]*cell
-	parked   []*cell // wait for the lease
-	stopping bool
-	lives    bool             // is among Runtime.lived
-	empty    sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
-	spot     *list.Element    // there
-	bags     uint32           // counts them, for stampArrival
-	measured uint64           // count at the last Measure
-	count    atomic.Uint64    // messages begun
-	work     atomic.Int64     // estimated time.Duration of handlers since the last Measure
+	mu         sync.Mutex
+	cells      map[string]*cell
+	parked     []*cell // wait for the lease
+	stopping   bool
+	departing  map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
+	aliasLoans int              // of its child; no freeze begins during one
+	lives      bool             // is among Runtime.lived
+	empty      sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
+	spot       *list.Element    // there
+	bags       uint32           // counts them, for stampArrival
+	measured   uint64           // count at the last Measure
+	count      atomic.Uint64    // messages begun
+	work       atomic.Int64     // estimated time.Duration of handlers since the last Measure
 }
 
 // Start makes a shard ready; its entities begin nothing before Extend.
@@ -257,6 +263,7 @@ func (s *shard) cell(entity string) *cell {
 			s.cells = make(map[string]*cell)
 		}
 		s.cells[id] = c
+		s.noteDeparting(c)
 		s.rt.live.Add(1)
 		if !s.lives {
 			s.lives = true
@@ -377,7 +384,7 @@ func (s *shard) kill() {
 		unbegun = append(unbegun, s.cells[id].abandon()...)
 	}
 	s.rt.live.Add(-int64(len(s.cells)))
-	s.cells, s.parked = nil, nil
+	s.cells, s.parked, s.departing = nil, nil, nil
 	s.mu.Unlock()
 	s.rt.quiet.drop(s)
 	if s.storage != nil {

@@ -49,6 +49,9 @@ func (s *seal) learn(first []journal.Row) {
 
 // served gives nil if the shard has no seal. It reads only if the first look through the index has not told.
 func (f *shardStorage) served(ctx context.Context, log journal.Log) error {
+	if err := f.live(ctx, log); err != nil {
+		return err
+	}
 	if f.seal.state.Load() == sealUnread {
 		first, err := log.Rows(ctx, 0, "", nil, 1)
 		if err != nil && !errors.Is(err, journal.ErrDamaged) { // a damaged index does not end all entities

@@ -26,6 +26,10 @@ type shardStorage struct {
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
 	timing     atomic.Bool                   // a record is being timed; see timeCommit
 
+	marking sync.Mutex // held while a child becomes live; see child.go
+	isLive  atomic.Bool
+	filled  atomic.Bool // this generation has committed all rows of its split
+
 	opening sync.Mutex // one opens or closes it, the others wait
 	lost    bool       // the store went back while the log was closed, so the shard restarts
 
@@ -137,6 +141,9 @@ func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Posi
 	f.mu.Lock()
 	f.gate.Append(at)
 	f.mu.Unlock()
+	if a := f.shard.attempt.Load(); a != nil {
+		a.mirror(f.shard, rows)
+	}
 	f.timeCommit(at)
 	return at, nil
 }

@@ -59,6 +59,12 @@ func (t *stuck) drop(s *shard) {
 	delete(t.byShard, s)
 }
 
+func (t *stuck) dropDeparted(s *shard) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.byShard[s], func(id string, _ int) bool { return !s.serves(id) })
+}
+
 // StuckWork counts the alarms, Sends, effects and answers that keep failing, and the entities that have them.
 func (r *Runtime) StuckWork() (work, entities int) {
 	r.stuck.mu.Lock()

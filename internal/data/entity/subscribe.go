@@ -43,6 +43,9 @@ func (r *Runtime) Subscribe(id sharding.ShardID, entity string, notify func(ende
 	all, sub := s.storage.subscribed.Load(), &subscription{notify}
 	all.mu.Lock()
 	defer all.mu.Unlock()
+	if !s.serves(entity) {
+		return nil, ErrNotHere
+	}
 	if all.byEntity[entity] == nil {
 		all.byEntity[entity] = map[*subscription]struct{}{}
 	}
@@ -73,6 +76,23 @@ func (f *shardStorage) changed(entity string) {
 	defer all.mu.Unlock()
 	for sub := range all.byEntity[entity] { // unordered: each is told
 		sub.notify(false)
+	}
+}
+
+// endDepartedSubscriptions follows a split.
+func (f *shardStorage) endDepartedSubscriptions() {
+	all := f.subscribed.Load()
+	if all == nil {
+		return
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for id, subs := range all.byEntity { // unordered: each is told
+		if !f.shard.serves(id) {
+			for sub := range subs {
+				sub.notify(true)
+			}
+		}
 	}
 }
 

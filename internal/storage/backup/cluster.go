@@ -66,10 +66,11 @@ func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 			continue
 		}
 		shards, _ := s.NumShards(name)
-		blank := make([]byte, shards)
+		blank, layout := make([]byte, shards), s.Layout(name)
 		for i := range blank {
 			// A database may have rows of a shard that this cluster has never placed.
-			if r, _ := s.Shard(name, sharding.ShardID(i)); r.Epoch == 0 && where == protocol.PersistEmbedded {
+			r, _ := s.Shard(name, layout.Serving(sharding.ShardID(i)))
+			if r.Epoch == 0 && where == protocol.PersistEmbedded {
 				blank[i] = 1
 			}
 		}

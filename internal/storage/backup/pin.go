@@ -20,6 +20,8 @@ type share struct {
 // pinned is a shard in a cut.
 type pinned struct {
 	place    journal.Place
+	from     journal.Place // see Loan.Rows
+	has      func(journal.Row) bool
 	loan     *entity.Loan // nil once it is returned
 	epoch    sharding.Epoch
 	at       journal.Position
@@ -67,6 +69,7 @@ func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) err
 				return fmt.Errorf("%s: %w", p, err)
 			}
 			s.shards[i] = pinned{place: p, loan: loan, epoch: loan.Epoch()}
+			s.shards[i].from, s.shards[i].has = loan.Rows()
 			return nil
 		})
 	}
@@ -131,9 +134,12 @@ func (s *share) each(do func(*pinned) error) error {
 
 func (p *pinned) read(ctx context.Context, give func(Page) error) error {
 	return paginate(p.place, p.epoch, give, func(each func(journal.Row) error) error {
-		return p.snapshot.Scan(ctx, p.place, p.at, func(r journal.Row) error {
+		return p.snapshot.Scan(ctx, p.from, p.at, func(r journal.Row) error {
 			if entity.IsSeal(r) {
 				return fmt.Errorf("%s: %w", p.place, entity.ErrSealed)
+			}
+			if !p.has(r) {
+				return nil
 			}
 			return each(r)
 		})

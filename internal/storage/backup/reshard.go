@@ -3,7 +3,7 @@ package backup
 import (
 	"fmt"
 
-	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -30,7 +30,7 @@ type batch struct {
 // add takes a page for a type that has the given number of shards in the cluster.
 func (r *resharder) add(page Page, shards uint32) error {
 	for _, row := range page.Rows {
-		id, ok := entity.OwnerOf(journal.Row{Entity: string(row.Entity), Key: row.Key})
+		id, ok := split.EntityOf(journal.Row{Entity: string(row.Entity), Key: row.Key})
 		if !ok {
 			return fmt.Errorf("%s has a row that belongs to no entity", page.place())
 		}

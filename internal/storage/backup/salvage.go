@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding"
@@ -99,7 +100,44 @@ func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
 	return w.End()
 }
 
+// scan reads a shard. The rows of a child without a live marker are in its nearest ancestor that has one.
 func (s *Salvage) scan(ctx context.Context, p journal.Place, each func(journal.Row) error) error {
+	initial, from := s.Initial[p.Type], p
+	if initial == 0 {
+		return s.scanCopy(ctx, p, each)
+	}
+	for uint32(from.Shard) >= initial {
+		live, err := s.isLive(ctx, from)
+		if err != nil {
+			return err
+		}
+		if live {
+			break
+		}
+		from.Shard = split.ChildOf(initial, from.Shard).Parent()
+	}
+	return s.scanCopy(ctx, from, func(r journal.Row) error {
+		if id, ok := split.EntityOf(r); !ok || sharding.ShardOf(id, s.Shards[p.Type]) != p.Shard {
+			return nil
+		}
+		return each(r)
+	})
+}
+
+func (s *Salvage) isLive(ctx context.Context, p journal.Place) (live bool, _ error) {
+	err := s.scanCopy(ctx, p, func(r journal.Row) error {
+		if live = split.FindMarker(r).Live; split.IsMarker(r) {
+			return io.EOF
+		}
+		return nil
+	})
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return live, err
+}
+
+func (s *Salvage) scanCopy(ctx context.Context, p journal.Place, each func(journal.Row) error) error {
 	best, has := s.Best[p]
 	if !has {
 		return nil

@@ -66,7 +66,8 @@ type Store interface {
 	// position; or with an error, once: what lies behind the last position that it named is ErrLost or ErrFenced, and
 	// the log takes no more. It must not block, and not call the log's Append or the store's Close.
 	Open(ctx context.Context, p Place, e sharding.Epoch, durable func(Position, error)) (Log, error)
-	// Stirring gives those of the shards that have rows of their own, in order. Nothing is opened for that.
+	// Stirring gives those of the shards that have rows of their own, not counting those aside, in order. Nothing is
+	// opened for that.
 	Stirring(ctx context.Context, t sharding.TypeName, shards []sharding.ShardID) ([]sharding.ShardID, error)
 	// List gives the entities that have rows, ordered by shard and by the bytes of the id. Nothing is opened for that.
 	// Its cost depends on the limit and the number of shards, not on the number of rows. See also Applying.

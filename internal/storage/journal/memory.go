@@ -89,7 +89,7 @@ func (m *Memory) Stirring(_ context.Context, t sharding.TypeName, shards []shard
 			continue
 		}
 		s.mu.Lock()
-		if first, there := s.rows.Min(); there && first.Entity == "" {
+		if first, there := s.rows.Min(); there && first.Entity == "" && !IsAside(first.Key) {
 			out = append(out, id)
 		}
 		s.mu.Unlock()

@@ -19,3 +19,12 @@ type Snapshot interface {
 	// Close releases the view. The store's Close may wait for it.
 	Close()
 }
+
+// Shared is a Store that all nodes use, so each can read the shards of the others.
+type Shared interface {
+	Snapshotter
+	// AllowSplits keeps releases that do not know of splits from using the store.
+	AllowSplits(ctx context.Context) error
+	// OwnRow returns the committed value of a row of the shard itself, or nil.
+	OwnRow(ctx context.Context, p Place, key []byte) ([]byte, error)
+}

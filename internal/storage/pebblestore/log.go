@@ -73,7 +73,8 @@ func (s *Store) Stirring(_ context.Context, t sharding.TypeName, shards []shardi
 	}
 	for _, at.shard = range shards {
 		own := at.entity("")
-		if db.intact(prefixSpan(own)) != nil || it.SeekGE(own) && bytes.HasPrefix(it.Key(), own) {
+		if db.intact(prefixSpan(own)) != nil || it.SeekGE(own) && bytes.HasPrefix(it.Key(), own) &&
+			!journal.IsAside(it.Key()[len(own):]) {
 			out = append(out, at.shard)
 		} else if it.Error() != nil {
 			out = append(out, at.shard)

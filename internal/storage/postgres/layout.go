@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,7 +22,12 @@ const sampleSize = 128
 //
 // It has the first entities and the last one. A wrong number that divides the right one misplaces the last entity, if
 // it misplaces any. Any other wrong number misplaces each entity with a probability of at least 1/2.
-type Layout struct{ sample []journal.Listed }
+//
+// A type that has been resharded has markers instead. Any number that doubling reaches from its first one fits.
+type Layout struct {
+	sample []journal.Listed
+	Split  *split.Layout // nil unless the type has been resharded
+}
 
 // Layout reads the layout of a type. It needs no claim on the database.
 func (s *Store) Layout(ctx context.Context, t sharding.TypeName) (Layout, error) {
@@ -32,9 +38,12 @@ func (s *Store) Layout(ctx context.Context, t sharding.TypeName) (Layout, error)
 }
 
 func readLayout(ctx context.Context, q querier, t sharding.TypeName) (Layout, error) {
+	if doubled, err := readSplits(ctx, q, t); err != nil || doubled != nil {
+		return Layout{Split: doubled}, err
+	}
 	sample, err := list(ctx, q, journal.Listing{Type: t, Last: sharding.MaxShards - 1, Limit: sampleSize})
 	if err != nil || len(sample) < sampleSize {
-		return Layout{sample}, err
+		return Layout{sample: sample}, err
 	}
 	var shard int64
 	var id []byte
@@ -46,11 +55,14 @@ func readLayout(ctx context.Context, q querier, t sharding.TypeName) (Layout, er
 	if errors.Is(err, pgx.ErrNoRows) { // they were deleted meanwhile
 		return Layout{}, nil
 	}
-	return Layout{append(sample, journal.Listed{Shard: sharding.ShardID(shard), ID: string(id)})}, err
+	return Layout{sample: append(sample, journal.Listed{Shard: sharding.ShardID(shard), ID: string(id)})}, err
 }
 
 // Fits reports whether a type with that many shards finds its entities.
 func (l Layout) Fits(shards uint32) bool {
+	if l.Split != nil {
+		return split.Reaches(l.Split.Initial(), shards)
+	}
 	return !slices.ContainsFunc(l.sample, func(e journal.Listed) bool {
 		return sharding.ShardOf(e.ID, shards) != e.Shard
 	})
@@ -60,6 +72,9 @@ func (l Layout) Fits(shards uint32) bool {
 // There is none if the type has no entities, or if an earlier release let it run with a wrong number.
 func (l Layout) Counts() []uint32 {
 	const most = 4
+	if l.Split != nil {
+		return []uint32{l.Split.Count()}
+	}
 	counts := []uint32{}
 	for n := uint32(1); n <= sharding.MaxShards && len(counts) < most && len(l.sample) > 0; n++ {
 		if l.Fits(n) {
@@ -84,8 +99,8 @@ var ErrMixedLayout = errors.New("its rows were written with different numbers of
 	"be found or exist twice")
 
 // ShardsHint is the next step after an error of Check other than ErrMixedLayout.
-const ShardsHint = "set shards to the number that the rows were written with; to change it afterwards, take a " +
-	"backup and restore it into a new cluster with an empty database"
+const ShardsHint = "set shards to the number that the rows were written with; to change it afterwards, run " +
+	"drover cluster reshard"
 
 // Check returns an error unless a type with that many shards finds its entities.
 func (l Layout) Check(shards uint32) error {

@@ -218,7 +218,7 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 	}
 	found, err := collect(ctx, s.pool, pgx.RowTo[int64], `
 		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2::bigint[]) AND entity = ''
-		ORDER BY shard`, string(t), numbers)
+		AND key < $3 ORDER BY shard`, string(t), numbers, []byte{sharding.Aside})
 	if err != nil {
 		return nil, plain(err)
 	}

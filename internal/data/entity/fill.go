@@ -1,0 +1,240 @@
+package entity
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	splitTick = 250 * time.Millisecond
+	// scanRows bounds the rows that a scan passes on together.
+	scanRows = 2048
+)
+
+// attempt runs a split.Attempt. Commands that wait run on goroutines of their own. The others take effect within the
+// step, so that they keep their order.
+//
+// Lock order: attempt.mu, then shard.mu.
+type attempt struct {
+	rt           *Runtime
+	child        split.Child
+	epoch        sharding.Epoch // of the child
+	parent, heir *shard         // the generations that it began with; heir is the child's
+	ctx          context.Context
+	cancel       context.CancelFunc // once nothing is left to copy or to wait for
+	decided      chan struct{}
+	continueScan chan struct{}
+	lastWrite    atomic.Int64 // how long it took
+	mirroring    atomic.Bool
+	freeze       atomic.Uint32 // a freezeLevel; see freeze.go
+	frozenAt     sharding.Instant
+	stoppedIDs   []string // the entities that Stop has taken out of memory; parent.mu guards it
+
+	mu      sync.Mutex
+	machine *split.Attempt
+}
+
+func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
+	r.changing.Lock()
+	defer r.changing.Unlock()
+	parent, heir := r.shards.get(c.Parent()), r.find(c.ID, epoch)
+	if parent == nil || heir == nil {
+		return
+	}
+	a := &attempt{
+		rt: r, child: c, epoch: epoch, parent: parent, heir: heir,
+		decided: make(chan struct{}), continueScan: make(chan struct{}, 1),
+		machine: split.NewAttempt(split.Config{Child: c, Epoch: epoch, Initial: r.splits.layout.Load().Initial()}),
+	}
+	a.ctx, a.cancel = context.WithCancel(parent.ctx)
+	if r.splits.attempts == nil {
+		r.splits.attempts = map[sharding.ShardID]*attempt{}
+	}
+	r.splits.attempts[c.ID] = a
+	parent.attempt.Store(a)
+	heir.attempt.Store(a)
+	go a.run()
+}
+
+// run waits for its turn, and then tells the machine the time until the attempt is decided or the parent has left.
+func (a *attempt) run() {
+	endBulk, err := a.rt.cfg.Pool.beginBulk(a.ctx)
+	if err != nil {
+		endBulk = func() {}
+	}
+	defer endBulk()
+	a.parent.findDeparting(a)
+	for a.rt.find(a.parent.id, a.parent.epoch) != nil {
+		a.step(split.Ticked{})
+		select {
+		case <-a.decided:
+			return
+		case <-time.After(splitTick / 5):
+		}
+		if a.freeze.Load() != thawed || a.ctx.Err() != nil {
+			endBulk()
+		}
+	}
+}
+
+func (a *attempt) step(ev split.Event) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, c := range a.machine.Step(a.rt.cfg.Now(), ev) {
+		a.do(c)
+	}
+	if _, ok := ev.(split.Decided); ok {
+		a.cancel()
+		close(a.decided)
+		a.detach()
+	}
+}
+
+func (a *attempt) do(c split.Command) {
+	switch c := c.(type) {
+	case split.Wipe:
+		a.spawn(split.Wiped{}, func() error { return a.wipe(c.Marker) })
+	case split.Scan:
+		a.spawn(split.Scanned{Last: true}, a.scan)
+	case split.ContinueScan:
+		a.continueScan <- struct{}{}
+	case split.Write:
+		a.spawn(split.Written{}, func() error { return a.write(c.Rows) })
+	case split.Pause:
+		go func() { a.step(split.Paused{OK: a.pause(c.Patience)}) }()
+	case split.Stop:
+		a.freeze.Store(stopped)
+		a.spawn(split.Stopped{}, a.stop)
+	case split.Resume:
+		a.resume()
+	case split.Request:
+		if a.mirroring.Store(false); c.Step.To == protocol.SplitSwitched && a.heir.storage != nil {
+			a.heir.storage.filled.Store(true)
+		}
+		a.cancel()
+		a.rt.cfg.Advance(c.Step)
+	case split.Switch:
+		a.switchOver()
+	}
+}
+
+// spawn reports the end of some work.
+func (a *attempt) spawn(done split.Event, work func() error) {
+	go func() {
+		if err := work(); err != nil {
+			done = split.Failed{Why: err.Error()}
+		}
+		a.step(done)
+	}()
+}
+
+func (a *attempt) wipe(marker split.Marker) error {
+	if a.heir.storage == nil {
+		return nil
+	}
+	return a.heir.storage.withLog(a.ctx, func(l *Loan) error { return l.wipe(a.ctx, marker) })
+}
+
+func (a *attempt) write(rows []journal.Row) error {
+	began := time.Now()
+	defer func() { a.lastWrite.Store(int64(time.Since(began))) }()
+	return a.heir.storage.withLog(a.ctx, func(l *Loan) error { return l.write(a.ctx, rows...) })
+}
+
+// mirror passes on a record that a shard has appended.
+func (a *attempt) mirror(s *shard, rows []journal.Row) {
+	if s == a.parent && a.mirroring.Load() {
+		a.step(split.Appended{Rows: rows})
+	}
+}
+
+// scan leaves the store idle for as long as it keeps it busy, and meanwhile passivates departing entities.
+func (a *attempt) scan() error {
+	if a.parent.storage == nil {
+		return nil
+	}
+	// An append that misses this has advanced the position that the scan then reads.
+	a.mirroring.Store(true)
+	err := a.parent.storage.withLog(a.ctx, func(l *Loan) error {
+		return l.scanBatches(a.ctx, a.child.TakesRow, func(rows []journal.Row) error {
+			a.step(split.Scanned{Rows: rows})
+			select {
+			case <-a.continueScan:
+				return sleep(a.ctx, time.Duration(a.lastWrite.Load()))
+			case <-a.ctx.Done():
+				return a.ctx.Err()
+			}
+		})
+	})
+	if err == nil {
+		err = a.passivateIdle()
+	}
+	return err
+}
+
+// withLog keeps the log open while it is used.
+func (f *shardStorage) withLog(ctx context.Context, use func(*Loan) error) error {
+	f.need(1)
+	defer f.need(-1)
+	log, err := f.open(ctx)
+	if err != nil {
+		return err
+	}
+	return use(&Loan{storage: f, log: log})
+}
+
+// scanBatches passes on the rows that match, in batches that fit into a record.
+func (l *Loan) scanBatches(ctx context.Context, match func(journal.Row) bool, each func([]journal.Row) error) error {
+	b := batcher{each: each}
+	err := l.log.Scan(ctx, l.storage.latest(), func(r journal.Row) error {
+		if !match(r) {
+			return nil
+		}
+		return b.add(r)
+	})
+	if err != nil {
+		return err
+	}
+	return b.flush()
+}
+
+type batcher struct {
+	each  func([]journal.Row) error
+	rows  []journal.Row
+	bytes int64
+}
+
+func (b *batcher) add(r journal.Row) (err error) {
+	if len(b.rows) == scanRows || b.bytes+split.SizeOf(r) > split.MaxWrite {
+		err = b.flush()
+	}
+	if r.Value == nil {
+		r.Value = []byte{} // nil would delete the row
+	}
+	b.rows, b.bytes = append(b.rows, r), b.bytes+split.SizeOf(r)
+	return err
+}
+
+func (b *batcher) flush() error {
+	rows := b.rows
+	if b.rows, b.bytes = nil, 0; len(rows) == 0 {
+		return nil
+	}
+	return b.each(rows)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
