@@ -15,9 +15,33 @@ type binary = cbor.ByteString
 
 // Cursor is a position in the list: behind an entity or, with an empty ID, at the beginning of a shard.
 type Cursor struct {
-	_     struct{} `cbor:",toarray"`
 	Shard sharding.ShardID
 	ID    binary
+	// Count is the number of shards that the list is ordered by. 0 stands for the number that the type was created with.
+	Count uint32
+}
+
+// MarshalCBOR writes an array. It has a count only if a reshard preceded the list.
+func (c Cursor) MarshalCBOR() ([]byte, error) {
+	if c.Count == 0 {
+		return cbor.Marshal([]any{c.Shard, c.ID})
+	}
+	return cbor.Marshal([]any{c.Shard, c.ID, c.Count})
+}
+
+// UnmarshalCBOR reverses MarshalCBOR.
+func (c *Cursor) UnmarshalCBOR(b []byte) error {
+	var elements []cbor.RawMessage
+	if err := cbor.Unmarshal(b, &elements); err != nil || len(elements) < 2 || len(elements) > 3 {
+		return errors.New("a cursor is an array of two or three elements")
+	}
+	*c = Cursor{}
+	for i, field := range []any{&c.Shard, &c.ID, &c.Count}[:len(elements)] {
+		if err := cbor.Unmarshal(elements[i], field); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c Cursor) compare(d Cursor) int {

@@ -6,6 +6,9 @@
 // each further one four times as many, so that a full shard costs one round and 100 000 empty ones cost few.
 //
 // A cursor is a shard and an id. It does not depend on where shards are, and no node keeps anything between pages.
+//
+// A list keeps the order of the number of shards that it began with. A shard that has been split since is read as the
+// merge of its descendants.
 package listing
 
 import (
@@ -14,8 +17,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -26,7 +30,8 @@ import (
 const MaxLimit = 1000
 
 const (
-	maxWindow = 4096 // shards in one round
+	maxWindow   = 4096 // shards in one round
+	readsAtOnce = 64
 	// minBatch is the least number of entities that a node examines, so that a small page gets past deleted ones.
 	minBatch = 128
 	// pageTime is the time after which a page ends early, and for which a shard that is unavailable is retried.
@@ -63,20 +68,28 @@ type pager struct {
 	at      Cursor   // everything up to here has been covered
 	found   []Cursor // one more than the limit shows that there is a next page
 	skipped []sharding.ShardID
+	count   uint32           // as in Cursor
+	shards  sharding.ShardID // that the list is ordered by
 }
 
 func readPage(ctx context.Context, c cluster, q Query) (Page, error) {
-	p := &pager{cluster: c, q: q, at: q.After}
+	p := &pager{cluster: c, q: q, at: Cursor{Shard: q.After.Shard, ID: q.After.ID}}
 	began := time.Now()
 	advanced, pause := began, time.Millisecond
-	for w := (window{Type: q.Type, Size: 1}); ; w.Size = min(4*w.Size, maxWindow) {
+	w := window{Type: q.Type, Size: 1, Count: q.After.Count, Begins: q.After == Cursor{}}
+	for ; ; w.Size = min(4*w.Size, maxWindow) {
 		from, giveUp := p.at, time.Since(advanced) >= pageTime
 		w.First = from.Shard
 		where, err := c.locate(ctx, w)
 		if err != nil {
 			return Page{}, err
 		}
-		stuck, err := p.round(ctx, where, giveUp && q.Partial)
+		w.Count, w.Begins, p.count = where.Count, false, where.Count
+		stuck, err := p.round(ctx, w, where, giveUp && q.Partial)
+		if errors.Is(err, errSplit) {
+			w.Size = 1
+			continue
+		}
 		if err != nil {
 			return Page{}, err
 		}
@@ -108,9 +121,12 @@ func (p *pager) page(done bool) Page {
 		p.found = p.found[:p.q.Limit]
 		last := p.found[p.q.Limit-1]
 		out.Next = &last
-		out.Skipped = slices.DeleteFunc(p.skipped, func(s sharding.ShardID) bool { return s > last.Shard })
+		out.Skipped = slices.DeleteFunc(p.skipped, func(s sharding.ShardID) bool { return s%p.shards > last.Shard })
 	} else if done {
 		out.Next = nil
+	}
+	if out.Next != nil {
+		out.Next.Count = p.count
 	}
 	for _, c := range p.found {
 		out.IDs = append(out.IDs, string(c.ID))
@@ -118,19 +134,34 @@ func (p *pager) page(done bool) Page {
 	return out
 }
 
+var errSplit = errors.New("a shard was split while it was read")
+
 // round reads the located shards and advances p.at. Unless skip is set, it stops before the first shard that is
 // unavailable, and returns it.
-func (p *pager) round(ctx context.Context, where locations, skip bool) (stuck *failure, err error) {
-	parts, errs := make([]part, len(where.Sources)), make([]error, len(where.Sources))
-	var wg sync.WaitGroup
+func (p *pager) round(ctx context.Context, w window, where locations, skip bool) (stuck *failure, err error) {
+	parts := make([]part, len(where.Sources))
+	var reads errgroup.Group
+	reads.SetLimit(readsAtOnce)
 	for i, source := range where.Sources {
-		wg.Go(func() { parts[i], errs[i] = p.read(ctx, source, where.Shared) })
+		reads.Go(func() (err error) {
+			parts[i], err = p.read(ctx, source, where.Shared)
+			return err
+		})
 	}
-	wg.Wait()
-	if err := cmp.Or(errs...); err != nil {
+	if err := reads.Wait(); err != nil {
 		return nil, err
 	}
+	if where.Splits && len(where.Sources) > 0 {
+		now, err := p.cluster.locate(ctx, w)
+		if err != nil {
+			return nil, err
+		}
+		if now.hasSplitSince(where) {
+			return nil, errSplit
+		}
+	}
 
+	p.shards = sharding.ShardID(where.NumShards)
 	upTo, failed := Cursor{Shard: where.End}, where.Failed
 	var found []Cursor
 	for _, part := range parts {
@@ -139,9 +170,9 @@ func (p *pager) round(ctx context.Context, where locations, skip bool) (stuck *f
 			upTo = *part.Stop
 		}
 	}
-	slices.SortFunc(failed, func(a, b failure) int { return cmp.Compare(a.Shard, b.Shard) })
+	slices.SortFunc(failed, func(a, b failure) int { return cmp.Compare(a.Shard%p.shards, b.Shard%p.shards) })
 	for _, f := range failed {
-		if start := (Cursor{Shard: f.Shard}); start.compare(upTo) >= 0 {
+		if start := (Cursor{Shard: f.Shard % p.shards}); start.compare(upTo) >= 0 {
 			break
 		} else if !skip {
 			upTo, stuck = start, &f
@@ -162,11 +193,12 @@ func (p *pager) read(ctx context.Context, from source, shared bool) (part, error
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	out, err := p.cluster.read(ctx, from.Node, request{
-		Type: p.q.Type, Shards: from.Shards, Shared: shared, After: p.at, Prefix: binary(p.q.Prefix),
-		Limit: max(p.q.Limit+1-len(p.found), minBatch),
+		Type: p.q.Type, Shards: from.Shards, Shared: shared, After: Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
+		Prefix: binary(p.q.Prefix),
+		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
 	})
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
-		return out, err
+		return from.inListOrder(out), err
 	}
 	why := err.Error()
 	if said, ok := errors.AsType[*problem.Error](err); ok {
@@ -177,6 +209,20 @@ func (p *pager) read(ctx context.Context, from source, shared bool) (part, error
 		out.Failed = append(out.Failed, failure{shard, fmt.Sprintf("node %s cannot read it: %s", from.Node.Node, why)})
 	}
 	return out, nil
+}
+
+// inListOrder moves the positions of a part to the shards of the list. It drops the entities that have departed.
+func (s source) inListOrder(p part) part {
+	p.Found = slices.DeleteFunc(p.Found, func(c Cursor) bool {
+		return s.Count > 0 && sharding.ShardOf(string(c.ID), s.Count) != c.Shard
+	})
+	for i := range p.Found {
+		p.Found[i].Shard -= s.Offset
+	}
+	if p.Stop != nil {
+		p.Stop.Shard -= s.Offset
+	}
+	return p
 }
 
 // failure is a shard that cannot be listed at present.

@@ -1,10 +1,12 @@
 package listing
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -16,6 +18,8 @@ type window struct {
 	First   sharding.ShardID  `cbor:"1,keyasint"`
 	Size    int               `cbor:"2,keyasint"`
 	Attempt int               `cbor:"3,keyasint,omitempty"` // selects another node for a shared store
+	Count   uint32            `cbor:"4,keyasint,omitempty"` // as in Cursor
+	Begins  bool              `cbor:"5,keyasint,omitempty"` // the list; the leader then chooses Count
 }
 
 // locations says who can list the shards of a window. A shard before End that is not mentioned has no state.
@@ -25,19 +29,26 @@ type locations struct {
 	Sources   []source         `cbor:"2,keyasint,omitempty"`
 	Failed    []failure        `cbor:"3,keyasint,omitempty"`
 	Shared    bool             `cbor:"4,keyasint,omitempty"` // the store is a database that every host can read
+	Count     uint32           `cbor:"5,keyasint,omitempty"` // as in Cursor
+	// Splits says that a shard can be split while it is read, so the window has to be located again afterwards.
+	Splits bool `cbor:"6,keyasint,omitempty"`
 }
 
 type source struct {
 	Node   sharding.Member    `cbor:"0,keyasint"`
 	Shards []sharding.ShardID `cbor:"1,keyasint"` // ascending
+	// Of a doubled type: each shard is Offset above its place in the list, and serves its entities of Count shards.
+	Offset sharding.ShardID `cbor:"2,keyasint,omitempty"`
+	Count  uint32           `cbor:"3,keyasint,omitempty"`
 }
 
 // locate runs on the leader. It allocates no shard: a database is read without an owner, and elsewhere a shard that
 // neither has an owner nor waits for one has no state.
 func locate(s *coordinator.State, w window) (locations, error) {
-	n, known := s.NumShards(w.Type)
+	layout := s.Layout(w.Type)
+	n := countOf(layout, w)
 	switch {
-	case !known:
+	case layout == nil:
 		return locations{}, &problem.Error{
 			Kind: problem.Unavailable, Detail: fmt.Sprintf("no node has registered the type %q yet", w.Type),
 		}
@@ -56,37 +67,92 @@ func locate(s *coordinator.State, w window) (locations, error) {
 	}
 	store := s.Persistence(w.Type)
 	out := locations{NumShards: n, Shared: store != "" && store != protocol.PersistEmbedded}
+	if out.Splits = s.Version() >= protocol.VersionOfSplits; n != layout.Initial() {
+		out.Count = n
+	}
 	var reader sharding.Member
 	if out.Shared {
 		reader = hostOf(s, w)
 	}
 	size := min(w.Size, maxWindow)
 	for out.End = w.First; uint32(out.End) < n && size > 0; out.End++ {
-		r, _ := s.Shard(w.Type, out.End)
-		switch {
-		case out.Shared && reader.IsZero():
-			out.Failed = append(out.Failed, failure{out.End, "no node hosts the type"})
-		case out.Shared:
-			out.add(reader, out.End)
-		case r.State == protocol.Waiting:
-			why := fmt.Sprintf("it waits for node %s, which has its state", r.Source.Node)
-			out.Failed = append(out.Failed, failure{out.End, why})
-		case r.Owner.IsZero():
-			continue
-		default:
-			out.add(r.Owner, out.End)
+		for shard := out.End; uint32(shard) < layout.Count(); shard += sharding.ShardID(n) {
+			if !layout.IsAlias(shard) && out.locate(s, w.Type, layout, shard, reader) {
+				size--
+			}
 		}
-		size--
 	}
 	return out, nil
 }
 
-func (l *locations) add(node sharding.Member, shard sharding.ShardID) {
-	i := slices.IndexFunc(l.Sources, func(s source) bool { return s.Node == node })
+// countOf returns the number of shards that a list is ordered by, or 0 if the type has never had that of the window.
+func countOf(layout *split.Layout, w window) uint32 {
+	switch {
+	case layout == nil:
+		return 0
+	case w.Begins && layout.HasAliases():
+		return layout.Count() / 2
+	case w.Begins:
+		return layout.Count()
+	case w.Count == 0:
+		return layout.Initial()
+	case !split.Reaches(layout.Initial(), w.Count) || w.Count > layout.Count()/2 && layout.HasAliases() ||
+		w.Count > layout.Count():
+		return 0
+	}
+	return w.Count
+}
+
+// locate adds a shard that has entities of the list's shard l.End. It returns false if the shard has no state.
+func (l *locations) locate(
+	s *coordinator.State, t sharding.TypeName, layout *split.Layout, shard sharding.ShardID, reader sharding.Member,
+) bool {
+	from := source{Node: reader, Offset: shard - l.End}
+	if layout.Doubled() {
+		from.Count = layout.CountOf(shard)
+	}
+	switch r, _ := s.Shard(t, shard); {
+	case l.Shared && reader.IsZero():
+		l.Failed = append(l.Failed, failure{shard, "no node hosts the type"})
+	case l.Shared:
+		l.add(from, shard)
+	case r.State == protocol.Waiting:
+		why := fmt.Sprintf("it waits for node %s, which has its state", r.Source.Node)
+		l.Failed = append(l.Failed, failure{shard, why})
+	case r.Owner.IsZero():
+		return false
+	default:
+		from.Node = r.Owner
+		l.add(from, shard)
+	}
+	return true
+}
+
+func (l *locations) add(from source, shard sharding.ShardID) {
+	i := slices.IndexFunc(l.Sources, func(s source) bool {
+		return s.Node == from.Node && s.Offset == from.Offset && s.Count == from.Count &&
+			(!l.Shared || s.Shards[len(s.Shards)-1] == shard-1)
+	})
 	if i < 0 {
-		i, l.Sources = len(l.Sources), append(l.Sources, source{Node: node})
+		i, l.Sources = len(l.Sources), append(l.Sources, from)
 	}
 	l.Sources[i].Shards = append(l.Sources[i].Shards, shard)
+}
+
+// hasSplitSince reports whether a shard of an earlier window serves fewer entities now. It may then have deleted the
+// others before it was read.
+func (l *locations) hasSplitSince(before locations) bool {
+	counts := map[sharding.ShardID]uint32{}
+	for _, s := range l.Sources {
+		for _, shard := range s.Shards {
+			counts[shard] = cmp.Or(s.Count, l.NumShards)
+		}
+	}
+	return slices.ContainsFunc(before.Sources, func(s source) bool {
+		return slices.ContainsFunc(s.Shards, func(shard sharding.ShardID) bool {
+			return counts[shard] != cmp.Or(s.Count, l.NumShards) && (counts[shard] != 0 || shard-s.Offset >= l.End)
+		})
+	})
 }
 
 // hostOf returns a member that hosts the type, or zero.
