@@ -25,6 +25,7 @@ func newClusterCommand() *cobra.Command {
 		newEventsCommand(),
 		newLeaderCommand(),
 		newShardsCommand(),
+		newReshardCommand(),
 		newMigrationsCommand(),
 		newReplicationCommand(),
 		newScrubCommand(),
@@ -149,7 +150,7 @@ next message arrives. "?" means that a node did not report in time.`,
 		case *list:
 			err = listShards(cmd.OutOrStdout(), v)
 		default:
-			err = drawShards(cmd.OutOrStdout(), v)
+			err = errors.Join(drawShards(cmd.OutOrStdout(), v), tellReshard(cmd, c, v.Type))
 		}
 		return errors.Join(err, tellWarnings(cmd, v.Warnings))
 	})

@@ -157,6 +157,7 @@ type Backend struct {
 	*healthAPI
 	*dashboardAPI
 	*dropAPI
+	*reshardAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
@@ -187,6 +188,7 @@ func New(c Config) *Backend {
 		healthAPI:      newHealthAPI(c, readiness),
 		dashboardAPI:   newDashboardAPI(c, types),
 		dropAPI:        &dropAPI{c.Drops},
+		reshardAPI:     newReshardAPI(c, operations),
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
@@ -211,6 +213,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.healthAPI.register(s)
 	b.dashboardAPI.register(s)
 	b.dropAPI.register(s)
+	b.reshardAPI.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 

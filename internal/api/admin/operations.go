@@ -40,6 +40,8 @@ type operation struct {
 	Millis int64 `cbor:"5,keyasint,omitempty"`
 	// MinReplicas is min_replicas that is wanted for Type.
 	MinReplicas uint8 `cbor:"6,keyasint,omitempty"`
+	// Shards is the goal of a reshard.
+	Shards uint32 `cbor:"7,keyasint,omitempty"`
 }
 
 // The operations.
@@ -53,6 +55,8 @@ const (
 	opLeave   = "leave"
 	opSetTTL  = "set-lease-ttl"
 
+	opReshard        = "reshard"
+	opPauseReshard   = "pause-reshard"
 	opSetMinReplicas = "set-min-replicas"
 	opDrainType      = "drain-type" // not opDrain with a Type: an older leader would drain the whole node
 )
@@ -65,6 +69,8 @@ func (op operation) policy() rpc.Policy {
 		return rpc.Policy{Check: explain}
 	case opPin:
 		return rpc.Policy{Idempotent: true, Check: explain}
+	case opReshard, opPauseReshard:
+		return rpc.Policy{Idempotent: true, Check: fmt.Sprintf("drover cluster reshard %s --status", op.Type)}
 	case opSetTTL, opSetMinReplicas:
 		return rpc.Policy{Idempotent: true, Check: "drover cluster set"}
 	}
@@ -246,6 +252,10 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		req = coordinator.Configure{Settings: protocol.Settings{LeaseTTL: op.Millis}}
 	case opSetMinReplicas:
 		req = coordinator.SetMinReplicas{Type: op.Type, Min: op.MinReplicas}
+	case opReshard:
+		req = coordinator.Reshard{Type: op.Type, Shards: op.Shards}
+	case opPauseReshard:
+		req = coordinator.PauseReshard{Type: op.Type}
 	case opMove:
 		req = coordinator.MoveShard{Type: op.Type, Shard: op.Shard, To: op.Node}
 	case opPin:
@@ -311,6 +321,10 @@ func (a *operationAPI) logDone(op operation) {
 		text = fmt.Sprintf("the lease TTL of the cluster is %s", time.Duration(op.Millis)*time.Millisecond)
 	case op.Op == opSetMinReplicas:
 		text = fmt.Sprintf("min_replicas of %s is %d", op.Type, op.MinReplicas)
+	case op.Op == opReshard:
+		text = fmt.Sprintf("reshard %s to %d shards", op.Type, op.Shards)
+	case op.Op == opPauseReshard:
+		text = fmt.Sprintf("pause the reshard of %s", op.Type)
 	case op.Op == opForget:
 		text = fmt.Sprintf("node %s is forgotten: it rejoins only if it is restarted", op.Node)
 	case op.Op == opLeave:

@@ -83,6 +83,7 @@ func (n *Narrator) tellEntry(e *protocol.Entry, r coordinator.Result) {
 		n.members = n.State().Members()
 	}
 	n.tellCluster(e)
+	n.tellReshard(e, r)
 	n.tellStrategy(e, r)
 	n.tellShards(r.Touched, n.tellReplicas(e, r))
 }

@@ -29,15 +29,19 @@ type plan struct {
 	arrived Event
 }
 
-func newPlaces(t sharding.TypeName, shards uint32) *places {
+func newPlaces(t sharding.TypeName) *places {
 	return &places{
 		name:    t,
-		last:    make([]uint32, shards),
-		state:   make([]protocol.ShardState, shards),
 		nodes:   []Share{{}},
 		numbers: map[sharding.NodeID]uint32{"": 0},
 		moving:  map[sharding.ShardID]*plan{},
 		plans:   map[uint64]*plan{},
+	}
+}
+
+func (p *places) grow(shards uint32) {
+	if more := int(shards) - len(p.last); more > 0 {
+		p.last, p.state = append(p.last, make([]uint32, more)...), append(p.state, make([]protocol.ShardState, more)...)
 	}
 }
 
@@ -81,6 +85,7 @@ func (p *places) step(x coordinator.Explanation, to sharding.Member) Step {
 func (p *places) change(x coordinator.Explanation, index uint64) (Kind, Step) {
 	r, decidedNow := x.Record, x.Index == index
 	switch {
+	case x.Decision.Cause == protocol.CauseSplit && r.Granted != index && r.Owner.IsZero(): // an aborted attempt
 	case r.Granted == index && decidedNow:
 		return ShardsHomed, p.step(x, r.Owner)
 	case underWay(r) && decidedNow:

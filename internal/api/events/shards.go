@@ -98,9 +98,10 @@ func (n *Narrator) decision(t sharding.TypeName, d protocol.Decision, before []S
 }
 
 func (n *Narrator) placesOf(t sharding.TypeName) *places {
+	shards, _ := n.State().NumShards(t)
 	if n.types[t] == nil {
-		shards, _ := n.State().NumShards(t)
-		n.types[t] = newPlaces(t, shards)
+		n.types[t] = newPlaces(t)
 	}
+	n.types[t].grow(shards)
 	return n.types[t]
 }

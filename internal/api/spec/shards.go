@@ -141,7 +141,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split"`
 	// Reason is in the strategy's own words.
 	Reason string `json:"reason,omitempty"`
 	// Strategy is the source of the strategy that decided. It is empty where the host did, or where the

@@ -79,6 +79,7 @@ func (n *Node) registerCommands(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Scrub, func(_ context.Context, r spec.NodeRequest) (spec.NodesHealthView, error) {
 		return spec.NodesHealthView{Nodes: healthyNodes()}, n.note("scrub %s", r.Node)
 	})
+	n.registerReshard(s)
 	httpapi.Handle(s, spec.DropType, func(_ context.Context, r spec.DropRequest) (spec.DropView, error) {
 		v := spec.DropView{
 			Type: r.Type, State: spec.DropRemoved, Shards: 4,

@@ -1,0 +1,174 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const callReshard = "reshard/1" // reshardQuery → spec.ReshardView, in JSON; to the leader
+
+const maxActiveSplits = 100
+
+// reshardQuery asks for the state of a reshard and, with Plan, checks a request for one.
+type reshardQuery struct {
+	Type    sharding.TypeName `cbor:"0,keyasint"`
+	Plan    bool              `cbor:"1,keyasint,omitempty"`
+	Shards  uint32            `cbor:"2,keyasint,omitempty"`
+	Restart bool              `cbor:"3,keyasint,omitempty"` // entities may lose their memory, or are known to keep it
+}
+
+type reshardAPI struct {
+	cfg        *config.Config
+	kinds      map[string]sharding.Kind
+	operations *operationAPI
+	session    Session
+	raft       *control.Server
+	calls      *rpc.Client
+}
+
+func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
+	a := &reshardAPI{
+		cfg: c.File, kinds: c.Kinds, operations: operations, session: c.Session, raft: c.Raft, calls: c.Calls,
+	}
+	c.Mux.Handle(callReshard, rpc.Decoded(a.serveReshard))
+	return a
+}
+
+func (a *reshardAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Reshard, a.reshard)
+	httpapi.Handle(s, spec.ReshardStatus, func(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
+		ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
+		defer cancel()
+		return a.query(ctx, reshardQuery{Type: r.Type})
+	})
+	httpapi.Handle(s, spec.PauseReshard, func(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
+		return a.submit(ctx, operation{Op: opPauseReshard, Type: r.Type})
+	})
+}
+
+// reshard has the leader name the goal first, so that a retry of the operation cannot double the shards once more.
+func (a *reshardAPI) reshard(ctx context.Context, r spec.ReshardRequest) (spec.ReshardView, error) {
+	q := reshardQuery{Type: r.Type, Plan: true, Shards: r.Shards, Restart: r.Confirm || r.DryRun}
+	if t, ok := a.cfg.Type(string(r.Type)); ok {
+		kind, compiledIn := a.kinds[t.Entity]
+		q.Restart = q.Restart || !compiledIn || kind.Keeps()
+	}
+	plan, err := a.query(ctx, q)
+	if err != nil || r.DryRun {
+		return plan, err
+	}
+	v, err := a.submit(ctx, operation{Op: opReshard, Type: r.Type, Shards: plan.Cost.Goal})
+	v.Cost = plan.Cost
+	return v, err
+}
+
+func (a *reshardAPI) submit(ctx context.Context, op operation) (v spec.ReshardView, err error) {
+	if err = a.checkVersion(); err == nil {
+		err = a.operations.submit(ctx, op)
+	}
+	if err != nil {
+		return v, err
+	}
+	return a.query(ctx, reshardQuery{Type: op.Type})
+}
+
+// checkVersion refuses what a leader of an older release could not explain.
+func (a *reshardAPI) checkVersion() error {
+	if power := a.session.Authority(); power.LeaseUntil > 0 && power.Active < protocol.VersionOfSplits {
+		return &problem.Error{Kind: problem.Conflict,
+			Detail: fmt.Sprintf("resharding needs cluster version %d, and version %d is active",
+				protocol.VersionOfSplits, power.Active),
+			Hint: "drover cluster upgrade shows what the next version waits for"}
+	}
+	return nil
+}
+
+func (a *reshardAPI) query(ctx context.Context, q reshardQuery) (v spec.ReshardView, err error) {
+	if err := a.checkVersion(); err != nil {
+		return v, err
+	}
+	body, err := cbor.Marshal(q)
+	if err == nil {
+		body, err = a.calls.CallLeader(ctx, callReshard, body, rpc.Read)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &v)
+	}
+	return v, err
+}
+
+func (a *reshardAPI) serveReshard(_ context.Context, _ transport.Peer, q reshardQuery) (_ []byte, err error) {
+	if !a.raft.Leads() {
+		return nil, rpc.ErrNotLeader
+	}
+	var v spec.ReshardView
+	err = rpc.ErrNotLeader // if the server has closed
+	a.raft.View(func() { v, err = reshardView(a.raft.Machine, q) })
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(v)
+}
+
+// reshardSource is the leader's coordinator.
+type reshardSource interface {
+	State() *coordinator.State
+	ReshardStatus(sharding.TypeName) (coordinator.ReshardStatus, bool)
+	PlanReshard(coordinator.Reshard) (coordinator.ReshardPlan, coordinator.Result)
+	SplitAdvice(sharding.TypeName) string
+}
+
+func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error) {
+	s, known := m.ReshardStatus(q.Type)
+	if !known {
+		return v, &problem.Error{
+			Kind: problem.UnknownType, Detail: fmt.Sprintf("the cluster knows no type %q yet", q.Type),
+		}
+	}
+	v = spec.ReshardView{
+		Type: q.Type, State: spec.ReshardIdle, Initial: s.Initial, Shards: s.Shards, Goal: s.Goal, Splits: s.Splits,
+		Finished: s.Finished, Obstacle: s.Obstacle, Advice: m.SplitAdvice(q.Type),
+	}
+	if s.Paused {
+		v.State = spec.ReshardPaused
+	} else if s.Splits > 0 {
+		v.State = spec.ReshardRunning
+	}
+	for _, split := range s.Active[:min(len(s.Active), maxActiveSplits)] {
+		v.Active = append(v.Active, spec.SplitView{
+			Parent: split.Parent, Child: split.Child, Node: split.Node, State: split.State.String(),
+		})
+	}
+	if !q.Plan {
+		return v, nil
+	}
+	plan, r := m.PlanReshard(coordinator.Reshard{Type: q.Type, Shards: q.Shards})
+	if r.Code != "" {
+		return v, control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
+	}
+	if !q.Restart && plan.Goal > s.Goal && m.State().Persistence(q.Type) == "" {
+		return v, &problem.Error{Kind: problem.Conflict,
+			Detail: fmt.Sprintf("entities of %s that are not durable lose their state when they go to a new shard; "+
+				"nothing was changed", q.Type),
+			Hint: "to accept that, add --confirm, or confirm=1 over HTTP"}
+	}
+	v.Cost = &spec.ReshardCost{Goal: plan.Goal, Bytes: plan.Bytes}
+	for _, d := range plan.Disks {
+		v.Cost.Disks = append(v.Cost.Disks, spec.DiskNeedView(d))
+	}
+	return v, nil
+}

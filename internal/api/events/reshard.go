@@ -1,0 +1,30 @@
+package events
+
+import (
+	"fmt"
+
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+func (n *Narrator) tellReshard(e *protocol.Entry, r coordinator.Result) {
+	event := Event{Kind: SettingsChanged}
+	if e.Reshard != nil {
+		event.Type, event.Why = e.Reshard.Type, byOperator
+	} else if e.AdvanceSplits != nil && len(r.Touched) > 0 {
+		event.Type = e.AdvanceSplits.Type
+	} else {
+		return
+	}
+	switch s, _ := n.ReshardStatus(event.Type); {
+	case e.Reshard != nil && s.Paused:
+		event.Text = fmt.Sprintf("The reshard of %s is paused.", event.Type)
+	case e.Reshard != nil && s.Splits > 0:
+		event.Text = fmt.Sprintf("Type %s is being resharded to %d shards.", event.Type, s.Goal)
+	case e.Reshard == nil && s.Splits == 0:
+		event.Text = fmt.Sprintf("Type %s now has %d shards.", event.Type, s.Shards)
+	default:
+		return
+	}
+	n.tell(event)
+}

@@ -1,0 +1,203 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/sharding"
+)
+
+const reshardPollEvery = 250 * time.Millisecond
+
+func newReshardCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "reshard TYPE",
+		Short: "Double the number of shards of a type while it serves requests",
+		Long: `Split every shard of a type in two, and repeat that until the type has --shards shards. The strategy
+then spreads the new shards. Requests are served throughout; those for the entities that change their
+shard wait for a moment. Shards cannot be merged again.
+
+The command returns once the reshard has begun, unless --wait is given. Run it again to resume a
+paused reshard. node.toml can keep the old number.`,
+		Example: `  drover cluster reshard cart --shards 64 --dry-run
+  drover cluster reshard cart --shards 64 --wait 10m
+  drover cluster reshard cart --status`,
+		Args: command.Wants("TYPE"),
+	}
+	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	var r spec.ReshardRequest
+	flags := cmd.Flags()
+	flags.Uint32Var(&r.Shards, "shards", 0, "the `NUMBER` of shards to reach (default: twice the present one)")
+	flags.BoolVar(&r.DryRun, "dry-run", false, "show the bytes to rewrite and the disk space needed; change nothing")
+	flags.BoolVar(&r.Confirm, "confirm", false, "accept that entities without durable state restart")
+	wait := flags.Duration("wait", 0, "wait up to `DURATION` for the reshard to finish")
+	pause := flags.Bool("pause", false, "begin no further split")
+	status := flags.Bool("status", false, "show the progress; change nothing")
+	asJSON := command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		r.Type = sharding.TypeName(args[0])
+		if err := checkReshardFlags(cmd, r, *wait); err != nil {
+			return err
+		}
+		var v spec.ReshardView
+		var err error
+		switch target := (spec.ReshardTarget{Type: r.Type}); {
+		case *pause:
+			v, err = client.Call(cmd.Context(), c, spec.PauseReshard, target)
+		case *status:
+			v, err = client.Call(cmd.Context(), c, spec.ReshardStatus, target)
+		default:
+			v, err = client.Call(cmd.Context(), c, spec.Reshard, r)
+		}
+		if err == nil && *wait > 0 {
+			v, err = awaitReshard(cmd, c, v, *wait)
+		}
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			err = command.WriteJSON(cmd.OutOrStdout(), v)
+		case r.DryRun:
+			err = printReshardCost(cmd.OutOrStdout(), v)
+		default:
+			return printReshard(cmd.OutOrStdout(), v, *status)
+		}
+		if err == nil && r.DryRun {
+			return checkDiskSpace(v.Cost)
+		}
+		return err
+	})
+}
+
+func checkReshardFlags(cmd *cobra.Command, r spec.ReshardRequest, wait time.Duration) error {
+	const hint = "see drover cluster reshard --help"
+	for _, pair := range [...][2]string{
+		{"pause", "shards"}, {"pause", "dry-run"}, {"pause", "status"}, {"pause", "wait"},
+		{"status", "shards"}, {"status", "dry-run"}, {"dry-run", "wait"},
+	} {
+		if cmd.Flags().Changed(pair[0]) && cmd.Flags().Changed(pair[1]) {
+			return command.UsageError(fmt.Errorf("--%s and --%s exclude each other", pair[0], pair[1]), hint)
+		}
+	}
+	switch {
+	case r.Shards == 0 && cmd.Flags().Changed("shards"):
+		return command.UsageError(errors.New("--shards must be positive"), "leave it out to double the shards")
+	case wait < 0:
+		return command.UsageError(errors.New("--wait must not be negative"), hint)
+	}
+	return nil
+}
+
+// awaitReshard polls through errors, since the reshard goes on while there is no leader or the node restarts.
+func awaitReshard(
+	cmd *cobra.Command, c *client.Client, v spec.ReshardView, limit time.Duration,
+) (spec.ReshardView, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+	defer cancel()
+	var shown string
+	var failure error
+	for v.State == spec.ReshardRunning {
+		if line := describeReshard(v); line != shown {
+			shown = line
+			fmt.Fprintln(cmd.ErrOrStderr(), client.Printable(line))
+		}
+		select {
+		case <-ctx.Done():
+			err := fmt.Errorf("the reshard has not finished after %s: %s", limit, shown)
+			if failure != nil {
+				err = fmt.Errorf("%w; the last request for its state failed: %v", err, failure) //nolint:errorlint
+			}
+			return v, command.WithHint(err,
+				fmt.Sprintf("it continues; follow it with drover cluster reshard %s --status", v.Type))
+		case <-time.After(reshardPollEvery):
+		}
+		now, err := client.Call(ctx, c, spec.ReshardStatus, spec.ReshardTarget{Type: v.Type})
+		if err == nil {
+			now.Cost = v.Cost
+			v, failure = now, nil
+		} else if ctx.Err() == nil {
+			failure = err
+		}
+	}
+	if v.State == spec.ReshardPaused {
+		return v, errors.New(describeReshard(v))
+	}
+	return v, nil
+}
+
+func describeReshard(v spec.ReshardView) string {
+	progress := fmt.Sprintf("%d shards: %d of %d splits are finished", v.Goal, v.Finished, v.Splits)
+	switch {
+	case v.State == spec.ReshardIdle:
+		return fmt.Sprintf("%s has %s", v.Type, command.Counted(int(v.Shards), "shard"))
+	case v.State == spec.ReshardPaused:
+		return fmt.Sprintf("the reshard of %s is paused on its way to %s; to resume it, run drover cluster reshard %[1]s",
+			v.Type, progress)
+	case v.Obstacle != "":
+		progress += "; " + v.Obstacle
+	}
+	return fmt.Sprintf("%s is being resharded to %s", v.Type, progress)
+}
+
+func printReshard(w io.Writer, v spec.ReshardView, details bool) error {
+	text := client.Printable(describeReshard(v)) + "\n"
+	if v.Advice != "" && details {
+		text += client.Printable(v.Advice) + "\n"
+	}
+	if err := command.WriteText(w, text); err != nil || !details || len(v.Active) == 0 {
+		return err
+	}
+	fmt.Fprintln(w)
+	return command.Table(w, func(row func(...string)) {
+		row("SHARD", "NEW SHARD", "NODE", "STATE")
+		for _, s := range v.Active {
+			row(fmt.Sprint(s.Parent), fmt.Sprint(s.Child), command.OrDash(string(s.Node)), s.State)
+		}
+	})
+}
+
+func printReshardCost(w io.Writer, v spec.ReshardView) error {
+	fmt.Fprintf(w, "resharding %s from %d to %d shards would rewrite about %s; nothing was changed\n",
+		client.Printable(string(v.Type)), v.Shards, v.Cost.Goal, command.ByteSize(v.Cost.Bytes))
+	if len(v.Cost.Disks) == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return command.Table(w, func(row func(...string)) {
+		row("NODE", "DISK NEEDED", "AVAILABLE")
+		for _, d := range v.Cost.Disks {
+			row(string(d.Node), command.ByteSize(d.Needed), command.ByteSize(d.Available))
+		}
+	})
+}
+
+func checkDiskSpace(cost *spec.ReshardCost) error {
+	if i := slices.IndexFunc(cost.Disks, func(d spec.DiskNeedView) bool { return d.Needed > d.Available }); i >= 0 {
+		return command.WithHint(fmt.Errorf("node %s has too little disk space", cost.Disks[i].Node),
+			"free some space, or add a node")
+	}
+	return nil
+}
+
+// tellReshard follows the list of a type's shards with the progress of its reshard, or the advice to begin one. It
+// says nothing if the leader does not.
+func tellReshard(cmd *cobra.Command, c *client.Client, t sharding.TypeName) error {
+	v, err := client.Call(cmd.Context(), c, spec.ReshardStatus, spec.ReshardTarget{Type: t})
+	text := v.Advice
+	if v.State != spec.ReshardIdle {
+		text = describeReshard(v)
+	}
+	if err != nil || text == "" {
+		return nil //nolint:nilerr // the list is still right
+	}
+	return command.WriteText(cmd.OutOrStdout(), "\n"+client.Printable(text)+"\n")
+}
