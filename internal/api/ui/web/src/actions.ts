@@ -11,6 +11,10 @@ export interface Action {
   effects: string[];
   path: string;
   body?: { digest: string };
+  /** A danger that the operator has to accept first. */
+  risk?: string;
+  /** Replaces the POST to path. It returns a remark if the action has succeeded only in part. */
+  send?(): Promise<string | undefined>;
 }
 
 function stateOnMove({ name, persistence }: ShardedType): string {
@@ -41,7 +45,7 @@ export function drain(c: Cluster, { name, state, shards }: ClusterNode): Action 
   const path = url`cluster/drain?node=${name}`;
   if (state === "draining") {
     const effects = [`Node ${name} can receive shards again.`];
-    return { verb: "Stop drain", title: `Stop draining node ${name}`, effects, path: `${path}&on=false` };
+    return { verb: "Stop draining", title: `Stop draining node ${name}`, effects, path: `${path}&on=false` };
   }
   const others = c.nodes.filter((node) => node.state === "up" && node.name !== name).map((node) => node.name);
   const effects = [
@@ -60,16 +64,16 @@ export const drainsType = (node: ClusterNode, type: ShardedType) =>
 export function drainType(node: ClusterNode, type: ShardedType): Action {
   const path = url`cluster/drain?node=${node.name}&type=${type.name}`;
   if (drainsType(node, type)) {
-    const title = `Stop draining ${type.name} from node ${node.name}`;
+    const title = `Stop draining type ${type.name} from node ${node.name}`;
     const effects = [`Node ${node.name} can receive shards of ${type.name} again, unless the whole node is draining.`];
-    return { verb: "Stop type drain", title, effects, path: `${path}&on=false` };
+    return { verb: "Stop draining type", title, effects, path: `${path}&on=false` };
   }
   const effects = [
     `Node ${node.name} hands off its shards and standbys of ${type.name}, and receives no new ones.`,
     "It still routes messages for the type, and keeps its other types.",
     stateOnMove(type),
   ];
-  return { verb: "Drain type", title: `Drain ${type.name} from node ${node.name}`, effects, path };
+  return { verb: "Drain type", title: `Drain type ${type.name} from node ${node.name}`, effects, path };
 }
 
 export function move(type: ShardedType, shard: number, from: string, to: string): Action {

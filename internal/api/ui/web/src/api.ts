@@ -27,6 +27,9 @@ export const token = {
 export async function request(path: string, init: RequestInit): Promise<Response> {
   const headers = new Headers(init.headers);
   if (token.get()) headers.set("Authorization", `Bearer ${token.get()}`);
+  // A proxy that decodes the path could turn an ID into another entity. With this header the node refuses instead.
+  const [route = ""] = path.split("?");
+  if (route.includes("%")) headers.set("Drover-Path", `/${route}`);
 
   const response = await fetch(path, { ...init, headers, cache: "no-store" });
   if (response.ok) return response;

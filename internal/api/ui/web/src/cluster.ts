@@ -4,10 +4,15 @@ import { createContext } from "preact";
 import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type { Action } from "./actions";
 import { url } from "./api";
+import { isDurable } from "./entities/names";
+import { useStuck } from "./entities/poll";
 import { useEvents, usePoll } from "./live";
+import { useObserved } from "./observed";
+import { useTraffic } from "./services/traffic";
 import type {
   ClusterEvent,
   ClusterLoad,
+  EntityName,
   Health,
   Load,
   Member,
@@ -16,8 +21,9 @@ import type {
   Overview,
   Replication,
   Resource,
+  Service,
   ShardMap,
-  ShardRow,
+  ShardRows,
   Strategy,
 } from "./views";
 import { byName } from "./words";
@@ -95,7 +101,9 @@ export function useCluster(overview: Overview, wantedType: string) {
   const replicas = usePoll<Replication>("cluster/replication", 2000);
   const health = usePoll<Health>("cluster/health", 2000);
   const map = usePoll<ShardMap>(type && url`cluster/map?type=${type.name}`, 400).data;
-  const rows = usePoll<{ shards: ShardRow[] }>(stored ? url`cluster/shards?type=${type.name}` : undefined, 2000);
+  const rows = usePoll<ShardRows>(stored ? url`cluster/shards?type=${type.name}` : undefined, 2000);
+  const services = usePoll<{ services: Service[] }>("cluster/services", 2000);
+  const stuck = useStuck(overview.admin && overview.types.some(isDurable));
 
   const loads = load?.nodes ?? NONE;
   const levels = load?.levels?.type === type?.name && load?.levels?.by === colouring ? load?.levels : undefined;
@@ -106,6 +114,9 @@ export function useCluster(overview: Overview, wantedType: string) {
   );
   const migrations = (!copies.problem && copies.data?.migrations) || NONE;
   const replication = replicas.problem ? undefined : replicas.data;
+  const currentServices = (!services.problem && services.data?.services) || NONE;
+  const traffic = useTraffic(services.data?.services ?? NONE);
+  const observed = useObserved(currentServices, rows.data, replication);
   const hueOf = useHues(nodes);
   return {
     overview,
@@ -124,18 +135,24 @@ export function useCluster(overview: Overview, wantedType: string) {
     replicationProblem: replicas.problem,
     health: health.problem ? { problem: health.problem } : health,
     strategies,
+    services,
+    currentServices,
+    traffic,
+    stuck,
     events,
+    observed,
     history,
   };
 }
 
 export type Cluster = ReturnType<typeof useCluster>;
 
-/** Choice is what the user asks about: a shard, or an event. */
+/** Choice is what the user asks about: a shard, an event or an entity. */
 export interface Choice {
   type?: string;
   shard?: number;
   event?: ClusterEvent;
+  entity?: EntityName;
 }
 
 export interface Page extends Cluster {

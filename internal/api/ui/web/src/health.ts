@@ -1,6 +1,7 @@
 // The notices that come from GET /cluster/health: types that cannot be served, and the /readyz of every node.
 
 import { type Cluster, isUnhealthy } from "./cluster";
+import { downHosts } from "./services/code";
 import type { Notice } from "./story";
 import type { NodeReadiness } from "./views";
 import { count, list, sentence } from "./words";
@@ -41,9 +42,11 @@ function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [st
   return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines }];
 }
 
-export function nodeTroubles({ health }: Cluster): Notice[] {
-  // Conditions have their own notice, from unhealthyNodes.
-  const isOther = (text: string): boolean => !text.startsWith("this node is unhealthy: ");
+export function nodeTroubles({ health, currentServices }: Cluster): Notice[] {
+  // Conditions and services that are down have their own notices.
+  const down = currentServices.filter((service) => downHosts(service).length);
+  const told = ["this node is unhealthy: ", ...down.map(({ type }) => `entities of type ${type} reject commands`)];
+  const isOther = (text: string): boolean => !told.some((prefix) => text.startsWith(prefix));
   const nodes = (health.data?.nodes ?? []).map((node) => ({
     ...node,
     waitsFor: node.waitsFor.filter(isOther),
@@ -56,13 +59,13 @@ export function nodeTroubles({ health }: Cluster): Notice[] {
 }
 
 /** doubt is the reason not to call the cluster healthy, when there is no other notice. */
-export function doubt({ health, replicationProblem, nodes }: Cluster): Notice | undefined {
+export function doubt({ health, replicationProblem, services, stuck, nodes }: Cluster): Notice | undefined {
   const unknown = (line: string): Notice => ({
     tone: "warn",
     title: "The cluster's state is unknown.",
     lines: [line],
   });
-  const problem = health.problem ?? replicationProblem;
+  const problem = health.problem ?? replicationProblem ?? services.problem ?? stuck.problem;
   if (problem) return unknown(sentence(problem.message));
   if (!health.data) return { tone: "busy", title: "Checking the nodes.", lines: [] };
   const { silent, types } = health.data;

@@ -17,11 +17,27 @@ function useVisible(): boolean {
   return visible;
 }
 
+/** resting has a function for each repeated work that rests now, which ends its rest. */
+const resting = new Set<() => void>();
+
+/** refresh asks for all views now, so that the page shows the result of an action without delay. */
+export function refresh() {
+  for (const wake of [...resting]) wake();
+}
+
 /** repeat does some work, and again after each rest that the work names. It returns the function that ends this. */
 function repeat(work: (ended: AbortSignal) => Promise<number>): () => void {
   const end = new AbortController();
   const turn = async () => {
-    if (!end.signal.aborted) setTimeout(turn, await work(end.signal));
+    if (end.signal.aborted) return;
+    const rest = await work(end.signal);
+    const wake = () => {
+      clearTimeout(timer);
+      resting.delete(wake);
+      void turn();
+    };
+    const timer = setTimeout(wake, rest);
+    resting.add(wake);
   };
   void turn();
   return () => end.abort();
@@ -33,7 +49,14 @@ export interface Answer<T> {
   problem?: Problem;
 }
 
-export function usePoll<T>(path: string | undefined, every: number, patience = PATIENCE): Answer<T> {
+interface PollOptions<T> {
+  patience?: number;
+  /** Replaces JSON.parse. It must be the same function in every render. */
+  parse?(text: string): T;
+}
+
+export function usePoll<T>(path: string | undefined, every: number, options: PollOptions<T> = {}): Answer<T> {
+  const { patience = PATIENCE, parse = JSON.parse } = options;
   const [answer, setAnswer] = useState<Answer<T> & { path?: string }>({});
   const visible = useVisible();
   useEffect(() => {
@@ -43,7 +66,7 @@ export function usePoll<T>(path: string | undefined, every: number, patience = P
       try {
         const signal = AbortSignal.any([ended, AbortSignal.timeout(patience)]);
         const text = await (await request(path, { signal })).text();
-        if (text !== known) setAnswer({ path, data: JSON.parse(text) });
+        if (text !== known) setAnswer({ path, data: parse(text) });
         known = text;
         return Math.max(every, text.length / 200); // no view takes more than 200 kB a second
       } catch (error) {
@@ -53,7 +76,7 @@ export function usePoll<T>(path: string | undefined, every: number, patience = P
         return [401, 404].includes(problem.status) ? PATIENCE : every;
       }
     });
-  }, [path, every, patience, visible]);
+  }, [path, every, patience, parse, visible]);
   return answer.path === path ? answer : {};
 }
 

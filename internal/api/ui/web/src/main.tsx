@@ -3,6 +3,8 @@ import { useEffect, useState } from "preact/hooks";
 import { type Action, pause } from "./actions";
 import { token } from "./api";
 import { type Choice, PageContext, useCluster } from "./cluster";
+import { EntityList } from "./entities/list";
+import { StuckWork } from "./entities/stuck";
 import { usePoll } from "./live";
 import { MapPanel } from "./map/panel";
 import { Confirm } from "./panels/confirm";
@@ -17,6 +19,7 @@ import { Strategies } from "./panels/strategies";
 import { Summary } from "./panels/summary";
 import { Timeline } from "./panels/timeline";
 import { Act } from "./parts";
+import { Services } from "./services/panel";
 import type { Overview } from "./views";
 
 function Dashboard({ overview, offline }: { overview: Overview; offline: boolean }) {
@@ -52,6 +55,8 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
             <Summary />
             <MapPanel />
             <Copies />
+            <Services />
+            <StuckWork />
             <Hottest />
           </div>
           <div class="side">
@@ -59,6 +64,7 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
             <Timeline />
           </div>
           <div class="rest">
+            <EntityList />
             <Strategies />
             <ReplicationPanel />
             <MemberList />
@@ -72,7 +78,7 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
 }
 
 function App() {
-  const { data, problem } = usePoll<Overview>("cluster", 1000, 5000);
+  const { data, problem } = usePoll<Overview>("cluster", 1000, { patience: 5000 });
   if (problem?.status === 401) return <SignIn />;
   if (data) return <Dashboard overview={data} offline={!!problem} />;
   return (

@@ -2,9 +2,10 @@
 
 import type { ComponentChildren } from "preact";
 import type { Action } from "./actions";
+import type { Problem } from "./api";
 import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
-import type { Flow, Step } from "./views";
-import { figure } from "./words";
+import type { Flow, Member, Step } from "./views";
+import { figure, sentence } from "./words";
 
 interface Parent {
   children?: ComponentChildren;
@@ -12,7 +13,7 @@ interface Parent {
 
 export function Panel({ title, tools, children }: Parent & { title: string; tools?: ComponentChildren }) {
   return (
-    <section class="panel" aria-label={title}>
+    <section class="panel" aria-label={title} tabIndex={-1}>
       <header>
         <h2>{title}</h2>
         {tools}
@@ -20,6 +21,20 @@ export function Panel({ title, tools, children }: Parent & { title: string; tool
       {children}
     </section>
   );
+}
+
+export function Trouble({ problem }: { problem?: Problem }) {
+  return problem ? (
+    <p class="remark warn">
+      {sentence(problem.message)} {sentence(problem.hint)}
+    </p>
+  ) : null;
+}
+
+const HOST_AND_PORT = /^([\w.-]+|\[[0-9a-f:.]+\]):\d+$/i; // a node may say anything of itself
+
+export function dashboardOf({ http }: Member): string | undefined {
+  return HOST_AND_PORT.test(http) ? `${location.protocol}//${http}/ui` : undefined;
 }
 
 export function NodeName({ name, none = "no owner" }: { name: string; none?: string }) {

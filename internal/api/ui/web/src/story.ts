@@ -2,6 +2,7 @@
 
 import { type Cluster, type ClusterNode, changesMembership, serves, unbroken } from "./cluster";
 import { doubt, nodeTroubles, outages, unhealthyNodes } from "./health";
+import { serviceTroubles } from "./services/notices";
 import type { ClusterEvent, Flow } from "./views";
 import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
 
@@ -14,6 +15,8 @@ export interface Notice {
   lines: string[];
   command?: string;
   decision?: ClusterEvent;
+  /** Leads to the part of the page with the label `to`. */
+  link?: { text: string; to: string };
 }
 
 export function addFlows(events: { flows?: Flow[] }[]): Flow[] {
@@ -144,7 +147,7 @@ function troubles(c: Cluster): Notice[] {
   if (led) notices.push(...outages(c));
   notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
   if (led) notices.push(...unhealthyNodes(c));
-  notices.push(...replicationTrouble(c));
+  notices.push(...replicationTrouble(c), ...serviceTroubles(c, NEWS_FOR));
 
   for (const { type, state, source, lastFailure } of c.strategies.data?.strategies ?? []) {
     if (state === "reverted") {

@@ -93,9 +93,9 @@ export interface ShardMap {
   waiting: number[];
 }
 
-export interface ShardRow {
-  shard: number;
-  standbys?: string[];
+export interface ShardRows {
+  type: string;
+  shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
 export interface Replication {
@@ -177,6 +177,8 @@ export interface ClusterEvent {
   flows?: Flow[];
   shards?: Step[];
   decision?: Decision;
+  /** Set if the page has made this event, and not the cluster. */
+  observed?: boolean;
 }
 
 export interface Explanation extends Decision {
@@ -185,6 +187,8 @@ export interface Explanation extends Decision {
   epoch: number;
   state: string;
   pinned?: string;
+  lastRebalance?: string;
+  deferred?: string;
 }
 
 export interface Use {
@@ -219,4 +223,112 @@ export interface Shadow extends Module {
 export interface DeadLetters {
   total: number;
   letters: { time: string; type: string; entity: string; path: string; from: string; reason: string }[];
+}
+
+export interface Code {
+  url?: string;
+  digest?: string;
+  source?: string;
+  name: string;
+  release: string;
+  /** Of the state. 0 is unknown. */
+  version: number;
+}
+
+export interface Service {
+  type: string;
+  cause: "file" | "swap" | "promote" | "rollback";
+  changed: string | null;
+  failure?: string;
+  probation: boolean;
+  active: Code;
+  previous: Code | null;
+  shadow: ServiceShadow | null;
+  nodes: ServiceHost[];
+}
+
+export interface ServiceHost {
+  node: string;
+  running: Code | null;
+  drift: Code | null;
+  error?: string;
+}
+
+export interface ServiceShadow extends Code {
+  compared: number;
+  different: number;
+  skipped: number;
+  errors: number;
+  lastError?: string;
+  commands: { command: string; compared: number; different: number }[];
+}
+
+export interface Difference {
+  time: string;
+  node: string;
+  id: string;
+  command: string;
+  message: string;
+  path: string;
+  active: string;
+  shadow: string;
+}
+
+export interface EntityName {
+  type: string;
+  id: string;
+  escapedId: string;
+}
+
+export interface EntityPage {
+  ids: string[];
+  escapedIds?: string[];
+  next?: string;
+  skipped?: number[];
+}
+
+export interface Silent {
+  silentNodes: { node: string; reason: string }[];
+  silentEntities: (EntityName & { reason: string })[];
+}
+
+export interface Retried extends Silent {
+  work: number;
+  next: string;
+}
+
+// The views below are read with parseVerbatim, which turns states, log entries and 64-bit numbers into JSON text.
+
+export interface Work {
+  number: string;
+  kind: "alarm" | "send" | "effect" | "answer";
+  name: string;
+  to?: string;
+  message?: string;
+  status: "waiting" | "running" | "parked" | "skipping";
+  due?: string;
+  tries: number;
+  failingSince?: string;
+  error?: string;
+}
+
+export interface Entity extends EntityName {
+  exists: boolean;
+  state?: string;
+  stateText?: string;
+  stateBytes: number;
+  unreadable?: string;
+  open: number;
+  work: Work[];
+}
+
+export interface Stuck extends Silent {
+  totals: { type: string; work: number; entities: number }[];
+  entities: (EntityName & { unreadable?: string; stuck: number; work: Work[] })[];
+  next: string;
+}
+
+export interface LogPage {
+  entries: { position: string; value: string }[];
+  first: string;
 }

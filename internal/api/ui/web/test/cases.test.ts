@@ -80,6 +80,20 @@ test("with stored state, seen from a node without the log", async (t) => {
     await page.unrouteAll();
   });
 
+  await t.test("entities are listed by pages, and one whose ID is not UTF-8 opens", async () => {
+    await visitor.reads("Entity IDs", "user-");
+    const first = await visitor.part("Entity IDs").locator("li").first().innerText();
+    await visitor.button("Next entities").click();
+    await visitor.reads("Entity IDs", new RegExp(`^(?!.*${first}(?!\\d)).*user-`));
+
+    await call(a, "POST", "/entities/counter/raw%FF", '{"add":7}');
+    await page.getByLabel("ID or prefix").fill("raw");
+    await visitor.button("Search").click();
+    await visitor.button("raw%FF").click();
+    await visitor.reads("State", "7");
+    await visitor.button("Close").click();
+  });
+
   await t.test("a hot node and its hottest shard are found", async () => {
     await visitor.button("Bytes").click();
     await visitor.reads("Colour scale", /under 1 KiB.*or more/);
@@ -169,8 +183,13 @@ test("the summary is not calm while something cannot be served", async (t) => {
   t.after(() => service.close());
   await once(service, "listening");
   const url = `http://127.0.0.1:${(service.address() as AddressInfo).port}/`;
-  await fleet.start("b", 'roles=["worker"]', "type.counter.entity=http", `type.counter.url=${url}`);
+  const b = await fleet.start("b", 'roles=["worker"]', "type.counter.entity=http", `type.counter.url=${url}`);
   await call(a, "POST", "/entities/counter/x?timeout=3s", '{"add":1}').catch(() => {});
+  await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts|has warnings)).*service counter is down on b/);
+  await visitor.reads("Service counter", "Node a does not host it");
+  assert.equal(await page.getByRole("link", { name: "Open on b" }).getAttribute("href"), `${b.url}/ui`);
+
+  await pretend("services", { services: [] });
   await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts)).*1 node has warnings.*On b: .*counter/);
 
   const well: Health = { types: [{ type: "counter", hosts: 1, waiting: 0 }], nodes: [], silent: [], restoring: false };

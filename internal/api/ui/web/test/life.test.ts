@@ -1,24 +1,15 @@
 // The life of a cluster with state in memory, as the page tells it. Each step goes on from the one before.
 
 import assert from "node:assert/strict";
-import { after, test } from "node:test";
+import { after } from "node:test";
 import { DESK, Visitor } from "./browser";
 import { call, count, Fleet, swap } from "./fleet";
+import { step } from "./steps";
 
 const fleet = new Fleet(["type.counter.persistence=memory", "type.counter.config.max_moves=20"]);
 const [visitor, a] = await Promise.all([Visitor.come(), fleet.start("a")]);
 const { page } = visitor;
 after(() => Promise.all([fleet.end(), visitor.leave()]));
-
-let broken = false;
-function step(name: string, run: () => Promise<void>) {
-  test(name, async (t) => {
-    if (broken) return t.skip("an earlier step has failed");
-    broken = true;
-    await run();
-    broken = false;
-  });
-}
 
 async function even() {
   for (const name of ["a", "b", "c"]) await visitor.reads(`Node ${name}`, /3[34] shards(?!,)/);

@@ -1,21 +1,29 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Action } from "../actions";
 import { type Problem, problemOf, request } from "../api";
+import { refresh } from "../live";
 import { sentence, shortDigests } from "../words";
 
 /** Confirm says what an action will do, and takes it once the operator agrees. */
 export function Confirm({ action, onClose }: { action: Action; onClose(): void }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const [outcome, setOutcome] = useState<{ sent?: boolean; problem?: Problem }>({});
+  const [outcome, setOutcome] = useState<{ sent?: boolean; problem?: Problem; remark?: string }>({});
+  const [accepted, setAccepted] = useState(!action.risk);
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
-  const { sent, problem } = outcome;
+  const { sent, problem, remark } = outcome;
+  const post = async () => {
+    await request(action.path, { method: "POST", body: action.body && JSON.stringify(action.body) });
+    return undefined;
+  };
   const act = async () => {
     if (sent) return;
     setOutcome({ sent: true });
     try {
-      await request(action.path, { method: "POST", body: action.body && JSON.stringify(action.body) });
-      dialog.current?.close();
+      const remark = await (action.send ?? post)();
+      refresh();
+      if (remark) setOutcome({ remark });
+      else dialog.current?.close();
     } catch (error) {
       setOutcome({ problem: problemOf(error) });
     }
@@ -29,6 +37,19 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
           <li key={effect}>{shortDigests(effect)}</li>
         ))}
       </ul>
+      {action.risk && (
+        <label class="remark warn risk">
+          <input type="checkbox" checked={accepted} onChange={(e) => setAccepted(e.currentTarget.checked)} />
+          <span>
+            {action.risk} <b>I accept this.</b>
+          </span>
+        </label>
+      )}
+      {remark && (
+        <p class="remark warn" role="alert">
+          {remark}
+        </p>
+      )}
       {sent && (
         <p class="dim" role="status">
           Request sent. Closing this dialog does not cancel it.
@@ -41,9 +62,9 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
       )}
       <div class="tools">
         <button type="button" onClick={() => dialog.current?.close()}>
-          {sent || problem ? "Close" : "Cancel"}
+          {sent || problem || remark ? "Close" : "Cancel"}
         </button>
-        <button type="button" class="primary" aria-disabled={sent} onClick={act}>
+        <button type="button" class="primary" aria-disabled={sent} disabled={!accepted || !!remark} onClick={act}>
           {action.verb}
         </button>
       </div>

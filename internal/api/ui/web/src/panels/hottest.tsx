@@ -1,4 +1,6 @@
 import { usePage } from "../cluster";
+import { isDurable, shortId } from "../entities/names";
+import { EntityLink } from "../entities/parts";
 import { usePoll } from "../live";
 import { EACH_RESOURCE, loadOf, RESOURCES } from "../load";
 import { Bar, NodeName, Panel, ShardLink, Table } from "../parts";
@@ -6,7 +8,6 @@ import type { EntityLoad, Resource } from "../views";
 
 const MOST = 5;
 const LEAST = 0.05; // less would be shown as 0
-const LONGEST_ID = 80;
 const TITLES = { rate: "Busiest shards", bytes: "Largest shards" };
 const NONE = {
   rate: "No shard reports any traffic.",
@@ -48,12 +49,13 @@ function Entities() {
   const rows = data?.entities.slice(0, MOST) ?? [];
   const [first] = rows;
   if (!first || problem) return null;
+  const durable = overview.types.filter(isDurable).map((type) => type.name);
   return (
     <Table label="Busiest entities" heads={["Busiest entities", "Shard", "Node", RESOURCES.rate.name]}>
       {rows.map((row) => (
         <tr key={`${row.type} ${row.escapedId} ${row.node}`} data-hue={hueOf(row.node)}>
           <td class="text" title={row.escapedId}>
-            <bdi>{row.id.length > LONGEST_ID ? `${row.id.slice(0, LONGEST_ID)}…` : row.id}</bdi>
+            {durable.includes(row.type) ? <EntityLink entity={row} /> : <bdi>{shortId(row)}</bdi>}
           </td>
           <td>
             {row.type} <ShardLink type={row.type} shard={row.shard} />

@@ -2,6 +2,8 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { move, pin, unpin } from "../actions";
 import { url } from "../api";
 import { usePage } from "../cluster";
+import { AboutEntity } from "../entities/entity";
+import { shortId } from "../entities/names";
 import { usePoll } from "../live";
 import { Act, Bar, Flows, NodeName, Panel, Steps } from "../parts";
 import type { ClusterEvent, Decision, Explanation, ShardedType } from "../views";
@@ -96,6 +98,7 @@ function AboutEvent({ event: e }: { event: ClusterEvent }) {
       <p>
         <b>{e.text}</b> {e.why}
       </p>
+      {e.observed && <Flows flows={e.flows ?? []} most={100} />}
       {e.decision && (
         <>
           <Flows flows={e.flows ?? []} most={100} />
@@ -174,6 +177,17 @@ function AboutShard({ type, shard }: ShardProps) {
             {(now.minReplicas ?? 1) > 1 && ` A write is acknowledged once it is on ${now.minReplicas} disks.`}
           </p>
           {now.cause && <Grounds decision={{ ...decided, ...now }} />}
+          {now.deferred && (
+            <p class="remark warn">
+              <b>A move is deferred.</b> {sentence(now.deferred)}
+            </p>
+          )}
+          {now.lastRebalance && (
+            <p>
+              <span class="dim">The strategy's reason for its latest plan, which may have moved nothing:</span>{" "}
+              <q>{now.lastRebalance}</q>
+            </p>
+          )}
           <ShardActions type={type} shard={shard} now={now} />
         </>
       )}
@@ -207,15 +221,15 @@ export function Inspector() {
     box.current?.focus();
   }, [choice]);
 
-  const { event, shard } = choice;
-  if (!type || (!event && shard === undefined)) return null;
+  const { event, shard, entity } = choice;
+  if (!type || (!event && !entity && shard === undefined)) return null;
   const close = () => {
     if (opener.current instanceof HTMLElement) opener.current.focus();
     choose({});
   };
-  const title = event
-    ? `${event.decision ? "Decision" : "Event"} at ${clock(event.time)}`
-    : `Shard ${shard} of ${type.name}`;
+  let title = `Shard ${shard} of ${type.name}`;
+  if (event) title = `${event.decision ? "Decision" : "Event"} at ${clock(event.time)}`;
+  if (entity) title = `Entity ${shortId(entity)} of ${entity.type}`;
   return (
     <dialog
       open
@@ -234,6 +248,7 @@ export function Inspector() {
         }
       >
         {event && <AboutEvent event={event} />}
+        {entity && <AboutEntity key={`${entity.type} ${entity.escapedId}`} name={entity} />}
         {shard !== undefined && <AboutShard key={title} type={type} shard={shard} />}
       </Panel>
     </dialog>

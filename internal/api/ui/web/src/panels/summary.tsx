@@ -1,15 +1,21 @@
 import { serves, usePage } from "../cluster";
 import { EACH_RESOURCE, RESOURCES, shareOf } from "../load";
-import { NodeName, Rest } from "../parts";
+import { dashboardOf, NodeName, Rest } from "../parts";
 import { noticesOf } from "../story";
 import { figure, sum } from "../words";
 
 const MOST_NOTICES = 5;
-const HOST_AND_PORT = /^([\w.-]+|\[[0-9a-f:.]+\]):\d+$/i; // a node may say anything of itself
+
+/** goTo scrolls to the part of the page that has a label, and gives it the focus. */
+function goTo(label: string) {
+  const part = document.querySelector<HTMLElement>(`section[aria-label="${CSS.escape(label)}"]`);
+  part?.scrollIntoView();
+  part?.focus({ preventScroll: true });
+}
 
 function Offline() {
   const { overview, nodes } = usePage();
-  const others = nodes.filter((node) => node.name !== overview.node && serves(node) && HOST_AND_PORT.test(node.http));
+  const others = nodes.filter((node) => node.name !== overview.node && serves(node) && dashboardOf(node));
   return (
     <div class="notice bad">
       <h2>Node {overview.node}, which serves this page, is not responding.</h2>
@@ -18,9 +24,9 @@ function Offline() {
         {others.length > 0 && "Switch to another node for the current state."}
       </p>
       <p class="flows">
-        {others.slice(0, 6).map(({ name, http }) => (
-          <a key={name} class="primary" href={`${location.protocol}//${http}/ui`}>
-            Switch to node {name}
+        {others.slice(0, 6).map((node) => (
+          <a key={node.name} class="primary" href={dashboardOf(node)}>
+            Switch to node {node.name}
           </a>
         ))}
       </p>
@@ -33,13 +39,18 @@ function Notices() {
   const notices = noticesOf(page);
   return (
     <>
-      {notices.slice(0, MOST_NOTICES).map(({ tone, title, lines, command, decision }) => (
+      {notices.slice(0, MOST_NOTICES).map(({ tone, title, lines, command, decision, link }) => (
         <div key={title} class={`notice ${tone}`}>
           <h2>{title}</h2>
           {lines.map((line) => (
             <p key={line}>{line}</p>
           ))}
           {command && <pre>{command}</pre>}
+          {link && (
+            <button type="button" class="link" onClick={() => goTo(link.to)}>
+              {link.text}
+            </button>
+          )}
           {decision && (
             <button type="button" class="link" onClick={() => page.choose({ type: decision.type, event: decision })}>
               Show the decision

@@ -29,6 +29,18 @@ function chaptersOf(events: ClusterEvent[]): Chapter[] {
   return chapters.reverse();
 }
 
+/** interleave adds the page's own entries by their time, and keeps the order of the cluster's. */
+function interleave(chapters: Chapter[], observed: ClusterEvent[]): Chapter[] {
+  const rest = observed.map((e): Chapter => [e]);
+  const end = (chapter?: Chapter) => Date.parse(chapter?.at(-1)?.time ?? "");
+  const all: Chapter[] = [];
+  for (const chapter of chapters) {
+    while (end(rest.at(-1)) >= end(chapter)) all.push(...rest.splice(-1));
+    all.push(chapter);
+  }
+  return [...all, ...rest.reverse()];
+}
+
 function titleOf(chapter: Chapter): string {
   const [{ kind, type, text }] = chapter;
   const shards = (of: string) => sum(chapter.map((e) => (e.kind === of ? (e.count ?? 0) : 0)));
@@ -76,8 +88,8 @@ function Decisions({ events }: { events: ClusterEvent[] }) {
 }
 
 function toneOf(e: ClusterEvent): string {
-  if (e.kind === "node_lost") return "bad";
-  if (e.kind === "node_joined" || e.kind === "node_healthy") return "good";
+  if (e.kind === "node_lost" || e.kind === "service_down") return "bad";
+  if (["node_joined", "node_healthy", "service_up"].includes(e.kind)) return "good";
   if (e.warning) return "warn";
   return e.decision ? "busy" : "";
 }
@@ -96,6 +108,8 @@ function Entry({ chapter }: { chapter: Chapter }) {
           <b>{titleOf(chapter)}</b>
         )}
         {first.why && <p class="dim">{first.why}</p>}
+        {first.observed && first.flows && <Flows flows={first.flows} />}
+        {first.observed && <p class="dim">Observed by this page.</p>}
         {decisions.length > 0 && <Flows flows={addFlows(decisions)} />}
         {decisions.length > 1 && <Decisions events={decisions} />}
       </div>
@@ -110,10 +124,10 @@ const FILTERS: Record<string, (e: ClusterEvent) => boolean> = {
 };
 
 export function Timeline() {
-  const { events, history, offline } = usePage();
+  const { events, observed, history, offline } = usePage();
   const [filter, setFilter] = useState("All");
   const [most, setMost] = useState(AT_ONCE);
-  const chapters = useMemo(() => chaptersOf(events), [events]).filter(
+  const chapters = useMemo(() => interleave(chaptersOf(events), observed), [events, observed]).filter(
     ([e]) => e.kind === "gap" || FILTERS[filter]?.(e),
   );
   const tools = (

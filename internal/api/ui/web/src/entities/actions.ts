@@ -1,0 +1,76 @@
+// Retrying and skipping work.
+
+import type { Action } from "../actions";
+import { request, url } from "../api";
+import type { EntityName, Retried, Stuck, Work } from "../views";
+import { count, list } from "../words";
+import { pathOf, shortId } from "./names";
+
+const RETRY = "A retry is always safe. Work that fails again stays parked, and is retried within a minute.";
+
+const SKIPS: Record<Work["kind"], string> = {
+  alarm: "The alarm is cancelled, and its handler never runs.",
+  answer: "The reply to the Send or effect is discarded, and its handler never runs.",
+  effect: "The effect is refused with the code “skipped”, although an earlier attempt may have succeeded.",
+  send: "The receiver refuses the Send with the code “skipped”, or returns its reply if it has already applied it.",
+};
+
+const nameOf = (entity: EntityName, work: Work) => `${work.kind} ${work.number} of ${entity.type} ${shortId(entity)}`;
+
+export function retry(entity: EntityName, work: Work): Action {
+  return {
+    verb: "Retry",
+    title: `Retry ${nameOf(entity, work)}`,
+    effects: [`The next attempt at ${work.name} starts now.`, RETRY],
+    path: `cluster/${pathOf(entity)}/retry?work=${work.number}`,
+  };
+}
+
+/** skip bypasses the receiver of a Send only if that has left an earlier skip unconfirmed. */
+export function skip(entity: EntityName, work: Work): Action {
+  const path = `cluster/${pathOf(entity)}/skip?work=${work.number}`;
+  if (work.status === "skipping") {
+    return {
+      verb: "Force the skip",
+      title: `Force the skip of ${nameOf(entity, work)}`,
+      effects: [`The Send is refused with the code “skipped”, without waiting for ${work.to}.`],
+      risk: "The receiver may have applied the Send, and the sender will treat it as refused.",
+      path: `${path}&force=1`,
+    };
+  }
+  return {
+    verb: "Skip",
+    title: `Skip ${nameOf(entity, work)}`,
+    effects: [SKIPS[work.kind], "This cannot be undone. Skip only work that can never succeed."],
+    path,
+    async send() {
+      const { status } = await request(path, { method: "POST" });
+      return status === 202 ? `The skip is recorded, and waits for ${work.to} to confirm it.` : undefined;
+    },
+  };
+}
+
+export function retryAll({ type, work, entities }: Stuck["totals"][number]): Action {
+  const path = url`cluster/stuck/retry?type=${type}`;
+  return {
+    verb: "Retry all",
+    title: `Retry all stuck work of ${type}`,
+    effects: [`This retries ${count(work, "item")} of ${count(entities, "entity", "entities")} now.`, RETRY],
+    path,
+    async send() {
+      const silent = new Set<string>();
+      let retried = 0;
+      let after = "";
+      do {
+        const response = await request(after ? path + url`&after=${after}` : path, { method: "POST" });
+        const page: Retried = await response.json();
+        for (const { node } of page.silentNodes) silent.add(`node ${node}`);
+        for (const entity of page.silentEntities) silent.add(`entity ${shortId(entity)}`);
+        retried += page.work;
+        after = page.next;
+      } while (after);
+      if (!silent.size) return undefined;
+      return `Retried ${count(retried, "item")}, but got no reply from ${list([...silent])}. Try again later.`;
+    },
+  };
+}

@@ -1,0 +1,93 @@
+import { useState } from "preact/hooks";
+import { url } from "../api";
+import { usePage } from "../cluster";
+import { usePoll } from "../live";
+import { Panel, Trouble } from "../parts";
+import type { EntityPage } from "../views";
+import { count } from "../words";
+import { entityOf, isDurable } from "./names";
+import { EntityLink, Pager, usePaging } from "./parts";
+
+const AT_ONCE = 50;
+const EVERY = 15_000; // a listing may visit every shard
+
+function Ids({ type, prefix }: { type: string; prefix: string }) {
+  const paging = usePaging();
+  const { data, problem } = usePoll<EntityPage>(
+    url`entities/${type}?partial=1&limit=${AT_ONCE}&prefix=${prefix}&after=${paging.cursor}`,
+    EVERY,
+  );
+  const entities = [
+    ...(data?.ids ?? []).map((id) => entityOf(type, id)),
+    ...(data?.escapedIds ?? []).map((escapedId) => ({ type, id: escapedId, escapedId })),
+  ];
+  const partial = data?.next || data?.skipped || paging.cursor;
+  const none = prefix ? "No entity with a stored state has this prefix." : `No entity of ${type} has a stored state.`;
+  return (
+    <>
+      <Trouble problem={problem} />
+      {!problem && !data && <p class="dim">Listing entities…</p>}
+      {data?.skipped && <p class="remark warn">This page omits {count(data.skipped.length, "unavailable shard")}.</p>}
+      {data && !entities.length && <p class="dim">{partial ? "This page is empty." : none}</p>}
+      {entities.length > 0 && (
+        <ul class="ids" aria-label="Entity IDs">
+          {entities.map((entity) => (
+            <li key={entity.escapedId}>
+              <EntityLink entity={entity} />
+            </li>
+          ))}
+        </ul>
+      )}
+      <Pager paging={paging} next={data?.next} labels={["Previous entities", "Next entities"]} />
+    </>
+  );
+}
+
+export function EntityList() {
+  const { overview, type: shown, choose } = usePage();
+  const [wanted, setWanted] = useState<string | undefined>(undefined);
+  const [text, setText] = useState("");
+  const [search, setSearch] = useState({ prefix: "", number: 0 });
+  const types = overview.types.filter(isDurable).map((t) => t.name);
+  const type = types.find((name) => name === (wanted ?? shown?.name)) ?? types[0];
+  if (!type) return null;
+  if (!overview.admin) {
+    return (
+      <Panel title="Entities">
+        <p class="dim">The admin token shows entities and their stuck work.</p>
+      </Panel>
+    );
+  }
+  const tools = (
+    <form
+      class="row"
+      onSubmit={(event) => {
+        event.preventDefault();
+        setSearch({ prefix: text, number: search.number + 1 });
+      }}
+    >
+      <select aria-label="Entity type" value={type} onChange={(e) => setWanted(e.currentTarget.value)}>
+        {types.map((name) => (
+          <option key={name} value={name}>
+            {name}
+          </option>
+        ))}
+      </select>
+      <input
+        aria-label="ID or prefix"
+        placeholder="ID or prefix"
+        value={text}
+        onInput={(e) => setText(e.currentTarget.value)}
+      />
+      <button type="submit">Search</button>
+      <button type="button" disabled={!text} onClick={() => choose({ entity: entityOf(type, text) })}>
+        Open this ID
+      </button>
+    </form>
+  );
+  return (
+    <Panel title="Entities" tools={tools}>
+      <Ids key={`${type} ${search.number}`} type={type} prefix={search.prefix} />
+    </Panel>
+  );
+}

@@ -1,0 +1,238 @@
+// An operator looks after a service with only the dashboard. Each step goes on from the one before.
+
+import assert from "node:assert/strict";
+import { after } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { DESK, Visitor } from "./browser";
+import { Fleet } from "./fleet";
+import { MARKUP, SERIAL, startOrders } from "./orders";
+import { step } from "./steps";
+
+const [READ, ADMIN] = ["read-0123456789abcdef", "admin-0123456789abcdef"] as const;
+const ID = `a/../${MARKUP}?#%`;
+const SERVICE = "Service order";
+
+const orders = await startOrders();
+const type = ["entity=http", `url=${orders.url}/1`, "shards=6", "place=eager", "standby=1", "name=order"];
+const fleet = new Fleet([
+  ...type.map((setting) => `type.counter.${setting}`),
+  `http.tokens.read=${READ}`,
+  `http.tokens.admin=${ADMIN}`,
+  "migration.pause_cpu=100",
+  "migration.pause_latency=0s",
+]);
+const [visitor, a] = await Promise.all([Visitor.come(), fleet.start("a")]);
+await fleet.start("b", 'roles=["compute"]');
+const { page } = visitor;
+after(() => Promise.all([fleet.end(), visitor.leave()]).finally(orders.close));
+
+function send(method: string, path: string, json?: object) {
+  return fetch(a.url + path, { method, body: JSON.stringify(json), headers: { Authorization: `Bearer ${ADMIN}` } });
+}
+
+async function call(method: string, path: string, json?: object) {
+  const response = await send(method, path, json);
+  assert.ok(response.ok, `${method} ${path}: ${await response.text()}`);
+}
+
+const ask = (id: string, message: object) => call("POST", `/entities/order/${encodeURIComponent(id)}`, message);
+const many = (times: number, run: (n: number) => Promise<unknown>) =>
+  Promise.all(Array.from({ length: times }, (_, n) => run(n)));
+const place = (entities: number) => many(entities, (n) => send("POST", `/entities/order/u-${n}`, { place: null }));
+const deploy = (release: number, query = "") =>
+  call("PUT", `/cluster/services/order${query}`, { url: `${orders.url}/${release}` });
+
+async function signIn(token: string) {
+  await page.getByLabel("Token").fill(token);
+  await visitor.button("Sign in").click();
+}
+
+async function looks(name: string) {
+  assert.equal(await page.locator("img, i").count(), 0);
+  await visitor.looks(name, true);
+}
+
+step("an entity is found, and its state, alarms and log stay text", async () => {
+  await page.goto(`${a.url}/ui`);
+  await signIn(ADMIN);
+  await visitor.reads(SERVICE, /order runs release 1.1<i>.*up on 2 of 2/);
+  await ask(ID, { place: null });
+  await ask("declined", { place: "declined" });
+
+  await visitor.button("Search").click();
+  await visitor.reads("Entity IDs", "declined");
+  await page.getByLabel("ID or prefix").fill("..");
+  await visitor.button("Open this ID").click();
+  await visitor.reads("Details", "A browser cannot request this ID");
+  await page.getByLabel("ID or prefix").fill("a/");
+  await visitor.button("Search").click();
+  await visitor.part("Entity IDs").getByText("declined").waitFor({ state: "hidden" });
+  await visitor.part("Entity IDs").getByText(ID).click();
+
+  await visitor.reads(
+    "State",
+    `"note": "${MARKUP}", "serial": ${SERIAL}, "items": [ { "value": "tea" } ], "tags": {}`,
+  );
+  await visitor.reads("Alarms", /remindwaiting.*due at/);
+  await visitor.reads("Log", `25{"line":24,"note":"${MARKUP}"}`);
+  await visitor.button("Older").click();
+  await visitor.reads("Log", /^5\{"line":4/);
+  assert.ok(await visitor.button("Older").isDisabled());
+});
+
+step("a shadow's differences are shown before it is promoted", async () => {
+  await deploy(2, "?shadow=1");
+  await ask(ID, { total: null });
+  await visitor.reads(SERVICE, /Its shadow is release 1.2<i>.*differed on 1 of \d+ turn/);
+  await visitor.reads("Differences of order", `${ID}total nullreply.total5"${MARKUP}"`);
+  await looks("service-shadow");
+  await visitor.button("Close").click();
+  await visitor.acts("Promote the shadow of the service order", /1.2<i>.* instead of release 1.1<i>.*differed on 1/s);
+});
+
+step("the failing release is found and rolled back, and its stuck work is retried", async () => {
+  // Most turns succeed, so the cluster does not roll back by itself.
+  const succeed = (turns: number) => many(turns, (n) => ask(`u-${n % 6}`, { total: null }));
+  await succeed(300);
+  await Promise.all([ID, ...Array.from({ length: 10 }, (_, i) => `o-${i}`)].map((id) => ask(id, { schedule: null })));
+
+  const failing = visitor.part("Summary").getByText("Release 1.2<i> of order is failing.");
+  for (let i = 0; !(await failing.isVisible()); i++) {
+    assert.ok(i < 200, "the summary does not report the failing release");
+    await place(6);
+    await succeed(30);
+    await setTimeout(200);
+  }
+  await visitor.reads("Summary", /You can roll back to release 1.1<i>.*Work of order is stuck/);
+  await visitor.reads("Errors and latency of order", /Last \d+ s.*%\).*≤ [\d.]+ [µm]s.*Since startup/);
+  await visitor.reads("Stuck work", "order has 23 stuck items in 12 entities");
+  await visitor.reads("Stuck items", `TypeError in ship: ${MARKUP}`);
+  await looks("service-failing");
+  await visitor.button("Next page").click();
+  await visitor.reads("Stuck items", "o-9");
+  await visitor.button("Previous page").click();
+
+  // Work that fails again stays stuck, so smaller pages show that "Retry all" reaches every page.
+  const retried: number[] = [];
+  await page.route("**/cluster/stuck/retry*", async (route) => {
+    const response = await route.fetch({ url: `${route.request().url()}&limit=5` });
+    retried.push((await response.json()).entities);
+    await route.fulfill({ response });
+  });
+  await visitor.acts("Retry all stuck work of order", /23 items of 12 entities/);
+  assert.deepEqual(retried, [5, 5, 2]);
+  await page.unrouteAll();
+
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ ...DESK, width: 360 });
+  await looks("service-phone");
+  await page.setViewportSize(DESK);
+
+  await visitor.button("Show the service order").click();
+  assert.ok(await visitor.part(SERVICE).evaluate((card) => card === document.activeElement));
+  await visitor.acts("Roll back the service order", /1.1<i>.* instead of release 1.2<i>/);
+  await failing.waitFor({ state: "hidden" });
+
+  await visitor.acts("Retry all stuck work of order", /always safe/);
+  await visitor.reads("Stuck work", "order has 1 stuck item in 1 entity");
+});
+
+step("work that cannot succeed is retried, and then skipped", async () => {
+  await visitor.part("Stuck items").getByText("declined").click();
+  await visitor.reads("Open work", /effect \d+ charge.*no database <img/);
+  await looks("service-entity");
+  await visitor.button("Close").click();
+  await page.emulateMedia({ colorScheme: "light" });
+
+  const [, number] = /effect (\d+)/.exec(await visitor.part("Stuck items").innerText()) ?? [];
+  await visitor.acts(`Retry effect ${number} of order declined`, /next attempt at charge/);
+  await visitor.acts(`Skip effect ${number} of order declined`, /may have succeeded/);
+  await visitor.reads("Stuck work", "No work is stuck");
+});
+
+step("the skip of a Send without a receiver can be forced", async () => {
+  await ask("sender", { notify: null });
+  await page.getByLabel("ID or prefix").fill("sender");
+  await visitor.button("Open this ID").click();
+  const work = visitor.part("Open work");
+  await work.getByText("Skip", { exact: true }).click();
+  await visitor.button("Skip").click();
+  await page.getByText("The skip is recorded, and waits for nowhere/x").waitFor();
+  await page.keyboard.press("Escape");
+  await work.getByText("Force the skip").click();
+  await page.getByLabel("may have applied the Send").check();
+  await visitor.button("Force the skip").click();
+  await visitor.reads("Details", "Open work none");
+  await visitor.button("Close").click();
+  await visitor.reads("Summary", "The cluster is healthy");
+});
+
+step("a change of the state version needs consent, and a stale dialog does nothing", async () => {
+  const title = "Promote the shadow of the service order";
+  await deploy(2, "?shadow=1");
+  await visitor.button(title).click();
+  await deploy(3, "?shadow=1");
+  await visitor.button("Promote").click();
+  await page.getByText("has changed since this dialog opened").waitFor();
+  await visitor.button("Close").click();
+
+  await visitor.reads(SERVICE, /runs release 1.1<i>.*Its shadow is release 1.3<i>/);
+  for (const [action, risk] of [
+    [title, "rises from 1 to 2"],
+    ["Roll back the service order", "falls from 2 to 1"],
+  ] as const) {
+    await visitor.button(action).click();
+    const question = page.getByRole("dialog", { name: action });
+    assert.ok(await question.locator(".primary").isDisabled());
+    await question.getByLabel(risk).check();
+    await visitor.photographs("service-consent");
+    await question.locator(".primary").click();
+    await question.waitFor({ state: "hidden" });
+  }
+  await visitor.reads("Timeline", /now runs .*\/1 .*rolled back.*now runs .*\/3 .*promoted/);
+});
+
+step("the timeline has standby moves, and an outage that all nodes share", async () => {
+  await visitor.reads("Node b", "3 standbys");
+  await fleet.start("c", 'roles=["compute"]');
+  await visitor.reads("Node c", "shard");
+  await call("POST", "/cluster/drain?node=b");
+  await visitor.reads("Timeline", /Moved \d+ standbys? of order/);
+
+  orders.down = true;
+  await place(12);
+  await visitor.reads("Summary", /The service order is down on.*no database <img/);
+  await visitor.reads("Hosts of order", /down .*no database <img/);
+  await visitor.reads("Timeline", /The service order is down on/);
+  await looks("service-down");
+  orders.down = false;
+  await visitor.reads("Timeline", /The service order is up again on/);
+});
+
+step("a shard shows the strategy's latest plan, and a deferred move", async () => {
+  // A real strategy would have to use up its copy budget first.
+  await page.route("**/explain", async (route) => {
+    const json = { ...(await (await route.fetch()).json()), lastRebalance: MARKUP, deferred: "its move to c waits" };
+    await route.fulfill({ json });
+  });
+  await visitor.part("Find shard").fill("0");
+  await page.keyboard.press("Enter");
+  await visitor.reads("Details", /A move is deferred. Its move to c waits.*latest plan.*<img src=x>/);
+  await visitor.part("Details").screenshot({ path: ".built/pictures/deferred.png" });
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+});
+
+step("the read token shows the service and its automatic rollback, but no entity and no button", async () => {
+  await deploy(2);
+  await place(150);
+  await visitor.button("Sign out").click();
+  const refused: string[] = [];
+  page.on("response", (response) => response.status() === 403 && refused.push(response.url()));
+  await signIn(READ);
+  await visitor.reads("Summary", /order was rolled back automatically.*It runs release 1.1<i>/);
+  await deploy(2, "?shadow=1");
+  await visitor.reads(SERVICE, /Since startup.*Its shadow is/);
+  await visitor.reads("Entities", "The admin token shows entities");
+  assert.equal(await page.getByRole("button", { name: /Promote|Remove|Roll back|Retry|Search/ }).count(), 0);
+  assert.deepEqual(refused, []);
+});
