@@ -15,8 +15,8 @@ export interface Notice {
   lines: string[];
   command?: string;
   decision?: ClusterEvent;
-  /** Leads to the part of the page with the label `to`. */
-  link?: { text: string; to: string };
+  /** Each leads to the part of the page with the label `to`. */
+  links?: { text: string; to: string }[];
 }
 
 export function addFlows(events: { flows?: Flow[] }[]): Flow[] {

@@ -88,6 +88,10 @@ step("a shadow's differences are shown before it is promoted", async () => {
   await looks("service-shadow");
   await visitor.button("Close").click();
   await visitor.acts("Promote the shadow of the service order", /1.2<i>.* instead of release 1.1<i>.*differed on 1/s);
+
+  // The effect was stuck before, so it says nothing about the new release.
+  await visitor.reads(SERVICE, "runs release 1.2<i>");
+  await visitor.reads("Summary", /^(?!.*began to fail).*Work of order is stuck/);
 });
 
 step("the failing release is found and rolled back, and its stuck work is retried", async () => {
@@ -104,10 +108,12 @@ step("the failing release is found and rolled back, and its stuck work is retrie
     await setTimeout(200);
   }
   await visitor.reads("Summary", /You can roll back to release 1.1<i>.*Work of order is stuck/);
+  await visitor.reads("Summary", "Some began to fail soon after order changed to release 1.2<i>");
   await visitor.reads("Errors and latency of order", /Last \d+ s.*%\).*≤ [\d.]+ [µm]s.*Since startup/);
   await visitor.reads("Stuck work", "order has 23 stuck items in 12 entities");
   await visitor.reads("Stuck items", `TypeError in ship: ${MARKUP}`);
   await looks("service-failing");
+  await visitor.part("Services").screenshot({ path: ".built/pictures/service.png" });
   await visitor.button("Next page").click();
   await visitor.reads("Stuck items", "o-9");
   await visitor.button("Previous page").click();
@@ -128,7 +134,7 @@ step("the failing release is found and rolled back, and its stuck work is retrie
   await looks("service-phone");
   await page.setViewportSize(DESK);
 
-  await visitor.button("Show the service order").click();
+  await visitor.button("Show the service order").last().click();
   assert.ok(await visitor.part(SERVICE).evaluate((card) => card === document.activeElement));
   await visitor.acts("Roll back the service order", /1.1<i>.* instead of release 1.2<i>/);
   await failing.waitFor({ state: "hidden" });
@@ -210,13 +216,15 @@ step("the timeline has standby moves, and an outage that all nodes share", async
 });
 
 step("a shard shows the strategy's latest plan, and a deferred move", async () => {
+  await visitor.part("Find shard").fill("0");
+  await page.keyboard.press("Enter");
+  await visitor.reads("Details", /latest plan, which may have moved nothing: \w/);
+
   // A real strategy would have to use up its copy budget first.
   await page.route("**/explain", async (route) => {
     const json = { ...(await (await route.fetch()).json()), lastRebalance: MARKUP, deferred: "its move to c waits" };
     await route.fulfill({ json });
   });
-  await visitor.part("Find shard").fill("0");
-  await page.keyboard.press("Enter");
   await visitor.reads("Details", /A move is deferred. Its move to c waits.*latest plan.*<img src=x>/);
   await visitor.part("Details").screenshot({ path: ".built/pictures/deferred.png" });
   await page.unrouteAll({ behavior: "ignoreErrors" });

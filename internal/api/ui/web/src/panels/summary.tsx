@@ -39,17 +39,21 @@ function Notices() {
   const notices = noticesOf(page);
   return (
     <>
-      {notices.slice(0, MOST_NOTICES).map(({ tone, title, lines, command, decision, link }) => (
+      {notices.slice(0, MOST_NOTICES).map(({ tone, title, lines, command, decision, links }) => (
         <div key={title} class={`notice ${tone}`}>
           <h2>{title}</h2>
           {lines.map((line) => (
             <p key={line}>{line}</p>
           ))}
           {command && <pre>{command}</pre>}
-          {link && (
-            <button type="button" class="link" onClick={() => goTo(link.to)}>
-              {link.text}
-            </button>
+          {links && (
+            <div class="row">
+              {links.map(({ text, to }) => (
+                <button key={to} type="button" class="link" onClick={() => goTo(to)}>
+                  {text}
+                </button>
+              ))}
+            </div>
           )}
           {decision && (
             <button type="button" class="link" onClick={() => page.choose({ type: decision.type, event: decision })}>
