@@ -113,7 +113,6 @@ step("the failing release is found and rolled back, and its stuck work is retrie
   await visitor.reads("Stuck work", "order has 23 stuck items in 12 entities");
   await visitor.reads("Stuck items", `TypeError in ship: ${MARKUP}`);
   await looks("service-failing");
-  await visitor.part("Services").screenshot({ path: ".built/pictures/service.png" });
   await visitor.button("Next page").click();
   await visitor.reads("Stuck items", "o-9");
   await visitor.button("Previous page").click();
