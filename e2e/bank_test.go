@@ -137,11 +137,45 @@ type bank struct {
 
 func openBank(t *testing.T, binary string, total int, set ...string) *bank {
 	t.Helper()
+	set = append(set, "sharding.lease_ttl=3s", "sharding.settle=300ms", "raft.heartbeat_timeout=700ms")
+	return openBankWith(t, binary, total, set)
+}
+
+// openCalmBank is for stories in which no node dies.
+func openCalmBank(t *testing.T, binary string, set []string) *bank {
+	t.Helper()
+	return openBankWith(t, binary, 0, append(set, "sharding.lease_ttl=20s", "raft.heartbeat_timeout=4s"))
+}
+
+func openBankWith(t *testing.T, binary string, total int, set []string) *bank {
+	t.Helper()
 	config := filepath.Join(t.TempDir(), "node.toml")
 	require.NoError(t, os.WriteFile(config, []byte(bankConfig), 0o600))
-	set = append(set, "sharding.lease_ttl=3s", "sharding.settle=300ms", "raft.heartbeat_timeout=700ms")
 	c := keepers(t, set, func(n *node) { n.binary, n.config = binary, config })
 	return &bank{cluster: c, total: total}
+}
+
+// flow makes at most so many transfers a second. stop returns once all that have begun are acknowledged.
+func (b *bank) flow(rate int64) (stop func()) {
+	ctx, cancel := context.WithCancel(b.t.Context())
+	pacing, endPacing := context.WithCancel(ctx)
+	var clients, pacer sync.WaitGroup
+	for range bankClients {
+		clients.Go(func() { b.client(ctx) })
+	}
+	pacer.Go(func() {
+		for tick := time.Tick(50 * time.Millisecond); pacing.Err() == nil; <-tick {
+			b.allowed.Store(min(b.allowed.Load()+rate/20, b.done.Load()+bankClients))
+		}
+	})
+	return func() {
+		defer clients.Wait()
+		defer cancel()
+		endPacing()
+		pacer.Wait()
+		b.await(b.allowed.Load())
+		b.t.Logf("%d transfers, with %d retries", b.done.Load(), b.retries.Load())
+	}
 }
 
 // run makes all transfers, and spreads the steps over them. Each step begins while transfers are under way.
@@ -227,6 +261,7 @@ func (b *bank) post(ctx context.Context, via *node, account int, key int64, body
 type bankAccount struct {
 	Cents                    int64
 	Open, Refused, Overtaken int
+	Alarms, Effects          int
 }
 
 // audit waits until every transfer has its answer, checks each balance, and returns the sum of the accounts.
@@ -254,6 +289,7 @@ func (b *bank) audit() (sum bankAccount) {
 			wrong++
 		}
 		sum.Cents, sum.Refused, sum.Overtaken = sum.Cents+a.Cents, sum.Refused+a.Refused, sum.Overtaken+a.Overtaken
+		sum.Alarms, sum.Effects = sum.Alarms+a.Alarms, sum.Effects+a.Effects
 	}
 	b.t.Logf("%d wrong balances; in all %+v", wrong, sum)
 	assert.Zero(b.t, wrong, "accounts with a wrong balance")

@@ -45,7 +45,7 @@ func TestUpgradeWithState(t *testing.T) {
 }
 
 // Each archive has the data_dir of a lone node a, as a release left it at a kill -9. Counter user-i has the value i+1,
-// and kv user-i the document i, for 200 ids. All of that opens, and moves to a node that joins.
+// and kv user-i the document i, for 200 ids. All of that opens, splits, and moves to a node that joins.
 func TestReleasedState(t *testing.T) {
 	beside(t)
 	archives, err := filepath.Glob("testdata/state/*.tar.gz")
@@ -62,6 +62,7 @@ func TestReleasedState(t *testing.T) {
 			n.awaitReady()
 		}
 		eventually(t, "the version is active", func() error { return a.command("cluster", "upgrade", "--activate") })
+		require.NoError(t, a.command("cluster", "reshard", "counter", "--wait", "80s"))
 		require.NoError(t, a.command("cluster", "drain", "a"))
 		b.awaitWithout(a)
 		for i := range 200 {

@@ -25,6 +25,8 @@ type account struct {
 	Overtaken int // deposits that arrived after a later one of their sender
 	Sent      int
 	Latest    []int // Sent of each sender, by Slot
+
+	Alarms, Effects int `cbor:",omitempty"` // see timed.go
 }
 
 type transfer struct {
@@ -45,10 +47,17 @@ var (
 	pay      = durable.Command[account, transfer, none]{Name: "transfer"}
 )
 
+// timed.go sets these.
+var (
+	afterTransfer = func(*account, *durable.Turn) {}
+	moreParts     []durable.Part[account]
+)
+
 func kind(release int) []durable.Part[account] {
 	parts := []durable.Part[account]{
 		durable.Read(show, func(a *account, _ *durable.Turn, _ none) (account, error) { return *a, nil }),
 	}
+	parts = append(parts, moreParts...)
 	var credit durable.Command[account, deposit, int64]
 	var credited durable.Command[account, durable.Result[int64], none]
 	for r := 1; r <= release; r++ {
@@ -60,6 +69,7 @@ func kind(release int) []durable.Part[account] {
 		a.Open++
 		a.Sent++
 		credit.Send(t, accounts.Ref(strconv.Itoa(m.To)), deposit{m.Slot, a.Sent, m.Cents}, credited)
+		afterTransfer(a, t)
 		return none{}, nil
 	}))
 }
