@@ -373,7 +373,8 @@ var tables = []table{
 				doc: "Address of the service for entity = \"http\", such as http://127.0.0.1:9000/. For wasm, the " +
 					"service that runs the module's effects, if it has any."},
 			{name: "shards", field: func(c *Config, i int) any { return &c.Types[i].Shards }, min: 1, max: 100_000,
-				doc: "Number of shards. Must match on all nodes, and can never change. Range: 1 to 100_000."},
+				doc: "Initial number of shards, the same on all nodes. drover cluster reshard doubles it. " +
+					"Range: 1 to 100_000."},
 			{
 				name:  "place",
 				field: func(c *Config, i int) any { return &c.Types[i].Place },
