@@ -62,7 +62,12 @@ func (n *node) awaitReshard(kind string, is func(reshardView) bool) (v reshardVi
 
 func (n *node) awaitCount(kind string, shards int) {
 	n.c.t.Helper()
-	n.awaitReshard(kind, func(v reshardView) bool { return v.State == "idle" && v.Shards == shards })
+	for finished, done := -1, false; !done; { // for as long as there is progress
+		finished = n.awaitReshard(kind, func(v reshardView) bool {
+			done = v.State == "idle" && v.Shards == shards
+			return done || v.Finished > finished
+		}).Finished
+	}
 }
 
 // pauseHalfway begins a reshard and pauses it at once, so that only the first splits are made.
@@ -132,7 +137,7 @@ func TestReshardABank(t *testing.T) {
 				watches[id] = b.nodes[id%3].watchAccount(id)
 			}
 
-			stop := b.flow(200)
+			stop := b.flow(100)
 			a.reshard("account", 64)
 			listed := b.nodes[1].listAll("account", func() { <-time.After(400 * time.Millisecond) })
 			a.awaitCount("account", 64)

@@ -45,7 +45,7 @@ func (f *fake) locate(_ context.Context, w window) (locations, error) {
 		if f.waiting[shard] {
 			out.Failed = append(out.Failed, failure{shard, "it waits"})
 		} else {
-			out.add(sharding.Member{Node: sharding.NodeID('a' + rune(shard%3))}, shard)
+			out.add(source{Node: sharding.Member{Node: sharding.NodeID('a' + rune(shard%3))}}, shard)
 		}
 	}
 	return out, nil

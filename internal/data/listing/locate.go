@@ -8,7 +8,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -42,9 +41,19 @@ type source struct {
 	Count  uint32           `cbor:"3,keyasint,omitempty"`
 }
 
+// state is the replicated state.
+type state interface {
+	Version() uint8
+	Restoring() protocol.Restore
+	Members() []protocol.MemberRecord
+	Persistence(sharding.TypeName) string
+	Layout(sharding.TypeName) *split.Layout
+	Shard(sharding.TypeName, sharding.ShardID) (protocol.ShardRecord, bool)
+}
+
 // locate runs on the leader. It allocates no shard: a database is read without an owner, and elsewhere a shard that
 // neither has an owner nor waits for one has no state.
-func locate(s *coordinator.State, w window) (locations, error) {
+func locate(s state, w window) (locations, error) {
 	layout := s.Layout(w.Type)
 	n := countOf(layout, w)
 	switch {
@@ -105,7 +114,7 @@ func countOf(layout *split.Layout, w window) uint32 {
 
 // locate adds a shard that has entities of the list's shard l.End. It returns false if the shard has no state.
 func (l *locations) locate(
-	s *coordinator.State, t sharding.TypeName, layout *split.Layout, shard sharding.ShardID, reader sharding.Member,
+	s state, t sharding.TypeName, layout *split.Layout, shard sharding.ShardID, reader sharding.Member,
 ) bool {
 	from := source{Node: reader, Offset: shard - l.End}
 	if layout.Doubled() {
@@ -156,7 +165,7 @@ func (l *locations) hasSplitSince(before locations) bool {
 }
 
 // hostOf returns a member that hosts the type, or zero.
-func hostOf(s *coordinator.State, w window) sharding.Member {
+func hostOf(s state, w window) sharding.Member {
 	hosts := slices.DeleteFunc(s.Members(), func(m protocol.MemberRecord) bool {
 		return !slices.Contains(m.Hosts, w.Type)
 	})
