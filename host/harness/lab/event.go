@@ -21,6 +21,8 @@ func (e Event) String() string {
 		return fmt.Sprintf("%s %s", e.Kind, which)
 	case Pin:
 		return fmt.Sprintf("%s to %s %s", e.Kind, e.Node, shardsText(e.Shards))
+	case Reshard:
+		return e.Kind.String()
 	case Weigh:
 		return fmt.Sprintf("%s %s %d", e.Kind, e.Node, e.Weight)
 	case Slow:
@@ -76,6 +78,8 @@ func (w *world) happen(e Event) {
 		} else if w.c.has(e.Shards) {
 			w.c.unpin(e.Shards)
 		}
+	case Reshard:
+		w.reshard()
 	case Slow, Fail:
 		w.c.impair(e)
 	default:

@@ -34,12 +34,14 @@ const (
 	Unpin                            // it does so no more
 	Slow                             // a node takes Factor times as long for a message; 1 restores it
 	Fail                             // a node fails a Share of its messages; 0 restores it
+	Reshard                          // the number of shards doubles
 )
 
 var eventNames = [...]string{
 	Join: "join", Leave: "leave", Crash: "crash", Demand: "demand", Drain: "drain", Unreachable: "unreachable",
 	Away: "away",
 	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin", Slow: "slow", Fail: "fail",
+	Reshard: "reshard",
 }
 
 // EventKinds returns the names of the kinds.
@@ -70,7 +72,7 @@ func (k *EventKind) UnmarshalText(b []byte) error {
 type Event struct {
 	Round int       `json:"round"` // from 1
 	Kind  EventKind `json:"kind"`
-	Node  string    `json:"node,omitempty"` // of all but Demand and Unpin
+	Node  string    `json:"node,omitempty"` // of all but Demand, Unpin and Reshard
 	Zone  string    `json:"zone,omitempty"` // of Join
 	// of Join and Weigh, where 100 is one unit; for a node that joins 0 is 100
 	Weight uint64 `json:"weight,omitempty"`

@@ -25,7 +25,9 @@ func (w *world) otherType(index int) *world {
 	c.s.Type, c.s.Pinned = t.Name, nil
 	c.s.Seed += uint64(index+1) * 0x9e3779b97f4a7c15
 	o.Workload = t.Workload
-	o.Events = slices.DeleteFunc(slices.Clone(o.Events), func(e Event) bool { return e.Kind == Pin || e.Kind == Unpin })
+	o.Events = slices.DeleteFunc(slices.Clone(o.Events), func(e Event) bool {
+		return e.Kind == Pin || e.Kind == Unpin || e.Kind == Reshard
+	})
 	return startWorld(w.s, c, o, w.run)
 }
 

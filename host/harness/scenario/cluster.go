@@ -29,13 +29,14 @@ const (
 
 // world is what a scenario's nodes and shards are called.
 type world struct {
-	p      *parser
-	t, top *table // top is nil for a scenario that has nothing in common with others
-	first  uint32
-	shards int             // how many there are
-	nodes  []string        // as given
-	known  map[string]bool // nodes that are there, or come in an event so far
-	paths  map[string]string
+	p         *parser
+	t, top    *table // top is nil for a scenario that has nothing in common with others
+	first     uint32
+	shards    int             // how many there are
+	doublings int             // of shards, by the events so far
+	nodes     []string        // as given
+	known     map[string]bool // nodes that are there, or come in an event so far
+	paths     map[string]string
 }
 
 func newWorld(p *parser, t, top *table) *world {
@@ -416,8 +417,8 @@ func (w *world) shard(path string, v any) (uint32, bool) {
 	if !ok {
 		return 0, false
 	}
-	if n < int64(w.first) || n >= int64(w.first)+int64(w.shards) {
-		w.p.fail(path, "there is no shard %d: there are %d, from %d on", n, w.shards, w.first)
+	if n < int64(w.first) || n >= int64(w.first)+int64(w.shards)<<w.doublings {
+		w.p.fail(path, "there is no shard %d: there are %d, from %d on", n, w.shards<<w.doublings, w.first)
 		return 0, false
 	}
 	return uint32(n - int64(w.first)), true

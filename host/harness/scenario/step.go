@@ -101,6 +101,7 @@ var eventKeys = map[lab.EventKind][]string{
 	lab.Unreachable: {"node!"}, lab.Away: {"node!"}, lab.Up: {"node!"}, lab.Demand: {"rate!", "shards"},
 	lab.Weigh: {"node!", "weight!"}, lab.Upgrade: {"node!", "version!"}, lab.Pin: {"node!", "shards!"},
 	lab.Unpin: {"shards"}, lab.Slow: {"node!", "factor!"}, lab.Fail: {"node!", "share!"},
+	lab.Reshard: {},
 }
 
 // nodeKeys are those of a node of the cluster, beside its name.
@@ -122,6 +123,9 @@ func (p *parser) events(t *table, s *Step) []lab.Event {
 		if event, ok := p.event(p.table(path, m), s); ok {
 			if event.Kind == lab.Slow || event.Kind == lab.Fail {
 				p.needsCallers(tomldoc.Join(path, "kind"), t, s)
+			}
+			if event.Kind == lab.Reshard && p.world.doublings < 20 {
+				p.world.doublings++
 			}
 			out = append(out, event)
 		}

@@ -85,6 +85,18 @@ func New(seed uint64, types []*Type) *Network {
 	return n
 }
 
+// Double splits each shard in two, which get half of its figures each.
+func (t *Type) Double() {
+	for _, column := range []*[]float64{
+		&t.Counts, &t.work, &t.upTo, &t.Rate.Fast, &t.Rate.Slow, &t.Work.Fast, &t.Work.Slow,
+	} {
+		for i := range *column {
+			(*column)[i] /= 2
+		}
+		*column = append(*column, *column...)
+	}
+}
+
 // Second plays one second, and adds what the callers got to a tally. nodes must include all owners.
 func (n *Network) Second(nodes []*Node, into *Tally) {
 	if !n.warm { // the queues fill in a second of which only the service times count
