@@ -36,6 +36,7 @@ type reshardAPI struct {
 	kinds      map[string]sharding.Kind
 	operations *operationAPI
 	session    Session
+	shardMap   ShardMap
 	raft       *control.Server
 	calls      *rpc.Client
 }
@@ -43,6 +44,7 @@ type reshardAPI struct {
 func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
 	a := &reshardAPI{
 		cfg: c.File, kinds: c.Kinds, operations: operations, session: c.Session, raft: c.Raft, calls: c.Calls,
+		shardMap: c.ShardMap,
 	}
 	c.Mux.Handle(callReshard, rpc.Decoded(a.serveReshard))
 	return a
@@ -50,14 +52,20 @@ func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
 
 func (a *reshardAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Reshard, a.reshard)
-	httpapi.Handle(s, spec.ReshardStatus, func(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
-		ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
-		defer cancel()
-		return a.query(ctx, reshardQuery{Type: r.Type})
-	})
+	httpapi.Handle(s, spec.ReshardStatus, a.status)
 	httpapi.Handle(s, spec.PauseReshard, func(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
 		return a.submit(ctx, operation{Op: opPauseReshard, Type: r.Type})
 	})
+}
+
+func (a *reshardAPI) status(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
+	if a.checkVersion() != nil {
+		n, err := a.shardMap.NumShards(r.Type)
+		return spec.ReshardView{Type: r.Type, State: spec.ReshardIdle, Initial: n, Shards: n, Goal: n}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
+	defer cancel()
+	return a.query(ctx, reshardQuery{Type: r.Type})
 }
 
 // reshard has the leader name the goal first, so that a retry of the operation cannot double the shards once more.

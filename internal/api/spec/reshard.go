@@ -9,7 +9,7 @@ import (
 var ReshardStatus = declare[ReshardTarget, ReshardView](Route{
 	Method: "GET", Pattern: "/cluster/types/{type}/reshard", Access: Read, Recent: true,
 	Summary:  "Show the progress of a type's reshard, or whether its shards are too few to balance",
-	Problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.NotYet},
+	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable, problem.NotYet},
 })
 
 // Reshard is POST /cluster/types/{type}/reshard.

@@ -332,3 +332,12 @@ export interface LogPage {
   entries: { position: string; value: string }[];
   first: string;
 }
+
+export interface Reshard {
+  state: "idle" | "running" | "paused";
+  goal: number;
+  splits: number;
+  finished: number;
+  obstacle?: string;
+  advice?: string;
+}

@@ -243,3 +243,12 @@ step("the read token shows the service and its automatic rollback, but no entity
   assert.equal(await page.getByRole("button", { name: /Promote|Remove|Roll back|Retry|Search/ }).count(), 0);
   assert.deepEqual(refused, []);
 });
+
+step("a reshard shows its progress", async () => {
+  await call("POST", "/cluster/types/order/reshard?shards=24");
+  await call("POST", "/cluster/types/order/reshard/pause");
+  await visitor.reads("Reshard", /paused on its way to 24 shards: \d+ of 18 splits/);
+  await looks("reshard");
+  await call("POST", "/cluster/types/order/reshard?shards=12");
+  await visitor.part("Reshard").waitFor({ state: "hidden" });
+});

@@ -7,6 +7,7 @@ import type { ShardMap } from "../views";
 import { byName, count, figure, sentence } from "../words";
 import { Field, PenCanvas } from "./field";
 import { Colouring, FairShare, Scale } from "./load";
+import { Resharding } from "./reshard";
 import { penKey, type Scene, sceneOf } from "./scene";
 
 const MOST_NODES = 48;
@@ -160,6 +161,7 @@ export function MapPanel() {
   );
   return (
     <Panel title={`Shards of ${type.name}`} tools={tools}>
+      <Resharding type={type.name} />
       {map && <Zones key={map.type} map={map} />}
       <Scale />
       <p class="legend dim">

@@ -16,6 +16,7 @@ const CAUSES: Record<string, string> = {
   eager: "Its type allocates all shards at startup.",
   membership: "Its previous owner is gone.",
   drain: "Its previous owner was drained.",
+  split: "A reshard has created it on its parent's node.",
   health: "Its previous owner was unhealthy.",
   rebalance: "The strategy moved it.",
   operator: "An operator placed it there.",
