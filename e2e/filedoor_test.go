@@ -169,7 +169,7 @@ func TestHangup(t *testing.T) {
 
 	n.write(t, good+"\nzone = broken\n")
 	n.signal(syscall.SIGHUP)
-	n.awaitLog("SIGHUP: the configuration is wrong")
+	n.awaitLog("SIGHUP: the configuration is invalid")
 	require.Regexp(t, `node\.toml:\d+:\d+: not TOML`, n.log())
 
 	n.write(t, strings.Replace(strings.Replace(good, "threshold = 1", "threshold = 3", 1), "fuel = 50_000_000",

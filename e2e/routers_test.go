@@ -266,7 +266,7 @@ func TestRouters(t *testing.T) {
 	assert.LessOrEqual(t, len(lost), askers, "no asker lost more than the one that was on its way")
 	for _, err := range lost {
 		assert.ErrorContains(t, err, "node b: the node is gone")
-		assert.ErrorContains(t, err, "send it again if it does no harm twice")
+		assert.ErrorContains(t, err, "retry only if the message is idempotent")
 	}
 	load = s.start(t, 2_000_000, "30s", a, gone)
 	load.progress(100)

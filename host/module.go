@@ -115,14 +115,14 @@ func UnknownKeys(d pluginapi.Description, config pluginapi.Config) []Finding {
 	for _, k := range d.Config {
 		known = append(known, k.Key)
 	}
-	there := "it describes no key"
+	there := "it accepts no settings"
 	if len(known) > 0 {
-		there = "there is " + strings.Join(known, ", ")
+		there = "it accepts " + strings.Join(known, ", ")
 	}
 	var out []Finding
 	for _, k := range keys {
 		if !slices.Contains(known, k) {
-			out = append(out, finding(RuleConfigKey, "%s passes over the key %q: %s", d.Name, k, there))
+			out = append(out, finding(RuleConfigKey, "%s ignores the setting %q; %s", d.Name, k, there))
 		}
 	}
 	return out

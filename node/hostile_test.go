@@ -100,7 +100,7 @@ func TestHostilePeer(t *testing.T) {
 		require.NoError(t, err)
 		for _, m := range []*member{a, b} {
 			o := ask("operate/1", map[int]any{0: "leave", 3: m.self.Node})
-			assert.Contains(t, o.Detail, "a node leaves by itself alone")
+			assert.Contains(t, o.Detail, "a node can only remove itself")
 		}
 		after, err := leader.raft.VoterIDs()
 		require.NoError(t, err)

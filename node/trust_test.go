@@ -68,7 +68,7 @@ func TestPinIsEnforcedWhicheverWay(t *testing.T) {
 
 	put(t, path, two)
 	require.Eventually(t, func() bool { return a.changes(t, swap.FileRefused) == 1 }, patience, poll)
-	a.awaitLog(t, "is not the one that digest pins")
+	a.awaitLog(t, "does not match the pinned digest")
 	for _, m := range []*member{a, b} { // b's file pins nothing: the leader's does
 		for _, shadow := range []bool{false, true} {
 			_, err := m.admin.Swap(t.Context(), httpapi.SwapRequest{Type: "ledger", Module: two, Shadow: shadow})

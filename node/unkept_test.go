@@ -64,7 +64,7 @@ func TestStoreThatTakesNothing(t *testing.T) {
 	m.stores[string(config.PersistEmbedded)] = full{}
 	view := m.admin.Ready()
 	assert.True(t, view.Ready)
-	assert.Equal(t, []string{`entities with persistence = "embedded" take no changes on this node: the disk of ` +
+	assert.Equal(t, []string{`entities with persistence = "embedded" reject writes on this node: the disk of ` +
 		`data_dir is full: free 129 MiB at least`}, view.Warnings)
 	assert.Contains(t, scrape(t, m.addr.HTTP), `drover_store_faulty{store="embedded"} 1`)
 }

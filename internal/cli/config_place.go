@@ -17,7 +17,7 @@ import (
 func checkPlace(ctx context.Context, c *config.Config) (warnings []string) {
 	runs, err := datadir.Check(c.DataDir, sharding.NodeID(c.Name))
 	if err != nil {
-		warnings = append(warnings, "on this machine no node would start now: "+err.Error())
+		warnings = append(warnings, "a node could not start on this machine now: "+err.Error())
 	}
 	for _, l := range []struct{ key, network, address string }{
 		{"gossip.bind", "udp", c.Gossip.Bind},
@@ -29,7 +29,7 @@ func checkPlace(ctx context.Context, c *config.Config) (warnings []string) {
 		if err == nil || runs && reach.InUse(err) {
 			continue
 		}
-		text := fmt.Sprintf("on this machine no node would start now: %s = %q: %v", l.key, l.address, err)
+		text := fmt.Sprintf("a node could not start on this machine now: %s = %q: %v", l.key, l.address, err)
 		if !slices.Contains(warnings, text) {
 			warnings = append(warnings, text)
 		}

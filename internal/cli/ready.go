@@ -81,6 +81,6 @@ func tellReady(cmd *cobra.Command, c *client.Client, v spec.ReadyView, err error
 			missing = append(missing, client.Printable(one.Name+": "+one.Why))
 		}
 	}
-	return command.WithHint(errors.New("the node does not serve yet\n  "+strings.Join(missing, "\n  ")),
+	return command.WithHint(errors.New("the node is not ready yet\n  "+strings.Join(missing, "\n  ")),
 		"wait for it with --wait 2m, unless a line above names another step; its log says more")
 }

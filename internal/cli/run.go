@@ -85,7 +85,7 @@ func reloadOn(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, n
 			err = n.Reload(cfg)
 		}
 		if err != nil {
-			log.Error("SIGHUP: the configuration is wrong, and nothing was changed", "error", err, "hint",
+			log.Error("SIGHUP: the configuration is invalid, and nothing was changed", "error", err, "hint",
 				"fix it and send SIGHUP again; drover config check says the same")
 		}
 	}

@@ -238,5 +238,5 @@ func TestReplayUsage(t *testing.T) {
 	empty := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(empty, records.Dir), 0o700))
 	_, errs = drover(t, 1, "strategy", "replay", empty)
-	require.Contains(t, errs, "the node that leads makes the calls")
+	require.Contains(t, errs, "only the leader records calls")
 }

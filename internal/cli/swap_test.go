@@ -81,7 +81,7 @@ func TestSwapWaits(t *testing.T) {
 // What is odd about a strategy that is taken all the same reaches whoever swaps it in, on stderr and in the JSON.
 func TestSwapWarns(t *testing.T) {
 	odd := problem.Finding{Rule: "config-unknown-key", Severity: "warning",
-		Message: `leastshard passes over the key "skop"`, Fix: "correct the key"}
+		Message: `leastshard ignores the setting "skop"`, Fix: "correct the key"}
 	n := &httpapitest.Node{SwapView: &spec.SwapView{StrategyView: spec.StrategyView{Type: "counter",
 		Source: "builtin:leastshard", Worked: true, State: spec.StrategyActive}, Warnings: []problem.Finding{odd}}}
 	server := httptest.NewServer(httpapi.New(config.Default().HTTP, n, "v1", slog.New(slog.DiscardHandler)))
@@ -90,7 +90,7 @@ func TestSwapWarns(t *testing.T) {
 		var out, errs bytes.Buffer
 		args := strings.Fields("strategy swap counter --address " + server.URL + " " + line)
 		assert.Equal(t, 0, run(append(args, "--strategy-config", `{"skop":1}`), strings.NewReader(""), &out, &errs))
-		assert.Equal(t, "drover: warning: config-unknown-key: leastshard passes over the key \"skop\"\ndrover:   "+
+		assert.Equal(t, "drover: warning: config-unknown-key: leastshard ignores the setting \"skop\"\ndrover:   "+
 			"fix: correct the key\n", errs.String())
 		if line != "" {
 			var v spec.SwapView

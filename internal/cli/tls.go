@@ -146,10 +146,10 @@ func tlsError(err error) error {
 	case errors.Is(err, syscall.ENOTDIR):
 		return command.UsageError(err, "--ca and --out take a directory, not a file")
 	case errors.Is(err, fs.ErrNotExist):
-		return command.WithHint(err, "make an authority first: drover tls ca --out DIR")
+		return command.WithHint(err, "create a CA first: drover tls ca --out DIR")
 	}
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
-		return command.WithHint(err, "check the directory and who may write there")
+		return command.WithHint(err, "check that the directory exists and is writable")
 	}
 	return command.UsageError(err, "run 'drover tls cert --help'")
 }

@@ -113,7 +113,7 @@ can raise but never lower.`,
 			}); err != nil {
 				return err
 			}
-			return done(cmd, *asJSON, args[0]+" is "+args[1]+"; write it into the files of the nodes too")
+			return done(cmd, *asJSON, args[0]+" is "+args[1]+"; also set it in each node's node.toml")
 		}
 		v, err := client.Get(cmd.Context(), c, spec.Settings)
 		if err != nil {

@@ -270,10 +270,11 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:5:10: type.counter.digest: pins another module than strategy names, "sha256:` +
 				strings.Repeat("1", 64) + `"`},
 		{"empty signing key", oneType + "signing_keys = [\"\"]\n",
-			`node.toml:4:17: type.counter.signing_keys[0]: an empty key: it would stand for nobody`},
+			`node.toml:4:17: type.counter.signing_keys[0]: the key is empty`},
 		{"signing key of zeros", oneType + "signing_keys = [\"iRCaecyS5FtqyQ7gj2CmgFnFzAk8kJyXuB+NSRJCY2g=\", " +
 			"\"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"]\n",
-			`node.toml:4:65: type.counter.signing_keys[1]: no key: a point of small order, under which anybody can sign`},
+			`node.toml:4:65: type.counter.signing_keys[1]: invalid key: it is a point of small order, ` +
+				`for which anybody can forge signatures`},
 		{"signing key twice", oneType + "signing_keys = [\"iRCaecyS5FtqyQ7gj2CmgFnFzAk8kJyXuB+NSRJCY2g=\", " +
 			"\"iRCaecyS5FtqyQ7gj2CmgFnFzAk8kJyXuB+NSRJCY2g=\"]\n",
 			`node.toml:4:65: type.counter.signing_keys[1]: is there twice`},

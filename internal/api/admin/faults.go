@@ -22,7 +22,7 @@ func (a *readinessAPI) localFaults() (faults protocol.Conditions) {
 				fault = protocol.FaultDisk
 			}
 			faults = append(faults, protocol.Condition{Fault: fault, Message: fmt.Sprintf(
-				"entities with persistence = %q take no changes on this node: %s", where, journal.Cause(why))})
+				"entities with persistence = %q reject writes on this node: %s", where, journal.Cause(why))})
 		}
 	}
 	if a.services == nil {

@@ -216,7 +216,7 @@ func (a *operationAPI) awaitApplied(ctx context.Context, answer []byte) error {
 // serveOperation executes an operation on the leader, and replies with a log index that includes it.
 func (a *operationAPI) serveOperation(ctx context.Context, from transport.Peer, op operation) ([]byte, error) {
 	if op.Op == opLeave && op.Node != from.Member.Node {
-		return nil, fmt.Errorf("node %s asks for node %s to leave: a node leaves by itself alone",
+		return nil, fmt.Errorf("node %s asks for node %s to leave: a node can only remove itself",
 			from.Member.Node, op.Node)
 	}
 	if err := a.execute(ctx, op); err != nil {

@@ -90,7 +90,8 @@ func (a *routerAPI) AskRouter(ctx context.Context, name string, payload []byte) 
 func (a *routerAPI) routerFor(name string, payload []byte) (routing.Router, error) {
 	i := slices.IndexFunc(a.routing.Named, func(r routing.Router) bool { return r.Config.Name == name })
 	if i < 0 {
-		p := &problem.Error{Kind: problem.UnknownRouter, Detail: fmt.Sprintf("this node has no router %q in its file",
+		p := &problem.Error{Kind: problem.UnknownRouter, Detail: fmt.Sprintf("this node has no router %q in "+
+			"its node.toml",
 			name)}
 		for _, r := range a.routing.Named {
 			p.Known = append(p.Known, r.Config.Name)
@@ -101,7 +102,7 @@ func (a *routerAPI) routerFor(name string, payload []byte) (routing.Router, erro
 	if r.Strategy() == router.ConsistentHashing && routing.Field(payload, r.Config.Key) == "" {
 		return routing.Router{}, &problem.Error{
 			Kind: problem.BadMessage,
-			Detail: fmt.Sprintf("the message has nothing in a field %q, from which router %s takes the key",
+			Detail: fmt.Sprintf("the message lacks the field %q, which router %s uses as its key",
 				r.Config.Key, name),
 			Hint: fmt.Sprintf(`send an object that has it: {%q:"…"}`, r.Config.Key),
 		}

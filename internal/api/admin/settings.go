@@ -90,7 +90,7 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 		wg.Go(func() {
 			body, err := a.calls.Call(asking, m.Identity(), callSettings, nil)
 			if err != nil || len(body) != 8 { // an older release does not report it
-				a.log.Debug("a node did not report the settings of its file", "of", m.Name, "error", err)
+				a.log.Debug("a node did not report the settings in its node.toml", "of", m.Name, "error", err)
 				return
 			}
 			if filed := time.Duration(binary.BigEndian.Uint64(body)) * time.Millisecond; filed != ttl {
@@ -112,14 +112,15 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 	}
 	if name != settingLeaseTTL {
 		return &problem.Error{Kind: problem.BadRequest,
-			Detail: fmt.Sprintf("there is no setting %q of the whole cluster", name),
+			Detail: fmt.Sprintf("there is no cluster-wide setting %q", name),
 			Known:  []string{settingLeaseTTL, minReplicasSetting("TYPE")},
 			Hint:   "other keys are per node: change node.toml and restart the node"}
 	}
 	ttl, err := time.ParseDuration(value)
 	if err != nil {
 		return &problem.Error{Kind: problem.BadRequest,
-			Detail: fmt.Sprintf("%s = %q is no duration", name, value), Hint: "give a number and a unit, such as 10s"}
+			Detail: fmt.Sprintf("%s = %q is "+
+				"not a duration", name, value), Hint: "give a number and a unit, such as 10s"}
 	}
 	cfg := *a.cfg // validate the value against the other keys, as in a file
 	cfg.Sharding.LeaseTTL = ttl.Truncate(time.Millisecond)

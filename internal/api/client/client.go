@@ -43,14 +43,14 @@ func New(address, token string) (*Client, error) {
 		text = "http://" + text
 	}
 	if strings.Contains(address, "@") { // no host has one: it ends a user and a password, which are not for showing
-		return nil, errors.New("the address has a user or password in it: a node knows tokens alone")
+		return nil, errors.New("the address contains a user or password, but nodes accept only tokens")
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, fmt.Errorf("address %q is neither host:port nor an http URL", address)
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, errors.New("the token holds spaces, line ends or other characters that no token has")
+		return nil, errors.New("the token contains spaces, line breaks or other invalid characters")
 	}
 	return &Client{base: strings.TrimRight(u.String(), "/"), token: token, http: &http.Client{
 		// A redirect is never an answer of a node, and would take the token along.
@@ -119,7 +119,7 @@ func (e *UnreachableError) Hint() string {
 		return "check the name in --address or DROVER_ADDRESS"
 	}
 	if errors.Is(e.Err, context.DeadlineExceeded) {
-		return "the node may be busy or stopped; what was asked for may have been done"
+		return "the node may be busy or stopped; the request may have been executed"
 	}
 	return "start a node with 'drover run', or name another one with --address or DROVER_ADDRESS"
 }

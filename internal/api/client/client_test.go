@@ -46,9 +46,9 @@ func TestSecretsStayOutOfErrors(t *testing.T) {
 		{"http://me:hunter2@a:8080", "", "user or password"},
 		{"me:hunter2@a:8080", "", "user or password"},
 		{"http://me:hunter2@a b", "", "user or password"},
-		{"http://a", "hunter2\n", "the token holds"},
-		{"http://a", "Bearer hunter2", "the token holds"},
-		{"http://a", "hünter2", "the token holds"},
+		{"http://a", "hunter2\n", "the token contains"},
+		{"http://a", "Bearer hunter2", "the token contains"},
+		{"http://a", "hünter2", "the token contains"},
 	} {
 		_, err := client.New(tc.address, tc.token)
 		require.ErrorContains(t, err, tc.says, "%q", tc)
@@ -132,7 +132,7 @@ func TestSlowNode(t *testing.T) {
 		u, ok := errors.AsType[*client.UnreachableError](err)
 		require.True(t, ok, "%v", err)
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
-		assert.Contains(t, u.Hint(), "may have been done")
+		assert.Contains(t, u.Hint(), "may have been executed")
 	})
 }
 

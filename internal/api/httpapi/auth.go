@@ -126,7 +126,7 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 		}
 		return p
 	}
-	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token may change nothing"}
+	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token does not allow changes"}
 	if r.Method == http.MethodGet {
 		p.Detail = "the read token may not see the data of entities"
 	}
@@ -144,7 +144,7 @@ func (g *guard) checkSite(r *http.Request) *problem.Error {
 		if host := hostOf(r.Host); !isLoopback(host) && !strings.EqualFold(host, g.host) {
 			return &problem.Error{
 				Kind:   problem.ForeignOrigin,
-				Detail: "without a token this node answers to loopback addresses alone, not to " + quote(r.Host),
+				Detail: "without a token, this node accepts only a loopback host, not " + quote(r.Host),
 			}
 		}
 	}

@@ -129,7 +129,7 @@ func (b bulk) Write(p []byte) (int, error) {
 		err = b.conn.Flush()
 	}
 	if err != nil {
-		return n, &problem.Error{Kind: problem.Unavailable, Detail: "the client reads no more: " + err.Error()}
+		return n, &problem.Error{Kind: problem.Unavailable, Detail: "the client stopped reading: " + err.Error()}
 	}
 	return n, nil
 }

@@ -113,7 +113,7 @@ func replyType(reply []byte) (string, error) {
 	case len(reply) > 0 && sharding.Format(reply[0]) == sharding.FormatCodec:
 		return codecType, nil
 	}
-	return "", errors.New("the reply is in no format that HTTP carries")
+	return "", errors.New("the reply has a format that cannot be sent over HTTP")
 }
 
 // message reads the one JSON value that a request carries, as a payload.

@@ -55,8 +55,8 @@ func TestNodeErrors(t *testing.T) {
 			Kind:   problem.Conflict,
 			Detail: "another swap",
 		}), problem.Conflict, 409, "another swap"},
-		{&problem.Error{Kind: "made-up", Detail: "secret-4711"}, problem.Internal, 500, "did not foresee"},
-		{errors.New("open /var/lib/secret-4711: input/output error"), problem.Internal, 500, "did not foresee"},
+		{&problem.Error{Kind: "made-up", Detail: "secret-4711"}, problem.Internal, 500, "unexpected error"},
+		{errors.New("open /var/lib/secret-4711: input/output error"), problem.Internal, 500, "unexpected error"},
 	} {
 		for _, target := range []string{
 			"POST /routers/work", "POST /routers/all?mode=tell", "POST /entities/counter/a",

@@ -37,7 +37,7 @@ func (s *Server) events(c *call) error {
 	if s.streams.open.Add(1) > mostStreams {
 		return &problem.Error{
 			Kind:   problem.Busy,
-			Detail: fmt.Sprintf("%d clients follow the events of this node already", mostStreams),
+			Detail: fmt.Sprintf("%d clients are already streaming events from this node", mostStreams),
 			Hint:   "ask another node: all serve the same events",
 		}
 	}

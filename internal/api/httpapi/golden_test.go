@@ -109,5 +109,7 @@ func summary(t *testing.T, n *httpapitest.Node, method, target, body string) str
 	sum := sha256.Sum256(fmt.Append(nil, w.Header(), w.Body))
 	var p struct{ Detail string }
 	_ = json.Unmarshal(w.Body.Bytes(), &p) // only a problem has a detail
-	return strings.TrimSpace(fmt.Sprintf("%d %x %s%s", w.Code, sum[:4], p.Detail, strings.Join(n.Calls(), "; ")))
+
+	calls := slices.Sorted(slices.Values(n.Calls())) // some routes make them concurrently
+	return strings.TrimSpace(fmt.Sprintf("%d %x %s%s", w.Code, sum[:4], p.Detail, strings.Join(calls, "; ")))
 }

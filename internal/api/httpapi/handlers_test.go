@@ -405,7 +405,7 @@ func TestIdempotencyKey(t *testing.T) {
 	// A routee would do a retry again: the key is refused, and not ignored.
 	w := send(open(t, n), "POST", "/routers/work", `{"page":1}`, "Idempotency-Key", "k1")
 	assert.Equal(t, 400, w.Code)
-	assert.Contains(t, problemIn(t, w).Hint, "into the message")
+	assert.Contains(t, problemIn(t, w).Hint, "your own key in the message")
 	assert.Empty(t, n.Calls())
 }
 

@@ -21,33 +21,33 @@ var kinds = map[problem.Kind]struct {
 	title  string
 	hint   string
 }{
-	problem.BadRequest: {http.StatusBadRequest, "The request is not understood",
+	problem.BadRequest: {http.StatusBadRequest, "The request is invalid",
 		"GET /openapi.json describes every request"},
 	problem.BadEntityID: {http.StatusBadRequest, "The entity id is empty or too long",
 		"an id has 1 to 1 024 bytes: use a hash of a longer one"},
-	problem.BadMessage: {http.StatusBadRequest, "The message is not known there",
-		"correct the message, or take another Idempotency-Key"},
+	problem.BadMessage: {http.StatusBadRequest, "The message is invalid",
+		"correct the message, or use another Idempotency-Key"},
 	problem.Unauthorized: {http.StatusUnauthorized, "A token is needed", "send Authorization: Bearer …, with a " +
 		"token of http.tokens"},
 	problem.Forbidden: {http.StatusForbidden, "The token does not allow this", "use the admin token"},
 	problem.ForeignOrigin: {http.StatusForbidden, "The request comes from another site",
 		"use the host 127.0.0.1 or localhost, or set http.tokens.admin"},
-	problem.NotFound: {http.StatusNotFound, "There is nothing here", "GET /openapi.json lists what there is"},
+	problem.NotFound: {http.StatusNotFound, "There is no such route", "GET /openapi.json lists the routes"},
 	problem.UnknownType: {http.StatusNotFound, "No node hosts this type",
-		"use one that there is, or add a [[type]] to node.toml"},
+		"use an existing type, or add a [[type]] to node.toml"},
 	problem.UnknownNode: {http.StatusNotFound, "There is no such node", "drover cluster members and GET " +
 		"/cluster/members list the nodes"},
 	problem.UnknownShard: {http.StatusNotFound, "There is no such shard",
 		"drover cluster shards and GET /cluster/shards say how many there are; they are numbered from 0"},
 	problem.UnknownModule: {http.StatusNotFound, "The cluster has no such module", "send the module itself"},
 	problem.UnknownRouter: {http.StatusNotFound, "There is no such router",
-		"add a [[router]] to the file of this node, or ask another node"},
+		"add a [[router]] to this node's node.toml, or ask another node"},
 	problem.UnknownWork: {http.StatusNotFound, "The entity has no such work",
 		"drover entity inspect lists the entity's work, with numbers"},
 	problem.NotDurable: {http.StatusConflict, "The entity does not support this operation",
 		"only kinds made with package durable have stored state and work: send this entity a message instead"},
-	problem.MethodNotAllowed: {http.StatusMethodNotAllowed, "The method does not fit the path",
-		"the header Allow lists those that do"},
+	problem.MethodNotAllowed: {http.StatusMethodNotAllowed, "The method is not allowed for this path",
+		"the Allow header lists the allowed methods"},
 	problem.Conflict: {http.StatusConflict, "The state of the cluster does not allow it now",
 		"check the cluster's state, then retry: drover cluster members, cluster shards, strategy list"},
 	problem.TooLarge: {http.StatusRequestEntityTooLarge, "The body is too large",
@@ -58,25 +58,26 @@ var kinds = map[problem.Kind]struct {
 		"send this request to the address in http, and keep your map"},
 	problem.EntityError: {http.StatusUnprocessableEntity, "The entity answered with an error", ""},
 	problem.RouteeError: {http.StatusUnprocessableEntity, "The routee answered with an error", ""},
-	problem.NoRoutees: {http.StatusServiceUnavailable, "No node can take the message",
-		"see who is up, and with which roles: drover cluster members"},
-	problem.NoRoutee: {http.StatusServiceUnavailable, "The node that was picked has no such routee",
-		"register one on every node that the router may take, or give the router a role"},
-	problem.Busy: {http.StatusServiceUnavailable, "The node that was picked cannot take it now",
+	problem.NoRoutees: {http.StatusServiceUnavailable, "No node can accept the message",
+		"check which nodes are up, and their roles: drover cluster members"},
+	problem.NoRoutee: {http.StatusServiceUnavailable, "The selected node has no such routee",
+		"register one on every node that the router may select, or give the router a role"},
+	problem.Busy: {http.StatusServiceUnavailable, "The selected node is busy",
 		"it was not executed: send it again later, or start more nodes"},
 	problem.RefusedStrategy: {http.StatusUnprocessableEntity, "The strategy is refused",
-		"the old one stays active; drover strategy check says the same before it is sent"},
-	problem.Untrusted: {http.StatusUnprocessableEntity, "A node's file does not allow this strategy",
+		"the old one stays active; drover strategy check finds such errors without a cluster"},
+	problem.Untrusted: {http.StatusUnprocessableEntity, "A node's configuration does not allow this strategy",
 		"the old one stays active; see digest and signing_keys in node.toml, and docs/strategies/deploying.md"},
 	problem.RefusedCode: {http.StatusUnprocessableEntity, "The service's code is refused",
 		"nothing has changed; test the code with drover service check"},
-	problem.Unavailable: {http.StatusServiceUnavailable, "Not done; try again",
+	problem.Unavailable: {http.StatusServiceUnavailable, "Temporarily unavailable",
 		"it was not executed: send it again"},
 	problem.Left: {http.StatusServiceUnavailable, "This node has left the cluster", "ask another node"},
-	problem.UnknownOutcome: {http.StatusGatewayTimeout, "No answer in time; it may have been done",
-		"look first, or send it again with the same Idempotency-Key"},
-	problem.NotYet:   {http.StatusNotImplemented, "Not available yet", "leave it out: a later version can do it"},
-	problem.Internal: {http.StatusInternalServerError, "A fault of this node", "its log has the cause"},
+	problem.UnknownOutcome: {http.StatusGatewayTimeout, "Timed out; the outcome is unknown",
+		"check whether it took effect, or retry with the same Idempotency-Key"},
+	problem.NotYet: {http.StatusNotImplemented, "Not available yet", "leave it out, or upgrade to a release " +
+		"that supports it"},
+	problem.Internal: {http.StatusInternalServerError, "Internal error", "its log has the cause"},
 }
 
 // problemOf turns any error into what the client is told. Only a *problem.Error
@@ -110,7 +111,7 @@ func problemOf(err error) *problem.Error {
 			Detail: "the request timed out: it may have been executed",
 		}
 	}
-	return &problem.Error{Kind: problem.Internal, Detail: "the node met an error that it did not foresee"}
+	return &problem.Error{Kind: problem.Internal, Detail: "an unexpected error occurred on the node"}
 }
 
 // maxDetail is how many bytes of a detail are sent: it may repeat what the client sent, which may have megabytes.

@@ -93,7 +93,7 @@ func (c *call) noBody() error {
 	return &problem.Error{
 		Kind:   problem.BadRequest,
 		Detail: "this request takes no body",
-		Hint:   "parameters stand in the query, behind a question mark: GET /openapi.json lists them",
+		Hint:   "pass parameters in the query string: GET /openapi.json lists them",
 	}
 }
 

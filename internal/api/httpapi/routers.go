@@ -27,7 +27,7 @@ func FailedAnswer(node sharding.NodeID, err error) spec.FailedAnswerView {
 
 // HintTwice is the next step where nobody knows whether a routee has handled a
 // message: it does not know a retry from another message, as an entity does.
-const HintTwice = "send it again if it does no harm twice"
+const HintTwice = "retry only if the message is idempotent"
 
 // router asks or tells a routee.
 func (s *Server) router(c *call) error {
@@ -35,8 +35,8 @@ func (s *Server) router(c *call) error {
 	if len(c.r.Header.Values("Idempotency-Key")) > 0 {
 		return &problem.Error{
 			Kind:   problem.BadRequest,
-			Detail: "a router takes no Idempotency-Key: a routee does not know a retry from another message",
-			Hint:   "put a key of your own into the message, for the routee to know it by",
+			Detail: "a router does not accept Idempotency-Key: routees do not detect retries",
+			Hint:   "put your own key in the message, and deduplicate in the routee",
 		}
 	}
 	payload, err := s.message(c)

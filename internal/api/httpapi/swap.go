@@ -137,7 +137,7 @@ func (s *Server) readSwapBody(c *call, r *SwapRequest) error {
 	case len(b.Module) > maxModule:
 		return &problem.Error{
 			Kind:   problem.TooLarge,
-			Detail: fmt.Sprintf("the module has %d bytes, at most %d are taken", len(b.Module), maxModule),
+			Detail: fmt.Sprintf("the module has %d bytes, the limit is %d", len(b.Module), maxModule),
 		}
 	}
 	if err := r.takeSignature(b.Signature); err != nil {
@@ -162,7 +162,7 @@ func (s *Server) readSwapBody(c *call, r *SwapRequest) error {
 		if len(config) > maxConfig {
 			return &problem.Error{
 				Kind:   problem.TooLarge,
-				Detail: fmt.Sprintf("config has %d bytes, at most %d are taken", len(config), maxConfig),
+				Detail: fmt.Sprintf("config has %d bytes, the limit is %d", len(config), maxConfig),
 			}
 		}
 		r.Config = config

@@ -51,7 +51,7 @@ func (known Types) NoHost(t sharding.TypeName) error {
 				"/cluster/members list the nodes",
 		}
 	}
-	hint := "use one that there is, or add a [[type]] to node.toml"
+	hint := "use an existing type, or add a [[type]] to node.toml"
 	if len(known) == 0 {
 		hint = "add a [[type]] to node.toml and start the node again"
 	}

@@ -105,7 +105,7 @@ func runGroup(cmd *cobra.Command, args []string) error {
 }
 
 func unknownCommand(group *cobra.Command, name string) error {
-	hint := fmt.Sprintf("run '%s --help' for the commands there are", group.CommandPath())
+	hint := fmt.Sprintf("run '%s --help' for a list of commands", group.CommandPath())
 	if near := group.SuggestionsFor(name); len(near) > 0 {
 		hint = "did you mean " + group.CommandPath() + " " + strings.Join(near, ", or ") + "?"
 	}

@@ -18,9 +18,9 @@ func WriteProject(dir string, files map[string]string) error {
 	err := os.Mkdir(dir, 0o755)
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return WithHint(err, "it is left as it is: take another name, or remove it yourself")
+		return WithHint(err, "nothing was changed: choose another name, or remove it")
 	case err != nil:
-		return WithHint(err, "check the folder above it and who may write there")
+		return WithHint(err, "check that the parent directory exists and is writable")
 	}
 	for name, data := range files { // unordered: each is a file of its own
 		path := filepath.Join(dir, filepath.FromSlash(name))

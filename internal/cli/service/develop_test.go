@@ -159,10 +159,10 @@ func TestNewWritesAProjectOnce(t *testing.T) {
 	assert.Contains(t, out, "drover entity ask my-cart ada")
 	assert.FileExists(t, filepath.Join(dir, "drover", "go.mod"))
 	for want, args := range map[string][]string{
-		"left as it is":    {dir, "--lang", "go"},
-		"--lang is miss":   {dir},
-		"choose one of":    {dir, "--lang", "cobol"},
-		"not a valid serv": {dir + "'", "--lang", "go"},
+		"choose another name": {dir, "--lang", "go"},
+		"--lang is miss":      {dir},
+		"choose one of":       {dir, "--lang", "cobol"},
+		"not a valid serv":    {dir + "'", "--lang", "go"},
 	} {
 		code, out := develop("", append([]string{"new"}, args...)...)
 		assert.NotZero(t, code)

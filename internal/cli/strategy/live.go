@@ -168,7 +168,7 @@ ready in time.`,
 		}
 		if source == "" && !change.given {
 			return command.UsageError(
-				fmt.Errorf("neither a strategy nor anything to change about %s's is given", args[0]),
+				fmt.Errorf("no strategy or setting was given for %s", args[0]),
 				"drover strategy swap "+args[0]+" builtin:rendezvous")
 		}
 		v, err := c.Swap(cmd.Context(), args[0], sourceParam(source), false, body)
@@ -293,7 +293,7 @@ func swapped(v spec.StrategyView) string {
 		return fmt.Sprintf("%s: %s is recorded, and its module is currently unavailable; drover strategy list shows "+
 			"when it is active", typ, what)
 	case v.State == spec.StrategyReverted:
-		return fmt.Sprintf("%s runs %s again: the one asked for failed", typ, what)
+		return fmt.Sprintf("%s runs %s again: the requested strategy failed", typ, what)
 	case !v.Worked && v.LastFailure != nil:
 		return fmt.Sprintf("%s runs %s, whose last call failed: %s", typ, what, failureText(*v.LastFailure))
 	case !v.Worked:
@@ -306,7 +306,7 @@ func swapped(v spec.StrategyView) string {
 const swapPoll = 200 * time.Millisecond
 
 // askAgain puts the question that a strategy failed on to it once more.
-const askAgain = "drover strategy run FILE --input DATA_DIR --record failed, with the data_dir of the node that leads"
+const askAgain = "drover strategy run FILE --input DATA_DIR --record failed, with the leader's data_dir"
 
 // waitWorked returns once the strategy that was asked for has given a decision, or the time is up and nobody has asked
 // it. Any other end is an error.
@@ -331,8 +331,8 @@ func waitWorked(ctx context.Context, c *client.Client, asked spec.StrategyView,
 		case f != nil && f.Verdict != "missing": // missing: it is fetched and compiled at present
 			return v, command.WithHint(fmt.Errorf("%s is active, and its first call failed: %s", whatOf(asked),
 				failureText(*f)),
-				fmt.Sprintf("see why: %s. After max_failures in a row the strategy before it comes back by itself; "+
-					"now: drover strategy rollback %s", askAgain, client.Printable(string(v.Type))))
+				fmt.Sprintf("see why: %s. After max_failures consecutive failures it is rolled back automatically; "+
+					"to roll back now: drover strategy rollback %s", askAgain, client.Printable(string(v.Type))))
 		}
 		select {
 		case <-ctx.Done():
@@ -384,7 +384,7 @@ func takeStrategy(body *spec.SwapBody, arg string) (source string, err error) {
 	}
 	if len(body.Module) == 0 {
 		return "", command.WithHint(fmt.Errorf("%s is empty", arg),
-			"build it for wasm; drover strategy check says whether a node would take it")
+			"build it for wasm; drover strategy check shows whether a node would accept it")
 	}
 	if strings.HasPrefix(arg, builtinPrefix) {
 		return arg, nil
@@ -392,7 +392,7 @@ func takeStrategy(body *spec.SwapBody, arg string) (source string, err error) {
 	signatures, err := modules.ReadSignature(arg)
 	if err != nil {
 		return "", command.WithHint(err,
-			"sign it again, or take that file away: drover strategy sign "+arg+" --key KEY")
+			"remove that file, or sign the module again: drover strategy sign "+arg+" --key KEY")
 	}
 	for _, one := range signatures {
 		body.Signature = one.String()

@@ -23,7 +23,7 @@ func TestSwapText(t *testing.T) {
 	v.Worked = true
 	assert.Equal(t, "counter runs mine (sha256:12)", swapped(v))
 	v.State = spec.StrategyReverted
-	assert.Equal(t, "counter runs mine (sha256:12) again: the one asked for failed", swapped(v))
+	assert.Equal(t, "counter runs mine (sha256:12) again: the requested strategy failed", swapped(v))
 	var b bytes.Buffer
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	assert.NoError(t,

@@ -61,7 +61,7 @@ modified.`,
 				err = errors.New("--lang is missing")
 			}
 			return command.UsageError(err, "there are "+strings.Join(names, ", ")+
-				"; any language that compiles to wasm32 will do, but for these a project can be written")
+				"; any language that compiles to wasm32 works, but only these have templates")
 		}
 		language := examples.Languages()[at]
 		res := newResult{Name: filepath.Base(args[0]), Lang: *lang, Dir: filepath.Clean(args[0]), title: language.Title,

@@ -87,7 +87,7 @@ func cut(text string, letters int) string {
 func writeFile(flag, file string, content []byte) error {
 	if err := os.WriteFile(file, content, 0o666); err != nil {
 		return command.WithHint(err,
-			fmt.Sprintf("--%s names a file in a directory that is there and can be written to", flag))
+			fmt.Sprintf("--%s must name a file in an existing, writable directory", flag))
 	}
 	return nil
 }

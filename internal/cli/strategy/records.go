@@ -141,8 +141,8 @@ func (r *recordChoice) each(f func(e records.Entry, n, all int) error) error {
 				command.Counted(s.unreadable, "record"))
 		}
 		return command.WithHint(fmt.Errorf("%s: %s", r.path, what),
-			"the node that leads makes the calls, and records them: try the data_dir of another node, or --list "+
-				"without --type, --record and module")
+			"only the leader records calls: try the data_dir of another node, or --list without --type, "+
+				"--record and module")
 	}
 	n := 0
 	return records.Read(r.path, func(e records.Entry) error {

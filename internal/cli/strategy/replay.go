@@ -149,7 +149,7 @@ func (f *replayFlags) request(cmd *cobra.Command, choice recordChoice, args []st
 		return nil, command.UsageOf(cmd)("--engine: %w", err)
 	}
 	if f.list && f.export != "" {
-		return nil, command.UsageOf(cmd)("--list and --export: one of them")
+		return nil, command.UsageOf(cmd)("--list and --export cannot be combined")
 	}
 	if len(args) == 2 {
 		if req.wasm, err = readModule(args[1]); err != nil {
@@ -237,7 +237,7 @@ func (r *replayRequest) exportTo(w io.Writer) (err error) {
 		if errors.Is(err, fs.ErrExist) {
 			return command.WithHint(err, "name a new file, or remove this one")
 		}
-		return command.WithHint(err, "--export names a file in a directory that is there and can be written to")
+		return command.WithHint(err, "--export must name a file in an existing, writable directory")
 	}
 	defer func() {
 		if err = errors.Join(err, file.Close()); err != nil {

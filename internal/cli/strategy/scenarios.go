@@ -204,7 +204,7 @@ func scenarioFiles(paths []string) ([]string, error) {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) && strings.ContainsAny(path, "*?[") {
 			if named, err = filepath.Glob(path); err == nil && len(named) == 0 {
-				err = errors.New("no file is named so")
+				err = errors.New("no such file")
 			}
 			if err != nil {
 				return nil, command.UsageError(fmt.Errorf("%s: %w", path, err), "")

@@ -64,7 +64,7 @@ func writeNew(path string, data []byte) error {
 		return command.WithHint(err, "it may be in use: remove it yourself, or name another file")
 	}
 	if err != nil {
-		return command.WithHint(err, "check the directory and who may write there")
+		return command.WithHint(err, "check that the directory exists and is writable")
 	}
 	if _, err = f.Write(data); err == nil {
 		err = f.Sync()
@@ -117,7 +117,7 @@ for it there. See docs/strategies/deploying.md for what the signature covers.`,
 			err = os.Chmod(path, 0o644) // no secret, and the node may run as somebody else
 		}
 		if err != nil {
-			return command.WithHint(err, "check the directory and who may write there")
+			return command.WithHint(err, "check that the directory exists and is writable")
 		}
 		public, _ := key.Public().(ed25519.PublicKey)
 		if *asJSON {

@@ -313,7 +313,7 @@ func parseEvent(text string) (map[string]any, error) {
 	}
 	round, err := strconv.ParseInt(words[0], 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no round: want 'ROUND KIND NODE', such as '5 join d'", words[0])
+		return nil, fmt.Errorf("%q is not a round number: want 'ROUND KIND NODE', such as '5 join d'", words[0])
 	}
 	e := map[string]any{"round": round, "kind": words[1]}
 	for i, word := range words[2:] {

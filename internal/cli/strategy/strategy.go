@@ -94,7 +94,7 @@ func readModule(arg string) ([]byte, error) {
 	if err == nil {
 		return wasm, nil
 	}
-	hint := fmt.Sprintf("name a .wasm file, or a strategy that the program carries: %s%s", builtinPrefix,
+	hint := fmt.Sprintf("name a .wasm file, or a built-in strategy: %s%s", builtinPrefix,
 		strings.Join(strategies.Names(), ", "+builtinPrefix))
 	if _, _, known := strategies.Builtin(arg); known && errors.Is(err, fs.ErrNotExist) {
 		hint = fmt.Sprintf("the built-in strategy is %s%s", builtinPrefix, arg)
@@ -299,7 +299,7 @@ func newStrategyDescribeCommand() *cobra.Command {
 				err = fmt.Errorf("%s: %w", args[0], err)
 				if errors.Is(err, host.ErrNoDescription) {
 					err = command.WithHint(err,
-						"export drover_describe, or give the strategy a Describe; it is admitted without, too")
+						"export drover_describe, or give the strategy a Describe; this is optional")
 				}
 				return err
 			}

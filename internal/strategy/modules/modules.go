@@ -100,7 +100,7 @@ func OpenFile(path string) (*os.File, error) {
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = fmt.Errorf("%s is no regular file (%s)", path, info.Mode())
+		err = fmt.Errorf("%s is not a regular file (%s)", path, info.Mode())
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

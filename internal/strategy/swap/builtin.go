@@ -52,8 +52,8 @@ func (s *Service) isUpgraded() bool {
 		return false
 	}
 	if err := datadir.WriteFile(s.cfg.ReleaseFile, []byte(text.String())); err != nil {
-		s.log.Warn("the release that runs here is not noted: "+
-			"after a restart its built-in strategies are proposed once more", "error", err)
+		s.log.Warn("cannot record this release in data_dir; its built-in strategies will be proposed again "+
+			"after a restart", "error", err)
 	}
 	return true
 }

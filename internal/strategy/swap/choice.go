@@ -30,7 +30,7 @@ func (s *Service) Promote(ctx context.Context, t sharding.TypeName, want *digest
 			Kind: problem.Conflict,
 			Detail: fmt.Sprintf("the shadow of %s is %s, not %s", t, digestText(now.Shadow.Spec.Digest),
 				digestText(*want)),
-			Hint: fmt.Sprintf("look what it does: drover strategy shadow %s", t),
+			Hint: fmt.Sprintf("check it with drover strategy shadow %s", t),
 		}
 	}
 	return s.choose(ctx, Choice{Op: ChoosePromote, Type: t, Expect: now.Seq, Shadow: now.ShadowSeq})

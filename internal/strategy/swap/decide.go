@@ -13,7 +13,7 @@ import (
 // decide is the leader's part in a proposal. The leader believes nothing that the asking node says of the module.
 func (s *Service) decide(ctx context.Context, p Proposal) error {
 	if len(p.Module) > 0 && digest.Of(p.Module) != p.Spec.Digest {
-		return &problem.Error{Kind: problem.BadRequest, Detail: "the module is not the one that its digest names"}
+		return &problem.Error{Kind: problem.BadRequest, Detail: "the module does not match its digest"}
 	}
 	if err := s.raft.Leads(); err != nil {
 		return err

@@ -99,12 +99,12 @@ func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgraded bool) 
 	}
 	if upgraded && w.isOutdated(f, inForce, differs) {
 		f.pending, f.due = true, time.Now()
-		w.s.log.Info("the cluster runs a built-in strategy of an earlier release: this one's is proposed",
+		w.s.log.Info("the cluster runs a built-in strategy of an earlier release; proposing this release's version",
 			"type", f.entry.Name, "strategy", f.spec.Source, "digest", digest.Digest(inForce.Digest))
 		return
 	}
-	w.s.log.Warn("this node's file names another strategy than the one in force, which goes on: "+
-		"the cluster's own state wins over a file at the start of a node", "event", "strategy_drift",
+	w.s.log.Warn("node.toml names a different strategy than the cluster runs; the cluster's "+
+		"stays active", "event", "strategy_drift",
 		"type", f.entry.Name, "file", f.spec.Source, "differs", differs,
 		"in_force", inForce.Source, "digest", digest.Digest(inForce.Digest), "hint", driftHint(f, differs))
 }
@@ -136,5 +136,5 @@ func driftHint(f *filed, differs []coordinator.Difference) string {
 				f.entry.Fuel, f.entry.Budget, f.entry.Memory, f.entry.MaxFailures, f.entry.MovesPerPass)
 		}
 	}
-	return "for what the file says: " + swap + "; for what is in force: change the file to it"
+	return "to apply node.toml: " + swap + "; to keep the active strategy, update node.toml"
 }

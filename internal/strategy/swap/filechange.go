@@ -43,9 +43,9 @@ func (w *files) propose(ctx context.Context, f *filed) {
 	case err == nil:
 		f.pending, f.wasm, f.signed = false, nil, nil
 		w.s.cfg.Count(f.typ(), outcome)
-		text := "a change of a strategy's file is in force on the cluster"
+		text := "the changed strategy file is now active in the cluster"
 		if outcome == FileSame {
-			text = "a strategy's file has changed to what the cluster runs already"
+			text = "the changed strategy file matches the active strategy"
 		}
 		w.s.log.Info(text, "event", "strategy_file_"+string(outcome),
 			"type", f.entry.Name, "file", f.spec.Source, "digest", digest.Digest(f.spec.Digest))
@@ -65,8 +65,7 @@ func (w *files) delay(ctx context.Context, f *filed, err error) {
 	f.wait = min(max(2*f.wait, proposeAgain), proposeAgainMost)
 	f.due = time.Now().Add(f.wait)
 	w.s.cfg.Count(f.typ(), FileDelayed)
-	w.s.log.Log(ctx, level, "a change of a strategy's file cannot be proposed now: "+
-		"it is tried again until it can, or the file changes again", "event", "strategy_file_delayed",
+	w.s.log.Log(ctx, level, "cannot propose the changed strategy file yet; retrying", "event", "strategy_file_delayed",
 		"type", f.entry.Name, "file", f.spec.Source, "error", reasonOf(err), "hint", hintOf(err))
 }
 
@@ -75,17 +74,17 @@ func (w *files) delay(ctx context.Context, f *filed, err error) {
 func (w *files) refuse(f *filed, err error) {
 	f.pending, f.wasm, f.signed, f.refused = false, nil, nil, true
 	w.s.cfg.Count(f.typ(), FileRefused)
-	hint := cmp.Or(hintOf(err), "mend the file, which is then proposed by itself; SIGHUP tries this one again; "+
-		"drover strategy list shows what is in force")
-	w.s.log.Error("a change of a strategy's file is refused: the strategy in force goes on",
+	hint := cmp.Or(hintOf(err), "fix the file, which is then reloaded automatically, or send SIGHUP to retry; "+
+		"drover strategy list shows the active strategy")
+	w.s.log.Error("the changed strategy file was rejected; the active strategy is unchanged",
 		"event", "strategy_file_refused", "type", f.entry.Name, "file", f.entry.Strategy,
 		"error", reasonOf(err), "hint", hint)
 }
 
 // errTakenBack refuses what the cluster has just been rid of: else each node whose file arrives later would bring it
 // back.
-var errTakenBack = errors.New("this very strategy was in force, failed too often and was taken back; " +
-	"to try it once more: drover strategy swap")
+var errTakenBack = errors.New("this strategy was rolled back after repeated failures; to try it again: drover " +
+	"strategy swap")
 
 // attempt proposes a change once.
 func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {

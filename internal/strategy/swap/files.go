@@ -220,9 +220,9 @@ func (w *files) missing(f *filed, path string) (again time.Time) {
 	}
 	if !f.said {
 		f.said = true
-		w.s.log.Warn("the file of a strategy is gone: the strategy in force goes on, "+
-			"and the file is proposed again once it is back and another one", "type", f.entry.Name, "file", path,
-			"hint", "put it back, or change strategy in node.toml: without it this node does not start again")
+		w.s.log.Warn("the strategy file is missing; the active strategy is unchanged until a different "+
+			"file appears", "type", f.entry.Name, "file", path,
+			"hint", "restore the file, or change strategy in node.toml: this node cannot restart without it")
 	}
 	return time.Time{}
 }

@@ -70,7 +70,7 @@ func TestChangeOfAFileWaitsForTheLeader(t *testing.T) {
 		b.town.goAway("a")
 		put(t, path, two)
 		b.awaitCount(FileDelayed, 1)
-		assert.True(t, b.log.contains("it is tried again until it can"))
+		assert.True(t, b.log.contains("cannot propose the changed strategy file yet"))
 		if isLost {
 			require.NoError(t, os.Remove(path))
 			require.NoError(t, os.Mkdir(path, 0o700))

@@ -26,9 +26,9 @@ func TestPipeIsNoStrategy(t *testing.T) {
 		next := [][]byte{two, one}[i]
 		if pipe == path {
 			b.awaitCount(FileRefused, 1)
-			assert.True(t, b.log.contains("is no regular file"))
+			assert.True(t, b.log.contains("is not a regular file"))
 		} else { // without signing keys it does not count
-			require.Eventually(t, func() bool { return b.log.contains("it is passed over") }, patience, poll)
+			require.Eventually(t, func() bool { return b.log.contains("invalid signature file") }, patience, poll)
 		}
 		put(t, path, next)
 		a.awaitDigest(digest.Of(next))

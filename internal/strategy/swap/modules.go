@@ -70,7 +70,7 @@ func readModule(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(wasm) > host.MaxModuleBytes {
-		return nil, fmt.Errorf("%s is larger than %d bytes, the most that a strategy may have", path,
+		return nil, fmt.Errorf("%s is larger than %d bytes, the limit for a strategy", path,
 			host.MaxModuleBytes)
 	}
 	return wasm, nil
@@ -81,7 +81,7 @@ func readModule(path string) ([]byte, error) {
 func (s *Service) besideModule(t sharding.TypeName, path string) ([]trust.Signature, error) {
 	signatures, err := modules.ReadSignature(path)
 	if err != nil && !s.registry.RequiresSignature(t) {
-		s.log.Warn("the file beside a strategy is no signature: it is passed over",
+		s.log.Warn("ignoring the strategy's invalid signature file",
 			"type", t, "file", path+modules.SignatureSuffix, "error", err)
 		return nil, nil
 	}

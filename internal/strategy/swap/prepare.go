@@ -81,8 +81,8 @@ func (s *Service) allowed(ctx context.Context, t sharding.TypeName, d digest.Dig
 		return err
 	}
 	if ok, hidden := s.forbidden.Pass(string(t) + d.String()); ok {
-		s.log.Error("this node's file forbids the strategy that the cluster has in force: it does not run it; "+
-			"while it leads, the built-in hash gives homes and nothing moves", "event", "strategy_forbidden",
+		s.log.Error("node.toml does not allow the cluster's active strategy; while this node is the leader, it "+
+			"allocates shards by hash and does not rebalance", "event", "strategy_forbidden",
 			"type", t, "digest", d, "error", reasonOf(err), "hint", hintOf(err), "repeated", hidden)
 	}
 	return err

@@ -45,7 +45,7 @@ func notAdmitted(err error) error {
 	if !errors.As(err, &refused) {
 		return &problem.Error{
 			Kind:   problem.Unavailable,
-			Detail: "the module could not be examined, the old strategy stays: " + err.Error(),
+			Detail: "cannot validate the module, so the old strategy stays active: " + err.Error(),
 		}
 	}
 	broken := 0
@@ -84,7 +84,7 @@ func (s *Service) notKept(err error) error {
 	return &problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: fmt.Sprintf("node %s: %v", s.cfg.Node, err),
-		Hint: fmt.Sprintf("the old strategy stays; see that node %s can write to its data_dir, and that its disk has room, "+
-			"then send it again", s.cfg.Node),
+		Hint: fmt.Sprintf("the old strategy stays active; check that node %s can write to its data_dir and has free "+
+			"disk space, then retry", s.cfg.Node),
 	}
 }

@@ -41,14 +41,14 @@ func (w *files) reload(cfg *config.Config) {
 		w.s.prepareAll()
 	}
 	if len(taken) > 0 {
-		w.s.log.Info("the configuration was read again: what has changed of strategies is proposed to the cluster",
+		w.s.log.Info("reloaded the configuration; proposing its strategy changes to the cluster",
 			"keys", strings.Join(taken, ", "))
 	} else {
-		w.s.log.Info("the configuration was read again: nothing of the strategies' entries has changed")
+		w.s.log.Info("reloaded the configuration; no strategy setting has changed")
 	}
 	if len(restart) > 0 {
-		w.s.log.Warn("keys of the configuration that differ from what this node was started with need a restart: "+
-			"they have no effect yet", "keys", strings.Join(restart, ", "))
+		w.s.log.Warn("some changed configuration keys need a restart "+
+			"to take effect", "keys", strings.Join(restart, ", "))
 	}
 }
 

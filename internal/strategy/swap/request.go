@@ -81,8 +81,8 @@ func (s *Service) moduleOf(ctx context.Context, r Request, inForce digest.Digest
 	}
 	return nil, &problem.Error{
 		Kind: problem.Conflict,
-		Detail: fmt.Sprintf("%s has no strategy module at present: the built-in hash gives homes, "+
-			"which has no configuration and no limits", r.Type),
+		Detail: fmt.Sprintf("%s has no strategy module: it uses hash allocation, which has no "+
+			"configuration or limits", r.Type),
 		Hint: fmt.Sprintf("name a strategy: drover strategy swap %s builtin:leastshard", r.Type),
 	}
 }

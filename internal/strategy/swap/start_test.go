@@ -15,7 +15,7 @@ func TestMisspeltConfig(t *testing.T) {
 	cfg.Types[0].Config = map[string]any{"threshold": int64(2)}
 	a := newTown(t).add("a", cfg)
 	assert.NotZero(t, a.now().Spec.Digest)
-	assert.False(t, a.log.contains("odd strategy"))
+	assert.False(t, a.log.contains("strategy warning"))
 
 	cfg.Types[0].Config["treshold"] = int64(2)
 	b := newTown(t).add("a", cfg)

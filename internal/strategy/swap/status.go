@@ -134,8 +134,8 @@ func (s *Service) after(ctx context.Context, t sharding.TypeName) (Status, error
 	if err != nil {
 		err = &problem.Error{
 			Kind:   problem.UnknownOutcome,
-			Detail: "it was done, and what is in force now could not be read: " + reasonOf(err),
-			Hint:   "do not send it again; look: drover strategy list",
+			Detail: "the change was committed, but its result cannot be read: " + reasonOf(err),
+			Hint:   "do not retry; see drover strategy list",
 		}
 	}
 	return now, err

@@ -154,7 +154,7 @@ func (s *Service) Close() error {
 // warn tells what is odd about a type's strategy, short of a refusal.
 func (s *Service) warn(t sharding.TypeName, source string, findings []host.Finding) {
 	for _, f := range findings {
-		s.log.Warn("odd strategy: "+f.Message, "type", t, "strategy", source, "rule", f.Rule, "fix", f.Fix)
+		s.log.Warn("strategy warning: "+f.Message, "type", t, "strategy", source, "rule", f.Rule, "fix", f.Fix)
 	}
 }
 

@@ -24,15 +24,15 @@ func ParseKey(text string) (k Key, err error) {
 	raw, err := base64.StdEncoding.Strict().DecodeString(strings.TrimSpace(text))
 	switch {
 	case text == "":
-		return k, errors.New("an empty key: it would stand for nobody")
+		return k, errors.New("the key is empty")
 	case err != nil:
-		return k, errors.New("no key: want base64 of the 32 bytes of an ed25519 public key, as drover strategy " +
-			"keygen prints it")
+		return k, errors.New("invalid key: want base64 of the 32 bytes of an ed25519 public key, as printed by " +
+			"drover strategy keygen")
 	case len(raw) == ed25519.PrivateKeySize:
 		return k, errors.New("64 bytes: this may be a private key, which does not belong here; want base64 of the 32 " +
 			"bytes of an ed25519 public key")
 	case len(raw) != len(k):
-		return k, errors.New("no key: base64 of another number of bytes than the 32 of an ed25519 public key")
+		return k, errors.New("invalid key: wrong length; an ed25519 public key has 32 bytes")
 	}
 	if err := checkPoint(raw); err != nil {
 		return k, err
@@ -44,10 +44,11 @@ func ParseKey(text string) (k Key, err error) {
 func checkPoint(raw []byte) error {
 	p, err := new(edwards25519.Point).SetBytes(raw)
 	if err != nil || !bytes.Equal(p.Bytes(), raw) { // it takes other encodings, too
-		return errors.New("no key: these 32 bytes are no point of the curve of ed25519; copy the whole public key")
+		return errors.New("invalid key: these 32 bytes are not a point on the ed25519 curve; copy the " +
+			"whole public key")
 	}
 	if new(edwards25519.Point).MultByCofactor(p).Equal(edwards25519.NewIdentityPoint()) == 1 {
-		return errors.New("no key: a point of small order, under which anybody can sign")
+		return errors.New("invalid key: it is a point of small order, for which anybody can forge signatures")
 	}
 	return nil
 }
@@ -74,11 +75,11 @@ func ParseKeyFile(file []byte) (ed25519.PrivateKey, error) {
 	}
 	k, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, errors.New("a private key that cannot be read (an encrypted one has to be decrypted first)")
+		return nil, errors.New("the private key cannot be read; if it is encrypted, decrypt it first")
 	}
 	private, ok := k.(ed25519.PrivateKey)
 	if !ok {
-		return nil, errors.New("a private key of another kind than ed25519")
+		return nil, errors.New("the private key is not an ed25519 key")
 	}
 	return private, nil
 }

@@ -35,7 +35,7 @@ func Sign(key ed25519.PrivateKey, d digest.Digest) Signature {
 }
 
 // ErrSignature says that bytes are no signature.
-var ErrSignature = errors.New("no ed25519 signature (want 64 bytes, or them in base64)")
+var ErrSignature = errors.New("not an ed25519 signature (want 64 bytes, raw or in base64)")
 
 // maxSignatureText is more than any text form of a signature has.
 const maxSignatureText = 256
@@ -119,9 +119,9 @@ func (r *Refusal) Error() string {
 	module := "module " + r.Digest.String()
 	switch r.Reason {
 	case OtherDigest:
-		return fmt.Sprintf("%s is not the one that digest pins, %s", module, r.Pin)
+		return fmt.Sprintf("%s does not match the pinned digest, %s", module, r.Pin)
 	case Unsigned:
-		return module + " has no signature, and signing_keys asks for one"
+		return module + " has no signature, and signing_keys requires one"
 	default:
 		return module + " has no valid signature by any of signing_keys"
 	}
@@ -131,13 +131,11 @@ func (r *Refusal) Error() string {
 func (r *Refusal) Hint() string {
 	switch r.Reason {
 	case OtherDigest:
-		return "change digest in node.toml of every coordinator (and send them SIGHUP) before the module, or take " +
-			"the module that it pins"
+		return "change digest in node.toml of every coordinator (and send them SIGHUP) first, or use the pinned module"
 	case Unsigned:
-		return "sign it: drover strategy sign FILE --key KEY; FILE.sig beside the file goes with it"
+		return "sign it: drover strategy sign FILE --key KEY; FILE.sig is then sent with the module"
 	default:
-		return "sign it with a key of which signing_keys has the public half, after the last build: drover strategy " +
-			"sign FILE --key KEY"
+		return "sign the final build with a key that is listed in signing_keys: drover strategy sign FILE --key KEY"
 	}
 }
 
