@@ -48,7 +48,7 @@ func TestSettingsAreJudged(t *testing.T) {
 	a := f.start(f.config("a"))
 	f.settled()
 	for _, c := range []struct{ name, value, detail string }{
-		{"settle", "1s", `there is no setting "settle"`},
+		{"settle", "1s", `there is no cluster-wide setting "settle"`},
 		{"lease_ttl", "soon", "is not a duration"},
 		{"lease_ttl", "500ms", "must be longer than raft.heartbeat_timeout"},
 		{"lease_ttl", "24h", "lease_ttl"},
