@@ -66,6 +66,9 @@ for replication in "standby=2 min_replicas=2" "standby=2"; do
   fi
 done
 
+starts_of_a() { grep -cs 'node started' "${data}data-a/node.log" || true; }
+starts=$(starts_of_a)
+
 for i in 0 1 2; do
   name=${names[$i]}
   flags_of "$i" "$name"
@@ -73,6 +76,11 @@ for i in 0 1 2; do
   "$drover" run --config "$config" "${flags[@]}" "$@" >>"${data}data-$name/node.log" 2>&1 &
   running[$!]=$name
   echo "node $name: pid $!, http://127.0.0.1:$((port + i)), log ${data}data-$name/node.log"
+  # Node a gets up to three seconds to start listening. Otherwise the others would warn that they cannot join it.
+  for ((tries = 0; i == 0 && tries < 30; tries++)); do
+    (($(starts_of_a) + 0 <= ${starts:-0})) || break
+    sleep 0.1
+  done
 done
 
 echo "the dashboard, on any of them: http://127.0.0.1:$port/ui"

@@ -98,7 +98,7 @@ func TestSecondChangeOfTheSameStrategy(t *testing.T) {
 	_, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: variant(t, 1)})
 	require.NoError(t, err)
 	late := Proposal{Type: "ledger", Spec: old.Spec, Expect: old.Seq, Module: variant(t, 2)}
-	_, err = a.propose(t.Context(), late)
+	_, err = a.propose(t.Context(), late, false)
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
 	assert.Equal(t, digest.Of(variant(t, 1)), digest.Digest(a.now().Spec.Digest))
 }

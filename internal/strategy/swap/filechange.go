@@ -115,7 +115,7 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 		Module:     wasm,
 		Signatures: f.signed,
 		Cause:      protocol.CauseFile,
-	})
+	}, false)
 	if same { // only its signature was new, which the voters have now
 		return FileSame, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -14,7 +15,8 @@ import (
 
 // propose is the way of every change that brings a strategy while the node runs: the strategy is judged, admitted and
 // kept on this node, and then the leader is asked. It gives what is odd about the strategy, short of a refusal.
-func (s *Service) propose(ctx context.Context, p Proposal) ([]problem.Finding, error) {
+// An inherited configuration was written for the previous strategy, so unknown settings in it cause no warning.
+func (s *Service) propose(ctx context.Context, p Proposal, inheritsConfig bool) ([]problem.Finding, error) {
 	// A module that is not trusted is not run, not even to be examined: so it is judged first.
 	if err := s.registry.CheckStrategy(ctx, p.Type, digest.Of(p.Module), p.Signatures...); err != nil {
 		return nil, err
@@ -22,6 +24,11 @@ func (s *Service) propose(ctx context.Context, p Proposal) ([]problem.Finding, e
 	described, warnings, err := s.Strategist.Admit(ctx, p.Module, p.Spec)
 	if err != nil {
 		return nil, notAdmitted(err)
+	}
+	if inheritsConfig {
+		warnings = slices.DeleteFunc(slices.Clone(warnings), func(f host.Finding) bool {
+			return f.Rule == host.RuleConfigKey
+		})
 	}
 	s.warn(p.Type, p.Spec.Source, warnings)
 	if p.Spec.Digest, err = s.registry.Put(p.Module, p.Signatures); err != nil {

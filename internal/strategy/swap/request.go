@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
-	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/trust"
@@ -56,13 +54,9 @@ func (s *Service) Swap(ctx context.Context, r Request) (Status, []problem.Findin
 	if r.Shadow {
 		p.ShadowExpect = &present.ShadowSeq
 	}
-	odd, err := s.propose(ctx, p)
+	odd, err := s.propose(ctx, p, r.Config == nil)
 	if err != nil {
 		return Status{}, nil, err
-	}
-	if r.Config == nil {
-		// The configuration in force was written for the strategy before: a key that only that one knows is no mistake.
-		odd = slices.DeleteFunc(odd, func(f problem.Finding) bool { return f.Rule == string(host.RuleConfigKey) })
 	}
 	now, err := s.after(ctx, r.Type)
 	return now, odd, err

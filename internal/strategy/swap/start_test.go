@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/strategies"
 )
 
 // A key of [type.config] that the strategy does not know is most likely misspelt: the start says so, and goes on.
@@ -23,6 +25,19 @@ func TestMisspeltConfig(t *testing.T) {
 		assert.True(t, b.log.contains(text), text)
 	}
 	assert.True(t, b.log.contains("rule=config-unknown-key"))
+}
+
+// A swap inherits settings that were written for the previous strategy, so it does not warn about them.
+func TestInheritedConfig(t *testing.T) {
+	t.Parallel()
+	cfg := file("builtin:leastshard")
+	cfg.Types[0].Config = map[string]any{"threshold": int64(2)}
+	a := newTown(t).add("a", cfg)
+	wasm, _, _ := strategies.Builtin("hash")
+	_, warnings, err := a.Swap(t.Context(), Request{Type: "ledger", Module: wasm, Shadow: true})
+	require.NoError(t, err)
+	assert.Empty(t, warnings)
+	assert.False(t, a.log.contains("strategy warning"))
 }
 
 // The start warns of a capacity that the strategy says it ignores.
