@@ -370,12 +370,12 @@ func TestLongLargeSplit(t *testing.T) {
 	peak, from, switched := memory, time.Since(began), time.Duration(0)
 	a.reshard("kv", 2)
 	for v := (reshardView{}); v.State != "idle"; {
-		was := v
-		v = a.awaitReshard("kv", func(v reshardView) bool {
-			peak = max(peak, owner.anonymousMemory())
-			return fmt.Sprint(v) != fmt.Sprint(was)
-		})
-		t.Logf("after %s: %+v", (time.Since(began) - from).Round(time.Millisecond), v)
+		<-time.After(20 * time.Millisecond)
+		was := fmt.Sprint(v)
+		v, peak = a.awaitReshard("kv", func(reshardView) bool { return true }), max(peak, owner.anonymousMemory())
+		if require.Less(t, time.Since(began), 10*patience); fmt.Sprint(v) != was {
+			t.Logf("after %s: %+v", (time.Since(began) - from).Round(time.Millisecond), v)
+		}
 		if switched == 0 && (len(v.Active) == 0 && v.State == "idle" ||
 			len(v.Active) > 0 && !slices.Contains([]string{"preparing", "copying"}, v.Active[0].State)) {
 			switched = time.Since(began)
