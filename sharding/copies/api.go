@@ -119,7 +119,11 @@ type (
 		Place Place
 		Epoch sharding.Epoch
 		Rows  []Row
+		// Batched lets the record wait for the next Flush.
+		Batched bool
 	}
+	// Flush writes and sends the batched records of all shards.
+	Flush struct{}
 	// Received is a message of an authenticated peer. Refuses is why this node's disk takes nothing at present.
 	Received struct {
 		From    sharding.Member
@@ -150,6 +154,7 @@ func (MapChanged) event()  {}
 func (MapAdvanced) event() {}
 func (Opened) event()      {}
 func (Appended) event()    {}
+func (Flush) event()       {}
 func (Received) event()    {}
 func (Scanned) event()     {}
 func (Polled) event()      {}

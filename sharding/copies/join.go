@@ -175,7 +175,7 @@ func (m *Machine) advanceJoin(s *shard) {
 // A shard that is written to quickly has more on its way at all times.
 func (m *Machine) hasCaughtUp(j *join) bool {
 	s := j.shard
-	if j.sent < s.end() {
+	if j.sent < s.logged {
 		return false
 	}
 	j.near = cmp.Or(j.near, m.at)

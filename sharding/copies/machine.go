@@ -3,6 +3,7 @@ package copies
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -19,6 +20,7 @@ type Machine struct {
 	shards  map[Place]*shard
 	all     []*shard                                 // in the order in which they came
 	watched []*shard                                 // those for which time matters
+	batch   []*shard                                 // those with records that wait for a Flush
 	members map[sharding.Incarnation]sharding.Member // by store
 	// unhealthy has the stores of members that would delay commits.
 	unhealthy map[sharding.Incarnation]bool
@@ -51,6 +53,7 @@ type shard struct {
 	watched bool
 	current bool // this process has seen that its copy is that of the set: see yield.go
 	queued  bool // in confirmations
+	batched bool // in batch
 	tail    tail
 	// handsOver is the epoch in which this node has asked that another one takes the shard.
 	handsOver sharding.Epoch
@@ -81,6 +84,10 @@ func New(cfg Config) *Machine {
 // repeatAfter is how long an answer may take before the question is sent again.
 func (m *Machine) repeatAfter() time.Duration { return m.cfg.Patience / 4 }
 
+// noticeAfter is how long a shard must be idle before its replicas get an Append only to learn what is committed.
+// On a busy shard, the next record tells them.
+func (m *Machine) noticeAfter() time.Duration { return min(m.cfg.Patience/10, 100*time.Millisecond) }
+
 // grace is how long things may take that hold up no record.
 func (m *Machine) grace() time.Duration { return 10 * m.cfg.Patience }
 
@@ -96,11 +103,12 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	}
 	clear(m.cmds)
 	m.at, m.cmds = max(m.at, at), m.cmds[:0]
+	if !keepsBatch(ev) {
+		m.flushBatch()
+	}
 	switch ev := ev.(type) {
 	case Appended:
-		if s := m.writes(ev.Place, ev.Epoch); s != nil {
-			m.append(s, ev.Rows)
-		}
+		m.appended(ev)
 	case Written:
 		m.written(ev.Count)
 	case Received:
@@ -168,8 +176,26 @@ func (m *Machine) Behind(p Place) bool {
 		s.copies != nil && s.copies.Life != s.head.Life)
 }
 
+// LastChange returns the position of the last committed record that changes an entity and cannot be read from the rows
+// yet, or 0. A read of that entity need not wait for any later one.
+func (m *Machine) LastChange(p Place, e sharding.Epoch, entity string) Position {
+	s := m.writes(p, e)
+	if s == nil {
+		return 0
+	}
+	for at := s.owner.sure; at > max(s.owner.shown, s.base.At); at-- {
+		rows := s.span(at-1, at)[0].Rows
+		if slices.ContainsFunc(rows, func(r Row) bool { return r.Entity == entity }) {
+			return at
+		}
+	}
+	return 0
+}
+
 // Busy says that the machine needs ticks.
-func (m *Machine) Busy() bool { return len(m.watched)+len(m.confirmations) > 0 || m.needsDiagnosis() }
+func (m *Machine) Busy() bool {
+	return len(m.watched)+len(m.confirmations)+len(m.batch) > 0 || m.needsDiagnosis()
+}
 
 func (m *Machine) do(c Command) { m.cmds = append(m.cmds, c) }
 
@@ -359,6 +385,7 @@ func (m *Machine) load(copies []Kept) {
 
 // lose forgets all that the disk was believed to have. Owners remember whom they have to count.
 func (m *Machine) lose() {
+	m.discardBatch()
 	for _, s := range m.all {
 		if m.hasBegun(s) {
 			m.do(Ended{Place: s.place, Lost: true})

@@ -41,6 +41,7 @@ type peer struct {
 	acked, sent Position
 	told        Position         // that it knows to be sure
 	since       sharding.Instant // it has owed an answer
+	sentAt      sharding.Instant // of the last Append
 	repeated    sharding.Instant
 	away        sharding.Instant // since when no member has had its store; 0: one has
 }
@@ -110,16 +111,31 @@ func (m *Machine) resign(s *shard) {
 	m.trim(s, s.head.Applied.At)
 }
 
+func (m *Machine) appended(ev Appended) {
+	switch s := m.writes(ev.Place, ev.Epoch); {
+	case s == nil:
+	case ev.Batched:
+		m.extend(s, ev.Rows)
+		m.addToBatch(s)
+	default:
+		m.append(s, ev.Rows)
+	}
+}
+
 func (m *Machine) append(s *shard, rows []Row) {
+	m.extend(s, rows)
+	m.replicate(s)
+}
+
+// extend adds a record to the log in memory.
+func (m *Machine) extend(s *shard, rows []Row) {
 	last := s.end()
 	s.add(Record{Mark: s.mark(last).next(s.head.Term, rows), Term: s.head.Term, Rows: rows})
 	m.unsure += s.bytes(last, s.end())
-	m.save(s)
 	for _, p := range s.owner.peers {
 		if p.stage >= Catching && p.acked == last {
 			p.since = m.at
 		}
-		m.feed(s, p)
 		m.watch(s)
 	}
 }
@@ -147,9 +163,9 @@ func (m *Machine) save(s *shard) {
 
 // feed sends a copy the records that it lacks, as far as the window lets it.
 func (m *Machine) feed(s *shard, p *peer) {
-	for p.stage >= Catching && p.sent < s.end() && s.bytes(p.acked, p.sent) < window {
+	for p.stage >= Catching && p.sent < s.logged && s.bytes(p.acked, p.sent) < window {
 		to := p.sent + 1
-		for to < s.end() && s.bytes(p.sent, to+1) <= perMessage {
+		for to < s.logged && s.bytes(p.sent, to+1) <= perMessage {
 			to++
 		}
 		m.sendRecords(s, p, to)
@@ -161,7 +177,7 @@ func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
 		Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure, Doubts: !s.current,
 		Tail: len(s.copies.Former) > 0,
 	})
-	p.sent, p.told = to, s.owner.sure
+	p.sent, p.told, p.sentAt = to, s.owner.sure, m.at
 }
 
 func (m *Machine) send(s *shard, p *peer, msg *Message) {
@@ -226,7 +242,7 @@ func (m *Machine) advance(s *shard) {
 		o.sure, o.shown = sure, shown
 		m.do(Advanced{Place: s.place, Sure: sure, Shown: shown})
 	}
-	if sure > s.head.Applied.At {
+	if sure > s.head.Applied.At && !s.batched { // otherwise the next Flush applies them
 		m.save(s)
 	}
 	m.trim(s, min(needed, o.shown))
@@ -260,7 +276,7 @@ func (m *Machine) reviewPeers(s *shard) {
 		case owes && m.waited(max(p.since, p.repeated), m.repeatAfter()):
 			p.sent, p.repeated = p.acked, m.at
 			m.feed(s, p)
-		case o.begun && !owes && p.told < o.sure:
+		case o.begun && !owes && p.told < o.sure && m.at.Sub(p.sentAt) >= m.noticeAfter():
 			m.sendRecords(s, p, p.sent)
 		}
 		patience := m.cfg.Patience

@@ -133,7 +133,7 @@ func (s *site) end() Position { return s.m.shards[here].end() }
 
 // set appends a record as the owner; the empty value deletes.
 func (s *site) set(entity, value string) {
-	s.step(Appended{here, s.m.shards[here].owner.epoch, row(entity, value)})
+	s.step(Appended{Place: here, Epoch: s.m.shards[here].owner.epoch, Rows: row(entity, value)})
 }
 
 func row(entity, value string) []Row {

@@ -19,7 +19,7 @@ import (
 //	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
 //	7  dropping a type; trace contexts in messages
 //	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
-//	   compressed map updates; logs of entities
+//	   compressed map updates; logs of entities; replication frames with many messages, and the store's node log
 const (
 	Version       = 8
 	OldestVersion = 1
@@ -41,6 +41,8 @@ const (
 	VersionOfHealth = 8
 
 	VersionOfSaturation = 8
+
+	VersionOfBatches = 8
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

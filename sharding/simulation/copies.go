@@ -67,6 +67,14 @@ func (r *replica) attach() {
 	r.step(copies.Loaded{Copies: r.disk.kept(), Lineage: r.p.resumeLineage()})
 }
 
+// requestFlush wakes the disk's writer, which flushes before its next batch. An idle one may linger.
+func (r *replica) requestFlush() {
+	if d := r.disk; d != nil && !d.busy && r.machine.Batched() > 0 {
+		d.busy = true
+		r.p.later(time.Millisecond, d.next)
+	}
+}
+
 // fail has the disk lose what is not durable, and come back.
 func (r *replica) fail() {
 	if r.disk == nil {
@@ -299,7 +307,8 @@ func (r *shardRun) keep(reply func()) {
 		if c := p.w.canon[r.key].Copies; c != nil {
 			l.last.min = c.Min
 		}
-		p.replica.step(copies.Appended{Place: r.place(), Epoch: r.epoch, Rows: rows})
+		p.replica.step(copies.Appended{Place: r.place(), Epoch: r.epoch, Rows: rows, Batched: true})
+		p.replica.requestFlush()
 		end, _ := p.replica.machine.End(r.place(), r.epoch)
 		l.gate.Append(l.cursor.Outer(end))
 	}

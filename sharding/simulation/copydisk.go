@@ -120,9 +120,20 @@ func (d *copyDisk) commit() {
 			p.node.witness = p.store.checkpoint
 		}
 		d.r.step(copies.Written{Count: len(batch)})
-		d.busy = false
-		d.commit()
+		d.next()
 	})
+}
+
+// next flushes the machine's batch, and commits what waits.
+func (d *copyDisk) next() {
+	if d.r.disk != d {
+		return
+	}
+	if d.r.machine.Batched() > 0 {
+		d.r.step(copies.Flush{})
+	}
+	d.busy = false
+	d.commit()
 }
 
 // sync makes the first writes durable, and forgets the others.

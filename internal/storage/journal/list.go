@@ -37,7 +37,7 @@ func (q Listing) From(shard sharding.ShardID) string {
 func (q Listing) Matches(id string) bool { return strings.HasPrefix(id, q.Prefix) }
 
 // Applying is a Store whose List may lack durable records, because it applies them to its rows later. Its List may
-// also show rows that the next Open discards. List is exact once a read of the shard's open Log has returned.
+// also show rows that the next Open discards. List is exact once its open Log has read the shard's own rows.
 type Applying interface {
 	// Behind reports whether a shard may have records that are not applied yet.
 	Behind(Place) bool

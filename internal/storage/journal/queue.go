@@ -285,6 +285,17 @@ func (t *Tail) Ended() bool {
 	return t.ended != nil
 }
 
+// Wait blocks until records wait, the queue is closed, or stop returns true; Wake has it ask again. It reports whether
+// one of the first two is the case, so that Take does not block.
+func (q *Queue) Wait(stop func() bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for len(q.waiting) == 0 && !q.closed && !stop() {
+		q.changed.Wait()
+	}
+	return len(q.waiting) > 0 || q.closed
+}
+
 // Take waits for records and gives the first ones. It gives none once the queue is closed and empty, or as soon as
 // goOn says no; Wake has it ask again.
 func (q *Queue) Take(goOn func() bool) []*Record {

@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -35,9 +36,16 @@ func (s *Store) Attach(done func(journal.Position, error)) (kept []copies.Kept, 
 	return kept, t.Put, nil
 }
 
+// copies returns the replicas of the store, in the order of their keys.
 func (d *database) copies() (kept []copies.Kept, err error) {
 	if !d.hasCopies.Load() {
 		return nil, nil
+	}
+	view := d.NewSnapshot()
+	defer view.Close()
+	log, err := readLog(view)
+	if err != nil {
+		return nil, err
 	}
 	names := map[uint32]sharding.TypeName{}
 	d.naming.RLock()
@@ -45,36 +53,47 @@ func (d *database) copies() (kept []copies.Kept, err error) {
 		names[number] = name
 	}
 	d.naming.RUnlock()
-	it, err := d.NewIter(&pebble.IterOptions{LowerBound: []byte{keyCopy}, UpperBound: []byte{keyCopy + 1}})
-	if err != nil {
+	nameOf := func(p place) copies.Place { return copies.Place{Type: names[p.kind], Shard: p.shard} }
+	if err := log.addKeys(view, nameOf); err != nil {
 		return nil, err
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(log.shards), place.compare) {
+		s := log.shards[p]
+		slices.SortFunc(s.records, func(a, b copies.Record) int { return cmp.Compare(a.Mark.At, b.Mark.At) })
+		for i, r := range s.records {
+			if s.replica == nil || r.Mark.At != s.replica.Applied.At+copies.Position(i)+1 {
+				return nil, fmt.Errorf("%w: record %d of %s follows no other", journal.ErrDamaged, r.Mark.At, nameOf(p))
+			}
+		}
+		records := append([]copies.Record(nil), s.records...)
+		kept = append(kept, copies.Kept{Place: nameOf(p), Head: *s.replica, Log: records})
+	}
+	return kept, nil
+}
+
+// addKeys adds the records that have keys of their own, and the heads that the log does not override.
+func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) copies.Place) (err error) {
+	it, err := view.NewIter(&pebble.IterOptions{LowerBound: []byte{keyCopy}, UpperBound: []byte{keyCopy + 1}})
+	if err != nil {
+		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for it.First(); it.Valid(); it.Next() {
 		key := it.Key()
-		p := copies.Place{
-			Type:  names[binary.BigEndian.Uint32(key[1:])],
-			Shard: sharding.ShardID(binary.BigEndian.Uint32(key[5:])),
-		}
-		if len(key) == shardPrefix {
-			head, err := copies.Decode[copies.Head](it.Value())
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", p, err)
+		p := place{binary.BigEndian.Uint32(key[1:]), sharding.ShardID(binary.BigEndian.Uint32(key[5:]))}
+		if s := l.shard(p); len(key) > shardPrefix {
+			var r *copies.Record
+			if r, err = copies.Decode[copies.Record](it.Value()); err == nil {
+				s.records = append(s.records, *r)
 			}
-			kept = append(kept, copies.Kept{Place: p, Head: *head})
-			continue
+		} else if s.replica == nil {
+			s.replica, err = copies.Decode[copies.Head](it.Value())
 		}
-		r, err := copies.Decode[copies.Record](it.Value())
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", p, err)
+			return fmt.Errorf("%s: %w", nameOf(p), err)
 		}
-		n := len(kept) - 1
-		if n < 0 || kept[n].Place != p || r.Mark.At != kept[n].Head.Applied.At+copies.Position(len(kept[n].Log))+1 {
-			return nil, fmt.Errorf("%w: record %d of %s follows no other", journal.ErrDamaged, r.Mark.At, p)
-		}
-		kept[n].Log = append(kept[n].Log, *r)
 	}
-	return kept, nil
+	return nil
 }
 
 // roster gives the zero roster if the store has none.
@@ -140,9 +159,6 @@ func (w *writing) change(c *copies.Write) {
 		w.wipe(p)
 		w.db.changes.Wipe(c.Place)
 	}
-	for _, at := range c.Unlog {
-		must(w.batch.Delete(p.record(at), nil))
-	}
 	hasRows := copies.Record.HasRows
 	for _, r := range c.Apply {
 		if hasRows(r) {
@@ -156,18 +172,26 @@ func (w *writing) change(c *copies.Write) {
 			g.batch = append(g.batch, applied{p, r.Rows})
 		}
 	}
-	for i := range c.Log {
-		must(w.batch.Set(p.record(c.Log[i].Mark.At), copies.Encode(&c.Log[i]), nil))
-	}
-	if c.Head != nil || c.Wipe {
-		if w.copies == nil {
-			w.copies = map[place]*copies.Head{}
-		}
-		w.copies[p] = c.Head
-	}
 	if !c.Lazy && (slices.ContainsFunc(c.Apply, hasRows) || slices.ContainsFunc(c.Log, hasRows)) {
 		w.records++
 	}
+	if w.logs && c.Head != nil {
+		w.logChange(p, c)
+		return
+	}
+	for _, at := range c.Unlog {
+		must(w.batch.Delete(p.record(at), nil))
+	}
+	for i := range c.Log {
+		w.putRecord(p, &c.Log[i])
+	}
+	if c.Head != nil || c.Wipe {
+		w.copies[p] = c.Head
+	}
+}
+
+func (w *writing) putRecord(p place, r *copies.Record) {
+	must(w.batch.Set(p.record(r.Mark.At), copies.Encode(r), nil))
 }
 
 // putCopies writes the last head of each copy that the batch changes. The first one raises the store's format.

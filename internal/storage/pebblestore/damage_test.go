@@ -43,6 +43,9 @@ func (w *words) count(s string) int {
 func openTold(fs vfs.FS) (*Store, *words, error) {
 	w := &words{}
 	s, err := Open(Config{Dir: "store", FS: fs, Logger: slog.New(slog.NewTextHandler(w, nil))})
+	if err == nil {
+		s.UseNodeLog()
+	}
 	return s, w, err
 }
 

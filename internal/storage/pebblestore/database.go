@@ -22,6 +22,7 @@ const (
 	firstFormat    = 1
 	formatOfCopies = 2
 	formatOfLoss   = 3 // only while it has lost keys: see lost.go
+	formatOfLog    = 4 // from the first entry of the node log on: see nodelog.go
 )
 
 // database is one opening of the files.
@@ -40,6 +41,9 @@ type database struct {
 	checkpoint    copies.Checkpoint // the writer's: of the last batch
 	repairRefused time.Time         // the writer's
 	changes       gauge.Batch       // the writer's: of the batch
+	log           nodeLog           // the writer's
+	hasLog        bool              // the writer's: by its format
+	entry         []byte            // the writer's: memory for the next entry of the node log
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken
@@ -127,15 +131,16 @@ func (d *database) load(id sharding.Incarnation) error {
 		if err := d.Set([]byte{keyStore}, is, pebble.Sync); err != nil {
 			return err
 		}
-	case is[0] < firstFormat || is[0] > formatOfLoss || len(is) != 1+len(d.id):
+	case is[0] < firstFormat || is[0] > formatOfLog || len(is) != 1+len(d.id):
 		return fmt.Errorf(
 			"its format has version %d, and this release reads up to version %d: start the release that wrote it",
 			is[0],
-			formatOfLoss,
+			formatOfLog,
 		)
 	}
 	copy(d.id[:], is[1:])
 	d.hasCopies.Store(is[0] >= formatOfCopies)
+	d.hasLog = is[0] >= formatOfLog
 	names := []byte{keyType}
 	it, err := d.NewIter(&pebble.IterOptions{LowerBound: names, UpperBound: end(names)})
 	if err != nil {
@@ -144,7 +149,7 @@ func (d *database) load(id sharding.Incarnation) error {
 	for it.First(); it.Valid(); it.Next() {
 		d.kinds[sharding.TypeName(it.Key()[1:])] = binary.BigEndian.Uint32(it.Value())
 	}
-	return cmp.Or(it.Close(), d.loadLost())
+	return cmp.Or(it.Close(), d.loadLost(), d.loadLog())
 }
 
 // wedge gives the database up after Pebble has called Fatalf or panicked. No I/O error leads here. Pebble may still

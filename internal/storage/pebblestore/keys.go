@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,9 +20,11 @@ import (
 //	m 0                                   a later revision of that roster (8 bytes); optional, from cluster version 8 on
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
-//	h 0 0                                 how far the store has come: see count.go; then a checkpoint, which is optional
+//	h 0 0                                 how far the store has come: see count.go; then a checkpoint, which is optional;
+//	                                      in format 4 then the first and the next entry of the node log (8 bytes each)
 //	c type shard                          the head of a copy (copies.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
+//	l number                              an entry of the node log (nodelog.go); the number has 8 bytes; format 4
 //	r type shard, length of id, id, key   a row; the length is an uvarint
 //	x                                     the key ranges that are lost, as JSON; empty before format 3
 const (
@@ -30,6 +33,7 @@ const (
 	keyType   = 't'
 	keyHead   = 'h'
 	keyCopy   = 'c'
+	keyLog    = 'l'
 	keyRow    = 'r'
 	keyLost   = 'x'
 )
@@ -44,17 +48,22 @@ type place struct {
 	shard sharding.ShardID
 }
 
-func (p place) key(what byte) []byte {
-	k := make([]byte, 0, 64)
-	k = append(k, what)
-	k = binary.BigEndian.AppendUint32(k, p.kind)
+func (p place) compare(o place) int {
+	return cmp.Or(cmp.Compare(p.kind, o.kind), cmp.Compare(p.shard, o.shard))
+}
+
+func (p place) key(what byte) []byte { return p.appendKey(make([]byte, 0, 64), what) }
+
+func (p place) appendKey(k []byte, what byte) []byte {
+	k = binary.BigEndian.AppendUint32(append(k, what), p.kind)
 	return binary.BigEndian.AppendUint32(k, uint32(p.shard))
 }
 
 // entity gives what the keys of an entity's rows begin with.
-func (p place) entity(id string) []byte {
-	k := binary.AppendUvarint(p.key(keyRow), uint64(len(id)))
-	return append(k, id...)
+func (p place) entity(id string) []byte { return p.appendEntity(make([]byte, 0, 64), id) }
+
+func (p place) appendEntity(k []byte, id string) []byte {
+	return append(binary.AppendUvarint(p.appendKey(k, keyRow), uint64(len(id))), id...)
 }
 
 // idIn gives the entity in the key of a row.
@@ -90,13 +99,15 @@ type head struct {
 	at    journal.Position
 }
 
+const headSize = 16
+
 func (h head) encode() []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(h.epoch))
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, headSize), uint64(h.epoch))
 	return binary.BigEndian.AppendUint64(b, uint64(h.at))
 }
 
 func decodeHead(b []byte) (head, error) {
-	if len(b) < 16 {
+	if len(b) < headSize {
 		return head{}, fmt.Errorf("the head of a log has %d bytes instead of 16", len(b))
 	}
 	return head{
@@ -106,7 +117,7 @@ func decodeHead(b []byte) (head, error) {
 }
 
 // read gives a copy of a value, nil where there is none.
-func read(db *pebble.DB, key []byte) ([]byte, error) {
+func read(db pebble.Reader, key []byte) ([]byte, error) {
 	v, closer, err := db.Get(key)
 	switch {
 	case errors.Is(err, pebble.ErrNotFound):

@@ -103,9 +103,12 @@ func (w *writing) setLost(lost spans) {
 // putFormat writes the oldest format that describes the store.
 func (w *writing) putFormat() {
 	format := byte(firstFormat)
-	if len(w.lost) > 0 {
+	switch {
+	case w.db.hasLog:
+		format = formatOfLog
+	case len(w.lost) > 0:
 		format = formatOfLoss
-	} else if w.db.hasCopies.Load() {
+	case w.db.hasCopies.Load():
 		format = formatOfCopies
 	}
 	must(w.batch.Set([]byte{keyStore}, append([]byte{format}, w.db.id[:]...), nil))

@@ -56,9 +56,20 @@ func (s *Store) shardsOf(t sharding.TypeName) (shards []sharding.ShardID, err er
 	if !known {
 		return nil, nil
 	}
+	view := db.NewSnapshot()
+	defer view.Close()
+	log, err := readLog(view)
+	if err != nil {
+		return nil, err
+	}
+	for p := range log.shards { // unordered: sorted below
+		if p.kind == at.kind {
+			shards = append(shards, p.shard)
+		}
+	}
 	for _, what := range []byte{keyHead, keyCopy} {
 		keys := at.typeSpan(what)
-		it, err := db.NewIter(&pebble.IterOptions{LowerBound: keys.Start, UpperBound: keys.End})
+		it, err := view.NewIter(&pebble.IterOptions{LowerBound: keys.Start, UpperBound: keys.End})
 		if err != nil {
 			return nil, err
 		}

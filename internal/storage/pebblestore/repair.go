@@ -52,6 +52,7 @@ func (s *Store) prepareRepairs(d *database, wiped map[place][]string) (paths []s
 	if !s.hasDamage() || !blocked && len(wiped) == 0 && !s.repairs.isDue(time.Now()) {
 		return nil
 	}
+	s.emptyLog(d)
 	tables, err := s.tables(d, allKeys)
 	must(err)
 	w := s.newWriting(d)

@@ -79,10 +79,14 @@ type Store struct {
 
 	witness witness
 
+	prepare   atomic.Pointer[func()] // see BeforeBatch
+	requested atomic.Bool            // see RequestBatch
+
 	filling sync.Mutex            // orders the changes of full and of journal.Full
 	full    atomic.Pointer[error] // set from when the store reaches its reserve
 	tight   atomic.Bool           // at the last look, it had no room for new copies
 
+	usesLog  atomic.Bool // see UseNodeLog
 	upgraded atomic.Bool
 	damaged  sync.Map           // the paths of tables in which damage was found
 	wiped    map[place][]string // the writer's: the tables whose rows of a shard its last range deletion covers

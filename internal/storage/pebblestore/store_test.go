@@ -29,6 +29,7 @@ const (
 func open(t testing.TB, dir string, fs vfs.FS) *Store {
 	s, err := Open(Config{Dir: dir, FS: fs, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	require.NoError(t, err)
+	s.UseNodeLog()
 	return s
 }
 
@@ -296,12 +297,12 @@ func TestNewerFormat(t *testing.T) {
 	s := open(t, "store", fs)
 	is, err := read(s.db.Load().DB, []byte{keyStore})
 	require.NoError(t, err)
-	is[0] = formatOfLoss + 1
+	is[0] = formatOfLog + 1
 	require.NoError(t, s.db.Load().Set([]byte{keyStore}, is, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(Config{Dir: "store", FS: fs, Logger: slog.Default()})
-	require.ErrorContains(t, err, `the store in "store": its format has version 4, and this release reads up to `+
-		"version 3: start the release that wrote it")
+	require.ErrorContains(t, err, `the store in "store": its format has version 5, and this release reads up to `+
+		"version 4: start the release that wrote it")
 
 	// A later release of the database itself has written the files.
 	fs = vfs.NewMem()

@@ -36,13 +36,17 @@ func (s *Store) write(d *database) (left remainder) {
 	}()
 	var looked time.Time
 	for {
-		if left.records = s.queue.Take(func() bool { return d.guard.err() == nil }); left.records == nil {
+		if left.records = s.nextBatch(d); left.records == nil {
 			if d.guard.err() == nil {
+				s.emptyLog(d)
 				d.sort()
 			}
 			return left
 		}
 		w := s.newWriting(d)
+		if w.logs = w.canLog(left.records); !w.logs || d.log.bytes >= int(d.memTable/logShare) {
+			w.truncateLog()
+		}
 		for _, r := range left.records {
 			w.add(r)
 		}
@@ -58,6 +62,33 @@ func (s *Store) write(d *database) (left remainder) {
 			looked = time.Now()
 		}
 	}
+}
+
+// BeforeBatch sets a function that the writer calls before it takes each batch. What the function writes is part of
+// that batch. It may wait briefly, so that more writes share the batch.
+func (s *Store) BeforeBatch(prepare func()) { s.prepare.Store(&prepare) }
+
+// RequestBatch has the writer call the function of BeforeBatch, even if no write waits.
+func (s *Store) RequestBatch() {
+	if !s.requested.Swap(true) {
+		s.queue.Wake()
+	}
+}
+
+// nextBatch waits for writes. It returns nil if the database has failed, or the store is closed and none waits.
+func (s *Store) nextBatch(d *database) []*journal.Record {
+	healthy := func() bool { return d.guard.err() == nil }
+	for healthy() {
+		s.queue.Wait(func() bool { return s.requested.Load() || !healthy() })
+		s.requested.Store(false)
+		if prepare := s.prepare.Load(); prepare != nil {
+			(*prepare)()
+		}
+		if s.queue.Wait(func() bool { return true }) {
+			return s.queue.Take(healthy)
+		}
+	}
+	return nil
 }
 
 // sortFor is how long a store that ends may take to sort what it wrote last.
@@ -83,8 +114,11 @@ type writing struct {
 	batch   *pebble.Batch
 	heads   map[place]head // of the logs that it changes, as they will be
 	copies  map[place]*copies.Head
-	waits   bool // for the disk: not all of it is lazy
-	changes bool // it has more than a journal.Sync
+	logs    bool   // records and heads of replicas go to the node log
+	entry   []byte // of the node log
+	key     []byte // memory for the key of a row
+	waits   bool   // for the disk: not all of it is lazy
+	changes bool   // it has more than a journal.Sync
 	records journal.Position
 	answers map[*journal.Record]error
 	lost    spans              // as they will be
@@ -96,7 +130,9 @@ func (s *Store) newWriting(d *database) *writing {
 		store:   s,
 		db:      d,
 		batch:   d.NewBatch(),
+		entry:   d.entry[:0],
 		heads:   map[place]head{},
+		copies:  map[place]*copies.Head{},
 		answers: map[*journal.Record]error{},
 		lost:    *d.lost.Load(),
 		wiped:   map[place][]string{},
@@ -135,11 +171,11 @@ func (w *writing) add(r *journal.Record) {
 
 func (w *writing) rows(p place, rows []journal.Row) {
 	for _, row := range rows {
-		key := append(p.entity(row.Entity), row.Key...)
+		w.key = append(p.appendEntity(w.key[:0], row.Entity), row.Key...)
 		if row.Value == nil {
-			must(w.batch.Delete(key, nil))
+			must(w.batch.Delete(w.key, nil))
 		} else {
-			must(w.batch.Set(key, row.Value, nil))
+			must(w.batch.Set(w.key, row.Value, nil))
 		}
 	}
 }
@@ -205,10 +241,18 @@ func (w *writing) commit() error {
 	w.heads[ownLog] = own
 	w.db.checkpoint.Start = own.count().Start
 	w.db.checkpoint.Batches++
+	if w.putEntry(); cap(w.entry) <= 1<<20 {
+		w.db.entry = w.entry
+	}
 	for p, h := range w.heads { // unordered: the batch is written as one
+		if w.db.log.shards[p] != nil {
+			continue
+		}
 		value := h.encode()
 		if p == ownLog {
-			value = appendCheckpoint(value, w.db.checkpoint)
+			if value = appendCheckpoint(value, w.db.checkpoint); w.db.hasLog {
+				value = w.db.log.entries.appendTo(value)
+			}
 		}
 		must(w.batch.Set(p.key(keyHead), value, nil))
 	}

@@ -98,7 +98,9 @@ func (l *shardLog) advance(c copies.Advanced) {
 		l.durable.Store(uint64(l.cursor.Committed()))
 		s.news = append(s.news, news{log: l, at: l.cursor.Committed()})
 		if l.timed != 0 && l.timed <= c.Sure {
-			s.pace.waited(s.cfg.Now().Sub(l.since))
+			took := s.cfg.Now().Sub(l.since)
+			s.pace.waited(took)
+			s.linger.committed(took)
 			l.timed = 0
 		}
 	}
@@ -172,7 +174,12 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
 	l.noteTraces(end+1, traces)
-	s.step(copies.Appended{Place: l.place, Epoch: l.epoch, Rows: rows})
+	first := s.machine.Batched() == 0
+	s.step(copies.Appended{Place: l.place, Epoch: l.epoch, Rows: rows, Batched: true})
+	if first {
+		s.cfg.Disk.RequestBatch()
+	}
+	s.linger.records++
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()
 	}
@@ -190,11 +197,20 @@ func (s *Store) hasRoom() bool {
 // Durable is the position up to which every copy that counts has all.
 func (l *shardLog) Durable() journal.Position { return journal.Position(l.durable.Load()) }
 
-// Rows gives those of an entity.
+// Rows gives those of an entity. Loading an entity does not wait until the records of other entities are applied. A
+// read after a position, or of the shard's own rows, waits for all: callers use it as a barrier.
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	[]journal.Row, error,
 ) {
-	return l.AppliedRows(ctx, max(after, l.Durable()), entity, from, most)
+	if after > 0 || entity == "" {
+		return l.AppliedRows(ctx, max(after, l.Durable()), entity, from, most)
+	}
+	l.store.mu.Lock()
+	if after = l.store.machine.LastChange(l.place, l.epoch, entity); after > 0 {
+		after = l.cursor.Outer(after)
+	}
+	l.store.mu.Unlock()
+	return l.AppliedRows(ctx, after, entity, from, most)
 }
 
 var _ journal.Lagging = (*shardLog)(nil)

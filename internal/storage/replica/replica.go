@@ -2,7 +2,7 @@
 // durable once every copy that counts has them. It knows neither sockets nor raft.
 //
 // Whoever brings an event steps the machine, under one lock, and runs its commands. None of them blocks. Entities hear
-// of their logs outside that lock, from one goroutine at a time.
+// of their logs outside that lock, from one goroutine at a time. flush.go explains how writes are batched.
 //
 // Goroutines, all ended by Close: one reads each piece of a snapshot; one attaches a disk that has failed anew; one
 // measures shards; one scrubs. A timer ticks while the machine is busy.
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/storage/flat"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -26,7 +27,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Config opens a Store. Its functions must not block, and may lose what they are given.
+// Config opens a Store. Its functions must not block, and may lose what they are given. Send must not keep the frame.
 type Config struct {
 	Machine  copies.Config // Store is filled in
 	Limits   Limits
@@ -61,6 +62,8 @@ type Store struct {
 	news    []news // for entities
 	telling bool
 	ticking bool
+	outbox  flat.Outbox // empty whenever mu is free
+	linger  linger
 
 	redundancy redundancy
 
@@ -94,6 +97,8 @@ func Open(cfg Config) (*Store, error) {
 	cfg.Machine.Store = cfg.Disk.ID()
 	s := &Store{cfg: cfg, machine: copies.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
 	s.changed.L = &s.mu
+	s.outbox.Send = cfg.Send
+	cfg.Disk.BeforeBatch(s.flush)
 	s.pace.Limits = cfg.Limits
 	s.gauge = cfg.Disk.Gauge()
 	s.redundancy.exposed = map[journal.Place]struct{}{}
@@ -169,20 +174,28 @@ func (s *Store) written(a *attachment, done journal.Position, err error) {
 
 // Handle takes a frame of an authenticated peer.
 func (s *Store) Handle(from sharding.Member, frame []byte) error {
-	msg, err := copies.Decode[copies.Message](frame)
+	messages, err := flat.DecodeFrame(frame)
 	if err != nil {
 		return err
 	}
-	ev := copies.Received{From: from, Message: msg}
-	if why := s.refusesMessage(msg); why != nil {
-		ev.Refuses = journal.Cause(why)
-	} else if s.retired.Load() {
-		ev.Refuses = copies.ShuttingDown
+	events := make([]copies.Received, len(messages))
+	for i, msg := range messages {
+		events[i] = copies.Received{From: from, Message: msg}
+		if why := s.refusesMessage(msg); why != nil {
+			events[i].Refuses = journal.Cause(why)
+		} else if s.retired.Load() {
+			events[i].Refuses = copies.ShuttingDown
+		}
 	}
 	s.mu.Lock()
 	defer s.tellAndUnlock()
-	s.traceReceived(msg)
-	s.step(ev)
+	now := s.cfg.Now()
+	for _, ev := range events {
+		s.traceReceived(ev.Message)
+		s.linger.records += len(ev.Message.Records)
+		s.execute(s.machine.Step(now, ev))
+	}
+	s.finishSteps()
 	return nil
 }
 
@@ -206,6 +219,9 @@ func (s *Store) MapAdvanced(ev copies.MapAdvanced) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.cfg.Disk.SetReplicated(s.redundancy.replicatedTypes())
+	if s.outbox.Version = ev.Version; ev.Version >= protocol.VersionOfBatches {
+		s.cfg.Disk.UseNodeLog()
+	}
 	s.step(ev)
 }
 
@@ -217,12 +233,19 @@ func (s *Store) post(ev copies.Event) {
 
 // step feeds the machine and does what it asks; s.mu is held.
 func (s *Store) step(ev copies.Event) {
-	for _, c := range s.machine.Step(s.cfg.Now(), ev) {
+	s.execute(s.machine.Step(s.cfg.Now(), ev))
+	s.finishSteps()
+}
+
+// execute runs commands. Messages wait in the outbox until finishSteps.
+func (s *Store) execute(commands []copies.Command) {
+	for _, c := range commands {
 		switch c := c.(type) {
 		case *copies.Write:
 			s.disk.put(c)
 		case copies.Send:
-			s.cfg.Send(c.To, copies.Encode(s.traceSent(c.Message)), c.Bulk)
+			c.Message = s.traceSent(c.Message)
+			s.outbox.Add(c)
 		case copies.ToCoordinator:
 			s.cfg.ToLeader(c.Message)
 		case copies.Scan:
@@ -238,6 +261,10 @@ func (s *Store) step(ev copies.Event) {
 			s.logs[c.Place].end(why)
 		}
 	}
+}
+
+func (s *Store) finishSteps() {
+	s.outbox.Flush()
 	if s.machine.Busy() {
 		s.tickSoon()
 	}
@@ -292,6 +319,7 @@ func (s *Store) Drop(ctx context.Context, p journal.Place) error { return s.cfg.
 
 // Close implements journal.Store. It waits for this node's disk, and for no other copy.
 func (s *Store) Close() error {
+	s.post(copies.Flush{})
 	err := s.cfg.Disk.Close()
 	s.end()
 	s.wake()

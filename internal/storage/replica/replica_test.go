@@ -44,7 +44,7 @@ func open(t testing.TB, name sharding.NodeID, fs vfs.FS) *node {
 		Machine:  copies.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: patience},
 		Limits:   Limits{Rate: 1 << 30},
 		Disk:     disk,
-		Send:     func(_ sharding.Member, frame []byte, _ bool) { n.frames <- frame },
+		Send:     func(_ sharding.Member, frame []byte, _ bool) { n.frames <- bytes.Clone(frame) },
 		ToLeader: func(m protocol.Message) { n.asks <- m },
 		Now:      sys.Now,
 		Logger:   log,
@@ -60,7 +60,9 @@ func (n *node) member() protocol.MemberRecord {
 // connect carries frames between two nodes until they are closed.
 func connect(t *testing.T, a, b *node) {
 	for from, to := range map[*node]*node{a: b, b: a} {
-		from.MapAdvanced(copies.MapAdvanced{Members: []protocol.MemberRecord{a.member(), b.member()}})
+		from.MapAdvanced(copies.MapAdvanced{
+			Members: []protocol.MemberRecord{a.member(), b.member()}, Version: protocol.Version,
+		})
 		go func() {
 			for {
 				select {

@@ -1,0 +1,214 @@
+// Package flat is the binary encoding of replication from cluster version 8 on: frames between nodes, and the records
+// and heads in the embedded store's node log. Every write is encoded once for each replica's disk and each peer, so
+// the encoding uses no reflection, and decoding allocates per message and record instead of per row.
+//
+// Numbers are uvarints, except hashes and lineages (8 bytes, little-endian). Byte strings have their length first.
+//
+//	term    epoch, turn
+//	mark    position, hash
+//	rows    count; for each: entity, key, value. The entity and the value have their length plus one: 0 stands for
+//	        the previous row's entity, and for a deletion.
+//	record  mark, term, rows
+//	head    term, applied mark, flags, whole, life, number, lineage
+package flat
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+// ErrMalformed is the error of bytes that no encoder has written.
+var ErrMalformed = errors.New("malformed replication data")
+
+// The fewest bytes that an item takes. They bound what a count can make a Reader allocate.
+const (
+	minRow    = 3
+	minRecord = 12
+)
+
+// AppendNumbers appends uvarints.
+func AppendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func appendBytes[T ~string | ~[]byte](b []byte, v T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
+}
+
+func appendTerm(b []byte, t copies.Term) []byte { return AppendNumbers(b, uint64(t.Epoch), t.Turn) }
+
+func appendMark(b []byte, m copies.Mark) []byte {
+	return binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, uint64(m.At)), m.Hash)
+}
+
+func appendFlags(b []byte, flags ...bool) []byte {
+	var bits byte
+	for i, set := range flags {
+		if set {
+			bits |= 1 << i
+		}
+	}
+	return append(b, bits)
+}
+
+func appendRows(b []byte, rows []copies.Row) []byte {
+	b = binary.AppendUvarint(b, uint64(len(rows)))
+	entity := ""
+	for i := range rows {
+		r := &rows[i]
+		if r.Entity == entity {
+			b = append(b, 0)
+		} else {
+			b, entity = append(binary.AppendUvarint(b, uint64(len(r.Entity))+1), r.Entity...), r.Entity
+		}
+		if b = appendBytes(b, r.Key); r.Value == nil {
+			b = append(b, 0)
+		} else {
+			b = append(binary.AppendUvarint(b, uint64(len(r.Value))+1), r.Value...)
+		}
+	}
+	return b
+}
+
+// AppendRecords appends a count and that many records.
+func AppendRecords(b []byte, records []copies.Record) []byte {
+	b = binary.AppendUvarint(b, uint64(len(records)))
+	for i := range records {
+		r := &records[i]
+		b = appendRows(appendTerm(appendMark(b, r.Mark), r.Term), r.Rows)
+	}
+	return b
+}
+
+// AppendHead appends a replica's head.
+func AppendHead(b []byte, h *copies.Head) []byte {
+	b = appendFlags(appendMark(appendTerm(b, h.Term), h.Applied), h.Filling, h.Corrupt, h.Lags)
+	return binary.LittleEndian.AppendUint64(AppendNumbers(b, uint64(h.Whole), h.Life, h.Number), uint64(h.Lineage))
+}
+
+// Reader decodes values in sequence. Keys and values of rows share its input. After an error it returns zero values.
+type Reader struct {
+	rest   []byte
+	failed bool
+}
+
+// NewReader returns a Reader of b.
+func NewReader(b []byte) Reader { return Reader{rest: b} }
+
+// More reports whether input is left.
+func (r *Reader) More() bool { return len(r.rest) > 0 }
+
+// Err returns ErrMalformed if a value could not be read.
+func (r *Reader) Err() error {
+	if r.failed {
+		return ErrMalformed
+	}
+	return nil
+}
+
+func (r *Reader) fail() { r.rest, r.failed = nil, true }
+
+// Number reads a uvarint.
+func (r *Reader) Number() uint64 {
+	n, used := binary.Uvarint(r.rest)
+	if used <= 0 {
+		r.fail()
+		return 0
+	}
+	r.rest = r.rest[used:]
+	return n
+}
+
+// Count reads the number of the items that follow, each of which takes at least size bytes.
+func (r *Reader) Count(size int) int {
+	n := r.Number()
+	if n > uint64(len(r.rest)/size) {
+		r.fail()
+		return 0
+	}
+	return int(n)
+}
+
+func (r *Reader) take(n uint64) []byte {
+	if n > uint64(len(r.rest)) {
+		r.fail()
+		return nil
+	}
+	b := r.rest[:n:n]
+	r.rest = r.rest[n:]
+	return b
+}
+
+func (r *Reader) bytes() []byte { return r.take(r.Number()) }
+
+func (r *Reader) fixed() uint64 {
+	if b := r.take(8); b != nil {
+		return binary.LittleEndian.Uint64(b)
+	}
+	return 0
+}
+
+func (r *Reader) flags(flags ...*bool) {
+	b := r.take(1)
+	if b == nil || b[0]>>len(flags) != 0 {
+		r.fail()
+		return
+	}
+	for i, flag := range flags {
+		*flag = b[0]>>i&1 != 0
+	}
+}
+
+func (r *Reader) term() copies.Term {
+	return copies.Term{Epoch: sharding.Epoch(r.Number()), Turn: r.Number()}
+}
+
+func (r *Reader) mark() copies.Mark {
+	return copies.Mark{At: copies.Position(r.Number()), Hash: r.fixed()}
+}
+
+func (r *Reader) rows() []copies.Row {
+	n := r.Count(minRow)
+	if n == 0 {
+		return nil
+	}
+	rows, entity := make([]copies.Row, n), ""
+	for i := range rows {
+		if size := r.Number(); size > 0 {
+			entity = string(r.take(size - 1))
+		}
+		rows[i].Entity, rows[i].Key = entity, r.bytes()
+		if size := r.Number(); size > 0 {
+			rows[i].Value = r.take(size - 1)
+		}
+	}
+	return rows
+}
+
+// Records reads what AppendRecords wrote.
+func (r *Reader) Records() []copies.Record {
+	n := r.Count(minRecord)
+	if n == 0 {
+		return nil
+	}
+	records := make([]copies.Record, n)
+	for i := range records {
+		records[i] = copies.Record{Mark: r.mark(), Term: r.term(), Rows: r.rows()}
+	}
+	return records
+}
+
+// Head reads what AppendHead wrote.
+func (r *Reader) Head() *copies.Head {
+	h := &copies.Head{Term: r.term(), Applied: r.mark()}
+	r.flags(&h.Filling, &h.Corrupt, &h.Lags)
+	h.Whole, h.Life, h.Number = copies.Position(r.Number()), r.Number(), r.Number()
+	h.Lineage = copies.Lineage(r.fixed())
+	return h
+}

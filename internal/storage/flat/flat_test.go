@@ -1,0 +1,160 @@
+package flat
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// fill gives every exported field a value that is not zero.
+func fill(v reflect.Value, next *uint64) {
+	switch *next++; {
+	case !v.CanSet():
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			fill(v.Field(i), next)
+		}
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
+		fill(v.Index(0), next)
+		fill(v.Index(1), next)
+	case v.Kind() == reflect.String:
+		v.SetString(fmt.Sprint("\xff", *next))
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	default:
+		v.SetUint(*next<<50 | *next)
+	}
+}
+
+// variants returns a value with all fields set, and one for each field alone. So a field that is added to a type, and
+// not to its encoding, fails the tests.
+func variants[T any]() (all []*T) {
+	var next uint64
+	full := new(T)
+	fill(reflect.ValueOf(full).Elem(), &next)
+	for i := range reflect.TypeFor[T]().NumField() {
+		one := new(T)
+		fill(reflect.ValueOf(one).Elem().Field(i), &next)
+		all = append(all, one)
+	}
+	return append(all, full)
+}
+
+type sent struct {
+	to    sharding.NodeID
+	bulk  bool
+	frame []byte
+}
+
+func send(version uint8, all ...copies.Send) (frames []sent) {
+	o := Outbox{Version: version, Send: func(to sharding.Member, frame []byte, bulk bool) {
+		frames = append(frames, sent{to.Node, bulk, bytes.Clone(frame)})
+	}}
+	for _, c := range all {
+		o.Add(c)
+	}
+	o.Flush()
+	o.Flush()
+	return frames
+}
+
+func frameOf(messages ...*copies.Message) []byte {
+	frame := []byte{protocol.VersionOfBatches}
+	for _, m := range messages {
+		frame = appendMessage(frame, m)
+	}
+	return frame
+}
+
+func TestEveryFieldIsEncoded(t *testing.T) {
+	messages := append(variants[copies.Message](), &copies.Message{Rows: []copies.Row{
+		{Key: []byte{1}}, {Entity: "a", Key: []byte{}, Value: []byte{}}, {Entity: "a", Key: []byte{2}}, {Key: []byte{3}},
+	}})
+	frame := frameOf(messages...)
+	got, err := DecodeFrame(frame)
+	require.NoError(t, err)
+	clear(frame)
+	require.Equal(t, messages, got)
+	for _, h := range variants[copies.Head]() {
+		r := NewReader(AppendHead(nil, h))
+		require.Equal(t, h, r.Head())
+		require.NoError(t, r.Err())
+		require.False(t, r.More())
+	}
+}
+
+func TestFormatIsStable(t *testing.T) {
+	term := copies.Term{Epoch: 3, Turn: 1}
+	frame := frameOf(&copies.Message{
+		Kind: copies.Append, Place: copies.Place{Type: "t", Shard: 7}, Term: term, Mark: copies.Mark{At: 4, Hash: 5},
+		Sure: 2, Tail: true, Records: []copies.Record{{Mark: copies.Mark{At: 5, Hash: 6}, Term: term, Rows: []copies.Row{
+			{Entity: "e", Key: []byte("k"), Value: []byte("v")}, {Entity: "e", Key: []byte("d")},
+		}}},
+	})
+	require.Equal(t, "08"+"0174"+"27000000"+"0107030100"+"040500000000000000"+"0208"+"01"+"050600000000000000"+"0301"+
+		"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
+	head := &copies.Head{Term: term, Applied: copies.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
+	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000", fmt.Sprintf("%x", AppendHead(nil, head)))
+}
+
+func TestTruncatedFrameIsRejected(t *testing.T) {
+	all := variants[copies.Message]()
+	frame := frameOf(all[len(all)-1])
+	for n := 2; n < len(frame); n++ {
+		_, err := DecodeFrame(frame[:n])
+		require.ErrorIs(t, err, ErrMalformed, "%d bytes", n)
+	}
+	_, err := DecodeFrame([]byte{protocol.Version + 1})
+	require.ErrorIs(t, err, protocol.ErrVersion)
+}
+
+func TestOneFramePerPeerAndConnection(t *testing.T) {
+	a, b := sharding.Member{Node: "a"}, sharding.Member{Node: "b"}
+	m := variants[copies.Message]()
+	all := []copies.Send{
+		{To: a, Message: m[0]}, {To: b, Message: m[1]}, {To: a, Message: m[2], Bulk: true}, {To: a, Message: m[3]},
+	}
+	require.Equal(t, []sent{{"a", false, frameOf(m[0], m[3])}, {"b", false, frameOf(m[1])}, {"a", true, frameOf(m[2])}},
+		send(protocol.VersionOfBatches, all...))
+
+	old := send(protocol.VersionOfBatches-1, all...)
+	require.Len(t, old, len(all))
+	for i, s := range old {
+		require.Equal(t, copies.Encode(all[i].Message), s.frame, "older releases read it")
+		got, err := DecodeFrame(s.frame)
+		require.NoError(t, err)
+		require.Equal(t, []*copies.Message{all[i].Message}, got)
+	}
+}
+
+func TestLargeMessageHasItsOwnFrame(t *testing.T) {
+	small := &copies.Message{Kind: copies.Ack}
+	large := &copies.Message{Rows: []copies.Row{{Value: make([]byte, frameSize)}}}
+	frames := send(protocol.VersionOfBatches, copies.Send{Message: small}, copies.Send{Message: large},
+		copies.Send{Message: small}, copies.Send{Message: small})
+	require.Equal(t, []sent{{frame: frameOf(small)}, {frame: frameOf(large)}, {frame: frameOf(small, small)}}, frames)
+}
+
+func FuzzDecodeFrame(f *testing.F) {
+	for pair := range slices.Chunk(variants[copies.Message](), 2) {
+		f.Add(frameOf(pair...)[1:])
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		messages, err := DecodeFrame(append([]byte{protocol.VersionOfBatches}, b...))
+		if err != nil {
+			return
+		}
+		again, err := DecodeFrame(frameOf(messages...))
+		require.NoError(t, err)
+		require.Equal(t, messages, again)
+	})
+}
