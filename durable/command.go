@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -131,5 +132,5 @@ func WithKey(ctx context.Context, key string) context.Context {
 }
 
 func keyText(client sharding.Incarnation, seq uint64) string {
-	return fmt.Sprintf("%s-%d", client, seq)
+	return client.String() + "-" + strconv.FormatUint(seq, 10)
 }

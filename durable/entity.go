@@ -19,17 +19,43 @@ type entity[S any] struct {
 	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
 	state    *S
-	kept     image    // the state as it was last written
-	log      eventLog // since then
-	stateErr error    // why the state cannot be read
-	damage   *damage  // other rows that cannot be read
+	kept     image     // the state as it was last written
+	log      *eventLog // since then; &emptyLog until the first one
+	stateErr error     // why the state cannot be read
+	damage   *damage   // other rows that cannot be read
 
 	entryBits  byte // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
 	batches    bool // it has rows of cluster version 4
 	alarms     map[string]*alarm
-	alarmBytes int // of their payloads
-	outbox     outbox
-	records    records
+	alarmBytes int      // of their payloads
+	outbox     *outbox  // &emptyOutbox until the first Send or effect
+	records    *records // nil: it has no idempotency records
+}
+
+// Most entities never use their outbox or their event log, so they share empty ones. Those are never changed:
+// addWork and ownLog replace them first.
+var (
+	emptyOutbox outbox
+	emptyLog    eventLog
+)
+
+func newEntity[S any](k *kind[S], host keeper.Host, state *S) *entity[S] {
+	return &entity[S]{kind: k, host: host, state: state, log: &emptyLog, outbox: &emptyOutbox}
+}
+
+func (e *entity[S]) addWork(s *sending) {
+	if e.outbox == &emptyOutbox {
+		e.outbox = &outbox{}
+	}
+	e.outbox.add(s)
+}
+
+// ownLog returns the event log for a change.
+func (e *entity[S]) ownLog() *eventLog {
+	if e.log == &emptyLog {
+		e.log = &eventLog{}
+	}
+	return e.log
 }
 
 var _ keeper.Keeper = (*entity[None])(nil)
@@ -53,7 +79,7 @@ func (o *output) write(r sharding.Row) {
 		o.stateAt = len(o.Rows) + 1
 	}
 	if o.Rows == nil {
-		o.Rows = make([]sharding.Row, 0, 2)
+		o.Rows = make([]sharding.Row, 0, 3) // the state, an idempotency record and meta
 	}
 	o.Rows = append(o.Rows, r)
 }
@@ -102,7 +128,7 @@ func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		if e.remote != nil {
 			e.markBatches(&out)
 		}
-		if e.records.exist && e.meta.Expire == 0 { // an older release wrote them
+		if e.records != nil && e.meta.Expire == 0 { // an older release wrote them
 			e.meta.Expire = e.meta.Now
 		}
 		out.write(e.meta.row())

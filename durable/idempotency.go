@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -35,14 +36,41 @@ type record struct {
 
 // records is what an entity knows in memory about its idempotency records.
 type records struct {
-	exist  bool
 	filter filter
 	scan   *scan // nil: none is under way
 }
 
-func (r *records) add(key []byte) {
-	r.exist = true
-	r.filter.add(key)
+// ownRecords notes that the entity has records.
+func (e *entity[S]) ownRecords() *records {
+	if e.records == nil {
+		e.records = &records{}
+	}
+	return e.records
+}
+
+// row writes what rowOf would. The usual record needs no reflection.
+func (r *record) row(key []byte) sharding.Row {
+	if r.Refused != nil || r.Text != "" || r.Until < 0 {
+		return rowOf(key, new(*r))
+	}
+	b := append(make([]byte, 0, 48+len(r.Reply)), majorMap<<5)
+	field := func(name, major byte, n uint64) {
+		b[0]++ // the head counts the entries
+		b = codec.AppendHead(append(b, name), major, n)
+	}
+	field(0, codec.MajorUint, r.Sum)
+	field(1, codec.MajorUint, uint64(r.Until))
+	if len(r.Reply) > 0 {
+		field(2, codec.MajorBytes, uint64(len(r.Reply)))
+		b = append(b, r.Reply...)
+	}
+	if r.Canonical != 0 {
+		field(5, codec.MajorUint, r.Canonical)
+	}
+	if r.LogAfter != 0 {
+		field(6, codec.MajorUint, r.LogAfter)
+	}
+	return sharding.Row{Key: key, Value: b}
 }
 
 func recordKey(client sharding.Incarnation, seq uint64) []byte {
@@ -95,14 +123,14 @@ func (e *entity[S]) record(key []byte, in *sharding.Incoming, r result, logAfter
 	if canonical := fingerprint(in.Payload); canonical != rec.Sum {
 		rec.Canonical = canonical
 	}
-	out.write(rowOf(key, &rec))
+	out.write(rec.row(key))
 	e.meta.Keyed = e.meta.Now
-	if !e.records.exist {
+	if e.records == nil {
 		e.meta.Expire = scanTime(rec.Until)
 	} else if s := e.records.scan; s != nil {
 		s.earliest = min(s.earliest, rec.Until)
 	}
-	e.records.add(key)
+	e.ownRecords().filter.add(key)
 }
 
 func (r result) replyTo(out *output) {
@@ -117,7 +145,7 @@ func (r result) replyTo(out *output) {
 // findRecord returns the record under a key, or nil if there is none or it has expired.
 func (e *entity[S]) findRecord(key []byte) (rec *record, err error) {
 	var value []byte
-	if e.records.filter.mayHave(key) {
+	if e.records != nil && e.records.filter.mayHave(key) {
 		value, err = e.host.Row(key)
 	}
 	if value != nil {
@@ -182,7 +210,7 @@ func (e *entity[S]) expire(out *output) {
 	if e.meta.Expire == 0 || e.meta.Expire > e.meta.Now {
 		return
 	}
-	if e.records.scan == nil {
+	if e.ownRecords().scan == nil {
 		e.records.scan = &scan{from: []byte{rowRecord}, rows: firstRows, earliest: math.MaxInt64}
 	}
 	s := e.records.scan
@@ -210,7 +238,7 @@ func (e *entity[S]) expire(out *output) {
 		s.rows = min(max(s.rows*batchBytes/max(size, 1), 1), 2*s.rows, maxScanRows)
 		e.meta.Expire = after(e.meta.Now, time.Millisecond) // messages go in between
 	case s.earliest == math.MaxInt64:
-		e.records, e.meta.Expire, e.meta.Keyed = records{}, 0, 0
+		e.records, e.meta.Expire, e.meta.Keyed = nil, 0, 0
 	default:
 		pause := e.kind.retryFor / 2
 		if s.earliest <= e.meta.Now { // they wait for cluster version 4

@@ -202,12 +202,14 @@ func (e *entity[S]) keepState(w *work, c stateChange, out *output) {
 		out.write(sharding.Row{Key: []byte{rowState}, Value: versioned(e.kind.states.version, e.kept.all)})
 	}
 	if e.meta.Event = c.last; c.snapshot {
-		e.meta.Stated, e.log = c.last, eventLog{}
+		e.meta.Stated, e.log = c.last, &emptyLog
 	} else {
 		for i, h := range w.events {
-			e.log.add(h, len(c.events[i].Value), e.kind.schema)
+			e.ownLog().add(h, len(c.events[i].Value), e.kind.schema)
 		}
-		e.log.noSnapshot = e.log.noSnapshot || c.postponed
+		if c.postponed {
+			e.ownLog().noSnapshot = true
+		}
 	}
 	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, e.expired(c.last)))
 }
@@ -246,7 +248,7 @@ func (e *entity[S]) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
-	e.state, e.kept, e.stateErr, e.log = new(S), image{}, nil, eventLog{}
+	e.state, e.kept, e.stateErr, e.log = new(S), image{}, nil, &emptyLog
 }
 
 // clearThen discards answers in a way that older releases understand, as far as the record has room.

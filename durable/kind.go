@@ -79,7 +79,7 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	case o.IdleAfter < 0:
 		o.IdleAfter = 0
 	}
-	return sharding.NewKeeperKind(name, func() sharding.Keeper { return &entity[S]{kind: k} }, sharding.KeeperOptions{
+	return sharding.NewKeeperKind(name, func() sharding.Keeper { return newEntity(k, nil, nil) }, sharding.KeeperOptions{
 		IdleAfter: o.IdleAfter,
 		MaxLive:   o.MaxLive,
 	})

@@ -28,7 +28,7 @@ const firstRows = 8
 
 // Load implements keeper.Keeper. It seeks past the idempotency records, which sort between the alarms and the rest.
 func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
-	*e = entity[S]{kind: e.kind, host: host, state: new(S)}
+	*e = *newEntity(e.kind, host, new(S))
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
@@ -46,13 +46,13 @@ func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
 		last := rows[len(rows)-1].Key
 		switch from = append(slices.Clip(last), 0); {
 		case last[0] == rowRecord:
-			e.records.filter.disable()
+			e.ownRecords().filter.disable()
 			from, limit = []byte{rowRecord + 1}, 0
 		case last[0] > rowRecord:
 			limit = 0
 		}
 	}
-	if e.records.exist && e.meta.Keyed == 0 {
+	if e.records != nil && e.meta.Keyed == 0 {
 		e.meta.Keyed = e.meta.Now
 	}
 	if e.remote != nil && !e.batches && e.meta != (meta{}) && e.damage == nil {
@@ -103,7 +103,7 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 	case rowMeta:
 		return rowDecoding.Unmarshal(r.Value, &e.meta)
 	case rowRecord:
-		e.records.add(r.Key)
+		e.ownRecords().filter.add(r.Key)
 		return nil
 	case rowLog:
 		if len(r.Value) == 1 && r.Value[0] > 0 {
@@ -137,7 +137,7 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 		if s.next = s.Retry.resume(e.host.Run()); s.Lease != nil {
 			s.next = s.Lease.Until
 		}
-		e.outbox.add(s)
+		e.addWork(s)
 		return nil
 	}
 	return errNewerRow
@@ -166,7 +166,7 @@ func (e *entity[S]) loadEvents() error {
 			e.stateErr = fmt.Errorf("event %d: %w", number, err)
 			return nil
 		}
-		e.log.add(h, len(r.Value), e.kind.schema)
+		e.ownLog().add(h, len(r.Value), e.kind.schema)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"reflect"
 	"testing"
 	"testing/quick"
 
@@ -17,4 +18,19 @@ func TestMetaIsWrittenAsByTheLibrary(t *testing.T) {
 	for _, m := range []meta{{}, {Now: 23, Event: 24, Over: 1 << 8, Swept: 1 << 16, Born: 1 << 32}} {
 		require.Equal(t, library(m), own(m))
 	}
+}
+
+func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
+	key := []byte{rowRecord}
+	own := func(r record) sharding.Row { return r.row(key) }
+	library := func(r record) sharding.Row { return rowOf(key, r) }
+	usual := func(sum, canonical, logAfter uint64, until uint32, reply []byte) bool {
+		r := record{Sum: sum, Until: int64(until), Reply: reply, Canonical: canonical, LogAfter: logAfter}
+		return reflect.DeepEqual(library(r), own(r))
+	}
+	require.NoError(t, quick.Check(usual, nil))
+	for _, r := range []record{{}, {Until: -1}, {Text: "no"}, {Refused: &Error{Code: "no"}}} {
+		require.Equal(t, library(r), own(r))
+	}
+	require.Equal(t, 7, reflect.TypeFor[record]().NumField(), "record.row has to write a new field")
 }

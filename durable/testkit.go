@@ -33,7 +33,7 @@ func (e *entity[S]) Stored() (same bool, err error) {
 	if e.Unreadable() != nil {
 		return true, nil
 	}
-	back := entity[S]{kind: e.kind, host: e.host, state: new(S)}
+	back := newEntity(e.kind, e.host, new(S))
 	for _, key := range [][]byte{{rowMeta}, {rowState}} {
 		rows, err := e.host.Rows(key, 1)
 		if err != nil {

@@ -12,21 +12,22 @@ import "time"
 
 // clock is that of an entity. Only the worker that runs the entity touches it.
 type clock struct {
-	told time.Time // the latest time that the entity was told
-	at   time.Time // when that was, on the clock of timers
+	told int64         // the latest time that the entity was told, in ns since 1970
+	at   time.Duration // when that was, on the clock of timers, since the runtime began
 }
 
 // now is the entity's time. ahead says that the machine's clock is behind it.
 func (k *keeping) now() (now time.Time, ahead bool) {
-	wall, steady := k.cell.shard.rt.cfg.Wall().Round(0), time.Now()
-	if c := &k.clock; !c.told.IsZero() {
-		now = c.told.Add(steady.Sub(c.at))
+	rt := k.cell.shard.rt
+	wall, steady := rt.cfg.Wall().Round(0), time.Since(rt.began)
+	if c := &k.clock; c.told != 0 {
+		now = time.Unix(0, c.told).Add(steady - c.at).In(wall.Location())
 	}
 	ahead = now.Sub(wall) > setBy
 	if now.Before(wall) {
 		now = wall
 	}
-	k.clock = clock{now, steady}
+	k.clock = clock{now.UnixNano(), steady}
 	return now, ahead
 }
 

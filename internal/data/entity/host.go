@@ -35,7 +35,7 @@ func (k *keeping) load(x *call) (err error) {
 		return err
 	}
 	k.keeper, k.fresh = made, true
-	k.indexed, k.stuck = k.wants(made.Due()), k.cell.shard.rt.stuck.get(k.cell.shard, k.cell.id)
+	k.indexed, k.stuck = k.wants(made.Due()), int32(k.cell.shard.rt.stuck.get(k.cell.shard, k.cell.id))
 	return nil
 }
 
@@ -165,7 +165,7 @@ func (k *keeping) Run() uint64 { return k.storage.run() }
 // slowBatch is how long a batch of Sends or answers may keep other messages waiting.
 const slowBatch = 50 * time.Millisecond
 
-func (k *keeping) Slow() bool { return time.Since(k.clock.at) > slowBatch }
+func (k *keeping) Slow() bool { return time.Since(k.cell.shard.rt.began)-k.clock.at > slowBatch }
 
 func (k *keeping) Panicked(value any, stack []byte) {
 	const what = "an entity panicked"

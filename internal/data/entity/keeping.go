@@ -25,21 +25,21 @@ type keeping struct {
 	last    journal.Position
 	indexed indexed
 	recent  []recentRow // see Row
-	stuck   int         // as reported to the storage
-	errors  int         // of wakes, in a row
 	clock   clock
 	units   func() // releases those of loads; nil: it holds none
+	stuck   int32  // as reported to the storage
+	errors  uint8  // of wakes, in a row
 	fresh   bool   // no command has run since it was loaded
 
-	mu        sync.Mutex
-	started   map[uint64]started // what it has started and has not handled the end of
-	ended     []*sharding.Ended  // of that; the cell is woken for them
-	timer     *time.Timer
-	held      []heldOutput // see release.go
-	releasing bool
-
-	flights    map[uint64]*flight // see handover.go
+	// mu guards the following. The small fields come first, to fill the word that those above have begun.
+	releasing  bool
 	handedOver bool
+	mu         sync.Mutex
+	started    map[uint64]started // what it has started and has not handled the end of
+	ended      []*sharding.Ended  // of that; the cell is woken for them
+	timer      *time.Timer
+	held       []heldOutput       // see release.go
+	flights    map[uint64]*flight // see handover.go
 }
 
 var _ sharding.Behavior = (*keeping)(nil)
@@ -90,7 +90,7 @@ func (k *keeping) wakeOrRetry(x *call) {
 		k.cell.logger().Warn(what, "error", err, "repeated", hidden)
 	}
 	pause := min(lookAgain<<min(failures/2, 6), time.Minute)
-	if k.errors = failures + 1; errors.Is(err, journal.ErrDamaged) {
+	if k.errors = min(failures+1, math.MaxInt8); errors.Is(err, journal.ErrDamaged) {
 		pause = time.Minute
 	}
 	k.again(pause)

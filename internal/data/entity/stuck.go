@@ -21,8 +21,8 @@ func (k *keeping) reportStuck() {
 	if !ok {
 		return
 	}
-	if n := e.Stuck(); n != k.stuck {
-		k.stuck = n
+	if n := e.Stuck(); n != int(k.stuck) {
+		k.stuck = int32(n)
 		k.cell.shard.rt.stuck.set(k.cell.shard, k.cell.id, n)
 	}
 }
