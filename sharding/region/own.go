@@ -42,6 +42,7 @@ func (r *Region) observe(sh *shard, rec protocol.ShardRecord) {
 	if rec.Owner == r.cfg.Self {
 		r.owns++
 	}
+	r.endSplit(sh, rec)
 	sh.home = rec
 	r.notePartition(sh)
 	r.noteSplit(sh)

@@ -186,6 +186,16 @@ func (r *Region) noteSplit(sh *shard) {
 	}
 }
 
+// endSplit tells the runtime of a split that is done, if the map has skipped SplitCleaned. The runtime would otherwise
+// repeat its last report for good.
+func (r *Region) endSplit(child *shard, next protocol.ShardRecord) {
+	was := child.home.Split
+	reporting := (was == protocol.SplitSwitched || was == protocol.SplitLive) && !r.isAlias(child)
+	if r.cfg.Hosts && reporting && next.Split == protocol.SplitDone {
+		r.emit(SplitLocal{split.ChildOf(r.layout.Initial(), next.Shard), next.Epoch, next.Split})
+	}
+}
+
 // finishSplits ends a step: children begin what their parents no longer hold up, and the runtime hears of changes.
 func (r *Region) finishSplits() {
 	awaiting := r.awaiting
