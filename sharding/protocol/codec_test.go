@@ -94,6 +94,7 @@ func controls() []Message {
 			SyncMicros: 800, DiskFault: "full",
 			Dependencies: []DependencyReport{{Type: "cart", Fault: FaultService, Error: "refused", IdleMillis: 7}},
 		},
+		splitSteps,
 		&RegisterAck{
 			Term:      1,
 			ClusterID: incA,
@@ -223,11 +224,17 @@ func entries() []*Entry {
 				Conditions: Conditions{{Fault: FaultService, Type: "cart", Message: "refused"}},
 			}
 		}),
+		e(KindReshard, func(e *Entry) { e.Reshard = &Reshard{Type: "counter", Shards: 400, Paused: true} }),
+		e(KindAdvanceSplits, func(e *Entry) { e.AdvanceSplits = splitSteps }),
 		e(KindPlanStandbys, func(e *Entry) {
 			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
 		}),
 	}
 }
+
+var splitSteps = &AdvanceSplits{Type: "counter", Steps: []SplitStep{
+	{Child: 107, Epoch: 4, To: SplitSwitched}, {Child: 108, Epoch: 2, Why: "full"},
+}}
 
 var setChanges = &ChangeSets{Type: "counter", Changes: []SetChange{
 	{Shard: 7, Epoch: 3, Number: 30, Task: 40, Set: []sharding.Incarnation{incA}, Failed: incA, Why: "it is away"},

@@ -269,7 +269,7 @@ func decodeData(kind FrameKind, body []byte) (Message, error) {
 		m := &SenderSplit{Type: sharding.TypeName(r.name(MaxName)), Child: r.shard(), Seq: r.uvarint()}
 		r.end()
 		if r.err != nil {
-			return nil, fmt.Errorf("sender-moved frame: %w", r.err)
+			return nil, fmt.Errorf("sender-split frame: %w", r.err)
 		}
 		return m, nil
 	case FrameSenderMoved:

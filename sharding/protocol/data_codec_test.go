@@ -108,6 +108,7 @@ func dataCases() []dataCase {
 			Entity:  "tea",
 			Payload: []byte("hello"),
 		}},
+		{"split", &SenderSplit{Type: "counter", Child: 107, Seq: 300}},
 	}
 }
 
@@ -197,6 +198,7 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 		"reply":    &Reply{Payload: make([]byte, MaxReply+1)},
 		"home":     &Reply{Home: &MovedTo{Type: sharding.TypeName(long)}},
 		"moved":    &SenderMoved{Type: sharding.TypeName(long)},
+		"split":    &SenderSplit{Type: sharding.TypeName(long)},
 		"done":     &SenderDone{Sender: sharding.Member{Node: sharding.NodeID(long)}},
 		"path":     &Route{Path: long},
 		"message":  &Route{Payload: make([]byte, MaxPayload+1)},

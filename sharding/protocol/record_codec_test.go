@@ -16,6 +16,7 @@ func TestUsualOnesAreReadAsByTheLibrary(t *testing.T) {
 	for _, s := range []ShardRecord{
 		{},
 		{Shard: 99_999, State: Moving, Owner: a, Epoch: 300, Granted: 1 << 40, Target: b, Source: a, Chain: 24},
+		{Shard: 9, State: Homed, Owner: a, Epoch: 2, Split: SplitFilling},
 	} {
 		readsAlike(t, s, usualRecord, func(s *ShardRecord) any { return (*plainRecord)(s) })
 	}

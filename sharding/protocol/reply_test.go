@@ -11,7 +11,7 @@ import (
 func TestDecodeReply(t *testing.T) {
 	replies := 0
 	for _, c := range dataCases() {
-		frame, err := AppendFrame(nil, c.m)
+		frame, err := AppendFrameUnder(Version, nil, c.m)
 		require.NoError(t, err)
 		got, err := DecodeReply(frame)
 		want, is := c.m.(*Reply)

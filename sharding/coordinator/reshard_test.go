@@ -1,0 +1,230 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// newSplittable is a cluster of two nodes with one shard each, and no standbys.
+func newSplittable(t *testing.T) *loaded {
+	k := &loaded{keepers: newKeepers(t, 2, 0, "a", "b"), wall: 1}
+	k.ask(Pause{On: true})
+	return k
+}
+
+func (k *loaded) reshard(shards uint32) {
+	require.Empty(k, k.ask(Reshard{Type: "t", Shards: shards}).Code)
+	k.pass(time.Second)
+}
+
+// advance has the owner of a child request its next states.
+func (k *loaded) advance(child sharding.ShardID, states ...protocol.SplitState) {
+	for _, to := range states {
+		by := k.shards()[child]
+		if to == protocol.SplitCleaned {
+			by = k.shards()[int(child)-len(k.shards())/2]
+		}
+		step := protocol.SplitStep{Child: child, Epoch: by.Epoch, To: to}
+		k.do(Received{by.Owner, &protocol.AdvanceSplits{Type: "t", Steps: []protocol.SplitStep{step}}})
+	}
+}
+
+// finishDoubling takes all splits of the present doubling to their end.
+func (k *loaded) finishDoubling() {
+	for _, s := range k.shards()[len(k.shards())/2:] {
+		k.advance(s.Shard, protocol.SplitSwitched, protocol.SplitLive, protocol.SplitCleaned)
+	}
+	for _, node := range []string{"a", "b"} {
+		k.do(Received{who(node), &protocol.Renew{Applied: k.m.State().Revision()}})
+	}
+	k.pass(settleFor)
+	k.pass(time.Second)
+}
+
+func (k *loaded) status() ReshardStatus {
+	status, _ := k.m.ReshardStatus("t")
+	return status
+}
+
+func TestReshardRefusals(t *testing.T) {
+	w := newDropping(t, protocol.VersionOfSplits, "")
+	ask := func(shards uint32, code string) string {
+		before := w.s.Revision()
+		e := &protocol.Entry{Kind: protocol.KindReshard, Reshard: &protocol.Reshard{Type: "cart", Shards: shards}}
+		defer func() { assert.Equal(t, before, w.s.Revision()) }()
+		return w.apply(e, code).Detail
+	}
+	ask(4, "")
+	assert.Contains(t, ask(2, CodeRefused), "cannot be merged")
+	assert.Regexp(t, "choose 8$", ask(6, CodeRefused))
+	assert.Regexp(t, "choose 16 or 32$", ask(24, CodeRefused))
+	assert.Contains(t, ask(1<<30, CodeRefused), "the limit is")
+	w.s.restoring.Stage = protocol.RestoreFilling
+	assert.Contains(t, ask(8, CodeConflict), "restore")
+
+	old := newDropping(t, protocol.VersionOfSplits-1, "")
+	assert.Contains(t, old.s.mayReshard(&protocol.Reshard{Type: "cart", Shards: 8}).Detail, "drover cluster upgrade")
+
+	k := newSplittable(t)
+	assert.Equal(t, CodeUnknownType, k.ask(Reshard{Type: "other"}).Code)
+	assert.Equal(t, CodeConflict, k.ask(PauseReshard{Type: "t"}).Code)
+}
+
+func TestReshardNeedsDiskSpace(t *testing.T) {
+	k := newSplittable(t)
+	state := &protocol.StateLoad{Shards: []protocol.ShardStateLoad{{Type: "t", Bytes: 8 << 30}}}
+	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: state, DiskFree: new(uint64)}
+	load.Disk = new(uint64)
+	*load.DiskFree = 1 << 30
+	k.do(Received{k.shards()[0].Owner, &protocol.Renew{Load: load}})
+
+	plan, _ := k.m.PlanReshard(Reshard{Type: "t", Shards: 8})
+	assert.EqualValues(t, 8<<30, plan.Bytes, "half of the state in each of two doublings")
+	assert.Contains(t, k.ask(Reshard{Type: "t"}).Err, "needs 4096 MiB")
+	assert.Len(t, k.shards(), 2)
+}
+
+func TestReshardDoublesUntilItsGoal(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	for i, child := range k.shards()[2:] {
+		parent := k.shards()[i]
+		assert.Equal(t, protocol.SplitFilling, child.Split)
+		assert.Equal(t, parent.Owner, child.Owner)
+		assert.Greater(t, child.Epoch, parent.Epoch)
+	}
+	assert.Equal(t, CodeConflict, k.ask(MoveShard{Type: "t", To: k.shards()[1].Owner.Node}).Code)
+
+	k.ask(PauseReshard{Type: "t"})
+	k.finishDoubling()
+	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 8, Goal: 8, Splits: 6, Finished: 2, Paused: true}, k.status())
+	k.reshard(0)
+	k.finishDoubling()
+	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 8, Goal: 8}, k.status())
+}
+
+func TestDrainAbortsAnAttemptForGood(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(4)
+	first := k.shards()[2]
+	k.ask(DrainNode{Node: first.Owner.Node, On: true})
+	assert.Equal(t, protocol.SplitNone, k.shards()[2].Split)
+	assert.Zero(t, k.shards()[2].Owner)
+	stale := protocol.SplitStep{Child: 2, Epoch: first.Epoch, To: protocol.SplitSwitched}
+	assert.False(t, k.m.state.mayAdvance(k.m.state.typeAt("t"), stale))
+}
+
+func TestSnapshotDuringASplit(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	k.advance(2, protocol.SplitSwitched, protocol.SplitLive)
+	snapshot, before := snapshotOf(t, k.m.State()), k.status()
+
+	k.m = New(Config{Self: who("x")})
+	require.NoError(t, k.m.Restore(snapshot))
+	assert.Equal(t, snapshot, snapshotOf(t, k.m.State()))
+	assert.Equal(t, before, k.status())
+	layout := k.m.State().Layout("t")
+	assert.Equal(t, []bool{false, true}, []bool{layout.IsAlias(2), layout.IsAlias(3)})
+
+	k.lead(2)
+	k.add("a")
+	k.add("b")
+	k.finishDoubling()
+	assert.Len(t, k.shards(), 8, "a new leader continues")
+
+	f := k.m.state.types[0].form()
+	f.Reshard.Splits = f.Reshard.Splits[1:]
+	_, err := f.restore(uint32(len(k.m.state.slots)), uint32(len(k.m.state.stores)))
+	assert.ErrorContains(t, err, "with 3 splits")
+}
+
+func TestRegistrationTakesEveryFormerCount(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	k.finishDoubling()
+	for i, c := range []struct {
+		shards  uint32
+		refusal string
+	}{{2, ""}, {4, ""}, {8, ""}, {1, "set shards = 8"}, {6, "set shards = 8"}, {16, "reshard t --shards 16"}} {
+		node, region := who(string(rune('c'+i))), k.region
+		region.NumShards = c.shards
+		info := protocol.NodeInfo{Store: diskOf(node.Node), MaxWire: protocol.Version}
+		acks := sent[*protocol.RegisterAck](k.do(Received{node, &protocol.Register{
+			Info: info, Regions: []protocol.RegionInfo{region},
+		}}))
+		require.Len(t, acks, 1)
+		record, _ := k.m.State().Member(node)
+		assert.Equal(t, c.refusal == "", slices.Contains(record.Hosts, "t"), "%d shards", c.shards)
+		if c.refusal != "" {
+			require.Len(t, acks[0].Refused, 1)
+			assert.Contains(t, acks[0].Refused[0].Detail, c.refusal)
+		}
+	}
+}
+
+// A strategy of an earlier release knows nothing of splits, and finds no shard of one that it may move.
+func TestStrategiesSeeSplitsAsPins(t *testing.T) {
+	k := newSplittable(t)
+	k.ask(Reshard{Type: "t", Shards: 8})
+	k.pass(time.Second)
+	in := k.input()
+	require.Len(t, in.Owners, 4)
+	for shard, owner := range in.Owners {
+		assert.Contains(t, in.Pinned, pluginapi.Pin{Shard: uint32(shard), Node: int(owner)})
+	}
+
+	k.ask(PauseReshard{Type: "t"})
+	k.finishDoubling()
+	in = k.input()
+	assert.Equal(t, slices.Repeat([]uint32{pluginapi.NoOwner}, 4), in.Owners[4:], "aliases whose split has not begun")
+	assert.Empty(t, in.Pinned)
+	assert.Empty(t, of[AskStrategy](k.contact("a", 4)), "no strategy places an alias")
+}
+
+func TestChildrenInheritPins(t *testing.T) {
+	k := newSplittable(t)
+	node := k.shards()[1].Owner.Node
+	k.ask(PinShard{Type: "t", Shard: 1, Node: node})
+	k.reshard(8)
+	k.finishDoubling()
+	var want []protocol.PinShard
+	for _, shard := range []sharding.ShardID{1, 3, 5, 7} {
+		want = append(want, protocol.PinShard{Type: "t", Shard: shard, Node: node})
+	}
+	assert.Equal(t, want, k.m.State().Pins("t"))
+}
+
+func TestSplitAdvice(t *testing.T) {
+	k := newSplittable(t)
+	owner := k.shards()[0].Owner
+	assert.Empty(t, k.m.SplitAdvice("t"))
+	assert.Empty(t, k.m.SplitAdvice("other"))
+
+	k.report(string(owner.Node), 2<<30)
+	assert.Regexp(t, "shard 0 of t has 100% of the state.* reshard t --shards 16$", k.m.SplitAdvice("t"))
+
+	hot := busyShard
+	hot.Traffic.Fast = 900_000
+	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, Shards: []protocol.ShardLoad{hot}}
+	k.do(Received{owner, &protocol.Renew{Load: load}})
+	assert.Regexp(t, "100% of the traffic.* reshard t --shards 16$", k.m.SplitAdvice("t"))
+
+	load.Hottest = []protocol.EntityLoad{{Type: "t", ID: []byte("ada"), Rate: 800_000}}
+	k.do(Received{owner, &protocol.Renew{Load: load}})
+	assert.Contains(t, k.m.SplitAdvice("t"), `entity "ada" gets most of it, so a split will not help`)
+
+	k = newSplittable(t)
+	k.add("c")
+	assert.Contains(t, k.m.SplitAdvice("t"), "fewer shards than the 3 nodes")
+	k.reshard(4)
+	assert.Empty(t, k.m.SplitAdvice("t"), "a reshard is in progress")
+}
