@@ -231,6 +231,9 @@ func (recheck) Observe(f Fact) error {
 		if d := decision(a.Entry); d != nil && d.Cause != protocol.CauseOperator && d.Seq != a.Strategy {
 			return bad("decided by strategy %d, and %d is in force", d.Seq, a.Strategy)
 		}
+		if ch.aborts() {
+			continue // any entry that disturbs a split frees its child
+		}
 		if err := asNamed(a.Entry, ch); err != nil {
 			return bad("%v", err)
 		}

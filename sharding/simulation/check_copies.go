@@ -16,7 +16,8 @@ import (
 
 // change is what one message has done to a shard.
 type change struct {
-	rows   rows // after it
+	rows   rows  // after it
+	table  table // likewise: see rows.go
 	depth  int
 	before *change
 	min    uint8                         // of the shard when it was made
@@ -173,7 +174,7 @@ func (w *world) setsChanged(changes []Change) {
 func (w *world) lastCopyGivenUp(g *protocol.GiveUpStore) {
 	for shard := range sharding.ShardID(w.types[1].shards) {
 		if k := (ShardKey{w.keeps(), shard}); slices.Equal(w.setOf(k), []sharding.Incarnation{g.Store}) {
-			delete(w.history.sure, shard)
+			w.loseRows(shard)
 			w.history.givenUp[shard], w.history.doubted[shard] = w.canon[k].Epoch, true
 		}
 	}

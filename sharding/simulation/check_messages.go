@@ -24,6 +24,9 @@ type nothingLost struct {
 	// when it was taken out of the map: its holds ended, and to the others it is no live node for a while
 	fenced map[sharding.Member][]int64
 	taken  map[ShardKey]bool // from their owners, who may hear of it much later
+	// when each child has switched, and when each shard has begun or ended a move or a failover
+	switched map[ShardKey]int64
+	moved    map[ShardKey][]int64
 }
 
 type message struct {
@@ -44,13 +47,18 @@ type ownedSince struct {
 
 func newNothingLost(b Bounds) *nothingLost {
 	return &nothingLost{bounds: b, messages: map[protocol.Command]*message{}, owners: map[ShardKey][]ownedSince{},
-		died: map[sharding.Member]int64{}, fenced: map[sharding.Member][]int64{}, taken: map[ShardKey]bool{}}
+		died: map[sharding.Member]int64{}, fenced: map[sharding.Member][]int64{}, taken: map[ShardKey]bool{},
+		switched: map[ShardKey]int64{}, moved: map[ShardKey][]int64{}}
 }
 func (c *nothingLost) Name() string { return "I11 nothing lost or doubled" }
 func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
 	case Submitted:
-		m := &message{Submitted: f, in: f.Member, seen: f.Global, toTaken: c.taken[f.Key]}
+		m := &message{Submitted: f, in: f.Member, seen: f.Global}
+		if m.lineage == nil {
+			m.lineage = []ShardKey{f.Key}
+		}
+		m.toTaken = slices.ContainsFunc(m.lineage, func(k ShardKey) bool { return c.taken[k] })
 		c.messages[f.Command] = m
 		c.order = append(c.order, m)
 	case Begun:
@@ -92,6 +100,11 @@ func (c *nothingLost) Observe(f Fact) error {
 		for _, ch := range f.Changes {
 			if ch.After.Owner != ch.Before.Owner && !ch.After.Owner.IsZero() {
 				c.owners[ch.Key] = append(c.owners[ch.Key], ownedSince{f.Global, ch.After.Owner})
+			}
+			if ch.switches() {
+				c.switched[ch.Key] = f.Global
+			} else if ch.After.State != ch.Before.State || ch.After.Epoch != ch.Before.Epoch {
+				c.moved[ch.Key] = append(c.moved[ch.Key], f.Global)
 			}
 			c.taken[ch.Key] = ch.After.State == protocol.Fenced
 			lost := ch.After.State == protocol.Fenced || f.Entry.Kind == protocol.KindDeregister ||
@@ -160,6 +173,8 @@ const oldMap = int64(10e9)
 const (
 	reasonNoStream = "no stream"
 	reasonTaken    = "the shard was taken from its node"
+	// reasonSwitched ends a frozen message whose child has left the node by the time that the node sees the switch.
+	reasonSwitched = "the new shard has left its node"
 )
 
 // excused says whether something happened to a message that was given up, of
@@ -179,18 +194,27 @@ func (c *nothingLost) excused(m *message) bool {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
+	case reasonSwitched:
+		return c.missedSplit(m)
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
+		if c.missedSplit(m) {
+			return true
+		}
 		kinds = []Disturbance{DisturbedShard}
 		from -= oldMap + c.bounds.cutOff
 	case region.DeadLate: // a hold ended early with a stream or member that had gone, and the sender's map was as old as that
 		from -= oldMap
 	}
 	involved := map[sharding.Member]bool{m.Member: true}
-	owners := c.owners[m.Key]
-	for i, o := range owners {
-		if o.global <= to && (i+1 == len(owners) || owners[i+1].global >= m.Global-c.bounds.Lag-oldMap) {
-			involved[o.owner] = true
+	var owners []ownedSince
+	for _, k := range m.lineage {
+		of := c.owners[k]
+		for i, o := range of {
+			if o.global <= to && (i+1 == len(of) || of[i+1].global >= m.Global-c.bounds.Lag-oldMap) {
+				involved[o.owner] = true
+			}
 		}
+		owners = append(owners, of...)
 	}
 	if m.reason == region.DeadHops { // so many moves that it was forwarded as often as is allowed
 		moves := 0
@@ -222,7 +246,7 @@ func (c *nothingLost) excused(m *message) bool {
 		}
 		switch e.Kind {
 		case DisturbedShard:
-			if e.Key == m.Key {
+			if slices.Contains(m.lineage, e.Key) {
 				return true
 			}
 		case DisturbedStream:
@@ -238,6 +262,20 @@ func (c *nothingLost) excused(m *message) bool {
 	return false
 }
 
+// missedSplit reports whether a message may have been sent to a parent, and the parent or its child has moved between
+// their switch and the message's end. A steady run has no such excuse (I32).
+func (c *nothingLost) missedSplit(m *message) bool {
+	for i, child := range m.lineage[1:] {
+		at, switched := c.switched[child]
+		since := func(moved int64) bool { return moved >= at && moved <= m.endedAt }
+		if switched && at >= m.Global-oldMap &&
+			(slices.ContainsFunc(c.moved[child], since) || slices.ContainsFunc(c.moved[m.lineage[i]], since)) {
+			return true
+		}
+	}
+	return false
+}
+
 // order is I12.
 type order struct {
 	numbers  map[numbered]uint64
@@ -248,6 +286,8 @@ type numbered struct {
 	sender sharding.Member
 	key    ShardKey
 	entity string
+
+	fromParent bool
 }
 
 func newOrder() *order        { return &order{map[numbered]uint64{}, map[numbered]uint64{}} }
@@ -257,12 +297,13 @@ func (c *order) Observe(f Fact) error {
 	if !ok {
 		return nil
 	}
-	n := numbered{b.Sender, b.Key, b.Entity}
+	n := numbered{b.Sender, b.Key, b.Entity, b.fromParent}
 	if last := c.numbers[n]; b.Seq <= last {
 		return fmt.Errorf("%v begins number %d of %v for %v %q after number %d", b.Member, b.Seq, b.Sender, b.Key,
 			b.Entity, last)
 	}
 	c.numbers[n] = b.Seq
+	n.key.Shard, n.fromParent = 0, false // commands keep their order across splits
 	if last := c.commands[n]; b.Command.Seq <= last {
 		return fmt.Errorf("%v begins command %d of %v for %v %q after command %d", b.Member, b.Command.Seq, b.Sender,
 			b.Key, b.Entity, last)
@@ -416,6 +457,9 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 	e := a.Entry
 	if ch.Before.State == protocol.Waiting {
 		return "" // its store is back: see I22
+	}
+	if ch.aborts() || ch.beginsSplit() && e.AdvanceSplits != nil {
+		return "" // the shard serves no entities yet
 	}
 	if forHealth(e) && c.unhealthy[ch.Before.Owner] {
 		return ""

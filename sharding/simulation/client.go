@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -41,7 +40,7 @@ func (c *client) next() {
 		}
 		entity := t.entities[w.rng.IntN(len(t.entities))]
 		if w.rng.IntN(30) == 0 { // a ShardRef
-			shard := sharding.ShardOf(entity, t.shards)
+			shard := t.shardOf(entity)
 			w.contacted[ShardKey{t.name, shard}] = true
 			c.p.host(t.name).step(region.HomeWanted{Shard: shard})
 		}
@@ -63,12 +62,14 @@ func (c *client) next() {
 // send submits one message. done, for an Ask, is told how it ended: StatusTryAgain stands for the deadline.
 func (c *client) send(t *simType, entity string, mode protocol.Mode, wait time.Duration, done func(protocol.Status)) {
 	p, w := c.p, c.p.w
-	c.seq++
+	if c.seq++; w.opts.steady {
+		wait += 10 * time.Second
+	}
 	s := region.Submitted{
 		Mode: mode, Command: protocol.Command{Client: p.self.Incarnation, Seq: c.seq}, Entity: entity,
 		Payload: binary.BigEndian.AppendUint64(nil, c.seq),
 	}
-	key := ShardKey{t.name, sharding.ShardOf(entity, t.shards)}
+	key := ShardKey{t.name, t.shardOf(entity)}
 	if mode != protocol.Tell {
 		s.Ask = c.seq
 		s.Deadline = p.now().Add(wait)
@@ -87,7 +88,7 @@ func (c *client) send(t *simType, entity string, mode protocol.Mode, wait time.D
 	}
 	w.contacted[key] = true
 	w.observe(Submitted{Global: w.now, Member: p.self, Key: key, Command: s.Command, Entity: entity, Ask: s.Ask,
-		Wait: int64(wait)})
+		Wait: int64(wait), lineage: t.lineage(entity)})
 	p.host(t.name).step(s)
 }
 

@@ -137,7 +137,7 @@ func (r *replica) command(c copies.Command) {
 		if run := r.logs[c.Place.Shard]; run != nil {
 			delete(r.logs, c.Place.Shard)
 			run.log = runLog{ended: !c.Lost}
-			p.do(func() { run.wake(); run.drained() })
+			p.do(func() { run.restarted(); run.wake(); run.drained() })
 		}
 	}
 }
@@ -237,6 +237,8 @@ func (r *shardRun) isCopied() bool { return r.h.p.replica != nil && r.key.Type =
 func (r *shardRun) isOpen() bool {
 	rep, l := r.h.p.replica, &r.log
 	switch {
+	case r.shared != nil:
+		return r.shared.isOpen()
 	case !r.isCopied() || l.last != nil:
 		return true
 	case l.opening || l.ended:
@@ -277,7 +279,7 @@ func (r *shardRun) release(h heldReply) {
 }
 
 // keep ends a message: most change something, the others read. The reply waits for all that it rests on.
-func (r *shardRun) keep(reply func()) {
+func (r *shardRun) keep(entity string, reply func()) {
 	p, l := r.h.p, &r.log
 	if l.last == nil || r.killed {
 		return // the log has ended meanwhile: the asker hears of no outcome
@@ -294,19 +296,31 @@ func (r *shardRun) keep(reply func()) {
 		return
 	}
 	if writes && refusal == "" {
-		var rows []copies.Row
-		l.last, rows = p.w.changeOf(l.last)
-		if c := p.w.canon[r.key].Copies; c != nil {
-			l.last.min = c.Min
-		}
-		p.replica.step(copies.Appended{Place: r.place(), Epoch: r.epoch, Rows: rows})
-		end, _ := p.replica.machine.End(r.place(), r.epoch)
-		l.gate.Append(l.cursor.Outer(end))
+		r.appendCopied(r.update(entity))
 	}
-	if h := (heldReply{l.last, reply}); l.gate.Submit(l.gate.Appended(), h) == commitgate.Committed {
+	r.whenCommitted(r.acknowledging(entity, reply))
+	r.drained()
+}
+
+// appendCopied appends a change. record is what it does to the table of rows.go.
+func (r *shardRun) appendCopied(record []copies.Row) {
+	p, l := r.h.p, &r.log
+	var rows []copies.Row
+	l.last, rows = p.w.changeOf(l.last)
+	l.last.table = l.last.before.table.with(record)
+	if c := p.w.canon[r.key].Copies; c != nil {
+		l.last.min = c.Min
+	}
+	p.replica.step(copies.Appended{Place: r.place(), Epoch: r.epoch, Rows: rows})
+	end, _ := p.replica.machine.End(r.place(), r.epoch)
+	l.gate.Append(l.cursor.Outer(end))
+	r.mirror(record)
+}
+
+func (r *shardRun) whenCommitted(then func()) {
+	if h := (heldReply{r.log.last, then}); r.log.gate.Submit(r.log.gate.Appended(), h) == commitgate.Committed {
 		r.release(h)
 	}
-	r.drained()
 }
 
 // planCopyFaults adds what happens to stores, and more moves.

@@ -55,7 +55,7 @@ func (w *world) judgeBehind(k ShardKey) {
 		w.history.doubted[k.Shard] = w.history.doubted[k.Shard] || inSet
 		s.behind[k.Shard] = inSet && len(set) > 1 || w.canon[k].Copies.Joiner() == s.id // its entry may be on its way
 		if inSet && len(set) == 1 {
-			delete(w.history.sure, k.Shard)
+			w.loseRows(k.Shard)
 		}
 	}
 }

@@ -134,6 +134,8 @@ type (
 		Seq     uint64
 		Command protocol.Command
 		Entity  string
+
+		fromParent bool // Seq is a number of the shard that Key was split from
 	}
 	// Effected: a reply of (Shard, Epoch) left its entity's region.
 	Effected struct {
@@ -168,6 +170,8 @@ type (
 		Entity  string
 		Ask     uint64
 		Wait    int64 // ns to the deadline of an Ask
+
+		lineage []ShardKey // the shards that splits may give the entity to, Key among them; nil: only Key
 	}
 	// Carried: From put a message on its stream to To, or could have. Came: it arrived there.
 	Carried struct {

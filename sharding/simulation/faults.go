@@ -133,6 +133,9 @@ func (w *world) plan() {
 		if k.fault {
 			faults++
 		}
+		if w.opts.steady && (k.fault || k.name == "forget") {
+			continue
+		}
 		at := int64(faultsFrom) + w.rng.Int64N(int64(faultsTill-faultsFrom))
 		w.schedule(at, nil, func() {
 			w.logf("FAULT", nil, "%s", k.name)
@@ -145,9 +148,11 @@ func (w *world) plan() {
 	if w.opts.Raise {
 		w.schedule(int64(raiseAt), nil, w.raise)
 	}
-	if w.opts.Copy {
+	switch {
+	case w.opts.steady:
+	case w.opts.Copy:
 		w.planCopyFaults()
-	} else if w.opts.Keep {
+	case w.opts.Keep:
 		w.planLosses()
 	}
 	w.schedule(int64(faultsTill), nil, w.heal)
@@ -181,7 +186,7 @@ func (w *world) leaderNode() *node {
 
 func (w *world) anyShard() ShardKey {
 	t := w.types[w.pick(len(w.types))]
-	return ShardKey{t.name, sharding.ShardOf(t.entities[w.rng.IntN(len(t.entities))], t.shards)}
+	return ShardKey{t.name, t.shardOf(t.entities[w.rng.IntN(len(t.entities))])}
 }
 
 func (w *world) crashFor(n *node, d time.Duration) {

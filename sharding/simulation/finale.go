@@ -45,7 +45,7 @@ func (w *world) heal() {
 			step{time.Second, w.hangOne},
 		)
 	}
-	w.schedule(ends, nil, func() { w.onceHealthy(finale) })
+	w.schedule(ends, nil, func() { w.onceResharded(ends+int64(reshardBound), func() { w.onceHealthy(finale) }) })
 }
 
 type step struct {
@@ -66,6 +66,7 @@ func (w *world) inOrder(steps ...step) {
 func (w *world) tidy(ends int64) {
 	if p := w.leaderProc(); p != nil {
 		s := p.machine.State()
+		w.resumeReshards(p.machine)
 		if s.Paused() {
 			w.ask(coordinator.Pause{}, nil)
 		}
@@ -123,14 +124,9 @@ func (w *world) probe(invariant string, k ShardKey) {
 func (w *world) smallBuffers() bool { return w.maxMessages < 1000 || w.maxBytes < 1<<20 }
 
 func (w *world) probeFor(invariant string, k ShardKey, wait time.Duration) {
-	var t *simType
-	for _, t = range w.types {
-		if t.name == k.Type {
-			break
-		}
-	}
+	t := w.typeOf(k.Type)
 	for _, entity := range t.entities {
-		if sharding.ShardOf(entity, t.shards) != k.Shard {
+		if t.shardOf(entity) != k.Shard {
 			continue
 		}
 		p := w.anyNode().proc
@@ -185,7 +181,7 @@ func (w *world) hangOne() {
 		}
 		to = nil
 	}
-	if to == nil || w.smallBuffers() {
+	if to == nil || w.smallBuffers() || w.opts.steady {
 		w.schedule(w.now+1, nil, w.rest)
 		return
 	}
@@ -223,6 +219,7 @@ func (w *world) close() {
 		w.fail("I25", "%v", err)
 	}
 	w.upgradeDone()
+	w.judgeSplitRows()
 	w.observe(Ended{Global: w.now})
 	w.ended = true
 }

@@ -39,6 +39,9 @@ func (w *world) createCluster() {
 	if w.opts.health {
 		body.Version = protocol.VersionOfHealth
 	}
+	if w.opts.reshard {
+		body.Version = protocol.VersionOfSplits
+	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)
 }

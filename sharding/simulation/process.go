@@ -86,6 +86,8 @@ type process struct {
 	unreachable        []sharding.Member // see noteUnreachable
 	unreachableChanges int
 
+	muteSplitsUntil int64 // its requests to advance a split are delayed until then
+
 	closedFrom map[int]int64 // process id: when the last data stream from it was reported closed
 }
 
@@ -100,6 +102,7 @@ type host struct {
 	orders map[protocol.ShardEpoch]bool     // handoffs begun here (I10)
 	met    map[sharding.Member]bool         // members of which the region knows whether there is a stream to them
 	away   map[sharding.Member]bool         // … and those to which there is none, by what it was told
+	splits hostSplits
 }
 
 func (p *process) now() sharding.Instant { return p.node.clock.at(p.w.now) }
@@ -140,6 +143,9 @@ func (w *world) start(n *node) *process {
 	if w.opts.health && n.server {
 		info.Server = raftServer(n.slot)
 	}
+	if w.opts.reshard {
+		info.MaxWire = protocol.Newest
+	}
 	if w.opts.Keep {
 		if n.store == nil {
 			n.store = &store{id: storeOn(n), rows: map[ShardKey]*written{}}
@@ -155,18 +161,21 @@ func (w *world) start(n *node) *process {
 	for i, t := range w.types {
 		hosts := i == 0 || !n.proxy
 		conf.Regions = append(conf.Regions, protocol.RegionInfo{
-			Type: t.name, NumShards: t.shards, Hosts: hosts, Place: t.place, Expect: uint32(w.servers),
+			Type: t.name, NumShards: t.configured(n), Hosts: hosts, Place: t.place, Expect: uint32(w.servers),
 			Strategy: w.spec(t.strategy),
 		})
 		if t.name == w.keeps() {
 			conf.Regions[i].Persistence = protocol.PersistEmbedded
 			conf.Regions[i].Standby, conf.Regions[i].MinReplicas = w.replication()
 		}
+		if t.name == w.shares() {
+			conf.Regions[i].Persistence = "postgres"
+		}
 		h := &host{p: p, lane: lane{p: p}, shards: map[sharding.ShardID][]*shardRun{},
 			orders: map[protocol.ShardEpoch]bool{},
 			met:    map[sharding.Member]bool{}, away: map[sharding.Member]bool{}}
 		h.conf = region.Config{
-			Self: p.self, Type: t.name, NumShards: t.shards, Hosts: hosts,
+			Self: p.self, Type: t.name, NumShards: t.configured(n), Hosts: hosts,
 			Budget: room, AskHomeEvery: 300 * time.Millisecond, HoldFor: w.holdFor, Off: w.opts.Region,
 		}
 		h.region = region.New(h.conf)
@@ -209,7 +218,7 @@ func (p *process) newMachine() *coordinator.Machine {
 	return coordinator.New(coordinator.Config{
 		Self: p.self, RebalanceInterval: w.interval, MoveCooldown: w.cooldown(), Settle: 500 * time.Millisecond,
 		HandOffTimeout: w.handOffTimeout, MapPart: w.opts.MapPart, Seed: w.opts.Seed<<8 | uint64(p.id),
-		ReplaceAfter: 3 * time.Second, Off: w.opts.Coordinator,
+		ReplaceAfter: 3 * time.Second, SplitSettle: w.holdFor, Off: w.opts.Coordinator,
 	})
 }
 
@@ -309,6 +318,10 @@ func (p *process) receive(from *process, c class, m protocol.Message) {
 	case *protocol.SenderMoved:
 		if h := p.host(m.Type); h != nil {
 			h.step(region.SenderMovedArrived{From: from.self, Message: *m})
+		}
+	case *protocol.SenderSplit:
+		if h := p.host(m.Type); h != nil {
+			h.step(region.SenderSplitArrived{From: from.self, Message: *m})
 		}
 	case *protocol.SenderDone:
 		if h := p.host(m.Type); h != nil {
@@ -514,6 +527,10 @@ func (h *host) command(c region.Command) {
 		h.stop(c.Shard, c.Epoch)
 	case region.KillLocal:
 		h.kill(c.Shard, c.Epoch)
+	case region.LayoutLocal:
+		h.setLayout(c.Layout)
+	case region.SplitLocal:
+		h.split(c)
 	case region.ReplyLocal:
 		r := c.Reply
 		p.w.effect(p, p.self, &r)

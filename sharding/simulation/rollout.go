@@ -162,7 +162,9 @@ func (w *world) change(s protocol.StrategySpec, given bool, req coordinator.Requ
 	r.step(rollout.Began{})
 	switch w.rng.IntN(6) {
 	case 0:
-		w.soon(w.upTo(150*time.Millisecond), func() { w.crashFor(p.node, w.upTo(2*time.Second)) })
+		if !w.opts.steady {
+			w.soon(w.upTo(150*time.Millisecond), func() { w.crashFor(p.node, w.upTo(2*time.Second)) })
+		}
 	case 1:
 		w.soon(w.upTo(150*time.Millisecond), w.transfer)
 	}

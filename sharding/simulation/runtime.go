@@ -24,6 +24,8 @@ type shardRun struct {
 	order     []*entityRun
 	open      int // messages queued or under way
 	log       runLog
+	shared    *sharedLog // in its place, if the state is in the database
+	runSplit
 }
 
 // effectKey finds, for a reply that leaves a process, the generation of the entity that made it.
@@ -56,8 +58,16 @@ func (h *host) run(s sharding.ShardID, e sharding.Epoch) *shardRun {
 }
 
 func (h *host) start(s sharding.ShardID, e sharding.Epoch) {
-	if h.run(s, e) == nil {
-		h.shards[s] = append(h.shards[s], &shardRun{h: h, key: h.key(s), epoch: e, entities: map[string]*entityRun{}})
+	if h.run(s, e) != nil {
+		return
+	}
+	r := &shardRun{h: h, key: h.key(s), epoch: e, entities: map[string]*entityRun{}}
+	h.shards[s] = append(h.shards[s], r)
+	if r.key.Type == h.p.w.shares() {
+		r.shared = &sharedLog{r: r}
+	}
+	if r.hasRows() {
+		h.p.later(time.Millisecond, r.pollAlarms)
 	}
 }
 
@@ -83,16 +93,19 @@ func (h *host) deliver(c *region.DeliverLocal) {
 	r := h.run(c.Shard, c.Epoch)
 	running := r != nil && !r.stopping
 	h.p.w.observe(Delivered{Member: h.p.self, Key: h.key(c.Shard), Epoch: c.Epoch, Running: running})
-	if !running {
-		return
+	if running {
+		r.enqueue(c.Deliver)
 	}
-	e := r.entities[c.Deliver.Entity]
+}
+
+func (r *shardRun) enqueue(d *protocol.Deliver) {
+	e := r.entities[d.Entity]
 	if e == nil {
-		e = &entityRun{id: c.Deliver.Entity}
+		e = &entityRun{id: d.Entity}
 		r.entities[e.id] = e
 		r.order = append(r.order, e)
 	}
-	e.queue = append(e.queue, c.Deliver)
+	e.queue = append(e.queue, d)
 	r.open++
 	r.begin(e)
 }
@@ -107,7 +120,7 @@ func (r *shardRun) wake() {
 func (r *shardRun) begin(e *entityRun) {
 	p := r.h.p
 	now := p.now()
-	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || !r.isOpen() {
+	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || r.isFrozen(e.id) || !r.isLive() {
 		return
 	}
 	m := e.queue[0]
@@ -115,13 +128,18 @@ func (r *shardRun) begin(e *entityRun) {
 	e.busy = true
 	w := p.w
 	w.serves(p, r.key)
-	w.observe(Begun{
-		Global: w.now, Member: p.self, At: now, Key: r.key, Epoch: r.epoch, Sender: m.Sender, Seq: m.Seq,
-		Command: m.Command, Entity: m.Entity,
-	})
+	w.judgeServing(r, e.id)
+	if !isAlarm(m) {
+		w.observe(Begun{
+			Global: w.now, Member: p.self, At: now, Key: r.key, Epoch: r.epoch, Sender: m.Sender, Seq: m.Seq,
+			Command: m.Command, Entity: m.Entity, fromParent: m.Shard != r.key.Shard,
+		})
+	}
 	work := time.Duration(50_000 + w.rng.Int64N(int64(2*time.Millisecond)))
 	if !w.calm && w.rng.IntN(60) == 0 {
 		work = time.Duration(w.rng.Int64N(int64(w.ttl)))
+	} else if w.opts.steady && w.rng.IntN(60) == 0 {
+		work = w.upTo(300 * time.Millisecond)
 	}
 	p.after(work, func() { r.finish(e, m) })
 }
@@ -134,7 +152,9 @@ func (r *shardRun) finish(e *entityRun, m *protocol.Deliver) {
 	switch {
 	case r.isCopied() && r.h.p.node.deadService:
 	case r.isCopied():
-		r.keep(func() { r.reply(m) })
+		r.keep(e.id, func() { r.reply(m) })
+	case r.shared != nil:
+		r.shared.keep(e.id, func() { r.reply(m) })
 	case r.key.Type == r.h.p.w.keeps():
 		r.h.p.store.write(r.key)
 		fallthrough
@@ -167,7 +187,7 @@ func (h *host) stop(s sharding.ShardID, e sharding.Epoch) {
 
 // drained begins the Stop calls once the mailboxes of a stopping shard are empty.
 func (r *shardRun) drained() {
-	if !r.stopping || r.killed || r.ending || r.open > 0 || !r.log.gate.Idle() {
+	if !r.stopping || r.killed || r.ending || r.open > 0 || !r.log.gate.Idle() || !r.shared.isIdle() {
 		return
 	}
 	r.ending = true

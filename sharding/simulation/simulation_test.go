@@ -77,6 +77,9 @@ func report(o Options, r Result) string {
 	if o.Replicate {
 		keep = " -sim.replicate"
 	}
+	if o.reshard {
+		keep = " -sim.reshard"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -104,6 +107,9 @@ func TestSeeds(t *testing.T) {
 		plain := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
 		plain.DrainTypes = plain.Replicate
 		plain.health, plain.lasting, plain.outage = *simHealth, *simLasting, *simOutage
+		if *simReshard {
+			plain = resharding(*simSeed)
+		}
 		o := plain
 		if *simTrace {
 			o.Trace = os.Stdout

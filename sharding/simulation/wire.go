@@ -26,6 +26,9 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 	if w.opts.health {
 		version = protocol.VersionOfHealth
 	}
+	if w.opts.reshard {
+		version = protocol.VersionOfSplits
+	}
 	frame, err := protocol.AppendFrameUnder(version, nil, m)
 	if err == nil {
 		var read protocol.Message

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
@@ -61,6 +62,11 @@ type Options struct {
 	health, lasting bool
 	// DrainTypes has operators drain single types too, in half of the seeds. It is for Replicate and Upgrade.
 	DrainTypes bool
+	// reshard doubles the shards of both types, under cluster version 8. steady leaves out all faults: see reshard.go.
+	reshard, steady bool
+	split           split.Mutations
+	// wakeDeparted takes out a rule of the runtime: a parent fires the alarms of entities that have departed.
+	wakeDeparted bool
 }
 
 // Result is what a run came to.
@@ -78,6 +84,8 @@ type Result struct {
 	Activated bool          // the next version, with Options.Upgrade
 	Time      time.Duration // virtual
 	Violation *Violation
+
+	splits, aborts int // that have switched, and attempts that have not
 }
 
 // Violation is an invariant that did not hold.
@@ -95,7 +103,9 @@ func (v *Violation) Error() string {
 
 type simType struct {
 	name     sharding.TypeName
-	shards   uint32
+	shards   uint32 // by the newest entry, as is the layout
+	layout   *split.Layout
+	most     uint32 // shards that an operator asks for; 0: the type is not resharded
 	place    string
 	strategy string
 	entities []string
@@ -141,6 +151,7 @@ type world struct {
 	calm     bool              // faults have ended: entities work and stop quickly
 	ended    bool
 	lasting  lasting
+	splits   worldSplits
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
@@ -246,6 +257,15 @@ func newWorld(o Options) *world {
 	if o.lasting {
 		w.useDefaultTimers()
 	}
+	if o.reshard {
+		w.useFewShards()
+	}
+	for _, t := range w.types {
+		t.layout = split.NewLayout(t.shards, t.shards, nil)
+	}
+	if o.steady {
+		w.checkers = append(w.checkers, newNoRefusals())
+	}
 	bounds := Bounds{
 		Keeps:    w.keeps(),
 		Copies:   o.Copy,
@@ -308,7 +328,10 @@ func (w *world) setUp() {
 		return
 	}
 	w.plan()
-	if w.opts.health {
+	if w.opts.reshard {
+		w.planReshards()
+	}
+	if w.opts.health && !w.opts.steady {
 		w.planAilments()
 	}
 	if w.opts.Upgrade {
@@ -459,7 +482,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		if first {
 			w.applied = index
 			fact = Applied{Global: w.now, Index: index, Term: term, Entry: e}
-			decides := []protocol.Kind{protocol.KindPlanMoves, protocol.KindAssignHomes, protocol.KindCompleteHandOff}
+			decides := []protocol.Kind{
+				protocol.KindPlanMoves, protocol.KindAssignHomes, protocol.KindCompleteHandOff, protocol.KindAdvanceSplits,
+			}
 			if w.opts.Keep || slices.Contains(decides, e.Kind) {
 				fact.Members, fact.Pins = viewMembers(p.machine.State()), w.viewPins(p.machine.State())
 				fact.Strategy, fact.Digest = strategyOf(p.machine.State(), e)
@@ -474,6 +499,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		p.versionApplied()
 		if first && e.Kind != protocol.KindGrantLeases {
 			fact.Changes = w.changes(p.machine.State())
+			if w.opts.reshard {
+				w.followSplits(p.machine.State(), fact.Changes)
+			}
 			w.observe(fact)
 			if w.opts.Copy {
 				w.setsChanged(fact.Changes)

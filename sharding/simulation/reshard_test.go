@@ -1,0 +1,98 @@
+package simulation
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"flag"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/region"
+)
+
+var simReshard = flag.Bool("sim.reshard", false, "with sim.seed: both types are resharded")
+
+// resharding returns the options of a seed. The second type is embedded in half of the seeds, and in a shared database
+// in the others. One seed in five has no faults.
+func resharding(seed uint64) Options {
+	return Options{Seed: seed, reshard: true, health: seed/wireEvery%2 == 0, steady: seed%5 == 0,
+		MapPart: []int{0, 0, 3}[seed%3]}
+}
+
+// TestReshard splits shards under all faults (I30 to I32).
+func TestReshard(t *testing.T) {
+	seeds := *simSeeds
+	if testing.Short() {
+		seeds = 5
+	}
+	var failed, splits, aborts atomic.Int64
+	parallel(seeds, func(i int) bool {
+		r := Run(resharding(*simFrom + uint64(i)))
+		splits.Add(int64(r.splits))
+		aborts.Add(int64(r.aborts))
+		if r.Violation != nil {
+			t.Errorf("seed %d: %v\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%[1]d -sim.reshard "+
+				"-sim.trace", r.Seed, r.Violation)
+			failed.Add(1)
+		}
+		return failed.Load() < 20
+	})
+	t.Logf("%d seeds, %d failed; %d splits and %d aborted attempts", seeds, failed.Load(), splits.Load(), aborts.Load())
+	if splits.Load() < int64(seeds) {
+		t.Error("too few splits to show anything")
+	}
+}
+
+func TestReshardRepeats(t *testing.T) {
+	if testing.Short() {
+		t.Skip("traces whole runs")
+	}
+	for _, seed := range []uint64{1, 6} {
+		a, b, o := sha256.New(), sha256.New(), resharding(seed)
+		o.Trace = a
+		Run(o)
+		o.Trace = b
+		if Run(o); !bytes.Equal(a.Sum(nil), b.Sum(nil)) {
+			t.Errorf("seed %d: two runs differ", seed)
+		}
+	}
+}
+
+// TestReshardMutations takes out one rule at a time, with the second type in a database.
+func TestReshardMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for name, c := range map[string]struct {
+		off       Options
+		invariant string
+	}{
+		"a scanned row resurrects a deleted one": {Options{split: split.Mutations{SkipMirrored: true}}, "I31"},
+		"a write commits after the lag was zero": {Options{split: split.Mutations{Freeze: true}}, "I3"},
+		"the owner resumes before the switch":    {Options{split: split.Mutations{StayFrozen: true}}, "I3"},
+		"an earlier attempt's request switches":  {Options{Coordinator: coordinator.Mutations{StaleSplits: true}}, "I3"},
+		"an aborted attempt's rows survive":      {Options{split: split.Mutations{Wipe: true}}, "I31"},
+		"a record commits unmirrored":            {Options{split: split.Mutations{AbortOnLoss: true}}, "I31"},
+		"an alarm fires in both shards":          {Options{wakeDeparted: true}, "I30"},
+		"a direct message overtakes":             {Options{Region: region.Mutations{SplitOrder: true}}, "I12"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			o := c.off
+			o.reshard = true
+			for range 1000 {
+				o.Seed++
+				v := Run(o).Violation
+				if v != nil && strings.HasPrefix(v.Invariant, c.invariant) && !strings.HasPrefix(v.Invariant, "I3 ") &&
+					v.Invariant != "I32" && Run(Options{Seed: o.Seed, reshard: true}).Violation == nil {
+					t.Logf("seed %d: %v", o.Seed, v)
+					return
+				}
+			}
+			t.Error("1 000 seeds pass without the rule")
+		})
+	}
+}
