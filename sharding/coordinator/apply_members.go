@@ -62,7 +62,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 			}
 			t = newType(g.Type, g.NumShards, s.index)
 			if g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, g.NumShards) {
-				t.adoptSplits(g.InitialShards)
+				s.adoptSplits(t, g.InitialShards)
 			}
 			i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= g.Type })
 			s.types = slices.Insert(s.types, i, t)

@@ -333,9 +333,12 @@ func (s *State) reviewSplit(t *typeState, child uint32) {
 
 // adoptSplits continues the last doubling of a lost cluster from its database. Every child is served, and one without
 // a live marker first copies its rows from its parent.
-func (t *typeState) adoptSplits(initial uint32) {
+func (s *State) adoptSplits(t *typeState, initial uint32) {
 	splits := slices.Repeat([]protocol.SplitState{protocol.SplitSwitched}, int(t.numShards/2))
 	_ = t.restoreResharding(resharding{Initial: initial, Goal: t.numShards, Splits: splits}) // the caller has checked
+	for child := t.whole(); child < t.numShards; child++ {
+		s.touch(t, child) // a node takes a child without a record for an alias
+	}
 }
 
 // restoreResharding takes the state of a snapshot.

@@ -76,7 +76,8 @@ func (m *Machine) held(in *pluginapi.Snapshot, r *run, t *typeState, index []uin
 		if pin, pinned := t.pins[i]; pinned {
 			n = in.NodeIndex(string(pin))
 		}
-		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner && m.state.obstacleAt(t, t.owner[i]) == "" {
+		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner &&
+			(m.state.obstacleAt(t, t.owner[i]) == "" || m.drainAt(r, t, i) != 0) {
 			n = int(index[t.owner[i]])
 		}
 		if t.storeOf(i) != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || m.isResting(r, i)) {

@@ -219,6 +219,8 @@ func (m *Machine) driveOrders(r *run, t *typeState) {
 		}
 		switch {
 		case !draining[o] || t.state[i] != protocol.Homed || t.busy(i):
+		case m.drainAt(r, t, i) != 0:
+			r.lookAgain = m.drainAt(r, t, i)
 		case t.storeOf(i) != 0 && s.parts(o):
 			moves = append(moves, m.parting(r, t, i))
 		case m.isResting(r, i):

@@ -122,6 +122,19 @@ func TestDrainAbortsAnAttemptForGood(t *testing.T) {
 	assert.False(t, k.m.state.mayAdvance(k.m.state.typeAt("t"), stale))
 }
 
+func TestDrainWaitsForLateMessages(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(4)
+	k.advance(2, protocol.SplitSwitched)
+	k.ask(DrainNode{Node: k.shards()[2].Owner.Node, On: true})
+	k.pass(settleFor / 10)
+	assert.Zero(t, k.shards()[0].Target)
+	assert.Zero(t, k.shards()[2].Target)
+	k.pass(settleFor / 10)
+	assert.NotZero(t, k.shards()[0].Target)
+	assert.NotZero(t, k.shards()[2].Target)
+}
+
 func TestSnapshotDuringASplit(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(8)
@@ -227,4 +240,24 @@ func TestSplitAdvice(t *testing.T) {
 	assert.Contains(t, k.m.SplitAdvice("t"), "fewer shards than the 3 nodes")
 	k.reshard(4)
 	assert.Empty(t, k.m.SplitAdvice("t"), "a reshard is in progress")
+}
+
+// A new cluster finds a doubled type in its database. No child is an alias, although none has had an owner yet.
+func TestAdoptedChildrenAreNoAliases(t *testing.T) {
+	w := newDropping(t, protocol.VersionOfSplits, "")
+	before := w.s.Revision()
+	w.restart("b", protocol.RegionInfo{Type: "db", NumShards: 4, InitialShards: 1, Persistence: "postgres"})
+	for _, since := range []sharding.Revision{{}, before} {
+		types := w.s.Delta(1, since).Types
+		delta := types[len(types)-1]
+		require.True(t, delta.Doubling)
+		var switched []sharding.ShardID
+		for _, r := range delta.Shards {
+			if r.Split == protocol.SplitSwitched {
+				switched = append(switched, r.Shard)
+			}
+		}
+		assert.Equal(t, []sharding.ShardID{2, 3}, switched, "since %v", since)
+		w.reload()
+	}
 }

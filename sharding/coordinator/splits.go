@@ -172,6 +172,23 @@ func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitSte
 	return steps
 }
 
+// drainAt returns when a drain may move a shard, or 0 if it may now. A parent can pass late messages on only while both
+// shards stay where they were at the switch. A node that ends has little time, so it waits for a part of SplitSettle.
+func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
+	child := i%t.whole() + t.whole()
+	if !t.inSplit(i) || t.isAlias(child) {
+		return 0
+	}
+	switchedAt := m.at
+	if p := r.splitsOf(t).progress[child]; p != nil && p.switchedAt != 0 {
+		switchedAt = p.switchedAt
+	}
+	if at := switchedAt.Add(m.cfg.SplitSettle / 5); at > m.at {
+		return at
+	}
+	return 0
+}
+
 // nextSplits returns the steps that begin splits, and asks for owners of the parents that have none.
 func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) {
 	s, sp := m.state, &r.splitting
