@@ -197,7 +197,8 @@ func (c *nothingLost) excused(m *message) bool {
 	case reasonSwitched:
 		return c.missedSplit(m)
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
-		if c.missedSplit(m) {
+		held := *m // a child's hold ends early for the same reasons as that of a new owner
+		if held.reason = region.DeadLate; c.missedSplit(m) || c.nearSwitch(m) && c.excused(&held) {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
@@ -260,6 +261,14 @@ func (c *nothingLost) excused(m *message) bool {
 		}
 	}
 	return false
+}
+
+// nearSwitch reports whether a message may have been sent to a parent, and has ended after the switch.
+func (c *nothingLost) nearSwitch(m *message) bool {
+	return slices.ContainsFunc(m.lineage, func(child ShardKey) bool {
+		at, switched := c.switched[child]
+		return switched && at >= m.Global-oldMap && at <= m.endedAt
+	})
 }
 
 // missedSplit reports whether a message may have been sent to a parent, and the parent or its child has moved between

@@ -157,11 +157,13 @@ func (w *world) disturbSplit(a *attempt, c split.Command) {
 	if _, requests := c.(split.Request); requests && !a.requested {
 		odds = 4
 	}
-	if w.calm || w.rng.IntN(odds) > 0 {
+	if w.now >= int64(faultsTill) || w.rng.IntN(odds) > 0 {
 		return
 	}
 	p, kind := a.h.p, w.rng.IntN(8)
-	if kind < 2 {
+	if w.opts.steady {
+		kind = []int{0, 6}[kind%2] // operators' requests
+	} else if kind < 2 {
 		p.muteSplitsUntil = min(w.now+int64(w.upTo(time.Second)), int64(faultsTill))
 	}
 	w.soon(w.upTo(10*time.Millisecond), func() {
@@ -171,7 +173,7 @@ func (w *world) disturbSplit(a *attempt, c split.Command) {
 		w.logf("FAULT", p, "fault %d during the split of %v", kind, a.parent.key)
 		switch kind {
 		case 0:
-			w.drainFor(p.node, w.upTo(50*time.Millisecond))
+			w.drainFor(p.node, w.upTo(time.Second)/time.Duration(1+w.rng.IntN(20)))
 		case 1, 2:
 			a.parent.loseLog()
 		case 3:

@@ -61,19 +61,21 @@ func TestReshardRepeats(t *testing.T) {
 	}
 }
 
-// TestReshardMutations takes out one rule at a time, with the second type in a database.
+// TestReshardMutations takes out one rule at a time. The second type is in a database, unless health is set.
 func TestReshardMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
+	stale := coordinator.Mutations{StaleSplits: true}
 	for name, c := range map[string]struct {
 		off       Options
 		invariant string
 	}{
 		"a scanned row resurrects a deleted one": {Options{split: split.Mutations{SkipMirrored: true}}, "I31"},
-		"a write commits after the lag was zero": {Options{split: split.Mutations{Freeze: true}}, "I3"},
-		"the owner resumes before the switch":    {Options{split: split.Mutations{StayFrozen: true}}, "I3"},
-		"an earlier attempt's request switches":  {Options{Coordinator: coordinator.Mutations{StaleSplits: true}}, "I3"},
+		"a write commits after the lag was zero": {Options{split: split.Mutations{Freeze: true}}, "I31"},
+		"the same with replicas":                 {Options{split: split.Mutations{Freeze: true}, health: true}, "I31"},
+		"the owner resumes before the switch":    {Options{split: split.Mutations{StayFrozen: true}}, "I31"},
+		"a stale request switches":               {Options{Coordinator: stale}, "I31"},
 		"an aborted attempt's rows survive":      {Options{split: split.Mutations{Wipe: true}}, "I31"},
 		"a record commits unmirrored":            {Options{split: split.Mutations{AbortOnLoss: true}}, "I31"},
 		"an alarm fires in both shards":          {Options{wakeDeparted: true}, "I30"},
@@ -86,8 +88,8 @@ func TestReshardMutations(t *testing.T) {
 			for range 1000 {
 				o.Seed++
 				v := Run(o).Violation
-				if v != nil && strings.HasPrefix(v.Invariant, c.invariant) && !strings.HasPrefix(v.Invariant, "I3 ") &&
-					v.Invariant != "I32" && Run(Options{Seed: o.Seed, reshard: true}).Violation == nil {
+				if v != nil && strings.HasPrefix(v.Invariant, c.invariant) &&
+					Run(Options{Seed: o.Seed, reshard: true, health: o.health}).Violation == nil {
 					t.Logf("seed %d: %v", o.Seed, v)
 					return
 				}
