@@ -81,6 +81,8 @@ func TestDatabaseFaults(t *testing.T) {
 		"a restricted purge":      testRestrictedPurge,
 		"a purge that stalls":     testStalledPurge,
 		"a slow backup":           testSlowBackup,
+		"a slow scan":             testSlowScan,
+		"an unused shard":         testSnapshotOfAnUnusedShard,
 		"search_path in a pooler": testSearchPathThroughPgBouncer,
 	} {
 		t.Run(name, func(t *testing.T) {

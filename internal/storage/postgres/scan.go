@@ -17,6 +17,9 @@ func scanPool(ctx context.Context, c *pgxpool.Config) (*pgxpool.Pool, error) {
 	return pgxpool.NewWithConfig(ctx, c)
 }
 
+// noTimeouts begins a transaction whose reader sets the pace. pg_dump turns off the same timeouts.
+const noTimeouts = `SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0`
+
 // Scan implements journal.Log. One statement sees one snapshot, and its rows are read as they come.
 func (l *shardLog) Scan(ctx context.Context, after journal.Position, each func(journal.Row) error) error {
 	if err := l.Await(ctx, after); err != nil {
@@ -24,7 +27,15 @@ func (l *shardLog) Scan(ctx context.Context, after journal.Position, each func(j
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rows, err := l.store.scans.Query(ctx, `SELECT entity, key, value FROM drover_rows WHERE type = $1 AND shard = $2`,
+	tx, err := l.store.scans.Begin(ctx)
+	if err != nil {
+		return l.store.unread(err)
+	}
+	defer func() { _ = tx.Rollback(ctx) }() // if it fails, the pool discards the connection
+	if _, err := tx.Exec(ctx, noTimeouts); err != nil {
+		return l.store.unread(err)
+	}
+	rows, err := tx.Query(ctx, `SELECT entity, key, value FROM drover_rows WHERE type = $1 AND shard = $2`,
 		string(l.Place.Type), int64(l.Place.Shard))
 	if err != nil {
 		return l.store.unread(err)

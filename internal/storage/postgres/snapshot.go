@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -27,12 +28,8 @@ func (s *Store) NewSnapshot(ctx context.Context) (journal.Snapshot, error) {
 }
 
 // pin takes the snapshot, which the first query does and not BEGIN. It reads every shard's row, because a distributed
-// engine may move a transaction to a later time while nothing that it has read has changed. The reader of a backup
-// sets its pace, so the server's timeouts are off, as for pg_dump.
-const pin = `
-	SET LOCAL statement_timeout = 0;
-	SET LOCAL idle_in_transaction_session_timeout = 0;
-	SELECT max(position) FROM drover_shards`
+// engine may move a transaction to a later time while nothing that it has read has changed.
+const pin = noTimeouts + `; SELECT max(position) FROM drover_shards`
 
 func (s *snapshot) Pin(ctx context.Context) error {
 	return plain(retry(ctx, func() error {
@@ -53,7 +50,7 @@ func (s *snapshot) Scan(ctx context.Context, p journal.Place, at journal.Positio
 	var has int64
 	err := s.tx.QueryRow(ctx, `SELECT position FROM drover_shards WHERE type = $1 AND shard = $2`,
 		string(p.Type), int64(p.Shard)).Scan(&has)
-	if err != nil {
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) { // a shard that has never been opened has no records
 		return plain(err)
 	}
 	if journal.Position(has) < at {

@@ -35,3 +35,27 @@ func testSlowBackup(t *testing.T, server *pgtest.Server) {
 	assert.Equal(t, "0 0", during)
 	assert.Equal(t, "1min 1min", after)
 }
+
+// A split scans a shard at the pace of its writes, so statement_timeout does not apply to it.
+func testSlowScan(t *testing.T, server *pgtest.Server) {
+	f := newFixture(t, server, "&statement_timeout=1s")
+	f.exec(`ALTER TABLE drover_rows RENAME TO stored_rows;
+		CREATE VIEW drover_rows AS SELECT * FROM stored_rows WHERE (SELECT pg_sleep(1.2)::text = '')`)
+	var rows []journal.Row
+	assert.NoError(t, f.a.Scan(t.Context(), 1, func(r journal.Row) error {
+		rows = append(rows, r)
+		return nil
+	}))
+	assert.Equal(t, change(1), rows)
+}
+
+// After an adoption, a child may copy its rows from a parent that has never been opened.
+func testSnapshotOfAnUnusedShard(t *testing.T, server *pgtest.Server) {
+	view, err := newFixture(t, server, "").NewSnapshot(t.Context())
+	require.NoError(t, err)
+	defer view.Close()
+	require.NoError(t, view.Pin(t.Context()))
+	unused, none := journal.Place{Type: "cart", Shard: 99}, func(journal.Row) error { return assert.AnError }
+	assert.NoError(t, view.Scan(t.Context(), unused, 0, none))
+	assert.ErrorContains(t, view.Scan(t.Context(), unused, 1, none), "has 0 records")
+}
