@@ -32,9 +32,13 @@ func (f *shardStorage) live(ctx context.Context, log journal.Log) error {
 		return nil
 	}
 	own, err := log.Rows(ctx, f.latest(), "", []byte(split.MarkerKey), 1)
+	shared, isShared := f.store.(journal.Shared)
+	if errors.Is(err, journal.ErrDamaged) && !isShared {
+		err = nil // the entities' rows may be intact, and a marker can be written twice
+	}
 	if marker := split.FindMarker(own...); err == nil && !marker.Live {
 		l := &Loan{storage: f, log: log}
-		if shared, ok := f.store.(journal.Shared); ok && !f.filled.Load() {
+		if isShared && !f.filled.Load() {
 			err = l.refill(ctx, shared, layout.Initial(), marker != split.Marker{})
 		}
 		if err == nil {

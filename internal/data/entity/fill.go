@@ -112,6 +112,7 @@ func (a *attempt) do(c split.Command) {
 	case split.Stop:
 		a.freeze.Store(stopped)
 		a.spawn(split.Stopped{}, a.stop)
+		go a.limitFreeze()
 	case split.Resume:
 		a.resume()
 	case split.Request:
@@ -163,6 +164,9 @@ func (a *attempt) scan() error {
 	// An append that misses this has advanced the position that the scan then reads.
 	a.mirroring.Store(true)
 	err := a.parent.storage.withLog(a.ctx, func(l *Loan) error {
+		if err := l.storage.live(a.ctx, l.log); err != nil { // the parent may be a child that lacks its rows
+			return err
+		}
 		return l.scanBatches(a.ctx, a.child.TakesRow, func(rows []journal.Row) error {
 			a.step(split.Scanned{Rows: rows})
 			select {

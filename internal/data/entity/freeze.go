@@ -1,9 +1,11 @@
 package entity
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -20,6 +22,8 @@ const (
 
 const (
 	freezePoll = time.Millisecond
+	// maxStop is how long the departing entities may take to stop and to commit their last records.
+	maxStop = 10 * time.Second
 	// cellsTogether bounds the work that is done under a shard's lock, and in one go.
 	cellsTogether = 1024
 	// activeFor is how long an entity that was used is expected to be used again before the freeze.
@@ -211,6 +215,14 @@ func (a *attempt) stop() error {
 		err = sleep(a.ctx, freezePoll)
 	}
 	return err
+}
+
+// limitFreeze aborts an attempt that has not requested the switch in time. Otherwise an entity whose Stop hangs, or a
+// child that cannot commit, would keep all departing entities frozen.
+func (a *attempt) limitFreeze() {
+	if sleep(a.ctx, maxStop) == nil {
+		a.step(split.Failed{Why: fmt.Sprint("the departing entities have not stopped and committed within ", maxStop)})
+	}
 }
 
 // stopForSplit has a worker stop the entity, unless that is done. k is the entity if it is durable.
