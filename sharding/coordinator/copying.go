@@ -75,9 +75,6 @@ func (m *Machine) reconcileCopies(r *run, t *typeState, i uint32) {
 
 // setsAsked takes the requests of an owner.
 func (m *Machine) setsAsked(from sharding.Member, msg *protocol.ChangeSets) {
-	if m.inMassFailover() {
-		return // owners repeat their requests
-	}
 	for _, ch := range msg.Changes {
 		t, r, i := m.owned(from, msg.Type, ch.Shard, ch.Epoch)
 		if t == nil || !m.state.mayChange(t, &ch) || m.holdsEviction(t, &ch) {
@@ -138,7 +135,7 @@ func (m *Machine) mayWarn(r *run, w warning) bool {
 // driveSets proposes what owners have asked for. What they ask for meanwhile shares the next entry.
 func (m *Machine) driveSets(r *run, t *typeState) {
 	c := &r.copying
-	if c.changing || len(c.asked) == 0 || m.inMassFailover() { // shards without an owner come first
+	if c.changing || len(c.asked) == 0 || m.overdue { // shards without an owner come first
 		return
 	}
 	body := &protocol.ChangeSets{Type: t.name}

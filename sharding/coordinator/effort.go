@@ -14,7 +14,6 @@ const (
 	maxEffort        = 8 * time.Millisecond
 	expiringTogether = 4096 // shards
 	fewMembers       = 64
-	failoverPause    = 300 * time.Millisecond
 )
 
 // Estimates for one shard, from BenchmarkLargeCluster.
@@ -34,13 +33,9 @@ func (m *Machine) charge(count int, each time.Duration) {
 	m.busyUntil = max(m.busyUntil, m.at).Add(2 * cost)
 }
 
-// inMassFailover reports whether more shards are losing their owners than one step can handle. All work that can wait
-// then does. The leases of a zone expire over a third of a TTL, so the state lasts from one tick to the next.
-func (m *Machine) inMassFailover() bool { return m.overdue || m.at < m.failoverUntil }
-
 // hasTime reports whether background work may go on in this step.
 func (m *Machine) hasTime() bool {
-	return m.effort < maxEffort && !m.inMassFailover() && m.busyUntil.Sub(m.at) < 2*maxEffort
+	return m.effort < maxEffort && !m.overdue && m.busyUntil.Sub(m.at) < 2*maxEffort
 }
 
 // fitsStep reports whether work that cannot be sliced may be done in this step. If it is long, it waits for a step of

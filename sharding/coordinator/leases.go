@@ -191,7 +191,6 @@ func (m *Machine) dropLapsed() {
 			continue
 		}
 		if m.overdue = m.expiring >= expiringTogether; m.overdue {
-			m.failoverUntil = m.at.Add(failoverPause)
 			return
 		}
 		level := Warn

@@ -127,7 +127,7 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 	if p.load != nil {
 		r.interval = m.at.Sub(p.loadAt)
 	}
-	if p.load = load; load.Averaged && p.loadAt != 0 && (r.interval < m.reportInterval() || m.inMassFailover()) {
+	if p.load = load; load.Averaged && p.loadAt != 0 && (r.interval < m.reportInterval() || m.overdue) {
 		return
 	}
 	p.loadAt = m.at

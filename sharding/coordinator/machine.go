@@ -26,8 +26,6 @@ type Machine struct {
 	effort    time.Duration    // of this step: see effort.go
 	busyUntil sharding.Instant // background work has used its share of the time until then
 
-	failoverUntil sharding.Instant // see inMassFailover
-
 	lastResult Result // of the last committed entry
 
 	elected bool // raft says that this server leads, in term

@@ -19,7 +19,7 @@ func (m *Machine) drivePass(r *run, t *typeState) {
 		r.drop()
 		return
 	}
-	if r.phase != idle || m.awaitsReturn(r) || m.inMassFailover() {
+	if r.phase != idle || m.awaitsReturn(r) || m.overdue {
 		return
 	}
 	cause, onward, stale := r.passDue, false, false

@@ -71,7 +71,7 @@ func (m *Machine) driveRegain(r *run, t *typeState) {
 		g.since, g.away = 0, 0
 		return
 	}
-	if r.phase != idle || m.at < g.next || m.inMassFailover() {
+	if r.phase != idle || m.at < g.next || m.overdue {
 		return
 	}
 	moves, away := m.regainMoves(r, t)
