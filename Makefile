@@ -18,7 +18,7 @@ export CGO_ENABLED := 0
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
 	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
-	postgres backups alerts soak-cluster partial-faults
+	postgres backups alerts soak-cluster partial-faults reshard
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -94,6 +94,11 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLastingFaults -e2e.rounds=200
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart|Effects)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
+
+reshard: ## splits through 100 kills, of a shard of 1 GiB, and after an upgrade (needs the git history)
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestReshardThroughKills -e2e.rounds=100
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongLargeSplit -e2e.long -e2e.bounds
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.released=0866833
 
 services: ## services through moves, swaps, kills and deployments; a module in Go against the conformance cases
 	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
@@ -213,7 +218,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 	scripts/dist.sh '$(VERSION)'
 
 # The longest tests, which nightly runs only once, through their own targets.
-OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|RollingRestart)
+OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
 
 nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
@@ -222,7 +227,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) fleet
 	$(MAKE) partial-faults
 	$(MAKE) state
-	$(MAKE) failover
+	$(MAKE) failover reshard
 	$(MAKE) postgres
 	$(MAKE) bank
 	$(MAKE) backups

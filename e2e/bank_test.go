@@ -52,7 +52,7 @@ func TestBank(t *testing.T) {
 }
 
 // A cluster of the release before cluster version 4 is upgraded node by node, with Sends in flight. One node goes back
-// and forth, and one is killed before and after the activation.
+// and forth, and one is killed before and after the activation. Then its shards are split.
 func TestLongSendsThroughUpgrade(t *testing.T) {
 	var older string
 	if *released == "" {
@@ -76,7 +76,9 @@ func TestLongSendsThroughUpgrade(t *testing.T) {
 			})
 		},
 		func() { z.kill(); z.start(); z.awaitReady() },
+		func() { x.reshard("account", 32) },
 	})
+	x.awaitCount("account", 32)
 	b.audit()
 	var v upgradeView
 	x.must(http.MethodGet, "/cluster/upgrade", nil, &v)
@@ -105,6 +107,7 @@ func checkOut(t *testing.T, commit string) string {
 	require.NoError(t, err, "%s", out)
 	out, err = exec.Command("tar", "-C", dir, "-xf", archive).CombinedOutput()
 	require.NoError(t, err, "%s", out)
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "e2e/testdata/bank")))
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "e2e/testdata/bank"), os.DirFS("testdata/bank")))
 	return dir
 }
