@@ -161,7 +161,8 @@ func (m *Machine) ReshardStatus(name sharding.TypeName) (ReshardStatus, bool) {
 			status.Finished++
 		}
 		status.Active = append(status.Active, ActiveSplit{
-			sharding.ShardID(parent), sharding.ShardID(child), t.splitOf(child), m.state.slots[t.owner[parent]].member.Node,
+			sharding.ShardID(parent), sharding.ShardID(child), t.splitOf(child),
+			m.state.slots[t.owner[parent]].member.Node,
 		})
 	}
 	if r := m.runs[name]; r != nil && r.splitting.count == t.numShards {

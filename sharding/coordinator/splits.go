@@ -112,10 +112,14 @@ func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 	case state == protocol.SplitNone && was != protocol.SplitNone:
 		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))
 		p.failures++
-		sp.obstacle = fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", parent, t.reasons[child])
+		sp.obstacle = t.whyAborted(child)
 		m.note(Note{Kind: NoteSplitAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(parent),
 			Text: sp.obstacle})
 	}
+}
+
+func (t *typeState) whyAborted(child uint32) string {
+	return fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", child-t.whole(), t.reasons[child])
 }
 
 func (m *Machine) driveSplits(r *run, t *typeState) {
@@ -172,8 +176,8 @@ func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitSte
 	return steps
 }
 
-// drainAt returns when a drain may move a shard, or 0 if it may now. A parent can pass late messages on only while both
-// shards stay where they were at the switch. A node that ends has little time, so it waits for a part of SplitSettle.
+// drainAt returns when a drain may move a shard, or 0 if it may now. A parent can pass late messages on only while
+// both shards stay in place. A node that ends has little time, so a drain waits for only a part of SplitSettle.
 func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
 	child := i%t.whole() + t.whole()
 	if !t.inSplit(i) || t.isAlias(child) {
@@ -208,7 +212,7 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 			continue
 		}
 		if p := sp.progress[child]; p != nil && p.failures > 0 && obstacle == "" {
-			obstacle = fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", parent, t.reasons[child])
+			obstacle = t.whyAborted(child)
 		}
 		if p := sp.progress[child]; p != nil && m.at < p.retryAt {
 			continue

@@ -7,7 +7,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// followRecords applies the records of a map. A record older than what ShardHome or StartShard told already is ignored.
+// followRecords applies the records of a map. It ignores those older than what ShardHome or StartShard has told.
 func (r *Region) followRecords(ev MapChanged) {
 	told := map[sharding.ShardID]bool{}
 	for _, rec := range ev.Records {

@@ -12,8 +12,8 @@ import (
 // A sender numbers its messages by shard, so a split gives a departing entity a second sequence. Their order is kept:
 //
 //   - A node switches only when its map does. Until then it sends to the parent, and its child serves nothing.
-//   - The parent checks a late message as usual, and passes it to the child on the same node. It refuses the message if
-//     the child has changed its owner, or has begun a direct message of that sender.
+//   - The parent checks a late message as usual, and passes it to the child on the same node. It refuses the message
+//     if the child has changed its owner, or has begun a direct message of that sender.
 //   - Before its first direct message, a sender tells the child its last number for the parent. The child holds the
 //     direct messages while the parent may still get one up to that number, and for HoldFor at most.
 

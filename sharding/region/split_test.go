@@ -38,7 +38,9 @@ func newSplitting(self string) *splitting {
 }
 
 func childIn(state protocol.SplitState) protocol.ShardRecord {
-	return protocol.ShardRecord{Shard: 1, State: protocol.Homed, Owner: member("a"), Epoch: 2, Granted: 2, Split: state}
+	return protocol.ShardRecord{
+		Shard: 1, State: protocol.Homed, Owner: member("a"), Epoch: 2, Granted: 2, Split: state,
+	}
 }
 
 func (s *splitting) step(ev Event) []Command { return s.Step(ms(1000), ev) }

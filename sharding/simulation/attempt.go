@@ -34,6 +34,9 @@ func (h *host) beginAttempt(c split.Child, parent, heir *shardRun) {
 	h.splits.attempts[c.ID], parent.attempt, heir.attempt = a, a, a
 	h.p.later(50*time.Millisecond, a.tick)
 	w.loadDeparting(a)
+	if !w.calm && parent.earlierAttempt != 0 { // its request arrives at the worst moment
+		h.advance(protocol.SplitStep{Child: c.ID, Epoch: parent.earlierAttempt, To: protocol.SplitSwitched})
+	}
 }
 
 func (a *attempt) tick() {
@@ -89,7 +92,9 @@ func (a *attempt) do(c split.Command) {
 		a.frozen = false
 		a.h.p.do(a.parent.wake)
 	case split.Request:
-		a.heir.filled = a.heir.filled || !a.requested && c.Step.To == protocol.SplitSwitched
+		if !a.requested && c.Step.To == protocol.SplitSwitched {
+			a.heir.filled, a.parent.earlierAttempt = true, a.epoch
+		}
 		a.mirroring, a.requested = false, true
 		a.h.advance(c.Step)
 	case split.Switch:
@@ -160,6 +165,7 @@ func (a *attempt) pause(until sharding.Instant) {
 
 // switchOver moves the messages of the departing entities to the child.
 func (a *attempt) switchOver() {
+	a.parent.earlierAttempt = 0
 	for _, e := range a.parent.order {
 		if !a.child.Takes(e.id) {
 			continue

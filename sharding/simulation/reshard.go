@@ -160,9 +160,9 @@ func (w *world) disturbSplit(a *attempt, c split.Command) {
 	if w.now >= int64(faultsTill) || w.rng.IntN(odds) > 0 {
 		return
 	}
-	p, kind := a.h.p, w.rng.IntN(8)
+	p, kind, drain := a.h.p, w.rng.IntN(8), 20*time.Millisecond
 	if w.opts.steady {
-		kind = []int{0, 6}[kind%2] // operators' requests
+		kind, drain = []int{0, 6}[kind%2], 2*time.Second // only operators' requests
 	} else if kind < 2 {
 		p.muteSplitsUntil = min(w.now+int64(w.upTo(time.Second)), int64(faultsTill))
 	}
@@ -173,7 +173,7 @@ func (w *world) disturbSplit(a *attempt, c split.Command) {
 		w.logf("FAULT", p, "fault %d during the split of %v", kind, a.parent.key)
 		switch kind {
 		case 0:
-			w.drainFor(p.node, w.upTo(time.Second)/time.Duration(1+w.rng.IntN(20)))
+			w.drainFor(p.node, w.upTo(drain))
 		case 1, 2:
 			a.parent.loseLog()
 		case 3:

@@ -40,7 +40,7 @@ func TestReshard(t *testing.T) {
 		}
 		return failed.Load() < 20
 	})
-	t.Logf("%d seeds, %d failed; %d splits and %d aborted attempts", seeds, failed.Load(), splits.Load(), aborts.Load())
+	t.Logf("%d seeds, %d failed; %d splits, %d aborts", seeds, failed.Load(), splits.Load(), aborts.Load())
 	if splits.Load() < int64(seeds) {
 		t.Error("too few splits to show anything")
 	}

@@ -26,6 +26,8 @@ type shardRun struct {
 	log       runLog
 	shared    *sharedLog // in its place, if the state is in the database
 	runSplit
+
+	earlierAttempt sharding.Epoch // the last attempt to split it that has requested a switch
 }
 
 // effectKey finds, for a reply that leaves a process, the generation of the entity that made it.

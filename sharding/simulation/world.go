@@ -483,7 +483,8 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 			w.applied = index
 			fact = Applied{Global: w.now, Index: index, Term: term, Entry: e}
 			decides := []protocol.Kind{
-				protocol.KindPlanMoves, protocol.KindAssignHomes, protocol.KindCompleteHandOff, protocol.KindAdvanceSplits,
+				protocol.KindPlanMoves, protocol.KindAssignHomes, protocol.KindCompleteHandOff,
+				protocol.KindAdvanceSplits,
 			}
 			if w.opts.Keep || slices.Contains(decides, e.Kind) {
 				fact.Members, fact.Pins = viewMembers(p.machine.State()), w.viewPins(p.machine.State())

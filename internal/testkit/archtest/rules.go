@@ -137,8 +137,10 @@ var Rules = []Rule{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
 			"adapters, sharding",
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
-		// The rule for the core covers the last two.
-		Except: []string{"sharding", "sharding/jsonvalue", "sharding/coordinator", "sharding/simulation"},
+		// The rule for the core covers the last three.
+		Except: []string{
+			"sharding", "sharding/jsonvalue", "sharding/coordinator", "sharding/region", "sharding/simulation",
+		},
 	},
 	{
 		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",
