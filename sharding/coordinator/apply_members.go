@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -61,14 +60,14 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 				continue
 			}
 			t = newType(g.Type, g.NumShards, s.index)
-			if g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, g.NumShards) {
-				s.adoptSplits(t, g.InitialShards)
-			}
 			i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= g.Type })
 			s.types = slices.Insert(s.types, i, t)
 		}
-		if !t.hasHad(g.NumShards) || s.takePersistence(t, &g, r.Member) != "" {
+		if !t.accepts(&g) || s.takePersistence(t, &g, r.Member) != "" {
 			continue
+		}
+		if t.mayAdopt(&g) {
+			s.adoptSplits(t, &g)
 		}
 		if g.Hosts {
 			t.eager, t.expect = g.Place == "eager", g.Expect

@@ -331,11 +331,24 @@ func (s *State) reviewSplit(t *typeState, child uint32) {
 	}
 }
 
+// accepts reports whether a node's number of shards fits the type.
+func (t *typeState) accepts(g *protocol.RegionInfo) bool {
+	return t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.initial())
+}
+
+// mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type
+// may have been registered before, by nodes that do not host it.
+func (t *typeState) mayAdopt(g *protocol.RegionInfo) bool {
+	return t.reshard.Initial == 0 && g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, t.numShards) &&
+		split.Reaches(t.numShards, g.NumShards) && slices.Max(t.epoch) == 0
+}
+
 // adoptSplits continues the last doubling of a lost cluster from its database. Every child is served, and one without
 // a live marker first copies its rows from its parent.
-func (s *State) adoptSplits(t *typeState, initial uint32) {
+func (s *State) adoptSplits(t *typeState, g *protocol.RegionInfo) {
+	t.grow(g.NumShards)
 	splits := slices.Repeat([]protocol.SplitState{protocol.SplitSwitched}, int(t.numShards/2))
-	_ = t.restoreResharding(resharding{Initial: initial, Goal: t.numShards, Splits: splits}) // the caller has checked
+	_ = t.restoreResharding(resharding{Initial: g.InitialShards, Goal: t.numShards, Splits: splits}) // see mayAdopt
 	for child := t.whole(); child < t.numShards; child++ {
 		s.touch(t, child) // a node takes a child without a record for an alias
 	}

@@ -336,9 +336,7 @@ func (m *Machine) committed(ev Committed) {
 	if dropping != nil && dropping.dropped {
 		m.releaseDropped(dropping)
 	}
-	if t := m.state.typeAt(reshardedBy(ev.Entry)); t != nil {
-		m.followDoubling(t)
-	}
+	m.followDoublings(ev.Entry)
 	m.lastResult = r
 	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)

@@ -115,7 +115,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg *protocol.Register) bool {
 	n := 0
 	for _, g := range m.state.withoutWrongDatabase(msg.Regions) {
-		if t := m.state.typeAt(g.Type); t != nil && !t.hasHad(g.NumShards) || t == nil && m.state.noRoom(&g) != "" {
+		if t := m.state.typeAt(g.Type); t != nil && !t.accepts(&g) || t == nil && m.state.noRoom(&g) != "" {
 			continue
 		}
 		if m.keepsElsewhere(from, &g) != "" {
@@ -194,6 +194,11 @@ func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []proto
 		}
 		num, ok := m.state.NumShards(g.Type)
 		switch {
+		case ok && g.InitialShards > 0 && !m.state.typeAt(g.Type).accepts(&g):
+			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
+				Detail: fmt.Sprintf("the rows of type %s were split from %d into %d shards, but not in this cluster: "+
+					"adopt the database in a new cluster of this release, with shards = %[2]d", g.Type, g.InitialShards,
+					g.NumShards)})
 		case ok && num < g.NumShards && split.Reaches(num, g.NumShards):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+

@@ -40,8 +40,20 @@ type splitProgress struct {
 	retryAt    sharding.Instant
 }
 
-// followDoubling adapts what the machine keeps by shard to a type that has grown. It runs on every server.
+// followDoublings adapts what the machine keeps by shard to the types that have grown. It runs on every server.
+func (m *Machine) followDoublings(e *protocol.Entry) {
+	m.followDoubling(m.state.typeAt(reshardedBy(e)))
+	if e.Register != nil {
+		for i := range e.Register.Regions {
+			m.followDoubling(m.state.typeAt(e.Register.Regions[i].Type))
+		}
+	}
+}
+
 func (m *Machine) followDoubling(t *typeState) {
+	if t == nil {
+		return
+	}
 	if ages := m.ages.types[t]; ages != nil {
 		m.ages.types[t] = grown(ages, t.numShards)
 	}

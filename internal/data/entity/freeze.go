@@ -299,16 +299,18 @@ func (a *attempt) resume() {
 // parent gets no further ones.
 func (a *attempt) switchOver() {
 	r := a.rt
+	child := r.find(a.child.ID, a.epoch)
 	if s := r.find(a.parent.id, a.parent.epoch); s != nil {
 		for _, d := range s.removeDeparting() {
-			if r.left(1, sizeOf(d)); d.Mode != wake {
-				d.Shard, d.Epoch = a.child.ID, a.epoch
-				r.Deliver(a.child.ID, a.epoch, d)
+			if d.Mode != wake && child != nil {
+				child.enqueue(d, sizeOf(d))
+			} else if r.left(1, sizeOf(d)); d.Mode != wake {
+				r.cfg.Unbegun(d, WhyTaken)
 			}
 		}
 		s.forgetDeparted()
 	}
-	if child := r.find(a.child.ID, a.epoch); child != nil && child.storage != nil {
+	if child != nil && child.storage != nil {
 		go child.storage.serveChild()
 	}
 	r.cfg.Logger.Debug("a shard is split", "type", r.cfg.Type, "shard", a.parent.id, "child", a.child.ID,

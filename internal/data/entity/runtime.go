@@ -233,6 +233,12 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		r.cfg.Unbegun(d, WhyFull)
 		return
 	}
+	s.enqueue(d, size)
+}
+
+// enqueue adds a message that has taken its room to the mailbox of its entity.
+func (s *shard) enqueue(d *protocol.Deliver, size int) {
+	r := s.rt
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.killed.Load() {
