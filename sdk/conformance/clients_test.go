@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
 )
 
 // patient is the timeout of a call that must not time out.
@@ -85,6 +87,41 @@ func TestClientsOutliveTheirOnlyAddress(t *testing.T) {
 		for i := range 10 {
 			require.Equal(t, "2", add(strconv.Itoa(i), patient))
 		}
+	})
+}
+
+// A redirect to a shard that the map lacks makes a client fetch the map again, long before that expires.
+func TestClientsNoticeAReshard(t *testing.T) {
+	eachClient(t, func(t *testing.T, connect connectFunc) {
+		var shards atomic.Pointer[string]
+		var split, redirected atomic.Bool
+		shardMap := func() string { return *shards.Load() }
+		child := mockNode(t, shardMap, replyWith("2"))
+		parent := mockNode(t, shardMap, func(w http.ResponseWriter, _ *http.Request) {
+			if redirected.Store(split.Load()); !split.Load() {
+				fmt.Fprint(w, 1)
+				return
+			}
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusMisdirectedRequest)
+			fmt.Fprintf(w, `{"type":"urn:drover:problem:moved","status":421,"shard":1,"http":%q,"epoch":2}`,
+				child.Listener.Addr())
+		})
+		shards.Store(new(mapOf(parent.Listener)))
+		id := "0"
+		for sharding.ShardOf(id, 2) != 1 {
+			id += "0"
+		}
+		add := connect(mockNode(t, shardMap, replyWith("0")).URL)
+		until(t, "the client uses the map", func(int) bool { return add(id, patient) == "1" })
+
+		shards.Store(new(mapOf(parent.Listener, child.Listener)))
+		split.Store(true)
+		began := time.Now()
+		until(t, "the client goes straight to the child", func(int) bool {
+			return add(id, patient) == "2" && !redirected.Swap(false)
+		})
+		assert.Less(t, time.Since(began), patient/2)
 	})
 }
 

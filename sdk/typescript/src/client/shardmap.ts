@@ -45,6 +45,8 @@ export class ShardMap {
   /** Records an owner, unless a newer one is known. */
   update(shard: unknown, owner: Peer | undefined, epoch: unknown): void {
     const entry = typeof shard === "number" ? this.#shards[shard] : undefined;
+    // An unknown shard means that the type has been resharded.
+    if (!entry && performance.now() - this.#requestedAt > MIN_AGE_MS) void this.refresh();
     if (!entry || typeof epoch !== "number" || epoch < entry.epoch) return;
     entry.owner = owner;
     entry.epoch = epoch;
