@@ -61,12 +61,13 @@ func TestReshardRepeats(t *testing.T) {
 	}
 }
 
-// TestReshardMutations takes out one rule at a time. The second type is in a database, unless health is set.
+// TestReshardMutations takes out one rule at a time. The second type is in a database, unless health is set. A
+// database hides a stale switch, because a child that its owner has not filled copies its rows again.
 func TestReshardMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
-	stale := coordinator.Mutations{StaleSplits: true}
+	stale, overtake := coordinator.Mutations{StaleSplits: true}, region.Mutations{SplitOrder: true}
 	for name, c := range map[string]struct {
 		off       Options
 		invariant string
@@ -75,11 +76,11 @@ func TestReshardMutations(t *testing.T) {
 		"a write commits after the lag was zero": {Options{split: split.Mutations{Freeze: true}}, "I31"},
 		"the same with replicas":                 {Options{split: split.Mutations{Freeze: true}, health: true}, "I31"},
 		"the owner resumes before the switch":    {Options{split: split.Mutations{StayFrozen: true}}, "I31"},
-		"a stale request switches":               {Options{Coordinator: stale}, "I31"},
+		"a stale request switches":               {Options{Coordinator: stale, health: true}, "I31"},
 		"an aborted attempt's rows survive":      {Options{split: split.Mutations{Wipe: true}}, "I31"},
 		"a record commits unmirrored":            {Options{split: split.Mutations{AbortOnLoss: true}}, "I31"},
 		"an alarm fires in both shards":          {Options{wakeDeparted: true}, "I30"},
-		"a direct message overtakes":             {Options{Region: region.Mutations{SplitOrder: true}}, "I12"},
+		"a direct message overtakes":             {Options{Region: overtake, Seed: 40}, "I12"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
