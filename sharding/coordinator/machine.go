@@ -26,8 +26,6 @@ type Machine struct {
 	effort    time.Duration    // of this step: see effort.go
 	busyUntil sharding.Instant // background work has used its share of the time until then
 
-	failoverUntil sharding.Instant // see inMassFailover
-
 	lastResult Result // of the last committed entry
 
 	elected bool // raft says that this server leads, in term
@@ -338,9 +336,7 @@ func (m *Machine) committed(ev Committed) {
 	if dropping != nil && dropping.dropped {
 		m.releaseDropped(dropping)
 	}
-	if t := m.state.typeAt(reshardedBy(ev.Entry)); t != nil {
-		m.followDoubling(t)
-	}
+	m.followDoublings(ev.Entry)
 	m.lastResult = r
 	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)

@@ -1,9 +1,11 @@
 package entity
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -20,6 +22,8 @@ const (
 
 const (
 	freezePoll = time.Millisecond
+	// maxStop is how long the departing entities may take to stop and to commit their last records.
+	maxStop = 10 * time.Second
 	// cellsTogether bounds the work that is done under a shard's lock, and in one go.
 	cellsTogether = 1024
 	// activeFor is how long an entity that was used is expected to be used again before the freeze.
@@ -213,6 +217,14 @@ func (a *attempt) stop() error {
 	return err
 }
 
+// limitFreeze aborts an attempt that has not requested the switch in time. Otherwise an entity whose Stop hangs, or a
+// child that cannot commit, would keep all departing entities frozen.
+func (a *attempt) limitFreeze() {
+	if sleep(a.ctx, maxStop) == nil {
+		a.step(split.Failed{Why: fmt.Sprint("the departing entities have not stopped and committed within ", maxStop)})
+	}
+}
+
 // stopForSplit has a worker stop the entity, unless that is done. k is the entity if it is durable.
 func (c *cell) stopForSplit() (k *keeping, done bool) {
 	c.mu.Lock()
@@ -287,16 +299,18 @@ func (a *attempt) resume() {
 // parent gets no further ones.
 func (a *attempt) switchOver() {
 	r := a.rt
+	child := r.find(a.child.ID, a.epoch)
 	if s := r.find(a.parent.id, a.parent.epoch); s != nil {
 		for _, d := range s.removeDeparting() {
-			if r.left(1, sizeOf(d)); d.Mode != wake {
-				d.Shard, d.Epoch = a.child.ID, a.epoch
-				r.Deliver(a.child.ID, a.epoch, d)
+			if d.Mode != wake && child != nil {
+				child.enqueue(d, sizeOf(d))
+			} else if r.left(1, sizeOf(d)); d.Mode != wake {
+				r.cfg.Unbegun(d, WhyTaken)
 			}
 		}
 		s.forgetDeparted()
 	}
-	if child := r.find(a.child.ID, a.epoch); child != nil && child.storage != nil {
+	if child != nil && child.storage != nil {
 		go child.storage.serveChild()
 	}
 	r.cfg.Logger.Debug("a shard is split", "type", r.cfg.Type, "shard", a.parent.id, "child", a.child.ID,
