@@ -36,7 +36,7 @@ func alarmKey(name string) []byte { return append([]byte{rowAlarm}, name...) }
 
 func (e *entity[S]) putAlarm(name string, a *alarm) {
 	if e.alarms == nil {
-		e.alarms = map[string]*alarm{}
+		e.ownExtras().alarms = map[string]*alarm{}
 	}
 	if old := e.alarms[name]; old != nil {
 		e.alarmBytes -= len(old.Payload)

@@ -18,36 +18,48 @@ type entity[S any] struct {
 	meta   meta
 	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
-	state    *S
-	kept     image     // the state as it was last written
-	log      *eventLog // since then; &emptyLog until the first one
-	stateErr error     // why the state cannot be read
-	damage   *damage   // other rows that cannot be read
+	state  *S
+	kept   image     // the state as it was last written
+	log    *eventLog // since then; &emptyLog until the first one
+	damage *damage   // rows other than the state that cannot be read
 
-	entryBits  byte // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
-	batches    bool // it has rows of cluster version 4
-	alarms     map[string]*alarm
-	alarmBytes int      // of their payloads
-	outbox     *outbox  // &emptyOutbox until the first Send or effect
-	records    *records // nil: it has no idempotency records
+	entryBits byte     // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
+	batches   bool     // it has rows of cluster version 4
+	records   *records // nil: it has no idempotency records
+	*extras            // &emptyExtras until one of them is set
 }
 
-// Most entities never use their outbox or their event log, so they share empty ones. Those are never changed:
-// addWork and ownLog replace them first.
+// extras are the fields that most entities never set.
+type extras struct {
+	stateErr   error // why the state cannot be read
+	alarms     map[string]*alarm
+	alarmBytes int // of their payloads
+	outbox     outbox
+}
+
+// To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
+// to them calls ownExtras or ownLog first.
 var (
-	emptyOutbox outbox
+	emptyExtras extras
 	emptyLog    eventLog
 )
 
 func newEntity[S any](k *kind[S], host keeper.Host, state *S) *entity[S] {
-	return &entity[S]{kind: k, host: host, state: state, log: &emptyLog, outbox: &emptyOutbox}
+	return &entity[S]{kind: k, host: host, state: state, log: &emptyLog, extras: &emptyExtras}
 }
 
-func (e *entity[S]) addWork(s *sending) {
-	if e.outbox == &emptyOutbox {
-		e.outbox = &outbox{}
+// ownExtras returns the extras for a change.
+func (e *entity[S]) ownExtras() *extras {
+	if e.extras == &emptyExtras {
+		e.extras = &extras{}
 	}
-	e.outbox.add(s)
+	return e.extras
+}
+
+func (e *entity[S]) setStateErr(err error) {
+	if err != nil || e.stateErr != nil {
+		e.ownExtras().stateErr = err
+	}
 }
 
 // ownLog returns the event log for a change.

@@ -33,7 +33,8 @@ func (e *entity[S]) rollBack(out *output) {
 		return err
 	})
 	if err != nil { // it was read before, so the program's code is not deterministic
-		e.stateErr, out.Reload = err, true
+		e.setStateErr(err)
+		out.Reload = true
 	}
 }
 
@@ -248,7 +249,8 @@ func (e *entity[S]) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
-	e.state, e.kept, e.stateErr, e.log = new(S), image{}, nil, &emptyLog
+	e.state, e.kept, e.log = new(S), image{}, &emptyLog
+	e.setStateErr(nil)
 }
 
 // clearThen discards answers in a way that older releases understand, as far as the record has room.

@@ -71,13 +71,13 @@ func (e *entity[S]) name(ctx sharding.Context) {
 
 func (e *entity[S]) loadRow(r sharding.Row) {
 	if bytes.Equal(r.Key, []byte{rowState}) {
-		e.stateErr = e.protect(func() error {
+		e.setStateErr(e.protect(func() error {
 			state, kept, err := e.kind.decode(r.Value)
 			if err == nil {
 				e.state, e.kept = state, kept
 			}
 			return err
-		})
+		}))
 		return
 	}
 	err := e.decodeRow(r)
@@ -137,7 +137,7 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 		if s.next = s.Retry.resume(e.host.Run()); s.Lease != nil {
 			s.next = s.Lease.Until
 		}
-		e.addWork(s)
+		e.ownExtras().outbox.add(s)
 		return nil
 	}
 	return errNewerRow
@@ -154,7 +154,7 @@ func (e *entity[S]) loadEvents() error {
 		return err
 	}
 	if uint64(len(rows)) != want {
-		e.stateErr = fmt.Errorf("it has %d events since its state was written, and %d are there", want, len(rows))
+		e.setStateErr(fmt.Errorf("it has %d events since its state was written, and %d are there", want, len(rows)))
 		return nil
 	}
 	for _, r := range rows {
@@ -163,7 +163,7 @@ func (e *entity[S]) loadEvents() error {
 			err = e.protect(func() error { return e.kind.replay(e.state, h) })
 		}
 		if err != nil {
-			e.stateErr = fmt.Errorf("event %d: %w", number, err)
+			e.setStateErr(fmt.Errorf("event %d: %w", number, err))
 			return nil
 		}
 		e.ownLog().add(h, len(r.Value), e.kind.schema)

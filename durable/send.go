@@ -22,13 +22,13 @@ func (e *entity[S]) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 		e.meta.Epoch = max(e.meta.Epoch, epoch, 1)
 		s.Epoch, s.At = e.meta.Epoch, e.meta.Now
 	}
-	e.addWork(s)
+	e.ownExtras().outbox.add(s)
 	out.write(s.row())
 }
 
 // startReady starts the attempts whose time has come. The runtime holds them until the output is committed.
 func (e *entity[S]) startReady(in *sharding.Incoming, out *output) {
-	o := e.outbox
+	o := &e.outbox
 	for s := o.sends.ready(e.now); s != nil; s = o.sends.ready(e.now) {
 		o.sends.begin(s)
 		out.Start = append(out.Start, e.delivery(in, o.lanes[s.receiver()]))
@@ -238,7 +238,7 @@ func (e *entity[S]) queueAnswer(s *sending, a answer) {
 		s.Payload = nil
 	}
 	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
-	e.addWork(s)
+	e.ownExtras().outbox.add(s)
 }
 
 var errAnswerLost = errors.New("the receiver has applied or refused the Send, but no longer has the answer, because " +
