@@ -31,7 +31,7 @@ func failovers(all []*entrant, kills int, out table) error {
 	for n := range kills {
 		for i, e := range all {
 			c, ok := e.deployment.(failable)
-			if !ok || e.standbys == 0 {
+			if !ok || e.standbys == 0 || e.usesClient() {
 				continue
 			}
 			fmt.Fprintf(os.Stderr, "%s killing a server of %s\n", time.Now().Format(time.TimeOnly), e)

@@ -1,17 +1,40 @@
 package main
 
 import (
+	"encoding/base64"
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 )
 
 // writes are the loads of the replication benchmark. Each caller waits for an acknowledgement before its next write.
-var writes = []load{{Entities: most, Callers: 64}, {Entities: most, Callers: 1}}
+var writes = []load{{Callers: 1}, {Callers: 64}, {Callers: mostCallers}}
+
+// workload is what the callers write.
+type workload struct {
+	keys int // that are chosen at random
+	size int // of a value; 0: a write increments a counter
+}
+
+// value returns text of the workload's size that differs from call to call, and compresses little.
+func (w workload) value() string {
+	at := rand.IntN(len(noise()) - w.size)
+	return noise()[at : at+w.size]
+}
+
+const maxValue = 64 << 10
+
+var noise = sync.OnceValue(func() string {
+	b := make([]byte, 16<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // never fails
+	return base64.RawURLEncoding.EncodeToString(b)
+})
 
 // deployment is a replicated system under test. Its servers are child processes; its clients run in this process.
 type deployment interface {
@@ -19,8 +42,10 @@ type deployment interface {
 	start(dir string) error
 	// healthy returns nil if all replicas are in sync.
 	healthy() error
-	// write makes one small write and waits for its acknowledgement.
+	// write makes one write and waits for its acknowledgement.
 	write(caller, key int) error
+	// processorTime returns what all servers have used so far, or 0 if the system does not tell.
+	processorTime() time.Duration
 	// stop kills the servers that were started.
 	stop()
 }
@@ -33,12 +58,13 @@ type entrant struct {
 	standbys int    // replicas besides the one that takes the writes
 	version  string
 	ack      string // what an acknowledgement means
+	keys     int
 }
 
-func (e *entrant) String() string               { return e.name }
-func (e *entrant) ask(caller, entity int) error { return e.write(caller, entity) }
-func (e *entrant) tell(int) error               { return errors.ErrUnsupported }
-func (e *entrant) handled() (int64, error)      { return 0, errors.ErrUnsupported }
+func (e *entrant) String() string          { return e.name }
+func (e *entrant) ask(caller, _ int) error { return e.write(caller, rand.IntN(e.keys)) }
+func (e *entrant) tell(int) error          { return errors.ErrUnsupported }
+func (e *entrant) handled() (int64, error) { return 0, errors.ErrUnsupported }
 
 // take measures one turn. It starts only when all replicas are in sync, and is repeated if one is missing at its end,
 // because a cluster that has dropped a replica does less work.
@@ -48,12 +74,19 @@ func (e *entrant) take(l load, _ int) (turn, error) {
 		if err := await(0, e.healthy); err != nil {
 			return turn{}, err
 		}
+		if c, is := e.deployment.(*droverCluster); is {
+			if err := c.reconnect(l.Callers); err != nil {
+				return turn{}, err
+			}
+		}
+		before := e.processorTime()
 		f, err := l.asks(e)
 		if err != nil {
 			return turn{}, err
 		}
+		cpu := µs(e.processorTime()-before) / float64(f.Messages)
 		if err = e.healthy(); err == nil {
-			return turn{rate: float64(f.Messages) / f.Took.Seconds(), p99: µs(f.P99)}, nil
+			return turn{rate: float64(f.Messages) / f.Took.Seconds(), p99: µs(f.P99), hostCPU: cpu}, nil
 		} else if attempt == attempts {
 			return turn{}, err
 		}
@@ -86,6 +119,7 @@ type replication struct {
 	binaries    []string
 	contestants *regexp.Regexp
 	kills       int
+	workload
 }
 
 func (r *replication) addFlags() {
@@ -100,9 +134,15 @@ func (r *replication) addFlags() {
 		return err
 	})
 	flag.IntVar(&r.kills, "kills", clusterSize, "with -replication: how many failovers to measure per contestant")
+	flag.IntVar(&r.keys, "keys", most, "with -replication: how many keys the callers choose from")
+	flag.IntVar(&r.size, "value-size", 0, "with -replication: write values of so many `bytes` instead of adding to "+
+		"counters")
 }
 
 func (r *replication) run(o options, out table) (err error) {
+	if r.keys < 1 || r.size < 0 || r.size > maxValue {
+		return fmt.Errorf("-keys must be positive, and -value-size between 0 and %d", maxValue)
+	}
 	// The disk baseline refuses a temporary directory that is in memory.
 	_, _, stop, err := startDisk(settings{})
 	if err != nil {
@@ -137,6 +177,9 @@ func (r *replication) run(o options, out table) (err error) {
 	}); err != nil {
 		return err
 	}
+	for i := range writes {
+		writes[i].Entities = r.keys
+	}
 	loads := o.loads("replication", writes)
 	results := make([][][]turn, len(loads))
 	for i, l := range loads {
@@ -152,7 +195,7 @@ func (r *replication) run(o options, out table) (err error) {
 	return failovers(all, r.kills, out)
 }
 
-// prepare starts a cluster and writes every key once.
+// prepare starts a cluster and writes every key once, up to the default number of keys.
 func (e *entrant) prepare(dir string) error {
 	own, err := os.MkdirTemp(dir, "cluster")
 	if err != nil {
@@ -164,8 +207,13 @@ func (e *entrant) prepare(dir string) error {
 	if err := await(0, e.healthy); err != nil {
 		return err
 	}
-	return load{Entities: most, Callers: 64}.wake(e)
+	return load{Entities: min(e.keys, most), Callers: 64}.wake(inOrder{e})
 }
+
+// inOrder writes the keys that a load names.
+type inOrder struct{ *entrant }
+
+func (e inOrder) ask(caller, key int) error { return e.write(caller, key) }
 
 // entrants lists the selected contestants that are installed.
 func (r *replication) entrants(dir string, out table) (selected []*entrant, err error) {
@@ -186,21 +234,21 @@ func (r *replication) entrants(dir string, out table) (selected []*entrant, err 
 				label = fmt.Sprint("Drover ", i+1)
 			}
 		}
-		some, err := droverEntrants(label, program)
+		some, err := droverEntrants(label, program, r.workload)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, some...)
 	}
-	for _, peer := range []func() ([]*entrant, error){redisEntrants, etcdEntrants} {
-		some, err := peer()
+	for _, peer := range []func(workload) ([]*entrant, error){redisEntrants, etcdEntrants} {
+		some, err := peer(r.workload)
 		if err != nil {
 			fmt.Fprintf(out, "\n%v.\n", err)
 		}
 		all = append(all, some...)
 	}
 	for _, e := range all {
-		if r.contestants == nil || r.contestants.MatchString(e.name) {
+		if e.keys = r.keys; r.contestants == nil || r.contestants.MatchString(e.name) {
 			selected = append(selected, e)
 		}
 	}

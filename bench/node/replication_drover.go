@@ -9,24 +9,28 @@ import (
 	"net/http"
 	"strings"
 
+	goclient "github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/sharding"
 )
 
 // defaultShards is the default number of shards of a type.
 const defaultShards = 100
 
-// droverCluster is three nodes with persistent counters. Callers are spread over the nodes and do not know the owners,
-// so two of three writes are forwarded, as behind a load balancer.
+// droverCluster is three nodes with persistent counters. Callers over plain HTTP are spread over the nodes and do not
+// know the owners, so two of three writes are forwarded, as behind a load balancer. The Go client sends to the owners.
 type droverCluster struct {
 	servers
+	workload
 	program string
-	keys    []string // of the counter type
+	config  []string // of the counter type
 	nodes   []*daemon
-	clients []target // by node
+	plain   []*connections   // by node
+	options *goclient.Config // nil: plain HTTP
+	client  *goclient.Client
 }
 
 // droverEntrants returns the configurations that a binary supports. One without min_replicas has at most one standby.
-func droverEntrants(label, program string) (all []*entrant, err error) {
+func droverEntrants(label, program string, w workload) (all []*entrant, err error) {
 	version, err := output(program, "version")
 	if err != nil {
 		return nil, err
@@ -52,10 +56,17 @@ func droverEntrants(label, program string) (all []*entrant, err error) {
 			ack += fmt.Sprintf(" while in sync; minimum %d", minimum)
 		}
 		all = append(all, &entrant{
-			deployment: &droverCluster{program: program, keys: keys},
+			deployment: &droverCluster{workload: w, program: program, config: keys},
 			name:       fmt.Sprintf("%s, standby %d", label, standbys),
 			system:     label, standbys: standbys, version: version, ack: ack,
 		})
+	}
+	last := all[len(all)-1]
+	for _, name := range []string{"Go client", "Go client with keys"} {
+		e, c := *last, *last.deployment.(*droverCluster)
+		c.options = &goclient.Config{DisableAutoKeys: name == "Go client"}
+		e.deployment, e.name = &c, e.name+", "+name
+		all = append(all, &e)
 	}
 	return all, nil
 }
@@ -65,25 +76,68 @@ func (c *droverCluster) start(dir string) error {
 	if err != nil {
 		return err
 	}
+	entity := builtInEntity
+	if c.size > 0 {
+		entity = `entity = "kv"`
+	}
+	var addresses []string
 	for i, gossip := range founders {
-		d, err := newDaemon(c.program, dir, fmt.Sprint("n", i), gossip, founders, defaultShards, c.keys...)
+		d, err := newDaemonOf(entity, c.program, dir, fmt.Sprint("n", i), gossip, founders, defaultShards, c.config...)
 		if err != nil {
 			return err
 		}
-		client, _, _, err := startClient(settings{Address: d.http})
-		if err != nil {
-			return err
-		}
-		c.nodes, c.clients = append(c.nodes, d), append(c.clients, client)
+		c.nodes, c.plain = append(c.nodes, d), append(c.plain, &connections{address: d.http})
+		addresses = append(addresses, d.http)
 		if err := c.launch(d.file+".log", c.program, "run", "--config", d.file); err != nil {
 			return err
 		}
 	}
-	return nil
+	if c.options != nil {
+		c.options.Addresses = addresses
+		c.client, err = goclient.New(*c.options)
+	}
+	return err
+}
+
+func (c *droverCluster) stop() {
+	if c.client != nil {
+		_ = c.client.Close() // no call is in flight
+	}
+	c.servers.stop()
+}
+
+// reconnect gives callers over plain HTTP new connections, because a node closes idle ones.
+func (c *droverCluster) reconnect(callers int) (err error) {
+	for _, node := range c.plain {
+		err = errors.Join(err, node.reconnect(0))
+	}
+	for caller := 0; caller < callers && c.client == nil && err == nil; caller++ {
+		_, err = c.plain[caller%clusterSize].of(caller)
+	}
+	return err
+}
+
+func (c *droverCluster) message() string {
+	if c.size == 0 {
+		return addMessage
+	}
+	return `{"put":"` + c.value() + `"}`
 }
 
 func (c *droverCluster) write(caller, key int) error {
-	return c.clients[caller%clusterSize].ask(caller, key)
+	id, message := counterID(key), c.message()
+	if c.client != nil {
+		return c.client.Call(context.Background(), "counter", id, json.RawMessage(message), nil)
+	}
+	conn, err := c.plain[caller%clusterSize].of(caller)
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintf(conn, "POST /entities/counter/%s HTTP/1.1\r\nHost: 127.0.0.1\r\n"+
+		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", id, len(message), message); err != nil {
+		return err
+	}
+	return conn.answer()
 }
 
 func (c *droverCluster) healthy() error {
@@ -120,7 +174,7 @@ func (c *droverCluster) victim(n int) (victim, error) {
 	id, err := counterOn(owner)
 	write := func(ctx context.Context) error {
 		url := "http://" + survivor.http + "/entities/counter/" + id
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(`{"add":1}`))
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(c.message()))
 		if err != nil {
 			return err
 		}
@@ -172,4 +226,10 @@ func body(r *http.Response) ([]byte, error) {
 		err = fmt.Errorf("%s: %s: %s", r.Request.URL.Path, r.Status, text)
 	}
 	return text, errors.Join(err, r.Body.Close())
+}
+
+// usesClient reports whether the entrant differs from another one only in that it is called through the Go client.
+func (e *entrant) usesClient() bool {
+	c, is := e.deployment.(*droverCluster)
+	return is && c.options != nil
 }

@@ -19,20 +19,20 @@ import (
 // and write to the leader, which saves etcd the forwarding.
 type etcdCluster struct {
 	servers
+	workload
 	addresses []string // for clients, by member
 	conns     []*grpc.ClientConn
-	leader    int              // as of the last call of healthy
-	puts      []*emptypb.Empty // by key
+	leader    int // as of the last call of healthy
 }
 
-func etcdEntrants() ([]*entrant, error) {
+func etcdEntrants(w workload) ([]*entrant, error) {
 	text, err := output("etcd", "--version")
 	if err != nil {
 		return nil, leftOut("etcd", "etcd", err)
 	}
 	version, _, _ := strings.Cut(strings.TrimPrefix(text, "etcd Version: "), "\n")
 	return []*entrant{{
-		deployment: &etcdCluster{}, name: "etcd, 3 members", system: "etcd",
+		deployment: &etcdCluster{workload: w}, name: "etcd, 3 members", system: "etcd",
 		standbys: clusterSize - 1, version: version,
 		ack: "fsync on 2 of 3 members, and the leader has applied it",
 	}}, nil
@@ -49,9 +49,6 @@ func putRequest(key, value string) *emptypb.Empty {
 }
 
 func (c *etcdCluster) start(dir string) error {
-	for key := range most {
-		c.puts = append(c.puts, putRequest(counterID(key), "12345678"))
-	}
 	addresses, err := freeAddresses(2 * clusterSize)
 	if err != nil {
 		return err
@@ -92,7 +89,11 @@ func (c *etcdCluster) stop() {
 }
 
 func (c *etcdCluster) put(ctx context.Context, member, key int) error {
-	return c.conns[member].Invoke(ctx, "/etcdserverpb.KV/Put", c.puts[key], &emptypb.Empty{})
+	value := "12345678"
+	if c.size > 0 {
+		value = c.value()
+	}
+	return c.conns[member].Invoke(ctx, "/etcdserverpb.KV/Put", putRequest(counterID(key), value), &emptypb.Empty{})
 }
 
 func (c *etcdCluster) write(_, key int) error {

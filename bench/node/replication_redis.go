@@ -18,12 +18,13 @@ import (
 type redisCluster struct {
 	servers
 	connections
+	workload
 	program  string
 	replicas int
-	commands [][]byte // by key
+	waits    []byte // the commands that follow each write
 }
 
-func redisEntrants() (all []*entrant, err error) {
+func redisEntrants(w workload) (all []*entrant, err error) {
 	system, program := "Redis", "redis-server"
 	if _, err := exec.LookPath(program); err != nil {
 		if _, other := exec.LookPath("valkey-server"); other != nil {
@@ -44,7 +45,7 @@ func redisEntrants() (all []*entrant, err error) {
 		"fsync on the primary", "fsync on the primary and the replica", "fsync on the primary and both replicas",
 	} {
 		all = append(all, &entrant{
-			deployment: &redisCluster{program: program, replicas: replicas},
+			deployment: &redisCluster{workload: w, program: program, replicas: replicas},
 			name:       fmt.Sprintf("%s, replicas %d", system, replicas),
 			system:     system, standbys: replicas, version: version,
 			ack: fmt.Sprintf("%s (`WAITAOF 1 %d 0`)", ack, replicas),
@@ -85,13 +86,20 @@ func (c *redisCluster) start(dir string) error {
 
 func (c *redisCluster) connect(primary string) {
 	c.address = primary
-	for _, command := range increments() {
-		if c.replicas > 0 {
-			command = fmt.Appendf(command, "*3\r\n$4\r\nWAIT\r\n$1\r\n%d\r\n$1\r\n0\r\n", c.replicas)
-		}
-		c.commands = append(c.commands,
-			fmt.Appendf(command, "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n%d\r\n$1\r\n0\r\n", c.replicas))
+	if c.replicas > 0 {
+		c.waits = fmt.Appendf(nil, "*3\r\n$4\r\nWAIT\r\n$1\r\n%d\r\n$1\r\n0\r\n", c.replicas)
 	}
+	c.waits = fmt.Appendf(c.waits, "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n%d\r\n$1\r\n0\r\n", c.replicas)
+}
+
+// command returns a write whose reply is a number.
+func (c *redisCluster) command(key int) []byte {
+	if c.size == 0 {
+		return increment(key)
+	}
+	id := counterID(key)
+	return fmt.Appendf(nil, "*4\r\n$8\r\nSETRANGE\r\n$%d\r\n%s\r\n$1\r\n0\r\n$%d\r\n%s\r\n",
+		len(id), id, c.size, c.value())
 }
 
 func (c *redisCluster) write(caller, key int) error {
@@ -108,10 +116,10 @@ func (c *redisCluster) write(caller, key int) error {
 
 // exchange fails unless WAITAOF reports an fsync on the primary and on every replica.
 func (c *redisCluster) exchange(conn *connection, key int) error {
-	if _, err := conn.Write(c.commands[key]); err != nil {
+	if _, err := conn.Write(append(c.command(key), c.waits...)); err != nil {
 		return err
 	}
-	for range 1 + min(c.replicas, 1) { // INCRBY and WAIT
+	for range 1 + min(c.replicas, 1) { // the write and WAIT
 		if err := conn.number(); err != nil {
 			return err
 		}

@@ -27,16 +27,18 @@ func (t table) line(cells ...string) { fmt.Fprintf(t, "| %s |\n", strings.Join(c
 func (t table) writes(all []*entrant, loads []load, results [][][]turn) {
 	names := []string{"System"}
 	for _, l := range loads {
-		names = append(names, "Writes/s, "+callers(l), "p99, ms")
+		names = append(names, "Writes/s, "+callers(l), "p99, ms", "CPU, µs")
 	}
-	t.columns("Replicated writes", "Medians of all rounds.", append(names, "Acknowledged after")...)
+	t.columns("Replicated writes", "Medians of all rounds. CPU is per write, of all servers together.",
+		append(names, "Acknowledged after")...)
 	var versions []string
 	for i, e := range all {
 		cells := []string{e.name}
 		for _, turns := range results {
 			rate, _, _ := of(turns[i], turns[i], rateOf)
 			p99, _, _ := of(turns[i], turns[i], func(t turn) float64 { return t.p99 / 1000 })
-			cells = append(cells, number(rate), number(p99))
+			cpu, _, _ := of(turns[i], turns[i], func(t turn) float64 { return t.hostCPU })
+			cells = append(cells, number(rate), number(p99), number(cpu))
 		}
 		t.line(append(cells, e.ack)...)
 		if i == 0 || all[i-1].system != e.system {
@@ -46,21 +48,29 @@ func (t table) writes(all []*entrant, loads []load, results [][][]turn) {
 	fmt.Fprintf(t, "\n%s.\n", strings.Join(versions, "; "))
 }
 
-// comparison reports whether the ratio of a to b is printed, and its target with 64 callers. Every system is compared
-// with itself without replicas, and the first one with the others at the same number of replicas.
-func comparison(a, b, first *entrant) (target bound, printed bool) {
-	_, drover := a.deployment.(*droverCluster)
+// comparison reports whether the ratio of a to b is printed, and its targets by the number of callers. Every system is
+// compared with itself without replicas, the first one with the others at the same number of replicas, and the Go
+// client with keys with the one without.
+func comparison(a, b, first *entrant) (targets map[int]bound, printed bool) {
+	ours, drover := a.deployment.(*droverCluster)
 	_, etcd := b.deployment.(*etcdCluster)
-	if a.system == b.system {
+	keyed := a.usesClient() && !ours.options.DisableAutoKeys
+	switch {
+	case a.system == b.system && a.usesClient():
+		return map[int]bound{64: 0.85, mostCallers: 0.85}, keyed && b.usesClient() && a != b
+	case a.system == b.system:
 		if drover && a.standbys == 2 {
-			target = 0.4
+			targets = map[int]bound{64: 0.4}
 		}
-		return target, a.standbys > 0 && b.standbys == 0
+		return targets, a.standbys > 0 && b.standbys == 0
+	case drover && etcd && !a.usesClient():
+		targets = map[int]bound{64: 1}
+	case drover && etcd && !keyed:
+		targets = map[int]bound{64: 1.2, mostCallers: 2.5}
 	}
-	if drover && etcd {
-		target = 2
-	}
-	return target, a.system == first.system && a.standbys == b.standbys
+	_, other := b.deployment.(*droverCluster)
+	sameCallers := !other || strings.TrimPrefix(a.name, a.system) == strings.TrimPrefix(b.name, b.system)
+	return targets, a.system == first.system && a.standbys == b.standbys && sameCallers
 }
 
 func (t table) ratios(all []*entrant, loads []load, results [][][]turn) {
@@ -68,22 +78,23 @@ func (t table) ratios(all []*entrant, loads []load, results [][][]turn) {
 	for _, l := range loads {
 		names = append(names, callers(l))
 	}
-	t.columns("Replicated writes: ratios", "Medians of the per-round ratios.", append(names, "Target, 64 callers")...)
+	t.columns("Replicated writes: ratios", "Medians of the per-round ratios, with their targets.", names...)
 	for i, a := range all {
 		for j, b := range all {
-			target, printed := comparison(a, b, all[0])
+			targets, printed := comparison(a, b, all[0])
 			if !printed {
 				continue
 			}
-			cells, verdict := []string{a.name + " to " + b.name}, ""
+			cells := []string{a.name + " to " + b.name}
 			for k, turns := range results {
 				_, _, ratio := of(turns[i], turns[j], rateOf)
-				cells = append(cells, number(ratio))
-				if loads[k].Callers == 64 && target != 0 {
-					verdict = fmt.Sprintf("%s: %s", target, target.verdict(ratio))
+				cell := number(ratio)
+				if target := targets[loads[k].Callers]; target != 0 {
+					cell += fmt.Sprintf(" (%s: %s)", target, target.verdict(ratio))
 				}
+				cells = append(cells, cell)
 			}
-			t.line(append(cells, verdict)...)
+			t.line(cells...)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
 )
 
 // clusterSize is the number of servers in a Drover or etcd cluster.
@@ -54,6 +55,13 @@ func (all *servers) launch(log string, args ...string) error {
 	s := &server{args: args, log: log}
 	*all = append(*all, s)
 	return s.start()
+}
+
+func (all *servers) processorTime() (sum time.Duration) {
+	for _, s := range *all {
+		sum += processorTimeOf(s.cmd.Process.Pid)
+	}
+	return sum
 }
 
 func (all *servers) stop() {

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package main
+
+import "time"
+
+func processorTimeOf(int) time.Duration { return 0 }
