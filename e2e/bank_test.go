@@ -105,7 +105,9 @@ func checkOut(t *testing.T, commit string) string {
 	require.NoError(t, err, "%s", out)
 	out, err = exec.Command("tar", "-C", dir, "-xf", archive).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.NoError(t, os.CopyFS(filepath.Join(dir, "e2e/testdata/bank"), os.DirFS("testdata/bank")))
+	bank := filepath.Join(dir, "e2e/testdata/bank")
+	require.NoError(t, os.RemoveAll(bank)) // later releases have their own
+	require.NoError(t, os.CopyFS(bank, os.DirFS("testdata/bank")))
 	return dir
 }
 

@@ -6,9 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -192,17 +189,7 @@ func TestReadinessWaitsForShardsAtMinReplicas(t *testing.T) {
 // A cluster of the release before min_replicas is upgraded node by node under load. After the activation, a rolling
 // restart raises standby and min_replicas without a failed request, and the cluster survives a pair of faults.
 func TestLongUpgradeToMinReplicas(t *testing.T) {
-	var older, config string
-	if *released == "" {
-		older, config = olderRelease(t, protocol.VersionOfMinReplicas-1), keepingConfig(t, "embedded")
-	} else {
-		tree := checkOut(t, *released)
-		older = filepath.Join(tree, "older")
-		config = keepingConfigFrom(t, filepath.Join(tree, "node.toml"), "embedded")
-		build := exec.Command("go", "build", "-o", older, "./cmd/drover")
-		build.Dir, build.Stdout, build.Stderr = tree, os.Stderr, os.Stderr
-		require.NoError(t, build.Run())
-	}
+	older, config := olderReplicator(t, protocol.VersionOfMinReplicas-1)
 	set := []string{"type.counter.standby=1", "type.kv.standby=1", "raft.activate_after=0s"}
 	c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
 	a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]

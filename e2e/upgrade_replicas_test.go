@@ -1,0 +1,73 @@
+//go:build linux
+
+package e2e
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A cluster with two standbys is upgraded node by node under load, to the release that batches replication and keeps a
+// node log. Until the activation every node can go back, even after kill -9. Afterwards each replays its node log.
+func TestLongUpgradeToNodeLog(t *testing.T) {
+	older, config := olderReplicator(t, protocol.VersionOfBatches-1)
+	set := slices.Concat(production, []string{"raft.activate_after=0s"})
+	c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
+	a := c.nodes[0]
+	readBack := a.weigh(4 << 20)
+	a.awaitReplicas()
+	kept := impatient.start(t, c.nodes...)
+	inTurn := func(do func(*node)) {
+		for _, n := range c.nodes {
+			kept.awaitWrites()
+			do(n)
+			a.awaitReplicas()
+		}
+	}
+	crashInto := func(binary string) func(*node) {
+		return func(n *node) {
+			n.kill()
+			n.binary = binary
+			began := time.Now()
+			n.start()
+			eventually(t, "it serves HTTP", func() error { return n.get("/healthz", nil) })
+			serves := time.Since(began)
+			n.awaitReady()
+			t.Logf("node %s: serves after %s, ready after %s", n.name, serves.Round(time.Millisecond),
+				time.Since(began).Round(time.Millisecond))
+		}
+	}
+	inTurn(func(n *node) { n.install(drover) })
+	inTurn(crashInto(older))
+	inTurn(func(n *node) { n.install(drover) })
+	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	var v upgradeView
+	a.must(http.MethodGet, "/cluster/upgrade", nil, &v)
+	require.GreaterOrEqual(t, v.Active, protocol.VersionOfBatches)
+	inTurn(crashInto(drover))
+	kept.awaitWrites()
+	kept.end()
+	readBack(a)
+}
+
+// olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held at a version.
+func olderReplicator(t *testing.T, version uint8) (binary, config string) {
+	if *released == "" {
+		return olderRelease(t, int(version)), keepingConfig(t, "embedded")
+	}
+	tree := checkOut(t, *released)
+	binary = filepath.Join(tree, "older")
+	build := exec.Command("go", "build", "-o", binary, "./cmd/drover")
+	build.Dir, build.Stdout, build.Stderr = tree, os.Stderr, os.Stderr
+	require.NoError(t, build.Run())
+	return binary, keepingConfigFrom(t, filepath.Join(tree, "node.toml"), "embedded")
+}
