@@ -79,7 +79,8 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	case o.IdleAfter < 0:
 		o.IdleAfter = 0
 	}
-	return sharding.NewKeeperKind(name, func() sharding.Keeper { return newEntity(k, nil, nil) }, sharding.KeeperOptions{
+	create := func() sharding.Keeper { return newEntity(k, nil, nil) }
+	return sharding.NewKeeperKind(name, create, sharding.KeeperOptions{
 		IdleAfter: o.IdleAfter,
 		MaxLive:   o.MaxLive,
 	})

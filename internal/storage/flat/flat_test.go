@@ -77,7 +77,8 @@ func frameOf(messages ...*copies.Message) []byte {
 
 func TestEveryFieldIsEncoded(t *testing.T) {
 	messages := append(variants[copies.Message](), &copies.Message{Rows: []copies.Row{
-		{Key: []byte{1}}, {Entity: "a", Key: []byte{}, Value: []byte{}}, {Entity: "a", Key: []byte{2}}, {Key: []byte{3}},
+		{Key: []byte{1}}, {Entity: "a", Key: []byte{}, Value: []byte{}},
+		{Entity: "a", Key: []byte{2}}, {Key: []byte{3}},
 	}})
 	frame := frameOf(messages...)
 	got, err := DecodeFrame(frame)
@@ -96,14 +97,16 @@ func TestFormatIsStable(t *testing.T) {
 	term := copies.Term{Epoch: 3, Turn: 1}
 	frame := frameOf(&copies.Message{
 		Kind: copies.Append, Place: copies.Place{Type: "t", Shard: 7}, Term: term, Mark: copies.Mark{At: 4, Hash: 5},
-		Sure: 2, Tail: true, Records: []copies.Record{{Mark: copies.Mark{At: 5, Hash: 6}, Term: term, Rows: []copies.Row{
+		Sure: 2, Tail: true,
+		Records: []copies.Record{{Mark: copies.Mark{At: 5, Hash: 6}, Term: term, Rows: []copies.Row{
 			{Entity: "e", Key: []byte("k"), Value: []byte("v")}, {Entity: "e", Key: []byte("d")},
 		}}},
 	})
 	require.Equal(t, "08"+"0174"+"27000000"+"0107030100"+"040500000000000000"+"0208"+"01"+"050600000000000000"+"0301"+
 		"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
 	head := &copies.Head{Term: term, Applied: copies.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
-	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000", fmt.Sprintf("%x", AppendHead(nil, head)))
+	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000",
+		fmt.Sprintf("%x", AppendHead(nil, head)))
 }
 
 func TestTruncatedFrameIsRejected(t *testing.T) {

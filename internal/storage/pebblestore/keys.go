@@ -20,7 +20,7 @@ import (
 //	m 0                                   a later revision of that roster (8 bytes); optional, from cluster version 8 on
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
-//	h 0 0                                 how far the store has come: see count.go; then a checkpoint, which is optional;
+//	h 0 0                                 how far the store has come: see count.go; then an optional checkpoint;
 //	                                      in format 4 then the first and the next entry of the node log (8 bytes each)
 //	c type shard                          the head of a copy (copies.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes

@@ -64,7 +64,8 @@ func (m *modelReplica) next(p journal.Place, random *rand.Rand) *copies.Write {
 			Mark: copies.Mark{At: head.Applied.At + copies.Position(len(m.log)+len(w.Log)+1), Hash: random.Uint64()},
 			Term: head.Term,
 			Rows: []journal.Row{{
-				Entity: fmt.Sprint("e", random.IntN(5)), Key: []byte{1}, Value: fmt.Appendf(nil, "%*d", size, random.Int()),
+				Entity: fmt.Sprint("e", random.IntN(5)), Key: []byte{1},
+				Value: fmt.Appendf(nil, "%*d", size, random.Int()),
 			}},
 		})
 	}
@@ -94,7 +95,8 @@ func TestNodeLogAgainstModel(t *testing.T) {
 		var want []copies.Kept
 		for i, m := range model {
 			if m.head != nil {
-				want = append(want, copies.Kept{Place: cart(i), Head: *m.head, Log: append([]copies.Record(nil), m.log...)})
+				log := append([]copies.Record(nil), m.log...)
+				want = append(want, copies.Kept{Place: cart(i), Head: *m.head, Log: log})
 			}
 			rows, _, err := s.Piece(cart(i), nil, 1<<30)
 			require.NoError(t, err)
