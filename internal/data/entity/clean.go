@@ -16,7 +16,7 @@ func (s *shard) clean(ctx context.Context, c split.Child) error {
 	if s.storage == nil {
 		return nil
 	}
-	end, err := s.rt.cfg.Pool.beginBulk(ctx)
+	end, err := s.rt.cfg.Pool.beginBulk(ctx, s.storage)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
 
 // run waits for its turn, and then tells the machine the time until the attempt is decided or the parent has left.
 func (a *attempt) run() {
-	endBulk, err := a.rt.cfg.Pool.beginBulk(a.ctx)
+	endBulk, err := a.rt.cfg.Pool.beginBulk(a.ctx, a.heir.storage)
 	if err != nil {
 		endBulk = func() {}
 	}

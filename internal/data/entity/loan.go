@@ -132,5 +132,6 @@ func (l *Loan) write(ctx context.Context, rows ...journal.Row) error {
 	if err != nil {
 		return err
 	}
+	defer l.storage.loanWrites.Add(1)
 	return l.storage.wait(ctx, at)
 }

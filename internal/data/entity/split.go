@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
@@ -124,12 +125,29 @@ func (r *Runtime) warnOfSplit(what string, id sharding.ShardID, err error) {
 	}
 }
 
-// beginBulk waits until no other split on this node scans a shard. The caller calls end once or more.
-func (p *Pool) beginBulk(ctx context.Context) (end func(), err error) {
+// bulkCheckEvery is the time between two checks that the split whose turn it is still commits records.
+const bulkCheckEvery = 10 * time.Second
+
+// beginBulk waits until no other split on this node scans a shard. The caller calls end once or more. Its turn also
+// ends if its writes to target stall, as they do while that shard is below min_replicas. target may be nil.
+func (p *Pool) beginBulk(ctx context.Context, target *shardStorage) (end func(), err error) {
 	select {
 	case p.bulk <- struct{}{}:
-		return sync.OnceFunc(func() { <-p.bulk }), nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	turn, cancel := context.WithCancel(context.Background())
+	end = sync.OnceFunc(func() { cancel(); <-p.bulk })
+	if target != nil {
+		go func() {
+			defer end()
+			for {
+				before := target.loanWrites.Load()
+				if sleep(turn, bulkCheckEvery) != nil || target.loanWrites.Load() == before {
+					return
+				}
+			}
+		}()
+	}
+	return end, nil
 }

@@ -101,3 +101,29 @@ func TestChildIsNotSplitBeforeItIsFilledAgain(t *testing.T) {
 		assert.Equal(t, journal.ErrUnavailable.Error(), step.Why)
 	})
 }
+
+// A shard below its min_replicas commits nothing for as long as its standby is down.
+func TestStalledSplitLetsOthersProceed(t *testing.T) {
+	for _, state := range []protocol.SplitState{protocol.SplitFilling, protocol.SplitLive} {
+		t.Run(state.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := &disk{Memory: journal.NewMemory()}
+				s := newSplitter(t, totalKind, d)
+				s.want(s.ask(departing(0), "plus", 7), protocol.StatusOK, "7")
+				if state == protocol.SplitLive {
+					s.freeze()
+					s.tell(protocol.SplitSwitched)
+					s.await(protocol.SplitLive)
+				} else {
+					s.grantChild()
+				}
+				d.set(true, nil)
+				s.tell(state)
+				<-time.After(time.Second)
+				require.Len(t, s.cfg.Pool.bulk, 1)
+				<-time.After(time.Minute)
+				assert.Empty(t, s.cfg.Pool.bulk, "the splits of other types still wait")
+			})
+		})
+	}
+}

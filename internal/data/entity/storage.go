@@ -30,6 +30,8 @@ type shardStorage struct {
 	isLive  atomic.Bool
 	filled  atomic.Bool // this generation has committed all rows of its split
 
+	loanWrites atomic.Uint64 // records that loans have waited for; see beginBulk
+
 	opening sync.Mutex // one opens or closes it, the others wait
 	lost    bool       // the store went back while the log was closed, so the shard restarts
 
