@@ -243,6 +243,15 @@ func TestStateInTheMiddleOfAReshard(t *testing.T) {
 		a.backUp(backup) // while the first splits are made
 		v := a.awaitReshard("counter", func(v reshardView) bool { return v.Finished > 0 })
 		require.Less(t, v.Finished, 32)
+		for child := 32; child < 64; child++ {
+			var why struct{ Node, Reason string }
+			a.must(http.MethodGet, fmt.Sprintf("/cluster/shards/counter/%d/explain", child), nil, &why)
+			if why.Node == "" {
+				require.Contains(t, why.Reason, fmt.Sprintf("shard %d serves its entities", child-32))
+			}
+		}
+		out, _ := a.cli("cluster", "reshard", "counter", "--dry-run")
+		require.Contains(t, out, "finishing the reshard of counter to 64 shards would rewrite")
 		a.countTo(2)
 		return backup
 	}

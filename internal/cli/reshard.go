@@ -166,8 +166,12 @@ func printReshard(w io.Writer, v spec.ReshardView, details bool) error {
 }
 
 func printReshardCost(w io.Writer, v spec.ReshardView) error {
-	fmt.Fprintf(w, "resharding %s from %d to %d shards would rewrite about %s; nothing was changed\n",
-		client.Printable(string(v.Type)), v.Shards, v.Cost.Goal, command.ByteSize(v.Cost.Bytes))
+	what := fmt.Sprintf("resharding %s from %d", v.Type, v.Shards)
+	if v.State != spec.ReshardIdle { // v.Shards includes those that are still to be filled
+		what = fmt.Sprintf("finishing the reshard of %s", v.Type)
+	}
+	fmt.Fprintf(w, "%s to %d shards would rewrite about %s; nothing was changed\n",
+		client.Printable(what), v.Cost.Goal, command.ByteSize(v.Cost.Bytes))
 	if len(v.Cost.Disks) == 0 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
@@ -391,6 +392,10 @@ func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShar
 			Reason:   cmp.Or(x.Reason, x.Decision.Reason),
 			Pin:      x.Pin,
 			Strategy: sourceOfDecision(x.Decision.Digest, v),
+		}
+		if parent := s.Layout(ts.Type).Serving(ts.Shard); parent != ts.Shard && e.Record.Owner.IsZero() {
+			why := fmt.Sprintf("shard %d serves its entities until the reshard has split it", parent)
+			e.Reason = strings.TrimSuffix(why+"; "+e.Reason, "; ") // why the last attempt was aborted, if any
 		}
 		e.LastRebalance, e.Deferred = a.raft.Machine.LastRebalance(ts.Type, ts.Shard)
 	})
