@@ -94,6 +94,7 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLastingFaults -e2e.rounds=200
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart|Effects)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=0866833
 
 reshard: ## splits through 100 kills, of a shard of 1 GiB, and after an upgrade (needs the git history)
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestReshardThroughKills -e2e.rounds=100

@@ -271,10 +271,16 @@ func (s *State) applyPin(p *protocol.PinShard) Result {
 	if uint32(p.Shard) >= t.numShards {
 		return refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", p.Type, p.Shard, t.numShards-1)
 	}
-	if p.Node == "" {
-		delete(t.pins, uint32(p.Shard))
-	} else {
-		t.pins[uint32(p.Shard)] = p.Node
+	shards := []uint32{uint32(p.Shard)}
+	if child := shards[0] + t.whole(); child < t.numShards && t.isAlias(child) && t.pins[child] == t.pins[shards[0]] {
+		shards = append(shards, child) // it inherits the pin that its parent has at the switch
+	}
+	for _, i := range shards {
+		if p.Node == "" {
+			delete(t.pins, i)
+		} else {
+			t.pins[i] = p.Node
+		}
 	}
 	return Result{}
 }

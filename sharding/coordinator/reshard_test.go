@@ -216,6 +216,36 @@ func TestChildrenInheritPins(t *testing.T) {
 	assert.Equal(t, want, k.m.State().Pins("t"))
 }
 
+func TestAliasFollowsThePinOfItsParent(t *testing.T) {
+	k := newSplittable(t)
+	k.ask(PinShard{Type: "t", Shard: 1, Node: k.shards()[1].Owner.Node})
+	k.ask(Reshard{Type: "t", Shards: 4})
+	require.Len(t, k.m.State().Pins("t"), 2)
+	k.ask(PinShard{Type: "t", Shard: 1})
+	assert.Empty(t, k.m.State().Pins("t"))
+}
+
+func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(4)
+	restore := protocol.Restore{Backup: sharding.Incarnation{1}, Stage: protocol.RestoreFilling, Types: "t"}
+	assert.Contains(t, k.m.state.applyRestore(&restore).Detail, "is being resharded")
+	restore.Types = "other"
+	assert.Empty(t, k.m.state.applyRestore(&restore).Code)
+}
+
+func TestStatusNamesASplitThatLacksReplicas(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(4)
+	typ := k.m.state.typeAt("t")
+	copies := k.m.state.copiesOf(typ, 0)
+	copies.Min = 3
+	typ.copies[0] = &copies
+	k.pass(time.Second)
+	status, _ := k.m.ReshardStatus("t")
+	assert.Contains(t, status.Obstacle, "shard 0 has fewer in-sync replicas than min_replicas")
+}
+
 func TestSplitAdvice(t *testing.T) {
 	k := newSplittable(t)
 	owner := k.shards()[0].Owner

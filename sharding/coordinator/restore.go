@@ -40,7 +40,8 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 		if was.UnderWay() {
 			return refuse(CodeConflict, "another restore, of backup %s, is not finished", was.Backup)
 		}
-		if i := slices.IndexFunc(s.types, (*typeState).isDoubling); i >= 0 {
+		splits := func(t *typeState) bool { return t.isDoubling() && r.Covers(t.name) }
+		if i := slices.IndexFunc(s.types, splits); i >= 0 {
 			return refuse(CodeConflict, "type %s is being resharded: let drover cluster reshard %[1]s finish first",
 				s.types[i].name)
 		}

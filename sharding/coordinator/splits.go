@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -211,20 +212,21 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 	if t.reshard.Paused {
 		return nil
 	}
-	running := map[uint32]int{}          // by slot
-	for child := range t.splits.active { // unordered: only counts
+	running := map[uint32]int{} // by slot
+	obstacle, aborted := "", ""
+	for _, child := range sortedKeys(t.splits.active) {
 		if t.splitOf(child) < protocol.SplitCleaned {
 			running[t.owner[child-t.whole()]]++
+			obstacle = cmp.Or(obstacle, s.splitDelay(t, child))
 		}
 	}
-	obstacle := ""
 	for parent := uint32(0); parent < t.whole() && len(steps) < plansPerEntry; parent++ {
 		child, owner := parent+t.whole(), t.owner[parent]
 		if t.splitOf(child) != protocol.SplitNone || running[owner] >= splitsPerNode {
 			continue
 		}
-		if p := sp.progress[child]; p != nil && p.failures > 0 && obstacle == "" {
-			obstacle = t.whyAborted(child)
+		if p := sp.progress[child]; p != nil && p.failures > 0 && aborted == "" {
+			aborted = t.whyAborted(child)
 		}
 		if p := sp.progress[child]; p != nil && m.at < p.retryAt {
 			continue
@@ -244,8 +246,25 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 			running[owner]++
 		}
 	}
-	sp.obstacle = obstacle
+	sp.obstacle = cmp.Or(obstacle, aborted)
 	return steps
+}
+
+// splitDelay says what a split that has begun waits for. It is empty if both shards can commit.
+func (s *State) splitDelay(t *typeState, child uint32) string {
+	for _, i := range [...]uint32{child - t.whole(), child} {
+		why := ""
+		switch {
+		case t.owner[i] == 0:
+			why = "has no owner"
+		case t.copies[i].BelowMin() && (i != child || t.splitOf(i) > protocol.SplitPreparing):
+			why = "has fewer in-sync replicas than min_replicas"
+		default:
+			continue
+		}
+		return fmt.Sprintf("the split of shard %d waits, because shard %d %s", child-t.whole(), i, why)
+	}
+	return ""
 }
 
 func (m *Machine) splitObstacle(t *typeState, parent uint32) string {
