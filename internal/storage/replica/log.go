@@ -260,9 +260,10 @@ func (l *shardLog) readError(err error) error {
 	return l.store.readError(l.place, err)
 }
 
-// Close gives the log back.
+// Close gives the log back. Its batched records go to the disk first, so that a later drop or purge deletes them too.
 func (l *shardLog) Close() {
 	l.closed.Store(true)
+	l.store.post(copies.Flush{})
 	l.rows.Close()
 }
 
