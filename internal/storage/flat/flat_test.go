@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -118,6 +119,19 @@ func TestTruncatedFrameIsRejected(t *testing.T) {
 	}
 	_, err := DecodeFrame([]byte{protocol.Version + 1})
 	require.ErrorIs(t, err, protocol.ErrVersion)
+}
+
+// A row that repeats an entity takes three bytes, but is hashed and written with the whole id.
+func TestExpandingFrameIsRejected(t *testing.T) {
+	rows := slices.Repeat([]copies.Row{{Entity: strings.Repeat("e", 64<<10)}}, 300)
+	_, err := DecodeFrame(frameOf(&copies.Message{Rows: rows}))
+	require.NoError(t, err, "the largest record fits")
+	for _, m := range []*copies.Message{
+		{Rows: slices.Concat(rows, rows)}, {Records: []copies.Record{{Rows: rows}, {Rows: rows}}},
+	} {
+		_, err := DecodeFrame(frameOf(m))
+		require.ErrorIs(t, err, ErrMalformed)
+	}
 }
 
 func TestOneFramePerPeerAndConnection(t *testing.T) {

@@ -57,10 +57,18 @@ func (r *Reader) message(m *copies.Message) {
 			m.Traces = append(m.Traces, copies.RecordTrace{At: copies.Position(r.Number()), Trace: string(r.bytes())})
 		}
 	}
-	if r.More() {
+	size := copies.Size(m.Rows)
+	for i := range m.Records {
+		size += copies.Size(m.Records[i].Rows)
+	}
+	if r.More() || size > maxRowBytes {
 		r.fail()
 	}
 }
+
+// maxRowBytes bounds the decoded rows of a message, at twice the largest record. The size of the frame does not,
+// because rows share their entity's id.
+const maxRowBytes = 32 << 20
 
 // DecodeFrame returns the messages of a frame of any version, or none if any is malformed. They share no memory with
 // the frame.
