@@ -270,7 +270,9 @@ func TestStateInTheMiddleOfAReshard(t *testing.T) {
 
 		a.start() // with the old number in its file
 		a.awaitReady()
-		out, code := a.cli("cluster", "reshard", "counter", "--wait", "80s")
+		shown, _ := a.cli("cluster", "shards", "counter")
+		require.Contains(t, shown, "still served by their parents")
+		out, code := a.cli("cluster", "reshard", "counter", "--resume", "--wait", "80s")
 		require.Zero(t, code, out)
 		require.Contains(t, out, "counter has 64 shards")
 		a.countTo(3)
@@ -318,6 +320,7 @@ func TestReshardCommand(t *testing.T) {
 		{"--dry-run", "from 3 to 6 shards would rewrite"},
 		{"--status", "counter has 3 shards"},
 		{"--wait=80s", "counter has 6 shards"},
+		{"--resume", "counter has 6 shards"},
 	} {
 		out, code := a.cli("cluster", "reshard", "counter", step[0])
 		require.Zero(t, code, out)

@@ -150,7 +150,7 @@ next message arrives. "?" means that a node did not report in time.`,
 		case *list:
 			err = listShards(cmd.OutOrStdout(), v)
 		default:
-			err = errors.Join(drawShards(cmd.OutOrStdout(), v), tellReshard(cmd, c, v.Type))
+			err = drawShardsAndReshard(cmd, c, v)
 		}
 		return errors.Join(err, tellWarnings(cmd, v.Warnings))
 	})
@@ -222,7 +222,7 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 }
 
 // drawShards draws one bar a node.
-func drawShards(w io.Writer, v spec.ShardsView) error {
+func drawShards(w io.Writer, v spec.ShardsView, unsplit int) error {
 	states := map[string]int{}
 	for _, s := range v.Shards {
 		states[s.State]++
@@ -233,7 +233,10 @@ func drawShards(w io.Writer, v spec.ShardsView) error {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))
 		}
 	}
-	if away := int(v.NumShards) - len(v.Shards); away > 0 {
+	if unsplit > 0 {
+		parts = append(parts, fmt.Sprintf("%d still served by their parents", unsplit))
+	}
+	if away := int(v.NumShards) - len(v.Shards) - unsplit; away > 0 {
 		parts = append(parts, fmt.Sprintf("%d without an owner", away))
 	}
 	fmt.Fprintf(w, "%s: %s: %s; revision %s\n", client.Printable(string(v.Type)),

@@ -26,8 +26,9 @@ func newReshardCommand() *cobra.Command {
 then spreads the new shards. Requests are served throughout; those for the entities that change their
 shard wait for a moment. Shards cannot be merged again.
 
-The command returns once the reshard has begun, unless --wait is given. Run it again to resume a
-paused reshard. node.toml can keep the old number.`,
+The command returns once the reshard has begun, unless --wait is given. Without --shards, each run
+after the end of a reshard begins another one; use --status --wait to go on waiting. node.toml can
+keep the old number.`,
 		Example: `  drover cluster reshard cart --shards 64 --dry-run
   drover cluster reshard cart --shards 64 --wait 10m
   drover cluster reshard cart --status`,
@@ -41,6 +42,7 @@ paused reshard. node.toml can keep the old number.`,
 	flags.BoolVar(&r.Confirm, "confirm", false, "accept that entities without durable state restart")
 	wait := flags.Duration("wait", 0, "wait up to `DURATION` for the reshard to finish")
 	pause := flags.Bool("pause", false, "begin no further split")
+	resume := flags.Bool("resume", false, "continue a paused reshard; never begins a new one")
 	status := flags.Bool("status", false, "show the progress; change nothing")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -53,8 +55,11 @@ paused reshard. node.toml can keep the old number.`,
 		switch target := (spec.ReshardTarget{Type: r.Type}); {
 		case *pause:
 			v, err = client.Call(cmd.Context(), c, spec.PauseReshard, target)
-		case *status:
+		case *status || *resume:
 			v, err = client.Call(cmd.Context(), c, spec.ReshardStatus, target)
+			if r.Shards = v.Goal; err == nil && *resume && v.State == spec.ReshardPaused {
+				v, err = client.Call(cmd.Context(), c, spec.Reshard, r)
+			}
 		default:
 			v, err = client.Call(cmd.Context(), c, spec.Reshard, r)
 		}
@@ -83,6 +88,7 @@ func checkReshardFlags(cmd *cobra.Command, r spec.ReshardRequest, wait time.Dura
 	for _, pair := range [...][2]string{
 		{"pause", "shards"}, {"pause", "dry-run"}, {"pause", "status"}, {"pause", "wait"},
 		{"status", "shards"}, {"status", "dry-run"}, {"dry-run", "wait"},
+		{"resume", "shards"}, {"resume", "dry-run"}, {"resume", "pause"}, {"resume", "status"},
 	} {
 		if cmd.Flags().Changed(pair[0]) && cmd.Flags().Changed(pair[1]) {
 			return command.UsageError(fmt.Errorf("--%s and --%s exclude each other", pair[0], pair[1]), hint)
@@ -140,8 +146,8 @@ func describeReshard(v spec.ReshardView) string {
 	case v.State == spec.ReshardIdle:
 		return fmt.Sprintf("%s has %s", v.Type, command.Counted(int(v.Shards), "shard"))
 	case v.State == spec.ReshardPaused:
-		return fmt.Sprintf("the reshard of %s is paused on its way to %s; to resume it, run drover cluster reshard %[1]s",
-			v.Type, progress)
+		return fmt.Sprintf("the reshard of %s is paused on its way to %s; to continue, run drover cluster reshard "+
+			"%[1]s --resume", v.Type, progress)
 	case v.Obstacle != "":
 		progress += "; " + v.Obstacle
 	}
@@ -192,16 +198,21 @@ func checkDiskSpace(cost *spec.ReshardCost) error {
 	return nil
 }
 
-// tellReshard follows the list of a type's shards with the progress of its reshard, or the advice to begin one. It
-// says nothing if the leader does not.
-func tellReshard(cmd *cobra.Command, c *client.Client, t sharding.TypeName) error {
-	v, err := client.Call(cmd.Context(), c, spec.ReshardStatus, spec.ReshardTarget{Type: t})
-	text := v.Advice
-	if v.State != spec.ReshardIdle {
-		text = describeReshard(v)
+// drawShardsAndReshard follows the shards of a type with the progress of its reshard, or the advice to begin one. It
+// leaves that out if the leader does not answer.
+func drawShardsAndReshard(cmd *cobra.Command, c *client.Client, shards spec.ShardsView) error {
+	v, err := client.Call(cmd.Context(), c, spec.ReshardStatus, spec.ReshardTarget{Type: shards.Type})
+	text, unsplit := v.Advice, 0
+	if err == nil && v.State != spec.ReshardIdle {
+		text, unsplit = describeReshard(v), int(shards.NumShards/2)
+		for _, s := range shards.Shards {
+			if uint32(s.Shard) >= shards.NumShards/2 {
+				unsplit--
+			}
+		}
 	}
-	if err != nil || text == "" {
-		return nil //nolint:nilerr // the list is still right
+	if err := drawShards(cmd.OutOrStdout(), shards, unsplit); err != nil || text == "" {
+		return err
 	}
 	return command.WriteText(cmd.OutOrStdout(), "\n"+client.Printable(text)+"\n")
 }

@@ -25,6 +25,8 @@ type resharding struct {
 	Paused  bool   `cbor:"2,keyasint,omitempty"`
 	// Splits has the state of each child of the doubling in progress. It is empty if there is none.
 	Splits []protocol.SplitState `cbor:"3,keyasint,omitempty"`
+	// From is the number of shards at the start of the last reshard.
+	From uint32 `cbor:"4,keyasint,omitempty"`
 }
 
 // splitIndex is derived from resharding.Splits.
@@ -102,6 +104,9 @@ func (s *State) mayReshard(e *protocol.Reshard) Result {
 	case s.version < protocol.VersionOfSplits:
 		return refuse(CodeConflict, "resharding needs cluster version %d, and version %d is active: upgrade all "+
 			"nodes, then run drover cluster upgrade", protocol.VersionOfSplits, s.version)
+	case e.Shards < t.numShards && t.isDoubling():
+		return refuse(CodeRefused, "type %s has begun to double to %d shards, which cannot be undone: with --shards "+
+			"%[2]d it stops there", t.name, t.numShards)
 	case e.Shards < t.numShards:
 		return refuse(CodeRefused, "type %s has %d shards, and shards cannot be merged: for fewer, restore a backup "+
 			"into a new cluster", t.name, t.numShards)
@@ -144,6 +149,9 @@ func (s *State) applyReshard(e *protocol.Reshard) Result {
 		return r
 	}
 	t := s.typeAt(e.Type)
+	if !t.isDoubling() && e.Shards > t.numShards {
+		t.reshard.From = t.numShards
+	}
 	if t.isDoubling() || e.Shards > t.numShards {
 		t.reshard.Initial, t.reshard.Goal, t.reshard.Paused = t.initial(), e.Shards, e.Paused
 		s.doubleIfDue(t)
@@ -349,6 +357,7 @@ func (s *State) adoptSplits(t *typeState, g *protocol.RegionInfo) {
 	t.grow(g.NumShards)
 	splits := slices.Repeat([]protocol.SplitState{protocol.SplitSwitched}, int(t.numShards/2))
 	_ = t.restoreResharding(resharding{Initial: g.InitialShards, Goal: t.numShards, Splits: splits}) // see mayAdopt
+	t.reshard.From = t.whole()
 	for child := t.whole(); child < t.numShards; child++ {
 		s.touch(t, child) // a node takes a child without a record for an alias
 	}

@@ -131,7 +131,7 @@ func (m *Machine) splitRoom(who sharding.Member) float64 {
 // ReshardStatus is the progress of a type's reshard. Goal equals Shards and Splits is 0 if there is none.
 type ReshardStatus struct {
 	Initial, Shards, Goal uint32
-	Splits, Finished      uint32 // in all doublings since the type had Initial shards
+	Splits, Finished      uint32 // in all doublings of this reshard
 	Paused                bool
 	Active                []ActiveSplit // by child
 	Obstacle              string        // why a split has failed or cannot begin; only the leader knows
@@ -154,7 +154,7 @@ func (m *Machine) ReshardStatus(name sharding.TypeName) (ReshardStatus, bool) {
 	if !t.isDoubling() {
 		return status, true
 	}
-	status.Splits, status.Finished = t.goal()-t.initial(), t.whole()-t.initial()+t.splits.done
+	status.Splits, status.Finished = t.goal()-t.reshard.From, t.whole()-t.reshard.From+t.splits.done
 	for _, child := range sortedKeys(t.splits.active) {
 		parent := child - t.whole()
 		if t.splitOf(child) == protocol.SplitCleaned {

@@ -246,6 +246,20 @@ func TestStatusNamesASplitThatLacksReplicas(t *testing.T) {
 	assert.Contains(t, status.Obstacle, "shard 0 has fewer in-sync replicas than min_replicas")
 }
 
+func TestStatusNamesASlowHandler(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(4)
+	k.finishDoubling()
+	k.reshard(8)
+	child := k.shards()[5]
+	step := protocol.SplitStep{Child: 5, Epoch: child.Epoch, To: protocol.SplitFilling, Why: "x is slow"}
+	k.do(Received{child.Owner, &protocol.AdvanceSplits{Type: "t", Steps: []protocol.SplitStep{step}}})
+	k.pass(time.Second)
+	status, _ := k.m.ReshardStatus("t")
+	assert.Equal(t, "the split of shard 1 waits, because x is slow", status.Obstacle)
+	assert.Equal(t, [2]uint32{0, 4}, [2]uint32{status.Finished, status.Splits}, "the first reshard does not count")
+}
+
 func TestSplitAdvice(t *testing.T) {
 	k := newSplittable(t)
 	owner := k.shards()[0].Owner

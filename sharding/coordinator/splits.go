@@ -37,6 +37,7 @@ type splitProgress struct {
 	state      protocol.SplitState
 	switchedAt sharding.Instant
 	switchedIn uint64 // a revision that shows the switch
+	delay      string // as the owner has told it
 	failures   int
 	retryAt    sharding.Instant
 }
@@ -88,6 +89,9 @@ func (r *run) splitsOf(t *typeState) *splitting {
 func (m *Machine) splitsAsked(from sharding.Member, msg *protocol.AdvanceSplits) {
 	t := m.state.typeAt(msg.Type)
 	for _, step := range msg.Steps {
+		if t != nil && step.To == protocol.SplitFilling {
+			m.splitDelayed(from, t, step)
+		}
 		if t == nil || !m.state.mayAdvance(t, step) || step.To == protocol.SplitPreparing ||
 			step.To == protocol.SplitDone {
 			continue
@@ -103,6 +107,15 @@ func (m *Machine) splitsAsked(from sharding.Member, msg *protocol.AdvanceSplits)
 	}
 }
 
+// splitDelayed notes why an owner cannot freeze the departing entities.
+func (m *Machine) splitDelayed(from sharding.Member, t *typeState, step protocol.SplitStep) {
+	child := uint32(step.Child)
+	if p := m.run(t).splitsOf(t).progress[child]; p != nil && p.state == protocol.SplitFilling &&
+		t.owns(child, step.Epoch) && m.state.slots[t.owner[child]].member == from {
+		p.delay = fmt.Sprintf("the split of shard %d waits, because %s", child-t.whole(), clip(step.Why))
+	}
+}
+
 // reconcileSplit follows a change of a child's record, or the start of a term.
 func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 	sp, state := r.splitsOf(t), t.splitOf(child)
@@ -112,6 +125,9 @@ func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 		sp.progress[child] = p
 	}
 	was := p.state
+	if state != was {
+		p.delay = ""
+	}
 	p.state, sp.next = state, min(sp.next, m.at.Add(pace(int(t.numShards))))
 	switch parent := child - t.whole(); {
 	case state == protocol.SplitDone:
@@ -217,7 +233,9 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 	for _, child := range sortedKeys(t.splits.active) {
 		if t.splitOf(child) < protocol.SplitCleaned {
 			running[t.owner[child-t.whole()]]++
-			obstacle = cmp.Or(obstacle, s.splitDelay(t, child))
+			if obstacle = cmp.Or(obstacle, s.splitDelay(t, child)); obstacle == "" && sp.progress[child] != nil {
+				obstacle = sp.progress[child].delay
+			}
 		}
 	}
 	for parent := uint32(0); parent < t.whole() && len(steps) < plansPerEntry; parent++ {

@@ -167,7 +167,7 @@ func TestBlockedShardGetsItsReplicaFirst(t *testing.T) {
 		}
 	}
 	records[49].Copies.Set = stores(a)
-	a.step(MapChanged{here.Type, uint32(len(records)), records})
+	a.step(MapChanged{Type: here.Type, Shards: uint32(len(records)), Records: records})
 	assert.EqualValues(t, 49, a.m.Joins()[0].Place.Shard)
 }
 
@@ -180,7 +180,7 @@ func TestConfirmationsAreSpreadOverTicks(t *testing.T) {
 			Copies: &protocol.Copies{Set: stores(a, b), Standby: b.store, Min: 2},
 		}
 	}
-	b.step(MapChanged{here.Type, uint32(len(records)), records})
+	b.step(MapChanged{Type: here.Type, Shards: uint32(len(records)), Records: records})
 	assert.Equal(t, len(records), b.m.Recovering())
 	for tick := 1; tick <= 10; tick++ {
 		b.wait(time.Millisecond)

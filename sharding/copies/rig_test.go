@@ -179,7 +179,7 @@ func talk(a, b *site) {
 func tell(e sharding.Epoch, c protocol.Copies, all ...*site) {
 	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: all[0].self, Epoch: e, Copies: &c}
 	for _, s := range all {
-		s.step(MapChanged{here.Type, 2, []protocol.ShardRecord{r}})
+		s.step(MapChanged{Type: here.Type, Shards: 2, Records: []protocol.ShardRecord{r}})
 	}
 }
 

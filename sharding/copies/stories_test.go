@@ -202,7 +202,7 @@ func TestCopyOutsideTheSet(t *testing.T) {
 
 	out := protocol.Copies{Set: stores(a), Number: 7}
 	waits := protocol.ShardRecord{Shard: 1, State: protocol.Waiting, Epoch: 1, Copies: &out}
-	b.step(MapChanged{here.Type, 2, []protocol.ShardRecord{waits}})
+	b.step(MapChanged{Type: here.Type, Shards: 2, Records: []protocol.ShardRecord{waits}})
 	b.wait(time.Minute)
 	require.NotEmpty(t, b.rows)
 	assert.Equal(t, protocol.Stray{Shard: 1, Epoch: 1, Under: 1, At: uint64(b.end())}, b.strays[0])

@@ -36,13 +36,13 @@ type Reshard struct {
 	Paused bool              `cbor:"2,keyasint,omitempty"`
 }
 
-// SplitStep advances one split to the state To. SplitNone aborts an attempt.
+// SplitStep advances one split to the state To. SplitNone aborts an attempt. SplitFilling only reports a delay.
 type SplitStep struct {
 	Child sharding.ShardID `cbor:"0,keyasint"`
 	// Epoch is the child's. For SplitPreparing and SplitCleaned it is the parent's.
 	Epoch sharding.Epoch `cbor:"1,keyasint"`
 	To    SplitState     `cbor:"2,keyasint"`
-	Why   string         `cbor:"3,keyasint,omitempty"` // of an abort
+	Why   string         `cbor:"3,keyasint,omitempty"` // of an abort or a delay
 }
 
 // AdvanceSplits is both an owner's request, which it repeats until the map shows the outcome, and the log entry.

@@ -165,6 +165,10 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 		return v, nil
 	}
 	plan, r := m.PlanReshard(coordinator.Reshard{Type: q.Type, Shards: q.Shards})
+	if r.Code == coordinator.CodeRefused {
+		return v, &problem.Error{Kind: problem.BadRequest, Detail: r.Detail,
+			Hint: "nothing was changed; repeat the request with another number of shards"}
+	}
 	if r.Code != "" {
 		return v, control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 	}

@@ -85,7 +85,8 @@ func (p *places) step(x coordinator.Explanation, to sharding.Member) Step {
 func (p *places) change(x coordinator.Explanation, index uint64) (Kind, Step) {
 	r, decidedNow := x.Record, x.Index == index
 	switch {
-	case x.Decision.Cause == protocol.CauseSplit && r.Granted != index && r.Owner.IsZero(): // an aborted attempt
+	case x.Decision.Cause == protocol.CauseSplit && (r.Granted == index && decidedNow || r.Owner.IsZero()):
+		// A reshard has events of its own, and one for each split would push all else out of the history.
 	case r.Granted == index && decidedNow:
 		return ShardsHomed, p.step(x, r.Owner)
 	case underWay(r) && decidedNow:

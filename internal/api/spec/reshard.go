@@ -59,7 +59,7 @@ type ReshardView struct {
 	Initial uint32            `json:"initial"` // the number of shards that the type was created with
 	Shards  uint32            `json:"shards"`  // including those that the present doubling has yet to fill
 	Goal    uint32            `json:"goal"`
-	// Splits counts those that lead from Initial to Goal. It and Finished are 0 while the state is idle.
+	// Splits counts those of the whole reshard. It and Finished are 0 while the state is idle.
 	Splits   uint32       `json:"splits"`
 	Finished uint32       `json:"finished"`
 	Active   []SplitView  `json:"active"`             // at most 100

@@ -56,7 +56,7 @@ round applies its events, allocates the shards that have no owner, and calls the
 rebalance. The simulation stops when nothing changes any more.
 
 Define the cluster and its events with flags or with a scenario file (docs/strategies/scenarios.md),
-whose expectations are ignored. An event is 'ROUND KIND NODE', followed by any of the attributes
+whose expectations are ignored. An event is 'ROUND KIND [NODE]', followed by any of the attributes
 that it can have in a scenario:
 
   --event '5 join d zone=z1 weight=200' --event '20 crash a' --event '30 demand rate=500 shards=0-9'

@@ -132,6 +132,8 @@ func (a *attempt) pause(patience time.Duration) bool {
 	cells := a.departingCells()
 	if i := slices.IndexFunc(cells, (*cell).isHandling); i >= 0 {
 		const what = "a slow handler delays a split"
+		a.rt.cfg.Advance(protocol.SplitStep{Child: a.child.ID, Epoch: a.epoch, To: protocol.SplitFilling,
+			Why: fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id)})
 		if ok, hidden := a.rt.warned.Pass(what); ok {
 			cells[i].logger().Warn(what, "waited", patience, "repeated", hidden)
 		}
