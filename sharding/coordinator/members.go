@@ -202,7 +202,8 @@ func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []proto
 		case ok && num < g.NumShards && split.Reaches(num, g.NumShards):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
-					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d", g.Type, num, g.NumShards)})
+					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d",
+					g.Type, num, g.NumShards)})
 		case ok && !m.state.typeAt(g.Type).hasHad(g.NumShards):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+

@@ -302,7 +302,9 @@ type databaseView struct{ d *database }
 func (databaseView) Pin(context.Context) error { return nil }
 func (databaseView) Close()                    {}
 
-func (v databaseView) Scan(ctx context.Context, p journal.Place, _ journal.Position, each func(journal.Row) error) error {
+func (v databaseView) Scan(
+	ctx context.Context, p journal.Place, _ journal.Position, each func(journal.Row) error,
+) error {
 	return v.d.logOf(p).Scan(ctx, 0, each)
 }
 

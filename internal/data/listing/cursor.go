@@ -17,7 +17,7 @@ type binary = cbor.ByteString
 type Cursor struct {
 	Shard sharding.ShardID
 	ID    binary
-	// Count is the number of shards that the list is ordered by. 0 stands for the number that the type was created with.
+	// Count is the number of shards that the list is ordered by. 0 stands for the type's initial number.
 	Count uint32
 }
 

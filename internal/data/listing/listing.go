@@ -193,7 +193,8 @@ func (p *pager) read(ctx context.Context, from source, shared bool) (part, error
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	out, err := p.cluster.read(ctx, from.Node, request{
-		Type: p.q.Type, Shards: from.Shards, Shared: shared, After: Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
+		Type: p.q.Type, Shards: from.Shards, Shared: shared,
+		After:  Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
 		Prefix: binary(p.q.Prefix),
 		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
 	})
