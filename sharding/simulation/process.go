@@ -85,6 +85,7 @@ type process struct {
 
 	unreachable        []sharding.Member // see noteUnreachable
 	unreachableChanges int
+	relinked           []sharding.Member // of those, the ones whose stream has come up since the last round of probes
 
 	muteSplitsUntil int64 // its requests to advance a split are delayed until then
 
@@ -384,6 +385,9 @@ func (p *process) peerDown(m sharding.Member) {
 func (p *process) peerUp(m sharding.Member) {
 	p.w.logf("net", p, "stream to %v stands", m)
 	p.linked[m] = true
+	if slices.Contains(p.unreachable, m) {
+		p.relinked, p.unreachableChanges = append(p.relinked, m), p.unreachableChanges+1
+	}
 	p.eachHost(func() region.Event { return region.PeerUp{Peer: m} })
 }
 

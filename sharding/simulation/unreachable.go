@@ -22,7 +22,7 @@ func (p *process) noteUnreachable() {
 		silent = nil
 	}
 	before := p.unreachable
-	p.unreachable = silent
+	p.unreachable, p.relinked = silent, nil
 	for _, m := range before {
 		switch {
 		case slices.Contains(silent, m):
@@ -41,12 +41,13 @@ func (p *process) noteUnreachable() {
 	}
 }
 
-// demandRefusal checks that an ask for an unreachable owner does not wait until its deadline (I28).
+// demandRefusal checks that an ask for an unreachable owner does not wait until its deadline (I28). An ask that
+// leaves on a new stream is not the region's any more: the data plane ends it after the next round of probes.
 func (c *client) demandRefusal(k ShardKey, ask uint64) {
 	p := c.p
 	home := func() sharding.Member { return p.session.Home(k.Type, k.Shard).Owner }
 	owner, changes := home(), p.unreachableChanges
-	if !slices.Contains(p.unreachable, owner) {
+	if !slices.Contains(p.unreachable, owner) || slices.Contains(p.relinked, owner) {
 		return
 	}
 	p.after(refusalTime, func() {
