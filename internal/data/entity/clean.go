@@ -3,7 +3,6 @@ package entity
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -52,16 +51,11 @@ func (l *Loan) confirmLive(ctx context.Context, c split.Child) error {
 	return check()
 }
 
-// deleteRows leaves the store idle for as long as it keeps it busy.
 func (l *Loan) deleteRows(ctx context.Context, match func(journal.Row) bool) error {
 	return l.scanBatches(ctx, match, func(rows []journal.Row) error {
 		for i := range rows {
 			rows[i].Value = nil
 		}
-		began := time.Now()
-		if err := l.write(ctx, rows...); err != nil {
-			return err
-		}
-		return sleep(ctx, time.Since(began))
+		return l.write(ctx, rows...)
 	})
 }

@@ -16,6 +16,9 @@ const (
 	splitTick = 250 * time.Millisecond
 	// scanRows bounds the rows that a scan passes on together.
 	scanRows = 2048
+	maxRest  = time.Second
+	// logAfter is the duration from which a split is logged.
+	logAfter = 10 * time.Second
 )
 
 // attempt runs a split.Attempt. Commands that wait run on goroutines of their own. The others take effect within the
@@ -31,10 +34,10 @@ type attempt struct {
 	cancel       context.CancelFunc // once nothing is left to copy or to wait for
 	decided      chan struct{}
 	continueScan chan struct{}
-	lastWrite    atomic.Int64 // how long it took
 	mirroring    atomic.Bool
 	freeze       atomic.Uint32 // a freezeLevel; see freeze.go
 	frozenAt     sharding.Instant
+	beganAt      sharding.Instant
 	stoppedIDs   []string // the entities that Stop has taken out of memory; parent.mu guards it
 
 	mu      sync.Mutex
@@ -49,7 +52,7 @@ func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
 		return
 	}
 	a := &attempt{
-		rt: r, child: c, epoch: epoch, parent: parent, heir: heir,
+		rt: r, child: c, epoch: epoch, parent: parent, heir: heir, beganAt: r.cfg.Now(),
 		decided: make(chan struct{}), continueScan: make(chan struct{}, 1),
 		machine: split.NewAttempt(split.Config{Child: c, Epoch: epoch, Initial: r.splits.layout.Load().Initial()}),
 	}
@@ -144,8 +147,6 @@ func (a *attempt) wipe(marker split.Marker) error {
 }
 
 func (a *attempt) write(rows []journal.Row) error {
-	began := time.Now()
-	defer func() { a.lastWrite.Store(int64(time.Since(began))) }()
 	return a.heir.storage.withLog(a.ctx, func(l *Loan) error { return l.write(a.ctx, rows...) })
 }
 
@@ -156,7 +157,7 @@ func (a *attempt) mirror(s *shard, rows []journal.Row) {
 	}
 }
 
-// scan leaves the store idle for as long as it keeps it busy, and meanwhile passivates departing entities.
+// scan reads the departing rows, and then passivates the departing entities that are idle.
 func (a *attempt) scan() error {
 	if a.parent.storage == nil {
 		return nil
@@ -171,7 +172,7 @@ func (a *attempt) scan() error {
 			a.step(split.Scanned{Rows: rows})
 			select {
 			case <-a.continueScan:
-				return sleep(a.ctx, time.Duration(a.lastWrite.Load()))
+				return nil
 			case <-a.ctx.Done():
 				return a.ctx.Err()
 			}
@@ -194,9 +195,18 @@ func (f *shardStorage) withLog(ctx context.Context, use func(*Loan) error) error
 	return use(&Loan{storage: f, log: log})
 }
 
-// scanBatches passes on the rows that match, in batches that fit into a record.
+// scanBatches passes on the rows that match, in batches that fit into a record. After each it rests for as long as
+// reading and handling the batch took, so that requests keep their share of the processors and the store.
 func (l *Loan) scanBatches(ctx context.Context, match func(journal.Row) bool, each func([]journal.Row) error) error {
-	b := batcher{each: each}
+	began := time.Now()
+	b := batcher{each: func(rows []journal.Row) error {
+		err := each(rows)
+		if err == nil {
+			err = sleep(ctx, min(time.Since(began), maxRest))
+		}
+		began = time.Now()
+		return err
+	}}
 	err := l.log.Scan(ctx, l.storage.latest(), func(r journal.Row) error {
 		if !match(r) {
 			return nil

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -315,8 +316,12 @@ func (a *attempt) switchOver() {
 	if child != nil && child.storage != nil {
 		go child.storage.serveChild()
 	}
-	r.cfg.Logger.Debug("a shard is split", "type", r.cfg.Type, "shard", a.parent.id, "child", a.child.ID,
-		"pause", r.cfg.Now().Sub(a.frozenAt))
+	now, level := r.cfg.Now(), slog.LevelDebug
+	if now.Sub(a.beganAt) >= logAfter && a.freeze.Load() == stopped {
+		level = slog.LevelInfo
+	}
+	r.cfg.Logger.Log(a.ctx, level, "a shard is split", "type", r.cfg.Type, "shard", a.parent.id, "child", a.child.ID,
+		"took", now.Sub(a.beganAt).Round(time.Millisecond), "pause", now.Sub(a.frozenAt).Round(time.Millisecond))
 }
 
 // removeDeparting takes the departing cells out of the shard, and returns their messages.
