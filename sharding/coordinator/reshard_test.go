@@ -232,6 +232,11 @@ func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
 	assert.Contains(t, k.m.state.applyRestore(&restore).Detail, "is being resharded")
 	restore.Types = "other"
 	assert.Empty(t, k.m.state.applyRestore(&restore).Code)
+
+	assert.Empty(t, k.ask(PauseReshard{Type: "t"}).Code)
+	assert.True(t, k.status().Paused)
+	assert.Empty(t, k.ask(Reshard{Type: "t"}).Code)
+	assert.False(t, k.status().Paused)
 }
 
 func TestStatusNamesASplitThatLacksReplicas(t *testing.T) {
