@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const reshardPollEvery = 250 * time.Millisecond
@@ -204,15 +205,28 @@ func drawShardsAndReshard(cmd *cobra.Command, c *client.Client, shards spec.Shar
 	v, err := client.Call(cmd.Context(), c, spec.ReshardStatus, spec.ReshardTarget{Type: shards.Type})
 	text, unsplit := v.Advice, 0
 	if err == nil && v.State != spec.ReshardIdle {
-		text, unsplit = describeReshard(v), int(shards.NumShards/2)
-		for _, s := range shards.Shards {
-			if uint32(s.Shard) >= shards.NumShards/2 {
-				unsplit--
-			}
-		}
+		text, unsplit = describeReshard(v), countUnsplit(shards, v)
 	}
 	if err := drawShards(cmd.OutOrStdout(), shards, unsplit); err != nil || text == "" {
 		return err
 	}
 	return command.WriteText(cmd.OutOrStdout(), "\n"+client.Printable(text)+"\n")
+}
+
+// countUnsplit returns how many children have no owner because their split has not begun. A child that has switched
+// may lack one too, and then no parent serves it.
+func countUnsplit(shards spec.ShardsView, v spec.ReshardView) int {
+	ownerless := int(shards.NumShards / 2)
+	for _, s := range shards.Shards {
+		if uint32(s.Shard) >= shards.NumShards/2 {
+			ownerless--
+		}
+	}
+	pending := int(v.Splits-v.Finished) - int(v.Goal-v.Shards) // without those of later doublings
+	for _, s := range v.Active {
+		if s.State != protocol.SplitCleaned.String() { // those count as finished
+			pending--
+		}
+	}
+	return min(ownerless, pending)
 }
