@@ -92,6 +92,12 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.HandOffRefused{Type: "ledger", Shard: 1, Asked: most, Owner: me, Epoch: most},
 		&protocol.ShardsStopped{Type: "ledger", Shards: every},
 		&protocol.ChangeSets{Type: "ledger", Changes: []protocol.SetChange{{Epoch: 1}, {Shard: 1 << 31}}},
+		&protocol.AdvanceSplits{Type: "ledger", Steps: []protocol.SplitStep{
+			{Child: 1, Epoch: 1, To: protocol.SplitSwitched},
+			{Child: math.MaxUint32, Epoch: most, To: protocol.SplitFilling},
+			{To: math.MaxUint8},
+		}},
+		&protocol.AdvanceSplits{Type: "nope", Steps: []protocol.SplitStep{{To: protocol.SplitFilling}}},
 		&protocol.HealthReport{
 			Links: []protocol.LinkReport{{Peer: me, Silent: true},
 				{Peer: nobody, Lossy: true, Late: math.MaxUint8}},
@@ -159,6 +165,9 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.SenderMoved{Type: "ledger", Shard: 1, Epoch: 1, From: 1, Seq: most},
 		&protocol.SenderMoved{Type: "ledger", Shard: math.MaxUint32, Epoch: most, From: most, Seq: 1},
 		&protocol.SenderMoved{Type: "nope"},
+		&protocol.SenderSplit{Type: "ledger", Child: 1, Seq: most},
+		&protocol.SenderSplit{Type: "ledger", Child: math.MaxUint32, Seq: 1},
+		&protocol.SenderSplit{Type: "nope"},
 		&protocol.SenderDone{Type: "ledger", Shard: 1, Epoch: 1, Sender: nobody, From: 1, Seq: most},
 		&protocol.SenderDone{Type: "ledger", Shard: 1, Sender: me},
 		&protocol.SenderDone{

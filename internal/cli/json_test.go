@@ -206,6 +206,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster migrations":   {live},
 		"cluster replication":  {live},
 		"cluster scrub":        {live, at("--wait")},
+		"cluster reshard":      {at("counter")},
 		"cluster drop-type":    {at("cart", "--confirm")},
 		"shard abort":          {at("counter", "0")},
 		"cluster backup":       {at(dir)},

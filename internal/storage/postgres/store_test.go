@@ -173,9 +173,9 @@ func TestBadDatabases(t *testing.T) {
 	}
 	url := fresh(t, server)
 	s := open(t, url)
-	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 2")
+	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 3")
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 	_, err = Open(t.Context(), Config{URL: url, Logger: slog.Default()})
-	require.ErrorContains(t, err, "its tables have version 2, and this release knows version 1")
+	require.ErrorContains(t, err, "its tables have version 3, and this release knows version 2")
 }

@@ -16,7 +16,8 @@ func (n *Node) registerReshard(s *httpapi.Server) {
 	begun := func(t sharding.TypeName, state string, goal uint32) spec.ReshardView {
 		return spec.ReshardView{
 			Type: t, State: state, Initial: 4, Shards: 8, Goal: goal, Splits: goal - 4, Finished: 1,
-			Active: []spec.SplitView{{Parent: 1, Child: 5, Node: "b", State: "copying"}},
+			Active:   []spec.SplitView{{Parent: 1, Child: 5, Node: "b", State: "copying"}},
+			Obstacle: "shard 2 cannot be split yet: it is moving",
 		}
 	}
 	httpapi.Handle(s, spec.ReshardStatus, func(_ context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
