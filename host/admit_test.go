@@ -257,7 +257,7 @@ func TestUnknownKeys(t *testing.T) {
 	require.Len(t, rep.Findings, 1)
 	require.Equal(t, host.RuleConfigKey, rep.Findings[0].Rule)
 	require.Equal(t, host.SeverityWarning, rep.Findings[0].Severity)
-	require.Contains(t, rep.Findings[0].Message, `"treshold": there is `)
+	require.Contains(t, rep.Findings[0].Message, `"treshold"; it accepts `)
 	require.Contains(t, rep.Findings[0].Message, "threshold")
 	require.Empty(t, host.UnknownKeys(pluginapi.Description{}, nil))
 	require.Len(t, host.UnknownKeys(pluginapi.Description{}, pluginapi.Config{0xff}), 1, "no configuration at all")

@@ -159,9 +159,10 @@ func (s *State) applyReshard(e *protocol.Reshard) Result {
 	return Result{}
 }
 
-// doubleIfDue ends a doubling whose splits are all done, and begins the next one.
+// doubleIfDue ends a doubling whose splits are all done, and begins the next one. That cannot be undone, so it waits
+// while the reshard is paused.
 func (s *State) doubleIfDue(t *typeState) {
-	if int(t.splits.done) < len(t.reshard.Splits) {
+	if int(t.splits.done) < len(t.reshard.Splits) || t.isDoubling() && t.reshard.Paused && t.numShards < t.goal() {
 		return
 	}
 	t.reshard.Splits, t.splits, t.changed = nil, splitIndex{}, s.index

@@ -105,10 +105,26 @@ func TestReshardDoublesUntilItsGoal(t *testing.T) {
 
 	k.ask(PauseReshard{Type: "t"})
 	k.finishDoubling()
-	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 8, Goal: 8, Splits: 6, Finished: 2, Paused: true}, k.status())
+	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 8, Splits: 6, Finished: 2, Paused: true}, k.status())
 	k.reshard(0)
 	k.finishDoubling()
 	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 8, Goal: 8}, k.status())
+}
+
+func TestPausedReshardCanStopAtItsPresentCount(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	k.ask(PauseReshard{Type: "t"})
+	k.finishDoubling()
+
+	snapshot := snapshotOf(t, k.m.State())
+	restored := New(Config{Self: who("x")})
+	require.NoError(t, restored.Restore(snapshot))
+	status, _ := restored.ReshardStatus("t")
+	assert.Equal(t, k.status(), status)
+
+	k.reshard(4)
+	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 4}, k.status())
 }
 
 func TestDrainAbortsAnAttemptForGood(t *testing.T) {
@@ -197,6 +213,8 @@ func TestStrategiesSeeSplitsAsPins(t *testing.T) {
 
 	k.ask(PauseReshard{Type: "t"})
 	k.finishDoubling()
+	k.ask(Reshard{Type: "t"})
+	k.ask(PauseReshard{Type: "t"})
 	in = k.input()
 	assert.Equal(t, slices.Repeat([]uint32{pluginapi.NoOwner}, 4), in.Owners[4:], "aliases whose split has not begun")
 	assert.Empty(t, in.Pinned)

@@ -38,6 +38,7 @@ type message struct {
 	in             sharding.Member // which process it was last seen in
 	to             sharding.Member // and on the way to which; zero: none
 	seen           int64
+	lineage        []ShardKey // the shards that splits may give the entity to, Key among them
 }
 
 type ownedSince struct {
@@ -54,9 +55,9 @@ func (c *nothingLost) Name() string { return "I11 nothing lost or doubled" }
 func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
 	case Submitted:
-		m := &message{Submitted: f, in: f.Member, seen: f.Global}
-		if m.lineage == nil {
-			m.lineage = []ShardKey{f.Key}
+		m := &message{Submitted: f, in: f.Member, seen: f.Global, lineage: []ShardKey{f.Key}}
+		if f.of != nil && f.of.most > 0 {
+			m.lineage = f.of.lineage(f.Entity)
 		}
 		m.toTaken = slices.ContainsFunc(m.lineage, func(k ShardKey) bool { return c.taken[k] })
 		c.messages[f.Command] = m

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"encoding/hex"
 	"fmt"
 	"time"
 
@@ -49,9 +50,10 @@ func (w *world) historyOf(entity string) *entityHistory {
 
 // String lists the keys and values.
 func (t table) String() string {
-	var text []byte
+	text := make([]byte, 0, 128)
 	for _, row := range t {
-		text = fmt.Appendf(text, "%x=%x ", row.Key, row.Value)
+		text = append(hex.AppendEncode(text, row.Key), '=')
+		text = append(hex.AppendEncode(text, row.Value), ' ')
 	}
 	return string(text)
 }

@@ -15,7 +15,7 @@ func (stored) Name() string { return "I18 stored before used" }
 func (stored) Observe(f Fact) error {
 	if a, ok := f.(Activated); ok && a.Chosen && 2*a.Have <= a.Servers {
 		return fmt.Errorf("entry %d puts module %x of %s to use (shadow: %t), and %d of %d servers have it", a.Index,
-			a.Digest[:4], a.Type, a.Shadow, a.Have, a.Servers)
+			prefix(a.Digest), a.Type, a.Shadow, a.Have, a.Servers)
 	}
 	return nil
 }
@@ -61,12 +61,15 @@ func (c *settles) Observe(f Fact) error {
 	switch {
 	case s.Leads && !s.Ready:
 		return fmt.Errorf("%v leads, and has not made the strategy %x of %s and its shadow %x ready", s.Server,
-			s.Strategy[:4], s.Type, s.Shadow[:4])
+			prefix(s.Strategy), s.Type, prefix(s.Shadow))
 	case !known:
 		c.first[s.Type] = s
 	case first.Strategy != s.Strategy || first.Shadow != s.Shadow:
 		return fmt.Errorf("%v has the strategy %x of %s and the shadow %x, %v has %x and %x", first.Server,
-			first.Strategy[:4], s.Type, first.Shadow[:4], s.Server, s.Strategy[:4], s.Shadow[:4])
+			prefix(first.Strategy), s.Type, prefix(first.Shadow), s.Server, prefix(s.Strategy), prefix(s.Shadow))
 	}
 	return nil
 }
+
+// prefix shortens a digest. Slicing it in place would move every observed fact to the heap.
+func prefix(digest [32]byte) [4]byte { return [4]byte(digest[:4]) }

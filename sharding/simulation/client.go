@@ -88,7 +88,7 @@ func (c *client) send(t *simType, entity string, mode protocol.Mode, wait time.D
 	}
 	w.contacted[key] = true
 	w.observe(Submitted{Global: w.now, Member: p.self, Key: key, Command: s.Command, Entity: entity, Ask: s.Ask,
-		Wait: int64(wait), lineage: t.lineage(entity)})
+		Wait: int64(wait), of: t})
 	p.host(t.name).step(s)
 }
 

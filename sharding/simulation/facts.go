@@ -171,7 +171,7 @@ type (
 		Ask     uint64
 		Wait    int64 // ns to the deadline of an Ask
 
-		lineage []ShardKey // the shards that splits may give the entity to, Key among them; nil: only Key
+		of *simType // may be nil
 	}
 	// Carried: From put a message on its stream to To, or could have. Came: it arrived there.
 	Carried struct {

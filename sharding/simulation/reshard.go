@@ -91,7 +91,7 @@ func (w *world) planReshards() {
 			w.ask(q, nil)
 			if w.rng.IntN(4) == 0 {
 				w.soon(w.upTo(time.Second), func() { w.ask(coordinator.PauseReshard{Type: t.name}, nil) })
-				w.soon(time.Second+w.upTo(2*time.Second), func() { w.ask(q, nil) })
+				w.soon(time.Second+w.upTo(8*time.Second), func() { w.ask(q, nil) })
 			}
 		})
 	}

@@ -24,10 +24,10 @@ func resharding(seed uint64) Options {
 
 // TestReshard splits shards under all faults (I30 to I32).
 func TestReshard(t *testing.T) {
-	seeds := *simSeeds
 	if testing.Short() {
-		seeds = 5
+		t.Skip("runs many seeds")
 	}
+	seeds := *simSeeds
 	var failed, splits, aborts atomic.Int64
 	parallel(seeds, func(i int) bool {
 		r := Run(resharding(*simFrom + uint64(i)))

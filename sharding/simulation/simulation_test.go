@@ -87,7 +87,8 @@ func report(o Options, r Result) string {
 
 // TestTenSeeds is the simulation's part of `go test -short`. Its seeds follow the 100 that other tests run by default.
 func TestTenSeeds(t *testing.T) {
-	runs := []Options{{}, {}, {}, {}, {}, {Keep: true}, {Keep: true}, {Copy: true}, {Copy: true}, {Copy: true}}
+	runs := []Options{{}, {}, {}, {}, {}, {Keep: true}, {Keep: true}, {Copy: true}, {Copy: true},
+		resharding(110)}
 	parallel(len(runs), func(i int) bool {
 		o := runs[i]
 		o.Seed = uint64(101 + i)
