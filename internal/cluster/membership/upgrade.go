@@ -29,6 +29,7 @@ const (
 
 const (
 	versionCheckInterval = time.Second
+	activationPoll       = 20 * time.Millisecond
 	pingTimeout          = 3 * time.Second // after which a member counts as unresponsive
 )
 
@@ -90,9 +91,17 @@ func (u *Upgrader) Status(ctx context.Context) (UpgradeStatus, error) {
 	return u.askLeader(ctx, callUpgrade, rpc.Read)
 }
 
-// Activate asks the leader to activate the next version now.
+// Activate asks the leader to activate the next version now. A node learns of it when it renews its lease. Activate
+// waits for that, so that the caller's next request to this node can use the version.
 func (u *Upgrader) Activate(ctx context.Context) (UpgradeStatus, error) {
-	return u.askLeader(ctx, callActivate, activatePolicy)
+	status, err := u.askLeader(ctx, callActivate, activatePolicy)
+	for err == nil && ctx.Err() == nil {
+		if own := u.session.Authority(); own.Active >= status.Active || own.LeaseUntil <= sys.Now() {
+			break
+		}
+		time.Sleep(activationPoll)
+	}
+	return status, err
 }
 
 // Blockers returns how many nodes delay the next version. It is only meaningful on the leader.
