@@ -1,0 +1,149 @@
+package copies
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// link is a connection with the transport's bounded queue, which drops what does not fit.
+type link struct {
+	from, to       *site
+	queue          []*Message
+	queued, credit int64
+}
+
+const linkQueue = 16 << 20
+
+func sizeOf(m *Message) (bytes int64) {
+	for _, r := range m.Records {
+		bytes += Size(r.Rows)
+	}
+	return bytes + overhead
+}
+
+func (l *link) enqueue() {
+	for _, c := range l.from.out {
+		if size := sizeOf(c.Message); len(l.queue) == 0 || l.queued+size <= linkQueue {
+			l.queue, l.queued = append(l.queue, c.Message), l.queued+size
+		}
+	}
+	l.from.out = nil
+}
+
+// carry delivers up to so many bytes. Answers return at once.
+func (l *link) carry(bytes int64) {
+	l.enqueue()
+	for l.credit += bytes; len(l.queue) > 0 && sizeOf(l.queue[0]) <= l.credit; l.enqueue() {
+		m := l.queue[0]
+		l.queue, l.queued, l.credit = l.queue[1:], l.queued-sizeOf(m), l.credit-sizeOf(m)
+		l.to.step(Received{From: l.from.self, Message: m})
+		l.to.to(l.from)
+	}
+	if len(l.queue) == 0 {
+		l.credit = 0
+	}
+}
+
+// manyPairs has a own some shards, with b as their standby.
+func manyPairs(t *testing.T, shards int) (a, b *site, places []Place) {
+	a, b, _ = sites(t)
+	ev := MapChanged{Type: "doc", Shards: uint32(shards)}
+	var empty Loaded
+	for i := range sharding.ShardID(shards) {
+		places = append(places, Place{ev.Type, i})
+		empty.Copies = append(empty.Copies, Kept{Place: places[i]})
+		ev.Records = append(ev.Records, protocol.ShardRecord{
+			Shard: i, State: protocol.Homed, Owner: a.self, Epoch: 1,
+			Copies: &protocol.Copies{Set: stores(a, b), Standby: b.store},
+		})
+	}
+	for _, s := range []*site{a, b} {
+		s.step(empty)
+		s.step(ev)
+	}
+	for _, p := range places {
+		a.step(Opened{p, 1})
+	}
+	talk(a, b)
+	return a, b, places
+}
+
+// Callers write more at once than a connection's queue holds. The network carries it all in half a second, so no
+// standby is evicted, and every shard makes progress.
+func TestBurstEvictsNoStandby(t *testing.T) {
+	const burst, perSecond, step = 56 << 20, 120 << 20, 25 * time.Millisecond
+	for _, c := range []struct{ shards, size int }{{56, 64 << 10}, {7, 8 << 20}} {
+		t.Run(fmt.Sprint(c.shards, " shards"), func(t *testing.T) {
+			a, b, places := manyPairs(t, c.shards)
+			l, rows := link{from: a, to: b}, []Row{{Entity: "x", Value: make([]byte, c.size)}}
+			for range 2 * time.Second / step {
+				for _, p := range places {
+					if s := a.m.shards[p]; s.owner.sure == s.end() {
+						for range burst / c.shards / c.size {
+							a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
+						}
+					}
+				}
+				a.now, b.now = a.now.Add(step), b.now.Add(step)
+				a.step(Ticked{})
+				l.carry(perSecond / int64(time.Second/step))
+			}
+			require.Zero(t, len(a.asked), "requests to evict")
+			for _, p := range places {
+				require.Greater(t, a.m.shards[p].owner.sure, Position(1), p)
+			}
+		})
+	}
+}
+
+// Disks stall together on shared storage, and in turn when the load fills their memtables. A standby whose disk is no
+// worse than the owner's stays in the set.
+func TestCommonStallEvictsNoStandby(t *testing.T) {
+	const stall = 1200 * time.Millisecond
+	resume := func(s *site) {
+		s.hangs = false
+		s.step(Written{len(s.m.writing)})
+	}
+	for _, together := range []bool{true, false} {
+		t.Run(fmt.Sprint("together ", together), func(t *testing.T) {
+			a, b, _ := pair(t)
+			a.hangs, b.hangs = true, together
+			a.set("x", "2")
+			talk(a, b)
+			a.wait(stall)
+			if resume(a); !together {
+				b.hangs = true
+				a.set("x", "3")
+				talk(a, b)
+				a.wait(stall)
+			}
+			resume(b)
+			talk(a, b)
+			require.Zero(t, len(a.asked), "requests to evict")
+			require.Equal(t, a.end(), a.sure)
+
+			a.wait(11 * time.Second)
+			talk(a, b)
+			a.set("x", "4")
+			a.wait(stall)
+			require.NotEmpty(t, a.asked, "the owner's disk has been healthy for a while")
+		})
+	}
+}
+
+// Shards that wait for the connection do not keep a silent standby in the set.
+func TestBurstEvictsSilentStandby(t *testing.T) {
+	a, _, places := manyPairs(t, 56)
+	rows := []Row{{Entity: "x", Value: make([]byte, 1<<20)}}
+	for _, p := range places {
+		a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
+	}
+	a.wait(1100 * time.Millisecond)
+	require.Equal(t, len(places), len(a.asked))
+}
