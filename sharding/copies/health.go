@@ -3,6 +3,7 @@ package copies
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -23,6 +24,26 @@ type health struct {
 	refusesSince sharding.Instant
 	progress     sharding.Instant    // when a write was last done, or began on an idle disk
 	failed       [2]sharding.Instant // the latest two times of Lost
+	stall        time.Duration       // the longest recent wait for the disk
+	stalledAt    sharding.Instant
+}
+
+// noteStall records how long the disk has made no progress.
+func (m *Machine) noteStall() {
+	h := &m.health
+	var stall time.Duration
+	if len(m.writing) > 0 {
+		stall = m.at.Sub(max(h.progress, m.awake))
+	}
+	if stall >= h.stall || m.at.Sub(h.stalledAt) > m.grace() {
+		h.stall, h.stalledAt = stall, m.at
+	}
+}
+
+// replicaPatience is how long a replica may delay a record. It grows when this node's own disk stalls: the cause is
+// then likely the load or shared storage, and an eviction would cost a replica and add the load of rebuilding it.
+func (m *Machine) replicaPatience() time.Duration {
+	return min(m.cfg.Patience+2*m.health.stall, m.grace())
 }
 
 func (m *Machine) polled(refuses string) {
@@ -47,6 +68,7 @@ func (m *Machine) needsDiagnosis() bool {
 func (m *Machine) diagnose() {
 	h := &m.health
 	was := h.fault
+	m.noteStall()
 	switch {
 	case !m.loaded && m.waited(h.failed[0], 2*m.cfg.Patience), m.failsRepeatedly():
 		h.fault = "its disk fails"

@@ -26,6 +26,8 @@ type Machine struct {
 	unhealthy map[sharding.Incarnation]bool
 	draining  map[sharding.Incarnation]bool
 	roll      roll
+	flows     map[sharding.Incarnation]*flow // by store
+	allFlows  []*flow                        // in the order in which they came
 
 	loaded        bool
 	lineage       Lineage
@@ -77,6 +79,7 @@ func New(cfg Config) *Machine {
 		cfg:    cfg,
 		roll:   newRoll(),
 		shards: map[Place]*shard{},
+		flows:  map[sharding.Incarnation]*flow{},
 		joins:  joins{mute: map[sharding.Incarnation]sharding.Instant{}},
 	}
 }
@@ -219,6 +222,7 @@ func (m *Machine) watch(s *shard) {
 func (m *Machine) tick() {
 	m.diagnose()
 	m.confirm()
+	m.recountFlows()
 	shards := m.watched
 	m.watched = nil
 	for _, s := range shards {
@@ -348,6 +352,7 @@ func (m *Machine) beginWrite(then writing) {
 
 // written follows up writes that are done. Each shard advances once, and sends one acknowledgement.
 func (m *Machine) written(count int) {
+	m.noteStall()
 	done := m.writing[:count]
 	m.writing, m.health.progress = m.writing[count:], m.at
 	for _, w := range done {

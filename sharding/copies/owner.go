@@ -44,7 +44,13 @@ type peer struct {
 	sentAt      sharding.Instant // of the last Append
 	repeated    sharding.Instant
 	away        sharding.Instant // since when no member has had its store; 0: one has
+
+	flow     *flow
+	inFlight int64 // its share of flow.inFlight
+	waits    bool  // in flow.waiting
 }
+
+func (o *owner) hasPeer(p *peer) bool { return slices.Contains(o.peers, p) }
 
 // Bounds of what is on its way to one copy of one shard, in bytes. A larger record goes alone.
 const (
@@ -163,13 +169,27 @@ func (m *Machine) save(s *shard) {
 
 // feed sends a copy the records that it lacks, as far as the window lets it.
 func (m *Machine) feed(s *shard, p *peer) {
-	for p.stage >= Catching && p.sent < s.logged && s.bytes(p.acked, p.sent) < window {
-		to := p.sent + 1
-		for to < s.logged && s.bytes(p.sent, to+1) <= perMessage {
-			to++
+	for s.canSend(p) {
+		to := s.nextMessage(p)
+		if !m.admit(s, p, to) {
+			return
 		}
 		m.sendRecords(s, p, to)
 	}
+	m.account(s, p)
+}
+
+func (s *shard) canSend(p *peer) bool {
+	return p.stage >= Catching && p.sent < s.logged && s.bytes(p.acked, p.sent) < window
+}
+
+// nextMessage returns the last record of a peer's next Append.
+func (s *shard) nextMessage(p *peer) Position {
+	to := p.sent + 1
+	for to < s.logged && s.bytes(p.sent, to+1) <= perMessage {
+		to++
+	}
+	return to
 }
 
 func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
@@ -202,6 +222,8 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 			o.compared = o.compared || p.stage == InSet && p.acked >= o.first
 			m.recovered(s, p)
 			m.feed(s, p)
+			p.flow.acked = m.at
+			m.drain(p.flow)
 		}
 	case p.stage < Asked:
 		m.joinAnswered(s, msg)
@@ -272,14 +294,14 @@ func (m *Machine) reviewPeers(s *shard) {
 		if owes || p.away != 0 || o.begun && p.told < s.end() {
 			m.watch(s)
 		}
-		switch {
+		switch p.excuse(); {
 		case owes && m.waited(max(p.since, p.repeated), m.repeatAfter()):
 			p.sent, p.repeated = p.acked, m.at
 			m.feed(s, p)
 		case o.begun && !owes && p.told < o.sure && m.at.Sub(p.sentAt) >= m.noticeAfter():
 			m.sendRecords(s, p, p.sent)
 		}
-		patience := m.cfg.Patience
+		patience := m.replicaPatience()
 		if p.stage == Catching {
 			patience = m.grace()
 		}
