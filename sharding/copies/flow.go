@@ -56,12 +56,19 @@ func (m *Machine) admit(s *shard, p *peer, to Position) bool {
 	return false
 }
 
-// excuse restarts the silence of a peer that has nothing to acknowledge only because it waits for the window.
+// excuse stops the clock of a peer that has nothing to acknowledge only because it waits for the window, for as long
+// as its store acknowledges others. The silence that led to a resend still counts.
 func (p *peer) excuse() {
-	if p.waits && p.sent == p.acked && p.repeated <= p.since {
-		p.since = max(p.since, p.flow.acked)
+	if !p.isHeldBack() {
+		return
+	}
+	if waited := p.flow.acked.Sub(max(p.since, p.repeated)); waited > 0 {
+		p.since, p.repeated = p.since.Add(waited), p.flow.acked
 	}
 }
+
+// isHeldBack reports whether a peer waits for the window with nothing in flight, and so with nothing to resend.
+func (p *peer) isHeldBack() bool { return p.waits && p.sent == p.acked }
 
 // drain sends one message for each waiting peer in turn, while the window has room.
 func (m *Machine) drain(f *flow) {

@@ -147,3 +147,55 @@ func TestBurstEvictsSilentStandby(t *testing.T) {
 	a.wait(1100 * time.Millisecond)
 	require.Equal(t, len(places), len(a.asked))
 }
+
+// The connection pauses for less than the patience, and the burst then takes a while. The time that a shard waits for
+// the window does not count as silence, even after the pause has made it resend.
+func TestPauseInBurstEvictsNoStandby(t *testing.T) {
+	const burst, step = 56 << 20, 25 * time.Millisecond
+	for _, c := range []struct {
+		shards    int
+		perSecond int64
+		pause     time.Duration
+	}{
+		{7, 60 << 20, 300 * time.Millisecond}, {56, 60 << 20, 300 * time.Millisecond},
+		{56, 120 << 20, 600 * time.Millisecond},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			a, b, places := manyPairs(t, c.shards)
+			l, rows := link{from: a, to: b}, []Row{{Entity: "x", Value: make([]byte, burst/c.shards)}}
+			for _, p := range places {
+				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
+			}
+			for passed := step; a.m.Unsure() > 0 && passed < 10*time.Second; passed += step {
+				a.now, b.now = a.now.Add(step), b.now.Add(step)
+				a.step(Ticked{})
+				if l.enqueue(); passed > c.pause {
+					l.carry(c.perSecond / int64(time.Second/step))
+				}
+				require.Zero(t, len(a.asked), "requests to evict after %v", passed)
+			}
+			require.Zero(t, a.m.Unsure())
+		})
+	}
+}
+
+// A replica that alone does not answer is evicted, though its store acknowledges a burst of other shards.
+func TestBurstEvictsOnlyTheSilentReplica(t *testing.T) {
+	const perSecond, step = 120 << 20, 25 * time.Millisecond
+	a, b, places := manyPairs(t, 28)
+	b.m.shards[places[0]].epoch = 0 // its map lags
+	l, rows := link{from: a, to: b}, []Row{{Entity: "x", Value: make([]byte, 1<<20)}}
+	for passed := step; len(a.asked) == 0; passed += step {
+		require.Less(t, passed, 2*time.Second)
+		for _, p := range places {
+			if s := a.m.shards[p]; s.owner.sure == s.end() {
+				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
+			}
+		}
+		a.now, b.now = a.now.Add(step), b.now.Add(step)
+		a.step(Ticked{})
+		l.carry(perSecond / int64(time.Second/step))
+	}
+	require.Len(t, a.asked, 1)
+	require.Equal(t, places[0].Shard, a.asked[0].Shard)
+}

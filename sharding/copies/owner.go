@@ -295,7 +295,7 @@ func (m *Machine) reviewPeers(s *shard) {
 			m.watch(s)
 		}
 		switch p.excuse(); {
-		case owes && m.waited(max(p.since, p.repeated), m.repeatAfter()):
+		case owes && !p.isHeldBack() && m.waited(max(p.since, p.repeated), m.repeatAfter()):
 			p.sent, p.repeated = p.acked, m.at
 			m.feed(s, p)
 		case o.begun && !owes && p.told < o.sure && m.at.Sub(p.sentAt) >= m.noticeAfter():
