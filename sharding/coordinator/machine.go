@@ -394,7 +394,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		}
 		m.tellFreed(d, r)
 	case protocol.KindReshard, protocol.KindAdvanceSplits:
-		m.tellReshard(m.state.typeAt(reshardedBy(e)), e, r)
+		m.tellReshard(m.state.typeAt(reshardedBy(e)), e)
 	case protocol.KindSetHealth:
 		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:

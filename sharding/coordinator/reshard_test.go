@@ -127,6 +127,19 @@ func TestPausedReshardCanStopAtItsPresentCount(t *testing.T) {
 	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 4}, k.status())
 }
 
+func TestLowerGoalCompletesAPausedReshard(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	k.ask(PauseReshard{Type: "t"})
+	k.finishDoubling()
+
+	stop := Requested{ID: 1, Request: Reshard{Type: "t", Shards: 4}}
+	notes := of[Note](k.commit(k.step(stop)))
+	require.Len(t, notes, 1)
+	assert.Equal(t, "the reshard of t is complete: it has 4 shards", notes[0].Text)
+	assert.Empty(t, of[Note](k.commit(k.step(stop))), "a repeat changes nothing")
+}
+
 func TestDrainAbortsAnAttemptForGood(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)

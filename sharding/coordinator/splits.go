@@ -310,20 +310,18 @@ func (m *Machine) splitObstacle(t *typeState, parent uint32) string {
 func (t *typeState) holdsPasses() bool { return t.isDoubling() && !t.reshard.Paused }
 
 // tellReshard makes the notes of an entry that may have begun or ended a doubling.
-func (m *Machine) tellReshard(t *typeState, e *protocol.Entry, r Result) {
+func (m *Machine) tellReshard(t *typeState, e *protocol.Entry) {
 	note := Note{Kind: NoteReshard, Type: t.name, Count: int(t.numShards)}
 	switch {
-	case e.Reshard != nil && !t.isDoubling():
-		return
-	case e.Reshard != nil && t.reshard.Paused:
-		note.Text = fmt.Sprintf("the reshard of %s is paused", t.name)
-	case e.Reshard != nil:
-		note.Text = fmt.Sprintf("%s is being resharded to %d shards", t.name, t.reshard.Goal)
-	case !t.isDoubling() && len(r.Touched) > 0:
+	case !t.isDoubling() && t.changed == m.state.index: // by its last split, or by a lower goal while paused
 		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.name, t.numShards)
 		m.run(t).passDue = protocol.CauseInterval
-	default:
+	case e.Reshard == nil || !t.isDoubling():
 		return
+	case t.reshard.Paused:
+		note.Text = fmt.Sprintf("the reshard of %s is paused", t.name)
+	default:
+		note.Text = fmt.Sprintf("%s is being resharded to %d shards", t.name, t.reshard.Goal)
 	}
 	m.note(note)
 }

@@ -21,7 +21,7 @@ func (n *Narrator) tellReshard(e *protocol.Entry, r coordinator.Result) {
 		event.Text = fmt.Sprintf("The reshard of %s is paused.", event.Type)
 	case e.Reshard != nil && s.Splits > 0:
 		event.Text = fmt.Sprintf("Type %s is being resharded to %d shards.", event.Type, s.Goal)
-	case e.Reshard == nil && s.Splits == 0:
+	case s.Splits == 0 && n.State().Revision().Index == n.State().Index(): // otherwise the entry changed nothing
 		event.Text = fmt.Sprintf("Type %s now has %d shards.", event.Type, s.Shards)
 	default:
 		return
