@@ -145,6 +145,10 @@ func nearestCounts(from, wanted uint32) string {
 func (t *typeState) goal() uint32 { return max(t.reshard.Goal, t.numShards) }
 
 func (s *State) applyReshard(e *protocol.Reshard) Result {
+	if t := s.typeAt(e.Type); t != nil && e.Paused { // the goal may have changed since the pause was proposed
+		t.reshard.Paused = t.isDoubling()
+		return Result{}
+	}
 	if r := s.mayReshard(e); r.Code != "" {
 		return r
 	}
@@ -153,7 +157,7 @@ func (s *State) applyReshard(e *protocol.Reshard) Result {
 		t.reshard.From = t.numShards
 	}
 	if t.isDoubling() || e.Shards > t.numShards {
-		t.reshard.Initial, t.reshard.Goal, t.reshard.Paused = t.initial(), e.Shards, e.Paused
+		t.reshard.Initial, t.reshard.Goal, t.reshard.Paused = t.initial(), e.Shards, false
 		s.doubleIfDue(t)
 	}
 	return Result{}
@@ -162,7 +166,7 @@ func (s *State) applyReshard(e *protocol.Reshard) Result {
 // doubleIfDue ends a doubling whose splits are all done, and begins the next one. That cannot be undone, so it waits
 // while the reshard is paused.
 func (s *State) doubleIfDue(t *typeState) {
-	if int(t.splits.done) < len(t.reshard.Splits) || t.isDoubling() && t.reshard.Paused && t.numShards < t.goal() {
+	if int(t.splits.done) < len(t.reshard.Splits) || t.reshard.Paused && t.numShards < t.goal() {
 		return
 	}
 	t.reshard.Splits, t.splits, t.changed = nil, splitIndex{}, s.index

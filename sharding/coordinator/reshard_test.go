@@ -341,3 +341,16 @@ func TestAdoptedChildrenAreNoAliases(t *testing.T) {
 		w.reload()
 	}
 }
+
+// A pause names the goal that the leader saw, and may be committed after a request that lowers it.
+func TestLatePauseKeepsALowerGoal(t *testing.T) {
+	k := newSplittable(t)
+	k.reshard(8)
+	pause, _ := k.m.pauseReshard(PauseReshard{Type: "t"})
+	k.reshard(4)
+	k.m.state.applyReshard(pause.Reshard)
+	assert.EqualValues(t, 4, k.status().Goal)
+	k.finishDoubling()
+	k.m.state.applyReshard(pause.Reshard)
+	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 4}, k.status())
+}

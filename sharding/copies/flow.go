@@ -3,7 +3,8 @@ package copies
 import "github.com/droverhq/drover/sharding"
 
 // The shards that replicate to one store share a connection, whose queue drops what exceeds 16 MiB. So they also share
-// a window, and wait for it in turn. A shard that waits is not silent as long as the store acknowledges others.
+// a window, and wait for it in turn. The connection keeps the order of Appends. So a replica is not silent while the
+// store still acknowledges the Appends of other shards that are ahead of its own, in the window or in the queue.
 
 // storeWindow bounds the unacknowledged bytes of all shards for one store. A larger record goes alone.
 const storeWindow = 12 << 20
@@ -13,6 +14,8 @@ type flow struct {
 	inFlight int64
 	acked    sharding.Instant // the latest acknowledgement of any shard
 	waiting  []waiter
+	sent     uint64 // the number of the latest Append
+	arrived  uint64 // that of an Append which the store is known to have received
 }
 
 type waiter struct {
@@ -56,10 +59,35 @@ func (m *Machine) admit(s *shard, p *peer, to Position) bool {
 	return false
 }
 
-// excuse stops the clock of a peer that has nothing to acknowledge only because it waits for the window, for as long
-// as its store acknowledges others. The silence that led to a resend still counts.
+// number counts an Append with records, before the peer's position is advanced.
+func (m *Machine) number(p *peer) {
+	if p.stage < Counted { // it goes through another connection
+		p.oldestMin, p.oldestMax, p.newest = 0, 0, 0
+		return
+	}
+	f := m.flowOf(p)
+	f.sent++
+	if p.newest = f.sent; p.sent == p.acked {
+		p.oldestMin, p.oldestMax = f.sent, f.sent
+	}
+}
+
+// acknowledged follows an acknowledgement that has advanced the peer's position.
+func (m *Machine) acknowledged(p *peer) {
+	f := m.flowOf(p)
+	if f.acked = m.at; p.sent == p.acked {
+		f.arrived = max(f.arrived, p.newest)
+	} else {
+		f.arrived = max(f.arrived, p.oldestMin)
+	}
+	p.oldestMin, p.oldestMax = 0, p.newest
+}
+
+// excuse stops the clock of a peer that is behind other shards, for as long as its store acknowledges those. The
+// silence that led to a resend still counts.
 func (p *peer) excuse() {
-	if !p.isHeldBack() {
+	isQueued := p.sent > p.acked && p.oldestMax > 0 && p.oldestMax > p.flow.arrived
+	if !isQueued && !p.isHeldBack() {
 		return
 	}
 	if waited := p.flow.acked.Sub(max(p.since, p.repeated)); waited > 0 {

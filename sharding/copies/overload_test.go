@@ -148,8 +148,8 @@ func TestBurstEvictsSilentStandby(t *testing.T) {
 	require.Equal(t, len(places), len(a.asked))
 }
 
-// The connection pauses for less than the patience, and the burst then takes a while. The time that a shard waits for
-// the window does not count as silence, even after the pause has made it resend.
+// The connection is slow, or pauses for less than the patience. The time that a shard waits behind others does not
+// count as silence, even after the pause has made it resend.
 func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 	const burst, step = 56 << 20, 25 * time.Millisecond
 	for _, c := range []struct {
@@ -158,7 +158,7 @@ func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 		pause     time.Duration
 	}{
 		{7, 60 << 20, 300 * time.Millisecond}, {56, 60 << 20, 300 * time.Millisecond},
-		{56, 120 << 20, 600 * time.Millisecond},
+		{56, 120 << 20, 600 * time.Millisecond}, {56, 25 << 20, 0}, {56, 8 << 20, 0},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			a, b, places := manyPairs(t, c.shards)

@@ -48,6 +48,8 @@ type peer struct {
 	flow     *flow
 	inFlight int64 // its share of flow.inFlight
 	waits    bool  // in flow.waiting
+
+	oldestMin, oldestMax, newest uint64 // numbers in the flow of its unacknowledged Appends
 }
 
 func (o *owner) hasPeer(p *peer) bool { return slices.Contains(o.peers, p) }
@@ -193,6 +195,9 @@ func (s *shard) nextMessage(p *peer) Position {
 }
 
 func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
+	if to > p.sent {
+		m.number(p)
+	}
 	m.send(s, p, &Message{
 		Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure, Doubts: !s.current,
 		Tail: len(s.copies.Former) > 0,
@@ -221,8 +226,8 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 			p.acked, p.sent, p.since = msg.Mark.At, max(p.sent, msg.Mark.At), m.at
 			o.compared = o.compared || p.stage == InSet && p.acked >= o.first
 			m.recovered(s, p)
+			m.acknowledged(p)
 			m.feed(s, p)
-			p.flow.acked = m.at
 			m.drain(p.flow)
 		}
 	case p.stage < Asked:

@@ -67,7 +67,7 @@ func (r *replica) attach() {
 	r.step(copies.Loaded{Copies: r.disk.kept(), Lineage: r.p.resumeLineage()})
 }
 
-// requestFlush wakes the disk's writer, which flushes before its next batch. An idle one may linger.
+// requestFlush wakes the disk's writer, which flushes before its next batch. An idle one may wake late.
 func (r *replica) requestFlush() {
 	if d := r.disk; d != nil && !d.busy && r.machine.Batched() > 0 {
 		d.busy = true

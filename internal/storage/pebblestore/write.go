@@ -65,7 +65,7 @@ func (s *Store) write(d *database) (left remainder) {
 }
 
 // BeforeBatch sets a function that the writer calls before it takes each batch. What the function writes is part of
-// that batch. It may wait briefly, so that more writes share the batch.
+// that batch.
 func (s *Store) BeforeBatch(prepare func()) { s.prepare.Store(&prepare) }
 
 // RequestBatch has the writer call the function of BeforeBatch, even if no write waits.

@@ -98,9 +98,7 @@ func (l *shardLog) advance(c copies.Advanced) {
 		l.durable.Store(uint64(l.cursor.Committed()))
 		s.news = append(s.news, news{log: l, at: l.cursor.Committed()})
 		if l.timed != 0 && l.timed <= c.Sure {
-			took := s.cfg.Now().Sub(l.since)
-			s.pace.waited(took)
-			s.linger.committed(took)
+			s.pace.waited(s.cfg.Now().Sub(l.since))
 			l.timed = 0
 		}
 	}
@@ -179,7 +177,6 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	if first {
 		s.cfg.Disk.RequestBatch()
 	}
-	s.linger.records++
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()
 	}

@@ -63,7 +63,6 @@ type Store struct {
 	telling bool
 	ticking bool
 	outbox  flat.Outbox // empty whenever mu is free
-	linger  linger
 
 	redundancy redundancy
 
@@ -192,7 +191,6 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 	now := s.cfg.Now()
 	for _, ev := range events {
 		s.traceReceived(ev.Message)
-		s.linger.records += len(ev.Message.Records)
 		s.execute(s.machine.Step(now, ev))
 	}
 	s.finishSteps()
