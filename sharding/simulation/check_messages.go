@@ -195,8 +195,10 @@ func (c *nothingLost) excused(m *message) bool {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
-	case reasonSwitched:
-		return c.missedSplit(m)
+	case reasonSwitched: // the child has moved, or its node is stopping without a drain
+		return c.missedSplit(m) || slices.ContainsFunc(c.excuses, func(e Disturbed) bool {
+			return e.Kind == DisturbedProcess && e.A == m.in && e.Global <= to
+		})
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
 		held := *m // a child's hold ends early for the same reasons as that of a new owner
 		if held.reason = region.DeadLate; c.missedSplit(m) || c.nearSwitch(m) && c.excused(&held) {
