@@ -18,7 +18,7 @@ export CGO_ENABLED := 0
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
 	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
-	postgres backups alerts soak-cluster partial-faults reshard
+	postgres backups alerts soak-cluster partial-faults reshard model
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -78,6 +78,9 @@ sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
 	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
 	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
+
+model: ## check the models of the short lease exhaustively (needs spin and a C compiler)
+	sharding/model/check.sh
 
 fuzz: ## every fuzz target for FUZZTIME=20s
 	@scripts/fuzz.sh $(FUZZTIME)
@@ -236,7 +239,7 @@ nightly: test-all race check apidiff cross lint verify-wasm ## everything, at le
 	$(MAKE) services sdk-modules sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
-	$(MAKE) sim SEEDS=20000
+	$(MAKE) model sim SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m
 	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 30m -run Differential ./host/internal/fuel/
 
