@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -125,6 +126,22 @@ func TestRetriesAndRedirects(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A retry that was not executed says nothing about the first attempt, so its advice would double a write.
+func TestUnknownOutcomeOmitsTheHintsOfRetries(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		var retried atomic.Bool
+		c.handle = func(w http.ResponseWriter, r *http.Request, _ string) {
+			if !retried.Swap(true) {
+				answer(w, r, "unknown-outcome")
+				return
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = w.Write([]byte(`{"type":"urn:drover:problem:unavailable","detail":"busy","hint":"send it again"}`))
+		}
+		assert.Regexp(t, "^the outcome is unknown: .*; the last retry: busy$", c.call(t.Context()).Error())
+	})
 }
 
 func TestOwnerComesBack(t *testing.T) {

@@ -29,7 +29,8 @@ const (
 // failure is how an attempt has failed. The calls of a batch may share one, so it is not changed once returned.
 type failure struct {
 	outcome    outcome
-	err        error // what the caller gets, unless the outcome is unknown
+	err        error  // what the caller gets, unless the outcome is unknown
+	hint       string // the end of err's text: advice that assumes a single attempt
 	timedOut   bool
 	redirect   *problem
 	retryAfter time.Duration // that a gateway has asked for
@@ -88,10 +89,11 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		return n.foreignFailure(status)
 	}
 	err := &callError{text: cmp.Or(p.Detail, p.Title)}
-	if p.Hint != "" {
-		err.text += " (" + p.Hint + ")"
-	}
 	f := &failure{outcome: rejected, err: err}
+	if p.Hint != "" {
+		f.hint = " (" + p.Hint + ")"
+		err.text += f.hint
+	}
 	switch kind, status := p.Kind(), cmp.Or(status, p.Status); {
 	case kind == "entity-error":
 		f.outcome, f.err = answered, &sharding.EntityError{Text: p.Detail, Code: p.Code}

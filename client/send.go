@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -195,7 +196,7 @@ func (s *call) errorOf(ctx context.Context, f *failure) error {
 	}
 	cause, text := sharding.ErrGone, "the outcome is unknown: "+s.unknown.err.Error()
 	if f != s.unknown {
-		text += "; the last retry: " + f.err.Error()
+		text += "; the last retry: " + strings.TrimSuffix(f.err.Error(), f.hint)
 	}
 	if canceled {
 		cause = context.Canceled
