@@ -40,6 +40,7 @@ type history struct {
 	placed  map[sharding.ShardID]uint64         // the entry that gave it its first home
 	doubted map[sharding.ShardID]bool           // changes were given up, or lost by a disk unnoticed
 	moved   map[sharding.ShardID]int64          // when its owner or target last changed
+	swapped map[sharding.ShardID]int64          // when other standbys were last chosen
 
 	minimumSet bool // by an operator, so a change may have been committed under a lower one
 }
@@ -53,6 +54,7 @@ func newHistory() history {
 		placed:  map[sharding.ShardID]uint64{},
 		doubted: map[sharding.ShardID]bool{},
 		moved:   map[sharding.ShardID]int64{},
+		swapped: map[sharding.ShardID]int64{},
 	}
 }
 
@@ -163,6 +165,9 @@ func (w *world) setsChanged(changes []Change) {
 		}
 		if ch.After.Epoch != ch.Before.Epoch || ch.After.Target != ch.Before.Target {
 			w.history.moved[ch.Key.Shard] = w.now
+		}
+		if !slices.Equal(ch.After.Copies.Standbys(), ch.Before.Copies.Standbys()) {
+			w.history.swapped[ch.Key.Shard] = w.now
 		}
 		w.history.placed[ch.Key.Shard] = cmp.Or(w.history.placed[ch.Key.Shard], ch.After.Granted)
 		w.judgeBehind(ch.Key)

@@ -383,6 +383,9 @@ func (w *world) copiesSettled() error {
 	for _, shard := range slices.Sorted(maps.Keys(w.history.sure)) {
 		k := ShardKey{w.keeps(), shard}
 		moves := w.now-w.history.moved[shard] < int64(time.Second) // some strategies never rest
+		if len(w.setOf(k)) > want && w.now-w.history.swapped[shard] < int64(time.Second) {
+			continue // a new standby joins before the old one leaves
+		}
 		if r := w.canon[k]; !moves && r.State == protocol.Homed && (len(w.setOf(k)) != want || !r.Target.IsZero()) {
 			return fmt.Errorf("%v has not settled with %d copies: %v", k, want, describe(r))
 		}
