@@ -206,3 +206,17 @@ func TestAnOwnerYieldsToABetterCopy(t *testing.T) {
 	assert.Equal(t, who("b"), k.shards()[0].Owner, "no lease has covered it, so it is released at once")
 	assert.False(t, k.shards()[0].Copies.Has(diskOf("a")))
 }
+
+// A plan that commits after an owner has yielded can name the heir as a standby. Once the heir owns the shard, every
+// plan that kept it would be refused, and the shard would never get its replicas back.
+func TestOwnerIsNotKeptAsItsOwnStandby(t *testing.T) {
+	k := newKeepers(t, 1, 2, "ax", "ay", "az")
+	own, state := diskOf(k.shards()[0].Owner.Node), k.m.state
+	state.setCopies(state.typeAt("t"), 0, protocol.Copies{Set: []sharding.Incarnation{own}, Standby: own})
+	k.add("aw")
+	k.at = k.at.Add(3 * time.Second)
+	k.do(Ticked{Wall: 1})
+	standbys := k.shards()[0].Copies.Standbys()
+	assert.Len(t, standbys, 2)
+	assert.NotContains(t, standbys, own)
+}

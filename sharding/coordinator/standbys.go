@@ -167,6 +167,9 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 	first, second sharding.Incarnation,
 ) {
 	plan := [protocol.MaxStandbys]sharding.Incarnation{c.Standby, c.Second}
+	if k := slices.Index(plan[:], m.state.storeAt(t.owner[i])); k >= 0 { // planned while it was the heir
+		plan = [protocol.MaxStandbys]sharding.Incarnation{plan[1-k]}
+	}
 	if wanted == 1 && !c.Has(plan[0]) && c.Has(plan[1]) {
 		plan[0] = plan[1]
 	}
