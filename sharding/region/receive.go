@@ -27,7 +27,7 @@ func (r *Region) arrived(at sharding.Instant, from sharding.Member, d *protocol.
 	}
 	if sh == nil || d.Seq == 0 || d.Mode > protocol.Start || d.Hops == 0 && d.Sender != from || d.Deadline < 0 ||
 		d.Sender == r.cfg.Self && d.Seq > sh.seq || // this node never sent it
-		sharding.CheckEntityID(d.Entity) != nil || !r.mayHave(d.Shard, d.Entity) {
+		sharding.CheckEntityID(d.Entity) != nil || !r.mayHave(d.Shard, d.Entity) && !r.mayHaveHad(d.Shard, d.Entity) {
 		r.emit(DeadLetter{Deliver: d, Reason: DeadBadFrame}) // unanswered: its sender is as doubtful as the rest
 		return r.finish()
 	}

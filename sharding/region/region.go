@@ -73,6 +73,8 @@ type Region struct {
 	stats        Stats
 
 	layout    *split.Layout
+	mapped    bool               // a map has come; until then, layout is a guess from the configuration
+	unchecked bool               // a message was admitted that only a split could explain
 	awaiting  []sharding.ShardID // children that may hold messages behind their parent's
 	splitsDue []sharding.ShardID // shards whose split the runtime is told of when the step ends
 

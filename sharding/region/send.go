@@ -88,6 +88,9 @@ func (r *Region) deliverOwn(sh *shard, m *Submitted) {
 // reroute follows a change of the home: it ends the way to the former owner with a last word, and sends what has
 // waited.
 func (r *Region) reroute(sh *shard) {
+	if r.mayBeAlias(sh) {
+		return
+	}
 	if sh.routable() && (sh.way.dest != sh.home.Owner || sh.way.epoch != sh.home.Epoch) {
 		lost := r.endWay(sh)
 		if before := sh.way; !before.told && before.lost.to > 0 {
@@ -173,7 +176,7 @@ func (r *Region) sendUnsent(sh *shard) {
 	if own := sh.way.dest == r.cfg.Self; !open && own && sh.home.Owner == r.cfg.Self {
 		open = true // fenced: buffered here as it would be with the owner
 	}
-	if open = open && !r.isAlias(sh); open && sh.after > 0 {
+	if open = open && !r.isAlias(sh) && !r.mayBeAlias(sh); open && sh.after > 0 {
 		r.tellSplit(sh)
 	}
 	if open && len(sh.unsent) > 0 {

@@ -44,6 +44,7 @@ func (r *Region) Layout() *split.Layout { return r.layout }
 // mapChanged follows the map. The records come before the layout, so that a child whose attempt was aborted here has
 // been killed by the time that it stops being an alias.
 func (r *Region) mapChanged(ev MapChanged) {
+	r.mapped = true
 	next := ev.Layout
 	if next == nil || next == r.layout || !split.Reaches(r.cfg.NumShards, next.Count()) {
 		r.followRecords(ev)
@@ -108,12 +109,32 @@ func (r *Region) mayHave(id sharding.ShardID, entity string) bool {
 	return last == uint32(id)
 }
 
-// refuseEarly answers a message for a child of a doubling that this node's map does not show yet. It reports whether
+// mayHaveHad reports whether a message that comes before the first map may be for a parent. The configuration can have
+// the doubled number of shards while a split is still in progress.
+func (r *Region) mayHaveHad(id sharding.ShardID, entity string) bool {
+	for count := r.cfg.NumShards; !r.mapped && count%2 == 0; {
+		if count /= 2; sharding.ShardOf(entity, count) == id {
+			r.unchecked = true
+			return true
+		}
+	}
+	return false
+}
+
+// mayBeAlias reports whether a directive has shown a shard to be an alias before the first map could.
+func (r *Region) mayBeAlias(sh *shard) bool {
+	return !r.mapped && sh.home.Split != protocol.SplitNone && sh.home.Split < protocol.SplitSwitched
+}
+
+// refuseEarly refuses a message for a child of a doubling that this node's map does not show yet. It reports whether
 // the message is such a one.
 func (r *Region) refuseEarly(d *protocol.Deliver) bool {
-	if uint32(d.Shard) >= sharding.MaxShards || d.Mode == protocol.Tell ||
-		!split.ChildOf(r.cfg.NumShards, d.Shard).Takes(d.Entity) {
+	if uint32(d.Shard) >= sharding.MaxShards || !split.ChildOf(r.cfg.NumShards, d.Shard).Takes(d.Entity) {
 		return false
+	}
+	if d.Mode == protocol.Tell {
+		r.emit(DeadLetter{Deliver: d, Reason: DeadMisrouted})
+		return true
 	}
 	r.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(DeadMisrouted)})
 	return true
@@ -121,6 +142,9 @@ func (r *Region) refuseEarly(d *protocol.Deliver) bool {
 
 // servingShard returns the shard on this node that begins a message which sh has accepted, or nil if none may.
 func (r *Region) servingShard(sh *shard, d *protocol.Deliver) *shard {
+	if r.unchecked && !r.mayHave(sh.home.Shard, d.Entity) {
+		return nil
+	}
 	if !r.layout.Doubled() {
 		return sh
 	}

@@ -114,3 +114,24 @@ func TestRuntimeHearsThatASplitIsDone(t *testing.T) {
 	assert.Contains(t, s.advance(protocol.SplitDone), SplitLocal{child, 2, protocol.SplitDone})
 	assert.NotContains(t, s.advance(protocol.SplitDone), SplitLocal{child, 2, protocol.SplitDone})
 }
+
+// A node restarts with the doubled count in its file, and hears from others before its first map.
+func TestSplitBeforeTheFirstMap(t *testing.T) {
+	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
+	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
+	for layout, want := range map[*split.Layout][]string{
+		split.NewLayout(1, 2, func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
+		split.NewLayout(2, 2, nil): {"1/1 to 1"}, // the type was never split, so the peer's message is wrong
+	} {
+		s := newSplitting("a")
+		s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 2, Hosts: true})
+		s.step(MemberCame{member("b")})
+		out := append(s.arrive(0, 1), s.step(Submitted{Entity: s.departing})...)
+		for _, r := range records {
+			out = append(out, s.step(Ordered{&protocol.StartShard{Type: "t", Shard: r}})...)
+		}
+		out = append(out, s.step(MapChanged{Records: records, Layout: layout})...)
+		out = append(out, s.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
+		assert.Equal(t, want, deliveries(out))
+	}
+}

@@ -99,3 +99,19 @@ func TestReshardMutations(t *testing.T) {
 		})
 	}
 }
+
+// Each of these seeds has found a bug.
+func TestReshardRegressions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs whole seeds")
+	}
+	for seed, what := range map[uint64]string{
+		2232: "an heir stays its own standby",
+		2823: "a tell reaches a node whose map lacks the doubling",
+		3048: "a node with the doubled count in its file sends to an alias before its first map",
+	} {
+		if r := Run(resharding(seed)); r.Violation != nil {
+			t.Errorf("seed %d, %s: %v", seed, what, r.Violation)
+		}
+	}
+}
