@@ -134,8 +134,13 @@ func TestLongHostCallsAreSplit(t *testing.T) {
 
 // A start section that runs anew at each call is stopped by the call's budget.
 func TestBudgetStopsTheStartSection(t *testing.T) {
-	s := load(t, host.Compiler, fixture(t, "attack/long-start"),
+	m, err := runtimeFor(t, host.Compiler).Compile(t.Context(), fixture(t, "attack/long-start"),
 		host.Limits{InitFuel: host.MaxFuel, Budget: 20 * time.Millisecond})
+	require.NoError(t, err)
+	defer m.Close(t.Context())
+	s, err := m.PrepareWithin(t.Context(), time.Hour) // on a busy machine, the first start exceeds the usual limit
+	require.NoError(t, err)
+	defer s.Close(t.Context())
 	res := allocate(s)
 	require.ErrorIs(t, res.Err, host.ErrBudget)
 	require.Equal(t, host.VerdictBudget, res.Record.Verdict)

@@ -23,6 +23,11 @@ func EstimateOf(wasm []byte) (time.Duration, error) {
 	return time.Duration(total), nil
 }
 
+// PrepareWithin is Prepare with another limit on the time of initialisation.
+func (m *Module) PrepareWithin(ctx context.Context, timeout time.Duration) (*Strategy, error) {
+	return m.prepare(ctx, nil, timeout)
+}
+
 // CompileUnadmitted rewrites and compiles a valid module, whatever admission thinks of it, and throws the code away.
 func (r *Runtime) CompileUnadmitted(ctx context.Context, wasm []byte) error {
 	m, err := wasmbin.Decode(wasm)

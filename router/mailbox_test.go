@@ -213,6 +213,7 @@ func TestHandlerThatEndsItsGoroutine(t *testing.T) {
 				})
 			}
 			asks.Wait()
+			synctest.Wait() // a message leaves the depth after its reply is sent
 			i := slices.IndexFunc(n.node("b").Mailboxes(), func(s MailboxStats) bool { return s.Path == "/exit" })
 			assert.Equal(t, MailboxStats{Path: "/exit", Handled: 12, Failed: 8}, n.node("b").Mailboxes()[i])
 		}
