@@ -23,6 +23,21 @@ func (p *process) hears(of *process) {
 
 // finds says whether this server reaches another one's process at any of the places where it seeks it.
 func (r *raft) finds(to *process) bool {
+	last := &r.lookups[to.node.slot]
+	if last.to != to || last.heard != len(r.p.heard) {
+		*last = lookup{to: to, heard: len(r.p.heard), found: r.lookUp(to)}
+	}
+	return last.found
+}
+
+// lookup is a result of finds. It holds until gossip adds to process.heard.
+type lookup struct {
+	to    *process
+	heard int
+	found bool
+}
+
+func (r *raft) lookUp(to *process) bool {
 	heard := r.p.heard
 	if r.w.opts.AskLog {
 		heard = nil

@@ -109,37 +109,38 @@ func serving(s protocol.ShardState) bool { return s == protocol.Homed || s == pr
 // covered is I3. It keeps the map's history and works out, from the acknowledgements
 // that reached a member, until when each of its generations may be served.
 type covered struct {
-	history map[ShardKey][]protocol.ShardRecord
-	since   map[ShardKey][]uint64 // index at which each record of history came
-	keys    []ShardKey            // of history, in the order in which they came up
+	history []shardHistory
 	until   map[generation]sharding.Instant
 }
 
-func newCovered() *covered {
-	return &covered{map[ShardKey][]protocol.ShardRecord{}, map[ShardKey][]uint64{}, nil,
-		map[generation]sharding.Instant{}}
+type shardHistory struct {
+	key     ShardKey
+	records []protocol.ShardRecord
+	since   []uint64 // index at which each record came
 }
+
+func newCovered() *covered      { return &covered{until: map[generation]sharding.Instant{}} }
 func (c *covered) Name() string { return "I3 covered before served" }
 func (c *covered) Observe(f Fact) error {
 	switch f := f.(type) {
 	case Applied:
 		for _, ch := range f.Changes {
-			if _, known := c.history[ch.Key]; !known {
-				c.keys = append(c.keys, ch.Key)
+			i := slices.IndexFunc(c.history, func(h shardHistory) bool { return h.key == ch.Key })
+			if i < 0 {
+				i, c.history = len(c.history), append(c.history, shardHistory{key: ch.Key})
 			}
-			c.history[ch.Key] = append(c.history[ch.Key], ch.After)
-			c.since[ch.Key] = append(c.since[ch.Key], f.Index)
+			h := &c.history[i]
+			h.records, h.since = append(h.records, ch.After), append(h.since, f.Index)
 		}
 	case Acked:
 		until := f.Ack.SentAt + sharding.Instant(f.Ack.TTL*1e6)
-		for _, key := range c.keys {
-			since := c.since[key]
-			for i := len(since) - 1; i >= 0; i-- {
-				if since[i] > f.Ack.Revision.Index {
+		for _, h := range c.history {
+			for i := len(h.since) - 1; i >= 0; i-- {
+				if h.since[i] > f.Ack.Revision.Index {
 					continue
 				}
-				if r := c.history[key][i]; r.Owner == f.Member && serving(r.State) {
-					g := generation{f.Member, key, r.Epoch}
+				if r := &h.records[i]; r.Owner == f.Member && serving(r.State) {
+					g := generation{f.Member, h.key, r.Epoch}
 					c.until[g] = max(c.until[g], until)
 				}
 				break

@@ -117,8 +117,12 @@ func (w *world) setOf(k ShardKey) []sharding.Incarnation {
 // setHasAll looks at the disks of a set, but for old images that have not been let in.
 func (w *world) setHasAll(k ShardKey) {
 	sure := w.history.sure[k.Shard]
+	if sure == nil {
+		return
+	}
+	set := w.setOf(k)
 	for _, n := range w.nodes {
-		if sure == nil || n.store == nil || n.store.isImage || !slices.Contains(w.setOf(k), n.store.id) {
+		if n.store == nil || n.store.isImage || !slices.Contains(set, n.store.id) {
 			continue
 		}
 		if n.store.behind[k.Shard] {

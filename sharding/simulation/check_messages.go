@@ -27,6 +27,8 @@ type nothingLost struct {
 	// when each child has switched, and when each shard has begun or ended a move or a failover
 	switched map[ShardKey]int64
 	moved    map[ShardKey][]int64
+
+	lineages map[string][]ShardKey // by entity; its ID includes its type
 }
 
 type message struct {
@@ -49,16 +51,13 @@ type ownedSince struct {
 func newNothingLost(b Bounds) *nothingLost {
 	return &nothingLost{bounds: b, messages: map[protocol.Command]*message{}, owners: map[ShardKey][]ownedSince{},
 		died: map[sharding.Member]int64{}, fenced: map[sharding.Member][]int64{}, taken: map[ShardKey]bool{},
-		switched: map[ShardKey]int64{}, moved: map[ShardKey][]int64{}}
+		switched: map[ShardKey]int64{}, moved: map[ShardKey][]int64{}, lineages: map[string][]ShardKey{}}
 }
 func (c *nothingLost) Name() string { return "I11 nothing lost or doubled" }
 func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
 	case Submitted:
-		m := &message{Submitted: f, in: f.Member, seen: f.Global, lineage: []ShardKey{f.Key}}
-		if f.of != nil && f.of.most > 0 {
-			m.lineage = f.of.lineage(f.Entity)
-		}
+		m := &message{Submitted: f, in: f.Member, seen: f.Global, lineage: c.lineageOf(f)}
 		m.toTaken = slices.ContainsFunc(m.lineage, func(k ShardKey) bool { return c.taken[k] })
 		c.messages[f.Command] = m
 		c.order = append(c.order, m)
@@ -140,6 +139,19 @@ func (c *nothingLost) Observe(f Fact) error {
 		}
 	}
 	return nil
+}
+
+// lineageOf returns the shards that may serve a message. Messages for one entity share the result.
+func (c *nothingLost) lineageOf(f Submitted) []ShardKey {
+	if f.of == nil || f.of.most == 0 {
+		return []ShardKey{f.Key}
+	}
+	keys := c.lineages[f.Entity]
+	if keys == nil {
+		keys = f.of.lineage(f.Entity)
+		c.lineages[f.Entity] = keys
+	}
+	return keys
 }
 
 // vanished says whether a message of which nothing more was heard may have ended with its process or stream.

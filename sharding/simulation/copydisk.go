@@ -42,8 +42,11 @@ func (c shardCopy) after(w *copies.Write) shardCopy {
 	if w.Wipe {
 		c.head, c.rows = nil, rows{}
 	}
-	goes := func(r copies.Record) bool { return slices.Contains(w.Unlog, r.Mark.At) }
-	c.log = append(slices.DeleteFunc(slices.Clone(c.log), goes), w.Log...)
+	if len(w.Unlog)+len(w.Log) > 0 {
+		goes := func(r copies.Record) bool { return slices.Contains(w.Unlog, r.Mark.At) }
+		log := append(make([]copies.Record, 0, len(c.log)+len(w.Log)), c.log...)
+		c.log = append(slices.DeleteFunc(log, goes), w.Log...)
+	}
 	c.rows.apply(w.Apply)
 	if w.Head != nil {
 		c.head = w.Head

@@ -1,6 +1,9 @@
 package simulation
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A server's disk, and what its log does with it (internal/cluster/consensus/store.go in the real thing). raft changes
 // its copy of the log in memory and then writes; it does nothing else before the disk has answered, and nobody hears
@@ -55,12 +58,15 @@ func (d *raftLog) termAt(index uint64) uint64 {
 	return d.log[index-d.first].term
 }
 
-// put appends entries. Memory and disk share what they have in common, so what is there is never overwritten.
+// put appends entries. Memory, disk and messages share one array, so an entry in it is never overwritten.
 func (d *raftLog) put(entries ...raftEntry) {
 	if d.believed > 0 { // a log takes no entry behind a gap: all before it goes
 		d.log, d.first, d.believed = nil, d.believed+1, 0
 	}
-	d.log = append(d.log[:len(d.log):len(d.log)], entries...)
+	if spare := d.log[len(d.log):cap(d.log)]; len(spare) > 0 && spare[0].term != 0 { // no entry has term 0
+		d.log = slices.Clip(d.log)
+	}
+	d.log = append(d.log, entries...)
 }
 
 // cut deletes the entries from index on.
@@ -73,7 +79,7 @@ func (d *raftLog) cut(index uint64) {
 // compact forgets the log before keep: a snapshot of index holds it.
 func (d *raftLog) compact(index, term, keep uint64, snap []byte) {
 	if keep > d.first && keep <= d.first+uint64(len(d.log)) {
-		d.log = append([]raftEntry(nil), d.log[keep-d.first:]...)
+		d.log = d.log[keep-d.first:]
 		d.first = keep
 	}
 	d.snapIndex, d.snapTerm, d.snap = index, term, snap

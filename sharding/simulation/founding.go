@@ -47,7 +47,6 @@ type foundingWorld struct {
 	rng     *rand.Rand
 	now     int64
 	events  queue
-	seq     uint64
 	servers []*founder
 	ids     uint64
 	weather foundingWeather
@@ -138,8 +137,7 @@ func RunFounding(o FoundingOptions) FoundingResult {
 }
 
 func (w *foundingWorld) after(d time.Duration, do func()) {
-	w.seq++
-	w.events.push(event{at: w.now + int64(d), seq: w.seq, do: do})
+	w.events.push(event{at: w.now + int64(d), do: do})
 }
 
 // id makes UUIDs that are the same in each run of a seed, in an order that is not that of their making.

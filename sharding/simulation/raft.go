@@ -65,6 +65,8 @@ type raft struct {
 
 	ledAt         int64 // when it last heard a leader
 	resignedUntil int64
+
+	lookups []lookup // the last one for each slot
 }
 
 func newRaft(w *world, p *process, dev *disk) *raft {
@@ -74,6 +76,7 @@ func newRaft(w *world, p *process, dev *disk) *raft {
 		dev:     dev,
 		mem:     dev.kept,
 		leader:  -1,
+		lookups: make([]lookup, w.servers),
 		commit:  dev.kept.snapIndex,
 		applied: dev.kept.snapIndex,
 	}
@@ -343,7 +346,7 @@ func (r *raft) replicate() {
 		prev := next - 1
 		prevTerm := d.termAt(prev)
 		n := min(d.last()-prev, appendBatch)
-		entries := append([]raftEntry(nil), d.log[next-d.first:next-d.first+n]...)
+		entries := d.log[next-d.first : next-d.first+n]
 		if dropsLarge(r.p.node, r.w.nodes[slot]) && slices.ContainsFunc(entries, raftEntry.isLarge) {
 			entries, n = nil, 0
 		}

@@ -26,7 +26,7 @@ func compareRows(a, b copies.Row) int {
 
 // with returns the table after a record.
 func (t table) with(record []copies.Row) table {
-	t = slices.Clone(t)
+	t = append(make(table, 0, len(t)+len(record)), t...)
 	for _, row := range record {
 		switch i, found := slices.BinarySearchFunc(t, row, compareRows); {
 		case found && row.Value == nil:
@@ -51,9 +51,21 @@ func (t table) filter(match func(copies.Row) bool) (rows table) {
 
 // of returns the rows of an entity. Those of the alarm index come first.
 func (t table) of(entity string) table {
-	return t.filter(func(r copies.Row) bool {
-		return r.Entity == entity || r.Entity == "" && len(r.Key) > 8 && string(r.Key[8:]) == entity
-	})
+	var alarms table
+	from := 0
+	for ; from < len(t) && t[from].Entity != entity; from++ {
+		if r := &t[from]; r.Entity == "" && len(r.Key) > 8 && string(r.Key[8:]) == entity {
+			alarms = append(alarms, *r)
+		}
+	}
+	to := from
+	for to < len(t) && t[to].Entity == entity {
+		to++
+	}
+	if alarms == nil {
+		return t[from:to:to]
+	}
+	return append(alarms, t[from:to]...)
 }
 
 func (t table) deletions() (record []copies.Row) {

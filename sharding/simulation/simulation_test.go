@@ -37,7 +37,9 @@ const minSteps = 5000
 
 // TestMain gives the collector less to do: a seed's garbage is small, and gone with the seed.
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
+	}
 	os.Exit(m.Run())
 }
 

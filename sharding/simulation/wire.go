@@ -40,12 +40,17 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 	return m
 }
 
-// overLog gives an entry as a server reads it from the log.
+// overLog gives an entry as a server reads it from the log. It is encoded once, and each server decodes it.
 func (w *world) overLog(e *protocol.Entry) *protocol.Entry {
 	if !w.wire() {
 		return e
 	}
-	data, err := protocol.EncodeEntry(e)
+	var err error
+	data := w.encoded[e]
+	if data == nil {
+		data, err = protocol.EncodeEntry(e)
+		w.encoded[e] = data
+	}
 	if err == nil {
 		var read *protocol.Entry
 		if read, err = protocol.DecodeEntry(data); err == nil {

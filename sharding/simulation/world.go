@@ -115,10 +115,9 @@ type world struct {
 	opts  Options
 	rng   *rand.Rand
 	now   int64
-	seq   uint64
 	queue queue
 	busy  bool
-	work  []func()
+	work  []event // to do after the current one
 
 	// Drawn from the seed.
 	servers        int
@@ -158,8 +157,9 @@ type world struct {
 
 	leaders   map[uint64]sharding.Member // term → who won it
 	lastTerm  uint64
-	log       []raftEntry // as committed: log[i] has index i+1
-	applied   uint64      // highest index applied by any server
+	log       []raftEntry                // as committed: log[i] has index i+1
+	encoded   map[*protocol.Entry][]byte // see overLog
+	applied   uint64                     // highest index applied by any server
 	canon     map[ShardKey]protocol.ShardRecord
 	kept      keptRows
 	history   history
@@ -215,7 +215,7 @@ func newWorld(o Options) *world {
 		leaders: map[uint64]sharding.Member{}, canon: map[ShardKey]protocol.ShardRecord{},
 		effects: map[effectKey]effectOf{}, heard: map[sharding.Member]uint64{},
 		contacted: map[ShardKey]bool{}, askFor: 3 * time.Second, answers: map[uint64]func(coordinator.Answer){},
-		kept: newKeptRows(), history: newHistory(),
+		kept: newKeptRows(), history: newHistory(), encoded: map[*protocol.Entry][]byte{},
 	}
 	ms := func(low, high int64) time.Duration {
 		return time.Duration(low+w.rng.Int64N(high-low+1)) * time.Millisecond
@@ -344,24 +344,21 @@ func (w *world) setUp() {
 }
 
 func (w *world) schedule(at int64, p *process, f func()) {
-	w.seq++
-	w.queue.push(event{at: at, seq: w.seq, proc: p, do: f})
+	w.queue.push(event{at: at, proc: p, do: f})
 }
 
 // do runs f now, or after what is being done now, so that no machine is stepped inside another's step.
 func (w *world) do(p *process, f func()) {
 	if w.busy {
-		w.work = append(w.work, func() {
-			if p == nil || p.alive {
-				f()
-			}
-		})
+		w.work = append(w.work, event{proc: p, do: f})
 		return
 	}
 	w.busy = true
 	f()
 	for i := 0; i < len(w.work) && w.violation == nil; i++ {
-		w.work[i]()
+		if e := w.work[i]; e.proc == nil || e.proc.alive {
+			e.do()
+		}
 	}
 	w.work = w.work[:0]
 	w.busy = false
@@ -481,6 +478,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		first := index > w.applied
 		if first {
 			w.applied = index
+		}
+		judged := first && e.Kind != protocol.KindGrantLeases
+		if judged {
 			fact = Applied{Global: w.now, Index: index, Term: term, Entry: e}
 			decides := []protocol.Kind{
 				protocol.KindPlanMoves, protocol.KindAssignHomes, protocol.KindCompleteHandOff,
@@ -498,7 +498,7 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		}
 		p.runMachine(coordinator.Committed{Index: index, Term: term, Entry: w.overLog(e), More: more})
 		p.versionApplied()
-		if first && e.Kind != protocol.KindGrantLeases {
+		if judged {
 			fact.Changes = w.changes(p.machine.State())
 			if w.opts.reshard {
 				w.followSplits(p.machine.State(), fact.Changes)
