@@ -78,6 +78,10 @@ func (m *Machine) compared(j *join, msg *Message) {
 	switch j.since, j.step = m.at, copying; {
 	case msg.Resume && s.has(msg.Mark):
 		j.step, j.acked = resuming, msg.Mark.At
+	case j.isSmall:
+		j.isLarge = true
+		m.restartJoin(s)
+		return
 	case msg.Intact && !m.cfg.Off.Verify:
 		j.step = verifying
 		m.do(Scan{Place: s.place, Try: j.try, Verify: true})

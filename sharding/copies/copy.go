@@ -121,7 +121,8 @@ func (m *Machine) takeRecords(s *shard, ev Received) (why string, intact bool) {
 	s.current = s.current || !msg.Doubts && s.copy.agreed >= msg.Sure
 	w := s.flush(min(msg.Sure, s.copy.agreed))
 	w.Lazy = w.Lazy && !newTerm
-	m.write(s, w, writing{answer: s.answer(ev, &Message{Kind: Ack, Mark: s.mark(s.copy.agreed)})})
+	ack := &Message{Kind: Ack, Mark: s.mark(s.copy.agreed), Number: msg.Number}
+	m.write(s, w, writing{answer: s.answer(ev, ack)})
 	s.tail.asked = msg.Tail
 	m.trim(s, s.head.Applied.At)
 	return "", true
@@ -144,10 +145,10 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		m.do(s.answer(ev, &Message{Kind: Refused, Why: "it has had that snapshot"}))
 	case msg.Resume:
 		m.resume(s, ev, filled)
-	case !hasTurn && len(m.filling) >= m.cfg.AtOnce:
+	case !hasTurn && len(m.filling) >= m.cfg.AtOnce && !s.copies.Fresh:
 		m.do(s.answer(ev, &Message{Kind: Busy}))
 	default:
-		if !hasTurn {
+		if !hasTurn && !s.copies.Fresh { // the snapshot of a new shard is empty
 			m.filling = append(m.filling, s)
 		}
 		s.current = true

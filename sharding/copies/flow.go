@@ -1,10 +1,18 @@
 package copies
 
-import "github.com/droverhq/drover/sharding"
+import (
+	"cmp"
+
+	"github.com/droverhq/drover/sharding"
+)
 
 // The shards that replicate to one store share a connection, whose queue drops what exceeds 16 MiB. So they also share
 // a window, and wait for it in turn. The connection keeps the order of Appends. So a replica is not silent while the
 // store still acknowledges the Appends of other shards that are ahead of its own, in the window or in the queue.
+//
+// Appends are numbered per store, and an acknowledgement repeats the number. An unacknowledged Append is lost if a
+// later one has arrived, and only then are its records resent. Until then a timeout sends an Append without records,
+// whose acknowledgement settles the question. Resending a whole window to a slow store would slow it further.
 
 // storeWindow bounds the unacknowledged bytes of all shards for one store. A larger record goes alone.
 const storeWindow = 12 << 20
@@ -12,10 +20,10 @@ const storeWindow = 12 << 20
 // flow is the traffic of in-sync replicas to one store.
 type flow struct {
 	inFlight int64
-	acked    sharding.Instant // the latest acknowledgement of any shard
+	acked    sharding.Instant // when arrived last grew
 	waiting  []waiter
 	sent     uint64 // the number of the latest Append
-	arrived  uint64 // that of an Append which the store is known to have received
+	arrived  uint64 // that of the latest Append which the store has acknowledged
 }
 
 type waiter struct {
@@ -59,35 +67,52 @@ func (m *Machine) admit(s *shard, p *peer, to Position) bool {
 	return false
 }
 
-// number counts an Append with records, before the peer's position is advanced.
-func (m *Machine) number(p *peer) {
-	if p.stage < Counted { // it goes through another connection
-		p.oldestMin, p.oldestMax, p.newest = 0, 0, 0
-		return
+// unordered is the number of Appends to a joiner. They take another connection, so they prove nothing about the others.
+const unordered = 1
+
+// number returns the number of the next Append, before the peer's position is advanced.
+func (m *Machine) number(p *peer, hasRecords bool) uint64 {
+	if p.stage < Counted {
+		p.oldest, p.newest = 0, 0
+		return unordered
 	}
 	f := m.flowOf(p)
-	f.sent++
-	if p.newest = f.sent; p.sent == p.acked {
-		p.oldestMin, p.oldestMax = f.sent, f.sent
+	if f.sent = max(f.sent, unordered) + 1; hasRecords {
+		if p.newest = f.sent; p.sent == p.acked {
+			p.oldest = f.sent
+		}
+	}
+	return f.sent
+}
+
+// noteArrival follows every acknowledgement. Before cluster version 8, a store may not repeat numbers.
+func (m *Machine) noteArrival(p *peer, number uint64) {
+	f := m.flowOf(p)
+	if number = min(cmp.Or(number, f.sent), f.sent); number > f.arrived {
+		f.arrived, f.acked = number, m.at
 	}
 }
 
-// acknowledged follows an acknowledgement that has advanced the peer's position.
-func (m *Machine) acknowledged(p *peer) {
-	f := m.flowOf(p)
-	if f.acked = m.at; p.sent == p.acked {
-		f.arrived = max(f.arrived, p.newest)
-	} else {
-		f.arrived = max(f.arrived, p.oldestMin)
+// isQueued reports whether a peer's oldest unacknowledged Append may still be on its way.
+func (p *peer) isQueued() bool { return p.sent > p.acked && p.oldest > 0 && p.oldest > p.flow.arrived }
+
+// repeat follows a timeout.
+func (m *Machine) repeat(s *shard, p *peer) {
+	if p.isQueued() {
+		if m.at.Sub(p.probed) >= m.repeatAfter() {
+			p.probed = m.at
+			m.sendAppend(s, p, p.acked, p.acked)
+		}
+		return
 	}
-	p.oldestMin, p.oldestMax = 0, p.newest
+	p.sent, p.repeated = p.acked, m.at
+	m.feed(s, p)
 }
 
 // excuse stops the clock of a peer that is behind other shards, for as long as its store acknowledges those. The
 // silence that led to a resend still counts.
 func (p *peer) excuse() {
-	isQueued := p.sent > p.acked && p.oldestMax > 0 && p.oldestMax > p.flow.arrived
-	if !isQueued && !p.isHeldBack() {
+	if !p.isQueued() && !p.isHeldBack() {
 		return
 	}
 	if waited := p.flow.acked.Sub(max(p.since, p.repeated)); waited > 0 {

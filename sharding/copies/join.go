@@ -3,7 +3,6 @@ package copies
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -38,20 +37,14 @@ const (
 	smallLag    = 16 << 10
 )
 
-// joins are those of all shards that this node owns.
-type joins struct {
-	queue   []*join
-	running []*join
-	tries   uint64
-	mute    map[sharding.Incarnation]sharding.Instant // stores that have not answered an offer, and when
-}
-
 // join is the way of one copy into the set.
 type join struct {
 	*peer
 	shard    *shard
 	task     uint64
 	failures int
+	isSmall  bool // it runs in the queue of small joins
+	isLarge  bool // it has turned out not to belong there
 	attempt
 }
 
@@ -73,55 +66,6 @@ type attempt struct {
 // isOver says that the task has ended, or waits for its end.
 func (j *join) isOver() bool {
 	return j.shard.owner == nil || j.shard.owner.join != j || j.failed != ""
-}
-
-// urgentAmong bounds the search for an urgent join, which precedes every start.
-const urgentAmong = 4096
-
-// isUrgent says that the shard's writes are blocked until the join is over.
-func (j *join) isUrgent() bool {
-	s := j.shard
-	return !j.isOver() &&
-		(s.copies.BelowMin() || slices.ContainsFunc(s.owner.peers, func(p *peer) bool { return p.retained }))
-}
-
-// startJoins gives free turns to those that wait.
-func (m *Machine) startJoins() {
-	q := &m.joins
-	q.running = slices.DeleteFunc(q.running, func(j *join) bool {
-		return j.isOver() || j.stage == Queued || j.stage >= Asked
-	})
-	for m.loaded && len(q.queue) > 0 && len(q.running) < m.cfg.AtOnce {
-		if i := slices.IndexFunc(q.queue[:min(len(q.queue), urgentAmong)], (*join).isUrgent); i > 0 {
-			q.queue[0], q.queue[i] = q.queue[i], q.queue[0]
-		}
-		j, s := q.queue[0], q.queue[0].shard
-		q.queue = q.queue[1:]
-		if j.isOver() {
-			continue
-		}
-		if at, is := q.mute[j.store]; is && m.at.Sub(at) < m.cfg.Patience {
-			m.fail(s, j.peer, silent)
-			continue
-		}
-		q.running = append(q.running, j)
-		q.tries++
-		m.begin(s)
-		if !s.kept || s.end() == 0 {
-			m.append(s, nil) // from now on the disk has a head
-		}
-		j.stage, j.acked, j.attempt = Starting, s.end(), attempt{try: q.tries, until: s.end()}
-		m.advance(s)
-		m.watch(s)
-	}
-}
-
-// restartJoin puts a join back into the queue, unless the leader has been asked.
-func (m *Machine) restartJoin(s *shard) {
-	if j := s.owner.join; j != nil && j.stage > Queued && j.stage < Asked {
-		j.stage = Queued
-		m.joins.queue = append(m.joins.queue, j)
-	}
 }
 
 // retryJoin begins anew after a snapshot has failed.
@@ -260,7 +204,7 @@ func (m *Machine) reviewJoin(s *shard) {
 	}
 	m.watch(s)
 	backlog := s.bytes(j.acked, s.end())
-	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.joins.running), 1)) ||
+	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.joins.large.running), 1)) ||
 		j.stage == Catching && m.waited(j.began, m.grace()) && backlog > j.backlog
 	switch {
 	case outrun && j.stage < Filling:

@@ -18,7 +18,7 @@ const (
 	Append  Kind = 1 // Records follow Mark, and all up to Sure are sure
 	Offer   Kind = 2 // a snapshot for Task comes, and then the records behind Mark
 	Piece   Kind = 3 // Rows are the snapshot's piece Number; the last one has Whole
-	Ack     Kind = 4 // the copy has the owner's log up to Mark, durably
+	Ack     Kind = 4 // the copy has the owner's log up to Mark, durably; Number is that of the Append
 	Filled  Kind = 5 // the copy has Number pieces
 	Busy    Kind = 6 // the copy's node receives enough shards at present
 	Refused Kind = 7 // Why

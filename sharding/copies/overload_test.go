@@ -199,3 +199,45 @@ func TestBurstEvictsOnlyTheSilentReplica(t *testing.T) {
 	require.Len(t, a.asked, 1)
 	require.Equal(t, places[0].Shard, a.asked[0].Shard)
 }
+
+// A store that is slow gets no record twice, and one that has lost Appends gets them again.
+func TestOnlyLostRecordsAreResent(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		t.Run(fmt.Sprint("lost ", lost), func(t *testing.T) {
+			a, b, places := manyPairs(t, 40)
+			rows := []Row{{Entity: "x", Value: make([]byte, 64<<10)}}
+			for _, p := range places {
+				a.step(Appended{Place: p, Epoch: 1, Rows: rows})
+			}
+			if lost {
+				a.out = nil
+			}
+			records := 0
+			for a.wait(800 * time.Millisecond); len(a.out) > 0; b.to(a) {
+				for _, c := range a.out {
+					records += len(c.Message.Records)
+				}
+				a.to(b)
+			}
+			require.Equal(t, len(places), records)
+			require.Zero(t, a.m.Unsure())
+			require.Empty(t, a.asked)
+		})
+	}
+}
+
+// A store of an earlier release does not repeat the numbers of Appends.
+func TestLostRecordsAreResentToAnOldStore(t *testing.T) {
+	a, b, _ := pair(t)
+	a.set("x", "2")
+	a.out = nil
+	for range 10 {
+		a.wait(50 * time.Millisecond)
+		for _, c := range a.out {
+			c.Message.Number = 0
+		}
+		talk(a, b)
+	}
+	require.Equal(t, a.end(), a.sure)
+	require.Empty(t, a.asked)
+}

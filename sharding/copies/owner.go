@@ -49,7 +49,8 @@ type peer struct {
 	inFlight int64 // its share of flow.inFlight
 	waits    bool  // in flow.waiting
 
-	oldestMin, oldestMax, newest uint64 // numbers in the flow of its unacknowledged Appends
+	oldest, newest uint64           // numbers of its unacknowledged Appends; oldest is an upper bound
+	probed         sharding.Instant // when an Append last asked whether those are lost
 }
 
 func (o *owner) hasPeer(p *peer) bool { return slices.Contains(o.peers, p) }
@@ -195,14 +196,15 @@ func (s *shard) nextMessage(p *peer) Position {
 }
 
 func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
-	if to > p.sent {
-		m.number(p)
-	}
-	m.send(s, p, &Message{
-		Kind: Append, Mark: s.mark(p.sent), Records: s.span(p.sent, to), Sure: s.owner.sure, Doubts: !s.current,
-		Tail: len(s.copies.Former) > 0,
-	})
+	m.sendAppend(s, p, p.sent, to)
 	p.sent, p.told, p.sentAt = to, s.owner.sure, m.at
+}
+
+func (m *Machine) sendAppend(s *shard, p *peer, after, to Position) {
+	m.send(s, p, &Message{
+		Kind: Append, Mark: s.mark(after), Records: s.span(after, to), Sure: s.owner.sure, Doubts: !s.current,
+		Tail: len(s.copies.Former) > 0, Number: m.number(p, to > after),
+	})
 }
 
 func (m *Machine) send(s *shard, p *peer, msg *Message) {
@@ -222,13 +224,16 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 	switch p := o.peers[i]; {
 	case p.stage < Asked && (p.stage == Queued || msg.Try != o.join.try): // it is about an earlier copy in that store
 	case msg.Kind == Ack && (p.stage != InSet || !s.showsAhead(msg)):
+		m.noteArrival(p, msg.Number)
 		if p.stage >= Catching && msg.Mark.At > p.acked && s.has(msg.Mark) {
 			p.acked, p.sent, p.since = msg.Mark.At, max(p.sent, msg.Mark.At), m.at
 			o.compared = o.compared || p.stage == InSet && p.acked >= o.first
 			m.recovered(s, p)
-			m.acknowledged(p)
+			p.oldest = p.newest
 			m.feed(s, p)
 			m.drain(p.flow)
+		} else if p.sent > p.acked && p.oldest > 0 && msg.Number > p.oldest { // it has answered a later Append
+			m.repeat(s, p)
 		}
 	case p.stage < Asked:
 		m.joinAnswered(s, msg)
@@ -301,8 +306,7 @@ func (m *Machine) reviewPeers(s *shard) {
 		}
 		switch p.excuse(); {
 		case owes && !p.isHeldBack() && m.waited(max(p.since, p.repeated), m.repeatAfter()):
-			p.sent, p.repeated = p.acked, m.at
-			m.feed(s, p)
+			m.repeat(s, p)
 		case o.begun && !owes && p.told < o.sure && m.at.Sub(p.sentAt) >= m.noticeAfter():
 			m.sendRecords(s, p, p.sent)
 		}

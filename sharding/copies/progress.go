@@ -1,6 +1,9 @@
 package copies
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Progress says how far the copy that joins a shard has come.
 type Progress struct {
@@ -16,7 +19,7 @@ type Progress struct {
 
 // Joins lists the joins that have their turn.
 func (m *Machine) Joins() (out []Progress) {
-	for _, j := range m.joins.running {
+	for _, j := range slices.Concat(m.joins.large.running, m.joins.small.running) {
 		s := j.shard
 		p := Progress{Place: s.place, Stage: j.stage, Bytes: j.bytes, Next: j.next, Backlog: s.bytes(j.acked, s.end())}
 		written, got := s.upTo(s.end())-j.from, j.bytes

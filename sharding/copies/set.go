@@ -37,7 +37,7 @@ func (m *Machine) followSet(s *shard) {
 	if store := c.Joiner(); o.join == nil && !store.IsZero() && store != m.cfg.Store {
 		o.join = &join{shard: s, peer: &peer{store: store, joined: c.Number}, task: c.Task}
 		o.peers = append(o.peers, o.join.peer)
-		m.joins.queue = append(m.joins.queue, o.join)
+		m.enqueue(o.join)
 	}
 	o.compared = o.compared || len(c.Set) == 1
 	if o.short = cmp.Or(o.short, m.at); !c.BelowMin() {

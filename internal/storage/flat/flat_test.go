@@ -103,8 +103,8 @@ func TestFormatIsStable(t *testing.T) {
 			{Entity: "e", Key: []byte("k"), Value: []byte("v")}, {Entity: "e", Key: []byte("d")},
 		}}},
 	})
-	require.Equal(t, "08"+"0174"+"27000000"+"0107030100"+"040500000000000000"+"0208"+"01"+"050600000000000000"+"0301"+
-		"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
+	require.Equal(t, "08"+"0174"+"28000000"+"0107030100"+"040500000000000000"+"020008"+"01"+"050600000000000000"+
+		"0301"+"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
 	head := &copies.Head{Term: term, Applied: copies.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
 	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000",
 		fmt.Sprintf("%x", AppendHead(nil, head)))

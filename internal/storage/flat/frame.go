@@ -15,18 +15,18 @@ import (
 // writes it. From then on it has any number of messages, of any shards:
 //
 //	type, size of the rest (4 bytes, little-endian),
-//	kind, shard, term, try, mark, sure, flags, records,
-//	and if the last flag is set: task, number, rows, sum, whole, why, traces
+//	kind, shard, term, try, mark, sure, number, flags, records,
+//	and if the last flag is set: task, rows, sum, whole, why, traces
 
 func appendMessage(b []byte, m *copies.Message) []byte {
 	b = append(appendBytes(b, m.Place.Type), 0, 0, 0, 0)
 	start := len(b)
-	extended := m.Task|m.Number|m.Sum|uint64(m.Whole) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
+	extended := m.Task|m.Sum|uint64(m.Whole) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
 	b = appendTerm(AppendNumbers(b, uint64(m.Kind), uint64(m.Place.Shard)), m.Term)
-	b = AppendNumbers(appendMark(AppendNumbers(b, m.Try), m.Mark), uint64(m.Sure))
+	b = AppendNumbers(appendMark(AppendNumbers(b, m.Try), m.Mark), uint64(m.Sure), m.Number)
 	b = AppendRecords(appendFlags(b, m.Doubts, m.Resume, m.Intact, m.Tail, m.Lost, m.Lags, extended), m.Records)
 	if extended {
-		b = binary.LittleEndian.AppendUint64(appendRows(AppendNumbers(b, m.Task, m.Number), m.Rows), m.Sum)
+		b = binary.LittleEndian.AppendUint64(appendRows(AppendNumbers(b, m.Task), m.Rows), m.Sum)
 		b = AppendNumbers(appendBytes(AppendNumbers(b, uint64(m.Whole)), m.Why), uint64(len(m.Traces)))
 		for _, t := range m.Traces {
 			b = appendBytes(AppendNumbers(b, uint64(t.At)), t.Trace)
@@ -45,13 +45,14 @@ func (r *Reader) message(m *copies.Message) {
 	}
 	m.Kind, m.Place.Shard = copies.Kind(kind), sharding.ShardID(shard)
 	m.Term, m.Try, m.Mark, m.Sure = r.term(), r.Number(), r.mark(), copies.Position(r.Number())
+	m.Number = r.Number()
 	var extended bool
 	r.flags(&m.Doubts, &m.Resume, &m.Intact, &m.Tail, &m.Lost, &m.Lags, &extended)
 	if len(r.rest) > 1 {
 		r.rest = bytes.Clone(r.rest)
 	}
 	if m.Records = r.Records(); extended {
-		m.Task, m.Number, m.Rows, m.Sum = r.Number(), r.Number(), r.rows(), r.fixed()
+		m.Task, m.Rows, m.Sum = r.Number(), r.rows(), r.fixed()
 		m.Whole, m.Why = copies.Position(r.Number()), string(r.bytes())
 		for range r.Count(2) {
 			m.Traces = append(m.Traces, copies.RecordTrace{At: copies.Position(r.Number()), Trace: string(r.bytes())})

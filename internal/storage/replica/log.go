@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/storage/commitgate"
@@ -14,9 +15,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
-
-// maxUnsure bounds the bytes of all records that wait for a disk or a copy. Beyond it Append blocks.
-const maxUnsure = 64 << 20
 
 // shardLog implements journal.Log. It writes through the machine, and reads the rows on this node's disk.
 type shardLog struct {
@@ -29,12 +27,15 @@ type shardLog struct {
 	closed  atomic.Bool
 
 	// The store's lock guards what follows.
-	rows   journal.Reader // nil until it is open
-	cursor commitgate.Cursor
-	ended  error
-	timed  copies.Position // the record whose wait is measured; 0: none
-	since  sharding.Instant
-	traces []copies.RecordTrace // of the records that are not committed
+	changed sync.Cond // see wait.go
+	waiters int
+	appends int            // among the waiters
+	rows    journal.Reader // nil until it is open
+	cursor  commitgate.Cursor
+	ended   error
+	timed   copies.Position // the record whose wait is measured; 0: none
+	since   sharding.Instant
+	traces  []copies.RecordTrace // of the records that are not committed
 }
 
 // Open implements journal.Store. It returns once every copy of the set has heard of the epoch.
@@ -45,6 +46,7 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 		return nil, err
 	}
 	l := &shardLog{store: s, place: p, epoch: e, told: durable, use: s.gauge.Shard(p)}
+	l.changed.L = &s.mu
 	end, err := s.take(l)
 	if err != nil {
 		return nil, err
@@ -94,6 +96,7 @@ func (l *shardLog) advance(c copies.Advanced) {
 		return
 	}
 	l.forgetTraces(c.Sure)
+	l.changed.Broadcast()
 	if s := l.store; l.cursor.Advance(c.Sure, c.Shown) {
 		l.durable.Store(uint64(l.cursor.Committed()))
 		s.news = append(s.news, news{log: l, at: l.cursor.Committed()})
@@ -109,7 +112,7 @@ func (l *shardLog) end(why error) {
 		return
 	}
 	l.ended = why
-	l.store.changed.Broadcast()
+	l.changed.Broadcast()
 	if l.rows != nil {
 		l.store.news = append(l.store.news, news{log: l, err: why})
 	}
@@ -119,7 +122,7 @@ func (l *shardLog) end(why error) {
 func (l *shardLog) await(ctx context.Context, at copies.Position) error {
 	s := l.store
 	if !l.cursor.Readable(at) {
-		defer context.AfterFunc(ctx, s.wake)()
+		defer context.AfterFunc(ctx, l.wake)()
 	}
 	for !l.cursor.Readable(at) && l.ended == nil {
 		if s.ctx.Err() != nil || ctx.Err() != nil {
@@ -128,7 +131,7 @@ func (l *shardLog) await(ctx context.Context, at copies.Position) error {
 		if err := l.blocked(); err != nil && (l.rows == nil || l.cursor.Outer(at) > l.Durable()) {
 			return err
 		}
-		s.changed.Wait()
+		l.wait()
 	}
 	return l.ended
 }
@@ -167,8 +170,7 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 		if s.hasRoom() {
 			break
 		}
-		s.tickSoon()
-		s.changed.Wait()
+		l.waitForRoom()
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
 	l.noteTraces(end+1, traces)
@@ -182,13 +184,6 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	}
 	l.use.Wrote(int64(size))
 	return l.cursor.Outer(end + 1), nil
-}
-
-// hasRoom says that another record may wait; s.mu is held. Blocked shards take no more records, and must not hold up
-// the others with those that they have.
-func (s *Store) hasRoom() bool {
-	all := s.machine.Unsure()
-	return all < maxUnsure || all < 4*maxUnsure && all-s.machine.UnsureBlocked() < maxUnsure
 }
 
 // Durable is the position up to which every copy that counts has all.

@@ -55,7 +55,6 @@ type Store struct {
 	unfit   atomic.Pointer[string] // see Unfit
 
 	mu      sync.Mutex // of what follows
-	changed sync.Cond  // a log has advanced or ended
 	machine *copies.Machine
 	disk    *attachment // nil while the disk is away
 	logs    map[journal.Place]*shardLog
@@ -63,6 +62,9 @@ type Store struct {
 	telling bool
 	ticking bool
 	outbox  flat.Outbox // empty whenever mu is free
+
+	waiting      map[*shardLog]struct{} // see wait.go
+	blockedBytes int64                  // uncommitted in blocked shards, at the last tick
 
 	redundancy redundancy
 
@@ -95,7 +97,7 @@ const (
 func Open(cfg Config) (*Store, error) {
 	cfg.Machine.Store = cfg.Disk.ID()
 	s := &Store{cfg: cfg, machine: copies.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
-	s.changed.L = &s.mu
+	s.waiting = map[*shardLog]struct{}{}
 	s.outbox.Send = cfg.Send
 	cfg.Disk.BeforeBatch(s.flush)
 	s.pace.Limits = cfg.Limits
@@ -250,7 +252,6 @@ func (s *Store) execute(commands []copies.Command) {
 			go s.scan(c)
 		case copies.Advanced:
 			s.logs[c.Place].advance(c)
-			s.changed.Broadcast()
 		case copies.Ended:
 			why := journal.ErrFenced
 			if c.Lost {
@@ -278,7 +279,7 @@ func (s *Store) tickSoon() {
 		defer s.tellAndUnlock()
 		s.ticking = false
 		s.step(copies.Ticked{})
-		s.changed.Broadcast() // those who wait for room look at the disk again
+		s.reviewWaiters()
 	})
 }
 
@@ -320,12 +321,6 @@ func (s *Store) Close() error {
 	s.post(copies.Flush{})
 	err := s.cfg.Disk.Close()
 	s.end()
-	s.wake()
+	s.wakeAll()
 	return err
-}
-
-func (s *Store) wake() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.changed.Broadcast()
 }

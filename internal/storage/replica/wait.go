@@ -1,0 +1,62 @@
+package replica
+
+// Readers wait until their log has advanced, and writers until the node has room for another record. Each waits on the
+// condition variable of its own log. Under overload there are thousands of them: if every commit woke them all, the
+// disk's writer and the peers' frames would queue behind them for the store's lock, and replicas would seem silent.
+
+// maxUnsure bounds the bytes of all records that wait for a disk or a copy. Beyond it Append blocks.
+const maxUnsure = 64 << 20
+
+// hasRoom says that another record may wait; s.mu is held. Blocked shards take no more records, and must not hold up
+// the others with those that they have.
+func (s *Store) hasRoom() bool {
+	all := s.machine.Unsure()
+	return all < 4*maxUnsure && all-s.blockedBytes < maxUnsure
+}
+
+// wait releases the store's lock until the log advances, ends or is blocked, or the store closes.
+func (l *shardLog) wait() {
+	l.waiters++
+	l.store.waiting[l] = struct{}{}
+	l.changed.Wait()
+	if l.waiters--; l.waiters == 0 {
+		delete(l.store.waiting, l)
+	}
+}
+
+// waitForRoom is like wait, and also returns when there is room or the disk refuses writes.
+func (l *shardLog) waitForRoom() {
+	l.store.tickSoon()
+	l.appends++
+	l.wait()
+	l.appends--
+}
+
+// reviewWaiters wakes those whose wait has ended for a reason outside their log. It follows each tick; s.mu is held.
+func (s *Store) reviewWaiters() {
+	if s.blockedBytes = 0; s.machine.Unsure() >= maxUnsure {
+		s.blockedBytes = s.machine.UnsureBlocked()
+	}
+	for l := range s.waiting {
+		switch {
+		case l.blocked() != nil, l.appends > 0 && (s.hasRoom() || s.cfg.Disk.Admits(l.place, nil) != nil):
+			l.changed.Broadcast()
+		case l.appends > 0:
+			s.tickSoon()
+		}
+	}
+}
+
+func (l *shardLog) wake() {
+	l.store.mu.Lock()
+	defer l.store.mu.Unlock()
+	l.changed.Broadcast()
+}
+
+func (s *Store) wakeAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for l := range s.waiting {
+		l.changed.Broadcast()
+	}
+}

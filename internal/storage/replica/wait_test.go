@@ -1,0 +1,42 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A writer that waits for room goes on when another shard's commit makes some.
+func TestWriterWaitsForRoom(t *testing.T) {
+	a := open(t, "a", vfs.NewMem())
+	defer a.Close()
+	full, err := a.Open(t.Context(), here, 1, ignore)
+	require.NoError(t, err)
+	other, err := a.Open(t.Context(), journal.Place{Type: here.Type, Shard: here.Shard + 1}, 1, ignore)
+	require.NoError(t, err)
+	ids := []sharding.Incarnation{a.cfg.Disk.ID(), {1}}
+	tell(1, &protocol.Copies{Set: ids, Standby: ids[1]}, a)
+	large := []journal.Row{{Entity: "x", Key: []byte{1}, Value: make([]byte, maxUnsure/16)}}
+	for range 16 {
+		_, err = full.Append(large)
+		require.NoError(t, err)
+	}
+
+	appended := make(chan error)
+	go func() {
+		_, err := other.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
+		appended <- err
+	}()
+	require.Eventually(t, func() bool {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return len(a.waiting) == 1
+	}, patience, poll)
+	tell(1, &protocol.Copies{Set: ids[:1], Number: 1}, a)
+	require.NoError(t, <-appended)
+}

@@ -1,0 +1,60 @@
+package copies
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// tellAll gives two sites a map in which a owns some shards with the same replicas.
+func tellAll(a, b *site, shards int, c protocol.Copies) {
+	ev := MapChanged{Type: "doc", Shards: uint32(shards)}
+	for i := range sharding.ShardID(shards) {
+		ev.Records = append(ev.Records, protocol.ShardRecord{
+			Shard: i, State: protocol.Homed, Owner: a.self, Epoch: 1, Copies: &c,
+		})
+	}
+	a.step(ev)
+	b.step(ev)
+}
+
+func kindsOf(sent []Send) map[Kind]int {
+	kinds := map[Kind]int{}
+	for _, c := range sent {
+		kinds[c.Message.Kind]++
+	}
+	return kinds
+}
+
+func TestManyReplicasCatchUpAtOnce(t *testing.T) {
+	a, b, places := manyPairs(t, 100)
+	tellAll(a, b, len(places), protocol.Copies{Set: stores(a), Min: 1, Former: stores(b), Number: 1, Task: 1})
+	for _, p := range places {
+		a.step(Appended{Place: p, Epoch: 1, Rows: row("x", "1")})
+	}
+	tellAll(a, b, len(places),
+		protocol.Copies{Set: stores(a), Min: 1, Former: stores(b), Standby: b.store, Number: 1, Task: 2})
+	require.Equal(t, map[Kind]int{Compare: 64}, kindsOf(a.out))
+	talk(a, b)
+	require.Empty(t, a.scans)
+	require.Len(t, a.asked, len(places))
+}
+
+// The former replicas have nothing to continue from, so they need snapshots, and those are limited.
+func TestSmallJoinsThatNeedSnapshotsWait(t *testing.T) {
+	a, b, _ := sites(t)
+	tellAll(a, b, 100, protocol.Copies{Set: stores(a), Min: 1, Former: stores(b), Standby: b.store, Task: 1})
+	talk(a, b)
+	require.Len(t, a.scans, 4)
+	require.Len(t, a.m.Joins(), 4)
+}
+
+func TestManyNewShardsGetReplicasAtOnce(t *testing.T) {
+	a, b, _ := sites(t)
+	tellAll(a, b, 100, protocol.Copies{Set: stores(a), Min: 2, Fresh: true, Standby: b.store, Task: 1})
+	talk(a, b)
+	require.Len(t, a.scans, 64)
+}
