@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -98,11 +99,15 @@ func (s *Store) Refuses() error {
 const smallWrite = 4 << 10
 
 // Admits is Refuses for one record. At its reserve, the store still takes a record without rows, and one that frees
-// space. Only then does Admits read from the disk.
+// space. Only then does Admits read from the disk. It also takes a split's marker, without which the parent cannot
+// delete the departed rows.
 func (s *Store) Admits(p journal.Place, rows []journal.Row) error {
 	full := s.full.Load()
-	if err := s.queue.Refuses(); err != nil || full == nil || len(rows) == 0 || s.frees(p, rows) {
+	if err := s.queue.Refuses(); err != nil || full == nil || len(rows) == 0 {
 		return err
+	}
+	if len(rows) == 1 && split.IsMarker(rows[0]) || s.frees(p, rows) {
+		return nil
 	}
 	return *full
 }

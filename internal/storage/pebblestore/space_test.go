@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -74,16 +75,17 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 	require.Eventually(t, func() bool { return s.Refuses() != nil }, patience, poll, "an idle store notices too")
 
 	key := journal.Row{Entity: docs[0].Entity, Key: []byte("k"), Value: make([]byte, 100)}
+	marker := split.Marker{Live: true, Initial: 1}.Row()
 	smaller := journal.Row{Entity: docs[0].Entity, Key: docs[0].Key, Value: docs[0].Value[1:]}
 	for name, rows := range map[string][]journal.Row{
 		"no rows": nil, "emptied": {emptied(docs[0])}, "with an idempotency key": {emptied(docs[0]), key},
-		"deleted": {{Entity: "n", Key: []byte("s")}},
+		"deleted": {{Entity: "n", Key: []byte("s")}}, "a split's marker": {marker},
 	} {
 		assert.NoError(t, s.Admits(place7, rows), name)
 	}
 	for name, rows := range map[string][]journal.Row{
 		"new": {docs[1]}, "overwritten": {counter}, "slightly smaller": {smaller},
-		"moved": {emptied(docs[0]), docs[1]},
+		"moved": {emptied(docs[0]), docs[1]}, "beside a marker": {marker, docs[1]},
 	} {
 		assert.ErrorContains(t, s.Admits(place7, rows), journal.DiskFull, name)
 	}
