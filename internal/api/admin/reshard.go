@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -53,19 +54,25 @@ func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
 func (a *reshardAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Reshard, a.reshard)
 	httpapi.Handle(s, spec.ReshardStatus, a.status)
-	httpapi.Handle(s, spec.PauseReshard, func(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
-		return a.submit(ctx, operation{Op: opPauseReshard, Type: r.Type})
-	})
+	httpapi.Handle(s, spec.PauseReshard, a.pause)
 }
 
 func (a *reshardAPI) status(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
-	if a.checkVersion() != nil {
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
+	defer cancel()
+	v, err := a.query(ctx, reshardQuery{Type: r.Type})
+	if rpc.HasKind(err, problem.Conflict) { // the cluster version has no splits
 		n, err := a.shardMap.NumShards(r.Type)
 		return spec.ReshardView{Type: r.Type, State: spec.ReshardIdle, Initial: n, Shards: n, Goal: n}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
-	defer cancel()
-	return a.query(ctx, reshardQuery{Type: r.Type})
+	return v, err
+}
+
+func (a *reshardAPI) pause(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
+	if v, err := a.query(ctx, reshardQuery{Type: r.Type}); err != nil { // checks the cluster version
+		return v, err
+	}
+	return a.submit(ctx, operation{Op: opPauseReshard, Type: r.Type})
 }
 
 // reshard has the leader name the goal first, so that a retry of the operation cannot double the shards once more.
@@ -85,36 +92,37 @@ func (a *reshardAPI) reshard(ctx context.Context, r spec.ReshardRequest) (spec.R
 }
 
 func (a *reshardAPI) submit(ctx context.Context, op operation) (v spec.ReshardView, err error) {
-	if err = a.checkVersion(); err == nil {
-		err = a.operations.submit(ctx, op)
-	}
-	if err != nil {
+	if err = a.operations.submit(ctx, op); err != nil {
 		return v, err
 	}
 	return a.query(ctx, reshardQuery{Type: op.Type})
 }
 
-// checkVersion refuses what a leader of an older release could not explain.
-func (a *reshardAPI) checkVersion() error {
-	if power := a.session.Authority(); power.LeaseUntil > 0 && power.Active < protocol.VersionOfSplits {
-		return &problem.Error{Kind: problem.Conflict,
-			Detail: fmt.Sprintf("resharding needs cluster version %d, and version %d is active",
-				protocol.VersionOfSplits, power.Active),
-			Hint: "drover cluster upgrade shows what the next version waits for"}
+func checkSplitVersion(active uint8) error {
+	if active >= protocol.VersionOfSplits {
+		return nil
 	}
-	return nil
+	return &problem.Error{Kind: problem.Conflict,
+		Detail: fmt.Sprintf("resharding needs cluster version %d, and version %d is active",
+			protocol.VersionOfSplits, active),
+		Hint: "drover cluster upgrade shows what the next version waits for"}
 }
 
+// query lets the leader check the cluster version, because this node learns of an activation only with its next lease
+// renewal. Its own version explains the failure of a leader that runs an older release.
 func (a *reshardAPI) query(ctx context.Context, q reshardQuery) (v spec.ReshardView, err error) {
-	if err := a.checkVersion(); err != nil {
-		return v, err
-	}
 	body, err := cbor.Marshal(q)
 	if err == nil {
 		body, err = a.calls.CallLeader(ctx, callReshard, body, rpc.Read)
 	}
 	if err == nil {
 		err = json.Unmarshal(body, &v)
+		return v, err
+	}
+	refused := rpc.HasKind(err, problem.Conflict) || rpc.HasKind(err, problem.BadRequest) ||
+		rpc.HasKind(err, problem.UnknownType)
+	if own := a.session.Authority(); !refused && own.LeaseUntil > 0 {
+		err = cmp.Or(checkSplitVersion(own.Active), err)
 	}
 	return v, err
 }
@@ -141,6 +149,9 @@ type reshardSource interface {
 }
 
 func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error) {
+	if err := checkSplitVersion(m.State().Version()); err != nil {
+		return v, err
+	}
 	s, known := m.ReshardStatus(q.Type)
 	if !known {
 		return v, &problem.Error{
