@@ -188,7 +188,7 @@ func (s *State) grant(t *typeState, i uint32, owner uint32) {
 	if t.keepsState() {
 		s.inherit(t, i, owner)
 	}
-	t.epoch[i] = max(t.epoch[i], s.baseEpoch, s.Dropped(t.name).Fence) + 1
+	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), s.baseEpoch, s.Dropped(t.name).Fence) + 1
 	t.granted[i] = s.index
 	if !handed {
 		t.chain[i] = t.epoch[i]

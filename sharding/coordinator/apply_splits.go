@@ -17,6 +17,7 @@ import (
 //   - It is aborted by the same entry that changes the owner or epoch of either shard, plans a move of one, or drains
 //     their node. So a request to switch that names the child's epoch is still valid if the attempt is.
 //   - After the switch both are ordinary shards, but only a drain or a fault moves them until the split is done.
+//   - A switch is undone only if an operator gives up the child's last replica before the parent may delete rows.
 
 // resharding is the replicated state of a type that has been doubled. The zero value is that of any other type.
 type resharding struct {
@@ -271,6 +272,37 @@ func (s *State) abortSplit(t *typeState, child uint32, why string) {
 	s.free(t, child, protocol.CauseSplit)
 	s.decide(t, child, protocol.Decision{Cause: protocol.CauseSplit}, why)
 	t.source[child] = 0
+}
+
+// mayUndoSwitch reports whether a shard is a child whose parent still has its rows as of the switch. A parent that has
+// started empty since then does not.
+func (s *State) mayUndoSwitch(t *typeState, child uint32) bool {
+	if t.splitOf(child) != protocol.SplitSwitched {
+		return false
+	}
+	parent := child - t.whole()
+	return t.store[parent] != 0 && s.copiesOf(t, parent).Life < s.copiesOf(t, child).Life
+}
+
+// undoSwitch returns a child's entities to its parent, because an operator has given up its last in-sync replica. Any
+// other replica of the child may lack rows that were still being copied. The fence makes the parent restart, under an
+// epoch above the child's, before it serves them.
+func (s *State) undoSwitch(t *typeState, child uint32) {
+	s.abortSplit(t, child, "the last replica of the new shard was given up, and its writes since the switch are lost")
+	if parent := child - t.whole(); t.owner[parent] != 0 && t.state[parent] != protocol.Fenced {
+		t.state[parent], t.fenced[parent] = protocol.Fenced, s.index
+		s.decide(t, parent, protocol.Decision{Cause: protocol.CauseSplit},
+			fmt.Sprintf("it takes back the entities of shard %d", child))
+		s.touch(t, parent)
+	}
+}
+
+// aliasEpoch returns the epoch of a parent's alias, or 0. The alias may have served entities before undoSwitch.
+func (t *typeState) aliasEpoch(i uint32) sharding.Epoch {
+	if child := i + t.whole(); child < t.numShards && t.isAlias(child) {
+		return t.epoch[child]
+	}
+	return 0
 }
 
 // obstacleAt says why a member should not split shards now. It is empty if there is no reason.

@@ -12,9 +12,10 @@ import (
 // An operator gives up a store that shards wait for. Each of them then goes on with the best there is:
 //
 //  1. another copy of its set, for which it waits: nothing is lost;
-//  2. the old state of the disk that the store's node offers;
-//  3. a stray: a copy that had left the set;
-//  4. nothing: it begins anew.
+//  2. the rows in its parent, if its split has switched and the parent has not begun to delete them;
+//  3. the old state of the disk that the store's node offers;
+//  4. a stray: a copy that had left the set;
+//  5. nothing: it begins anew.
 
 // stray is the best copy outside the set that a member has told of.
 type stray struct {
@@ -132,6 +133,9 @@ func (s *State) giveUp(t *typeState, i uint32, g *protocol.GiveUpStore, heir pro
 	c.Set = without(c.Set, g.Store)
 	switch {
 	case len(c.Set) > 0:
+	case s.mayUndoSwitch(t, i):
+		s.undoSwitch(t, i)
+		return
 	case g.Keep != nil:
 		return
 	case heir.Epoch == t.epoch[i] && s.numbers[heir.Store] != 0 && s.bringer(heir.Store, "") != 0:

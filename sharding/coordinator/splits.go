@@ -141,6 +141,7 @@ func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 	case state == protocol.SplitNone && was != protocol.SplitNone:
 		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))
 		p.failures++
+		p.switchedAt = 0 // if the switch was undone
 		sp.obstacle = t.whyAborted(child)
 		m.note(Note{Kind: NoteSplitAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(parent),
 			Text: sp.obstacle})

@@ -6,7 +6,8 @@ import "github.com/droverhq/drover/sharding"
 // its split has switched, a child is an alias, and its parent serves its entities. docs/internals/resharding.md
 // describes the protocol.
 
-// SplitState is the progress of the split that creates a child. It only advances once it has reached SplitSwitched.
+// SplitState is the progress of the split that creates a child. From SplitSwitched on it only advances, unless an
+// operator gives up the child's last replica in that very state.
 type SplitState uint8
 
 // The states of a split.

@@ -27,7 +27,10 @@ func (t *typeMap) followLayout(d protocol.TypeDelta) bool {
 		return false
 	}
 	switches := func(r protocol.ShardRecord) bool {
-		return r.Split >= protocol.SplitSwitched && t.layout.IsAlias(r.Shard)
+		if r.Split >= protocol.SplitSwitched {
+			return t.layout.IsAlias(r.Shard)
+		}
+		return d.Doubling && uint32(r.Shard) >= d.NumShards/2 && !t.layout.IsAlias(r.Shard) // the switch was undone
 	}
 	if t.layout != nil && t.layout.Count() == d.NumShards && !slices.ContainsFunc(d.Shards, switches) &&
 		(d.Doubling || !t.layout.HasAliases()) {

@@ -135,3 +135,15 @@ func TestSplitBeforeTheFirstMap(t *testing.T) {
 		assert.Equal(t, want, deliveries(out))
 	}
 }
+
+func TestLayoutFollowsASwitchThatIsUndone(t *testing.T) {
+	m := &typeMap{numShards: 2, records: newPages(2)}
+	for _, state := range []protocol.SplitState{protocol.SplitSwitched, protocol.SplitNone, protocol.SplitSwitched} {
+		d := protocol.TypeDelta{Initial: 1, NumShards: 2, Doubling: true}
+		d.Shards = append(d.Shards, childIn(state))
+		m.records.set(1, d.Shards[0])
+		assert.True(t, m.followLayout(d))
+		assert.Equal(t, state == protocol.SplitNone, m.layout.IsAlias(1))
+		assert.False(t, m.followLayout(d))
+	}
+}
