@@ -540,6 +540,10 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 		if before := ch.Before.Owner; before != e.Register.Member && !c.dead[before] {
 			return "another member's registration took it"
 		}
+	case protocol.KindGiveUpStore: // a parent takes back the entities of its child
+		if ch.After.State != protocol.Fenced || !slices.ContainsFunc(a.Changes, Change.aborts) {
+			return "no switch was undone"
+		}
 	default:
 		return "entries of this kind move nothing"
 	}
