@@ -64,7 +64,7 @@ func (m *Machine) heardFrom(s *shard, ev Received) {
 		m.watch(s)
 	case m.loaded && !o.begun:
 		m.begin(s)
-	case m.loaded:
+	case m.loaded && o.peers[i].sent >= o.first: // otherwise the first record is the answer
 		m.sendRecords(s, o.peers[i], o.peers[i].sent)
 	}
 }

@@ -1,10 +1,6 @@
 package copies
 
-import (
-	"cmp"
-
-	"github.com/droverhq/drover/sharding"
-)
+import "github.com/droverhq/drover/sharding"
 
 // The shards that replicate to one store share a connection, whose queue drops what exceeds 16 MiB. So they also share
 // a window, and wait for it in turn. The connection keeps the order of Appends. So a replica is not silent while the
@@ -20,7 +16,7 @@ const storeWindow = 12 << 20
 // flow is the traffic of in-sync replicas to one store.
 type flow struct {
 	inFlight int64
-	acked    sharding.Instant // when arrived last grew
+	acked    sharding.Instant // the latest acknowledgement that showed progress
 	waiting  []waiter
 	sent     uint64 // the number of the latest Append
 	arrived  uint64 // that of the latest Append which the store has acknowledged
@@ -85,20 +81,28 @@ func (m *Machine) number(p *peer, hasRecords bool) uint64 {
 	return f.sent
 }
 
-// noteArrival follows every acknowledgement. Before cluster version 8, a store may not repeat numbers.
-func (m *Machine) noteArrival(p *peer, number uint64) {
-	f := m.flowOf(p)
-	if number = min(cmp.Or(number, f.sent), f.sent); number > f.arrived {
-		f.arrived, f.acked = number, m.at
+// noteArrival takes an acknowledgement, before the peer's position is advanced.
+func (m *Machine) noteArrival(p *peer, ack *Message) {
+	f, number := m.flowOf(p), ack.Number
+	switch {
+	case number > 0 || p.stage < Counted || p.sent == p.acked:
+	case ack.Mark.At >= p.sent: // a store of a release before cluster version 8 repeats no number
+		number = p.newest
+	case ack.Mark.At <= p.acked:
+		number = f.sent
+	}
+	if number = min(number, f.sent); number > f.arrived || ack.Mark.At > p.acked {
+		f.arrived, f.acked = max(f.arrived, number), m.at
 	}
 }
 
 // isQueued reports whether a peer's oldest unacknowledged Append may still be on its way.
 func (p *peer) isQueued() bool { return p.sent > p.acked && p.oldest > 0 && p.oldest > p.flow.arrived }
 
-// repeat follows a timeout.
+// repeat follows a timeout. A term's first record is always resent: a replica of a release before cluster version 8
+// checks whether it is ahead only in the first Append of a term.
 func (m *Machine) repeat(s *shard, p *peer) {
-	if p.isQueued() {
+	if p.isQueued() && p.acked >= s.owner.first {
 		if m.at.Sub(p.probed) >= m.repeatAfter() {
 			p.probed = m.at
 			m.sendAppend(s, p, p.acked, p.acked)

@@ -204,7 +204,7 @@ func (m *Machine) reviewJoin(s *shard) {
 	}
 	m.watch(s)
 	backlog := s.bytes(j.acked, s.end())
-	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.joins.large.running), 1)) ||
+	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.queueOf(j).running), 1)) ||
 		j.stage == Catching && m.waited(j.began, m.grace()) && backlog > j.backlog
 	switch {
 	case outrun && j.stage < Filling:

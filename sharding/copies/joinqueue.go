@@ -25,11 +25,16 @@ type joins struct {
 
 type joinQueue struct{ waiting, running []*join }
 
-func (m *Machine) enqueue(j *join) {
-	q := &m.joins.large
-	if j.isSmall = j.seemsSmall(); j.isSmall {
-		q = &m.joins.small
+func (m *Machine) queueOf(j *join) *joinQueue {
+	if j.isSmall {
+		return &m.joins.small
 	}
+	return &m.joins.large
+}
+
+func (m *Machine) enqueue(j *join) {
+	j.isSmall = j.seemsSmall()
+	q := m.queueOf(j)
 	q.waiting = append(q.waiting, j)
 }
 

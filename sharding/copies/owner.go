@@ -224,7 +224,7 @@ func (m *Machine) answered(s *shard, from sharding.Member, msg *Message) {
 	switch p := o.peers[i]; {
 	case p.stage < Asked && (p.stage == Queued || msg.Try != o.join.try): // it is about an earlier copy in that store
 	case msg.Kind == Ack && (p.stage != InSet || !s.showsAhead(msg)):
-		m.noteArrival(p, msg.Number)
+		m.noteArrival(p, msg)
 		if p.stage >= Catching && msg.Mark.At > p.acked && s.has(msg.Mark) {
 			p.acked, p.sent, p.since = msg.Mark.At, max(p.sent, msg.Mark.At), m.at
 			o.compared = o.compared || p.stage == InSet && p.acked >= o.first

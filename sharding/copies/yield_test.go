@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -29,5 +30,20 @@ func TestOwnerYieldsIfItsFirstRecordComesInALaterMessage(t *testing.T) {
 			settle(a, b)
 			assert.Equal(t, stores(b), a.lastAsked().Set)
 		})
+	}
+}
+
+// A replica of an earlier release would take the term from an Append without records, and never answer Ahead.
+func TestTimeoutResendsTheFirstRecordOfATerm(t *testing.T) {
+	a, b, _, set := strictPair(t)
+	settle(a, b)
+	a.restart()
+	tell(2, set, a, b)
+	a.step(Opened{here, 2})
+	a.out = nil
+	a.wait(300 * time.Millisecond)
+	require.NotEmpty(t, a.out)
+	for _, c := range a.out {
+		assert.NotEmpty(t, c.Message.Records)
 	}
 }

@@ -64,6 +64,7 @@ type Store struct {
 	outbox  flat.Outbox // empty whenever mu is free
 
 	waiting      map[*shardLog]struct{} // see wait.go
+	isFull       bool                   // a writer waits for room
 	blockedBytes int64                  // uncommitted in blocked shards, at the last tick
 
 	redundancy redundancy
@@ -264,6 +265,7 @@ func (s *Store) execute(commands []copies.Command) {
 
 func (s *Store) finishSteps() {
 	s.outbox.Flush()
+	s.offerRoom()
 	if s.machine.Busy() {
 		s.tickSoon()
 	}

@@ -27,9 +27,23 @@ func (l *shardLog) wait() {
 // waitForRoom is like wait, and also returns when there is room or the disk refuses writes.
 func (l *shardLog) waitForRoom() {
 	l.store.tickSoon()
+	l.store.isFull = true
 	l.appends++
 	l.wait()
 	l.appends--
+}
+
+// offerRoom wakes the writers of all logs once there is room, so that busy shards cannot take it all; s.mu is held.
+func (s *Store) offerRoom() {
+	if !s.isFull || !s.hasRoom() {
+		return
+	}
+	s.isFull = false
+	for l := range s.waiting {
+		if l.appends > 0 {
+			l.changed.Broadcast()
+		}
+	}
 }
 
 // reviewWaiters wakes those whose wait has ended for a reason outside their log. It follows each tick; s.mu is held.
@@ -37,9 +51,10 @@ func (s *Store) reviewWaiters() {
 	if s.blockedBytes = 0; s.machine.Unsure() >= maxUnsure {
 		s.blockedBytes = s.machine.UnsureBlocked()
 	}
+	s.offerRoom()
 	for l := range s.waiting {
 		switch {
-		case l.blocked() != nil, l.appends > 0 && (s.hasRoom() || s.cfg.Disk.Admits(l.place, nil) != nil):
+		case l.blocked() != nil, l.appends > 0 && s.cfg.Disk.Admits(l.place, nil) != nil:
 			l.changed.Broadcast()
 		case l.appends > 0:
 			s.tickSoon()
