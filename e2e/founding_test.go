@@ -95,7 +95,7 @@ func TestLongFirstNodeWithoutDisk(t *testing.T) {
 	require.NoError(t, os.RemoveAll(nodes[0].data()))
 	nodes[0].start()
 	require.Equal(t, id, oneCluster(t, nodes...))
-	require.Equal(t, 1, strings.Count(nodes[0].log(), "cluster founded"), "the first one, alone")
+	require.Equal(t, 1, strings.Count(nodes[0].log(), "cluster bootstrapped"), "the first one, alone")
 }
 
 // Nodes that name one another, and not themselves, with the shipped bootstrap_expect: nobody founds a cluster, and

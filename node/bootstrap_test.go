@@ -137,7 +137,7 @@ func TestFirstNodeLosesItsDisk(t *testing.T) {
 	back := f.start(again)
 	require.Equal(t, id, f.oneCluster())
 	assert.NotEqual(t, a.server, back.server)
-	assert.False(t, back.log.contains("cluster founded"))
+	assert.False(t, back.log.contains("cluster bootstrapped"))
 }
 
 // A node that has founded a second cluster all the same, since nobody could reach it, ends as soon as it meets the

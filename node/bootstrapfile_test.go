@@ -11,7 +11,7 @@ import (
 // A node that was founded long ago starts without the file about that; whoever needs it is told what to do without it.
 func TestDamagedFoundingFile(t *testing.T) {
 	t.Parallel()
-	const damaged = "the file about the founding of the cluster is damaged"
+	const damaged = "the bootstrap file is damaged"
 	f := newFleet(t)
 	f.alone = true
 	cfg := f.config("a")

@@ -47,7 +47,7 @@ func (n *Node) openMembership(_ context.Context, s *startup) (err error) {
 	if err != nil {
 		return err
 	}
-	s.add("the founding", n.membership.Close)
+	s.add("bootstrap", n.membership.Close)
 	return nil
 }
 

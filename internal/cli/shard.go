@@ -159,8 +159,9 @@ func newShardRecoverCommand() *cobra.Command {
 volume. Each of them continues from the best source available:
 
   1. A standby that is also offline. The shard then waits for that standby.
-  2. An older state of the volume, or an out-of-sync replica, on a running node. Later writes are lost.
-  3. Empty state.
+  2. Its parent, if a split has just switched. Later writes are lost.
+  3. An older state of the volume, or an out-of-sync replica, on a running node. Later writes are lost.
+  4. Empty state.
 
 Start as many nodes as you can first. Run this command only if the volume will never return: a node
 that later starts with it is rejected, and its data is not used.`,

@@ -32,14 +32,14 @@ type Situation struct {
 
 // Words says what an obstacle is, and what to do about it.
 func (o Obstacle) Words(s Situation) Wait {
-	const sameRelease = "run the same release on all nodes until the cluster is founded"
+	const sameRelease = "run the same release on all nodes until the cluster is bootstrapped"
 	nodes := Quoted(o.Nodes)
 	switch o.Kind {
 	case Few:
 		here := append([]sharding.NodeID{s.Self}, o.Nodes...)
 		slices.Sort(here)
 		w := Wait{
-			Text: fmt.Sprintf("waiting for more coordinators to found the cluster: %d of %d are here (%s)",
+			Text: fmt.Sprintf("waiting for more coordinators to bootstrap the cluster: %d of %d are here (%s)",
 				len(here), s.Expect, Quoted(here)),
 			Hint: "start the others, with the role coordinator; raft.bootstrap_expect, " +
 				"or a gossip.join that names every node, says how many there have to be",
@@ -51,42 +51,42 @@ func (o Obstacle) Words(s Situation) Wait {
 			w.Stuck = true
 		}
 		if len(s.Otherwise) > 0 {
-			w.Text += "; another release of drover, which founds clusters otherwise, runs on " + Quoted(s.Otherwise)
+			w.Text += "; another release of drover, with a different bootstrap protocol, runs on " + Quoted(s.Otherwise)
 			w.Hint, w.Stuck = sameRelease, true
 		}
 		return w
 	case Silent:
 		return Wait{
-			Text: "waiting for the promise of " + nodes + " to found the cluster",
+			Text: "waiting for the promise of " + nodes + " to bootstrap the cluster",
 			Hint: "gossip has that as up: see the log there, and whether its transport can be reached from here",
 		}
 	case Alone:
 		return Wait{
-			Text: "waiting until " + nodes + " has founded the cluster, as it has no gossip.join",
+			Text: "waiting until " + nodes + " has bootstrapped the cluster, as it has no gossip.join",
 			Hint: "GET /readyz there says what is missing",
 		}
 	case Older:
 		return Wait{
-			Text: "waiting for " + nodes + " with another release of drover, which may be founding a cluster",
+			Text: "waiting for " + nodes + " with another release of drover, which may be bootstrapping a cluster",
 			Hint: sameRelease,
 		}
 	case Differs:
 		return Wait{
-			Text: fmt.Sprintf("no cluster is founded: this node expects %d coordinators, "+
+			Text: fmt.Sprintf("cannot bootstrap: this node expects %d coordinators, "+
 				"and another number is expected by %s", s.Expect, nodes),
 			Hint:  "set the same raft.bootstrap_expect and the same gossip.join on all nodes",
 			Stuck: true,
 		}
 	case Elsewhere:
 		return Wait{
-			Text:  "no cluster is founded beside that of " + nodes + ", which cannot be reached",
+			Text:  "cannot bootstrap: a cluster already exists on " + nodes + ", which cannot be reached",
 			Hint:  "start that again; if its cluster is gone for good, stop all nodes that wait, and then start them",
 			Stuck: true,
 		}
 	case Away:
 		return Wait{
-			Text: fmt.Sprintf("no cluster is founded: %d coordinators are away, "+
-				"and can have founded one without this node: %s", len(o.Nodes), nodes),
+			Text: fmt.Sprintf("cannot bootstrap: %d coordinators are away, "+
+				"and may have bootstrapped a cluster without this node: %s", len(o.Nodes), nodes),
 			Hint: "start them again; if they never come back, stop all nodes that wait, and then start them; " +
 				"raft.bootstrap_expect has to be more than half of the coordinators that start together",
 			Stuck: true,

@@ -106,7 +106,7 @@ func (c *Cluster) nobodyHint() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.info.ClusterID.IsZero() && len(c.unseen) == 0 {
-		return "Name another node's gossip.bind, or remove gossip.join to found a cluster"
+		return "Name another node's gossip.bind, or remove gossip.join to bootstrap a cluster"
 	}
 	return "Name the gossip.bind of another node of its cluster"
 }

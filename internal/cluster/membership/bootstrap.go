@@ -240,7 +240,7 @@ func (b *bootstrapper) complete(ctx context.Context, with founding.Founding) err
 		if err := b.raft.Bootstrap(ctx, voters...); err != nil && !errors.Is(err, consensus.ErrHasState) {
 			return err
 		}
-		b.log.Info("cluster founded", "cluster", with.Cluster, "voters", names)
+		b.log.Info("cluster bootstrapped", "cluster", with.Cluster, "voters", names)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -321,7 +321,7 @@ func (b *bootstrapper) send(s founding.Send) {
 // serveBootstrap handles a message from another coordinator. b is nil without the coordinator role.
 func (b *bootstrapper) serveBootstrap(_ context.Context, from transport.Peer, m founding.Message) ([]byte, error) {
 	if b == nil || !from.Coordinator || m.From.Name != from.Member.Node {
-		return nil, errors.New("only coordinators found a cluster, each in its own name")
+		return nil, errors.New("only coordinators bootstrap a cluster, each in its own name")
 	}
 	b.receive(from, m)
 	return nil, nil

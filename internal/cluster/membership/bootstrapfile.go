@@ -40,7 +40,7 @@ func (b *bootstrapper) load() error {
 	isMember := !b.dir.Cluster().IsZero()
 	if isMember && (b.raft.HasState() || b.dir.Renewed()) { // a renewed server has promised nothing yet
 		again := b.save(bootstrapRecord{Done: true})
-		b.log.Warn("the file about the founding of the cluster is damaged; "+
+		b.log.Warn("the bootstrap file is damaged; "+
 			"this node belongs to the cluster and does not need it",
 			"file", path, "error", err, "written_anew", again == nil)
 		return nil
@@ -51,7 +51,7 @@ func (b *bootstrapper) load() error {
 			"start with an empty data_dir: there is no raft log in this one, and they take the node in as a new one",
 			b.dir.Cluster())
 	}
-	return fmt.Errorf("%s is damaged, and has what this node promised while the cluster was founded: %w; %s",
+	return fmt.Errorf("%s is damaged, and has what this node promised during bootstrap: %w; %s",
 		path, err, hint)
 }
 
@@ -74,8 +74,8 @@ func (b *bootstrapper) markDone() {
 	done := b.saved
 	done.Done = true
 	if err := b.save(done); err != nil {
-		b.log.Warn("the founding of the cluster could not be noted", "error", err,
-			"hint", "make room on the disk of data_dir; the next start notes it")
+		b.log.Warn("the result of bootstrap could not be saved", "error", err,
+			"hint", "make room on the disk of data_dir; the next start saves it")
 	}
 }
 

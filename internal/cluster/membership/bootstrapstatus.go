@@ -21,13 +21,13 @@ func (b *bootstrapper) waitReason() founding.Wait {
 	switch {
 	case b.seedErr != nil:
 		return founding.Wait{
-			Text:  "no cluster is founded before it is known who is there: " + b.seedErr.Error(),
+			Text:  "cannot bootstrap until gossip.join resolves: " + b.seedErr.Error(),
 			Hint:  "correct gossip.join, or see why the name does not resolve",
 			Stuck: true,
 		}
 	case b.saveErr != nil:
 		return founding.Wait{
-			Text:  "no promise for the founding of the cluster can be written down here: " + b.saveErr.Error(),
+			Text:  "cannot save the bootstrap state: " + b.saveErr.Error(),
 			Hint:  "make room on the disk of data_dir",
 			Stuck: true,
 		}
@@ -40,7 +40,7 @@ func (b *bootstrapper) waitReason() founding.Wait {
 	case b.isSought():
 		return founding.Wait{
 			Text: fmt.Sprintf("node %q of cluster %s seeks another raft server at this address, "+
-				"so that this node founds no cluster", b.seeker.Member.Node, b.seeker.ClusterID),
+				"so this node does not bootstrap", b.seeker.Member.Node, b.seeker.ClusterID),
 			Hint: "if this node has lost its disk, set gossip.join to a node of that cluster; " +
 				"if it is new at an old address, run there `drover cluster forget` for the node that had it",
 			Stuck: true,
@@ -95,13 +95,13 @@ func (b *bootstrapper) waitingToJoin() founding.Wait {
 	switch {
 	case len(initial) > 0:
 		return founding.Wait{
-			Text: "waiting for the cluster that is to be founded by " + founding.Quoted(initial),
+			Text: "waiting for the cluster to be bootstrapped by " + founding.Quoted(initial),
 			Hint: "GET /readyz there says what is missing",
 		}
 	case len(idle) < 2:
 		return founding.Wait{
 			Text: "no node that gossip.join names belongs to a cluster, or answers",
-			Hint: "start one that does; one without gossip.join founds a cluster alone",
+			Hint: "start one that does; one without gossip.join bootstraps a cluster alone",
 		}
 	}
 	return founding.Wait{

@@ -217,7 +217,7 @@ type DuplicateClusterError struct {
 
 // Error describes both clusters.
 func (e *DuplicateClusterError) Error() string {
-	return fmt.Sprintf("this node has founded a cluster of its own (%s), while node %q at %s belongs to cluster %s, "+
+	return fmt.Sprintf("this node bootstrapped its own cluster (%s), while node %q at %s belongs to cluster %s, "+
 		"which has a member named %q: started with an empty data_dir and without gossip.join it did not know of that",
 		e.Ours, e.Member, e.MemberAddr, e.Its, e.Node)
 }
