@@ -114,7 +114,7 @@ func TestCacheThatIsGone(t *testing.T) {
 		require.NoError(t, spoil(rt.cacheDir))
 		wasm, err := os.ReadFile("testdata/attack/well-behaved.wasm")
 		require.NoError(t, err)
-		s, err := rt.Load(ctx, wasm, Limits{}, nil)
+		s, err := rt.Load(ctx, wasm, Limits{Budget: time.Minute}, nil)
 		require.NoError(t, err, name)
 		require.NoError(t, s.Rebalance(ctx, warmUp()).Err, name)
 		require.NoError(t, s.Close(ctx))
@@ -133,7 +133,7 @@ func TestDistrustedCache(t *testing.T) {
 	<-rt.compiling
 	wasm, err := os.ReadFile("testdata/attack/well-behaved.wasm")
 	require.NoError(t, err)
-	s, err := rt.Load(ctx, wasm, Limits{}, nil)
+	s, err := rt.Load(ctx, wasm, Limits{Budget: time.Minute}, nil)
 	require.NoError(t, err)
 	require.NoError(t, s.Rebalance(ctx, warmUp()).Err)
 	code, _, _, err := cacheFiles(rt.cacheDir)

@@ -11,7 +11,10 @@ func TestNowGoesOnWithTheClockOfGo(t *testing.T) {
 	const span = 50 * time.Millisecond
 	const coarse = 20 * time.Millisecond // the steps of the clock on Windows
 
-	before, started := Now(), time.Now()
+	// The test may be preempted between any two readings, so Go's clock is read on both sides of this one.
+	earliest := time.Now()
+	before := Now()
+	started := time.Now()
 	for time.Since(started) < span {
 		if now := Now(); now < before {
 			t.Fatalf("the clock went back from %d to %d", before, now)
@@ -19,7 +22,7 @@ func TestNowGoesOnWithTheClockOfGo(t *testing.T) {
 	}
 	least := time.Since(started)
 	passed := Now().Sub(before)
-	most := time.Since(started)
+	most := time.Since(earliest)
 	if passed < least-coarse || passed > most+coarse {
 		t.Errorf("%s passed by this clock, and between %s and %s by Go's", passed, least, most)
 	}
