@@ -3,13 +3,17 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
 const CHECKOUT = resolve("../../../..");
+
+// All nodes of a test file share their compiled strategies: each would otherwise spend seconds on the same module.
+const CACHE = mkdtempSync(join(tmpdir(), "drover-ui-cache-"));
+process.once("exit", () => rmSync(CACHE, { recursive: true, force: true, maxRetries: 3 }));
 
 export interface Running {
   url: string;
@@ -24,10 +28,12 @@ export class Fleet {
   constructor(private readonly settings: string[]) {}
 
   async start(name: string, ...more: string[]): Promise<Running> {
+    const data = join(this.dir, name);
+    if (mkdirSync(data, { recursive: true, mode: 0o700 })) symlinkSync(CACHE, join(data, "cache"));
     const settings = [
       `name=${name}`,
       `zone=z${(this.nodes.size % 3) + 1}`,
-      `data_dir=${join(this.dir, name)}`,
+      `data_dir=${data}`,
       "log.format=json",
       `gossip.join=${JSON.stringify([...this.nodes.values()].map((node) => node.gossip))}`,
       ...["gossip.bind", "transport.bind", "http.address"].map((key) => `${key}=127.0.0.1:0`),
