@@ -21,20 +21,31 @@ op = "allocate"
 expect.homes = ["b", "a", "b"]
 `
 
+// libraryUser is a strategy of the host's corpus, and the file of a new project that it replaces.
+type libraryUser struct{ lang, from, to string }
+
 // In each language a new project takes a strategy that uses the language's ordinary library, with no change to its
 // Makefile. The strategy passes its test, is swapped in, and decides on a running node.
 func TestOrdinaryLibraryFromProjectToCluster(t *testing.T) {
+	fromProjectToCluster(t,
+		libraryUser{"go", "ordinary/main.go", "guest/main.go"},
+		libraryUser{"c", "ordinary.c", "strategy.c"},
+		libraryUser{"cpp", "ordinary.cc", "strategy.cc"})
+}
+
+// The same with the slowest compilers. TestOrdinaryStrategies in host builds and runs these sources too.
+func TestLongOrdinaryLibraryFromProjectToCluster(t *testing.T) {
+	fromProjectToCluster(t,
+		libraryUser{"rust", "ordinary.rs", "src/lib.rs"},
+		libraryUser{"assemblyscript", "ordinary.ts", "strategy.ts"})
+}
+
+func fromProjectToCluster(t *testing.T, languages ...libraryUser) {
 	beside(t)
 	c := newCluster(t, calm...)
 	n := c.start("a")[0]
 	n.awaitReady()
-	for _, l := range []struct{ lang, from, to string }{
-		{"go", "ordinary/main.go", "guest/main.go"},
-		{"c", "ordinary.c", "strategy.c"},
-		{"cpp", "ordinary.cc", "strategy.cc"},
-		{"rust", "ordinary.rs", "src/lib.rs"},
-		{"assemblyscript", "ordinary.ts", "strategy.ts"},
-	} {
+	for _, l := range languages {
 		dir := filepath.Join(t.TempDir(), "mine")
 		build := func(target string) ([]byte, error) {
 			cmd := exec.CommandContext(t.Context(), "make", "-C", dir, target)
