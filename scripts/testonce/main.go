@@ -8,6 +8,10 @@
 //
 // DIR must be empty at the start of a series. It gets one file per package, with one test name per line. The file
 // DIR.slow lists the slow tests.
+//
+//	testonce -pending DIR PACKAGE...
+//
+// prints the packages that still have a test to run, so that the others need not be linked again.
 package main
 
 import (
@@ -29,11 +33,15 @@ import (
 func main() {
 	if len(os.Args) < 3 {
 		fmt.Fprintln(os.Stderr, `usage: go test -exec "testonce DIR" [flags] [packages]`)
+		fmt.Fprintln(os.Stderr, `       testonce -pending DIR [packages]`)
 		os.Exit(2)
 	}
 	pkg, err := os.Getwd() // go test starts a test binary in the directory of its package
-	if err == nil {
-		err = run(os.Stdout, filepath.Join(os.Args[1], url.PathEscape(pkg)), os.Args[2], os.Args[3:])
+	switch {
+	case os.Args[1] == "-pending":
+		err = printPending(os.Stdout, os.Args[2], os.Args[3:])
+	case err == nil:
+		err = run(os.Stdout, listOf(os.Args[1], pkg), os.Args[2], os.Args[3:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testonce:", err)
@@ -41,13 +49,23 @@ func main() {
 	}
 }
 
+// listOf returns the file in dir that lists the passed tests of the package in the directory pkg.
+func listOf(dir, pkg string) string { return filepath.Join(dir, url.PathEscape(pkg)) }
+
+func readList(list string) ([]string, error) {
+	text, err := os.ReadFile(list)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return strings.Fields(string(text)), nil
+}
+
 // run runs the tests of binary that the file at list does not name, and adds the names of those that pass.
 func run(out io.Writer, list, binary string, args []string) error {
-	before, err := os.ReadFile(list)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	passed, err := readList(list)
+	if err != nil {
 		return err
 	}
-	passed := strings.Fields(string(before))
 	skip := flagValue(args, "-test.skip")
 	selectsSubtests := strings.Contains(skip+flagValue(args, "-test.run"), "/")
 	if len(passed) > 0 {

@@ -50,6 +50,20 @@ func TestSeries(t *testing.T) {
 	ran(list, "-test.run=Mixed")
 	assert.Equal(t, "Quick", ran(list, "-test.skip=Skipped"), "the list adds to the command's own -skip")
 
+	dir := t.TempDir()
+	sample, err := filepath.Abs("testdata/sample")
+	require.NoError(t, err)
+	pending := func() string {
+		var out strings.Builder
+		require.NoError(t, printPending(&out, dir, []string{"./testdata/sample"}))
+		return out.String()
+	}
+	assert.Contains(t, pending(), "testdata/sample", "nothing has run")
+	ran(listOf(dir, sample), "-test.skip=Mixed")
+	assert.Contains(t, pending(), "testdata/sample", "one test is left")
+	ran(listOf(dir, sample))
+	assert.Empty(t, pending())
+
 	var out strings.Builder
 	list = filepath.Join(t.TempDir(), "passed")
 	require.Error(t, run(&out, list, binary, []string{"-fail"}))
