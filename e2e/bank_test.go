@@ -92,7 +92,8 @@ func buildBank(t *testing.T, module string, flags ...string) string {
 		t.Skip("it starts nodes")
 	}
 	out := filepath.Join(t.TempDir(), "bank")
-	build := exec.Command("go", slices.Concat([]string{"build", "-o", out}, flags, []string{"./e2e/testdata/bank"})...)
+	args := slices.Concat([]string{"build", "-ldflags", noDWARF, "-o", out}, flags, []string{"./e2e/testdata/bank"})
+	build := exec.Command("go", args...)
 	build.Dir, build.Stdout, build.Stderr = module, os.Stderr, os.Stderr
 	require.NoError(t, build.Run())
 	return out

@@ -90,6 +90,9 @@ func beside(t *testing.T) {
 	t.Helper()
 	skipIfShort(t)
 	if !*bounds && !*raced {
+		if *light {
+			throttled.Store(t, nil)
+		}
 		t.Parallel()
 	}
 }

@@ -42,6 +42,9 @@ var (
 	warmCache string
 )
 
+// noDWARF is a flag that makes the linker faster. Stack traces do not need DWARF.
+const noDWARF = "-w"
+
 func TestMain(m *testing.M) {
 	if os.Getenv(faultyEnv) != "" {
 		os.Exit(runFaulty())
@@ -87,7 +90,7 @@ func run(m *testing.M) int {
 		builds = append(builds, args)
 	}
 	for _, args := range builds {
-		build := exec.Command("go", append(append([]string{"build"}, args...),
+		build := exec.Command("go", append(append([]string{"build", "-ldflags", noDWARF}, args...),
 			"github.com/droverhq/drover/cmd/drover")...)
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {

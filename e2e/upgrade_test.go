@@ -21,7 +21,7 @@ import (
 func olderRelease(t *testing.T, newest int) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "older")
-	held := fmt.Sprint("-X github.com/droverhq/drover/sharding/protocol.newest=", newest)
+	held := fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/sharding/protocol.newest=", newest)
 	build := exec.Command("go", "build", "-ldflags", held, "-o", out, "github.com/droverhq/drover/cmd/node")
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	require.NoError(t, build.Run())

@@ -200,7 +200,7 @@ func build(dir string) error {
 	if err := os.WriteFile(overlay, []byte(text), 0o600); err != nil {
 		return err
 	}
-	cmd := exec.Command("go", "build", "-overlay", overlay, "-o", filepath.Join(dir, "drover"),
+	cmd := exec.Command("go", "build", "-ldflags=-w", "-overlay", overlay, "-o", filepath.Join(dir, "drover"),
 		"github.com/droverhq/drover/cmd/drover")
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	return cmd.Run()
