@@ -16,9 +16,9 @@ export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster test test-all fleet race sim fuzz bench lint wasm verify-wasm check packages dist \
-	apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test services \
-	postgres backups alerts soak-cluster partial-faults reshard model
+.PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
+	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
+	services postgres backups alerts soak-cluster partial-faults reshard model
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -33,19 +33,24 @@ run: build ## build and start one node from node.toml
 cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT=8080 DATA=. take others
 	scripts/cluster.sh bin/drover
 
-# TEST_FLAGS go to `go test` in test, test-all, race and packages. `make check` vets the code.
+# TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
+# The packages of test and test-unit.
+TEST_PACKAGES ?= ./...
 TEST = $(GO) test -vet=off $(TEST_FLAGS)
 # Many tests wait for timers and disks, so two packages run per processor.
 JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
 test: ## unit tests, ten simulation seeds and a three-node smoke test; two minutes once everything is compiled
-	$(TEST) -short -p $(JOBS) ./...
+	$(TEST) -short -p $(JOBS) $(TEST_PACKAGES)
+
+test-unit: ## test-all without the clusters of processes in e2e
+	$(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(TEST_PACKAGES) | grep -v -e /e2e -e /packaging)
 
 # Clusters of processes have short timeouts, and e2e/fleet checks recovery times, so each gets the machine to itself.
 test-all: ## those and the slow tests: simulation, whole nodes, other languages; 15 minutes
 	status=0; \
-	$(TEST) -timeout 30m -p $(JOBS) $$($(GO) list ./... | grep -v -e /e2e -e /packaging) || status=1; \
+	$(MAKE) test-unit || status=1; \
 	$(TEST) -timeout 30m ./e2e || status=1; \
 	$(TEST) -timeout 30m ./e2e/fleet $(FLEET_FLAGS) || status=1; \
 	exit $$status
@@ -224,7 +229,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 # The longest tests, which nightly runs only once, through their own targets.
 OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
 
-nightly: test-all race check apidiff cross lint verify-wasm ## everything, at length
+nightly: test test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
 	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags

@@ -2,10 +2,12 @@ package pebblestore
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -224,11 +226,15 @@ func storeGoroutines() (stacks []string) {
 
 // Each file system call of a workload fails in turn, once and persistently. The store recovers when the disk does,
 // every acknowledged write survives that and a later power loss, and no file, goroutine or database is left.
+// DROVER_FAULT_STEP=N fails only every Nth call, from a random offset.
 func TestEachCallFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs the workload hundreds of times")
 	}
-	failCalls(t, 1)
+	step, err := strconv.ParseUint(cmp.Or(os.Getenv("DROVER_FAULT_STEP"), "1"), 10, 16)
+	require.NoError(t, err, "DROVER_FAULT_STEP")
+	require.NotZero(t, step, "DROVER_FAULT_STEP")
+	failCalls(t, int64(step))
 }
 
 func TestSomeCallsFail(t *testing.T) { failCalls(t, 23) }
