@@ -90,9 +90,6 @@ func beside(t *testing.T) {
 	t.Helper()
 	skipIfShort(t)
 	if !*bounds && !*raced {
-		if *light {
-			throttled.Store(t, nil)
-		}
 		t.Parallel()
 	}
 }

@@ -97,8 +97,6 @@ type keptLoad struct {
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
-	throttle *throttle // nil unless the clients send at loadPace
-
 	mu      sync.Mutex
 	history map[keptEntity][]porcupine.Operation
 	answers int
@@ -149,9 +147,6 @@ func (shape keptShape) start(t *testing.T, via ...*node) *keptLoad {
 		keptShape: shape, t: t, via: via, begin: time.Now(), stop: cancel,
 		history: map[keptEntity][]porcupine.Operation{}, retried: map[keptEntity]error{},
 	}
-	if shape.pace == loadPace {
-		l.throttle = newThrottle(t)
-	}
 	for c := range l.clients {
 		l.wg.Go(func() { l.client(ctx, c) })
 	}
@@ -164,7 +159,6 @@ func (l *keptLoad) client(ctx context.Context, c int) {
 	defer pace.Stop()
 	seen := map[string]uint64{} // versions of kvs
 	for n := 0; ctx.Err() == nil; n++ {
-		l.throttle.wait()
 		<-pace.C
 		l.mu.Lock()
 		turn := l.answers / keptTurn
@@ -283,7 +277,6 @@ func (l *keptLoad) progress(more int) {
 	}
 	from, _ := count()
 	eventually(l.t, fmt.Sprintf("%d more messages are answered", more), func() error {
-		l.throttle.open()
 		now, wrong := count()
 		require.NoError(l.t, wrong, "an answer that no message should get")
 		if now < from+more {
@@ -302,7 +295,6 @@ func (l *keptLoad) awaitWrites() {
 		return o.Call > since && (command == "add" || command == "put")
 	}
 	eventually(l.t, "every entity acknowledges a write", func() error {
-		l.throttle.open()
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		require.NoError(l.t, l.wrong, "an answer that no message should get")

@@ -82,8 +82,6 @@ type load struct {
 	wg     sync.WaitGroup
 	start  time.Time
 
-	throttle *throttle
-
 	mu       sync.Mutex
 	history  map[string][]porcupine.Operation
 	failures []error
@@ -102,7 +100,7 @@ const (
 func startLoad(t *testing.T, clients int, entities []string, via ...*node) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{t: t, before: via[0].shards(), via: via, stop: cancel, start: time.Now(), throttle: newThrottle(t),
+	l := &load{t: t, before: via[0].shards(), via: via, stop: cancel, start: time.Now(),
 		history: map[string][]porcupine.Operation{}, acked: map[string]int64{}, last: map[string]int64{}}
 	for i := range clients {
 		var mine []string
@@ -121,7 +119,6 @@ func (l *load) client(ctx context.Context, id int, n *node, entities []string) {
 	pace := time.NewTicker(loadPace)
 	defer pace.Stop()
 	for i := 0; ; i++ {
-		l.throttle.wait()
 		select {
 		case <-ctx.Done():
 			return
@@ -194,7 +191,6 @@ func (l *load) progress(more int64) {
 	l.t.Helper()
 	from := l.count()
 	eventually(l.t, fmt.Sprintf("%d more adds are acknowledged", more), func() error {
-		l.throttle.open()
 		if now := l.count(); now < from+more {
 			return fmt.Errorf("%d are", now-from)
 		}

@@ -147,7 +147,6 @@ func (n *node) slowly(what string, is func(phase string) bool) (reached func()) 
 // rounds have each of them at each step.
 func TestMovesThroughKills(t *testing.T) {
 	beside(t)
-	atFullRate(t) // the writes must overlap with each step of a move
 	set := slices.Concat(quick, []string{"type.kv.shards=1", "migration.rate=1MiB/s"})
 	c := keepers(t, set, func(n *node) { n.faulty = true })
 	a := c.nodes[0]

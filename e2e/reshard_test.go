@@ -174,7 +174,6 @@ func TestReshardThroughKills(t *testing.T) {
 		store := []string{"embedded", "embedded", "embedded", "postgres"}[first/perCluster%4]
 		t.Run(fmt.Sprint(first, "-", store), func(t *testing.T) {
 			beside(t)
-			atFullRate(t) // the writes must overlap with each step of a split
 			set := slices.Concat(quick, withStandbys, []string{"type.counter.shards=2", "type.kv.shards=2"})
 			c := keepers(t, append(set, inStore(t, store, "counter", "kv")...), nil)
 			l := startKeptLoad(t, c.nodes...)

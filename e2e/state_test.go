@@ -69,7 +69,6 @@ func TestStateThroughPowerLoss(t *testing.T) {
 // killed or lost its power meanwhile.
 func TestStateOnFullDisk(t *testing.T) {
 	beside(t)
-	atFullRate(t) // the writes must use up the space that the log has allocated
 	power := supplyPower(t)
 	a := newCluster(t, quick...).add("a")
 	a.config = keepingConfig(t, "embedded")
