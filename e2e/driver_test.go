@@ -62,10 +62,11 @@ type node struct {
 	gossip, transport, http string
 	set                     []string // this node's own
 	join                    []string
-	config                  string // its node.toml; empty: the shipped one
-	cold                    bool   // starts without a cache of compiled strategies
-	faulty                  bool   // runs in the test binary, with fault points (faulty_test.go)
-	binary                  string // that it runs; empty: the one under test
+	env                     []string // added to the test's own
+	config                  string   // its node.toml; empty: the shipped one
+	cold                    bool     // starts without a cache of compiled strategies
+	faulty                  bool     // runs in the test binary, with fault points (faulty_test.go)
+	binary                  string   // that it runs; empty: the one under test
 
 	client *http.Client // for do and metric; nil: the shared one
 
@@ -291,7 +292,9 @@ func (n *node) process() (*exec.Cmd, error) {
 	if n.faulty {
 		return faultyCommand(n)
 	}
-	return exec.Command(cmp.Or(n.binary, drover), n.args()...), nil
+	cmd := exec.Command(cmp.Or(n.binary, drover), n.args()...)
+	cmd.Env = append(os.Environ(), n.env...)
+	return cmd, nil
 }
 
 // args is the command line of the node.

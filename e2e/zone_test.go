@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,17 +18,21 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+var slow = flag.Int("e2e.slow", 1, "multiplies the lease and the Raft timeout in TestLongZoneLoss, for a small machine")
+
 // Fifty nodes in three zones lose the leader's zone under load. Every acknowledged write survives, every shard takes
-// writes again, and the lost replicas are rebuilt. Timeouts are the defaults.
+// writes again, and the lost replicas are rebuilt. Timeouts are the defaults, unless -e2e.slow is set.
 func TestLongZoneLoss(t *testing.T) {
 	const nodes, shards = 50, 500
 	c := newCluster(t, fmt.Sprint("type.counter.shards=", shards), "type.counter.standby=2", "type.kv.standby=2",
-		"type.counter.min_replicas=2", "type.kv.min_replicas=2", "migration.replace_after=20s")
+		"type.counter.min_replicas=2", "type.kv.min_replicas=2", "migration.replace_after=20s",
+		fmt.Sprintf("sharding.lease_ttl=%ds", 5**slow), fmt.Sprintf("raft.heartbeat_timeout=%ds", *slow))
 	config := keepingConfig(t, "embedded")
 	for i := range nodes {
 		zone := fmt.Sprint("z", i%3)
 		n := c.add(fmt.Sprintf("%s-%02d", zone, i), "zone="+zone)
 		n.config, n.join = config, n.join[:min(i, 3)]
+		n.env = []string{"GOMAXPROCS=1"} // fifty runtimes that each expect the whole machine waste it on idle threads
 		if i >= 9 {
 			n.set = append(n.set, `roles=["compute"]`)
 		}
@@ -39,6 +44,7 @@ func TestLongZoneLoss(t *testing.T) {
 	lost := func(name string) bool { return zoneOf(name) == zoneOf(leader.name) }
 	survivors := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return lost(n.name) })
 
+	t.Log("all nodes are ready")
 	addToEachShard(t, survivors, shards, 1)
 	survivors[0].awaitShards("each shard has a replica in each zone", func(s shardRow) bool {
 		zones := map[string]bool{zoneOf(s.Node): true}
@@ -47,6 +53,7 @@ func TestLongZoneLoss(t *testing.T) {
 		}
 		return s.State == "homed" && len(zones) == 3
 	})
+	t.Log("all shards have three replicas")
 	l := startKeptLoad(t, survivors...)
 	l.progress(200)
 
