@@ -146,7 +146,7 @@ func (s *State) giveUp(t *typeState, i uint32, g *protocol.GiveUpStore, heir pro
 	if dropStandby(&c, g.Store); t.owner[i] == 0 {
 		c.Standby, c.Second = sharding.Incarnation{}, sharding.Incarnation{}
 	}
-	if t.copies[i] != nil {
+	if t.copies[i] != nil || t.inSplit(i) { // mayUndoSwitch compares lives
 		s.setCopies(t, i, c)
 	}
 	if len(c.Set) == 0 {

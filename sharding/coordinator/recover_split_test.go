@@ -72,3 +72,17 @@ func TestParentThatIsGivenUpTooTakesNothingBack(t *testing.T) {
 	k.giveUp(protocol.GiveUpStore{Store: diskOf(lost.Node)})
 	assert.False(t, k.m.State().Layout("t").IsAlias(2))
 }
+
+// A parent that has never had a second replica has no record of its replicas, and must still remember its new life.
+func TestParentThatStartedEmptyTakesNothingBack(t *testing.T) {
+	k := &loaded{keepers: newKeepers(t, 1, 0, "a", "b"), wall: 1}
+	k.reshard(2)
+	k.advance(1, protocol.SplitSwitched)
+	s := k.m.state
+	typ := s.typeAt("t")
+	require.True(t, s.mayUndoSwitch(typ, 1))
+	typ.copies[0] = nil
+	s.giveUp(typ, 0, &protocol.GiveUpStore{Store: diskOf(k.shards()[0].Owner.Node)}, protocol.ShardStore{})
+	s.inherit(typ, 0, typ.owner[0])
+	assert.False(t, s.mayUndoSwitch(typ, 1))
+}

@@ -63,7 +63,7 @@ func (m *Machine) admit(s *shard, p *peer, to Position) bool {
 	return false
 }
 
-// unordered is the number of Appends to a joiner. They take another connection, so they prove nothing about the others.
+// unordered is the number of Appends to a joiner. They use another connection, and prove nothing about the others.
 const unordered = 1
 
 // number returns the number of the next Append, before the peer's position is advanced.
@@ -91,7 +91,7 @@ func (m *Machine) noteArrival(p *peer, ack *Message) {
 	case ack.Mark.At <= p.acked:
 		number = f.sent
 	}
-	if number = min(number, f.sent); number > f.arrived || ack.Mark.At > p.acked {
+	if number = min(number, f.sent); number > f.arrived || p.stage >= Counted && ack.Mark.At > p.acked {
 		f.arrived, f.acked = max(f.arrived, number), m.at
 	}
 }

@@ -61,6 +61,12 @@ func locate(s state, w window) (locations, error) {
 		return locations{}, &problem.Error{
 			Kind: problem.Unavailable, Detail: fmt.Sprintf("no node has registered the type %q yet", w.Type),
 		}
+	case n == 0 && w.Count == layout.Count(): // a switch was undone since the list began
+		return locations{}, &problem.Error{
+			Kind:   problem.Unavailable,
+			Detail: fmt.Sprintf("a split of type %q is being repeated", w.Type),
+			Hint:   "retry when drover cluster reshard has finished, or start the list again",
+		}
 	case uint32(w.First) >= n:
 		return locations{}, &problem.Error{
 			Kind:   problem.BadRequest,

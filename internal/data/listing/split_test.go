@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -123,4 +124,13 @@ func TestEachEntityIsListedOnceDuringAReshard(t *testing.T) {
 			require.Equal(t, want, got, "seed %d", seed)
 		}
 	})
+}
+
+// The list began when every child had switched, and one switch has been undone since.
+func TestListWaitsForARepeatedSplit(t *testing.T) {
+	s := &splitting{count: 6, states: map[sharding.ShardID]protocol.SplitState{4: protocol.SplitFilling}}
+	_, err := locate(s, window{Type: "t", Count: 6})
+	var p *problem.Error
+	require.ErrorAs(t, err, &p)
+	require.Equal(t, problem.Unavailable, p.Kind)
 }
