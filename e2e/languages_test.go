@@ -56,7 +56,8 @@ func fromProjectToCluster(t *testing.T, languages ...libraryUser) {
 		source, err := os.ReadFile("../host/testdata/corpus/" + l.from)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, l.to), source, 0o600))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "scenarios/strategy.toml"), []byte(ordinaryScenario), 0o600))
+		scenario := filepath.Join(dir, "scenarios/strategy.toml")
+		require.NoError(t, os.WriteFile(scenario, []byte(ordinaryScenario), 0o600))
 		if out, err := build("compiler"); err != nil {
 			require.Empty(t, os.Getenv("ALL_LANGUAGES"), "%s", out)
 			t.Logf("%s is left out: %s", l.lang, out)

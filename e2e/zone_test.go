@@ -18,7 +18,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-var slow = flag.Int("e2e.slow", 1, "multiplies the lease and the Raft timeout in TestLongZoneLoss, for a small machine")
+var slow = flag.Int("e2e.slow", 1, "multiplies the lease and the Raft timeout in TestLongZoneLoss")
 
 // Fifty nodes in three zones lose the leader's zone under load. Every acknowledged write survives, every shard takes
 // writes again, and the lost replicas are rebuilt. Timeouts are the defaults, unless -e2e.slow is set.

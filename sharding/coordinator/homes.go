@@ -134,6 +134,9 @@ func (m *Machine) askAllocate(r *run, t *typeState, shards []uint32, orders prot
 		shards:  shards,
 		orders:  orders,
 	}
+	for _, i := range shards {
+		a.epochs = append(a.epochs, t.epoch[i])
+	}
 	if orders == protocol.CauseRebalance {
 		a.pass = t.pass.index
 	}
@@ -302,6 +305,7 @@ func (m *Machine) allocated(r *run, t *typeState, a *asking, homes pluginapi.Hom
 		switch {
 		case to.IsZero():
 			left = append(left, i)
+		case a.orders != "" && t.epoch[i] != a.epochs[k]: // it has moved since, and the reason may be gone
 		case a.orders != "" && t.state[i] == protocol.Homed && to != owner:
 			moves = append(moves, protocol.Move{
 				Shard:  sharding.ShardID(i),

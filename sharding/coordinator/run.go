@@ -89,6 +89,7 @@ type asking struct {
 	input   *pluginapi.Snapshot
 	members []sharding.Member // by node index: the newest incarnation of each name
 	shards  []uint32          // allocate
+	epochs  []sharding.Epoch  // of shards, when the strategy was asked
 	orders  protocol.Cause    // why the shards of an allocate have to move; "": they need homes
 	pass    uint64
 	cause   protocol.Cause // of the pass

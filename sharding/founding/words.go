@@ -51,7 +51,7 @@ func (o Obstacle) Words(s Situation) Wait {
 			w.Stuck = true
 		}
 		if len(s.Otherwise) > 0 {
-			w.Text += "; another release of drover, with a different bootstrap protocol, runs on " + Quoted(s.Otherwise)
+			w.Text += "; a release of drover with a different bootstrap protocol runs on " + Quoted(s.Otherwise)
 			w.Hint, w.Stuck = sameRelease, true
 		}
 		return w
