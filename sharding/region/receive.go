@@ -22,12 +22,9 @@ func (r *Region) arrived(at sharding.Instant, from sharding.Member, d *protocol.
 	r.begin(at, out)
 	r.heard(from)
 	sh := r.shard(d.Shard)
-	if sh == nil && d.Sender == from && r.refuseEarly(d) {
-		return r.finish()
-	}
-	if sh == nil || d.Seq == 0 || d.Mode > protocol.Start || d.Hops == 0 && d.Sender != from || d.Deadline < 0 ||
-		d.Sender == r.cfg.Self && d.Seq > sh.seq || // this node never sent it
-		sharding.CheckEntityID(d.Entity) != nil || !r.mayHave(d.Shard, d.Entity) && !r.mayHaveHad(d.Shard, d.Entity) {
+	isEarly := sh == nil && r.mayBeForChild(d)
+	if d.Seq == 0 || d.Mode > protocol.Start || d.Hops == 0 && d.Sender != from || d.Deadline < 0 ||
+		sharding.CheckEntityID(d.Entity) != nil || !isEarly && !r.mayBeFor(sh, d) {
 		r.emit(DeadLetter{Deliver: d, Reason: DeadBadFrame}) // unanswered: its sender is as doubtful as the rest
 		return r.finish()
 	}
@@ -35,8 +32,19 @@ func (r *Region) arrived(at sharding.Instant, from sharding.Member, d *protocol.
 	if d.Deadline > 0 && d.Deadline < int64(24*time.Hour/time.Millisecond) {
 		until = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 	}
-	r.arrive(sh, from, d, until)
+	if isEarly {
+		r.pushEarly(waiting{d: d, from: from, until: until})
+	} else {
+		r.arrive(sh, from, d, until)
+	}
 	return r.finish()
+}
+
+// mayBeFor reports whether a shard exists and may have a message's entity, and this node, if it is the sender, has
+// sent the message.
+func (r *Region) mayBeFor(sh *shard, d *protocol.Deliver) bool {
+	return sh != nil && (d.Sender != r.cfg.Self || d.Seq <= sh.seq) &&
+		(r.mayHave(d.Shard, d.Entity) || r.mayHaveHad(d.Shard, d.Entity))
 }
 
 // heard notes that a member has a stream to here.
@@ -273,12 +281,15 @@ func (r *Region) cutHolds(sh *shard) {
 
 // claimArrived takes a sender's or former owner's word that some numbers will not come any more.
 func (r *Region) claimArrived(from sharding.Member, id sharding.ShardID, c *protocol.SenderDone, bad bool) {
-	sh := r.shard(id)
-	if sh == nil || bad || c.Seq > 0 && (c.From == 0 || c.From > c.Seq) {
+	if uint32(id) >= sharding.MaxShards || bad || c.Seq > 0 && (c.From == 0 || c.From > c.Seq) {
 		return
 	}
 	c.Type, c.Shard = r.cfg.Type, id
-	r.claim(sh, from, c)
+	if sh := r.shard(id); sh != nil {
+		r.claim(sh, from, c)
+	} else {
+		r.pushEarly(waiting{claim: c, from: from})
+	}
 }
 
 // claim handles a claim in its turn: behind what arrived before it, and on the way of what it is about.

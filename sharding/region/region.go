@@ -74,6 +74,7 @@ type Region struct {
 
 	layout    *split.Layout
 	mapped    bool               // a map has come; until then, layout is a guess from the configuration
+	early     shard              // only its ahead is used: see early.go
 	unchecked bool               // a message was admitted that only a split could explain
 	awaiting  []sharding.ShardID // children that may hold messages behind their parent's
 	splitsDue []sharding.ShardID // shards whose split the runtime is told of when the step ends
@@ -247,6 +248,7 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.memberGone(ev.Member)
 	case MapChanged:
 		r.mapChanged(ev)
+		r.releaseEarly()
 	case Covered:
 		r.covered(ev)
 	case Ordered:
@@ -264,6 +266,7 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.end()
 	case Forsaken:
 		r.forsaken = true
+		r.expireEarly()
 		for _, id := range slices.Sorted(maps.Keys(r.timers)) {
 			r.expire(&r.shards[id])
 		}
@@ -404,6 +407,7 @@ func (r *Region) tick() {
 	if r.endedAt > 0 && r.now >= r.endedAt.Add(r.cfg.AskHomeEvery) {
 		r.ended()
 	}
+	r.expireEarly()
 	r.forget()
 }
 

@@ -126,20 +126,6 @@ func (r *Region) mayBeAlias(sh *shard) bool {
 	return !r.mapped && sh.home.Split != protocol.SplitNone && sh.home.Split < protocol.SplitSwitched
 }
 
-// refuseEarly refuses a message for a child of a doubling that this node's map does not show yet. It reports whether
-// the message is such a one.
-func (r *Region) refuseEarly(d *protocol.Deliver) bool {
-	if uint32(d.Shard) >= sharding.MaxShards || !split.ChildOf(r.cfg.NumShards, d.Shard).Takes(d.Entity) {
-		return false
-	}
-	if d.Mode == protocol.Tell {
-		r.emit(DeadLetter{Deliver: d, Reason: DeadMisrouted})
-		return true
-	}
-	r.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(DeadMisrouted)})
-	return true
-}
-
 // servingShard returns the shard on this node that begins a message which sh has accepted, or nil if none may.
 func (r *Region) servingShard(sh *shard, d *protocol.Deliver) *shard {
 	if r.unchecked && !r.mayHave(sh.home.Shard, d.Entity) {

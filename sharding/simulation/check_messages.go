@@ -211,10 +211,6 @@ func (c *nothingLost) excused(m *message) bool {
 		return c.missedSplit(m) || slices.ContainsFunc(c.excuses, func(e Disturbed) bool {
 			return e.Kind == DisturbedProcess && e.A == m.in && e.Global <= to
 		})
-	case region.DeadMisrouted: // a child has moved to a node whose map lacks the doubling
-		if c.missedSplit(m) {
-			return true
-		}
 	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
 		held := *m // a child's hold ends early for the same reasons as that of a new owner
 		if held.reason = region.DeadLate; c.missedSplit(m) || c.nearSwitch(m) && c.excused(&held) {

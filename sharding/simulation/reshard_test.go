@@ -106,10 +106,11 @@ func TestReshardRegressions(t *testing.T) {
 		t.Skip("runs whole seeds")
 	}
 	for seed, what := range map[uint64]string{
-		1848: "a shard that an operator has just moved off an unhealthy node is moved again",
-		2232: "an heir stays its own standby",
-		2823: "a tell reaches a node whose map lacks the doubling",
-		3048: "a node with the doubled count in its file sends to an alias before its first map",
+		1848:  "a shard that an operator has just moved off an unhealthy node is moved again",
+		2232:  "an heir stays its own standby",
+		2823:  "a tell reaches a node whose map lacks the doubling",
+		3048:  "a node with the doubled count in its file sends to an alias before its first map",
+		10398: "a message is forwarded to a node with the initial count in its file, before its first map",
 	} {
 		if r := Run(resharding(seed)); r.Violation != nil {
 			t.Errorf("seed %d, %s: %v", seed, what, r.Violation)
