@@ -272,11 +272,23 @@ func (r *Region) cutHolds(sh *shard) {
 	for _, m := range sh.sortedSenders() {
 		s := sh.senders[m]
 		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor(sh)) {
-			r.stats.HoldsCut++
-			s.direct, s.after = true, 0
-			r.drain(sh, s)
+			r.cutHold(sh, s)
 		}
 	}
+}
+
+// cutHold begins what is held of a sender. What a child's parent holds of it is older, and goes first.
+func (r *Region) cutHold(sh *shard, s *sender) {
+	if s.after > 0 {
+		parent := r.parentOf(sh)
+		if there := parent.senders[s.of]; there != nil && len(there.held) > 0 && parent.stage == serving &&
+			!parent.suspended {
+			r.cutHold(parent, there)
+		}
+	}
+	r.stats.HoldsCut++
+	s.direct, s.after = true, 0
+	r.drain(sh, s)
 }
 
 // claimArrived takes a sender's or former owner's word that some numbers will not come any more.

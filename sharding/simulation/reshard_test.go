@@ -111,6 +111,7 @@ func TestReshardRegressions(t *testing.T) {
 		2823:  "a tell reaches a node whose map lacks the doubling",
 		3048:  "a node with the doubled count in its file sends to an alias before its first map",
 		10398: "a message is forwarded to a node with the initial count in its file, before its first map",
+		15814: "a child's hold times out while its parent holds earlier messages",
 	} {
 		if r := Run(resharding(seed)); r.Violation != nil {
 			t.Errorf("seed %d, %s: %v", seed, what, r.Violation)
