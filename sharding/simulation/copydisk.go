@@ -156,6 +156,7 @@ func (d *copyDisk) sync(n int) {
 		if c.Wipe {
 			delete(s.behind, c.Place.Shard)
 			delete(s.corrupt, c.Place.Shard)
+			delete(s.healed, c.Place.Shard)
 		}
 		w.noteDurable(s, c)
 		if !c.Lazy {

@@ -20,13 +20,14 @@ func (w *world) loseLastMoments(p *process) {
 		if !p.alive || p.store.isImage {
 			return
 		}
-		image.behind = map[sharding.ShardID]bool{}
+		image.behind, image.healed = map[sharding.ShardID]bool{}, map[sharding.ShardID]bool{}
 		for shard := range sharding.ShardID(w.types[1].shards) {
 			then, now := image.copies[shard].kept("", shard).Head, p.store.copies[shard].kept("", shard).Head
 			if then.Filling || then.Whole > then.Applied.At || then.Whole != now.Whole || then.Term != now.Term {
 				return // only records get lost here
 			}
 			image.behind[shard] = !w.history.hasAll(shard, image.copies[shard])
+			image.healed[shard] = then.Corrupt
 		}
 		for _, n := range w.nodes {
 			w.crashFor(n, time.Millisecond)

@@ -31,6 +31,7 @@ type store struct {
 	behind                map[sharding.ShardID]bool // it lacks changes of these, and the log does not know
 	fullUntil, hangsUntil int64
 	corrupt               map[sharding.ShardID]bool // reads of these fail their checksum
+	healed                map[sharding.ShardID]bool // are marked as corrupt in an image, which lacks the damage
 	verified              map[sharding.ShardID]bool // have passed a check, once
 }
 

@@ -142,7 +142,7 @@ func (w *world) keepsMinimum(e *protocol.Entry, changes []Change) {
 		for _, n := range w.nodes {
 			s := n.store
 			if s != nil && before.Has(s.id) && !after.Has(s.id) && !s.isImage && !s.corrupt[shard] &&
-				s.copies[shard].head != nil && !s.copies[shard].head.Corrupt &&
+				s.copies[shard].head != nil && !s.copies[shard].head.Corrupt && !s.healed[shard] &&
 				w.history.hasAll(shard, s.copies[shard]) {
 				w.fail("I26", "%v leaves the set of %v below its minimum, and has all changes", n.name, ch.Key)
 			}

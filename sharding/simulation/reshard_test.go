@@ -110,6 +110,7 @@ func TestReshardRegressions(t *testing.T) {
 		2232:  "an heir stays its own standby",
 		2823:  "a tell reaches a node whose map lacks the doubling",
 		3048:  "a node with the doubled count in its file sends to an alias before its first map",
+		7369:  "a replica reports damage that a later scrub does not find, and is evicted after that",
 		10398: "a message is forwarded to a node with the initial count in its file, before its first map",
 		15814: "a child's hold times out while its parent holds earlier messages",
 	} {
