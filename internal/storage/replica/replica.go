@@ -64,6 +64,7 @@ type Store struct {
 	outbox  flat.Outbox // empty whenever mu is free
 
 	waiting      map[*shardLog]struct{} // see wait.go
+	maxUnsure    int64                  // tests lower it
 	isFull       bool                   // a writer waits for room
 	blockedBytes int64                  // uncommitted in blocked shards, at the last tick
 
@@ -98,7 +99,7 @@ const (
 func Open(cfg Config) (*Store, error) {
 	cfg.Machine.Store = cfg.Disk.ID()
 	s := &Store{cfg: cfg, machine: copies.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
-	s.waiting = map[*shardLog]struct{}{}
+	s.waiting, s.maxUnsure = map[*shardLog]struct{}{}, maxUnsure
 	s.outbox.Send = cfg.Send
 	cfg.Disk.BeforeBatch(s.flush)
 	s.pace.Limits = cfg.Limits

@@ -11,7 +11,7 @@ const maxUnsure = 64 << 20
 // the others with those that they have.
 func (s *Store) hasRoom() bool {
 	all := s.machine.Unsure()
-	return all < 4*maxUnsure && all-s.blockedBytes < maxUnsure
+	return all < 4*s.maxUnsure && all-s.blockedBytes < s.maxUnsure
 }
 
 // wait releases the store's lock until the log advances, ends or is blocked, or the store closes.
@@ -48,7 +48,7 @@ func (s *Store) offerRoom() {
 
 // reviewWaiters wakes those whose wait has ended for a reason outside their log. It follows each tick; s.mu is held.
 func (s *Store) reviewWaiters() {
-	if s.blockedBytes = 0; s.machine.Unsure() >= maxUnsure {
+	if s.blockedBytes = 0; s.machine.Unsure() >= s.maxUnsure {
 		s.blockedBytes = s.machine.UnsureBlocked()
 	}
 	s.offerRoom()

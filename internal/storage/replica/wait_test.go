@@ -21,11 +21,11 @@ func TestWriterWaitsForRoom(t *testing.T) {
 	require.NoError(t, err)
 	ids := []sharding.Incarnation{a.cfg.Disk.ID(), {1}}
 	tell(1, &protocol.Copies{Set: ids, Standby: ids[1]}, a)
-	large := []journal.Row{{Entity: "x", Key: []byte{1}, Value: make([]byte, maxUnsure/16)}}
-	for range 16 {
-		_, err = full.Append(large)
-		require.NoError(t, err)
-	}
+	a.mu.Lock()
+	a.maxUnsure = 1 << 10
+	a.mu.Unlock()
+	_, err = full.Append([]journal.Row{{Entity: "x", Key: []byte{1}, Value: make([]byte, 1<<10)}})
+	require.NoError(t, err)
 
 	appended := make(chan error)
 	go func() {
