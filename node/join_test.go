@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -65,10 +66,16 @@ func TestJoiningOneself(t *testing.T) {
 	f.settled()
 }
 
+// givenAddresses keeps freeAddress from returning an address again before its node has bound it.
+var givenAddresses sync.Map
+
 // freeAddress finds a port that is free for TCP and UDP, below those that the kernel gives to whoever asks for any.
 func freeAddress(t *testing.T) string {
 	for range 1000 {
 		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(12000+rand.IntN(20000)))
+		if _, given := givenAddresses.LoadOrStore(address, true); given {
+			continue
+		}
 		tcp, err := net.Listen("tcp", address)
 		if err != nil {
 			continue

@@ -226,14 +226,14 @@ func storeGoroutines() (stacks []string) {
 
 // Each file system call of a workload fails in turn, once and persistently. The store recovers when the disk does,
 // every acknowledged write survives that and a later power loss, and no file, goroutine or database is left.
-// DROVER_FAULT_STEP=N fails only every Nth call, from a random offset.
+// FAULT_STEP=N fails only every Nth call, from a random offset.
 func TestEachCallFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs the workload hundreds of times")
 	}
-	step, err := strconv.ParseUint(cmp.Or(os.Getenv("DROVER_FAULT_STEP"), "1"), 10, 16)
-	require.NoError(t, err, "DROVER_FAULT_STEP")
-	require.NotZero(t, step, "DROVER_FAULT_STEP")
+	step, err := strconv.ParseUint(cmp.Or(os.Getenv("FAULT_STEP"), "1"), 10, 16)
+	require.NoError(t, err, "FAULT_STEP")
+	require.NotZero(t, step, "FAULT_STEP")
 	failCalls(t, int64(step))
 }
 
