@@ -87,8 +87,11 @@ func addToEachShard(t *testing.T, via []*node, shards uint32, want int) {
 		counters[sharding.ShardOf(id, shards)] = id
 	}
 	var writers sync.WaitGroup
+	slots := make(chan struct{}, 16) // each first write opens connections, and fifty nodes share one machine
 	for shard, id := range counters {
+		slots <- struct{}{}
 		writers.Go(func() {
+			defer func() { <-slots }()
 			assert.EventuallyWithT(t, func(c *assert.CollectT) {
 				answer, err := via[int(shard)%len(via)].sendKept(t.Context(), fmt.Sprint("add-", want),
 					keptEntity{"counter", id}, message{command: "add", value: 1})

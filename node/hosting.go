@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/storage/backup"
@@ -97,6 +98,9 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		Measure:      gauge.measure,
 		Disk:         disk,
 		Copies:       copies,
+		SendLease: func(to sharding.Member, frame []byte) error {
+			return n.transport.Send(to, transport.Leases, frame)
+		},
 	})
 	s.add("the data plane", func() error { n.data.Close(); return nil })
 	return nil

@@ -20,7 +20,7 @@ func (n *Node) openProber(_ context.Context, s *startup) error {
 		cfg.Dir = n.cfg.DataDir
 	}
 	if n.raft != nil {
-		cfg.LogFault = n.raft.Fault
+		cfg.LogFault, cfg.SuspectLeader = n.raft.Fault, n.raft.SuspectLeader
 	}
 	for _, t := range s.types {
 		if h := n.services[string(t.Info.Type)]; h != nil {

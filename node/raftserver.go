@@ -27,6 +27,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 		Settle:            n.cfg.Sharding.Settle,
 		ReplaceAfter:      n.cfg.Migration.ReplaceAfter,
 		HandOffTimeout:    n.cfg.Sharding.HandoffTimeout,
+		LongLeaseOnly:     !n.cfg.Sharding.FastFailover,
 		Seed:              seedOf(n.self),
 	})
 	n.raft, err = control.Open(control.Config{

@@ -102,7 +102,7 @@ func (n *Node) openSecrets(context.Context, *startup) error { return n.secrets.O
 func (n *Node) connect(s *startup) {
 	hub := n.routing.Hub
 	consumers := dispatch.Consumers{Data: n.data, Routers: hub, BadFrames: &n.data.Counters().BadFrames}
-	consumers.Probes = s.prober.Handle
+	consumers.Probes, consumers.ProbesBroken, consumers.Leases = s.prober.Handle, s.prober.Broken, n.data.HandleLease
 	audience := peers.Audience{Transport: n.transport, Regions: n.data, Routers: hub, Coordinate: n.gossip.Coordinate}
 	if n.raft != nil {
 		consumers.Coordinator, audience.Coordinator = n.raft.Handle, n.raft

@@ -74,6 +74,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseStore:      "its state is there",
 	protocol.CauseStandby:    "its owner was gone",
 	protocol.CauseHealth:     "its owner was unhealthy",
+	protocol.CauseFailover:   "its owner failed",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 

@@ -100,6 +100,7 @@ type Sharding struct {
 	Settle            time.Duration
 	HandoffTimeout    time.Duration
 	LeaseTTL          time.Duration
+	FastFailover      bool
 	BufferMessages    int
 	BufferBytes       Bytes
 }
@@ -316,6 +317,7 @@ func Default() *Config {
 			RebalanceInterval: 2 * time.Second,
 			Settle:            time.Second,
 			CopyBudget:        100,
+			FastFailover:      true,
 			HandoffTimeout:    10 * time.Second,
 			LeaseTTL:          5 * time.Second,
 			BufferMessages:    100_000,

@@ -228,6 +228,12 @@ var tables = []table{
 					"moves to a standby are exempt. 0 disables the limit. Range: 0 to 1_000_000.",
 			},
 			{
+				name:  "fast_failover",
+				field: func(c *Config, _ int) any { return &c.Sharding.FastFailover },
+				doc: "Fail over shards with standbys or in PostgreSQL without waiting for lease_ttl. Switch it off if " +
+					"machines can be suspended while their clocks stand still. The leader's value applies.",
+			},
+			{
 				name:  "settle",
 				field: func(c *Config, _ int) any { return &c.Sharding.Settle },
 				min:   0,

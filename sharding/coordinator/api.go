@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -31,7 +32,9 @@ type Config struct {
 	// the lease, which one renewal brings for all of them, so a second sees many windows; and one
 	// fits into a fraction of the queue to the member, where its lease's acknowledgements wait too.
 	StartWindow int
-	Seed        uint64 // source of the passes' seeds; the answer is in the log
+	// LongLeaseOnly switches short leases, and so fast failover, off while this coordinator leads.
+	LongLeaseOnly bool
+	Seed          uint64 // source of the passes' seeds; the answer is in the log
 	// Off switches one safety rule off. Only the simulation's mutation tests set it, to see the simulation fail.
 	Off Mutations
 }
@@ -53,6 +56,7 @@ type Mutations struct {
 	Fence        bool // give a shard to its target once that has caught up, without a handoff
 
 	Health health.Mutations
+	Lease  lease.Mutations
 }
 
 // Event is what happens to the machine. Events are past tense.
@@ -94,6 +98,8 @@ type (
 		Status MemberStatus
 		Coord  pluginapi.Coord // zero: not known
 	}
+	// VotersSeen has the servers that vote in Raft's committed configuration. It is sent when they change.
+	VotersSeen struct{ Servers []sharding.Incarnation }
 	// StrategyAnswered ends an AskStrategy. Homes (allocate) or Plan (rebalance) counts,
 	// unless Failure is set. Node indices are those of the Input asked with. The shell
 	// has checked the output's shape; the machine checks each home and move again.
@@ -118,6 +124,7 @@ func (BarrierDone) event()      {}
 func (Committed) event()        {}
 func (ProposalFailed) event()   {}
 func (Received) event()         {}
+func (VotersSeen) event()       {}
 func (MemberSeen) event()       {}
 func (StrategyAnswered) event() {}
 func (Requested) event()        {}

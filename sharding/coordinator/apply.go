@@ -109,6 +109,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetTypeDrain(e.SetTypeDrain)
 	case protocol.KindSetHealth:
 		return s.applySetHealth(e.SetHealth)
+	case protocol.KindSetLeaseVoters:
+		return s.applySetLeaseVoters(e.SetLeaseVoters)
 	case protocol.KindReshard:
 		return s.applyReshard(e.Reshard)
 	case protocol.KindAdvanceSplits:

@@ -13,8 +13,9 @@ import (
 
 // A shard leaves an unhealthy owner in the cheapest way that can work, whatever its strategy or pin says:
 //
-//   - If a healthier node has its state, as a standby or through a database, it moves at once. An owner with a network
-//     or database fault may never complete a handoff, so its shards are fenced and released instead.
+//   - If a healthier node has its state, as a standby or through a database, it moves at once. An owner that is
+//     unresponsive, or has a network or database fault, may never complete a handoff. Its shards are fenced and
+//     released instead.
 //   - Otherwise the state has to be copied, or is discarded. That waits until the fault has lasted as long as a lease,
 //     which is the outage that the operator has chosen to tolerate. A slow disk is no reason for either.
 
@@ -65,7 +66,8 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	s := m.state
 	owner, grade := s.slots[n].member, s.severityAt(t, n)
 	noDatabase := func(c protocol.Condition) bool { return c.Fault == protocol.FaultDatabase && c.Type == t.name }
-	stuck := !s.conditionsAt(n).Connected() || slices.ContainsFunc(s.conditionsAt(n), noDatabase)
+	conditions := s.conditionsAt(n)
+	stuck := !conditions.Connected() || conditions.Unresponsive() || slices.ContainsFunc(conditions, noDatabase)
 	fences := stuck && !m.cfg.Off.Health.Fence
 	healthier := func(who sharding.Member) bool { return s.severityAt(t, s.lookup[who]) < grade }
 	hasTarget := slices.ContainsFunc(r.candidates, healthier)
@@ -102,14 +104,15 @@ func (m *Machine) evacuationOf(r *run, t *typeState, n uint32) (e evacuation) {
 	return e
 }
 
-// rankAsHeir orders the replicas of a shard. It is their severity, with two exceptions. A node that cannot reach the
-// leader comes last. A node whose service fails goes before one that is cut off, if there is a working host to which
-// it can copy the shard.
+// rankAsHeir orders the replicas of a shard. It is their severity, with two exceptions. A node that is
+// unresponsive or cannot reach the leader comes last. A node whose service fails goes before one that is cut off, if
+// there is a working host to which it can copy the shard.
 func (s *State) rankAsHeir(t *typeState, n uint32) severity {
 	grade := s.severityAt(t, n)
 	works := func(other uint32) bool { return s.severityAt(t, other) <= slow && s.fit(t, s.slots[other].member) }
 	switch {
-	case slices.ContainsFunc(s.conditionsAt(n), func(c protocol.Condition) bool { return c.FromLeader }):
+	case s.conditionsAt(n).Unresponsive(),
+		slices.ContainsFunc(s.conditionsAt(n), func(c protocol.Condition) bool { return c.FromLeader }):
 		return ^healthy
 	case grade&^slow == failing && slices.ContainsFunc(s.members(), works):
 		return relays | grade&slow
@@ -142,7 +145,8 @@ func (m *Machine) reachableFrom(from sharding.Member, candidates []int, members 
 // owner's own links are at fault, that standby is about to take the shard over.
 func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
 	s, n := m.state, t.owner[ch.Shard]
-	deposed := t.state[ch.Shard] == protocol.Fenced && !s.conditionsAt(n).Connected()
+	deposed := t.state[ch.Shard] == protocol.Fenced && !s.conditionsAt(n).Connected() ||
+		s.conditionsAt(n).Unresponsive()
 	doubted := ch.Absent && s.hasHealth() && m.health.Doubted(s.slots[n].member)
 	if !deposed && !doubted || m.cfg.Off.Health.Hold {
 		return false

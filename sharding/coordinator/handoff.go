@@ -59,7 +59,7 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 		return
 	}
 	r.workDue, r.rest = never, m.at.Add(pace(len(r.driven)))
-	var late, stopped, free, gone []protocol.ShardEpoch
+	var late, stopped, free, gone, revoked []protocol.ShardEpoch
 	for _, i := range sortedKeys(r.driven) {
 		w := &r.work[i]
 		if w.proposed {
@@ -78,7 +78,12 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 				}
 				continue
 			}
-			r.workDue = min(r.workDue, since+1)
+			isRevoked, again := m.revoked(t, i)
+			if w.proposed = isRevoked; isRevoked {
+				revoked = append(revoked, se)
+				continue
+			}
+			r.workDue = min(r.workDue, since+1, again)
 		} else if w.stopped {
 			w.proposed = true
 			stopped = append(stopped, se)
@@ -117,6 +122,7 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 	fence(stopped, protocol.CauseStopped)
 	release(gone, protocol.CauseStopped)
 	release(free, protocol.CauseLapsed)
+	release(revoked, protocol.CauseFailover)
 }
 
 // endAll is endWork for what driveWork found, an entry for each homesPerEntry of it.

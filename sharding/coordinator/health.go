@@ -30,11 +30,11 @@ const (
 // sheds reports whether the leader moves shards away from such a member.
 func (s severity) sheds() bool { return s&^unwritable != 0 }
 
-// severityFor ignores slowness for a type in memory, since a move discards its state.
+// severityFor ignores slowness and unresponsiveness for a type in memory, since a move discards its state.
 func severityFor(t *typeState, conditions protocol.Conditions) (worst severity) {
 	for _, c := range conditions {
 		switch {
-		case c.Type != "" && c.Type == t.name:
+		case c.Type != "" && c.Type == t.name, c.Fault == protocol.FaultUnresponsive && t.persistence != "":
 			worst |= failing
 		case c.Fault == protocol.FaultPartition:
 			worst |= cutOff
@@ -104,6 +104,9 @@ func (m *Machine) judgeHealth() {
 
 func (m *Machine) commitHealth(who sharding.Member) {
 	p, conditions := m.peers[who], m.health.Conditions(who)
+	if m.mayFailOver(who) {
+		conditions = append(conditions, m.health.Unresponsive(who)...)
+	}
 	for i := range conditions {
 		conditions[i].Message = clip(conditions[i].Message)
 	}
@@ -113,6 +116,13 @@ func (m *Machine) commitHealth(who sharding.Member) {
 	p.judging = true
 	body := &protocol.SetHealth{Member: who, Conditions: conditions}
 	m.propose(&protocol.Entry{Kind: protocol.KindSetHealth, SetHealth: body}, func(Result) { p.judging = false })
+}
+
+// mayFailOver is false while short leases are off, and for a member that has shut down in order.
+func (m *Machine) mayFailOver(who sharding.Member) bool {
+	s := m.state
+	n, reg := s.registered(who)
+	return len(s.leaseVoters.Members) > 0 && reg != nil && (!reg.ends || s.slots[n].shards > 0)
 }
 
 func (m *Machine) yieldLeadership() {

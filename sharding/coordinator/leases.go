@@ -33,6 +33,8 @@ type peer struct {
 	write    uint64
 	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
+
+	revocation revocation
 }
 
 // renewal is a Renew that came in at a known instant.
@@ -84,6 +86,9 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 	p.hears(msg.Count)
 	p.arrived = m.at
 	p.renewal, m.renewing = &renewal{msg, m.at}, true
+	if msg.Starved != 0 {
+		m.starved(from, msg.Starved)
+	}
 	if msg.Backup != nil {
 		m.restoreLoads(msg.Backup)
 	}
@@ -164,7 +169,7 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	}
 	p.acks = append(live, ack{m.state.revision.Index, lapse})
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.revision,
-		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p)})
+		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.leaseVoters})
 }
 
 // uncovered says that no acknowledgement can cover what the entry at index fenced at this member.

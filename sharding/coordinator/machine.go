@@ -38,10 +38,13 @@ type Machine struct {
 	seen map[sharding.Member]sight // Serf's view; kept without leadership too
 	ages ages                      // likewise
 
+	raftVoters []sharding.Incarnation // likewise; nil: not known yet
+
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
 	loads      loadTable
 	health     *health.Detector
+	short      shortLeases
 	runs       map[sharding.TypeName]*run
 	starts     []*starts          // by slot
 	starting   bool               // some member may have starts
@@ -138,7 +141,7 @@ func (m *Machine) reset() {
 	m.peers = map[sharding.Member]*peer{}
 	m.runs = map[sharding.TypeName]*run{}
 	m.pending = map[uint64]pending{}
-	m.starts, m.loads = nil, loadTable{}
+	m.starts, m.loads, m.short = nil, loadTable{}, shortLeases{}
 	m.expiring, m.overdue = 0, false
 	m.placing, m.turn = nil, 0
 	m.published, m.draft, m.resume = sharding.Revision{}, nil, nil
@@ -205,6 +208,8 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 		}
 	case MemberSeen:
 		m.sees(ev)
+	case VotersSeen:
+		m.raftVoters = ev.Servers
 	case StrategyAnswered:
 		m.answered(ev)
 	case Requested:
@@ -569,11 +574,18 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.splitsAsked(from, msg)
 	case *protocol.Strays:
 		m.straysTold(from, msg)
+	case *protocol.LeaseRevoked:
+		m.leaseRevoked(from, msg)
 	case *protocol.HealthReport:
-		m.health.Observe(m.at, from, msg)
+		urgent := m.health.Observe(m.at, from, msg)
 		m.heardAt[m.state.storeAt(m.state.lookup[from])] = m.at
 		if from == m.cfg.Self { // holdsEviction depends on it, and cannot wait for a tick
 			m.judgeHealth()
+		} else if urgent {
+			m.judgeAt = 0
+			if len(m.state.members()) <= fewMembers { // otherwise the reports of one tick share an evaluation
+				m.judgeHealth()
+			}
 		}
 	}
 }
@@ -626,6 +638,7 @@ func (m *Machine) tick() {
 	}
 	m.dropLapsed()
 	m.settleTTL()
+	m.reviewLeaseVoters()
 	if m.at >= m.judgeAt {
 		m.judgeHealth()
 	}

@@ -27,7 +27,7 @@ func (s *State) needsFullMap(from sharding.Revision) bool {
 func (s *State) delta(
 	term uint64, from sharding.Revision, records func(t *typeState, since uint64) []protocol.ShardRecord,
 ) *protocol.ShardMapUpdate {
-	u := &protocol.ShardMapUpdate{Term: term, From: from, To: s.revision}
+	u := &protocol.ShardMapUpdate{Term: term, From: from, To: s.revision, LeaseVoters: s.leaseVoters.Version}
 	if s.needsFullMap(from) {
 		u.From, u.Full = sharding.Revision{}, true
 		u.Drops = s.Drops()

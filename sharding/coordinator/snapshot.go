@@ -36,6 +36,8 @@ type snapshotForm struct {
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
 
 	Drops []protocol.Drop `cbor:"19,keyasint,omitempty" since:"7"`
+
+	LeaseVoters protocol.LeaseVoters `cbor:"20,keyasint,omitzero" since:"8"`
 }
 
 var snapshotFields = protocol.FieldsOf[snapshotForm]()
@@ -208,6 +210,8 @@ func (s *State) Snapshot() ([]byte, error) {
 		Servers:    s.servers,
 		Drops:      s.drops,
 		Slots:      make([]slotForm, len(s.slots)),
+
+		LeaseVoters: s.leaseVoters,
 	}
 	for i, sl := range s.slots {
 		f.Slots[i].Member = sl.member
@@ -306,7 +310,7 @@ func (s *State) Restore(b []byte) error {
 	n.index, n.term, n.now, n.revision, n.created, n.clusterID = f.Index, f.Term, f.Now, f.Revision, f.Created,
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
-	n.restoring, n.drops = f.Restoring, f.Drops
+	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})

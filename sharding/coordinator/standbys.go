@@ -185,7 +185,7 @@ func (m *Machine) standbysFor(r *run, t *typeState, i uint32, c *protocol.Copies
 			s := m.state
 			n := s.bringer(store, "")
 			usable := s.conditionsAt(n).Prompt() || s.severityAt(t, n)&^failing == slow && s.blocksOnShutdown(c)
-			return s.fit(t, s.slots[n].member) && usable && store != plan[1-k] &&
+			return s.fit(t, s.slots[n].member) && usable && !s.conditionsAt(n).Unresponsive() && store != plan[1-k] &&
 				!m.shuns(r, link{s.storeAt(t.owner[i]), store}, pauseFor)
 		})
 		if back >= 0 {
@@ -289,7 +289,8 @@ func (m *Machine) standbyFor(
 			return
 		}
 		store := reg.info.Store
-		if store == owner.Store || store == other || store == present {
+		if store == owner.Store || store == other || store == present ||
+			reg.conditions.Unresponsive() && !c.Has(store) {
 			return
 		}
 		l := link{owner.Store, store}

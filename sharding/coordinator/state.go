@@ -30,6 +30,8 @@ type State struct {
 	activated  int64 // now, when it was activated; 0: it is the first
 	paused     bool
 
+	leaseVoters protocol.LeaseVoters
+
 	slots    []slot // members by number, so that shards hold 4 bytes a member; slot 0 is nobody
 	lookup   map[sharding.Member]uint32
 	gone     []departed // newest last, at most maxGone

@@ -29,6 +29,8 @@ func because(c protocol.Cause) string {
 		return "its node is draining"
 	case protocol.CauseHealth:
 		return "its node is unhealthy"
+	case protocol.CauseFailover:
+		return "its owner's short lease was revoked"
 	case protocol.CauseSplit:
 		return "the type is being resharded"
 	case protocol.CauseOperator:

@@ -50,6 +50,8 @@ func (m *Machine) replicate(s *shard) {
 		m.save(s)
 	}
 	for _, p := range s.owner.peers {
-		m.feed(s, p)
+		if m.feed(s, p); m.waitsForSuspect(s, p) {
+			m.fail(s, p, silent)
+		}
 	}
 }

@@ -25,6 +25,7 @@ type Machine struct {
 	// unhealthy has the stores of members that would delay commits.
 	unhealthy map[sharding.Incarnation]bool
 	draining  map[sharding.Incarnation]bool
+	suspects  []sharding.Member // that are unresponsive
 	roll      roll
 	flows     map[sharding.Incarnation]*flow // by store
 	allFlows  []*flow                        // in the order in which they came
@@ -284,7 +285,11 @@ func (m *Machine) belongs(c *protocol.Copies) bool {
 func (m *Machine) membersChanged(all []protocol.MemberRecord) {
 	members := make(map[sharding.Incarnation]sharding.Member, len(all))
 	unhealthy, draining := map[sharding.Incarnation]bool{}, map[sharding.Incarnation]bool{}
+	var suspects []sharding.Member
 	for i := range all {
+		if all[i].Conditions.Unresponsive() {
+			suspects = append(suspects, all[i].Member)
+		}
 		if store := all[i].Info.Store; !store.IsZero() {
 			members[store] = all[i].Member
 			if !all[i].Conditions.Prompt() {
@@ -297,10 +302,11 @@ func (m *Machine) membersChanged(all []protocol.MemberRecord) {
 	}
 	sameDrains := len(unhealthy) == 0 || maps.Equal(draining, m.draining)
 	m.draining = draining
-	if maps.Equal(members, m.members) && maps.Equal(unhealthy, m.unhealthy) && sameDrains {
+	if maps.Equal(members, m.members) && maps.Equal(unhealthy, m.unhealthy) && sameDrains &&
+		slices.Equal(suspects, m.suspects) {
 		return
 	}
-	m.members, m.unhealthy = members, unhealthy
+	m.members, m.unhealthy, m.suspects = members, unhealthy, suspects
 	for _, s := range m.all {
 		m.review(s)
 	}

@@ -317,10 +317,17 @@ func (m *Machine) reviewPeers(s *shard) {
 		switch {
 		case p.away != 0 && (m.waited(p.away, m.grace()) || owes && m.waited(p.away, m.repeatAfter())):
 			m.fail(s, p, away)
-		case owes && m.waited(p.since, patience):
+		case owes && m.waited(p.since, patience), m.waitsForSuspect(s, p):
 			m.fail(s, p, silent)
 		}
 	}
+}
+
+// waitsForSuspect reports whether a record waits for a replica on an unresponsive node, which gets no patience. Idle
+// shards keep such a replica, since its node may come back.
+func (m *Machine) waitsForSuspect(s *shard, p *peer) bool {
+	return len(m.suspects) > 0 && s.owner.begun && p.stage >= Counted && p.acked < s.end() &&
+		slices.Contains(m.suspects, m.members[p.store])
 }
 
 const (

@@ -80,6 +80,10 @@ func newControl(k FrameKind) Message {
 		return new(AdvanceSplits)
 	case FrameHealthReport:
 		return new(HealthReport)
+	case FrameLeaseRevoked:
+		return new(LeaseRevoked)
+	case FrameRevokeLease:
+		return new(RevokeLease)
 	case FrameRegisterAck:
 		return new(RegisterAck)
 	case FrameLeaseAck:
@@ -254,6 +258,7 @@ func (e *Entry) check() error {
 		{KindSetHealth, e.SetHealth != nil},
 		{KindReshard, e.Reshard != nil},
 		{KindAdvanceSplits, e.AdvanceSplits != nil},
+		{KindSetLeaseVoters, e.SetLeaseVoters != nil},
 	} {
 		if b.set {
 			set++

@@ -34,6 +34,8 @@ type Renew struct {
 	Load    *NodeLoad         `cbor:"3,keyasint,omitempty"`
 	Count   *StoreCount       `cbor:"4,keyasint,omitempty"` // as in Register
 	Backup  *LoadBackup       `cbor:"5,keyasint,omitempty"` // of an earlier leader, in the first renewal of a term
+	// Starved is the version of the lease voters from which the sender cannot get a short lease; 0: it can.
+	Starved uint64 `cbor:"6,keyasint,omitempty"`
 }
 
 // StoreCount says how far the store of a node has come. It only grows, so a store that comes back with less has an old
@@ -178,6 +180,7 @@ type LeaseAck struct {
 	TTL      int64             `cbor:"4,keyasint"`           // ms
 	Active   uint8             `cbor:"5,keyasint,omitempty"` // the cluster's version; 0: the first
 	Backup   *LoadBackup       `cbor:"6,keyasint,omitempty"` // to be kept for the next leader
+	Voters   LeaseVoters       `cbor:"7,keyasint,omitzero"`
 }
 
 // ShardMapUpdate brings the map from revision From to To; with Full it replaces
@@ -196,6 +199,8 @@ type ShardMapUpdate struct {
 	More bool   `cbor:"8,keyasint,omitempty"`
 	// Drops has all tombstones, in the first part of a full map. A change of them makes the next update a full one.
 	Drops []Drop `cbor:"9,keyasint,omitempty"`
+	// LeaseVoters is their version. A node that has an older one renews its lease, to learn of them.
+	LeaseVoters uint64 `cbor:"10,keyasint,omitempty"`
 }
 
 // Parts cuts the update into parts of at most that many shards. The members are in the first.

@@ -45,6 +45,7 @@ const (
 	KindSetHealth        Kind = 63
 	KindReshard          Kind = 64
 	KindAdvanceSplits    Kind = 65
+	KindSetLeaseVoters   Kind = 66
 )
 
 // Command identifies one request of one client, so that a retry is known.
@@ -102,6 +103,7 @@ type Entry struct {
 	SetHealth        *SetHealth        `cbor:"63,keyasint,omitempty"`
 	Reshard          *Reshard          `cbor:"64,keyasint,omitempty"`
 	AdvanceSplits    *AdvanceSplits    `cbor:"65,keyasint,omitempty"`
+	SetLeaseVoters   *SetLeaseVoters   `cbor:"66,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -236,6 +238,7 @@ const (
 	CauseStandby    Cause = "standby"  // a copy has taken over
 	CauseAborted    Cause = "aborted"  // its move was given up
 	CauseHealth     Cause = "health"   // its owner is unhealthy
+	CauseFailover   Cause = "failover" // its owner's short lease was revoked
 	CauseSplit      Cause = "split"
 )
 

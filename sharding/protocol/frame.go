@@ -17,6 +17,7 @@ const (
 	FrameStrays          FrameKind = 10
 	FrameHealthReport    FrameKind = 11
 	FrameAdvanceSplits   FrameKind = 12
+	FrameLeaseRevoked    FrameKind = 13
 	FrameRegisterAck     FrameKind = 20
 	FrameLeaseAck        FrameKind = 21
 	FrameShardMapUpdate  FrameKind = 22
@@ -27,6 +28,7 @@ const (
 	// 27 is kept for RememberedEntities, which names the entities to start again on a granted shard.
 	FrameLeading FrameKind = 28
 	// 29 is a compressed ShardMapUpdate: see internal/net/mapframe.
+	FrameRevokeLease FrameKind = 30
 
 	FrameDeliver     FrameKind = 64
 	FrameReply       FrameKind = 65

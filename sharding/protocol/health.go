@@ -17,6 +17,9 @@ const (
 	FaultDisk       Fault = "disk_fault"  // its embedded store is full or fails
 	FaultService    Fault = "service"     // the service of a type does not answer this node
 	FaultDatabase   Fault = "database"    // the database of a type does not answer this node
+
+	// FaultUnresponsive says that the node seems to have crashed or stopped. It exists only while short leases are on.
+	FaultUnresponsive Fault = "unresponsive"
 )
 
 // OfNetwork reports whether the fault affects the node's messages, including those that it only forwards.
@@ -43,6 +46,9 @@ func (cs Conditions) Has(faults ...Fault) bool {
 
 // Connected reports whether the member has no network fault, so that clients should use it.
 func (cs Conditions) Connected() bool { return !cs.Has(FaultPartition, FaultPacketLoss) }
+
+// Unresponsive reports whether the member's shards fail over.
+func (cs Conditions) Unresponsive() bool { return cs.Has(FaultUnresponsive) }
 
 // Prompt reports whether commits, of Raft or of a shard, can depend on the member without being delayed.
 func (cs Conditions) Prompt() bool { return cs.Connected() && !cs.Has(FaultSlowDisk) }
@@ -74,6 +80,7 @@ type LinkReport struct {
 	Silent bool            `cbor:"1,keyasint,omitempty"` // an answer is long overdue
 	Lossy  bool            `cbor:"2,keyasint,omitempty"` // Late has reached its threshold, and has not recovered
 	Late   uint8           `cbor:"3,keyasint,omitempty"` // percent of recent answers
+	Down   bool            `cbor:"4,keyasint,omitempty"` // the peer refuses connections, or has been silent for long
 }
 
 // DependencyReport describes the service or the database of a type, as seen from one node.

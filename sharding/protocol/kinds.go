@@ -58,6 +58,7 @@ var entryKinds = [256]kind{
 	KindSetHealth:        {"set_health", 8},
 	KindReshard:          {"reshard", 8},
 	KindAdvanceSplits:    {"advance_splits", 8},
+	KindSetLeaseVoters:   {"set_lease_voters", 8},
 }
 
 // String gives the kind's name.
@@ -91,6 +92,8 @@ var frameKinds = [256]kind{
 	FrameStrays:          {"Strays", 3},
 	FrameHealthReport:    {"HealthReport", 8},
 	FrameAdvanceSplits:   {"AdvanceSplits", 8},
+	FrameLeaseRevoked:    {"LeaseRevoked", 8},
+	FrameRevokeLease:     {"RevokeLease", 8},
 	FrameRegisterAck:     {"RegisterAck", 1},
 	FrameLeaseAck:        {"LeaseAck", 1},
 	FrameShardMapUpdate:  {"ShardMapUpdate", 1},

@@ -20,7 +20,7 @@ import (
 //	7  dropping a type; trace contexts in messages
 //	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
 //	   compressed map updates; logs of entities; splitting shards; replication frames with many messages, and the
-//	   store's node log
+//	   store's node log; short leases
 const (
 	Version       = 8
 	OldestVersion = 1

@@ -182,7 +182,9 @@ type Config struct {
 	// HoldFor bounds a hold whose end got lost with some third node's stream; default 5 s. Then order is kept and what
 	// comes late is dropped.
 	HoldFor time.Duration
-	Off     Mutations
+	// ShortLease must cover each reply, in addition to the long lease. nil: the type needs none.
+	ShortLease interface{ Covers(sharding.Instant) bool }
+	Off        Mutations
 }
 
 // Events of a Region. Of those that each message brings (Submitted, Arrived, EffectReady) there are direct calls too:

@@ -30,6 +30,21 @@ func (r *Region) dropEffects(sh *shard) {
 	sh.effects = nil
 }
 
+// releaseEffects sends the replies of a shard that the long lease covers, and ends a stop that has waited for them.
+func (r *Region) releaseEffects(sh *shard) {
+	if len(sh.effects) > 0 && !r.hasShortLease(sh) {
+		return
+	}
+	for _, e := range sh.effects {
+		r.free(sh, charge{bytes: len(e.reply.Payload)})
+		r.reply(e.to, e.reply)
+	}
+	sh.effects = nil
+	if sh.ended {
+		r.shardStopped(ShardStopped{Shard: sh.home.Shard, Epoch: sh.epoch})
+	}
+}
+
 // Answer is Step(at, *ev) without the detours: commands are appended to out, and ev may be used again afterwards. What
 // the commands point to is valid until the region's next step.
 func (r *Region) Answer(at sharding.Instant, ev *EffectReady, out []Command) []Command {
@@ -58,7 +73,7 @@ func (r *Region) effectReady(ev *EffectReady) {
 	switch {
 	case !sh.started || sh.epoch != ev.Epoch:
 		r.stats.Effects++
-	case sh.suspended || !r.coversNow(sh):
+	case sh.suspended || len(sh.effects) > 0 || !r.coversNow(sh) || !r.hasShortLease(sh):
 		if !r.reserve(sh, charge{bytes: len(ev.Reply.Payload)}) {
 			r.stats.Effects++ // the asker times out
 			return

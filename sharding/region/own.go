@@ -195,14 +195,7 @@ func (r *Region) extend() {
 		r.extended = extended
 	}
 	for _, sh := range resumed {
-		for _, e := range sh.effects {
-			r.free(sh, charge{bytes: len(e.reply.Payload)})
-			r.reply(e.to, e.reply)
-		}
-		sh.effects = nil
-		if sh.ended {
-			r.shardStopped(ShardStopped{Shard: sh.home.Shard, Epoch: sh.epoch})
-		}
+		r.releaseEffects(sh)
 		if sh.stage == serving {
 			if !sh.hold {
 				r.drainAll(sh)
@@ -339,7 +332,7 @@ func (r *Region) shardStopped(ev ShardStopped) {
 	if sh == nil || sh.stage != stopping || sh.epoch != ev.Epoch {
 		return
 	}
-	if sh.ended = sh.suspended && len(sh.effects) > 0; sh.ended {
+	if sh.ended = len(sh.effects) > 0; sh.ended {
 		return // replies wait for the lease: the handoff does too, since none may leave after it
 	}
 	r.setStarted(sh, false)

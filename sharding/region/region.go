@@ -37,8 +37,9 @@ type Region struct {
 	extendDue bool
 	extendAt  sharding.Instant
 	// extended has all started shards, unless one has started, stopped or been suspended since the last extension.
-	extended []protocol.ShardEpoch
-	briefed  []sharding.ShardID // shards with a StartShard that wait for the lease to cover them
+	extended  []protocol.ShardEpoch
+	unreplied []sharding.ShardID // shards whose replies wait for the short lease
+	briefed   []sharding.ShardID // shards with a StartShard that wait for the lease to cover them
 
 	members   map[sharding.Member]struct{}         // of the map
 	strangers map[sharding.Member]sharding.Instant // senders that the map does not have, and since when they are kept
@@ -251,6 +252,8 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.releaseEarly()
 	case Covered:
 		r.covered(ev)
+	case ShortLeaseRenewed:
+		r.shortLeaseRenewed()
 	case Ordered:
 		r.ordered(ev.Directive)
 	case ShardStopped:

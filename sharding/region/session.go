@@ -60,6 +60,10 @@ type Session struct {
 	stopAt                      sharding.Instant
 
 	partitioned []sharding.Member
+
+	leaseVoters uint64 // their version in the newest LeaseAck
+	starved     uint64 // for the next renewal
+	starvedAt   sharding.Instant
 }
 
 type renewal struct {
@@ -107,6 +111,8 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		s.checkDrained()
 	case RenewRequested:
 		s.renewSoon()
+	case ShortLeaseStarved:
+		s.reportStarved(ev.Version)
 	case StopRequested:
 		s.stop(ev)
 	}
@@ -220,14 +226,14 @@ func (s *Session) renew() {
 	s.open = append(s.open, renewal{s.seq, s.now})
 	s.unanswered, s.renewNext, s.renewedAt = true, false, s.now
 	s.renewAt = s.now.Add(s.ttl / 3)
-	m := &protocol.Renew{Seq: s.seq, SentAt: s.now, Applied: s.revision, Count: s.count}
+	m := &protocol.Renew{Seq: s.seq, SentAt: s.now, Applied: s.revision, Count: s.count, Starved: s.starved}
 	if !s.loadSent { // the leader keeps it until the next measurement: it can be long, and a renewal follows each grant
 		m.Load = s.load
 	}
 	if s.backupDue && s.now < s.backupAt.Add(keepBackup) {
 		m.Backup = s.backup
 	}
-	s.loadSent, s.backupDue = true, false
+	s.loadSent, s.backupDue, s.starved = true, false, 0
 	s.emit(SendLeader{To: s.leader, Message: m})
 }
 
@@ -298,6 +304,8 @@ func (s *Session) directive(ev DirectiveReceived) {
 		s.pass(ev, m.Type)
 	case *protocol.KillShard:
 		s.pass(ev, m.Type)
+	case *protocol.RevokeLease:
+		s.emit(RevokeLease{Request: m})
 	}
 }
 
@@ -377,6 +385,10 @@ func (s *Session) leased(ev DirectiveReceived, m *protocol.LeaseAck) {
 	s.heard = s.now
 	s.leaseUntil = max(s.leaseUntil, m.SentAt.Add(s.ttl))
 	s.emit(ToRegion{Event: Covered{Revision: m.Revision, Until: m.SentAt.Add(s.ttl)}})
+	if m.Voters.Version > 0 && m.Voters.Version >= s.leaseVoters {
+		s.leaseVoters = m.Voters.Version
+		s.emit(AdoptLeaseVoters{Voters: m.Voters, Members: len(s.members)})
+	}
 	if s.renewNext {
 		s.renewSoon()
 	}

@@ -136,7 +136,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		s.renewApplied = 0
 		granted = true
 	}
-	if granted {
+	if granted || m.LeaseVoters > s.leaseVoters {
 		s.renewSoon()
 	}
 	s.checkDrained()

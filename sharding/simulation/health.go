@@ -43,9 +43,13 @@ func (p *process) tickMonitor() {
 	if p.node.deadService {
 		service.Error = "connection refused"
 	}
-	out := p.monitor.Tick(p.now(), health.Input{
+	in := health.Input{
 		Leader: p.following, DiskFault: p.replica.machine.Fault(), Dependencies: []protocol.DependencyReport{service},
-	})
+	}
+	if p.short != nil {
+		in.LeaseTTL = p.short.ttl
+	}
+	out := p.monitor.Tick(p.now(), in)
 	p.noteUnreachable()
 	for _, s := range out.Probes {
 		p.sendProbe(w.member(s.To), s.Probe)
@@ -58,6 +62,10 @@ func (p *process) tickMonitor() {
 
 func (p *process) sendProbe(to *process, probe health.Probe) {
 	if probe.Padding > 0 && dropsLarge(p.node, to.node) {
+		return
+	}
+	if p.short != nil && to.refuses(p) {
+		p.monitor.Refused(to.self)
 		return
 	}
 	p.w.net.datagram(p, to, func() {
@@ -185,7 +193,7 @@ func (w *world) onceHealthy(f func()) {
 		p := w.leaderProc()
 		if p == nil || slices.ContainsFunc(p.machine.State().Members(),
 			func(m protocol.MemberRecord) bool {
-				return !m.Conditions.Prompt() || m.Conditions.Has(protocol.FaultService)
+				return !m.Conditions.Prompt() || m.Conditions.Has(protocol.FaultService, protocol.FaultUnresponsive)
 			}) {
 			since = w.now
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
@@ -30,6 +31,7 @@ type node struct {
 	late   bool   // joins while the cluster has run for a while
 
 	ailments
+	rejectsUntil int64 // a firewall refuses probes
 
 	upgraded bool // has the newer release installed
 
@@ -65,6 +67,7 @@ type process struct {
 	seen      map[sharding.Member]coordinator.MemberStatus // Serf's view, as told to the machine
 	client    *client
 	monitor   *health.Monitor    // nil before cluster version 8
+	short     *shortLease        // nil without Options.failover
 	address   string             // where this process is; another one for each, as pods have it
 	heard     []whereabouts.Word // what gossip has told this process of the others' addresses, newest first
 
@@ -104,6 +107,8 @@ type host struct {
 	met    map[sharding.Member]bool         // members of which the region knows whether there is a stream to them
 	away   map[sharding.Member]bool         // … and those to which there is none, by what it was told
 	splits hostSplits
+
+	deadline *lease.Deadline // nil unless the type needs a short lease
 }
 
 func (p *process) now() sharding.Instant { return p.node.clock.at(p.w.now) }
@@ -158,6 +163,9 @@ func (w *world) start(n *node) *process {
 		Self: p.self, Info: info, Supersedes: slices.Clone(n.former), ClusterID: n.cluster,
 		RegisterEvery: 2 * time.Second, Off: w.opts.Region,
 	}
+	if w.opts.failover {
+		p.short = newShortLease(p)
+	}
 	room := region.NewBudget(w.maxMessages, w.maxBytes) // of the node, for all types
 	for i, t := range w.types {
 		hosts := i == 0 || !n.proxy
@@ -179,6 +187,9 @@ func (w *world) start(n *node) *process {
 			Self: p.self, Type: t.name, NumShards: t.configured(n), Hosts: hosts,
 			Budget: room, AskHomeEvery: 300 * time.Millisecond, HoldFor: w.holdFor, Off: w.opts.Region,
 		}
+		if p.short != nil && conf.Regions[i].NeedsShortLease() {
+			p.short.use(h)
+		}
 		h.region = region.New(h.conf)
 		p.regions = append(p.regions, h)
 	}
@@ -198,6 +209,9 @@ func (w *world) start(n *node) *process {
 			p.restoreMachine(kept.snapIndex, kept.snap)
 		}
 		p.raft = newRaft(w, p, n.disk)
+		if p.short != nil {
+			p.seeVoters()
+		}
 		p.tickMachine()
 	}
 	p.client = newClient(p)
@@ -416,6 +430,9 @@ func (p *process) stepSession(ev region.Event) {
 func (p *process) sessionCommand(c region.Command) {
 	if p.replica != nil {
 		p.replica.follow(c)
+	}
+	if p.short != nil {
+		p.short.follow(c)
 	}
 	switch c := c.(type) {
 	case region.SendLeader:

@@ -122,7 +122,8 @@ func (r *shardRun) wake() {
 func (r *shardRun) begin(e *entityRun) {
 	p := r.h.p
 	now := p.now()
-	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || r.isFrozen(e.id) || !r.isLive() {
+	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || r.isFrozen(e.id) || !r.isLive() ||
+		!r.h.deadline.Covers(now) {
 		return
 	}
 	m := e.queue[0]

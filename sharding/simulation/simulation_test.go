@@ -113,6 +113,9 @@ func TestSeeds(t *testing.T) {
 		if *simReshard {
 			plain = resharding(*simSeed)
 		}
+		if *simFailover {
+			plain = failingOver(*simSeed)
+		}
 		o := plain
 		if *simTrace {
 			o.Trace = os.Stdout

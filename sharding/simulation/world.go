@@ -60,6 +60,8 @@ type Options struct {
 	// health is Replicate under cluster version 8, with partial faults: see health.go. lasting has only those, and they
 	// stay: see lasting.go.
 	health, lasting bool
+	// failover adds short leases and false accusations to health or lasting: see failover.go.
+	failover bool
 	// DrainTypes has operators drain single types too, in half of the seeds. It is for Replicate and Upgrade.
 	DrainTypes bool
 	// reshard doubles the shards of both types, under cluster version 8. steady leaves out all faults: see reshard.go.
@@ -86,6 +88,7 @@ type Result struct {
 	Violation *Violation
 
 	splits, aborts int // that have switched, and attempts that have not
+	failovers      int // releases before the long lease had expired
 }
 
 // Violation is an invariant that did not hold.
@@ -205,7 +208,7 @@ func Run(o Options) Result {
 }
 
 func newWorld(o Options) *world {
-	o.health = o.health || o.lasting || o.outage
+	o.health = o.health || o.lasting || o.outage || o.failover
 	o.Replicate = o.Replicate || o.health
 	o.Copy = o.Copy || o.Replicate
 	o.Keep = o.Keep || o.Copy
@@ -265,6 +268,9 @@ func newWorld(o Options) *world {
 	}
 	if o.steady {
 		w.checkers = append(w.checkers, newNoRefusals())
+	}
+	if o.failover {
+		w.checkers = append(w.checkers, released{map[ShardKey]sharding.Epoch{}})
 	}
 	bounds := Bounds{
 		Keeps:    w.keeps(),
@@ -333,6 +339,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.health && !w.opts.steady {
 		w.planAilments()
+	}
+	if w.opts.failover && !w.opts.steady {
+		w.planFailovers()
 	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
@@ -502,6 +511,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 			fact.Changes = w.changes(p.machine.State())
 			if w.opts.reshard {
 				w.followSplits(p.machine.State(), fact.Changes)
+			}
+			if r := e.ReleaseShards; r != nil && r.Cause == protocol.CauseFailover {
+				w.result.failovers += len(fact.Changes)
 			}
 			w.observe(fact)
 			if w.opts.Copy {

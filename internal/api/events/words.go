@@ -22,6 +22,7 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseMembership: "The previous owner is no longer available.",
 	protocol.CauseDrain:      "The owner is draining.",
 	protocol.CauseHealth:     "The owner is unhealthy.",
+	protocol.CauseFailover:   "The previous owner's short lease was revoked.",
 	protocol.CauseSplit:      "The type is being resharded.",
 	protocol.CauseRebalance:  "The cluster is rebalancing.",
 	protocol.CauseStore:      "The persisted state is already there.",

@@ -25,6 +25,7 @@ type electionTimer struct {
 	raft     atomic.Pointer[raft.Raft] // nil until it runs
 	preVoted sync.Map                  // raft.ServerID → the term of the last pre-vote that it granted
 	ownVote  atomic.Int64              // the time that this server last took to store one
+	hurried  atomic.Bool               // see SuspectLeader
 
 	mu sync.Mutex // held to change Raft's configuration
 }

@@ -69,6 +69,10 @@ func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raf
 		return err
 	}
 	err := t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
+	for err == nil && t.election.repeatsPreVote(q, r) {
+		*r = raft.RequestPreVoteResponse{}
+		err = t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
+	}
 	if err == nil && r.Granted {
 		t.election.preVoteGranted(id, q.Term)
 	}

@@ -116,6 +116,7 @@ type Plane struct {
 	resignation resignation
 	election    electionTimer
 	configured  configuration
+	votersAt    uint64       // owner's: the index of the configuration that the machine knows
 	handovers   atomic.Int32 // of leadership that are under way
 
 	mu    sync.Mutex
@@ -593,7 +594,13 @@ func (p *Plane) watchLeadership() {
 // tick lets the machine know that time has passed. Mostly the owner sleeps, and need not wake for it. One tick waits at
 // a time: an owner that is slow is not told of each that it missed.
 func (p *Plane) tick() {
-	tick := func() { p.step(coordinator.Ticked{Wall: time.Now().UnixMilli()}) }
+	tick := func() {
+		if seats, index := p.configured.read(); index != p.votersAt {
+			p.votersAt = index
+			p.step(coordinator.VotersSeen{Servers: votersAfter(seats, change{})})
+		}
+		p.step(coordinator.Ticked{Wall: time.Now().UnixMilli()})
+	}
 	if !p.inbox.Do(tick) && !p.ticking.Swap(true) {
 		p.inbox.Put(item{call: func() {
 			p.ticking.Store(false)

@@ -24,7 +24,7 @@ type encoder func() ([]byte, error)
 func (u *mapUpdates) frameOf(version uint8, m protocol.Message) ([]byte, error) {
 	update, isUpdate := m.(*protocol.ShardMapUpdate)
 	if !isUpdate {
-		return protocol.AppendFrame(nil, m)
+		return protocol.AppendFrameUnder(version, nil, m)
 	}
 	if update != u.last {
 		frame, err := mapframe.Encode(version, update)

@@ -33,6 +33,8 @@ type Detector struct {
 	nodes   map[sharding.Member]*node
 	members []*node // the registered ones, as of the last Evaluate
 
+	suspects int // among members
+
 	sharedAt map[subject]sharding.Instant // when a dependency last failed on all nodes
 	yielding sharding.Instant             // since when another node would be a better leader; 0: none would
 	yieldAt  sharding.Instant             // leadership is not offered again before
@@ -56,6 +58,7 @@ type node struct {
 	edges   []edge
 	doubted sharding.Instant // when the latest unexplained trouble with its links began; 0: there is none
 	cases   []*record
+	suspect bool
 
 	reachesMajority bool // of the Raft servers; up to date while the leader has a bad link
 }
@@ -125,17 +128,22 @@ func (d *Detector) Adopt(now sharding.Instant, m sharding.Member, conditions pro
 	d.now = now
 	n := d.node(m)
 	for _, c := range conditions {
+		if c.Fault == protocol.FaultUnresponsive {
+			n.suspect, d.suspects = true, d.suspects+1
+			continue
+		}
 		n.cases = append(n.cases, &record{condition: c, confirmed: true, clear: now, sameAt: now, hold: minHold})
 	}
 }
 
-// Observe takes a report, and keeps it.
-func (d *Detector) Observe(now sharding.Instant, from sharding.Member, r *protocol.HealthReport) {
+// Observe takes a report, and keeps it. It is urgent if a link has gone down or come back.
+func (d *Detector) Observe(now sharding.Instant, from sharding.Member, r *protocol.HealthReport) (urgent bool) {
 	d.now = now
 	n := d.node(from)
-	d.observeLinks(n, r.Links)
+	urgent = d.observeLinks(n, r.Links)
 	d.observeDependencies(n, r.Dependencies)
 	n.report, n.reportedAt, n.running = r, now, now
+	return urgent
 }
 
 // Evaluate updates the conditions. members are those that are registered, in a fixed order.
@@ -157,6 +165,7 @@ func (d *Detector) Evaluate(now sharding.Instant, members []sharding.Member) {
 		n := d.node(m)
 		n.registered, d.members = true, append(d.members, n)
 	}
+	d.judgeSuspects()
 	d.judgeNetwork()
 	d.judgeDisks()
 	d.judgeDependencies()

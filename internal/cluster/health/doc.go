@@ -8,7 +8,7 @@
 // commits conditions to the log, so placement, replication, readiness and the operator's views all see the same ones.
 //
 // Safety never depends on either machine: a wrong condition causes only moves and evictions, under the usual rules.
-// A node that has stopped or paused gets no condition. Its lease decides.
+// A node that has crashed or stopped gets one only while short leases are on (suspects.go).
 package health
 
 // Mutations switches rules off. Only the simulation sets it, to show that each rule is needed.

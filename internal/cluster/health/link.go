@@ -15,6 +15,11 @@ const (
 	dialTimeout = 3 * time.Second // replaces silentAfter until the first echo
 	resendEvery = 500 * time.Millisecond
 
+	// A link is down after that much silence, or that part of the lease TTL, plus its slowest recent round trip.
+	minDownAfter = 1500 * time.Millisecond
+	downAfterTTL = 0.3
+	recentFor    = 10 * time.Second
+
 	linkSamples = 64
 	lossyFrom   = 8 // late samples
 	lossyUntil  = 3
@@ -42,9 +47,14 @@ type link struct {
 	samples  []time.Duration // oldest first
 	fastest  time.Duration
 	late     int
+
+	refused   bool // since the last echo
+	down      bool
+	slowest   time.Duration
+	slowestAt sharding.Instant
 }
 
-func (l *link) troubled() bool { return l.silent || l.late > 0 }
+func (l *link) troubled() bool { return l.silent || l.down || l.late > 0 }
 
 func (l *link) fast(now sharding.Instant) bool { return l.late > 0 || now < l.urgent }
 
@@ -74,19 +84,36 @@ func (l *link) tick(now sharding.Instant) (p Probe, due bool) {
 	return p, true
 }
 
+// judge updates down, and reports whether silence is about to set it. ttl is 0 while short leases are off.
+func (l *link) judge(now sharding.Instant, ttl time.Duration) (soon bool) {
+	timeout := max(minDownAfter, time.Duration(downAfterTTL*float64(ttl)))
+	if !l.answered {
+		timeout += dialTimeout
+	} else if now.Sub(l.slowestAt) < recentFor {
+		timeout += min(l.slowest, timeout)
+	}
+	silence := now.Sub(l.sentAt)
+	l.down = ttl > 0 && (l.down || l.refused || l.waiting && silence >= timeout)
+	return ttl > 0 && !l.down && l.waiting && silence+Interval >= timeout
+}
+
 // echoed takes an echo. Its time is no sample if it includes a dial or a pause of either process.
 func (l *link) echoed(now sharding.Instant, seq uint32, paused bool) {
 	if !l.waiting || seq != l.seq {
 		return
 	}
-	if rtt := now.Sub(l.sentAt); l.answered && !paused {
+	rtt := now.Sub(l.sentAt)
+	if l.answered && !l.down && (rtt >= l.slowest || now.Sub(l.slowestAt) > recentFor/2) {
+		l.slowest, l.slowestAt = rtt, now
+	}
+	if l.answered && !paused {
 		l.sample(rtt)
 	} else if l.late > 0 && (!l.lossy || rtt < l.fastest+lateAfter) {
 		// Otherwise starvation would keep a link lossy, and at the fast rate, which adds to the load.
 		l.samples = slices.Delete(l.samples, 0, 1)
 		l.recount()
 	}
-	l.waiting, l.silent, l.answered = false, false, true
+	l.waiting, l.silent, l.answered, l.refused, l.down = false, false, true, false, false
 }
 
 func (l *link) sample(rtt time.Duration) {

@@ -55,6 +55,7 @@ func NewMonitor(self sharding.Member, off Mutations) *Monitor { return &Monitor{
 // Input is what a node knows at a tick.
 type Input struct {
 	Leader       sharding.Member
+	LeaseTTL     time.Duration // while short leases are on; otherwise 0, and no link counts as down
 	DiskFault    string
 	LogFault     string
 	Dependencies []protocol.DependencyReport
@@ -71,6 +72,8 @@ type Output struct {
 	Probes []Send
 	Report *protocol.HealthReport // for the leader; nil: none is due
 	Next   time.Duration          // until the next tick
+
+	LeaderDown bool
 }
 
 // SetPeers selects the links to probe. members are sorted, and include this node. broken are those to which a
@@ -103,6 +106,14 @@ func (m *Monitor) link(peer sharding.Member) *link {
 		return m.links[i]
 	}
 	return nil
+}
+
+// Refused records that a peer has refused a connection, and reports whether that is news, which needs a Tick.
+func (m *Monitor) Refused(peer sharding.Member) (news bool) {
+	if l := m.link(peer); l != nil {
+		news, l.refused = !l.refused, true
+	}
+	return news
 }
 
 // Silent returns the peers whose probes go unanswered.
@@ -195,9 +206,12 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 			out.Probes = append(out.Probes, Send{l.peer, p})
 		}
 		m.fast = m.fast || l.fast(now)
-		if l.answered || l.silent {
+		if soon := l.judge(now, in.LeaseTTL); soon || l.down && l.peer == in.Leader { // the next leader needs a report
+			out.Next, out.LeaderDown = fastInterval, out.LeaderDown || l.down
+		}
+		if l.answered || l.silent || l.down {
 			r.Links = append(r.Links, protocol.LinkReport{
-				Peer: l.peer, Silent: l.silent, Lossy: l.lossy, Late: uint8(100 * l.late / linkSamples),
+				Peer: l.peer, Silent: l.silent, Lossy: l.lossy, Late: uint8(100 * l.late / linkSamples), Down: l.down,
 			})
 		}
 	}
@@ -213,7 +227,9 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 
 // differ reports whether something has begun or ceased to fail.
 func differ(a, b *protocol.HealthReport) bool {
-	sameLink := func(x, y protocol.LinkReport) bool { return x.Silent == y.Silent && x.Lossy == y.Lossy }
+	sameLink := func(x, y protocol.LinkReport) bool {
+		return x.Silent == y.Silent && x.Lossy == y.Lossy && x.Down == y.Down
+	}
 	sameDependency := func(x, y protocol.DependencyReport) bool {
 		return x.Starting == y.Starting && (x.Error == "") == (y.Error == "")
 	}

@@ -32,6 +32,7 @@ type observation struct {
 	silent sharding.Instant // since when; 0: it is not
 	lossy  sharding.Instant // likewise
 	late   int
+	down   bool
 }
 
 // edge is a bad link, as either end has reported it.
@@ -42,26 +43,28 @@ type edge struct {
 	late   int
 }
 
-func (d *Detector) observeLinks(n *node, links []protocol.LinkReport) {
+func (d *Detector) observeLinks(n *node, links []protocol.LinkReport) (urgent bool) {
 	before := n.links
 	n.links = nil
 	for _, l := range links[:min(len(links), maxLinks+2*neighbors)] {
-		o, was := observation{peer: d.node(l.Peer), late: int(l.Late)}, observation{}
+		o, was := observation{peer: d.node(l.Peer), late: int(l.Late), down: l.Down}, observation{}
 		if i := slices.IndexFunc(before, func(b observation) bool { return b.peer == o.peer }); i >= 0 && d.fresh(n) {
 			was = before[i]
 		}
+		urgent = urgent || o.down != was.down
 		if l.Lossy {
 			o.lossy = cmp.Or(was.lossy, d.now)
 		}
 		if l.Silent {
 			o.silent = cmp.Or(was.silent, d.now)
-		} else {
+		} else if !l.Down {
 			o.peer.running = max(o.peer.running, d.now.Add(-hearsayLag))
 		}
 		if o.peer != n {
 			n.links = append(n.links, o)
 		}
 	}
+	return urgent
 }
 
 // runs reports whether a node is running, and has been seen to since some time.

@@ -222,7 +222,7 @@ func (p *Peers) routees() (list []router.Member) {
 		list = append(list, router.Member{
 			Member:  r.Member,
 			Roles:   r.Info.Roles,
-			Suspect: !isSelf && (status == gossip.Failed || !r.Conditions.Connected()),
+			Suspect: !isSelf && (status == gossip.Failed || !r.Conditions.Connected() || r.Conditions.Unresponsive()),
 		})
 	}
 	return list

@@ -32,26 +32,29 @@ type Dependency struct {
 // Session is the node's connection to the leader.
 type Session interface {
 	Following() (leader sharding.Member, version uint8)
+	FastFailover() (leaseTTL time.Duration)
 	ToLeader(m protocol.Message, version uint8)
 }
 
 // Config configures a Prober. None of its functions may block.
 type Config struct {
-	Self         sharding.Member
-	Peers        *peers.Peers
-	Session      Session
-	Send         func(to sharding.Member, class transport.Class, frame ...[]byte) error
-	Dir          string        // on the disk to time; empty: nothing depends on this node's disk
-	DiskFault    func() string // nil without an embedded store
-	LogFault     func() error  // nil without a Raft server
-	Dependencies []Dependency
+	Self          sharding.Member
+	Peers         *peers.Peers
+	Session       Session
+	Send          func(to sharding.Member, class transport.Class, frame ...[]byte) error
+	Dir           string        // on the disk to time; empty: nothing depends on this node's disk
+	DiskFault     func() string // nil without an embedded store
+	LogFault      func() error  // nil without a Raft server
+	SuspectLeader func()        // likewise
+	Dependencies  []Dependency
 	// Unreachable gets the silent peers while this node has a partition condition, and otherwise none.
 	Unreachable func([]sharding.Member)
 }
 
 // Prober owns a Monitor.
 type Prober struct {
-	cfg Config
+	cfg  Config
+	wake chan struct{}
 
 	mu      sync.Mutex
 	monitor *health.Monitor
@@ -59,7 +62,7 @@ type Prober struct {
 
 // New returns a Prober that answers probes, but sends none before Run.
 func New(cfg Config) *Prober {
-	return &Prober{cfg: cfg, monitor: health.NewMonitor(cfg.Self, health.Mutations{})}
+	return &Prober{cfg: cfg, wake: make(chan struct{}, 1), monitor: health.NewMonitor(cfg.Self, health.Mutations{})}
 }
 
 // Handle takes a frame of the class transport.Probes.
@@ -78,7 +81,21 @@ func (p *Prober) Handle(from sharding.Member, frame []byte) error {
 }
 
 func (p *Prober) send(to sharding.Member, probe health.Probe) {
-	_ = p.cfg.Send(to, transport.Probes, probe.Append(nil)) // a failure shows as silence
+	if err := p.cfg.Send(to, transport.Probes, probe.Append(nil)); err != nil {
+		p.Broken(to, err)
+	}
+}
+
+// Broken takes the failure of a connection for probes. A refusal is reported at once; all else shows as silence.
+func (p *Prober) Broken(to sharding.Member, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if transport.IsRefusal(err) && p.monitor.Refused(to) {
+		select {
+		case p.wake <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // Run probes until ctx ends.
@@ -86,8 +103,13 @@ func (p *Prober) Run(ctx context.Context) {
 	if p.cfg.Dir != "" {
 		defer p.timeDisk(ctx)()
 	}
-	for next := time.Duration(0); sleep(ctx, next); {
-		next = sys.UntilNext(p.tick()) // wakes the process together with its other timers
+	for {
+		select {
+		case <-time.After(sys.UntilNext(p.tick())): // wakes the process together with its other timers
+		case <-p.wake:
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
@@ -111,7 +133,7 @@ func (p *Prober) tick() (next time.Duration) {
 	if !active {
 		return health.Interval
 	}
-	in := health.Input{Leader: leader}
+	in := health.Input{Leader: leader, LeaseTTL: p.cfg.Session.FastFailover()}
 	if p.cfg.DiskFault != nil {
 		in.DiskFault = oneLine(p.cfg.DiskFault())
 	}
@@ -124,6 +146,9 @@ func (p *Prober) tick() (next time.Duration) {
 		in.Dependencies = append(in.Dependencies, d.report())
 	}
 	members, broken := p.members(), p.cfg.Peers.Broken()
+	if p.cfg.SuspectLeader != nil {
+		broken = append(broken, leader) // a Raft server probes the leader in a cluster of any size
+	}
 
 	p.mu.Lock()
 	p.monitor.SetPeers(members, broken)
@@ -135,6 +160,9 @@ func (p *Prober) tick() (next time.Duration) {
 		silent = nil
 	}
 	p.cfg.Unreachable(silent)
+	if out.LeaderDown && p.cfg.SuspectLeader != nil {
+		p.cfg.SuspectLeader()
+	}
 	for _, s := range out.Probes {
 		p.send(s.To, s.Probe)
 	}

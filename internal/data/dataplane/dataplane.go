@@ -16,7 +16,8 @@
 // nothing waits, and else by the region's own. So a message wakes no goroutine but that of its entity.
 //
 // Goroutines, all ended by Close: one owns the Session; one a type has what waits for its Region; one ticks them
-// all; one a subscription to the map, which its context ends too; one a node whose replies are delayed (backlog.go).
+// all; one a subscription to the map, which its context ends too; one a node whose replies are delayed (backlog.go);
+// one renews the short lease.
 // Handlers of the transport wait when too much waits for a region, so that a slow node slows its senders down.
 package dataplane
 
@@ -111,6 +112,8 @@ type Config struct {
 	Measure func(*protocol.NodeLoad)
 	Disk    Disk   // nil: this node has no store
 	Copies  Copies // of the shards in that store
+	// SendLease sends a frame for another node's HandleLease. It is called only once the leader names lease voters.
+	SendLease func(to sharding.Member, frame []byte) error
 }
 
 // Plane is a node's data plane.
@@ -143,6 +146,7 @@ type Plane struct {
 	room       *queue.Budget
 	cache      *entity.Cache
 	backlog    backlog
+	short      shortLease
 
 	linking     sync.Mutex        // so that regions hear of a stream's changes in order
 	unreachable []sharding.Member // see SetUnreachable
@@ -209,9 +213,13 @@ func Open(cfg Config) *Plane {
 	p.backlog.queues = make(map[sharding.Member][]delayedReply)
 	p.backlog.maxBytes = max(minBacklog, sys.Limit()/8)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.short.init()
 	for _, t := range cfg.Types {
-		p.addRegion(t)
+		if s := p.addRegion(t); t.Info.NeedsShortLease() {
+			p.short.shells = append(p.short.shells, s)
+		}
 	}
+	p.wg.Go(p.ping)
 	p.wg.Add(2)
 	go p.own()
 	go p.tick()

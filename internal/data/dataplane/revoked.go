@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -33,4 +34,28 @@ func (p *Plane) endRevokedAsks(c region.ToRegion) {
 			Status: protocol.StatusUnknown, Payload: []byte("the shard was revoked from its owner before the reply"),
 		})
 	})
+}
+
+// endFailedOverAsks ends the asks that an unresponsive member has not answered, once their shards are fenced. Their
+// callers can then retry in time for the new owner. It runs on the session's goroutine.
+func (p *Plane) endFailedOverAsks(members []protocol.MemberRecord) {
+	var suspects []sharding.Member
+	for i := range members {
+		if members[i].Conditions.Unresponsive() {
+			suspects = append(suspects, members[i].Member)
+		}
+	}
+	if len(suspects) == 0 {
+		return
+	}
+	p.asks.LoseIf(func(w way) bool {
+		if !slices.Contains(suspects, w.to) {
+			return false
+		}
+		home := p.session.Home(w.typ, w.shard)
+		if home.Epoch > w.epoch {
+			return home.Chain > w.epoch // otherwise it was handed off
+		}
+		return home.State != protocol.Homed && home.State != protocol.Moving
+	}, protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte("the shard's owner failed before it replied")})
 }

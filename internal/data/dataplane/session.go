@@ -124,6 +124,10 @@ func (p *Plane) do(c region.Command) {
 	case region.MapAdvanced:
 		p.previousMap = c.Revision.Index
 		p.mapAdvanced()
+	case region.AdoptLeaseVoters:
+		p.adoptVoters(c)
+	case region.RevokeLease:
+		p.revoke(c.Request)
 	case region.RegionRefused:
 		p.refusedFor(c.Refusal)
 		p.cfg.OnRefused(c.Refusal)

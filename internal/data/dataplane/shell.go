@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/cpu"
 
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
@@ -71,6 +72,10 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		met:   map[sharding.Member]bool{},
 		inbox: queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
 	}
+	var deadline *lease.Deadline
+	if t.Info.NeedsShortLease() {
+		deadline = p.short.deadline
+	}
 	s.region = region.New(region.Config{
 		Self:      p.cfg.Session.Self,
 		Type:      t.Info.Type,
@@ -78,6 +83,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		Hosts:     t.Info.Hosts,
 		Budget:    share,
 		Off:       p.cfg.Session.Off,
+
+		ShortLease: deadline,
 	})
 	s.layout.Store(s.region.Layout())
 	if t.Info.Hosts {
@@ -102,6 +109,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Commits:  &s.latencies.Commits,
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
+
+			ShortLease: deadline,
 		})
 	}
 	for _, ev := range first {

@@ -33,6 +33,8 @@ func (p *Plane) mapAdvanced() {
 			hosts[t] = true
 		}
 	}
+	p.followLeases(p.session.Revision().Index, members)
+	p.endFailedOverAsks(members)
 	p.followDrops()
 	p.hosts.Store(&hosts)
 	if p.cfg.Copies != nil {

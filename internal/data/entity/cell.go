@@ -199,7 +199,7 @@ func (c *cell) run() (all int) {
 		} else {
 			return all
 		}
-		if int64(now) >= s.until() {
+		if !s.covered(now) {
 			c.park(now)
 			return all
 		}
@@ -309,7 +309,7 @@ func (c *cell) park(now sharding.Instant) {
 	c.mu.Unlock()
 	s := c.shard
 	s.mu.Lock()
-	back := int64(now) < s.until() && c.frozenLocked() == thawed
+	back := s.covered(now) && c.frozenLocked() == thawed
 	if !back {
 		s.parked = append(s.parked, c)
 	}

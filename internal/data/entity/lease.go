@@ -1,7 +1,9 @@
 package entity
 
 import (
+	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -30,6 +32,24 @@ func (s *shard) until() int64 {
 	return 0
 }
 
+// covered reports whether both leases hold. The order of the two checks matters: see Deadline.Covers.
+func (s *shard) covered(now sharding.Instant) bool {
+	return s.rt.cfg.ShortLease.Covers(now) && int64(now) < s.until()
+}
+
+// awaitCover is covered for a caller that cannot be parked. It waits for the short lease, which an idle node lacks.
+func (s *shard) awaitCover(ctx context.Context) bool {
+	for {
+		now := s.rt.cfg.Now()
+		if s.covered(now) {
+			return true
+		}
+		if int64(now) >= s.until() || sleep(ctx, time.Millisecond) != nil {
+			return false
+		}
+	}
+}
+
 // Extend lets the shards' entities begin messages until until. The caller must not change the list afterwards.
 func (r *Runtime) Extend(shards []protocol.ShardEpoch, until sharding.Instant) {
 	now := int64(r.cfg.Now())
@@ -38,7 +58,12 @@ func (r *Runtime) Extend(shards []protocol.ShardEpoch, until sharding.Instant) {
 	} else {
 		r.newLease(shards, now, int64(until))
 	}
-	// Who parks after this look finds the lease extended.
+	r.Resume()
+}
+
+// Resume wakes the entities that wait for a lease. One that parks after this finds the lease extended.
+func (r *Runtime) Resume() {
+	now := int64(r.cfg.Now())
 	for _, s := range r.lived.all() {
 		if now < s.until() {
 			s.unpark()

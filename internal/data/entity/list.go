@@ -22,7 +22,7 @@ func (r *Runtime) List(ctx context.Context, q journal.Listing) ([]Stored, error)
 		return nil, ErrNotDurable
 	}
 	s := r.shards.get(q.First)
-	if s == nil || s.leaves() || int64(r.cfg.Now()) >= s.until() {
+	if s == nil || !s.awaitCover(ctx) || s.leaves() {
 		return nil, ErrNotHere
 	}
 	q.Last = q.First

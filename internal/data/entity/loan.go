@@ -35,7 +35,7 @@ func (r *Runtime) Lend(ctx context.Context, id sharding.ShardID) (*Loan, error) 
 		from = layout.Serving(id)
 	}
 	s := r.shards.get(from)
-	if s == nil || s.storage == nil || s.leaves() || int64(r.cfg.Now()) >= s.until() {
+	if s == nil || s.storage == nil || !s.awaitCover(ctx) || s.leaves() {
 		return nil, ErrNotHere
 	}
 	if from != id && !s.lendAlias(id) {

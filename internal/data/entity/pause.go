@@ -86,10 +86,10 @@ func (l *Loan) Flush(ctx context.Context) (journal.Position, error) {
 // so does this node's lease.
 func (l *Loan) Unchanged(ctx context.Context) error {
 	s := l.storage.shard
-	switch {
+	switch covered := s.awaitCover(ctx); {
 	case s.leaves() || int64(s.rt.cfg.Now()) >= s.until():
 		return ErrNotHere
-	case ctx.Err() != nil:
+	case !covered || ctx.Err() != nil:
 		return ErrPauseOver
 	}
 	return nil

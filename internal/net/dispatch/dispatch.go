@@ -55,12 +55,14 @@ type DataPlane interface {
 
 // Consumers are the components that receive what the transport delivers.
 type Consumers struct {
-	Data        DataPlane
-	Routers     StreamObserver
-	Coordinator func(coordinator.Event)                        // nil without the coordinator role
-	Replication func(from sharding.Member, frame []byte) error // nil without a replica store
-	Probes      func(from sharding.Member, frame []byte) error
-	BadFrames   interface{ Add(uint64) uint64 } // counts the frames that could not be decoded
+	Data         DataPlane
+	Routers      StreamObserver
+	Coordinator  func(coordinator.Event)                        // nil without the coordinator role
+	Replication  func(from sharding.Member, frame []byte) error // nil without a replica store
+	Probes       func(from sharding.Member, frame []byte) error
+	ProbesBroken func(to sharding.Member, err error)
+	Leases       func(from sharding.Member, frame []byte) error
+	BadFrames    interface{ Add(uint64) uint64 } // counts the frames that could not be decoded
 }
 
 // Dispatcher implements transport.Handler.
@@ -103,6 +105,10 @@ func (d *Dispatcher) Frame(from transport.Peer, class transport.Class, frame []b
 	case class == transport.Probes:
 		if err := d.to.Probes(from.Member, frame); err != nil {
 			d.badFrame("a health probe cannot be read: it is dropped", from.Member, err)
+		}
+	case class == transport.Leases:
+		if err := d.to.Leases(from.Member, frame); err != nil {
+			d.badFrame("dropped an unreadable lease frame", from.Member, err)
 		}
 	case d.to.Replication != nil:
 		if err := d.to.Replication(from.Member, frame); err != nil {
@@ -192,6 +198,9 @@ func (d *Dispatcher) Unsent(to sharding.Member, class transport.Class, frame []b
 // Down implements transport.Handler.
 func (d *Dispatcher) Down(to sharding.Member, class transport.Class, err error) {
 	d.peers.HearBreak(to)
+	if class == transport.Probes && d.life.Await() {
+		d.to.ProbesBroken(to, err)
+	}
 	if class == transport.Data && d.life.Await() {
 		d.to.Data.PeerDown(to)
 		d.to.Routers.PeerDown(to)

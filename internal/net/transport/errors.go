@@ -3,7 +3,10 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"io"
+	"syscall"
 
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -98,6 +101,15 @@ func (e *HandshakeError) passing() bool {
 		return e.Remote || ok && m.Want.Node == m.Got.Node
 	}
 	return false
+}
+
+// IsRefusal reports whether an attempt to connect found nobody listening. A proxy in front of a dead process accepts
+// the connection, and then ends it.
+func IsRefusal(err error) bool {
+	e, ok := errors.AsType[*HandshakeError](err)
+	return ok && e.Reason == ReasonIO &&
+		(reach.Refused(err) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+			errors.Is(err, io.EOF))
 }
 
 // crowdedError says that somebody takes up more of this node than a peer in order does.

@@ -23,8 +23,9 @@ const (
 	Records   Class = 5 // frames: what entities have changed, for the other copies of their shards
 	Snapshots Class = 6 // frames: the state of shards, for new copies
 	Probes    Class = 7 // frames: health probes, which wait behind nothing
+	Leases    Class = 8 // frames: pings and promises of short leases, likewise
 
-	LastClass = Probes
+	LastClass = Leases
 )
 
 func (c Class) String() string {
@@ -43,6 +44,8 @@ func (c Class) String() string {
 		return "snapshots"
 	case Probes:
 		return "probes"
+	case Leases:
+		return "leases"
 	default:
 		return fmt.Sprintf("class-%d", uint8(c))
 	}

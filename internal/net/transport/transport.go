@@ -519,7 +519,7 @@ func (t *Transport) Drain(ctx context.Context) error {
 	links := slices.Collect(maps.Values(t.links))
 	selves := slices.Collect(maps.Values(t.self))
 	t.mu.Unlock()
-	links = slices.DeleteFunc(links, func(l *link) bool { return l.class == Probes }) // not worth a wait
+	links = slices.DeleteFunc(links, func(l *link) bool { return l.class >= Probes }) // not worth a wait
 	for _, l := range links {
 		l.drain()
 	}

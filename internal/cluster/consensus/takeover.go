@@ -1,0 +1,74 @@
+package consensus
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A follower looks for its leader at random intervals of one to two heartbeat timeouts. When its node's probes show
+// that the leader is down, it looks at once, with half the timeout: Raft allows no less than the leader's lease. If
+// heartbeats still arrive, nothing happens, and a pre-vote disturbs nobody.
+//
+// A voter refuses pre-votes until it has given up on the leader itself. So the first candidates repeat theirs, instead
+// of waiting for an election timeout. Voters take turns, so that they do not split the vote.
+
+const (
+	turnsPerTimeout   = 25 // the time between two voters' turns, as a fraction of the heartbeat timeout
+	repeatsPerTimeout = 10
+)
+
+// SuspectLeader speeds up the next election. It does not block, and may be called repeatedly.
+func (p *Plane) SuspectLeader() {
+	if p.election.hurried.Swap(true) {
+		return
+	}
+	go func() {
+		defer p.election.hurried.Store(false)
+		seats, _ := p.configured.read()
+		turn := slices.Index(votersAfter(seats, change{}), p.cfg.Server)
+		base, contact := p.election.base, p.raft.LastContact()
+		wait := max(time.Until(contact.Add(base/2)), 0) + time.Duration(turn)*base/turnsPerTimeout
+		if turn >= 0 && p.sleep(wait) && p.raft.LastContact().Equal(contact) {
+			p.election.expire()
+			p.sleep(base / 2)
+		}
+	}()
+}
+
+func (p *Plane) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-p.ctx.Done():
+		return false
+	}
+}
+
+// expire halves the heartbeat timeout until a follower has checked it.
+func (e *electionTimer) expire() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	r := e.raft.Load()
+	c := r.ReloadableConfig()
+	if c.HeartbeatTimeout = e.base / 2; r.State() != raft.Follower || r.ReloadConfig(c) != nil {
+		return
+	}
+	for until := time.Now().Add(e.base / repeatsPerTimeout); r.State() == raft.Follower && time.Now().Before(until); {
+		<-time.After(time.Millisecond)
+	}
+	c.HeartbeatTimeout = e.base
+	_ = r.ReloadConfig(c) // it was valid before
+}
+
+// repeatsPreVote reports, after a pause, whether to ask again a voter that has refused because it knows a leader. Only
+// that refusal has a term below the request's.
+func (e *electionTimer) repeatsPreVote(q *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) bool {
+	if answer.Granted || answer.Term >= q.Term || !e.hurried.Load() {
+		return false
+	}
+	<-time.After(e.base / repeatsPerTimeout)
+	r := e.raft.Load()
+	return r.State() == raft.Candidate && r.CurrentTerm() < q.Term
+}

@@ -1,0 +1,40 @@
+// Package lease is the short lease, which lets a shard fail over long before its owner's long lease expires. Holder and
+// Voter are state machines without clock, goroutine or network. sharding/model/lease.pml checks the rules named here.
+//
+// The replicated log names a set of processes as lease voters. A node that serves a replicated or PostgreSQL type pings
+// them, and may begin a handler or send a reply only while a majority has promised to wait for it:
+//
+//	owner                            voter                              leader
+//	Ping{D}                   →      promises until now + 1.1 × D
+//	serves until sent + D     ←      Promise{F}
+//	                                 raises F                    ←      RevokeLease, after FenceShards has committed
+//	                                 waits for earlier promises  →      LeaseRevoked
+//
+// A promise counts only once the owner has applied the log up to F, so a promise made after the revocation does not
+// cover the fenced shards. Once a majority has reported, no earlier promise covers them either, and the leader releases
+// them. Safety does not depend on why they were fenced.
+//
+// Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry. Each
+// ping names the version of the set, and the leader counts only reports that show that the owner uses the current one.
+//
+// A node pings only while it needs the lease, so an idle cluster pays almost nothing.
+package lease
+
+import "time"
+
+// Bounds of D.
+const (
+	MinDuration = 250 * time.Millisecond
+	MaxDuration = 2 * time.Second
+)
+
+// Mutations switches rules off. Only the simulation sets it, to show that each rule is needed.
+type Mutations struct {
+	Detector   bool // L1: a fenced shard of an unresponsive owner is released at once
+	Version    bool // L1: a report counts whichever voters the owner uses
+	Promises   bool // V2: a voter reports without waiting for its promises
+	Memory     bool // V2: a voter forgets F, as a restarted one would
+	FromSend   bool // O3: a promise counts from its arrival
+	Regions    bool // O3: a promise counts before the regions have applied F
+	ReplyCheck bool // O5: only a handler needs the lease, and its reply does not
+}

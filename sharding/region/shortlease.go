@@ -1,0 +1,56 @@
+package region
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The short lease (internal/cluster/lease) is held by the shell. The session passes on what the leader says about it,
+// and a region holds its replies back while it is expired.
+
+type (
+	// AdoptLeaseVoters is a command of the Session. It follows the Covered of the same LeaseAck.
+	AdoptLeaseVoters struct {
+		Voters  protocol.LeaseVoters
+		Members int // of the cluster
+	}
+	// RevokeLease is a command of the Session, for this node's lease voter.
+	RevokeLease struct{ Request *protocol.RevokeLease }
+	// ShortLeaseStarved tells the Session that a version of the voters grants this node no lease.
+	ShortLeaseStarved struct{ Version uint64 }
+	// ShortLeaseRenewed tells a Region that Config.ShortLease holds again, after a check has failed.
+	ShortLeaseRenewed struct{}
+)
+
+func (AdoptLeaseVoters) command() {}
+func (RevokeLease) command()      {}
+func (ShortLeaseStarved) event()  {}
+func (ShortLeaseRenewed) event()  {}
+
+func (s *Session) reportStarved(version uint64) {
+	if s.now >= s.starvedAt.Add(retryEvery) && s.now < s.leaseUntil {
+		s.starved, s.starvedAt = version, s.now
+		s.renewSoon()
+	}
+}
+
+// hasShortLease reports whether a reply may leave. If not, the next renewal looks at the shard.
+func (r *Region) hasShortLease(sh *shard) bool {
+	if r.cfg.ShortLease == nil || r.cfg.ShortLease.Covers(r.now) {
+		return true
+	}
+	r.unreplied = append(r.unreplied, sh.home.Shard)
+	return false
+}
+
+func (r *Region) shortLeaseRenewed() {
+	ids := r.unreplied
+	r.unreplied = nil
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if sh := r.shard(id); sh != nil && len(sh.effects) > 0 && !sh.suspended && r.coversNow(sh) {
+			r.releaseEffects(sh)
+		}
+	}
+}
