@@ -64,15 +64,19 @@ check() {
 	done
 }
 
-check two-fences lease.pml 'FENCES=2' TRUST_DETECTOR ONE_REPORT OLD_REPORTS NO_PROMISE_WAIT NO_FENCE_INDEX NO_LOCK \
-	NO_REGION_WAIT FROM_ARRIVAL SELF_VOTE SHARD_FIRST NO_REPLY_CHECK LATE_OPT_IN
+check two-fences lease.pml 'FENCES=2' WITNESS FROM_ARRIVAL NO_FENCE_INDEX NO_REGION_WAIT ONE_REPLY \
+	SELF_VOTE SHARD_FIRST NO_REPLY_CHECK LATE_OPT_IN NO_LOCK LOWER_F NO_PROMISE_WAIT REPORT_LATEST_F NO_LEASE_WAIT \
+	TRUST_DETECTOR ONE_REPORT OLD_REPORTS
+check one-fence lease.pml '' SAME_VOTER
 check two-rounds lease.pml 'ROUNDS=2' OVERWRITE_PROMISE
-check restarts lease.pml 'RESTARTS' WITNESS FORGET_PROMISES NO_CATCH_UP NO_SERVER_ID SNAPSHOT_WITHOUT_F
-# Voters {0, 1, 2} become {1, 2, 3}: in one entry, and then by way of {0, 1, 2, 3}.
-check replace lease.pml 'VOTERS=4 CHANGES=1 SET0=7 SET1=14' WITNESS NO_SETTLE FORGET_CHANGE NO_CAP
-check add-remove lease.pml 'VOTERS=4 CHANGES=2 SET0=7 SET1=15 SET2=14'
-check on-off lease.pml 'CHANGES=1 SET1=0 LEASES=2' NO_ACK_WAIT
-check on-off-on lease.pml 'CHANGES=2 SET1=0 SET2=7' WITNESS SETTLE_ANY
+check five-voters lease.pml 'VOTERS=5'
+# Voters {0, 1, 2} become {1, 2, 3}: in one entry, and then by way of {1, 2}.
+check replace lease.pml 'VOTERS=4 CHANGES=1 SET0=7 SET1=14' WITNESS NO_ACK_WAIT OLD_ACK PING_FIRST KEEP_PINGS OLD_SET \
+	ANY_VERSION
+check replace-two-fences lease.pml 'VOTERS=4 CHANGES=1 SET0=7 SET1=14 FENCES=2'
+check remove-add lease.pml 'VOTERS=4 CHANGES=2 SET0=7 SET1=6 SET2=14'
+check off-on lease.pml 'CHANGES=1 SET0=0 SET1=7' KEEP_DEADLINE
+check on-off-on lease.pml 'CHANGES=2 SET1=0 SET2=7' WITNESS
 check heir heir.pml '' WITNESS EARLY_UNCOUNT NO_HEIR_CHECK EVICT_HEIR
 
 exit "$failed"

@@ -1,76 +1,76 @@
 /*
  * The short lease, and the early release of a fenced shard. check.sh lists the configurations.
  *
- * Property: once the leader has decided to release the shard, its owner passes no lease check, so it begins no handler
+ * Property: once a leader has decided to release the shard, its owner passes no lease check, so it begins no handler
  * and sends no reply. A check takes effect when it reads the clock: no lease stops a process that pauses later.
  *
  * Each rule is followed by the switches (-D) that break it.
  *
+ * The lease voters are processes: a voter that restarts is another voter. (SAME_VOTER) Their set is replicated state,
+ * and its version is the index of the entry that set it. The empty set switches short leases off. Every LeaseAck names
+ * the set and its version.
+ *
  * Owner
- *   O1 A LeaseAck names the lease voters. The owner pings them under an ack whose revision its regions have applied.
- *      (NO_ACK_WAIT)
- *   O2 A reply counts for D from when the ping was sent (FROM_ARRIVAL), and ends no later than that ack's long lease.
- *      (NO_CAP)
- *   O3 A reply carries the voter's fence index F for this member (NO_FENCE_INDEX), and counts only once the regions
- *      have applied F. (NO_REGION_WAIT)
- *   O4 The deadline is the time until which replies count from a majority of one voter set. An owner that is a voter
- *      pings itself like any other. (SELF_VOTE) Under an ack that names no voters, the deadline is the end of its long
- *      lease.
- *   O5 A check reads the clock, then the deadline, then the shard's lease, which a fence clears. (SHARD_FIRST) It
- *      precedes each handler and each reply. (NO_REPLY_CHECK)
- *   O6 Whether a shard needs the deadline does not change within an epoch. (LATE_OPT_IN)
+ *   O1 The owner adopts an ack's set only after all its regions have applied that ack's revision. (NO_ACK_WAIT) It
+ *      ignores an ack with an older version. (OLD_ACK)
+ *   O2 On adopting a newer version, it first (PING_FIRST) discards its deadline (KEEP_DEADLINE) and all open pings.
+ *      (KEEP_PINGS) Under an empty set the deadline is infinite. Each ping names the version, and may be sent at any
+ *      time. The long lease does not limit the deadline.
+ *   O3 A reply counts for D from when its ping was sent. (FROM_ARRIVAL) It carries the voter's fence index F for this
+ *      member (NO_FENCE_INDEX), and counts only once the regions have applied F. (NO_REGION_WAIT)
+ *   O4 The deadline is the time until which replies count from a majority of the set. (ONE_REPLY) An owner that is a
+ *      voter pings itself like any other. (SELF_VOTE)
+ *   O5 A check reads the clock, then the deadline, then the shard's long lease, which a fence clears. (SHARD_FIRST) It
+ *      precedes each handler and each reply. (NO_REPLY_CHECK) Whether a type needs the deadline is fixed for the
+ *      owner's process. (LATE_OPT_IN)
  *
  * Voter
- *   V1 A voter promises until arrival + 1.1 x D, and never shortens a promise. (OVERWRITE_PROMISE) It reads F and
- *      records the promise under the lock that publishes F. (NO_LOCK)
- *   V2 It reports F once the promises that it made before publishing F have expired. (NO_PROMISE_WAIT)
- *   V3 It starts as if it had just made the longest possible promise to every member. (FORGET_PROMISES)
- *   V4 After a start, it replies to no ping until it has applied up to the last index that its own log had then.
- *      (NO_CATCH_UP) Voters are named by their Raft server ID, which is lost with the disk. (NO_SERVER_ID)
- *   V5 F is part of the snapshot, and outlives the release. (SNAPSHOT_WITHOUT_F)
+ *   V1 A voter promises until arrival + 1.1 x D, never shortens a promise (OVERWRITE_PROMISE), and remembers the
+ *      highest version that the member's pings have named. It reads F and records the promise under one lock. (NO_LOCK)
+ *   V2 Voters do not read the log. Any leader, present or deposed, sends Revoke with the index of a committed fence.
+ *      The voter raises F (LOWER_F), waits until the promises made before that have expired (NO_PROMISE_WAIT), and
+ *      then reports that F (REPORT_LATEST_F) and the highest version pinged.
  *
  * Leader
- *   L1 The leader may fence at any time: the failure detector is arbitrary. It releases the shard when the long leases
- *      from before the fence have expired, or early, on reports (TRUST_DETECTOR) from a majority of the lease voters
- *      (ONE_REPORT) that are at or above the shard's fence. (OLD_REPORTS)
- *   L2 The lease voters are replicated state, changed by an entry. They follow Raft's voters, but safety does not
- *      depend on that. An empty set switches short leases off. A change leaves the set unsettled, which prevents
- *      early releases. (NO_SETTLE)
- *   L3 The leader proposes to settle the set once all long leases from before the change have expired. A new leader
- *      starts that wait again. (FORGET_CHANGE) The entry names the change, and has no effect after a later one.
- *      (SETTLE_ANY)
+ *   L1 The failure detector is arbitrary. The leader releases a fenced shard when the long leases from before the
+ *      fence have expired (NO_LEASE_WAIT), or early, on reports (TRUST_DETECTOR) from a majority (ONE_REPORT) of the
+ *      current set in its applied state. (OLD_SET) Each must have an F at or above the shard's fence (OLD_REPORTS),
+ *      and the current version. (ANY_VERSION)
+ *
+ * Why a change of the set needs no waiting period: a report with the current version shows that the owner has discarded
+ * the deadlines of all earlier sets. Any later set follows the fence in the log, so by O1 the owner has applied the
+ * fence before it uses that set. In return, an owner that has not pinged the current set is never released early.
  *
  * Assumptions and abstractions
  *   - Clocks count pauses, and their rates differ by less than the margin of a tenth. Time is then only an order of
  *     expiries. A lease or a round of pings expires at any moment, as its owner sees it. A wait that starts later and
- *     includes the margin cannot end before that, and the model lets it end at once. The waits of V3 and L3 last
- *     1.1 x LongestTTL; that suffices for V3 because of O2.
- *   - Raft is correct: there is one committed log, which the leader, each voter and the regions apply at their own
- *     pace. A new leader applies all of it before it acts. An ack follows a commit that follows the renewal.
+ *     includes the margin cannot end before that, and the model lets it end at once. It also ends the promises for
+ *     pings that the owner has discarded.
+ *   - Raft is correct: there is one committed log. A leader, present or deposed, acts on any prefix of it. An ack's
+ *     revision is at least the version that it names. No ack renews the long lease of a shard after its fence.
  *   - A message stays available from when it is sent, and its receiver may use it at any time, repeatedly or never.
- *     That covers loss, delay, reordering, and reports to a former leader. Of several replies or reports, only the one
- *     that permits the most is kept.
- *   - Any process may pause between any two steps. An owner that restarts is another member, without this shard.
- *   - Indexes are counted in fences. Fence number FENCES is that of the shard; earlier ones fence other shards of the
- *     same owner. The successor may acknowledge a write as soon as the leader decides on the release.
+ *     That covers loss, delay and reordering. Of several replies or reports, only the one that permits the most is
+ *     kept. For that, the model's leader also accepts a version above the current one, which permits more than L1.
+ *   - Any process may pause between any two steps, or forever, which is a crash. An owner that restarts is another
+ *     member, without this shard.
+ *   - Indexes are counted in fences, and versions in changes of the set. Fence number FENCES is that of the shard;
+ *     earlier ones fence other shards of the same owner. The successor may acknowledge a write as soon as a leader
+ *     decides on the release.
  *
  * With -DWITNESS, an assertion fails at an early release that shows that the rules permit one.
  */
 
 #ifndef VOTERS
-#define VOTERS 3 /* servers that are ever lease voters, at most 5; the owner's node runs server 0 */
+#define VOTERS 3 /* processes that are ever lease voters, at most 5; the owner is number 0 */
 #endif
 #ifndef FENCES
-#define FENCES 1
-#endif
-#ifndef LEASES
-#define LEASES 1 /* long leases that run at the same time; each slot is reused without limit */
+#define FENCES 1 /* at most 2 */
 #endif
 #ifndef ROUNDS
-#define ROUNDS 1 /* likewise, rounds of pings */
+#define ROUNDS 1 /* rounds of pings that run at the same time, at most 2; each slot is reused without limit */
 #endif
 #ifndef CHANGES
-#define CHANGES 0 /* of the lease voters, from SET0 to SET1 and then SET2, which are bit masks */
+#define CHANGES 0 /* of the set, from SET0 to SET1 and then SET2, which are bit masks */
 #endif
 #ifndef SET0
 #define SET0 ((1 << VOTERS) - 1)
@@ -84,114 +84,93 @@
 
 #define BIT(i) (1 << (i))
 #define HAS(bits, i) (((bits) >> (i)) & 1)
+#define MAX(a, b) ((a) > (b) -> (a) : (b))
 #define COUNT(m) (HAS(m, 0) + HAS(m, 1) + HAS(m, 2) + HAS(m, 3) + HAS(m, 4))
 #define MAJORITY(some, set) (2 * COUNT((some) & (set)) > COUNT(set))
-#define SET(change) ((change) == 0 -> SET0 : ((change) == 1 -> SET1 : SET2))
+#define SET(version) ((version) == 0 -> SET0 : ((version) == 1 -> SET1 : SET2))
 #define NONE 255
 
-typedef Replicated { byte fence; byte change; bool settled = true };
-typedef Lease { byte fence; byte change };      /* the state that its ack names */
-typedef Round { byte lease; byte change; byte replied; byte reply[VOTERS] };
+typedef Round { byte version; byte replied; byte reply[VOTERS] };
 typedef Voter {
-	byte applied;
-	byte logged;   /* the highest index that it has ever applied, which its log therefore has */
-	byte fence;    /* F, as published to the ping handler */
+	byte fence;    /* F */
+	byte version;  /* the highest that a ping has named, plus 1; 0 before the first ping */
 	byte promised; /* rounds that its promises outlast */
-	byte earlier;  /* those of them from before it published F */
-	byte reported  /* the highest report that it has sent */
+	byte earlier;  /* those of them from before it last raised F */
+	byte reported  /* the highest version that it has reported with the shard's fence, likewise plus 1 */
 };
 
-Replicated committed;
-Replicated view;                                /* what the leader has applied */
-chan unapplied = [FENCES + 2 * CHANGES] of { byte, byte, bool };
-byte oldLeases;                                 /* leases that the wait of L3 outlasts */
-byte settling;                                  /* the change that a proposed entry settles, or 0 */
+byte fences, changes;            /* committed entries */
+byte fencesBefore[CHANGES + 2];  /* for each committed version */
 bool released;
 
-Lease lease[LEASES];
-Round round[ROUNDS];
-byte leases, rounds;                            /* masks of those that have not expired */
 Voter voter[VOTERS];
+
+byte regions;                    /* the index that all of the owner's regions have applied */
+byte adopted;                    /* the owner's version */
+byte pinged;                     /* mask of the versions that its pings have named */
+Round round[ROUNDS];
+byte rounds;                     /* mask of those that have not expired */
+bool leased = true;              /* a long lease from before the shard's fence is running */
 
 mtype = { idle, checking, handling };
 mtype request = idle;
-byte regions;                                   /* the index that all of the owner's regions have applied */
-bool deposed;                                   /* the current check read the clock after the release */
-
-#ifdef WITNESS
-bool restarted, elected;
-#define NOTE(event) event = true
-#else
-#define NOTE(event) skip
-#endif
+bool deposed;                    /* the current check read the clock after the release */
 
 /* Scratch variables, which never carry a value from one step to the next. */
 hidden byte i, j, k, bits, ok, witness;
 
-inline commit() {
-	unapplied ! committed.fence, committed.change, committed.settled
-}
-
-/* V2. A voter reports as early as it may, since a report only permits more. */
-inline report(v) {
-	if
-#ifdef NO_PROMISE_WAIT
-	:: voter[v].fence > voter[v].reported ->
+#ifdef OLD_REPORTS
+#define COVERS(f) ((f) > 0)
 #else
-	:: voter[v].fence > voter[v].reported && voter[v].earlier == 0 ->
+#define COVERS(f) ((f) >= FENCES)
 #endif
-		voter[v].reported = voter[v].fence
-	:: else
-	fi
+#ifdef ANY_VERSION
+#define VERSION(v) 3 /* passes for every version, even without a ping */
+#else
+#define VERSION(v) voter[v].version
+#endif
+#ifdef NO_PROMISE_WAIT
+#define WAITED(v) true
+#else
+#define WAITED(v) (voter[v].earlier == 0)
+#endif
+
+/* V2. A voter reports as early and as often as it may, since a report only permits more. */
+inline report(v) {
+	voter[v].reported = (COVERS(voter[v].fence) && WAITED(v) -> VERSION(v) : voter[v].reported)
 }
 
-inline endPromises(r) {
-	for (i : 0 .. VOTERS - 1) {
-		voter[i].promised = voter[i].promised & ~BIT(r);
-		voter[i].earlier = voter[i].earlier & ~BIT(r);
-		report(i)
-	}
-}
-
-inline apply(v, index, fenced) {
-	voter[v].applied = index;
-	voter[v].logged = (index > voter[v].logged -> index : voter[v].logged);
-	voter[v].earlier = (fenced > voter[v].fence -> voter[v].promised : voter[v].earlier);
-	voter[v].fence = fenced;
+inline revoke(v, f) {
+#ifdef REPORT_LATEST_F
+	/* The wait for an earlier Revoke ends after this one has arrived. */
+	voter[v].earlier = (voter[v].fence == 0 -> voter[v].promised : voter[v].earlier);
+#else
+	voter[v].earlier = voter[v].promised;
+#endif
+	voter[v].fence = f;
 	report(v)
 }
 
-inline promise(v, r, fenced) {
+inline hear(v, named) {
+	voter[v].version = MAX(voter[v].version, named + 1);
+	report(v)
+}
+
+/* V1 */
+inline promise(v, r, index) {
 #ifdef OVERWRITE_PROMISE
 	voter[v].promised = BIT(r);
 #else
 	voter[v].promised = voter[v].promised | BIT(r);
 #endif
-	if
-	:: !HAS(round[r].replied, v) || fenced < round[r].reply[v] -> round[r].reply[v] = fenced
-	:: else
-	fi;
-	round[r].replied = round[r].replied | BIT(v)
+	round[r].reply[v] = (HAS(round[r].replied, v) && round[r].reply[v] < index -> round[r].reply[v] : index);
+	round[r].replied = round[r].replied | BIT(v);
+	j = round[r].version;
+	hear(v, j)
 }
 
-inline restart(v) {
-	voter[v].applied = 0;
-	voter[v].fence = 0;
-	voter[v].earlier = 0;
-#ifdef FORGET_PROMISES
-	voter[v].promised = 0;
-#else
-	voter[v].promised = rounds;
-#endif
-	NOTE(restarted)
-}
-
-#ifdef NO_CATCH_UP
-#define CAUGHT_UP(v) true
-#else
-#define CAUGHT_UP(v) (voter[v].applied >= voter[v].logged)
-#endif
-#define PINGED(v, r) ((r) < ROUNDS && HAS(rounds, r) && HAS(SET(round[r].change), v) && CAUGHT_UP(v))
+#define ASKED(v, r) (HAS(rounds, r) && HAS(SET(round[r].version), v))
+#define UNHEARD(v, c) (HAS(pinged, c) && HAS(SET(c), v) && voter[v].version <= (c))
 #ifdef NO_FENCE_INDEX
 #define F(v) 0
 #else
@@ -204,202 +183,175 @@ proctype Server(byte v) {
 #endif
 	do
 #ifdef NO_LOCK
-	:: d_step { PINGED(v, 0) && read == NONE -> read = F(v) }
-	:: d_step { PINGED(v, 0) && read != NONE -> promise(v, 0, read); read = NONE }
+	:: d_step { ASKED(v, 0) && read == NONE -> read = F(v) }
+	:: d_step { ASKED(v, 0) && read != NONE -> promise(v, 0, read); read = NONE }
 #else
-	:: d_step { PINGED(v, 0) -> promise(v, 0, F(v)) }
+	:: d_step { ASKED(v, 0) -> k = F(v); promise(v, 0, k) }
 #endif
 #if ROUNDS > 1
-	:: d_step { PINGED(v, 1) -> promise(v, 1, F(v)) }
+	:: d_step { ASKED(v, 1) -> k = F(v); promise(v, 1, k) }
 #endif
-	:: d_step { voter[v].applied < committed.fence -> k = voter[v].applied + 1; apply(v, k, k) }
-#ifdef RESTARTS
-	:: d_step { restart(v) }
-#ifdef NO_SERVER_ID
-	:: d_step { restart(v); voter[v].logged = 0 }
+	/* A ping arrives whose reply will not count. */
+	:: d_step { UNHEARD(v, 0) -> hear(v, 0) }
+	:: d_step { UNHEARD(v, 1) -> hear(v, 1) }
+	:: d_step { UNHEARD(v, 2) -> hear(v, 2) }
+	:: d_step { voter[v].fence < 1 && fences >= 1 -> revoke(v, 1) }
+	:: d_step { voter[v].fence < 2 && fences >= 2 -> revoke(v, 2) }
+#ifdef LOWER_F
+	:: d_step { voter[v].fence == 2 -> revoke(v, 1) }
 #endif
-	/* Install a snapshot. */
-#ifdef SNAPSHOT_WITHOUT_F
-	:: d_step { apply(v, committed.fence, 0) }
-#else
-	:: d_step { apply(v, committed.fence, committed.fence) }
-#endif
+#ifdef SAME_VOTER
+	:: d_step { voter[v].fence = 0; voter[v].version = 0; voter[v].promised = 0; voter[v].earlier = 0 }
 #endif
 	od
 }
 
-/* Sets bits to the running leases whose field is below a limit. */
-#define leasesBelow(field, limit) \
-	bits = 0; \
-	for (i : 0 .. LEASES - 1) { bits = bits | (HAS(leases, i) && lease[i].field < (limit) -> BIT(i) : 0) }
-
-inline releaseEarly() {
+/* L1 */
+inline releaseEarly(c) {
 	bits = 0;
-	for (i : 0 .. VOTERS - 1) {
-#ifdef OLD_REPORTS
-		bits = bits | (voter[i].reported > 0 -> BIT(i) : 0)
-#else
-		bits = bits | (voter[i].reported >= FENCES -> BIT(i) : 0)
-#endif
-	}
+	for (i : 0 .. VOTERS - 1) { bits = bits | (voter[i].reported > c -> BIT(i) : 0) }
 #if defined(TRUST_DETECTOR)
 	released = true;
 #elif defined(ONE_REPORT)
-	released = (bits & SET(view.change)) != 0;
+	released = (bits & SET(c)) != 0;
 #else
-	released = MAJORITY(bits, SET(view.change));
+	released = MAJORITY(bits, SET(c));
 #endif
 #ifdef WITNESS
-	/* The owner has begun a handler, knows of no fence and still has a long lease, after every kind of fault. */
-	leasesBelow(fence, FENCES);
-	witness = released && request == handling && regions == 0 && bits != 0 && elected && view.change == CHANGES;
-#ifdef RESTARTS
-	witness = witness && restarted;
-#endif
+	/* After all changes, the owner has begun a handler, knows of no fence and still has a long lease. */
+	witness = released && c == CHANGES && request == handling && regions == 0 && leased;
 	assert(!witness)
 #endif
 }
 
-#ifdef NO_SETTLE
-#define SETTLED true
+/* Whether version c is the current one in some prefix of the log that has the shard's fence. */
+#ifdef OLD_SET
+#define CURRENT(c) (fences == FENCES && (c) <= changes)
 #else
-#define SETTLED view.settled
+#define CURRENT(c) (fences == FENCES && ((c) == changes || (c) < changes && fencesBefore[(c) + 1] == FENCES))
 #endif
 
-proctype Leader() {
+proctype Leaders() {
 	do
-	:: d_step { committed.fence < FENCES -> committed.fence++; commit() }
-	:: d_step { committed.change < CHANGES -> committed.change++; committed.settled = false; commit() }
-	:: d_step { !view.settled && oldLeases == 0 && settling == 0 -> settling = view.change }
-	:: d_step {
-		settling != 0 ->
-		if
-#ifdef SETTLE_ANY
-		:: !committed.settled ->
+	:: d_step { fences < FENCES -> fences++ }
+	:: d_step { changes < CHANGES -> changes++; fencesBefore[changes] = fences }
+#ifdef NO_LEASE_WAIT
+	:: d_step { fences == FENCES -> released = true }
 #else
-		:: !committed.settled && settling == committed.change ->
+	/* An expiry before the fence would only make checks fail until the next renewal. */
+	:: d_step { fences == FENCES -> leased = false; released = true }
 #endif
-			committed.settled = true;
-			commit()
-		:: else
-		fi;
-		settling = 0
-	}
-	:: d_step {
-		nempty(unapplied) ->
-		k = view.change;
-		unapplied ? view.fence, view.change, view.settled;
-		leasesBelow(change, view.change);
-		oldLeases = (view.change != k -> bits : oldLeases)
-	}
-	/* An election. Proposals that have not committed are lost. */
-	:: d_step {
-		empty(unapplied) ->
-		settling = 0;
-#ifdef FORGET_CHANGE
-		oldLeases = 0;
-#else
-		leasesBelow(change, view.change);
-		oldLeases = bits;
+	:: d_step { !released && CURRENT(0) -> releaseEarly(0) }
+#if CHANGES > 0
+	:: d_step { !released && CURRENT(1) -> releaseEarly(1) }
 #endif
-		NOTE(elected)
-	}
-	:: d_step { !released && view.fence == FENCES -> leasesBelow(fence, FENCES); released = (bits == 0) }
-	:: d_step { !released && view.fence == FENCES && SETTLED -> releaseEarly() }
+#if CHANGES > 1
+	:: d_step { !released && CURRENT(2) -> releaseEarly(2) }
+#endif
 	od
 }
 
-proctype LongLease(byte l) {
-	do
-	:: d_step {
-		!HAS(leases, l) ->
-		leases = leases | BIT(l);
-		lease[l].fence = committed.fence;
-		lease[l].change = committed.change
+inline endPromises(r) {
+	for (i : 0 .. VOTERS - 1) {
+		voter[i].promised = voter[i].promised & ~BIT(r);
+		voter[i].earlier = voter[i].earlier & ~BIT(r);
+		report(i)
 	}
-	:: d_step {
-		HAS(leases, l) ->
-		ok = true;
-#ifndef NO_CAP
-		for (i : 0 .. ROUNDS - 1) { ok = ok && !(HAS(rounds, i) && round[i].lease == l) }
-#endif
-		if
-		:: ok ->
-			leases = leases & ~BIT(l);
-			oldLeases = oldLeases & ~BIT(l);
-			lease[l].fence = 0;
-			lease[l].change = 0
-		:: else
-		fi
-	}
-	od
 }
 
-/* The session may be ahead of the regions, up to the committed index. */
-#ifdef NO_ACK_WAIT
-#define USABLE(l) (HAS(leases, l) && lease[l].fence <= committed.fence)
-#else
-#define USABLE(l) (HAS(leases, l) && lease[l].fence <= regions)
-#endif
-#ifdef NO_REGION_WAIT
-#define COUNTS(r, v) (HAS(round[r].replied, v) && round[r].reply[v] <= committed.fence)
-#else
-#define COUNTS(r, v) (HAS(round[r].replied, v) && round[r].reply[v] <= regions)
-#endif
+inline dropReplies(r) {
+	for (i : 0 .. VOTERS - 1) { round[r].reply[i] = 0 }
+	round[r].replied = 0
+}
 
-inline ping(r, l) {
-	rounds = rounds | BIT(r);
-	round[r].lease = l;
-	round[r].change = lease[l].change
+inline endRound(r) {
+	endPromises(r);
+	dropReplies(r);
+	round[r].version = 0;
+	rounds = rounds & ~BIT(r)
 }
 
 proctype Pings(byte r) {
 	do
-	:: d_step { !HAS(rounds, r) && USABLE(0) -> ping(r, 0) }
-#if LEASES > 1
-	:: d_step { !HAS(rounds, r) && USABLE(1) -> ping(r, 1) }
-#endif
+	:: d_step {
+		!HAS(rounds, r) && SET(adopted) != 0 ->
+		rounds = rounds | BIT(r);
+		round[r].version = adopted;
+		pinged = pinged | BIT(adopted)
+	}
 #ifdef FROM_ARRIVAL
 	/* The promises expire while the replies are in transit. */
 	:: d_step { HAS(rounds, r) -> endPromises(r); skip }
 #endif
-	:: d_step {
-		HAS(rounds, r) ->
-		endPromises(r);
-		for (i : 0 .. VOTERS - 1) { round[r].reply[i] = 0 }
-		round[r].lease = 0;
-		round[r].change = 0;
-		round[r].replied = 0;
-		rounds = rounds & ~BIT(r)
-	}
+	:: d_step { HAS(rounds, r) -> endRound(r) }
 	od
 }
 
-/* Sets ok if the deadline is in the future. Replies to different rounds add up if they are for one voter set. */
-inline loadDeadline() {
-	ok = false;
-	for (i : 0 .. ROUNDS - 1) {
-		bits = 0;
-		for (j : 0 .. ROUNDS - 1) {
-			for (k : 0 .. VOTERS - 1) {
-				bits = bits | (round[j].change == round[i].change && COUNTS(j, k) -> BIT(k) : 0)
-			}
-		}
-#ifdef SELF_VOTE
-		bits = bits | BIT(0);
+/* O1. Of the acks that name a version, the one with the lowest revision permits the most. */
+#ifdef NO_ACK_WAIT
+#define APPLIED(c) ((c) <= changes)
+#else
+#define APPLIED(c) ((c) <= changes && fencesBefore[c] <= regions)
 #endif
-		ok = ok || HAS(rounds, i) && (SET(round[i].change) == 0 || MAJORITY(bits, SET(round[i].change)))
+#ifdef OLD_ACK
+#define ADOPTABLE(c) ((c) != adopted && APPLIED(c))
+#else
+#define ADOPTABLE(c) ((c) > adopted && APPLIED(c))
+#endif
+
+#ifdef KEEP_DEADLINE
+bool infinite = (SET0 == 0);
+#define INFINITE (infinite || SET(adopted) == 0)
+#else
+#define INFINITE (SET(adopted) == 0)
+#endif
+
+/* O2 */
+inline adopt(c) {
+	for (j : 0 .. ROUNDS - 1) {
+#ifdef KEEP_PINGS
+		dropReplies(j);
+		pinged = pinged | BIT(c) /* by another round */
+#else
+		endRound(j)
+#endif
 	}
+	adopted = c
+}
+
+/* O3 */
+#ifdef NO_REGION_WAIT
+#define COUNTS(r, v) HAS(round[r].replied, v)
+#else
+#define COUNTS(r, v) (HAS(round[r].replied, v) && round[r].reply[v] <= regions)
+#endif
+
+/* O4. Sets ok if the deadline is in the future. Replies to different rounds add up. */
+inline loadDeadline() {
+	bits = 0;
+	for (j : 0 .. ROUNDS - 1) {
+		for (k : 0 .. VOTERS - 1) { bits = bits | (COUNTS(j, k) -> BIT(k) : 0) }
+	}
+#ifdef SELF_VOTE
+	bits = bits | BIT(0);
+#endif
+#if defined(ONE_REPLY)
+	ok = INFINITE || bits != 0;
+#elif defined(KEEP_PINGS)
+	/* A round counts for the set to which it was sent. */
+	ok = INFINITE || MAJORITY(bits, SET(round[0].version));
+#else
+	ok = INFINITE || MAJORITY(bits, SET(adopted));
+#endif
 #ifdef LATE_OPT_IN
-	/* Here the first entry adds the shard's first standby, and the owner ignores the deadline until it sees that. */
+	/* Here the first entry makes the type need the deadline, and the owner ignores it until it sees that. */
 	ok = ok || regions == 0
 #endif
 }
 
 /* Sets ok if a long lease covers the shard. */
 inline loadShardLease() {
-	leasesBelow(fence, regions + 1);
-	ok = bits != 0 && regions < FENCES
+	ok = leased && regions < FENCES
 }
 
 #ifdef SHARD_FIRST
@@ -411,12 +363,22 @@ inline loadShardLease() {
 #endif
 
 /*
- * The clock and the first load share a step. A pause between them is covered by the run in which the clock is read
+ * O5. The clock and the first load share a step. A pause between them is covered by the run in which the clock is read
  * at the load, and nothing has expired since.
  */
 proctype Owner() {
 	do
-	:: d_step { regions < committed.fence -> regions++ }
+	:: d_step { regions < fences -> regions++ }
+	:: d_step { ADOPTABLE(0) -> adopt(0) }
+#if CHANGES > 0
+	:: d_step { ADOPTABLE(1) -> adopt(1) }
+#endif
+#if CHANGES > 1
+	:: d_step { ADOPTABLE(2) -> adopt(2) }
+#endif
+#ifdef PING_FIRST
+	:: d_step { ADOPTABLE(1) -> pinged = pinged | BIT(1) }
+#endif
 	:: d_step {
 		request == idle ->
 		firstLoad();
@@ -453,9 +415,8 @@ proctype Owner() {
 init {
 	atomic {
 		run Owner();
-		run Leader();
+		run Leaders();
 		for (i : 0 .. VOTERS - 1) { run Server(i) }
-		for (i : 0 .. LEASES - 1) { run LongLease(i) }
 		for (i : 0 .. ROUNDS - 1) { run Pings(i) }
 	}
 }
