@@ -17,6 +17,7 @@ const (
 	uniqueViolation       = "23505"
 	insufficientPrivilege = "42501"
 	duplicateObject       = "42710"
+	undefinedFunction     = "42883"
 	undefinedTable        = "42P01"
 	duplicateTable        = "42P07"
 )

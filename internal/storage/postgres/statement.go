@@ -56,7 +56,7 @@ DELETE FROM drover_rows d USING unnest($6::text[], $7::bigint[], $8::bytea[], $9
 // send writes m in one transaction and one round trip, and returns the shards whose logs have moved.
 //
 // It uses one statement wherever the database accepts that. The server runs the first of two statements before it has
-// received the second, so a node that vanishes in between keeps its shards locked until the server notices.
+// received the second, so a node that vanishes in between keeps its shards locked: see endStalled.
 func (s *Store) send(m *many) (moved []journal.Place, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, m.timeout())
 	defer cancel()

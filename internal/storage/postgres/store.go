@@ -5,6 +5,8 @@
 // position, and writes the rows of entities only of those shards whose row it has moved. So an owner that was fenced
 // writes nothing, whatever it believes, and nothing that is read first has to hold still.
 //
+// Concurrent opens share a statement too (open.go), and so do reads that would wait for a connection (read.go).
+//
 // Where the connection breaks before the answer, nobody knows whether the statement was carried out. Its position
 // tells: see settle.
 //
@@ -13,12 +15,10 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,7 +29,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Config opens a Store.
@@ -73,6 +72,9 @@ type Store struct {
 	claimed    atomic.Bool
 	logNotOurs sync.Once
 
+	endingStalled atomic.Bool // see endStalledSoon
+	logCannotEnd  sync.Once
+
 	gauge   *gauge.Gauge
 	changes gauge.Batch                      // the writer's
 	owned   map[journal.Place]sharding.Epoch // Follow's
@@ -81,6 +83,9 @@ type Store struct {
 	writing chan struct{}
 	pinged  atomic.Pointer[time.Time] // last with success
 	seeking atomic.Bool               // see unread
+
+	opens opens
+	reads reads
 
 	deletesApart bool // the writer's: see send
 
@@ -134,56 +139,14 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
+	s.opens.added = make(chan struct{}, 1)
+	s.reads.free = max(1, int(c.MaxConns)-1) // one connection is left for writes and opens
 	s.gauge, s.owned = gauge.New(s.readPage), map[journal.Place]sharding.Epoch{}
 	s.watching.Go(func() { s.gauge.Run(s.ctx) })
 	s.done.Go(s.write)
 	s.watching.Go(s.watch)
+	s.watching.Go(s.openLogs)
 	return s, nil
-}
-
-// Open implements journal.Store.
-func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, durable func(journal.Position, error)) (
-	journal.Log, error,
-) {
-	if err := s.queue.Refuses(); err != nil {
-		return nil, err
-	}
-	if err := s.claim(ctx); err != nil {
-		return nil, err
-	}
-	s.backOff(ctx, p)
-	t := s.queue.Tail(p, e, durable)
-	// What the former owner has not written when its turn is over comes too late: Hand ends its log.
-	if err := s.turn(ctx); err != nil {
-		return nil, err
-	}
-	defer func() { <-s.writing }()
-	ctx, cancel := context.WithTimeout(ctx, slowAfter) // nobody writes meanwhile
-	defer cancel()
-	var at int64
-	ours := *s.cluster.Load()
-	err := s.confirmed(ctx, func() error { // the lock on the claim orders this with an adoption
-		return s.pool.QueryRow(ctx, `
-			WITH claim AS (SELECT value FROM drover_rows WHERE `+setting+` FOR SHARE)
-			INSERT INTO drover_shards AS s (type, shard, epoch, position)
-			SELECT $2::text, $3::bigint, $4::bigint, 0 FROM claim WHERE substr(value, 1, length($5::bytea)) = $5::bytea
-				AND `+withWarnings+`
-			ON CONFLICT (type, shard) DO UPDATE SET epoch = excluded.epoch WHERE s.epoch <= excluded.epoch
-			RETURNING position`,
-			[]byte(clusterKey), string(p.Type), int64(p.Shard), int64(e), []byte(ours.ID.String())).Scan(&at)
-	})
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		if err := checkClaim(ctx, s.pool, ours); err != nil {
-			return nil, s.notOurs(err)
-		}
-		return nil, fmt.Errorf("%w; if that lasts, another cluster has used this database: "+
-			"take over its tables with drover cluster adopt", journal.ErrFenced)
-	case err != nil:
-		return nil, s.unread(err)
-	}
-	s.queue.Hand(t, journal.Position(at))
-	return &shardLog{Tail: t, store: s, use: s.gauge.Shard(p)}, nil
 }
 
 // turn waits until no records are being written. That is never long while the database answers, and who waits hears
@@ -273,38 +236,6 @@ type shardLog struct {
 	*journal.Tail
 	store *Store
 	use   *gauge.Shard
-}
-
-// Rows implements journal.Log.
-func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
-	[]journal.Row, error,
-) {
-	if err := l.AwaitAvailable(ctx, after); err != nil {
-		return nil, err
-	}
-	if from == nil {
-		from = []byte{}
-	}
-	limit := cmp.Or(int64(most), math.MaxInt64)
-	until, args := "", []any{string(l.Place.Type), int64(l.Place.Shard), []byte(entity), from, limit}
-	if !journal.IsAside(from) {
-		until, args = `AND key < $6`, append(args, []byte{sharding.Aside})
-	}
-	ctx, cancel := context.WithTimeout(ctx, answerIn)
-	defer cancel()
-	row := func(r pgx.CollectableRow) (journal.Row, error) {
-		out := journal.Row{Entity: entity}
-		err := r.Scan(&out.Key, &out.Value)
-		return out, err
-	}
-	found, err := collect(ctx, l.store.pool, row, `
-		SELECT key, value FROM drover_rows WHERE type = $1 AND shard = $2 AND entity = $3 AND key >= $4 `+until+`
-		ORDER BY key LIMIT $5`, args...)
-	if err != nil {
-		return nil, l.store.unread(err)
-	}
-	l.use.Read(copies.Size(found))
-	return found, nil
 }
 
 // Entities implements journal.Log.

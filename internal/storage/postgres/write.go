@@ -23,7 +23,7 @@ func (s *Store) write() {
 		s.commit(gather(records))
 		if s.ctx.Err() != nil {
 			<-s.writing
-			s.queue.Lose(fmt.Errorf("%w: the node is ending", journal.ErrUnavailable))
+			s.queue.Lose(errEnding)
 			return
 		}
 		s.measure(records)
