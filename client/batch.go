@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -45,10 +46,19 @@ type lane struct {
 
 // pending is a call in a lane.
 type pending struct {
-	line     []byte
-	deadline time.Time
-	claimed  atomic.Bool // by a batch, or by the caller who gives up first
-	done     chan lineResult
+	line      []byte
+	mayRepeat bool
+	deadline  time.Time
+	claimed   atomic.Bool // by a batch, or by the caller who gives up first
+	done      chan lineResult
+}
+
+// finish delivers a result without blocking. The caller takes only the first.
+func (p *pending) finish(r lineResult) {
+	select {
+	case p.done <- r:
+	default:
+	}
 }
 
 // lineResult with neither field set says that the batch was rejected, and the call should be sent singly.
@@ -89,7 +99,7 @@ func lineOf(m *message) []byte {
 
 // ask queues a message and waits for its result; the batch enforces the deadline. Unless batched, nothing was done.
 func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply []byte, f *failure, batched bool) {
-	p := &pending{line: lineOf(m), deadline: deadline, done: make(chan lineResult, 1)}
+	p := &pending{line: lineOf(m), mayRepeat: m.mayRepeat, deadline: deadline, done: make(chan lineResult, 1)}
 	l.mu.Lock()
 	if l.queue = append(l.queue, p); !l.running {
 		l.running = true
@@ -168,9 +178,19 @@ func (l *lane) send(b *batch, written func()) {
 	for _, p := range b.calls {
 		body = append(body, p.line...)
 	}
+	calls := slices.Clone(b.calls)
+	silenced := func() { // the request goes on for the calls that cannot be repeated
+		written()
+		f := l.node.noAnswer(errSilent)
+		for _, p := range calls {
+			if p.mayRepeat {
+				p.finish(lineResult{failure: f})
+			}
+		}
+	}
 	response, f := l.node.open(l.node.client.life, request{
 		method: http.MethodPost, target: typePath(l.typ) + timeoutQuery(b.deadline), contentType: linesType,
-		body: body, direct: l.isDirect, deadline: b.deadline, written: written,
+		body: body, direct: l.isDirect, deadline: b.deadline, written: written, silenced: silenced,
 	})
 	written()
 	switch {
@@ -190,7 +210,7 @@ func (l *lane) send(b *batch, written func()) {
 	}
 	for _, p := range b.calls {
 		if p != nil {
-			p.done <- lineResult{failure: f}
+			p.finish(lineResult{failure: f})
 		}
 	}
 }
@@ -203,7 +223,7 @@ func (b *batch) read(r *response) *failure {
 	for lines.Scan() {
 		index, result, ok := r.node.parseResult(lines.Bytes())
 		if ok && index >= 0 && index < len(b.calls) && b.calls[index] != nil {
-			b.calls[index].done <- result
+			b.calls[index].finish(result)
 			b.calls[index] = nil
 		}
 	}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/x509"
 	"encoding/json"
@@ -34,6 +33,8 @@ type failure struct {
 	timedOut   bool
 	redirect   *problem
 	retryAfter time.Duration // that a gateway has asked for
+	busy       bool          // a node has answered 503
+	busyFor    time.Duration // that node's Retry-After, which does not bind the other nodes
 }
 
 func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
@@ -110,7 +111,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 	case kind == "moved", kind == "ask":
 		f.outcome, f.redirect, err.is = redirected, &p, sharding.ErrUnavailable
 	case status == http.StatusServiceUnavailable:
-		f.outcome, err.is = unavailable, sharding.ErrUnavailable
+		f.outcome, f.busy, err.is = unavailable, true, sharding.ErrUnavailable
 	case status < 400 || status >= 500:
 		// A node also answers 504 if the owner has failed; only the caller's clock tells that from a timeout.
 		f.outcome = unknown
@@ -118,11 +119,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 	return f
 }
 
-// gatewayDelay returns the Retry-After of a response that no node has written. After a node's, another may do better.
-func gatewayDelay(h http.Header, body []byte) time.Duration {
-	if bytes.Contains(body, []byte(problemPrefix)) {
-		return 0
-	}
+func retryAfter(h http.Header) time.Duration {
 	if date, err := http.ParseTime(h.Get("Retry-After")); err == nil {
 		return time.Until(date)
 	}

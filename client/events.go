@@ -33,7 +33,7 @@ func (r *reconnector) run(ctx context.Context, typ sharding.TypeName, id string,
 		if f == nil {
 			return nil
 		}
-		if f.isFinal() || !r.client.pause(ctx, f, r.retries, r.giveUp) {
+		if f.isFinal() || !r.client.pause(ctx, max(backoff(r.retries, maxPause), f.retryAfter), r.giveUp) {
 			return r.client.readError(ctx, f)
 		}
 		r.retries++
@@ -53,6 +53,7 @@ func (n *node) openEvents(ctx context.Context, target string) (*response, *failu
 		}
 		return nil, f
 	}
+	n.silence.stopChecks(r.listener) // a stream is quiet most of the time
 	return r, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -54,16 +55,19 @@ func getPage[P any](
 	if err != nil {
 		return nil, err
 	}
-	for retries := 0; ; retries++ {
-		n := t.anyNode(spread, retries)
+	for p := (pacer{started: time.Now()}); ; {
+		n := t.anyNode(spread, p.retries)
+		if f := p.await(ctx, n, deadline); f != nil {
+			return nil, c.readError(ctx, f)
+		}
 		body, f := n.get(ctx, target, deadline)
 		if f == nil {
-			if p := parse(body); p != nil {
-				return p, nil
+			if page := parse(body); page != nil {
+				return page, nil
 			}
 			f = n.foreignFailure(http.StatusOK)
 		}
-		if f.isFinal() || !c.pause(ctx, f, retries, deadline) {
+		if f.isFinal() || !c.pause(ctx, p.record(n, f, false), deadline) {
 			return nil, c.readError(ctx, f)
 		}
 	}

@@ -35,6 +35,7 @@ type node struct {
 
 	down      atomic.Bool
 	probing   atomic.Bool
+	silence   silence
 	direct    lane
 	forwarded lane
 }
@@ -56,7 +57,7 @@ func (n *node) probe() {
 	go func() {
 		defer n.probing.Store(false)
 		life := n.client.life
-		_, f := n.get(life, "/healthz", time.Now().Add(connectTimeout))
+		f := n.ping(connectTimeout)
 		if n.down.Store(f != nil && f.outcome != rejected); n.down.Load() {
 			select {
 			case <-time.After(probeInterval):
@@ -90,7 +91,7 @@ func (n *node) attempt(ctx context.Context, m *message, direct bool, deadline ti
 func (n *node) single(ctx context.Context, m *message, direct bool, deadline time.Time) ([]byte, *failure) {
 	r := request{
 		method: http.MethodPost, direct: direct, key: m.key, trace: m.trace, deadline: deadline,
-		target: entityPath(m.typ, m.id) + timeoutQuery(deadline) + "&mode=" + m.mode,
+		target: entityPath(m.typ, m.id) + timeoutQuery(deadline) + "&mode=" + m.mode, mayRepeat: m.mayRepeat,
 	}
 	if m.mode != modeStart {
 		// The transport may still read the body after the call has returned.
@@ -155,6 +156,9 @@ type request struct {
 	trace          trace
 	deadline       time.Time // also for reading the response; zero: none
 	written        func()    // called once the request is written, perhaps more than once; may be nil
+	mayRepeat      bool      // it is given up if the node goes silent, as a GET always is
+	silenced       func()    // called if the node goes silent and the request goes on; may be nil
+	isProbe        bool
 }
 
 // response is an open response. Whoever gets one calls close or readAll.
@@ -164,6 +168,9 @@ type response struct {
 	ctx   context.Context
 	abort context.CancelFunc // makes a read fail; it may be called from any goroutine
 	stop  func() bool
+
+	listener *listener   // nil for a probe
+	silenced atomic.Bool // it was aborted because the node is silent
 }
 
 // open sends a request, and returns the response whatever its status.
@@ -171,6 +178,9 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	c, out := n.client, &response{node: n}
 	if c.life.Err() != nil {
 		return nil, &failure{outcome: rejected, err: errClosed}
+	}
+	if !r.isProbe && n.isAbandoned() {
+		return nil, notSent("not sent to %s: %v", n.host, errSilent)
 	}
 	if r.deadline.IsZero() {
 		out.ctx, out.abort = context.WithCancel(ctx)
@@ -199,6 +209,16 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 			out.abort()
 		}
 	}).Stop()
+	if !r.isProbe {
+		out.listener = n.listen(func() {
+			if r.mayRepeat || r.method == http.MethodGet || dialing.Load() && !connected.Load() {
+				out.silenced.Store(true)
+				out.abort()
+			} else if r.silenced != nil {
+				r.silenced()
+			}
+		})
+	}
 
 	h, err := http.NewRequestWithContext(httptrace.WithClientTrace(out.ctx, trace), r.method,
 		c.scheme+"://"+n.host+r.target, bytes.NewReader(r.body))
@@ -211,6 +231,7 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 		h.Header["Drover-Cluster"] = []string{*cluster}
 	}
 	if out.Response, err = c.http.Do(h); err == nil {
+		n.silence.hear()
 		return out, nil
 	}
 	defer out.close()
@@ -220,6 +241,8 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	if slow.Load() {
 		n.down.Store(true)
 		err = fmt.Errorf("timeout after %s", connectTimeout)
+	} else if out.silenced.Load() {
+		err = errSilent
 	}
 	f := out.broken(err)
 	if e, ok := errors.AsType[*net.OpError](err); !connected.Load() && (dialing.Load() || ok && e.Op == "dial") {
@@ -255,6 +278,8 @@ func (r *request) setHeaders(h http.Header, authorization string) {
 // broken returns the failure of a request whose connection has failed, and updates the node's health.
 func (r *response) broken(err error) *failure {
 	switch ended := r.ctx.Err(); {
+	case r.silenced.Load():
+		err = errSilent
 	case ended == nil:
 		r.node.down.Store(true)
 	case errors.Is(ended, context.DeadlineExceeded): // the node hangs, or only the entity
@@ -279,8 +304,10 @@ func (r *response) readAll() ([]byte, *failure) {
 		return nil, r.node.foreignFailure(r.StatusCode)
 	case r.StatusCode/100 != 2:
 		f := r.node.failureOf(r.StatusCode, body)
-		if r.node.isSeed { // otherwise the retry goes elsewhere
-			f.retryAfter = gatewayDelay(r.Header, body)
+		if bytes.Contains(body, []byte(problemPrefix)) {
+			f.busyFor = retryAfter(r.Header)
+		} else if r.node.isSeed { // otherwise the retry goes elsewhere
+			f.retryAfter = retryAfter(r.Header)
 		}
 		return nil, f
 	}
@@ -290,6 +317,9 @@ func (r *response) readAll() ([]byte, *failure) {
 func (r *response) close() {
 	if r.Response != nil {
 		_ = r.Body.Close() // all that matters has been read
+	}
+	if r.listener != nil {
+		r.node.silence.unlisten(r.listener)
 	}
 	r.stop()
 	r.abort()

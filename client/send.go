@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,8 +20,6 @@ const (
 	firstAttempt = 5 * time.Second
 	// minAttempt is the least time for a retry. With less, it would only turn "not done" into "unknown".
 	minAttempt   = 50 * time.Millisecond
-	firstPause   = 10 * time.Millisecond
-	maxPause     = time.Second
 	maxRedirects = 5
 	// repeatFor is how long after the start of an attempt with an unknown outcome a call may go on. A type that the map
 	// calls durable keeps its keys for at least twice as long.
@@ -47,6 +44,8 @@ type message struct {
 	payload []byte // begins with a sharding.Format; nil for modeStart
 	key     string // UUID-NUMBER, or empty
 	trace   trace
+
+	mayRepeat bool // whether the current attempt is repeatable
 }
 
 func (m *message) check() error {
@@ -59,6 +58,7 @@ func (m *message) check() error {
 // call is the state of send between attempts.
 type call struct {
 	*message
+	pacer
 	table    *table
 	deadline time.Time
 	patience time.Duration // of an attempt that may be repeated
@@ -66,7 +66,6 @@ type call struct {
 	began   time.Time // of the latest attempt
 	durable bool      // by the map at that time; a later one says nothing about the node that got the attempt
 
-	retries int
 	forward bool     // a redirect or a failure has ended direct routing for this call
 	next    *node    // where a redirect leads
 	failed  *node    // of the latest failure
@@ -80,7 +79,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		return nil, err
 	}
 	m.trace = c.traceOf(ctx)
-	deadline := deadlineOf(ctx)
+	started, deadline := time.Now(), deadlineOf(ctx)
 	t, err := c.tableOf(ctx, m.typ, deadline)
 	if err != nil {
 		return nil, err
@@ -89,9 +88,13 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		m.key = c.keyPrefix + strconv.FormatUint(automaticSeq|c.lastKey.Add(1), 10)
 	}
 	s := call{message: m, table: t, deadline: deadline, patience: firstAttempt, forward: !c.routing}
+	s.started = started
 	for {
-		s.begin()
 		n, direct := s.destination()
+		if f := s.await(ctx, n, s.deadline); f != nil {
+			return nil, s.errorOf(ctx, f)
+		}
+		s.begin()
 		reply, f := n.attempt(ctx, m, direct, s.attemptDeadline())
 		if f == nil {
 			return reply, nil
@@ -100,10 +103,10 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 			s.follow(n, f.redirect)
 			continue
 		}
-		if !s.mayRetry(f) || !c.pause(ctx, f, s.retries, s.deadline) {
+		if !s.mayRetry(f) || !c.pause(ctx, s.record(n, f, direct), s.deadline) {
 			return nil, s.errorOf(ctx, f)
 		}
-		s.retries, s.failed = s.retries+1, n
+		s.failed = n
 		s.forward = true // a node holds a forwarded message until the shard has an owner again
 	}
 }
@@ -118,6 +121,7 @@ func deadlineOf(ctx context.Context) time.Time {
 func (s *call) begin() {
 	durability := s.table.durability.Load()
 	s.began, s.durable = time.Now(), durability == durable
+	s.mayRepeat = s.repeatable()
 	if durability == durabilityUnknown {
 		s.table.refresh()
 	}
@@ -204,23 +208,4 @@ func (s *call) errorOf(ctx context.Context, f *failure) error {
 		cause = context.DeadlineExceeded
 	}
 	return &callError{text: text, is: cause}
-}
-
-// pause waits before a retry, with exponential backoff and jitter. It returns false if there should be none. A zero
-// deadline means none.
-func (c *Client) pause(ctx context.Context, f *failure, retries int, deadline time.Time) bool {
-	d := min(firstPause<<min(retries, 10), maxPause)
-	d = max(d/2+rand.N(d/2), f.retryAfter)
-	if !deadline.IsZero() && time.Until(deadline) < d+minAttempt {
-		return false
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-	case <-c.life.Done():
-	}
-	return false
 }

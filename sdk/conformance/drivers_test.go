@@ -7,6 +7,8 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,10 +18,13 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+// burst is the number of concurrent calls of the operation "burst". It is enough for batches.
+const burst = 20
+
 // addFunc adds 1 to a counter. It returns the reply, "unknown", "unavailable" or "rejected".
 type addFunc func(id string, timeout time.Duration) string
 
-// connectFunc makes a client with one address.
+// connectFunc makes a client with one address, or with several that are separated by spaces.
 type connectFunc func(address string) addFunc
 
 // driver runs an operation of the README.
@@ -52,13 +57,13 @@ func eachDriver(t *testing.T, test func(t *testing.T, connect func(address strin
 				t.Skip("ALL_LANGUAGES is not set")
 			}
 			t.Parallel()
-			test(t, func(address string) driver { return processClient(t, append(command, address)) })
+			test(t, func(address string) driver { return processClient(t, append(command, strings.Fields(address)...)) })
 		})
 	}
 }
 
 func goClient(t *testing.T, address string) driver {
-	c, err := client.New(client.Config{Addresses: []string{address}})
+	c, err := client.New(client.Config{Addresses: strings.Fields(address)})
 	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
 	return func(op, id string, timeout time.Duration) string {
@@ -84,6 +89,14 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 	case "add":
 		err := c.Call(ctx, "counter", id, add, &reply)
 		return reply, err
+	case "burst":
+		replies, errs := make([]json.RawMessage, burst), make([]error, burst)
+		var calls sync.WaitGroup
+		for i := range burst {
+			calls.Go(func() { errs[i] = c.Call(ctx, "counter", id, add, &replies[i]) })
+		}
+		calls.Wait()
+		return replies, errors.Join(errs...)
 	case "page":
 		return c.ReadLog(ctx, "counter", id, client.LogQuery{Before: client.LogEnd, Limit: 2})
 	case "wait":

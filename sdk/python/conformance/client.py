@@ -3,6 +3,7 @@
 import json
 import operator
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
@@ -13,6 +14,9 @@ from drover import Client, DroverError, Unavailable, UnknownOutcome
 def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "add":
         return client.ask("counter", id, "add", 1, timeout=timeout)
+    if op == "burst":
+        with ThreadPoolExecutor(20) as threads:
+            return list(threads.map(lambda _: run(client, "add", id, timeout), range(20)))
     if op == "page":
         page = client.read_log("counter", id, before="end", limit=2, timeout=timeout)
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}

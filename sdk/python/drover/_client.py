@@ -17,8 +17,20 @@ from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import Entry, LogPage, entry_of
-from ._routing import NO_RESPONSE, Call, Result, Router, automatic_key, backoff, is_automatic, problem, split_address
+from ._routing import (
+    NO_RESPONSE,
+    Call,
+    Result,
+    Router,
+    Target,
+    automatic_key,
+    backoff,
+    is_automatic,
+    problem,
+    split_address,
+)
 from ._sender import Command, Sender, entity_path
+from ._silence import Monitor
 from ._trace import InjectTrace, current_trace
 from ._turn import check_name, outgoing
 from .errors import NotDone, Refused, Trimmed, Unavailable, UnknownOutcome
@@ -76,6 +88,7 @@ class AsyncClient:
         self._inject = trace
         self._router = Router(nodes, direct)
         self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
+        self._monitor = Monitor(self._pool, self._router)
         self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
         self._refreshes: dict[str, asyncio.Task[None]] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -94,6 +107,7 @@ class AsyncClient:
         for task in refreshes:
             task.cancel()
         await asyncio.gather(*refreshes, *(each.close() for each in self._senders.values()), return_exceptions=True)
+        await self._monitor.close()
         self._pool.close()
         await asyncio.sleep(0)  # transports close their sockets in the next iteration
 
@@ -348,10 +362,11 @@ class AsyncClient:
                 await asyncio.wait([self._refreshes[type]], timeout=(call.deadline - now()) / 4)
                 if self._closed:
                     break
-            target = call.target(now())
+            target = await _next_target(call)
             route = target.address, type, target.direct, target.cluster
-            sender = self._senders.get(route) or self._senders.setdefault(route, Sender(self._pool, *route))
-            result = await sender.send(command, target.timeout)
+            if route not in self._senders:
+                self._senders[route] = Sender(self._pool, self._monitor, *route)
+            result = await self._senders[route].send(command, target.timeout, call.repeatable())
             if result.status == 200:
                 self._router.observe(target.address, True, 0)
                 return result.value
@@ -361,12 +376,19 @@ class AsyncClient:
     async def _get(self, call: Call, path: str) -> Any:
         now = asyncio.get_running_loop().time
         while not self._closed:
-            target = call.target(now())
-            result = await self._pool.get(target.address, path, target.timeout, target.cluster)
+            target = await _next_target(call)
+            result = await self._fetch(target.address, path, target.timeout, target.cluster)
             if result.status == 200:
                 return result.value
             await asyncio.sleep(call.failed(target, result, now()))
         raise Unavailable("the client was closed")
+
+    async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None) -> Result:
+        try:
+            async with self._monitor.guard(address):
+                return await self._pool.get(address, path, timeout, cluster)
+        except Broken as error:
+            return error.result
 
     async def _refresh(self, type: str) -> None:
         """Tries each address once. Without a map, commands are forwarded, and report the error themselves."""
@@ -374,7 +396,7 @@ class AsyncClient:
         try:
             for _ in self._router.addresses:
                 address = self._router.any_node(now())
-                result = await self._pool.get(
+                result = await self._fetch(
                     address, f"/cluster/map/{type}", MAP_TIMEOUT, self._router.cluster_at(address)
                 )
                 self._router.observe(address, result.status > NO_RESPONSE, now())
@@ -393,7 +415,7 @@ class AsyncClient:
         now = asyncio.get_running_loop().time
         last = None
         while not self._closed:
-            target = call.target(now())
+            target = await _next_target(call)
             try:
                 answers = _latest(self._events(target.address, path, target.timeout), _is_answer)
                 async with contextlib.aclosing(answers) as events:
@@ -419,7 +441,7 @@ class AsyncClient:
         call = self._begin(type, None, timeout, None, True)
         now = asyncio.get_running_loop().time
         while not self._closed:
-            target = call.target(now())
+            target = await _next_target(call)
             path = _log_path(type, id) + urlencode({"follow": "true", **start}, quote_via=quote)
             try:
                 async with contextlib.aclosing(self._events(target.address, path, target.timeout)) as events:
@@ -440,9 +462,17 @@ class AsyncClient:
     async def _events(self, address: str, path: str, timeout: float) -> AsyncGenerator[_Event, None]:
         """Yields the events of one connection. It always ends with Broken."""
         deadline = asyncio.get_running_loop().time() + timeout
-        connection = await self._pool.connect(address, timeout / 2)
+        async with self._monitor.guard(address):
+            connection = await self._pool.connect(address, timeout / 2)
         accept = "Accept: text/event-stream\r\n" + cluster_header(self._router.cluster_at(address))
-        async with self._pool.exchange(address, connection, path, accept, None, deadline) as response:
+        abort = connection[1].transport.abort
+        async with contextlib.AsyncExitStack() as stack:
+            self._monitor.listen(address, abort)
+            stack.callback(self._monitor.unlisten, address, abort)
+            response = await stack.enter_async_context(
+                self._pool.exchange(address, connection, path, accept, None, deadline)
+            )
+            self._monitor.stop_checks(address, abort)  # a stream is quiet most of the time
             if response.status != 200:
                 async with asyncio.timeout_at(deadline):
                     raise Broken(await response.result())
@@ -455,6 +485,13 @@ class AsyncClient:
                         break
                     yield event
         raise Broken(problem(NO_RESPONSE, f"{address} has ended the stream"))
+
+
+async def _next_target(call: Call) -> Target:
+    target = call.target(asyncio.get_running_loop().time())
+    if target.delay:
+        await asyncio.sleep(target.delay)
+    return target
 
 
 def _is_answer(event: _Event) -> bool:

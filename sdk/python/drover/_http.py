@@ -124,6 +124,7 @@ class Pool:
         self._idle: dict[str, list[tuple[float, _Connection]]] = {}
         self._open: set[asyncio.StreamWriter] = set()
         self._closed = False
+        self.heard: dict[str, float] = {}  # the time of each address's latest response
 
     async def connect(self, address: str, timeout: float) -> _Connection:
         """Returns a connection to pass to `exchange` or `release`, or raises Broken."""
@@ -168,6 +169,7 @@ class Pool:
             async with asyncio.timeout_at(deadline):
                 while response is None or 100 <= response.status < 200:
                     response = Response(reader, await reader.readuntil(b"\r\n\r\n"))
+            self.heard[address] = asyncio.get_running_loop().time()
             yield response
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
             raise Broken(problem(NO_RESPONSE, f"no response from {address}: {_reason(error)}")) from None

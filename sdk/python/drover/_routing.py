@@ -1,6 +1,7 @@
 """Decides where a request goes, and whether and when it is repeated. It does no I/O and reads no clock."""
 
 import ipaddress
+import math
 import random
 import re
 import uuid
@@ -15,6 +16,8 @@ MAX_REDIRECTS = 5
 MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
 MIN_ATTEMPT = 0.05
 REPEAT_FOR = 300.0  # a type that the map calls durable keeps its keys for at least twice as long
+FAILOVER_TIME = 2.0  # the start of a call, in which a failover ends
+FAILOVER_PAUSE = 0.05  # the longest pause during that time
 MAP_LIFETIME = 30.0
 MAP_RESTART = 600.0  # after which epochs are forgotten, because a rebuilt cluster starts them again
 MAP_INTERVAL = 1.0  # between two requests for a map
@@ -80,8 +83,8 @@ def _is_foreign(result: Result) -> bool:
     return not type.startswith(PROBLEM) or type.removeprefix(PROBLEM) in ("unauthorized", "forbidden", "not-found")
 
 
-def backoff(retries: int) -> float:
-    return min(1.0, 0.01 * (1 << min(retries, 7))) * random.uniform(0.5, 1)
+def backoff(retries: int, limit: float = 1.0) -> float:
+    return min(1.0, limit, 0.01 * (1 << min(retries, 7))) * random.uniform(0.5, 1)
 
 
 def split_address(address: object) -> tuple[str, int] | None:
@@ -116,6 +119,7 @@ class Router:
     def __init__(self, addresses: Sequence[str], direct: bool) -> None:
         self.direct = direct
         self.addresses = addresses
+        self.silent: set[str] = set()  # avoided until they answer a probe
         self._next = 0
         self._local = all(_is_local(parts[0]) for parts in map(split_address, addresses) if parts)
         self._down: dict[str, tuple[float, float]] = {}  # until when, and for how long
@@ -199,7 +203,15 @@ class Router:
         return next((known.cluster for known in self._maps.values() if address in known.owners), None)
 
     def is_up(self, address: str, now: float) -> bool:
-        return address not in self._down or now >= self._down[address][0]
+        return address not in self.silent and (address not in self._down or now >= self._down[address][0])
+
+    def nodes(self) -> set[str]:
+        """Returns the addresses that requests may go to."""
+        maps = self._maps.values() if self.direct else ()
+        return {*self.addresses, *(owner for known in maps for owner in known.owners if owner)}
+
+    def has_alternative(self, address: str, now: float) -> bool:
+        return any(other != address and self.is_up(other, now) for other in self.nodes())
 
     def observe(self, address: str, reached: bool, now: float) -> None:
         """Avoids an address that fails for a second, and for twice as long each time, up to a minute."""
@@ -215,6 +227,7 @@ class Target(NamedTuple):
     direct: bool
     timeout: float
     cluster: str | None = None  # for an advertised address, which may lead to another cluster
+    delay: float = 0  # before sending: the rest of the node's Retry-After
 
 
 class Call:
@@ -233,26 +246,50 @@ class Call:
         self._redirects = 0
         self._visited: list[str] = []
         self._retries = 0
+        self._overloads = 0
+        self._not_before: dict[str, tuple[float, DroverError]] = {}  # the end of each node's Retry-After, and why
+        self._first = math.inf  # when the first attempt began
         self._started = 0.0  # the latest attempt
         self._durable = False  # by the map at that time; a later one says nothing about the node that got it
         self._unknown: DroverError | None = None  # an attempt that may have run
 
-    def _repeatable(self) -> bool:
+    def repeatable(self) -> bool:
         # Other entities forget their keys when they move.
         return self._harmless or (self._key is not None and self._durable)
 
     def target(self, now: float) -> Target:
+        """Chooses the next attempt, or raises the call's error if a Retry-After leaves no time for it."""
         known = self._router.map(self._type)
-        self._started, self._durable = now, known.durable is True
-        timeout = self.deadline - now
-        if timeout > 1 and self._repeatable():  # leaves time for another node, if this one hangs
+        owner = self._owner(now)
+        address = owner or self._any_node(now)
+        start, error = self._not_before.get(address, (now, None))
+        if error and start > now and start + MIN_ATTEMPT > self.deadline:
+            raise self.final(error)
+        start = max(start, now)
+        self._first, self._started, self._durable = min(self._first, now), start, known.durable is True
+        timeout = self.deadline - start
+        if timeout > 1 and self.repeatable():  # leaves time for another node, if this one hangs
             timeout = min(max(timeout / 2, 1), MAX_ATTEMPT)
-        if not self._forward and self._id is not None:
-            owner = self._redirect or self._router.owner(self._type, self._id)
-            if owner and self._router.is_up(owner, now):
-                return Target(owner, True, timeout, None if owner in self._router.addresses else known.cluster)
-        address = self._router.any_node(now)
-        return Target(address, False, timeout, self._router.cluster_at(address))
+        if owner:
+            return Target(owner, True, timeout, None if owner in self._router.addresses else known.cluster)
+        return Target(address, False, timeout, self._router.cluster_at(address), start - now)
+
+    def _owner(self, now: float) -> str | None:
+        if self._forward or self._id is None:
+            return None
+        owner = self._redirect or self._router.owner(self._type, self._id)
+        if owner and not self._router.is_up(owner, now):
+            self._router.map(self._type).expires = float("-inf")  # it may have been replaced
+            return None
+        return owner
+
+    def _any_node(self, now: float) -> str:
+        """Prefers a node that has not asked this call to wait."""
+        for _ in self._router.addresses:
+            address = self._router.any_node(now)
+            if address not in self._not_before:
+                return address
+        return self._router.any_node(now)
 
     def failed(self, target: Target, result: Result, now: float) -> float:
         """Returns the seconds to wait before the next attempt, or raises the call's error."""
@@ -272,7 +309,7 @@ class Call:
             else:
                 self._unknown = error
                 self.deadline = min(self.deadline, self._started + REPEAT_FOR)
-            if not self._repeatable():
+            if not self.repeatable():
                 raise self.final(error)
         elif not isinstance(error, Unavailable):
             raise self.final(error)
@@ -280,7 +317,7 @@ class Call:
         if result.status == 421 and target.direct:
             self._follow(target, result.value)
         else:
-            delay = self._back_off(target, result, now)
+            delay = self._back_off(target, result, error, now)
         # A retry that is cut short would only turn "not done" into "unknown".
         needed = MIN_ATTEMPT + (now - self._started if result.status == 503 else 0)
         if now + delay + needed > self.deadline:
@@ -295,8 +332,8 @@ class Call:
         self._redirects += 1
         self._forward = self._redirect is None or self._redirect in self._visited or self._redirects > MAX_REDIRECTS
 
-    def _back_off(self, target: Target, result: Result, now: float) -> float:
-        self._visited.clear()
+    def _back_off(self, target: Target, result: Result, error: DroverError, now: float) -> float:
+        self._forward = True  # a node holds a forwarded message until the shard has an owner again
         self._retries += 1
         gone = result.status in (NOT_SENT, NO_RESPONSE) or result.value.get("type") == PROBLEM + "left"
         if gone:
@@ -305,8 +342,14 @@ class Call:
             self._router.map(self._type).expires = float("-inf")
         if gone and self._retries == 1:
             return 0
-        delay = backoff(self._retries)
-        return delay if gone else max(delay, result.retry_after)
+        # A direct request also gets a 503 during a failover, so only that of a forwarded one means overload.
+        if result.status == 503 and not (gone or target.direct or _is_foreign(result)):
+            self._not_before[target.address] = now + result.retry_after, error
+            self._overloads += 1
+            return backoff(self._overloads)
+        age = now - self._first if self.deadline < math.inf else math.inf  # a stream reconnects without haste
+        delay = backoff(self._retries, max(FAILOVER_PAUSE, (age - FAILOVER_TIME) / 2))
+        return max(delay, result.retry_after) if _is_foreign(result) else delay
 
     def final(self, error: DroverError) -> DroverError:
         """Returns the exception for a call whose last attempt has ended with this error."""

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from ._http import Broken, Pool, Response, cluster_header
 from ._json import dumps, loads
 from ._routing import NO_RESPONSE, NOT_SENT, PROBLEM, Result, is_automatic, problem
+from ._silence import REASON, Monitor
 from ._trace import Trace
 
 BATCH_FROM = 8  # commands in flight
@@ -55,8 +56,10 @@ class _Attempt:
 
 
 class Sender:
-    def __init__(self, pool: Pool, address: str, type: str, direct: bool, cluster: str | None) -> None:
-        self._pool, self._address, self._type = pool, address, type
+    def __init__(
+        self, pool: Pool, monitor: Monitor, address: str, type: str, direct: bool, cluster: str | None
+    ) -> None:
+        self._pool, self._monitor, self._address, self._type = pool, monitor, address, type
         self._headers = "Drover-Route: direct\r\n" if direct else ""
         self._headers += cluster_header(cluster)
         self._loop = asyncio.get_running_loop()
@@ -66,8 +69,8 @@ class Sender:
         self._scheduled = False
         self._batch_bytes = BATCH_BYTES
 
-    async def send(self, command: Command, timeout: float) -> Result:
-        """Makes one attempt."""
+    async def send(self, command: Command, timeout: float, repeatable: bool) -> Result:
+        """Makes one attempt. If the node goes silent, it gives up one that is repeatable or not sent yet."""
         attempt = _Attempt(command, self._loop.time() + timeout, self._loop.create_future())
         timer = self._loop.call_at(attempt.deadline, self._abandon, attempt, "timed out")
         self._queue.append(attempt)
@@ -75,9 +78,16 @@ class Sender:
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._flush)
+
+        def give_up() -> None:
+            if repeatable or not attempt.sent:
+                self._abandon(attempt, REASON)
+
+        self._monitor.listen(self._address, give_up)
         try:
             return await attempt.future
         finally:
+            self._monitor.unlisten(self._address, give_up)
             self._in_flight -= 1
             timer.cancel()
 

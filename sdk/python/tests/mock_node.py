@@ -83,6 +83,9 @@ class _Handler(BaseHTTPRequestHandler):
             view = {"shards": 1, "nodes": nodes, "owners": [len(nodes) - 1], "epochs": [1]}
             self.respond(200, {**view, "cluster": "one", "durable": True})
             return
+        if path == "/healthz":
+            self.respond(200, None)
+            return
         node.gets.append((path, dict(parse_qsl(query))))
         if path.endswith("/watch") or query.startswith("follow"):
             self.stream(node.streams.pop(0))

@@ -34,6 +34,7 @@ class RoutingTest(unittest.TestCase):
         for result in results:
             now += call.failed(targets[-1], result, now)
             targets.append(call.target(now))
+            now += targets[-1].delay
         return [target.address + "!" * target.direct for target in targets]
 
     def test_hash_vectors(self) -> None:
@@ -118,10 +119,11 @@ class RoutingTest(unittest.TestCase):
 
     def test_an_unknown_outcome_stays_unknown_until_there_is_an_answer(self) -> None:
         lost, busy = answer(504, "unknown-outcome"), answer(503, "busy")._replace(retry_after=20)
-        self.assertRaises(Unavailable, self.trace, busy, busy)
-        self.assertRaises(Unavailable, self.trace, lost, busy, busy, harmless=True)
+        overloaded = [busy] * 5  # the owner, and each address twice
+        self.assertRaises(Unavailable, self.trace, *overloaded)
+        self.assertRaises(Unavailable, self.trace, lost, *overloaded, harmless=True)
         self.assertRaises(Refused, self.trace, lost, answer(422, "entity-error", code="no"))
-        for rest in ([busy, busy], [answer(401, "unauthorized")] * 2):
+        for rest in (overloaded, [answer(401, "unauthorized")] * 2):
             with self.assertRaises(UnknownOutcome) as caught:
                 self.trace(lost, *rest)
             self.assertEqual(caught.exception.key, "k")

@@ -8,6 +8,7 @@ import { BadRequestError, Client, NotDoneError, UnknownOutcomeError } from "@dro
 /** @type {Record<string, (entity: Entity, timeout: number) => Promise<unknown>>} */
 const operations = {
   add: (entity, timeout) => entity.ask("add", 1, { timeout }),
+  burst: (entity, timeout) => Promise.all(Array.from({ length: 20 }, () => entity.ask("add", 1, { timeout }))),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async follow(entity) {

@@ -11,7 +11,7 @@ export interface CallOptions {
 }
 export declare function checkTimeout(timeout: number): number;
 /** Returns a growing pause with jitter, of at most a second. */
-export declare function backoffMs(failures: number): number;
+export declare function backoffMs(failures: number, limit?: number): number;
 /** Calls `listener` on abort. It returns a function that removes it. */
 export declare function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
 /** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
@@ -26,5 +26,5 @@ export declare class Call {
     /** Makes one attempt. It throws if the call is over before that. A command needs its type's `map`. */
     attempt(peer: Peer, send: (timeoutMs: number) => Exchange, map?: ShardMap): Promise<Result>;
     /** Waits until the next attempt is due, or throws if there must be none. */
-    recover(peer: Peer, failure: Failure, map?: ShardMap): Promise<void>;
+    recover(peer: Peer, failure: Failure, map?: ShardMap, direct?: boolean): Promise<void>;
 }

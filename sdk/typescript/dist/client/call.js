@@ -5,16 +5,19 @@ import { isAutomatic } from "./keys.js";
 import { avoid, isForeign } from "./transport.js";
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-/** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
+/** After this time an attempt is given up, if the call can be repeated. It doubles each time. */
 const FIRST_ATTEMPT_MS = 5000;
+/** During the first FAILOVER_MS of a call, in which a failover ends, no pause is longer than FAILOVER_PAUSE_MS. */
+const FAILOVER_MS = 2000;
+const FAILOVER_PAUSE_MS = 50;
 export function checkTimeout(timeout) {
     if (timeout >= 1 && timeout <= MAX_TIMEOUT_MS)
         return timeout;
     throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
 }
 /** Returns a growing pause with jitter, of at most a second. */
-export function backoffMs(failures) {
-    return Math.min(1000, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
+export function backoffMs(failures, limit = 1000) {
+    return Math.min(1000, limit, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
 }
 /** Calls `listener` on abort. It returns a function that removes it. */
 export function onAbort(signal, listener) {
@@ -61,8 +64,11 @@ export class Call {
     #key;
     #readOnly;
     #attemptMs;
-    /** The nodes that have failed it. */
-    #failed = [];
+    #started = performance.now();
+    #failures = 0;
+    #overloads = 0;
+    /** When each node's Retry-After ends. */
+    #notBefore;
     #last;
     /** Whether some attempt may have been applied. No later failure takes that back. */
     #uncertain = false;
@@ -76,6 +82,9 @@ export class Call {
     }
     /** Makes one attempt. It throws if the call is over before that. A command needs its type's `map`. */
     async attempt(peer, send, map) {
+        const notBefore = this.#notBefore?.get(peer) ?? 0;
+        if (notBefore > performance.now())
+            await this.#pause(notBefore - performance.now());
         const remaining = Math.ceil(this.#deadline - performance.now());
         if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted)
             throw this.#error();
@@ -96,13 +105,19 @@ export class Call {
                 timer = setTimeout(expire, remaining - patience);
         }, patience);
         const removeListener = onAbort(this.#signal, () => cancel(this.#signal?.reason));
+        const giveUp = (cause) => {
+            if (this.#repeatable(map))
+                cancel(cause);
+        };
+        peer.onSilence.add(giveUp);
         const outcome = await result;
+        peer.onSilence.delete(giveUp);
         clearTimeout(timer);
         removeListener();
         return outcome;
     }
     /** Waits until the next attempt is due, or throws if there must be none. */
-    async recover(peer, failure, map) {
+    async recover(peer, failure, map, direct = false) {
         const problem = failure.kind === "problem" ? failure.problem : undefined;
         // An attempt that the deadline cuts short says less about the cause than the one before it.
         if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1)
@@ -122,15 +137,30 @@ export class Call {
         }
         if (mayBeApplied(failure))
             this.#attemptMs *= 2;
-        // A gateway's Retry-After counts at once. A node's counts from its second failure: another node may do better.
-        const asked = failure.kind === "problem" && (isForeign(failure.problem) || this.#failed.includes(peer))
-            ? (failure.retryAfterMs ?? 0)
-            : 0;
-        const wait = Math.max(asked, backoffMs(this.#failed.length));
-        this.#failed.push(peer);
-        if (performance.now() + wait >= this.#deadline)
+        await this.#pause(this.#delay(peer, failure, direct));
+    }
+    /**
+     * Returns the pause after a failure. A 503 means overload only if the request was not direct: a direct one also gets
+     * it during a failover, which a forwarded one waits out at the node.
+     */
+    #delay(peer, failure, direct) {
+        const now = performance.now();
+        const delay = backoffMs(this.#failures++, Math.max(FAILOVER_PAUSE_MS, (now - this.#started - FAILOVER_MS) / 2));
+        if (failure.kind !== "problem")
+            return delay;
+        const { problem, retryAfterMs = 0 } = failure;
+        if (isForeign(problem))
+            return Math.max(delay, retryAfterMs);
+        if (problem.status !== 503 || direct)
+            return delay;
+        this.#notBefore ??= new Map();
+        this.#notBefore.set(peer, now + retryAfterMs);
+        return backoffMs(this.#overloads++);
+    }
+    async #pause(ms) {
+        if (performance.now() + ms >= this.#deadline)
             throw this.#error();
-        await pause(wait, [this.#signal, this.#closed]);
+        await pause(ms, [this.#signal, this.#closed]);
     }
     #repeatable(map) {
         return this.#readOnly || (this.#key !== undefined && map?.durable === true);

@@ -10,6 +10,10 @@ export interface Peer {
     silent: boolean;
     /** Checks in the background whether it answers, so that no call has to find out. */
     readonly probe: () => void;
+    /** The time of its latest response, or refused probe. */
+    heardAt: number;
+    /** These are called whenever it is found silent while another node is reachable. */
+    readonly onSilence: Set<(cause: Error) => void>;
 }
 export interface Request {
     method: "GET" | "POST";
@@ -58,6 +62,7 @@ export declare class Transport {
     peer(address: unknown): Peer | undefined;
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
     anyPeer(previous?: Peer): Peer;
+    /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
     exchange(peer: Peer, { method, path, headers, body }: Request, read?: BodyReader): Exchange;
     close(): void;
 }

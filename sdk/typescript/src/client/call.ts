@@ -15,8 +15,11 @@ import { avoid, type Exchange, isForeign, type Peer, type Result } from "./trans
 
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-/** After this time a silent node is given up, if the call can be repeated. It doubles each time. */
+/** After this time an attempt is given up, if the call can be repeated. It doubles each time. */
 const FIRST_ATTEMPT_MS = 5000;
+/** During the first FAILOVER_MS of a call, in which a failover ends, no pause is longer than FAILOVER_PAUSE_MS. */
+const FAILOVER_MS = 2000;
+const FAILOVER_PAUSE_MS = 50;
 
 export type Failure = Exclude<Result, { kind: "reply" }>;
 
@@ -32,8 +35,8 @@ export function checkTimeout(timeout: number): number {
 }
 
 /** Returns a growing pause with jitter, of at most a second. */
-export function backoffMs(failures: number): number {
-  return Math.min(1000, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
+export function backoffMs(failures: number, limit = 1000): number {
+  return Math.min(1000, limit, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
 }
 
 /** Calls `listener` on abort. It returns a function that removes it. */
@@ -82,8 +85,11 @@ export class Call {
   #key: string | undefined;
   readonly #readOnly: boolean;
   #attemptMs: number;
-  /** The nodes that have failed it. */
-  readonly #failed: Peer[] = [];
+  readonly #started = performance.now();
+  #failures = 0;
+  #overloads = 0;
+  /** When each node's Retry-After ends. */
+  #notBefore: Map<Peer, number> | undefined;
   #last: Failure | undefined;
   /** Whether some attempt may have been applied. No later failure takes that back. */
   #uncertain = false;
@@ -105,6 +111,8 @@ export class Call {
 
   /** Makes one attempt. It throws if the call is over before that. A command needs its type's `map`. */
   async attempt(peer: Peer, send: (timeoutMs: number) => Exchange, map?: ShardMap): Promise<Result> {
+    const notBefore = this.#notBefore?.get(peer) ?? 0;
+    if (notBefore > performance.now()) await this.#pause(notBefore - performance.now());
     const remaining = Math.ceil(this.#deadline - performance.now());
     if (remaining <= 0 || this.#signal?.aborted || this.#closed.aborted) throw this.#error();
     const limit = Math.min(remaining, this.#attemptMs);
@@ -122,14 +130,19 @@ export class Call {
       else timer = setTimeout(expire, remaining - patience);
     }, patience);
     const removeListener = onAbort(this.#signal, () => cancel(this.#signal?.reason));
+    const giveUp = (cause: Error) => {
+      if (this.#repeatable(map)) cancel(cause);
+    };
+    peer.onSilence.add(giveUp);
     const outcome = await result;
+    peer.onSilence.delete(giveUp);
     clearTimeout(timer);
     removeListener();
     return outcome;
   }
 
   /** Waits until the next attempt is due, or throws if there must be none. */
-  async recover(peer: Peer, failure: Failure, map?: ShardMap): Promise<void> {
+  async recover(peer: Peer, failure: Failure, map?: ShardMap, direct = false): Promise<void> {
     const problem = failure.kind === "problem" ? failure.problem : undefined;
     // An attempt that the deadline cuts short says less about the cause than the one before it.
     if (failure.kind === "problem" || !this.#last || performance.now() < this.#deadline - 1) this.#last = failure;
@@ -145,15 +158,28 @@ export class Call {
     }
     if (mayBeApplied(failure)) this.#attemptMs *= 2;
 
-    // A gateway's Retry-After counts at once. A node's counts from its second failure: another node may do better.
-    const asked =
-      failure.kind === "problem" && (isForeign(failure.problem) || this.#failed.includes(peer))
-        ? (failure.retryAfterMs ?? 0)
-        : 0;
-    const wait = Math.max(asked, backoffMs(this.#failed.length));
-    this.#failed.push(peer);
-    if (performance.now() + wait >= this.#deadline) throw this.#error();
-    await pause(wait, [this.#signal, this.#closed]);
+    await this.#pause(this.#delay(peer, failure, direct));
+  }
+
+  /**
+   * Returns the pause after a failure. A 503 means overload only if the request was not direct: a direct one also gets
+   * it during a failover, which a forwarded one waits out at the node.
+   */
+  #delay(peer: Peer, failure: Failure, direct: boolean): number {
+    const now = performance.now();
+    const delay = backoffMs(this.#failures++, Math.max(FAILOVER_PAUSE_MS, (now - this.#started - FAILOVER_MS) / 2));
+    if (failure.kind !== "problem") return delay;
+    const { problem, retryAfterMs = 0 } = failure;
+    if (isForeign(problem)) return Math.max(delay, retryAfterMs);
+    if (problem.status !== 503 || direct) return delay;
+    this.#notBefore ??= new Map();
+    this.#notBefore.set(peer, now + retryAfterMs);
+    return backoffMs(this.#overloads++);
+  }
+
+  async #pause(ms: number): Promise<void> {
+    if (performance.now() + ms >= this.#deadline) throw this.#error();
+    await pause(ms, [this.#signal, this.#closed]);
   }
 
   #repeatable(map: ShardMap | undefined): boolean {

@@ -42,12 +42,13 @@ export class Router {
         visited.push(owner);
         owner = this.#redirect(result.problem, visited);
       } else {
+        const direct = owner !== undefined;
         owner = undefined;
         if (result.kind === "problem" && !this.#transport.seeds.includes(peer) && isForeign(result.problem)) {
           avoid(peer);
           if (result.problem.status < 500 && result.problem.status !== 408) continue;
         }
-        await call.recover(peer, result, this.#map);
+        await call.recover(peer, result, this.#map, direct);
       }
     }
   }

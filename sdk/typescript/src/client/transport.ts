@@ -14,7 +14,12 @@ const IDLE_TIMEOUT_MS = 60_000;
 /** How long other nodes are preferred to one that could not be reached. */
 const AVOID_MS = 5000;
 const PROBE_INTERVAL_MS = 1000;
+/** How often a request without an answer has its node checked. */
+const CHECK_INTERVAL_MS = 200;
+/** It outlasts a pause of one second, and ends before the cluster has replaced a silent node. */
+const SILENCE_MS = 1100;
 const CLOSED = "the client is closed";
+const PROBE = { method: "GET", path: "/healthz" } as const;
 
 export interface Peer {
   /** host:port */
@@ -26,6 +31,10 @@ export interface Peer {
   silent: boolean;
   /** Checks in the background whether it answers, so that no call has to find out. */
   readonly probe: () => void;
+  /** The time of its latest response, or refused probe. */
+  heardAt: number;
+  /** These are called whenever it is found silent while another node is reachable. */
+  readonly onSilence: Set<(cause: Error) => void>;
 }
 
 export interface Request {
@@ -72,6 +81,7 @@ export class Transport {
   readonly #headers: OutgoingHttpHeaders;
   readonly #peers = new Map<string, Peer>();
   readonly #nextProbe = new Map<Peer, number>();
+  readonly #checking = new Set<Peer>();
   readonly #requests = new Set<ClientRequest>();
   #next = 0;
   #closed = false;
@@ -114,6 +124,7 @@ export class Transport {
     return candidates[this.#next++ % candidates.length] ?? (pool[0] as Peer);
   }
 
+  /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
   exchange(peer: Peer, { method, path, headers, body }: Request, read: BodyReader = readJSON): Exchange {
     if (this.#closed) return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() {} };
     const cluster = this.cluster && !this.seeds.includes(peer) ? { "Drover-Cluster": this.cluster } : {};
@@ -157,17 +168,30 @@ export class Transport {
         sent = true;
       });
     });
-    this.#requests.add(request);
-    request.on("close", () => this.#requests.delete(request));
-    request.end(body);
-    return {
-      result,
-      cancel(cause) {
-        cancelled = true;
-        lose(cause);
-        request.destroy();
-      },
+    const cancel = (cause: unknown) => {
+      cancelled = true;
+      lose(cause);
+      request.destroy();
     };
+    const giveUp = (cause: Error) => {
+      if (method === "GET" || !sent) cancel(cause);
+    };
+    if (path !== PROBE.path) {
+      // The result of a stream is its headers, after which it relies on the checks of other requests.
+      const checks = setInterval(() => void this.#check(peer), CHECK_INTERVAL_MS).unref();
+      void result.then(() => clearInterval(checks));
+      peer.onSilence.add(giveUp);
+    }
+    this.#requests.add(request);
+    request.on("response", () => {
+      peer.heardAt = performance.now();
+    });
+    request.on("close", () => {
+      this.#requests.delete(request);
+      peer.onSilence.delete(giveUp);
+    });
+    request.end(body);
+    return { result, cancel };
   }
 
   close(): void {
@@ -179,11 +203,38 @@ export class Transport {
   async #probe(peer: Peer): Promise<void> {
     if (performance.now() < (this.#nextProbe.get(peer) ?? 0)) return;
     this.#nextProbe.set(peer, Number.POSITIVE_INFINITY);
-    const { result, cancel } = this.exchange(peer, { method: "GET", path: "/healthz" }, readText);
-    const timer = setTimeout(cancel, CONNECT_TIMEOUT_MS).unref();
-    peer.silent = (await result).kind === "lost";
-    clearTimeout(timer);
+    peer.silent = (await this.#ping(peer, CONNECT_TIMEOUT_MS)) !== "answered";
     this.#nextProbe.set(peer, performance.now() + PROBE_INTERVAL_MS);
+  }
+
+  /**
+   * Tells a node that has stopped from one with a slow entity: only the latter answers /healthz. A refused probe is no
+   * silence, because a node that shuts down still completes its requests.
+   */
+  async #check(peer: Peer): Promise<void> {
+    const began = performance.now();
+    if (began - peer.heardAt < CHECK_INTERVAL_MS / 2 || this.#checking.has(peer) || !this.#hasOther(peer)) return;
+    this.#checking.add(peer);
+    const outcome = await this.#ping(peer, SILENCE_MS);
+    this.#checking.delete(peer);
+    if (outcome !== "timeout") peer.heardAt = performance.now();
+    if (peer.heardAt >= began || !this.#hasOther(peer)) return;
+    peer.silent = true;
+    const cause = new Error(`${peer.address} does not respond`);
+    for (const listener of [...peer.onSilence]) listener(cause);
+  }
+
+  async #ping(peer: Peer, timeoutMs: number): Promise<"answered" | "failed" | "timeout"> {
+    const { result, cancel } = this.exchange(peer, PROBE, readText);
+    const timer = setTimeout(cancel, timeoutMs, "timeout").unref();
+    const outcome = await result;
+    clearTimeout(timer);
+    if (outcome.kind !== "lost") return "answered";
+    return outcome.cause === "timeout" ? "timeout" : "failed";
+  }
+
+  #hasOther(peer: Peer): boolean {
+    return [this.seeds, ...this.owners.values()].flat().some((other) => other !== peer && isReachable(other));
   }
 
   #intern({ host, hostname, port }: URL): Peer {
@@ -194,6 +245,8 @@ export class Transport {
       avoidUntil: 0,
       silent: false,
       probe: () => void this.#probe(peer),
+      heardAt: 0,
+      onSilence: new Set(),
     };
     this.#peers.set(host, peer);
     return peer;
