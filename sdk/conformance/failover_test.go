@@ -56,6 +56,11 @@ func newPausableNode(t *testing.T, number int) *pausableNode {
 		case r.URL.Query().Has("follow"):
 			w.Header().Set("Content-Type", "text/event-stream")
 			fmt.Fprint(w, entryEvent(number, `"end"`))
+			w.(http.Flusher).Flush()
+			select {
+			case <-r.Context().Done():
+			case <-t.Context().Done():
+			}
 		case strings.HasSuffix(r.URL.Path, "/log"):
 			fmt.Fprintf(w, `{"entries":[],"first":1,"last":%d}`, number)
 		case r.Method == http.MethodGet:
