@@ -57,7 +57,9 @@ func eachDriver(t *testing.T, test func(t *testing.T, connect func(address strin
 				t.Skip("ALL_LANGUAGES is not set")
 			}
 			t.Parallel()
-			test(t, func(address string) driver { return processClient(t, append(command, strings.Fields(address)...)) })
+			test(t, func(address string) driver {
+				return processClient(t, append(command, strings.Fields(address)...))
+			})
 		})
 	}
 }
