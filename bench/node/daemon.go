@@ -22,14 +22,15 @@ const patient = time.Minute
 
 // daemon is a process of drover run, as users start it.
 type daemon struct {
-	program string
-	name    string
-	file    string
-	cache   string // its directory of compiled strategies
-	http    string
-	cmd     *exec.Cmd
-	log     *os.File
-	began   time.Time
+	program   string
+	name      string
+	file      string
+	cache     string // its directory of compiled strategies
+	transport string
+	http      string
+	cmd       *exec.Cmd
+	log       *os.File
+	began     time.Time
 }
 
 // checkout returns the root directory of Drover's source.
@@ -105,11 +106,12 @@ shards = %d
 `, name, filepath.Join(own, "data"), gossip, join, ports[0], ports[1], len(founders), entity, shards)
 	text += strings.Join(keys, "\n")
 	d := &daemon{
-		program: program,
-		name:    name,
-		file:    filepath.Join(own, "node.toml"),
-		cache:   filepath.Join(own, "data", "cache"),
-		http:    ports[1],
+		program:   program,
+		name:      name,
+		file:      filepath.Join(own, "node.toml"),
+		cache:     filepath.Join(own, "data", "cache"),
+		transport: ports[0],
+		http:      ports[1],
 	}
 	return d, os.WriteFile(d.file, []byte(text), 0o600)
 }

@@ -1,7 +1,8 @@
 // Command node compares a node of Drover with its peers: its entities with protoactor-go's, on another node and in
 // the same process, and its HTTP with a bare server of net/http. With -state it compares counters that keep their
 // values with those in Redis and in PostgreSQL. With -growth it measures Drover alone, with up to 100 000 shards.
-// With -replication it compares replicated writes and failover with Redis and etcd.
+// With -replication it compares replicated writes with Redis and etcd, and with -failover the outage after a fault
+// with etcd's.
 // With -services it compares counters in TypeScript, Python and modules with the built-in one, workerd and Restate, and
 // measures shadows, routing, watches and the Go client's batches.
 // It is in the module bench, so that nothing else depends on protoactor-go.
@@ -54,10 +55,14 @@ func measureAll() error {
 	kept := flag.Bool("state", false, "compare state that survives with Redis and PostgreSQL, instead, "+
 		"on the disk of the temporary directory (TMPDIR)")
 	flag.StringVar(&o.profiles, "profiles", "", "write CPU profiles of Drover's turns into this `directory`")
-	replicated := flag.Bool("replication", false, "compare replicated writes and failover with Redis and etcd, "+
+	replicated := flag.Bool("replication", false, "compare replicated writes with Redis and etcd, "+
 		"instead, on the disk of the temporary directory (TMPDIR)")
 	var r replication
 	r.addFlags()
+	failing := flag.Bool("failover", false, "compare the gap in writes after a fault with etcd's, instead, on the "+
+		"disk of the temporary directory (TMPDIR)")
+	var f failover
+	f.addFlags()
 	served := flag.Bool("services", false, "measure services and clients, instead, on the disk of the temporary "+
 		"directory (TMPDIR), with turns of "+serviceTurn.String()+"; -only matches 'SECTION: SIDE: LOAD', with the "+
 		"sections counters, logs, shadow, routing, watch and pipeline")
@@ -78,6 +83,8 @@ func measureAll() error {
 		return report(o, state, opening)
 	case *replicated:
 		return report(o, r.run)
+	case *failing:
+		return f.run(&r)
 	case *served:
 		if !isSet("turn") {
 			o.turn = serviceTurn
@@ -95,8 +102,7 @@ func isSet(name string) (set bool) {
 // report runs sections, between lines that describe the machine.
 func report(o options, sections ...func(options, table) error) error {
 	out := table{os.Stdout}
-	fmt.Fprintf(out, "%s, %d processors, %s/%s, %d rounds with turns of %s, %s at the start.\n",
-		runtime.Version(), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, o.rounds, o.turn, machineLoad())
+	fmt.Fprintf(out, "%s, %d rounds with turns of %s, %s at the start.\n", machine(), o.rounds, o.turn, machineLoad())
 	for _, section := range sections {
 		if err := section(o, out); err != nil {
 			return err
@@ -104,6 +110,10 @@ func report(o options, sections ...func(options, table) error) error {
 	}
 	fmt.Fprintf(out, "\n%s at the end.\n", machineLoad())
 	return nil
+}
+
+func machine() string {
+	return fmt.Sprintf("%s, %d processors, %s/%s", runtime.Version(), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
 }
 
 // machineLoad is how many processes want a processor, where the system says so.

@@ -96,14 +96,18 @@ func (e *entrant) take(l load, _ int) (turn, error) {
 
 // await polls until check has returned nil for the duration stable. It returns the last error on timeout.
 func await(stable time.Duration, check func() error) error {
+	return awaitWithin(patient, stable, check)
+}
+
+func awaitWithin(limit, stable time.Duration, check func() error) error {
 	began := time.Now()
 	for since := began; ; time.Sleep(100 * time.Millisecond) {
 		err := check()
 		switch {
 		case err == nil && time.Since(since) >= stable:
 			return nil
-		case err != nil && time.Since(began) > patient:
-			return fmt.Errorf("after %s: %w", patient, err)
+		case err != nil && time.Since(began) > limit:
+			return fmt.Errorf("after %s: %w", limit, err)
 		case err != nil:
 			since = time.Now()
 		}
@@ -118,22 +122,20 @@ const settle = 2 * time.Second
 type replication struct {
 	binaries    []string
 	contestants *regexp.Regexp
-	kills       int
 	workload
 }
 
 func (r *replication) addFlags() {
-	flag.Func("drover", "with -replication or -services: the `[label=]path` of a drover binary; with -replication, "+
-		"repeat it to compare the first with others (default: build this checkout)", func(s string) error {
+	flag.Func("drover", "with -replication, -failover or -services: the `[label=]path` of a drover binary; with "+
+		"-replication, repeat it to compare the first with others (default: this checkout)", func(s string) error {
 		r.binaries = append(r.binaries, s)
 		return nil
 	})
-	flag.Func("contestants", "with -replication: run only those whose name matches this `expression`, such as "+
-		"'standby [01]|etcd'", func(s string) (err error) {
+	flag.Func("contestants", "with -replication or -failover: run only those whose name matches this `expression`, "+
+		"such as 'standby [01]|etcd'", func(s string) (err error) {
 		r.contestants, err = regexp.Compile(s)
 		return err
 	})
-	flag.IntVar(&r.kills, "kills", clusterSize, "with -replication: how many failovers to measure per contestant")
 	flag.IntVar(&r.keys, "keys", most, "with -replication: how many keys the callers choose from")
 	flag.IntVar(&r.size, "value-size", 0, "with -replication: write values of so many `bytes` instead of adding to "+
 		"counters")
@@ -192,7 +194,7 @@ func (r *replication) run(o options, out table) (err error) {
 		out.writes(all, loads, results)
 		out.ratios(all, loads, results)
 	}
-	return failovers(all, r.kills, out)
+	return nil
 }
 
 // prepare starts a cluster and writes every key once, up to the default number of keys.

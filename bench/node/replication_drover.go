@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	goclient "github.com/droverhq/drover/client"
-	"github.com/droverhq/drover/sharding"
 )
 
 // defaultShards is the default number of shards of a type.
@@ -22,6 +21,7 @@ type droverCluster struct {
 	servers
 	workload
 	program string
+	shards  int
 	config  []string // of the counter type
 	nodes   []*daemon
 	plain   []*connections   // by node
@@ -56,7 +56,7 @@ func droverEntrants(label, program string, w workload) (all []*entrant, err erro
 			ack += fmt.Sprintf(" while in sync; minimum %d", minimum)
 		}
 		all = append(all, &entrant{
-			deployment: &droverCluster{workload: w, program: program, config: keys},
+			deployment: &droverCluster{workload: w, program: program, shards: defaultShards, config: keys},
 			name:       fmt.Sprintf("%s, standby %d", label, standbys),
 			system:     label, standbys: standbys, version: version, ack: ack,
 		})
@@ -82,13 +82,14 @@ func (c *droverCluster) start(dir string) error {
 	}
 	var addresses []string
 	for i, gossip := range founders {
-		d, err := newDaemonOf(entity, c.program, dir, fmt.Sprint("n", i), gossip, founders, defaultShards, c.config...)
+		d, err := newDaemonOf(entity, c.program, dir, fmt.Sprint("n", i), gossip, founders, c.shards, c.config...)
 		if err != nil {
 			return err
 		}
 		c.nodes, c.plain = append(c.nodes, d), append(c.plain, &connections{address: d.http})
 		addresses = append(addresses, d.http)
-		if err := c.launch(d.file+".log", c.program, "run", "--config", d.file); err != nil {
+		listens := []string{gossip, d.transport, d.http}
+		if err := c.launchAt(listens, d.file+".log", c.program, "run", "--config", d.file); err != nil {
 			return err
 		}
 	}
@@ -155,68 +156,14 @@ func (c *droverCluster) healthy() error {
 			return c.servers[i].explain(err)
 		}
 		running += m["drover_shards"]
-		incomplete += m["drover_shards_without_standby"] + m["drover_migrations"]
+		incomplete += m["drover_shards_without_standby"] + m["drover_shards_under_replicated"] +
+			m["drover_replicas_recovering"] + m["drover_migrations"]
 	}
-	if running != defaultShards || incomplete > 0 {
+	if int(running) != c.shards || incomplete > 0 {
 		return fmt.Errorf("%g of %d shards run, and %g replicas are missing or being copied",
-			running, defaultShards, incomplete)
+			running, c.shards, incomplete)
 	}
 	return nil
-}
-
-// victim selects the nodes in turn, so that three kills include the leader.
-func (c *droverCluster) victim(n int) (victim, error) {
-	owner, survivor := c.nodes[n%clusterSize], c.nodes[(n+1)%clusterSize]
-	m, err := owner.metrics()
-	if err != nil {
-		return victim{}, err
-	}
-	id, err := counterOn(owner)
-	write := func(ctx context.Context) error {
-		url := "http://" + survivor.http + "/entities/counter/" + id
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(c.message()))
-		if err != nil {
-			return err
-		}
-		r, err := http.DefaultClient.Do(request)
-		if err == nil {
-			_, err = body(r)
-		}
-		return err
-	}
-	return victim{c.servers[n%clusterSize], m["drover_leader"] == 1, write}, err
-}
-
-// counterOn returns the ID of a counter that a node owns.
-func counterOn(d *daemon) (string, error) {
-	r, err := d.get("/cluster/shards?type=counter")
-	if err != nil {
-		return "", err
-	}
-	text, err := body(r)
-	if err != nil {
-		return "", err
-	}
-	var view struct {
-		Shards []struct {
-			Shard       sharding.ShardID
-			Node, State string
-		}
-	}
-	if err := json.Unmarshal(text, &view); err != nil {
-		return "", err
-	}
-	for _, s := range view.Shards {
-		if s.Node != d.name || s.State != "homed" {
-			continue
-		}
-		for i := range most {
-			if id := counterID(i); sharding.ShardOf(id, defaultShards) == s.Shard {
-				return id, nil
-			}
-		}
-	}
-	return "", fmt.Errorf("node %s owns no shard", d.name)
 }
 
 // body reads and closes a response. Any status but 200 and 201 is an error.

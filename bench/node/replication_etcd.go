@@ -65,7 +65,7 @@ func (c *etcdCluster) start(dir string) error {
 	for i, address := range c.addresses {
 		name, client, peer := fmt.Sprint("n", i), "http://"+address, "http://"+peers[i]
 		own := filepath.Join(dir, name)
-		if err := c.launch(own+".log", "etcd", "--name", name, "--data-dir", own,
+		if err := c.launchAt([]string{address, peers[i]}, own+".log", "etcd", "--name", name, "--data-dir", own,
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ",")); err != nil {
@@ -125,9 +125,4 @@ func (c *etcdCluster) healthy() error {
 	}
 	c.leader = leader
 	return nil
-}
-
-func (c *etcdCluster) victim(int) (victim, error) {
-	survivor := (c.leader + 1) % clusterSize
-	return victim{c.servers[c.leader], true, func(ctx context.Context) error { return c.put(ctx, survivor, 0) }}, nil
 }

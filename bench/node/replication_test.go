@@ -38,7 +38,7 @@ func TestFirstSuccess(t *testing.T) {
 	refused := errors.New("refused")
 	var attempts atomic.Int32
 	var hung atomic.Value
-	_, err := firstSuccess(func(ctx context.Context) error {
+	err := firstSuccess(func(ctx context.Context) error {
 		switch attempts.Add(1) {
 		case 1:
 			<-ctx.Done()
@@ -52,7 +52,7 @@ func TestFirstSuccess(t *testing.T) {
 	if err != nil || attempts.Load() < 3 || hung.Load() != context.Canceled.Error() {
 		t.Errorf("error %v after %d attempts; the first ended with %v", err, attempts.Load(), hung.Load())
 	}
-	if _, err := firstSuccess(func(context.Context) error { return refused }, 50*time.Millisecond); err == nil {
+	if err := firstSuccess(func(context.Context) error { return refused }, 50*time.Millisecond); err == nil {
 		t.Error("a refused write counts as acknowledged")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"time"
 )
 
@@ -18,6 +19,8 @@ type server struct {
 	env  []string // besides those of this process
 	log  string   // path
 	cmd  *exec.Cmd
+
+	addresses []string // on which it listens, if its packets may be dropped
 }
 
 func (s *server) start() error {
@@ -27,6 +30,9 @@ func (s *server) start() error {
 	}
 	cmd := exec.Command(s.args[0], s.args[1:]...) //nolint:noctx // kill ends it
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), s.env...)
+	if group := s.firewallGroup(); group != 0 {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Gid: group, NoSetGroups: true}}
+	}
 	if err = cmd.Start(); err == nil {
 		s.cmd = cmd
 	}
@@ -52,7 +58,11 @@ func (s *server) explain(err error) error {
 type servers []*server
 
 func (all *servers) launch(log string, args ...string) error {
-	s := &server{args: args, log: log}
+	return all.launchAt(nil, log, args...)
+}
+
+func (all *servers) launchAt(addresses []string, log string, args ...string) error {
+	s := &server{args: args, log: log, addresses: addresses}
 	*all = append(*all, s)
 	return s.start()
 }

@@ -61,11 +61,8 @@ func (s *services) run(o options, binaries []string) (err error) {
 		s.program = cmp.Or(path, binaries[0])
 	}
 	if isolated {
-		if err := onlyLoopback(); err != nil {
+		if err := enterIsolation(); err != nil {
 			return err
-		}
-		if err := enableLoopback(); err != nil {
-			return fmt.Errorf("enable loopback in the network namespace: %w", err)
 		}
 		return report(o, s.measure)
 	}
@@ -73,7 +70,7 @@ func (s *services) run(o options, binaries []string) (err error) {
 		return err
 	}
 	if uses(plan, workerd) || uses(plan, workerdChat) || uses(plan, restate) {
-		child, err := s.startIsolated()
+		child, err := startIsolated(s.dir)
 		if err == nil {
 			return child.Wait()
 		}
@@ -82,14 +79,25 @@ func (s *services) run(o options, binaries []string) (err error) {
 	return report(o, s.measure)
 }
 
+// enterIsolation prepares the network namespace in which startIsolated has started this process.
+func enterIsolation() error {
+	if err := onlyLoopback(); err != nil {
+		return err
+	}
+	if err := enableLoopback(); err != nil {
+		return fmt.Errorf("enable loopback in the network namespace: %w", err)
+	}
+	return nil
+}
+
 // startIsolated starts this program again, with the same arguments, in a new network namespace.
-func (s *services) startIsolated() (*exec.Cmd, error) {
+func startIsolated(dir string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(self, os.Args[1:]...) //nolint:noctx // it ends by itself
-	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), isolatedDir+"="+s.dir)
+	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), isolatedDir+"="+dir)
 	if err := isolate(cmd); err != nil {
 		return nil, err
 	}
