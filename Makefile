@@ -18,7 +18,7 @@ export CGO_ENABLED := 0
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model
+	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -61,6 +61,10 @@ FLEET_FLAGS ?=
 
 fleet: ## clusters in network namespaces that move, are replaced and lose their disks, all rounds; as root
 	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 90m -fleet.long -skip TestLong $(FLEET_FLAGS)
+
+fast-failover: ## 200 failovers with reads from the deposed owner; as root
+	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestFailover$$' -fleet.failovers=200 \
+		$(FLEET_FLAGS)
 
 partial-faults: ## 100 lasting partial faults each on three and five nodes; 30 minutes of saturated processors; as root
 	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestLong(PartialFaults|Saturation)' \
@@ -235,7 +239,7 @@ nightly: test test-all race check apidiff cross lint verify-wasm ## everything, 
 	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) fleet
-	$(MAKE) partial-faults
+	$(MAKE) fast-failover partial-faults
 	$(MAKE) state
 	$(MAKE) failover reshard
 	$(MAKE) postgres

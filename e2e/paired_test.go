@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -17,6 +18,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+var clusters = flag.Int("e2e.clusters", 1,
+	"how many parallel clusters of each size share the rounds of TestPairedFaults and TestLastingFaults")
 
 // production has the replication settings that the manual recommends.
 var production = []string{
@@ -41,23 +45,32 @@ func (n *node) awaitReplicas() {
 // faultRig is a cluster under load whose nodes have fault points and disks of their own.
 type faultRig struct {
 	*cluster
-	power *powered
-	load  *keptLoad
+	power  *powered
+	load   *keptLoad
+	rounds int // its share of -e2e.rounds
 }
 
 // onThreeAndFive runs a test on clusters of both sizes, and then judges their histories.
 func onThreeAndFive(t *testing.T, test func(*testing.T, *faultRig)) {
+	require.Positive(t, *clusters, "-e2e.clusters")
 	for _, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			beside(t)
-			r := newFaultRig(t, size)
-			defer r.describeFailure()
-			test(t, r)
-			r.load.end()
-			for _, n := range r.nodes {
-				require.NotContains(t, n.log(), "panic:", "node %s", n.name)
+		for i := range *clusters {
+			name := fmt.Sprint(size)
+			if *clusters > 1 {
+				name += fmt.Sprint("-", i+1)
 			}
-		})
+			t.Run(name, func(t *testing.T) {
+				beside(t)
+				r := newFaultRig(t, size)
+				r.rounds = (*rounds + i) / *clusters
+				defer r.describeFailure()
+				test(t, r)
+				r.load.end()
+				for _, n := range r.nodes {
+					require.NotContains(t, n.log(), "panic:", "node %s", n.name)
+				}
+			})
+		}
 	}
 }
 
@@ -238,7 +251,7 @@ func TestPairedFaults(t *testing.T) {
 	onThreeAndFive(t, func(t *testing.T, r *faultRig) {
 		stallNames, crashNames := slices.Sorted(maps.Keys(stalls)), slices.Sorted(maps.Keys(crashes))
 		first, began := rand.IntN(len(stalls)*len(crashes)), time.Now()
-		for round := range *rounds {
+		for round := range r.rounds {
 			stall, crash := stallNames[(first+round)%len(stalls)], crashNames[(first+round)%len(crashes)]
 			// Both faults hit replicas of one shard. The two nodes have other roles in the other shards.
 			replicas := r.replicaSet()
@@ -267,7 +280,7 @@ func TestPairedFaults(t *testing.T) {
 			r.awaitHealthy()
 			crashed.deleteQuarantined()
 		}
-		t.Logf("%d rounds in %s", *rounds, time.Since(began).Round(time.Second))
+		t.Logf("%d rounds in %s", r.rounds, time.Since(began).Round(time.Second))
 	})
 }
 
@@ -278,7 +291,7 @@ func TestLastingFaults(t *testing.T) {
 	onThreeAndFive(t, func(t *testing.T, r *faultRig) {
 		faults := []string{"full disk", "disk loss", "pause", "partition"}
 		first := rand.IntN(len(faults))
-		for round := range max(*rounds/10, 2) {
+		for round := range max(r.rounds/10, 2) {
 			fault, n, began := faults[(first+round)%len(faults)], r.replicaSet()[0], time.Now()
 			t.Logf("%s round %d: %s of %s", began.Format(time.TimeOnly), round, fault, n.name)
 			undo := n.start

@@ -50,10 +50,24 @@ func needPrograms(t *testing.T, programs ...string) {
 
 func newServiceCluster(t *testing.T, size int, gate *fsyncGate) *serviceCluster {
 	t.Helper()
-	needPrograms(t, "node", "nft")
+	needPrograms(t, "node")
+	c := newReplicatedCluster(t, size, gate)
+	c.args = append(c.args, "--set", "type.counter.entity=http", "--set", "type.counter.url=http://127.0.0.1:9000")
+	for _, m := range c.nodes {
+		c.startService(m)
+	}
+	c.startNodes()
+	c.load.start()
+	return c
+}
+
+// newReplicatedCluster defines a cluster with built-in counters. It starts no process and no load.
+func newReplicatedCluster(t *testing.T, size int, gate *fsyncGate) *serviceCluster {
+	t.Helper()
+	needPrograms(t, "nft")
 	// Health depends on the latency of fsync, so the data stays outside the tmpfs.
 	c := &serviceCluster{fleet: newFleetIn(t, filepath.Dir(work)), services: map[*machine]*exec.Cmd{}}
-	c.gate = gate
+	c.gate, c.load = gate, &writeLoad{f: c.fleet}
 	number := serviceClusters.Add(1)
 	var join []string
 	for i := range size {
@@ -61,25 +75,24 @@ func newServiceCluster(t *testing.T, size int, gate *fsyncGate) *serviceCluster 
 		m.plug()
 		// Without segmentation offload, the firewall sees the packets that a wire would carry.
 		require.NoError(t, ip("-n "+m.name+" link set eth0 mtu 1500 gso_max_segs 1"))
-		c.startService(m)
 		c.nodes, join = append(c.nodes, m), append(join, fmt.Sprintf("%q", m.at("7946")))
 	}
 	c.args = []string{
 		"--set", "gossip.join=[" + strings.Join(join, ",") + "]",
 		"--set", fmt.Sprint("raft.bootstrap_expect=", size),
 		"--set", fmt.Sprint("type.counter.shards=", healthShards),
-		"--set", "type.counter.entity=http",
-		"--set", "type.counter.url=http://127.0.0.1:9000",
 		"--set", "type.counter.persistence=embedded",
 		"--set", "type.counter.standby=2",
 		"--set", "type.counter.min_replicas=2",
 	}
+	return c
+}
+
+func (c *serviceCluster) startNodes() {
 	for _, m := range c.nodes {
 		m.start()
 	}
 	c.eventually("all nodes are ready", patience, c.allReady)
-	c.load = startWrites(c.fleet)
-	return c
 }
 
 // spawn starts a process that ends with the test at the latest.
@@ -173,6 +186,7 @@ func (c *serviceCluster) allHealthy() error {
 
 type placement struct {
 	Shard       int
+	Epoch       uint64
 	Node, State string
 	Standbys    []string
 }
@@ -275,7 +289,7 @@ func (c *serviceCluster) requireStable(d time.Duration, disturb func(), check fu
 		require.NoError(c.t, err)
 		out := map[int]string{}
 		for _, s := range shards {
-			out[s.Shard] = s.Node
+			out[s.Shard] = fmt.Sprint(s.Node, " in epoch ", s.Epoch)
 		}
 		return out
 	}
@@ -283,7 +297,7 @@ func (c *serviceCluster) requireStable(d time.Duration, disturb func(), check fu
 	disturb()
 	for range polls(d, time.Second) {
 		require.NoError(c.t, check())
-		require.Equal(c.t, before, owners(), "a shard changed its owner")
+		require.Equal(c.t, before, owners(), "a shard changed its owner or its epoch")
 	}
 }
 

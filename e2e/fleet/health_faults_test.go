@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/stretchr/testify/assert"
@@ -91,24 +92,38 @@ var droppedPackets = regexp.MustCompile(`counter packets [1-9]`)
 // drop discards the packets on the links that match an nftables expression. It filters at the receiver, because a
 // sender's kernel would report the loss to the socket. A fault that drops nothing fails the test.
 func (c *serviceCluster) drop(match string, on links) (heal func()) {
+	return c.filter(match, "drop", on)
+}
+
+// reject answers TCP packets with a reset, so that connections break and new ones are refused.
+func (c *serviceCluster) reject(match string, on links) (heal func()) {
+	return c.filter(match+" tcp flags & rst == 0", "reject with tcp reset", on)
+}
+
+var firewallTables atomic.Int64
+
+func (c *serviceCluster) filter(match, verdict string, on links) (heal func()) {
+	table := fmt.Sprint("ip fault", firewallTables.Add(1))
 	nft := func(m *machine, commands ...string) []byte {
 		out, err := m.command("nft", strings.Join(commands, "; ")).CombinedOutput()
 		require.NoError(c.t, err, "%s", out)
 		return out
 	}
 	for receiver, senders := range on {
-		commands := []string{"add table ip fault", "add chain ip fault input { type filter hook input priority 0; }"}
+		commands := []string{
+			"add table " + table, "add chain " + table + " input { type filter hook input priority 0; }",
+		}
 		for _, s := range senders {
 			commands = append(commands,
-				fmt.Sprintf("add rule ip fault input ip saddr %s %s counter drop", s.address, match))
+				fmt.Sprintf("add rule %s input ip saddr %s %s counter %s", table, s.address, match, verdict))
 		}
 		nft(receiver, commands...)
 	}
 	return func() {
 		var rules []byte
 		for receiver := range on {
-			rules = append(rules, nft(receiver, "list table ip fault")...)
-			nft(receiver, "delete table ip fault")
+			rules = append(rules, nft(receiver, "list table "+table)...)
+			nft(receiver, "delete table "+table)
 		}
 		assert.Regexp(c.t, droppedPackets, string(rules), "the fault dropped no packet")
 	}

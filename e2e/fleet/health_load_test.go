@@ -69,29 +69,33 @@ type write struct {
 
 // writeLoad writes to one entity in each shard, through ready nodes and without retries.
 type writeLoad struct {
-	f      *fleet
-	paused atomic.Bool
+	f            *fleet
+	paused       atomic.Bool
+	extraTimeout atomic.Int64 // nanoseconds beyond writeTimeout
 
 	mu         sync.Mutex
 	writes     []write // in the order in which they began
 	violations int     // lost or doubled writes
 }
 
-func startWrites(f *fleet) *writeLoad {
-	l := &writeLoad{f: f}
+func (l *writeLoad) start() {
 	var clients sync.WaitGroup
 	for shard := range sharding.ShardID(healthShards) {
-		clients.Go(func() { l.run(f.t.Context(), shard) })
+		clients.Go(func() { l.run(l.f.t.Context(), shard) })
 	}
-	f.t.Cleanup(clients.Wait)
-	return l
+	l.f.t.Cleanup(clients.Wait)
 }
 
-func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
-	id := 0
+// entityIn returns the ID of an entity in the shard.
+func entityIn(shard sharding.ShardID) (id int) {
 	for sharding.ShardOf(fmt.Sprint(id), healthShards) != shard {
 		id++
 	}
+	return id
+}
+
+func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
+	id := entityIn(shard)
 	c := &http.Client{Transport: &http.Transport{IdleConnTimeout: 5 * time.Second}}
 	defer c.CloseIdleConnections()
 	known := ledger{uncertain: map[int]bool{}}
@@ -109,7 +113,8 @@ func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
 		for number%4 == 0 && len(padding) < 3000 {
 			padding += cryptorand.Text()
 		}
-		url := fmt.Sprintf("http://%s/entities/counter/%d?timeout=%s", via.at("8080"), id, writeTimeout)
+		timeout := writeTimeout + time.Duration(l.extraTimeout.Load())
+		url := fmt.Sprintf("http://%s/entities/counter/%d?timeout=%s", via.at("8080"), id, timeout)
 		body := fmt.Sprintf(`{"write":{"number":%d,"acknowledged":%d,"padding":%q}}`,
 			number, known.acknowledged, padding)
 		l.mu.Lock()
@@ -118,7 +123,7 @@ func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
 		l.mu.Unlock()
 
 		var reply []int
-		err := call(c, 2*writeTimeout, http.MethodPost, url, body, &reply)
+		err := call(c, 2*timeout, http.MethodPost, url, body, &reply)
 
 		l.mu.Lock()
 		l.writes[index].ended, l.writes[index].err = time.Now(), err

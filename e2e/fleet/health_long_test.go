@@ -9,13 +9,11 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -23,7 +21,6 @@ var (
 	faultRounds = flag.Int("fleet.rounds", 10, "rounds of partial faults for each cluster size")
 	faultKinds  = flag.String("fleet.faults", "", "comma-separated kinds of partial faults; empty: all")
 	bounds      = flag.Bool("fleet.bounds", false, "assert the latency during partial faults")
-	saturate    = flag.Duration("fleet.saturate", time.Minute, "how long the processors are saturated")
 )
 
 const (
@@ -40,23 +37,6 @@ func needLong(t *testing.T) {
 		t.Skip("needs -fleet.long")
 	}
 	need(t)
-}
-
-// Saturated processors slow all nodes alike, so no node is unhealthy and no shard moves.
-func TestLongSaturation(t *testing.T) {
-	needLong(t)
-	runOnThreeNodes(t, func(c *serviceCluster) {
-		var from time.Time
-		c.requireStable(*saturate, func() {
-			for range 2 * runtime.NumCPU() {
-				c.spawn(c.nodes[0].command("sh", "-c", "while :; do :; done"))
-			}
-			from = time.Now()
-		}, c.allHealthy)
-		assert.False(t, c.logged(unhealthyMessage), "a node logged %q", unhealthyMessage)
-		all := c.load.since(from)
-		t.Logf("%d of %d requests failed; median latency %s", len(all.failed()), len(all), all.median())
-	})
 }
 
 // Within recoveryBound of a lasting partial fault, the ready nodes serve all requests again.

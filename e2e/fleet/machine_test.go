@@ -344,11 +344,19 @@ func (m *machine) get(within time.Duration, path string, into any) error {
 func call(c *http.Client, within time.Duration, method, url, body string, into any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
+	return callWithKey(ctx, c, "", method, url, body, into)
+}
+
+// callWithKey is call with an idempotency key, unless that is empty.
+func callWithKey(ctx context.Context, c *http.Client, key, method, url, body string, into any) error {
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Authorization", "Bearer "+token)
+	if key != "" {
+		r.Header.Set("Idempotency-Key", key)
+	}
 	answer, err := c.Do(r)
 	if err != nil {
 		return err
