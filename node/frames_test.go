@@ -98,6 +98,8 @@ func absurd(me, other sharding.Member) []protocol.Message {
 			{To: math.MaxUint8},
 		}},
 		&protocol.AdvanceSplits{Type: "nope", Steps: []protocol.SplitStep{{To: protocol.SplitFilling}}},
+		&protocol.LeaseRevoked{Member: me, Fence: most, Version: most},
+		&protocol.RevokeLease{Term: most, Member: nobody, Fence: most},
 		&protocol.HealthReport{
 			Links: []protocol.LinkReport{{Peer: me, Silent: true},
 				{Peer: nobody, Lossy: true, Late: math.MaxUint8}},

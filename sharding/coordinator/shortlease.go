@@ -17,14 +17,18 @@ import (
 
 const (
 	minLeaseVoters = 3
-	starvedPause   = 30 * time.Second
 	revokeEvery    = 100 * time.Millisecond
+
+	// The pause doubles while members are starved again soon after it.
+	minStarvedPause = 30 * time.Second
+	maxStarvedPause = 16 * time.Minute
 )
 
 // shortLeases is the leader's state for one term.
 type shortLeases struct {
 	proposed bool             // a SetLeaseVoters is in flight
 	offUntil sharding.Instant // because a member was starved
+	pause    time.Duration    // the last such time
 }
 
 // revocation collects the voters' reports about one member.
@@ -71,15 +75,35 @@ func (m *Machine) reviewLeaseVoters() {
 
 // starved takes a member's report that it gets no short lease from a version of the voters.
 func (m *Machine) starved(who sharding.Member, version uint64) {
-	s := m.state
-	if version != s.leaseVoters.Version || m.at < m.short.offUntil || s.conditionsAt(s.lookup[who]).Unresponsive() {
+	s, l := m.state, &m.short
+	if version != s.leaseVoters.Version || m.at < l.offUntil || !s.servesUnderShortLease(who) {
 		return
 	}
-	m.short.offUntil = m.at.Add(starvedPause)
+	if m.at.Sub(l.offUntil) > minStarvedPause {
+		l.pause = 0
+	}
+	l.pause = min(max(2*l.pause, minStarvedPause), maxStarvedPause)
+	l.offUntil = m.at.Add(l.pause)
 	m.note(Note{Kind: NoteSettingsChanged, Level: Warn, Node: who.Node, Text: fmt.Sprintf(
 		"fast failover is off for %s, because node %s cannot reach a majority of the voters in time: check its "+
-			"network and processor load", starvedPause, who.Node)})
+			"network and processor load", l.pause, who.Node)})
 	m.reviewLeaseVoters()
+}
+
+// servesUnderShortLease is false once all such shards of a member have failed over, or are about to.
+func (s *State) servesUnderShortLease(who sharding.Member) bool {
+	n, reg := s.registered(who)
+	for _, t := range s.types {
+		if g := reg.region(t.name); g == nil || !g.NeedsShortLease() {
+			continue
+		}
+		for i := range s.indexOf(t).bySlot[n] { // unordered: any one decides
+			if t.owner[i] == n && t.state[i] != protocol.Fenced {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // revoked reports whether no short lease covers a fenced shard any more (L1). Otherwise it asks the voters, and returns

@@ -88,6 +88,8 @@ func controls() []Message {
 		&ShardStarted{Type: "counter", Shards: epochs},
 		setChanges,
 		&Strays{Type: "counter", Copies: []Stray{{Shard: 7, Epoch: 3, Under: 2, At: 90}}},
+		&RevokeLease{Term: 3, Member: sharding.Member{Node: "a", Incarnation: incA}, Fence: 90},
+		&LeaseRevoked{Member: sharding.Member{Node: "a", Incarnation: incA}, Fence: 90, Version: 12},
 		&HealthReport{
 			Links: []LinkReport{{Peer: sharding.Member{Node: "a", Incarnation: incA}, Silent: true,
 				Lossy: true, Late: 9}},
@@ -226,6 +228,9 @@ func entries() []*Entry {
 		}),
 		e(KindReshard, func(e *Entry) { e.Reshard = &Reshard{Type: "counter", Shards: 400, Paused: true} }),
 		e(KindAdvanceSplits, func(e *Entry) { e.AdvanceSplits = splitSteps }),
+		e(KindSetLeaseVoters, func(e *Entry) {
+			e.SetLeaseVoters = &SetLeaseVoters{Members: []sharding.Member{{Node: "a", Incarnation: incA}}}
+		}),
 		e(KindPlanStandbys, func(e *Entry) {
 			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
 		}),

@@ -46,7 +46,14 @@ func (r *Region) releaseEarly() {
 func (r *Region) expireEarly() {
 	isDue := func(w *waiting) bool { return r.over(w.until) || r.now >= w.at.Add(forgetAfter) }
 	for _, w := range r.takeAhead(&r.early, isDue) {
-		r.refuseEarly(w, DeadMisrouted)
+		switch {
+		case !r.over(w.until):
+			r.refuseEarly(w, DeadMisrouted)
+		case r.forsaken:
+			r.refuseEarly(w, DeadForsaken)
+		default:
+			r.refuseEarly(w, DeadDeadline)
+		}
 	}
 }
 

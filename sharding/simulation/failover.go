@@ -144,22 +144,33 @@ func (p *process) refuses(from *process) bool {
 func (w *world) planFailovers() {
 	for range 5 {
 		w.schedule(int64(2*faultsFrom+w.upTo(faultsTill-3*faultsFrom)), nil, func() {
-			n, d := w.anyNode(), 500*time.Millisecond+w.upTo(time.Second)
-			if owner := w.member(w.canon[ShardKey{w.keeps(), sharding.ShardID(w.rng.IntN(5))}].Owner); owner != nil {
-				n = owner.node
-			}
-			if n.proc == nil {
-				return
-			}
-			w.logf("FAULT", nil, "a firewall rejects the probes of %s", n.name)
-			n.rejectsUntil = min(w.now+int64(d), int64(faultsTill))
-			w.whilePaused(d, n.proc.self)
-			w.soon(w.upTo(300*time.Millisecond), func() { w.keepUnaware(n, d) })
+			n, d := w.accuse()
+			w.soon(w.upTo(300*time.Millisecond), func() { w.keepUnaware(n, d, w.rng.IntN(5)) })
 		})
 	}
 }
 
-func (w *world) keepUnaware(n *node, d time.Duration) {
+// votersChanged sometimes accuses an owner that has not heard of the new voters.
+func (w *world) votersChanged() {
+	if w.now < int64(faultsTill-time.Second) && !w.opts.lasting && !w.opts.steady && w.rng.IntN(3) == 0 {
+		n, d := w.accuse()
+		w.keepUnaware(n, d, 0)
+	}
+}
+
+func (w *world) accuse() (*node, time.Duration) {
+	n, d := w.anyNode(), 500*time.Millisecond+w.upTo(time.Second)
+	if owner := w.member(w.canon[ShardKey{w.keeps(), sharding.ShardID(w.rng.IntN(5))}].Owner); owner != nil {
+		n = owner.node
+	}
+	w.logf("FAULT", nil, "a firewall rejects the probes of %s", n.name)
+	if n.rejectsUntil = min(w.now+int64(d), int64(faultsTill)); n.proc != nil {
+		w.whilePaused(d, n.proc.self)
+	}
+	return n, d
+}
+
+func (w *world) keepUnaware(n *node, d time.Duration, how int) {
 	p := n.proc
 	if p == nil {
 		return
@@ -169,13 +180,13 @@ func (w *world) keepUnaware(n *node, d time.Duration) {
 		w.soon(d, func() { w.outlasts(d, p) })
 		w.whilePaused(d, p.self)
 	}
-	switch w.rng.IntN(6) {
+	switch how {
 	case 0:
-		w.isolate(n, d, true, true)
+		stall(&p.sessionLane)
 	case 1:
 		w.pauseFor(n, d)
 	case 2:
-		stall(&p.sessionLane)
+		w.isolate(n, d, true, true)
 	case 3:
 		stall(&p.regions[1].lane)
 	case 4: // promises arrive late
@@ -185,9 +196,6 @@ func (w *world) keepUnaware(n *node, d time.Duration) {
 			w.soon(d, func() { w.net.slow[o.slot][n.slot] -= int64(d) })
 			w.whileCut(2*d, o.slot, n.slot)
 		}
-	case 5: // the voters change, and the owner keeps the old ones
-		stall(&p.sessionLane)
-		w.crashFor(w.anyServer(), w.upTo(50*time.Millisecond))
 	}
 }
 

@@ -515,6 +515,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 			if r := e.ReleaseShards; r != nil && r.Cause == protocol.CauseFailover {
 				w.result.failovers += len(fact.Changes)
 			}
+			if e.SetLeaseVoters != nil && len(e.SetLeaseVoters.Members) > 0 {
+				w.votersChanged()
+			}
 			w.observe(fact)
 			if w.opts.Copy {
 				w.setsChanged(fact.Changes)

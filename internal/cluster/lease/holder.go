@@ -73,7 +73,8 @@ func (h *Holder) Adopt(now sharding.Instant, set protocol.LeaseVoters, members i
 		if h.deadline, h.pingAt, h.starvedSince = 0, 0, 0; n == 0 {
 			h.deadline = Never
 		}
-	} else if now >= h.deadline && h.isNeeded(now) {
+	}
+	if now >= h.deadline && h.isNeeded(now) {
 		h.starvedSince = cmp.Or(h.starvedSince, now)
 	}
 }

@@ -272,7 +272,7 @@ func (c *cell) take() (now sharding.Instant, more bool) {
 			c.mu.Unlock()
 			return now, true
 		}
-		if c.retire && !c.stopping && c.behavior != nil && int64(s.rt.cfg.Now()) >= s.until() {
+		if c.retire && !c.stopping && c.behavior != nil && !s.covered(s.rt.cfg.Now()) {
 			c.retire = false // the lease has lapsed since it was found idle
 		}
 		if !c.stopping && !c.retire {

@@ -214,6 +214,9 @@ func (f *fresh) take() []sharding.ShardID {
 	return shards
 }
 
+// openTogether is how many shards stir opens at once, so that they share the store's commits.
+const openTogether = 64
+
 // stir opens those of the shards that have come lately whose entities want to do something by themselves. Of all
 // others nothing is read before the first message, unless entities are to be remembered.
 func (r *Runtime) stir() {
@@ -231,14 +234,18 @@ func (r *Runtime) stir() {
 			}
 			return
 		}
-		for _, id := range stirring {
-			s := r.shards.get(id)
-			if s == nil {
-				continue
+		for part := range slices.Chunk(stirring, openTogether) {
+			var opens sync.WaitGroup
+			for _, id := range part {
+				if s := r.shards.get(id); s != nil {
+					opens.Go(func() {
+						if _, err := s.storage.open(s.ctx); err != nil && s.ctx.Err() == nil {
+							r.fresh.add(id)
+						}
+					})
+				}
 			}
-			if _, err := s.storage.open(s.ctx); err != nil && s.ctx.Err() == nil {
-				r.fresh.add(id)
-			}
+			opens.Wait()
 		}
 		if r.cfg.Habits.Remember {
 			r.remember(came)
