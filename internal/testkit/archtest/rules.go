@@ -4,7 +4,7 @@ var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
 	"sharding/internal/...",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
-	"internal/storage/commitgate", "internal/cluster/health", "internal/data/split",
+	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 }
 
 // Rules are the import rules of the project.
@@ -115,7 +115,7 @@ var Rules = []Rule{
 		Name:   "the core imports sharding, pluginapi and pure strategies alone",
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
-			"internal/storage/commitgate", "internal/cluster/health", "internal/data/split",
+			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
