@@ -16,26 +16,38 @@ import (
 
 // shortLease is that of one process.
 type shortLease struct {
-	p        *process
-	holder   *lease.Holder
-	voter    *lease.Voter
-	deadline *lease.Deadline
-	host     *host         // of the type that needs it; nil: none does
-	ttl      time.Duration // see health.Input
-	ticks    int           // a timer of an earlier tick does nothing
+	p      *process
+	holder *lease.Holder
+	voter  *lease.Voter
+	host   *host         // of the type that needs it; nil: none does
+	ttl    time.Duration // see health.Input
+	ticks  int           // a timer of an earlier tick does nothing
+
+	checked, blocked bool // as in internal/data/leasegate
 }
 
 func newShortLease(p *process) *shortLease {
 	off := p.w.opts.Coordinator.Lease
-	l := &shortLease{p: p, holder: lease.NewHolder(off), voter: lease.NewVoter(off)}
-	l.deadline = lease.NewDeadline(func() { p.later(100*time.Microsecond, l.tick) })
-	return l
+	return &shortLease{p: p, holder: lease.NewHolder(off), voter: lease.NewVoter(off)}
+}
+
+// Covers implements region.Config.ShortLease. A nil lease covers everything.
+func (l *shortLease) Covers(now sharding.Instant) bool {
+	if l == nil {
+		return true
+	}
+	covers := now < l.holder.Deadline()
+	if l.checked = true; !covers && !l.blocked {
+		l.blocked = true
+		l.p.later(100*time.Microsecond, l.tick)
+	}
+	return covers
 }
 
 // use makes a host depend on the short lease.
 func (l *shortLease) use(h *host) {
-	if l.host, h.deadline = h, l.deadline; !l.p.w.opts.Coordinator.Lease.ReplyCheck {
-		h.conf.ShortLease = l.deadline
+	if l.host, h.short = h, l; !l.p.w.opts.Coordinator.Lease.ReplyCheck {
+		h.conf.ShortLease = l
 	}
 }
 
@@ -83,10 +95,11 @@ func (l *shortLease) revoke(r *protocol.RevokeLease) {
 	}
 }
 
-func (l *shortLease) publish() {
-	if !l.deadline.Set(l.p.now(), l.holder.Deadline()) {
+func (l *shortLease) resume() {
+	if !l.blocked || l.p.now() >= l.holder.Deadline() {
 		return
 	}
+	l.blocked = false
 	for shard := range sharding.ShardID(l.p.w.types[1].shards) {
 		for _, r := range l.host.shards[shard] {
 			r.wake()
@@ -97,8 +110,9 @@ func (l *shortLease) publish() {
 
 func (l *shortLease) tick() {
 	p := l.p
-	ping, next := l.holder.Tick(p.now(), l.deadline.Needed())
-	l.publish()
+	ping, next := l.holder.Tick(p.now(), l.checked || l.blocked)
+	l.checked = false
+	l.resume()
 	if ping != nil {
 		for _, voter := range l.holder.Voters().Members {
 			l.send(p.w.member(voter), *ping)
@@ -123,7 +137,7 @@ func (l *shortLease) send(to *process, f lease.Frame) {
 	arrive := func() {
 		if other := to.short; f.Promise {
 			other.holder.Promised(to.now(), from, f)
-			other.publish()
+			other.resume()
 		} else {
 			other.send(l.p, other.voter.Promise(to.now(), from, f))
 		}

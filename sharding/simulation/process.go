@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
-	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
@@ -108,7 +107,7 @@ type host struct {
 	away   map[sharding.Member]bool         // … and those to which there is none, by what it was told
 	splits hostSplits
 
-	deadline *lease.Deadline // nil unless the type needs a short lease
+	short *shortLease // nil unless the type needs a short lease
 }
 
 func (p *process) now() sharding.Instant { return p.node.clock.at(p.w.now) }

@@ -123,7 +123,7 @@ func (r *shardRun) begin(e *entityRun) {
 	p := r.h.p
 	now := p.now()
 	if e.busy || len(e.queue) == 0 || r.suspended || r.killed || now >= r.until || r.isFrozen(e.id) || !r.isLive() ||
-		!r.h.deadline.Covers(now) {
+		!r.h.short.Covers(now) {
 		return
 	}
 	m := e.queue[0]
@@ -218,6 +218,9 @@ func (h *host) kill(s sharding.ShardID, e sharding.Epoch) {
 	if r := h.run(s, e); r != nil {
 		r.killed = true
 		r.drop()
+		if h.p.w.revoked[generation{h.p.self, r.key, e}] { // until now, it has taken messages under its long lease
+			h.p.w.disturbed(Disturbed{Kind: DisturbedShard, Key: r.key})
+		}
 		for _, e := range r.order {
 			for _, d := range e.queue {
 				h.p.refuse(d, reasonTaken)

@@ -169,6 +169,7 @@ type world struct {
 	inForce   []coordinator.StrategyView // of each type, by the newest entry
 	effects   map[effectKey]effectOf
 	contacted map[ShardKey]bool
+	revoked   map[generation]bool // released under the short lease
 	past      []coordinatorSend
 	heard     map[sharding.Member]uint64 // newest term of which each member has had a directive of its leader
 	answers   map[uint64]func(coordinator.Answer)
@@ -214,7 +215,7 @@ func newWorld(o Options) *world {
 	o.Keep = o.Keep || o.Copy
 	w := &world{
 		opts: o, rng: rand.New(rand.NewPCG(o.Seed, 0x5eed)), byMember: map[sharding.Member]*process{},
-		stuck:   map[ShardKey]bool{},
+		stuck: map[ShardKey]bool{}, revoked: map[generation]bool{},
 		leaders: map[uint64]sharding.Member{}, canon: map[ShardKey]protocol.ShardRecord{},
 		effects: map[effectKey]effectOf{}, heard: map[sharding.Member]uint64{},
 		contacted: map[ShardKey]bool{}, askFor: 3 * time.Second, answers: map[uint64]func(coordinator.Answer){},
@@ -513,7 +514,10 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 				w.followSplits(p.machine.State(), fact.Changes)
 			}
 			if r := e.ReleaseShards; r != nil && r.Cause == protocol.CauseFailover {
-				w.result.failovers += len(fact.Changes)
+				for _, ch := range fact.Changes {
+					w.revoked[generation{ch.Before.Owner, ch.Key, ch.Before.Epoch}] = true
+				}
+				w.result.failovers = len(w.revoked)
 			}
 			if e.SetLeaseVoters != nil && len(e.SetLeaseVoters.Members) > 0 {
 				w.votersChanged()

@@ -69,7 +69,7 @@ func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raf
 		return err
 	}
 	err := t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
-	for err == nil && t.election.repeatsPreVote(q, r) {
+	for n := 0; err == nil && n < repeatsPerTimeout/2 && t.election.repeatsPreVote(q, r); n++ {
 		*r = raft.RequestPreVoteResponse{}
 		err = t.NetworkTransport.RequestPreVote(id, at(id, a), q, r)
 	}

@@ -62,8 +62,8 @@ func (e *electionTimer) expire() {
 	_ = r.ReloadConfig(c) // it was valid before
 }
 
-// repeatsPreVote reports, after a pause, whether to ask again a voter that has refused because it knows a leader. Only
-// that refusal has a term below the request's.
+// repeatsPreVote reports, after a pause, whether to ask again a voter that has refused because it knows a leader. A
+// refusal of this server's log or term has no term below the request's.
 func (e *electionTimer) repeatsPreVote(q *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) bool {
 	if answer.Granted || answer.Term >= q.Term || !e.hurried.Load() {
 		return false

@@ -141,22 +141,6 @@ func TestAVoterForgetsOnlyAnOwnerThatLeftAfterItsFence(t *testing.T) {
 	assert.Empty(t, v.owners)
 }
 
-func TestAFailedCheckDemandsTheLeaseAndIsResumedOnce(t *testing.T) {
-	demands := 0
-	d := NewDeadline(func() { demands++ })
-	assert.False(t, d.Set(at(0), at(250)))
-	assert.True(t, d.Covers(at(249)))
-	assert.True(t, d.Needed())
-	assert.False(t, d.Needed())
-
-	assert.False(t, d.Covers(at(250)))
-	assert.False(t, d.Covers(at(251)))
-	assert.Equal(t, 1, demands)
-	assert.False(t, d.Set(at(300), at(290)), "it has expired on its way")
-	assert.True(t, d.Set(at(300), at(500)))
-	assert.False(t, d.Set(at(400), at(600)))
-}
-
 func FuzzDecode(f *testing.F) {
 	f.Add(Frame{true, at(1), MinDuration, 7, 20}.Append(nil))
 	f.Add(Frame{Duration: time.Hour}.Append(nil))

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/cpu"
 
 	"github.com/droverhq/drover/internal/base/queue"
-	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -72,7 +72,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		met:   map[sharding.Member]bool{},
 		inbox: queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
 	}
-	var deadline *lease.Deadline
+	var deadline *leasegate.Deadline
 	if t.Info.NeedsShortLease() {
 		deadline = p.short.deadline
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/lease"
+	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -14,7 +15,7 @@ import (
 // shortLease performs the I/O of this node's lease.Holder and lease.Voter. Pings and promises have their own goroutine
 // and connections, and never wait for the session or a region.
 type shortLease struct {
-	deadline *lease.Deadline
+	deadline *leasegate.Deadline
 	shells   []*shell // of the types that need it; fixed once the plane is open
 	wake     chan struct{}
 	ttl      atomic.Int64 // of the long lease while short leases are on, and otherwise 0
@@ -27,7 +28,7 @@ type shortLease struct {
 }
 
 func (l *shortLease) init() {
-	l.wake, l.deadline = make(chan struct{}, 1), lease.NewDeadline(l.rouse)
+	l.wake, l.deadline = make(chan struct{}, 1), leasegate.New(l.rouse)
 	l.holder, l.voter = lease.NewHolder(lease.Mutations{}), lease.NewVoter(lease.Mutations{})
 }
 

@@ -26,7 +26,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/tracing"
-	shortlease "github.com/droverhq/drover/internal/cluster/lease"
+	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -74,7 +74,7 @@ type Config struct {
 	// Advance sends a step of a split to the leader. The runtime repeats it while it matters.
 	Advance func(protocol.SplitStep)
 	// ShortLease must cover each message that begins, in addition to the shard's lease. Default: none is needed.
-	ShortLease *shortlease.Deadline
+	ShortLease *leasegate.Deadline
 }
 
 // Habits say when entities are in memory. Zero values are those of the kind.

@@ -75,6 +75,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"serialization failures":  testSerializationFailures,
 		"a write is cut off":      testWriteCutOff,
 		"a write stalls":          testStalledWrite,
+		"a write comes late":      testLateWriteAfterFailover,
 		"an open stalls":          testStalledOpen,
 		"a locked shard":          testLockedShard,
 		"many opens":              testManyOpens,

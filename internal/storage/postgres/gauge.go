@@ -18,12 +18,18 @@ func (s *Store) Follow(t sharding.TypeName, records []protocol.ShardRecord, self
 		r := &records[i]
 		p := journal.Place{Type: t, Shard: r.Shard}
 		if r.Owner != self {
+			if _, had := s.owned[p]; had {
+				s.seized.note(p, r, false)
+			}
 			delete(s.owned, p)
 			s.gauge.Forget(p)
 			continue
 		}
 		if epoch, had := s.owned[p]; had && epoch != r.Epoch { // another node may have written in between
 			s.gauge.Rescan(p)
+		}
+		if s.owned[p] != r.Epoch {
+			s.seized.note(p, r, true)
 		}
 		s.owned[p] = r.Epoch
 		s.gauge.Follow(p, true)

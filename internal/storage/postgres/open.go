@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -153,8 +151,6 @@ func (s *Store) openBatch(batch map[journal.Place]*opening) error {
 	if err := s.queue.Refuses(); err != nil || len(batch) == 0 {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, slowAfter) // nobody writes meanwhile
-	defer cancel()
 	var types []string
 	var shards, epochs []int64
 	overdue := false
@@ -166,27 +162,9 @@ func (s *Store) openBatch(batch map[journal.Place]*opening) error {
 	if overdue {
 		s.endStalledSoon(types, shards)
 	}
-	defer s.watchForStalls()()
-
-	type row struct {
-		journal.Place
-		Epoch, Position int64
-	}
-	var found []row
-	ours := *s.cluster.Load()
-	err := s.confirmed(ctx, func() (err error) {
-		rows, _ := s.pool.Query(ctx, openStatement, // rows has the error too
-			[]byte(clusterKey), types, shards, epochs, []byte(ours.ID.String()))
-		found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[row])
-		return err
-	})
+	found, err := s.raiseEpochs(types, shards, epochs)
 	if err != nil {
-		return s.unread(err)
-	}
-	if len(found) == 0 {
-		if err := checkClaim(ctx, s.pool, ours); err != nil {
-			return s.notOurs(err)
-		}
+		return err
 	}
 	for _, r := range found {
 		o := batch[r.Place]

@@ -21,6 +21,7 @@ WITH ours AS (
 	SELECT * FROM pg_stat_activity
 	WHERE datname = current_database() AND usename = session_user AND state = 'active'
 		AND query ~ 'drover_(shards|rows)'
+		AND pid IN (SELECT pid FROM pg_locks WHERE relation IN ('drover_shards'::regclass, 'drover_rows'::regclass))
 )
 SELECT pg_terminate_backend(pid) FROM ours
 WHERE wait_event IN ('ClientRead', 'ClientWrite') AND query_start < now() - $3::bigint * interval '1 millisecond' AND (

@@ -13,6 +13,8 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // stall sends a statement like a node that stops right afterwards, and returns once the server waits for that node. For
@@ -69,4 +71,23 @@ func testStalledOpen(t *testing.T, server *pgtest.Server) {
 		journaltest.Own(t, s, cart(shard), 2)
 		t.Log("opened after", time.Since(start))
 	}
+}
+
+// A former owner's late write could set an alarm that the new owner has already looked for.
+func testLateWriteAfterFailover(t *testing.T, server *pgtest.Server) {
+	former, next := open(t, server.URL), open(t, server.URL)
+	defer former.Close()
+	defer next.Close()
+	journaltest.Own(t, former, cart(0), 1)
+	journaltest.Own(t, former, cart(1), 1)
+
+	self := sharding.Member{Node: "next"}
+	next.Follow("cart", []protocol.ShardRecord{
+		{Shard: 0, Owner: self, Epoch: 2, Chain: 2},
+		{Shard: 1, Owner: self, Epoch: 2, Chain: 1}, // handed off
+	}, self)
+	stirring, err := next.Stirring(t.Context(), "cart", []sharding.ShardID{0, 1})
+	require.NoError(t, err)
+	assert.Empty(t, stirring)
+	assert.Equal(t, "2,1", server.SQL(`SELECT string_agg(epoch::text, ',' ORDER BY shard) FROM drover_shards`))
 }

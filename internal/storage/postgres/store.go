@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,7 @@ type Store struct {
 	gauge   *gauge.Gauge
 	changes gauge.Batch                      // the writer's
 	owned   map[journal.Place]sharding.Epoch // Follow's
+	seized  seized
 
 	// writing is full while records are written. A new owner on this node waits for those of the former one.
 	writing chan struct{}
@@ -175,6 +177,7 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 	if err := s.claim(ctx); err != nil {
 		return nil, err
 	}
+	out = s.fence(ctx, t, shards)
 	numbers := make([]int64, len(shards))
 	for i, id := range shards {
 		numbers[i] = int64(id)
@@ -188,7 +191,8 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 	for _, id := range found {
 		out = append(out, sharding.ShardID(id))
 	}
-	return out, nil
+	slices.Sort(out)
+	return slices.Compact(out), nil
 }
 
 // Refuses implements journal.Store.

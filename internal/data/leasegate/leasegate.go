@@ -1,12 +1,14 @@
-package lease
+// Package leasegate lets all goroutines of a node check its short lease without a lock.
+package leasegate
 
 import (
 	"sync/atomic"
 
+	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/sharding"
 )
 
-// Deadline publishes a Holder's deadline to all goroutines that check it, and records their demand. A nil Deadline
+// Deadline publishes a lease.Holder's deadline to all goroutines that check it, and records their demand. A nil Deadline
 // covers everything.
 type Deadline struct {
 	until   atomic.Int64
@@ -15,10 +17,10 @@ type Deadline struct {
 	demand  func()
 }
 
-// NewDeadline returns a Deadline of Never. demand is called when a check fails, and must not block.
-func NewDeadline(demand func()) *Deadline {
+// New returns a Deadline of lease.Never. demand is called when a check fails, and must not block.
+func New(demand func()) *Deadline {
 	d := &Deadline{demand: demand}
-	d.until.Store(int64(Never))
+	d.until.Store(int64(lease.Never))
 	return d
 }
 
