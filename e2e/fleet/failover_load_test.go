@@ -159,8 +159,8 @@ func (l *counterLoad) send(
 	var reply struct{ Value int64 }
 	err := callWithKey(ctx, l.client, key, http.MethodPost, url, body, &reply)
 	if p, ok := errors.AsType[*problem](err); ok {
-		assert.Contains(l.c.t, []string{"urn:drover:problem:unavailable", "urn:drover:problem:unknown-outcome"}, p.Type,
-			"%s to shard %d through %s: %v", body, shard, via.name, p)
+		assert.Contains(l.c.t, []string{"urn:drover:problem:unavailable", "urn:drover:problem:unknown-outcome"},
+			p.Type, "%s to shard %d through %s: %v", body, shard, via.name, p)
 	}
 	return reply.Value, err
 }

@@ -230,8 +230,9 @@ var tables = []table{
 			{
 				name:  "fast_failover",
 				field: func(c *Config, _ int) any { return &c.Sharding.FastFailover },
-				doc: "Fail over shards with standbys or in PostgreSQL without waiting for lease_ttl. Switch it off if " +
-					"machines can be suspended while their clocks stand still. The leader's value applies.",
+				doc: "Fail over shards with standbys or in PostgreSQL without waiting for lease_ttl. Switch it " +
+					"off if machines can be suspended while their clocks stand still. The leader's value " +
+					"applies.",
 			},
 			{
 				name:  "settle",

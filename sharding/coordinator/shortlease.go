@@ -106,8 +106,8 @@ func (s *State) servesUnderShortLease(who sharding.Member) bool {
 	return false
 }
 
-// revoked reports whether no short lease covers a fenced shard any more (L1). Otherwise it asks the voters, and returns
-// when it must be called again.
+// revoked reports whether no short lease covers a fenced shard any more (L1). Otherwise it asks the voters, and
+// returns when it must be called again.
 func (m *Machine) revoked(t *typeState, i uint32) (done bool, again sharding.Instant) {
 	s := m.state
 	owner, fence, set := s.slots[t.owner[i]], t.fenced[i], s.leaseVoters

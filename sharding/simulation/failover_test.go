@@ -29,8 +29,8 @@ func TestFailover(t *testing.T) {
 		r := Run(failingOver(*simFrom + uint64(i)))
 		failovers.Add(int64(r.failovers))
 		if r.Violation != nil {
-			t.Errorf("seed %d: %v\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%[1]d -sim.failover "+
-				"-sim.trace", r.Seed, r.Violation)
+			t.Errorf("seed %d: %v\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%[1]d "+
+				"-sim.failover -sim.trace", r.Seed, r.Violation)
 			failed.Add(1)
 		}
 		return failed.Load() < 20
@@ -47,6 +47,7 @@ func TestFailoverMutations(t *testing.T) {
 		t.Skip("runs many seeds")
 	}
 	without := func(off lease.Mutations) Options { return Options{Coordinator: coordinator.Mutations{Lease: off}} }
+	stale := Options{Coordinator: coordinator.Mutations{StaleSets: true}}
 	for name, c := range map[string]struct {
 		off       Options
 		invariant string
@@ -59,7 +60,7 @@ func TestFailoverMutations(t *testing.T) {
 		"a voter forgets a promise":             {without(lease.Mutations{Promises: true}), "I1 ", 1},
 		"a voter forgets the fence":             {without(lease.Mutations{Memory: true}), "I1 ", 1},
 		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 1},
-		"a promotion races with an eviction":    {Options{Coordinator: coordinator.Mutations{StaleSets: true}}, "I2", 1},
+		"a promotion races with an eviction":    {stale, "I2", 1},
 		"an heir with a torn log evicts":        {Options{Copies: copies.Mutations{Compare: true}}, "I2", 1},
 		"slow standbys shrink the set too much": {Options{Copies: copies.Mutations{Floor: true}}, "I29", 1},
 	} {

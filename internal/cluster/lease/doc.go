@@ -1,8 +1,8 @@
-// Package lease is the short lease, which lets a shard fail over long before its owner's long lease expires. Holder and
-// Voter are state machines without clock, goroutine or network. sharding/model/lease.pml checks the rules named here.
+// Package lease is the short lease, which lets a shard fail over long before its owner's long lease expires. Holder
+// and Voter are state machines without clock, goroutine or network. sharding/model/lease.pml checks their rules.
 //
-// The replicated log names a set of processes as lease voters. A node that serves a replicated or PostgreSQL type pings
-// them, and may begin a handler or send a reply only while a majority has promised to wait for it:
+// The replicated log names a set of processes as lease voters. A node that serves a replicated or PostgreSQL type
+// pings them, and may begin a handler or send a reply only while a majority has promised to wait for it:
 //
 //	owner                            voter                              leader
 //	Ping{D}                   →      promises until now + 1.1 × D
@@ -11,11 +11,12 @@
 //	                                 waits for earlier promises  →      LeaseRevoked
 //
 // A promise counts only once the owner has applied the log up to F, so a promise made after the revocation does not
-// cover the fenced shards. Once a majority has reported, no earlier promise covers them either, and the leader releases
-// them. Safety does not depend on why they were fenced.
+// cover the fenced shards. Once a majority has reported, no earlier promise covers them either, and the leader
+// releases them. Safety does not depend on why they were fenced.
 //
-// Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry. Each
-// ping names the version of the set, and the leader counts only reports that show that the owner uses the current one.
+// Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry.
+// Each ping names the version of the set, and the leader counts only reports that show that the owner uses the current
+// one.
 //
 // A node pings only while it needs the lease, so an idle cluster pays almost nothing.
 package lease

@@ -8,8 +8,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Deadline publishes a lease.Holder's deadline to all goroutines that check it, and records their demand. A nil Deadline
-// covers everything.
+// Deadline publishes a lease.Holder's deadline to all goroutines that check it, and records their demand. A nil
+// Deadline covers everything.
 type Deadline struct {
 	until   atomic.Int64
 	checked atomic.Bool

@@ -14,8 +14,8 @@ import (
 )
 
 // A shard that was taken from its owner may still get a write that the owner had begun. If that sets the shard's first
-// alarm after the new owner has looked for alarms, nothing would open the shard. So Stirring first raises the epochs of
-// such shards.
+// alarm after the new owner has looked for alarms, nothing would open the shard. So Stirring first raises the epochs
+// of such shards.
 
 // seized has the epochs of the shards that this node got without a handoff.
 type seized struct {

@@ -107,8 +107,8 @@ func testLockedShard(t *testing.T, server *pgtest.Server) {
 	journaltest.Own(t, s, cart(0), 2)
 }
 
-// BenchmarkTakeover measures the time until each of many shards has been opened, has read its alarms and an entity, and
-// has committed a write.
+// BenchmarkTakeover measures the time until each of many shards has been opened, has read its alarms and an entity,
+// and has committed a write.
 func BenchmarkTakeover(b *testing.B) {
 	server := pgtest.Start(b)
 	for _, shards := range []int{1, 300, 3333} {

@@ -14,8 +14,8 @@ import (
 const stalledAfter = 25 * time.Millisecond
 
 // endStalledStatement ends the sessions of this role that wait for their client within a statement on Drover's tables,
-// and either have locked one of the given shards or block another such statement. A session that is idle in an explicit
-// transaction, such as an operator's, is left alone.
+// and either have locked one of the given shards or block another such statement. A session that is idle in an
+// explicit transaction, such as an operator's, is left alone.
 const endStalledStatement = `
 WITH ours AS (
 	SELECT * FROM pg_stat_activity
@@ -30,8 +30,8 @@ WHERE wait_event IN ('ClientRead', 'ClientWrite') AND query_start < now() - $3::
 		JOIN drover_shards s ON s.type = b.type AND s.shard = b.shard)
 	OR pid IN (SELECT unnest(pg_blocking_pids(pid)) FROM ours WHERE wait_event_type = 'Lock'))`
 
-// watchForStalls looks for stalled sessions until stop is called. An open cannot skip a lock on the claim, or a shard's
-// row that is being inserted.
+// watchForStalls looks for stalled sessions until stop is called. An open cannot skip a lock on the claim, or a
+// shard's row that is being inserted.
 func (s *Store) watchForStalls() (stop func()) {
 	stopped := make(chan struct{})
 	go func() {

@@ -17,8 +17,8 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// stall sends a statement like a node that stops right afterwards, and returns once the server waits for that node. For
-// the event ClientRead, the message that commits the statement is lost. For ClientWrite, the result must be large.
+// stall sends a statement like a node that stops right afterwards, and returns once the server waits for that node.
+// For the event ClientRead, the message that commits the statement is lost. For ClientWrite, the result must be large.
 func stall(t *testing.T, server *pgtest.Server, event, statement string) {
 	conn, err := pgconn.Connect(t.Context(), server.URL)
 	require.NoError(t, err)

@@ -167,10 +167,10 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 		if err := cmp.Or(l.ended, refused, s.cfg.Disk.Admits(l.place, nil), l.blocked()); err != nil {
 			return 0, err
 		}
-		if s.hasRoom() {
+		if s.hasCapacity() {
 			break
 		}
-		l.waitForRoom()
+		l.waitForCapacity()
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
 	l.noteTraces(end+1, traces)

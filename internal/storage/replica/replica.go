@@ -266,7 +266,7 @@ func (s *Store) execute(commands []copies.Command) {
 
 func (s *Store) finishSteps() {
 	s.outbox.Flush()
-	s.offerRoom()
+	s.offerCapacity()
 	if s.machine.Busy() {
 		s.tickSoon()
 	}

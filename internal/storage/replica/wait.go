@@ -1,15 +1,15 @@
 package replica
 
-// Readers wait until their log has advanced, and writers until the node has room for another record. Each waits on the
+// Readers wait until their log has advanced, and writers until the node can buffer another record. Each waits on the
 // condition variable of its own log. Under overload there are thousands of them: if every commit woke them all, the
 // disk's writer and the peers' frames would queue behind them for the store's lock, and replicas would seem silent.
 
 // maxUnsure bounds the bytes of all records that wait for a disk or a copy. Beyond it Append blocks.
 const maxUnsure = 64 << 20
 
-// hasRoom says that another record may wait; s.mu is held. Blocked shards take no more records, and must not hold up
-// the others with those that they have.
-func (s *Store) hasRoom() bool {
+// hasCapacity says that another record may wait; s.mu is held. Blocked shards take no more records, and must not
+// hold up the others with those that they have.
+func (s *Store) hasCapacity() bool {
 	all := s.machine.Unsure()
 	return all < 4*s.maxUnsure && all-s.blockedBytes < s.maxUnsure
 }
@@ -24,8 +24,8 @@ func (l *shardLog) wait() {
 	}
 }
 
-// waitForRoom is like wait, and also returns when there is room or the disk refuses writes.
-func (l *shardLog) waitForRoom() {
+// waitForCapacity is like wait, and also returns when there is capacity or the disk refuses writes.
+func (l *shardLog) waitForCapacity() {
 	l.store.tickSoon()
 	l.store.isFull = true
 	l.appends++
@@ -33,9 +33,10 @@ func (l *shardLog) waitForRoom() {
 	l.appends--
 }
 
-// offerRoom wakes the writers of all logs once there is room, so that busy shards cannot take it all; s.mu is held.
-func (s *Store) offerRoom() {
-	if !s.isFull || !s.hasRoom() {
+// offerCapacity wakes the writers of all logs once there is capacity, so that busy shards cannot take it all.
+// s.mu is held.
+func (s *Store) offerCapacity() {
+	if !s.isFull || !s.hasCapacity() {
 		return
 	}
 	s.isFull = false
@@ -51,7 +52,7 @@ func (s *Store) reviewWaiters() {
 	if s.blockedBytes = 0; s.machine.Unsure() >= s.maxUnsure {
 		s.blockedBytes = s.machine.UnsureBlocked()
 	}
-	s.offerRoom()
+	s.offerCapacity()
 	for l := range s.waiting {
 		switch {
 		case l.blocked() != nil, l.appends > 0 && s.cfg.Disk.Admits(l.place, nil) != nil:
