@@ -153,7 +153,8 @@ func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
 	}
 	mayInherit := func(store sharding.Incarnation) bool {
 		other := s.bringer(store, "")
-		return other != 0 && other != n && !s.parts(other) && s.rankAsHeir(t, other) < cutOff
+		return other != 0 && other != n && !s.parts(other) && s.rankAsHeir(t, other) < cutOff &&
+			!m.health.Isolated(s.slots[other].member)
 	}
 	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
 }

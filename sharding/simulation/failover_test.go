@@ -41,6 +41,17 @@ func TestFailover(t *testing.T) {
 	}
 }
 
+// Each of these seeds has found a bug.
+func TestFailoverRegressions(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		1253: "an isolated owner evicts its healthy standby, and keeps one that is isolated too",
+	} {
+		if r := Run(failingOver(seed)); r.Violation != nil {
+			t.Errorf("seed %d, %s: %v", seed, what, r.Violation)
+		}
+	}
+}
+
 // TestFailoverMutations takes out one rule at a time. from is a seed that shows the harm; the search goes on from it.
 func TestFailoverMutations(t *testing.T) {
 	if testing.Short() {

@@ -244,6 +244,12 @@ func (d *Detector) Cut(a, b sharding.Member) bool {
 	return n != nil && slices.ContainsFunc(n.edges, func(e edge) bool { return e.cut && e.peer.member == b })
 }
 
+// Isolated reports whether all of a member's links are silent, even if it has no condition yet.
+func (d *Detector) Isolated(m sharding.Member) bool {
+	n := d.nodes[m]
+	return n != nil && d.isolated(n, 0)
+}
+
 // Doubted reports whether a member's links have just begun to fail, so that it may soon get a condition. A new
 // leader doubts all members until their reports have arrived.
 func (d *Detector) Doubted(m sharding.Member) bool {
