@@ -53,6 +53,7 @@ type process struct {
 	self     sharding.Member
 	alive    bool
 	paused   bool
+	pauses   int
 	leaving  bool
 	reads    uint8 // newest version that its release reads; 0: no matter
 	deferred []event
@@ -266,7 +267,7 @@ func (p *process) crash(why string) {
 }
 
 // pause stops the process as SIGSTOP does; resume lets it go on, with everything late.
-func (p *process) pause() { p.paused = true }
+func (p *process) pause() { p.paused, p.pauses = true, p.pauses+1 }
 
 func (p *process) resume() {
 	if !p.alive || !p.paused {

@@ -50,9 +50,17 @@ func (c *client) demandRefusal(k ShardKey, ask uint64) {
 	if !slices.Contains(p.unreachable, owner) || slices.Contains(p.relinked, owner) {
 		return
 	}
-	p.after(refusalTime, func() {
-		if c.asks[ask] != nil && home() == owner && p.unreachableChanges == changes {
+	var check func()
+	pauses := p.pauses
+	check = func() {
+		switch {
+		case c.asks[ask] == nil || home() != owner || p.unreachableChanges != changes:
+		case p.pauses != pauses: // a paused process refuses nothing, so its time starts again
+			pauses = p.pauses
+			p.after(refusalTime, check)
+		default:
 			p.w.fail("I28", "%v cannot reach %v, and still keeps an ask for %v", p.self, owner, k)
 		}
-	})
+	}
+	p.after(refusalTime, check)
 }
