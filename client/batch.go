@@ -27,6 +27,8 @@ const (
 	maxBatchBytes   = 256 << 10
 	maxBatchPayload = 16 << 10
 	linesType       = "application/x-ndjson"
+	// Calls share a request if their deadlines differ by at most this fraction of the timeout.
+	deadlineShare = 32
 )
 
 // lane batches the calls of one type to one node. It writes one batch at a time, and the next takes whatever has been
@@ -42,6 +44,10 @@ type lane struct {
 	mu      sync.Mutex
 	queue   []*pending
 	running bool // a goroutine empties the queue
+
+	stream         atomic.Pointer[batchStream] // the latest
+	streamFailures int
+	streamAfter    time.Time
 }
 
 // pending is a call in a lane.
@@ -100,12 +106,9 @@ func lineOf(m *message) []byte {
 // ask queues a message and waits for its result; the batch enforces the deadline. Unless batched, nothing was done.
 func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply []byte, f *failure, batched bool) {
 	p := &pending{line: lineOf(m), mayRepeat: m.mayRepeat, deadline: deadline, done: make(chan lineResult, 1)}
-	l.mu.Lock()
-	if l.queue = append(l.queue, p); !l.running {
-		l.running = true
-		go l.run()
+	if s := l.stream.Load(); s == nil || ctx.Err() != nil || !s.add(p) {
+		l.enqueue(p)
 	}
-	l.mu.Unlock()
 	select {
 	case r := <-p.done:
 		return r.reply, r.failure, r.reply != nil || r.failure != nil
@@ -117,6 +120,15 @@ func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply [
 	return nil, l.node.noAnswer(ctx.Err()), true
 }
 
+func (l *lane) enqueue(p *pending) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.queue = append(l.queue, p); !l.running {
+		l.running = true
+		go l.run()
+	}
+}
+
 func (l *lane) run() {
 	for {
 		runtime.Gosched() // callers that are ready to run join this batch
@@ -124,6 +136,7 @@ func (l *lane) run() {
 		if b == nil {
 			return
 		}
+		l.openStream(b)
 		written := make(chan struct{})
 		go l.send(b, sync.OnceFunc(func() { close(written) }))
 		select {
@@ -150,7 +163,7 @@ func (l *lane) take() *batch {
 	var tolerance time.Duration
 	for _, p := range l.queue {
 		if len(b.calls) == 0 {
-			first, tolerance, b.deadline = p.deadline, time.Until(p.deadline)/32, p.deadline
+			first, tolerance, b.deadline = p.deadline, time.Until(p.deadline)/deadlineShare, p.deadline
 		} else if len(b.calls) == maxBatchLines || b.size+len(p.line) > l.limit() ||
 			p.deadline.Sub(first).Abs() > tolerance {
 			rest = append(rest, p)
@@ -196,6 +209,7 @@ func (l *lane) send(b *batch, written func()) {
 	switch {
 	case f != nil:
 	case response.StatusCode == http.StatusOK && response.contentType() == linesType:
+		l.node.takesStreams.Store(response.Header.Get("Drover-Stream") == "true")
 		f = b.read(response)
 	default:
 		if _, f = response.readAll(); f == nil {

@@ -29,6 +29,7 @@ type cluster struct {
 	mu       sync.Mutex
 	shardMap string
 	handle   func(w http.ResponseWriter, r *http.Request, body string)
+	stream   http.HandlerFunc // nil: the nodes take no streamed batches
 	revived  bool
 	log      []string // of requests to entities: the host, and "!" if it was direct
 	keys     []string
@@ -99,6 +100,12 @@ func (c *cluster) dial(_ context.Context, _, address string) (net.Conn, error) {
 }
 
 func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if c.stream != nil {
+		if w.Header().Set("Drover-Stream", "true"); strings.HasPrefix(r.URL.Path, "/batches/") {
+			c.stream(w, r)
+			return
+		}
+	}
 	body, _ := io.ReadAll(r.Body)
 	r.Host = strings.TrimSuffix(r.Host, ":1")
 	c.mu.Lock()

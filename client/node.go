@@ -38,6 +38,8 @@ type node struct {
 	silence   silence
 	direct    lane
 	forwarded lane
+
+	takesStreams atomic.Bool // by its response to the latest batch
 }
 
 // isUp reports whether calls should go to the node. One that is down is probed in the background, so that no call waits
@@ -151,6 +153,7 @@ type request struct {
 	method, target string
 	contentType    string
 	body           []byte
+	stream         io.Reader // in place of body
 	direct         bool
 	key            string
 	trace          trace
@@ -225,6 +228,9 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	if err != nil {
 		out.close()
 		return nil, &failure{outcome: rejected, err: err}
+	}
+	if r.stream != nil {
+		h.Body, h.GetBody, h.ContentLength = io.NopCloser(r.stream), nil, -1
 	}
 	r.setHeaders(h.Header, c.authorization)
 	if cluster := n.table.cluster.Load(); !n.isSeed && cluster != nil && *cluster != "" {

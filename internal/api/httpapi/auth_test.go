@@ -93,7 +93,8 @@ func TestClientToken(t *testing.T) {
 		method, pattern, _ := strings.Cut(route, " ")
 		path := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(pattern)
 		isPublic := send(s, method, path, "{}").Code != 401
-		allowed := strings.HasPrefix(pattern, "/entities/") || pattern == "/cluster/map/{type}"
+		allowed := strings.HasPrefix(pattern, "/entities/") || pattern == "/batches/{type}" ||
+			pattern == "/cluster/map/{type}"
 		assert.False(t, isPublic && allowed, "%s needs a token even if only the client token is set", route)
 		w := send(s, method, path, "{}", "Authorization", "Bearer "+clientToken)
 		assert.NotEqual(t, 401, w.Code, route)

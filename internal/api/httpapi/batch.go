@@ -41,10 +41,9 @@ var batchRoutes = []route{{
 	ownTime:  true,
 	problems: []problem.Kind{problem.TooLarge, problem.UnknownType, problem.Unavailable},
 	handle:   (*Server).batch,
-}}
+}, streamRoute}
 
 func (s *Server) batch(c *call) error {
-	t := sharding.TypeName(c.params[0])
 	timeout, err := timeoutOf(c.query.Get("timeout"))
 	if err != nil {
 		return err
@@ -53,47 +52,64 @@ func (s *Server) batch(c *call) error {
 	if err != nil {
 		return err
 	}
-	// One snapshot judges all lines, so the lines of an entity are either all redirected or all sent.
-	routing, err := s.directRouting(c.r.Header, t)
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
 	defer cancel()
+	w := s.newResultWriter(c, len(lines))
+	defer w.queue.close()
+	abandon, err := w.send(lines, 0, timeout)
+	if err != nil {
+		return s.withTypes(w.typ, err)
+	}
+	if w.missing = len(lines); s.maxBody >= minStreamBody {
+		c.w.Header()[streamHeader] = takesStreams
+	}
+	if w.begin(); !w.stream(ctx, timeout) {
+		abandon()
+	}
+	return nil
+}
+
+func (s *Server) newResultWriter(c *call, lines int) *resultWriter {
 	w := &resultWriter{
-		server: s, call: c, typ: t, control: http.NewResponseController(c.w),
-		answered: make([]bool, len(lines)), missing: len(lines),
+		server: s, call: c, typ: sharding.TypeName(c.params[0]), control: http.NewResponseController(c.w),
+		answered: make([]bool, lines),
 	}
 	w.queue = newResultQueue(c.replies, func() {
 		_ = w.control.SetWriteDeadline(time.Now()) // a writer of tests has none
 	})
-	defer w.queue.close()
+	return w
+}
 
+// send sends the messages of some lines, whose indexes begin at first. After an error, none is sent or has a result.
+func (w *resultWriter) send(lines [][]byte, first int, timeout time.Duration) (abandon func(), err error) {
+	// One snapshot judges all lines, so the lines of an entity are either all redirected or all sent.
+	routing, err := w.server.directRouting(w.call.r.Header, w.typ)
+	if err != nil {
+		return nil, err
+	}
 	messages, indexes := make([]Message, 0, len(lines)), make([]int, 0, len(lines))
+	var refused []result
 	for i, line := range lines {
 		m, err := parseLine(line)
 		if err == nil {
 			err = routing.check(m.Entity)
 		}
 		if refusal := err; refusal != nil {
-			w.queue.add(i, nil, func() error { return refusal })
+			refused = append(refused, result{index: first + i, failure: func() error { return refusal }})
 			continue
 		}
-		if i < maxTracedLines {
-			m.Trace = c.span.Context()
+		if first+i < maxTracedLines {
+			m.Trace = w.call.span.Context()
 		}
-		messages, indexes = append(messages, m), append(indexes, i)
+		messages, indexes = append(messages, m), append(indexes, first+i)
 	}
-	abandon, err := s.node.AskBatch(t, messages, timeout, func(i int, payload []byte, failure func() error) {
+	abandon, err = w.server.node.AskBatch(w.typ, messages, timeout, func(i int, payload []byte, failure func() error) {
 		w.queue.add(indexes[i], payload, failure)
 	})
-	if err != nil {
-		return s.withTypes(t, err)
+	for i := 0; err == nil && i < len(refused); i++ {
+		w.queue.add(refused[i].index, nil, refused[i].failure)
 	}
-	if !w.stream(ctx, timeout) {
-		abandon()
-	}
-	return nil
+	return abandon, err
 }
 
 // result is the outcome of one line.
@@ -202,12 +218,21 @@ type resultWriter struct {
 	broken   bool   // the client is gone
 }
 
-// stream writes results until ctx ends, and reports whether every line had one by then.
-func (w *resultWriter) stream(ctx context.Context, timeout time.Duration) bool {
+func (w *resultWriter) begin() {
 	h := w.call.w.Header()
 	h["Content-Type"], h["Cache-Control"] = []string{linesType}, noStore
 	h.Set("X-Accel-Buffering", "no") // nginx would hold all results back until the slowest
 	w.call.w.WriteHeader(http.StatusOK)
+}
+
+func (w *resultWriter) flush() {
+	w.call.conn.awaitClient(stallTimeout)
+	w.broken = w.control.Flush() != nil || w.broken
+	w.call.conn.protect()
+}
+
+// stream writes results until ctx ends, and reports whether every line had one by then.
+func (w *resultWriter) stream(ctx context.Context, timeout time.Duration) bool {
 	for w.missing > 0 && !w.broken {
 		select {
 		case <-w.queue.ready:
@@ -218,8 +243,7 @@ func (w *resultWriter) stream(ctx context.Context, timeout time.Duration) bool {
 		runtime.Gosched() // the other replies of the same commit are usually about to arrive
 		w.writeQueued()
 		if w.missing > 0 {
-			w.call.conn.awaitClient(stallTimeout)
-			w.broken = w.control.Flush() != nil || w.broken
+			w.flush()
 		}
 		w.call.conn.protect()
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"slices"
 	"unicode/utf8"
 
@@ -27,12 +28,8 @@ func (s *Server) readLines(c *call) ([][]byte, error) {
 			Hint:   lineHint,
 		}
 	}
-	if c.r.Header["Idempotency-Key"] != nil || c.r.Header[commandHeader] != nil {
-		return nil, &problem.Error{
-			Kind:   problem.BadRequest,
-			Detail: "a batch takes no key in a header",
-			Hint:   `give each line its own "key", or send a single message to /entities/{type}/{id}`,
-		}
+	if err := refuseHeaderKey(c.r.Header); err != nil {
+		return nil, err
 	}
 	var lines [][]byte
 	for line := range bytes.Lines(bytes.TrimPrefix(body, []byte("\ufeff"))) {
@@ -49,6 +46,17 @@ func (s *Server) readLines(c *call) ([][]byte, error) {
 		lines = append(lines, line)
 	}
 	return lines, nil
+}
+
+func refuseHeaderKey(h http.Header) error {
+	if h["Idempotency-Key"] != nil || h[commandHeader] != nil {
+		return &problem.Error{
+			Kind:   problem.BadRequest,
+			Detail: "a batch takes no key in a header",
+			Hint:   `give each line its own "key", or send a single message to /entities/{type}/{id}`,
+		}
+	}
+	return nil
 }
 
 func badLine(detail string) error {

@@ -35,6 +35,7 @@ type route struct {
 	inPlace     any            // the reply of 200 where there is nothing to do and status is another
 	problems    []problem.Kind // besides those that every route has
 	ownTime     bool           // the handler bounds its time; others have defaultTimeout
+	duplex      bool           // it answers while the body arrives
 	traced      bool           // requests get a span
 	handle      func(*Server, *call) error
 }

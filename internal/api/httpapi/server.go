@@ -254,7 +254,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	found, ps, err := match(r.Method, writtenPath(r.URL))
 	need := anyToken // what is not there is no secret, and yet nobody's to probe
 	if err == nil {
-		route, need = found, found.access
+		if route, need = found, found.access; route.duplex {
+			w.Header().Set("Connection", "close") // until it is accepted; a refusal must not wait for the body
+		}
 	}
 	if p := s.guard.check(r, need); p != nil {
 		writeProblem(rec, p)

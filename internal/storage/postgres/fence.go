@@ -17,7 +17,8 @@ import (
 // alarm after the new owner has looked for alarms, nothing would open the shard. So Stirring first raises the epochs
 // of such shards.
 
-// seized has the epochs of the shards that this node got without a handoff.
+// seized has the epochs of the shards that this node got from another owner. One that hands a shard off may not
+// have fenced its own predecessor yet.
 type seized struct {
 	mu     sync.Mutex
 	epochs map[journal.Place]sharding.Epoch
@@ -30,7 +31,7 @@ func (z *seized) note(p journal.Place, r *protocol.ShardRecord, gained bool) {
 	if z.epochs == nil {
 		z.epochs = map[journal.Place]sharding.Epoch{}
 	}
-	if delete(z.epochs, p); gained && r.Epoch > 1 && r.Chain == r.Epoch {
+	if delete(z.epochs, p); gained && r.Epoch > 1 {
 		z.epochs[p] = r.Epoch
 	}
 }

@@ -89,5 +89,5 @@ func testLateWriteAfterFailover(t *testing.T, server *pgtest.Server) {
 	stirring, err := next.Stirring(t.Context(), "cart", []sharding.ShardID{0, 1})
 	require.NoError(t, err)
 	assert.Empty(t, stirring)
-	assert.Equal(t, "2,1", server.SQL(`SELECT string_agg(epoch::text, ',' ORDER BY shard) FROM drover_shards`))
+	assert.Equal(t, "2,2", server.SQL(`SELECT string_agg(epoch::text, ',' ORDER BY shard) FROM drover_shards`))
 }
