@@ -59,6 +59,7 @@ func TestFailoverMutations(t *testing.T) {
 	}
 	without := func(off lease.Mutations) Options { return Options{Coordinator: coordinator.Mutations{Lease: off}} }
 	stale := Options{Coordinator: coordinator.Mutations{StaleSets: true}}
+	torn := Options{Copies: copies.Mutations{Compare: true}, outage: true}
 	for name, c := range map[string]struct {
 		off       Options
 		invariant string
@@ -66,13 +67,13 @@ func TestFailoverMutations(t *testing.T) {
 	}{
 		"a firewall refuses a live owner":       {without(lease.Mutations{Detector: true}), "I1 ", 1},
 		"an owner pauses before its reply":      {without(lease.Mutations{ReplyCheck: true}), "I1 ", 1},
-		"a promise counts from its arrival":     {without(lease.Mutations{FromSend: true}), "I1 ", 1},
+		"a promise counts from its arrival":     {without(lease.Mutations{FromSend: true}), "I1 ", 201},
 		"a region has not applied the fence":    {without(lease.Mutations{Regions: true}), "I1 ", 1},
-		"a voter forgets a promise":             {without(lease.Mutations{Promises: true}), "I1 ", 1},
+		"a voter forgets a promise":             {without(lease.Mutations{Promises: true}), "I1 ", 23},
 		"a voter forgets the fence":             {without(lease.Mutations{Memory: true}), "I1 ", 1},
-		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 1},
+		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 25},
 		"a promotion races with an eviction":    {stale, "I2", 1},
-		"an heir with a torn log evicts":        {Options{Copies: copies.Mutations{Compare: true}}, "I2", 1},
+		"an heir with a torn log evicts":        {torn, "I24", 1},
 		"slow standbys shrink the set too much": {Options{Copies: copies.Mutations{Floor: true}}, "I29", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +83,7 @@ func TestFailoverMutations(t *testing.T) {
 			for o.Seed = c.from; o.Seed < c.from+2000; o.Seed++ {
 				v := Run(o).Violation
 				if v != nil && strings.HasPrefix(v.Invariant, c.invariant) &&
-					Run(Options{Seed: o.Seed, failover: true}).Violation == nil {
+					Run(Options{Seed: o.Seed, failover: true, outage: o.outage}).Violation == nil {
 					t.Logf("seed %d: %v", o.Seed, v)
 					return
 				}
