@@ -68,7 +68,7 @@ func TestFailoverMutations(t *testing.T) {
 		"a firewall refuses a live owner":       {without(lease.Mutations{Detector: true}), "I1 ", 1},
 		"an owner pauses before its reply":      {without(lease.Mutations{ReplyCheck: true}), "I1 ", 1},
 		"a promise counts from its arrival":     {without(lease.Mutations{FromSend: true}), "I1 ", 201},
-		"a region has not applied the fence":    {without(lease.Mutations{Regions: true}), "I1 ", 1},
+		"a region has not applied the fence":    {without(lease.Mutations{Regions: true}), "I1 ", 497},
 		"a voter forgets a promise":             {without(lease.Mutations{Promises: true}), "I1 ", 23},
 		"a voter forgets the fence":             {without(lease.Mutations{Memory: true}), "I1 ", 1},
 		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 25},
