@@ -169,7 +169,7 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	}
 	p.acks = append(live, ack{m.state.revision.Index, lapse})
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.revision,
-		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.leaseVoters})
+		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.namedLeaseVoters()})
 }
 
 // uncovered says that no acknowledgement can cover what the entry at index fenced at this member.

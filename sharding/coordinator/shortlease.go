@@ -41,6 +41,14 @@ type revocation struct {
 // LeaseVoters returns the processes that grant short leases. The caller must not change them.
 func (s *State) LeaseVoters() protocol.LeaseVoters { return s.leaseVoters }
 
+// namedLeaseVoters returns them for a LeaseAck.
+func (s *State) namedLeaseVoters() *protocol.LeaseVoters {
+	if s.leaseVoters.Version == 0 {
+		return nil
+	}
+	return new(s.leaseVoters)
+}
+
 func (s *State) applySetLeaseVoters(e *protocol.SetLeaseVoters) Result {
 	s.leaseVoters = protocol.LeaseVoters{Version: s.index, Members: slices.Clone(e.Members)}
 	s.mapChanged()

@@ -180,7 +180,7 @@ type LeaseAck struct {
 	TTL      int64             `cbor:"4,keyasint"`           // ms
 	Active   uint8             `cbor:"5,keyasint,omitempty"` // the cluster's version; 0: the first
 	Backup   *LoadBackup       `cbor:"6,keyasint,omitempty"` // to be kept for the next leader
-	Voters   LeaseVoters       `cbor:"7,keyasint,omitzero"`
+	Voters   *LeaseVoters      `cbor:"7,keyasint,omitempty"` // nil until they are first set
 }
 
 // ShardMapUpdate brings the map from revision From to To; with Full it replaces

@@ -385,9 +385,9 @@ func (s *Session) leased(ev DirectiveReceived, m *protocol.LeaseAck) {
 	s.heard = s.now
 	s.leaseUntil = max(s.leaseUntil, m.SentAt.Add(s.ttl))
 	s.emit(ToRegion{Event: Covered{Revision: m.Revision, Until: m.SentAt.Add(s.ttl)}})
-	if m.Voters.Version > 0 && m.Voters.Version >= s.leaseVoters {
+	if m.Voters != nil && m.Voters.Version >= s.leaseVoters {
 		s.leaseVoters = m.Voters.Version
-		s.emit(AdoptLeaseVoters{Voters: m.Voters, Members: len(s.members)})
+		s.emit(AdoptLeaseVoters{Voters: *m.Voters, Members: len(s.members)})
 	}
 	if s.renewNext {
 		s.renewSoon()

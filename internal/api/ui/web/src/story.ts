@@ -28,11 +28,16 @@ export function addFlows(events: { flows?: Flow[] }[]): Flow[] {
   return [...ways.values()].sort((a, b) => byName(a.from, b.from) || byName(a.to, b.to));
 }
 
+const changesHealth = (e: ClusterEvent) => e.kind === "node_unhealthy" || e.kind === "node_healthy";
+
 /** heirs says where the shards of a node have gone that is lost or has left. */
 export function heirs(events: ClusterEvent[], node: ClusterNode, type?: string) {
   const end = node.loss ?? node.farewell;
   const before = node.farewell && events.findLast((e) => e !== end && e.node === node.name && changesMembership(e));
-  const start = before?.kind === "drain_begun" ? before : end;
+  // Replicated shards fail over as soon as their node is unresponsive, before its lease expires.
+  const earlier = node.loss && events.slice(0, events.indexOf(node.loss));
+  const health = earlier?.findLast((e) => e.node === node.name && (changesMembership(e) || changesHealth(e)));
+  const start = before?.kind === "drain_begun" ? before : health?.kind === "node_unhealthy" ? health : end;
   const its = (flow: Flow) => flow.from === node.name && !!flow.to;
   const since = start ? events.slice(events.indexOf(start)) : [];
   const concerned = since.filter((e) => (!type || e.type === type) && e.flows?.some(its));
