@@ -183,6 +183,9 @@ func (s *Strategist) Admit(ctx context.Context, wasm []byte, spec protocol.Strat
 		return d, nil, err
 	}
 	d, warnings = strategy.Inspect(ctx)
+	if s.ctx.Err() != nil { // the inspection may have been cut short
+		return pluginapi.Description{}, nil, errors.Join(errStopping, strategy.Close(ctx))
+	}
 	d.Name = nameOf(d, spec)
 	return d, warnings, strategy.Close(ctx)
 }
