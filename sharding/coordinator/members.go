@@ -161,16 +161,24 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 
 // startMissing has a member start the shards that it owns and does not serve.
 func (m *Machine) startMissing(t *typeState, n uint32, owned []protocol.TypeShards) {
-	serves := make(shardSet, (t.numShards+63)/64)
+	serves, mine := make(shardSet, (t.numShards+63)/64), m.state.indexOf(t).bySlot[n]
+	left := len(mine)
 	for _, ts := range owned {
+		if ts.Type != t.name {
+			continue
+		}
 		for _, se := range ts.Shards {
-			if ts.Type == t.name && t.owns(uint32(se.Shard), se.Epoch) {
-				serves.set(uint32(se.Shard))
+			if i := uint32(se.Shard); t.owns(i, se.Epoch) && t.owner[i] == n && !serves.has(i) {
+				serves.set(i)
+				left--
 			}
 		}
 	}
+	if left == 0 {
+		return
+	}
 	var missing []uint32
-	for i := range m.state.indexOf(t).bySlot[n] { // unordered: sorted below
+	for i := range mine { // unordered: sorted below
 		if t.owner[i] == n && t.state[i] == protocol.Homed && !serves.has(i) {
 			missing = append(missing, i)
 		}

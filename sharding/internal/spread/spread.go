@@ -95,6 +95,7 @@ func (m *measure) move(amount float64, from, to int) {
 // Balance is the state of one search.
 type Balance struct {
 	nodes        []Node
+	zones        []int // of the nodes, as numbers
 	shards       []Shard
 	count, bytes measure
 	pairs        [][]float64 // standbys by owner and node; nil if nodes have neighbors
@@ -107,7 +108,10 @@ func New(nodes []Node, shards []Shard) *Balance {
 	b := &Balance{nodes: nodes, shards: shards, ofOwner: make([]float64, len(nodes))}
 	count, bytes := make([]float64, len(nodes)), make([]float64, len(nodes))
 	local := slices.ContainsFunc(nodes, func(n Node) bool { return n.Neighbors != nil })
+	zones := map[string]int{}
 	for _, n := range nodes {
+		zones[n.Zone] = cmp.Or(zones[n.Zone], len(zones)+1)
+		b.zones = append(b.zones, zones[n.Zone])
 		b.weight += n.Weight
 		if !local {
 			b.pairs = append(b.pairs, make([]float64, len(nodes)))
@@ -248,8 +252,7 @@ func (b *Balance) targets() (targets []int) {
 func (b *Balance) fits(s *Shard, k, to int) bool {
 	other := s.Standbys[1-k]
 	shared := func(n int) bool {
-		zone := b.nodes[n].Zone
-		return zone == b.nodes[s.Owner].Zone || other != None && zone == b.nodes[other].Zone
+		return b.zones[n] == b.zones[s.Owner] || other != None && b.zones[n] == b.zones[other]
 	}
 	return to != s.Owner && to != other && to != s.Standbys[k] && (!shared(to) || shared(s.Standbys[k]))
 }
