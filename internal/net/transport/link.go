@@ -128,10 +128,13 @@ func (l *link) run() {
 			stop()
 			stream.close()
 			l.t.counters.classes[l.class].breaks.Add(1)
-			if time.Since(began) >= stableAfter {
+			immediate := time.Since(began) >= stableAfter
+			if immediate {
 				failures = 0
+			} else if l.class == Probes && failures == 0 { // a refused attempt is what starts a failover
+				immediate, failures = true, 1
 			}
-			immediate := time.Since(began) >= stableAfter && !l.isDraining()
+			immediate = immediate && !l.isDraining()
 			l.down(err, immediate)
 			if immediate {
 				continue

@@ -285,6 +285,16 @@ func TestUnreachable(t *testing.T) {
 	assert.ErrorIs(t, a.Send(member("nobody"), Data, nil), ErrUnknownPeer)
 }
 
+// A failover starts when a connection is refused, so that attempt must not wait, however young the stream was.
+func TestFirstBreakOfProbesIsFollowedByADialAtOnce(t *testing.T) {
+	a, b := start(t, "a", func(c *Config) { c.BackoffMin, c.BackoffMax = time.Hour, time.Hour }), start(t, "b")
+	meet(a, b)
+	require.NoError(t, a.Send(b.member, Probes, []byte("one")))
+	a.rec.untilOut(t, b.member, Probes, "up")
+	require.NoError(t, b.Close())
+	a.rec.untilOut(t, b.member, Probes, "up", "down", "down")
+}
+
 // TestReplacedIncarnation: when a node comes back as another process, what leads to the old one ends, both ways.
 func TestReplacedIncarnation(t *testing.T) {
 	a, old := start(t, "a"), start(t, "b")
