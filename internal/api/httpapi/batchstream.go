@@ -45,11 +45,12 @@ var streamRoute = route{
 	handle:  (*Server).streamedBatch,
 }
 
-// arrival is the lines that one read has brought. refusal ends the body: it is the result of the line after them.
+// arrival is the lines that one read has brought. refusal is the result of the line after them.
 type arrival struct {
 	lines   [][]byte
 	blank   bool
 	refusal error
+	cut     bool // the refusal ends the body
 	last    bool // the body is complete
 }
 
@@ -79,7 +80,11 @@ func (s *Server) streamedBatch(c *call) error {
 	arrivals := make(chan arrival)
 	go w.readArrivals(arrivals)
 	total, abandons, final := w.serveArrivals(ctx, arrivals)
-	if !final.last && final.refusal == nil { // a read may be under way
+	if !final.last && !final.cut { // a read may be under way
+		if deadline, _ := ctx.Deadline(); ctx.Err() == nil { // net/http cancels the request when that read fails
+			ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+			defer cancel()
+		}
 		_ = w.control.SetReadDeadline(time.Now())
 	}
 	for range arrivals { //nolint:revive // the body must not be read after the handler has returned
@@ -91,7 +96,7 @@ func (s *Server) streamedBatch(c *call) error {
 		}
 	}
 	if !final.last {
-		if w.flush(); final.refusal != nil {
+		if w.flush(); final.cut {
 			c.drain() // closing a socket with unread data could discard the results
 		}
 		panic(http.ErrAbortHandler) // closes the connection, so that the rest of the body is not read as a request
@@ -106,13 +111,14 @@ func (w *resultWriter) serveArrivals(
 	deadline, _ := ctx.Deadline()
 	tick := time.NewTicker(streamRetireCheck)
 	defer tick.Stop()
-	for !w.broken {
-		if w.missing == 0 {
+	for idle := false; !w.broken; {
+		if w.missing == 0 && !idle {
 			w.call.conn.awaitClient(stallTimeout)
-			abandons = nil // they keep their messages in memory
+			idle, abandons = true, nil // they keep their messages in memory
 		}
 		select {
 		case a, more := <-arrivals:
+			idle = false
 			if w.call.conn.protect(); !more {
 				return total, abandons, latest
 			}
@@ -150,11 +156,12 @@ func (w *resultWriter) serveArrivals(
 }
 
 // readArrivals closes arrivals when the body ends, fails or exceeds a limit. An incomplete line of a failed body is
-// dropped.
+// dropped. Once the node has no memory for the body, each further line is refused, so that its caller can retry it.
 func (w *resultWriter) readArrivals(arrivals chan<- arrival) {
 	defer close(arrivals)
 	r := bufio.NewReaderSize(w.call.r.Body, maxStreamLine)
 	var a arrival
+	overloaded := false
 	for count, size := 0, int64(0); ; {
 		line, err := r.ReadSlice('\n')
 		if size += int64(len(line)); count == 0 {
@@ -170,13 +177,14 @@ func (w *resultWriter) readArrivals(arrivals chan<- arrival) {
 			a.blank = a.blank || err == nil
 		case count == maxBatchLines:
 			a.refusal = streamTooLarge(fmt.Sprintf("the batch has more than %d lines", maxBatchLines))
-		case !w.reserveBody(size):
-			a.refusal = errOverloaded
+		case overloaded || !w.reserveBody(size):
+			a.refusal, overloaded, count = errOverloaded, true, count+1
 		default:
 			a.lines, count = append(a.lines, bytes.Clone(text)), count+1
 		}
-		ended := err != nil || a.refusal != nil
-		if buffered, _ := r.Peek(r.Buffered()); ended || bytes.IndexByte(buffered, '\n') < 0 {
+		a.cut = a.refusal != nil && !errors.Is(a.refusal, errOverloaded)
+		ended := err != nil || a.cut
+		if buffered, _ := r.Peek(r.Buffered()); ended || a.refusal != nil || bytes.IndexByte(buffered, '\n') < 0 {
 			a.last = errors.Is(err, io.EOF)
 			arrivals <- a
 			a = arrival{}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -17,33 +18,40 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 )
 
-// duplex is a streamed batch with a timeout of one second. The entity "slow" never replies.
+// duplex is a streamed batch with a timeout of five seconds. The entity "slow" never replies, and "late" after two.
 type duplex struct {
-	t     *testing.T
-	conn  io.Writer
-	lines *bufio.Scanner
+	t      *testing.T
+	server *httpapi.Server
+	conn   io.Writer
+	lines  *bufio.Scanner
 }
 
-func inStream(t *testing.T, test func(*duplex)) {
+func inStream(t *testing.T, test func(*duplex), prepare ...func(*httpapi.Server)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, &httpapitest.Node{OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
-			if m.Entity == "slow" {
+			switch m.Entity {
+			case "slow":
 				<-ctx.Done()
+			case "late":
+				<-time.After(2 * time.Second)
 			}
 			return m.Payload, nil
 		}})
+		for _, f := range prepare {
+			f(s)
+		}
 		l := newPipes()
 		go s.Serve(l)
 		defer s.Shutdown(context.Background())
 		conn, err := l.dial(t.Context(), "", "")
 		require.NoError(t, err)
 		defer conn.Close()
-		fmt.Fprint(conn, "POST /batches/counter?timeout=1s HTTP/1.1\r\n"+
+		fmt.Fprint(conn, "POST /batches/counter?timeout=5s HTTP/1.1\r\n"+
 			"Host: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		require.NoError(t, err)
 		require.Equal(t, http.StatusOK, response.StatusCode)
-		test(&duplex{t, conn, bufio.NewScanner(response.Body)})
+		test(&duplex{t, s, conn, bufio.NewScanner(response.Body)})
 	})
 }
 
@@ -99,4 +107,28 @@ func TestUnfinishedStreamedBatchClosesItsConnection(t *testing.T) {
 			assert.ErrorIs(d.t, d.lines.Err(), io.ErrUnexpectedEOF)
 		})
 	}
+}
+
+func TestRetiringNodeAnswersTheLinesThatItHasTaken(t *testing.T) {
+	inStream(t, func(d *duplex) {
+		d.send(`{"id":"late","message":1}` + "\n")
+		d.server.Retire()
+		assert.JSONEq(d.t, `{"index":0,"status":200,"reply":1}`, d.next())
+		assert.False(d.t, d.lines.Scan())
+	})
+}
+
+func TestOverloadedNodeRefusesEachLineOfAStream(t *testing.T) {
+	inStream(t, func(d *duplex) {
+		line := `{"id":"a","message":1}` + strings.Repeat(" ", 10_000) + "\n"
+		d.send(line)
+		assert.Contains(d.t, d.next(), `{"index":0,"status":200`)
+		for index := 1; index < 4; index++ {
+			d.send(line)
+			assert.Contains(d.t, d.next(), fmt.Sprintf(`{"index":%d,"status":503`, index))
+		}
+		d.send("")
+		assert.False(d.t, d.lines.Scan())
+		assert.NoError(d.t, d.lines.Err())
+	}, func(s *httpapi.Server) { s.SetLimits(100, 1, 1<<20) })
 }
