@@ -309,6 +309,7 @@ func (c *cell) park(now sharding.Instant) {
 	c.mu.Unlock()
 	s := c.shard
 	s.mu.Lock()
+	s.rt.lived.wait(s) // before the check, so that a Resume after it finds the shard
 	back := s.covered(now) && c.frozenLocked() == thawed
 	if !back {
 		s.parked = append(s.parked, c)

@@ -63,11 +63,8 @@ func (r *Runtime) Extend(shards []protocol.ShardEpoch, until sharding.Instant) {
 
 // Resume wakes the entities that wait for a lease. One that parks after this finds the lease extended.
 func (r *Runtime) Resume() {
-	now := int64(r.cfg.Now())
-	for _, s := range r.lived.all() {
-		if now < s.until() {
-			s.unpark()
-		}
+	for _, s := range r.lived.takeLeased(int64(r.cfg.Now())) {
+		s.unpark()
 	}
 }
 

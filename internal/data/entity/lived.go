@@ -12,15 +12,16 @@ import (
 // lived has the shards that have entities, or had some since the last Measure. What is done again and again looks at
 // these alone: of a hundred thousand shards nearly all may be empty. Its lock is taken last of all.
 type lived struct {
-	mu     sync.Mutex
-	shards map[*shard]struct{}
+	mu      sync.Mutex
+	shards  map[*shard]struct{}
+	waiting map[*shard]struct{} // those that may have parked entities
 }
 
 func (l *lived) add(s *shard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.shards == nil {
-		l.shards = make(map[*shard]struct{})
+		l.shards, l.waiting = make(map[*shard]struct{}), make(map[*shard]struct{})
 	}
 	l.shards[s] = struct{}{}
 }
@@ -29,6 +30,29 @@ func (l *lived) remove(s *shard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.shards, s)
+	delete(l.waiting, s)
+}
+
+// wait notes that an entity of the shard is about to check its lease, and may park.
+func (l *lived) wait(s *shard) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, lives := l.shards[s]; lives {
+		l.waiting[s] = struct{}{}
+	}
+}
+
+// takeLeased removes and returns the waiting shards that have a lease.
+func (l *lived) takeLeased(now int64) (leased []*shard) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for s := range l.waiting { // unordered: each is resumed alone
+		if now < s.until() {
+			leased = append(leased, s)
+			delete(l.waiting, s)
+		}
+	}
+	return leased
 }
 
 // all gives them in no order.

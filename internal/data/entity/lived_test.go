@@ -51,3 +51,15 @@ func BenchmarkExtend100kEmptyShards(b *testing.B) {
 		w.Extend(all, sharding.Instant(w.now.Load()).Add(time.Hour))
 	}
 }
+
+// A failover extends each shard that it starts, so an extension must not visit the others.
+func TestExtendVisitsOnlyWaitingShards(t *testing.T) {
+	w := newWorld(t, sharding.Options[msg, int]{PassivateAfter: time.Minute})
+	w.start(1, 1)
+	w.value(t, w.send(1, 1, "a", msg{Add: 1}))
+	busy := w.find(1, 1)
+	busy.mu.Lock() // a visit would wait for this
+	defer busy.mu.Unlock()
+	w.start(2, 1)
+	assert.Equal(t, "1", w.value(t, w.send(2, 1, "b", msg{Add: 1})))
+}
