@@ -46,6 +46,8 @@ func usualRecord(b []byte) (ShardRecord, bool) {
 		Target:  r.member(5),
 		Source:  r.member(6),
 		Chain:   sharding.Epoch(r.number(7, math.MaxUint64)),
+		Copies:  r.copies(8),
+		Awaits:  r.store(9),
 		Split:   SplitState(r.number(10, math.MaxUint8)),
 	}
 	return s, r.done()
@@ -70,7 +72,11 @@ const (
 	majorNumber = 0
 	majorBytes  = 2
 	majorText   = 3
+	majorArray  = 4
 	majorMap    = 5
+
+	cborTrue    = 0xf5
+	usualStores = 16 // in a list, at most
 )
 
 // fieldReader reads a map whose keys are small numbers in ascending order. A field that is missing is zero.
@@ -141,8 +147,63 @@ func (r *fieldReader) member(key byte) (m sharding.Member) {
 	if r.has(key) {
 		r.expect(r.head(majorMap) == 2 && r.in.byte() == 0)
 		m.Node = sharding.NodeID(r.text())
-		r.expect(r.in.byte() == 1 && r.head(majorBytes) == uint64(len(m.Incarnation)))
-		m.Incarnation = r.in.incarnation()
+		r.expect(r.in.byte() == 1)
+		m.Incarnation = r.incarnation()
 	}
 	return m
+}
+
+func (r *fieldReader) incarnation() sharding.Incarnation {
+	r.expect(r.head(majorBytes) == uint64(len(sharding.Incarnation{})))
+	return r.in.incarnation()
+}
+
+func (r *fieldReader) store(key byte) (store sharding.Incarnation) {
+	if r.has(key) {
+		store = r.incarnation()
+	}
+	return store
+}
+
+func (r *fieldReader) stores(key byte) []sharding.Incarnation {
+	if !r.has(key) {
+		return nil
+	}
+	n := r.head(majorArray)
+	r.expect(n <= usualStores)
+	stores := make([]sharding.Incarnation, min(n, usualStores))
+	for i := range stores {
+		stores[i] = r.incarnation()
+	}
+	return stores
+}
+
+func (r *fieldReader) flag(key byte) bool {
+	set := r.has(key)
+	r.expect(!set || r.in.byte() == cborTrue)
+	return set
+}
+
+func (r *fieldReader) copies(key byte) *Copies {
+	if !r.has(key) {
+		return nil
+	}
+	outer := r.fields
+	r.fields = r.head(majorMap)
+	c := &Copies{
+		Set:       r.stores(0),
+		Number:    r.number(1, math.MaxUint64),
+		Standby:   r.store(2),
+		Target:    r.store(3),
+		Task:      r.number(4, math.MaxUint64),
+		Life:      r.number(5, math.MaxUint64),
+		Second:    r.store(6),
+		Min:       uint8(r.number(7, math.MaxUint8)),
+		Former:    r.stores(8),
+		Fresh:     r.flag(9),
+		Preferred: r.store(10),
+	}
+	r.expect(r.fields == 0)
+	r.fields = outer
+	return c
 }

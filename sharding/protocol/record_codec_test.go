@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 
@@ -17,6 +18,12 @@ func TestUsualOnesAreReadAsByTheLibrary(t *testing.T) {
 		{},
 		{Shard: 99_999, State: Moving, Owner: a, Epoch: 300, Granted: 1 << 40, Target: b, Source: a, Chain: 24},
 		{Shard: 9, State: Homed, Owner: a, Epoch: 2, Split: SplitFilling},
+		{Shard: 9, Awaits: b.Incarnation, Split: SplitFilling, Copies: &Copies{
+			Set: []sharding.Incarnation{{1}, {2}}, Number: 70_000, Standby: a.Incarnation, Target: b.Incarnation,
+			Task: 3, Life: 4, Second: b.Incarnation, Min: 2, Former: []sharding.Incarnation{{5}}, Fresh: true,
+			Preferred: a.Incarnation,
+		}},
+		{Copies: &Copies{Set: []sharding.Incarnation{}}},
 	} {
 		readsAlike(t, s, usualRecord, func(s *ShardRecord) any { return (*plainRecord)(s) })
 	}
@@ -29,7 +36,7 @@ func TestUsualOnesAreReadAsByTheLibrary(t *testing.T) {
 }
 
 // readsAlike reads a value's bytes, each beginning of them, and all that differ from them in one byte.
-func readsAlike[T comparable](t *testing.T, v T, usual func([]byte) (T, bool), plain func(*T) any) {
+func readsAlike[T any](t *testing.T, v T, usual func([]byte) (T, bool), plain func(*T) any) {
 	t.Helper()
 	whole := must(encMode.Marshal(v))
 	got, ok := usual(whole)
@@ -42,7 +49,8 @@ func readsAlike[T comparable](t *testing.T, v T, usual func([]byte) (T, bool), p
 		for range 255 {
 			other[i]++
 			var want T
-			if got, ok := usual(other); ok && (decMode.Unmarshal(other, plain(&want)) != nil || got != want) {
+			got, ok := usual(other)
+			if ok && (decMode.Unmarshal(other, plain(&want)) != nil || !reflect.DeepEqual(got, want)) {
 				t.Fatalf("%x is read as %+v, and by the library as %+v or not at all", other, got, want)
 			}
 		}
