@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
@@ -216,6 +217,8 @@ type resultWriter struct {
 	text     []byte // lines that are not written yet
 	covered  int    // bytes of the payloads in text
 	broken   bool   // the client is gone
+
+	stoppedReading atomic.Bool // the node has interrupted the body of a streamed batch
 }
 
 func (w *resultWriter) begin() {

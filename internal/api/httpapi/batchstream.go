@@ -25,6 +25,8 @@ const (
 	minStreamBody = 2 * moderate
 	// A node that shuts down stops reading a stream within this time.
 	streamRetireCheck = time.Second
+	// The client of an interrupted stream has so long to read the last results.
+	streamLinger = 500 * time.Millisecond
 )
 
 var takesStreams = []string{"true"}
@@ -65,8 +67,15 @@ func (s *Server) streamedBatch(c *call) error {
 	w := s.newResultWriter(c, maxBatchLines+1)
 	defer w.queue.close()
 	_ = w.control.EnableFullDuplex() // a writer of tests needs none
-	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
+	// net/http cancels a request when a read fails. If the node has caused that, the client still wants its results.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.r.Context()), timeout)
 	defer cancel()
+	defer context.AfterFunc(s.base, cancel)()
+	defer context.AfterFunc(c.r.Context(), func() {
+		if !w.stoppedReading.Load() {
+			cancel()
+		}
+	})()
 	_ = w.control.SetReadDeadline(time.Now().Add(timeout + time.Second)) // likewise
 	if c.r.Header.Get("Expect") != "" {
 		_, _ = c.r.Body.Read(nil) // sends 100 Continue; an error comes again
@@ -81,11 +90,7 @@ func (s *Server) streamedBatch(c *call) error {
 	go w.readArrivals(arrivals)
 	total, abandons, final := w.serveArrivals(ctx, arrivals)
 	if !final.last && !final.cut { // a read may be under way
-		if deadline, _ := ctx.Deadline(); ctx.Err() == nil { // net/http cancels the request when that read fails
-			ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
-			defer cancel()
-		}
-		_ = w.control.SetReadDeadline(time.Now())
+		w.stopReading()
 	}
 	for range arrivals { //nolint:revive // the body must not be read after the handler has returned
 	}
@@ -96,8 +101,13 @@ func (s *Server) streamedBatch(c *call) error {
 		}
 	}
 	if !final.last {
-		if w.flush(); final.cut {
-			c.drain() // closing a socket with unread data could discard the results
+		if w.flush(); final.cut { // closing a socket with unread data could discard the results
+			c.drain()
+		} else if w.stoppedReading.Load() && !w.broken {
+			select {
+			case <-time.After(streamLinger):
+			case <-s.base.Done():
+			}
 		}
 		panic(http.ErrAbortHandler) // closes the connection, so that the rest of the body is not read as a request
 	}
@@ -203,9 +213,13 @@ func (w *resultWriter) reserveBody(size int64) bool {
 		return true
 	}
 	c.body.release()
-	c.body = c.bodies.reserve(c.r.Context(), min(max(2*size, moderate), w.server.maxBody), stallTimeout,
-		func() { _ = w.control.SetReadDeadline(time.Now()) })
+	c.body = c.bodies.reserve(c.r.Context(), min(max(2*size, moderate), w.server.maxBody), stallTimeout, w.stopReading)
 	return c.body != nil
+}
+
+func (w *resultWriter) stopReading() {
+	w.stoppedReading.Store(true)
+	_ = w.control.SetReadDeadline(time.Now())
 }
 
 func streamTooLarge(detail string) error {

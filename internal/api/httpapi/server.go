@@ -60,7 +60,8 @@ type Server struct {
 	seconds     *prometheus.HistogramVec
 	tallies     tallies
 	http        *http.Server
-	end         context.CancelFunc // ends the contexts of all requests
+	base        context.Context    // of all requests
+	end         context.CancelFunc // ends it
 	retiring    atomic.Bool
 	silent      silent
 	streams     streams
@@ -80,6 +81,7 @@ func New(c config.HTTP, node Node, version string, log *slog.Logger) *Server {
 		guard:       newGuard(c),
 		maxBody:     int64(c.MaxBody),
 		description: sync.OnceValue(func() []byte { return describe(version) }),
+		base:        base,
 		end:         end,
 		registry:    prometheus.NewRegistry(),
 		tallies:     newTallies(),

@@ -117,6 +117,7 @@ func (l *link) run() {
 	defer close(l.ended)
 	defer l.t.dropLink(l)
 	defer l.cancel(nil)
+	retried := false // at once, since the last stable stream
 	for failures := 0; l.ctx.Err() == nil; {
 		stream, err := l.connect()
 		if err == nil {
@@ -130,9 +131,9 @@ func (l *link) run() {
 			l.t.counters.classes[l.class].breaks.Add(1)
 			immediate := time.Since(began) >= stableAfter
 			if immediate {
-				failures = 0
-			} else if l.class == Probes && failures == 0 { // a refused attempt is what starts a failover
-				immediate, failures = true, 1
+				failures, retried = 0, false
+			} else if l.class == Probes && !retried { // a refused attempt is what starts a failover
+				immediate, retried = true, true
 			}
 			immediate = immediate && !l.isDraining()
 			l.down(err, immediate)
