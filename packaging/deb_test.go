@@ -24,7 +24,7 @@ func release(t *testing.T, version string) string {
 		return dir
 	}
 	cmd := exec.Command("make", "-C", "..", "dist", "VERSION="+version)
-	cmd.Env = append(os.Environ(), "TARGETS=linux/"+runtime.GOARCH, "OUT="+dir)
+	cmd.Env = append(os.Environ(), "TARGETS=linux/"+runtime.GOARCH, "OUT="+dir, "GZIP_LEVEL=1")
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return dir

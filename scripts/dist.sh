@@ -5,11 +5,12 @@
 #
 # TARGETS takes others than all systems, such as "linux/amd64"; OUT takes another folder than dist. The same commit,
 # version and Go release give the same bytes anywhere: paths are trimmed, times are those of the commit, and files are
-# sorted.
+# sorted. GZIP_LEVEL=1 compresses much faster than a release's 9.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=${1:?which version? make dist VERSION=v1.0.0}
 targets=${TARGETS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64}
+level=${GZIP_LEVEL:-9}
 out=$(realpath -m "${OUT:-dist}")
 umask 022
 export LC_ALL=C TZ=UTC CGO_ENABLED=0 SOURCE_DATE_EPOCH
@@ -59,7 +60,7 @@ archive() { # folder of the program
   cp -R "$parts/completions" "$dir"
   monitoring "$dir/monitoring"
   "$tar" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX \
-    --format=ustar -C "$parts" -cf - "$name" | gzip -n -9 >"$out/$name.tar.gz"
+    --format=ustar -C "$parts" -cf - "$name" | gzip -n "-$level" >"$out/$name.tar.gz"
 }
 
 # Debian's versions begin with a digit, and 1.0.0~rc.1 comes before 1.0.0.
@@ -89,9 +90,10 @@ package() { # folder of the program
   sed "s/@VERSION@/$v/; s/@ARCH@/$GOARCH/; s/@SIZE@/$size/" packaging/deb/control >"$root/DEBIAN/control"
   (cd "$root" && find usr lib -type f | sort | xargs -d '\n' md5sum) >"$root/DEBIAN/md5sums"
   find "$root" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
-  dpkg-deb --root-owner-group -Zgzip --build "$root" "$out/drover_${v}_$GOARCH.deb" >/dev/null
+  dpkg-deb --root-owner-group -Zgzip "-z$level" --build "$root" "$out/drover_${v}_$GOARCH.deb" >/dev/null
 }
 
+native=$(go env GOOS)/$(go env GOARCH)
 build "$parts/drover"
 for shell in bash:drover.bash zsh:_drover fish:drover.fish; do
   "$parts/drover" completion "${shell%%:*}" >"$parts/completions/${shell#*:}"
@@ -101,7 +103,7 @@ for target in $targets; do
   export GOOS=${target%/*} GOARCH=${target#*/}
   echo "$target"
   program=$parts/bin-$GOOS-$GOARCH
-  build "$program/drover"
+  if [[ $target == "$native" ]]; then install -D "$parts/drover" "$program/drover"; else build "$program/drover"; fi
   archive "$program"
   if [[ $GOOS == linux ]]; then package "$program"; fi
 done
