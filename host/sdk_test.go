@@ -25,8 +25,16 @@ var sdkModules = []string{"c/zone-spread", "rust/capacity", "assemblyscript/role
 // bareGuest calls a module on bytes that the host would never write, in plain
 // wazero: without fuel, and without the checks of the output.
 type bareGuest struct {
-	t   *testing.T
-	mod api.Module
+	t         *testing.T
+	mod       api.Module
+	functions map[string]api.Function // each lookup in mod allocates a stack
+}
+
+func (g *bareGuest) function(export string) api.Function {
+	if g.functions[export] == nil {
+		g.functions[export] = g.mod.ExportedFunction(export)
+	}
+	return g.functions[export]
 }
 
 func newBareGuest(t *testing.T, name string) *bareGuest { return bareGuestOf(t, example(t, name)) }
@@ -47,7 +55,7 @@ func bareGuestOf(t *testing.T, wasm []byte) *bareGuest {
 	require.NoError(t, err)
 	mod, err := r.Instantiate(ctx, wasm)
 	require.NoError(t, err)
-	return &bareGuest{t, mod}
+	return &bareGuest{t, mod, map[string]api.Function{}}
 }
 
 // ask returns the answer to an input; a trap fails the test.
@@ -62,10 +70,10 @@ func (g *bareGuest) ask(export string, input []byte) []byte {
 func (g *bareGuest) try(export string, input []byte) ([]byte, error) {
 	g.t.Helper()
 	ctx := context.Background()
-	at, err := g.mod.ExportedFunction("drover_buffer").Call(ctx, uint64(len(input)))
+	at, err := g.function("drover_buffer").Call(ctx, uint64(len(input)))
 	require.NoError(g.t, err)
 	require.True(g.t, g.mod.Memory().Write(uint32(at[0]), input))
-	out, err := g.mod.ExportedFunction(export).Call(ctx, at[0], uint64(len(input)))
+	out, err := g.function(export).Call(ctx, at[0], uint64(len(input)))
 	if err != nil {
 		return nil, err
 	}
