@@ -134,6 +134,9 @@ func TestLongHostCallsAreSplit(t *testing.T) {
 
 // A start section that runs anew at each call is stopped by the call's budget.
 func TestBudgetStopsTheStartSection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	m, err := runtimeFor(t, host.Compiler).Compile(t.Context(), fixture(t, "attack/long-start"),
 		host.Limits{InitFuel: host.MaxFuel, Budget: 20 * time.Millisecond})
 	require.NoError(t, err)

@@ -333,6 +333,9 @@ func TestFindingsAreFewAndShort(t *testing.T) {
 
 // Names of functions that there are not, 1 500 000 of them, are not gone through for each function.
 func TestManyNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	names := cat(uleb(1_500_000), times(1_500_000, func(i int) []byte { return cat(uleb(1_000_000+i), 0) }))
 	custom := cat(4, "name", section(1, names))
 	wasm := cat(bomb{bodies: repeatBody(19_000, body(0, cat(0x20, 0)))}.wasm(), section(0, custom))

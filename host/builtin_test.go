@@ -150,6 +150,9 @@ func TestDeterministicAndEqualToNative(t *testing.T) {
 
 // To find cheap ones among 100 000 shards fits the default fuel and memory, however their sizes are ordered.
 func TestLeastshardAffordsState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	s := prepare(t, builtin(t, host.Compiler, "leastshard"), nil)
 	for _, nodes := range []int{2, 100} {
 		snap := cluster(nodes, 100_000)
@@ -170,6 +173,9 @@ func TestLeastshardAffordsState(t *testing.T) {
 }
 
 func TestDescribeBuiltins(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	for _, name := range strategies.Names() {
 		d, err := prepare(t, builtin(t, host.Compiler, name), nil).Describe(context.Background())
 		require.NoError(t, err)

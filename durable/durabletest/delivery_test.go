@@ -275,6 +275,9 @@ func TestLargeSends(t *testing.T) {
 
 // An entity whose receiver is away refuses new requests before it fills the memory.
 func TestFullOutboxPushesBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	p := &post{fail: failsAt("first")}
 	s := durabletest.New(t, p.kind())
 	do(t, s, postTo, "a", letters{"b", []string{"first"}})
@@ -359,6 +362,9 @@ func TestDeleteSurvivesAnOlderRelease(t *testing.T) {
 }
 
 func TestParkedAnswersPushBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	s := durabletest.New(t, (&post{fail: failsAt("receipt")}).kind())
 	large := letters{"b", []string{strings.Repeat("x", 4<<20)}}
 	for range 16 {
@@ -387,6 +393,9 @@ func TestNilErrors(t *testing.T) {
 
 // An entity that relays Sends to a receiver that fails leaves the rest with their senders.
 func TestRelayPushesBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	p := &post{fail: failsAt("first")}
 	s := durabletest.New(t, p.kind())
 	s.Host("front", durable.New("front", durable.Options[office]{},

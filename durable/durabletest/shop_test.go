@@ -186,6 +186,9 @@ func TestShop(t *testing.T) {
 		"nobody can charge": {milk: 1, tea: 1, limit: 500, away: 2 * time.Hour, want: "given up"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.away > 0 && testing.Short() {
+				t.Skip("injects a fault into each of many retries")
+			}
 			cards := &Cards{}
 			kinds := []sharding.Kind{stockKind(), orderKind(cards)}
 			durabletest.EveryFault(t, kinds, func(t *testing.T, s *durabletest.System) {

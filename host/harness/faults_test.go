@@ -243,6 +243,9 @@ func seeded() []struct {
 
 // Conformance finds each seeded fault by the check that is for it, and says what would have been right.
 func TestConformanceCatchesSeededFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for _, c := range seeded() {
 		t.Run(c.name, func(t *testing.T) {
 			text, failed := record(t,

@@ -135,6 +135,9 @@ func TestConformanceCatchesFaultyModules(t *testing.T) {
 // leastshard reaches max − min ≤ 1 within 2 rounds from one node, and within 5
 // of 100 nodes and 100 000 shards from a random start.
 func TestConvergence(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	s := native(t, "leastshard")
 	for _, c := range []struct{ nodes, each int }{{5, 25}, {5, 500}, {20, 400}} {
 		cluster := harness.NewCluster(c.nodes, c.nodes*c.each).AllOn("c").Config("max_moves", 1_000_000)
@@ -193,6 +196,9 @@ func TestOscillationIsDetected(t *testing.T) {
 
 // A strategy that goes by the places of keys does not live to see the next contract.
 func TestForward(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	s := harness.Open(t, filepath.Join("testdata", "fixed-order.wasm"))
 	none := harness.NewCluster(3, 0)
 	require.NoError(t, s.Valid(t.Context(), none))

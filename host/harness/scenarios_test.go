@@ -19,6 +19,9 @@ import (
 
 // The scenario files of the built-in strategies hold natively and through wasm.
 func TestScenariosOfTheBuiltIns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	for name, impl := range map[string]pluginapi.Strategy{
 		"hash": hash.Strategy{}, "leastshard": leastshard.Strategy{}, "rendezvous": rendezvous.Strategy{},
 	} {
@@ -41,6 +44,9 @@ func TestScenariosOfAStrategyThatOscillates(t *testing.T) {
 
 // No file is about what any strategy does: each tells its own from another built-in one at least.
 func TestScenariosTellStrategiesApart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	impls := map[string]pluginapi.Strategy{"hash": hash.Strategy{}, "leastshard": leastshard.Strategy{},
 		"rendezvous": rendezvous.Strategy{}}
 	for name := range impls {

@@ -17,6 +17,9 @@ var updateCompare = flag.Bool("update-compare", false, "rewrite the output and p
 
 // docs/strategies/compare.md shows what its command prints and draws.
 func TestComparePage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	docs, err := filepath.Abs(filepath.Join("..", "..", "docs", "strategies"))
 	require.NoError(t, err)
 	page, err := os.ReadFile(filepath.Join(docs, "compare.md"))
@@ -42,6 +45,9 @@ func TestComparePage(t *testing.T) {
 
 // docs/strategies/workloads.md shows what its commands print.
 func TestWorkloadsPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "strategies", "workloads.md"))
 	require.NoError(t, err)
 	_, commands := runPage(t, string(page), t.TempDir())
@@ -50,6 +56,9 @@ func TestWorkloadsPage(t *testing.T) {
 
 // docs/strategies/callers.md shows what its command prints, and its example scenarios hold.
 func TestCallersPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	docs := filepath.Join("..", "..", "docs", "strategies")
 	page, err := os.ReadFile(filepath.Join(docs, "callers.md"))
 	require.NoError(t, err)

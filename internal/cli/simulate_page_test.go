@@ -12,6 +12,9 @@ import (
 
 // docs/strategies/simulate.md shows what its commands print and draw.
 func TestSimulatePage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	docs, err := filepath.Abs(filepath.Join("..", "..", "docs"))
 	require.NoError(t, err)
 	page, err := os.ReadFile(filepath.Join(docs, "strategies/simulate.md"))

@@ -25,6 +25,9 @@ func recordOf(t *testing.T, typ, input string) *host.Record {
 
 // On recorded load, each strategy lives with its own moves, and the last line is the command for that type.
 func TestCompareRecords(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	// hash moves shards 0, 2 and 4 to a, which gives it most of the traffic; leastshard moves nothing.
 	busy := recordOf(t, "a<b", `{"nodes":["a","b"],"owners":["a","a","a","b","b","b"],
 		"load":{"rate":[20,10,10,10,20,10],"bytes":[0,1024,0,0,1024,0],"entities":[0,1,0,0,1,0]}}`)

@@ -16,6 +16,9 @@ import (
 // Field by field: what `strategy run --json` prints for each verdict, no key more or less, and null where
 // there is nothing to say.
 func TestStrategyRunJSON(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in.json")
 	require.NoError(t, os.WriteFile(input, []byte(`{"nodes":["a","b"],"owners":["a",null,"b"],"config":{}}`), 0o600))

@@ -170,6 +170,9 @@ func TestReplayOfAFile(t *testing.T) {
 // What a node asked is asked again on the command line: of the strategy that failed, and of one that is to take its
 // place.
 func TestRunOnARecordedInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	ask := func(code int, args ...string) (out, errs string) {
 		t.Helper()
 		// no clock of a busy machine decides here

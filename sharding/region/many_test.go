@@ -97,6 +97,9 @@ func TestEndOf100kShards(t *testing.T) {
 // A tick looks at what is due in it: 100 000 shards that wait for a home are each looked at when their question is to
 // be repeated, and not every 20 ms.
 func TestTicksOf100kWaitingShards(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	r := New(Config{Self: member("a"), Type: "t", NumShards: sharding.MaxShards})
 	at := sharding.Instant(time.Second)
 	var n told

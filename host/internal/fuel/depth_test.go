@@ -229,6 +229,9 @@ func nestedLoops(locals, nest int) *wasmbin.Module {
 // wazero's compiler runs out of stack at a weight of 7 300 or more on these
 // shapes, its interpreter at 2000 frames.
 func TestDepthComesFirst(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	t.Parallel()
 	engines := newEngines(t)
 	for name, shape := range frameShapes {

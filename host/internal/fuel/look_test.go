@@ -22,6 +22,9 @@ func (b *bodyBuilder) work(units int) {
 // look that finds more than that spent calls the host, so what is owed then is
 // what was executed since the look before.
 func TestLooksAreFrequent(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	t.Parallel()
 	calls := func(n int, callee func(*bodyBuilder), call func(*bodyBuilder)) *wasmbin.Module {
 		var b, f bodyBuilder

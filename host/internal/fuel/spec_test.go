@@ -137,6 +137,9 @@ func (c *tally) String() string {
 // holds all that is asserted of it, rewritten, in both engines; of the others,
 // that they are refused is all there is to hold.
 func TestSpecSuites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	t.Parallel()
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/tetratelabs/wazero").Output()
 	require.NoError(t, err, "go list")

@@ -139,6 +139,9 @@ func (w *piecewise) Write(b []byte) (int, error) {
 
 // TestLargeAnswers: no answer that grows with the cluster is in memory as a whole.
 func TestLargeAnswers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	s := httpapi.New(config.Default().HTTP, &large{Node: &httpapitest.Node{}}, "v1", slog.New(slog.DiscardHandler))
 	for path, list := range map[string]string{"/cluster/members": "members", "/cluster/shards": "shards"} {
 		w := &piecewise{ResponseRecorder: httptest.NewRecorder()}

@@ -79,6 +79,9 @@ func TestBenchClusters(t *testing.T) {
 
 // Fuel is exact, so that bench says what run says.
 func TestBenchFuelIsThatOfTheCall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	f := benchFlags{shards: []int{50}, nodes: []int{3}, callFlags: callFlags{repeat: 2, engine: "compiler",
 		budget: time.Minute,

@@ -90,6 +90,9 @@ func (s *shop) fill(count, size int) {
 
 // Far more data than fits can be written, and read in one burst, without a Sweep and however wrong the estimates are.
 func TestCacheStaysWithinTheLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for name, c := range map[string]struct{ count, size, expansion int }{
 		"large":          {200, 200_000, 1},
 		"underestimated": {600, 10_000, 20},

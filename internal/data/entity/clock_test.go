@@ -150,6 +150,9 @@ func TestKeysWhileTheClockIsSet(t *testing.T) {
 
 // However a clock jumps, every alarm comes once, none before its time by its entity's own clock, and the lease holds.
 func TestNoJumpLosesAnAlarm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			b, random := newBells(t), rand.New(rand.NewPCG(seed, 1))

@@ -141,6 +141,9 @@ func (o outside) AskEntity(ctx context.Context, t sharding.TypeName, id string, 
 
 // Many shards that were used once are as if they never had been.
 func TestManyShardsRest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		const shards = restTogether + 5
 		s := newShop(t, journal.NewMemory(), soonRests)

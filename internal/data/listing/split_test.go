@@ -95,6 +95,9 @@ func (s *splitting) List(_ context.Context, q journal.Listing, shared bool) (out
 }
 
 func TestEachEntityIsListedOnceDuringAReshard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(200) {
 			s := &splitting{

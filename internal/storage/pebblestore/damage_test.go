@@ -251,6 +251,9 @@ func TestSorterWaitsAfterFailure(t *testing.T) {
 // The power fails while the store begins new logs and removes old ones. The store opens each time. If a log is missing
 // it does not, and says which.
 func TestMissingLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	fs := vfs.NewCrashableMem()
 	s := open(t, "store", fs)
 	l := own(t, s, place7, 1)

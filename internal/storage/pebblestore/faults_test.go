@@ -237,7 +237,12 @@ func TestEachCallFails(t *testing.T) {
 	failCalls(t, int64(step))
 }
 
-func TestSomeCallsFail(t *testing.T) { failCalls(t, 23) }
+func TestSomeCallsFail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	failCalls(t, 23)
+}
 
 func failCalls(t *testing.T, step int64) {
 	before := len(storeGoroutines())

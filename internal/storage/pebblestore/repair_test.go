@@ -161,6 +161,9 @@ func TestDamageDoesNotBlockCompactions(t *testing.T) {
 
 // A bit flips anywhere in a table, its index and footer included. Replacing the damaged shards heals the store.
 func TestAnyDamageHeals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for i := range 40 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			d := newDamagedStore(t, 6, 10)

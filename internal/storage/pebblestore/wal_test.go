@@ -40,6 +40,9 @@ func crashedAfter(t *testing.T, docs []journal.Row) (disk *vfs.MemFS, log string
 // A bit flips anywhere before the last acknowledged write. The store refuses to open, names the file, and changes
 // nothing. The small log has all its bytes tried, and lies within one block, where Pebble's own check sees nothing.
 func TestDamagedLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	for _, size := range []int{1, 20 << 10} {
 		docs := documents(0, 4, size)
 		disk, log, ends := crashedAfter(t, docs)

@@ -97,6 +97,9 @@ func TestConformance(t *testing.T) {
 // A standby joins while many write and read. Then its machine loses its power, and it takes over with all that was
 // acknowledged, the largest record too.
 func TestStandbyTakesOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
 	fs := vfs.NewCrashableMem()
 	a, b := open(t, "a", vfs.NewMem()), open(t, "b", fs)
 	defer a.Close()

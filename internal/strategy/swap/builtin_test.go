@@ -15,6 +15,9 @@ const releasedLeastshard = "sha256:43798f44e77c786aee021647a427fdb29050d0fc73597
 // An earlier release does not know this one's modules as built-in, and refuses them under signing_keys. So they take
 // over only once a rollback is impossible, and until then the difference is no drift.
 func TestNewBuiltinWaitsForActivation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	t.Parallel()
 	w := newTown(t)
 	w.upgrading.Store(true)
@@ -32,6 +35,9 @@ func TestNewBuiltinWaitsForActivation(t *testing.T) {
 }
 
 func TestReleasedBuiltinIsFoundByDigest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	t.Parallel()
 	released, err := digest.Parse(releasedLeastshard)
 	require.NoError(t, err)

@@ -29,6 +29,9 @@ func TestMisspeltConfig(t *testing.T) {
 
 // A swap inherits settings that were written for the previous strategy, so it does not warn about them.
 func TestInheritedConfig(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	t.Parallel()
 	cfg := file("builtin:leastshard")
 	cfg.Types[0].Config = map[string]any{"threshold": int64(2)}
@@ -42,6 +45,9 @@ func TestInheritedConfig(t *testing.T) {
 
 // The start warns of a capacity that the strategy says it ignores.
 func TestIgnoredCapacity(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
 	t.Parallel()
 	module, err := filepath.Abs("../../../plugins-examples/c/zone-spread.wasm")
 	require.NoError(t, err)

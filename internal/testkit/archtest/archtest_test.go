@@ -36,6 +36,9 @@ func TestRulesHaveReasons(t *testing.T) {
 
 // TestCore: the state machines neither run, wait, look at a clock nor depend on the order of maps.
 func TestCore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("type-checks the core")
+	}
 	patterns := []string{}
 	for _, p := range core {
 		patterns = append(patterns, "./"+p)
