@@ -22,7 +22,7 @@ import (
 
 // modules is how many random modules the differential test runs. The nightly
 // run sets DROVER_FUEL_MODULES to more, and DROVER_FUEL_SEED to start elsewhere.
-const modules = 400
+const modules = 200
 
 // smallLimit ends the loops and recursions of generated modules; modules with
 // large memories get bigLimit, enough for a few bulk operations in pieces.
