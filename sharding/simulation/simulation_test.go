@@ -167,7 +167,7 @@ func TestMapInParts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
-	parallel(40, func(i int) bool {
+	parallel(min(40, *simSeeds), func(i int) bool {
 		if r := Run(Options{Seed: uint64(i + 1), MapPart: 3}); r.Violation != nil {
 			t.Errorf("seed %d: %v", r.Seed, r.Violation)
 		}
@@ -180,7 +180,7 @@ func TestShardsWithState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
-	parallel(max(40, *simSeeds/4), func(i int) bool {
+	parallel(max(min(40, *simSeeds), *simSeeds/4), func(i int) bool {
 		if o := (Options{Seed: uint64(i + 1), Keep: true}); Run(o).Violation != nil {
 			t.Error(report(o, Run(o)))
 		}
