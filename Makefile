@@ -14,6 +14,8 @@ LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 # As in a release. With cgo, the build would also compile a zstd in C that no release contains.
 export CGO_ENABLED := 0
+# The compiler, the linker and the short tests trade memory for less garbage collection.
+build test: export GOGC ?= 400
 
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
