@@ -23,7 +23,7 @@ func TestFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
 	}
-	seeds := *simSeeds
+	seeds := max(*simSeeds, 50) // few seeds have an early failover
 	var failed, failovers atomic.Int64
 	parallel(seeds, func(i int) bool {
 		r := Run(failingOver(*simFrom + uint64(i)))
