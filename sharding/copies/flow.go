@@ -8,7 +8,8 @@ import "github.com/droverhq/drover/sharding"
 //
 // Appends are numbered per store, and an acknowledgement repeats the number. An unacknowledged Append is lost if a
 // later one has arrived, and only then are its records resent. Until then a timeout sends an Append without records,
-// whose acknowledgement settles the question. Resending a whole window to a slow store would slow it further.
+// whose acknowledgement settles the question. Resending a whole window to a slow store would slow it further. A
+// peer that waits for the window sends one too, since replicas that never answer may be all that is in flight.
 
 // storeWindow bounds the unacknowledged bytes of all shards for one store. A larger record goes alone.
 const storeWindow = 12 << 20
@@ -103,14 +104,19 @@ func (p *peer) isQueued() bool { return p.sent > p.acked && p.oldest > 0 && p.ol
 // checks whether it is ahead only in the first Append of a term.
 func (m *Machine) repeat(s *shard, p *peer) {
 	if p.isQueued() && p.acked >= s.owner.first {
-		if m.at.Sub(p.probed) >= m.repeatAfter() {
-			p.probed = m.at
-			m.sendAppend(s, p, p.acked, p.acked)
-		}
+		m.sendEmpty(s, p)
 		return
 	}
 	p.sent, p.repeated = p.acked, m.at
 	m.feed(s, p)
+}
+
+// sendEmpty asks for an acknowledgement, at most once per timeout.
+func (m *Machine) sendEmpty(s *shard, p *peer) {
+	if m.at.Sub(p.probed) >= m.repeatAfter() {
+		p.probed = m.at
+		m.sendAppend(s, p, p.acked, p.acked)
+	}
 }
 
 // excuse stops the clock of a peer that is behind other shards, for as long as its store acknowledges those. The

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -240,4 +241,35 @@ func TestLostRecordsAreResentToAnOldStore(t *testing.T) {
 	}
 	require.Equal(t, a.end(), a.sure)
 	require.Empty(t, a.asked)
+}
+
+// Replicas whose map lags do not answer. Their records fill the window, or keep a large record out of it.
+func TestSilentReplicasThatHoldTheWindowEvictNoOthers(t *testing.T) {
+	const step = 25 * time.Millisecond
+	for silent, sizes := range map[int][]int{1: {1, storeWindow}, 12: slices.Repeat([]int{1 << 20}, 12)} {
+		a, b, places := manyPairs(t, 40)
+		l := link{from: a, to: b}
+		for i, p := range places {
+			size := 1
+			if i < len(sizes) {
+				size = sizes[i]
+			}
+			if i < silent {
+				b.m.shards[p].epoch = 0
+			}
+			rows := []Row{{Entity: "x", Value: make([]byte, size)}}
+			a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
+		}
+		for range 3 * time.Second / 2 / step {
+			a.now, b.now = a.now.Add(step), b.now.Add(step)
+			a.step(Ticked{})
+			l.carry(1 << 30)
+		}
+		require.NotEmpty(t, a.asked)
+		for _, asked := range a.asked {
+			require.Less(t, int(asked.Shard), silent)
+		}
+		last := a.m.shards[places[39]]
+		require.Equal(t, last.end(), last.owner.sure)
+	}
 }

@@ -307,6 +307,8 @@ func (m *Machine) reviewPeers(s *shard) {
 		switch p.excuse(); {
 		case owes && !p.isHeldBack() && m.waited(max(p.since, p.repeated), m.repeatAfter()):
 			m.repeat(s, p)
+		case p.isHeldBack() && p.acked >= o.first && m.waited(max(p.since, p.repeated), m.repeatAfter()):
+			m.sendEmpty(s, p)
 		case o.begun && !owes && p.told < o.sure && m.at.Sub(p.sentAt) >= m.noticeAfter():
 			m.sendRecords(s, p, p.sent)
 		}
