@@ -167,7 +167,7 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 		if err := cmp.Or(l.ended, refused, s.cfg.Disk.Admits(l.place, nil), l.blocked()); err != nil {
 			return 0, err
 		}
-		if s.hasCapacity() {
+		if l.mayAppend() {
 			break
 		}
 		l.waitForCapacity()

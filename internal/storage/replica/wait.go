@@ -14,6 +14,17 @@ func (s *Store) hasCapacity() bool {
 	return all < 4*s.maxUnsure && all-s.blockedBytes < s.maxUnsure
 }
 
+// mayAppend also admits one record of a log that has none uncommitted, so that a slow replica of other shards does not
+// stop this one. s.mu is held.
+func (l *shardLog) mayAppend() bool {
+	s := l.store
+	if s.hasCapacity() {
+		return true
+	}
+	end, _ := s.machine.End(l.place, l.epoch)
+	return s.machine.Unsure() < 4*s.maxUnsure && l.cursor.Outer(end) <= l.Durable()
+}
+
 // wait releases the store's lock until the log advances, ends or is blocked, or the store closes.
 func (l *shardLog) wait() {
 	l.waiters++

@@ -27,9 +27,15 @@ func TestWriterWaitsForRoom(t *testing.T) {
 	_, err = full.Append([]journal.Row{{Entity: "x", Key: []byte{1}, Value: make([]byte, 1<<10)}})
 	require.NoError(t, err)
 
+	for range 3 { // a shard without uncommitted records does not wait for the others
+		at, err := other.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return other.Durable() >= at }, patience, poll)
+	}
+
 	appended := make(chan error)
 	go func() {
-		_, err := other.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
+		_, err := full.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
 		appended <- err
 	}()
 	require.Eventually(t, func() bool {
