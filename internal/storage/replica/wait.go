@@ -66,7 +66,7 @@ func (s *Store) reviewWaiters() {
 	s.offerCapacity()
 	for l := range s.waiting {
 		switch {
-		case l.blocked() != nil, l.appends > 0 && s.cfg.Disk.Admits(l.place, nil) != nil:
+		case l.blocked() != nil, l.appends > 0 && (l.mayAppend() || s.cfg.Disk.Admits(l.place, nil) != nil):
 			l.changed.Broadcast()
 		case l.appends > 0:
 			s.tickSoon()

@@ -34,15 +34,28 @@ func TestWriterWaitsForRoom(t *testing.T) {
 	}
 
 	appended := make(chan error)
-	go func() {
-		_, err := full.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
-		appended <- err
-	}()
-	require.Eventually(t, func() bool {
+	wait := func(l journal.Log) {
+		go func() {
+			_, err := l.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
+			appended <- err
+		}()
+		require.Eventually(t, func() bool {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			return len(a.waiting) == 1
+		}, patience, poll)
+	}
+	setLimit := func(bytes int64) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return len(a.waiting) == 1
-	}, patience, poll)
+		a.maxUnsure = bytes
+	}
+	setLimit(1 << 8) // at four times the limit, every shard waits
+	wait(other)
+	setLimit(1 << 10)
+	require.NoError(t, <-appended)
+
+	wait(full)
 	tell(1, &protocol.Copies{Set: ids[:1], Number: 1}, a)
 	require.NoError(t, <-appended)
 }
