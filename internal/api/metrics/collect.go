@@ -241,6 +241,7 @@ func (s scrape) cluster() {
 	leads := s.Raft.Leads()
 	s.flag("drover_leader", leads)
 	s.flag("drover_has_leader", s.Data.Authority().Leads(sys.Now()))
+	s.flag("drover_fast_failover", s.Data.FastFailover() > 0)
 	s.flag("drover_ready", s.Ready())
 	s.gauge("drover_versions", float64(len(s.Monitor.Releases())))
 	s.gauge("drover_term", float64(term))

@@ -45,6 +45,7 @@ var Definitions = []Definition{
 		"Distinct releases on nodes that host shards. Above 1, built-in strategies stop rebalancing.", nil},
 	{"drover_leader", "1 if this node is the leader.", nil},
 	{"drover_has_leader", "1 while this node hears from a leader.", nil},
+	{"drover_fast_failover", "1 while short leases are on, as far as this node knows.", nil},
 	{"drover_ready", "1 while this node is ready, as /readyz reports.", nil},
 	{"drover_rebalancing_paused", "1 while an operator has paused rebalancing. Coordinators only.", nil},
 	{"drover_term", "Highest Raft term seen by this node.", nil},
