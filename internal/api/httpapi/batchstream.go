@@ -31,6 +31,13 @@ const (
 
 var takesStreams = []string{"true"}
 
+// errStreamEnded is the result of the first line that the node has not read, whether or not the client has sent it.
+var errStreamEnded = &problem.Error{
+	Kind:   problem.Unavailable,
+	Detail: "the node has stopped reading the batch, because it timed out, stalled or the node is shutting down",
+	Hint:   "send this line and the following ones in another request",
+}
+
 var streamRoute = route{
 	method:  http.MethodPost,
 	pattern: "/batches/{type}",
@@ -91,6 +98,8 @@ func (s *Server) streamedBatch(c *call) error {
 	total, abandons, final := w.serveArrivals(ctx, arrivals)
 	if !final.last && !final.cut { // a read may be under way
 		w.stopReading()
+		w.queue.add(total, nil, func() error { return errStreamEnded })
+		total, w.missing = total+1, w.missing+1
 	}
 	for range arrivals { //nolint:revive // the body must not be read after the handler has returned
 	}
@@ -179,7 +188,7 @@ func (w *resultWriter) readArrivals(arrivals chan<- arrival) {
 		}
 		switch text := bytes.TrimSpace(line); {
 		case errors.Is(err, bufio.ErrBufferFull):
-			a.refusal = streamTooLarge(fmt.Sprintf("the line has more than %d bytes", maxStreamLine))
+			a.refusal = streamTooLarge(fmt.Sprintf("the line and its newline exceed %d bytes", maxStreamLine))
 		case err != nil && !errors.Is(err, io.EOF):
 		case size > w.server.maxBody:
 			a.refusal = streamTooLarge(fmt.Sprintf("the body exceeds http.max_body, %d bytes", w.server.maxBody))

@@ -96,13 +96,15 @@ func TestStreamedBatchIsLimitedByMaxBody(t *testing.T) {
 }
 
 func TestUnfinishedStreamedBatchClosesItsConnection(t *testing.T) {
-	for rest, want := range map[string]string{
-		`{"id":"slow","message":0}` + "\n" + `{"id":"a","message":1}`: `{"index":0,"status":504`,
-		`{"id":"a","message":"` + strings.Repeat("x", 20_000):         `{"index":0,"status":413`,
+	for rest, results := range map[string][]string{
+		`{"id":"slow","message":0}` + "\n" + `{"id":"a","message":1}`: {`1,"status":503`, `0,"status":504`},
+		`{"id":"a","message":"` + strings.Repeat("x", 20_000):         {`0,"status":413`},
 	} {
 		inStream(t, func(d *duplex) {
 			d.send(rest)
-			assert.Contains(d.t, d.next(), want)
+			for _, want := range results {
+				assert.Contains(d.t, d.next(), `{"index":`+want)
+			}
 			assert.False(d.t, d.lines.Scan(), "a line without its end is not handled")
 			assert.ErrorIs(d.t, d.lines.Err(), io.ErrUnexpectedEOF)
 		})
@@ -113,6 +115,7 @@ func TestRetiringNodeAnswersTheLinesThatItHasTaken(t *testing.T) {
 	inStream(t, func(d *duplex) {
 		d.send(`{"id":"late","message":1}` + "\n")
 		d.server.Retire()
+		assert.Contains(d.t, d.next(), `{"index":1,"status":503`)
 		assert.JSONEq(d.t, `{"index":0,"status":200,"reply":1}`, d.next())
 		assert.False(d.t, d.lines.Scan())
 	})
