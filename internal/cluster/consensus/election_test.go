@@ -3,6 +3,7 @@ package consensus
 import (
 	"fmt"
 	"io"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -73,4 +74,29 @@ func TestPreVoteEndsAnExtendedTimeout(t *testing.T) {
 	eventually(t, "the timeout is reset", func() bool {
 		return last.raft.ReloadableConfig().ElectionTimeout == last.cfg.Heartbeat
 	})
+}
+
+// wildcard is a listener that is bound to all interfaces, and so has the same address on every machine.
+type wildcard struct{ StreamLayer }
+
+func (wildcard) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv6unspecified, Port: 7947} }
+
+// Raft grants a second vote in one term if the candidate is the one that it has stored.
+func TestVotesTellCandidatesWithOneBindAddressApart(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = wildcard{c.Stream}; return c })
+	ownVote := func(among []*server) (*server, string) {
+		leader := (&committer{t: t}).commit(1, among...)
+		vote, err := leader.log.Get([]byte("LastVoteCand"))
+		require.NoError(t, err)
+		return leader, string(vote)
+	}
+	first, forFirst := ownVote(servers)
+	rest := followersOf(first, servers)
+	defer closeAll(t, rest)
+	for _, s := range rest {
+		eventually(t, "it knows all voters", func() bool { return len(s.rec.log()) > 0 })
+	}
+	require.NoError(t, first.Close())
+	_, forSecond := ownVote(rest)
+	require.NotEqual(t, forFirst, forSecond)
 }

@@ -29,7 +29,12 @@ type addressed struct {
 	candidacy
 	resignation *resignation
 	election    *electionTimer
+	self        raft.ServerID
 }
+
+// LocalAddr implements raft.Transport. Raft never dials it, but tells candidates and leaders apart by it: servers that
+// bind to all interfaces would be one candidate, and could all win one term.
+func (t addressed) LocalAddr() raft.ServerAddress { return at(t.self, t.NetworkTransport.LocalAddr()) }
 
 func at(id raft.ServerID, a raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "@" + string(a))

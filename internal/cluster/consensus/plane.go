@@ -206,7 +206,7 @@ func Open(cfg Config) (*Plane, error) {
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
 		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
-		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election}
+		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, rc.LocalID}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
@@ -366,7 +366,7 @@ func (p *Plane) View(f func()) bool {
 	return true
 }
 
-// Leader gives the leader's transport address and server UUID as raft knows them; ok is false where there is none.
+// Leader gives the name in the leader's messages, which cannot be dialed, and its UUID; ok is false without a leader.
 func (p *Plane) Leader() (address string, id sharding.Incarnation, ok bool) {
 	a, sid := p.raft.LeaderWithID()
 	id, err := sharding.ParseIncarnation(string(sid))
@@ -565,24 +565,34 @@ func (p *Plane) watchLeadership() {
 	tick := time.NewTimer(sys.UntilNext(tickEvery))
 	defer tick.Stop()
 	told := uint64(0) // the term in which the machine believes that it leads; 0: it does not
+	var due, resumed time.Time
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
 		case <-p.raft.LeaderCh():
 		case <-tick.C:
+			if told != 0 && time.Since(due) > p.cfg.Heartbeat/4 {
+				resumed = time.Now()
+			}
 			p.tick()
 			next := tickEvery
 			if !p.stirred.Swap(false) {
 				next = restEvery
 			}
+			due = time.Now().Add(next)
 			tick.Reset(sys.UntilNext(next))
 		}
 		term := p.raft.CurrentTerm()
 		leads := p.raft.State() == raft.Leader && p.raft.CurrentTerm() == term
 		if told != 0 && (!leads || term != told) {
-			told = 0
+			if told = 0; time.Since(due) > p.cfg.Heartbeat/4 {
+				resumed = time.Now()
+			}
 			p.Post(coordinator.Deposed{})
+		}
+		if _, _, known := p.Leader(); !known && time.Since(resumed) < p.cfg.Heartbeat {
+			p.SuspectLeader() // see takeover.go
 		}
 		if leads && told == 0 {
 			told = term

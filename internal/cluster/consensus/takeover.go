@@ -13,6 +13,9 @@ import (
 //
 // A voter refuses pre-votes until it has given up on the leader itself. So the first candidates repeat theirs, instead
 // of waiting for an election timeout. Voters take turns, so that they do not split the vote.
+//
+// A leader whose process was paused steps down when it resumes, because it has not heard from its followers. It then
+// stands again in the same way. They vote for the leader that they know without waiting for a timeout of their own.
 
 const (
 	turnsPerTimeout   = 25 // the time between two voters' turns, as a fraction of the heartbeat timeout
