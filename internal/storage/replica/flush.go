@@ -9,3 +9,17 @@ import "github.com/droverhq/drover/sharding/copies"
 
 // flush is called by the disk's writer.
 func (s *Store) flush() { s.post(copies.Flush{}) }
+
+// earlyFlush is about half a frame. A larger batch saves little, so it goes to the peers while the disk is still busy.
+const earlyFlush = 32 << 10
+
+// noteBatched follows the addition of a record to the batch; s.mu is held.
+func (s *Store) noteBatched(first bool, size int) {
+	if first {
+		s.batchedBytes = 0
+		s.cfg.Disk.RequestBatch()
+	}
+	if s.batchedBytes += size; s.batchedBytes >= earlyFlush {
+		s.step(copies.Flush{})
+	}
+}

@@ -176,9 +176,7 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	l.noteTraces(end+1, traces)
 	first := s.machine.Batched() == 0
 	s.step(copies.Appended{Place: l.place, Epoch: l.epoch, Rows: rows, Batched: true})
-	if first {
-		s.cfg.Disk.RequestBatch()
-	}
+	s.noteBatched(first, size)
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()
 	}

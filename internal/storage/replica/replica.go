@@ -66,7 +66,8 @@ type Store struct {
 	waiting      map[*shardLog]struct{} // see wait.go
 	maxUnsure    int64                  // tests lower it
 	isFull       bool                   // a writer waits for room
-	blockedBytes int64                  // uncommitted in blocked shards, at the last tick
+	batchedBytes int
+	blockedBytes int64 // uncommitted in blocked shards, at the last tick
 
 	redundancy redundancy
 
