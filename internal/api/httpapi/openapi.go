@@ -180,10 +180,11 @@ func (r *route) success(s schemas, status int) object {
 			"content":     object{"application/json": object{"schema": object{"type": "object"}}},
 		}
 	default:
-		return object{
-			"description": r.summary,
-			"content":     object{"application/json": object{"schema": s.of(reflect.TypeOf(v))}},
+		content := object{"application/json": object{"schema": s.of(reflect.TypeOf(v))}}
+		if r.canStream {
+			content[wire.EventStream] = object{"schema": object{"type": "string"}}
 		}
+		return object{"description": r.summary, "content": content}
 	}
 }
 

@@ -224,3 +224,19 @@ func TestEnumsAreDescribed(t *testing.T) {
 		}
 	}
 }
+
+// TestLogIsDescribed: an entry of a log is any JSON value, and a log that is followed is a stream of events.
+func TestLogIsDescribed(t *testing.T) {
+	doc := description(t)
+	at := func(path ...string) object {
+		o := doc
+		for _, key := range path {
+			o = o[key].(object)
+		}
+		return o
+	}
+	assert.Empty(t, at("components", "schemas", "Entry", "properties", "value"))
+	content := at("paths", "/entities/{type}/{id}/log", "get", "responses", "200", "content")
+	assert.Contains(t, content, "application/json")
+	assert.Contains(t, content, "text/event-stream")
+}

@@ -31,6 +31,7 @@ type route struct {
 	mayLackBody bool
 	status      int            // of success
 	reply       any            // a value of the reply's type; nil: no body; string: text
+	canStream   bool           // a parameter turns the reply into server-sent events
 	also        []int          // other statuses with the same body
 	inPlace     any            // the reply of 200 where there is nothing to do and status is another
 	problems    []problem.Kind // besides those that every route has

@@ -43,7 +43,7 @@ var EndShadow = declare[TypeRequest, StrategyView](Route{
 
 var changing = []problem.Kind{
 	problem.UnknownType, problem.UnknownModule, problem.RefusedStrategy, problem.Untrusted,
-	problem.Conflict, problem.Unavailable, problem.UnknownOutcome,
+	problem.Conflict, problem.TooLarge, problem.Unavailable, problem.UnknownOutcome,
 }
 
 func changeBody(doc string) *Body {

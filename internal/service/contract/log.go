@@ -18,7 +18,7 @@ const (
 // Entry is an entry of a log. Its value is JSON on one line.
 type Entry struct {
 	Position uint64          `json:"position" cbor:"0,keyasint"`
-	Value    json.RawMessage `json:"value"    cbor:"1,keyasint"`
+	Value    json.RawMessage `json:"value"    cbor:"1,keyasint" schema:"any"`
 }
 
 // Size is an upper bound on the bytes of the entry in a JSON array.
