@@ -10,7 +10,7 @@ import (
 )
 
 // administer carries out an operator's request, and replies with a report.
-func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
+func (e *entity) administer(in *sharding.Incoming, out *output) {
 	r, err := jsonvalue.Decode[keeper.Request](in.Payload[1:])
 	switch {
 	case err != nil:
@@ -36,7 +36,7 @@ func (e *entity[S]) administer(in *sharding.Incoming, out *output) {
 }
 
 // purge deletes the entity, and the rows that cannot be read.
-func (e *entity[S]) purge(out *output) error {
+func (e *entity) purge(out *output) error {
 	if e.damage.has(rowMeta) {
 		if err := e.recoverPositions(); err != nil {
 			return err
@@ -57,7 +57,7 @@ func (e *entity[S]) purge(out *output) error {
 }
 
 // retry ends the backoff of the work with a number, or of all work if that is 0.
-func (e *entity[S]) retry(number uint64) error {
+func (e *entity) retry(number uint64) error {
 	found := number == 0
 	for _, a := range e.alarms { // unordered: each is changed alone
 		if number == 0 || a.Number == number {
@@ -82,7 +82,7 @@ func (e *entity[S]) retry(number uint64) error {
 //
 // Only the receiver knows whether it has applied a Send, so the skip travels there in place of the Send, unless the
 // operator forces it or the Send uses no batch.
-func (e *entity[S]) skip(in *sharding.Incoming, r keeper.Request, out *output) error {
+func (e *entity) skip(in *sharding.Incoming, r keeper.Request, out *output) error {
 	for name, a := range e.alarms { // unordered: numbers are unique
 		if a.Number == r.Work {
 			e.setAlarm(name, nil, out)

@@ -34,7 +34,7 @@ func unwrapped(when int64) int64 {
 
 func alarmKey(name string) []byte { return append([]byte{rowAlarm}, name...) }
 
-func (e *entity[S]) putAlarm(name string, a *alarm) {
+func (e *entity) putAlarm(name string, a *alarm) {
 	if e.alarms == nil {
 		e.ownExtras().alarms = map[string]*alarm{}
 	}
@@ -46,7 +46,7 @@ func (e *entity[S]) putAlarm(name string, a *alarm) {
 }
 
 // setAlarm replaces the alarm of a command, or cancels it if a is nil.
-func (e *entity[S]) setAlarm(name string, a *alarm, out *output) {
+func (e *entity) setAlarm(name string, a *alarm, out *output) {
 	if a != nil {
 		a.Number, a.Salt = e.number(), e.salt(out)
 		e.putAlarm(name, a)
@@ -59,7 +59,7 @@ func (e *entity[S]) setAlarm(name string, a *alarm, out *output) {
 }
 
 // dueAlarm returns the earliest alarm that can run now, or nil.
-func (e *entity[S]) dueAlarm(now int64) (name string, first *alarm) {
+func (e *entity) dueAlarm(now int64) (name string, first *alarm) {
 	for n, a := range e.alarms { // unordered: finds the minimum
 		if a.When > max(now, e.meta.Now) || !reached(a.next, now) {
 			continue
@@ -72,13 +72,13 @@ func (e *entity[S]) dueAlarm(now int64) (name string, first *alarm) {
 }
 
 // AlarmDue implements keeper.Keeper.
-func (e *entity[S]) AlarmDue(now time.Time) bool {
+func (e *entity) AlarmDue(now time.Time) bool {
 	_, a := e.dueAlarm(now.UnixNano())
 	return a != nil && a.When <= now.UnixNano() && e.damage == nil && e.pausedUntil() == 0
 }
 
 // ring runs the command of an alarm.
-func (e *entity[S]) ring(in *sharding.Incoming, name string, a *alarm, out *output) {
+func (e *entity) ring(in *sharding.Incoming, name string, a *alarm, out *output) {
 	key := keyOfWork(e.self, a.Salt, a.Number)
 	r := e.run(in, call{payload: a.Payload, key: key, cause: byAlarm, queued: true}, out)
 	if e.postpone(r) {

@@ -115,7 +115,7 @@ func salted(entity sharding.Incarnation, salt uint64) sharding.Incarnation {
 }
 
 // salt returns the salt for new work.
-func (e *entity[S]) salt(out *output) uint64 {
+func (e *entity) salt(out *output) uint64 {
 	if !e.usesBatches() {
 		return 0
 	}

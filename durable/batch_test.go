@@ -78,7 +78,7 @@ type simulated struct {
 	keeper.Table
 	net         *network
 	id          string
-	entity      *entity[relay]
+	entity      *entity
 	run         uint64
 	committed   keeper.Table
 	uncommitted []func()
@@ -94,7 +94,7 @@ func (s *simulated) Run() uint64                             { return s.run }
 func (s *simulated) Panicked(any, []byte)                    {}
 
 func (s *simulated) load() {
-	s.entity = s.net.kind.NewKeeper().(*entity[relay])
+	s.entity = s.net.kind.NewKeeper().(*entity)
 	require.NoError(s.net.t, s.entity.Load(s, s))
 }
 
@@ -229,12 +229,12 @@ func simulateDelivery(t *testing.T, seed uint64) {
 		var answers []string
 		for _, to := range ids {
 			var sent []int
-			for i := range n.entities[from].entity.state.Sent[to] {
+			for i := range n.entities[from].entity.state.(*relay).Sent[to] {
 				sent, answers = append(sent, i+1), append(answers, fmt.Sprint(to, i+1))
 			}
-			assert.Equal(t, sent, n.entities[to].entity.state.Got[from], "from %s to %s", from, to)
+			assert.Equal(t, sent, n.entities[to].entity.state.(*relay).Got[from], "from %s to %s", from, to)
 		}
-		assert.ElementsMatch(t, answers, n.entities[from].entity.state.Answered)
+		assert.ElementsMatch(t, answers, n.entities[from].entity.state.(*relay).Answered)
 	}
 }
 
@@ -294,5 +294,5 @@ func TestReceiptAfterAForcedSkip(t *testing.T) {
 	n.flight[1]() // the batch
 	b.uncommitted[0]()
 	n.flight[2]() // the receipt
-	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.state.Answered)
+	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.state.(*relay).Answered)
 }

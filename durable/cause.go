@@ -22,8 +22,8 @@ const (
 // Internal is On for a command that only the entity itself may cause: by an alarm (At), or as an answer. An example is
 // one that gives up an order after an hour. It is refused if anybody else sends it.
 func Internal[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
-	return func(k *kind[S]) error {
-		return named(k, "the command", k.commands, c.Name, handler[S]{least: least[M](byAlarm), do: typed(do)})
+	return func(k *kindOf[S]) error {
+		return named("the command", k.commands, c.Name, handler{least: least[M](byAlarm), do: typed(do)})
 	}
 }
 
@@ -40,7 +40,7 @@ func least[M any](otherwise cause) cause {
 func (Result[R]) isResult(Result[R]) {}
 
 // allows says why a command may not come by a cause.
-func (k *kind[S]) allows(name string, by cause) error {
+func (k *kind) allows(name string, by cause) error {
 	least := k.commands[name].least
 	if by >= least {
 		return nil
@@ -56,14 +56,14 @@ func (k *kind[S]) allows(name string, by cause) error {
 const forbiddenText = "only the entity itself can cause the command"
 
 // open lists the commands that anybody may send.
-func (k *kind[S]) open() string {
+func (k *kind) open() string {
 	all := maps.Clone(k.commands)
-	maps.DeleteFunc(all, func(_ string, h handler[S]) bool { return h.least > bySender })
+	maps.DeleteFunc(all, func(_ string, h handler) bool { return h.least > bySender })
 	return names(all)
 }
 
 // canSend says why the kind could not do an effect, or take the answer to what is sent.
-func (k *kind[S]) canSend(s *sending) error {
+func (k *kind) canSend(s *sending) error {
 	if s.Effect == "" {
 		if err := checkReceiver(s.Type, s.ID, len(s.Payload)); err != nil {
 			return err
@@ -93,7 +93,7 @@ func checkReceiver(t sharding.TypeName, id string, size int) error {
 }
 
 // canRing says why the kind could not do the command of an alarm.
-func (k *kind[S]) canRing(name string) error {
+func (k *kind) canRing(name string) error {
 	h, there := k.commands[name]
 	switch {
 	case !there:

@@ -13,7 +13,7 @@ func canBeKept(t reflect.Type) error { return codec.Of(t).Storable() }
 
 // Warnings describes the fields of the state and of the events that are not stored, and those for which commands will
 // be refused. It depends on the kind alone, so the entity need not be restored.
-func (e *entity[S]) Warnings() []string {
+func (e *entity) Warnings() []string {
 	var all []string
 	add := func(c *chain) {
 		for _, w := range codec.Of(c.is).Warnings() {

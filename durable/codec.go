@@ -18,8 +18,8 @@ import (
 
 // encodeValue returns an error that wraps nothing. A marshaler may return an *Error, but a value that cannot be
 // encoded is a failure that a later release may correct, so an alarm or a Send that causes it must be retried.
-func encodeValue[T any](v *T, m codec.Mode) ([]byte, error) {
-	b, err := codec.Encode(nil, v, m)
+func encodeValue(pointer any, m codec.Mode) ([]byte, error) {
+	b, err := codec.Of(reflect.TypeOf(pointer).Elem()).Encode(nil, pointer, m)
 	return b, textOnly(err)
 }
 
@@ -55,9 +55,9 @@ func decodeReply[R any](reply []byte) (r R, err error) {
 	return r, err
 }
 
-func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte) ([]byte, error) {
+func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(any, *Turn, []byte) ([]byte, error) {
 	codecs := codecsOf[M, R]()
-	return func(s *S, t *Turn, payload []byte) ([]byte, error) {
+	return func(state any, t *Turn, payload []byte) ([]byte, error) {
 		m, format, err := codecs.DecodeMessage(payload)
 		if err == nil && t.on.queued {
 			err = checkNotRenamed[M](payload)
@@ -65,7 +65,7 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(*S, *Turn, []byte
 		if err != nil {
 			return nil, err
 		}
-		r, err := do(s, t, m)
+		r, err := do(state.(*S), t, m)
 		if err = checked(err); err != nil {
 			return nil, err
 		}
@@ -120,7 +120,7 @@ type image struct {
 }
 
 // decode reads a state of any version that there was.
-func (k *kind[S]) decode(kept []byte) (*S, image, error) {
+func (k *kind) decode(kept []byte) (any, image, error) {
 	version, b, err := openVersioned(kept)
 	if err != nil {
 		return nil, image{}, err
@@ -128,22 +128,22 @@ func (k *kind[S]) decode(kept []byte) (*S, image, error) {
 	if b, err = k.states.present(version, b); err != nil {
 		return nil, image{}, err
 	}
-	s, whole, err := read[S](b)
+	s, whole, err := readAs(k.states.is, b)
 	if err != nil {
 		return nil, image{}, fmt.Errorf("%w: if its type has changed, raise Options.Version and add durable.From, or "+
 			"run the program that wrote it", err)
 	}
 	known := b
 	if !whole {
-		known, err = encodeValue(&s, codec.Unchecked)
+		known, err = encodeValue(s, codec.Unchecked)
 	}
-	return &s, image{all: b, known: known}, err
+	return s, image{all: b, known: known}, err
 }
 
 // encode returns the encoding of a state, to compare it with another one. It fails for a state that cannot be stored,
 // since that may differ from another with the same bytes. Two such states occur without ever being stored, and are
 // encoded all the same: the zero state, and one that was built by replaying events.
-func (k *kind[S]) encode(s *S) ([]byte, error) {
+func (k *kind) encode(s any) ([]byte, error) {
 	b, err := encodeValue(s, codec.Stored)
 	if err != nil && (len(k.events) > 0 || isZero(s)) {
 		return encodeValue(s, codec.Unchecked)
@@ -151,12 +151,12 @@ func (k *kind[S]) encode(s *S) ([]byte, error) {
 	return b, err
 }
 
-func isZero[S any](s *S) bool { return reflect.ValueOf(s).Elem().IsZero() }
+func isZero(state any) bool { return reflect.ValueOf(state).Elem().IsZero() }
 
 // look compares the state with what is kept, and has it kept if it has changed. The checks are part of encoding and
 // run even if the bytes turn out to be the same, since a change to a field that would be lost leaves them as they
 // were.
-func (e *entity[S]) look(w *work) (changed bool, err error) {
+func (e *entity) look(w *work) (changed bool, err error) {
 	now, err := encodeValue(e.state, codec.Stored)
 	unwritten := e.isNew() && len(w.events) == 0
 	switch {
@@ -167,7 +167,7 @@ func (e *entity[S]) look(w *work) (changed bool, err error) {
 		return false, nil
 	default:
 		var all []byte
-		if all, err = withUnknownFields[S](e.kept, now, e.meta.Whole != 0); err != nil {
+		if all, err = withUnknownFields(e.kind.states.is, e.kept, now, e.meta.Whole != 0); err != nil {
 			break
 		}
 		if len(all) > maxState {

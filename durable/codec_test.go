@@ -2,6 +2,7 @@ package durable
 
 import (
 	"context"
+	"reflect"
 	"testing"
 	"time"
 
@@ -47,13 +48,13 @@ func TestUnstorableResultOfFromIsAnError(t *testing.T) {
 func changed[S any](t *testing.T, stored any, change func(*S)) ([]byte, error) {
 	b, err := codec.Encode(nil, &stored, codec.Unchecked)
 	require.NoError(t, err)
-	k := &kind[S]{states: chain{version: 1}}
+	k := &kind{states: chain{version: 1, is: reflect.TypeFor[S]()}}
 	s, was, err := k.decode(append([]byte{1}, b...))
 	require.NoError(t, err)
-	change(s)
+	change(s.(*S))
 	now, err := k.encode(s)
 	require.NoError(t, err)
-	return withUnknownFields[S](was, now, true)
+	return withUnknownFields(k.states.is, was, now, true)
 }
 
 func TestUnknownFieldsSurviveOrTheChangeIsRefused(t *testing.T) {

@@ -21,7 +21,7 @@ type directChanges struct {
 }
 
 // changesDirectly reports whether a command that has just run needs a snapshot.
-func (e *entity[S]) changesDirectly(d *directChanges, name string, w *work) bool {
+func (e *entity) changesDirectly(d *directChanges, name string, w *work) bool {
 	if _, isTest := e.host.(keeper.TestHost); isTest || d == nil || len(e.kind.events) == 0 || w.deleted {
 		return false // durabletest checks every run, and fails
 	}

@@ -45,10 +45,10 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 	var log bytes.Buffer
 	ctx := loggingContext{log: slog.New(slog.NewTextHandler(&log, nil))}
 	var table keeper.Table
-	load := func() *entity[notes] {
+	load := func() *entity {
 		rows, err := table.Rows(nil, 0)
 		require.NoError(t, err)
-		e := &entity[notes]{kind: k}
+		e := &entity{kind: k}
 		require.NoError(t, e.Restore(ctx, rows, table.Rows))
 		return e
 	}
@@ -63,7 +63,7 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 			}
 		}
 	}
-	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *load().state)
+	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *load().state.(*notes))
 	assert.Equal(t, 1, strings.Count(log.String(), "changes the state without an event"))
 	assert.Contains(t, log.String(), "command=view")
 }

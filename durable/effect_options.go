@@ -147,13 +147,13 @@ func (w *work) setOptions(o EffectOptions) {
 	w.sends[len(w.sends)-1].Options = optionsOf(f)
 }
 
-func (e *entity[S]) allowsOptions() bool {
+func (e *entity) allowsOptions() bool {
 	h, isNode := e.host.(keeper.EffectHost)
 	return !isNode || h.EffectOptions()
 }
 
 // cancelEffects answers the open effects that have one of the IDs. The answers run in later turns.
-func (e *entity[S]) cancelEffects(ids []string, out *output) {
+func (e *entity) cancelEffects(ids []string, out *output) {
 	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
 		s := e.outbox.open[number]
 		if s.Answer != nil || !slices.Contains(ids, s.options().ID) {
@@ -171,7 +171,7 @@ func (e *entity[S]) cancelEffects(ids []string, out *output) {
 }
 
 // cancelAttempt ends an effect's attempt on this node, whether it runs or waits for a slot.
-func (e *entity[S]) cancelAttempt(s *sending) {
+func (e *entity) cancelAttempt(s *sending) {
 	if h, ok := e.host.(keeper.EffectHost); ok && s.Effect != "" {
 		h.CancelAttempt(s.number)
 	}
@@ -186,7 +186,7 @@ func (s *sending) attempt() int {
 }
 
 // attemptFailed parks an effect, or gives it up after its last attempt.
-func (e *entity[S]) attemptFailed(in *sharding.Incoming, s *sending, err error, out *output) {
+func (e *entity) attemptFailed(in *sharding.Incoming, s *sending, err error, out *output) {
 	_, notRun := errors.AsType[contract.NotRunError](err)
 	if limit := s.options().Attempts; !notRun && limit > 0 && s.attempt() >= limit {
 		e.answered(in, s, answer{Refused: (*Error)(contract.GaveUp(limit, errorText(err)))}, out)

@@ -10,15 +10,15 @@ import (
 
 // entity is the state machine of one entity: a message, a completion or a timer goes in, and the rows to write and the
 // messages to send come out. It has no clock, goroutine or network, and reads its rows through the host.
-type entity[S any] struct {
-	kind   *kind[S]
+type entity struct {
+	kind   *kind
 	host   keeper.Host
 	remote *remote              // nil unless a service runs its commands
 	self   sharding.Incarnation // its identity as a sender
 	meta   meta
 	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
-	state  *S
+	state  any       // see kind
 	kept   image     // the state as it was last written
 	log    *eventLog // since then; &emptyLog until the first one
 	damage *damage   // rows other than the state that cannot be read
@@ -44,33 +44,33 @@ var (
 	emptyLog    eventLog
 )
 
-func newEntity[S any](k *kind[S], host keeper.Host, state *S) *entity[S] {
-	return &entity[S]{kind: k, host: host, state: state, log: &emptyLog, extras: &emptyExtras}
+func newEntity(k *kind, host keeper.Host, state any) *entity {
+	return &entity{kind: k, host: host, state: state, log: &emptyLog, extras: &emptyExtras}
 }
 
 // ownExtras returns the extras for a change.
-func (e *entity[S]) ownExtras() *extras {
+func (e *entity) ownExtras() *extras {
 	if e.extras == &emptyExtras {
 		e.extras = &extras{}
 	}
 	return e.extras
 }
 
-func (e *entity[S]) setStateErr(err error) {
+func (e *entity) setStateErr(err error) {
 	if err != nil || e.stateErr != nil {
 		e.ownExtras().stateErr = err
 	}
 }
 
 // ownLog returns the event log for a change.
-func (e *entity[S]) ownLog() *eventLog {
+func (e *entity) ownLog() *eventLog {
 	if e.log == &emptyLog {
 		e.log = &eventLog{}
 	}
 	return e.log
 }
 
-var _ keeper.Keeper = (*entity[None])(nil)
+var _ keeper.Keeper = (*entity)(nil)
 
 // output collects the outcome of one call of Handle, which may run several commands.
 type output struct {
@@ -97,12 +97,12 @@ func (o *output) write(r sharding.Row) {
 }
 
 // full reports whether no further command should be added to the record.
-func (e *entity[S]) full(o *output) bool { return o.bytes >= batchBytes || o.Reload || e.host.Slow() }
+func (e *entity) full(o *output) bool { return o.bytes >= batchBytes || o.Reload || e.host.Slow() }
 
 // Handle implements sharding.Keeper.
-func (e *entity[S]) Handle(in sharding.Incoming) sharding.Outcome { return e.handle(&in, nil) }
+func (e *entity) Handle(in sharding.Incoming) sharding.Outcome { return e.handle(&in, nil) }
 
-func (e *entity[S]) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
+func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	e.now = in.Now.UnixNano()
 	e.meta.Now = max(e.meta.Now, e.now)
 	if e.meta.Born == 0 {
@@ -161,7 +161,7 @@ func hasFormat(payload []byte, f sharding.Format) bool {
 }
 
 // runDue runs one alarm or answer whose time has come.
-func (e *entity[S]) runDue(in *sharding.Incoming, out *output) {
+func (e *entity) runDue(in *sharding.Incoming, out *output) {
 	if e.pausing() {
 		return
 	}
@@ -177,7 +177,7 @@ const soonest = 2
 
 // Due implements sharding.Keeper. An alarm that has failed counts as open, so that it is retried, and listed as stuck,
 // as soon as its shard starts on a node.
-func (e *entity[S]) Due() (next time.Time, open bool) {
+func (e *entity) Due() (next time.Time, open bool) {
 	if e.damage != nil {
 		return time.Time{}, false
 	}
@@ -214,7 +214,7 @@ func (e *entity[S]) Due() (next time.Time, open bool) {
 }
 
 // Stuck implements keeper.Keeper. A damaged entity attempts nothing, so all of its work is stuck.
-func (e *entity[S]) Stuck() int {
+func (e *entity) Stuck() int {
 	if e.damage != nil {
 		return len(e.alarms) + len(e.outbox.open)
 	}
@@ -228,13 +228,13 @@ func (e *entity[S]) Stuck() int {
 }
 
 // isNew reports whether the entity has no stored state.
-func (e *entity[S]) isNew() bool { return e.kept.all == nil && e.meta.Event == e.meta.Stated }
+func (e *entity) isNew() bool { return e.kept.all == nil && e.meta.Event == e.meta.Stated }
 
 // usesBatches reports whether the entity may write the rows and messages of cluster version 4.
-func (e *entity[S]) usesBatches() bool { return e.batches || e.host.Batches() }
+func (e *entity) usesBatches() bool { return e.batches || e.host.Batches() }
 
 // markBatches writes the row that makes older releases refuse the entity instead of misreading it.
-func (e *entity[S]) markBatches(out *output) {
+func (e *entity) markBatches(out *output) {
 	if !e.batches {
 		e.batches = true
 		out.write(sharding.Row{Key: []byte{rowFormat}, Value: []byte{e.kind.format()}})

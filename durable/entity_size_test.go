@@ -20,5 +20,5 @@ func TestMain(m *testing.M) {
 }
 
 func TestIdleEntityIsSmall(t *testing.T) {
-	require.LessOrEqual(t, reflect.TypeFor[entity[None]]().Size(), uintptr(256), "put a rare field into extras")
+	require.LessOrEqual(t, reflect.TypeFor[entity]().Size(), uintptr(256), "put a rare field into extras")
 }

@@ -31,10 +31,10 @@ type happened struct {
 }
 
 // event is what a kind knows of its events with a name.
-type event[S any] struct {
+type event struct {
 	chain
 	// Both take one of the present version.
-	apply func(*S, []byte) error
+	apply func(state any, b []byte) error
 	json  func([]byte) ([]byte, error)
 }
 
@@ -51,7 +51,7 @@ func (e Event[S, E]) Emit(t *Turn, v E) {
 // Apply says what an event does to the state. It must do the same each time: it looks at nothing else. A kind needs it
 // for as long as such events are kept.
 func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
-	return func(k *kind[S]) error {
+	return func(k *kindOf[S]) error {
 		if err := canBeKept(reflect.TypeFor[E]()); err != nil {
 			return err
 		}
@@ -60,10 +60,10 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 			return fmt.Errorf("%s is there twice", of.what)
 		}
 		of.version, of.is = max(e.Version, 1), reflect.TypeFor[E]()
-		of.apply = func(s *S, b []byte) error {
+		of.apply = func(state any, b []byte) error {
 			v, err := readEvent[E](b)
 			if err == nil {
-				do(s, v)
+				do(state.(*S), v)
 			}
 			return err
 		}
@@ -91,16 +91,16 @@ func readEvent[E any](b []byte) (E, error) {
 }
 
 // event gives what the kind knows of an event, and has it know the name.
-func (k *kind[S]) event(name string) *event[S] {
+func (k *kind) event(name string) *event {
 	e := k.events[name]
 	if e == nil {
-		e = &event[S]{chain: chain{what: fmt.Sprintf("the event %q", name), part: "FromEvent"}}
+		e = &event{chain: chain{what: fmt.Sprintf("the event %q", name), part: "FromEvent"}}
 		k.events[name] = e
 	}
 	return e
 }
 
-func (k *kind[S]) checkEvents() error {
+func (k *kind) checkEvents() error {
 	for name, e := range k.events { // unordered: any mistake will do
 		if name == "" || len(name) > maxName {
 			return fmt.Errorf("an event has a name of %d characters: want 1 to %d", len(name), maxName)
@@ -116,7 +116,7 @@ func (k *kind[S]) checkEvents() error {
 }
 
 // happen does something with what the kind knows of an event, and the event in its present version.
-func (k *kind[S]) happen(h happened, do func(*event[S], []byte) error) error {
+func (k *kind) happen(h happened, do func(*event, []byte) error) error {
 	e := k.events[h.Name]
 	if e == nil {
 		return fmt.Errorf("the kind %s does not know the event %q: run the newer program, or add durable.Apply",
@@ -133,8 +133,8 @@ func (k *kind[S]) happen(h happened, do func(*event[S], []byte) error) error {
 }
 
 // replay has an event happen to a state.
-func (k *kind[S]) replay(s *S, h happened) error {
-	return k.happen(h, func(e *event[S], b []byte) error { return e.apply(s, b) })
+func (k *kind) replay(s any, h happened) error {
+	return k.happen(h, func(e *event, b []byte) error { return e.apply(s, b) })
 }
 
 // eventIn reads an event that was kept.

@@ -20,7 +20,7 @@ type lease struct {
 }
 
 // extendLease postpones the next attempt at an effect.
-func (e *entity[S]) extendLease(s *sending, run uint64, out *output) {
+func (e *entity) extendLease(s *sending, run uint64, out *output) {
 	e.outbox.effects.detach(s)
 	s.next = after(e.now, keeper.HandoverLease)
 	s.Lease = &lease{Run: run, Until: s.next}
@@ -29,7 +29,7 @@ func (e *entity[S]) extendLease(s *sending, run uint64, out *output) {
 }
 
 // relayed handles a former owner's report. A repeated or outdated one changes nothing.
-func (e *entity[S]) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) (wanted bool) {
+func (e *entity) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) (wanted bool) {
 	switch s := e.outbox.open[number]; {
 	case s == nil || s.Answer != nil:
 		return false

@@ -107,7 +107,7 @@ const (
 )
 
 // past reads a page of events from what lies aside.
-func (e *entity[S]) past(after uint64) (events []happenedAt, more bool, err error) {
+func (e *entity) past(after uint64) (events []happenedAt, more bool, err error) {
 	last := e.meta.Event
 	after = max(after, e.expired(last))
 	if after >= last {
@@ -137,7 +137,7 @@ type happenedAt struct {
 }
 
 // addHistory adds the command that reads the history, if the kind keeps one.
-func (k *kind[S]) addHistory() error {
+func (k *kind) addHistory() error {
 	if k.history == 0 {
 		return nil
 	}
@@ -145,8 +145,8 @@ func (k *kind[S]) addHistory() error {
 		return errors.New("it keeps a history, and has no events: add durable.Apply, or leave out Options.History")
 	}
 	codecs := sharding.Codecs[behind, page]{}
-	return named(k, "the command", k.commands, historyName, handler[S]{reads: true,
-		do: func(_ *S, t *Turn, payload []byte) ([]byte, error) {
+	return named("the command", k.commands, historyName, handler{reads: true,
+		do: func(_ any, t *Turn, payload []byte) ([]byte, error) {
 			m, format, err := codecs.DecodeMessage(payload)
 			if err != nil {
 				return nil, err
@@ -166,9 +166,9 @@ func (k *kind[S]) addHistory() error {
 }
 
 // show gives an event as a reply in the format has it.
-func (k *kind[S]) show(h happenedAt, f sharding.Format) (p pastEvent, err error) {
+func (k *kind) show(h happenedAt, f sharding.Format) (p pastEvent, err error) {
 	p = pastEvent{Number: h.number, At: time.Unix(0, h.At).UTC(), Name: h.Name}
-	return p, k.happen(h.happened, func(e *event[S], b []byte) error {
+	return p, k.happen(h.happened, func(e *event, b []byte) error {
 		p.Version, p.Event = e.version, b
 		if f == sharding.FormatJSON {
 			p.Event, err = e.json(b)

@@ -41,7 +41,7 @@ type records struct {
 }
 
 // ownRecords notes that the entity has records.
-func (e *entity[S]) ownRecords() *records {
+func (e *entity) ownRecords() *records {
 	if e.records == nil {
 		e.records = &records{}
 	}
@@ -79,7 +79,7 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 }
 
 // repeats answers a request whose key has a record, or cannot be looked up. It returns false for any other.
-func (e *entity[S]) repeats(in *sharding.Incoming, out *output) bool {
+func (e *entity) repeats(in *sharding.Incoming, out *output) bool {
 	client, seq := in.Context.Command()
 	if client.IsZero() && seq == 0 {
 		return false
@@ -94,7 +94,7 @@ func (e *entity[S]) repeats(in *sharding.Incoming, out *output) bool {
 }
 
 // execute runs the command of an ask or a tell that has no record.
-func (e *entity[S]) execute(in *sharding.Incoming, out *output) result {
+func (e *entity) execute(in *sharding.Incoming, out *output) result {
 	c := call{payload: in.Payload}
 	client, seq := in.Context.Command()
 	if !client.IsZero() || seq != 0 {
@@ -110,7 +110,7 @@ func (e *entity[S]) execute(in *sharding.Incoming, out *output) result {
 }
 
 // record stores the reply to a request, if it is final.
-func (e *entity[S]) record(key []byte, in *sharding.Incoming, r result, logAfter uint64, out *output) {
+func (e *entity) record(key []byte, in *sharding.Incoming, r result, logAfter uint64, out *output) {
 	rec := record{Reply: r.reply, Refused: r.refusal(), LogAfter: logAfter}
 	switch {
 	case rec.Refused != nil:
@@ -143,7 +143,7 @@ func (r result) replyTo(out *output) {
 }
 
 // findRecord returns the record under a key, or nil if there is none or it has expired.
-func (e *entity[S]) findRecord(key []byte) (rec *record, err error) {
+func (e *entity) findRecord(key []byte) (rec *record, err error) {
 	var value []byte
 	if e.records != nil && e.records.filter.mayHave(key) {
 		value, err = e.host.Row(key)
@@ -159,7 +159,7 @@ func (e *entity[S]) findRecord(key []byte) (rec *record, err error) {
 
 // cutoff is the time up to which records have expired. Before cluster version 4 they also deduplicate Sends, whose
 // sender may be down for longer than RetryFor. So time passes for them only while requests with keys arrive.
-func (e *entity[S]) cutoff() int64 {
+func (e *entity) cutoff() int64 {
 	if e.usesBatches() {
 		return e.meta.Now
 	}
@@ -203,10 +203,10 @@ type scan struct {
 const maxScanRows = 1024
 
 // Expires implements keeper.Keeper.
-func (e *entity[S]) Expires() int64 { return e.meta.Expire }
+func (e *entity) Expires() int64 { return e.meta.Expire }
 
 // expire removes the expired records of one page, if it is time.
-func (e *entity[S]) expire(out *output) {
+func (e *entity) expire(out *output) {
 	if e.meta.Expire == 0 || e.meta.Expire > e.meta.Now {
 		return
 	}
@@ -250,4 +250,4 @@ func (e *entity[S]) expire(out *output) {
 }
 
 // RetryFor tells the node for how long clients can rely on a key.
-func (e *entity[S]) RetryFor() time.Duration { return e.kind.retryFor }
+func (e *entity) RetryFor() time.Duration { return e.kind.retryFor }

@@ -14,7 +14,7 @@ import (
 // This file turns a command's changes into rows, or rolls them back.
 
 // undo restores the state after a handler has returned an error, unless the handler cannot have changed it.
-func (e *entity[S]) undo(h handler[S], w *work, out *output) {
+func (e *entity) undo(h handler, w *work, out *output) {
 	switch {
 	case w.sameState, len(w.events) == 0 && (h.reads || len(e.kind.events) > 0):
 		return
@@ -27,7 +27,7 @@ func (e *entity[S]) undo(h handler[S], w *work, out *output) {
 }
 
 // rollBack restores the state. Alarms, open work and their backoff stay as they are.
-func (e *entity[S]) rollBack(out *output) {
+func (e *entity) rollBack(out *output) {
 	err := e.protect(func() (err error) {
 		e.state, err = e.rebuild(nil)
 		return err
@@ -39,24 +39,24 @@ func (e *entity[S]) rollBack(out *output) {
 }
 
 // rebuild makes a state from the stored one, the events since then, and further events.
-func (e *entity[S]) rebuild(more []happened) (*S, error) {
-	var s S
+func (e *entity) rebuild(more []happened) (any, error) {
+	s := e.kind.newState()
 	if e.kept.all != nil {
 		var err error
-		if s, _, err = read[S](e.kept.all); err != nil {
-			return &s, err
+		if s, _, err = readAs(e.kind.states.is, e.kept.all); err != nil {
+			return s, err
 		}
 	}
 	for _, h := range slices.Concat(e.log.events, more) {
-		if err := e.kind.replay(&s, h); err != nil {
-			return &s, err
+		if err := e.kind.replay(s, h); err != nil {
+			return s, err
 		}
 	}
-	return &s, nil
+	return s, nil
 }
 
 // keep adds the rows of a command's changes. If it fails, it has changed nothing.
-func (e *entity[S]) keep(w *work, out *output) error {
+func (e *entity) keep(w *work, out *output) error {
 	change := stateChange{last: e.meta.Event}
 	if !w.deleted && !w.sameState {
 		var err error
@@ -90,7 +90,7 @@ func (e *entity[S]) keep(w *work, out *output) error {
 	return nil
 }
 
-func (e *entity[S]) number() uint64 {
+func (e *entity) number() uint64 {
 	e.meta.Next++
 	return e.meta.Next
 }
@@ -105,7 +105,7 @@ const (
 // writesState says, of a kind with events, whether the state is to be written anew behind events of so many bytes:
 // once they have as many as the state itself, and more than a few. A state near its limit is looked at earlier, or it
 // would pass the limit unseen.
-func (e *entity[S]) writesState(events int) bool {
+func (e *entity) writesState(events int) bool {
 	size := len(e.kept.all)
 	return events > max(fewEvents, min(size, maxState-size))
 }
@@ -123,7 +123,7 @@ type stateChange struct {
 }
 
 // changeOf encodes a command's events and, if it is to be written, the state.
-func (e *entity[S]) changeOf(w *work) (c stateChange, err error) {
+func (e *entity) changeOf(w *work) (c stateChange, err error) {
 	c.last = e.meta.Event
 	if len(w.events) > 0 && !e.log.tagged {
 		w.events[0].Schema = e.kind.schema
@@ -169,7 +169,7 @@ func (e *entity[S]) changeOf(w *work) (c stateChange, err error) {
 const rowOverhead = 96
 
 // fits checks that the store will accept the record, so that a command that is too large fails like any other.
-func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
+func (e *entity) fits(w *work, c stateChange, out *output) error {
 	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + 4
 	size := w.reserve + out.bytes + c.bytes + appendedBytes(w.appends) + rows*(len(w.entity.ID())+rowOverhead)
 	if c.changed {
@@ -192,7 +192,7 @@ func (e *entity[S]) fits(w *work, c stateChange, out *output) error {
 	return nil
 }
 
-func (e *entity[S]) keepState(w *work, c stateChange, out *output) {
+func (e *entity) keepState(w *work, c stateChange, out *output) {
 	for _, r := range c.events {
 		out.write(r)
 	}
@@ -225,7 +225,7 @@ func tooLarge(w *work, what string, size, most int) error {
 const sweepAtOnce = 1000
 
 // sweepEvents removes events that neither the state nor the history needs.
-func (e *entity[S]) sweepEvents(out *output) {
+func (e *entity) sweepEvents(out *output) {
 	for n := 0; e.meta.Swept < e.meta.Over && n < sweepAtOnce && out.bytes < batchBytes; n++ {
 		e.meta.Swept++
 		out.write(gone(keyOf(rowEvent, e.meta.Swept)))
@@ -234,7 +234,7 @@ func (e *entity[S]) sweepEvents(out *output) {
 
 // delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete,
 // but their answers are discarded. Counters, idempotency records and the rows of senders stay.
-func (e *entity[S]) delete(out *output) {
+func (e *entity) delete(out *output) {
 	if e.kept.all != nil || e.Unreadable() != nil {
 		out.write(gone([]byte{rowState}))
 	}
@@ -249,12 +249,12 @@ func (e *entity[S]) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
-	e.state, e.kept, e.log = new(S), image{}, &emptyLog
+	e.state, e.kept, e.log = e.kind.newState(), image{}, &emptyLog
 	e.setStateErr(nil)
 }
 
 // clearThen discards answers in a way that older releases understand, as far as the record has room.
-func (e *entity[S]) clearThen(out *output) {
+func (e *entity) clearThen(out *output) {
 	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
 		if s := e.outbox.open[number]; s.Then != "" && out.bytes+s.size() < batchBytes {
 			s.Then = ""

@@ -40,15 +40,16 @@ const (
 	defaultIdleAfter     = 10 * time.Minute
 )
 
-// kind is what New makes of its parts.
-type kind[S any] struct {
+// kind is what New makes of its parts. It and the entities hold a state as an any, which is always a *S: as generic
+// code, the whole state machine would be compiled again for each type of state.
+type kind struct {
 	name     string
 	states   chain
 	retryFor time.Duration
 	tryFor   time.Duration // an effect
 	history  uint64
-	commands map[string]handler[S]
-	events   map[string]*event[S]
+	commands map[string]handler
+	events   map[string]*event
 	effects  map[string]func(ctx context.Context, key string, payload []byte) ([]byte, error)
 	empty    []byte // the state of a new entity
 	schema   schema // of S
@@ -56,15 +57,18 @@ type kind[S any] struct {
 }
 
 // handler does a command: it takes a payload and gives one, in the same format.
-type handler[S any] struct {
+type handler struct {
 	reads  bool
 	least  cause          // that it needs
 	direct *directChanges // nil if it only reads
-	do     func(s *S, t *Turn, payload []byte) ([]byte, error)
+	do     func(state any, t *Turn, payload []byte) ([]byte, error)
 }
 
+// kindOf lets the compiler check that the parts of a kind agree on its state.
+type kindOf[S any] struct{ kind }
+
 // Part is a part of a kind: what On, Read, Internal, Apply, Outside, From and FromEvent give.
-type Part[S any] func(*kind[S]) error
+type Part[S any] func(*kindOf[S]) error
 
 // New makes a kind of entities whose state is an S. It panics if the parts do not fit together, or if S cannot be kept
 // whole: a program that starts has no such mistake.
@@ -86,17 +90,17 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	})
 }
 
-func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind[S], error) {
-	k := &kind[S]{
+func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
+	k := &kindOf[S]{kind{
 		name:     name,
 		states:   chain{what: "the state", part: "From", version: max(o.Version, 1), is: reflect.TypeFor[S]()},
 		retryFor: o.RetryFor,
 		tryFor:   o.EffectTimeout,
 		history:  uint64(max(o.History, 0)),
-		commands: map[string]handler[S]{},
-		events:   map[string]*event[S]{},
+		commands: map[string]handler{},
+		events:   map[string]*event{},
 		effects:  map[string]func(context.Context, string, []byte) ([]byte, error){},
-	}
+	}}
 	if k.retryFor <= 0 {
 		k.retryFor = defaultRetryFor
 	}
@@ -120,11 +124,14 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind[S], error
 	k.schema = schemaOf(k.states.version, codec.For[S]())
 	var err error
 	k.empty, err = k.encode(new(S))
-	return k, err
+	return &k.kind, err
 }
 
+// newState returns the zero state.
+func (k *kind) newState() any { return reflect.New(k.states.is).Interface() }
+
 // named adds a part under its name, once.
-func named[S, V any](k *kind[S], what string, all map[string]V, name string, v V) error {
+func named[V any](what string, all map[string]V, name string, v V) error {
 	if name == "" || len(name) > maxName {
 		return fmt.Errorf("%s has a name of %d characters: want 1 to %d", what, len(name), maxName)
 	}
@@ -141,18 +148,18 @@ func named[S, V any](k *kind[S], what string, all map[string]V, name string, v V
 // A command that takes a Result comes only as the answer to something that the entity has sent or started. Nobody else
 // can send it. Internal does the same for other commands.
 func On[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
-	return func(k *kind[S]) error {
-		h := handler[S]{least: least[M](bySender), direct: &directChanges{}, do: typed(do)}
-		return named(k, "the command", k.commands, c.Name, h)
+	return func(k *kindOf[S]) error {
+		h := handler{least: least[M](bySender), direct: &directChanges{}, do: typed(do)}
+		return named("the command", k.commands, c.Name, h)
 	}
 }
 
 // Read says what a command answers that changes nothing. The state need not be compared then, which takes long where
 // it is large. What the function changes all the same is undefined; the test kit finds it.
 func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
-	return func(k *kind[S]) error {
-		h := handler[S]{reads: true, least: least[M](bySender), do: typed(do)}
-		return named(k, "the command", k.commands, c.Name, h)
+	return func(k *kindOf[S]) error {
+		h := handler{reads: true, least: least[M](bySender), do: typed(do)}
+		return named("the command", k.commands, c.Name, h)
 	}
 }
 
@@ -163,7 +170,7 @@ func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error
 // The context of a try ends after Options.EffectTimeout, and when the shard leaves the node. So hand it on to whatever
 // waits. A function that ignores it is not tried again on its node before it has returned.
 func Outside[S, A, R any](e Effect[A, R], do func(ctx context.Context, key string, a A) (R, error)) Part[S] {
-	return func(k *kind[S]) error {
-		return named(k, "the effect", k.effects, e.Name, typedEffect(do))
+	return func(k *kindOf[S]) error {
+		return named("the effect", k.effects, e.Name, typedEffect(do))
 	}
 }

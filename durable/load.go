@@ -27,8 +27,8 @@ func (d *damage) has(key byte) bool {
 const firstRows = 8
 
 // Load implements keeper.Keeper. It seeks past the idempotency records, which sort between the alarms and the rest.
-func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
-	*e = *newEntity(e.kind, host, new(S))
+func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
+	*e = *newEntity(e.kind, host, e.kind.newState())
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
@@ -64,12 +64,12 @@ func (e *entity[S]) Load(ctx sharding.Context, host keeper.Host) error {
 
 // name derives the entity's identity as a sender. It includes the time of the first record, which distinguishes the
 // entity from one with the same id in another cluster, or from before its state was lost.
-func (e *entity[S]) name(ctx sharding.Context) {
+func (e *entity) name(ctx sharding.Context) {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%d", ctx.Type(), ctx.ID(), e.meta.Born))
 	e.self = sharding.Incarnation(sum[:16])
 }
 
-func (e *entity[S]) loadRow(r sharding.Row) {
+func (e *entity) loadRow(r sharding.Row) {
 	if bytes.Equal(r.Key, []byte{rowState}) {
 		e.setStateErr(e.protect(func() error {
 			state, kept, err := e.kind.decode(r.Value)
@@ -95,7 +95,7 @@ var errNewerRow = errors.New("a newer program has written it: run that one")
 var errOtherKind = errors.New("the type has changed between a compiled-in kind and a service, which cannot read " +
 	"each other's state: restore its entity in node.toml, and use a new type for the other")
 
-func (e *entity[S]) decodeRow(r sharding.Row) error {
+func (e *entity) decodeRow(r sharding.Row) error {
 	if len(r.Key) == 0 {
 		return errors.New("it has no key")
 	}
@@ -144,7 +144,7 @@ func (e *entity[S]) decodeRow(r sharding.Row) error {
 }
 
 // loadEvents applies the events that are newer than the stored state.
-func (e *entity[S]) loadEvents() error {
+func (e *entity) loadEvents() error {
 	want := e.meta.Event - e.meta.Stated
 	if want == 0 || e.Unreadable() != nil {
 		return nil
@@ -172,13 +172,13 @@ func (e *entity[S]) loadEvents() error {
 }
 
 // eventRows reads events from a number on, without the rows of senders that follow them.
-func (e *entity[S]) eventRows(from uint64, limit int) ([]sharding.Row, error) {
+func (e *entity) eventRows(from uint64, limit int) ([]sharding.Row, error) {
 	rows, err := e.host.Rows(keyOf(rowEvent, from), limit)
 	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err
 }
 
 // Unreadable implements keeper.Keeper.
-func (e *entity[S]) Unreadable() error {
+func (e *entity) Unreadable() error {
 	if e.damage != nil {
 		return e.damage.err
 	}
@@ -191,7 +191,7 @@ func unreadable(ctx sharding.Context, cause error) error {
 }
 
 // Restore implements sharding.Keeper, for runtimes outside of Drover and for programs that wrap a Keeper.
-func (e *entity[S]) Restore(ctx sharding.Context, rows []sharding.Row, aside sharding.ReadAside) error {
+func (e *entity) Restore(ctx sharding.Context, rows []sharding.Row, aside sharding.ReadAside) error {
 	h := &restored{aside: aside, run: rand.Uint64()}
 	for _, r := range rows {
 		h.table.Write(r)

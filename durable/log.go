@@ -54,7 +54,7 @@ var (
 )
 
 // nextPosition returns the position of the next entry, or 0 until cluster version 8 is active.
-func (e *entity[S]) nextPosition() uint64 {
+func (e *entity) nextPosition() uint64 {
 	if !e.allowsOptions() {
 		return 0
 	}
@@ -62,10 +62,10 @@ func (e *entity[S]) nextPosition() uint64 {
 }
 
 // hasLog is false for a kind that has events, and keeps no history of them.
-func (e *entity[S]) hasLog() bool { return len(e.kind.events) == 0 || e.kind.history > 0 }
+func (e *entity) hasLog() bool { return len(e.kind.events) == 0 || e.kind.history > 0 }
 
 // checkLog refuses changes of the log that cannot be stored, and effects that could never read it.
-func (e *entity[S]) checkLog(w *work) error {
+func (e *entity) checkLog(w *work) error {
 	switch {
 	case !e.hasLog() && slices.ContainsFunc(w.sends, func(s *sending) bool { return s.options().LogFrom > 0 }):
 		return errNoHistory
@@ -105,7 +105,7 @@ func appendedBytes(values []json.RawMessage) (size int) {
 
 // keepLog writes a turn's entries, and applies its trim. The entries of a turn that deletes the entity only use up
 // their positions.
-func (e *entity[S]) keepLog(w *work, out *output) {
+func (e *entity) keepLog(w *work, out *output) {
 	if len(w.appends) == 0 && w.trim == 0 {
 		return
 	}
@@ -134,7 +134,7 @@ func (e *entity[S]) keepLog(w *work, out *output) {
 // recoverPositions replaces the counters of a damaged meta row, for an entity that is about to be deleted. The stored
 // entries have no gaps, so a binary search finds the last one. If all were trimmed, nothing records the last position:
 // the log then continues at the Unix time in milliseconds, which no count of entries reaches.
-func (e *entity[S]) recoverPositions() error {
+func (e *entity) recoverPositions() error {
 	first, err := e.storedFrom(1)
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (e *entity[S]) recoverPositions() error {
 }
 
 // storedFrom returns the first position from a given one on that has a row, or 0 if there is none.
-func (e *entity[S]) storedFrom(position uint64) (uint64, error) {
+func (e *entity) storedFrom(position uint64) (uint64, error) {
 	rows, err := e.eventRows(position, 1)
 	if err != nil || len(rows) == 0 {
 		return 0, err
@@ -187,7 +187,7 @@ func oneLine(text []byte) []byte {
 }
 
 // expired returns the latest event that the log no longer shows, when last is the latest of all.
-func (e *entity[S]) expired(last uint64) uint64 {
+func (e *entity) expired(last uint64) uint64 {
 	if e.entryBits > 0 && len(e.kind.events) == 0 {
 		return e.meta.Over
 	}

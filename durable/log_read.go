@@ -93,7 +93,7 @@ func withLog(ctx context.Context, s sharding.System, t sharding.TypeName, id str
 }
 
 // serveLog answers a keeper.LogQuery.
-func (e *entity[S]) serveLog(in *sharding.Incoming, out *output) {
+func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 	q, err := keeper.DecodeLog[keeper.LogQuery](in.Payload)
 	if err != nil {
 		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
@@ -123,7 +123,7 @@ func (e *entity[S]) serveLog(in *sharding.Incoming, out *output) {
 }
 
 // fillPage reads the entries of a query, in chunks whose size in memory is bounded.
-func (e *entity[S]) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
+func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 	// The entries that are left to read are those after low, up to high.
 	low, high := max(q.After, p.First-1), min(cmp.Or(q.Before, keeper.LogEnd)-1, p.Last)
 	limit, room := within(q.Limit, keeper.MaxPageEntries), within(q.Bytes, keeper.MaxPageBytes)
@@ -174,7 +174,7 @@ func within(n, most int) int {
 
 // logRows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
 // the entity waits for its latest record only if it needs that one.
-func (e *entity[S]) logRows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
+func (e *entity) logRows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
 	if host, ok := e.host.(keeper.LogHost); ok {
 		rows, err := host.CommittedRows(keyOf(rowEvent, from), n)
 		if rows = consecutive(rows, from); err != nil || len(rows) == n || noWait {
@@ -199,7 +199,7 @@ func consecutive(rows []sharding.Row, from uint64) []sharding.Row {
 }
 
 // entryIn returns an event as the log shows it.
-func (e *entity[S]) entryIn(r sharding.Row) (entry contract.Entry, err error) {
+func (e *entity) entryIn(r sharding.Row) (entry contract.Entry, err error) {
 	number, h, err := eventIn(r)
 	switch entry.Position = number; {
 	case err != nil:

@@ -27,7 +27,7 @@ func (s *sender) repeat(dup envelope) answer {
 
 // receive applies the new Sends of a batch, and replies with a receipt. No error of it wraps sharding.ErrBadMessage,
 // which tells the sender that the receiver reads no batches.
-func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
+func (e *entity) receive(in *sharding.Incoming, out *output) {
 	var b batch
 	if err := unframe(in.Payload, &b); err != nil {
 		out.Err = fmt.Errorf("a batch of Sends cannot be read: %w", err)
@@ -77,7 +77,7 @@ func (e *entity[S]) receive(in *sharding.Incoming, out *output) {
 
 // recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies
 // nothing.
-func (e *entity[S]) recordedRefusal(from sharding.Incarnation, p position) ([]byte, error) {
+func (e *entity) recordedRefusal(from sharding.Incarnation, p position) ([]byte, error) {
 	rec, err := e.findRecord(recordKey(from, p.Number))
 	switch {
 	case err != nil:
@@ -92,7 +92,7 @@ func (e *entity[S]) recordedRefusal(from sharding.Incarnation, p position) ([]by
 
 // apply runs the command of a Send. An error means that nothing has changed and the sender must retry. That includes a
 // command or a message that this release of the program does not know.
-func (e *entity[S]) apply(in *sharding.Incoming, from sharding.Incarnation, s envelope, out *output) (answer, error) {
+func (e *entity) apply(in *sharding.Incoming, from sharding.Incarnation, s envelope, out *output) (answer, error) {
 	a := answer{Position: s.Position}
 	if s.Skip {
 		a.Refused = skipped()

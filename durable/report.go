@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -27,7 +28,7 @@ type item struct {
 	describe func() keeper.Work
 }
 
-func (e *entity[S]) report(op keeper.Op) keeper.Report {
+func (e *entity) report(op keeper.Op) keeper.Report {
 	exists := !e.isNew() || e.meta.Over < e.meta.Event
 	r := keeper.Report{Kind: e.kind.name, Exists: exists, Stuck: e.Stuck(), Work: []keeper.Work{}}
 	if err := e.Unreadable(); err != nil {
@@ -62,7 +63,7 @@ func (e *entity[S]) report(op keeper.Op) keeper.Report {
 }
 
 // items lists all work: parked work first, then by number.
-func (e *entity[S]) items() []item {
+func (e *entity) items() []item {
 	items := make([]item, 0, len(e.alarms)+len(e.outbox.open))
 	for name, a := range e.alarms { // unordered: sorted below
 		items = append(items, item{a.Number, a.Retry, func() keeper.Work { return a.describe(name) }})
@@ -80,7 +81,7 @@ func (e *entity[S]) items() []item {
 	return items
 }
 
-func (e *entity[S]) reportState(r *keeper.Report) {
+func (e *entity) reportState(r *keeper.Report) {
 	var stored []byte
 	if e.Unreadable() == nil && e.remote != nil {
 		stored = e.serviceState().JSON
@@ -90,9 +91,9 @@ func (e *entity[S]) reportState(r *keeper.Report) {
 			if stored, err = e.kind.encode(e.state); err != nil {
 				return err
 			}
-			b, err := sharding.Codecs[None, *S]{}.EncodeReply(sharding.FormatJSON, e.state)
-			if err == nil && len(b) <= reportState {
-				r.State = b[1:]
+			b, err := codec.JSON(nil, e.state)
+			if err == nil && len(b) < reportState {
+				r.State = b
 			}
 			return err
 		})

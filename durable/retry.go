@@ -46,7 +46,7 @@ func (r *retry) stuck() bool { return r != nil && r.Tries >= keeper.StuckAfter }
 func reached(next, now int64) bool { return next <= now || next-now > int64(maxBackoff) }
 
 // failed counts a failed attempt, reports it for the log, and returns the new description.
-func (e *entity[S]) failed(was *retry, f sharding.Failure, out *output) *retry {
+func (e *entity) failed(was *retry, f sharding.Failure, out *output) *retry {
 	r := &retry{Tries: 1, Since: e.now, Last: e.now, Run: e.host.Run(), Error: errorText(f.Err)}
 	if was != nil {
 		r.Tries, r.Since = was.Tries+1, was.Since

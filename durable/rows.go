@@ -38,7 +38,7 @@ const (
 	serviceFormat = 2 // like batchFormat, but the state and the messages are a service's
 )
 
-func (k *kind[S]) format() byte {
+func (k *kind) format() byte {
 	if k.service {
 		return serviceFormat
 	}

@@ -55,7 +55,7 @@ func newRefusal(code, text string) *Error {
 }
 
 // run runs one command. It either adds all of the command's changes to the output, or leaves the entity as it was.
-func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
+func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 	name, message, err := openCommand(c.payload)
 	if err != nil {
 		return result{err: err}
@@ -114,7 +114,7 @@ func (e *entity[S]) run(in *sharding.Incoming, c call, out *output) (r result) {
 }
 
 // handlerOf finds the handler of a command, if the entity can run it.
-func (e *entity[S]) handlerOf(ctx sharding.Context, name string, c call) (handler[S], error) {
+func (e *entity) handlerOf(ctx sharding.Context, name string, c call) (handler, error) {
 	h, known := e.kind.commands[name]
 	if test, ok := e.host.(keeper.TestHost); ok && c.queued && test.Outdated() {
 		known = false
@@ -135,7 +135,7 @@ func (e *entity[S]) handlerOf(ctx sharding.Context, name string, c call) (handle
 }
 
 // commit accepts the changes of a handler that has succeeded.
-func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work, out *output) error {
+func (e *entity) commit(h handler, name string, c call, reply int, w *work, out *output) error {
 	if w.perItem {
 		w.fail(e.checkAlarms(w))
 	}
@@ -176,7 +176,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 }
 
 // protect calls the program's code, and turns a panic into an error.
-func (e *entity[S]) protect(f func() error) (err error) {
+func (e *entity) protect(f func() error) (err error) {
 	defer func() {
 		switch p := recover(); p.(type) {
 		case nil:

@@ -16,7 +16,7 @@ import (
 // This file is the sender's side of the protocol in batch.go. Effects take the same path, but have no order.
 
 // enqueue stores a Send or an effect of a turn.
-func (e *entity[S]) enqueue(epoch sharding.Epoch, s *sending, out *output) {
+func (e *entity) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 	s.number, s.Salt = e.number(), e.salt(out)
 	if e.batches && s.Effect == "" {
 		e.meta.Epoch = max(e.meta.Epoch, epoch, 1)
@@ -27,7 +27,7 @@ func (e *entity[S]) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 }
 
 // startReady starts the attempts whose time has come. The runtime holds them until the output is committed.
-func (e *entity[S]) startReady(in *sharding.Incoming, out *output) {
+func (e *entity) startReady(in *sharding.Incoming, out *output) {
 	o := &e.outbox
 	for s := o.sends.ready(e.now); s != nil; s = o.sends.ready(e.now) {
 		o.sends.begin(s)
@@ -44,7 +44,7 @@ func (e *entity[S]) startReady(in *sharding.Incoming, out *output) {
 }
 
 // then returns the command that takes the answer. There is none if the entity has deleted itself since.
-func (e *entity[S]) then(s *sending) string {
+func (e *entity) then(s *sending) string {
 	if s.number <= e.meta.Deleted {
 		return ""
 	}
@@ -52,7 +52,7 @@ func (e *entity[S]) then(s *sending) string {
 }
 
 // delivery sends the first Sends of a lane, and returns a receipt. After a failure the batch has only one.
-func (e *entity[S]) delivery(in *sharding.Incoming, lane []*sending) sharding.Start {
+func (e *entity) delivery(in *sharding.Incoming, lane []*sending) sharding.Start {
 	first := lane[0]
 	b, size := batch{From: e.self}, 0
 	var tracer keeper.Tracer // nil: no Send has a trace
@@ -126,7 +126,7 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 }
 
 // effect makes one attempt at an effect.
-func (e *entity[S]) effect(of sharding.Context, s *sending) sharding.Start {
+func (e *entity) effect(of sharding.Context, s *sending) sharding.Start {
 	name, payload, key := s.Effect, s.Payload, keyOfWork(e.self, s.Salt, s.number)
 	this := contract.Attempt{
 		Number:  s.attempt(),
@@ -164,7 +164,7 @@ func (e *entity[S]) effect(of sharding.Context, s *sending) sharding.Start {
 }
 
 // ended handles the completion of an attempt. It may be one that was started before the entity was last loaded.
-func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
+func (e *entity) ended(in *sharding.Incoming, out *output) {
 	s, err := e.outbox.open[in.Ended.Number], in.Ended.Err
 	switch {
 	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
@@ -184,7 +184,7 @@ func (e *entity[S]) ended(in *sharding.Incoming, out *output) {
 }
 
 // delivered handles the receipt for a batch. A Send that has failed is parked, and blocks the rest of its lane.
-func (e *entity[S]) delivered(in *sharding.Incoming, to receiver, out *output) {
+func (e *entity) delivered(in *sharding.Incoming, to receiver, out *output) {
 	var r receipt
 	err := in.Ended.Err
 	if err == nil {
@@ -211,7 +211,7 @@ func (e *entity[S]) delivered(in *sharding.Incoming, to receiver, out *output) {
 
 // answered finishes a Send or an effect. Its answer is handled in the same record or stored in it, so neither the
 // receiver nor the effect is asked again.
-func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *output) {
+func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *output) {
 	if in.Ended == nil { // the answer comes from an operator or a former owner
 		e.cancelAttempt(s)
 	}
@@ -233,7 +233,7 @@ func (e *entity[S]) answered(in *sharding.Incoming, s *sending, a answer, out *o
 }
 
 // queueAnswer puts work that was removed from the outbox back as an answer.
-func (e *entity[S]) queueAnswer(s *sending, a answer) {
+func (e *entity) queueAnswer(s *sending, a answer) {
 	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
 		s.Payload = nil
 	}
@@ -245,7 +245,7 @@ var errAnswerLost = errors.New("the receiver has applied or refused the Send, bu
 	"this entity was restored from an older state: check the receiver, then skip the answer")
 
 // takeAnswer runs the command that takes an answer. An answer that fails blocks nothing else.
-func (e *entity[S]) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
+func (e *entity) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 	r := result{committed: true}
 	switch then := e.then(s); {
 	case then == "":
@@ -284,12 +284,12 @@ func (a *answer) command(name string) []byte {
 	return command(name, append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...))
 }
 
-func (e *entity[S]) park(s *sending, f sharding.Failure, out *output) {
+func (e *entity) park(s *sending, f sharding.Failure, out *output) {
 	e.outbox.park(s, e.failed(s.Retry, f, out))
 	out.write(s.row())
 }
 
-func (e *entity[S]) discard(s *sending, out *output) {
+func (e *entity) discard(s *sending, out *output) {
 	e.outbox.remove(s)
 	out.write(gone(keyOf(rowOpen, s.number)))
 }

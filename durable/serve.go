@@ -22,7 +22,7 @@ import (
 // request, and the node keeps everything.
 
 // Servable implements contract.ServableKind. It depends on the kind alone.
-func (e *entity[S]) Servable() (contract.Served, error) {
+func (e *entity) Servable() (contract.Served, error) {
 	k := e.kind
 	if len(k.events) > 0 {
 		return nil, fmt.Errorf("it has events (%s), and a service has none: change the state directly, or compile "+
@@ -31,20 +31,20 @@ func (e *entity[S]) Servable() (contract.Served, error) {
 	if err := k.states.fitsJSON(); err != nil {
 		return nil, err
 	}
-	empty, err := codec.JSON(nil, new(S))
+	empty, err := codec.JSON(nil, k.newState())
 	if err != nil {
 		return nil, fmt.Errorf("JSON cannot hold the state of a new entity: %w", err)
 	}
-	return &served[S]{kind: k, empty: empty}, nil
+	return &served{kind: k, empty: empty}, nil
 }
 
-type served[S any] struct {
-	kind  *kind[S]
+type served struct {
+	kind  *kind
 	empty []byte // the state of a new entity
 }
 
 // Describe implements contract.Served.
-func (v *served[S]) Describe() contract.Description {
+func (v *served) Describe() contract.Description {
 	d := contract.Description{V: contract.Version, Name: v.kind.name, Version: v.kind.states.version}
 	d.Reads = []string{}
 	for _, name := range slices.Sorted(maps.Keys(v.kind.commands)) {
@@ -56,10 +56,10 @@ func (v *served[S]) Describe() contract.Description {
 }
 
 // Commands implements contract.Served.
-func (v *served[S]) Commands() []string { return slices.Sorted(maps.Keys(v.kind.commands)) }
+func (v *served) Commands() []string { return slices.Sorted(maps.Keys(v.kind.commands)) }
 
 // Effect implements contract.Served.
-func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Request) (contract.Answer, error) {
+func (v *served) Effect(ctx context.Context, log *slog.Logger, r *contract.Request) (contract.Answer, error) {
 	effect := v.kind.effects[r.Name]
 	if effect == nil {
 		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", v.kind.name, r.Name)
@@ -87,10 +87,10 @@ func (v *served[S]) Effect(ctx context.Context, log *slog.Logger, r *contract.Re
 }
 
 // Turns implements contract.Served.
-func (v *served[S]) Turns(ctx context.Context, log *slog.Logger, typ string, e *contract.Entity, room int,
+func (v *served) Turns(ctx context.Context, log *slog.Logger, typ string, e *contract.Entity, room int,
 ) (*contract.Result, int) {
 	x := &servedContext{Context: ctx, typ: sharding.TypeName(typ), entity: e, log: log}
-	b := &servedBatch[S]{served: v, context: x, next: e.Next}
+	b := &servedBatch{served: v, context: x, next: e.Next}
 	if err := recovered(log, func() error { return b.load(e) }); err != nil {
 		res := contract.Failure("the state cannot be read: " + err.Error())
 		if e.Version > v.kind.states.version { // tells the node to try another replica
@@ -119,10 +119,10 @@ func (v *served[S]) Turns(ctx context.Context, log *slog.Logger, typ string, e *
 }
 
 // servedBatch is one entity during one call.
-type servedBatch[S any] struct {
-	*served[S]
+type servedBatch struct {
+	*served
 	context *servedContext
-	state   *S
+	state   any
 	known   []byte // the state after the last kept turn, as this program writes it
 	stored  []byte // the same with the fields that this program does not know; nil: the entity is new
 	unknown bool   // there are such fields
@@ -130,8 +130,8 @@ type servedBatch[S any] struct {
 	next    uint64 // position in the log
 }
 
-func (b *servedBatch[S]) undo() error {
-	b.state = new(S)
+func (b *servedBatch) undo() error {
+	b.state = b.kind.newState()
 	if b.stored == nil {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (b *servedBatch[S]) undo() error {
 }
 
 // turn runs one handler and, if its changes count, records the new state.
-func (b *servedBatch[S]) turn(t *contract.Turn) (o contract.Outcome) {
+func (b *servedBatch) turn(t *contract.Turn) (o contract.Outcome) {
 	h, err := b.handlerOf(t)
 	if err != nil {
 		return outcomeOf(err)
@@ -184,7 +184,7 @@ func (b *servedBatch[S]) turn(t *contract.Turn) (o contract.Outcome) {
 	return o
 }
 
-func (b *servedBatch[S]) handlerOf(t *contract.Turn) (handler[S], error) {
+func (b *servedBatch) handlerOf(t *contract.Turn) (handler, error) {
 	k, by := b.kind, bySender
 	switch {
 	case t.Alarm != "":

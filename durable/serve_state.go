@@ -19,8 +19,8 @@ import (
 // This file converts the state of a served kind to JSON and back.
 
 // load decodes the state of a request, and upgrades an older one.
-func (b *servedBatch[S]) load(e *contract.Entity) (err error) {
-	b.state, b.known, b.stored = new(S), b.empty, e.State
+func (b *servedBatch) load(e *contract.Entity) (err error) {
+	b.state, b.known, b.stored = b.kind.newState(), b.empty, e.State
 	switch version := b.kind.states.version; {
 	case e.State == nil:
 		return nil
@@ -43,13 +43,13 @@ func (b *servedBatch[S]) load(e *contract.Entity) (err error) {
 	if e.Version == b.kind.states.version && !bytes.Equal(b.known, e.State) {
 		strict := json.NewDecoder(bytes.NewReader(e.State))
 		strict.DisallowUnknownFields()
-		b.unknown = strict.Decode(new(S)) != nil
+		b.unknown = strict.Decode(b.kind.newState()) != nil
 	}
 	return nil
 }
 
 // upgrade passes an older state through the kind's From functions, which take and give CBOR.
-func (b *servedBatch[S]) upgrade(e *contract.Entity) error {
+func (b *servedBatch) upgrade(e *contract.Entity) error {
 	from := b.kind.states.older[e.Version].from
 	old := reflect.New(from).Interface()
 	if err := json.Unmarshal(e.State, old); err != nil {
@@ -60,13 +60,13 @@ func (b *servedBatch[S]) upgrade(e *contract.Entity) error {
 		encoded, err = b.kind.states.present(e.Version, encoded)
 	}
 	if err == nil {
-		*b.state, _, err = read[S](encoded)
+		b.state, _, err = readAs(b.kind.states.is, encoded)
 	}
 	return err
 }
 
 // record takes note of the state after a turn.
-func (b *servedBatch[S]) record(w *work) error {
+func (b *servedBatch) record(w *work) error {
 	now, err := verifiedJSON(b.state)
 	if err != nil {
 		return fmt.Errorf("the state cannot be kept: %w", err)
@@ -76,8 +76,8 @@ func (b *servedBatch[S]) record(w *work) error {
 	}
 	all := now
 	if b.unknown {
-		all = mergeJSON(reflect.TypeFor[S](), b.stored, b.known, now)
-		if !readsAs[S](all, now) {
+		all = mergeJSON(b.kind.states.is, b.stored, b.known, now)
+		if !b.kind.readsAs(all, now) {
 			return errUnknownFields("the state")
 		}
 	}
@@ -88,7 +88,7 @@ func (b *servedBatch[S]) record(w *work) error {
 	return nil
 }
 
-func checkedJSON[T any](v *T) ([]byte, error) {
+func checkedJSON(v any) ([]byte, error) {
 	b, err := codec.JSON(nil, v)
 	if err == nil {
 		err = codec.CheckJSON(v, b)
@@ -97,7 +97,7 @@ func checkedJSON[T any](v *T) ([]byte, error) {
 }
 
 // verifiedJSON is checkedJSON for a value that a handler has made, which must read back equal.
-func verifiedJSON[T any](v *T) ([]byte, error) {
+func verifiedJSON(v any) ([]byte, error) {
 	b, err := checkedJSON(v)
 	if err == nil {
 		err = textOnly(codec.VerifyJSON(v, b))
@@ -106,8 +106,8 @@ func verifiedJSON[T any](v *T) ([]byte, error) {
 }
 
 // readsAs reports whether this program reads text as the state that it writes as want.
-func readsAs[S any](text, want []byte) bool {
-	s := new(S)
+func (k *kind) readsAs(text, want []byte) bool {
+	s := k.newState()
 	if json.Unmarshal(text, s) != nil {
 		return false
 	}

@@ -35,7 +35,7 @@ type decision struct {
 }
 
 // attach connects the entity of a service to its code.
-func (e *entity[S]) attach(ctx sharding.Context) error {
+func (e *entity) attach(ctx sharding.Context) error {
 	if !e.kind.service {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (e *entity[S]) attach(ctx sharding.Context) error {
 	return nil
 }
 
-func (e *entity[S]) serviceState() *keeper.ServiceState { return any(e.state).(*keeper.ServiceState) }
+func (e *entity) serviceState() *keeper.ServiceState { return e.state.(*keeper.ServiceState) }
 
 // unavailable is the error of a turn that was not run, because its service could not be called.
 type unavailable struct{ cause error }
@@ -56,7 +56,7 @@ func (u *unavailable) Error() string { return u.cause.Error() }
 func (*unavailable) Unwrap() error   { return sharding.ErrUnavailable }
 
 // serviceHandler returns the handler that has the service run a command.
-func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h handler[S], err error) {
+func (e *entity) serviceHandler(ctx sharding.Context, name string, c call) (h handler, err error) {
 	if c.read || c.automatic {
 		switch d, err := e.remote.service.Describe(ctx); {
 		case err == nil:
@@ -65,7 +65,7 @@ func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h
 			return h, &unavailable{err}
 		}
 	}
-	h.do = func(_ *S, t *Turn, message []byte) ([]byte, error) {
+	h.do = func(_ any, t *Turn, message []byte) ([]byte, error) {
 		t.on.sameState = true
 		d := e.remote.next
 		if e.remote.next = nil; d == nil {
@@ -88,7 +88,7 @@ func (e *entity[S]) serviceHandler(ctx sharding.Context, name string, c call) (h
 }
 
 // turnOf converts a command for the service.
-func (e *entity[S]) turnOf(name string, message []byte, c call) (t contract.Turn, err error) {
+func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, err error) {
 	t = contract.Turn{Message: message[1:], Now: e.meta.Now / int64(time.Millisecond), Key: c.key}
 	switch c.cause {
 	case bySender:
@@ -114,7 +114,7 @@ func (e *entity[S]) turnOf(name string, message []byte, c call) (t contract.Turn
 	return t, err
 }
 
-func (e *entity[S]) callService(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
+func (e *entity) callService(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
 	s := e.serviceState()
 	result, err := e.remote.service.Turns(ctx, &contract.Entity{
 		ID: e.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
@@ -141,7 +141,7 @@ func decisionsOf(result *contract.Result) []decision {
 }
 
 // follow does on a Turn what the service has decided.
-func (e *entity[S]) follow(t *Turn, d *decision, read bool) (reply []byte, err error) {
+func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err error) {
 	o := d.outcome
 	switch {
 	case o.Bad != nil:
@@ -194,7 +194,7 @@ func checkDecision(w *work, d *decision) error {
 }
 
 // checkAlarms bounds the alarms of an entity.
-func (e *entity[S]) checkAlarms(w *work) error {
+func (e *entity) checkAlarms(w *work) error {
 	count, size := len(e.alarms), e.alarmBytes
 	if w.deleted {
 		count, size = 0, 0

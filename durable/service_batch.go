@@ -17,7 +17,7 @@ import (
 //     the first request alone.
 //  4. It claims the requests that were answered, and handles each like a single one. The others stay in the mailbox.
 
-var _ keeper.Batcher = (*entity[keeper.ServiceState])(nil)
+var _ keeper.Batcher = (*entity)(nil)
 
 // waiting is the requests behind the message that is being handled, and the replies to those that were handled too.
 type waiting struct {
@@ -27,7 +27,7 @@ type waiting struct {
 }
 
 // HandleBatch implements keeper.Batcher.
-func (e *entity[S]) HandleBatch(in sharding.Incoming, following []keeper.Following, claim func(n int) bool) (
+func (e *entity) HandleBatch(in sharding.Incoming, following []keeper.Following, claim func(n int) bool) (
 	sharding.Outcome, []keeper.Reply,
 ) {
 	w := waiting{following: following, claim: claim}
@@ -38,7 +38,7 @@ func (e *entity[S]) HandleBatch(in sharding.Incoming, following []keeper.Followi
 var errTaken = errors.New("the shard was taken from its node")
 
 // requestBatch handles a request with those that follow it. It returns false if the request has to be handled alone.
-func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output) bool {
+func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bool {
 	if e.remote == nil || w == nil || len(w.following) == 0 || e.stateErr != nil || e.outbox.full(false) {
 		return false
 	}
@@ -84,7 +84,7 @@ func (e *entity[S]) requestBatch(in *sharding.Incoming, w *waiting, out *output)
 }
 
 // plan returns the turns of the first requests.
-func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
+func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 	turns, size := make([]contract.Turn, 0, min(len(requests), contract.MaxEntityTurns)), 0
 	for i, r := range requests[:cap(turns)] {
 		if !hasFormat(r.Payload, sharding.FormatJSON) && !hasFormat(r.Payload, sharding.FormatCodec) {
@@ -113,13 +113,13 @@ func (e *entity[S]) plan(requests []keeper.Following) []contract.Turn {
 	return turns
 }
 
-func (e *entity[S]) mayKnow(key []byte) bool {
+func (e *entity) mayKnow(key []byte) bool {
 	known, err := e.findRecord(key)
 	return known != nil || err != nil
 }
 
 // acceptsAll reports whether commit is sure to accept each of the decisions. It overestimates their sizes.
-func (e *entity[S]) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
+func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
 	// A name can grow sixfold when it is escaped.
 	perRow := len(ctx.ID()) + rowOverhead + 256
 	w, optioned := &work{entity: ctx}, false

@@ -26,7 +26,7 @@ type pause struct {
 }
 
 // pausedUntil returns the time before which no alarm or answer runs.
-func (e *entity[S]) pausedUntil() int64 {
+func (e *entity) pausedUntil() int64 {
 	if e.remote == nil {
 		return 0
 	}
@@ -34,7 +34,7 @@ func (e *entity[S]) pausedUntil() int64 {
 }
 
 // pausing reports whether alarms and answers are held back now.
-func (e *entity[S]) pausing() bool {
+func (e *entity) pausing() bool {
 	if e.remote == nil {
 		return false
 	}
@@ -45,7 +45,7 @@ func (e *entity[S]) pausing() bool {
 }
 
 // postpone reports whether an alarm or an answer has to wait for its service, and starts or ends the pause.
-func (e *entity[S]) postpone(r result) bool {
+func (e *entity) postpone(r result) bool {
 	if e.remote == nil {
 		return false
 	}
@@ -67,7 +67,7 @@ func (e *entity[S]) postpone(r result) bool {
 }
 
 // catchUp runs what has waited for the service. It returns false if the message must not run, and has then answered it.
-func (e *entity[S]) catchUp(in *sharding.Incoming, out *output) bool {
+func (e *entity) catchUp(in *sharding.Incoming, out *output) bool {
 	if e.pausedUntil() == 0 {
 		return true
 	}

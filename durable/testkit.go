@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"reflect"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -11,7 +12,7 @@ import (
 // This file has the checks that only package durabletest runs.
 
 // audit checks, before a kind with events writes its state, that the events explain that state.
-func (e *entity[S]) audit(w *work) {
+func (e *entity) audit(w *work) {
 	if len(e.kind.events) == 0 {
 		return
 	}
@@ -22,18 +23,18 @@ func (e *entity[S]) audit(w *work) {
 	}
 }
 
-func (e *entity[S]) hasState(other *S) bool {
+func (e *entity) hasState(other any) bool {
 	mine, _ := e.kind.encode(e.state)
 	its, _ := e.kind.encode(other)
 	return bytes.Equal(mine, its)
 }
 
 // Stored reads the state back from the rows, and reports whether it equals the one in memory.
-func (e *entity[S]) Stored() (same bool, err error) {
+func (e *entity) Stored() (same bool, err error) {
 	if e.Unreadable() != nil {
 		return true, nil
 	}
-	back := newEntity(e.kind, e.host, new(S))
+	back := newEntity(e.kind, e.host, e.kind.newState())
 	for _, key := range [][]byte{{rowMeta}, {rowState}} {
 		rows, err := e.host.Rows(key, 1)
 		if err != nil {
@@ -50,19 +51,19 @@ func (e *entity[S]) Stored() (same bool, err error) {
 }
 
 // State returns a copy of the state.
-func (e *entity[S]) State() (any, error) {
+func (e *entity) State() (any, error) {
 	if err := e.Unreadable(); err != nil {
 		return nil, err
 	}
 	s, err := e.rebuild(nil)
-	return *s, err
+	return reflect.ValueOf(s).Elem().Interface(), err
 }
 
 // Pending reports whether a Send, an effect or an answer is not finished.
-func (e *entity[S]) Pending() bool { return len(e.outbox.open) > 0 }
+func (e *entity) Pending() bool { return len(e.outbox.open) > 0 }
 
 // NextAlarm returns the time of the earliest alarm, or the zero time.
-func (e *entity[S]) NextAlarm() (next time.Time) {
+func (e *entity) NextAlarm() (next time.Time) {
 	for _, a := range e.alarms { // unordered: finds the minimum
 		if at := time.Unix(0, a.When); next.IsZero() || at.Before(next) {
 			next = at

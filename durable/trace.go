@@ -16,7 +16,7 @@ import (
 const tracedAttempts = 10
 
 // beginTurn returns the span of a command, or nil.
-func (e *entity[S]) beginTurn(in *sharding.Incoming, name string, c call) keeper.Span {
+func (e *entity) beginTurn(in *sharding.Incoming, name string, c call) keeper.Span {
 	tracer, ok := in.System.(keeper.Tracer)
 	switch {
 	case !ok:

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/fxamacker/cbor/v2"
@@ -25,16 +26,21 @@ import (
 
 // read decodes what was kept. whole says that this program knows every field.
 func read[T any](b []byte) (v T, whole bool, err error) {
-	t := codec.For[T]()
-	if err = t.DecodeKnown(b, &v); err == nil {
-		return v, true, nil
+	pointer, whole, err := readAs(reflect.TypeFor[T](), b)
+	return *pointer.(*T), whole, err
+}
+
+// readAs is read for a value of type t. It returns a pointer to the value, even with an error.
+func readAs(t reflect.Type, b []byte) (pointer any, whole bool, err error) {
+	c, pointer := codec.Of(t), reflect.New(t).Interface()
+	if err = c.DecodeKnown(b, pointer); err == nil {
+		return pointer, true, nil
 	}
 	if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); !unknown {
-		return v, false, err
+		return pointer, false, err
 	}
-	var again T // the first attempt has left something in v
-	err = t.Decode(b, &again, codec.Stored)
-	return again, false, err
+	pointer = reflect.New(t).Interface() // the first attempt has left something in it
+	return pointer, false, c.Decode(b, pointer, codec.Stored)
 }
 
 // lenient decodes what Drover has written, without any limit but its size.
@@ -42,16 +48,16 @@ var lenient = codec.Unbounded
 
 // withUnknownFields returns the state now with the unknown fields of the stored one. Matching bytes cannot tell a
 // field from a map key whose encoding has changed, so it verifies that this program reads the result as now.
-func withUnknownFields[S any](stored image, now []byte, strict bool) ([]byte, error) {
-	if mayHaveMoved(codec.For[S](), stored, now, strict) {
+func withUnknownFields(t reflect.Type, stored image, now []byte, strict bool) ([]byte, error) {
+	if mayHaveMoved(codec.Of(t), stored, now, strict) {
 		return nil, errUnknownFields("a value that the command may have moved")
 	}
-	all, err := merge(codec.For[S](), "state", stored.all, stored.known, now)
+	all, err := merge(codec.Of(t), "state", stored.all, stored.known, now)
 	if err != nil || bytes.Equal(all, now) {
 		return all, err
 	}
-	if s, _, err := read[S](all); err == nil {
-		if again, err := encodeValue(&s, codec.Unchecked); err == nil && sameState[S](again, now) {
+	if s, _, err := readAs(t, all); err == nil {
+		if again, err := encodeValue(s, codec.Unchecked); err == nil && sameState(t, again, now) {
 			return all, nil
 		}
 	}
@@ -59,13 +65,13 @@ func withUnknownFields[S any](stored image, now []byte, strict bool) ([]byte, er
 }
 
 // sameState reports whether now is, or reads back as, the encoded state. A marshaler may normalize what it reads.
-func sameState[S any](encoded, now []byte) bool {
+func sameState(t reflect.Type, encoded, now []byte) bool {
 	if bytes.Equal(encoded, now) {
 		return true
 	}
-	s, _, err := read[S](now)
+	s, _, err := readAs(t, now)
 	if err == nil {
-		now, err = encodeValue(&s, codec.Unchecked)
+		now, err = encodeValue(s, codec.Unchecked)
 	}
 	return err == nil && bytes.Equal(encoded, now)
 }

@@ -24,13 +24,13 @@ type upgrade struct {
 
 // From says how a state of an older version becomes one of the next version. What Old does not have is forgotten.
 func From[S, Old, Next any](version int, do func(Old) Next) Part[S] {
-	return func(k *kind[S]) error { return add(&k.states, version, do) }
+	return func(k *kindOf[S]) error { return add(&k.states, version, do) }
 }
 
 // FromEvent says how an event of an older version becomes one of the next version. What Old does not have is
 // forgotten.
 func FromEvent[S, E, Old, Next any](e Event[S, E], version int, do func(Old) Next) Part[S] {
-	return func(k *kind[S]) error { return add(&k.event(e.Name).chain, version, do) }
+	return func(k *kindOf[S]) error { return add(&k.event(e.Name).chain, version, do) }
 }
 
 func add[Old, Next any](c *chain, version int, do func(Old) Next) error {

@@ -11,7 +11,7 @@ import (
 
 // JSON returns a new slice with head followed by the JSON of *v, without HTML escaping. It takes a pointer so that
 // marshalers with pointer receivers, such as that of big.Int, are called.
-func JSON[T any](head []byte, v *T) ([]byte, error) {
+func JSON(head []byte, v any) ([]byte, error) {
 	b := bytes.NewBuffer(append(make([]byte, 0, 64), head...))
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
@@ -24,12 +24,12 @@ func JSON[T any](head []byte, v *T) ([]byte, error) {
 // CheckJSON reports what encoding/json has silently changed when it encoded *v as b. It replaces invalid UTF-8, and
 // writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a
 // trace.
-func CheckJSON[T any](v *T, b []byte) error {
+func CheckJSON(v any, b []byte) error {
 	if !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
 		return nil
 	}
 	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); err != nil {
-		return err.in(nameOf(reflect.TypeFor[T]()))
+		return err.in(nameOf(reflect.TypeOf(v).Elem()))
 	}
 	return nil
 }

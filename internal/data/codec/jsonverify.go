@@ -12,12 +12,12 @@ import (
 )
 
 // VerifyJSON returns an error if b, the JSON of *v, does not read back equal. Plain types are not decoded.
-func VerifyJSON[T any](v *T, b []byte) error {
-	t := reflect.TypeFor[T]()
+func VerifyJSON(v any, b []byte) error {
+	t := reflect.TypeOf(v).Elem()
 	if isPlainJSON(t) {
 		return nil
 	}
-	got := new(T)
+	got := reflect.New(t).Interface()
 	if try(func(p any) error { return json.Unmarshal(b, p) }, got) != nil { // its text may quote the value
 		return errorf("cannot be decoded from its own JSON: give each marshaler a matching unmarshaler, and name " +
 			"embedded fields that have one").in(nameOf(t))
