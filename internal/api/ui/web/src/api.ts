@@ -6,13 +6,15 @@ export class Problem extends Error {
     readonly status: number,
     message: string,
     readonly hint = "",
+    /** The node's reply is missing, so the request may have taken effect. */
+    readonly unanswered = false,
   ) {
     super(message);
   }
 }
 
 export function problemOf(error: unknown): Problem {
-  return error instanceof Problem ? error : new Problem(0, "The node is not responding.");
+  return error instanceof Problem ? error : new Problem(0, "The node is not responding.", "", true);
 }
 
 /** The token lives as long as the tab, and never enters a URL. */
@@ -34,7 +36,10 @@ export async function request(path: string, init: RequestInit): Promise<Response
   const response = await fetch(path, { ...init, headers, cache: "no-store" });
   if (response.ok) return response;
   const body: { detail?: string; hint?: string } = await response.json().catch(() => ({}));
-  throw new Problem(response.status, body.detail ?? `The request failed with status ${response.status}.`, body.hint);
+  const { status } = response;
+  if (body.detail) throw new Problem(status, body.detail, body.hint);
+  // The node explains its errors, so this one is a proxy's.
+  throw new Problem(status, `The request failed with status ${status}.`, "", status >= 500);
 }
 
 /** url escapes each value of a template. */

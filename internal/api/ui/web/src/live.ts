@@ -77,6 +77,7 @@ export function usePoll<T>(path: string | undefined, every: number, options: Pol
       }
     });
   }, [path, every, patience, parse, visible]);
+  useEffect(() => () => setAnswer({}), [path]); // a later return to this path must not show an old answer
   return answer.path === path ? answer : {};
 }
 

@@ -4,6 +4,7 @@ const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 const shortNumbers = new Intl.NumberFormat("en", { notation: "compact" });
 const times = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+const dates = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", year: "numeric" });
 const lists = new Intl.ListFormat("en-GB");
 
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
@@ -24,9 +25,9 @@ export function sentence(text: string): string {
 }
 
 export function clock(time: string): string {
-  const at = new Date(time);
-  const today = at.toDateString() === new Date().toDateString();
-  return today ? times.format(at) : `${days.format(at)} ${times.format(at)}`;
+  const [at, now] = [new Date(time), new Date()];
+  if (at.toDateString() === now.toDateString()) return times.format(at);
+  return `${(at.getFullYear() === now.getFullYear() ? days : dates).format(at)} ${times.format(at)}`;
 }
 
 export function bytes(n: number): string {

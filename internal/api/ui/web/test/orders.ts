@@ -13,14 +13,19 @@ export const SERIAL = "18446744073709551615";
 interface Turn {
   command?: string;
   alarm?: string;
+  answer?: string;
   message?: unknown;
   now: number;
 }
 
-function outcomeOf(release: string, { command, alarm, message, now }: Turn): object {
+function outcomeOf(release: string, { command, alarm, answer, message, now }: Turn): object {
   if (command === "total") return { reply: { total: release === "2" ? MARKUP : 5 } };
   if (command === "schedule") return { reply: null, alarms: { ship: { at: now }, bill: { at: now } } };
   if (command === "notify") return { reply: null, sends: [{ type: "nowhere", id: "x", command: "place" }] };
+  if (command === "renew") return { reply: null, alarms: { renew: { at: message } } };
+  // biome-ignore lint/suspicious/noThenProperty: the protocol names this key
+  if (command === "pay") return { reply: null, effects: [{ name: "charge", then: "charged" }] };
+  if (answer === "charged") return { failed: "no receipt" };
   if (release === "2") return { failed: `TypeError in ${alarm ?? command}: ${MARKUP}` };
   if (command !== "place") return { reply: null };
   return {
@@ -31,11 +36,15 @@ function outcomeOf(release: string, { command, alarm, message, now }: Turn): obj
   };
 }
 
-/** Release 2 fails most turns, and release 3 has a higher state version. The effect always fails. */
+/** Release 2 fails most turns, and release 3 has a higher state version. Effects fail unless charges is set. */
 export async function startOrders() {
-  const orders = { url: "", down: false, close: () => server.close() };
+  const orders = { url: "", down: false, charges: false, close: () => server.close() };
   const server = createServer(async (request, response) => {
     const call = JSON.parse(await text(request).catch(() => "{}"));
+    if (orders.charges && call.op === "effect") {
+      response.end(JSON.stringify({ value: "paid" }));
+      return;
+    }
     if (orders.down || call.op === "effect") {
       response.writeHead(500, { "content-type": "text/plain" }).end(`no database ${MARKUP}`);
       return;
@@ -46,9 +55,10 @@ export async function startOrders() {
       response.end(JSON.stringify({ v: 1, name: "order", release: `1.${release}<i>`, version }));
       return;
     }
-    const state = { note: MARKUP, serial: "SERIAL", items: [{ value: "tea" }], tags: {} };
+    const usual = { note: MARKUP, serial: "SERIAL", items: [{ value: "tea" }], tags: {} };
     const entities = call.entities.map(({ turns: [turn] }: { turns: [Turn] }) => {
       const outcome = outcomeOf(release, turn);
+      const state = turn.command === "fill" ? [...Array(Number(turn.message)).fill(0), "end"] : usual;
       return { turns: [outcome], ...("failed" in outcome ? {} : { version, state }) };
     });
     response.end(JSON.stringify({ entities }).replaceAll('"SERIAL"', SERIAL));

@@ -14,10 +14,29 @@ const AT_ONCE = 20;
 const LONGEST_STATE = 20_000;
 const LONGEST_ENTRY = 500;
 
+const BLOCK = /(?:[^\n]*\n|[^\n]+$){1,500}/g;
+
+/** Blocks splits a text between lines, so that the browser lays out only those in view. */
+function Blocks({ text }: { text: string }) {
+  return useMemo(
+    () => (
+      <>
+        {text.match(BLOCK)?.map((lines, i) => (
+          <span key={i} class="lines">
+            {lines}
+          </span>
+        ))}
+      </>
+    ),
+    [text],
+  );
+}
+
 /** Clipped shows the beginning of a long text, and the rest on request. */
 function Clipped({ text, most }: { text: string; most: number }) {
   const [whole, setWhole] = useState(false);
-  if (whole || text.length <= most) return <>{text}</>;
+  if (text.length <= most) return <>{text}</>;
+  if (whole) return <Blocks text={text} />;
   return (
     <>
       {text.slice(0, most)}…{" "}

@@ -1,3 +1,4 @@
+import { useEffect } from "preact/hooks";
 import { usePage } from "../cluster";
 import { Act, Panel, Trouble } from "../parts";
 import type { Silent, Stuck } from "../views";
@@ -7,6 +8,9 @@ import { EntityLink, Pager, usePaging, WorkItem } from "./parts";
 import { useStuck } from "./poll";
 
 const MOST_ITEMS = 3;
+
+const isPastEnd = ({ entities, silentEntities, silentNodes, next }: Stuck) =>
+  !entities.length && !silentEntities.length && !silentNodes.length && !next;
 
 function Omissions({ silentNodes, silentEntities }: Silent) {
   return (
@@ -61,6 +65,10 @@ export function StuckWork() {
   const paging = usePaging();
   const later = useStuck(!!paging.cursor, paging.cursor);
   const { data, problem } = paging.cursor ? later : first;
+  const emptied = !!later.data && isPastEnd(later.data);
+  useEffect(() => {
+    if (emptied) paging.back();
+  }, [emptied, paging]);
   if (!first.data && !first.problem) return null;
   const totals = first.data?.totals ?? [];
   return (

@@ -16,8 +16,9 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
     await request(action.path, { method: "POST", body: action.body && JSON.stringify(action.body) });
     return undefined;
   };
-  const act = async () => {
-    if (sent) return;
+  const act = async ({ detail: clicks }: MouseEvent) => {
+    // The button may appear under the pointer in the middle of a double click.
+    if (sent || clicks > 1) return;
     setOutcome({ sent: true });
     try {
       const remark = await (action.send ?? post)();
@@ -57,7 +58,8 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
       )}
       {problem && (
         <p class="remark bad" role="alert">
-          {sentence(problem.message)} {problem.status ? sentence(problem.hint) : "The action may have taken effect."}
+          {sentence(problem.message)}{" "}
+          {problem.unanswered ? "The action may have taken effect." : sentence(problem.hint)}
         </p>
       )}
       <div class="tools">
