@@ -92,9 +92,9 @@ func (e *entity) skip(in *sharding.Incoming, r keeper.Request, out *output) erro
 	switch s := e.outbox.open[r.Work]; {
 	case s == nil:
 		return noWork(r.Work)
-	case s.Answer != nil && r.Force: // the operator means the Send
-		return fmt.Errorf("work %d has been answered meanwhile: inspect the entity; a skip without force discards "+
-			"the answer", r.Work)
+	case s.Answer != nil && (r.Force || r.Unanswered): // the operator means the Send or effect
+		return fmt.Errorf("work %d has been answered meanwhile, so nothing was skipped: inspect the entity; a plain "+
+			"skip discards the answer", r.Work)
 	case s.Answer != nil:
 		e.discard(s, out)
 	case s.Epoch != 0 && !r.Force:

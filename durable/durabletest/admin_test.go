@@ -106,13 +106,16 @@ func TestUnreadableEntity(t *testing.T) {
 	}
 }
 
-// A forced skip that comes after the answer does not discard it.
-func TestForcedSkipOfAnAnsweredSend(t *testing.T) {
+// A skip that is meant for a Send, and comes after the answer, does not discard it.
+func TestLateSkipOfAnAnsweredSend(t *testing.T) {
 	s := durabletest.New(t, (&post{fail: failsAt("receipt")}).kind())
 	do(t, s, postTo, "a", letters{"b", []string{"x"}})
-	_, err := s.AskEntity(t.Context(), "office", "a", keeper.Request{Op: keeper.Skip, Work: 1, Force: true}.Payload())
-	assert.ErrorContains(t, err, "has been answered meanwhile")
-	assert.Equal(t, 1, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Open)
+	for _, r := range []keeper.Request{{Force: true}, {Unanswered: true}} {
+		r.Op, r.Work = keeper.Skip, 1
+		_, err := s.AskEntity(t.Context(), "office", "a", r.Payload())
+		assert.ErrorContains(t, err, "has been answered meanwhile")
+		assert.Equal(t, 1, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Open)
+	}
 }
 
 func TestWorkOfADamagedEntityIsStuck(t *testing.T) {

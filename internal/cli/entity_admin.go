@@ -247,9 +247,11 @@ exit code is 1.`,
 	}
 	force := cmd.Flags().Bool("force", false,
 		"fail a Send without consulting its receiver, which may already have applied it")
+	unanswered := cmd.Flags().Bool("unanswered", false,
+		"fail if the Send or effect has been answered meanwhile, instead of discarding its reply")
 	return entityCommand(cmd, func(e entityCall) error {
 		v, err := client.Call(e.cmd.Context(), e.client, spec.SkipWork, spec.SkipRequest{
-			Type: sharding.TypeName(e.typ), ID: e.id, Work: e.work, Force: *force,
+			Type: sharding.TypeName(e.typ), ID: e.id, Work: e.work, Force: *force, Unanswered: *unanswered,
 		})
 		if err != nil {
 			return err

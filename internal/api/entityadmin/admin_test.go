@@ -207,7 +207,7 @@ func TestSkipWaitsForTheReceiver(t *testing.T) {
 				}
 				return tc.later, nil
 			}}
-			r, done, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, 7, false)
+			r, done, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, keeper.Request{Work: 7})
 			require.NoError(t, err, name)
 			assert.Equal(t, tc.done, done, name)
 			assert.Equal(t, tc.later, r, name)

@@ -62,14 +62,15 @@ func (a Admin) Delete(ctx context.Context, k Key) (keeper.Report, error) {
 
 // Skip gives up one piece of work. The skip of a Send needs its receiver, so Skip waits briefly. If done is false, the
 // skip is committed and the entity keeps sending it.
-func (a Admin) Skip(ctx context.Context, k Key, work uint64, force bool) (r keeper.Report, done bool, err error) {
-	r, err = a.request(ctx, k, keeper.Request{Op: keeper.Skip, Work: work, Force: force}, requestTimeout)
-	if err != nil || force {
+func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.Report, done bool, err error) {
+	skip.Op = keeper.Skip
+	r, err = a.request(ctx, k, skip, requestTimeout)
+	if err != nil || skip.Force {
 		return r, err == nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, skipWait)
 	defer cancel()
-	for pause := 20 * time.Millisecond; !a.skipped(ctx, k, work, r); pause = min(2*pause, skipWait/6) {
+	for pause := 20 * time.Millisecond; !a.skipped(ctx, k, skip.Work, r); pause = min(2*pause, skipWait/6) {
 		select {
 		case <-ctx.Done():
 			return r, false, nil

@@ -43,7 +43,8 @@ func (o operations) retry(ctx context.Context, r spec.RetryRequest) (spec.Entity
 
 func (o operations) skip(ctx context.Context, r spec.SkipRequest) (v spec.SkipView, err error) {
 	v.EntityView, err = o.run(Key{r.Type, r.ID}, func(k Key) (report keeper.Report, err error) {
-		report, v.Done, err = o.admin.Skip(ctx, k, r.Work, r.Force)
+		skip := keeper.Request{Work: r.Work, Force: r.Force, Unanswered: r.Unanswered}
+		report, v.Done, err = o.admin.Skip(ctx, k, skip)
 		return report, err
 	})
 	return v, err

@@ -46,6 +46,7 @@ var SkipWork = declare[SkipRequest, SkipView](Route{
 	Query: []Param{
 		{Name: "work", Doc: "the number of the work", Required: true, Want: workNumber},
 		{Name: "force", Doc: "1 skips a Send without asking its receiver, which may have applied it", OneOf: zeroOrOne},
+		{Name: "unanswered", Doc: "1 fails if the Send or effect has been answered meanwhile", OneOf: zeroOrOne},
 	},
 	Also:     []int{202},
 	Problems: administering(problem.UnknownWork),
@@ -81,10 +82,11 @@ type RetryRequest struct {
 
 // SkipRequest abandons one work item of an entity.
 type SkipRequest struct {
-	Type  sharding.TypeName `path:"type"`
-	ID    string            `path:"id"`
-	Work  uint64            `query:"work"`
-	Force bool              `query:"force"`
+	Type       sharding.TypeName `path:"type"`
+	ID         string            `path:"id"`
+	Work       uint64            `query:"work"`
+	Force      bool              `query:"force"`
+	Unanswered bool              `query:"unanswered"`
 }
 
 // EntityName names an entity in a reply.

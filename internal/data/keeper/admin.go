@@ -28,6 +28,8 @@ type Request struct {
 	Work uint64 `json:"work,omitempty"` // Work.Number; for Retry, 0 means all parked work
 	// Force makes Skip refuse a Send without asking its receiver, which may have applied it already.
 	Force bool `json:"force,omitempty"`
+	// Unanswered makes Skip fail if the Send or effect has been answered, since the answer inherits its number.
+	Unanswered bool `json:"unanswered,omitempty"`
 
 	Progress Progress `json:"progress,omitzero"` // for Relay
 }

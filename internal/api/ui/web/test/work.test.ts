@@ -88,7 +88,7 @@ test("the skip of an effect that has succeeded meanwhile does not discard its an
   await question.locator(".primary").click();
   await question.getByText("Request sent").waitFor({ state: "hidden" });
   assert.equal((await workOf("paid"))[0]?.kind, "answer");
-  assert.match(await question.getByRole("alert").innerText(), /has finished since this dialog opened/);
+  assert.match(await question.getByRole("alert").innerText(), /has been answered meanwhile/);
 });
 
 test("a page of stuck work that has become empty gives way to the previous one", async () => {

@@ -1,11 +1,10 @@
 // Retrying and skipping work.
 
 import type { Action } from "../actions";
-import { Problem, request, url } from "../api";
-import type { Entity, EntityName, Retried, Stuck, Work } from "../views";
+import { request, url } from "../api";
+import type { EntityName, Retried, Stuck, Work } from "../views";
 import { count, list } from "../words";
 import { pathOf, shortId } from "./names";
-import { parseVerbatim } from "./verbatim";
 
 const RETRY = "A retry is always safe. Work that fails again stays parked, and is retried within a minute.";
 
@@ -27,19 +26,11 @@ export function retry(entity: EntityName, work: Work): Action {
   };
 }
 
-/** A finished Send or effect passes its number on to its answer, which a late skip would discard. */
-async function checkUnanswered(entity: EntityName, work: Work) {
-  if (work.kind !== "send" && work.kind !== "effect") return;
-  const now = parseVerbatim<Entity>(await (await request(`cluster/${pathOf(entity)}`, {})).text());
-  if (now.work.some(({ number, kind }) => number === work.number && kind === "answer")) {
-    const message = `This ${work.kind} has finished since this dialog opened, so nothing was done.`;
-    throw new Problem(409, message, "Close it, and check the entity again.");
-  }
-}
-
 /** skip bypasses the receiver of a Send only if that has left an earlier skip unconfirmed. */
 export function skip(entity: EntityName, work: Work): Action {
-  const path = `cluster/${pathOf(entity)}/skip?work=${work.number}`;
+  // A finished Send or effect passes its number on to its answer, which a late skip would discard.
+  const guard = work.kind === "send" || work.kind === "effect" ? "&unanswered=1" : "";
+  const path = `cluster/${pathOf(entity)}/skip?work=${work.number}${guard}`;
   if (work.status === "skipping") {
     return {
       verb: "Force the skip",
@@ -55,7 +46,6 @@ export function skip(entity: EntityName, work: Work): Action {
     effects: [SKIPS[work.kind], "This cannot be undone. Skip only work that can never succeed."],
     path,
     async send() {
-      await checkUnanswered(entity, work);
       const { status } = await request(path, { method: "POST" });
       return status === 202 ? `The skip is recorded, and waits for ${work.to} to confirm it.` : undefined;
     },
