@@ -99,7 +99,7 @@ func (k *kind[S]) canRing(name string) error {
 	case !there:
 		return fmt.Errorf("the kind %s has no command %q for an alarm: add durable.Internal", k.name, name)
 	case h.least > byAlarm:
-		return fmt.Errorf("the command %q takes an answer, and an alarm is none: take another command", name)
+		return fmt.Errorf("the command %q takes an answer, so an alarm cannot run it: use another command", name)
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func (k *kind[S]) checkEvents() error {
 			return fmt.Errorf("an event has a name of %d characters: want 1 to %d", len(name), maxName)
 		}
 		if e.apply == nil {
-			return fmt.Errorf("%s is there, and nothing says what it does: add durable.Apply", e.what)
+			return fmt.Errorf("%s has no handler: add durable.Apply", e.what)
 		}
 		if err := e.check(); err != nil {
 			return err

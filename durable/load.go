@@ -154,7 +154,7 @@ func (e *entity[S]) loadEvents() error {
 		return err
 	}
 	if uint64(len(rows)) != want {
-		e.setStateErr(fmt.Errorf("it has %d events since its state was written, and %d are there", want, len(rows)))
+		e.setStateErr(fmt.Errorf("it has %d events since its state was written, but %d were found", want, len(rows)))
 		return nil
 	}
 	for _, r := range rows {
@@ -187,7 +187,7 @@ func (e *entity[S]) Unreadable() error {
 
 // unreadable is the error for a command. It does not wrap the cause, which is neither a refusal nor a bad message.
 func unreadable(ctx sharding.Context, cause error) error {
-	return fmt.Errorf("the state of %s/%s is there, and cannot be read: %s", ctx.Type(), ctx.ID(), errorText(cause))
+	return fmt.Errorf("the state of %s/%s exists but cannot be read: %s", ctx.Type(), ctx.ID(), errorText(cause))
 }
 
 // Restore implements sharding.Keeper, for runtimes outside of Drover and for programs that wrap a Keeper.

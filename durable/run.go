@@ -145,7 +145,7 @@ func (e *entity[S]) commit(h handler[S], name string, c call, reply int, w *work
 	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.allowsOptions():
 		return errNoOptions
 	case h.reads && w.keeps() && e.remote == nil:
-		return fmt.Errorf("%q is declared with durable.Read, and so keeps nothing, and sends nothing but tells: "+
+		return fmt.Errorf("%q is declared with durable.Read, so it cannot change state and can only send tells: "+
 			"declare it with durable.On", name)
 	case c.wantsReply && reply > maxSend:
 		return fmt.Errorf("the reply to %q has %d bytes, and the reply to a Send can have %d: reply with less",

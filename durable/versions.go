@@ -65,8 +65,8 @@ func (c *chain) check() error {
 		u, there := c.older[v]
 		switch {
 		case !there:
-			return fmt.Errorf("%s has version %d, and nothing says how one of version %d becomes one of version %d: "+
-				"add durable.%s", c.what, c.version, v, v+1, c.part)
+			return fmt.Errorf("%s has version %d, but no conversion from version %d to version %d: add "+
+				"durable.%s", c.what, c.version, v, v+1, c.part)
 		case u.to != next:
 			return fmt.Errorf("%s(%d) of %s gives a %s, and version %d is a %s", c.part, v, c.what, u.to, v+1, next)
 		}
@@ -74,7 +74,7 @@ func (c *chain) check() error {
 	}
 	for v := range c.older { // unordered: any one will do
 		if v < 1 || v >= c.version {
-			return fmt.Errorf("%s(%d) of %s is for no older version: the present one is %d", c.part, v, c.what,
+			return fmt.Errorf("%s(%d) of %s must name an older version: the current one is %d", c.part, v, c.what,
 				c.version)
 		}
 	}

@@ -109,7 +109,7 @@ func TestWhyThereIsNoLeader(t *testing.T) {
 	b.start()
 	eventually(t, "the client hears why", func() error {
 		out, code := a.cli("cluster", "leader")
-		says := strings.Contains(out, "no cluster will come about")
+		says := strings.Contains(out, "waits for another to do it")
 		if code == 0 || !says || !strings.Contains(out, "set raft.bootstrap_expect") {
 			return errors.New(out)
 		}

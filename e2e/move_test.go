@@ -217,7 +217,7 @@ func TestMoveOntoADiskThatFills(t *testing.T) {
 	filler := power.fill(target)
 	owner, why := source.awaitRest()
 	require.Equal(t, source.name, owner.name, why)
-	require.Contains(t, why, "make room there")
+	require.Contains(t, why, "free space on it")
 	readBack(source)
 
 	require.NoError(t, os.Remove(filler))

@@ -114,7 +114,7 @@ func TestOldLogUnderANewerStore(t *testing.T) {
 	}
 
 	oldLog()
-	for _, says := range []string{"the replicated log is older than", "has met a replicated log that is older"} {
+	for _, says := range []string{"the replicated log is older than", "found that the replicated log is older"} {
 		a.start()
 		require.NotZero(t, a.awaitEnd())
 		require.Contains(t, a.log(), says)

@@ -184,7 +184,7 @@ func TestEndWithTheOnlyCopy(t *testing.T) {
 	})
 	other := c.others(ending)[0]
 	ending.terminate()
-	require.Contains(t, ending.log(), "this node has the only copy of")
+	require.Contains(t, ending.log(), "this node has the only replica of")
 	require.NotContains(t, ending.log(), "every shard is handed off")
 	eventually(t, "the others count the shards that wait", func() error {
 		if other.metric("drover_shards_waiting", `type="counter"`) == 0 {

@@ -44,7 +44,7 @@ func (a *abi) mismatch(o wasmbin.Outline) string {
 	case !o.Complete:
 		return ""
 	case a == strategyABI && !related:
-		return "this module is no strategy: it exports no function of the contract"
+		return "this module is not a strategy: it exports no function of the strategy ABI"
 	case a == strategyABI && service && !strategy:
 		return "this module is a service, not a strategy"
 	case a == serviceABI && !related:

@@ -191,7 +191,8 @@ func TestWhatIsNoStrategy(t *testing.T) {
 	rep := check(t, header())
 	require.Len(t, rep.Findings, 1)
 	require.Equal(t, host.RuleExportABI, rep.Findings[0].Rule)
-	require.Equal(t, "this module is no strategy: it exports no function of the contract", rep.Findings[0].Message)
+	require.Equal(t, "this module is not a strategy: it exports no function of the "+
+		"strategy ABI", rep.Findings[0].Message)
 	simd := section(1, []byte{1, 0x60, 0, 1, 0x7b})
 	require.Equal(t, []host.Rule{host.RuleExportABI, host.RuleSIMD}, errorRules(check(t, header(simd))),
 		"also where it cannot be decoded")
@@ -221,7 +222,7 @@ func TestFixesFitTheToolchain(t *testing.T) {
 		"env.console.log": "console=drover/console", "env.trace": "trace=drover/trace",
 		"wbg.__wbg_now_1": "wasm-bindgen", "__wbindgen_placeholder__.__wbindgen_throw": "wasm-bindgen",
 		"env.emscripten_memcpy_js": "Emscripten",
-		"gojs.runtime.wasmExit":    "GOOS=wasip1", "wasi_unstable.fd_write": "before preview 1",
+		"gojs.runtime.wasmExit":    "GOOS=wasip1", "wasi_unstable.fd_write": "older than preview 1",
 		"wasi.thread-spawn": "no threads", "env.memcpy": "C library",
 		"env.mine": "link what defines it", "other.thing": "remove the import",
 	} {

@@ -143,7 +143,7 @@ func (s *Strategy) callWasm(ctx context.Context, sc *scratch, l Limits, most uin
 		return nil, err
 	}
 	if w.image != nil && !in.restore(w.image) {
-		return in, fmt.Errorf("%s: an instance could not be brought back to its image", s.name)
+		return in, fmt.Errorf("%s: an instance could not be reset to its initial state", s.name)
 	}
 	rec := &sc.rec
 	f := in.rebalance

@@ -156,7 +156,7 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 	}
 	if c.fresh() {
 		c.findings = append(c.findings,
-			finding(RuleFreshInstance, "each call runs in a new instance, initialised anew"))
+			finding(RuleFreshInstance, "each call runs in a newly initialised instance"))
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ var waysOut = []wayOut{
 	},
 	{
 		`^wasi_unstable\.`,
-		"this is the preview before preview 1 of WASI: build with a later compiler or C library",
+		"this WASI version is older than preview 1: build with a later compiler or C library",
 		false,
 	},
 	{`^wasi\.`, "there are no threads: build for wasm32-wasi or wasip1 without them", false},

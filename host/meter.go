@@ -166,8 +166,8 @@ func (m *meter) timeToRead(bytes int) *stop {
 	if m.budget <= 0 || time.Until(m.deadline) >= time.Duration(bytes)*readByte {
 		return nil
 	}
-	return &stop{verdict: VerdictBudget, detail: fmt.Sprintf("the call took longer than %s, with what it takes to "+
-		"read an answer of %d bytes", m.budget, bytes)}
+	return &stop{verdict: VerdictBudget, detail: fmt.Sprintf("the call took longer than %s, including the time to "+
+		"read a result of %d bytes", m.budget, bytes)}
 }
 
 func (m *meter) outOfFuel() *stop {

@@ -218,7 +218,7 @@ func TestTimeToReadAnAnswer(t *testing.T) {
 		require.Nil(t, m.timeToRead(int(time.Millisecond/readByte)))
 		s := m.timeToRead(int(time.Millisecond/readByte) + 1)
 		require.Equal(t, VerdictBudget, s.verdict)
-		require.Contains(t, s.detail, "longer than 100ms, with what it takes to read an answer of 125001 bytes")
+		require.Contains(t, s.detail, "longer than 100ms, including the time to read a result of 125001 bytes")
 		m.begin(context.Background(), 10, 0, time.Now())
 		require.Nil(t, m.timeToRead(maxOutput))
 	})

@@ -132,7 +132,7 @@ func (r *Runtime) sweep() {
 	defer func() { <-r.compiling }()
 	if err := sweepCache(r.cacheDir, maxCacheBytes); err != nil {
 		r.distrusted = true
-		r.log.Warn("strategies are compiled without the cache, which cannot be cleared of what is damaged",
+		r.log.Warn("the compilation cache is corrupt and cannot be cleared; compiling strategies without it",
 			"dir", r.cacheDir, "error", err)
 	}
 }

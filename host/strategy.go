@@ -353,7 +353,7 @@ func (s *Strategy) Describe(ctx context.Context) (pluginapi.Description, error) 
 
 func (s *Strategy) describe(ctx context.Context, in *instance) (pluginapi.Description, error) {
 	if s.wasm.image != nil && !in.restore(s.wasm.image) {
-		return pluginapi.Description{}, fmt.Errorf("%s: a new instance could not take the image", s.name)
+		return pluginapi.Description{}, fmt.Errorf("%s: a new instance could not be set to the initial state", s.name)
 	}
 	in.begin(ctx, s.limits, time.Now())
 	return in.describe()

@@ -34,14 +34,14 @@ func (n *Node) listener(ctx context.Context, key, bind, advertise string) (l lis
 			if ip.IsLoopback() { // no other machine reaches that
 				level = slog.LevelWarn
 			}
-			n.log.Log(ctx, level, "a listener is bound to all addresses: the others are told this one",
+			n.log.Log(ctx, level, "a listener is bound to all interfaces; advertising this address",
 				"key", key, "bind", bind, "told", ip, "hint",
-				"set advertise beside it if they reach this node at another")
+				"set advertise in the same section if other nodes use another address")
 		}
 		return ip, err
 	})
 	if err != nil {
-		return l, fmt.Errorf("%s = %q: %w: set advertise beside it", key, bind, err)
+		return l, fmt.Errorf("%s = %q: %w: set advertise in the same section", key, bind, err)
 	}
 	return l, nil
 }

@@ -98,7 +98,7 @@ func TestNobodyFounds(t *testing.T) {
 	a.Gossip.Join, b.Gossip.Join = []string{b.Gossip.Bind}, []string{a.Gossip.Bind}
 	defer http.DefaultClient.CloseIdleConnections()
 	for _, m := range []*member{f.start(a), f.start(b)} {
-		const missing = "no cluster will come about"
+		const missing = "waits for another to do it"
 		require.Eventually(t, func() bool { return m.log.contains(missing) }, patience, poll)
 		view := m.admin.Ready()
 		require.False(t, view.Ready)
@@ -218,7 +218,7 @@ func TestSoughtByACluster(t *testing.T) {
 	m := f.start(f.config("a"))
 	m.membership.Joiner.AdmitRaft(raftConn{cluster: sharding.NewIncarnation()}, false)
 	require.Eventually(t, func() bool {
-		return strings.Contains(m.admin.Ready().Conditions[0].Why, "seeks another raft server at this address")
+		return strings.Contains(m.admin.Ready().Conditions[0].Why, "expects another raft server at this address")
 	}, patience, poll)
 }
 

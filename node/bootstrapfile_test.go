@@ -44,5 +44,5 @@ func TestDamagedFoundingFile(t *testing.T) {
 	require.NoError(t, f.stop(b))
 	require.NoError(t, os.WriteFile(b.dir.Path(bootstrapFile), nil, 0o600))
 	_, err = f.tryStart(b.cfg)
-	require.ErrorContains(t, err, "start with an empty data_dir: this node has no part in a cluster yet")
+	require.ErrorContains(t, err, "start with an empty data_dir: this node is not a member of a cluster yet")
 }

@@ -41,7 +41,7 @@ func TestGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
 	require.NoError(t, f.stop(a))
 	require.Error(t, <-ended)
 	assert.NotEmpty(t, a.log.lines("requests were cut short"))
-	assert.Empty(t, a.log.lines("no time is left for a goodbye"))
+	assert.Empty(t, a.log.lines("no time is left to announce the shutdown"))
 	require.Eventually(t, func() bool {
 		m := b.peers.Members()
 		return len(m) == 2 && m[0].Status == gossip.Left
@@ -101,7 +101,7 @@ func TestEndInSpiteOfAPartThatHangs(t *testing.T) {
 	err := f.stop(a)
 	assert.GreaterOrEqual(t, time.Since(began), c.ShutdownTimeout+endGrace)
 	require.ErrorContains(t, err, "shutdown_timeout (1s)")
-	require.ErrorContains(t, err, "given up while it waited for ")
+	require.ErrorContains(t, err, "aborted while waiting for ")
 	assert.Empty(t, a.log.lines("msg=stopped"))
 	close(hang)
 	<-viewed

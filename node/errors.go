@@ -79,7 +79,7 @@ func (e *NotAcceptedError) Hint() string {
 		return "set the same gossip.keys or gossip.keys_file contents on all nodes"
 	}
 	return "correct gossip.join or cluster; if this node is to join that cluster, move its data_dir away first, " +
-		"and keep that until nothing in it is missed"
+		"and keep it until you are sure that you do not need its data"
 }
 
 // IsConfig says whether an error of Run comes from what the user configured, for the exit code.

@@ -25,7 +25,8 @@ func TestReplacedOneByOne(t *testing.T) {
 		m := f.start(f.config(fmt.Sprint("new-", i)))
 		require.Eventually(t, func() bool { return m.raft.Applied() > 0 }, patience, poll, "it is taken in")
 		require.NoError(t, f.stop(old))
-		assert.Len(t, old.log.lines("this node ends, and has no vote: 3 of 3 voters stay up"), 1, "%s", old.log.tail())
+		assert.Len(t, old.log.lines("this node is stopping, and is not a voter: 3 of 3 voters stay up"), 1, "%s",
+			old.log.tail())
 	}
 	now := f.leader()
 	voters, err := now.raft.VoterIDs()
@@ -45,8 +46,8 @@ func TestReplacedAfterItsEnd(t *testing.T) {
 	before, err := leader.raft.VoterIDs()
 	require.NoError(t, err)
 	require.NoError(t, f.stop(third))
-	said := third.log.lines("keeps its vote for when it is back: 2 of 3 voters stay up, and the next loss costs the " +
-		"quorum")
+	said := third.log.lines("remains a voter: 2 of 3 voters stay up, and one more failure loses " +
+		"the quorum")
 	assert.Len(t, said, 1, "%s", third.log.tail())
 	f.start(third.cfg)
 	f.settled()
@@ -117,7 +118,7 @@ func TestEntityThatHangsOnALoneNode(t *testing.T) {
 	require.NoError(t, f.stop(a), "within less than shutdown_timeout")
 	close(f.hang)
 	assert.Len(t, a.log.lines(homed), before, "shards are placed again on a node that ends")
-	assert.NotEmpty(t, a.log.lines("no entity has ended for 2s (sharding.handoff_timeout), and 1 are left"))
+	assert.NotEmpty(t, a.log.lines("no entity has stopped for 2s (sharding.handoff_timeout), and 1 are left"))
 }
 
 // Of two coordinators one votes. It ends by SIGTERM, and the other one votes and leads in its place; when it is back

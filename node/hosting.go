@@ -141,7 +141,7 @@ func (n *Node) closePool() error {
 		running := n.data.Running()
 		for _, r := range running[:min(len(running), mostAbandoned)] {
 			n.log.Warn(
-				"entity code still runs and is abandoned: it does not return though its context has ended",
+				"entity code still runs and is abandoned: it ignores the cancellation of its context",
 				"type",
 				r.Type,
 				"entity",

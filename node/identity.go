@@ -34,7 +34,7 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 	s.add("data_dir", n.dir.Close)
 	n.dir.Watch(datadir.CheckEvery, n.life.Fail)
 	if fs := n.dir.Network(); fs != "" {
-		n.log.Warn("data_dir is on a network file system, which can lose its lock without a word: use a local disk",
+		n.log.Warn("data_dir is on a network file system, which can silently lose its lock: use a local disk",
 			"data_dir", n.cfg.DataDir, "file_system", fs, "effect", "two processes may write one raft log")
 	}
 	n.self = sharding.Member{Node: sharding.NodeID(n.cfg.Name), Incarnation: n.dir.Incarnation()}
@@ -42,10 +42,10 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 	n.isServer = slices.Contains(n.cfg.Roles, transport.CoordinatorRole)
 	n.log = n.log.With("node", n.cfg.Name)
 	if n.isServer && n.dir.Renewed() && !n.dir.Cluster().IsZero() {
-		n.log.Warn("there is no raft log beside the node's identity: it joins its cluster as a new raft server, "+
-			"whose predecessor the leader takes out. If it was the only coordinator, the cluster's map is lost: "+
-			"keep this data_dir, and make a new cluster as docs/operations/recovery.md says, which brings the "+
-			"entities' state along",
+		n.log.Warn("data_dir has a node identity but no raft log: the node joins as a new raft server, and the "+
+			"leader removes the old one. If it was the only coordinator, the cluster's map is lost: keep this "+
+			"data_dir, and make a new cluster as docs/operations/recovery.md says, which preserves the entities' "+
+			"state",
 			"log", n.dir.Path(datadir.RaftDir), "server", n.server)
 	}
 	n.peers = peers.New(n.self)

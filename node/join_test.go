@@ -33,7 +33,7 @@ func TestWrongJoinAddress(t *testing.T) {
 				c.Gossip.Keys, c.Gossip.Join = keys, []string{address}
 				x := f.start(c)
 				require.Eventually(t,
-					func() bool { return x.log.contains(address + " is no gossip port, it is " + what) },
+					func() bool { return x.log.contains(address + " is not a gossip port, it is " + what) },
 					patience, poll, "%s: %s", what, x.log.tail())
 				assert.True(t, x.log.contains("gossip.bind"))
 				require.NoError(t, f.stop(x))
@@ -50,7 +50,7 @@ func TestJoiningOneself(t *testing.T) {
 	c.Gossip.Bind = freeAddress(t)
 	c.Gossip.Join = []string{c.Gossip.Bind}
 	x := f.start(c)
-	require.Eventually(t, func() bool { return x.log.contains("names this node itself and nobody else") }, patience,
+	require.Eventually(t, func() bool { return x.log.contains("names only this node") }, patience,
 		poll)
 	assert.Empty(t, x.dir.Cluster(), "a node with a join address founds no cluster alone")
 

@@ -38,8 +38,8 @@ func TestFounderHasLostItsDisk(t *testing.T) {
 	}
 	a, b = f.start(both[0]), f.start(both[1])
 	for _, m := range []*member{a, b} {
-		require.Eventually(t, func() bool { return m.log.contains("no leader will come") }, patience, poll)
+		require.Eventually(t, func() bool { return m.log.contains("no leader can be elected") }, patience, poll)
 		assert.Contains(t, whyNoLeader(t, m), "move each data_dir away")
-		assert.Contains(t, m.admin.Ready().Conditions[1].Why, "back without the data_dir that they voted with")
+		assert.Contains(t, m.admin.Ready().Conditions[1].Why, "restarted without their original data_dir")
 	}
 }

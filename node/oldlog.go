@@ -21,9 +21,9 @@ func (n *Node) markOldLog(why string) {
 func (n *Node) checkOldLogMark() error {
 	path := n.dir.Path(pebblestore.DirName, oldLogMark)
 	if _, err := os.Stat(path); err == nil {
-		return noStore(fmt.Errorf("node %s has met a replicated log that is older than its store", n.self.Node),
-			"stop all nodes, and take their state to a new cluster: drover cluster salvage --help; or bring the "+
-				"voters' right disks, and remove "+path)
+		return noStore(fmt.Errorf("node %s found that the replicated log is older than its store", n.self.Node),
+			"stop all nodes, and take their state to a new cluster: drover cluster salvage --help; or restore the "+
+				"voters' current disks, and remove "+path)
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func TestQuorumLost(t *testing.T) {
 	shards, err := listShards(t.Context(), a.Node, "ledger")
 	require.NoError(t, err)
 	require.Len(t, shards.Warnings, 1, "a node that is cut off shows its map as if it were today's")
-	assert.Contains(t, shards.Warnings[0], "This is what the node knew then")
+	assert.Contains(t, shards.Warnings[0], "This is the node's last known state")
 	members, err := a.admin.Members(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, shards.Warnings, members.Warnings)
@@ -130,7 +130,7 @@ func TestServerWithoutAVoteSaysSo(t *testing.T) {
 	again := f.start(b.cfg)
 	require.True(t, again.raft.HasState())
 	require.Eventually(t, func() bool {
-		return again.log.contains("this node's raft server has no vote, so it cannot mend this")
+		return again.log.contains("this node's raft server is not a voter, so it cannot restore the quorum")
 	}, patience, poll)
-	assert.True(t, again.log.contains("start the voters again that are down"))
+	assert.True(t, again.log.contains("restart the voters that are down"))
 }

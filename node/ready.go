@@ -25,7 +25,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		select {
 		case <-tick.C:
 		case <-n.life.closing:
-			return fmt.Errorf("the node has ended before it was ready: %w", missing)
+			return fmt.Errorf("the node stopped before it was ready: %w", missing)
 		case <-ctx.Done():
 			return fmt.Errorf("the node is not ready: %w (%w)", missing, ctx.Err())
 		}

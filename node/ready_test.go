@@ -19,7 +19,7 @@ func TestWaitReady(t *testing.T) {
 	require.NoError(t, a.WaitReady(ctx))
 	a.add(t, "x", 1)
 	require.NoError(t, f.stop(a))
-	require.ErrorContains(t, a.WaitReady(t.Context()), "the node has ended before it was ready")
+	require.ErrorContains(t, a.WaitReady(t.Context()), "the node stopped before it was ready")
 
 	c := f.config("b")
 	c.Types = nil

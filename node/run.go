@@ -68,8 +68,8 @@ func (n *Node) within(timeout time.Duration, end func() error) error {
 	case err := <-ended:
 		return err
 	case <-timer.C:
-		return fmt.Errorf("the end took longer than shutdown_timeout (%s) and %s: given up while it waited for %s; "+
-			"what was served here is taken over once its lease has lapsed",
+		return fmt.Errorf("shutdown took longer than shutdown_timeout (%s) plus %s, and was aborted while waiting "+
+			"for %s; this node's shards fail over once its lease has expired",
 			n.cfg.ShutdownTimeout, endGrace, *n.life.stage.Load())
 	}
 }

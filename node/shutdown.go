@@ -46,18 +46,18 @@ func (n *Node) shutdown() {
 			n.membership.Handover.LogQuorum(voters)
 		}
 	}
-	n.life.SetStage("the goodbye to gossip")
+	n.life.SetStage("the gossip leave announcement")
 	if ctx.Err() != nil { // it takes seconds where others do not answer
-		n.log.Warn("no time is left for a goodbye: the others will see this node as failed")
+		n.log.Warn("no time is left to announce the shutdown: other nodes will see this node as failed")
 	} else if err := n.gossip.Leave(); err != nil {
-		n.log.Warn("the goodbye may not have reached everybody", "error", err)
+		n.log.Warn("the leave announcement may not have reached every node", "error", err)
 	}
 	n.life.SetStage("the handlers of routees")
 	n.routing.Drain(ctx, n.deadline, min(n.cfg.ShutdownTimeout/10, 2*time.Second))
-	n.life.SetStage("frames on their way")
+	n.life.SetStage("frames in flight")
 	// Last: until everybody knows that the shards have moved, this node forwards what still comes for them, and
 	// replies are on their way out.
 	if err := n.transport.Drain(ctx); err != nil {
-		n.log.Warn("frames were cut short", "error", err)
+		n.log.Warn("some frames were not sent before shutdown", "error", err)
 	}
 }

@@ -124,12 +124,12 @@ func (n *Node) connect(s *startup) {
 // to stop. Those keep running during the graceful shutdown.
 func (n *Node) startTasks(ctx context.Context, s *startup) {
 	m := n.membership
-	s.run(context.WithoutCancel(ctx), "the watch over the cluster's creation", m.Run)
+	s.run(context.WithoutCancel(ctx), "the bootstrap monitor", m.Run)
 	s.run(context.WithoutCancel(ctx), "the deployment of services", n.deployer.Run)
 	if n.isServer {
-		s.run(ctx, "the look-out for coordinators that are away", m.Rediscoverer.Run)
+		s.run(ctx, "the search for unreachable coordinators", m.Rediscoverer.Run)
 	}
-	s.run(ctx, "the watch over strategies' files", n.strategies.WatchFiles)
+	s.run(ctx, "the strategy file watcher", n.strategies.WatchFiles)
 	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
 	s.run(ctx, "the pruning of modules", func(ctx context.Context) { n.pruneModules(ctx, s.swap) })
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
@@ -138,9 +138,9 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	if len(n.certificates) > 0 {
 		s.run(ctx, "the certificate expiry monitor", n.logExpiry)
 	}
-	s.run(ctx, "the joining of others", m.Joiner.Join)
+	s.run(ctx, "the join of the gossip pool", m.Joiner.Join)
 	if len(n.cfg.Gossip.Join) > 0 {
-		s.run(ctx, "the word of those that were joined", func(ctx context.Context) {
+		s.run(ctx, "the check that the seed nodes accept this node", func(ctx context.Context) {
 			if refusal := m.Joiner.FindRefusal(ctx); refusal != nil {
 				n.life.Fail((*NotAcceptedError)(refusal))
 			}

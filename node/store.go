@@ -63,8 +63,8 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		if err != nil {
 			hint := "docs/operations/recovery.md says what a full disk needs, and one that fails"
 			if errors.Is(err, journal.ErrDamaged) {
-				hint = "put back a copy of the directory; or give up the state in it: move the directory elsewhere, " +
-					"start the node, and run drover shard recover TYPE SHARD --accept-data-loss for a shard that waits"
+				hint = "restore a copy of the directory; or discard its state: move the directory elsewhere, start " +
+					"the node, and run drover shard recover TYPE SHARD --accept-data-loss for a shard that waits"
 			}
 			return nil, noStore(err, hint)
 		}
@@ -120,7 +120,7 @@ func (n *Node) knowStore(store *pebblestore.Store) error {
 	}
 	err := fmt.Errorf("%s is not the store of node %s, but one of another data_dir (its ID is %s, and that of this "+
 		"node's is %s)", n.dir.Path(pebblestore.DirName), n.self.Node, is, mine)
-	return noStore(err, "put the directory back where it was, and bring that of this node, or mount its disk; if "+
+	return noStore(err, "return the directory to its node, and restore this node's store or mount its disk; if "+
 		"that one is lost, move the directory elsewhere and start the node: it says what to do next")
 }
 

@@ -163,7 +163,7 @@ func TestStoreOfAnother(t *testing.T) {
 	copyDir(t, its, own)
 	_, err := f.tryStart(a)
 	require.ErrorContains(t, err, own+" is not the store of node a, but one of another data_dir")
-	assert.Contains(t, nextStep(t, err), "put the directory back where it was")
+	assert.Contains(t, nextStep(t, err), "return the directory to its node")
 
 	fresh := f.keeping("a")
 	copyDir(t, its, filepath.Join(fresh.DataDir, "store"))

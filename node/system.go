@@ -30,7 +30,7 @@ func (n *Node) serving() (*dataplane.Plane, error) {
 	}
 	select {
 	case <-n.life.closing:
-		return nil, fmt.Errorf("%w: the node has ended, and runs once: make another one with node.New",
+		return nil, fmt.Errorf("%w: the node has stopped, and cannot run again: make another one with node.New",
 			sharding.ErrUnavailable)
 	default:
 		return n.running()

@@ -53,6 +53,6 @@ func (e *TLSError) Unwrap() error { return e.Err }
 
 // Hint gives the next step.
 func (e *TLSError) Hint() string {
-	return "drover config check says the same without a start; docs/operations/security.md says how " +
+	return "drover config check reports this without starting a node; docs/operations/security.md says how " +
 		"certificates are made"
 }

@@ -41,7 +41,7 @@ func TestAskerHearsOfTheDisk(t *testing.T) {
 		return told != nil && !strings.Contains(told.Error(), "the outcome is unknown")
 	}, patience, poll)
 	assert.ErrorIs(t, told, sharding.ErrUnavailable)
-	assert.ErrorContains(t, told, "the cluster does not take node a: "+why+"; drover ready says more")
+	assert.ErrorContains(t, told, "the cluster rejects node a: "+why+"; drover ready says more")
 }
 
 // full is a store whose disk is full.

@@ -9,7 +9,7 @@ import (
 
 var (
 	// ErrNoRoutees says that there is no node to which the message could go. It surely was not sent.
-	ErrNoRoutees = errors.New("no routees: no node is up that the router may take")
+	ErrNoRoutees = errors.New("no routees: no eligible node is up")
 	// ErrNoRoutee says that the node which the router chose has nothing
 	// registered under the path. The error is a *NoRouteeError.
 	ErrNoRoutee = errors.New("no routee under this path")

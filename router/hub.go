@@ -281,7 +281,8 @@ func (h *Hub) reply(to sharding.Member, r *protocol.RouteReply, until time.Time)
 		err = h.replies.send(to, head, r.Payload, until)
 	}
 	if err != nil { // the asker has a deadline
-		h.cfg.Logger.Debug("a reply is given up: it could not be sent, and no more may wait", "to", to, "error", err)
+		h.cfg.Logger.Debug("dropped a reply: it could not be sent, and the retry queue is full", "to", to, "error",
+			err)
 	}
 }
 

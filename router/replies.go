@@ -139,7 +139,7 @@ func (r *replies) waiting(now time.Time) (all []arrears) {
 	for _, a := range r.of { // unordered: each by itself
 		r.drop(a, func(late lateReply) bool {
 			if a.gone || now.After(late.until) {
-				r.hub.cfg.Logger.Debug("a reply could not be sent before its asker was gone, or his time up", "to",
+				r.hub.cfg.Logger.Debug("a reply could not be sent before the caller was gone or timed out", "to",
 					a.to)
 				return true
 			}

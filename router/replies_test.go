@@ -222,7 +222,7 @@ func TestRepliesThatWaitWhenAnEndIsCutShort(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()
-		require.ErrorContains(t, b.Close(ctx), "still at work")
+		require.ErrorContains(t, b.Close(ctx), "still busy")
 		time.AfterFunc(lastWait/2, func() { n.set(n.full, false, "a") })
 		require.NoError(t, b.Close(t.Context()))
 		assert.Equal(t, "x", <-done)

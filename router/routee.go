@@ -265,7 +265,7 @@ func (r *routees) close(ctx context.Context) error {
 			return nil
 		default:
 		}
-		err := fmt.Errorf("routees are still at work: %w", ctx.Err())
+		err := fmt.Errorf("routees are still busy: %w", ctx.Err())
 		for _, m := range r.hub.Mailboxes() {
 			if m.Depth > 0 {
 				err = fmt.Errorf("%w; messages left under %s: %d", err, m.Path, m.Depth)
@@ -307,7 +307,7 @@ func (o *routee) serve(l *letter) {
 	}
 	if !l.until.IsZero() {
 		if time.Now().After(l.until) {
-			o.hub.routees.refuse(o.path, l, protocol.RouteLate, "its deadline had passed when its turn came")
+			o.hub.routees.refuse(o.path, l, protocol.RouteLate, "its deadline passed while it was queued")
 			return
 		}
 		var cancel context.CancelFunc

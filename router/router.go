@@ -244,7 +244,7 @@ func (r *Router) tell(key string, payload []byte) error {
 
 func checkSize(payload []byte) error {
 	if len(payload) > protocol.MaxPayload {
-		return fmt.Errorf("%w: it has %d bytes, at most %d are legal",
+		return fmt.Errorf("%w: it has %d bytes, at most %d are allowed",
 			sharding.ErrBadMessage, len(payload), protocol.MaxPayload)
 	}
 	return nil
@@ -330,7 +330,7 @@ const maxTries = 8
 // gets. The router passes over a node that cannot be reached from now on.
 func (r *Router) unsent(t *target, err error) error {
 	if errors.Is(err, ErrBusy) {
-		return relayed{fmt.Errorf("%w: too much waits for node %s", ErrBusy, t.member.Node)}
+		return relayed{fmt.Errorf("%w: too many messages are queued for node %s", ErrBusy, t.member.Node)}
 	}
 	r.hub.PeerDown(t.member)
 	return fmt.Errorf("%w: node %s: %w", ErrNoRoutees, t.member.Node, err)
@@ -535,7 +535,7 @@ func (r *Router) WaitForRoutees(ctx context.Context, n int) error {
 		case <-enough:
 			return ErrStopped
 		case <-ctx.Done():
-			missing := cmp.Or(strings.Join(without, ", "), "other nodes that it may take")
+			missing := cmp.Or(strings.Join(without, ", "), "other eligible nodes")
 			return fmt.Errorf("router %s has %d of %d routees, and none on %s: %w", r.path, have, n, missing, ctx.Err())
 		}
 	}
@@ -616,6 +616,6 @@ func (r *Router) watchSkew(hash uint64) {
 	if share >= skewShare && len(r.Routees()) > 1 && !k.said.Swap(true) {
 		r.hub.cfg.Logger.Warn("the key function of a router gives one key for nearly all messages: they all go to one node",
 			"router", r.path, "share", fmt.Sprintf("%d%%", share), "of", skewWindow,
-			"hint", "take the key from what tells messages apart, or another strategy")
+			"hint", "use a key that differs between messages, or another strategy")
 	}
 }

@@ -91,11 +91,11 @@ func TestHolesInVersionsOfEvents(t *testing.T) {
 		durable.New("log", durable.Options[Log]{}, append(parts, getPart[Log]())...)
 	}
 	apply := durable.Apply(wrote3, func(*Log, line3) {})
-	refused(`the event "wrote" has version 3, and nothing says how one of version 1 becomes one of version 2: `+
+	refused(`the event "wrote" has version 3, but no conversion from version 1 to version 2: `+
 		`add durable.FromEvent`, apply, to3)
 	refused(`FromEvent(2) of the event "wrote" gives a`, apply, to2,
 		durable.FromEvent(wrote3, 2, func(l line2) line2 { return l }))
-	refused(`nothing says what it does: add durable.Apply`, to2)
+	refused(`has no handler: add durable.Apply`, to2)
 	refused(`the event "wrote" is there twice`, apply, apply, to2, to3)
 	refused(`an event has a name of 0 characters`, durable.Apply(durable.Event[Log, int]{}, func(*Log, int) {}))
 	refused(`would be lost, as it is not exported`, durable.Apply(durable.Event[Log, struct{ n int }]{Name: "n"},

@@ -246,11 +246,11 @@ func TestUpgrade(t *testing.T) {
 	assert.Equal(t, v3{"Lovelace", []string{"Ada"}}, durabletest.State(s, durable.Type[v3]("person").Ref("ada")))
 
 	for want, make := range map[string]func(){
-		`nothing says how one of version 1 becomes one of version 2`: func() { get(3, list) },
+		`no conversion from version 1 to version 2`: func() { get(3, list) },
 		`From(2) of the state gives a durabletest_test.v3, and version 3`: func() {
 			get(4, split, list, durable.From[v3](3, func(o v2) v3 { return v3{} }))
 		},
-		`From(1) of the state is for no older version`: func() { get(1, split) },
+		`From(1) of the state must name an older version`: func() { get(1, split) },
 		`From(1) of the state is there twice`:          func() { get(3, split, split) },
 	} {
 		func() {

@@ -48,7 +48,7 @@ func TestMissingParts(t *testing.T) {
 			return b.N, nil
 		})))
 	for what, want := range map[string]string{
-		"answer as alarm": `the command "taken" takes an answer, and an alarm is none: take another command`,
+		"answer as alarm": `the command "taken" takes an answer, so an alarm cannot run it: use another command`,
 
 		"effect": `the kind box has no effect "print": add durable.Outside`,
 		"kept":   `the kind box has no effect "print": add durable.Outside`,

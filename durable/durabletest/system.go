@@ -161,7 +161,7 @@ func (s *System) cell(n name) *cell {
 // checkMessage refuses what a node would not send.
 func checkMessage(id string, payload []byte) error {
 	if len(payload) > keeper.MaxPayload {
-		return fmt.Errorf("%w: it has %d bytes, at most %d are legal", sharding.ErrBadMessage, len(payload),
+		return fmt.Errorf("%w: it has %d bytes, at most %d are allowed", sharding.ErrBadMessage, len(payload),
 			keeper.MaxPayload)
 	}
 	return sharding.CheckEntityID(id)

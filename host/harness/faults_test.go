@@ -252,7 +252,7 @@ func TestConformanceCatchesSeededFaults(t *testing.T) {
 				func(t testing.TB) { harness.Conformance(t, harness.Native(t, "faulty", c.fault)) })
 			assert.True(t, failed)
 			assert.Contains(t, text, "faulty: "+c.check+": ")
-			assert.Contains(t, text, "right would have been: ")
+			assert.Contains(t, text, "expected: ")
 			assert.Contains(t, text, "snapshot: ")
 			assert.NotContains(t, text, "[rapid]", "the corners alone find it, so that it is found each time")
 		})

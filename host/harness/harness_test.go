@@ -48,7 +48,7 @@ func TestRightAnswers(t *testing.T) {
 		}
 		if text, failed := record(t, func(t testing.TB) { assertAnswer(t, native(t, "hash"), &c) }); failed {
 			wrong++
-			assert.Contains(t, text, "right would have been: ")
+			assert.Contains(t, text, "expected: ")
 		}
 	}
 	assert.Greater(t, wrong, 10, "the assertions tell strategies apart")
@@ -114,16 +114,17 @@ func TestOtherLanguages(t *testing.T) {
 // Faults that only a module can have.
 func TestConformanceCatchesFaultyModules(t *testing.T) {
 	for file, right := range map[string]string{
-		"bad-cbor": "an answer as pluginapi/strategy.cddl has it", "divide": "an answer, whatever is missing",
-		"failure":      "a decision: ",
-		"well-behaved": "an answer as pluginapi/strategy.cddl has it", // it gives one home, whatever it is asked
+		"bad-cbor": "a decision in the format of pluginapi/strategy.cddl", "divide": "a decision, even if the snapshot has no nodes",
+		"failure": "a decision; ",
+		"well-behaved": "a decision in the format of " +
+			"pluginapi/strategy.cddl", // it gives one home, whatever it is asked
 	} {
 		text, failed := record(t, func(t testing.TB) {
 			harness.Conformance(t, harness.Open(t, filepath.Join("..", "testdata", "attack", file+".wasm")))
 		})
 		assert.True(t, failed, file)
 		assert.Contains(t, text, ".wasm: valid: ", file)
-		assert.Contains(t, text, "right would have been: "+right, file)
+		assert.Contains(t, text, "expected: "+right, file)
 	}
 	text, failed := record(t,
 		func(t testing.TB) { harness.Conformance(t, harness.Module(t, "text", []byte("(module)"))) })
@@ -181,8 +182,8 @@ func TestOscillationIsDetected(t *testing.T) {
 	text, failed := record(t, func(t testing.TB) { assert.False(t, harness.NeverOscillates(t, literal, c)) })
 	assert.True(t, failed)
 	for _, part := range []string{
-		"literal: oscillates: the shards are at the end of round 4 where they were at the end of round 0",
-		"right would have been: no move after round 0", "round 1: moves: 0 a→b, 2 b→a → a 2, b 1",
+		"literal: oscillates: the placement after round 4 repeats that after round 0",
+		"expected: no move after round 0", "round 1: moves: 0 a→b, 2 b→a → a 2, b 1",
 		"a (up, weight 100, version 1): 2: 0-1",
 	} {
 		assert.Contains(t, text, part)
@@ -258,7 +259,7 @@ func TestAssertions(t *testing.T) {
 			func(t testing.TB) bool {
 				return harness.Homes(t, wasm, harness.NewCluster(2, 3), harness.Home{Shard: 1})
 			},
-			"homes: 1 nowhere",
+			"owners: 1 nowhere",
 		},
 		"converges": {
 			func(t testing.TB) bool { return harness.Converges(t, wasm, nine, 3) },
@@ -294,7 +295,7 @@ func TestAssertions(t *testing.T) {
 				return harness.Deterministic(t, harness.Native(t, "map", funcs{rebalance: flaw{mapOrder: true}.level}),
 					nine)
 			},
-			"the same bytes",
+			"the same output",
 		},
 		"pins": {
 			func(t testing.TB) bool { return harness.KeepsPins(t, least, pinned) },
@@ -304,7 +305,7 @@ func TestAssertions(t *testing.T) {
 						return pluginapi.Homes{Nodes: make([]int, len(shards))}, nil
 					}}), pinned.Clone().Pin("b", 3))
 			},
-			"homes: 0 on a, 1 on a, 2 on a, 3 on b",
+			"owners: 0 on a, 1 on a, 2 on a, 3 on b",
 		},
 		"pins that are moved": {
 			func(t testing.TB) bool { return harness.KeepsPins(t, wasm, pinned) },
@@ -317,7 +318,7 @@ func TestAssertions(t *testing.T) {
 		"zones": {
 			func(t testing.TB) bool { return harness.SpreadsZones(t, least, zones, 5, 0) },
 			func(t testing.TB) bool { return harness.SpreadsZones(t, least, lopsided, 5, 2) },
-			"about 6 shards a zone, and at most 2 more in one than in another",
+			"about 6 shards per zone, with a difference of at most 2 between zones",
 		},
 		"standbys": {
 			func(t testing.TB) bool {
@@ -333,13 +334,13 @@ func TestAssertions(t *testing.T) {
 			assert.True(t, c.good(t))
 			text, failed := record(t, func(t testing.TB) { assert.False(t, c.bad(t)) })
 			assert.True(t, failed)
-			assert.Contains(t, text, "right would have been: "+c.right)
+			assert.Contains(t, text, "expected: "+c.right)
 			assert.Contains(t, text, "snapshot: ")
 		})
 	}
 	text, failed := record(t, func(t testing.TB) { harness.WithinFuel(t, least, nine, 1) })
 	assert.True(t, failed)
-	assert.Contains(t, text, "takes no fuel: ask its module")
+	assert.Contains(t, text, "uses no fuel: test its module")
 	text, failed = record(t, func(t testing.TB) { harness.Moves(t, least, harness.NewCluster(3, 9).AllOn("z")) })
 	assert.True(t, failed)
 	assert.Contains(t, text, `there is no node "z": the nodes are ["a" "b" "c"]`)

@@ -96,5 +96,5 @@ func TestScenariosThatFail(t *testing.T) {
 	text, failed = record(t, func(t testing.TB) { assert.False(t, harness.Scenarios(t, s, wrong)) })
 	assert.True(t, failed)
 	assert.Contains(t, text, `wrong.toml:4:16: scenario "wrong": rebalance, moves`)
-	assert.Contains(t, text, "right would have been: moves: 0 a→anywhere")
+	assert.Contains(t, text, "expected: moves: 0 a→anywhere")
 }

@@ -512,7 +512,7 @@ func TestClusters(t *testing.T) {
 	assert.Equal(t, `2 nodes, 5 shards, at most 5 moves, config {"k":1}
   a (up, zone z1, roles r, weight 100, version 1): 0
   b (unreachable, candidate, weight 100, version 1, cpu 5): 4: 0-2, 4
-  without a home: 1: 3
+  without an owner: 1: 3
   busy: 0 b→a
   waiting: 1: 4
 `, text)

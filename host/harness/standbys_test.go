@@ -48,7 +48,7 @@ func TestStandbyMoves(t *testing.T) {
 	require.Contains(t, text, "moves: none; standbys: 0 c→d")
 	require.Contains(t, text, "  standbys: 0 on b, 0 on c\n")
 	text, _ = record(t, func(t testing.TB) { harness.StandbyMoves(t, s, c.Clone().Joining("d", 0)) })
-	require.Contains(t, text, "right would have been: for a standby of shard 0 a candidate without a replica of it")
+	require.Contains(t, text, "expected: a candidate that has no replica of shard 0 yet")
 }
 
 func TestAfterPlacesStandbys(t *testing.T) {

@@ -67,7 +67,7 @@ func TestBackupAndRestoreOfStreams(t *testing.T) {
 	assert.Contains(t, stdout, "the backup is whole: 2 rows")
 	code, _, stderr = pipe([]byte("name = 1"), "restore", "-")
 	assert.Equal(t, 1, code)
-	assert.Contains(t, stderr, "it is no backup")
+	assert.Contains(t, stderr, "it is not a backup")
 	assert.Empty(t, n.Calls())
 
 	_, stdout, _ = pipe(whole, "restore", "-")

@@ -85,17 +85,17 @@ func TestBacktest(t *testing.T) {
 
 	// A configuration of its own: nothing moves at all, where there was something to move.
 	out, _ = drover(t, 0, "strategy", "backtest", dir, "builtin:leastshard", "--strategy-config", `{"threshold":9}`)
-	assert.Contains(t, out, dir+": 5 recorded calls asked again of builtin:leastshard: 3 the same, 2 otherwise\n")
+	assert.Contains(t, out, dir+": 5 recorded calls replayed of builtin:leastshard: 3 the same, 2 otherwise\n")
 	assert.Regexp(t, `moves +4 +0\n`, out)
 	assert.Contains(t, out, "record 1: otherwise (rebalance of counter by builtin:leastshard, sha256:")
-	assert.Contains(t, out, "  shard 0 of a: on record to b, builtin:leastshard stays\n")
+	assert.Contains(t, out, "  shard 0 on a: recorded: to b; builtin:leastshard: stays\n")
 
 	// One record alone, by the digest that shard explain tells.
 	rec := ask(t, "leastshard", pluginapi.OpAllocate, host.Limits{}, `{"nodes":["a","b"],"owners":[null,"a",null]}`, 2,
 		0)
 	out, _ = drover(t, 0, "strategy", "backtest", dir, "builtin:hash", "--record", rec.DigestInput().String())
-	assert.Contains(t, out, "1 recorded call asked again of builtin:hash: 0 the same, 1 otherwise")
-	assert.Contains(t, out, "  shard 2: on record to b, builtin:hash to a\n")
+	assert.Contains(t, out, "1 recorded call replayed with builtin:hash: 0 the same, 1 different")
+	assert.Contains(t, out, "  shard 2: recorded: to b; builtin:hash: to a\n")
 }
 
 // A candidate that gives no decision is named first, and ends in the code of a verdict; a call on record that had none
@@ -117,11 +117,11 @@ func TestBacktestOfFailures(t *testing.T) {
 
 	loop := filepath.Join("..", "..", "host", "testdata", "attack", "loop.wasm")
 	out, _ := drover(t, 4, "strategy", "backtest", dir, loop, "--fuel", "100000")
-	assert.Contains(t, out, "4 recorded calls asked again of loop.wasm: 0 the same, 0 otherwise, 1 without a "+
-		"decision of loop.wasm, 1 with no decision of either, 2 not compared\n")
+	assert.Contains(t, out, "4 recorded calls replayed of loop.wasm: 0 the same, 0 otherwise, 1 failed with "+
+		"loop.wasm, 1 failed in both, 2 not compared\n")
 	assert.Contains(t, out, "\nrecord 0: failed (")
 	assert.Contains(t, out, "\nrecord 2: not-compared (")
-	assert.Contains(t, out, "  its input was too long to be kept\n")
+	assert.Contains(t, out, "  its input was too large to record\n")
 	assert.Contains(t, out, "  its output cannot be read: ")
 
 	out, _ = drover(t, 0, "strategy", "backtest", dir, "builtin:leastshard", "--json")

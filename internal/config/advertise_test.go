@@ -24,11 +24,11 @@ func TestAdvertise(t *testing.T) {
 		require.NoError(t, c.Validate(nil), address)
 	}
 	for address, problem := range map[string]string{
-		"0.0.0.0:1":       "is no address that others can reach",
-		"::":              "is no address that others can reach",
-		"224.0.0.1":       "is no address that others can reach",
-		"255.255.255.255": "is no address that others can reach",
-		"fe80::1%eth0":    "is no address that others can reach",
+		"0.0.0.0:1":       "is not an address that other nodes can reach",
+		"::":              "is not an address that other nodes can reach",
+		"224.0.0.1":       "is not an address that other nodes can reach",
+		"255.255.255.255": "is not an address that other nodes can reach",
+		"fe80::1%eth0":    "is not an address that other nodes can reach",
 		"10.0.0.1:0":      "has port 0 (want 1 to 65535)",
 		"10.0.0.1:x":      `has port "x" (want 0 to 65535)`,
 		"8080":            "names no host (want host:port, or a host alone)",

@@ -56,7 +56,7 @@ func TestGivenTypesAreChecked(t *testing.T) {
 		`the program: type.hits.config.list[1]: a strategy can't be given a []string ` +
 			`(want a bool, int, float64, string, []any or map[string]any)`,
 		`the program: type.hits.name: "hits" is taken by another [[type]]: "hits" ` +
-			`(capitals, '-' and '_' do not tell names apart)`,
+			`(capitals, '-' and '_' do not distinguish names)`,
 		`node.toml:3:8: type.carts.fuel: 2 is out of range (want 10000 to 1_000_000_000_000)`,
 	}, strings.Split(err.Error(), "\n"))
 }

@@ -194,7 +194,7 @@ func syntaxError(file, doc string, err error) *Error {
 	case strings.HasPrefix(path, `""`) && strings.Contains(message, "already"): // it breaks off in a [header], before the name
 		out.Message = "not TOML: this table is there already; a list of tables has two brackets each time, as [[router]]"
 	case path != "" && schema().at(path).secret(): // the library quotes what it stumbles over
-		out.Message = "not TOML, at or after " + path + ": what stands there may be a secret and is not shown (texts " +
+		out.Message = "not TOML, at or after " + path + ": the value may be a secret and is not shown (strings " +
 			"need quotes)"
 	}
 	return out

@@ -28,8 +28,8 @@ func (k *checks) router(i int) {
 		k.add(path+".name", "%s", message)
 	} else if j := slices.IndexFunc(k.c.Routers,
 		func(o Router) bool { return envName([]string{o.Name}) == envName([]string{r.Name}) }); j < i {
-		k.add(path+".name", "%s is taken by another [[router]]: %s (capitals, '-' and '_' do not tell "+
-			"names apart)", tomldoc.QuoteText(r.Name), tomldoc.QuoteText(k.c.Routers[j].Name))
+		k.add(path+".name", "%s is taken by another [[router]]: %s (capitals, '-' and '_' do not distinguish "+
+			"names)", tomldoc.QuoteText(r.Name), tomldoc.QuoteText(k.c.Routers[j].Name))
 	}
 	if message := pathProblem(r.Path); message != "" {
 		k.add(path+".path", "%s", message)
@@ -116,8 +116,8 @@ func urlProblem(s string) string {
 		!isPort(u.Port()):
 		return `no URL to post to (want one such as "http://127.0.0.1:9000/work")`
 	case u.User != nil:
-		return "has a user or password in it, which config show and the log would tell: let the service listen on this " +
-			"machine alone"
+		return "has a user or password in it, which config show and the log would reveal: remove it, and let the " +
+			"service listen only on loopback"
 	}
 	return ""
 }

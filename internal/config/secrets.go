@@ -112,9 +112,9 @@ func (h HTTP) sharedTokens(t Tokens) (found []finding) {
 	}
 	roles := h.roles(&t)
 	admin, read, client := roles[0], roles[1], roles[2]
-	check(read, admin, "whoever may look could do everything")
+	check(read, admin, "readers would have admin access")
 	if !check(client, admin, "every application could operate the cluster") {
-		check(client, read, "whoever may look could change entities")
+		check(client, read, "readers could change entities")
 	}
 	return found
 }

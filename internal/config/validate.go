@@ -214,7 +214,7 @@ func parsePeer(s string) (address, string) {
 	case message != "":
 		return a, message
 	case a.host == "" || a.all:
-		return a, tomldoc.QuoteText(s) + " is no address that others can reach"
+		return a, tomldoc.QuoteText(s) + " is not an address that other nodes can reach"
 	case a.port == 0:
 		return a, tomldoc.QuoteText(s) + " has port 0 (want 1 to 65535)"
 	}
@@ -237,7 +237,7 @@ func parseAdvertised(s string) (address, string) {
 	}
 	ip, err := netip.ParseAddr(a.host)
 	if err == nil && (ip.IsMulticast() || ip.Zone() != "" || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255})) {
-		return a, tomldoc.QuoteText(s) + " is no address that others can reach"
+		return a, tomldoc.QuoteText(s) + " is not an address that other nodes can reach"
 	}
 	return a, ""
 }
@@ -362,8 +362,8 @@ func (k *checks) beyondLoopback(name, bind, advertise string, needsKey bool) {
 func (k *checks) leases() {
 	c := k.c
 	if ttl, beat := c.Sharding.LeaseTTL, c.Raft.HeartbeatTimeout; ttl <= beat {
-		k.add("sharding.lease_ttl", "%s must be longer than raft.heartbeat_timeout = %s: leases would lapse before a "+
-			"new leader can be elected",
+		k.add("sharding.lease_ttl", "%s must be longer than raft.heartbeat_timeout = %s: leases would expire "+
+			"before a new leader can be elected",
 			tomldoc.QuoteText(formatDuration(ttl)), tomldoc.QuoteText(formatDuration(beat)))
 	}
 }
@@ -388,8 +388,8 @@ func (k *checks) sharded(i int, entities []string) {
 		k.add(path+".name", "%s", message)
 	} else if j := slices.IndexFunc(k.c.Types,
 		func(o Type) bool { return envName([]string{o.Name}) == envName([]string{t.Name}) }); j < i {
-		k.add(path+".name", "%s is taken by another [[type]]: %s (capitals, '-' and '_' do not tell "+
-			"names apart)", tomldoc.QuoteText(t.Name), tomldoc.QuoteText(k.c.Types[j].Name))
+		k.add(path+".name", "%s is taken by another [[type]]: %s (capitals, '-' and '_' do not distinguish "+
+			"names)", tomldoc.QuoteText(t.Name), tomldoc.QuoteText(k.c.Types[j].Name))
 	}
 	if entities != nil {
 		entities := slices.Clone(entities)
@@ -443,7 +443,8 @@ func (k *checks) trusted(path string, t *Type) {
 	switch {
 	case t.Digest == "":
 	case !digest.MatchString(t.Digest):
-		k.add(path+".digest", "%s is no digest (want sha256: and 64 hexadecimal digits)", tomldoc.QuoteText(t.Digest))
+		k.add(path+".digest", "%s is not a digest (want sha256: and 64 hexadecimal "+
+			"digits)", tomldoc.QuoteText(t.Digest))
 	case strings.HasPrefix(t.Strategy, "sha256:") && t.Strategy != t.Digest:
 		k.add(path+".digest", "pins another module than strategy names, %s", tomldoc.QuoteText(t.Strategy))
 	}
@@ -481,14 +482,14 @@ func strategyProblem(s string) string {
 		if slices.Contains(Builtins, name) {
 			return ""
 		}
-		return fmt.Sprintf("%s is no built-in strategy; there is builtin:%s%s", tomldoc.QuoteText(s),
+		return fmt.Sprintf("%s is not a built-in strategy; choose from builtin:%s%s", tomldoc.QuoteText(s),
 			strings.Join(Builtins, ", builtin:"), tomldoc.DidYouMean(name, Builtins))
 	}
 	if strings.HasPrefix(s, "sha256:") {
 		if digest.MatchString(s) {
 			return ""
 		}
-		return tomldoc.QuoteText(s) + " is no digest (want sha256: and 64 hexadecimal digits)"
+		return tomldoc.QuoteText(s) + " is not a digest (want sha256: and 64 hexadecimal digits)"
 	}
 	switch {
 	case s == "":
@@ -498,7 +499,7 @@ func strategyProblem(s string) string {
 	case strings.ContainsRune(s, 0):
 		return tomldoc.QuoteText(s) + " is no path"
 	case !strings.HasSuffix(s, ".wasm"):
-		return tomldoc.QuoteText(s) + ` is no path of a .wasm (want that, "builtin:leastshard" or "sha256:…")`
+		return tomldoc.QuoteText(s) + ` is not a .wasm file (want its path, "builtin:leastshard" or "sha256:…")`
 	}
 	return ""
 }

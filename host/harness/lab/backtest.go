@@ -75,14 +75,14 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 		return Backtested{Judgement: NotCompared, Reason: fmt.Sprintf(format, args...)}, nil
 	}
 	if rec.Input == nil {
-		return not("its input was too long to be kept")
+		return not("its input was too large to record")
 	}
 	in, err := pluginapi.DecodeInput(rec.Input)
 	if err != nil {
 		return not("its input cannot be read: %v", err)
 	}
 	if in.Op != rec.Op {
-		return not("it is of %s, its input of %s", rec.Op, in.Op)
+		return not("the record is for %s, but its input is for %s", rec.Op, in.Op)
 	}
 	snap := &in.Snapshot
 	b := Backtested{}

@@ -32,25 +32,25 @@ func (s *Strategy) Accept(c *Cluster, shards []uint32, a *Answer) error {
 		f.What = fmt.Sprintf("%s broke the rule %s: %v", a.Op, p.Rule, p)
 		f.Right = allowed(p, c)
 	case errors.As(a.Err, &failure):
-		f.Right = "a decision: a snapshot as the contract has it is no reason to fail"
+		f.Right = "a decision; a strategy must not fail on a valid snapshot"
 	}
 	return f
 }
 
 var rights = map[host.Verdict]string{
 	host.VerdictRefused: "a module and a configuration that pass `drover strategy check`",
-	host.VerdictTrap:    "an answer, whatever is missing from the snapshot: nodes, candidates, shards, loads",
-	host.VerdictFuel:    "an answer for less fuel",
-	host.VerdictDepth:   "an answer without such deep recursion",
-	host.VerdictBudget:  "an answer within the budget",
-	host.VerdictOutput:  "an answer as pluginapi/strategy.cddl has it",
+	host.VerdictTrap:    "a decision, even if the snapshot has no nodes, candidates, shards or loads",
+	host.VerdictFuel:    "a decision within the fuel limit",
+	host.VerdictDepth:   "a decision within the call depth limit",
+	host.VerdictBudget:  "a decision within the time budget",
+	host.VerdictOutput:  "a decision in the format of pluginapi/strategy.cddl",
 }
 
 // allowed says what would have been right in the place of a move or a home that was refused.
 func allowed(p *placement.Error, c *Cluster) string {
 	switch p.Rule {
 	case placement.UnknownShard:
-		return fmt.Sprintf("a shard that is there: there are %d, from 0 on", len(c.s.Owners))
+		return fmt.Sprintf("an existing shard; there are %d, numbered from 0", len(c.s.Owners))
 	case placement.UnknownNode, placement.NotCandidate:
 		var candidates []string
 		for i, is := range c.candidate {
@@ -58,16 +58,16 @@ func allowed(p *placement.Error, c *Cluster) string {
 				candidates = append(candidates, fmt.Sprintf("%d (%s)", i, c.name(i)))
 			}
 		}
-		return fmt.Sprintf("for shard %d a candidate, by its index into nodes, or none; the candidates are: %s",
+		return fmt.Sprintf("the index in nodes of a candidate for shard %d, or none; the candidates are: %s",
 			p.Shard, listText(candidates))
 	case placement.Busy:
-		return fmt.Sprintf("to leave shard %d alone while it is busy, and to count it at its target", p.Shard)
+		return fmt.Sprintf("no move of shard %d while it is busy; count it on its target node", p.Shard)
 	case placement.Waiting:
-		return fmt.Sprintf("to leave shard %d alone while it waits", p.Shard)
+		return fmt.Sprintf("no move of shard %d while it waits for its state", p.Shard)
 	case placement.Pinned:
 		return fmt.Sprintf("to leave shard %d on %s, where it is pinned", p.Shard, c.name(c.s.PinnedTo(p.Shard)))
 	case placement.Homeless:
-		return fmt.Sprintf("to leave shard %d to allocate: it has no owner", p.Shard)
+		return fmt.Sprintf("no move of shard %d: it has no owner, so allocate places it", p.Shard)
 	case placement.PresentOwner:
 		return fmt.Sprintf("no move of shard %d: it is on %s already", p.Shard, c.Owner(p.Shard))
 	case placement.Duplicate:
@@ -75,11 +75,11 @@ func allowed(p *placement.Error, c *Cluster) string {
 	case placement.NotStandby:
 		return fmt.Sprintf("to move a standby of shard %d from a node that standby or standby2 names", p.Shard)
 	case placement.HasReplica:
-		return fmt.Sprintf("for a standby of shard %d a candidate without a replica of it", p.Shard)
+		return fmt.Sprintf("a candidate that has no replica of shard %d yet", p.Shard)
 	case placement.OwnerMoved:
 		return fmt.Sprintf("to move the owner of shard %d or its standbys, not both", p.Shard)
 	}
-	return "one home for each shard asked for, in the same order; null for none"
+	return "one owner for each requested shard, in the same order; null for none"
 }
 
 // both asks for moves and for homes: of the shards that need one, and of all
@@ -143,7 +143,7 @@ func (s *Strategy) Repeatable(ctx context.Context, c *Cluster) error {
 		for range repeats {
 			again, err := s.ask(ctx, host.Compiler, op, c, shards, 0)
 			if err == nil {
-				err = s.same(c, shards, first, again, "asked again")
+				err = s.same(c, shards, first, again, "called again")
 			}
 			if err == nil {
 				_, err = s.Rebalance(ctx, decoy)
@@ -183,12 +183,12 @@ func (s *Strategy) Deterministic(ctx context.Context, c *Cluster) error {
 			return err
 		}
 		again := answer(fresh.Call(ctx, op, snap, shards, 0), op, snap, shards)
-		if err := s.same(c, shards, first, again, "asked in an instance made anew"); err != nil {
+		if err := s.same(c, shards, first, again, "called in a new instance"); err != nil {
 			return err
 		}
 		again, err = s.ask(ctx, host.Interpreter, op, c, shards, 0)
 		if err == nil {
-			err = s.same(c, shards, first, again, "asked in the interpreter")
+			err = s.same(c, shards, first, again, "called in the interpreter")
 		}
 		return err
 	})
@@ -202,8 +202,8 @@ func (s *Strategy) same(c *Cluster, shards []uint32, first, again *Answer, how s
 	}
 	return &Fault{Check: CheckDeterministic, Strategy: s.name, Cluster: c, Shards: shards, Answer: first,
 		What: fmt.Sprintf("%s, %s: %s", how, diff, again),
-		Right: "the same bytes, for the same fuel and memory, each time: a strategy is a function of its input " +
-			"alone, without state, clock, chance or the order of a map"}
+		Right: "the same output, fuel and memory on every call: a strategy must depend only on its input, not on " +
+			"state, the clock, random numbers or map order"}
 }
 
 // pure checks that a native strategy leaves the snapshot alone: a module gets bytes of its own.
@@ -217,7 +217,7 @@ func (s *Strategy) pure(c *Cluster, op pluginapi.Op, shards []uint32) (err error
 	defer func() {
 		_ = recover() // a panic is Valid's to tell
 		if err == nil && !bytes.Equal(before, pluginapi.AppendInput(nil, op, snap, asked)) {
-			err = s.fault(CheckPure, c, nil, "to copy what it wants to sort or change",
+			err = s.fault(CheckPure, c, nil, "an unchanged snapshot; copy data before sorting or changing it",
 				"%s changed the snapshot that it was given", op)
 		}
 	}()
@@ -233,11 +233,11 @@ func (s *Strategy) pure(c *Cluster, op pluginapi.Op, shards []uint32) (err error
 func differ(a, b *Answer) string {
 	switch {
 	case a.Verdict != b.Verdict:
-		return fmt.Sprintf("another verdict, %s", b.Verdict)
+		return fmt.Sprintf("a different verdict, %s", b.Verdict)
 	case !bytes.Equal(a.Output, b.Output):
-		return "another answer"
+		return "a different decision"
 	case fmt.Sprint(a.Err) != fmt.Sprint(b.Err):
-		return "another error"
+		return "a different error"
 	case a.Fuel != b.Fuel:
 		return fmt.Sprintf("%d units of fuel", b.Fuel)
 	case a.Pages != b.Pages:
@@ -269,8 +269,8 @@ func (s *Strategy) OrderFree(ctx context.Context, c *Cluster) error {
 		}
 		if a.Verdict != b.Verdict || !sameMoves(a.Moves, b.Moves) || !slices.Equal(a.Homes, b.Homes) ||
 			!sameMoves(a.Standbys, b.Standbys) {
-			return s.fault(CheckOrder, c, a, "the same decision: the order of these lists means nothing",
-				"with its lists of busy, waiting and pinned shards and of roles turned round it decides otherwise: %s",
+			return s.fault(CheckOrder, c, a, "the same decision: the order of these lists is not significant",
+				"the decision changes when the lists of roles and of busy, waiting and pinned shards are reversed: %s",
 				b)
 		}
 		return nil
@@ -313,9 +313,8 @@ func (s *Strategy) Forward(ctx context.Context, c *Cluster) error {
 			return err
 		}
 		if b := answer(r, op, snap, shards); a.Verdict != b.Verdict || !bytes.Equal(a.Output, b.Output) {
-			return s.fault(CheckForward, c, a, "the same answer: keys come in any order, and unknown ones are "+
-				"skipped, whatever their values",
-				"with keys that are not known yet, and the others in another order, it answers otherwise: %s", b)
+			return s.fault(CheckForward, c, a, "the same decision: accept keys in any order, and skip unknown keys",
+				"the decision changes when unknown keys are added and the keys are reordered: %s", b)
 		}
 		return nil
 	})
@@ -350,7 +349,7 @@ func (r *Run) Trail() []string {
 		}
 		line := fmt.Sprintf("round %d: moves: %s", round.Number, listText(texts(round.Moves)))
 		if len(round.Homes) > 0 {
-			line += "; homes: " + listText(texts(round.Homes))
+			line += "; owners: " + listText(texts(round.Homes))
 		}
 		if len(round.Standbys) > 0 {
 			line += "; standbys: " + listText(texts(round.Standbys))
@@ -384,7 +383,7 @@ func (s *Strategy) Settles(ctx context.Context, c *Cluster, n int) error {
 	}
 	if run.Settled < 0 || run.Settled > n {
 		return s.runFault(CheckSettles, c, run, fmt.Sprintf("no move in round %d and after", n+1),
-			"it still changes something after %d rounds", n)
+			"the placement has not converged after %d rounds", n)
 	}
 	return nil
 }
@@ -392,10 +391,10 @@ func (s *Strategy) Settles(ctx context.Context, c *Cluster, n int) error {
 func (s *Strategy) oscillates(c *Cluster, run *Run) error {
 	cycle := run.Cycles[0]
 	return s.runFault(CheckOscillates, c, run,
-		fmt.Sprintf("no move after round %d, or only moves that make the arrangement better by some measure, so that "+
-			"none comes back", cycle.From),
-		"the shards are at the end of round %d where they were at the end of round %d, and nothing has happened to "+
-			"the cluster in between", cycle.From+cycle.Length, cycle.From)
+		fmt.Sprintf("no move after round %d, or only moves that improve the placement, so that it never "+
+			"repeats", cycle.From),
+		"the placement after round %d repeats that after round %d, with no event in "+
+			"between", cycle.From+cycle.Length, cycle.From)
 }
 
 // NeverOscillates checks that in so many rounds as the cluster has shards, four times over, and some more, no
@@ -450,7 +449,7 @@ func (s *Strategy) DecidesMoves(ctx context.Context, c *Cluster, want ...Move) e
 		}
 	}
 	if !sameMoves(a.Moves, want) {
-		return s.fault(CheckMoves, c, a, "moves: "+listText(texts(want)), "other moves than wanted")
+		return s.fault(CheckMoves, c, a, "moves: "+listText(texts(want)), "unexpected moves")
 	}
 	return nil
 }
@@ -469,7 +468,7 @@ func (s *Strategy) DecidesHomes(ctx context.Context, c *Cluster, want ...Home) e
 		return err
 	}
 	if !slices.Equal(a.Homes, want) {
-		return s.fault(CheckHomes, c, a, "homes: "+listText(texts(want)), "other homes than wanted")
+		return s.fault(CheckHomes, c, a, "owners: "+listText(texts(want)), "unexpected owners")
 	}
 	return nil
 }
@@ -493,7 +492,7 @@ func (s *Strategy) MovesAtMost(ctx context.Context, c *Cluster, most int) error 
 // WithinFuel checks that neither operation takes more fuel than this. A native strategy has no fuel: that is an error.
 func (s *Strategy) WithinFuel(ctx context.Context, c *Cluster, most int64) error {
 	if s.native != nil {
-		return fmt.Errorf("%s is native and takes no fuel: ask its module", s.name)
+		return fmt.Errorf("%s is native code and uses no fuel: test its module instead", s.name)
 	}
 	return s.each(ctx, c, 0, func(a *Answer) error {
 		if a.Fuel > most {
@@ -550,7 +549,7 @@ func (s *Strategy) KeepsPins(ctx context.Context, c *Cluster) error {
 	slices.SortFunc(want, func(a, b Home) int { return int(int64(a.Shard) - int64(b.Shard)) })
 	err = s.DecidesHomes(ctx, c, want...)
 	if f := IsFault(err); f != nil && f.Check == CheckHomes {
-		f.Check, f.What = CheckPins, "shards get another home than the one that they are pinned to"
+		f.Check, f.What = CheckPins, "pinned shards are allocated to other nodes"
 	}
 	return err
 }
@@ -595,7 +594,8 @@ func (s *Strategy) SpreadsZones(ctx context.Context, c *Cluster, n, spread int) 
 	}
 	if len(names) > 0 && zones[most]-zones[least] > spread {
 		return s.runFault(CheckZones, c, run,
-			fmt.Sprintf("about %d shards a zone, and at most %d more in one than in another", total/len(names), spread),
+			fmt.Sprintf("about %d shards per zone, with a difference of at most %d between "+
+				"zones", total/len(names), spread),
 			"after %d rounds zone %s", len(run.Rounds), strings.Join(shares, ", "))
 	}
 	if len(names) > 1 && end.s.Standby != nil {

@@ -165,7 +165,7 @@ func (c *Cluster) Join(names ...string) *Cluster {
 			return 0
 		})
 		if there || name == "" {
-			c.fail("a node %q cannot be added: names are not empty, and not there twice", name)
+			c.fail("a node %q cannot be added: names must be unique and not empty", name)
 			continue
 		}
 		n := pluginapi.Node{Name: name, Addr: name, Incarnation: name, State: pluginapi.StateUp, Version: "1",

@@ -70,7 +70,7 @@ const mostInput = 200
 func (f *Fault) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s: %s\n", f.Strategy, f.Check, f.What)
-	fmt.Fprintf(&b, "right would have been: %s\n", f.Right)
+	fmt.Fprintf(&b, "expected: %s\n", f.Right)
 	if f.Answer != nil {
 		fmt.Fprintf(&b, "decision: %s\n", f.Answer)
 	}
@@ -82,7 +82,7 @@ func (f *Fault) Error() string {
 	}
 	fmt.Fprintf(&b, "snapshot: %s", f.Cluster)
 	if len(f.Shards) > 0 {
-		fmt.Fprintf(&b, "allocate was asked for: %s\n", shardsText(f.Shards))
+		fmt.Fprintf(&b, "shards to allocate: %s\n", shardsText(f.Shards))
 	}
 	if len(f.Cluster.s.Owners) <= mostInput {
 		if input, err := json.Marshal(f.Cluster); err == nil {

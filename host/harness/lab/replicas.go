@@ -97,7 +97,7 @@ func (s *Strategy) DecidesStandbyMoves(ctx context.Context, c *Cluster, want ...
 		return err
 	}
 	if !sameMoves(a.Standbys, want) {
-		return s.fault(CheckMoves, c, a, "standbys: "+listText(texts(want)), "other standby moves than wanted")
+		return s.fault(CheckMoves, c, a, "standbys: "+listText(texts(want)), "unexpected standby moves")
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (o *Options) checkService() error {
 	if s == nil {
 		for _, e := range o.Events {
 			if e.Kind == Slow || e.Kind == Fail {
-				return fmt.Errorf("event %q: only callers would notice it; set Options.Service", e)
+				return fmt.Errorf("event %q: it affects only callers; set Options.Service", e)
 			}
 		}
 		return nil

@@ -201,7 +201,7 @@ func (c *Cluster) String() string {
 		fmt.Fprintf(&b, "  %s: %s\n", nodeText(&c.s.Nodes[i], c.candidate[i]), shardsText(on[i]))
 	}
 	if homeless := on[len(c.s.Nodes)]; len(homeless) > 0 {
-		fmt.Fprintf(&b, "  without a home: %s\n", shardsText(homeless))
+		fmt.Fprintf(&b, "  without an owner: %s\n", shardsText(homeless))
 	}
 	var busy, pinned, standbys, joining []string
 	for _, x := range c.s.Busy {
@@ -297,7 +297,7 @@ func (a *Answer) String() string {
 	case a.Err != nil:
 		fmt.Fprintf(&b, "%s: %v", a.Verdict, a.Err)
 	case a.Op == pluginapi.OpAllocate:
-		b.WriteString("homes: " + listText(texts(a.Homes)))
+		b.WriteString("owners: " + listText(texts(a.Homes)))
 	default:
 		b.WriteString("moves: " + listText(texts(a.Moves)))
 		if a.Planned > len(a.Moves) {

@@ -57,7 +57,7 @@ func (p *parser) otherType(t *table, spec workload.Spec, service *lab.Service) {
 	name, _ := t.text("name")
 	taken := slices.ContainsFunc(service.Others, func(other lab.OtherType) bool { return other.Name == name })
 	if (name == "" || taken) && !p.failed(t.child("name")) {
-		p.fail(t.child("name"), "give each type a name of its own")
+		p.fail(t.child("name"), "give each type a unique name")
 	}
 	shards := p.world.shards
 	if n, ok := t.number("shards", 1, mostShards); ok {

@@ -316,7 +316,7 @@ func (w *world) deal(owners []any, byNumber bool) bool {
 		w.p.fail(path, "want one of all_on, even and random, got %s", strings.Join(given, " and "))
 		return false
 	case !byNumber:
-		w.p.fail(path, "it goes with shards = NUMBER: owners and counts say where shards are")
+		w.p.fail(path, "it requires shards = NUMBER: owners and counts already place the shards")
 		return false
 	}
 	home := func(int) any { return nil }

@@ -65,8 +65,8 @@ var expectations = []expectation{
 	{"standby_homes", []Op{Allocate}, (*parser).standbyHomes},
 	{"moves_at_most", []Op{Rebalance, Play}, bound(lab.CheckMostMoves, "move", 1, movesOf)},
 	{"moves_at_least", []Op{Rebalance, Play}, bound(lab.CheckLeastMoves, "move", -1, movesOf)},
-	{"homes_at_most", []Op{Play}, bound(lab.CheckHomes, "home", 1, homesOf)},
-	{"homes_at_least", []Op{Play}, bound(lab.CheckHomes, "home", -1, homesOf)},
+	{"homes_at_most", []Op{Play}, bound(lab.CheckHomes, "allocation", 1, homesOf)},
+	{"homes_at_least", []Op{Play}, bound(lab.CheckHomes, "allocation", -1, homesOf)},
 	{"verdict", questions, (*parser).verdict},
 	{"error", questions, (*parser).failure},
 	{"reason", questions, (*parser).reason},
@@ -116,7 +116,7 @@ func (p *parser) expects(t *table, s *Step) {
 		switch {
 		case !given:
 		case !slices.Contains(e.ops, s.Op):
-			p.fail(t.child(e.key), "of op = %q it cannot be expected, only of %s", s.Op, joined(e.ops))
+			p.fail(t.child(e.key), "it does not apply to op = %q, only to %s", s.Op, joined(e.ops))
 			keys = append(keys, e.key)
 		default:
 			path := t.child(e.key)
@@ -229,7 +229,7 @@ func (p *parser) moves(path string, v any) judge {
 		if same {
 			return nil
 		}
-		return o.fault(lab.CheckMoves, "moves: "+orNone(right), "other moves than wanted")
+		return o.fault(lab.CheckMoves, "moves: "+orNone(right), "unexpected moves")
 	}
 }
 
@@ -317,10 +317,10 @@ func (p *parser) homes(path string, v any) judge {
 			return nil
 		}
 		if len(pairs) == 0 && len(names) != len(o.answer.Homes) {
-			return o.fault(lab.CheckHomes, fmt.Sprintf("%d homes: %s", len(names), orNone(names)),
-				"%d homes were asked for", len(o.answer.Homes))
+			return o.fault(lab.CheckHomes, fmt.Sprintf("%d owners: %s", len(names), orNone(names)),
+				"%d shards were requested", len(o.answer.Homes))
 		}
-		return o.fault(lab.CheckHomes, "homes: "+orNone(texts), "other homes than wanted")
+		return o.fault(lab.CheckHomes, "owners: "+orNone(texts), "unexpected owners")
 	}
 }
 
@@ -353,7 +353,7 @@ func (p *parser) failure(path string, v any) judge {
 		if o.answer.Err != nil && strings.Contains(o.answer.Err.Error(), want) {
 			return nil
 		}
-		return o.fault(lab.CheckVerdict, fmt.Sprintf("an error with %q", want), "the call ends otherwise")
+		return o.fault(lab.CheckVerdict, fmt.Sprintf("an error with %q", want), "the call has a different result")
 	}
 }
 

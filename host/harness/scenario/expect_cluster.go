@@ -27,7 +27,7 @@ func (p *parser) settles(path string, v any) judge {
 		switch {
 		case o.run.Settled < 0:
 			return o.fault(lab.CheckSettles, fmt.Sprintf("no change after round %d", start+int(want)-1),
-				"it still changes something after %d rounds", len(o.run.Rounds))
+				"the placement has not converged after %d rounds", len(o.run.Rounds))
 		case took > int(want):
 			return o.fault(lab.CheckSettles, fmt.Sprintf("no change after round %d", start+int(want)-1),
 				"the last change is in round %d, the %s", o.run.Settled, nth(took, start))
@@ -55,12 +55,12 @@ func (p *parser) cycles(path string, v any) judge {
 		case len(cycles) > 0 && !want:
 			c := cycles[0]
 			return o.fault(lab.CheckOscillates,
-				fmt.Sprintf("no move after round %d, or only moves that make the arrangement better by some measure, "+
-					"so that none comes back", c.From),
-				"the shards are at the end of round %d where they were at the end of round %d, and nothing has "+
-					"happened to the cluster in between", c.From+c.Length, c.From)
+				fmt.Sprintf("no move after round %d, or only moves that improve the placement, so that it never "+
+					"repeats", c.From),
+				"the placement after round %d repeats that after round %d, with no event in "+
+					"between", c.From+c.Length, c.From)
 		case len(cycles) == 0 && want:
-			return o.fault(lab.CheckOscillates, "an arrangement that comes back", "none did in %d rounds",
+			return o.fault(lab.CheckOscillates, "a placement that repeats", "none repeated in %d rounds",
 				len(o.run.Rounds))
 		}
 		return nil
@@ -132,7 +132,7 @@ func (p *parser) counts(path string, v any) judge {
 			return nil
 		}
 		return o.fault(lab.CheckOwners, "shards a node: "+strings.Join(right, ", "),
-			"%s these have other numbers of shards: %s", o.when(), strings.Join(wrong, ", "))
+			"%s these nodes have unexpected shard counts: %s", o.when(), strings.Join(wrong, ", "))
 	})
 }
 
@@ -197,7 +197,7 @@ func owned(want map[uint32]string) judge {
 		if len(wrong) == 0 {
 			return nil
 		}
-		return o.fault(lab.CheckOwners, few(right), "%s these are elsewhere: %s", o.when(), few(wrong))
+		return o.fault(lab.CheckOwners, few(right), "%s these shards are on other nodes: %s", o.when(), few(wrong))
 	}
 }
 
@@ -234,8 +234,8 @@ func (p *parser) homeless(path string, v any) judge {
 	}
 	return func(_ context.Context, o *outcome) error {
 		if got := o.after.Homeless(); len(got) != int(want) {
-			return o.fault(lab.CheckHomes, fmt.Sprintf("%d shards without a home", want),
-				"%s %d shards need a home and have none: %s", o.when(), len(got), few(texts(got)))
+			return o.fault(lab.CheckHomes, fmt.Sprintf("%d shards without an owner", want),
+				"%s %d shards still need an owner: %s", o.when(), len(got), few(texts(got)))
 		}
 		return nil
 	}

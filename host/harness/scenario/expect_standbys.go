@@ -48,6 +48,6 @@ func (p *parser) standbys(path string, v any, check lab.Check, form string, node
 		if slices.Equal(o.answer.Standbys, want) {
 			return nil
 		}
-		return o.fault(check, "standbys: "+orNone(right), "other standbys than wanted")
+		return o.fault(check, "standbys: "+orNone(right), "unexpected standbys")
 	}
 }

@@ -184,7 +184,7 @@ func (p *parser) root(tree map[string]any) []*Scenario {
 	for key := range top.m {
 		if key != "scenario" && !slices.Contains(clusterKeys, key) {
 			p.unknown(top, key, append([]string{"scenario"}, clusterKeys...),
-				"before [[scenario]] stands what the scenarios of a file have in common")
+				"only keys shared by all scenarios may precede [[scenario]]")
 		}
 	}
 	var out []*Scenario
@@ -214,7 +214,7 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 		s.Name = text
 	}
 	if s.Name == "" {
-		p.fail(t.child("name"), "each [[scenario]] has a name")
+		p.fail(t.child("name"), "each [[scenario]] needs a name")
 	}
 	p.world = newWorld(p, t, top)
 	before := len(p.errs)
@@ -252,7 +252,7 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 		expects += len(step.Expects)
 	}
 	if expects == 0 && sound && !p.toPlay && !p.failed(t.path) {
-		p.fail(t.path, "nothing is expected: a scenario has an expect table, in one of its steps at least")
+		p.fail(t.path, "nothing is expected: add an expect table to the scenario or to one of its steps")
 	}
 	return s
 }

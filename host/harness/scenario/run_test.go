@@ -241,7 +241,7 @@ load.age = [0, 9, "", "", "", ""]
 			assert.False(t, result.OK)
 			line := 1 + strings.Count(r.doc, "\n")
 			assert.Equal(t, line, f.Line)
-			assert.Contains(t, f.Text, "right would have been: "+f.Right, "what would have been right is told")
+			assert.Contains(t, f.Text, "expected: "+f.Right, "what would have been right is told")
 			assert.Contains(t, f.Text, "snapshot: 3 nodes, 6 shards")
 			covered[result.Steps[0].Op.String()+" "+r.key+" fails"] = true
 		}
@@ -339,7 +339,7 @@ func TestACallThatFails(t *testing.T) {
 		assert.Equal(t, []any{"", lab.CheckAdmitted, 1}, []any{f.Expect, f.Fault.Check, f.Line})
 		assert.Contains(t, f.Text, "config.threshold")
 		if op == "allocate" {
-			assert.Contains(t, f.Text, "allocate was asked for: 1: 5")
+			assert.Contains(t, f.Text, "shards to allocate: 1: 5")
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (p *parser) step(t *table) Step {
 	}
 	for key, of := range map[string]Op{"ask": Allocate, "rounds": Play, "handoff": Play, "workload": Play} {
 		if _, given := t.m[key]; given && of != s.Op {
-			p.fail(t.child(key), "it is of %s, not of %s", of, s.Op)
+			p.fail(t.child(key), "it applies to %s, not to %s", of, s.Op)
 		}
 	}
 	if v, given := t.m["ask"]; given && s.Op == Allocate {
@@ -81,7 +81,8 @@ func (p *parser) enoughRounds(expect *table, s *Step) {
 		return
 	}
 	if need, has := s.lastEvent()-1+int(within)+quiet, cmp.Or(s.Play.Rounds, defaultRounds); need > has {
-		p.fail(expect.child("settles_within"), "in %d rounds it cannot be told, only in %d: rounds = %d", has, need,
+		p.fail(expect.child("settles_within"), "in %d rounds this cannot be checked, it takes %d: set "+
+			"rounds = %d", has, need,
 			need)
 	}
 }
@@ -170,14 +171,14 @@ func (p *parser) event(t *table, s *Step) (e lab.Event, ok bool) {
 		key, must := strings.CutSuffix(key, "!")
 		known = append(known, key)
 		if _, given := t.m[key]; must && !given {
-			p.fail(t.child(key), "it is missing: an event %s says it", e.Kind)
+			p.fail(t.child(key), "it is missing: the event %s requires it", e.Kind)
 		}
 	}
 	p.unknownKeys(t, known)
 	if n, ok := t.number("round", 1, mostRounds); ok {
 		e.Round = int(n)
 		if most := cmp.Or(s.Play.Rounds, defaultRounds); e.Round > most {
-			p.fail(t.child("round"), "round %d is not played: rounds is %d", e.Round, most)
+			p.fail(t.child("round"), "round %d is never reached: rounds is %d", e.Round, most)
 		}
 	}
 	e.Node, _ = t.text("node")

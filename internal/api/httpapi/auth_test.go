@@ -106,7 +106,7 @@ func TestClientToken(t *testing.T) {
 
 func unreadableLetters() spec.DeadLettersView {
 	return spec.DeadLettersView{Letters: []spec.DeadLetterView{
-		{Type: "cart", Entity: "alice", Reason: "the state of cart/alice is there, and cannot be read"},
+		{Type: "cart", Entity: "alice", Reason: "the state of cart/alice exists but cannot be read"},
 	}}
 }
 

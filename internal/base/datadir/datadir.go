@@ -138,7 +138,7 @@ func read(path string, node sharding.NodeID) (id Identity, known bool, err error
 		return id, false, fmt.Errorf("%s is damaged (%w): %s", file, err, restoreHint)
 	}
 	if !isWhole(b) {
-		return id, false, fmt.Errorf("%s is damaged (its checksum does not fit): %s", file, restoreHint)
+		return id, false, fmt.Errorf("%s is damaged (checksum mismatch): %s", file, restoreHint)
 	}
 	if id.V != version && id.V != 0 {
 		return id, false,

@@ -125,8 +125,8 @@ func (d *Dir) flock(f *os.File) error {
 }
 
 func (d *Dir) taken() error {
-	return fmt.Errorf("data_dir %q is this node's no more: %w%s. Two of them would spoil its raft log, so this one "+
-		"ends. Give each node a data_dir of its own, on a local disk, and delete no LOCK file",
+	return fmt.Errorf("data_dir %q is no longer locked by this node: %w%s. Two processes would corrupt its raft "+
+		"log, so this one stops. Give each node a data_dir of its own, on a local disk, and delete no LOCK file",
 		d.path, ErrTaken, holder(d.path))
 }
 

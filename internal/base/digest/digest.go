@@ -23,7 +23,7 @@ func Parse(s string) (d Digest, err error) {
 	if b, err := hex.DecodeString(digits); ok && err == nil && len(b) == len(d) {
 		return Digest(b), nil
 	}
-	return d, fmt.Errorf("%s is no digest (want %s and 64 hexadecimal digits)", quote(s), Prefix)
+	return d, fmt.Errorf("%s is not a digest (want %s and 64 hexadecimal digits)", quote(s), Prefix)
 }
 
 // quote gives the beginning of what should have been a digest: it may be a whole file.

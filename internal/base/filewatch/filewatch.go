@@ -74,7 +74,7 @@ func (w *Watcher) run() {
 	var events chan fsnotify.Event
 	var faults chan error
 	if err != nil {
-		w.log.Warn("the kernel watches no files for this node: changes are found by a look every few seconds", "every",
+		w.log.Warn("file notifications are unavailable; polling for changes every few seconds", "every",
 			w.every, "error", err)
 	} else {
 		events, faults = kernel.Events, kernel.Errors
@@ -104,7 +104,7 @@ func (w *Watcher) run() {
 			}
 			due.Reset(max(0, min(quiet, most-time.Since(since))))
 		case err := <-faults: // such as a queue that ran over: something may have happened
-			w.log.Debug("the kernel's watch of files", "error", err)
+			w.log.Debug("file notifications", "error", err)
 			due.Reset(quiet)
 		case <-due.C:
 			since = time.Time{}
@@ -142,7 +142,7 @@ func (w *Watcher) rewatch(kernel *fsnotify.Watcher, paths []string) map[string]m
 	}
 	for dir := range spots { // unordered: each alone
 		if err := kernel.Add(dir); err != nil { // already watched is no error
-			w.log.Debug("a directory is not watched by the kernel: it is looked at every few seconds", "dir", dir,
+			w.log.Debug("cannot watch a directory; polling it every few seconds", "dir", dir,
 				"every", w.every, "error", err)
 		}
 	}

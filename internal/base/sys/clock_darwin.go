@@ -12,7 +12,7 @@ func Now() sharding.Instant {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, &ts); err != nil {
 		// macOS has this clock since 10.12, and Go asks for a later one.
-		panic("CLOCK_MONOTONIC_RAW cannot be read, so no lease can be counted: " + err.Error())
+		panic("CLOCK_MONOTONIC_RAW cannot be read, so leases cannot be timed: " + err.Error())
 	}
 	return sharding.Instant(ts.Nano())
 }

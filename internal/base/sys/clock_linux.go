@@ -25,7 +25,7 @@ func bootClock() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		// The kernel has this clock since 2.6.39.
-		panic("CLOCK_BOOTTIME cannot be read, so no lease can be counted: " + err.Error())
+		panic("CLOCK_BOOTTIME cannot be read, so leases cannot be timed: " + err.Error())
 	}
 	return ts.Nano()
 }

@@ -25,6 +25,6 @@ func follow(m Machine, set string, use func(int64) int64, log *slog.Logger) {
 	}
 	limit := goShare(group)
 	use(limit)
-	log.Info("the control group bounds the memory: Go's limit follows it",
+	log.Info("set Go's memory limit from the cgroup limit",
 		"limit_mib", group>>20, "gomemlimit_mib", limit>>20)
 }

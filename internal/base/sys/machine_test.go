@@ -112,6 +112,6 @@ func TestFollowLimit(t *testing.T) {
 		var limit int64
 		follow(c.m, c.set, func(n int64) int64 { limit = n; return 0 }, slog.New(slog.NewTextHandler(&log, nil)))
 		assert.Equal(t, c.want, limit)
-		assert.Equal(t, c.want > 0, strings.Contains(log.String(), "Go's limit follows it"))
+		assert.Equal(t, c.want > 0, strings.Contains(log.String(), "memory limit from the cgroup limit"))
 	}
 }

@@ -38,7 +38,7 @@ func Decode(doc string, into any) error {
 	s.document()
 	if s.deep {
 		at := s.position(s.deepAt)
-		return toml.ParseError{Message: fmt.Sprintf("tables and lists lie more than %d deep in one another", maxDepth),
+		return toml.ParseError{Message: fmt.Sprintf("tables and lists are nested more than %d deep", maxDepth),
 			Position: toml.Position{Line: at.Line, Col: at.Col, Start: s.deepAt}}
 	}
 	_, err := toml.Decode(doc, into)

@@ -143,7 +143,7 @@ func (res *BacktestResult) run(cmd *cobra.Command, choice *recordChoice, s *lab.
 	defer show.End()
 	err := choice.each(func(e records.Entry, n, all int) error {
 		if n%max(1, all/200) == 0 { // some 200 times in all
-			show.At(n, all, "recorded calls asked again")
+			show.At(n, all, "recorded calls replayed")
 		}
 		return res.take(cmd.Context(), s, e, config)
 	})
@@ -239,13 +239,13 @@ func (res *BacktestResult) exit() error {
 func (res *BacktestResult) print(w io.Writer, name string) error {
 	name = client.Printable(filepath.Base(name))
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: %s asked again of %s: %d the same, %d otherwise", client.Printable(res.path),
+	fmt.Fprintf(&b, "%s: %s replayed with %s: %d the same, %d different", client.Printable(res.path),
 		command.Counted(res.Total, "recorded call"), name, res.Same, res.Otherwise)
 	for _, more := range []struct {
 		n    int
 		what string
-	}{{res.Failed, "without a decision of " + name}, {res.RecordedFailed, "decided that had no decision on record"},
-		{res.BothFailed, "with no decision of either"},
+	}{{res.Failed, "failed with " + name}, {res.RecordedFailed, "failed only in the recording"},
+		{res.BothFailed, "failed in both"},
 		{res.NotCompared, "not compared"}, {res.Unreadable, "unreadable"}} {
 		if more.n > 0 {
 			fmt.Fprintf(&b, ", %d %s", more.n, more.what)
@@ -256,18 +256,18 @@ func (res *BacktestResult) print(w io.Writer, name string) error {
 		return err
 	}
 	err := command.Table(w, func(row func(...string)) {
-		row("", "ON RECORD", name)
+		row("", "RECORDED", name)
 		a, c := &res.Recorded, &res.Candidate
 		row("moves", fmt.Sprint(a.Moves), fmt.Sprint(c.Moves))
 		if a.StandbyMoves+c.StandbyMoves > 0 {
 			row("standby moves", fmt.Sprint(a.StandbyMoves), fmt.Sprint(c.StandbyMoves))
 		}
-		row("homes given", fmt.Sprint(a.Homes), fmt.Sprint(c.Homes))
-		row("calls without a decision", fmt.Sprint(a.Failures), fmt.Sprint(c.Failures))
+		row("allocations", fmt.Sprint(a.Homes), fmt.Sprint(c.Homes))
+		row("failed calls", fmt.Sprint(a.Failures), fmt.Sprint(c.Failures))
 		row("fuel, median and p99", a.Fuel.text(units), c.Fuel.text(units))
 		row("time, median and p99", a.TimeUs.text(micros), c.TimeUs.text(micros))
 		plain := func(n *uint64) string { return fmt.Sprint(*n) }
-		row("imbalance left, median and p99", a.Imbalance.text(plain), c.Imbalance.text(plain))
+		row("final imbalance, median and p99", a.Imbalance.text(plain), c.Imbalance.text(plain))
 	})
 	if err != nil {
 		return err
@@ -305,9 +305,9 @@ func (res *BacktestResult) printFindings(w io.Writer, name string) error {
 		for _, s := range f.Shards[:min(len(f.Shards), mostShards)] {
 			from := ""
 			if s.From != "" {
-				from = " of " + client.Printable(s.From)
+				from = " on " + client.Printable(s.From)
 			}
-			fmt.Fprintf(&b, "  shard %d%s: on record %s, %s %s\n", s.Shard, from, where(s.Recorded, f.Op), name,
+			fmt.Fprintf(&b, "  shard %d%s: recorded: %s; %s: %s\n", s.Shard, from, where(s.Recorded, f.Op), name,
 				where(s.Candidate, f.Op))
 		}
 		if n := len(f.Shards) - mostShards; n > 0 {
@@ -332,9 +332,9 @@ func where(t *lab.Target, op *string) string {
 	case t == nil:
 		return "stays"
 	case t.Node == "" && allocate:
-		return "no home"
+		return "no owner"
 	case t.Node == "":
-		return "to where allocate says"
+		return "to the node that allocate chooses"
 	}
 	return "to " + client.Printable(t.Node)
 }

@@ -74,8 +74,8 @@ func newStrategyCompareCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compare STRATEGY STRATEGY...",
 		Short: "Rank strategies on the same workloads or on a cluster's recorded load",
-		Long: `Play the same load against two to six strategies, and rank them. A STRATEGY is a .wasm file or
-builtin:NAME. Each one lives with its own decisions: its moves are applied before its next call.
+		Long: `Run two to six strategies on the same load, and rank them. A STRATEGY is a .wasm file or
+builtin:NAME. Each is simulated separately: its moves are applied before its next call.
 
 The load is one of:
   the default    nine generated workloads: zipf, sizes, bursts, hotspot, growth, a node that joins,

@@ -228,8 +228,8 @@ func (f *runFlags) readInput(cmd *cobra.Command) (*snapshotfile.File, error) {
 	}
 	if errors.Is(err, syscall.EISDIR) {
 		return nil, command.WithHint(err,
-			"--input names a file; of a node's data_dir --record selects the call: 'drover "+
-				"strategy replay DATA_DIR --list' has them")
+			"--input names a file; with a node's data_dir, select a call with --record: 'drover strategy replay "+
+				"DATA_DIR --list' has them")
 	}
 	if err != nil {
 		return nil, command.WithHint(err,
@@ -412,7 +412,7 @@ func (r *runResult) print(w io.Writer, name string) error {
 		fmt.Fprintf(&b, "  %-5s %s%s\n", l.Level, l.Message, again)
 	}
 	if len(r.log) == host.MaxLogLines {
-		fmt.Fprintf(&b, "  of one call the first %d lines are kept\n", host.MaxLogLines)
+		fmt.Fprintf(&b, "  only the first %d lines of a call are kept\n", host.MaxLogLines)
 	}
 	return command.WriteText(w, b.String())
 }
@@ -446,7 +446,7 @@ func (d *decision) print(b *strings.Builder) {
 		}
 	}
 	if d.Homes != nil {
-		fmt.Fprintf(b, "\n%s%s\n", command.Counted(len(*d.Homes), "home"), because(d.Reason))
+		fmt.Fprintf(b, "\n%s%s\n", command.Counted(len(*d.Homes), "allocation"), because(d.Reason))
 		for _, h := range *d.Homes {
 			standbys := ""
 			if len(h.Standbys) > 0 {

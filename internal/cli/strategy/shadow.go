@@ -274,7 +274,7 @@ func whatOfShadow(s *spec.ShadowView) string {
 func previousText(v spec.StrategyView) string {
 	p, with := v.Previous, ""
 	if p.Digest == v.Digest {
-		with = " with the configuration and limits before these"
+		with = " with its previous configuration and limits"
 	}
 	return client.Printable(fmt.Sprintf("%s (%s)", command.OrDash(command.ShortDigest(p.Source)),
 		command.ShortDigest(p.Digest))) + with
@@ -302,22 +302,22 @@ func comparison(v spec.StrategyView) string {
 	fmt.Fprintf(&b, "%s: %s beside %s, %s\n", client.Printable(string(v.Type)), whatOfShadow(s), whatOf(v),
 		verdictOfShadow(s))
 	if s.Since == nil {
-		fmt.Fprintf(&b, "the shadow since %s; the coordinator has not called both yet: it will at the next "+
+		fmt.Fprintf(&b, "shadow since %s; the leader has not called both strategies yet: it will at the next "+
 			"rebalance interval in which a shard has an owner\n", clock(s.Set))
 	} else {
-		fmt.Fprintf(&b, "the shadow since %s, compared by the present coordinator since %s\n", clock(s.Set),
+		fmt.Fprintf(&b, "shadow since %s, compared by the current leader since %s\n", clock(s.Set),
 			clock(*s.Since))
 	}
 	last := func(n *uint64, p99 *uint64, text func(*uint64) string) string { return text(n) + " / " + text(p99) }
 	// The writer is memory, and cannot fail.
 	_ = command.Table(&b, func(row func(...string)) {
 		row("", "ACTIVE", "SHADOW")
-		row("moves asked for", fmt.Sprint(s.Moves.Active), fmt.Sprint(s.Moves.Shadow))
+		row("moves requested", fmt.Sprint(s.Moves.Active), fmt.Sprint(s.Moves.Shadow))
 		row("fuel, last / p99", last(v.Fuel.Last, v.Fuel.P99, units), last(s.Fuel.Last, s.Fuel.P99, units))
 		row("time, last / p99", last(v.Time.Last, v.Time.P99, micros), last(s.Time.Last, s.Time.P99, micros))
 		row("calls", fmt.Sprint(v.Calls), fmt.Sprint(s.Calls))
 		row("failures", fmt.Sprint(v.Failures), fmt.Sprint(s.Failures))
-		row("not asked", "", fmt.Sprint(s.Skipped))
+		row("skipped", "", fmt.Sprint(s.Skipped))
 	})
 	if f := s.LastFailure; f != nil {
 		fmt.Fprintf(&b, "the shadow's last failure: %s\n", failureText(*f))
@@ -345,9 +345,10 @@ func differenceText(b *strings.Builder, d *spec.DifferenceView) {
 	unmoved, nowhere := "stays", "anywhere"
 	if d.Op == "allocate" {
 		unmoved, nowhere = "-", "none"
-		fmt.Fprintf(b, "where they last differed, asked for owners at %s, %d owners:\n", clock(d.At), d.Counts.Active)
+		fmt.Fprintf(b, "last difference, in an allocation at %s, %d owners:\n", clock(d.At), d.Counts.Active)
 	} else {
-		fmt.Fprintf(b, "where they last differed, asked for moves at %s, %d of the active one and %d of the shadow:\n",
+		fmt.Fprintf(b,
+			"last difference, in a rebalance at %s: %d moves by the active strategy and %d by the shadow:\n",
 			clock(d.At), d.Counts.Active, d.Counts.Shadow)
 	}
 	if len(d.Active)+len(d.Shadow) > 0 {

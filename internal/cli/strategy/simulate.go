@@ -190,7 +190,8 @@ func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scena
 	for _, name := range []string{"nodes", "shards", "all-on", "even", "random", "event", "rounds", "handoff",
 		"workload"} {
 		if cmd.Flags().Changed(name) {
-			return nil, usage("--%s is for a cluster without a scenario file: %s says what is played", name, file)
+			return nil, usage("--%s is for a cluster without a scenario file: %s defines the cluster and its "+
+				"events", name, file)
 		}
 	}
 	all, err := scenariosToPlay(file)
@@ -206,7 +207,7 @@ func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scena
 	}
 	list := strings.Join(names, "\n")
 	if f.scenario != "" {
-		return nil, usage("--scenario %q: %s has none of this name, but\n%s", f.scenario, file, list)
+		return nil, usage("--scenario %q: %s has no such scenario; it has:\n%s", f.scenario, file, list)
 	}
 	return nil, usage("%s has %d scenarios; name one with --scenario:\n%s", file, len(all), list)
 }
@@ -227,7 +228,7 @@ func scenariosToPlay(file string) ([]*scenario.Scenario, error) {
 func (f *simulateFlags) ofFlags(cmd *cobra.Command) (*scenario.Scenario, error) {
 	usage := command.UsageOf(cmd)
 	if f.scenario != "" {
-		return nil, usage("--scenario %q: name the file that it is in, too", f.scenario)
+		return nil, usage("--scenario %q: also name the scenario file", f.scenario)
 	}
 	tree := map[string]any{"op": "play", "shards": int64(f.shards), "rounds": int64(f.rounds),
 		"handoff": int64(f.handoff), "nodes": textList(f.nodes)}

@@ -50,7 +50,7 @@ type strip struct {
 func (r *simulateResult) strips() []strip {
 	all := []strip{
 		{"moves", func(r *lab.Round) int { return len(r.Moves) }},
-		{"homes given", func(r *lab.Round) int { return len(r.Homes) }},
+		{"allocations", func(r *lab.Round) int { return len(r.Homes) }},
 		{"imbalance", func(r *lab.Round) int { return r.Imbalance }},
 	}
 	optional := []strip{{"load imbalance", loadImbalance}}
@@ -114,7 +114,7 @@ func (r *simulateResult) picture(file, strategy, name string) []byte {
 	d := &drawing{timeline: r.timeline(simColumns, simLanes), stretches: r.stretches(),
 		data: pictureData{Left: simLeft, Width: simWidth}}
 	strategy = filepath.Base(strategy)
-	title := strategy + ": shards a node over time"
+	title := strategy + ": shards per node over time"
 	if name != "" {
 		title = strategy + ": " + name
 	}
@@ -157,7 +157,7 @@ func (r *simulateResult) picture(file, strategy, name string) []byte {
 	}
 	if d.others > 0 {
 		d.text(simLeft, float64(below-4), "dim",
-			fmt.Sprintf("and %s, nearer to their part", command.Counted(d.others, "node")))
+			fmt.Sprintf("and %s, closer to their fair share", command.Counted(d.others, "node")))
 	}
 	for i, s := range strips {
 		d.strip(s, below+(simStrip+simLine)*(i+1))
@@ -188,7 +188,7 @@ func (r *simulateResult) description(all []stretch) string {
 func (s *stretch) cost() string {
 	var parts []string
 	if s.homes > 0 {
-		parts = append(parts, command.Counted(s.homes, "home"))
+		parts = append(parts, command.Counted(s.homes, "allocation"))
 	}
 	if s.moves > 0 {
 		parts = append(parts, command.Counted(s.moves, "move"))
@@ -201,11 +201,11 @@ func (s *stretch) cost() string {
 
 func (d *drawing) legend(y float64) {
 	x := 14.0
-	says := [4]string{"shards, up to the node's part by weight", "above it", "missing",
-		"on a node that gets none: it drains, leaves or is away"}
+	says := [4]string{"shards, up to the node's fair share", "above it", "missing",
+		"on a node that is draining, leaving or down"}
 	if d.pitch < simTall {
-		says = [4]string{"the node has its part by weight; paler: less", "more", "no shard",
-			"gets none: it drains, leaves or is away"}
+		says = [4]string{"the node has its fair share; paler: less", "more", "no shard",
+			"the node is draining, leaving or down"}
 	}
 	for i, class := range [...]string{"has", "over", "part", "out"} {
 		d.add(`<rect class="%s" x="%.0f" y="%.0f" width="12" height="12"/>`, class, x, y-10)
@@ -455,7 +455,7 @@ func (d *drawing) says(i int) string {
 		}
 	}
 	if homes > 0 {
-		text += fmt.Sprintf("; %s given", command.Counted(homes, "home"))
+		text += fmt.Sprintf("; %s", command.Counted(homes, "allocation"))
 	}
 	for j, way := range pairs {
 		if j == mostSaid {

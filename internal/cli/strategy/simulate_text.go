@@ -192,8 +192,8 @@ func (r *simulateResult) ending() string {
 	}
 	if len(r.Cycles) > 0 {
 		c := r.Cycles[0]
-		end = fmt.Sprintf("OSCILLATES: after round %d the shards are where they were after round %d, and nothing has "+
-			"happened in between", c.From+c.Length, c.From)
+		end = fmt.Sprintf("OSCILLATES: after round %d the placement repeats that after round %d, with no event in "+
+			"between", c.From+c.Length, c.From)
 	}
 	failed, standbys := 0, 0
 	for _, round := range r.Rounds {
@@ -206,7 +206,7 @@ func (r *simulateResult) ending() string {
 	if standbys > 0 {
 		moves += ", " + command.Counted(standbys, "standby move")
 	}
-	return fmt.Sprintf("%s; %s, %s given", end, moves, command.Counted(r.Homes, "home"))
+	return fmt.Sprintf("%s; %s, %s", end, moves, command.Counted(r.Homes, "allocation"))
 }
 
 // print writes the result for people.
@@ -243,10 +243,10 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 			row(l.node, l.sparkline(t.top), l.last)
 		}
 		if t.others > 0 {
-			row(fmt.Sprintf("and %s, nearer to their part", command.Counted(t.others, "node")))
+			row(fmt.Sprintf("and %s, closer to their fair share", command.Counted(t.others, "node")))
 		}
 	}, func(row func(...string)) {
-		row("ROUND", "WHAT HAPPENS", "HOMES", "MOVES", "TOOK", "IMBALANCE", "HOMELESS")
+		row("ROUND", "EVENTS", "ALLOCATIONS", "MOVES", "TOOK", "IMBALANCE", "UNALLOCATED")
 		for _, s := range r.stretches() {
 			row(fmt.Sprint(s.from), command.OrDash(s.events), fmt.Sprint(s.homes), fmt.Sprint(s.moves), s.took(),
 				fmt.Sprint(s.last.Imbalance), fmt.Sprint(s.last.Homeless))

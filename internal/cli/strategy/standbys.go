@@ -37,13 +37,14 @@ type standbyFinding struct {
 
 func (f *standbyFinding) print(b *strings.Builder, name string) {
 	for i, moves := range [2][]lab.Move{f.Recorded, f.Candidate} {
-		who := [2]string{"on record", name}[i]
+		who := [2]string{"the recording", name}[i]
 		for _, m := range moves[:min(len(moves), mostShards)] {
 			from := ""
 			if m.From != "" {
 				from = " on " + client.Printable(m.From)
 			}
-			fmt.Fprintf(b, "  standby of shard %d%s: only %s to %s\n", m.Shard, from, who, client.Printable(m.To))
+			fmt.Fprintf(b, "  standby of shard %d%s: only %s moves it to %s\n", m.Shard, from, who,
+				client.Printable(m.To))
 		}
 		if n := len(moves) - mostShards; n > 0 {
 			fmt.Fprintf(b, "  and %s more\n", command.Counted(n, "standby"))

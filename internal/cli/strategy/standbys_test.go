@@ -33,7 +33,7 @@ func TestRunShowsStandbys(t *testing.T) {
 		{decideMoves(s, pluginapi.Plan{Standbys: moves}), "\n0 moves\n\n1 standby move\n  shard 1  b → c\n",
 			`{"moves":[],"reason":null,"standbys":[{"shard":1,"from":"b","to":"c"}]}`},
 		{decideHomes(s, []uint32{1}, pluginapi.Homes{Nodes: []int{2}, Standbys: [][]int{{3, 0}}}),
-			"\n1 home\n  shard 1  c (standbys: d, a)\n",
+			"\n1 allocation\n  shard 1  c (standbys: d, a)\n",
 			`{"homes":[{"shard":1,"node":"c","reason":null,"standbys":["d","a"]}],"reason":null}`},
 	} {
 		var b strings.Builder
@@ -67,10 +67,10 @@ func TestBacktestComparesStandbys(t *testing.T) {
 	}
 	var b strings.Builder
 	require.NoError(t, res.print(&b, "new"))
-	require.Contains(t, b.String(), "1 the same, 1 otherwise")
+	require.Contains(t, b.String(), "1 the same, 1 different")
 	require.Regexp(t, `standby moves +4 +4\n`, b.String())
-	require.Contains(t, b.String(), "  standby of shard 1 on b: only on record to c\n"+
-		"  standby of shard 1 on b: only new to d\n")
+	require.Contains(t, b.String(), "  standby of shard 1 on b: only the recording moves it to c\n"+
+		"  standby of shard 1 on b: only new moves it to d\n")
 }
 
 func TestShadowShowsStandbys(t *testing.T) {

@@ -72,7 +72,7 @@ func (d *disk) begun(m mark) error {
 	} else if err != nil {
 		return err
 	}
-	return damaged(index, "it is gone or empty, with the whole log, which %s was made for", d.snapshots)
+	return damaged(index, "it is missing or empty, but %s shows that a log existed", d.snapshots)
 }
 
 // readBatches reads the whole batches from a file's beginning on.
@@ -107,11 +107,11 @@ func (d *disk) checkFull(s types.SegmentInfo) error {
 	}
 	table := make([]byte, 4*due)
 	if _, err := f.ReadAt(table, int64(s.IndexStart)); err != nil {
-		return damaged(path, "the places of its entries cannot be read: %v", err)
+		return damaged(path, "its entry offsets cannot be read: %v", err)
 	}
 	for i, place := range places[:due] {
 		if binary.LittleEndian.Uint32(table[4*i:]) != place {
-			return damaged(path, "the place of entry %d is not where it was written", s.BaseIndex+uint64(i))
+			return damaged(path, "the offset of entry %d is corrupt", s.BaseIndex+uint64(i))
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (d *disk) checkLast(s types.SegmentInfo, m mark) error {
 	if info, err := f.Stat(); err != nil {
 		return err
 	} else if isMarked && info.Size() < m.size {
-		return damaged(path, "it was cut off behind entry %d: it has %d bytes, and had %d", last, info.Size(), m.size)
+		return damaged(path, "it is truncated after entry %d: it has %d bytes, and had %d", last, info.Size(), m.size)
 	}
 	return wipe(f, end, used)
 }

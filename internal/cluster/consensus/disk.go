@@ -85,15 +85,15 @@ func (d *disk) Load(dir string) (types.PersistentState, error) {
 
 // remark tells that a file of the mark is lost, and writes it anew from the other one. Without any the next entry does.
 func (d *disk) remark(m mark, lost error) {
-	effect := "none: there is another one, and the log is as long as that says"
+	effect := "none: the other marker file is intact and agrees with the log"
 	if m.entry == 0 {
-		effect = "if the newest entries of the raft log are lost as well, that is not noticed"
+		effect = "a loss of the newest raft log entries would go undetected"
 	}
-	d.logger.Warn("a mark of the raft log is lost", "error", lost, "effect", effect,
-		"hint", "look at the disk of data_dir and at the kernel's log")
+	d.logger.Warn("a marker file of the raft log is missing or corrupt", "error", lost, "effect", effect,
+		"hint", "check the disk of data_dir and the kernel log")
 	if m.entry > 0 {
 		if err := d.marks.write(m); err != nil {
-			d.logger.Warn("the mark of the raft log cannot be written anew yet", "error", err)
+			d.logger.Warn("cannot rewrite the raft log's marker file yet", "error", err)
 		}
 	}
 }

@@ -568,7 +568,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	r.set(true)
 	_, err := Open(r.config(Config{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}))
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	require.ErrorContains(t, err, "make room")
+	require.ErrorContains(t, err, "free space")
 }
 
 // A snapshot that cannot be written is told, and leaves nothing on a disk that has no room.

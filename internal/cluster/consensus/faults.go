@@ -34,7 +34,7 @@ const (
 
 // String names the thing for logs and for GET /readyz.
 func (k faultKind) String() string {
-	return [...]string{"the raft log", "raft's term and vote", "a raft snapshot", "the mark of the raft log"}[k]
+	return [...]string{"the raft log", "raft's term and vote", "a raft snapshot", "the raft log's marker file"}[k]
 }
 
 // effect is what follows while it lasts.
@@ -45,7 +45,7 @@ func (k faultKind) effect() string {
 	case markFault:
 		return "damage to the newest entries may not be noticed at the next start"
 	default:
-		return "this server keeps what it has, and neither leads nor votes"
+		return "this server keeps its log, but cannot lead or vote"
 	}
 }
 
@@ -73,13 +73,13 @@ func (f *faults) note(k faultKind, err error) error {
 		f.failedAt.Store(new(time.Now()))
 	}
 	f.now[k].Store(&err)
-	hint := "make room on the disk of data_dir"
+	hint := "free space on the disk of data_dir"
 	if errors.Is(err, errNoAnswer) {
-		hint = "look at the disk of data_dir and at the kernel's log"
+		hint = "check the disk of data_dir and the kernel log"
 	}
 	if ok, hidden := f.limit.Pass(k.String() + hint); ok {
 		f.logger.Warn(k.String()+" cannot be written", "error", err, "repeated", hidden, "effect", k.effect(),
-			"hint", hint+": it is tried again, and the node need not be started again")
+			"hint", hint+": the write is retried, and no restart is needed")
 	}
 	return err
 }
@@ -129,4 +129,4 @@ func (f *faults) await(k faultKind, write <-chan error) error {
 	return errClosing
 }
 
-var errClosing = errors.New("this raft server is about to end")
+var errClosing = errors.New("this raft server is shutting down")

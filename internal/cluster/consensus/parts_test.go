@@ -100,7 +100,8 @@ func TestLostMarkIsTold(t *testing.T) {
 			s.change = func(c Config) Config { c.Logger = slog.New(slog.NewTextHandler(&log, nil)); return c }
 			start(t, s)
 			require.NoError(t, s.Close())
-			assert.Equal(t, isTold, strings.Contains(log.String(), "a mark of the raft log is lost"))
+			assert.Equal(t, isTold, strings.Contains(log.String(),
+				"a marker file of the raft log is missing or corrupt"))
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (s *streamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (ne
 	id, address, ok := strings.Cut(string(target), "@")
 	server, err := sharding.ParseIncarnation(id)
 	if err != nil || !ok {
-		return nil, fmt.Errorf("raft seeks %q: want UUID@host:port", target)
+		return nil, fmt.Errorf("invalid raft address %q: want UUID@host:port", target)
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
@@ -171,10 +171,10 @@ func (c *meantConn) Read(b []byte) (int, error) {
 		admitted := c.layer.admit == nil || c.layer.admit(c.Conn, meant)
 		switch {
 		case !meant:
-			c.layer.logger.Debug("a raft connection is meant for another server: it "+
-				"is closed", "peer", c.RemoteAddr(), "for", server)
+			c.layer.logger.Debug("closed a raft connection intended for another server", "peer", c.RemoteAddr(),
+				"for", server)
 		case !admitted:
-			c.layer.logger.Debug("a raft connection is of another cluster, or comes too early: it is closed",
+			c.layer.logger.Debug("closed a raft connection that is from another cluster or arrived before bootstrap",
 				"peer", c.RemoteAddr())
 		default:
 			return

@@ -289,7 +289,7 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 		if p.refused != nil {
 			err = p.refused
 		} else if err != nil {
-			err = fmt.Errorf("raft cannot start on what is in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
+			err = fmt.Errorf("raft cannot start from the data in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
 		}
 	}()
 	log, err := raft.NewLogCache(cachedEntries, p.log)
@@ -306,16 +306,16 @@ const cachedEntries = 2048
 // nextStep says what to do about an error of the log's files.
 func nextStep(err error) string {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG) {
-		return "make room on the disk of data_dir"
+		return "free space on the disk of data_dir"
 	}
 	return restoreHint
 }
 
 // restoreHint is the next step after damage to the log. A server without a log gets another identity at its start. A
 // backup lacks what was acknowledged since: beside other voters such a server would vote without it.
-const restoreHint = "if other coordinators serve, move the directory raft out of data_dir and start the node again: " +
-	"it joins as a new raft server, and the leader takes out the former one; " +
-	"if there is no other coordinator, restore data_dir from a backup"
+const restoreHint = "if other coordinators serve, move the directory raft out of data_dir and start the node " +
+	"again: it joins as a new raft server, and the leader removes the old one; if there is no other coordinator, " +
+	"restore data_dir from a backup"
 
 // Bootstrap makes the given servers the voters of a new cluster, this one among them; without any, this one alone.
 // Each of them has to be told the same ones. A server that has a log already, or has voted, answers ErrHasState,

@@ -475,7 +475,7 @@ func TestWipedServerIsNotTakenForItsPredecessor(t *testing.T) {
 		return c
 	}}
 	start(t, wiped)
-	const refused = "meant for another server"
+	const refused = "intended for another server"
 	eventually(t, "the leader seeks the former one there", func() bool { return log.count(refused) > 0 })
 	require.NoError(t, leader.Close()) // now the third one seeks votes
 	eventually(t, "it leads no more, if it did", func() bool {

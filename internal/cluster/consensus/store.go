@@ -212,8 +212,8 @@ func (s *store) replaces(from, to uint64) error {
 	if covered, err := s.covered(); err != nil || covered >= from {
 		hint = restoreHint // its snapshot holds them as well
 	}
-	return fmt.Errorf("the leader replaces entry %d of the raft log, though entries up to %d were committed: "+
-		"other servers have lost what the cluster had decided; %s", from, committed, hint)
+	return fmt.Errorf("the leader replaces entry %d of the raft log, though entries up to %d were committed: other "+
+		"servers have lost committed entries; %s", from, committed, hint)
 }
 
 // GetLog ends the node where an entry cannot be read.

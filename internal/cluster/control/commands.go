@@ -36,7 +36,7 @@ func (s *Server) Execute(c coordinator.Command) {
 	case coordinator.Note:
 		s.note(c)
 	default:
-		s.log.Error("the coordinator has a command that nobody runs", "command", c)
+		s.log.Error("internal error: unhandled coordinator command", "command", c)
 	}
 }
 

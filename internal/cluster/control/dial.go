@@ -51,7 +51,7 @@ func (s raftStream) claims() (out []whereabouts.Word) {
 // silently, and an election cannot wait for it.
 const headStart = 250 * time.Millisecond
 
-var errNoAddress = errors.New("the raft server has moved, and no member says that it runs it yet")
+var errNoAddress = errors.New("the raft server has moved, and its new address is not known yet")
 
 type dialer func(context.Context, whereabouts.Place) (net.Conn, error)
 

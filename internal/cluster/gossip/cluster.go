@@ -139,8 +139,8 @@ func (e *OtherClusterError) Error() string {
 			e.Node, e.Address, e.Ours, e.Its, e.Node, e.Node)
 	}
 	return fmt.Sprintf("node %q at %s belongs to another cluster (its cluster ID is %s, ours is %s): correct "+
-		"gossip.join; "+
-		"if this node is to join that cluster, move its data_dir away first, and keep that until nothing in it is missed",
+		"gossip.join; if this node is to join that cluster, move its data_dir away first, and keep it until you "+
+		"are sure that you do not need its data",
 		e.Node, e.Address, e.Its, e.Ours)
 }
 
@@ -280,8 +280,7 @@ func Open(cfg Config) (*Cluster, error) {
 		if c.unseen, err = recall(cfg.Remember); err == nil {
 			c.remembered = slices.Clone(c.unseen) // which need not be written again
 		} else {
-			cfg.Logger.Warn("the members that were known before are forgotten: this node finds the others by "+
-				"gossip.join alone", "error", err)
+			cfg.Logger.Warn("cannot read the saved member addresses; using only gossip.join", "error", err)
 		}
 	}
 	c.unseen.drop(cfg.Name)
@@ -481,7 +480,7 @@ func (g guard) NotifyAlive(n *memberlist.Node) error {
 func (g guard) check(n *memberlist.Node) error {
 	addr := net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	if names := g.c.names.Load(); names != nil && len(*names) >= MaxMembers && !(*names)[n.Name] {
-		return fmt.Errorf("node %q at %s: there are %d members, and no more are taken", n.Name, addr, MaxMembers)
+		return fmt.Errorf("node %q at %s: there are %d members, which is the limit", n.Name, addr, MaxMembers)
 	}
 	tags, err := decodeMeta(n.Meta)
 	if err != nil {

@@ -186,7 +186,7 @@ func TestTagsRoundTrip(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, i, back)
 	_, err = decodeTags(map[string]string{"role": "consul"})
-	assert.ErrorContains(t, err, "no Drover node")
+	assert.ErrorContains(t, err, "not a Drover node")
 }
 
 func FuzzDecodeMeta(f *testing.F) {
@@ -276,14 +276,14 @@ func TestRememberOnAFullDisk(t *testing.T) {
 		require.NoError(t, m.Join(t.Context()))
 		require.Eventually(t, sees(wa, name, Up), patience, poll)
 	}
-	require.Eventually(t, func() bool { return log.count("cannot be written") == 1 }, patience, poll)
+	require.Eventually(t, func() bool { return log.count("cannot save the member") == 1 }, patience, poll)
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	require.Eventually(t, func() bool {
 		a.poke() // as the tick does
 		m, err := recall(filepath.Join(dir, "members.json"))
 		return err == nil && len(m) == 2
 	}, patience, poll)
-	assert.Equal(t, 1, log.count("cannot be written"))
+	assert.Equal(t, 1, log.count("cannot save the member"))
 }
 
 type lockedBuffer struct {
@@ -336,7 +336,7 @@ func TestMembersAreBounded(t *testing.T) {
 		names[fmt.Sprint(i)] = true
 	}
 	a.names.Store(&names)
-	require.ErrorContains(t, guard{a}.check(&node), "no more are taken")
+	require.ErrorContains(t, guard{a}.check(&node), "which is the limit")
 	known := memberlist.Node{Name: "7", Addr: node.Addr, Port: node.Port, Meta: node.Meta}
 	require.NoError(t, guard{a}.check(&known), "one that is a member stays one")
 }

@@ -48,7 +48,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	for wait := joinFirst; ; wait, side = nextRound(wait, side) {
 		addresses, nameless := c.lookUp(ctx)
 		if len(addresses) == 0 && nameless == nil {
-			c.cfg.Logger.Warn("gossip.join names this node itself and nobody else: it waits for others to join it. "+
+			c.cfg.Logger.Warn("gossip.join names only this node, so it waits for others to join it. "+
 				c.nobodyHint(), "join", c.cfg.Join, "gossip", c.Advertised())
 			return nil
 		}
@@ -89,7 +89,7 @@ func (c *Cluster) join(ctx context.Context) error {
 		}
 		if now := time.Now(); now.Sub(said) >= time.Minute && (len(failed) > 0 || nameless != nil) {
 			said = now
-			c.cfg.Logger.Warn("no join address answers yet: trying on", "join", c.cfg.Join, "addresses", addresses,
+			c.cfg.Logger.Warn("no join address answers yet; retrying", "join", c.cfg.Join, "addresses", addresses,
 				"error", cause)
 		}
 	}
@@ -188,7 +188,7 @@ const mirrorFor = time.Minute
 
 var (
 	errMirror = errors.New("this node has reached itself")
-	errLeaves = errors.New("the node there ends at this moment")
+	errLeaves = errors.New("the node at that address is shutting down")
 )
 
 // forgetOther is called before an address is joined, so that what noteOthers notes of it is new.

@@ -262,13 +262,13 @@ func TestJoinOfThoseThatLeave(t *testing.T) {
 	defer b.Close()
 	joined := make(chan error, 1)
 	go func() { joined <- b.Join(t.Context()) }()
-	require.Eventually(t, func() bool { return log.count("the node there ends") > 0 }, patience, poll)
+	require.Eventually(t, func() bool { return log.count("the node at that address is shutting down") > 0 }, patience, poll)
 	require.NoError(t, a.Close())
 	a, _ = open(t, "a", func(c *Config) { c.Bind = at })
 	defer a.Close()
 	require.NoError(t, <-joined)
 	require.Eventually(t, sees(wb, "a", Up), patience, poll)
-	assert.Zero(t, log.count("nobody else"))
+	assert.Zero(t, log.count("names only this node"))
 }
 
 // Nobody is told to found a second cluster: neither a node that belongs to one nor one that remembers members.
@@ -292,7 +292,7 @@ func TestListWithoutOthers(t *testing.T) {
 			tc.change(c)
 		})
 		require.NoError(t, c.Join(t.Context()))
-		assert.Equal(t, 1, log.count("nobody else"), name)
+		assert.Equal(t, 1, log.count("names only this node"), name)
 		assert.Equal(t, tc.new, log.count("remove gossip.join") == 1, name)
 		require.NoError(t, c.Close())
 	}

@@ -57,6 +57,6 @@ func (c *Cluster) repeatLeave(ended <-chan struct{}) {
 		}
 	}
 	if err := c.serf.RemoveFailedNode(string(c.cfg.Name)); err != nil {
-		c.cfg.Logger.Debug("gossip could not say twice that this node goes", "error", err)
+		c.cfg.Logger.Debug("gossip could not repeat this node's leave announcement", "error", err)
 	}
 }

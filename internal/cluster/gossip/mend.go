@@ -103,7 +103,7 @@ func (c *Cluster) amend() {
 		return
 	}
 	for _, n := range *back {
-		c.cfg.Logger.Debug("gossip takes a member back that had left or was forgotten, and lives", "node", n.Name)
+		c.cfg.Logger.Debug("a member that had left or was forgotten is alive and rejoins gossip", "node", n.Name)
 		c.delegate.NotifyJoin(n)
 	}
 }

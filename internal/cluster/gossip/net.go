@@ -39,7 +39,7 @@ func bind(ctx context.Context, cfg Config, logger *log.Logger) (*network, error)
 		return nil, fmt.Errorf("the port: %w", err)
 	}
 	if cfg.Advertise == "" && reach.IsAll(at) {
-		return nil, errors.New("all addresses are none that others can reach: set gossip.advertise")
+		return nil, errors.New("other nodes cannot connect to a wildcard address: set gossip.advertise")
 	}
 	const tries = 10 // a free port for TCP may be taken for UDP
 	for try := 1; ; try++ {

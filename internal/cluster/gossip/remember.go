@@ -47,9 +47,8 @@ func (c *Cluster) remember(members []Member) {
 	}
 	if err := next.write(c.cfg.Remember); err != nil { // it is tried again within seconds
 		if ok, hidden := c.limit.Pass(c.cfg.Remember); ok {
-			c.cfg.Logger.Warn("the members' addresses cannot be written: as long as that is so this node finds the others "+
-				"by gossip.join alone after a restart",
-				"error", err, "repeated", hidden, "hint", "make room on the disk of data_dir")
+			c.cfg.Logger.Warn("cannot save the member addresses; after a restart this node would use only gossip.join",
+				"error", err, "repeated", hidden, "hint", "free space on the disk of data_dir")
 		}
 		return
 	}
@@ -94,7 +93,7 @@ func (c *Cluster) miss(m serf.Member) {
 	c.mu.Lock()
 	c.unseen.add(sharding.NodeID(m.Name), gossipOf(m))
 	c.mu.Unlock()
-	c.cfg.Logger.Warn("a coordinator has been away for long: it is looked for from time to time",
+	c.cfg.Logger.Warn("a coordinator has been down for a long time; retrying it periodically",
 		"node", m.Name, "gossip", gossipOf(m), "hint", "if it never comes back: drover cluster forget "+m.Name)
 }
 

@@ -66,7 +66,7 @@ func TestForgottenMemberReturns(t *testing.T) {
 		wa.mu.Lock()
 		defer wa.mu.Unlock()
 		isErased := func(list []Member) bool { return len(list) == 2 && list[1].Name == "c" }
-		return slices.ContainsFunc(wa.past, isErased) || log.count("takes a member back") > 0
+		return slices.ContainsFunc(wa.past, isErased) || log.count("is alive and rejoins gossip") > 0
 	}, patience, poll, "Serf erases it")
 	require.Eventually(t, sees(wa, "b", Up), patience, poll)
 	require.Eventually(t, sees(wc, "b", Up), patience, poll)

@@ -82,7 +82,7 @@ func decodeTags(tags map[string]string) (Info, error) {
 		return nil
 	}
 	if _, ok := tags[tagIncarnation]; !ok {
-		return i, errors.New("it is no Drover node: it has no incarnation tag")
+		return i, errors.New("it is not a Drover node: it has no incarnation tag")
 	}
 	_, i.Waits = tags[tagWaiting]
 	server := serverTag(i.Waits)
@@ -119,10 +119,10 @@ const tagMagic = 255
 // bounds what it reads by memberlist's limit on meta data.
 func decodeMeta(meta []byte) (map[string]string, error) {
 	if len(meta) == 0 || meta[0] != tagMagic {
-		return nil, errors.New("it is no Drover node: it has no tags")
+		return nil, errors.New("it is not a Drover node: it has no tags")
 	}
 	if len(meta) > MaxTags {
-		return nil, fmt.Errorf("its tags have %d bytes, at most %d are legal", len(meta), MaxTags)
+		return nil, fmt.Errorf("its tags have %d bytes, at most %d are allowed", len(meta), MaxTags)
 	}
 	var tags map[string]string
 	if err := codec.NewDecoderBytes(meta[1:], &codec.MsgpackHandle{}).Decode(&tags); err != nil {

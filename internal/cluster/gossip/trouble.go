@@ -17,7 +17,7 @@ type PortError struct {
 
 // Error names the address and the next step.
 func (e *PortError) Error() string {
-	return fmt.Sprintf("%s is no gossip port, it is %s: gossip.join wants what the other node has as gossip.bind",
+	return fmt.Sprintf("%s is not a gossip port, it is %s: set gossip.join to the other node's gossip.bind",
 		e.Address, e.Found)
 }
 
@@ -26,7 +26,7 @@ func (c *Cluster) trouble(ctx context.Context, address string, err error) error 
 	text := strings.ToLower(err.Error())
 	// Only gossip answers with an encrypted message. A probe would make it log that this node has no key.
 	if strings.Contains(text, undecryptable) {
-		return &KeyError{Address: address, Detail: "no key of ours opens its answer"}
+		return &KeyError{Address: address, Detail: "none of this node's keys decrypts its reply"}
 	}
 	for _, sign := range []struct{ says, detail string }{
 		{"encryption is not configured", "it encrypts, we do not"},

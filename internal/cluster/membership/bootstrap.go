@@ -151,7 +151,7 @@ func (b *bootstrapper) begin(ctx context.Context) error {
 	}
 	if expect > 0 {
 		if err := b.gossip.Update(func(i *gossip.Info) { i.Expect = expect }); err != nil {
-			b.log.Warn("the others are not told yet that this node waits for them", "error", err)
+			b.log.Warn("cannot yet announce that this node is waiting to bootstrap", "error", err)
 		}
 	}
 	b.mu.Lock()

@@ -45,13 +45,13 @@ func (b *bootstrapper) load() error {
 			"file", path, "error", err, "written_anew", again == nil)
 		return nil
 	}
-	hint := "restore it from a backup, or start with an empty data_dir: this node has no part in a cluster yet"
+	hint := "restore it from a backup, or start with an empty data_dir: this node is not a member of a cluster yet"
 	if isMember {
-		hint = fmt.Sprintf("restore it from a backup; if other nodes of cluster %s serve, "+
-			"start with an empty data_dir: there is no raft log in this one, and they take the node in as a new one",
+		hint = fmt.Sprintf("restore it from a backup; if other nodes of cluster %s serve, start with an empty "+
+			"data_dir: there is no raft log in this one, and the node joins as a new member",
 			b.dir.Cluster())
 	}
-	return fmt.Errorf("%s is damaged, and has what this node promised during bootstrap: %w; %s",
+	return fmt.Errorf("%s is damaged, and holds this node's bootstrap vote: %w; %s",
 		path, err, hint)
 }
 
@@ -75,7 +75,7 @@ func (b *bootstrapper) markDone() {
 	done.Done = true
 	if err := b.save(done); err != nil {
 		b.log.Warn("the result of bootstrap could not be saved", "error", err,
-			"hint", "make room on the disk of data_dir; the next start saves it")
+			"hint", "free space on the disk of data_dir; the next start saves it")
 	}
 }
 

@@ -28,7 +28,7 @@ func (b *bootstrapper) waitReason() founding.Wait {
 	case b.saveErr != nil:
 		return founding.Wait{
 			Text:  "cannot save the bootstrap state: " + b.saveErr.Error(),
-			Hint:  "make room on the disk of data_dir",
+			Hint:  "free space on the disk of data_dir",
 			Stuck: true,
 		}
 	case b.machine == nil:
@@ -39,8 +39,8 @@ func (b *bootstrapper) waitReason() founding.Wait {
 		return b.waitingToJoin()
 	case b.isSought():
 		return founding.Wait{
-			Text: fmt.Sprintf("node %q of cluster %s seeks another raft server at this address, "+
-				"so this node does not bootstrap", b.seeker.Member.Node, b.seeker.ClusterID),
+			Text: fmt.Sprintf("node %q of cluster %s expects another raft server at this address, so this node "+
+				"does not bootstrap", b.seeker.Member.Node, b.seeker.ClusterID),
 			Hint: "if this node has lost its disk, set gossip.join to a node of that cluster; " +
 				"if it is new at an old address, run there `drover cluster forget` for the node that had it",
 			Stuck: true,
@@ -83,7 +83,7 @@ func (b *bootstrapper) waitingToJoin() founding.Wait {
 		case m.Status != gossip.Up || m.Server.IsZero():
 		case !m.ClusterID.IsZero():
 			return founding.Wait{
-				Text: fmt.Sprintf("waiting until the coordinator of node %q takes this node into its cluster", m.Name),
+				Text: fmt.Sprintf("waiting until the coordinator of node %q adds this node to its cluster", m.Name),
 				Hint: "`drover cluster leader` there says whether there is one",
 			}
 		case m.Expect > 0:
@@ -105,8 +105,8 @@ func (b *bootstrapper) waitingToJoin() founding.Wait {
 		}
 	}
 	return founding.Wait{
-		Text: fmt.Sprintf("no cluster will come about: each of %s waits for that of another one, "+
-			"as gossip.join is set and raft.bootstrap_expect is 1", founding.Quoted(idle)),
+		Text: fmt.Sprintf("cannot bootstrap: each of %s waits for another to do it, because gossip.join is set and "+
+			"raft.bootstrap_expect is 1", founding.Quoted(idle)),
 		Hint: fmt.Sprintf("set raft.bootstrap_expect to the number of coordinators that start together "+
 			"(now there are %d), the same on all nodes; or start one of them without gossip.join", len(idle)),
 		Stuck: true,

@@ -17,8 +17,8 @@ import (
 // unregistered.
 
 // partitionHint is the next step when two nodes cannot reach each other.
-const partitionHint = "see whether each of the two reaches the other's transport: routes, " +
-	"firewalls, transport.advertise"
+const partitionHint = "check that the two nodes can reach each other's transport address: routes, firewalls, " +
+	"transport.advertise"
 
 // unheardFor is how long a member may be unknown to the coordinator; it is longer than joining takes.
 const unheardFor = 5 * time.Second
@@ -41,7 +41,8 @@ func (f followedLeader) IsZero() bool { return f == followedLeader{} }
 
 func (f followedLeader) String() string {
 	if f.Leader == f.By {
-		return fmt.Sprintf("node %s leads and answers, and yet this node hears nothing of it as the leader", f.Leader)
+		return fmt.Sprintf("node %s is the leader and is reachable, but this node receives no heartbeats "+
+			"from it", f.Leader)
 	}
 	return fmt.Sprintf("node %s leads, and node %s follows it: this node does not reach it, or is not reached by it",
 		f.Leader, f.By)
@@ -106,7 +107,8 @@ func (o *connectivity) Unheard(leader sharding.NodeID, at time.Time) (warnings [
 
 func unheardText(who, leader sharding.NodeID, silent time.Duration) string {
 	if who == leader {
-		return fmt.Sprintf("node %s coordinates, and has not been let in as a host for %s: its GET /readyz says why",
+		return fmt.Sprintf("node %s is the leader, but has not been registered as a host for %s: its GET /readyz "+
+			"says why",
 			who, silent.Round(time.Second))
 	}
 	return fmt.Sprintf("node %s is up, and the coordinator, node %s, has not heard from it for %s: "+

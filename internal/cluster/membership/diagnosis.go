@@ -42,7 +42,7 @@ func (mon *Monitor) NoLeaderError(ctx context.Context) *problem.Error {
 	case 2*up > len(voters):
 		p.Hint = fmt.Sprintf("%d of %d voters are up, so one is elected within seconds", up, len(voters))
 	default:
-		p.Hint = fmt.Sprintf("%d of %d voters are up, and it takes more than half: %s", up, len(voters),
+		p.Hint = fmt.Sprintf("%d of %d voters are up, but a majority is required: %s", up, len(voters),
 			mon.missingVotersHint(voters))
 	}
 	return p
@@ -53,7 +53,7 @@ func (mon *Monitor) WhyNoCluster() string {
 	if loss := mon.loss.Load(); loss != nil {
 		return loss.String()
 	}
-	return cmp.Or(mon.joiner.WaitReason().String(), "no coordinator has taken this node into a cluster yet")
+	return cmp.Or(mon.joiner.WaitReason().String(), "no coordinator has added this node to a cluster yet")
 }
 
 const leaderQuestions = "is a majority of the voters up? Do they accept this node's connections?"
@@ -92,7 +92,7 @@ func (mon *Monitor) StaleWarning() []string {
 	if !strings.HasSuffix(text, "?") {
 		text += "."
 	}
-	return []string{text + " This is what the node knew then"}
+	return []string{text + " This is the node's last known state"}
 }
 
 // unreachable warns of members that gossip lists as up but the leader does not hear from.
@@ -139,7 +139,7 @@ func (mon *Monitor) missingVotersHint(voters []sharding.Incarnation) string {
 			unseen++
 		}
 	}
-	const start = "start the voters again that are down"
+	const start = "restart the voters that are down"
 	if unseen == 0 {
 		return start
 	}

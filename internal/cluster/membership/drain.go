@@ -55,20 +55,21 @@ func (d *Drainer) Drain(ctx context.Context) {
 	}
 	sole := d.soleReplicas(own) // only now, because replicas fall behind and catch up during a drain
 	if errors.Is(err, errNoSuccessor) {
-		d.log.Info("no other node is left that could take a shard: those here end with it")
+		d.log.Info("no other node can take a shard: this node's shards stop with it")
 		if sole > 0 {
 			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
 		}
 		err = d.stopInPlace(ctx)
 		d.regions.Forsake()
 	} else if sole > 0 {
-		d.log.Warn("this node has the only copy of some shards: they wait until it is back", "shards", sole,
+		d.log.Warn("this node has the only replica of some shards: they wait until it is back", "shards", sole,
 			"hint", "keep its data_dir, and start it again; drover cluster leave moves its state away for good")
 	} else if err == nil {
 		d.log.Info("every shard is handed off", "took", time.Since(began).Round(time.Millisecond))
 	}
 	if err != nil {
-		d.log.Warn("the drain was cut short: what was left here is taken over once its lease has lapsed", "error", err)
+		d.log.Warn("the drain was interrupted: the remaining shards fail over once the lease has expired", "error",
+			err)
 	}
 }
 
@@ -138,7 +139,7 @@ func (d *Drainer) stopInPlace(ctx context.Context) error {
 			if now := d.entities(); now != left {
 				left, last = now, time.Now()
 			} else if time.Since(last) > d.handoffTimeout {
-				stop(fmt.Errorf("no entity has ended for %s (sharding.handoff_timeout), and %d are left",
+				stop(fmt.Errorf("no entity has stopped for %s (sharding.handoff_timeout), and %d are left",
 					d.handoffTimeout, left))
 				return
 			}

@@ -54,7 +54,7 @@ func TestDrainReportsTheReplicasAtItsEnd(t *testing.T) {
 	}
 	moved := protocol.ShardRecord{State: protocol.Homed, Epoch: 2, Owner: b.Member, Copies: both}
 
-	const warning, success = "the only copy of some shards", "every shard is handed off"
+	const warning, success = "the only replica of some shards", "every shard is handed off"
 	for name, c := range map[string]struct {
 		before     *protocol.Copies
 		after      protocol.ShardRecord

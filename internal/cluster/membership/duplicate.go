@@ -172,7 +172,8 @@ func (d *DuplicateDetector) WasMemberOf(ctx context.Context, m gossip.Member) (o
 	var f formerMember
 	peer, err := d.calls.QueryForeign(ctx, transport.Target{Member: m.Identity(), Addr: m.Transport}, callFormer, &f)
 	if err != nil {
-		d.log.Debug("a node of another cluster did not tell whether it knows this one", "node", m.Name, "error", err)
+		d.log.Debug("a node of another cluster did not report whether this node is its member", "node", m.Name,
+			"error", err)
 		return of, false
 	}
 	return peer.ClusterID, f.Known && !peer.ClusterID.IsZero() && peer.ClusterID != d.dir.Cluster()
@@ -218,7 +219,7 @@ type DuplicateClusterError struct {
 // Error describes both clusters.
 func (e *DuplicateClusterError) Error() string {
 	return fmt.Sprintf("this node bootstrapped its own cluster (%s), while node %q at %s belongs to cluster %s, "+
-		"which has a member named %q: started with an empty data_dir and without gossip.join it did not know of that",
+		"which has a member named %q: this node was started with an empty data_dir and without gossip.join",
 		e.Ours, e.Member, e.MemberAddr, e.Its, e.Node)
 }
 

@@ -55,7 +55,7 @@ func (h *Handover) Announce(ctx context.Context) (stop func()) {
 	go func() {
 		defer close(done)
 		if _, err := h.askYield(ctx); err != nil {
-			h.log.Debug("the leader is not told that this node ends", "error", err)
+			h.log.Debug("cannot notify the leader that this node is shutting down", "error", err)
 		}
 	}()
 	return func() { cancel(); <-done }
@@ -71,10 +71,11 @@ func (h *Handover) Yield(ctx context.Context, deadline time.Time) []sharding.Inc
 	bounded, cancel := context.WithTimeout(ctx, min(yieldTimeout, time.Until(deadline)/2))
 	defer cancel()
 	ask := func() {
-		h.life.SetStage("a coordinator that takes its vote")
+		h.life.SetStage("a coordinator to replace it as a voter")
 		left, err := h.askYield(bounded)
 		if err != nil {
-			h.log.Info("no other coordinator has this node's vote yet: the leader sees to that", "reason", err)
+			h.log.Info("no coordinator has replaced this node as a voter yet; the leader will arrange it", "reason",
+				err)
 			return
 		}
 		voters = left

@@ -103,7 +103,7 @@ func (j *Joiner) adopt(id sharding.Incarnation) {
 	}
 	j.transport.SetClusterID(id)
 	if err := j.gossip.Update(func(i *gossip.Info) { i.ClusterID, i.Expect, i.Waits = id, 0, false }); err != nil {
-		j.log.Warn("the cluster's ID is not told to the others yet", "error", err)
+		j.log.Warn("cannot announce the cluster ID yet", "error", err)
 	}
 	if j.bootstrap != nil {
 		j.bootstrap.joined(id)

@@ -114,12 +114,12 @@ func (l *Leaver) leaveRaft(ctx context.Context, op Operator) error {
 	}
 	// Stop advertising the server first, so that a later leader does not add it again.
 	if err := l.gossip.Update(func(i *gossip.Info) { i.Server = sharding.Incarnation{} }); err != nil {
-		l.log.Warn("the others are not told yet that this node is no raft server any more", "error", err)
+		l.log.Warn("cannot yet announce that this node is no longer a raft server", "error", err)
 	}
 	err := requestRemoval(ctx, op)
 	if err != nil {
 		if again := l.gossip.Update(func(i *gossip.Info) { i.Server = l.server }); again != nil {
-			l.log.Warn("the others are not told yet that this node stays a raft server", "error", again)
+			l.log.Warn("cannot yet announce that this node remains a raft server", "error", again)
 		}
 	}
 	return err

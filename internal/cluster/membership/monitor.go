@@ -119,7 +119,7 @@ func (mon *Monitor) checkLostVoters(ctx context.Context) {
 		return
 	}
 	w := founding.Wait{
-		Text: "no leader will come: too many voters are back without the data_dir that they voted with: " +
+		Text: "no leader can be elected: too many voters have restarted without their original data_dir: " +
 			founding.Quoted(lost),
 		Hint: "if such a data_dir still exists, start its node with it; if not, make a new cluster: stop all nodes, " +
 			"move each data_dir away, and start them again (docs/operations/recovery.md, " +
@@ -158,7 +158,7 @@ func (mon *Monitor) logLeaseTTLDrift(last *leaseTTLs) {
 	}
 	*last = leaseTTLs{ttl, filed}
 	if ttl != filed {
-		mon.log.Warn("sharding.lease_ttl in this node's file is not the cluster's, which counts",
+		mon.log.Warn("sharding.lease_ttl in this node's file differs from the cluster's, which applies",
 			"file", filed.String(), "cluster", ttl.String(),
 			"hint", "change the file, or the cluster: drover cluster set lease_ttl "+filed.String())
 	}

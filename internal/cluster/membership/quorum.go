@@ -12,8 +12,8 @@ const (
 	// electionGrace replaces leaderlessGrace while a majority seems to be up. Gossip is slow to notice that it is not.
 	electionGrace = 15 * time.Second
 
-	leaderlessEffect = "no coordinator leads: nothing gets a home, moves or is changed, " +
-		"and shards are suspended once their lease has lapsed"
+	leaderlessEffect = "there is no leader: shards cannot be allocated or moved, nothing can be changed, and " +
+		"shards are suspended once their lease has expired"
 )
 
 // quorumLog is what logQuorum remembers between calls.
@@ -59,13 +59,13 @@ func (mon *Monitor) logQuorum(last *quorumLog) {
 			"docs/operations/recovery.md says more"
 	}
 	if !slices.Contains(voters, mon.server) {
-		text = fmt.Sprintf("this node's raft server has no vote, so it cannot mend this: a leader has to take it in, "+
-			"and %d of the %d voters that it knows of seem to be up", up, len(voters))
+		text = fmt.Sprintf("this node's raft server is not a voter, so it cannot restore the quorum: a leader must "+
+			"add it, and %d of the %d voters that it knows of seem to be up", up, len(voters))
 	}
 	effect := leaderlessEffect
 	if !other.IsZero() {
 		text, hint = other.String(), partitionHint
-		effect = "this node's shards are suspended, and get another home, once its lease has lapsed"
+		effect = "this node's shards are suspended, and get new owners, once its lease has expired"
 	}
 	mon.log.Warn(text, "since", now.Sub(last.since).Round(time.Second), "effect", effect, "hint", hint)
 }

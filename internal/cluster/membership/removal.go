@@ -70,8 +70,8 @@ func (r *Remover) Release(ctx context.Context, name sharding.NodeID) (err error)
 	if len(servers) == 0 {
 		return &problem.Error{
 			Kind: problem.Unavailable,
-			Detail: fmt.Sprintf("the coordinator does not know the raft server of node %q yet, "+
-				"and so cannot take it out", name),
+			Detail: fmt.Sprintf("the coordinator does not know the raft server of node %q yet, and so cannot "+
+				"remove it", name),
 			Hint: "try again once the node is ready: GET /readyz",
 		}
 	}
@@ -137,10 +137,10 @@ func (r *Remover) quorumError(name sharding.NodeID, e *consensus.QuorumError) er
 	if e.Voters == 0 {
 		return &problem.Error{
 			Kind: problem.Conflict,
-			Detail: fmt.Sprintf("node %q cannot go: it is the only voter, "+
-				"and no other coordinator is ready to vote in its place", name),
-			Hint: "start another node with the role coordinator first; " +
-				"to end the whole cluster end each node with SIGTERM",
+			Detail: fmt.Sprintf("node %q cannot be removed: it is the only voter, and no other coordinator is "+
+				"ready to vote in its place", name),
+			Hint: "start another node with the role coordinator first; to stop the whole cluster, send each node " +
+				"SIGTERM",
 		}
 	}
 	named := map[sharding.Incarnation]string{}
@@ -163,9 +163,10 @@ func (r *Remover) quorumError(name sharding.NodeID, e *consensus.QuorumError) er
 	slices.Sort(first)
 	return &problem.Error{
 		Kind: problem.Conflict,
-		Detail: fmt.Sprintf("node %q cannot go: without it only %d of %d voters answer, "+
-			"which is no majority; silent: %s",
+		Detail: fmt.Sprintf("node %q cannot be removed: without it only %d of %d voters answer, which is not a "+
+			"majority; unreachable: %s",
 			name, e.Voters-len(e.Silent), e.Voters, strings.Join(silent, ", ")),
-		Hint: "start what is silent again, or, if it never comes back, forget it first: " + strings.Join(first, "; "),
+		Hint: "restart the unreachable nodes, or first forget those that will not return: " + strings.Join(first,
+			"; "),
 	}
 }

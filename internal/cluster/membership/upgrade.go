@@ -121,7 +121,7 @@ func (u *Upgrader) Pending(ctx context.Context) UpgradeStatus {
 	defer cancel()
 	r, err := u.Status(ctx)
 	if err != nil {
-		u.log.Debug("the leader did not tell what the next version waits for", "error", err)
+		u.log.Debug("the leader did not report what blocks the next cluster version", "error", err)
 		return UpgradeStatus{}
 	}
 	return r
@@ -160,7 +160,7 @@ func (u *Upgrader) askLeader(ctx context.Context, method string, policy rpc.Poli
 		r, err = u.localStatus(), nil
 		if method == callActivate {
 			err = &problem.Error{Kind: problem.Conflict,
-				Detail: fmt.Sprintf("node %s coordinates, and its release knows no other version than %d",
+				Detail: fmt.Sprintf("node %s is the leader, and its release supports only version %d",
 					leader, r.Active),
 				Hint: "install the new release on every node first: drover cluster upgrade lists them"}
 		}

@@ -155,7 +155,7 @@ func (v *Voters) askServers(ctx context.Context, take func(sharding.NodeID, Vote
 		go func() {
 			var e VoterSet
 			if err := v.calls.Query(ctx, to, callVoters, nil, &e); err != nil {
-				v.log.Debug("a raft server did not tell the voters", "of", to, "error", err)
+				v.log.Debug("a raft server did not report the voters", "of", to, "error", err)
 				e = VoterSet{}
 			}
 			answers <- answer{to.Node, e}

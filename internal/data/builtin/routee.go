@@ -79,7 +79,7 @@ func post(ctx context.Context, client *http.Client, service, target string, body
 	case reply.Len() > protocol.MaxPayload:
 		return nil, fmt.Errorf("the answer of %s has more than %d bytes", service, protocol.MaxPayload-1)
 	case !json.Valid(text):
-		return nil, fmt.Errorf("%s has done it, but does not answer in JSON", service)
+		return nil, fmt.Errorf("%s has handled the message, but its reply is not JSON", service)
 	}
 	return reply.Bytes(), nil
 }

@@ -52,7 +52,7 @@ func TestPost(t *testing.T) {
 		assert.Equal(t, "\x01"+want, string(reply))
 	}
 	for message, says := range map[string]string{`"no"`: "says 507 Insufficient Storage: out of paper",
-		`"moved"`: "says 307 Temporary Redirect: without a reason", `"text"`: "does not answer in JSON",
+		`"moved"`: "says 307 Temporary Redirect: without a reason", `"text"`: "its reply is not JSON",
 		`"large"`: "has more than"} {
 		_, err := f(t.Context(), []byte("\x01"+message))
 		assert.ErrorContains(t, err, says)

@@ -8,7 +8,7 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
-var errReplyTooLarge = fmt.Errorf("at most %d are legal: ask for less at a time", protocol.MaxReply)
+var errReplyTooLarge = fmt.Errorf("at most %d are allowed: ask for less at a time", protocol.MaxReply)
 
 // answer takes what an entity answers, on the goroutine that ran it. The region lets it out, keeps it while the lease
 // is away, or drops it once the shard has another owner.

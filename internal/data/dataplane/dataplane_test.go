@@ -216,7 +216,7 @@ func TestSizesAreTheSameEverywhere(t *testing.T) {
 	for _, n := range w.all() {
 		_, err := n.Ask(t.Context(), "t", "e", append(most, ' '), protocol.Command{})
 		assert.ErrorIs(t, err, sharding.ErrBadMessage)
-		assert.ErrorContains(t, err, "5242881 bytes, at most 5242880 are legal")
+		assert.ErrorContains(t, err, "5242881 bytes, at most 5242880 are allowed")
 		assert.ErrorIs(t, n.Tell("t", "e", append(most, ' '), protocol.Command{}), sharding.ErrBadMessage)
 		_, err = n.Ask(t.Context(), "t", "e", most, protocol.Command{}) // zeros: it has come to the entity
 		assert.ErrorContains(t, err, "invalid character")

@@ -84,7 +84,7 @@ func (p *Plane) beginStore(start uint64) {
 			return
 		}
 		if !told && p.ctx.Err() == nil {
-			p.cfg.Logger.Warn("this node gets no lease before its store takes changes", "error", err)
+			p.cfg.Logger.Warn("this node gets no lease until its store accepts writes", "error", err)
 		}
 		select {
 		case <-time.After(beginAgain):

@@ -174,7 +174,7 @@ func (p *Plane) claimed(from sharding.Member, t sharding.TypeName) *shell {
 	if s == nil {
 		p.counts.BadFrames.Add(1)
 		p.sayBad(
-			"a data frame is about a type that this node has no region of: it is dropped",
+			"dropped a data frame for a type that this node has no region for",
 			from, "type", strings.Clone(string(t)),
 		)
 	}

@@ -51,7 +51,7 @@ func TestReplyLimitIsTheSameEverywhere(t *testing.T) {
 		assert.Equal(t, protocol.MaxReply, size)
 		_, err = ask(n, protocol.MaxReply+1)
 		assert.ErrorContains(t, err, "has handled the message, but its answer of 16777217 bytes could not be sent: "+
-			"at most 16777216 are legal", n.self)
+			"at most 16777216 are allowed", n.self)
 	}
 }
 

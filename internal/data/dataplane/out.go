@@ -189,7 +189,7 @@ func checkMessage(id string, payload []byte) error {
 	}
 	if len(payload) > protocol.MaxPayload {
 		return fmt.Errorf(
-			"%w: it has %d bytes, at most %d are legal", sharding.ErrBadMessage, len(payload), protocol.MaxPayload,
+			"%w: it has %d bytes, at most %d are allowed", sharding.ErrBadMessage, len(payload), protocol.MaxPayload,
 		)
 	}
 	return nil

@@ -108,7 +108,7 @@ func (p *Plane) do(c region.Command) {
 			p.cfg.Logger.Log(
 				context.Background(),
 				level,
-				"an order did not count",
+				"ignored a directive from a coordinator",
 				"from",
 				c.From,
 				"kind",
@@ -146,7 +146,7 @@ func (p *Plane) do(c region.Command) {
 			close(p.drained)
 		}
 	default:
-		panic(fmt.Sprintf("dataplane: the session has a command that nobody runs: %T", c))
+		panic(fmt.Sprintf("dataplane: unhandled session command: %T", c))
 	}
 }
 

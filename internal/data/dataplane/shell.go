@@ -297,7 +297,7 @@ func (s *shell) run(c region.Command) {
 	case region.DropClaim:
 		s.p.counts.Claims.Add(1)
 		s.p.sayBad(
-			"a peer spoke for too many senders that the map does not have: it did not count",
+			"ignored a sequence update: a peer reported too many unknown senders",
 			c.From, "sender", c.Sender,
 		)
 	case region.ToCoordinator:
@@ -309,7 +309,7 @@ func (s *shell) run(c region.Command) {
 	case region.OwnedChanged:
 		s.p.ownedChanged(s.typ, c.Shards)
 	default:
-		panic(fmt.Sprintf("dataplane: the region has a command that nobody runs: %T", c))
+		panic(fmt.Sprintf("dataplane: unhandled region command: %T", c))
 	}
 }
 

@@ -69,10 +69,10 @@ func (p *Plane) Undelivered(l DeadLetter) {
 func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 	m, err := protocol.DecodeFrame(append([]byte(nil), frame...))
 	if err != nil {
-		p.cfg.Logger.Error("a frame of this node's own does not decode", "to", to, "error", err)
+		p.cfg.Logger.Error("cannot decode a frame created by this node", "to", to, "error", err)
 		return
 	}
-	why := fmt.Sprintf("there was no connection to node %s that it could have left by", to.Node)
+	why := fmt.Sprintf("there was no connection to node %s to send it on", to.Node)
 	p.counts.SendErrors.Add(1)
 	switch m := m.(type) {
 	case *protocol.Deliver:
@@ -94,7 +94,7 @@ func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 			err = p.cfg.OnRoute(to, reply)
 		}
 		if err != nil {
-			p.cfg.Logger.Error("an ask of a router could not be ended", "to", to, "error", err)
+			p.cfg.Logger.Error("cannot complete an ask of a router", "to", to, "error", err)
 		}
 	default: // replies whose asker cannot be reached, and words about numbers, which are repeated where they matter
 		p.cfg.Logger.Debug("a data frame was not sent", "to", to, "kind", m.FrameKind())
@@ -148,7 +148,7 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 			}
 		}
 	})
-	what := fmt.Sprintf("shard %d of %s was not served in time, and the message was not begun", shard, t)
+	what := fmt.Sprintf("shard %d of %s was not served in time, and the message was not executed", shard, t)
 	withheld, elsewhere := p.Withheld(), !home.Owner.IsZero() && home.Owner != p.cfg.Session.Self
 	switch now := p.cfg.Now(); {
 	case withheld != "" && (!elsewhere || !a.Leads(now)):
@@ -171,7 +171,7 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 	case draining == hosts:
 		return what + ": every node that hosts the type is draining; end a drain: drover cluster drain --undo"
 	}
-	return what + ": it has no home yet"
+	return what + ": it has no owner yet"
 }
 
 const leaderQuestions = "is a majority of the voters up? If so, drover ready on this node says more"

@@ -36,11 +36,11 @@ func (p *Plane) Refused() bool {
 // node's store cannot begin. It is empty where neither is known.
 func (p *Plane) Withheld() string {
 	if p.Refused() {
-		return "the cluster does not take node " + string(p.cfg.Session.Self.Node) + ": " + p.refusal.Load().brief
+		return "the cluster rejects node " + string(p.cfg.Session.Self.Node) + ": " + p.refusal.Load().brief
 	}
 	if p.beginning.Load() > 0 {
 		if why := p.cfg.Disk.Refuses(); why != nil {
-			return "node " + string(p.cfg.Session.Self.Node) + " gets no lease before its store takes changes: " +
+			return "node " + string(p.cfg.Session.Self.Node) + " gets no lease until its store accepts writes: " +
 				journal.Cause(why)
 		}
 	}

@@ -41,5 +41,5 @@ func TestAskerHearsOfTheStore(t *testing.T) {
 	}, patience, poll)
 	assert.ErrorIs(t, told, sharding.ErrUnavailable)
 	assert.ErrorContains(t, told,
-		"node b gets no lease before its store takes changes: the disk of data_dir is full; drover ready says more")
+		"node b gets no lease until its store accepts writes: the disk of data_dir is full; drover ready says more")
 }

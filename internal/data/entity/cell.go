@@ -451,7 +451,7 @@ func (c *cell) failed(x *call) bool {
 	return false
 }
 
-var errPanicked = errors.New("the entity panicked; it is started anew")
+var errPanicked = errors.New("the entity panicked; it is restarted")
 
 // guard runs entity code and catches its panic.
 func (c *cell) guard(f func()) (panicked bool) {

@@ -63,7 +63,7 @@ func cannotRead(x *call, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the state of %s/%s is there, and cannot be read: %w", x.Type(), x.ID(), err)
+	return fmt.Errorf("the state of %s/%s exists but cannot be read: %w", x.Type(), x.ID(), err)
 }
 
 // Rows implements keeper.Host, as do the following methods.

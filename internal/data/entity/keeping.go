@@ -85,7 +85,7 @@ func (k *keeping) wakeOrRetry(x *call) {
 	if err == nil {
 		return
 	}
-	const what = "an entity can not do what is due: it tries again"
+	const what = "an entity cannot run its scheduled work; retrying"
 	if ok, hidden := k.cell.shard.rt.warned.Pass(what); ok {
 		k.cell.logger().Warn(what, "error", err, "repeated", hidden)
 	}
@@ -362,7 +362,7 @@ func (k *keeping) alarmsDue() func() bool {
 
 // EncodeLater implements sharding.Behavior: no entity that keeps state answers later.
 func (k *keeping) EncodeLater([]byte, any) ([]byte, error) {
-	return nil, errors.New("an entity that keeps state answers at once")
+	return nil, errors.New("a durable entity cannot defer its reply")
 }
 
 // Stop implements sharding.Behavior. What the entity tries again goes on: it comes back into memory for that.

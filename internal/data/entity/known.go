@@ -102,8 +102,8 @@ func (c *cell) again(x *call) bool {
 	return true
 }
 
-const otherMessage = "the command id (Idempotency-Key) was given to another message of this entity before: " +
-	"take a new one"
+const otherMessage = "the command id (Idempotency-Key) was already used for another message to this entity: use a " +
+	"new one"
 
 // lose forgets what the entity had in memory.
 func (c *cell) lose() {

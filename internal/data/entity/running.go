@@ -147,10 +147,10 @@ func (r *Runtime) nameStuck() {
 			more++
 		default:
 			said++
-			one.cell.logger().Warn("an entity does not end", "in", one.Doing, "for", one.For.Round(time.Millisecond))
+			one.cell.logger().Warn("an entity does not stop", "in", one.Doing, "for", one.For.Round(time.Millisecond))
 		}
 	}
 	if more > 0 {
-		r.cfg.Logger.Warn("more entities do not end", "type", r.cfg.Type, "entities", more)
+		r.cfg.Logger.Warn("more entities do not stop", "type", r.cfg.Type, "entities", more)
 	}
 }

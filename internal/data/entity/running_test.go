@@ -42,7 +42,7 @@ func TestAStopThatHangsIsNamed(t *testing.T) {
 		time.Sleep(time.Second)
 		r.Sweep()
 		r.Sweep()
-		assert.Equal(t, 1, bytes.Count(log.Bytes(), []byte("an entity does not end")), log.String())
+		assert.Equal(t, 1, bytes.Count(log.Bytes(), []byte("an entity does not stop")), log.String())
 		assert.Contains(t, log.String(), "type=slow shard=1 entity=e7 in=Stop")
 
 		is := func(why string) {

@@ -27,9 +27,9 @@ func TestStateThatCannotBeRead(t *testing.T) {
 		message any
 		want    string
 	}{
-		"newer": {newer, 5, "the state of t/a is there, and cannot be read: it has version 3, and this program " +
-			"knows versions up to 1: run the newer program"},
-		"of another type": {texts, `"five"`, "the state of t/a is there, and cannot be read: cbor: cannot unmarshal"},
+		"newer": {newer, 5, "the state of t/a exists but cannot be read: it has version 3, and this program knows " +
+			"versions up to 1: run the newer program"},
+		"of another type": {texts, `"five"`, "the state of t/a exists but cannot be read: cbor: cannot unmarshal"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &disk{Memory: journal.NewMemory()}

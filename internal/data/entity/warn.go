@@ -25,7 +25,7 @@ func (c *cell) warn(f *sharding.Failure) {
 	}
 	what := f.What + " has failed, and is tried again"
 	if f.Again == 0 {
-		what = f.What + " was refused, and is over"
+		what = f.What + " was refused, and is not retried"
 	}
 	ok, hidden := c.shard.rt.warned.Pass(what + "|" + f.Name)
 	if !ok {
@@ -47,7 +47,7 @@ const ignores = 10 * time.Second
 // watch names an effect that does not return, unless it is stopped before.
 func (c *cell) watch(s sharding.Start) *time.Timer {
 	return time.AfterFunc(s.Within+ignores, func() {
-		what := "an effect ignores that its context has ended: it is tried again only once it has returned"
+		what := "an effect ignores the cancellation of its context; it is retried only after it returns"
 		if ok, hidden := c.shard.rt.warned.Pass(what + "|" + s.Effect); ok {
 			c.logger().Warn(what, "name", s.Effect, "after", s.Within, "repeated", hidden)
 		}

@@ -84,7 +84,7 @@ func TestRefusalsThatNobodyTakesAreLogged(t *testing.T) {
 		assert.Empty(t, said.lines())
 		s.want(s.ask("a", "tip", 5, 0), protocol.StatusOK, "")
 		synctest.Wait()
-		assert.Equal(t, []string{`level=WARN msg="an effect was refused, and is over" type=t shard=0 entity=a ` +
+		assert.Equal(t, []string{`level=WARN msg="an effect was refused, and is not retried" type=t shard=0 entity=a ` +
 			`name=pay tries=1 error="the card has no money" repeated=0`}, said.lines())
 	})
 }
@@ -98,8 +98,8 @@ func TestEndlessEffectsAreLogged(t *testing.T) {
 		s.pass(time.Minute)
 		assert.Empty(t, said.lines())
 		s.pass(time.Hour)
-		assert.Equal(t, []string{`level=WARN msg="an effect ignores that its context has ended: it is tried again ` +
-			`only once it has returned" type=t shard=0 entity=a name=pay after=1m0s repeated=0`}, said.lines())
+		assert.Equal(t, []string{`level=WARN msg="an effect ignores the cancellation of its context; it is retried ` +
+			`only after it returns" type=t shard=0 entity=a name=pay after=1m0s repeated=0`}, said.lines())
 		close(end)
 		s.pass(time.Second)
 		s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "thanks")

@@ -107,7 +107,7 @@ func (s *Service) Close(timeout time.Duration) {
 	cancelNow()
 	_ = s.Hub.Close(canceled) // only cancels the handlers; those that ignore it are reported below
 	if err := s.Hub.Close(ctx); err != nil {
-		s.log.Warn("routees are abandoned: their handlers do not return though their context has ended", "error", err)
+		s.log.Warn("routees are abandoned: their handlers ignore the cancellation of their context", "error", err)
 	}
 	for _, stop := range s.closers {
 		stop()

@@ -120,7 +120,7 @@ func (d *Dispatcher) Frame(from transport.Peer, class transport.Class, frame []b
 func (d *Dispatcher) control(from transport.Peer, frame []byte) {
 	m, err := mapframe.Decode(frame)
 	if err == nil && m.FrameKind() >= protocol.FrameDeliver {
-		err = fmt.Errorf("a %s travels on the data connection alone", m.FrameKind())
+		err = fmt.Errorf("a %s is allowed only on the data connection", m.FrameKind())
 	}
 	if err != nil {
 		d.badFrame("a control frame cannot be read: it is dropped", from.Member, err)
@@ -142,7 +142,7 @@ func (d *Dispatcher) control(from transport.Peer, frame []byte) {
 }
 
 func (d *Dispatcher) badReplicationFrame(from sharding.Member, err error) {
-	d.badFrame("a frame of a copy cannot be read: it is dropped", from, err)
+	d.badFrame("dropped an unreadable replication frame", from, err)
 }
 
 func (d *Dispatcher) badFrame(message string, from sharding.Member, err error) {

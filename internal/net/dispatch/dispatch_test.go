@@ -77,6 +77,6 @@ func TestBadFramesAreCounted(t *testing.T) {
 		}
 		assert.EqualValues(t, 3, bad.Load())
 		assert.Equal(t, 1, strings.Count(log.String(), "\n"))
-		assert.Contains(t, log.String(), "a frame of a copy cannot be read")
+		assert.Contains(t, log.String(), "dropped an unreadable replication frame")
 	})
 }

@@ -136,7 +136,7 @@ func parseURI(u *url.URL) (Identity, error) {
 			u.String(), why)
 	}
 	if u.Host != "" || u.User != nil || u.Opaque != "" || u.Fragment != "" {
-		return bad("has a part too many")
+		return bad("has an extra component")
 	}
 	parts := strings.Split(strings.TrimPrefix(u.EscapedPath(), "/"), "/")
 	if len(parts) != 2 {

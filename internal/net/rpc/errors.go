@@ -12,9 +12,9 @@ var ErrNotLeader = errors.New("this node does not lead")
 
 // UnknownOutcome returns the error for a request that was in flight when err ended the wait for its reply.
 func UnknownOutcome(err error) *problem.Error {
-	detail := "the coordinator went away before it answered: it may have been done"
+	detail := "the leader became unreachable before it replied: the request may have been executed"
 	if errors.Is(err, context.DeadlineExceeded) {
-		detail = "the coordinator has not answered in time: it may have been done"
+		detail = "the leader did not reply in time: the request may have been executed"
 	}
 	return &problem.Error{Kind: problem.UnknownOutcome, Detail: detail}
 }
@@ -24,7 +24,7 @@ func UnknownOutcome(err error) *problem.Error {
 func Partial(err error) error {
 	if errors.Is(err, ErrNotLeader) || HasKind(err, problem.Unavailable) {
 		return &problem.Error{Kind: problem.UnknownOutcome,
-			Detail: "leadership was lost on the way: it was done in part, or whole: " + detailOf(err)}
+			Detail: "leadership was lost during the request: it was partly or fully executed: " + detailOf(err)}
 	}
 	return err
 }

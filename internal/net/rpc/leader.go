@@ -63,7 +63,7 @@ func (c *Client) CallLeader(ctx context.Context, method string, body []byte, pol
 		case !retry && inDoubt != nil && HasKind(err, problem.Unavailable): // its raft takes nothing just now
 		case !retry && inDoubt != nil && HasKind(err, problem.UnknownNode): // it may be forgotten by now
 			return nil, &problem.Error{Kind: inDoubt.Kind, Hint: inDoubt.Hint,
-				Detail: fmt.Sprintf("%s; asked again the coordinator said: %s", inDoubt.Detail, detailOf(err))}
+				Detail: fmt.Sprintf("%s; on retry, the leader replied: %s", inDoubt.Detail, detailOf(err))}
 		case !retry:
 			return nil, err
 		}
@@ -104,9 +104,9 @@ func classify(err error) (retry bool, doubt *problem.Error) {
 func withHint(p *problem.Error, policy Policy) *problem.Error {
 	out := *p
 	if out.Hint == "" {
-		out.Hint = "see whether it was done before you send it again: " + policy.Check
+		out.Hint = "check whether it took effect before you retry: " + policy.Check
 		if policy.Idempotent {
-			out.Hint = "see whether it was done: " + policy.Check + "; to send it again does no harm"
+			out.Hint = "check whether it took effect: " + policy.Check + "; it is safe to retry"
 		}
 	}
 	return &out

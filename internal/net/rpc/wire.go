@@ -38,7 +38,7 @@ func Unmarshal(body []byte, v any) error { return decoding.Unmarshal(body, v) }
 func unwrap(from sharding.Member, method string, reply []byte) ([]byte, error) {
 	var e envelope
 	if err := Unmarshal(reply, &e); err != nil {
-		return nil, fmt.Errorf("%s answered %s with what is no answer: %w", from, method, err)
+		return nil, fmt.Errorf("%s answered %s with an invalid reply: %w", from, method, err)
 	}
 	switch e.Kind {
 	case "":

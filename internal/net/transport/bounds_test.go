@@ -49,7 +49,7 @@ func TestDoorCountsByAddress(t *testing.T) {
 	require.Error(t, d.enter(at("2001:db8::2")), "one host has a whole network of addresses")
 	require.NoError(t, d.enter(at("2001:db8:0:1::2")))
 	require.NoError(t, d.enter(at("192.0.2.2")))
-	require.ErrorContains(t, d.enter(at("192.0.2.3")), "6 handshakes are unfinished")
+	require.ErrorContains(t, d.enter(at("192.0.2.3")), "6 handshakes are pending")
 	d.leave(at("192.0.2.1"))
 	require.NoError(t, d.enter(at("192.0.2.1")))
 	for a := range d.from {
@@ -78,14 +78,14 @@ func TestSlowStrangers(t *testing.T) {
 		conns = append(conns, c)
 	}
 	require.Eventually(t, func() bool {
-		return b.Stats().Refused[ReasonBusy] == handshakesOfAddr && log.count("from this address are unfinished") > 0
+		return b.Stats().Refused[ReasonBusy] == handshakesOfAddr && log.count("from this address are pending") > 0
 	}, patience, time.Millisecond)
 	require.NoError(t, conns[len(conns)-1].SetDeadline(time.Now().Add(patience)))
 	_, err := conns[len(conns)-1].Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF, "it is turned away at once")
 	a := start(t, "a", keyed(key(1)))
 	require.NoError(t, connect(t, a, b, Data, b.member))
-	assert.Equal(t, 1, log.count("from this address are unfinished"))
+	assert.Equal(t, 1, log.count("from this address are pending"))
 	assert.Equal(t, 1, log.count("level=WARN"))
 }
 

@@ -133,7 +133,7 @@ func (t *Transport) reviewPeer(conns []*conn, since map[*conn]time.Time) {
 	peer := conns[0].peer
 	fresh, roles, bindings, err := t.askBindings(peer)
 	if err == nil {
-		err = errors.New("the holder of the node's new certificate did not make them, or has lost a role")
+		err = errors.New("the holder of the peer's new certificate did not open these connections, or has lost a role")
 	}
 	closed := 0
 	for _, c := range conns {

@@ -30,6 +30,6 @@ func (t *Transport) SendReplication(to sharding.Member, frame []byte, bulk bool)
 		class = Snapshots
 	}
 	if err := t.Send(to, class, frame); err != nil {
-		t.log.Debug("a message for a copy could not be sent", "to", to, "error", err)
+		t.log.Debug("a replication message could not be sent", "to", to, "error", err)
 	}
 }

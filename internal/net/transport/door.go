@@ -38,11 +38,11 @@ func (d *door) enter(from netip.Addr) error {
 	defer d.mu.Unlock()
 	switch {
 	case d.all >= d.most:
-		return &crowdedError{what: fmt.Sprintf("%d handshakes are unfinished, no more are begun: look who connects to "+
-			"this port and says nothing", d.all)}
+		return &crowdedError{what: fmt.Sprintf("%d handshakes are pending, which is the limit: check for clients "+
+			"that connect to this port and send nothing", d.all)}
 	case d.from[from] >= d.mostOf:
-		return &crowdedError{what: fmt.Sprintf("%d handshakes from this address are unfinished, no more are begun: look "+
-			"what connects from there and says nothing", d.from[from])}
+		return &crowdedError{what: fmt.Sprintf("%d handshakes from this address are pending, which is the limit: "+
+			"check for a client there that connects and sends nothing", d.from[from])}
 	}
 	d.all++
 	d.from[from]++

@@ -136,9 +136,8 @@ type ClusterMismatchError struct {
 }
 
 func (e *ClusterMismatchError) Error() string {
-	return fmt.Sprintf("the peer belongs to cluster %s, this node to %s: check [gossip] join of both; "+
-		"where two clusters stand for one, their logs say which node is to give up its own, and no data_dir is to be "+
-		"deleted",
+	return fmt.Sprintf("the peer belongs to cluster %s, this node to %s: check [gossip] join of both; if they "+
+		"should be one cluster, their logs say which node must rejoin; do not delete any data_dir",
 		clusterText(e.PeerLabel, e.PeerID), clusterText(e.Label, e.ID))
 }
 
@@ -157,7 +156,7 @@ type KeyMismatchError struct {
 func (e *KeyMismatchError) Error() string {
 	peer := "the peer"
 	if e.PeerLabel != "" {
-		peer = fmt.Sprintf("the peer (cluster %q by its own account)", e.PeerLabel)
+		peer = fmt.Sprintf("the peer (cluster %q as reported by the peer)", e.PeerLabel)
 	}
 	return fmt.Sprintf("this node and %s have no gossip key in common: check [gossip] keys on both", peer)
 }

@@ -58,8 +58,8 @@ func (id *identity) handshake(ctx context.Context, raw net.Conn, run func(contex
 		err   error
 	)
 	if id.localhost && !isLoopback(raw.RemoteAddr()) {
-		err = refusef(ReasonInsecure, "with neither TLS nor a gossip key only loopback is believed: set [tls] or "+
-			"[gossip] keys")
+		err = refusef(ReasonInsecure,
+			"without TLS or a gossip key, only loopback connections are accepted: set [tls] or [gossip] keys")
 	} else {
 		conn, peer, class, err = run(ctx, raw)
 	}

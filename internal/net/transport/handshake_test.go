@@ -446,5 +446,5 @@ func TestSetKeys(t *testing.T) {
 	}
 	require.NoError(t, a.SetKeys([][]byte{key(1)}))
 	require.Equal(t, ReasonKey, reasonOf(t, connect(t, a, b, Data, b.member)))
-	require.ErrorContains(t, a.SetKeys(nil), "cannot be introduced or given up")
+	require.ErrorContains(t, a.SetKeys(nil), "cannot be enabled or disabled")
 }

@@ -110,7 +110,7 @@ type inbound struct {
 	ended chan struct{}
 }
 
-var errSuperseded = errors.New("the peer has opened this stream anew")
+var errSuperseded = errors.New("the peer has reopened this stream")
 
 // enter makes a stream the only one of its (peer, class). One that is still there is ended, and has reported
 // Closed before enter returns: so a peer's reconnect is never seen before the end of what it replaces.

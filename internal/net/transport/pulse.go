@@ -51,7 +51,7 @@ func (e *ear) deaf() bool {
 	return e.misses >= 2
 }
 
-var errSilent = errors.New("nothing has been heard of the peer: it is gone, or the network is")
+var errSilent = errors.New("the peer is not responding: it is down or unreachable")
 
 // watch has beat called each interval, and ends the connection once ear is deaf; until stop.
 func (p *pulse) watch(e *ear, c *conn, beat func()) (stop func()) {

@@ -157,7 +157,7 @@ func (t *Transport) SetKeys(keys [][]byte) error {
 		return fmt.Errorf("transport: %w", err)
 	}
 	if (len(keys) > 0) != (len(t.cfg.Keys) > 0) {
-		return errors.New("transport: gossip keys cannot be introduced or given up while a node runs")
+		return errors.New("transport: gossip keys cannot be enabled or disabled while a node runs")
 	}
 	t.idMu.Lock()
 	defer t.idMu.Unlock()

@@ -148,7 +148,7 @@ func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
 	case home.State == protocol.Waiting:
 		return owner, fmt.Errorf("it waits for node %s, which has its state", home.Source.Node)
 	case home.Owner.IsZero():
-		return owner, errors.New("it has no home")
+		return owner, errors.New("it has no owner")
 	default:
 		return home.Owner, nil
 	}
@@ -157,7 +157,7 @@ func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
 func outOfReach(p journal.Place, err error) error {
 	return &problem.Error{
 		Kind:   problem.Unavailable,
-		Detail: fmt.Sprintf("%s is out of reach: %s", p, detail(err)),
+		Detail: fmt.Sprintf("%s is unavailable: %s", p, detail(err)),
 		Hint:   fmt.Sprintf("see drover shard explain %s %d, then run the same command again", p.Type, p.Shard),
 	}
 }

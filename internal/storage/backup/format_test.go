@@ -110,17 +110,17 @@ func TestWhatIsNoWholeBackup(t *testing.T) {
 		want string
 		file []byte
 	}{
-		{"is no backup", []byte("name = 1")},
+		{"is not a backup", []byte("name = 1")},
 		{"has format 3", []byte(magic + "\x03")},
 		{"size exceeds", with(Row{Value: make([]byte, maxFrame)})},
-		{"follows its end", slices.Concat(whole, whole)},
+		{"has trailing data", slices.Concat(whole, whole)},
 		{"checksum", slices.Concat(whole[:first], whole[second:])},
 		{"only 1 of 2 shards", encode(t, someHead, somePages[:2]...)},
-		{"does not belong", encode(t, someHead, somePages[1], somePages[1])},
-		{"does not belong", encode(t, someHead, Page{Type: "cart", Shard: 2})},
-		{"does not belong", encode(t, someHead, Page{Type: "cart", Epoch: maxEpoch + 1})},
-		{"no store can keep", with(Row{Key: []byte("k")})},
-		{"no store can keep", with(Row{Key: make([]byte, journal.MaxKey+1), Value: []byte{}})},
+		{"is out of place", encode(t, someHead, somePages[1], somePages[1])},
+		{"is out of place", encode(t, someHead, Page{Type: "cart", Shard: 2})},
+		{"is out of place", encode(t, someHead, Page{Type: "cart", Epoch: maxEpoch + 1})},
+		{"one of its rows is invalid", with(Row{Key: []byte("k")})},
+		{"one of its rows is invalid", with(Row{Key: make([]byte, journal.MaxKey+1), Value: []byte{}})},
 	} {
 		_, _, err := decode(tc.file)
 		assert.ErrorContains(t, err, tc.want)

@@ -43,7 +43,7 @@ func NewReader(from io.Reader) (*Reader, error) {
 	begin, err := r.take(uint32(len(magic) + 1))
 	switch {
 	case !bytes.HasPrefix([]byte(magic), begin[:min(len(begin), len(magic))]):
-		return nil, errors.New("it is no backup that drover cluster backup has made")
+		return nil, errors.New("it is not a backup made by drover cluster backup")
 	case err != nil:
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (r *Reader) Each(do func(Page) error) error {
 		case err != nil:
 			return err
 		case f.Failed != "":
-			return errors.New("the backup was given up: " + f.Failed)
+			return errors.New("the backup was aborted: " + f.Failed)
 		case f.End:
 			return r.end()
 		case f.Page == nil:
@@ -95,14 +95,14 @@ func (r *Reader) Each(do func(Page) error) error {
 // count checks a page, and adds it to the summary.
 func (r *Reader) count(p *Page) error {
 	if uint32(p.Shard) >= r.shards[p.Type] || r.ended[p.place()] || p.Epoch > maxEpoch {
-		return r.damaged("a page does not belong there")
+		return r.damaged("a page is out of place")
 	}
 	size := 0
 	for _, row := range p.Rows {
 		size += len(row.Entity) + len(row.Key) + len(row.Value)
 		tooLarge := len(row.Entity) > sharding.MaxEntityID || len(row.Key) > journal.MaxKey || size > journal.MaxRecord
 		if tooLarge || row.Value == nil {
-			return r.damaged("no store can keep one of its rows")
+			return r.damaged("one of its rows is invalid")
 		}
 	}
 	r.Rows += uint64(len(p.Rows))
@@ -120,7 +120,7 @@ func (r *Reader) end() error {
 	}
 	switch _, err := r.from.ReadByte(); {
 	case err == nil:
-		return r.damaged("something follows its end")
+		return r.damaged("it has trailing data")
 	case !errors.Is(err, io.EOF):
 		return err
 	}

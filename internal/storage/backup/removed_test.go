@@ -65,7 +65,7 @@ func TestTypeWhoseHostIsDownIsNotOmitted(t *testing.T) {
 		h := newHistory(t, c.version, c.persistence)
 		v := SurveyOf(h.state, c.known)
 		assert.Empty(t, v.Removed, c)
-		assert.ErrorContains(t, v.namingAbsent("cart", errors.New("it has no home")), "an absent node may: b", c)
+		assert.ErrorContains(t, v.namingAbsent("cart", errors.New("it has no owner")), "an absent node may: b", c)
 
 		h.start("b", false)
 		v = SurveyOf(h.state, c.known)

@@ -103,7 +103,7 @@ func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error
 			"this backup has been restored here already for some types: %s", joinNames(r.types))
 	}
 	return conflict("to go back to it once more, restore into a new cluster",
-		"this backup has been restored here already, and the cluster has gone on from it")
+		"this backup has been restored here already, and the cluster has been in use since")
 }
 
 // open serves the filled shards under new epochs.

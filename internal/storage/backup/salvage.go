@@ -38,7 +38,7 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name]})
 	}
 	if len(s.Types) == 0 {
-		return nil, errors.New("no store knows its cluster: all are new, or an older release had them last")
+		return nil, errors.New("no store has a cluster ID: all are new, or were last used by an older release")
 	}
 	return s, nil
 }
@@ -145,7 +145,7 @@ func (s *Salvage) scanCopy(ctx context.Context, p journal.Place, each func(journ
 	store := s.stores[best.From]
 	err := store.Scan(best.Kept, func(r journal.Row) error {
 		if entity.IsSeal(r) {
-			return errors.New("the cluster ended in the middle of a restore: restore that backup into the new one")
+			return errors.New("the cluster stopped during a restore: restore that backup into the new one")
 		}
 		return cmp.Or(each(r), ctx.Err())
 	})

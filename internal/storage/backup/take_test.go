@@ -42,7 +42,7 @@ func TestShardThatIsAway(t *testing.T) {
 		file.Reset()
 		require.Error(t, Take(t.Context(), away{until: time.Now().Add(time.Hour)}, &file, Options{}))
 		_, _, err := decode(file.Bytes())
-		assert.ErrorContains(t, err, "of cart is out of reach: it waits for node c")
+		assert.ErrorContains(t, err, "of cart is unavailable: it waits for node c")
 	})
 }
 

@@ -98,7 +98,7 @@ func (q *Queue) Tail(p Place, e sharding.Epoch, durable func(Position, error)) *
 	return &Tail{Place: p, Epoch: e, queue: q, told: durable}
 }
 
-var errClosed = fmt.Errorf("%w: the node is ending", ErrUnavailable)
+var errClosed = fmt.Errorf("%w: the node is stopping", ErrUnavailable)
 
 // err is why nothing is taken; q.mu is held.
 func (q *Queue) err() error {

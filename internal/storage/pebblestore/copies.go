@@ -281,7 +281,7 @@ func (s *Store) Size(p journal.Place, from []byte) int64 {
 func (s *Store) Tight() error {
 	u, err := s.cfg.FS.GetDiskUsage(s.cfg.Dir)
 	if need := 2 * min(mostReserve, u.TotalBytes/16); err == nil && u.AvailBytes < need {
-		return fmt.Errorf("its disk has less than %d MiB free: make room there", need>>20+1)
+		return fmt.Errorf("its disk has less than %d MiB free: free space on it", need>>20+1)
 	}
 	return s.Refuses()
 }

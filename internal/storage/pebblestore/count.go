@@ -46,8 +46,8 @@ func (s *Store) recount(d *database) error {
 	}
 	now := h.count()
 	if had := s.count.Load(); had != nil && now.Less(*had) {
-		return fmt.Errorf("the disk has lost what it had acknowledged: %d records are there, and there were "+
-			"%d: replace the disk, and start the node again", now.Records, had.Records)
+		return fmt.Errorf("the disk has lost acknowledged writes: it has %d records, and had %d: replace the disk, "+
+			"and start the node again", now.Records, had.Records)
 	}
 	s.count.Store(&now)
 	return nil

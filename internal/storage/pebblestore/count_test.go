@@ -75,7 +75,7 @@ func TestDiskThatLied(t *testing.T) {
 	require.NoError(t, s.recount(s.db.Load()))
 	s.count.Store(&protocol.StoreCount{Records: 2})
 	require.ErrorContains(t, s.recount(s.db.Load()),
-		"the disk has lost what it had acknowledged: 1 records are there, and there were 2: replace the disk")
+		"the disk has lost acknowledged writes: it has 1 records, and had 2: replace the disk")
 	require.NoError(t, s.Close())
 }
 

@@ -47,7 +47,7 @@ func (s *Store) listen(d *database) *pebble.EventListener {
 		},
 		BackgroundError: func(err error) {
 			if !pebble.IsCorruptionError(err) && d.guard.err() == nil && news(brief{err}.Error()) {
-				s.cfg.Logger.Warn("the store cannot sort its files, and tries again", "error", brief{err})
+				s.cfg.Logger.Warn("a compaction of the store failed; retrying", "error", brief{err})
 			}
 			if isDamage(err) {
 				d.blocked.Store(true)
@@ -66,9 +66,9 @@ func (s *Store) listen(d *database) *pebble.EventListener {
 // noteDamage records that a table file is damaged, and logs that once.
 func (s *Store) noteDamage(path string, why error) {
 	if _, known := s.damaged.LoadOrStore(path, true); !known {
-		s.cfg.Logger.Error("a file of the store is damaged: entities whose state lies there refuse all "+
-			"messages, and the others go on", "file", path, "error", brief{why},
-			"hint", "check the disk; docs/operations/recovery.md says how to bring the state back, or to give it up")
+		s.cfg.Logger.Error("a file of the store is damaged: entities with state in it reject all messages; others "+
+			"are not affected", "file", path, "error", brief{why},
+			"hint", "check the disk; docs/operations/recovery.md says how to restore or discard the state")
 	}
 }
 
@@ -81,7 +81,7 @@ func unread(what string, err error) error {
 	case err == nil:
 		return nil
 	case isDamage(err):
-		return fmt.Errorf("%w: %s cannot be read: put back a copy of data_dir/store, or give up what it has: "+
+		return fmt.Errorf("%w: %s cannot be read: restore a copy of data_dir/store, or discard its state: "+
 			"docs/operations/recovery.md says how", journal.ErrDamaged, what)
 	}
 	return brief{err}

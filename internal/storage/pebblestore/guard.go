@@ -53,7 +53,7 @@ type guard struct {
 // roomEvery is how often a write that waits for room tries again.
 const roomEvery = 100 * time.Millisecond
 
-var errShut = fmt.Errorf("%w: the store is being opened anew", journal.ErrUnavailable)
+var errShut = fmt.Errorf("%w: the store is being reopened", journal.ErrUnavailable)
 
 func newGuard(fs vfs.FS, dir string, full func()) *guard {
 	return &guard{

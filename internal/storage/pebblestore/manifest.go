@@ -53,7 +53,7 @@ func (g *guard) checkManifest() error {
 		return err
 	}
 	if !db.Exists && len(g.logs.names) > 0 {
-		return errors.New("the file marker.manifest.*, which leads to all others")
+		return errors.New("the file marker.manifest.*, which names the current manifest")
 	}
 	text, err := g.synced.text()
 	var was manifest
@@ -68,7 +68,7 @@ func (g *guard) checkManifest() error {
 	defer f.Close()
 	sum := crc32.NewIEEE()
 	if _, err = io.Copy(sum, io.LimitReader(f, was.length)); err == nil && sum.Sum32() != was.sum {
-		return fmt.Errorf("%s, which lists all others, is not as it was written", was.name)
+		return fmt.Errorf("%s, which lists the store's files, is corrupt", was.name)
 	}
 	return err
 }

@@ -179,7 +179,7 @@ func TestCorruptAtReopen(t *testing.T) {
 		}
 		corruptLog(t, cfg.FS)
 		s.db.Load().guard.fail(syscall.EIO)
-		require.Eventually(t, func() bool { return log.count("still away") > 0 }, patience, poll)
+		require.Eventually(t, func() bool { return log.count("cannot be reopened yet") > 0 }, patience, poll)
 		require.ErrorIs(t, s.Close(), journal.ErrUnavailable)
 		s.done.Wait()
 		if !replicated {

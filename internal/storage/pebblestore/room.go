@@ -80,7 +80,7 @@ func (s *Store) fills(blocked bool) {
 		s.queue.Refuse(journal.Full, why)
 	}
 	if s.full.Swap(&why) == nil {
-		s.cfg.Logger.Error("entities that keep state take no changes: the disk is full",
+		s.cfg.Logger.Error("durable entities reject writes: the disk is full",
 			"hint", fmt.Sprintf("free %d MiB at least", reserve>>20+1))
 		go s.awaitRoom()
 	}
@@ -155,7 +155,7 @@ func (s *Store) foundRoom() bool {
 	}
 	if s.queue.Refuse(journal.Full, nil); enough {
 		s.full.Store(nil)
-		s.cfg.Logger.Info("entities that keep state take changes again: there is room on the disk")
+		s.cfg.Logger.Info("durable entities accept writes again: the disk has free space")
 	}
 	return enough
 }
@@ -167,12 +167,12 @@ func (s *Store) hangs() {
 	if s.waitsForRoom() { // the log has said that the disk is full
 		return
 	}
-	s.cfg.Logger.Error("entities that keep state take no changes: the disk does not answer")
+	s.cfg.Logger.Error("durable entities reject writes: the disk does not answer")
 }
 
 // answers ends that.
 func (s *Store) answers() {
 	if s.queue.Refuse(journal.Slow, nil) {
-		s.cfg.Logger.Info("entities that keep state take changes again: the disk answers")
+		s.cfg.Logger.Info("durable entities accept writes again: the disk answers")
 	}
 }

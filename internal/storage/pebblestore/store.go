@@ -162,7 +162,7 @@ func (s *Store) keep(d *database) {
 			}
 			var err error
 			if d, err = s.open(); err != nil && pause == lastRetry {
-				s.cfg.Logger.Error("the store is still away", "error", err)
+				s.cfg.Logger.Error("the store cannot be reopened yet", "error", err)
 				s.reportCorruption(err)
 			}
 		}
@@ -185,7 +185,7 @@ func (s *Store) use(d *database) {
 func (s *Store) serve(d *database) (next *database, failed bool) {
 	defer s.done.Go(func() { // a long scan does not delay the next database
 		if err := d.close(); err != nil {
-			s.cfg.Logger.Warn("the store was not closed in order", "error", brief{err})
+			s.cfg.Logger.Warn("the store was not closed cleanly", "error", brief{err})
 		}
 		if s.ctx.Err() == nil { // another database follows
 			malloc.Trim()
@@ -227,7 +227,7 @@ func (s *Store) serve(d *database) (next *database, failed bool) {
 // lose ends all logs, and returns the error with which the store refuses changes from now on.
 func (s *Store) lose(err error) error {
 	if s.ctx.Err() == nil {
-		s.cfg.Logger.Error("the store has failed and is opened anew: what was not acknowledged yet may be lost",
+		s.cfg.Logger.Error("the store has failed and is being reopened: unacknowledged writes may be lost",
 			"error", err, "hint", "check the disk of data_dir")
 	}
 	why := fmt.Errorf("%w: the store has failed: %w", journal.ErrUnavailable, err)

@@ -37,7 +37,7 @@ func (s *Store) seek() {
 		}
 		why := fmt.Errorf("%w: the database cannot be reached: %w", journal.ErrUnavailable, plain(err))
 		if s.queue.Refuse(journal.Away, why) {
-			s.cfg.Logger.Error("the database cannot be reached: entities that keep state take no changes",
+			s.cfg.Logger.Error("the database cannot be reached: durable entities reject writes",
 				"reason", plain(err))
 		}
 		select {

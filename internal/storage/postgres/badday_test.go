@@ -111,7 +111,7 @@ func TestNetworkGone(t *testing.T) {
 	}
 	network.Mend()
 	resumed(t, s, l, n)
-	assert.Contains(t, log.String(), "entities that keep state take changes again")
+	assert.Contains(t, log.String(), "durable entities accept writes again")
 	require.NoError(t, s.Close())
 }
 
@@ -210,7 +210,7 @@ func TestFailover(t *testing.T) {
 				require.ErrorIs(t, err, journal.ErrLost)
 			}
 			require.ErrorIs(t, l.Ended(t), journal.ErrLost)
-			assert.Contains(t, log.String(), "the database has lost what it had acknowledged")
+			assert.Contains(t, log.String(), "the database has lost acknowledged writes")
 			require.Eventually(t, func() bool { return s.queue.Refuses() == nil }, patience, time.Millisecond)
 			l = journaltest.Own(t, s, place, 2)
 			got, err := l.Rows(t.Context(), 0, "ada", nil, 0)

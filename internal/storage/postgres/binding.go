@@ -53,8 +53,8 @@ func (e *MismatchError) Error() string {
 
 var (
 	errNoCluster = errors.New("the cluster has not accepted this node yet")
-	errUnclaimed = errors.New("the database has no record of this cluster any more: it was replaced, restored " +
-		"or given up for adoption; check postgres.url and restart the node")
+	errUnclaimed = errors.New("the database has no record of this cluster any more: it was replaced, restored or " +
+		"released with drover cluster adopt; check postgres.url and restart the node")
 )
 
 // querier is a connection, a pool or a transaction.

@@ -28,7 +28,7 @@ func parseURL(url string) (*pgxpool.Config, error) {
 		return nil, fmt.Errorf("the TLS options of postgres.url cannot be used: %w", cause)
 	}
 	if err != nil || splitsPassword(url) {
-		return nil, errors.New("postgres.url is no URL of a PostgreSQL database: want " +
+		return nil, errors.New("postgres.url is not a PostgreSQL URL: want " +
 			"postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode @, / and % in these parts")
 	}
 	conn := c.ConnConfig

@@ -134,7 +134,7 @@ func (s *Store) endLost(t *journal.Tail, was, now journal.Position, epoch int64)
 		s.queue.End(t, adoptedError{})
 		return
 	}
-	s.cfg.Logger.Error("the database has lost what it had acknowledged", "type", t.Place.Type, "shard", t.Place.Shard,
+	s.cfg.Logger.Error("the database has lost acknowledged writes", "type", t.Place.Type, "shard", t.Place.Shard,
 		"position", now, "was", was, "epoch", epoch, "was_epoch", t.Epoch, "hint",
 		"it has failed over to a copy that lagged, or was restored")
 	s.gauge.Rescan(t.Place)

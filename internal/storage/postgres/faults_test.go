@@ -71,7 +71,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"the first host hangs":    testFirstHostHangs,
 		"a row security policy":   testRowSecurityPolicy,
 		"two clusters":            testTwoClusters,
-		"adoption":                testAdopt,
+		"released with drover cluster adopt":                testAdopt,
 		"serialization failures":  testSerializationFailures,
 		"a write is cut off":      testWriteCutOff,
 		"a write stalls":          testStalledWrite,
@@ -156,7 +156,7 @@ func TestDatabaseFaults(t *testing.T) {
 		f.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 			WHERE datname = current_database() AND application_name = 'drover'`)
 		require.ErrorIs(t, f.a.Ended(t), journal.ErrLost)
-		assert.Contains(t, f.log.String(), "the database has lost what it had acknowledged")
+		assert.Contains(t, f.log.String(), "the database has lost acknowledged writes")
 		f.b.Settle(t, add(t, f.b, change(2)))
 	})
 

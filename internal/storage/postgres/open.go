@@ -36,7 +36,7 @@ var (
 	errNewerEpoch = fmt.Errorf("%w; if that lasts, another cluster has used this database: "+
 		"take over its tables with drover cluster adopt", journal.ErrFenced)
 	errLocked = fmt.Errorf("%w: another session has locked the shard's row in drover_shards", journal.ErrUnavailable)
-	errEnding = fmt.Errorf("%w: the node is ending", journal.ErrUnavailable)
+	errEnding = fmt.Errorf("%w: the node is stopping", journal.ErrUnavailable)
 )
 
 // opening is a call of Open that waits for its result.

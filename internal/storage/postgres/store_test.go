@@ -163,7 +163,7 @@ func TestBadDatabases(t *testing.T) {
 	}
 	server := pgtest.Start(t)
 	for bad, want := range map[string]string{
-		"nonsense://x": "postgres.url is no URL of a PostgreSQL database",
+		"nonsense://x": "postgres.url is not a PostgreSQL URL",
 		"postgres://postgres:secret@127.0.0.1:1/x": `the database "x" at 127.0.0.1:1: `,
 		server.URL + "&dbname=absent":              `database "absent" does not exist`,
 	} {

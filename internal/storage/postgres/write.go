@@ -118,14 +118,14 @@ func (s *Store) attempt(m *many) {
 		return
 	}
 	if s.queue.Refuse(journal.Slow, nil) {
-		s.cfg.Logger.Info("entities that keep state take changes again: the database answers")
+		s.cfg.Logger.Info("durable entities accept writes again: the database answers")
 	}
 }
 
 // repeat waits before the next attempt.
 func (s *Store) repeat(why error) {
 	s.leaveReadOnly(why)
-	s.slow("the database takes nothing: " + plain(why).Error())
+	s.slow("the database rejects writes: " + plain(why).Error())
 	select {
 	case <-time.After(againAfter):
 	case <-s.ctx.Done():
@@ -134,7 +134,7 @@ func (s *Store) repeat(why error) {
 
 func (s *Store) slow(why string) {
 	if s.queue.Refuse(journal.Slow, fmt.Errorf("%w: %s", journal.ErrUnavailable, why)) {
-		s.cfg.Logger.Error("entities that keep state take no changes", "reason", why)
+		s.cfg.Logger.Error("durable entities reject writes", "reason", why)
 	}
 }
 

@@ -53,7 +53,7 @@ func (s *Store) Measure(load *protocol.NodeLoad) {
 			fault = journal.Cause(why)
 		}
 		s.unfit.Store(new(cmp.Or(fault, "its disk is nearly full")))
-		s.cfg.Logger.Warn("this node asks for no more shards of embedded types: its disk is full or faulty",
+		s.cfg.Logger.Warn("this node accepts no more shards of embedded types: its disk is full or faulty",
 			"hint", "docs/operations/recovery.md")
 	case was && !s.refusal.on:
 		s.unfit.Store(nil)

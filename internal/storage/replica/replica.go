@@ -134,7 +134,7 @@ func (s *Store) attach() error {
 	return nil
 }
 
-var errAway = fmt.Errorf("%w: the store is being opened anew", journal.ErrUnavailable)
+var errAway = fmt.Errorf("%w: the store is being reopened", journal.ErrUnavailable)
 
 func (s *Store) attachAgain() {
 	for told := false; s.sleep(attachEvery); {
@@ -144,7 +144,7 @@ func (s *Store) attachAgain() {
 		}
 		if !told && !errors.Is(err, journal.ErrUnavailable) {
 			told = true
-			s.cfg.Logger.Error("the store is back, and its copies cannot be read", "error", err)
+			s.cfg.Logger.Error("the store was reopened, but its replicas cannot be read", "error", err)
 		}
 	}
 }

@@ -265,6 +265,6 @@ func TestTargetWithoutRoom(t *testing.T) {
 	defer b.Close()
 	connect(t, a, b)
 	tell(1, &protocol.Copies{Set: []sharding.Incarnation{a.cfg.Disk.ID()}, Target: b.cfg.Disk.ID(), Task: 1}, a, b)
-	assert.Contains(t, (<-a.asks).(*protocol.ChangeSets).Changes[0].Why, "make room there")
+	assert.Contains(t, (<-a.asks).(*protocol.ChangeSets).Changes[0].Why, "free space on it")
 	assert.NoError(t, b.Refuses())
 }

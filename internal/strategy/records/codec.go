@@ -187,7 +187,7 @@ func (w *wire) record() (*host.Record, error) {
 		r.Fuel = &fuel
 	}
 	if r.Input != nil && sha256.Sum256(r.Input) != r.InputDigest {
-		return nil, errors.New("the input is not the one that its digest is of")
+		return nil, errors.New("the input does not match its digest")
 	}
 	for _, l := range w.Log {
 		r.Log = append(r.Log, host.LogLine{Level: slog.Level(l.Level), Message: l.Message})

@@ -108,11 +108,11 @@ func (p *Replayer) Replay(ctx context.Context, rec *host.Record) (Replayed, erro
 	native := rec.Digest == host.Digest{}
 	switch {
 	case rec.Verdict == host.VerdictBudget:
-		return not(NotComparable, "the clock ended the call")
+		return not(NotComparable, "the call timed out")
 	case rec.Verdict == host.VerdictRefused:
 		return not(NotComparable, "the host could not make the call: %s", rec.Error)
 	case rec.Input == nil:
-		return not(NotReplayed, "its input was too long to be kept")
+		return not(NotReplayed, "its input was too large to record")
 	case !native && rec.CostModel != host.CostModel:
 		return not(NotReplayed, "its fuel was counted by cost model %d, this drover counts by %d: use the release "+
 			"that wrote it", rec.CostModel, host.CostModel)
@@ -122,7 +122,7 @@ func (p *Replayer) Replay(ctx context.Context, rec *host.Record) (Replayed, erro
 		return not(NotReplayed, "its input cannot be read: %v", err)
 	}
 	if in.Op != rec.Op {
-		return not(NotReplayed, "it is of %s, its input of %s", rec.Op, in.Op)
+		return not(NotReplayed, "the record is for %s, but its input is for %s", rec.Op, in.Op)
 	}
 	s, err := p.strategy(ctx, rec, in.Snapshot.Config)
 	if err != nil {

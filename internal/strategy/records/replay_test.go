@@ -148,9 +148,9 @@ func TestReplayFindsDifferences(t *testing.T) {
 		outcome Outcome
 		change  func(r *host.Record)
 	}{
-		"the clock":                        {NotComparable, func(r *host.Record) { r.Verdict = host.VerdictBudget }},
+		"timed out":                        {NotComparable, func(r *host.Record) { r.Verdict = host.VerdictBudget }},
 		"the host could not make the call": {NotComparable, func(r *host.Record) { r.Verdict = host.VerdictRefused }},
-		"too long to be kept":              {NotReplayed, func(r *host.Record) { r.Input = nil }},
+		"too large to record":              {NotReplayed, func(r *host.Record) { r.Input = nil }},
 		"cost model 99":                    {NotReplayed, func(r *host.Record) { r.CostModel = 99 }},
 		"its input cannot be read":         {NotReplayed, func(r *host.Record) { r.Input = []byte{1} }},
 		"it is of allocate":                {NotReplayed, func(r *host.Record) { r.Op = pluginapi.OpAllocate }},

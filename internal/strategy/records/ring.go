@@ -184,7 +184,8 @@ func (r *Ring) warn(err error) {
 		return
 	}
 	if ok, hidden := r.limit.Pass("write"); ok {
-		r.cfg.Logger.Warn("records of strategy calls are not kept: free space or correct the permissions; decisions go on", "dir", r.cfg.Dir, "error", err, "hidden", hidden)
+		r.cfg.Logger.Warn("cannot record strategy calls: free disk space or correct the permissions; placement is "+
+			"not affected", "dir", r.cfg.Dir, "error", err, "hidden", hidden)
 	}
 }
 
@@ -219,13 +220,14 @@ func (r *Ring) recover() error {
 		case errors.Is(err, ErrNoRecords):
 			// It goes when it is the oldest; nothing is appended to it. A
 			// segment holds fewer records than its name leaves numbers for.
-			r.cfg.Logger.Warn("a file among the records of strategy calls is none", "file", path, "error", err)
+			r.cfg.Logger.Warn("a file in the directory of strategy records is not a record file", "file", path,
+				"error", err)
 			r.next = newest.first + r.segmentRecords()
 		case err != nil:
 			return err
 		default:
 			if cut > 0 {
-				r.cfg.Logger.Warn("the end of the records of strategy calls was torn, and is cut", "file", path,
+				r.cfg.Logger.Warn("truncated an incomplete record of a strategy call", "file", path,
 					"bytes", cut)
 			}
 			newest.size, r.next = size, newest.first+count

@@ -333,7 +333,7 @@ func TestNoDirectory(t *testing.T) {
 	r.now = func() time.Time { return at }
 	r.write(sample(0))
 	require.Equal(t, Stats{Failed: 1}, r.Stats())
-	require.Contains(t, log.String(), "are not kept")
+	require.Contains(t, log.String(), "cannot record strategy calls")
 	require.NoError(t, os.Remove(dir))
 	at = at.Add(retryAfter)
 	r.write(sample(0))

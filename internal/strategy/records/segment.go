@@ -39,7 +39,7 @@ func appendFrame(dst, payload []byte) []byte {
 var ErrNoRecords = errors.New("no file of strategy records")
 
 // errTorn says that a segment ends in the middle of a frame, or goes on with what is none.
-var errTorn = errors.New("the file goes on with what is no record")
+var errTorn = errors.New("the file has invalid data")
 
 // errDamaged says that a frame's payload is another than was written; the next frame can be read.
 var errDamaged = errors.New("a damaged record")

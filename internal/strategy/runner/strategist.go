@@ -325,7 +325,7 @@ func (s *Strategist) run(l *loading, spec protocol.StrategySpec) {
 			s.wg.Go(func() { s.retryAfter(pauseMissing, l, spec) })
 		}
 		if err.Error() != l.said {
-			log.Warn("a strategy cannot be made ready", "error", err)
+			log.Warn("cannot load a strategy", "error", err)
 		}
 	default:
 		l.strategy, l.name, l.ignoresCapacity = strategy, nameOf(described, spec), described.IgnoresCapacity
@@ -370,7 +370,7 @@ func (s *Strategist) module(ctx context.Context, d digest.Digest) ([]byte, error
 		return nil, err
 	}
 	if _, err := s.cfg.Modules.Ensure(wasm); err != nil {
-		s.cfg.Logger.Warn("a strategy's module is not kept", "digest", d, "error", err)
+		s.cfg.Logger.Warn("cannot store a strategy's module", "digest", d, "error", err)
 	}
 	return wasm, nil
 }

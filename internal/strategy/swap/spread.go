@@ -92,7 +92,7 @@ func (sp *spreading) do(ctx context.Context, c rollout.Command) rollout.Event {
 	case rollout.Order:
 		return rollout.Ordered{Err: s.raft.Order(ctx, sp.change)}
 	}
-	panic(fmt.Sprintf("a change wants %T done, which nobody does", c))
+	panic(fmt.Sprintf("internal error: unhandled command %T in a strategy change", c))
 }
 
 // storeAt has another voter store the module, without waiting: a voter that is down holds up nothing. The goroutine
