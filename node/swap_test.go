@@ -168,5 +168,5 @@ func TestSwapWaitsForTheLeader(t *testing.T) {
 	assert.Equal(t, problem.RefusedStrategy, kindOf(err), "%v", err)
 	err = b.admin.Pause(t.Context(), true)
 	assert.Equal(t, problem.UnknownOutcome, kindOf(err), "%v", err)
-	assert.ErrorContains(t, err, "has not answered in time")
+	assert.ErrorContains(t, err, "did not reply in time")
 }

@@ -251,7 +251,7 @@ func TestUpgrade(t *testing.T) {
 			get(4, split, list, durable.From[v3](3, func(o v2) v3 { return v3{} }))
 		},
 		`From(1) of the state must name an older version`: func() { get(1, split) },
-		`From(1) of the state is there twice`:          func() { get(3, split, split) },
+		`From(1) of the state is there twice`:             func() { get(3, split, split) },
 	} {
 		func() {
 			defer func() { assert.Contains(t, fmt.Sprint(recover()), want) }()

@@ -134,7 +134,7 @@ func TestDecodeIsStrict(t *testing.T) {
 		"unknown operation 3":           with(5, 3),
 		"unknown operation 0":           with(5, nil),
 		"unknown operation 257":         with(5, 257), // not 1
-		"does not match its digest":   with(7, []byte("another")),
+		"does not match its digest":     with(7, []byte("another")),
 		"fuel 4503599627370496000":      with(9, uint64(host.MaxFuel)*4000),
 		"fuel limit 1125899906842625":   with(10, uint64(host.MaxFuel)+1),
 		"memory limit of 1025 pages":    with(11, host.MaxMemoryPages+1),
