@@ -66,31 +66,31 @@ func TestDatabaseFaults(t *testing.T) {
 	t.Parallel()
 	server := pgtest.Start(t)
 	for name, test := range map[string]func(*testing.T, *pgtest.Server){
-		"PgBouncer":               testPgBouncer,
-		"a role without CREATE":   testRoleWithoutCreate,
-		"the first host hangs":    testFirstHostHangs,
-		"a row security policy":   testRowSecurityPolicy,
-		"two clusters":            testTwoClusters,
-		"adoption":                testAdopt,
-		"serialization failures":  testSerializationFailures,
-		"a write is cut off":      testWriteCutOff,
-		"a write stalls":          testStalledWrite,
-		"a write comes late":      testLateWriteAfterFailover,
-		"an open stalls":          testStalledOpen,
-		"a locked shard":          testLockedShard,
-		"many opens":              testManyOpens,
-		"a mixed batch of opens":  testMixedOpens,
-		"a batch of reads":        testBatchOfReads,
-		"one change of a table":   testOneChangeOfATable,
-		"concurrent first starts": testConcurrentFirstStarts,
-		"half of the tables":      testHalfOfTheTables,
-		"unusual bytes":           testUnusualBytes,
-		"a restricted purge":      testRestrictedPurge,
-		"a purge that stalls":     testStalledPurge,
-		"a slow backup":           testSlowBackup,
-		"a slow scan":             testSlowScan,
-		"an unused shard":         testSnapshotOfAnUnusedShard,
-		"search_path in a pooler": testSearchPathThroughPgBouncer,
+		"PgBouncer":                          testPgBouncer,
+		"a role without CREATE":              testRoleWithoutCreate,
+		"the first host hangs":               testFirstHostHangs,
+		"a row security policy":              testRowSecurityPolicy,
+		"two clusters":                       testTwoClusters,
+		"released with drover cluster adopt": testAdopt,
+		"serialization failures":             testSerializationFailures,
+		"a write is cut off":                 testWriteCutOff,
+		"a write stalls":                     testStalledWrite,
+		"a write comes late":                 testLateWriteAfterFailover,
+		"an open stalls":                     testStalledOpen,
+		"a locked shard":                     testLockedShard,
+		"many opens":                         testManyOpens,
+		"a mixed batch of opens":             testMixedOpens,
+		"a batch of reads":                   testBatchOfReads,
+		"one change of a table":              testOneChangeOfATable,
+		"concurrent first starts":            testConcurrentFirstStarts,
+		"half of the tables":                 testHalfOfTheTables,
+		"unusual bytes":                      testUnusualBytes,
+		"a restricted purge":                 testRestrictedPurge,
+		"a purge that stalls":                testStalledPurge,
+		"a slow backup":                      testSlowBackup,
+		"a slow scan":                        testSlowScan,
+		"an unused shard":                    testSnapshotOfAnUnusedShard,
+		"search_path in a pooler":            testSearchPathThroughPgBouncer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -156,7 +156,7 @@ func TestDatabaseFaults(t *testing.T) {
 		f.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 			WHERE datname = current_database() AND application_name = 'drover'`)
 		require.ErrorIs(t, f.a.Ended(t), journal.ErrLost)
-		assert.Contains(t, f.log.String(), "the database has lost what it had acknowledged")
+		assert.Contains(t, f.log.String(), "the database has lost acknowledged writes")
 		f.b.Settle(t, add(t, f.b, change(2)))
 	})
 
