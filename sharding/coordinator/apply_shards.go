@@ -21,7 +21,7 @@ func (s *State) entryType(name sharding.TypeName) (*typeState, Result) {
 // counted refuses an entry of which nothing took effect.
 func (s *State) counted(t *typeState, what string) Result {
 	if len(s.touched) == 0 {
-		return refuse(CodeConflict, "%s of %s: nothing is as planned on any more", what, t.name)
+		return refuse(CodeConflict, "%s of %s: the shards have changed since this was planned", what, t.name)
 	}
 	return Result{}
 }
@@ -297,7 +297,7 @@ func (s *State) applyReleaseHandovers(h *protocol.ReleaseHandovers) Result {
 		}
 	}
 	if n == len(t.handovers) {
-		return refuse(CodeConflict, "handovers of %s: none is as planned on any more", h.Type)
+		return refuse(CodeConflict, "handovers of %s: the shards have changed since this was planned", h.Type)
 	}
 	return Result{}
 }

@@ -169,7 +169,7 @@ func (m *Machine) copyFailed(r *run, t *typeState, ch *protocol.SetChange) {
 	}
 	if m.mayWarn(r, warning{l, false}) {
 		node := m.state.nodeOf(l.copy)
-		what := fmt.Sprintf("gives up its copies of shards of %s on node %s", t.name, node)
+		what := fmt.Sprintf("gives up its replicas of shards of %s on node %s", t.name, node)
 		if l.owner == l.copy {
 			what = fmt.Sprintf("yields shards of %s to their standbys", t.name)
 		}

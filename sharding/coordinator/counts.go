@@ -89,7 +89,7 @@ func (s *State) oldStore(m sharding.Member, at uint32, c *protocol.StoreCount) *
 	isEmpty := c != nil && *c == (protocol.StoreCount{})
 	if known.lost && !isEmpty && (c == nil || c.Less(known.count)) && !s.off.LostStores {
 		return &protocol.Refusal{Code: "store", Detail: fmt.Sprintf("what node %s has in data_dir/store was "+
-			"given up for lost, and its shards have begun anew: move the directory data_dir/store elsewhere, and "+
+			"declared lost, and its shards were created again: move the directory data_dir/store elsewhere, and "+
 			"start the node again",
 			m.Node)}
 	}

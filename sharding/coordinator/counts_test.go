@@ -196,7 +196,7 @@ func TestWhatIsMissingIsGivenUp(t *testing.T) {
 	recover := Requested{ID: 7, Request: RecoverShard{Type: "t", Shard: 0}}
 	notes := of[Note](d.commit(d.step(recover)))
 	require.Len(t, notes, 1)
-	assert.Equal(t, "an operator has given up for lost what the disk of node a lacks: its shards go on from "+
+	assert.Equal(t, "an operator has accepted the loss of recent writes on node a: its shards continue from "+
 		"the 30 records that it has", notes[0].Text)
 	assert.Equal(t, protocol.Waiting, d.state(0))
 	again, refused := d.registers(a, 10, wrote(start, 30))
@@ -213,7 +213,7 @@ func TestWhatIsMissingIsGivenUp(t *testing.T) {
 	_, refused = d.registers(at("a", 4), 10, wrote(again, 99))
 	require.NotNil(t, refused)
 	assert.Equal(t, "store", refused.Code)
-	assert.Contains(t, refused.Detail, "was given up for lost")
+	assert.Contains(t, refused.Detail, "was declared lost")
 	anew, refused := d.registers(at("a", 5), 10, wrote(0, 0))
 	require.Nil(t, refused)
 	require.True(t, d.renews(at("a", 5), wrote(anew, 0)))

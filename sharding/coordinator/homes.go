@@ -86,8 +86,8 @@ func (m *Machine) driveHomes(r *run, t *typeState) {
 			Level: Warn,
 			Type:  t.name,
 			Count: len(shards),
-			Text: fmt.Sprintf("%s of %s: a home is needed, and no node may be it: one that hosts the type, has settled "+
-				"and does not drain", count(len(shards), "shard"), t.name),
+			Text: fmt.Sprintf("%s of %s: no node can be the owner: it must host the type, have finished joining "+
+				"and not be draining", count(len(shards), "shard"), t.name),
 		})
 		return
 	}

@@ -206,7 +206,7 @@ func (m *Machine) dropLapsed() {
 			Kind:  NoteLeaseLapsed,
 			Level: level,
 			Node:  who.Node,
-			Text:  fmt.Sprintf("the lease of %s has lapsed: its shards get new homes", nodeText(who)),
+			Text:  fmt.Sprintf("the lease of %s has expired: its shards get new owners", nodeText(who)),
 		})
 		m.noteLapse(who)
 		m.deregister(who, nil, protocol.CauseLapsed)

@@ -280,9 +280,9 @@ func (m *Machine) lead() {
 func (m *Machine) fail(code string) {
 	waiting := m.pending
 	m.pending = map[uint64]pending{}
-	why := "this server leads no more"
+	why := "this server is no longer the leader"
 	if code == CodeUnknownOutcome {
-		why = "leadership was lost on the way: it may have been done"
+		why = "leadership was lost meanwhile: it may have taken effect"
 	}
 	for _, n := range sortedKeys(waiting) {
 		waiting[n].done(Result{Code: code, Detail: why})
@@ -419,7 +419,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 	case protocol.KindAssignHomes:
 		n := len(r.Touched)
 		m.note(Note{Kind: NoteShardsHomed, Type: e.AssignHomes.Type, Count: n,
-			Text: fmt.Sprintf("%s of %s %s got a home: %s", count(n, "shard"), e.AssignHomes.Type, has(n),
+			Text: fmt.Sprintf("%s of %s %s got an owner: %s", count(n, "shard"), e.AssignHomes.Type, has(n),
 				because(e.AssignHomes.Decision.Cause))})
 	case protocol.KindPlanMoves:
 		for _, ts := range r.Touched {
@@ -447,13 +447,12 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 				Type:  ts.Type,
 				Shard: ts.Shard,
 				Node:  rec.Owner.Node,
-				Text: fmt.Sprintf("the shard is taken out of the lease of %s: %s", nodeText(rec.Owner),
+				Text: fmt.Sprintf("the shard is fenced on %s: %s", nodeText(rec.Owner),
 					because(e.FenceShards.Cause)),
 			}
 			if e.FenceShards.Cause == protocol.CauseTimeout {
 				n.Kind, n.Level, n.Text = NoteHandOffTimedOut, Warn,
-					fmt.Sprintf("handoff timed out: the shard is taken out "+
-						"of the lease of %s", nodeText(rec.Owner))
+					fmt.Sprintf("handoff timed out: the shard is fenced on %s", nodeText(rec.Owner))
 			}
 			m.note(n)
 		}
@@ -463,22 +462,22 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 				Kind:  NoteShardReleased,
 				Type:  ts.Type,
 				Shard: ts.Shard,
-				Text:  "the shard may get a new home: " + because(e.ReleaseShards.Cause),
+				Text:  "the shard may get a new owner: " + because(e.ReleaseShards.Cause),
 			})
 		}
 	case protocol.KindSetStrategy:
 		c := e.SetStrategy
 		m.tellSet(c.Type, c.Cause)
-		m.tellEnded(r, "it is the strategy in force now")
+		m.tellEnded(r, "it is now the active strategy")
 	case protocol.KindPromote:
 		m.tellSet(e.Promote.Type, protocol.CausePromote)
-		m.tellEnded(r, "it is the strategy in force now")
+		m.tellEnded(r, "it is now the active strategy")
 	case protocol.KindRollback:
 		m.tellSet(e.Rollback.Type, protocol.CauseRollback)
-		m.tellEnded(r, "it is the strategy in force now")
+		m.tellEnded(r, "it is now the active strategy")
 	case protocol.KindSetShadow:
 		if c := e.SetShadow; c.Spec.Digest == [32]byte{} {
-			m.tellEnded(r, "an operator wants it so")
+			m.tellEnded(r, "an operator removed it")
 		} else {
 			v, _ := m.state.Strategy(c.Type)
 			m.note(Note{
@@ -492,7 +491,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		m.tellGivenUp(e.GiveUpStore, len(distinct(r.Touched)))
 	case protocol.KindActivateVersion:
 		m.note(Note{Kind: NoteVersionActivated,
-			Text: fmt.Sprintf("version %d is active: releases that do not read it are shut out", m.state.version)})
+			Text: fmt.Sprintf("version %d is active: releases that do not support it cannot join", m.state.version)})
 	case protocol.KindConfigure:
 		m.note(Note{Kind: NoteSettingsChanged,
 			Text: fmt.Sprintf("the lease TTL is %s now", time.Duration(m.state.settings.LeaseTTL)*time.Millisecond)})
@@ -522,8 +521,8 @@ func (m *Machine) tellFreed(d *protocol.Deregister, r Result) {
 	}
 	if freed > 0 {
 		m.note(Note{Kind: NoteShardsFreed, Node: d.Member.Node, Count: freed,
-			Text: fmt.Sprintf("%s of %s %s no home any more: %s", count(freed, "shard"), nodeText(d.Member), has(freed),
-				because(d.Cause))})
+			Text: fmt.Sprintf("%s of %s %s no owner any more: %s", count(freed, "shard"), nodeText(d.Member),
+				has(freed), because(d.Cause))})
 	}
 	if promoted > 0 {
 		m.note(Note{Kind: NoteStandbysPromoted, Node: d.Member.Node, Count: promoted,

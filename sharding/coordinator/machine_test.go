@@ -599,7 +599,7 @@ func TestRestoreBeforeDeposed(t *testing.T) {
 	require.Equal(t, []Answer{{
 		ID:   7,
 		Code: CodeUnknownOutcome,
-		Err:  "leadership was lost on the way: it may have been done",
+		Err:  "leadership was lost meanwhile: it may have taken effect",
 	}}, of[Answer](out), "the snapshot may have it")
 	require.Empty(t, of[Answer](r.step(Deposed{})))
 }
@@ -618,7 +618,7 @@ func TestLaterTermEndsWhatWaits(t *testing.T) {
 		Command:   protocol.Command{Client: inc(8), Seq: 1},
 		SetPaused: &protocol.SetPaused{},
 	}})
-	require.Equal(t, []Answer{{ID: 7, Code: CodeNotLeader, Err: "this server leads no more"}}, of[Answer](out))
+	require.Equal(t, []Answer{{ID: 7, Code: CodeNotLeader, Err: "this server is no longer the leader"}}, of[Answer](out))
 }
 
 // A leader that stood still finds every lease run out, and the renewals still

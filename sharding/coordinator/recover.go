@@ -159,14 +159,14 @@ func (s *State) giveUp(t *typeState, i uint32, g *protocol.GiveUpStore, heir pro
 
 func (m *Machine) tellGivenUp(g *protocol.GiveUpStore, shards int) {
 	node := m.state.stores[m.state.numbers[g.Store]-1].node
-	text := fmt.Sprintf("an operator has given up for lost what node %s had: the state of %s", node,
+	text := fmt.Sprintf("an operator has accepted the loss of the data on node %s: the state of %s", node,
 		count(shards, "shard"))
 	if g.Keep != nil {
-		text = fmt.Sprintf("an operator has given up for lost what the disk of node %s lacks: its shards go "+
-			"on from the %s that it has", node, count(int(g.Keep.Records), "record"))
+		text = fmt.Sprintf("an operator has accepted the loss of recent writes on node %s: its shards "+
+			"continue from the %s that it has", node, count(int(g.Keep.Records), "record"))
 	}
 	if len(g.Heirs) > 0 {
-		text += fmt.Sprintf("; %d of them go on from older copies, without what was written since", len(g.Heirs))
+		text += fmt.Sprintf("; %d of them continue from older replicas, without what was written since", len(g.Heirs))
 	}
 	m.note(Note{Kind: NoteStoreGivenUp, Level: Warn, Node: node, Count: shards, Text: text})
 }

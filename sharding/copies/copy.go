@@ -170,7 +170,7 @@ func (m *Machine) takePiece(s *shard, ev Received) (why string) {
 	case msg.Number != c.pieces+1 && !m.cfg.Off.Order:
 		return fmt.Sprintf("piece %d of the snapshot got lost", c.pieces+1)
 	case msg.Sum != msg.checksum():
-		return fmt.Sprintf("piece %d of the snapshot came damaged", msg.Number)
+		return fmt.Sprintf("piece %d of the snapshot is corrupt", msg.Number)
 	}
 	c.pieces, c.heard, c.fills = msg.Number, m.at, msg.Whole == 0
 	s.head.Filling, s.head.Whole = c.fills, msg.Whole

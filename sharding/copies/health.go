@@ -160,7 +160,7 @@ func (m *Machine) giveAway(s *shard, want *protocol.SetChange) bool {
 	why, leaves := m.faultOf(s), s.head.Corrupt
 	if o.better != nil && c.Has(o.better.store) {
 		heirs = append(heirs, o.better.store)
-		why, leaves = "its disk lacks changes that another copy has", true
+		why, leaves = "its disk lacks writes that another replica has", true
 	}
 	for _, p := range o.peers {
 		if why != "" && p.stage == InSet && !p.lost && p.ready != 0 && m.at.Sub(p.ready) < 2*m.cfg.Patience {

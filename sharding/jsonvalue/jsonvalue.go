@@ -66,7 +66,7 @@ func syntaxError(text []byte) error {
 	if err := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)); err != nil {
 		return err
 	}
-	return errors.New("there is something behind the JSON value")
+	return errors.New("there is more text after the JSON value")
 }
 
 // plainNumbers writes the whole numbers of a text without fraction and exponent, and keeps all else.

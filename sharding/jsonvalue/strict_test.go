@@ -95,7 +95,7 @@ var misread = map[string]string{
 	`{"ignored":1}`:                     `unknown field "ignored"`,
 	`{"clash":1}`:                       `unknown field "clash"`,
 	`{"a'b":1}`:                         `unknown field "a'b"`,
-	`{"n":1} 2`:                         `something behind`,
+	`{"n":1} 2`:                         `more text after`,
 	`{"n":null`:                         `unexpected EOF`,
 	`{"n":{}}`:                          `cannot unmarshal object`,
 	`{"byInt":{"x":1,"y":2},"pair":""}`: `cannot unmarshal number x`,
