@@ -37,21 +37,23 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 
 # TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
-# The packages of test, of test-unit, and of the first part of test-all.
-TEST_PACKAGES ?= ./...
+# The packages of test, of test-unit, and of the first part of test-all. By default, test takes only the core packages,
+# because compiling all tests takes three times as long.
+TEST_PACKAGES ?=
+CORE_PACKAGES := ./e2e ./sharding/... ./host ./durable ./router ./client ./strategies/... ./pluginapi/...
 TEST = $(GO) test -vet=off $(TEST_FLAGS)
 # Many tests wait for timers and disks, so two packages run per processor.
 JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))
-TEST_UNIT = $(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(TEST_PACKAGES) | grep -v -e /e2e -e /packaging)
+TEST_UNIT = $(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(or $(TEST_PACKAGES),./...) | grep -v -e /e2e -e /packaging)
 
-test: ## unit tests, ten simulation seeds and a three-node smoke test; two minutes once everything is compiled
-	$(TEST) -short -p $(JOBS) $(TEST_PACKAGES)
+test: ## the core's unit tests, ten simulation seeds and a three-node smoke test; TEST_PACKAGES=./... takes all packages
+	$(TEST) -short -p $(JOBS) $(or $(TEST_PACKAGES),$(CORE_PACKAGES))
 
 test-unit: ## test-all without the clusters of processes in e2e
 	$(TEST_UNIT)
 
 # Clusters of processes have short timeouts, and e2e/fleet checks recovery times, so each gets the machine to itself.
-test-all: ## those and the slow tests: simulation, whole nodes, other languages; 15 minutes
+test-all: ## all packages, with their slow tests: simulation, whole nodes, other languages
 	status=0; \
 	$(TEST_UNIT) || status=1; \
 	$(TEST) -timeout 30m ./e2e || status=1; \
