@@ -26,7 +26,9 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 	case r.Op == keeper.Retry:
 		err = e.retry(r.Work)
 	case r.Op == keeper.Skip:
-		err = e.skip(in, r, out)
+		if err = e.skip(in, r, out); err == nil {
+			in.Context.Logger().Info("an operator has skipped work", "work", r.Work, "force", r.Force)
+		}
 	default:
 		err = fmt.Errorf("%w: this release does not know the operation %q", sharding.ErrBadMessage, r.Op)
 	}

@@ -175,8 +175,8 @@ func (r *record) repeat(payload []byte) ([]byte, error) {
 	}
 	switch {
 	case !same:
-		return nil, fmt.Errorf("%w: the command id (Idempotency-Key) was given to another message of this entity "+
-			"before, which has been handled: use a new one only for a new request", sharding.ErrBadMessage)
+		return nil, fmt.Errorf("%w: the command id (Idempotency-Key) was already used for another message to "+
+			"this entity: use a new one only for a new request", sharding.ErrBadMessage)
 	case r.Refused != nil:
 		return nil, onTheWay(r.Refused)
 	case r.Text != "":

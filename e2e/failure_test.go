@@ -310,7 +310,7 @@ func TestRestarts(t *testing.T) {
 		require.Equal(t, 0, n.awaitEnd(), "exit code of %s", n.name)
 	}
 	for _, n := range nodes {
-		require.NotContains(t, n.log(), "cut short", "nobody waits for a node that ends too")
+		require.NotRegexp(t, cutShort, n.log(), "nobody waits for a node that ends too")
 		n.join = nil // each remembers the others
 		n.start()
 	}

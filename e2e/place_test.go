@@ -102,7 +102,7 @@ func TestThreeNodesAJoinAndAnEnd(t *testing.T) {
 			require.Equal(t, was.Node, left.by()[shard].Node)
 		}
 	}
-	require.NotContains(t, nodes[2].log(), "cut short")
+	require.NotRegexp(t, cutShort, nodes[2].log())
 }
 
 // The same with what node.toml ships with, and the adds through every node that
@@ -259,3 +259,6 @@ func TestLongEndsOverAndOver(t *testing.T) {
 	l.end(nodes[0])
 	l.unfailing()
 }
+
+// cutShort matches the log of a shutdown that did not complete.
+const cutShort = "cut short|drain was interrupted|frames were not sent"

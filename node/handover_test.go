@@ -112,7 +112,7 @@ func TestEntityThatHangsOnALoneNode(t *testing.T) {
 			"all are placed",
 		)
 	}
-	homed := " got a home"
+	homed := " got an owner"
 	before := len(a.log.lines(homed))
 	require.Positive(t, before)
 	require.NoError(t, f.stop(a), "within less than shutdown_timeout")

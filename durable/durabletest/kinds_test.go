@@ -82,7 +82,7 @@ func TestRetries(t *testing.T) {
 	}
 	_, err := pay("a", 6)
 	require.ErrorIs(t, err, sharding.ErrBadMessage)
-	require.ErrorContains(t, err, "was given to another message")
+	require.ErrorContains(t, err, "was already used for another message")
 
 	_, err = pay("b", -7)
 	require.ErrorIs(t, err, ErrPoor)

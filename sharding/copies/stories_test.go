@@ -32,7 +32,7 @@ func TestSnapshotAndThenRecords(t *testing.T) {
 	offer := Message{Kind: Offer, Try: 1, Mark: at10}
 	require.Equal(t, Filled, give(offer).Kind)
 	assert.Contains(t, give(Message{Kind: Piece, Try: 1, Number: 2}).Why, "piece 1 of the snapshot got lost")
-	assert.Contains(t, give(Message{Kind: Piece, Try: 1, Number: 1, Sum: 1}).Why, "damaged")
+	assert.Contains(t, give(Message{Kind: Piece, Try: 1, Number: 1, Sum: 1}).Why, "corrupt")
 	assert.Contains(t, give(Message{Kind: Piece, Try: 2, Number: 1}).Why, "no such snapshot")
 	give(Message{Kind: Piece, Try: 1, Number: 1, Rows: append(row("x", "1"), row("y", "9")...), Whole: 10})
 

@@ -215,6 +215,23 @@ func TestSkipWaitsForTheReceiver(t *testing.T) {
 	}
 }
 
+// An owner of an older release rejects the field Unanswered. The skip still works, and still spares an answer.
+func TestSkipOnAnOlderOwner(t *testing.T) {
+	for kind, wantSkip := range map[string]bool{"effect": true, "answer": false} {
+		skipped := false
+		c := cluster{reply: func(_ context.Context, _ Key, r keeper.Request) (keeper.Report, error) {
+			if r.Unanswered {
+				return keeper.Report{}, sharding.ErrBadMessage
+			}
+			skipped = skipped || r.Op == keeper.Skip
+			return keeper.Report{Open: 1, Work: []keeper.Work{{Number: 7, Kind: kind}}}, nil
+		}}
+		_, _, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, keeper.Request{Work: 7, Unanswered: true})
+		assert.Equal(t, wantSkip, skipped, kind)
+		assert.Equal(t, wantSkip, err == nil, "%s: %v", kind, err)
+	}
+}
+
 // An older release is named as a cause only while the cluster may have one. A reply that is no report is refused too.
 func TestNotDurable(t *testing.T) {
 	for _, replyErr := range []error{sharding.ErrBadMessage, nil} {

@@ -65,6 +65,9 @@ func (a Admin) Delete(ctx context.Context, k Key) (keeper.Report, error) {
 func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.Report, done bool, err error) {
 	skip.Op = keeper.Skip
 	r, err = a.request(ctx, k, skip, requestTimeout)
+	if p, ok := errors.AsType[*problem.Error](err); ok && p.Kind == problem.NotDurable && skip.Unanswered {
+		r, err = a.skipOnOlderOwner(ctx, k, skip)
+	}
 	if err != nil || skip.Force {
 		return r, err == nil, err
 	}
@@ -81,6 +84,23 @@ func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.R
 		}
 	}
 	return r, true, nil
+}
+
+// skipOnOlderOwner checks Unanswered on behalf of an owner that rejects the field. The check is not atomic.
+func (a Admin) skipOnOlderOwner(ctx context.Context, k Key, skip keeper.Request) (keeper.Report, error) {
+	r, err := a.Inspect(ctx, k)
+	if err != nil {
+		return r, err
+	}
+	if slices.ContainsFunc(r.Work, func(w keeper.Work) bool { return w.Number == skip.Work && w.Kind == "answer" }) {
+		return r, &problem.Error{
+			Kind:   problem.EntityError,
+			Detail: fmt.Sprintf("work %d has been answered meanwhile, so nothing was skipped", skip.Work),
+			Hint:   "inspect the entity; a plain skip discards the answer",
+		}
+	}
+	skip.Unanswered = false
+	return a.request(ctx, k, skip, requestTimeout)
 }
 
 // skipped reports whether a skip is complete. The number may live on as the answer that carries the refusal.

@@ -153,7 +153,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 		"too large to record":              {NotReplayed, func(r *host.Record) { r.Input = nil }},
 		"cost model 99":                    {NotReplayed, func(r *host.Record) { r.CostModel = 99 }},
 		"its input cannot be read":         {NotReplayed, func(r *host.Record) { r.Input = []byte{1} }},
-		"it is of allocate":                {NotReplayed, func(r *host.Record) { r.Op = pluginapi.OpAllocate }},
+		"is for allocate":                  {NotReplayed, func(r *host.Record) { r.Op = pluginapi.OpAllocate }},
 		"it is not here":                   {NotReplayed, func(r *host.Record) { r.Digest[0] ^= 1 }},
 		"no strategy \"native:mine\"": {NotReplayed, func(r *host.Record) {
 			r.Digest, r.Strategy = host.Digest{},

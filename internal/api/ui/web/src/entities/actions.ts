@@ -43,7 +43,7 @@ export function skip(entity: EntityName, work: Work): Action {
   return {
     verb: "Skip",
     title: `Skip ${nameOf(entity, work)}`,
-    effects: [SKIPS[work.kind], "This cannot be undone. Skip only work that can never succeed."],
+    effects: [SKIPS[work.kind], `This cannot be undone. Skip ${work.name} only if it can never succeed.`],
     path,
     async send() {
       const { status } = await request(path, { method: "POST" });

@@ -60,7 +60,7 @@ function stuckWork({ stuck: { data, problem }, currentServices }: Cluster, newsF
       tone: "warn",
       title: `Work of ${list(data.totals.map((total) => total.type))} is stuck.`,
       lines: [
-        `${items} failed at least three times in a row. Fix the cause first, and then retry.`,
+        `${items} failed at least three times in a row. Once the cause is fixed or rolled back, retry them.`,
         ...suspects.map((s) => `Some began to fail soon after ${s.type} changed to ${codeName(s.active)}.`),
       ],
       links: [{ text: "Show the stuck work", to: "Stuck work" }, ...suspects.map((s) => linkTo(s.type))],
