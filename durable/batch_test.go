@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -91,6 +92,7 @@ func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.I
 func (s *simulated) Batches() bool                           { return true }
 func (s *simulated) Slow() bool                              { return s.run%3 == 0 }
 func (s *simulated) Run() uint64                             { return s.run }
+func (s *simulated) Logger() *slog.Logger                    { return slog.New(slog.DiscardHandler) }
 func (s *simulated) Panicked(any, []byte)                    {}
 
 func (s *simulated) load() {

@@ -41,7 +41,7 @@ func (n *Node) changeDrain(ctx context.Context, t sharding.TypeName, change func
 	go func() {
 		select {
 		case <-n.life.closing:
-			cancel(fmt.Errorf("%w: the node has ended", sharding.ErrUnavailable))
+			cancel(fmt.Errorf("%w: the node has stopped", sharding.ErrUnavailable))
 		case <-running.Done():
 		}
 	}()

@@ -118,7 +118,7 @@ func TestSilentVoterCountsAsDead(t *testing.T) {
 	silent.faults.Partition(transport.Where{})
 	require.True(t, leader.peers.IsUp(silent.self))
 	p := refusedLeave(t, follower)
-	assert.Contains(t, p.Detail, "silent: "+silent.cfg.Name)
+	assert.Contains(t, p.Detail, "unreachable: "+silent.cfg.Name)
 	v, err := leader.raft.VoterIDs()
 	require.NoError(t, err)
 	assert.Len(t, v, 3)

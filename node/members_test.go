@@ -76,8 +76,8 @@ func TestProgramsSeeTheirCluster(t *testing.T) {
 	for range changes {
 	}
 	require.NoError(t, ctx.Err(), "the end of the node has closed the channel")
-	seesNothing(t, a.Node, "the node has ended")
-	assert.Equal(t, "the node has ended", a.Waiting())
+	seesNothing(t, a.Node, "the node has stopped")
+	assert.Equal(t, "the node has stopped", a.Waiting())
 }
 
 // until waits for a list that has a member just so.

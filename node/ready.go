@@ -46,7 +46,7 @@ func (n *Node) lacks() error {
 // serves. A program that embeds a node tells its service manager or its load balancer by this.
 func (n *Node) Waiting() string {
 	if isClosed(n.life.closing) {
-		return "the node has ended"
+		return "the node has stopped"
 	}
 	if !isClosed(n.life.ready) {
 		return "the node has not started yet"

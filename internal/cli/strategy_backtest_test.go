@@ -85,7 +85,7 @@ func TestBacktest(t *testing.T) {
 
 	// A configuration of its own: nothing moves at all, where there was something to move.
 	out, _ = drover(t, 0, "strategy", "backtest", dir, "builtin:leastshard", "--strategy-config", `{"threshold":9}`)
-	assert.Contains(t, out, dir+": 5 recorded calls replayed of builtin:leastshard: 3 the same, 2 otherwise\n")
+	assert.Contains(t, out, dir+": 5 recorded calls replayed with builtin:leastshard: 3 the same, 2 different\n")
 	assert.Regexp(t, `moves +4 +0\n`, out)
 	assert.Contains(t, out, "record 1: otherwise (rebalance of counter by builtin:leastshard, sha256:")
 	assert.Contains(t, out, "  shard 0 on a: recorded: to b; builtin:leastshard: stays\n")
@@ -117,7 +117,7 @@ func TestBacktestOfFailures(t *testing.T) {
 
 	loop := filepath.Join("..", "..", "host", "testdata", "attack", "loop.wasm")
 	out, _ := drover(t, 4, "strategy", "backtest", dir, loop, "--fuel", "100000")
-	assert.Contains(t, out, "4 recorded calls replayed of loop.wasm: 0 the same, 0 otherwise, 1 failed with "+
+	assert.Contains(t, out, "4 recorded calls replayed with loop.wasm: 0 the same, 0 different, 1 failed with "+
 		"loop.wasm, 1 failed in both, 2 not compared\n")
 	assert.Contains(t, out, "\nrecord 0: failed (")
 	assert.Contains(t, out, "\nrecord 2: not-compared (")
