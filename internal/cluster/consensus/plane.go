@@ -200,6 +200,9 @@ func Open(cfg Config) (*Plane, error) {
 	rc.Logger = logger
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = cfg.Heartbeat, cfg.Heartbeat, cfg.Heartbeat/2
 	rc.CommitTimeout = min(rc.CommitTimeout, cfg.Heartbeat/10)
+	// A failover writes an entry for each shard, and a server answers no vote while it replays them after a restart.
+	// By default, raft first checks whether a snapshot is due minutes after the start.
+	rc.SnapshotInterval = 3 * cfg.Heartbeat
 	rc.ShutdownOnRemove = false // a removed server may be added again; the node decides when it ends
 	rc.NoLegacyTelemetry = true
 	rc.BatchApplyCh, rc.MaxAppendEntries = true, together
