@@ -114,8 +114,9 @@ func TestOtherLanguages(t *testing.T) {
 // Faults that only a module can have.
 func TestConformanceCatchesFaultyModules(t *testing.T) {
 	for file, right := range map[string]string{
-		"bad-cbor": "a decision in the format of pluginapi/strategy.cddl", "divide": "a decision, even if the snapshot has no nodes",
-		"failure": "a decision; ",
+		"bad-cbor": "a decision in the format of pluginapi/strategy.cddl",
+		"divide":   "a decision, even if the snapshot has no nodes",
+		"failure":  "a decision; ",
 		"well-behaved": "a decision in the format of " +
 			"pluginapi/strategy.cddl", // it gives one home, whatever it is asked
 	} {

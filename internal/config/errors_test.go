@@ -103,7 +103,8 @@ func TestBadFiles(t *testing.T) {
 		{"log level", "[log]\nlevel = \"trace\"\n",
 			`node.toml:2:9: log.level: "trace" is none of debug, info, warn, error`},
 		{"lease shorter than an election", "[sharding]\nlease_ttl = \"400ms\"\n",
-			`node.toml:2:13: sharding.lease_ttl: "400ms" must be longer than raft.heartbeat_timeout = "1s": leases would expire before a new leader can be elected`},
+			`node.toml:2:13: sharding.lease_ttl: "400ms" must be longer than raft.heartbeat_timeout = "1s": ` +
+				`leases would expire before a new leader can be elected`},
 
 		// Names.
 		{"node name", "name = \"a/b\"\n",
@@ -119,7 +120,8 @@ func TestBadFiles(t *testing.T) {
 		{"type without an entity", "\n[[type]]\nname = \"a\"\n",
 			`node.toml:2:1: type.a.entity: not set (one of counter, kv, http, wasm)`},
 		{"type twice", oneType + oneType,
-			`node.toml:5:8: type.counter.name: "counter" is taken by another [[type]]: "counter" (capitals, '-' and '_' do not distinguish names)`},
+			`node.toml:5:8: type.counter.name: "counter" is taken by another [[type]]: "counter" (capitals, '-' ` +
+				`and '_' do not distinguish names)`},
 		{"unknown entity", "[[type]]\nname = \"a\"\nentity = \"conter\"\n",
 			`node.toml:3:10: type.a.entity: "conter" runs only if your own program hosts it; this one has ` +
 				`counter, kv, http, wasm (did you mean "counter"?)`},
@@ -131,9 +133,11 @@ func TestBadFiles(t *testing.T) {
 		{"built-in without its prefix", oneType + "strategy = \"hash\"\n",
 			`node.toml:4:12: type.counter.strategy: "hash" is read as a path (did you mean "builtin:hash"?)`},
 		{"digest", oneType + "strategy = \"sha256:abc\"\n",
-			`node.toml:4:12: type.counter.strategy: "sha256:abc" is not a digest (want sha256: and 64 hexadecimal digits)`},
+			`node.toml:4:12: type.counter.strategy: "sha256:abc" is not a digest (want sha256: and 64 hexadecimal ` +
+				`digits)`},
 		{"no wasm", oneType + "strategy = \"my.so\"\n",
-			`node.toml:4:12: type.counter.strategy: "my.so" is not a .wasm file (want its path, "builtin:leastshard" or "sha256:…")`},
+			`node.toml:4:12: type.counter.strategy: "my.so" is not a .wasm file (want its path, ` +
+				`"builtin:leastshard" or "sha256:…")`},
 		{"no strategy", oneType + "strategy = \"\"\n",
 			`node.toml:4:12: type.counter.strategy: not set (want "builtin:leastshard", the path of a .wasm, or "sha256:…")`},
 		{"config too deep", oneType + "config = " + strings.Repeat("{a=", 17) + "1" + strings.Repeat("}", 17) + "\n",
@@ -144,7 +148,8 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:1:1: router.work.path: not set (want a path such as "/user/worker")`},
 		{"router without a name", "[[router]]\npath = \"/w\"\n", `node.toml:1:1: router[0].name: must not be empty`},
 		{"router twice", oneRouter + "[[router]]\nname = \"Work\"\npath = \"/w\"\n",
-			`node.toml:5:8: router.Work.name: "Work" is taken by another [[router]]: "work" (capitals, '-' and '_' do not distinguish names)`},
+			`node.toml:5:8: router.Work.name: "Work" is taken by another [[router]]: "work" (capitals, '-' and ` +
+				`'_' do not distinguish names)`},
 		{"router strategy", oneRouter + "strategy = \"round robin\"\n",
 			`node.toml:4:12: router.work.strategy: "round robin" is none of round-robin, random, consistent-hashing, smallest-mailbox, broadcast (did you mean "round-robin"?)`},
 		{"consistent-hashing without a key", oneRouter + "strategy = \"consistent-hashing\"\n",
@@ -181,7 +186,8 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:4:7: routee."/w".url: no URL to post to (want one such as "http://127.0.0.1:9000/work")`},
 		{"url with a password", "[[routee]]\npath = \"/w\"\nhandler = \"http\"\nurl = " +
 			"\"http://me:hunter2@127.0.0.1:9000\"\n",
-			`node.toml:4:7: routee."/w".url: has a user or password in it, which config show and the log would reveal: remove it, and let the service listen only on loopback`},
+			`node.toml:4:7: routee."/w".url: has a user or password in it, which config show and the log would ` +
+				`reveal: remove it, and let the service listen only on loopback`},
 		{"url of an echo", "[[routee]]\npath = \"/w\"\nurl = \"http://127.0.0.1:9000\"\n",
 			`node.toml:3:7: routee."/w".url: nothing is posted to it: set handler = "http"`},
 
@@ -224,15 +230,20 @@ func TestBadFiles(t *testing.T) {
 		{"token in the place of the table", "[http]\ntokens = \"hunter2hunter2hunter2\"\n",
 			`node.toml:2:10: http.tokens: want a table, [http.tokens], got a text`},
 		{"token without quotes", "[http]\ntokens.admin = hunter2hunter2hunter2\n",
-			`node.toml:2:16: not TOML, at or after http.tokens.admin: the value may be a secret and is not shown (strings need quotes)`},
+			`node.toml:2:16: not TOML, at or after http.tokens.admin: the value may be a secret and is not shown ` +
+				`(strings need quotes)`},
 		{"token of letters alone", "[http]\ntokens = { admin = hunter }\n",
-			`node.toml:2:20: not TOML, at or after http.tokens.admin: the value may be a secret and is not shown (strings need quotes)`},
+			`node.toml:2:20: not TOML, at or after http.tokens.admin: the value may be a secret and is not shown ` +
+				`(strings need quotes)`},
 		{"token of digits", "[http]\ntokens.read = 0x12345678901234567890\n",
-			`node.toml:2:15: not TOML, at or after http.tokens.read: the value may be a secret and is not shown (strings need quotes)`},
+			`node.toml:2:15: not TOML, at or after http.tokens.read: the value may be a secret and is not shown ` +
+				`(strings need quotes)`},
 		{"mistyped key of a secret", "[gossip]\nkey = [ hunter ]\n",
-			`node.toml:2:9: not TOML, at or after gossip.key: the value may be a secret and is not shown (strings need quotes)`},
+			`node.toml:2:9: not TOML, at or after gossip.key: the value may be a secret and is not shown (strings ` +
+				`need quotes)`},
 		{"key without quotes", "[gossip]\nkeys = [\n  hunter,\n]\n",
-			`node.toml:3:3: not TOML, at or after gossip.keys: the value may be a secret and is not shown (strings need quotes)`},
+			`node.toml:3:3: not TOML, at or after gossip.keys: the value may be a secret and is not shown ` +
+				`(strings need quotes)`},
 		{"after a secret", "[gossip]\nkeys = []\n[transport]\nbind = local\n",
 			`node.toml:4:8: not TOML: expected value but found "local" instead`},
 		{"one token for both", "[http]\ntokens = { admin = \"0123456789abcdef\", read = \"0123456789abcdef\" }\n",
@@ -264,7 +275,8 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:2:11: telemetry.headers: is not a list of headers: want NAME=VALUE,NAME=VALUE, with %2C for ` +
 				`a comma and %25 for a percent sign in a value`},
 		{"pin", oneType + "digest = \"sha256:00\"\n",
-			`node.toml:4:10: type.counter.digest: "sha256:00" is not a digest (want sha256: and 64 hexadecimal digits)`},
+			`node.toml:4:10: type.counter.digest: "sha256:00" is not a digest (want sha256: and 64 hexadecimal ` +
+				`digits)`},
 		{"pin of another", oneType + "strategy = \"sha256:" + strings.Repeat("1", 64) + "\"\ndigest = \"sha256:" +
 			strings.Repeat("0", 64) + "\"\n",
 			`node.toml:5:10: type.counter.digest: pins another module than strategy names, "sha256:` +

@@ -618,7 +618,8 @@ func TestLaterTermEndsWhatWaits(t *testing.T) {
 		Command:   protocol.Command{Client: inc(8), Seq: 1},
 		SetPaused: &protocol.SetPaused{},
 	}})
-	require.Equal(t, []Answer{{ID: 7, Code: CodeNotLeader, Err: "this server is no longer the leader"}}, of[Answer](out))
+	require.Equal(t, []Answer{{ID: 7, Code: CodeNotLeader, Err: "this server is no longer the leader"}},
+		of[Answer](out))
 }
 
 // A leader that stood still finds every lease run out, and the renewals still

@@ -262,7 +262,8 @@ func TestJoinOfThoseThatLeave(t *testing.T) {
 	defer b.Close()
 	joined := make(chan error, 1)
 	go func() { joined <- b.Join(t.Context()) }()
-	require.Eventually(t, func() bool { return log.count("the node at that address is shutting down") > 0 }, patience, poll)
+	require.Eventually(t, func() bool { return log.count("the node at that address is shutting down") > 0 },
+		patience, poll)
 	require.NoError(t, a.Close())
 	a, _ = open(t, "a", func(c *Config) { c.Bind = at })
 	defer a.Close()
