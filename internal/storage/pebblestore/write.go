@@ -35,8 +35,9 @@ func (s *Store) write(d *database) (left remainder) {
 		}
 	}()
 	var looked time.Time
+	concurrent := false
 	for {
-		if left.records = s.nextBatch(d); left.records == nil {
+		if left.records = s.nextBatch(d, concurrent); left.records == nil {
 			if d.guard.err() == nil {
 				s.emptyLog(d)
 				d.sort()
@@ -50,6 +51,7 @@ func (s *Store) write(d *database) (left remainder) {
 		for _, r := range left.records {
 			w.add(r)
 		}
+		concurrent = w.awaited >= concurrentRecords
 		must(w.commit())
 		if left.answers, left.repairs = w.answers, s.prepareRepairs(d, w.wiped); left.repairs != nil {
 			return left
@@ -76,10 +78,13 @@ func (s *Store) RequestBatch() {
 }
 
 // nextBatch waits for writes. It returns nil if the database has failed, or the store is closed and none waits.
-func (s *Store) nextBatch(d *database) []*journal.Record {
+func (s *Store) nextBatch(d *database, concurrent bool) []*journal.Record {
 	healthy := func() bool { return d.guard.err() == nil }
 	for healthy() {
 		s.queue.Wait(func() bool { return s.requested.Load() || !healthy() })
+		if concurrent {
+			awaitWriters()
+		}
 		s.requested.Store(false)
 		if prepare := s.prepare.Load(); prepare != nil {
 			(*prepare)()
@@ -118,6 +123,7 @@ type writing struct {
 	entry   []byte // of the node log
 	key     []byte // memory for the key of a row
 	waits   bool   // for the disk: not all of it is lazy
+	awaited int    // how many of its records are not lazy
 	changes bool   // it has more than a journal.Sync
 	records journal.Position
 	answers map[*journal.Record]error
@@ -141,7 +147,10 @@ func (s *Store) newWriting(d *database) *writing {
 
 // add puts a record into the batch. Errors of the database end it: the caller commits nothing then.
 func (w *writing) add(r *journal.Record) {
-	w.waits = w.waits || r.Copy == nil || !r.Copy.Lazy
+	if r.Copy == nil || !r.Copy.Lazy {
+		w.waits = true
+		w.awaited++
+	}
 	if r.Order == journal.Sync {
 		return
 	}

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package sys
+
+// Yield does nothing outside Linux.
+func Yield() {}
