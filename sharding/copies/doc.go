@@ -17,5 +17,5 @@
 // batch.go groups the records of all shards into flushes, and joinqueue.go limits how many copies join at once.
 // copy.go is the other side of all that. yield.go, roster.go and salvage.go are for disks and logs that come back old.
 // minimum.go enforces min_replicas, catchup.go brings a returning replica up to date, and health.go hands shards over
-// from a faulty disk. docs/internals/replication.md has the rules C1 to C9, which comments here name.
+// from a faulty disk. docs/internals/replication.md has the rules C1 to C10, which comments here name.
 package copies
