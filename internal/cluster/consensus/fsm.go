@@ -60,11 +60,17 @@ func unreadable(l *raft.Log, err error) error {
 	return fmt.Errorf("log entry %d (term %d) is damaged: %w; %s", l.Index, l.Term, err, restoreHint)
 }
 
-// Snapshot implements raft.FSM.
+// Snapshot implements raft.FSM. It fails after an unreadable entry, since raft would label the snapshot with the index
+// of entries that were never applied.
 func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	var data []byte
-	var err error
-	if !f.p.View(func() { data, err = f.p.cfg.Machine.Snapshot() }) {
+	err := errBroken
+	queued := f.p.View(func() {
+		if !f.p.broken {
+			data, err = f.p.cfg.Machine.Snapshot()
+		}
+	})
+	if !queued {
 		return nil, errors.New("closed")
 	}
 	return snapshot(data), err
