@@ -232,6 +232,29 @@ func TestSkipOnAnOlderOwner(t *testing.T) {
 	}
 }
 
+// An answer may arrive after the check, or be missing from a truncated report.
+func TestSkipOnAnOlderOwnerSparesUnseenAnswers(t *testing.T) {
+	for name, report := range map[string]keeper.Report{
+		"late":      {Open: 1, Work: []keeper.Work{{Number: 7, Kind: "effect"}}},
+		"truncated": {Open: 2, Work: []keeper.Work{{Number: 6, Kind: "effect"}}},
+	} {
+		discarded := false
+		c := cluster{reply: func(_ context.Context, _ Key, r keeper.Request) (keeper.Report, error) {
+			switch {
+			case r.Unanswered:
+				return keeper.Report{}, sharding.ErrBadMessage
+			case r.Force:
+				return keeper.Report{}, &sharding.EntityError{Text: "work 7 has been answered meanwhile"}
+			}
+			discarded = discarded || r.Op == keeper.Skip
+			return report, nil
+		}}
+		_, _, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, keeper.Request{Work: 7, Unanswered: true})
+		assert.False(t, discarded, name)
+		assert.Error(t, err, name)
+	}
+}
+
 // An older release is named as a cause only while the cluster may have one. A reply that is no report is refused too.
 func TestNotDurable(t *testing.T) {
 	for _, replyErr := range []error{sharding.ErrBadMessage, nil} {

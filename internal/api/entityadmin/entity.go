@@ -86,18 +86,28 @@ func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.R
 	return r, true, nil
 }
 
-// skipOnOlderOwner checks Unanswered on behalf of an owner that rejects the field. The check is not atomic.
+// skipOnOlderOwner checks Unanswered on behalf of an owner that rejects the field. For a Send, the check is not
+// atomic.
 func (a Admin) skipOnOlderOwner(ctx context.Context, k Key, skip keeper.Request) (keeper.Report, error) {
 	r, err := a.Inspect(ctx, k)
 	if err != nil {
 		return r, err
 	}
-	if slices.ContainsFunc(r.Work, func(w keeper.Work) bool { return w.Number == skip.Work && w.Kind == "answer" }) {
-		return r, &problem.Error{
+	refuse := func(why string) error {
+		return &problem.Error{
 			Kind:   problem.EntityError,
-			Detail: fmt.Sprintf("work %d has been answered meanwhile, so nothing was skipped", skip.Work),
+			Detail: fmt.Sprintf("work %d %s, so nothing was skipped", skip.Work, why),
 			Hint:   "inspect the entity; a plain skip discards the answer",
 		}
+	}
+	switch i := slices.IndexFunc(r.Work, func(w keeper.Work) bool { return w.Number == skip.Work }); {
+	case i < 0 && len(r.Work) < r.Open && !skip.Force:
+		return r, refuse("is not in the entity's truncated report and may have been answered")
+	case i < 0:
+	case r.Work[i].Kind == "answer":
+		return r, refuse("has been answered meanwhile")
+	case r.Work[i].Kind == "effect":
+		skip.Force = true // which changes nothing for an effect, except that the owner spares an answer
 	}
 	skip.Unanswered = false
 	return a.request(ctx, k, skip, requestTimeout)
