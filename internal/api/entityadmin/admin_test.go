@@ -233,7 +233,7 @@ func TestSkipOnAnOlderOwner(t *testing.T) {
 }
 
 // An answer may arrive after the check, or be missing from a truncated report.
-func TestSkipOnAnOlderOwnerSparesUnseenAnswers(t *testing.T) {
+func TestSkipOnAnOlderOwnerKeepsUnseenAnswers(t *testing.T) {
 	for name, report := range map[string]keeper.Report{
 		"late":      {Open: 1, Work: []keeper.Work{{Number: 7, Kind: "effect"}}},
 		"truncated": {Open: 2, Work: []keeper.Work{{Number: 6, Kind: "effect"}}},

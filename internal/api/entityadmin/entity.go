@@ -93,21 +93,22 @@ func (a Admin) skipOnOlderOwner(ctx context.Context, k Key, skip keeper.Request)
 	if err != nil {
 		return r, err
 	}
-	refuse := func(why string) error {
-		return &problem.Error{
-			Kind:   problem.EntityError,
-			Detail: fmt.Sprintf("work %d %s, so nothing was skipped", skip.Work, why),
-			Hint:   "inspect the entity; a plain skip discards the answer",
-		}
-	}
 	switch i := slices.IndexFunc(r.Work, func(w keeper.Work) bool { return w.Number == skip.Work }); {
 	case i < 0 && len(r.Work) < r.Open && !skip.Force:
-		return r, refuse("is not in the entity's truncated report and may have been answered")
+		return r, &problem.Error{
+			Kind:   problem.EntityError,
+			Detail: fmt.Sprintf("work %d is not listed and may have been answered, so nothing was skipped", skip.Work),
+			Hint:   "upgrade the entity's owner, or use a plain skip, which may discard a reply",
+		}
 	case i < 0:
 	case r.Work[i].Kind == "answer":
-		return r, refuse("has been answered meanwhile")
+		return r, &problem.Error{
+			Kind:   problem.EntityError,
+			Detail: fmt.Sprintf("work %d has been answered meanwhile, so nothing was skipped", skip.Work),
+			Hint:   "inspect the entity; a plain skip discards the answer",
+		}
 	case r.Work[i].Kind == "effect":
-		skip.Force = true // which changes nothing for an effect, except that the owner spares an answer
+		skip.Force = true // For an effect, this only makes the owner fail instead of discarding an answer.
 	}
 	skip.Unanswered = false
 	return a.request(ctx, k, skip, requestTimeout)

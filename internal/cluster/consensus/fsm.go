@@ -38,6 +38,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 			e, err := protocol.DecodeEntry(l.Data)
 			if err != nil {
 				f.p.broken = true
+				f.p.step(coordinator.Deposed{})
 				f.p.cfg.Fatal(unreadable(l, err))
 				return
 			}

@@ -473,6 +473,9 @@ func (p *Plane) own() {
 }
 
 func (p *Plane) step(ev coordinator.Event) {
+	if _, leads := ev.(coordinator.BarrierDone); leads && p.broken {
+		return // raft has passed the barrier, but the machine has not applied what preceded it
+	}
 	commands := p.cfg.Machine.Step(p.cfg.Now(), ev)
 	if _, isTick := ev.(coordinator.Ticked); !isTick || len(commands) > 0 {
 		p.stirred.Store(true)

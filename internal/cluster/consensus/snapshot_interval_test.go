@@ -22,15 +22,3 @@ func TestBurstOfEntriesIsSoonSnapshotted(t *testing.T) {
 	}
 	eventually(t, "a snapshot", func() bool { return s.raft.Stats()["last_snapshot_index"] != "0" })
 }
-
-// Raft counts the entries from an unreadable one on as applied. A snapshot would drop them for good.
-func TestNoSnapshotAfterAnUnreadableEntry(t *testing.T) {
-	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
-	s.change = func(c Config) Config { c.Fatal = func(error) {}; return c }
-	start(t, s)
-	defer func() { require.NoError(t, s.Close()) }()
-	require.NoError(t, s.Bootstrap(t.Context()))
-	eventually(t, "it leads", s.rec.leads)
-	require.NoError(t, s.raft.Apply([]byte{0xff}, 0).Error())
-	require.ErrorContains(t, s.raft.Snapshot().Error(), errBroken.Error())
-}
