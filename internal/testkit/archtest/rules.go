@@ -164,6 +164,11 @@ var Rules = []Rule{
 			"internal/storage/postgres/pgtest", "internal/base/tracing/tracingtest"},
 	},
 	{
+		Name: "only tests import virtual time", Reason: "a node gets its network and clock passed in",
+		In: []string{"..."}, Except: []string{"internal/testkit/bubble"},
+		Deny: []string{"internal/testkit/bubble", "internal/testkit/memnet"},
+	},
+	{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable"},
@@ -268,7 +273,7 @@ var Rules = []Rule{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",
 		In: []string{"..."}, Except: []string{"host/harness", "sharding/simulation/...", "durable/durabletest",
 			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest", "internal/testkit/certtest",
-			"internal/base/tracing/tracingtest"},
+			"internal/base/tracing/tracingtest", "internal/testkit/bubble"},
 		Deny: []string{"github.com/stretchr/testify/...", "pgregory.net/rapid/..."},
 		Std:  []string{"testing/..."},
 	},
