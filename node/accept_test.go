@@ -12,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -33,7 +34,6 @@ func certify(t *testing.T, c *Config, dir string) {
 // Who is of another cluster, or speaks TLS where the others do not, ends its start with one clear
 // error; it does not go on knocking. The others take no harm, and say it once.
 func TestMisfitEndsTheStart(t *testing.T) {
-	t.Parallel()
 	change := map[string]struct {
 		ours, its func(*Config)
 		want      []string
@@ -43,7 +43,7 @@ func TestMisfitEndsTheStart(t *testing.T) {
 		"plain": {func(c *Config) { certify(t, c, t.TempDir()) }, nil, []string{"TLS", "on all nodes"}},
 	}
 	for name, c := range change {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			f := newFleet(t)
 			configured := func(name string, change func(*Config)) *Config {
 				cfg := f.config(name)

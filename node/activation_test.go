@@ -12,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -19,7 +20,10 @@ import (
 // Once all nodes have read it for activate_after, a version is active everywhere without a request; what an
 // operator sees of it says so.
 func TestVersionIsActivatedByItself(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testVersionIsActivatedByItself)
+}
+
+func testVersionIsActivatedByItself(t *testing.T) {
 	f := newFleet(t)
 	for _, n := range []string{"a", "b"} {
 		c := f.config(n)
@@ -42,8 +46,9 @@ func TestVersionIsActivatedByItself(t *testing.T) {
 }
 
 // A setting of the whole cluster takes what a file would take.
-func TestSettingsAreJudged(t *testing.T) {
-	t.Parallel()
+func TestSettingsAreJudged(t *testing.T) { bubble.Test(t, testSettingsAreJudged) }
+
+func testSettingsAreJudged(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -115,7 +120,10 @@ func (m *member) activated(t *testing.T) {
 // Nodes that were replaced in order hold up no activation, though raft's configuration still has their servers: those
 // are taken out first.
 func TestReplacedNodesHoldUpNothing(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testReplacedNodesHoldUpNothing)
+}
+
+func testReplacedNodesHoldUpNothing(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, third := threeVoters(f)
 	for i, old := range []*member{third, follower, leader} {
@@ -137,8 +145,9 @@ func TestReplacedNodesHoldUpNothing(t *testing.T) {
 // A node that is gone without a word holds up the next version from the first moment on, before and after its lease
 // has lapsed, and everywhere in the same words. So does one that has ended in order and keeps its vote. The way out
 // that every place names is one.
-func TestLostNodeHoldsUpTheVersion(t *testing.T) {
-	t.Parallel()
+func TestLostNodeHoldsUpTheVersion(t *testing.T) { bubble.Test(t, testLostNodeHoldsUpTheVersion) }
+
+func testLostNodeHoldsUpTheVersion(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, lost := threeVoters(f)
 	name := lost.self.Node

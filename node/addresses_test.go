@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -25,8 +26,9 @@ func (bothFamilies) LookupNetIP(context.Context, string, string) ([]netip.Addr, 
 
 // A name to listen on gives all listeners of a node one address family: else nodes that find each other by gossip
 // cannot connect.
-func TestListenersShareAFamily(t *testing.T) {
-	t.Parallel()
+func TestListenersShareAFamily(t *testing.T) { bubble.Test(t, testListenersShareAFamily) }
+
+func testListenersShareAFamily(t *testing.T) {
 	f := newFleet(t)
 	f.resolver = bothFamilies{}
 	c := f.config("a")
@@ -42,8 +44,9 @@ func TestListenersShareAFamily(t *testing.T) {
 
 // What a node advertises is what all others know of it: in gossip, in its registration, in raft's configuration and
 // in the list of members.
-func TestAdvertisedAddresses(t *testing.T) {
-	t.Parallel()
+func TestAdvertisedAddresses(t *testing.T) { bubble.Test(t, testAdvertisedAddresses) }
+
+func testAdvertisedAddresses(t *testing.T) {
 	f := newFleet(t)
 	f.start(f.config("a"))
 	c := f.config("b")
@@ -97,8 +100,9 @@ func TestBoundToAllAddresses(t *testing.T) {
 }
 
 // A node that was forgotten and is started again is up everywhere, by itself.
-func TestForgottenNodeReturns(t *testing.T) {
-	t.Parallel()
+func TestForgottenNodeReturns(t *testing.T) { bubble.Test(t, testForgottenNodeReturns) }
+
+func testForgottenNodeReturns(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.start(f.config("b"))

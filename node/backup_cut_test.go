@@ -38,13 +38,8 @@ func contents(t *testing.T, file []byte) (rows []backup.Row, head backup.Head) {
 
 // Every shard is written to after a backup has begun, and before any is read. The backup has none of those writes.
 func TestBackupIsOnePointInTime(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
 	for _, store := range []string{"embedded", "postgres"} {
-		t.Run(store, func(t *testing.T) {
-			t.Parallel()
+		runOn(t, store, func(t *testing.T) {
 			database := ""
 			if store == "postgres" {
 				database = pgtest.Start(t).URL

@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A restore makes an entity's numbers repeat, and two restores of one backup repeat its epochs too.
 func TestEffectKeysDifferAfterEachRestore(t *testing.T) {
-	t.Parallel()
-	keys := make(chan string, 1)
+	var keys chan string
 	payOut := durable.Effect[int, durable.None]{Name: "pay-out"}
 	kind := durable.New("jar", durable.Options[jar]{},
 		durable.Outside[jar](payOut, func(_ context.Context, key string, _ int) (durable.None, error) {
@@ -32,7 +32,8 @@ func TestEffectKeysDifferAfterEachRestore(t *testing.T) {
 	var file []byte
 	var seen []string
 	for _, name := range []string{"original", "restored", "restored again"} {
-		require.True(t, t.Run(name, func(t *testing.T) {
+		require.True(t, bubble.Run(t, name, func(t *testing.T) {
+			keys = make(chan string, 1)
 			p := newPantry(t, "")
 			p.more = []sharding.Kind{kind}
 			p.start(p.single("jar", 1))

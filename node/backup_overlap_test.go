@@ -5,13 +5,13 @@ package node
 import (
 	"bytes"
 	"context"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -43,10 +43,11 @@ func (c beforeStep) Ask(ctx context.Context, node sharding.Member, r backup.Requ
 }
 
 // The overtaken restore cannot clean up, because the log has moved on to another type.
-func TestLateSealIsRejected(t *testing.T) {
-	t.Parallel()
+func TestLateSealIsRejected(t *testing.T) { bubble.Test(t, testLateSealIsRejected) }
+
+func testLateSealIsRejected(t *testing.T) {
 	p, jars, tins := jarsAndTins(t)
-	late := beforeStep{p.all()[0].backups, "seal", sync.OnceFunc(func() {
+	late := beforeStep{p.all()[0].backups, "seal", bubble.Once(func() {
 		assert.NoError(t, p.restore(jars))
 		assert.NoError(t, p.restore(tins))
 	})}
@@ -56,14 +57,13 @@ func TestLateSealIsRejected(t *testing.T) {
 }
 
 func TestLateStepLeavesTheNextRestoreSealed(t *testing.T) {
-	t.Parallel()
 	for _, step := range []string{"check", "unseal"} {
-		t.Run(step, func(t *testing.T) {
+		bubble.Run(t, step, func(t *testing.T) {
 			p, jars, _ := jarsAndTins(t)
 			of := backup.Type{Name: "jar", Shards: jarShards}
 			require.NoError(t, p.restore(madeUp(t, of))) // places the shards, so that they are checked
 			empty := madeUp(t, of)
-			late := beforeStep{p.all()[0].backups, step, sync.OnceFunc(func() {
+			late := beforeStep{p.all()[0].backups, step, bubble.Once(func() {
 				assert.NoError(t, p.restore(empty))
 				assert.ErrorContains(t, p.restore(jars[:len(jars)-1]), "cut off")
 			})}
@@ -77,7 +77,10 @@ func TestLateStepLeavesTheNextRestoreSealed(t *testing.T) {
 
 // Older releases seal without naming their restore.
 func TestOrphanedSealIsRemovedAfterARestoreOfAnotherType(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testOrphanedSealIsRemovedAfterARestoreOfAnotherType)
+}
+
+func testOrphanedSealIsRemovedAfterARestoreOfAnotherType(t *testing.T) {
 	p, jars, tins := jarsAndTins(t)
 	require.NoError(t, p.restore(jars))
 	m := p.all()[0]

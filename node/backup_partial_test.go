@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -153,7 +154,10 @@ func TestRestoreBesideAdoptedTypes(t *testing.T) {
 
 // A salvage has only the embedded types, so the others need not be empty.
 func TestRestoreOfABackupWithFewerTypes(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRestoreOfABackupWithFewerTypes)
+}
+
+func testRestoreOfABackupWithFewerTypes(t *testing.T) {
 	p := newPantry(t, "")
 	cfg := p.single("jar", jarShards)
 	cfg.Types = append(cfg.Types, cfg.Types[0])
@@ -171,7 +175,10 @@ func TestRestoreOfABackupWithFewerTypes(t *testing.T) {
 
 // The newer types may be left out of node.toml during a restore. Only the first attempt then tells that there are any.
 func TestResumedRestoreStaysPartial(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testResumedRestoreStaysPartial)
+}
+
+func testResumedRestoreStaysPartial(t *testing.T) {
 	p := newPantry(t, "")
 	m := p.start(p.single("jar", jarShards))
 	p.settled()
@@ -185,7 +192,10 @@ func TestResumedRestoreStaysPartial(t *testing.T) {
 
 // A write between the check for state and the seal must not leave a restore that can never finish.
 func TestRestoreThatMeetsAWriteChangesNothing(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRestoreThatMeetsAWriteChangesNothing)
+}
+
+func testRestoreThatMeetsAWriteChangesNothing(t *testing.T) {
 	p := newPantry(t, "", "a", "b")
 	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
 	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
@@ -199,8 +209,9 @@ func TestRestoreThatMeetsAWriteChangesNothing(t *testing.T) {
 }
 
 // A shard that a concurrent restore has filled must not be served half restored.
-func TestFilledShardIsNotReleased(t *testing.T) {
-	t.Parallel()
+func TestFilledShardIsNotReleased(t *testing.T) { bubble.Test(t, testFilledShardIsNotReleased) }
+
+func testFilledShardIsNotReleased(t *testing.T) {
 	p := newPantry(t, "", "a")
 	m := p.all()[0]
 	m.backups.Home(journal.Place{Type: "jar"})

@@ -10,14 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
-func TestBackupWithoutARemovedType(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
+func TestBackupWithoutARemovedType(t *testing.T) { bubble.Test(t, testBackupWithoutARemovedType) }
+
+func testBackupWithoutARemovedType(t *testing.T) {
 	p := newPantry(t, "")
 	c := p.single("jar", jarShards)
 	c.Types = append(c.Types[:1:1], c.Types[0])

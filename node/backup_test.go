@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -52,7 +52,6 @@ type pantry struct {
 // three of them have standbys.
 func newPantry(t *testing.T, database string, names ...string) *pantry {
 	p := &pantry{fleet: newFleet(t)}
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	wind := func(_ *jar, t *durable.Turn, _ int) (jarView, error) {
 		p.rings.Add(1)
 		jarRing.At(t, t.Now().Add(20*time.Millisecond), 0)
@@ -91,9 +90,7 @@ func (p *pantry) ask(c durable.Command[jar, int, jarView], id, n int) jarView {
 }
 
 func (p *pantry) client() *client.Client {
-	c, err := client.New(p.all()[0].addr.HTTP, "")
-	require.NoError(p.t, err)
-	return c
+	return p.all()[0].api(p.t)
 }
 
 func (p *pantry) backUp() (file []byte, err error) {
@@ -129,7 +126,7 @@ func (p *pantry) stock() []byte {
 	}
 	p.ask(jarWind, -1, 0)
 	m, ctx := p.all()[0], p.t.Context()
-	file := &stalling{once: sync.OnceFunc(func() {
+	file := &stalling{once: bubble.Once(func() {
 		assert.NoError(p.t, m.admin.Drain(ctx, "b", true))
 		assert.Eventually(p.t, func() bool { return m.data.Home("jar", 1).Owner.Node == "a" }, patience, poll)
 	})}
@@ -176,12 +173,8 @@ func (c neverDone) Advance(ctx context.Context, to protocol.Restore) error {
 
 // The state of two nodes goes through one cluster after the other.
 func TestBackupAndRestore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
 	var file []byte
-	require.True(t, t.Run("two nodes make it", func(t *testing.T) {
+	require.True(t, bubble.Run(t, "two nodes make it", func(t *testing.T) {
 		p := newPantry(t, "", "a", "b")
 		file = p.stock()
 		require.ErrorContains(t, p.restore(file), "the cluster is not empty")
@@ -189,7 +182,7 @@ func TestBackupAndRestore(t *testing.T) {
 		_, err := p.backUp()
 		require.NoError(t, err, "the refusals have sealed nothing")
 	}))
-	t.Run("one node is interrupted twice", func(t *testing.T) {
+	bubble.Run(t, "one node is interrupted twice", func(t *testing.T) {
 		p := newPantry(t, "", "a")
 		require.ErrorContains(t, p.restore(file[:len(file)/2]), "cut off")
 		require.ErrorContains(t, p.restore(file[:len(file)-1]), "cut off")
@@ -222,15 +215,16 @@ func TestBackupAndRestore(t *testing.T) {
 		file, err = p.backUp()
 		require.NoError(t, err)
 	})
-	t.Run("three nodes take it", func(t *testing.T) {
+	bubble.Run(t, "three nodes take it", func(t *testing.T) {
 		p := newPantry(t, "", "a", "b", "c")
 		require.NoError(t, p.restore(file))
 		p.isStocked(file)
 	})
 }
 
-func TestBackupOfTheLargestRow(t *testing.T) {
-	t.Parallel()
+func TestBackupOfTheLargestRow(t *testing.T) { bubble.Test(t, testBackupOfTheLargestRow) }
+
+func testBackupOfTheLargestRow(t *testing.T) {
 	p := newPantry(t, "", "a", "b")
 	row := backup.Row{Entity: "x", Key: []byte("s"), Value: make([]byte, journal.MaxRecord-2)}
 	require.NoError(t, p.restore(madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)))
@@ -268,7 +262,10 @@ func (c *slowToSeal) Ask(ctx context.Context, node sharding.Member, r backup.Req
 
 // An overtaken restore that is killed leaves shards sealed. Repeating the command unseals them.
 func TestRepeatedRestoreUnsealsShards(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRepeatedRestoreUnsealsShards)
+}
+
+func testRepeatedRestoreUnsealsShards(t *testing.T) {
 	p := startSingle(t, "jar", jarShards)
 	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
 	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
@@ -286,11 +283,14 @@ func TestRepeatedRestoreUnsealsShards(t *testing.T) {
 
 // A restore that another of the same backup has overtaken seals the empty shards again. They must not stay sealed.
 func TestOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testOvertakenRestoreLeavesNoShardSealed)
+}
+
+func testOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
 	p := newPantry(t, "", "a")
 	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
 	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
-	overtake := sync.OnceFunc(func() { assert.NoError(t, p.restore(file)) })
+	overtake := bubble.Once(func() { assert.NoError(t, p.restore(file)) })
 	slow := &slowToSeal{Cluster: p.all()[0].backups, first: overtake}
 	slow.empty.Add(jarShards - 1)
 	assert.ErrorContains(t, backup.Restore(t.Context(), slow, bytes.NewReader(file)), "has overtaken this one")

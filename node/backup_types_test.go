@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // single configures the only node of a cluster. It elects itself at once.
@@ -26,26 +28,22 @@ func startSingle(t *testing.T, entity string, shards int) *pantry {
 }
 
 func TestRestoreIntoOtherTypes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
-	from := startSingle(t, "jar", jarShards)
-	for i := range jarCount {
-		from.ask(jarFill, i, 1+i)
-	}
-	from.ask(jarWind, -1, 0)
-	file, err := from.backUp()
-	require.NoError(t, err)
-	require.NoError(t, from.stop(from.all()[0]))
-
-	t.Run("another kind", func(t *testing.T) {
-		t.Parallel()
+	var file []byte
+	require.True(t, bubble.Run(t, "backup", func(t *testing.T) {
+		from := startSingle(t, "jar", jarShards)
+		for i := range jarCount {
+			from.ask(jarFill, i, 1+i)
+		}
+		from.ask(jarWind, -1, 0)
+		var err error
+		file, err = from.backUp()
+		require.NoError(t, err)
+	}))
+	bubble.Run(t, "another kind", func(t *testing.T) {
 		require.ErrorContains(t, startSingle(t, "kv", jarShards).restore(file),
 			`type jar has the entity kind "jar" in the backup, and "kv" in this cluster`)
 	})
-	t.Run("more shards", func(t *testing.T) {
-		t.Parallel()
+	bubble.Run(t, "more shards", func(t *testing.T) {
 		p := startSingle(t, "jar", 11)
 		require.NoError(t, p.restore(file))
 		require.Eventually(t, func() bool { return p.rings.Load() > 1 }, patience, poll, "the alarm fires")

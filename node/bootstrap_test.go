@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -49,8 +50,9 @@ func (f *fleet) oneCluster() sharding.Incarnation {
 }
 
 // One template for all nodes, with the shipped bootstrap_expect: the join list says how many there are.
-func TestOneTemplate(t *testing.T) {
-	t.Parallel()
+func TestOneTemplate(t *testing.T) { bubble.Test(t, testOneTemplate) }
+
+func testOneTemplate(t *testing.T) {
 	f := newFleet(t)
 	for _, c := range f.template(1, "a", "b", "c") {
 		f.start(c)
@@ -62,8 +64,9 @@ func TestOneTemplate(t *testing.T) {
 }
 
 // More coordinators than bootstrap_expect start at once: they found one cluster.
-func TestMoreThanExpected(t *testing.T) {
-	t.Parallel()
+func TestMoreThanExpected(t *testing.T) { bubble.Test(t, testMoreThanExpected) }
+
+func testMoreThanExpected(t *testing.T) {
 	f := newFleet(t)
 	for _, c := range f.template(3, "a", "b", "c", "d", "e") {
 		f.start(c)
@@ -73,15 +76,14 @@ func TestMoreThanExpected(t *testing.T) {
 
 // As many new nodes as bootstrap_expect start at once beside a cluster that stands. They may see one another before
 // they see that one, and found no other all the same.
-func TestNewNodesBesideACluster(t *testing.T) {
-	t.Parallel()
+func TestNewNodesBesideACluster(t *testing.T) { bubble.Test(t, testNewNodesBesideACluster) }
+
+func testNewNodesBesideACluster(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("z"))
 	f.settled()
 	id := a.dir.Cluster()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and never answers
-	require.NoError(t, err)
-	defer silent.Close()
+	silent := bubble.Listen(t, "127.0.0.1:0") // takes connections, and never answers
 	for _, c := range f.template(3, "a", "b", "c") {
 		c.Gossip.Join = append(slices.Clone(c.Gossip.Join), silent.Addr().String(), a.addr.Gossip)
 		f.start(c)
@@ -90,13 +92,13 @@ func TestNewNodesBesideACluster(t *testing.T) {
 }
 
 // Where nobody founds a cluster the log, GET /readyz and GET /cluster/leader say what is missing.
-func TestNobodyFounds(t *testing.T) {
-	t.Parallel()
+func TestNobodyFounds(t *testing.T) { bubble.Test(t, testNobodyFounds) }
+
+func testNobodyFounds(t *testing.T) {
 	f := newFleet(t)
 	a, b := f.config("a"), f.config("b")
 	a.Gossip.Bind, b.Gossip.Bind = freeAddress(t), freeAddress(t)
 	a.Gossip.Join, b.Gossip.Join = []string{b.Gossip.Bind}, []string{a.Gossip.Bind}
-	defer http.DefaultClient.CloseIdleConnections()
 	for _, m := range []*member{f.start(a), f.start(b)} {
 		const missing = "waits for another to do it"
 		require.Eventually(t, func() bool { return m.log.contains(missing) }, patience, poll)
@@ -104,7 +106,7 @@ func TestNobodyFounds(t *testing.T) {
 		require.False(t, view.Ready)
 		assert.Contains(t, view.Conditions[0].Why, missing)
 		assert.Contains(t, view.Conditions[0].Why, "set raft.bootstrap_expect")
-		r, err := http.Get("http://" + m.addr.HTTP + "/cluster/leader")
+		r, err := bubble.Client(t).Get("http://" + m.addr.HTTP + "/cluster/leader")
 		require.NoError(t, err)
 		body, err := io.ReadAll(r.Body)
 		require.NoError(t, err)
@@ -116,8 +118,9 @@ func TestNobodyFounds(t *testing.T) {
 
 // The first node has no join list. It comes back with an empty disk, and the others find it before it founds a
 // cluster beside theirs.
-func TestFirstNodeLosesItsDisk(t *testing.T) {
-	t.Parallel()
+func TestFirstNodeLosesItsDisk(t *testing.T) { bubble.Test(t, testFirstNodeLosesItsDisk) }
+
+func testFirstNodeLosesItsDisk(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -142,8 +145,9 @@ func TestFirstNodeLosesItsDisk(t *testing.T) {
 
 // A node that has founded a second cluster all the same, since nobody could reach it, ends as soon as it meets the
 // first one, and says what happened.
-func TestSecondCluster(t *testing.T) {
-	t.Parallel()
+func TestSecondCluster(t *testing.T) { bubble.Test(t, testSecondCluster) }
+
+func testSecondCluster(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -185,8 +189,9 @@ func (c raftConn) Peer() transport.Peer {
 
 // A server without a cluster takes raft's entries of one alone: of the first that means it. One that decides on a
 // founding takes none.
-func TestRaftOfOneCluster(t *testing.T) {
-	t.Parallel()
+func TestRaftOfOneCluster(t *testing.T) { bubble.Test(t, testRaftOfOneCluster) }
+
+func testRaftOfOneCluster(t *testing.T) {
 	f := newFleet(t)
 	first, second := sharding.NewIncarnation(), sharding.NewIncarnation()
 
@@ -211,8 +216,9 @@ func TestRaftOfOneCluster(t *testing.T) {
 }
 
 // As long as a cluster seeks another raft server at its address a lone node founds nothing.
-func TestSoughtByACluster(t *testing.T) {
-	t.Parallel()
+func TestSoughtByACluster(t *testing.T) { bubble.Test(t, testSoughtByACluster) }
+
+func testSoughtByACluster(t *testing.T) {
 	f := newFleet(t)
 	f.listen = patience
 	m := f.start(f.config("a"))
@@ -239,8 +245,9 @@ func (f *fleet) beforeFounding(c *Config) (restore func()) {
 
 // A server that crashed between the decision and raft's first entry founds the cluster when it is back; one whose log
 // is gone does not.
-func TestResumedFounding(t *testing.T) {
-	t.Parallel()
+func TestResumedFounding(t *testing.T) { bubble.Test(t, testResumedFounding) }
+
+func testResumedFounding(t *testing.T) {
 	f := newFleet(t)
 	f.alone = true
 	cfg := f.config("a")
@@ -268,8 +275,9 @@ func TestResumedFounding(t *testing.T) {
 }
 
 // Nodes of the first releases count whom they see by a tag that who waits for promises does not have.
-func TestWaitingTag(t *testing.T) {
-	t.Parallel()
+func TestWaitingTag(t *testing.T) { bubble.Test(t, testWaitingTag) }
+
+func testWaitingTag(t *testing.T) {
 	f := newFleet(t)
 	m := f.start(f.template(3, "a", "b", "c")[0])
 	require.Eventually(t, func() bool {

@@ -6,11 +6,14 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A node that was founded long ago starts without the file about that; whoever needs it is told what to do without it.
-func TestDamagedFoundingFile(t *testing.T) {
-	t.Parallel()
+func TestDamagedFoundingFile(t *testing.T) { bubble.Test(t, testDamagedFoundingFile) }
+
+func testDamagedFoundingFile(t *testing.T) {
 	const damaged = "the bootstrap file is damaged"
 	f := newFleet(t)
 	f.alone = true

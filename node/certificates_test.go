@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -70,7 +71,10 @@ func (m *member) warnsOf(t *testing.T, text string) {
 
 // A node whose certificate is rejected, or that rejects its peer's, waits. Rotating to a common CA lets it join.
 func TestRejectedCertificateEndsNoNode(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRejectedCertificateEndsNoNode)
+}
+
+func testRejectedCertificateEndsNoNode(t *testing.T) {
 	f := newFleet(t)
 	ours, theirs := newCA(t, "ours"), newCA(t, "theirs")
 	ca, cx := f.config("a"), f.config("x")
@@ -89,8 +93,9 @@ func TestRejectedCertificateEndsNoNode(t *testing.T) {
 	assert.True(t, a.admin.Ready().Ready)
 }
 
-func TestWrongRenewalIsNotTaken(t *testing.T) {
-	t.Parallel()
+func TestWrongRenewalIsNotTaken(t *testing.T) { bubble.Test(t, testWrongRenewalIsNotTaken) }
+
+func testWrongRenewalIsNotTaken(t *testing.T) {
 	f := newFleet(t)
 	old, next := newCA(t, "old"), newCA(t, "next")
 	c := f.config("a")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +19,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -31,7 +31,7 @@ var counters = durable.Type[builtin.CounterState]("counter")
 // spy counts a client's batches, and notes where its latest direct request was served. While lossy, it drops every
 // seventh response to a message.
 type spy struct {
-	http.Transport
+	*http.Transport
 	batches atomic.Int64
 	served  atomic.Value
 	lossy   atomic.Bool
@@ -53,14 +53,15 @@ func (s *spy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-func TestClient(t *testing.T) {
-	t.Parallel()
+func TestClient(t *testing.T) { bubble.Test(t, testClient) }
+
+func testClient(t *testing.T) {
 	f := newFleet(t)
 	kinds := builtin.Kinds()
 	counter := slices.IndexFunc(kinds, func(k sharding.Kind) bool { return k.Name() == builtin.Counter })
 	handler, err := service.NewHandler(kinds[counter])
 	require.NoError(t, err)
-	code := httptest.NewServer(handler)
+	code := bubble.Serve(t, handler)
 	defer code.Close()
 	for _, name := range []string{"a", "b", "c"} {
 		c := f.keeping(name)
@@ -72,7 +73,8 @@ func TestClient(t *testing.T) {
 		f.start(c)
 		f.settled()
 	}
-	all, transport := f.all(), &spy{Transport: http.Transport{MaxIdleConnsPerHost: 64}}
+	all, transport := f.all(), &spy{Transport: bubble.Transport(bubble.Network(t, "client"))}
+	transport.MaxIdleConnsPerHost = 64
 	defer transport.CloseIdleConnections()
 	require.Eventually(t, all[0].data.Activated, patience, poll) // until then, the map calls no type durable
 	web := &http.Client{Transport: transport}
@@ -82,9 +84,9 @@ func TestClient(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 
-	t.Run("follows moving shards", func(t *testing.T) { clientFollowsMoves(ctx, t, all, c, transport) })
+	bubble.Step(t, "follows moving shards", func(t *testing.T) { clientFollowsMoves(ctx, t, all, c, transport) })
 
-	t.Run("keys and refusals", func(t *testing.T) {
+	bubble.Step(t, "keys and refusals", func(t *testing.T) {
 		ref := counters.Ref("keys")
 		for i, keyed := range []context.Context{
 			durable.WithKey(ctx, "k"), sharding.WithCommand(ctx, sharding.NewIncarnation(), 1<<63),
@@ -101,7 +103,7 @@ func TestClient(t *testing.T) {
 		assert.ErrorIs(t, c.Call(ctx, "nope", "keys", 1, nil), sharding.ErrNoType)
 	})
 
-	t.Run("typed commands reach a service", func(t *testing.T) {
+	bubble.Step(t, "typed commands reach a service", func(t *testing.T) {
 		ref := durable.Type[builtin.CounterState]("remote").Ref("a")
 		var wg sync.WaitGroup
 		for range 32 {
@@ -119,7 +121,7 @@ func TestClient(t *testing.T) {
 		assert.ErrorIs(t, err, &durable.Error{Code: "overflow"})
 	})
 
-	t.Run("watch and list", func(t *testing.T) {
+	bubble.Step(t, "watch and list", func(t *testing.T) {
 		want := []string{"w \xff", "w/1", "w/2"}
 		for _, id := range want {
 			require.NoError(t, c.Call(ctx, "counter", id, map[string]int{"add": 1}, nil))
@@ -143,7 +145,7 @@ func TestClient(t *testing.T) {
 		}
 	})
 
-	t.Run("a kind that is not durable", func(t *testing.T) {
+	bubble.Step(t, "a kind that is not durable", func(t *testing.T) {
 		ref := sharding.RegionOf(c, "ledger", nil, sharding.Options[entry, receipt]{}).Entity("\xff/..")
 		require.NoError(t, ref.Start(ctx))
 		require.NoError(t, ref.Tell(entry{Amount: 2}))
@@ -159,7 +161,7 @@ func TestClient(t *testing.T) {
 		}
 	})
 
-	t.Run("a batch keeps each entity's order on every node", func(t *testing.T) {
+	bubble.Step(t, "a batch keeps each entity's order on every node", func(t *testing.T) {
 		const lines, entities = 300, 3
 		for _, m := range all {
 			var body strings.Builder

@@ -20,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -38,15 +39,16 @@ func three(t *testing.T) (f *fleet, a, b, c *member) {
 }
 
 // Refs and views work from every node: hosts, a proxy, and a node whose file does not name the type.
-func TestEveryNode(t *testing.T) {
-	t.Parallel()
+func TestEveryNode(t *testing.T) { bubble.Test(t, testEveryNode) }
+
+func testEveryNode(t *testing.T) {
 	f, a, b, c := three(t)
 	dc := f.config("d")
 	dc.Types, dc.Roles = nil, []string{"edge"}
 	d := f.start(dc)
 	f.settled()
 
-	t.Run("refs", func(t *testing.T) {
+	bubble.Step(t, "refs", func(t *testing.T) {
 		for i, m := range f.all() {
 			for s := range numShards {
 				r := m.add(t, accountOn(sharding.ShardID(s)), 1)
@@ -59,7 +61,7 @@ func TestEveryNode(t *testing.T) {
 		require.ErrorIs(t, err, sharding.ErrNoType)
 	})
 
-	t.Run("shard refs", func(t *testing.T) {
+	bubble.Step(t, "shard refs", func(t *testing.T) {
 		_, err := sharding.ShardRefOf(d.Node, "ledger", numShards)
 		require.ErrorIs(t, err, sharding.ErrShard)
 		ref, err := sharding.ShardRefOfEntity(d.Node, "ledger", accountOn(4))
@@ -84,7 +86,7 @@ func TestEveryNode(t *testing.T) {
 		require.NoError(t, err)
 	})
 
-	t.Run("shard map changed", func(t *testing.T) {
+	bubble.Step(t, "shard map changed", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		changes := d.ShardMapChanged(ctx, "ledger")
@@ -105,7 +107,7 @@ func TestEveryNode(t *testing.T) {
 		assert.Equal(t, 4*1+1, d.add(t, accountOn(7), 1).Total+4, "memory entities begin anew on a move")
 	})
 
-	t.Run("views", func(t *testing.T) {
+	bubble.Step(t, "views", func(t *testing.T) {
 		for _, m := range f.all() {
 			v, err := m.admin.Members(t.Context())
 			require.NoError(t, err)
@@ -142,7 +144,7 @@ func TestEveryNode(t *testing.T) {
 		}
 	})
 
-	t.Run("voters and a pause", func(t *testing.T) {
+	bubble.Step(t, "voters and a pause", func(t *testing.T) {
 		for _, paused := range []bool{true, false} {
 			require.NoError(t, d.admin.Pause(t.Context(), paused))
 			for _, m := range f.all() {
@@ -160,7 +162,7 @@ func TestEveryNode(t *testing.T) {
 		}
 	})
 
-	t.Run("a region that does not answer", func(t *testing.T) {
+	bubble.Step(t, "a region that does not answer", func(t *testing.T) {
 		a.faults.StopReading(transport.Where{Class: transport.Call, Direction: transport.In})
 		s, err := listShards(t.Context(), d.Node, "ledger")
 		a.faults.Heal()
@@ -176,7 +178,7 @@ func TestEveryNode(t *testing.T) {
 		assert.Positive(t, stale)
 	})
 
-	t.Run("dead letters", func(t *testing.T) {
+	bubble.Step(t, "dead letters", func(t *testing.T) {
 		frame, err := protocol.AppendFrame(nil, &protocol.Deliver{
 			Type:   "ledger",
 			Shard:  1,
@@ -204,7 +206,10 @@ func kindOf(err error) problem.Kind {
 // While nodes join and leave by SIGTERM, a loop of asks from another node fails none; a node that comes back with its
 // data_dir is a new incarnation of itself, and supersedes what was.
 func TestMessagesFlowWhileNodesComeAndGo(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testMessagesFlowWhileNodesComeAndGo)
+}
+
+func testMessagesFlowWhileNodesComeAndGo(t *testing.T) {
 	f, _, b, c := three(t)
 	for s := range numShards {
 		c.add(t, accountOn(sharding.ShardID(s)), 0)
@@ -254,8 +259,9 @@ func TestMessagesFlowWhileNodesComeAndGo(t *testing.T) {
 
 // A leader that is cut off suspends; the majority goes on; no two owners live. What the old leader orders afterwards
 // over its own connections is dropped and counted on every node.
-func TestPartitionOfTheLeader(t *testing.T) {
-	t.Parallel()
+func TestPartitionOfTheLeader(t *testing.T) { bubble.Test(t, testPartitionOfTheLeader) }
+
+func testPartitionOfTheLeader(t *testing.T) {
 	f := newFleet(t)
 	for _, n := range []string{"a", "b", "c"} {
 		f.start(f.config(n))
@@ -390,8 +396,9 @@ func TestPartitionOfTheLeader(t *testing.T) {
 
 // A strategy is changed for the whole cluster: by module, by digest, and in its limits and configuration alone; a bad
 // one leaves the old.
-func TestSwap(t *testing.T) {
-	t.Parallel()
+func TestSwap(t *testing.T) { bubble.Test(t, testSwap) }
+
+func testSwap(t *testing.T) {
 	f, a, b, c := three(t)
 	for s := range numShards {
 		c.add(t, accountOn(sharding.ShardID(s)), 1)
@@ -461,8 +468,9 @@ func TestSwap(t *testing.T) {
 }
 
 // Each metric of the node is documented, with its type and its labels, and no other is (docs/reference/metrics.md).
-func TestMetricsAreDocumented(t *testing.T) {
-	t.Parallel()
+func TestMetricsAreDocumented(t *testing.T) { bubble.Test(t, testMetricsAreDocumented) }
+
+func testMetricsAreDocumented(t *testing.T) {
 	f := newFleet(t)
 	c := f.routed("a")
 	c.Types = append(c.Types, f.keeping("a").Types...)
@@ -535,8 +543,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 }
 
 // Nodes that are all told to end at the same time do not wait for one another until shutdown_timeout.
-func TestAllEndTogether(t *testing.T) {
-	t.Parallel()
+func TestAllEndTogether(t *testing.T) { bubble.Test(t, testAllEndTogether) }
+
+func testAllEndTogether(t *testing.T) {
 	f := newFleet(t)
 	for _, n := range []string{"a", "b", "c"} {
 		f.start(f.config(n))

@@ -10,12 +10,14 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A voter and the leader do not reach each other, and the third node reaches both. Each of them says so: the voter
 // does not take the cluster for leaderless, and the others do not take the voter for one that is about to join.
-func TestCutOffFromTheLeaderAlone(t *testing.T) {
-	t.Parallel()
+func TestCutOffFromTheLeaderAlone(t *testing.T) { bubble.Test(t, testCutOffFromTheLeaderAlone) }
+
+func testCutOffFromTheLeaderAlone(t *testing.T) {
 	f := newFleet(t)
 	leader, cut, third := threeVoters(f)
 	warned := func(m *member, text string) bool {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,6 +26,7 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -34,15 +34,16 @@ import (
 type release struct {
 	url   string
 	calls atomic.Int64
-	hold  sync.RWMutex // a writer delays all answers
+	hold  atomic.Pointer[chan struct{}] // if set, answers wait until it is closed
 }
 
 func startRelease(t *testing.T, name string, version int) *release {
 	r := &release{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+	server := bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		r.calls.Add(1)
-		r.hold.RLock()
-		defer r.hold.RUnlock()
+		if hold := r.hold.Load(); hold != nil {
+			<-*hold
+		}
 		var q contract.Request
 		if json.NewDecoder(req.Body).Decode(&q) != nil {
 			return
@@ -118,8 +119,9 @@ func to(op deploy.Op, r *release) deploy.Change {
 	return deploy.Change{Op: op, Code: protocol.ServiceCode{URL: r.url}}
 }
 
-func TestDeployAService(t *testing.T) {
-	t.Parallel()
+func TestDeployAService(t *testing.T) { bubble.Test(t, testDeployAService) }
+
+func testDeployAService(t *testing.T) {
 	f := newFleet(t)
 	one, two, broken := startRelease(t, "one", 1), startRelease(t, "two", 1), startRelease(t, "broken", 1)
 	newer, onlyA := startRelease(t, "newer", 2), startRelease(t, "only-a", 1)
@@ -206,8 +208,9 @@ func TestDeployAService(t *testing.T) {
 	require.Eventually(t, func() bool { return a.runs(t) == "two" && b.runs(t) == "two" }, patience, poll)
 }
 
-func TestASwapOutlastsTheLeader(t *testing.T) {
-	t.Parallel()
+func TestASwapOutlastsTheLeader(t *testing.T) { bubble.Test(t, testASwapOutlastsTheLeader) }
+
+func testASwapOutlastsTheLeader(t *testing.T) {
 	f := newFleet(t)
 	one, two := startRelease(t, "one", 1), startRelease(t, "two", 1)
 	start := func(name string) *member {
@@ -229,8 +232,9 @@ func TestASwapOutlastsTheLeader(t *testing.T) {
 	}, patience, poll)
 	require.Same(t, a, f.leader())
 
-	two.hold.Lock()
-	answer := sync.OnceFunc(two.hold.Unlock)
+	hold := make(chan struct{})
+	two.hold.Store(&hold)
+	answer := sync.OnceFunc(func() { close(hold) })
 	defer answer()
 	swapped := make(chan error, 1)
 	go func() {
@@ -249,8 +253,9 @@ func TestASwapOutlastsTheLeader(t *testing.T) {
 	assert.Equal(t, "one", c.service(t).Previous.Release)
 }
 
-func TestDeployAModule(t *testing.T) {
-	t.Parallel()
+func TestDeployAModule(t *testing.T) { bubble.Test(t, testDeployAModule) }
+
+func testDeployAModule(t *testing.T) {
 	f := newFleet(t)
 	first, err := os.ReadFile(filepath.Join("testdata", "service.wasm"))
 	require.NoError(t, err)

@@ -11,12 +11,14 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // Nodes of different versions hold up all rebalancing. The list of members, the leader's log and a metric say so, and
 // who runs what.
-func TestMixedVersionsAreTold(t *testing.T) {
-	t.Parallel()
+func TestMixedVersionsAreTold(t *testing.T) { bubble.Test(t, testMixedVersionsAreTold) }
+
+func testMixedVersionsAreTold(t *testing.T) {
 	f := newFleet(t)
 	f.version = "v1.0.0"
 	a := f.start(f.config("a"))
@@ -41,8 +43,9 @@ func TestMixedVersionsAreTold(t *testing.T) {
 }
 
 // Where nobody leads although the voters are up, nobody is told to start them.
-func TestNoLeaderAmongLiveVoters(t *testing.T) {
-	t.Parallel()
+func TestNoLeaderAmongLiveVoters(t *testing.T) { bubble.Test(t, testNoLeaderAmongLiveVoters) }
+
+func testNoLeaderAmongLiveVoters(t *testing.T) {
 	f := newFleet(t)
 	f.hasty()
 	for _, n := range []string{"a", "b", "c"} {

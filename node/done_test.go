@@ -6,12 +6,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // Whoever is told that a change is done sees it at once on the node that told him: the leader, a follower, or a node
 // without a raft server.
-func TestDoneIsSeen(t *testing.T) {
-	t.Parallel()
+func TestDoneIsSeen(t *testing.T) { bubble.Test(t, testDoneIsSeen) }
+
+func testDoneIsSeen(t *testing.T) {
 	f := newFleet(t)
 	threeVoters(f)
 	w := f.config("w")

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -10,12 +9,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A request that nobody answers, as an ask of five minutes may be, does not take the time of the goodbye: the others
 // see a node that left, not one that failed.
 func TestGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testGoodbyeInSpiteOfAnOpenRequest)
+}
+
+func testGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("b")
 	c.ShutdownTimeout = time.Second // at the end it is alone, without a majority to hand its shards to
@@ -30,7 +33,7 @@ func TestGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
 
 	ended := make(chan error, 1)
 	go func() {
-		r, err := http.Post("http://"+a.addr.HTTP+"/entities/ledger/"+accountOn(3)+"?timeout=5m", "application/json",
+		r, err := bubble.Client(t).Post("http://"+a.addr.HTTP+"/entities/ledger/"+accountOn(3)+"?timeout=5m", "application/json",
 			strings.NewReader(`{"Account":"x","Do":"never"}`))
 		if err == nil {
 			r.Body.Close()
@@ -50,8 +53,9 @@ func TestGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
 
 // A drain with nobody to drain to is carried out, warned of, and named as the cause where somebody then waits for a
 // home in vain. What an operator has changed is in the log, and a pause in the metrics.
-func TestDrainToNowhere(t *testing.T) {
-	t.Parallel()
+func TestDrainToNowhere(t *testing.T) { bubble.Test(t, testDrainToNowhere) }
+
+func testDrainToNowhere(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -84,7 +88,10 @@ func TestDrainToNowhere(t *testing.T) {
 
 // The end is bounded by shutdown_timeout, whatever the parts do: what is waited for in vain is given up, and named.
 func TestEndInSpiteOfAPartThatHangs(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testEndInSpiteOfAPartThatHangs)
+}
+
+func testEndInSpiteOfAPartThatHangs(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
 	c.ShutdownTimeout = time.Second

@@ -14,12 +14,14 @@ import (
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A node gives up one type while requests go through it: none fails, the state moves, and its other type stays.
-func TestDrainOfAType(t *testing.T) {
-	t.Parallel()
+func TestDrainOfAType(t *testing.T) { bubble.Test(t, testDrainOfAType) }
+
+func testDrainOfAType(t *testing.T) {
 	_, drained, second, third := replicatedThree(t, func(c *Config) {
 		other := c.Types[0]
 		other.Name, other.Standby, other.MinReplicas = "other", 0, 1

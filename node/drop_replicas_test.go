@@ -12,13 +12,17 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A standby misses the drop and deletes its old replicas late, and each node restarts, so the leader changes. When the
 // standby takes over the new type of that name, it has all of the new state and none of the old.
 func TestDropWithStandbysAcrossALeaderChange(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testDropWithStandbysAcrossALeaderChange)
+}
+
+func testDropWithStandbysAcrossALeaderChange(t *testing.T) {
 	p := newPantry(t, "")
 	p.hasty()
 	configs := map[string]Config{}

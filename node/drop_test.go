@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -84,8 +85,9 @@ func (c *dropCluster) awaitPurge() {
 	require.Eventually(c.t, func() bool { return c.b.dir.Purged("jar") > 0 }, patience, poll)
 }
 
-func TestDropEmbeddedType(t *testing.T) {
-	t.Parallel()
+func TestDropEmbeddedType(t *testing.T) { bubble.Test(t, testDropEmbeddedType) }
+
+func testDropEmbeddedType(t *testing.T) {
 	c := newDropCluster(t, "")
 	_, err := client.Call(t.Context(), c.client(), spec.DropType, spec.DropRequest{Type: "jar", Confirm: true})
 	require.ErrorContains(t, err, "in the node.toml of node b")

@@ -2,7 +2,6 @@ package node
 
 import (
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -18,7 +18,10 @@ import (
 // others, which have the older one, come back after it and know of it by their logs alone. The second cluster ends,
 // and no node of the older one does.
 func TestSecondClusterBeforeTheFirstIsBack(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testSecondClusterBeforeTheFirstIsBack)
+}
+
+func testSecondClusterBeforeTheFirstIsBack(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -76,17 +79,17 @@ func ended(m *member) bool {
 
 // Whoever reaches gossip may say that another cluster has a member of this node's name. That makes the node ask, and
 // ends it only by an answer over the transport.
-func TestGossipEndsNoNode(t *testing.T) {
-	t.Parallel()
+func TestGossipEndsNoNode(t *testing.T) { bubble.Test(t, testGossipEndsNoNode) }
+
+func testGossipEndsNoNode(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
-	mute, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer mute.Close()
+	mute := bubble.Listen(t, "127.0.0.1:0")
 	other := sharding.NewIncarnation()
 	open := func(name sharding.NodeID) *gossip.Cluster {
 		c, err := gossip.Open(gossip.Config{
+			Network:  bubble.Network(t, "stranger"),
 			Name:     name,
 			Bind:     "127.0.0.1:0",
 			Logger:   slog.New(slog.DiscardHandler),
@@ -123,7 +126,10 @@ func TestGossipEndsNoNode(t *testing.T) {
 // The first node of a cluster is back without its disk and has founded a second one, while the others still have it as
 // up: another process answers gossip in its place. The second cluster ends all the same as soon as they meet.
 func TestSecondClusterOfAMemberThatSeemsUp(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testSecondClusterOfAMemberThatSeemsUp)
+}
+
+func testSecondClusterOfAMemberThatSeemsUp(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -145,6 +151,7 @@ func TestSecondClusterOfAMemberThatSeemsUp(t *testing.T) {
 
 	former.Transport = a.addr.Transport
 	ghost, err := gossip.Open(gossip.Config{
+		Network:  bubble.Network(t, "stranger"),
 		Name:     "a",
 		Bind:     "127.0.0.1:0",
 		Join:     []string{b.addr.Gossip},
@@ -169,8 +176,9 @@ func TestSecondClusterOfAMemberThatSeemsUp(t *testing.T) {
 }
 
 // Two clusters may each have a node of one name. None of them ends when they meet, as the one that is asked for lives.
-func TestNamesakesOfTwoClusters(t *testing.T) {
-	t.Parallel()
+func TestNamesakesOfTwoClusters(t *testing.T) { bubble.Test(t, testNamesakesOfTwoClusters) }
+
+func testNamesakesOfTwoClusters(t *testing.T) {
 	f := newFleet(t)
 	b := f.start(f.config("b"))
 	f.settled()

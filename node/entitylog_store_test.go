@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -39,7 +39,6 @@ var (
 // newLogPantry starts one node, which keeps its logs on disk unless there is a database.
 func newLogPantry(t *testing.T, database string) (*pantry, *member) {
 	p := &pantry{fleet: newFleet(t)}
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	p.more = []sharding.Kind{durable.New("jar", durable.Options[struct{}]{},
 		durable.On(editLog, func(_ *struct{}, t *durable.Turn, e logEdit) (uint64, error) {
 			for range e.Append {
@@ -61,10 +60,6 @@ func newLogPantry(t *testing.T, database string) (*pantry, *member) {
 
 // A log goes from disk to PostgreSQL and back. Each store follows it, and removes the rows that are trimmed.
 func TestLogThroughBackups(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
 	var file []byte
 	var trimmed, last uint64
 	step := func(t *testing.T, database string) {
@@ -96,9 +91,9 @@ func TestLogThroughBackups(t *testing.T) {
 		edit(logEdit{Append: 5, Trim: last + 2}) // one record writes and removes the same rows
 		require.Equal(t, 3, p.entryRows(t, &file))
 	}
-	require.True(t, t.Run("disk", func(t *testing.T) { step(t, "") }))
+	require.True(t, bubble.Run(t, "disk", func(t *testing.T) { step(t, "") }))
 	require.True(t, t.Run("PostgreSQL", func(t *testing.T) { step(t, pgtest.Start(t).URL) }))
-	t.Run("disk again", func(t *testing.T) { step(t, "") })
+	bubble.Run(t, "disk again", func(t *testing.T) { step(t, "") })
 }
 
 // entryRows takes a backup, and counts the entries in it.
@@ -120,12 +115,13 @@ func (p *pantry) entryRows(t require.TestingT, file *[]byte) (n int) {
 }
 
 // An effect gets its entries or a refusal. The log is read without the service, even by a node that has never seen it.
-func TestLogOfAService(t *testing.T) {
-	t.Parallel()
+func TestLogOfAService(t *testing.T) { bubble.Test(t, testLogOfAService) }
+
+func testLogOfAService(t *testing.T) {
 	f := newFleet(t)
 	var down, gotLog, refused atomic.Bool
 	large := strings.Repeat(`"`+strings.Repeat("x", contract.MaxEntry-2)+`",`, 4)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		switch has := func(text string) bool { return bytes.Contains(body, []byte(text)) }; {
 		case down.Load():

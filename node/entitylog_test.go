@@ -13,12 +13,14 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A log is followed through moves, paged in both directions, trimmed, and deleted without reusing a position.
-func TestLogThroughMoves(t *testing.T) {
-	t.Parallel()
+func TestLogThroughMoves(t *testing.T) { bubble.Test(t, testLogThroughMoves) }
+
+func testLogThroughMoves(t *testing.T) {
 	type room struct{}
 	on := func(name string, do func(*durable.Turn, uint64)) durable.Part[room] {
 		return durable.On(durable.Command[room, uint64, uint64]{Name: name},

@@ -9,9 +9,14 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 func TestANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
+	bubble.Test(t, testANodeWithoutTheLogTellsEventsAndLoad)
+}
+
+func testANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	worker := f.config("w")
@@ -19,8 +24,7 @@ func TestANodeWithoutTheLogTellsEventsAndLoad(t *testing.T) {
 	w := f.start(worker)
 	f.settled()
 
-	c, err := client.New(w.addr.HTTP, "")
-	require.NoError(t, err)
+	c := w.api(t)
 	require.NoError(t, a.admin.Pause(t.Context(), true))
 	require.EventuallyWithT(t, func(try *assert.CollectT) {
 		stream, err := c.Events(t.Context(), events.ID{}, false)

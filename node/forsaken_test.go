@@ -3,18 +3,20 @@ package node
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A node that ends before its shards have a home answers those who wait for one, in the place of letting them wait for
 // the rest of their time.
-func TestEndAnswersThoseWhoWait(t *testing.T) {
-	t.Parallel()
+func TestEndAnswersThoseWhoWait(t *testing.T) { bubble.Test(t, testEndAnswersThoseWhoWait) }
+
+func testEndAnswersThoseWhoWait(t *testing.T) {
 	f := newFleet(t)
 	c := f.keeping("a")
 	c.Raft.BootstrapExpect = 3 // the two others never come
@@ -22,7 +24,7 @@ func TestEndAnswersThoseWhoWait(t *testing.T) {
 	m := f.start(c)
 	answered := make(chan string, 1)
 	go func() {
-		r, err := http.Post("http://"+m.addr.HTTP+"/entities/counter/c", "", strings.NewReader(`{"add":1}`))
+		r, err := bubble.Client(t).Post("http://"+m.addr.HTTP+"/entities/counter/c", "", strings.NewReader(`{"add":1}`))
 		if err != nil {
 			answered <- err.Error()
 			return
@@ -37,5 +39,4 @@ func TestEndAnswersThoseWhoWait(t *testing.T) {
 	assert.Contains(t, told, "503")
 	assert.Contains(t, told, "the node is stopping, and no other node could take shard")
 	assert.False(t, m.log.contains("requests were cut short"))
-	http.DefaultClient.CloseIdleConnections()
 }

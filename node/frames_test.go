@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -227,8 +228,9 @@ func hostileFrames(t *testing.T, me, other sharding.Member) (frames [][]byte) {
 
 // Whatever frames an authenticated peer sends, on either connection, before and after it has registered: nothing
 // panics, what makes no sense is dropped and counted, memory stays bounded, and the others notice nothing.
-func TestHostileFrames(t *testing.T) {
-	t.Parallel()
+func TestHostileFrames(t *testing.T) { bubble.Test(t, testHostileFrames) }
+
+func testHostileFrames(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.routed("a"))
 	f.settled()
@@ -251,7 +253,7 @@ func TestHostileFrames(t *testing.T) {
 		press(t, s, to, class, frame)
 	}
 	for _, pass := range []string{"stranger", "member"} {
-		t.Run(pass, func(t *testing.T) {
+		bubble.Step(t, pass, func(t *testing.T) {
 			if pass == "member" {
 				frame, err := protocol.AppendFrame(nil, &protocol.Register{})
 				require.NoError(t, err)
@@ -304,7 +306,7 @@ func TestHostileFrames(t *testing.T) {
 			}
 		})
 	}
-	t.Run("calls", func(t *testing.T) {
+	bubble.Step(t, "calls", func(t *testing.T) {
 		random := rand.New(rand.NewPCG(3, 4))
 		methods := []string{
 			"raft.ready/1", "shards/1", "operate/1", "explain/1", "electorate/1", "shard/1", "mailboxes/1", "", "nope",
@@ -369,8 +371,9 @@ func (k keeper) Frame(_ transport.Peer, class transport.Class, frame []byte) {
 
 // Nodes follow the map by a stream of deltas. A map that is larger than any queue reaches a node that reads slowly,
 // whole and in order.
-func TestMapLargerThanAQueue(t *testing.T) {
-	t.Parallel()
+func TestMapLargerThanAQueue(t *testing.T) { bubble.Test(t, testMapLargerThanAQueue) }
+
+func testMapLargerThanAQueue(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()

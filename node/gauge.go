@@ -16,6 +16,7 @@ import (
 // in PostgreSQL. The embedded store measures its own.
 type gauge struct {
 	dir     string
+	now     func() sharding.Instant
 	machine sys.Machine
 	at      time.Time
 	cpu     time.Duration
@@ -26,8 +27,8 @@ type gauge struct {
 	inDatabase []sharding.TypeName
 }
 
-func newGauge(dir string) *gauge {
-	return &gauge{dir: dir, machine: sys.This(), at: time.Now(), cpu: sys.ProcessorTime()}
+func newGauge(dir string, p *platform) *gauge {
+	return &gauge{dir: dir, now: p.now, machine: p.machine, at: time.Now(), cpu: sys.ProcessorTime()}
 }
 
 func (g *gauge) watchDatabase(self sharding.Member, types []dataplane.Type) {
@@ -67,6 +68,6 @@ func (g *gauge) measure(l *protocol.NodeLoad) {
 		l.Types = g.pool.TakeSaturation()
 	}
 	if g.database != nil {
-		g.database.Measure(l, sys.Now())
+		g.database.Measure(l, g.now())
 	}
 }

@@ -15,7 +15,7 @@ import (
 func TestGauge(t *testing.T) {
 	t.Parallel()
 	var load protocol.NodeLoad
-	newGauge(t.TempDir()).measure(&load)
+	newGauge(t.TempDir(), osPlatform()).measure(&load)
 	for name, v := range map[string]*uint64{"cpu": load.CPU, "mem": load.Mem, "disk": load.Disk} {
 		require.NotNil(t, v, name)
 		assert.LessOrEqual(t, *v, uint64(1000), name)
@@ -24,7 +24,7 @@ func TestGauge(t *testing.T) {
 	assert.Greater(t, *load.DiskFree, uint64(os.Getpagesize()))
 
 	load = protocol.NodeLoad{}
-	newGauge("no such place").measure(&load)
+	newGauge("no such place", osPlatform()).measure(&load)
 	assert.Nil(t, load.Disk, "not known")
 	assert.Nil(t, load.DiskFree)
 }

@@ -31,6 +31,7 @@ func (n *Node) openGossip(ctx context.Context, s *startup) error {
 		Bind:       at.bind,
 		Advertise:  at.told,
 		Resolver:   n.opts.resolver,
+		Network:    n.opts.platform.network,
 		Keys:       n.secrets.Keys(),
 		Join:       n.cfg.Gossip.Join,
 		Info:       info,

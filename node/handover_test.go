@@ -10,14 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Machines are replaced one after the other, each old one ended by SIGTERM once the new one is up, without a pause:
 // the cluster goes on, and none of the first is left. Who ends has given its vote to the new one before it is gone.
-func TestReplacedOneByOne(t *testing.T) {
-	t.Parallel()
+func TestReplacedOneByOne(t *testing.T) { bubble.Test(t, testReplacedOneByOne) }
+
+func testReplacedOneByOne(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, third := threeVoters(f)
 	first := []sharding.Incarnation{leader.server, follower.server, third.server}
@@ -39,8 +41,9 @@ func TestReplacedOneByOne(t *testing.T) {
 }
 
 // An old one that ends before the new one is there keeps its vote until then; a plain restart moves none.
-func TestReplacedAfterItsEnd(t *testing.T) {
-	t.Parallel()
+func TestReplacedAfterItsEnd(t *testing.T) { bubble.Test(t, testReplacedAfterItsEnd) }
+
+func testReplacedAfterItsEnd(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, third := threeVoters(f)
 	before, err := leader.raft.VoterIDs()
@@ -65,8 +68,9 @@ func TestReplacedAfterItsEnd(t *testing.T) {
 
 // All nodes end and come back at other addresses, those of gossip too: they elect a leader, keep their votes, and
 // raft's configuration follows.
-func TestAllReturnElsewhere(t *testing.T) {
-	t.Parallel()
+func TestAllReturnElsewhere(t *testing.T) { bubble.Test(t, testAllReturnElsewhere) }
+
+func testAllReturnElsewhere(t *testing.T) {
 	f := newFleet(t)
 	leader, _, _ := threeVoters(f)
 	before, err := leader.raft.VoterIDs()
@@ -95,7 +99,10 @@ func TestAllReturnElsewhere(t *testing.T) {
 // On a lone node an entity that does not end holds the end up for as long as a handoff may take, and no longer.
 // Meanwhile its shards get no new home: there is no other node.
 func TestEntityThatHangsOnALoneNode(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testEntityThatHangsOnALoneNode)
+}
+
+func testEntityThatHangsOnALoneNode(t *testing.T) {
 	f := newFleet(t)
 	f.hang = make(chan struct{})
 	c := f.config("a")
@@ -123,8 +130,9 @@ func TestEntityThatHangsOnALoneNode(t *testing.T) {
 
 // Of two coordinators one votes. It ends by SIGTERM, and the other one votes and leads in its place; when it is back
 // it is the spare.
-func TestTheOnlyVoterEnds(t *testing.T) {
-	t.Parallel()
+func TestTheOnlyVoterEnds(t *testing.T) { bubble.Test(t, testTheOnlyVoterEnds) }
+
+func testTheOnlyVoterEnds(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()

@@ -23,8 +23,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -34,13 +37,30 @@ const (
 	poll     = 20 * time.Millisecond
 )
 
-// Most tests here wait for elections and time-outs, not for a processor: more run at once than there are processors,
-// unless the command line says otherwise.
+// The tests that run in real time mostly wait, so more run at once than there are processors, unless the command line
+// says otherwise.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
+	initCompression()
 	m.Run()
+}
+
+// initCompression uses each of the process's zstd codecs once. They create channels on first use, and a channel that
+// is created in a bubble works in no other.
+func initCompression() {
+	var file bytes.Buffer
+	_, err := backup.NewWriter(&file, backup.Head{ID: sharding.NewIncarnation()})
+	if err == nil {
+		_, err = backup.NewReader(&file)
+	}
+	update := &protocol.ShardMapUpdate{Members: make([]protocol.MemberRecord, 10_000)}
+	frame, errEncode := mapframe.Encode(protocol.Newest, update)
+	_, _ = mapframe.Decode(frame) // it is decompressed, though its members are invalid
+	if err = errors.Join(err, errEncode); err != nil {
+		panic(err)
+	}
 }
 
 // ledger is a user's own entity with its own types. It notes under which epoch it acts.
@@ -119,9 +139,10 @@ type member struct {
 	log    *lockedBuffer
 }
 
+// newFleet runs its nodes in virtual time if the test is in a bubble, and on real sockets otherwise.
 func newFleet(t *testing.T) *fleet {
-	if testing.Short() {
-		t.Skip("starts nodes")
+	if testing.Short() && !bubble.Virtual(t) {
+		t.Skip("starts nodes in real time")
 	}
 	owned(t)
 	t.TempDir() // the first one of a test registers that all of them are removed: after the nodes have ended
@@ -242,6 +263,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 		version:        f.version,
 		resolver:       f.resolver,
 		builtinName:    f.builtinName,
+		platform:       f.platform(c.Name),
 		Started:        func(a Addresses) { started <- a },
 	}
 	n, err := New(c, opts, append([]sharding.Kind{f.kindFor(sharding.NodeID(c.Name))}, f.more...)...)
@@ -262,6 +284,23 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 	f.nodes[c.Name] = m
 	f.mu.Unlock()
 	return m, nil
+}
+
+// runOn runs a subtest for a kind of persistence, in virtual time unless it needs a database server.
+func runOn(t *testing.T, persistence string, f func(*testing.T)) {
+	t.Helper()
+	if persistence == string(config.PersistPostgres) {
+		t.Run(persistence, f)
+	} else {
+		bubble.Run(t, persistence, f)
+	}
+}
+
+// platform returns the platform of a new process.
+func (f *fleet) platform(machine string) *platform {
+	p := osPlatform()
+	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
+	return p
 }
 
 // stop ends a node as SIGTERM does, and gives Run's error.
@@ -458,12 +497,11 @@ func TestLeaksAreSeen(t *testing.T) {
 // scrape gets a node's metrics over HTTP.
 func scrape(t *testing.T, address string) string {
 	t.Helper()
-	r, err := http.Get("http://" + address + "/metrics")
+	r, err := bubble.Client(t).Get("http://" + address + "/metrics")
 	require.NoError(t, err)
 	defer r.Body.Close()
 	b, err := io.ReadAll(r.Body)
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, r.StatusCode)
-	http.DefaultClient.CloseIdleConnections()
 	return string(b)
 }

@@ -11,13 +11,15 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // What a page or a hint tells a user is so. What a counter takes is said to whoever got it wrong, and to nobody who
 // talks to another kind.
-func TestHintOfACounterAlone(t *testing.T) {
-	t.Parallel()
+func TestHintOfACounterAlone(t *testing.T) { bubble.Test(t, testHintOfACounterAlone) }
+
+func testHintOfACounterAlone(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
 	count := config.DefaultType()

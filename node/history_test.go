@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -11,13 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 type diary struct{ Lines int }
 
 // The events of an entity can be read through a node, in Go and over HTTP, also after it has started again.
-func TestHistory(t *testing.T) {
-	t.Parallel()
+func TestHistory(t *testing.T) { bubble.Test(t, testHistory) }
+
+func testHistory(t *testing.T) {
 	f := newFleet(t)
 	wrote := durable.Event[diary, string]{Name: "wrote"}
 	write := durable.Command[diary, string, int]{Name: "write"}
@@ -32,7 +33,9 @@ func TestHistory(t *testing.T) {
 	c.Types[0].Name, c.Types[0].Entity, c.Types[0].Persistence = "diary", "diary", "embedded"
 	for i, line := range []string{"tea", "milk"} {
 		started := make(chan Addresses, 1)
-		n, err := New(c, Options{FastGossip: true, Started: func(a Addresses) { started <- a }}, kind)
+		n, err := New(c, Options{
+			FastGossip: true, platform: f.platform("a"), Started: func(a Addresses) { started <- a },
+		}, kind)
 		require.NoError(t, err)
 		ctx, end := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -52,7 +55,7 @@ func TestHistory(t *testing.T) {
 		}
 		assert.Equal(t, []string{"tea", "milk"}[:i+1], got)
 
-		r, err := http.Post("http://"+address.HTTP+"/entities/diary/ada", "application/json",
+		r, err := bubble.Client(t).Post("http://"+address.HTTP+"/entities/diary/ada", "application/json",
 			strings.NewReader(`{"history":{"after":`+[]string{"0", "1"}[i]+`}}`))
 		require.NoError(t, err)
 		body, err := io.ReadAll(r.Body)

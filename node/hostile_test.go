@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -36,6 +37,7 @@ func (f *fleet) stranger(to ...*member) *transport.Transport { return f.stranger
 func (f *fleet) strangerWith(h transport.Handler, to ...*member) *transport.Transport {
 	f.t.Helper()
 	s, err := transport.New(transport.Config{
+		Network:   bubble.Network(f.t, "stranger"),
 		Self:      sharding.Member{Node: "hostile", Incarnation: sharding.NewIncarnation()},
 		Label:     to[0].cfg.Cluster,
 		ClusterID: to[0].dir.Cluster(),
@@ -68,8 +70,9 @@ func press(t *testing.T, from *transport.Transport, to *member, class transport.
 }
 
 // What a peer without the coordinator's role sends changes nothing, and fills no log.
-func TestHostilePeer(t *testing.T) {
-	t.Parallel()
+func TestHostilePeer(t *testing.T) { bubble.Test(t, testHostilePeer) }
+
+func testHostilePeer(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -95,7 +98,7 @@ func TestHostilePeer(t *testing.T) {
 		return o
 	}
 
-	t.Run("it takes no other node out of raft", func(t *testing.T) {
+	bubble.Step(t, "it takes no other node out of raft", func(t *testing.T) {
 		before, err := leader.raft.VoterIDs()
 		require.NoError(t, err)
 		for _, m := range []*member{a, b} {
@@ -107,7 +110,7 @@ func TestHostilePeer(t *testing.T) {
 		assert.Equal(t, before, after)
 	})
 
-	t.Run("it brings in no module that the leader would not take", func(t *testing.T) {
+	bubble.Step(t, "it brings in no module that the leader would not take", func(t *testing.T) {
 		junk := []byte("no wasm at all")
 		present, err := leader.strategies.Of(t.Context(), "ledger")
 		require.NoError(t, err)
@@ -121,7 +124,7 @@ func TestHostilePeer(t *testing.T) {
 		assert.Equal(t, present.Seq, now.Seq)
 	})
 
-	t.Run("its orders are dropped and counted, and do not flood the log", func(t *testing.T) {
+	bubble.Step(t, "its orders are dropped and counted, and do not flood the log", func(t *testing.T) {
 		const orders = 2000
 		before := b.data.Counters().Dropped[region.DropNotCoordinator].Load()
 		for range orders {

@@ -70,7 +70,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 			n.stores[t.Info.Persistence] = t.Store
 		}
 	}
-	gauge := newGauge(n.cfg.DataDir)
+	gauge := newGauge(n.cfg.DataDir, n.opts.platform)
 	gauge.pool = n.pool
 	gauge.watchDatabase(n.self, s.types)
 	n.data = dataplane.Open(dataplane.Config{
@@ -84,7 +84,8 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		Types:        s.types,
 		Sender:       n.transport,
 		Pool:         n.pool,
-		Now:          now,
+		Now:          n.opts.platform.now,
+		Wall:         n.opts.platform.wall,
 		Logger:       n.log,
 		Tracer:       n.tracer,
 		MaxMessages:  n.cfg.Sharding.BufferMessages,

@@ -19,7 +19,7 @@ func (n *Node) listenHTTP(ctx context.Context, s *startup) error {
 	if err != nil {
 		return err
 	}
-	if s.http, err = httpapi.Listen(ctx, at.bind); err != nil {
+	if s.http, err = httpapi.Listen(ctx, n.opts.platform.network, at.bind); err != nil {
 		return err
 	}
 	s.add("the HTTP listener", func() error {

@@ -13,15 +13,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A join address that cannot work is named with what is wrong about it: another port of a node, with or without a
 // gossip key, or this node itself.
 func TestWrongJoinAddress(t *testing.T) {
-	t.Parallel()
 	key := config.Secret(base64.StdEncoding.EncodeToString(make([]byte, 32)))
 	for name, keys := range map[string][]config.Secret{"without a key": nil, "with a key": {key}} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			f := newFleet(t)
 			ac := f.config("a")
 			ac.Gossip.Keys = keys
@@ -42,8 +42,9 @@ func TestWrongJoinAddress(t *testing.T) {
 	}
 }
 
-func TestJoiningOneself(t *testing.T) {
-	t.Parallel()
+func TestJoiningOneself(t *testing.T) { bubble.Test(t, testJoiningOneself) }
+
+func testJoiningOneself(t *testing.T) {
 	f := newFleet(t)
 	f.alone = true
 	c := f.config("x")
@@ -71,16 +72,17 @@ var givenAddresses sync.Map
 
 // freeAddress finds a port that is free for TCP and UDP, below those that the kernel gives to whoever asks for any.
 func freeAddress(t *testing.T) string {
+	network := bubble.Network(t, "test")
 	for range 1000 {
 		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(12000+rand.IntN(20000)))
 		if _, given := givenAddresses.LoadOrStore(address, true); given {
 			continue
 		}
-		tcp, err := net.Listen("tcp", address)
+		tcp, err := network.Listen(t.Context(), address)
 		if err != nil {
 			continue
 		}
-		udp, err := net.ListenPacket("udp", address)
+		udp, err := network.ListenPacket(t.Context(), address)
 		require.NoError(t, tcp.Close())
 		if err == nil {
 			require.NoError(t, udp.Close())
@@ -102,11 +104,10 @@ func TestNewWithoutConfig(t *testing.T) {
 }
 
 // SIGTERM ends a node that is still joining, at once: also where what it joins takes its connection and never answers.
-func TestEndWhileJoining(t *testing.T) {
-	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer silent.Close()
+func TestEndWhileJoining(t *testing.T) { bubble.Test(t, testEndWhileJoining) }
+
+func testEndWhileJoining(t *testing.T) {
+	silent := bubble.Listen(t, "127.0.0.1:0")
 	f := newFleet(t)
 	c := f.config("x")
 	c.Gossip.Join = []string{silent.Addr().String()}

@@ -9,14 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // Only a durable kind whose type names no persistence gets the warning.
 func TestWarningOfDefaultPersistence(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node")
-	}
-	t.Parallel()
+	bubble.Test(t, testWarningOfDefaultPersistence)
+}
+
+func testWarningOfDefaultPersistence(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
 	strategy := c.Types[0].Strategy
@@ -31,11 +32,9 @@ func TestWarningOfDefaultPersistence(t *testing.T) {
 }
 
 // Another entity for a type with state gets a warning at each start, until the record is deleted.
-func TestWarningOfChangedEntity(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
+func TestWarningOfChangedEntity(t *testing.T) { bubble.Test(t, testWarningOfChangedEntity) }
+
+func testWarningOfChangedEntity(t *testing.T) {
 	f := newFleet(t)
 	f.hasty()
 	c := f.keeping("a")

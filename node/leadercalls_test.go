@@ -16,13 +16,15 @@ import (
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A leader that loses the others while a request is on its way through the log cannot know what comes of it: the next
 // leader, often itself, commits it all the same. Nobody is told that it surely was not done. What may be done twice
 // the node asks again until a leader answers, whichever node was asked.
-func TestRequestsInDoubt(t *testing.T) {
-	t.Parallel()
+func TestRequestsInDoubt(t *testing.T) { bubble.Test(t, testRequestsInDoubt) }
+
+func testRequestsInDoubt(t *testing.T) {
 	f := newFleet(t)
 	f.leaderPatience = patience
 	leader, b, c := threeVoters(f)
@@ -67,8 +69,9 @@ func TestRequestsInDoubt(t *testing.T) {
 
 // While leadership is handed over the one who has it refuses what it is asked for, and so does one that has just lost
 // it. Such a request waits for the next leader, whichever node was asked.
-func TestRequestsOutlastAHandover(t *testing.T) {
-	t.Parallel()
+func TestRequestsOutlastAHandover(t *testing.T) { bubble.Test(t, testRequestsOutlastAHandover) }
+
+func testRequestsOutlastAHandover(t *testing.T) {
 	f := newFleet(t)
 	f.leaderPatience = patience
 	threeVoters(f)
@@ -85,8 +88,9 @@ func TestRequestsOutlastAHandover(t *testing.T) {
 }
 
 // Where no leader is found again, what was in doubt once stays so.
-func TestDoubtOutlastsPatience(t *testing.T) {
-	t.Parallel()
+func TestDoubtOutlastsPatience(t *testing.T) { bubble.Test(t, testDoubtOutlastsPatience) }
+
+func testDoubtOutlastsPatience(t *testing.T) {
 	f := newFleet(t)
 	f.leaderPatience = 10 * time.Second
 	leader, _, _ := threeVoters(f)
@@ -129,8 +133,9 @@ func TestPoliciesOfStrategyCalls(t *testing.T) {
 }
 
 // Nodes of other releases call these methods by name, so every node must serve all of them.
-func TestReleasedMethodsAreServed(t *testing.T) {
-	t.Parallel()
+func TestReleasedMethodsAreServed(t *testing.T) { bubble.Test(t, testReleasedMethodsAreServed) }
+
+func testReleasedMethodsAreServed(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -70,8 +71,9 @@ func (f *fleet) left(m *member) {
 // With a voter dead neither of the others may leave: one of two voters is no majority, and nobody could take the dead
 // one out then. The refusal says what to do first, changes nothing, and after that the leave is carried out: the
 // leader's too.
-func TestLeaveKeepsTheQuorum(t *testing.T) {
-	t.Parallel()
+func TestLeaveKeepsTheQuorum(t *testing.T) { bubble.Test(t, testLeaveKeepsTheQuorum) }
+
+func testLeaveKeepsTheQuorum(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, dead := threeVoters(f)
 	name := dead.cfg.Name
@@ -111,8 +113,9 @@ func TestLeaveKeepsTheQuorum(t *testing.T) {
 }
 
 // Gossip takes seconds to find out that a node has died. Meanwhile it must not count as one that makes up a majority.
-func TestSilentVoterCountsAsDead(t *testing.T) {
-	t.Parallel()
+func TestSilentVoterCountsAsDead(t *testing.T) { bubble.Test(t, testSilentVoterCountsAsDead) }
+
+func testSilentVoterCountsAsDead(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, silent := threeVoters(f)
 	silent.faults.Partition(transport.Where{})
@@ -129,8 +132,9 @@ func TestSilentVoterCountsAsDead(t *testing.T) {
 }
 
 // Of two coordinators one votes. It may leave once the other votes in its place; without another it stays.
-func TestTheOnlyVoterLeaves(t *testing.T) {
-	t.Parallel()
+func TestTheOnlyVoterLeaves(t *testing.T) { bubble.Test(t, testTheOnlyVoterLeaves) }
+
+func testTheOnlyVoterLeaves(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -49,8 +50,9 @@ func TestEveryLegalMessageFitsIntoAFrame(t *testing.T) {
 }
 
 // What an operator mistypes is named for what it is, from any node, and changes nothing.
-func TestMistypedOrders(t *testing.T) {
-	t.Parallel()
+func TestMistypedOrders(t *testing.T) { bubble.Test(t, testMistypedOrders) }
+
+func testMistypedOrders(t *testing.T) {
 	f := newFleet(t)
 	f.start(f.config("a"))
 	f.settled()

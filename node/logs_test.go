@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -31,8 +32,9 @@ func (l *lockedBuffer) lines(words ...string) (out []string) {
 // An operator who sees a warning must be able to trust that something is wrong: the life of a healthy cluster has
 // none. Its nodes start, join, take over shards, swap a strategy, rebalancing pauses, one is drained, the leader ends
 // and comes back at another address, and all end together.
-func TestHealthyLifeHasNoWarnings(t *testing.T) {
-	t.Parallel()
+func TestHealthyLifeHasNoWarnings(t *testing.T) { bubble.Test(t, testHealthyLifeHasNoWarnings) }
+
+func testHealthyLifeHasNoWarnings(t *testing.T) {
 	f := newFleet(t)
 	var logs []*lockedBuffer
 	start := func(name string) *member {

@@ -8,13 +8,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding/founding"
 )
 
 // Two nodes have founded a cluster with one voter, which has lost its disk since. Both of them say so, and what to do,
 // though neither has a log that tells of it.
-func TestFounderHasLostItsDisk(t *testing.T) {
-	t.Parallel()
+func TestFounderHasLostItsDisk(t *testing.T) { bubble.Test(t, testFounderHasLostItsDisk) }
+
+func testFounderHasLostItsDisk(t *testing.T) {
 	f := newFleet(t)
 	both := f.template(2, "a", "b")
 	for _, c := range both {

@@ -11,13 +11,15 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // What a program sees of its cluster: who is there, where the shards are, and for whom they wait. Before the node runs
 // and after it has ended each call says so.
-func TestProgramsSeeTheirCluster(t *testing.T) {
-	t.Parallel()
+func TestProgramsSeeTheirCluster(t *testing.T) { bubble.Test(t, testProgramsSeeTheirCluster) }
+
+func testProgramsSeeTheirCluster(t *testing.T) {
 	f := newFleet(t)
 	ca, cb := f.config("a"), f.config("b")
 	hits := config.DefaultType()

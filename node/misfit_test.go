@@ -11,13 +11,15 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // Whoever sends a message that is not one of the kind's gets an error, on the entity's node and on another one. The
 // entity hears nothing of it.
-func TestMessagesOfAnotherKind(t *testing.T) {
-	t.Parallel()
+func TestMessagesOfAnotherKind(t *testing.T) { bubble.Test(t, testMessagesOfAnotherKind) }
+
+func testMessagesOfAnotherKind(t *testing.T) {
 	f := newFleet(t)
 	ca, cb := f.config("a"), f.config("b")
 	hits := config.DefaultType()

@@ -32,7 +32,6 @@ import (
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/reload"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -103,6 +102,7 @@ type Options struct {
 	builtinName func([32]byte) (string, bool)
 	// bootstrapDelay overrides how long a single node waits before it bootstraps, in tests.
 	bootstrapDelay time.Duration
+	platform       *platform // nil: the operating system
 }
 
 // Addresses are those that a node has bound, host:port.
@@ -178,6 +178,9 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	if opts.builtinName == nil {
 		opts.builtinName = strategies.NameOf
 	}
+	if opts.platform == nil {
+		opts.platform = osPlatform()
+	}
 	n := &Node{
 		cfg:           cfg,
 		opts:          opts,
@@ -189,7 +192,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	n.log = slog.New(mutableHandler{opts.Logger.Handler(), &n.muted})
 	n.reloader = reload.NewWatcher(n.log.With("node", cfg.Name))
 	n.secrets = secrets.New(cfg, n.log.With("node", cfg.Name))
-	n.routing = routing.New(cfg.Name, errNotRunning, n.log.With("node", cfg.Name))
+	n.routing = routing.New(cfg.Name, errNotRunning, opts.platform.now, n.log.With("node", cfg.Name))
 	return n, nil
 }
 
@@ -204,6 +207,3 @@ func kindsByName(kinds []sharding.Kind) (map[string]sharding.Kind, error) {
 	}
 	return known, nil
 }
-
-// now is the node's clock for leases.
-func now() sharding.Instant { return sys.Now() }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"net"
 	"path/filepath"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/dispatch"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -67,12 +67,11 @@ func TestOneNode(t *testing.T) {
 }
 
 // Each error at the start names the thing and the next step, and leaves nothing behind.
-func TestErrorsAtStart(t *testing.T) {
-	t.Parallel()
+func TestErrorsAtStart(t *testing.T) { bubble.Test(t, testErrorsAtStart) }
+
+func testErrorsAtStart(t *testing.T) {
 	f := newFleet(t)
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer taken.Close()
+	taken := bubble.Listen(t, "127.0.0.1:0")
 	port := taken.Addr().String()
 	for _, c := range []struct {
 		name   string
@@ -90,7 +89,7 @@ func TestErrorsAtStart(t *testing.T) {
 			c.Types[0].Strategy = smallModule(t, "../admission/export-abi.missing")
 		}, []string{`type "ledger"`, "export-abi"}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Step(t, c.name, func(t *testing.T) {
 			cfg := f.config("a")
 			c.change(cfg)
 			_, err := f.tryStart(cfg)
@@ -101,11 +100,11 @@ func TestErrorsAtStart(t *testing.T) {
 			noLeaks(t)
 		})
 	}
-	t.Run("kind twice", func(t *testing.T) {
+	bubble.Step(t, "kind twice", func(t *testing.T) {
 		_, err := New(f.config("a"), Options{}, f.kind(), f.kind())
 		require.ErrorContains(t, err, `"ledger" is given twice`)
 	})
-	t.Run("entity without a kind", func(t *testing.T) {
+	bubble.Step(t, "entity without a kind", func(t *testing.T) {
 		cfg := f.config("a")
 		cfg.Types[0].Entity = "nobody"
 		_, err := New(cfg, Options{}, f.kind())
@@ -114,8 +113,9 @@ func TestErrorsAtStart(t *testing.T) {
 }
 
 // A data_dir has one process; a node of another cluster is refused with both IDs.
-func TestForeignCluster(t *testing.T) {
-	t.Parallel()
+func TestForeignCluster(t *testing.T) { bubble.Test(t, testForeignCluster) }
+
+func testForeignCluster(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -146,8 +146,9 @@ func TestForeignCluster(t *testing.T) {
 }
 
 // One number of shards a type in the whole cluster.
-func TestOtherNumberOfShards(t *testing.T) {
-	t.Parallel()
+func TestOtherNumberOfShards(t *testing.T) { bubble.Test(t, testOtherNumberOfShards) }
+
+func testOtherNumberOfShards(t *testing.T) {
 	f := newFleet(t)
 	f.start(f.config("a"))
 	f.settled()
@@ -169,8 +170,9 @@ func TestOtherNumberOfShards(t *testing.T) {
 }
 
 // An entity whose Stop hangs does not hold up the end for longer than shutdown_timeout.
-func TestStopThatHangs(t *testing.T) {
-	t.Parallel()
+func TestStopThatHangs(t *testing.T) { bubble.Test(t, testStopThatHangs) }
+
+func testStopThatHangs(t *testing.T) {
 	f := newFleet(t)
 	f.hang = make(chan struct{})
 	c := f.config("a")
@@ -187,7 +189,10 @@ func TestStopThatHangs(t *testing.T) {
 
 // A peer that sends while the node fails to start must not hold up the end of that start.
 func TestFailedStartWithFramesWaiting(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testFailedStartWithFramesWaiting)
+}
+
+func testFailedStartWithFramesWaiting(t *testing.T) {
 	f := newFleet(t)
 	n, err := New(f.config("a"), Options{}, f.kind())
 	require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 func (n *Node) openProber(_ context.Context, s *startup) error {
 	cfg := probe.Config{
 		Self: n.self, Peers: n.peers, Session: n.data, Send: n.transport.Send, Unreachable: n.data.SetUnreachable,
+		Now: n.opts.platform.now, BeforeSync: n.opts.platform.beforeSync,
 	}
 	if n.copies != nil {
 		cfg.Dir, cfg.DiskFault = n.dir.Path(pebblestore.DirName), n.copies.Unfit

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -25,8 +26,9 @@ func (m *member) condition(name string) spec.Condition {
 
 // Without a majority of the voters nobody leads, and a node says so everywhere: it is not ready, it names no leader,
 // and what is asked of it ends in Unavailable, since it was surely not begun.
-func TestQuorumLost(t *testing.T) {
-	t.Parallel()
+func TestQuorumLost(t *testing.T) { bubble.Test(t, testQuorumLost) }
+
+func testQuorumLost(t *testing.T) {
 	f := newFleet(t)
 	f.hasty()
 	for _, n := range []string{"a", "b", "c"} {
@@ -76,7 +78,7 @@ func TestQuorumLost(t *testing.T) {
 	}
 	assert.Contains(t, a.refused(t, entry{Account: accountOn(mine), Amount: 1}), "is a majority of the voters up?")
 	// Once no election can be on its way, it is not waited for either.
-	require.Eventually(t, func() bool { p := a.data.Authority(); return now() > p.Heard.Add(2*p.Patience) },
+	require.Eventually(t, func() bool { p := a.data.Authority(); return a.data.Now() > p.Heard.Add(2*p.Patience) },
 		patience, poll)
 	began := time.Now()
 	_, err = a.region().Ask(t.Context(), entry{Account: accountOn(mine), Amount: 1})
@@ -96,8 +98,9 @@ func TestQuorumLost(t *testing.T) {
 }
 
 // The last voter that is left says why nothing goes any more, once, and what it will mean.
-func TestNoQuorumIsTold(t *testing.T) {
-	t.Parallel()
+func TestNoQuorumIsTold(t *testing.T) { bubble.Test(t, testNoQuorumIsTold) }
+
+func testNoQuorumIsTold(t *testing.T) {
 	f := newFleet(t)
 	f.hasty()
 	for _, n := range []string{"a", "b", "c"} {
@@ -119,8 +122,9 @@ func TestNoQuorumIsTold(t *testing.T) {
 
 // A server without a vote, as one that was taken out and is started again with the log that it has, says what it waits
 // for where there is no leader to take it in.
-func TestServerWithoutAVoteSaysSo(t *testing.T) {
-	t.Parallel()
+func TestServerWithoutAVoteSaysSo(t *testing.T) { bubble.Test(t, testServerWithoutAVoteSaysSo) }
+
+func testServerWithoutAVoteSaysSo(t *testing.T) {
 	f := newFleet(t)
 	leader, b, c := threeVoters(f)
 	require.NoError(t, b.admin.Leave(t.Context()))

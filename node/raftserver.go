@@ -38,10 +38,14 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 			Server:    n.server,
 			Address:   n.transport.Advertised(),
 			Machine:   events.Narrate(machine, &s.history),
-			Now:       now,
+			Now:       n.opts.platform.now,
+			Wall:      n.opts.platform.wall,
 			Fatal:     n.life.Fail,
 			Logger:    n.log,
 			Heartbeat: n.cfg.Raft.HeartbeatTimeout,
+
+			SegmentSize: n.opts.platform.segmentSize,
+			BeforeWrite: n.opts.platform.beforeSync,
 			// Raft runs before the membership services exist, so these wait until the node is ready.
 			Admit: func(conn net.Conn, meant bool) bool {
 				return n.life.Await() && n.membership.Joiner.AdmitRaft(conn, meant)

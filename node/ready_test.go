@@ -7,11 +7,14 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // WaitReady tells when a node serves, and what is missing where it does not.
-func TestWaitReady(t *testing.T) {
-	t.Parallel()
+func TestWaitReady(t *testing.T) { bubble.Test(t, testWaitReady) }
+
+func testWaitReady(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -23,7 +26,7 @@ func TestWaitReady(t *testing.T) {
 
 	c := f.config("b")
 	c.Types = nil
-	n, err := New(c, Options{})
+	n, err := New(c, Options{platform: f.platform("a")})
 	require.NoError(t, err)
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -58,7 +58,7 @@ func replicatedThree(t *testing.T, change func(*Config)) (f *fleet, owner, secon
 func (m *member) api(t *testing.T) *client.Client {
 	c, err := client.New(m.addr.HTTP, "")
 	require.NoError(t, err)
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	c.SetTransport(bubble.Client(t).Transport)
 	return c
 }
 
@@ -130,8 +130,9 @@ func requireProblem(t *testing.T, err error, kind problem.Kind, text string) {
 }
 
 // A node that has missed too much for the log needs a snapshot, which takes seconds. It is not ready before.
-func TestReadinessWaitsForReplicas(t *testing.T) {
-	t.Parallel()
+func TestReadinessWaitsForReplicas(t *testing.T) { bubble.Test(t, testReadinessWaitsForReplicas) }
+
+func testReadinessWaitsForReplicas(t *testing.T) {
 	f, owner, _, away := replicatedThree(t, func(c *Config) {
 		c.Migration.Rate, c.Migration.CatchUpLog = config.Rate(config.MiB), config.MiB
 	})
@@ -151,7 +152,10 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 }
 
 func TestDrainAndLeaveKeepTheMinimum(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testDrainAndLeaveKeepTheMinimum)
+}
+
+func testDrainAndLeaveKeepTheMinimum(t *testing.T) {
 	_, owner, stays, goes := replicatedThree(t, func(*Config) {})
 	shard := owner.awaitStandbys(t, 2)
 	assert.ElementsMatch(t, []sharding.NodeID{stays.self.Node, goes.self.Node}, shard.Standbys)
@@ -186,8 +190,9 @@ func TestDrainAndLeaveKeepTheMinimum(t *testing.T) {
 
 // A single node with the packaged settings acknowledges writes alone. The second host raises the minimum, its absence
 // blocks writes, and an operator unblocks them.
-func TestMinReplicasFromOneNodeOn(t *testing.T) {
-	t.Parallel()
+func TestMinReplicasFromOneNodeOn(t *testing.T) { bubble.Test(t, testMinReplicasFromOneNodeOn) }
+
+func testMinReplicasFromOneNodeOn(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.replicating("a"))
 	a.becomesReady(t)
@@ -266,7 +271,6 @@ func (m *member) scrubs(t *testing.T, of *member) (health spec.NodeHealthView) {
 }
 
 func TestScrubRepairsACorruptReplica(t *testing.T) {
-	t.Parallel()
 	for name, tc := range map[string]struct {
 		owns bool
 		kind events.Kind
@@ -275,7 +279,7 @@ func TestScrubRepairsACorruptReplica(t *testing.T) {
 		"standby": {false, events.ReplicasDropped, "Node . was removed from the in-sync replicas of shard 0.*corrupt"},
 		"owner":   {true, events.OwnerResigned, "Node . is handing over shard 0 of kv.*corrupt"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			f, owner, _, victim := replicatedThree(t, func(*Config) {})
 			for i := range 40 {
 				owner.put(t, fmt.Sprint(i), 10<<10)
@@ -306,7 +310,10 @@ func TestScrubRepairsACorruptReplica(t *testing.T) {
 }
 
 func TestCorruptReplicaLeavesANodeReady(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testCorruptReplicaLeavesANodeReady)
+}
+
+func testCorruptReplicaLeavesANodeReady(t *testing.T) {
 	f := newFleet(t)
 	m := f.start(f.replicating("a"))
 	for i := range 40 {

@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/router"
 	"github.com/droverhq/drover/sharding"
 )
@@ -90,8 +91,9 @@ func (m *member) awaitRoutees(t *testing.T, want ...sharding.NodeID) {
 }
 
 // Nodes that join, drain and leave are taken or not without any restart, and each strategy picks as it says.
-func TestRouters(t *testing.T) {
-	t.Parallel()
+func TestRouters(t *testing.T) { bubble.Test(t, testRouters) }
+
+func testRouters(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.routed("a"))
 	f.start(f.routed("b"))
@@ -178,7 +180,10 @@ type job struct{ N int }
 // A node says goodbye before its routees are done: who waits for its drain is told of what they have left, by any
 // node. "Not told" would be taken for "none".
 func TestMessagesOfANodeThatHasLeft(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testMessagesOfANodeThatHasLeft)
+}
+
+func testMessagesOfANodeThatHasLeft(t *testing.T) {
 	f := newFleet(t)
 	cfg := f.config("b")
 	cfg.ShutdownTimeout = 3 * patience // until both others were told
@@ -210,8 +215,9 @@ func TestMessagesOfANodeThatHasLeft(t *testing.T) {
 
 // For programs that embed a node: the node whose mailbox is full of work gets no more; a path that is missing on a
 // node is a dead letter there, and the asker's error.
-func TestRouteesOfPrograms(t *testing.T) {
-	t.Parallel()
+func TestRouteesOfPrograms(t *testing.T) { bubble.Test(t, testRouteesOfPrograms) }
+
+func testRouteesOfPrograms(t *testing.T) {
 	f := newFleet(t)
 	a, b := f.start(f.routed("a")), f.start(f.routed("b"))
 	f.settled()

@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -25,14 +26,13 @@ import (
 // A node whose disk was wiped comes back as another raft server. The one that it had before never comes back, and
 // loses its seat: a node that is up cannot be forgotten, and a dead seat counts towards the quorum.
 func TestWipedDiskLosesItsSeat(t *testing.T) {
-	t.Parallel()
 	// another data_dir, another address
-	t.Run("all of it", func(t *testing.T) {
+	bubble.Run(t, "all of it", func(t *testing.T) {
 		wipedDisk(t, func(f *fleet, m *member) *Config {
 			return f.config(m.cfg.Name)
 		})
 	})
-	t.Run("the log alone", func(t *testing.T) {
+	bubble.Run(t, "the log alone", func(t *testing.T) {
 		wipedDisk(t, func(_ *fleet, m *member) *Config {
 			require.NoError(t, os.RemoveAll(filepath.Join(m.cfg.DataDir, datadir.RaftDir)))
 			return m.cfg
@@ -78,7 +78,10 @@ func wipedDisk(t *testing.T, wipe func(*fleet, *member) *Config) {
 // A server votes once it has the log and the active modules, and is sent those that it lacks; a spare that has them is
 // not sent them again each time that it is asked.
 func TestSparesGetTheModulesTheyLack(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testSparesGetTheModulesTheyLack)
+}
+
+func testSparesGetTheModulesTheyLack(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -134,8 +137,9 @@ func padded(module []byte, by int) []byte {
 
 // Who runs the raft server of another node, by its own word, as with a copy of that node's data_dir, does not become
 // it: the log keeps whose it is, raft seeks it where it is, and an operator is told.
-func TestOneServerOnTwoNodes(t *testing.T) {
-	t.Parallel()
+func TestOneServerOnTwoNodes(t *testing.T) { bubble.Test(t, testOneServerOnTwoNodes) }
+
+func testOneServerOnTwoNodes(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -156,6 +160,7 @@ func TestOneServerOnTwoNodes(t *testing.T) {
 
 	self := sharding.Member{Node: "0-copy", Incarnation: sharding.NewIncarnation()} // first by name
 	s, err := transport.New(transport.Config{
+		Network:   bubble.Network(f.t, "stranger"),
 		Self:      self,
 		Label:     a.cfg.Cluster,
 		ClusterID: a.dir.Cluster(),
@@ -167,6 +172,7 @@ func TestOneServerOnTwoNodes(t *testing.T) {
 	require.NoError(t, err)
 	defer s.Close()
 	g, err := gossip.Open(gossip.Config{
+		Network:  bubble.Network(t, "stranger"),
 		Name:     self.Node,
 		Bind:     "127.0.0.1:0",
 		Join:     []string{a.addr.Gossip},

@@ -37,7 +37,7 @@ func (n *Node) openServices(ctx context.Context, s *startup) error {
 	n.batchers, n.services = map[string]*batcher.Batcher{}, map[string]*deploy.Host{}
 	n.deployer = deploy.New(deploy.Config{
 		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: s.registry, Logger: n.log,
-		Reloader: n.reloader,
+		Reloader: n.reloader, Network: n.opts.platform.network,
 	})
 	s.add("the code of services", n.deployer.Close)
 	for method, serve := range n.deployer.Handlers() {

@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // counterService is a service written by hand: it answers only the first turn of each entity.
@@ -30,7 +31,7 @@ type counterService struct {
 
 func newCounterService(t *testing.T) *counterService {
 	s := &counterService{hanging: make(chan struct{}, 16)}
-	s.Server = httptest.NewServer(s)
+	s.Server = bubble.Serve(t, s)
 	return s
 }
 
@@ -80,7 +81,7 @@ func (m *member) hit(t *testing.T, id, command string) string {
 		strings.NewReader(`{"`+command+`":null}`))
 	assert.NoError(t, err)
 	r.Close = true
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := bubble.Client(t).Do(r)
 	if err != nil {
 		return err.Error()
 	}
@@ -89,8 +90,9 @@ func (m *member) hit(t *testing.T, id, command string) string {
 	return strconv.Itoa(resp.StatusCode) + " " + strings.TrimSpace(string(body))
 }
 
-func TestServiceFailures(t *testing.T) {
-	t.Parallel()
+func TestServiceFailures(t *testing.T) { bubble.Test(t, testServiceFailures) }
+
+func testServiceFailures(t *testing.T) {
 	f := newFleet(t)
 	s := newCounterService(t)
 	defer s.Close()

@@ -4,22 +4,23 @@ import (
 	"bytes"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A node that is stopped serves commands until its running effect has finished, and does not repeat that.
-func TestShutdownLetsEffectsFinish(t *testing.T) {
-	t.Parallel()
+func TestShutdownLetsEffectsFinish(t *testing.T) { bubble.Test(t, testShutdownLetsEffectsFinish) }
+
+func testShutdownLetsEffectsFinish(t *testing.T) {
 	f := newFleet(t)
 	var attempts, answers atomic.Int32
 	finish := make(chan struct{})
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch body, _ := io.ReadAll(r.Body); {
 		case contract.HasOp(body, contract.OpDescribe):
 			io.WriteString(w, `{"v":1,"name":"mailer","version":1}`)

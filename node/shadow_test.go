@@ -12,14 +12,16 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
 )
 
 // A candidate runs beside the active strategy, through any node, without effect. Promote activates it, and rollback
 // goes back. A node that is down, and a leader that has lost the module, hold up neither.
-func TestShadowPromoteRollback(t *testing.T) {
-	t.Parallel()
+func TestShadowPromoteRollback(t *testing.T) { bubble.Test(t, testShadowPromoteRollback) }
+
+func testShadowPromoteRollback(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, third := threeVoters(f)
 	for s := range sharding.ShardID(numShards / 2) {
@@ -131,8 +133,9 @@ func TestShadowPromoteRollback(t *testing.T) {
 func second(_ spec.StrategyView, err error) error { return err }
 
 // A shadow outlives its leader. The next one has it ready, and compares anew.
-func TestShadowOutlivesTheLeader(t *testing.T) {
-	t.Parallel()
+func TestShadowOutlivesTheLeader(t *testing.T) { bubble.Test(t, testShadowOutlivesTheLeader) }
+
+func testShadowOutlivesTheLeader(t *testing.T) {
 	f := newFleet(t)
 	leader, follower, third := threeVoters(f)
 	third.add(t, accountOn(1), 1)

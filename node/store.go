@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -55,7 +54,8 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 			Dir:        n.dir.Path(pebblestore.DirName),
 			ID:         n.dir.Identity().Store,
 			Logger:     n.log,
-			WitnessDir: sys.VolatileDir(),
+			FS:         n.opts.platform.storeFS,
+			WitnessDir: n.opts.platform.witnessDir,
 			OnCorrupt: func(err error) {
 				n.life.Fail(noStore(err, "start the node again: it moves the store aside and rebuilds its replicas"))
 			},

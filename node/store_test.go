@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -34,7 +35,7 @@ func (f *fleet) keeping(name string) *Config {
 func (m *member) adds(t *testing.T) (value int) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		r, err := http.Post("http://"+m.addr.HTTP+"/entities/counter/c", "", strings.NewReader(`{"add":1}`))
+		r, err := bubble.Client(t).Post("http://"+m.addr.HTTP+"/entities/counter/c", "", strings.NewReader(`{"add":1}`))
 		if err != nil {
 			return false
 		}
@@ -47,7 +48,6 @@ func (m *member) adds(t *testing.T) (value int) {
 		value = answer.Value
 		return true
 	}, patience, poll)
-	http.DefaultClient.CloseIdleConnections()
 	return value
 }
 
@@ -73,8 +73,9 @@ func copyDir(t *testing.T, from, to string) {
 
 // The disk of a lone node comes back as an image of yesterday, and later is not mounted at all. Each time its shards
 // wait, and the node says why. It goes on with the right disk, or once an operator has given up what is missing.
-func TestDiskOfYesterday(t *testing.T) {
-	t.Parallel()
+func TestDiskOfYesterday(t *testing.T) { bubble.Test(t, testDiskOfYesterday) }
+
+func testDiskOfYesterday(t *testing.T) {
 	f := newFleet(t)
 	c := f.keeping("a")
 	store, image, newest := filepath.Join(c.DataDir, "store"), t.TempDir(), t.TempDir()
@@ -148,8 +149,9 @@ func (m *member) recovers(t *testing.T, shard protocol.ShardRecord) {
 }
 
 // A store that was put into the data_dir of another node is refused, by the node itself if it knows its own.
-func TestStoreOfAnother(t *testing.T) {
-	t.Parallel()
+func TestStoreOfAnother(t *testing.T) { bubble.Test(t, testStoreOfAnother) }
+
+func testStoreOfAnother(t *testing.T) {
 	f := newFleet(t)
 	f.alone = true
 	a, b := f.keeping("a"), f.keeping("b")
@@ -185,8 +187,9 @@ func nextStep(t *testing.T, err error) string {
 
 // Files of the store are missing. The start ends and says what to do, and that works: what was in the store is given
 // up, and the node goes on.
-func TestDamagedStore(t *testing.T) {
-	t.Parallel()
+func TestDamagedStore(t *testing.T) { bubble.Test(t, testDamagedStore) }
+
+func testDamagedStore(t *testing.T) {
 	f := newFleet(t)
 	c := f.keeping("a")
 	m := f.start(c)

@@ -11,14 +11,16 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Who is only in gossip, which anybody may be, comes into no raft configuration: neither by a server of its own nor
 // under another's name.
-func TestStrangersInGossip(t *testing.T) {
-	t.Parallel()
+func TestStrangersInGossip(t *testing.T) { bubble.Test(t, testStrangersInGossip) }
+
+func testStrangersInGossip(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -30,6 +32,7 @@ func TestStrangersInGossip(t *testing.T) {
 	own := sharding.NewIncarnation()
 	for name, server := range map[sharding.NodeID]sharding.Incarnation{"s1": own, "s2": b.server, "s3": a.server} {
 		s, err := gossip.Open(gossip.Config{
+			Network:  bubble.Network(t, "stranger"),
 			Name:     name,
 			Bind:     "127.0.0.1:0",
 			Join:     []string{a.addr.Gossip},
@@ -74,7 +77,10 @@ func TestStrangersInGossip(t *testing.T) {
 // The coordinator's word and gossip's come in any order: a shard may be on a node that gossip has not told of yet, and
 // messages find it there.
 func TestRegisteredBeforeGossipTells(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRegisteredBeforeGossipTells)
+}
+
+func testRegisteredBeforeGossipTells(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()

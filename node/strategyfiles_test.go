@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/sharding"
 )
@@ -113,7 +114,10 @@ func again(m *member, change func(*Config)) *Config {
 // node. Of several nodes that get the same file the first wins, and there is nothing left to do for the others. Until
 // then their files are shown as drift.
 func TestChangedFileSwapsTheCluster(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testChangedFileSwapsTheCluster)
+}
+
+func testChangedFileSwapsTheCluster(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	paths := map[string]string{}
@@ -167,7 +171,10 @@ func TestChangedFileSwapsTheCluster(t *testing.T) {
 // A file that is refused leaves the old strategy running, and the log says why. It is not tried again by itself, but
 // when somebody asks.
 func TestBadFileLeavesTheOldStrategy(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testBadFileLeavesTheOldStrategy)
+}
+
+func testBadFileLeavesTheOldStrategy(t *testing.T) {
 	f := newFleet(t)
 	one := variant(t, 1)
 	c, path := f.filed("a", one)
@@ -200,8 +207,9 @@ func TestBadFileLeavesTheOldStrategy(t *testing.T) {
 
 // SIGHUP gives the node its configuration again. A strategy's entry is proposed. What else has changed needs a
 // restart and is named, never with its value. What is wrong changes nothing.
-func TestReload(t *testing.T) {
-	t.Parallel()
+func TestReload(t *testing.T) { bubble.Test(t, testReload) }
+
+func testReload(t *testing.T) {
 	f := newFleet(t)
 	c, _ := f.filed("a", variant(t, 1))
 	a := f.start(c)
@@ -254,7 +262,10 @@ func TestReload(t *testing.T) {
 
 // At the start a file proposes its strategy only if the cluster has none for the type yet. Else the drift is shown.
 func TestRestartWithTheOldFileShowsDrift(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testRestartWithTheOldFileShowsDrift)
+}
+
+func testRestartWithTheOldFileShowsDrift(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	d, path := f.filed("b", one)
@@ -293,8 +304,9 @@ func TestRestartWithTheOldFileShowsDrift(t *testing.T) {
 }
 
 // A change that cannot be proposed, because no leader can be reached, is proposed once it can.
-func TestProposalWaitsForTheLeader(t *testing.T) {
-	t.Parallel()
+func TestProposalWaitsForTheLeader(t *testing.T) { bubble.Test(t, testProposalWaitsForTheLeader) }
+
+func testProposalWaitsForTheLeader(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	f.start(f.config("a"))
@@ -313,8 +325,9 @@ func TestProposalWaitsForTheLeader(t *testing.T) {
 
 // What the cluster has taken back because it failed does not come in again by the files of the nodes that get it
 // later.
-func TestWhatWasTakenBackStaysOut(t *testing.T) {
-	t.Parallel()
+func TestWhatWasTakenBackStaysOut(t *testing.T) { bubble.Test(t, testWhatWasTakenBackStaysOut) }
+
+func testWhatWasTakenBackStaysOut(t *testing.T) {
 	f := newFleet(t)
 	one := variant(t, 1)
 	bad, err := os.ReadFile(smallModule(t, "unreachable"))

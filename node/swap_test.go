@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
@@ -25,7 +26,10 @@ import (
 // Where no strategy ever worked, the built-in hash is what remains, without a module. So there is none to copy, and a
 // new server may vote at once.
 func TestNoModuleIsNeededAfterARollbackToNothing(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testNoModuleIsNeededAfterARollbackToNothing)
+}
+
+func testNoModuleIsNeededAfterARollbackToNothing(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
 	c.Types[0].Strategy, c.Types[0].MaxFailures = smallModule(t, "unreachable"), 1
@@ -57,7 +61,10 @@ func TestNoModuleIsNeededAfterARollbackToNothing(t *testing.T) {
 // A swap that fails at any step leaves the old strategy and says why. Where a node cannot store the module, the next
 // step is at its disk.
 func TestSwapWhoseModuleCannotBeStored(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testSwapWhoseModuleCannotBeStored)
+}
+
+func testSwapWhoseModuleCannotBeStored(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -73,8 +80,9 @@ func TestSwapWhoseModuleCannotBeStored(t *testing.T) {
 
 // Where a module can't be had, hash gives homes and nothing moves. The strategy stays in force, and decides as soon as
 // the module is there.
-func TestModuleThatComesLate(t *testing.T) {
-	t.Parallel()
+func TestModuleThatComesLate(t *testing.T) { bubble.Test(t, testModuleThatComesLate) }
+
+func testModuleThatComesLate(t *testing.T) {
 	f := newFleet(t)
 	wasm, err := os.ReadFile(smallModule(t, "well-behaved"))
 	require.NoError(t, err)
@@ -106,8 +114,9 @@ func TestModuleThatComesLate(t *testing.T) {
 
 // A configuration with a key that the strategy passes over is taken, and the client is told. A swap by the digest of a
 // built-in strategy keeps its name.
-func TestSwapTellsWhatIsOdd(t *testing.T) {
-	t.Parallel()
+func TestSwapTellsWhatIsOdd(t *testing.T) { bubble.Test(t, testSwapTellsWhatIsOdd) }
+
+func testSwapTellsWhatIsOdd(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
@@ -154,8 +163,9 @@ func junkProposal(t *testing.T) []byte {
 
 // The leader compiles the module of a swap before it answers, which may take longer than any other answer: the asking
 // node waits for it. It gives up on other calls, and says that it did.
-func TestSwapWaitsForTheLeader(t *testing.T) {
-	t.Parallel()
+func TestSwapWaitsForTheLeader(t *testing.T) { bubble.Test(t, testSwapWaitsForTheLeader) }
+
+func testSwapWaitsForTheLeader(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.leaderPatience = 200 * time.Millisecond

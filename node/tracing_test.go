@@ -25,6 +25,7 @@ import (
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/base/tracing/tracingtest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -106,7 +107,7 @@ func (s *shop) serveStock(t *testing.T) *httptest.Server {
 		}),
 	))
 	require.NoError(t, err)
-	return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if traceparent := r.Header.Get("Traceparent"); traceparent != "" {
 			s.seen.Store("header", traceparent)
 		}
@@ -127,7 +128,7 @@ func (m *member) postTraced(t *testing.T, path, body, traceparent string) int {
 	r.Close = true
 	r.Header.Set("Traceparent", traceparent)
 	r.Header.Set("Tracestate", "vendor=1")
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.Client(t).Do(r)
 	require.NoError(t, err)
 	defer response.Body.Close()
 	_, err = io.Copy(io.Discard, response.Body)
@@ -334,7 +335,7 @@ func (s *shop) ranIn(t *testing.T, n int, code, label string) {
 
 // BenchmarkTracing asks a counter in memory on the same node.
 func BenchmarkTracing(b *testing.B) {
-	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	collector := bubble.Serve(b, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 	}))
 	defer collector.Close()

@@ -23,6 +23,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		Bind:         at.bind,
 		Advertise:    at.told,
 		InsecureBind: n.cfg.Transport.InsecureBind,
+		Network:      n.opts.platform.network,
 		Keys:         n.secrets.Keys(),
 		Logger:       n.log,
 		Faults:       n.opts.Faults,

@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -40,8 +41,9 @@ func untrusted(t *testing.T, err error, words string) {
 
 // A pin is enforced whichever way a strategy comes: by the file at the start, by a file that changes, by a swap and
 // as a shadow; on the node that is asked and on the leader.
-func TestPinIsEnforcedWhicheverWay(t *testing.T) {
-	t.Parallel()
+func TestPinIsEnforcedWhicheverWay(t *testing.T) { bubble.Test(t, testPinIsEnforcedWhicheverWay) }
+
+func testPinIsEnforcedWhicheverWay(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	c, path := f.filed("a", two)
@@ -90,7 +92,10 @@ func TestPinIsEnforcedWhicheverWay(t *testing.T) {
 
 // What came in before a pin was set is neither promoted nor rolled back to.
 func TestPinBindsPromoteAndRollback(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testPinBindsPromoteAndRollback)
+}
+
+func testPinBindsPromoteAndRollback(t *testing.T) {
 	f := newFleet(t)
 	one, two, three := variant(t, 1), variant(t, 2), variant(t, 3)
 	c, _ := f.filed("a", one)
@@ -119,7 +124,10 @@ func TestPinBindsPromoteAndRollback(t *testing.T) {
 // A leader whose file forbids the module that is in force does not run it: hash gives homes, nothing moves, and the
 // log says so loudly.
 func TestLeaderThatMayNotRunTheStrategy(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testLeaderThatMayNotRunTheStrategy)
+}
+
+func testLeaderThatMayNotRunTheStrategy(t *testing.T) {
 	f := newFleet(t)
 	one, two := variant(t, 1), variant(t, 2)
 	c, _ := f.filed("a", one)
@@ -144,8 +152,9 @@ func TestLeaderThatMayNotRunTheStrategy(t *testing.T) {
 
 // Where signing_keys are set, a module needs a signature by one of them: beside the file, in the request, or as the
 // cluster keeps it.
-func TestSignaturesAreEnforced(t *testing.T) {
-	t.Parallel()
+func TestSignaturesAreEnforced(t *testing.T) { bubble.Test(t, testSignaturesAreEnforced) }
+
+func testSignaturesAreEnforced(t *testing.T) {
 	f := newFleet(t)
 	one, two, three := variant(t, 1), variant(t, 2), variant(t, 3)
 	key, public := newSigner(t)
@@ -231,8 +240,9 @@ func TestSignaturesAreEnforced(t *testing.T) {
 
 // A server that has the log and not the signatures does not take a strategy for forbidden before it has asked the
 // others.
-func TestSignaturesAreFetched(t *testing.T) {
-	t.Parallel()
+func TestSignaturesAreFetched(t *testing.T) { bubble.Test(t, testSignaturesAreFetched) }
+
+func testSignaturesAreFetched(t *testing.T) {
 	f := newFleet(t)
 	one := variant(t, 1)
 	key, public := newSigner(t)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // whyNoLeader is what `drover cluster leader` says.
@@ -18,8 +19,9 @@ func whyNoLeader(t *testing.T, m *member) string {
 }
 
 // Nodes that wait for one another, none of which looks for any, say so.
-func TestNobodyIsLookedFor(t *testing.T) {
-	t.Parallel()
+func TestNobodyIsLookedFor(t *testing.T) { bubble.Test(t, testNobodyIsLookedFor) }
+
+func testNobodyIsLookedFor(t *testing.T) {
 	f := newFleet(t)
 	f.alone = true
 	cfg := f.config("a")
@@ -32,8 +34,9 @@ func TestNobodyIsLookedFor(t *testing.T) {
 }
 
 // Nodes of one name, as those of one host have without any, never see each other.
-func TestNodesOfOneName(t *testing.T) {
-	t.Parallel()
+func TestNodesOfOneName(t *testing.T) { bubble.Test(t, testNodesOfOneName) }
+
+func testNodesOfOneName(t *testing.T) {
 	f := newFleet(t)
 	both := f.template(2, "vm", "vm")
 	a := f.start(both[0])
@@ -49,8 +52,9 @@ func TestNodesOfOneName(t *testing.T) {
 }
 
 // Voters that have all moved cannot find each other by an old join list. That they are down is not the only reason.
-func TestVotersHaveMoved(t *testing.T) {
-	t.Parallel()
+func TestVotersHaveMoved(t *testing.T) { bubble.Test(t, testVotersHaveMoved) }
+
+func testVotersHaveMoved(t *testing.T) {
 	f := newFleet(t)
 	a, b, c := threeVoters(f)
 	for _, m := range []*member{a, b, c} {

@@ -10,11 +10,15 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A node that is cut off from the only coordinator loses its registration. Its peers still show the cause.
 func TestACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testACutOffNodeStaysUnhealthyWithoutItsLease)
+}
+
+func testACutOffNodeStaysUnhealthyWithoutItsLease(t *testing.T) {
 	f := newFleet(t)
 	worker := func(name string) *member {
 		c := f.config(name)

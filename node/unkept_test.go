@@ -14,13 +14,15 @@ import (
 
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // Whoever asks an entity of a node that the cluster does not take, since its disk is not mounted, hears just that. It
 // stays so when the leader has not been heard from otherwise for long.
-func TestAskerHearsOfTheDisk(t *testing.T) {
-	t.Parallel()
+func TestAskerHearsOfTheDisk(t *testing.T) { bubble.Test(t, testAskerHearsOfTheDisk) }
+
+func testAskerHearsOfTheDisk(t *testing.T) {
 	f := newFleet(t)
 	c := f.keeping("a")
 	m := f.start(c)
@@ -30,7 +32,7 @@ func TestAskerHearsOfTheDisk(t *testing.T) {
 	m = f.start(c)
 	const why = "data_dir/store of node a is empty, and had the state of 1 shard"
 	m.waitsFor(t, why)
-	require.Eventually(t, func() bool { return !m.data.Authority().Leads(now()) }, patience, poll)
+	require.Eventually(t, func() bool { return !m.data.Authority().Leads(m.data.Now()) }, patience, poll)
 	assert.ErrorContains(t, m.lacks(), why)
 	assert.True(t, m.condition("leader").OK, "it is there, and refuses the node")
 	var told error
@@ -52,8 +54,9 @@ var errFull = fmt.Errorf("%w: %s: free 129 MiB at least", journal.ErrUnavailable
 func (full) Refuses() error { return errFull }
 
 // A node whose store takes no changes stays ready, since it can do all else. It says so in a warning and a metric.
-func TestStoreThatTakesNothing(t *testing.T) {
-	t.Parallel()
+func TestStoreThatTakesNothing(t *testing.T) { bubble.Test(t, testStoreThatTakesNothing) }
+
+func testStoreThatTakesNothing(t *testing.T) {
 	f := newFleet(t)
 	m := f.start(f.keeping("a"))
 	require.Equal(t, 1, m.adds(t))

@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -47,7 +48,10 @@ func earlier(t *testing.T) (f *fleet, a *member, old digest.Digest) {
 // A type that the file gives builtin:NAME comes to run it as the present release has it, on activation: the cluster's
 // own state names the module of an earlier one.
 func TestUpgradeBringsTheNewBuiltin(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testUpgradeBringsTheNewBuiltin)
+}
+
+func testUpgradeBringsTheNewBuiltin(t *testing.T) {
 	f, a, _ := earlier(t)
 	a = f.start(again(a, func(*Config) {}))
 	f.settled()
@@ -59,8 +63,9 @@ func TestUpgradeBringsTheNewBuiltin(t *testing.T) {
 }
 
 // Who goes back to the earlier module after the upgrade keeps it: a restart brings no node's own again.
-func TestRollbackOfAnUpgradeLasts(t *testing.T) {
-	t.Parallel()
+func TestRollbackOfAnUpgradeLasts(t *testing.T) { bubble.Test(t, testRollbackOfAnUpgradeLasts) }
+
+func testRollbackOfAnUpgradeLasts(t *testing.T) {
 	f, a, old := earlier(t)
 	a = f.start(again(a, func(*Config) {}))
 	f.settled()
@@ -80,7 +85,10 @@ func TestRollbackOfAnUpgradeLasts(t *testing.T) {
 
 // What is pinned stays as it is, and needs no signature: neither digest nor signing_keys ends an upgrade.
 func TestUpgradeKeepsAPinnedBuiltin(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testUpgradeKeepsAPinnedBuiltin)
+}
+
+func testUpgradeKeepsAPinnedBuiltin(t *testing.T) {
 	f, a, old := earlier(t)
 	a = f.start(again(a, func(c *Config) { c.Types[0].Digest = old.String() }))
 	f.settled()
@@ -104,8 +112,9 @@ func TestUpgradeKeepsAPinnedBuiltin(t *testing.T) {
 }
 
 // A file that pins a built-in strategy as the first release built it starts new nodes too.
-func TestPinOfTheFirstRelease(t *testing.T) {
-	t.Parallel()
+func TestPinOfTheFirstRelease(t *testing.T) { bubble.Test(t, testPinOfTheFirstRelease) }
+
+func testPinOfTheFirstRelease(t *testing.T) {
 	const pin = "sha256:8b97ff4367f536258a6e28a7882b49c476db872955c1b324f7313905c4c09d60"
 	f := newFleet(t)
 	c := f.config("a")

@@ -5,7 +5,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -101,8 +101,9 @@ func requireKind(t *testing.T, want problem.Kind, err error) {
 	require.Equal(t, want, p.Kind(), "%v", err)
 }
 
-func TestWatchFollowsItsEntity(t *testing.T) {
-	t.Parallel()
+func TestWatchFollowsItsEntity(t *testing.T) { bubble.Test(t, testWatchFollowsItsEntity) }
+
+func testWatchFollowsItsEntity(t *testing.T) {
 	f := startTallies(t, 1, nil, "a", "b")
 	a, b := f.nodes["a"], f.nodes["b"]
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -182,8 +183,9 @@ func (m *member) listAll(t *testing.T, typ, prefix string, limit int, between fu
 	}
 }
 
-func TestListThroughMoves(t *testing.T) {
-	t.Parallel()
+func TestListThroughMoves(t *testing.T) { bubble.Test(t, testListThroughMoves) }
+
+func testListThroughMoves(t *testing.T) {
 	const shards = 3
 	f := startTallies(t, shards, nil, "a", "b")
 	a, b := f.nodes["a"], f.nodes["b"]
@@ -224,9 +226,8 @@ func TestListThroughMoves(t *testing.T) {
 }
 
 func TestListAllocatesNoShard(t *testing.T) {
-	t.Parallel()
 	for _, where := range []config.Persistence{config.PersistMemory, config.PersistEmbedded, config.PersistPostgres} {
-		t.Run(string(where), func(t *testing.T) {
+		runOn(t, string(where), func(t *testing.T) {
 			var database string
 			if where == config.PersistPostgres {
 				database = pgtest.Start(t).URL
@@ -234,7 +235,6 @@ func TestListAllocatesNoShard(t *testing.T) {
 			a := startTallies(t, 100_000, func(c *Config, ty *config.Type) {
 				ty.Persistence, c.Postgres.URL = where, config.Secret(database)
 			}, "a").nodes["a"]
-			t.Cleanup(http.DefaultClient.CloseIdleConnections)
 			want := []string{"ada", "bob", "eve"}
 			for _, id := range want {
 				a.addTo(t, "tally", id, 1)

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A zone with two of three voters is reported, and gives up a vote once a third zone has a coordinator.
-func TestVoteMovesToANewZone(t *testing.T) {
-	t.Parallel()
+func TestVoteMovesToANewZone(t *testing.T) { bubble.Test(t, testVoteMovesToANewZone) }
+
+func testVoteMovesToANewZone(t *testing.T) {
 	f := newFleet(t)
 	start := func(name, zone string) {
 		cfg := f.config(name)

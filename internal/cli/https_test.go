@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/testkit/certtest"
 )
 
@@ -32,7 +33,7 @@ func TestHTTPS(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(env.WorkDir, name+".pem"), both, 0o600))
 			s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
 			s.Certificate = func() *tls.Certificate { return pair.TLS() }
-			l, err := httpapi.Listen(t.Context(), "127.0.0.1:0")
+			l, err := httpapi.Listen(t.Context(), reach.OS, "127.0.0.1:0")
 			require.NoError(t, err)
 			go s.Serve(l)
 			env.Defer(func() { s.Shutdown(context.Background()) })

@@ -10,7 +10,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -92,7 +91,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 		}
 	}
 	var leader sharding.Member
-	if power := a.session.Authority(); power.Leads(sys.Now()) {
+	if power := a.session.Authority(); power.Leads(a.session.Now()) {
 		leader = power.Leader
 	}
 	e := a.voters.Get(ctx)
@@ -138,7 +137,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 // Leader returns the leader that this node follows, or a problem that says why there is none.
 func (a *memberAPI) Leader(ctx context.Context) (spec.LeaderView, error) {
 	power := a.session.Authority()
-	if !power.Leads(sys.Now()) {
+	if !power.Leads(a.session.Now()) {
 		return spec.LeaderView{}, a.monitor.NoLeaderError(ctx)
 	}
 	leader, term := power.Leader, power.Term

@@ -8,7 +8,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -76,7 +75,7 @@ func (a *readinessAPI) register(s *httpapi.Server) {
 
 // Ready lists the conditions for serving, always the same ones in the same order.
 func (a *readinessAPI) Ready() spec.ReadyView {
-	power, at := a.session.Authority(), sys.Now()
+	power, at := a.session.Authority(), a.session.Now()
 	var disk error
 	if a.raft != nil {
 		disk = a.raft.Fault()

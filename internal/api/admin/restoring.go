@@ -8,7 +8,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -77,7 +76,8 @@ func (m *restoreMonitor) read(ctx context.Context) (r protocol.Restore, known bo
 		m.raft.ViewState(func(s *coordinator.State) { r, known = s.Restoring(), true })
 		return r, known
 	}
-	if power := m.session.Authority(); !power.Leads(sys.Now()) || power.Active < protocol.VersionOfPartialRestores {
+	power := m.session.Authority()
+	if !power.Leads(m.session.Now()) || power.Active < protocol.VersionOfPartialRestores {
 		return r, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)

@@ -18,6 +18,9 @@ func (c *Client) Trust(roots *x509.CertPool) {
 	c.http.Transport = transport
 }
 
+// SetTransport replaces how requests are sent. Call it before any request.
+func (c *Client) SetTransport(t http.RoundTripper) { c.http.Transport = t }
+
 // explainTLS returns the cause and the next step of a failed handshake, or nothing for another error.
 func explainTLS(address string, err error) (cause, hint string) {
 	if errors.Is(err, http.ErrSchemeMismatch) {

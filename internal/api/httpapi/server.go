@@ -171,9 +171,8 @@ func (e *ListenError) Hint() string {
 }
 
 // Listen opens the listener. The error is a *ListenError.
-func Listen(ctx context.Context, address string) (net.Listener, error) {
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", address)
+func Listen(ctx context.Context, network reach.Network, address string) (net.Listener, error) {
+	l, err := network.Listen(ctx, address)
 	if err != nil {
 		return nil, &ListenError{Address: address, Err: err}
 	}

@@ -18,12 +18,13 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/reach"
 )
 
 // serve starts a server on a free port and gives its address and the end of Serve.
 func serve(t *testing.T, s *httpapi.Server) (string, <-chan error) {
 	t.Helper()
-	l, err := httpapi.Listen(t.Context(), "127.0.0.1:0")
+	l, err := httpapi.Listen(t.Context(), reach.OS, "127.0.0.1:0")
 	require.NoError(t, err)
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()
@@ -147,16 +148,16 @@ func TestClientGone(t *testing.T) {
 
 // TestPortInUse: the error names the key and the next step.
 func TestPortInUse(t *testing.T) {
-	l, err := httpapi.Listen(t.Context(), "127.0.0.1:0")
+	l, err := httpapi.Listen(t.Context(), reach.OS, "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
-	_, err = httpapi.Listen(t.Context(), l.Addr().String())
+	_, err = httpapi.Listen(t.Context(), reach.OS, l.Addr().String())
 	e, ok := errors.AsType[*httpapi.ListenError](err)
 	require.True(t, ok, "%v", err)
 	assert.Equal(t, fmt.Sprintf("http.address = %q: the port is in use by another process", l.Addr()), e.Error())
 	assert.Contains(t, e.Hint(), "--set http.address=")
 
-	_, err = httpapi.Listen(t.Context(), "192.0.2.1:8080")
+	_, err = httpapi.Listen(t.Context(), reach.OS, "192.0.2.1:8080")
 	e, ok = errors.AsType[*httpapi.ListenError](err)
 	require.True(t, ok, "%v", err)
 	assert.Contains(t, e.Error(), "http.address")

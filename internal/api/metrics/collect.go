@@ -240,7 +240,7 @@ func (s scrape) cluster() {
 	_, rev := s.Data.Registered()
 	leads := s.Raft.Leads()
 	s.flag("drover_leader", leads)
-	s.flag("drover_has_leader", s.Data.Authority().Leads(sys.Now()))
+	s.flag("drover_has_leader", s.Data.Authority().Leads(s.Data.Now()))
 	s.flag("drover_fast_failover", s.Data.FastFailover() > 0)
 	s.flag("drover_ready", s.Ready())
 	s.gauge("drover_versions", float64(len(s.Monitor.Releases())))
@@ -254,7 +254,7 @@ func (s scrape) cluster() {
 
 // conditions reports the unhealthy members. Without a leader, this node would not learn that they have recovered.
 func (s scrape) conditions() {
-	if !s.Data.Authority().Leads(sys.Now()) {
+	if !s.Data.Authority().Leads(s.Data.Now()) {
 		return
 	}
 	for _, m := range s.Peers.Members() {

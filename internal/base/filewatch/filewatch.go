@@ -42,12 +42,15 @@ type Watcher struct {
 
 // Open starts a watcher of nothing. Where the kernel gives no watches, files
 // are looked at every few seconds alone, which is said in the log.
-func Open(log *slog.Logger) *Watcher { return open(log, every) }
+func Open(log *slog.Logger) *Watcher { return open(log, every, true) }
 
-func open(log *slog.Logger, every time.Duration) *Watcher {
+// Poll is Open without the kernel's notifications, which a test in virtual time cannot wait for.
+func Poll(log *slog.Logger) *Watcher { return open(log, every, false) }
+
+func open(log *slog.Logger, every time.Duration, notify bool) *Watcher {
 	w := &Watcher{log: log, every: every, looks: make(chan struct{}, 1), paths: make(chan []string),
 		stop: make(chan struct{}), done: make(chan struct{})}
-	go w.run()
+	go w.run(notify)
 	return w
 }
 
@@ -68,17 +71,20 @@ func (w *Watcher) Close() {
 	<-w.done
 }
 
-func (w *Watcher) run() {
+func (w *Watcher) run(notify bool) {
 	defer close(w.done)
-	kernel, err := fsnotify.NewWatcher()
+	var kernel *fsnotify.Watcher
 	var events chan fsnotify.Event
 	var faults chan error
-	if err != nil {
-		w.log.Warn("file notifications are unavailable; polling for changes every few seconds", "every",
-			w.every, "error", err)
-	} else {
-		events, faults = kernel.Events, kernel.Errors
-		defer func() { _ = kernel.Close() }() // it holds nothing that could be lost
+	if notify {
+		var err error
+		if kernel, err = fsnotify.NewWatcher(); err != nil {
+			w.log.Warn("file notifications are unavailable; polling for changes every few seconds", "every",
+				w.every, "error", err)
+		} else {
+			events, faults = kernel.Events, kernel.Errors
+			defer func() { _ = kernel.Close() }() // it holds nothing that could be lost
+		}
 	}
 	var paths []string
 	var spots map[string]map[string]bool

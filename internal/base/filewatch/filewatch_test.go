@@ -17,7 +17,7 @@ const patience = 30 * time.Second
 // to, and takes the look that Watch asks for.
 func watched(t *testing.T, every time.Duration, paths ...string) *Watcher {
 	t.Helper()
-	w := open(slog.New(slog.DiscardHandler), every)
+	w := open(slog.New(slog.DiscardHandler), every, true)
 	t.Cleanup(w.Close)
 	w.Watch(paths)
 	awaitLook(t, w)

@@ -18,6 +18,9 @@ type Machine struct{ files fs.FS }
 // This gives the machine that the process runs on.
 func This() Machine { return Machine{os.DirFS("/")} }
 
+// MachineIn returns a machine that reads its files from another root, for tests.
+func MachineIn(root fs.FS) Machine { return Machine{root} }
+
 // Memory is bytes in use, without what the kernel gives back when it is asked, and how many there may be.
 type Memory struct{ Used, Total uint64 }
 

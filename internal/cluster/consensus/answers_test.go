@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -61,9 +62,10 @@ func (c deafConn) Write(b []byte) (int, error) {
 
 // raft refuses a barrier while it hands leadership over. Where that fails the leader still leads, and must get to act.
 func TestRefusedBarrierIsTriedAgain(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+	bubble.Test(t, testRefusedBarrierIsTriedAgain)
+}
+
+func testRefusedBarrierIsTriedAgain(t *testing.T) {
 	var stream deafTo
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat = calm
@@ -98,6 +100,10 @@ func TestRefusedBarrierIsTriedAgain(t *testing.T) {
 // raft forgets the answers to entries that are committed and still wait for the machine when it ends. The end waits
 // for none of them.
 func TestEndWaitsForNoForgottenAnswer(t *testing.T) {
+	bubble.Test(t, testEndWaitsForNoForgottenAnswer)
+}
+
+func testEndWaitsForNoForgottenAnswer(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	require.NoError(t, s.Bootstrap(t.Context()))
@@ -126,7 +132,9 @@ func TestEndWaitsForNoForgottenAnswer(t *testing.T) {
 
 // A server has caught up with what its machine has applied, not with what waits for it. raft's own entries, which the
 // machine never sees, count as applied.
-func TestQueuedIsNotApplied(t *testing.T) {
+func TestQueuedIsNotApplied(t *testing.T) { bubble.Test(t, testQueuedIsNotApplied) }
+
+func testQueuedIsNotApplied(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	require.NoError(t, s.Bootstrap(t.Context()))

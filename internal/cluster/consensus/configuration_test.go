@@ -7,15 +7,18 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A change that was planned for a configuration that is no more is refused, as after another leader's: a server that
 // was made a voter meanwhile would lose its vote, or one that was removed would be back. That holds for a server too
 // that has its configuration from a snapshot.
 func TestChangeIsTiedToItsConfiguration(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+	bubble.Test(t, testChangeIsTiedToItsConfiguration)
+}
+
+func testChangeIsTiedToItsConfiguration(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config {
 		c.Heartbeat = calm
 		return c
@@ -59,6 +62,10 @@ func TestChangeIsTiedToItsConfiguration(t *testing.T) {
 // A new leader has its predecessor's last change in its log before it has applied it. Until then it must not say that
 // a server has no vote, or no seat.
 func TestNothingIsJudgedByAnOldConfiguration(t *testing.T) {
+	bubble.Test(t, testNothingIsJudgedByAnOldConfiguration)
+}
+
+func testNothingIsJudgedByAnOldConfiguration(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config {
 		c.Heartbeat = calm
 		return c

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -24,6 +23,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -120,7 +120,7 @@ func (i tightIndex) SetStable(key, value []byte) error {
 }
 
 func (r *room) config(c Config) Config {
-	c.segment = 4096 // some thirty entries of the tests
+	c.SegmentSize = 4096 // some thirty entries of the tests
 	c.files = func(f types.SegmentFiler) types.SegmentFiler { return tightFiles{f, r} }
 	c.index = func(m types.MetaStore) types.MetaStore { return tightIndex{m, r} }
 	return c
@@ -441,10 +441,9 @@ func (s *server) startTight(t *testing.T, r *room) {
 
 // A leader whose disk is full steps down, says why and asks for no vote; another
 // leads; nothing that was committed is lost, and once there is room it has everything.
-func TestLeaderOnAFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestLeaderOnAFullDisk(t *testing.T) { bubble.Test(t, testLeaderOnAFullDisk) }
+
+func testLeaderOnAFullDisk(t *testing.T) {
 	rooms := [3]room{}
 	servers := threeVoters(t, func(i int, c Config) Config { return rooms[i].config(c) })
 	c := &committer{t: t}
@@ -468,10 +467,9 @@ func TestLeaderOnAFullDisk(t *testing.T) {
 
 // A full disk may still take a vote, which overwrites the last one. A leader that has stepped down for it would then
 // win the next election too, since it is the first to know that there is no leader.
-func TestFullDiskWinsNoElection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestFullDiskWinsNoElection(t *testing.T) { bubble.Test(t, testFullDiskWinsNoElection) }
+
+func testFullDiskWinsNoElection(t *testing.T) {
 	var full room
 	servers := threeVoters(t, func(i int, c Config) Config {
 		if i == 0 {
@@ -495,10 +493,9 @@ func TestFullDiskWinsNoElection(t *testing.T) {
 
 // A voter that refuses entries for a while, as on a full disk, gets them all
 // once it takes them again, from the same leader, whose end waits for nobody.
-func TestFollowerOnAFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestFollowerOnAFullDisk(t *testing.T) { bubble.Test(t, testFollowerOnAFullDisk) }
+
+func testFollowerOnAFullDisk(t *testing.T) {
 	var r room
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat = calm
@@ -515,7 +512,7 @@ func TestFollowerOnAFullDisk(t *testing.T) {
 			committed = append(committed, uint64(len(committed)+1))
 			leader.Post(coordinator.Requested{ID: committed[len(committed)-1]})
 			for len(leader.rec.log()) < len(committed)-3 && leader.rec.leads() { // a few are on their way at a time
-				runtime.Gosched()
+				time.Sleep(10 * time.Microsecond)
 			}
 		}
 		eventually(t, "all are committed", func() bool { return len(leader.rec.log()) == len(committed) })

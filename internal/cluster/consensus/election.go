@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/droverhq/drover/internal/base/iolock"
 )
 
 // A vote costs its voter three synchronous writes. On a slow disk they outlast the election timeout, so if a majority
@@ -27,7 +29,7 @@ type electionTimer struct {
 	ownVote  atomic.Int64              // the time that this server last took to store one
 	hurried  atomic.Bool               // see SuspectLeader
 
-	mu sync.Mutex // held to change Raft's configuration
+	mu iolock.Mutex // held to change Raft's configuration
 }
 
 // allow makes elections long enough for a vote that takes so long.

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // slowVotes takes longer than any ordinary election for each write of a vote.
@@ -21,18 +23,14 @@ type slowVotes struct {
 
 func (s slowVotes) SetStable(key, value []byte) error {
 	if s.slow.Load() {
-		<-time.After(450 * time.Millisecond) // the injected latency; Raft runs on the real clock
+		time.Sleep(450 * time.Millisecond)
 	}
 	return s.MetaStore.SetStable(key, value)
 }
 
 func TestElectionWaitsForSlowDisks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
 	for _, disks := range []int{1, 2} {
-		t.Run(fmt.Sprint(disks), func(t *testing.T) {
-			t.Parallel()
+		bubble.Run(t, fmt.Sprint(disks), func(t *testing.T) {
 			var slow [3]atomic.Bool
 			servers := threeVoters(t, func(i int, c Config) Config {
 				c.files = func(f types.SegmentFiler) types.SegmentFiler { return f }
@@ -55,6 +53,10 @@ func TestElectionWaitsForSlowDisks(t *testing.T) {
 }
 
 func TestFailedVoteEndsAnExtendedTimeout(t *testing.T) {
+	bubble.Test(t, testFailedVoteEndsAnExtendedTimeout)
+}
+
+func testFailedVoteEndsAnExtendedTimeout(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { return c })
 	defer closeAll(t, servers)
 	s := (&committer{t: t}).commit(1, servers...)
@@ -65,6 +67,10 @@ func TestFailedVoteEndsAnExtendedTimeout(t *testing.T) {
 }
 
 func TestPreVoteEndsAnExtendedTimeout(t *testing.T) {
+	bubble.Test(t, testPreVoteEndsAnExtendedTimeout)
+}
+
+func testPreVoteEndsAnExtendedTimeout(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { return c })
 	last := (&committer{t: t}).commit(1, servers...)
 	defer closeAll(t, []*server{last})
@@ -83,6 +89,10 @@ func (wildcard) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv6unspecified, P
 
 // Raft grants a second vote in one term if the candidate is the one that it has stored.
 func TestVotesTellCandidatesWithOneBindAddressApart(t *testing.T) {
+	bubble.Test(t, testVotesTellCandidatesWithOneBindAddressApart)
+}
+
+func testVotesTellCandidatesWithOneBindAddressApart(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = wildcard{c.Stream}; return c })
 	ownVote := func(among []*server) (*server, string) {
 		leader := (&committer{t: t}).commit(1, among...)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -48,10 +49,9 @@ func (c cutConn) Write(b []byte) (int, error) {
 
 // A server whose last entries a new leader replaces has room to delete them and none for the new ones. It
 // goes on once there is room, with everything, and so does its next start.
-func TestCutTailOnANearlyFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestCutTailOnANearlyFullDisk(t *testing.T) { bubble.Test(t, testCutTailOnANearlyFullDisk) }
+
+func testCutTailOnANearlyFullDisk(t *testing.T) {
 	var disk room
 	var cut atomic.Bool
 	servers := threeVoters(t, func(i int, c Config) Config {
@@ -120,10 +120,9 @@ func TestGapDeletesNothing(t *testing.T) {
 
 // A leader whose disk neither takes an entry nor refuses it steps down and says why, though its
 // heartbeats go out. Another leads, and once the disk goes on the first one has everything.
-func TestLeaderOnAHangingDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestLeaderOnAHangingDisk(t *testing.T) { bubble.Test(t, testLeaderOnAHangingDisk) }
+
+func testLeaderOnAHangingDisk(t *testing.T) {
 	var disk room
 	servers := threeVoters(t, func(i int, c Config) Config {
 		if i == 0 {
@@ -162,10 +161,9 @@ func TestLeaderOnAHangingDisk(t *testing.T) {
 }
 
 // The only voter of a cluster leads again once its disk goes on. A disk that hangs does not hold up its end.
-func TestOnlyVoterOnAHangingDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+func TestOnlyVoterOnAHangingDisk(t *testing.T) { bubble.Test(t, testOnlyVoterOnAHangingDisk) }
+
+func testOnlyVoterOnAHangingDisk(t *testing.T) {
 	disk, s := &room{}, &server{id: sharding.Incarnation{1}, dir: t.TempDir()}
 	s.change = func(c Config) Config {
 		c = disk.config(c)

@@ -9,14 +9,17 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // Of three voters one has lost what the cluster had decided, and one was away. Together they decide otherwise. The
 // third one does not go on from a state that nobody else has: it ends, says why, and starts again with theirs.
 func TestReplacedDecisionsEndTheServer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
+	bubble.Test(t, testReplacedDecisionsEndTheServer)
+}
+
+func testReplacedDecisionsEndTheServer(t *testing.T) {
 	var cut atomic.Bool
 	told := make(chan error, 1)
 	servers := threeVoters(t, func(i int, c Config) Config {

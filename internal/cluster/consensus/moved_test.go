@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -48,7 +49,9 @@ func (s movingStream) DialRaft(ctx context.Context, to sharding.Incarnation, add
 
 // All servers come back at other addresses at once, and then exchange them. They elect a leader each time, which notes
 // in raft's configuration where they are, its own address too; nobody loses its vote.
-func TestAllComeBackElsewhere(t *testing.T) {
+func TestAllComeBackElsewhere(t *testing.T) { bubble.Test(t, testAllComeBackElsewhere) }
+
+func testAllComeBackElsewhere(t *testing.T) {
 	where := &whereabouts{}
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = movingStream{c.Stream, where}; return c })
 	known := func() (out []Server) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -89,7 +90,9 @@ func TestLostPartOfTheLogEndsTheStart(t *testing.T) {
 }
 
 // A mark that is lost alone is no reason not to start. It is told once, and written anew.
-func TestLostMarkIsTold(t *testing.T) {
+func TestLostMarkIsTold(t *testing.T) { bubble.Test(t, testLostMarkIsTold) }
+
+func testLostMarkIsTold(t *testing.T) {
 	for _, name := range []string{"wal/" + markName, markCopy} {
 		s := lonely(t)
 		require.NoError(t, s.Close())

@@ -70,10 +70,15 @@ type Config struct {
 	Heartbeat time.Duration
 	// VoterGrace is how long a voter may be failed before a spare takes its seat; default 10 s.
 	VoterGrace time.Duration
-	// segment, files and index take the place of the log's files and their size, in tests.
-	segment int
-	files   func(types.SegmentFiler) types.SegmentFiler
-	index   func(types.MetaStore) types.MetaStore
+	// SegmentSize is the size of the log's files; 0 takes the library's default.
+	SegmentSize int
+	// BeforeWrite, if set, runs before each change of the log, term or vote. Tests imitate a slow disk with it.
+	BeforeWrite func()
+	// Wall is the time of day; default time.Now.
+	Wall func() time.Time
+	// files and index take the place of the log's files, in tests.
+	files func(types.SegmentFiler) types.SegmentFiler
+	index func(types.MetaStore) types.MetaStore
 	// patience is how long the disk may take for a write before it counts as hanging; default three heartbeat
 	// time-outs, and no less than leastPatience.
 	patience time.Duration
@@ -157,6 +162,9 @@ const together = 256
 func Open(cfg Config) (*Plane, error) {
 	if cfg.Heartbeat == 0 {
 		cfg.Heartbeat = time.Second
+	}
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
 	}
 	if cfg.VoterGrace == 0 {
 		cfg.VoterGrace = 10 * time.Second
@@ -248,14 +256,14 @@ func (p *Plane) openLog(dir string, logger hclog.Logger) error {
 		wal.WithLogger(logger),
 		wal.WithMetaStore(p.disk),
 		wal.WithSegmentFiler(filer{p.disk}),
-		wal.WithSegmentSize(p.cfg.segment),
+		wal.WithSegmentSize(p.cfg.SegmentSize),
 	)
 	if err != nil {
 		p.disk.Close() // it may not be open; the error that counts is the log's
 		return err
 	}
 	p.disk.marker = newMarker(dir, p.disk.marks.write, func(err error) { _ = p.faults.note(markFault, err) })
-	p.log = &store{WAL: log, faults: p.faults, fatal: p.cfg.Fatal}
+	p.log = &store{WAL: log, faults: p.faults, fatal: p.cfg.Fatal, beforeWrite: p.cfg.BeforeWrite}
 	return nil
 }
 
@@ -615,7 +623,7 @@ func (p *Plane) tick() {
 			p.votersAt = index
 			p.step(coordinator.VotersSeen{Servers: votersAfter(seats, change{})})
 		}
-		p.step(coordinator.Ticked{Wall: time.Now().UnixMilli()})
+		p.step(coordinator.Ticked{Wall: p.cfg.Wall().UnixMilli()})
 	}
 	if !p.inbox.Do(tick) && !p.ticking.Swap(true) {
 		p.inbox.Put(item{call: func() {

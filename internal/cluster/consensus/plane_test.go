@@ -19,7 +19,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/net/reach"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -101,10 +102,21 @@ func (r *recorder) log() []uint64 {
 
 func (r *recorder) leads() bool { r.mu.Lock(); defer r.mu.Unlock(); return r.term != 0 }
 
+// tcp is a stream layer on real sockets.
 type tcp struct{ net.Listener }
 
 func (tcp) DialRaft(ctx context.Context, _ sharding.Incarnation, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+	return reach.OS.Dial(ctx, address)
+}
+
+// onNetwork is a stream layer on the network of a test.
+type onNetwork struct {
+	net.Listener
+	network reach.Network
+}
+
+func (s onNetwork) DialRaft(ctx context.Context, _ sharding.Incarnation, address string) (net.Conn, error) {
+	return s.network.Dial(ctx, address)
 }
 
 type server struct {
@@ -124,17 +136,16 @@ func start(t *testing.T, s *server) {
 	if addr == "" {
 		addr = "127.0.0.1:0"
 	}
-	l, err := net.Listen("tcp", addr)
-	require.NoError(t, err)
+	l := bubble.Listen(t, addr)
 	s.addr = l.Addr().String()
 	s.rec = &recorder{old: s.old}
 	cfg := Config{
 		Dir:          s.dir,
 		Server:       s.id,
 		Address:      s.addr,
-		Stream:       tcp{l},
+		Stream:       onNetwork{l, bubble.Network(t, "raft")},
 		Machine:      s.rec,
-		Now:          sys.Now,
+		Now:          bubble.Clock(t),
 		Do:           func(coordinator.Command) {},
 		Fatal:        func(err error) { t.Error(err) },
 		Logger:       slog.New(slog.DiscardHandler),
@@ -147,6 +158,7 @@ func start(t *testing.T, s *server) {
 	if s.change != nil {
 		cfg = s.change(cfg)
 	}
+	var err error
 	s.Plane, err = Open(cfg)
 	if s.old {
 		l.Close()
@@ -222,7 +234,9 @@ func awaitVoters(t *testing.T, servers ...*server) {
 
 // A cluster starts with one voter, grows to three, survives its leader's death, replaces a dead
 // voter by a spare, and a server that comes back has everything. All servers apply the same log.
-func TestPlaneLife(t *testing.T) {
+func TestPlaneLife(t *testing.T) { bubble.Test(t, testPlaneLife) }
+
+func testPlaneLife(t *testing.T) {
 	servers := make([]*server, 4)
 	for i := range servers {
 		servers[i] = &server{id: sharding.Incarnation{byte(i + 1)}, dir: t.TempDir()}
@@ -303,7 +317,9 @@ func (c silentConn) Write(b []byte) (int, error) {
 func (silentConn) SetDeadline(time.Time) error { return nil }
 
 // A server that ends waits for no answer of others, which may have no power any more.
-func TestEndWaitsForNoPeer(t *testing.T) {
+func TestEndWaitsForNoPeer(t *testing.T) { bubble.Test(t, testEndWaitsForNoPeer) }
+
+func testEndWaitsForNoPeer(t *testing.T) {
 	var silent atomic.Bool
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = silentStream{c.Stream, &silent}; return c })
 	leader := (&committer{t: t}).commit(1, servers...)
@@ -327,7 +343,9 @@ func TestEndWaitsForNoPeer(t *testing.T) {
 }
 
 // A proposal to a server that does not lead fails, and the machine is told.
-func TestProposalFails(t *testing.T) {
+func TestProposalFails(t *testing.T) { bubble.Test(t, testProposalFails) }
+
+func testProposalFails(t *testing.T) {
 	s := &server{id: sharding.Incarnation{1}, dir: t.TempDir()}
 	start(t, s)
 	defer s.Close()
@@ -352,7 +370,9 @@ func TestDamagedLogIsNamed(t *testing.T) {
 
 // A server that was forgotten while it was dead and comes back with its old log ends no
 // leader's term and votes for nobody, until it is taken in again; then it catches up.
-func TestForgottenServerComesBack(t *testing.T) {
+func TestForgottenServerComesBack(t *testing.T) { bubble.Test(t, testForgottenServerComesBack) }
+
+func testForgottenServerComesBack(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Heartbeat = calm; return c })
 	leader, lost := servers[0], servers[2]
 	c := &committer{t: t}
@@ -397,7 +417,9 @@ func TestForgottenServerComesBack(t *testing.T) {
 }
 
 // A peer's message is dealt with before its next one is read: who floods keeps nobody's queue full but its own.
-func TestHandleWaitsForTheMachine(t *testing.T) {
+func TestHandleWaitsForTheMachine(t *testing.T) { bubble.Test(t, testHandleWaitsForTheMachine) }
+
+func testHandleWaitsForTheMachine(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	defer s.Close()
@@ -418,7 +440,9 @@ func TestHandleWaitsForTheMachine(t *testing.T) {
 
 // A release that cannot read the newest snapshot says so and runs on none
 // before it, which would be another state than the others' (I9).
-func TestNewerSnapshotIsRefused(t *testing.T) {
+func TestNewerSnapshotIsRefused(t *testing.T) { bubble.Test(t, testNewerSnapshotIsRefused) }
+
+func testNewerSnapshotIsRefused(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	require.NoError(t, s.Bootstrap(t.Context()))
@@ -447,7 +471,9 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 
 // A machine that was busy for long gets one tick, not all those that it missed:
 // it would never catch up with ticks that take longer than their interval.
-func TestTicksDoNotPileUp(t *testing.T) {
+func TestTicksDoNotPileUp(t *testing.T) { bubble.Test(t, testTicksDoNotPileUp) }
+
+func testTicksDoNotPileUp(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	gate, busy := make(chan struct{}), make(chan struct{})
@@ -465,6 +491,10 @@ func TestTicksDoNotPileUp(t *testing.T) {
 // A server with a wiped disk, at the address of the one that it was, takes nothing and votes for nobody
 // in that one's name: it knows neither what that one had acknowledged nor whom it had voted for.
 func TestWipedServerIsNotTakenForItsPredecessor(t *testing.T) {
+	bubble.Test(t, testWipedServerIsNotTakenForItsPredecessor)
+}
+
+func testWipedServerIsNotTakenForItsPredecessor(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { return c })
 	leader := (&committer{t: t}).commit(1, servers...)
 	former, third := without(servers, leader)[0], without(servers, leader)[1]

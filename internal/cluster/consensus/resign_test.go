@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -24,7 +25,9 @@ func closeAll(t *testing.T, servers []*server) {
 	}
 }
 
-func TestResignsOnlyToAVoter(t *testing.T) {
+func TestResignsOnlyToAVoter(t *testing.T) { bubble.Test(t, testResignsOnlyToAVoter) }
+
+func testResignsOnlyToAVoter(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { return c })
 	defer closeAll(t, servers)
 	leader, stranger := (&committer{t: t}).commit(1, servers...), sharding.Incarnation{0xff}
@@ -59,6 +62,10 @@ func (c noTransferConn) Write(b []byte) (int, error) {
 }
 
 func TestFailedTransferForcesAnElection(t *testing.T) {
+	bubble.Test(t, testFailedTransferForcesAnElection)
+}
+
+func testFailedTransferForcesAnElection(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
 	defer closeAll(t, servers)
 	leader := (&committer{t: t}).commit(1, servers...)
@@ -71,6 +78,10 @@ func TestFailedTransferForcesAnElection(t *testing.T) {
 }
 
 func TestSlowLeaderStaysIfItsVoteIsNeeded(t *testing.T) {
+	bubble.Test(t, testSlowLeaderStaysIfItsVoteIsNeeded)
+}
+
+func testSlowLeaderStaysIfItsVoteIsNeeded(t *testing.T) {
 	var log lockedBuffer
 	servers := threeVoters(t, func(_ int, c Config) Config {
 		c.Logger = slog.New(slog.NewTextHandler(&log, nil))

@@ -6,12 +6,17 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A server that restarts answers no vote until it has replayed its log. So a burst of entries is soon followed by a
 // snapshot, even on a server that has just started.
 func TestBurstOfEntriesIsSoonSnapshotted(t *testing.T) {
+	bubble.Test(t, testBurstOfEntriesIsSoonSnapshotted)
+}
+
+func testBurstOfEntriesIsSoonSnapshotted(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	start(t, s)
 	defer func() { require.NoError(t, s.Close()) }()

@@ -6,12 +6,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A server whose vote is the only one leads without a wait for heartbeats that nobody could send: where it founds a
 // cluster, and after each start.
-func TestALoneVoterStandsAtOnce(t *testing.T) {
+func TestALoneVoterStandsAtOnce(t *testing.T) { bubble.Test(t, testALoneVoterStandsAtOnce) }
+
+func testALoneVoterStandsAtOnce(t *testing.T) {
 	s := &server{
 		id:     sharding.Incarnation{1},
 		dir:    t.TempDir(),

@@ -37,7 +37,8 @@ type store struct {
 	// covered gives the index up to which a snapshot holds what the log holds; 0: there is none.
 	covered func() (uint64, error)
 	// committed gives the newest entry that raft has seen committed since it started.
-	committed func() uint64
+	committed   func() uint64
+	beforeWrite func() // see Config
 
 	writing sync.Mutex     // held to change the log
 	late    atomic.Bool    // an append that raft has given up still runs
@@ -251,7 +252,13 @@ func (s *store) SetUint64(key []byte, value uint64) error {
 // begin starts a write. The log is not closed before it ends.
 func (s *store) begin(write func() error) <-chan error {
 	s.busy.Add(1)
-	return begin(func() error { defer s.busy.Done(); return write() })
+	return begin(func() error {
+		defer s.busy.Done()
+		if s.beforeWrite != nil {
+			s.beforeWrite()
+		}
+		return write()
+	})
 }
 
 // insist repeats a write until it succeeds.

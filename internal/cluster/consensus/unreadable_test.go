@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -12,6 +13,10 @@ import (
 // Raft counts an unreadable entry and all later ones as applied, and runs until the node has stopped. A snapshot would
 // drop those entries permanently, and a leader would decide without them.
 func TestUnreadableEntryEndsSnapshotsAndLeadership(t *testing.T) {
+	bubble.Test(t, testUnreadableEntryEndsSnapshotsAndLeadership)
+}
+
+func testUnreadableEntryEndsSnapshotsAndLeadership(t *testing.T) {
 	s := &server{id: sharding.NewIncarnation(), dir: t.TempDir()}
 	s.change = func(c Config) Config { c.Fatal = func(error) {}; return c }
 	start(t, s)

@@ -25,6 +25,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -100,6 +101,7 @@ type Config struct {
 	Keys      [][]byte
 	Join      []string
 	Resolver  reach.Resolver // of the names in Join and Bind; nil: the machine's
+	Network   reach.Network  // nil: the machine's
 	Info      Info
 	// Snapshot is a file in which the members are remembered, so that a node
 	// that restarts finds them without a join address. Empty: none.
@@ -194,7 +196,7 @@ type Cluster struct {
 	joined       atomic.Bool                     // Join has returned nil: seek goes on with its list
 	announced    atomic.Bool                     // others know by Serf that this node is here
 
-	announcing sync.Mutex    // one change of the tags at a time, so that the newest is the last
+	announcing iolock.Mutex  // one change of the tags at a time, so that the newest is the last
 	speaking   chan struct{} // full: this node says by Serf that it is here, or that it goes
 
 	mu                 sync.Mutex
@@ -216,6 +218,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if cfg.Resolver == nil {
 		cfg.Resolver = reach.Default
 	}
+	cfg.Network = cmp.Or(cfg.Network, reach.OS)
 	c := &Cluster{cfg: cfg, events: make(chan serf.Event, 256), wake: make(chan struct{}, 1),
 		mirrors: map[string]time.Time{}, others: map[string]bool{}, namesakes: map[string]time.Time{},
 		belated: map[string]bool{}, confronting: make(chan struct{}, mostConfronts), speaking: make(chan struct{}, 1),
@@ -274,7 +277,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.keyring = hideKeyring(sc)
 	c.serf, c.config, c.delegate = s, sc, ml.Events
 	c.mu.Lock()
-	c.bound, c.advertised = transport.bound(), gossipOf(s.LocalMember())
+	c.bound, c.advertised = transport.at, gossipOf(s.LocalMember())
 	c.mu.Unlock()
 	if cfg.Remember != "" {
 		if c.unseen, err = recall(cfg.Remember); err == nil {

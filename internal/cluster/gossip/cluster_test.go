@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -45,7 +46,7 @@ func open(t *testing.T, name string, change func(*Config)) (*Cluster, *watcher) 
 	t.Helper()
 	w := &watcher{}
 	cfg := Config{Name: sharding.NodeID(name), Bind: "127.0.0.1:0", Fast: true, Logger: slog.New(slog.DiscardHandler),
-		OnChange: w.set,
+		OnChange: w.set, Network: bubble.Network(t, name),
 		Info: Info{Incarnation: sharding.NewIncarnation(), Transport: "127.0.0.1:1", Roles: []string{"compute"},
 			Zone: "z", Tags: map[string]string{"rack": "7"}}}
 	if change != nil {
@@ -100,10 +101,9 @@ func TestMembershipLife(t *testing.T) {
 }
 
 // After a crash a node comes back at another address once memberlist lets the name go.
-func TestRestartAtAnotherAddress(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for gossip")
-	}
+func TestRestartAtAnotherAddress(t *testing.T) { bubble.Test(t, testRestartAtAnotherAddress) }
+
+func testRestartAtAnotherAddress(t *testing.T) {
 	a, wa := open(t, "a", func(c *Config) { c.ReclaimAfter = 200 * time.Millisecond })
 	defer a.Close()
 	b, _ := open(t, "b", func(c *Config) { c.Join = []string{a.Addr()} })
@@ -118,7 +118,9 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 }
 
 // A merge with another cluster ID is refused, and names both.
-func TestOtherClusterIsRefused(t *testing.T) {
+func TestOtherClusterIsRefused(t *testing.T) { bubble.Test(t, testOtherClusterIsRefused) }
+
+func testOtherClusterIsRefused(t *testing.T) {
 	a, wa := open(t, "a", func(c *Config) { c.Info.ClusterID = sharding.NewIncarnation() })
 	defer a.Close()
 	b, _ := open(t, "b", func(c *Config) { c.Info.ClusterID = sharding.NewIncarnation(); c.Join = []string{a.Addr()} })
@@ -136,7 +138,7 @@ func TestOtherKeyIsRefused(t *testing.T) {
 	key := func(b byte) [][]byte { return [][]byte{[]byte(strings.Repeat(string(b), 32))} }
 	for name, keys := range map[string][2][][]byte{"different": {key('a'), key('b')}, "ours only": {nil, key('b')},
 		"theirs only": {key('a'), nil}} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			a, _ := open(t, "a", func(c *Config) { c.Keys = keys[0] })
 			defer a.Close()
 			b, _ := open(t, "b", func(c *Config) { c.Keys = keys[1]; c.Join = []string{a.Addr()} })
@@ -150,7 +152,9 @@ func TestOtherKeyIsRefused(t *testing.T) {
 }
 
 // A key ring with the old key second lets keys be rotated.
-func TestKeyRotation(t *testing.T) {
+func TestKeyRotation(t *testing.T) { bubble.Test(t, testKeyRotation) }
+
+func testKeyRotation(t *testing.T) {
 	old, fresh := []byte(strings.Repeat("o", 32)), []byte(strings.Repeat("n", 32))
 	a, wa := open(t, "a", func(c *Config) { c.Keys = [][]byte{old, fresh} })
 	defer a.Close()
@@ -169,7 +173,9 @@ func TestPortInUseNamesIt(t *testing.T) {
 	require.ErrorContains(t, err, a.Addr())
 }
 
-func TestJoinGivesUpWithItsContext(t *testing.T) {
+func TestJoinGivesUpWithItsContext(t *testing.T) { bubble.Test(t, testJoinGivesUpWithItsContext) }
+
+func testJoinGivesUpWithItsContext(t *testing.T) {
 	a, _ := open(t, "a", func(c *Config) { c.Join = []string{"127.0.0.1:1"} })
 	defer a.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
@@ -202,6 +208,10 @@ func FuzzDecodeMeta(f *testing.F) {
 // After all nodes of a cluster have ended, those that start first find the others once they start too, without
 // a join address: also when the others know nobody any more, and although everybody has seen everybody leave.
 func TestRememberedMembersAreSought(t *testing.T) {
+	bubble.Test(t, testRememberedMembersAreSought)
+}
+
+func testRememberedMembersAreSought(t *testing.T) {
 	dir := t.TempDir()
 	remembering := func(name string) func(*Config) {
 		return func(c *Config) { c.Snapshot, c.Remember = dir+"/"+name+".snapshot", dir+"/"+name+".json" }
@@ -236,7 +246,9 @@ func TestRememberedMembersAreSought(t *testing.T) {
 }
 
 // Without TLS a node binds to loopback alone. memberlist by itself takes a name for every address of the machine.
-func TestNameToBindIsResolved(t *testing.T) {
+func TestNameToBindIsResolved(t *testing.T) { bubble.Test(t, testNameToBindIsResolved) }
+
+func testNameToBindIsResolved(t *testing.T) {
 	a, _ := open(t, "a", func(c *Config) { c.Bind = "localhost:0" })
 	defer a.Close()
 	host, _, err := net.SplitHostPort(a.Addr())
@@ -250,6 +262,10 @@ func TestNameToBindIsResolved(t *testing.T) {
 // Addresses that take a connection and never answer hold up neither the end of
 // a join nor that of the node: memberlist waits ten seconds for each.
 func TestSilentAddressesHoldNothingUp(t *testing.T) {
+	bubble.Test(t, testSilentAddressesHoldNothingUp)
+}
+
+func testSilentAddressesHoldNothingUp(t *testing.T) {
 	addresses := silent(t, 5)
 	file := filepath.Join(t.TempDir(), "members.json")
 	writeMemory(t, file, addresses...)
@@ -263,7 +279,9 @@ func TestSilentAddressesHoldNothingUp(t *testing.T) {
 }
 
 // A disk that is full is told once a minute, and what could not be written is written as soon as it can be.
-func TestRememberOnAFullDisk(t *testing.T) {
+func TestRememberOnAFullDisk(t *testing.T) { bubble.Test(t, testRememberOnAFullDisk) }
+
+func testRememberOnAFullDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "not-yet")
 	var log lockedBuffer
 	a, wa := open(t, "a", func(c *Config) {
@@ -304,7 +322,9 @@ func (l *lockedBuffer) count(s string) int {
 }
 
 // Tags that change without end make no more work than a change each pause, after the first few; the last one arrives.
-func TestTagStorm(t *testing.T) {
+func TestTagStorm(t *testing.T) { bubble.Test(t, testTagStorm) }
+
+func testTagStorm(t *testing.T) {
 	var mu sync.Mutex
 	told, zone := 0, ""
 	a, _ := open(t, "a", func(c *Config) {
@@ -316,6 +336,7 @@ func TestTagStorm(t *testing.T) {
 	for i := 0; time.Since(began) < 2*time.Second; i++ {
 		last = fmt.Sprint(i)
 		require.NoError(t, a.Update(func(info *Info) { info.Zone = last }))
+		time.Sleep(time.Millisecond)
 	}
 	require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return zone == last }, patience, poll)
 	mu.Lock()
@@ -324,7 +345,9 @@ func TestTagStorm(t *testing.T) {
 }
 
 // Names without end fill nobody's memory: whoever knows the key can make them up.
-func TestMembersAreBounded(t *testing.T) {
+func TestMembersAreBounded(t *testing.T) { bubble.Test(t, testMembersAreBounded) }
+
+func testMembersAreBounded(t *testing.T) {
 	a, _ := open(t, "a", nil)
 	defer a.Close()
 	stranger, _ := open(t, "x", nil)
@@ -343,7 +366,9 @@ func TestMembersAreBounded(t *testing.T) {
 
 // Two nodes of one name: the one that lives keeps it, the other is told who has
 // it; a dead one's name is free, once it may be announced again.
-func TestNameTaken(t *testing.T) {
+func TestNameTaken(t *testing.T) { bubble.Test(t, testNameTaken) }
+
+func testNameTaken(t *testing.T) {
 	a, _ := open(t, "a", nil)
 	defer a.Close()
 	twin, _ := open(t, "a", nil)
@@ -363,7 +388,9 @@ func TestNameTaken(t *testing.T) {
 }
 
 // The last node that is left has nobody to wait for when it goes.
-func TestLeavingAloneTakesNoTime(t *testing.T) {
+func TestLeavingAloneTakesNoTime(t *testing.T) { bubble.Test(t, testLeavingAloneTakesNoTime) }
+
+func testLeavingAloneTakesNoTime(t *testing.T) {
 	a, _ := open(t, "a", nil)
 	b, wb := open(t, "b", func(c *Config) { c.Join = []string{a.Addr()} })
 	require.NoError(t, b.Join(context.Background()))

@@ -6,12 +6,15 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 // Word of one node of another cluster, which gossip refuses, is enough: both nodes learn who the other is, so that each
 // can judge.
-func TestRefusedWordIsFollowedUp(t *testing.T) {
+func TestRefusedWordIsFollowedUp(t *testing.T) { bubble.Test(t, testRefusedWordIsFollowedUp) }
+
+func testRefusedWordIsFollowedUp(t *testing.T) {
 	met := map[string]chan []Member{"a": make(chan []Member, 9), "b": make(chan []Member, 9)}
 	of := func(name string) *Cluster {
 		c, _ := open(t, name, func(c *Config) {

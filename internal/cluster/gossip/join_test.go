@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -44,14 +45,13 @@ func (d *dns) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, erro
 func freePort(t *testing.T, hosts ...string) string {
 	t.Helper()
 	for range 100 {
-		first, err := net.Listen("tcp", hosts[0]+":0")
-		require.NoError(t, err)
+		first := bubble.Listen(t, hosts[0]+":0")
 		_, port, _ := net.SplitHostPort(first.Addr().String())
 		first.Close()
 		free := true
 		for _, h := range hosts {
-			l, err := net.Listen("tcp", net.JoinHostPort(h, port))
-			u, uerr := net.ListenPacket("udp", net.JoinHostPort(h, port))
+			l, err := bubble.Network(t, "test").Listen(t.Context(), net.JoinHostPort(h, port))
+			u, uerr := bubble.Network(t, "test").ListenPacket(t.Context(), net.JoinHostPort(h, port))
 			if free = free && err == nil && uerr == nil; err == nil {
 				l.Close()
 			}
@@ -69,8 +69,9 @@ func freePort(t *testing.T, hosts ...string) string {
 
 // All nodes have one template, whose join list is one name that stands for all of them. The name has no address at
 // first, then that of some, then of all.
-func TestOneNameForAllNodes(t *testing.T) {
-	t.Parallel()
+func TestOneNameForAllNodes(t *testing.T) { bubble.Test(t, testOneNameForAllNodes) }
+
+func testOneNameForAllNodes(t *testing.T) {
 	hosts := []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
 	port := freePort(t, hosts...)
 	names := &dns{}
@@ -121,9 +122,7 @@ func TestOneNameForAllNodes(t *testing.T) {
 // silent gives addresses that take a connection and never answer; memberlist waits ten seconds for each.
 func silent(t *testing.T, n int) (addresses []string) {
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		t.Cleanup(func() { l.Close() })
+		l := bubble.Listen(t, "127.0.0.1:0")
 		addresses = append(addresses, l.Addr().String())
 	}
 	return addresses
@@ -131,16 +130,19 @@ func silent(t *testing.T, n int) (addresses []string) {
 
 // Whoever answers is met at once, however many beside it do not.
 func TestSilentAddressesHoldUpNoGoodOne(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testSilentAddressesHoldUpNoGoodOne)
+}
+
+func testSilentAddressesHoldUpNoGoodOne(t *testing.T) {
 	a, _ := open(t, "a", nil)
 	defer a.Close()
-	t.Run("joined", func(t *testing.T) {
+	bubble.Step(t, "joined", func(t *testing.T) {
 		b, wb := open(t, "b", func(c *Config) { c.Join = append(silent(t, 40), a.Addr()) })
 		defer b.Close()
 		require.NoError(t, b.Join(t.Context()))
 		require.Eventually(t, sees(wb, "a", Up), patience, poll)
 	})
-	t.Run("remembered", func(t *testing.T) {
+	bubble.Step(t, "remembered", func(t *testing.T) {
 		file := t.TempDir() + "/members.json"
 		writeMemory(t, file, append(silent(t, 40), a.Addr())...)
 		b, wb := open(t, "c", func(c *Config) { c.Remember = file })
@@ -159,10 +161,8 @@ func writeMemory(t *testing.T, file string, addresses ...string) {
 
 // forward passes on what comes to its address, by TCP and UDP, as a published port does.
 func forward(t *testing.T, to string) (at string) {
-	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", freePort(t, "127.0.0.1")))
-	require.NoError(t, err)
-	t.Cleanup(func() { l.Close() })
-	u, err := net.ListenPacket("udp", l.Addr().String())
+	l := bubble.Listen(t, net.JoinHostPort("127.0.0.1", freePort(t, "127.0.0.1")))
+	u, err := bubble.Network(t, "test").ListenPacket(t.Context(), l.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { u.Close() })
 	go func() {
@@ -171,7 +171,7 @@ func forward(t *testing.T, to string) (at string) {
 			if err != nil {
 				return
 			}
-			out, err := net.Dial("tcp", to)
+			out, err := bubble.Dial(t, to)
 			if err != nil {
 				in.Close()
 				continue
@@ -195,8 +195,9 @@ func forward(t *testing.T, to string) (at string) {
 
 // A node behind published ports is known by the address that it advertises. It finds out that a name leads to
 // itself also where no address says so.
-func TestAdvertisedAddress(t *testing.T) {
-	t.Parallel()
+func TestAdvertisedAddress(t *testing.T) { bubble.Test(t, testAdvertisedAddress) }
+
+func testAdvertisedAddress(t *testing.T) {
 	at := net.JoinHostPort("127.0.0.1", freePort(t, "127.0.0.1"))
 	outside, another := forward(t, at), forward(t, at)
 	a, wa := open(t, "a", func(c *Config) { c.Bind, c.Advertise, c.Join = at, outside, []string{outside, another} })
@@ -217,8 +218,9 @@ func TestAdvertisedAddress(t *testing.T) {
 }
 
 // A foreign node that tries to join does not end the start of one that looks for its own cluster.
-func TestForeignGuestEndsNoJoin(t *testing.T) {
-	t.Parallel()
+func TestForeignGuestEndsNoJoin(t *testing.T) { bubble.Test(t, testForeignGuestEndsNoJoin) }
+
+func testForeignGuestEndsNoJoin(t *testing.T) {
 	a, _ := open(t, "a", func(c *Config) {
 		c.Info.ClusterID, c.Join = sharding.NewIncarnation(), silent(t, 1)
 	})
@@ -248,8 +250,9 @@ func TestRoundsOfALongJoin(t *testing.T) {
 }
 
 // A node that comes back while the others still end has reached them, and not itself.
-func TestJoinOfThoseThatLeave(t *testing.T) {
-	t.Parallel()
+func TestJoinOfThoseThatLeave(t *testing.T) { bubble.Test(t, testJoinOfThoseThatLeave) }
+
+func testJoinOfThoseThatLeave(t *testing.T) {
 	a, _ := open(t, "a", nil)
 	at := a.Addr()
 	require.NoError(t, a.Leave())
@@ -273,8 +276,9 @@ func TestJoinOfThoseThatLeave(t *testing.T) {
 }
 
 // Nobody is told to found a second cluster: neither a node that belongs to one nor one that remembers members.
-func TestListWithoutOthers(t *testing.T) {
-	t.Parallel()
+func TestListWithoutOthers(t *testing.T) { bubble.Test(t, testListWithoutOthers) }
+
+func testListWithoutOthers(t *testing.T) {
 	file := t.TempDir() + "/members.json"
 	writeMemory(t, file, silent(t, 1)...)
 	for name, tc := range map[string]struct {
@@ -301,8 +305,9 @@ func TestListWithoutOthers(t *testing.T) {
 
 // A member that has founded or joined another cluster ends no join of its former one, whose nodes are told to keep
 // what they have.
-func TestFormerMemberEndsNoJoin(t *testing.T) {
-	t.Parallel()
+func TestFormerMemberEndsNoJoin(t *testing.T) { bubble.Test(t, testFormerMemberEndsNoJoin) }
+
+func testFormerMemberEndsNoJoin(t *testing.T) {
 	former, _ := open(t, "gone-0", func(c *Config) { c.Info.ClusterID = sharding.NewIncarnation() })
 	defer former.Close()
 	file := t.TempDir() + "/members.json"

@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // keysOf returns one key for each letter.
@@ -40,6 +42,10 @@ func TestRemovingKeysLeavesReceiversTheirSlice(t *testing.T) {
 }
 
 func TestSetKeysKeepsEncryptionOnOrOff(t *testing.T) {
+	bubble.Test(t, testSetKeysKeepsEncryptionOnOrOff)
+}
+
+func testSetKeysKeepsEncryptionOnOrOff(t *testing.T) {
 	plain, _ := open(t, "a", nil)
 	defer plain.Close()
 	require.NoError(t, plain.SetKeys(nil))
@@ -55,6 +61,10 @@ func TestSetKeysKeepsEncryptionOnOrOff(t *testing.T) {
 
 // Every member handles a query in the same way, so one that queries itself stands for all.
 func TestSerfQueriesNeitherReadNorChangeKeys(t *testing.T) {
+	bubble.Test(t, testSerfQueriesNeitherReadNorChangeKeys)
+}
+
+func testSerfQueriesNeitherReadNorChangeKeys(t *testing.T) {
 	c, _ := open(t, "a", func(c *Config) { c.Keys = keysOf("ab") })
 	defer c.Close()
 	manager := c.serf.KeyManager()

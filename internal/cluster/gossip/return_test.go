@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -42,11 +43,9 @@ func trio(t *testing.T, change func(*Config)) (a, b, c *Cluster, wa, wb, wc *wat
 
 // A node that returns while the others are still told to forget it is up everywhere, by itself. Serf erases it from
 // the list some seconds after its return, though it lives.
-func TestForgottenMemberReturns(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for gossip")
-	}
-	t.Parallel()
+func TestForgottenMemberReturns(t *testing.T) { bubble.Test(t, testForgottenMemberReturns) }
+
+func testForgottenMemberReturns(t *testing.T) {
 	var log lockedBuffer
 	a, b, _, wa, _, wc := trio(t, func(cfg *Config) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -109,10 +108,10 @@ func gone(t *testing.T, w *watcher, name string) {
 // Serf gives up who has been away for a day, and nobody looks for it any more: both sides of a cut cluster would
 // stay alone for ever. Here a day is a moment. Who was forgotten meanwhile is not looked for.
 func TestMembersCutOffForDaysFindEachOther(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for gossip")
-	}
-	t.Parallel()
+	bubble.Test(t, testMembersCutOffForDaysFindEachOther)
+}
+
+func testMembersCutOffForDaysFindEachOther(t *testing.T) {
 	cut := &island{}
 	dir := t.TempDir()
 	node := func(name string, isOn bool, join ...string) (*Cluster, *watcher) {
@@ -172,11 +171,9 @@ func TestMembersCutOffForDaysFindEachOther(t *testing.T) {
 }
 
 // A node that comes back at another address, and finds the others by its memory alone, is found there.
-func TestRememberingNodeMoves(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for gossip")
-	}
-	t.Parallel()
+func TestRememberingNodeMoves(t *testing.T) { bubble.Test(t, testRememberingNodeMoves) }
+
+func testRememberingNodeMoves(t *testing.T) {
 	a, wa := open(t, "a", func(cfg *Config) { cfg.ReclaimAfter = time.Second })
 	defer a.Close()
 	file := t.TempDir() + "/members.json"
@@ -196,7 +193,10 @@ func TestRememberingNodeMoves(t *testing.T) {
 
 // What a node remembers is not written anew at its start: nobody has come or gone, and the disk has better to do.
 func TestMemoryIsWrittenWhenItChanges(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testMemoryIsWrittenWhenItChanges)
+}
+
+func testMemoryIsWrittenWhenItChanges(t *testing.T) {
 	file := t.TempDir() + "/members.json"
 	start := func() os.FileInfo {
 		c, _ := open(t, "a", func(cfg *Config) { cfg.Remember = file })
@@ -212,8 +212,9 @@ func TestMemoryIsWrittenWhenItChanges(t *testing.T) {
 
 // A node that is told to end right after its start, while it still announces itself, has left: nobody takes it for
 // failed.
-func TestLeavingWhileAnnouncing(t *testing.T) {
-	t.Parallel()
+func TestLeavingWhileAnnouncing(t *testing.T) { bubble.Test(t, testLeavingWhileAnnouncing) }
+
+func testLeavingWhileAnnouncing(t *testing.T) {
 	a, wa := open(t, "a", nil)
 	defer a.Close()
 	names := make([]string, 10)

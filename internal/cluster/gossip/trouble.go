@@ -39,7 +39,7 @@ func (c *Cluster) trouble(ctx context.Context, address string, err error) error 
 			continue
 		}
 		// An answer that is none of gossip's may look like one in another key.
-		if found := speaks(ctx, address); found != "" {
+		if found := c.speaks(ctx, address); found != "" {
 			return &PortError{Address: address, Found: found}
 		}
 		if sign.detail != "" {
@@ -54,13 +54,13 @@ const probeFor = time.Second
 
 // speaks says what is at an address, if it is one of the other ports of a node:
 // HTTP answers a request, the transport names its protocol in its refusal.
-func speaks(ctx context.Context, address string) string {
+func (c *Cluster) speaks(ctx context.Context, address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeFor)
 	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	conn, err := c.cfg.Network.Dial(ctx, address)
 	if err != nil {
 		return ""
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/datadir"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -49,6 +48,7 @@ type bootstrapper struct {
 	gossip     Gossip
 	calls      *rpc.Client
 	log        *slog.Logger
+	now        func() sharding.Instant
 
 	ctx     context.Context // of messages in flight
 	cancel  context.CancelFunc
@@ -78,7 +78,7 @@ func openBootstrapper(
 	b := &bootstrapper{
 		self: c.Self, server: c.Server, address: c.Transport.Advertised(), seeds: c.File.Gossip.Join,
 		gossipBind: c.File.Gossip.Bind, configured: c.File.Raft.BootstrapExpect, delay: delay, adopt: adopt,
-		dir: c.Dir, raft: c.Raft, peers: c.Peers, gossip: g, calls: c.Calls, log: c.Logger,
+		dir: c.Dir, raft: c.Raft, peers: c.Peers, gossip: g, calls: c.Calls, log: c.Logger, now: c.Session.Now,
 		decided: make(chan founding.Founding, 1), met: map[sharding.Incarnation]time.Time{},
 	}
 	if err := b.load(); err != nil {
@@ -266,7 +266,7 @@ func (b *bootstrapper) step(ev founding.Event) {
 	if b.machine == nil || b.ctx.Err() != nil {
 		return
 	}
-	for _, c := range b.machine.Step(sys.Now(), ev) {
+	for _, c := range b.machine.Step(b.now(), ev) {
 		switch c := c.(type) {
 		case founding.Save:
 			if b.saveErr = b.save(bootstrapRecord{State: c.State}); b.saveErr != nil {

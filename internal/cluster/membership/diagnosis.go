@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/region"
@@ -84,7 +83,7 @@ func (mon *Monitor) Warnings() []string {
 // StaleWarning warns that this node's view may be stale, because no leader has acknowledged it for longer than an
 // election takes.
 func (mon *Monitor) StaleWarning() []string {
-	power, at := mon.session.Authority(), sys.Now()
+	power, at := mon.session.Authority(), mon.session.Now()
 	if power.Leads(at) {
 		return nil
 	}
@@ -98,7 +97,7 @@ func (mon *Monitor) StaleWarning() []string {
 // unreachable warns of members that gossip lists as up but the leader does not hear from.
 func (mon *Monitor) unreachable() []string {
 	power := mon.session.Authority()
-	if !power.Leads(sys.Now()) {
+	if !power.Leads(mon.session.Now()) {
 		return nil
 	}
 	return mon.connectivity.Unheard(power.Leader.Node, time.Now())

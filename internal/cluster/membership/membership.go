@@ -63,6 +63,7 @@ type Transport interface {
 
 // Session is the data plane's session with the leader.
 type Session interface {
+	Now() sharding.Instant // the clock of Authority
 	Authority() region.Authority
 	Leader() (m sharding.Member, term uint64)
 	LeaderHinted(m sharding.Member, term uint64)

@@ -76,7 +76,7 @@ func (mon *Monitor) observe() observation {
 		Members:    mon.peers.Members(),
 		Registered: mon.peers.Registered(),
 	}
-	if power := mon.session.Authority(); power.Leads(sys.Now()) {
+	if power := mon.session.Authority(); power.Leads(mon.session.Now()) {
 		s.Leader = power.Leader
 	}
 	return s

@@ -96,7 +96,7 @@ func (u *Upgrader) Status(ctx context.Context) (UpgradeStatus, error) {
 func (u *Upgrader) Activate(ctx context.Context) (UpgradeStatus, error) {
 	status, err := u.askLeader(ctx, callActivate, activatePolicy)
 	for err == nil && ctx.Err() == nil {
-		if own := u.session.Authority(); own.Active >= status.Active || own.LeaseUntil <= sys.Now() {
+		if own := u.session.Authority(); own.Active >= status.Active || own.LeaseUntil <= u.session.Now() {
 			break
 		}
 		time.Sleep(activationPoll)
@@ -114,7 +114,7 @@ func (u *Upgrader) Pending(ctx context.Context) UpgradeStatus {
 	for _, v := range u.Supported() {
 		newer = newer || v > uint32(power.Active)
 	}
-	if !newer || !power.Leads(sys.Now()) {
+	if !newer || !power.Leads(u.session.Now()) {
 		return UpgradeStatus{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout+rpc.QueryTimeout)

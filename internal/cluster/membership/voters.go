@@ -8,7 +8,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -182,7 +181,7 @@ func (v *Voters) serve(context.Context, transport.Peer, []byte) ([]byte, error) 
 
 // HasLeader reports whether this node hears from a leader, and its Raft server does too.
 func (v *Voters) HasLeader() bool {
-	if !v.session.Authority().Leads(sys.Now()) {
+	if !v.session.Authority().Leads(v.session.Now()) {
 		return false
 	}
 	if v.raft == nil {

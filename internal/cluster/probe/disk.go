@@ -27,11 +27,14 @@ func (p *Prober) timeDisk(ctx context.Context) (wait func()) {
 				continue
 			}
 			p.mu.Lock()
-			p.monitor.SyncBegan(sys.Now())
+			p.monitor.SyncBegan(p.cfg.Now())
 			p.mu.Unlock()
+			if p.cfg.BeforeSync != nil {
+				p.cfg.BeforeSync()
+			}
 			_ = syncFile(filepath.Join(p.cfg.Dir, fileName)) // the store and Raft report a disk's errors
 			p.mu.Lock()
-			p.monitor.SyncEnded(sys.Now())
+			p.monitor.SyncEnded(p.cfg.Now())
 			p.mu.Unlock()
 		}
 	}()

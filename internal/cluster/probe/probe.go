@@ -41,8 +41,10 @@ type Config struct {
 	Self          sharding.Member
 	Peers         *peers.Peers
 	Session       Session
+	Now           func() sharding.Instant
 	Send          func(to sharding.Member, class transport.Class, frame ...[]byte) error
 	Dir           string        // on the disk to time; empty: nothing depends on this node's disk
+	BeforeSync    func()        // if set, delays the timed write in tests; it may block
 	DiskFault     func() string // nil without an embedded store
 	LogFault      func() error  // nil without a Raft server
 	SuspectLeader func()        // likewise
@@ -72,7 +74,7 @@ func (p *Prober) Handle(from sharding.Member, frame []byte) error {
 		return err
 	}
 	p.mu.Lock()
-	echo, ok := p.monitor.Receive(sys.Now(), from, probe)
+	echo, ok := p.monitor.Receive(p.cfg.Now(), from, probe)
 	p.mu.Unlock()
 	if ok {
 		p.send(from, echo)
@@ -152,7 +154,7 @@ func (p *Prober) tick() (next time.Duration) {
 
 	p.mu.Lock()
 	p.monitor.SetPeers(members, broken)
-	out := p.monitor.Tick(sys.Now(), in)
+	out := p.monitor.Tick(p.cfg.Now(), in)
 	silent := p.monitor.Silent()
 	p.mu.Unlock()
 

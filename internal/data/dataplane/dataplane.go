@@ -93,6 +93,7 @@ type Config struct {
 	Sender      Sender
 	Pool        *entity.Pool
 	Now         func() sharding.Instant
+	Wall        func() time.Time // see entity.Config
 	Logger      *slog.Logger
 	Tracer      *tracing.Tracer // may be nil
 	MaxMessages int             // that wait on the node, in all buffers and mailboxes

@@ -95,6 +95,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Room:     share,
 			Cache:    p.cache,
 			Now:      p.cfg.Now,
+			Wall:     p.cfg.Wall,
 			Logger:   p.cfg.Logger,
 			Reply:    s.answer,
 			Stopped:  s.stopped,

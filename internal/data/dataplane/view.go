@@ -67,6 +67,9 @@ func (p *Plane) Leader() (m sharding.Member, term uint64) {
 	return m, term
 }
 
+// Now reads the clock of leases.
+func (p *Plane) Now() sharding.Instant { return p.cfg.Now() }
+
 // Authority gives what this node knows of the leader's power, and how fresh that is.
 func (p *Plane) Authority() (a region.Authority) {
 	p.call(func() { a = p.session.Authority() })

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -25,7 +25,7 @@ var (
 
 // seal is what a shardStorage knows of that row.
 type seal struct {
-	step  sync.Mutex // held during each step of a restore
+	step  iolock.Mutex // held during each step of a restore
 	state atomic.Uint32
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -26,14 +27,14 @@ type shardStorage struct {
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
 	timing     atomic.Bool                   // a record is being timed; see timeCommit
 
-	marking sync.Mutex // held while a child becomes live; see child.go
+	marking iolock.Mutex // held while a child becomes live; see child.go
 	isLive  atomic.Bool
 	filled  atomic.Bool // this generation has committed all rows of its split
 
 	loanWrites atomic.Uint64 // records that loans have waited for; see beginBulk
 
-	opening sync.Mutex // one opens or closes it, the others wait
-	lost    bool       // the store went back while the log was closed, so the shard restarts
+	opening iolock.Mutex // one opens or closes it, the others wait
+	lost    bool         // the store went back while the log was closed, so the shard restarts
 
 	mu      sync.Mutex
 	log     journal.Log // nil: not open

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/dataplane"
@@ -39,12 +38,12 @@ type Router struct {
 
 // New returns the Service of the named node. Its hub accepts routees at once. Until Attach, sends fail with
 // notRunning.
-func New(name string, notRunning error, log *slog.Logger) *Service {
+func New(name string, notRunning error, now func() sharding.Instant, log *slog.Logger) *Service {
 	s := &Service{name: name, log: log, sender: sender{notRunning: notRunning}}
 	s.Hub = router.NewHub(router.Config{
 		Self:       sharding.Member{Node: sharding.NodeID(name)},
 		Sender:     &s.sender,
-		Now:        sys.Now,
+		Now:        now,
 		Logger:     log,
 		DeadLetter: s.sender.deadLetter,
 	})

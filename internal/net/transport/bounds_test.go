@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // syncBuffer takes a log.
@@ -63,6 +64,7 @@ func TestDoorCountsByAddress(t *testing.T) {
 
 // TestSlowStrangers: one address that opens connections and says nothing keeps
 // nobody else out, and is named in the log once.
+// It runs on real sockets, which have a source address to choose.
 func TestSlowStrangers(t *testing.T) {
 	log := &syncBuffer{}
 	b := start(t, "b", keyed(key(1)), func(c *Config) {
@@ -91,7 +93,9 @@ func TestSlowStrangers(t *testing.T) {
 
 // TestConnectionsOfOneNode: an authenticated node that leaks connections takes no
 // file descriptors from the others, under none of the incarnations that it claims.
-func TestConnectionsOfOneNode(t *testing.T) {
+func TestConnectionsOfOneNode(t *testing.T) { bubble.Test(t, testConnectionsOfOneNode) }
+
+func testConnectionsOfOneNode(t *testing.T) {
 	log := &syncBuffer{}
 	b := start(t, "b", func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 	a, again, c := start(t, "a"), start(t, "a"), start(t, "c")
@@ -129,7 +133,9 @@ func TestConnectionsOfOneNode(t *testing.T) {
 
 // TestCallsOfOneNode: the requests of one node that are under way are bounded,
 // over all of its connections; the others' are served meanwhile.
-func TestCallsOfOneNode(t *testing.T) {
+func TestCallsOfOneNode(t *testing.T) { bubble.Test(t, testCallsOfOneNode) }
+
+func testCallsOfOneNode(t *testing.T) {
 	a, b, c := start(t, "a"), start(t, "b"), start(t, "c")
 	meet(a, b, c)
 	var now, most atomic.Int32
@@ -187,6 +193,10 @@ func (c slowClock) Deadline() (time.Time, bool) { return c.deadline, true }
 // TestDeadlineThatThePeerSeesFirst: a deadline is a deadline, whichever clock
 // shows it first, and whether the request waits or is served.
 func TestDeadlineThatThePeerSeesFirst(t *testing.T) {
+	bubble.Test(t, testDeadlineThatThePeerSeesFirst)
+}
+
+func testDeadlineThatThePeerSeesFirst(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	b.rec.onCall = func(ctx context.Context, _ Peer, _ string, _ []byte) ([]byte, error) {
@@ -206,7 +216,7 @@ func TestDeadlineThatThePeerSeesFirst(t *testing.T) {
 // TestFrameBoundsOfReceiver: the receiver holds a peer to the bound of the class, whatever release or malice it runs.
 func TestFrameBoundsOfReceiver(t *testing.T) {
 	for class, most := range map[Class]int{Data: MaxFrame, Control: MaxControlFrame} {
-		t.Run(class.String(), func(t *testing.T) {
+		bubble.Run(t, class.String(), func(t *testing.T) {
 			a, b := start(t, "a"), start(t, "b")
 			meet(a, b)
 			var got atomic.Int64
@@ -236,11 +246,13 @@ func TestFrameBoundsOfReceiver(t *testing.T) {
 
 // TestBulk: what is larger than a queue goes through it, in order with what lies round
 // it, without being in memory as a whole. The shard map is followed by such a stream.
-func TestBulk(t *testing.T) {
+func TestBulk(t *testing.T) { bubble.Test(t, testBulk) }
+
+func testBulk(t *testing.T) {
 	a, b := start(t, "a", func(c *Config) { c.QueueBytes = 100 << 10; c.QueueFrames = 10 }), start(t, "b")
 	meet(a, b)
 	for _, to := range []*node{b, a} {
-		t.Run(string(to.member.Node), func(t *testing.T) {
+		bubble.Step(t, string(to.member.Node), func(t *testing.T) {
 			hold := make(chan struct{})
 			release := sync.OnceFunc(func() { close(hold) })
 			defer release()
@@ -300,7 +312,9 @@ func TestBulk(t *testing.T) {
 }
 
 // TestBulkOfLostStream: a stream that breaks in a bulk ends the bulk too; the next one begins anew.
-func TestBulkOfLostStream(t *testing.T) {
+func TestBulkOfLostStream(t *testing.T) { bubble.Test(t, testBulkOfLostStream) }
+
+func testBulkOfLostStream(t *testing.T) {
 	f := NewFaults(1)
 	a, b := start(t, "a", func(c *Config) { c.Faults = f }), start(t, "b")
 	meet(a, b)
@@ -328,6 +342,10 @@ func TestBulkOfLostStream(t *testing.T) {
 // TestUnwantedPeerThatDoesNotRead: a link that is not wanted any more ends,
 // though its writer waits for a peer that reads nothing.
 func TestUnwantedPeerThatDoesNotRead(t *testing.T) {
+	bubble.Test(t, testUnwantedPeerThatDoesNotRead)
+}
+
+func testUnwantedPeerThatDoesNotRead(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	release := make(chan struct{})
@@ -335,7 +353,7 @@ func TestUnwantedPeerThatDoesNotRead(t *testing.T) {
 	b.rec.onFrame = func(Peer, Class, []byte) { <-release }
 	frame := make([]byte, 1<<20)
 	for a.Send(b.member, Data, frame) == nil {
-		runtime.Gosched()
+		time.Sleep(10 * time.Microsecond)
 	}
 	a.SetPeers(nil)
 	require.Eventually(t, func() bool { return a.link(b.member, Data) == nil }, patience, time.Millisecond)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // TestCertificatesRefused: a certificate counts only if it is of the authority, of a node of this cluster,
@@ -97,7 +98,7 @@ func TestCertificatesRefused(t *testing.T) {
 		{"for clients alone", made(&authority, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] }), false,
 			true, "incompatible key usage"},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
+		bubble.Run(t, tc.name, func(t *testing.T) {
 			b := start(t, "b", func(c *Config) { c.TLS = good })
 			x := start(t, "x", func(c *Config) {
 				c.TLS = &pki.Credentials{Identity: id, Certificate: tc.cert, Authorities: believed}

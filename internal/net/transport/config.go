@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,6 +35,8 @@ type Config struct {
 	Advertise    string // where peers reach Bind, see package reach; empty: Bind itself
 	InsecureBind bool   // without TLS: allow Bind beyond loopback, with a gossip key
 
+	Network reach.Network // nil: the machine's
+
 	Keys   [][]byte         // gossip keys, 16 bytes or more each; all are accepted, see SetKeys
 	TLS    *pki.Credentials // nil: no TLS; see SetCredentials
 	Logger *slog.Logger
@@ -63,6 +66,7 @@ func (cfg *Config) queueBytes(class Class) int {
 }
 
 func (cfg *Config) fill() {
+	cfg.Network = cmp.Or(cfg.Network, reach.OS)
 	if cfg.QueueBytes <= 0 {
 		cfg.dataBytes = 24 << 20
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // noGrace closes a connection as soon as one attempt to confirm it has failed.
@@ -22,7 +23,9 @@ func (n *node) renew(by *authority, trust ...*authority) {
 	n.SetCredentials(by.credentials(identityOf(&n.cfg), trust...))
 }
 
-func TestRotationKeepsConnections(t *testing.T) {
+func TestRotationKeepsConnections(t *testing.T) { bubble.Test(t, testRotationKeepsConnections) }
+
+func testRotationKeepsConnections(t *testing.T) {
 	cas := []*authority{newAuthority(t), newAuthority(t), newAuthority(t)}
 	a, b := start(t, "a", cas[0].secure, noGrace), start(t, "b", cas[0].secure, noGrace)
 	meet(a, b)
@@ -81,7 +84,7 @@ func TestRemovedCAEndsConnections(t *testing.T) {
 			b.SetCredentials(next.credentials(pki.Identity{Cluster: "test", Node: "b", Roles: []string{"compute"}}))
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			a, b := start(t, "a", both, noGrace), start(t, "b", both)
 			meet(a, b)
 			require.NoError(t, a.Send(b.member, Data, []byte("x")))
@@ -99,6 +102,10 @@ func TestRemovedCAEndsConnections(t *testing.T) {
 
 // A second process with the old certificate has the name and incarnation of a node that was renewed.
 func TestRenewedNodeConfirmsOnlyItsOwnConnections(t *testing.T) {
+	bubble.Test(t, testRenewedNodeConfirmsOnlyItsOwnConnections)
+}
+
+func testRenewedNodeConfirmsOnlyItsOwnConnections(t *testing.T) {
 	old, next := newAuthority(t), newAuthority(t)
 	both := func(c *Config) { c.TLS = old.credentials(identityOf(c), next) }
 	a, b := start(t, "a", both, noGrace), start(t, "b", both)
@@ -123,6 +130,10 @@ func TestRenewedNodeConfirmsOnlyItsOwnConnections(t *testing.T) {
 }
 
 func TestErrorsBlameTheRightCertificate(t *testing.T) {
+	bubble.Test(t, testErrorsBlameTheRightCertificate)
+}
+
+func testErrorsBlameTheRightCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	log := &syncBuffer{}
 	a := start(t, "a", ca.secure)

@@ -6,10 +6,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
 func TestDataGoesStraightToWhoAskedForIt(t *testing.T) {
+	bubble.Test(t, testDataGoesStraightToWhoAskedForIt)
+}
+
+func testDataGoesStraightToWhoAskedForIt(t *testing.T) {
 	open := func(*Config) {}
 	a, b := start(t, "a", open), start(t, "b", open)
 	meet(a, b)
@@ -44,6 +49,10 @@ func TestDataGoesStraightToWhoAskedForIt(t *testing.T) {
 // Both replication classes reach the consumer while it is registered. A frame that it rejects is reported, and the
 // stream continues.
 func TestReplicationGoesStraightToItsConsumer(t *testing.T) {
+	bubble.Test(t, testReplicationGoesStraightToItsConsumer)
+}
+
+func testReplicationGoesStraightToItsConsumer(t *testing.T) {
 	open := func(*Config) {}
 	a, b := start(t, "a", open), start(t, "b", open)
 	meet(a, b)

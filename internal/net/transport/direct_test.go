@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // TestAllByGRPC runs every other test once more with nodes whose streams go by grpc.
@@ -77,8 +79,7 @@ type strait struct {
 }
 
 func newStrait(t *testing.T, to string) *strait {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	l := bubble.Listen(t, "127.0.0.1:0")
 	s := &strait{Listener: l}
 	var mu sync.Mutex
 	var all []net.Conn
@@ -88,7 +89,7 @@ func newStrait(t *testing.T, to string) *strait {
 			if err != nil {
 				return
 			}
-			far, err := net.Dial("tcp", to)
+			far, err := bubble.Dial(t, to)
 			if err != nil {
 				near.Close()
 				continue
@@ -133,7 +134,9 @@ func (s *strait) carry(to, from net.Conn) {
 
 // TestSilence: a stream stands while both sides live, though nobody sends and a handler blocks. When the network
 // swallows everything both sides notice.
-func TestSilence(t *testing.T) {
+func TestSilence(t *testing.T) { bubble.Test(t, testSilence) }
+
+func testSilence(t *testing.T) {
 	quick := func(c *Config) { c.beat = 100 * time.Millisecond }
 	a, b := start(t, "a", withBoth, quick), start(t, "b", withBoth, quick)
 	way := newStrait(t, b.Addr().String())
@@ -171,7 +174,9 @@ func TestSilence(t *testing.T) {
 }
 
 // TestReasonIsTold: a sender learns why its peer has ended a stream.
-func TestReasonIsTold(t *testing.T) {
+func TestReasonIsTold(t *testing.T) { bubble.Test(t, testReasonIsTold) }
+
+func testReasonIsTold(t *testing.T) {
 	a, b := start(t, "a", withBoth), start(t, "b", withBoth)
 	c, err := a.dial(t.Context(), b.Addr().String(), Control, b.member)
 	require.NoError(t, err)
@@ -184,7 +189,9 @@ func TestReasonIsTold(t *testing.T) {
 }
 
 // TestConnectionWithoutStream: a dialler that thinks better of it after the handshake disturbs no stream that stands.
-func TestConnectionWithoutStream(t *testing.T) {
+func TestConnectionWithoutStream(t *testing.T) { bubble.Test(t, testConnectionWithoutStream) }
+
+func testConnectionWithoutStream(t *testing.T) {
 	a, b := start(t, "a", withBoth), start(t, "b", withBoth)
 	meet(a, b)
 	require.NoError(t, a.Send(b.member, Data, []byte("1")))

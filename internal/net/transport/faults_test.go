@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 func faulty(t *testing.T) (a, b *node, f *Faults) {
@@ -22,7 +24,9 @@ func faulty(t *testing.T) (a, b *node, f *Faults) {
 	return a, b, f
 }
 
-func TestFaultDrop(t *testing.T) {
+func TestFaultDrop(t *testing.T) { bubble.Test(t, testFaultDrop) }
+
+func testFaultDrop(t *testing.T) {
 	a, b, f := faulty(t)
 	f.Drop(Where{Peer: "b", Class: Data, Direction: Out}, 1)
 	require.NoError(t, a.Send(b.member, Data, []byte("lost")))
@@ -44,7 +48,9 @@ func TestFaultDrop(t *testing.T) {
 	assert.Less(t, got, 150)
 }
 
-func TestFaultDelay(t *testing.T) {
+func TestFaultDelay(t *testing.T) { bubble.Test(t, testFaultDelay) }
+
+func testFaultDelay(t *testing.T) {
 	a, b, f := faulty(t)
 	const delay = 50 * time.Millisecond
 	f.Delay(Where{Peer: "b"}, delay)
@@ -59,7 +65,9 @@ func TestFaultDelay(t *testing.T) {
 }
 
 // TestFaultPartition: both ways, and one way alone.
-func TestFaultPartition(t *testing.T) {
+func TestFaultPartition(t *testing.T) { bubble.Test(t, testFaultPartition) }
+
+func testFaultPartition(t *testing.T) {
 	a, b, f := faulty(t)
 	raft, err := a.DialRaft(t.Context(), b.Addr().String(), "b")
 	require.NoError(t, err)
@@ -98,7 +106,9 @@ func TestFaultPartition(t *testing.T) {
 }
 
 // TestFaultStopReading: what arrives is left unread, then read in order.
-func TestFaultStopReading(t *testing.T) {
+func TestFaultStopReading(t *testing.T) { bubble.Test(t, testFaultStopReading) }
+
+func testFaultStopReading(t *testing.T) {
 	a, b, f := faulty(t)
 	f.StopReading(Where{Peer: "b", Class: Data})
 	require.NoError(t, b.Send(a.member, Data, []byte("2")))
@@ -116,7 +126,9 @@ func TestFaultStopReading(t *testing.T) {
 }
 
 // TestFaultInject: a late frame goes over the connection that stands, past a loss of all others; none is made for it.
-func TestFaultInject(t *testing.T) {
+func TestFaultInject(t *testing.T) { bubble.Test(t, testFaultInject) }
+
+func testFaultInject(t *testing.T) {
 	a, b, f := faulty(t)
 	require.ErrorContains(t, f.Inject(b.member, Control, []byte("late")), "no control stream")
 	assert.Zero(t, a.Stats().Classes[Control].Connects)
@@ -128,7 +140,9 @@ func TestFaultInject(t *testing.T) {
 }
 
 // TestFaultApply: the same by words, for tests of separate processes.
-func TestFaultApply(t *testing.T) {
+func TestFaultApply(t *testing.T) { bubble.Test(t, testFaultApply) }
+
+func testFaultApply(t *testing.T) {
 	a, b, f := faulty(t)
 	require.NoError(t, f.Apply("partition peer=b class=data dir=out"))
 	a.rec.untilOut(t, b.member, Data, "up", "down")

@@ -136,9 +136,9 @@ func refuseDialler(conn, raw net.Conn, e *HandshakeError) {
 	if writeMessage(conn, "", typeRefuse, r.encode()) != nil {
 		return
 	}
-	if tcp, ok := raw.(*net.TCPConn); ok && tcp.CloseWrite() == nil &&
-		tcp.SetReadDeadline(time.Now().Add(lingerFor)) == nil {
-		_, _ = io.CopyN(io.Discard, tcp, maxMessage)
+	if tcp, ok := raw.(interface{ CloseWrite() error }); ok && tcp.CloseWrite() == nil &&
+		raw.SetReadDeadline(time.Now().Add(lingerFor)) == nil {
+		_, _ = io.CopyN(io.Discard, raw, maxMessage)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -94,7 +95,7 @@ func TestHandshakeRefuses(t *testing.T) {
 		{"no common version", changes{versions(2, 3)}, changes{versions(1, 1)}, Data, "", ReasonVersion,
 			"one version at a time"},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
+		bubble.Run(t, tc.name, func(t *testing.T) {
 			var strangers atomic.Int32
 			note := func(c *Config) { c.OnStranger = func(string) { strangers.Add(1) } }
 			a, b := start(t, "a", append(tc.a, note)...), start(t, "b", tc.b...)
@@ -135,7 +136,7 @@ func TestHandshakeAccepts(t *testing.T) {
 		"adjacent versions": {func(c *Config) { c.Versions = Versions{1, 2} },
 			func(c *Config) { c.Versions = Versions{1, 1} }},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			a, b := start(t, "a", tc[0]), start(t, "b", tc[1])
 			require.NoError(t, connect(t, a, b, Data, b.member))
 			require.NoError(t, connect(t, b, a, Control, sharding.Member{}))
@@ -162,7 +163,9 @@ func TestSelfConnection(t *testing.T) {
 }
 
 // TestOldIncarnation: an address that is taken over by a new process of the same node is not the old process.
-func TestOldIncarnation(t *testing.T) {
+func TestOldIncarnation(t *testing.T) { bubble.Test(t, testOldIncarnation) }
+
+func testOldIncarnation(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	err := connect(t, a, b, Data, member("b"))
 	assert.Equal(t, ReasonName, reasonOf(t, err))
@@ -170,7 +173,9 @@ func TestOldIncarnation(t *testing.T) {
 }
 
 // TestCertificateDecides: name and roles are those of the certificate, whatever a node says about itself.
-func TestCertificateDecides(t *testing.T) {
+func TestCertificateDecides(t *testing.T) { bubble.Test(t, testCertificateDecides) }
+
+func testCertificateDecides(t *testing.T) {
 	ca := newAuthority(t)
 	b := start(t, "b", ca.secure)
 
@@ -226,7 +231,7 @@ func (p *tap) Write(b []byte) (int, error) {
 }
 
 func dialTCP(t *testing.T, n *node) net.Conn {
-	c, err := net.Dial("tcp", n.Addr().String())
+	c, err := bubble.Dial(t, n.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
 	require.NoError(t, c.SetDeadline(time.Now().Add(patience)))
@@ -234,7 +239,9 @@ func dialTCP(t *testing.T, n *node) net.Conn {
 }
 
 // TestReplay: what was heard of a good handshake opens nothing later, because the listener's nonce is new.
-func TestReplay(t *testing.T) {
+func TestReplay(t *testing.T) { bubble.Test(t, testReplay) }
+
+func testReplay(t *testing.T) {
 	a, b := start(t, "a", keyed(key(1))), start(t, "b", keyed(key(1)))
 	id := a.identity()
 	heard := &tap{Conn: dialTCP(t, b)}
@@ -259,7 +266,9 @@ func TestReplay(t *testing.T) {
 
 // TestReflection: a stranger cannot have a node make the proof that the node itself asks
 // for. He passes the node's own MACs back, from the same and from another connection.
-func TestReflection(t *testing.T) {
+func TestReflection(t *testing.T) { bubble.Test(t, testReflection) }
+
+func testReflection(t *testing.T) {
 	b := start(t, "b", keyed(key(1)))
 	stranger := greeting{mode: modeKeyed, versions: Versions{1, 1}, label: "test", member: member("x")}
 	first := dialTCP(t, b)
@@ -285,7 +294,9 @@ func TestReflection(t *testing.T) {
 }
 
 // TestTranscriptCoversAll: no part of what a side says can be changed on the way.
-func TestTranscriptCoversAll(t *testing.T) {
+func TestTranscriptCoversAll(t *testing.T) { bubble.Test(t, testTranscriptCoversAll) }
+
+func testTranscriptCoversAll(t *testing.T) {
 	a, b := start(t, "a", keyed(key(1))), start(t, "b", keyed(key(1)))
 	id := a.identity()
 	h := hello{greeting: id.greeting(), class: Data, to: b.member}
@@ -356,10 +367,8 @@ func TestHostileDiallers(t *testing.T) {
 
 // TestSilentListener: a dialler gives up too.
 func TestSilentListener(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer lis.Close()
 	modes(t, func(t *testing.T, secure func(*Config)) {
+		lis := bubble.Listen(t, "127.0.0.1:0")
 		a := start(t, "a", secure, func(c *Config) { c.HandshakeTimeout = 20 * time.Millisecond })
 		_, err := a.dial(t.Context(), lis.Addr().String(), Data, member("b"))
 		assert.Equal(t, ReasonTimeout, reasonOf(t, err), "%v", err)
@@ -372,7 +381,9 @@ type farConn struct{ net.Conn }
 func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 1} }
 
 // TestLoopbackOnly: with neither TLS nor key, peers on loopback alone are believed.
-func TestLoopbackOnly(t *testing.T) {
+func TestLoopbackOnly(t *testing.T) { bubble.Test(t, testLoopbackOnly) }
+
+func testLoopbackOnly(t *testing.T) {
 	open, withKey := start(t, "a"), start(t, "b", keyed(key(1)))
 	run := func(n *node) error {
 		x, y := net.Pipe()
@@ -390,7 +401,9 @@ func TestLoopbackOnly(t *testing.T) {
 }
 
 // TestConfigRefuses: what cannot work is said at the start, with the next step.
-func TestConfigRefuses(t *testing.T) {
+func TestConfigRefuses(t *testing.T) { bubble.Test(t, testConfigRefuses) }
+
+func testConfigRefuses(t *testing.T) {
 	ca := newAuthority(t)
 	taken := start(t, "taken")
 	for name, tc := range map[string]struct {
@@ -435,7 +448,9 @@ func TestConfigRefuses(t *testing.T) {
 }
 
 // TestSetKeys: a rotation step by step, while nodes run.
-func TestSetKeys(t *testing.T) {
+func TestSetKeys(t *testing.T) { bubble.Test(t, testSetKeys) }
+
+func testSetKeys(t *testing.T) {
 	a, b := start(t, "a", keyed(key(1))), start(t, "b", keyed(key(1)))
 	for _, step := range []struct {
 		on   *node

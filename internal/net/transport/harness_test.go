@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -169,6 +170,7 @@ func testConfig(t testing.TB, name string) Config {
 	return Config{
 		Self: member(name), Label: "test", Roles: []string{"coordinator", "compute"}, Bind: "127.0.0.1:0",
 		Logger:     slog.New(slog.NewTextHandler(testLog{t}, nil)),
+		Network:    bubble.Network(t, name),
 		Versions:   testVersions,
 		onlyGRPC:   testVersions == released,
 		BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond,

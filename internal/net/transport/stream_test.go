@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"runtime"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -31,9 +31,11 @@ func sendAll(t *testing.T, a *node, to sharding.Member, class Class, from, until
 		err := a.Send(to, class, fmt.Append(nil, i))
 		switch {
 		case err == nil:
-			i++
+			if i++; i%16 == 0 { // lets time pass, in which streams break
+				time.Sleep(200 * time.Microsecond)
+			}
 		case errors.Is(err, ErrBackPressure), errors.As(err, new(*UnavailableError)):
-			runtime.Gosched()
+			time.Sleep(10 * time.Microsecond)
 		default:
 			t.Errorf("send %d: %v", i, err)
 			return
@@ -159,7 +161,9 @@ func TestStreamPromises(t *testing.T) {
 }
 
 // TestNothingLostWithoutBreaks: what Send accepts arrives, all of it, in order, on a connection that stands.
-func TestNothingLostWithoutBreaks(t *testing.T) {
+func TestNothingLostWithoutBreaks(t *testing.T) { bubble.Test(t, testNothingLostWithoutBreaks) }
+
+func testNothingLostWithoutBreaks(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	sendAll(t, a, b.member, Data, 0, 20_000)
@@ -178,7 +182,9 @@ func TestNothingLostWithoutBreaks(t *testing.T) {
 }
 
 // TestFrameSizes: empty ones, ones around the batch size, and the largest.
-func TestFrameSizes(t *testing.T) {
+func TestFrameSizes(t *testing.T) { bubble.Test(t, testFrameSizes) }
+
+func testFrameSizes(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	var got []int
@@ -210,7 +216,7 @@ func TestBackPressure(t *testing.T) {
 		"frames": func(c *Config) { c.QueueFrames = 100 },
 		"bytes":  func(c *Config) { c.QueueBytes = 100 << 10 },
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Run(t, name, func(t *testing.T) {
 			a, slow, quick := start(t, "a", bound), start(t, "slow"), start(t, "quick")
 			meet(a, slow, quick)
 			release := make(chan struct{})
@@ -229,7 +235,7 @@ func TestBackPressure(t *testing.T) {
 					sent++
 				}
 				require.Less(t, sent, 10_000, "no back-pressure")
-				runtime.Gosched()
+				time.Sleep(10 * time.Microsecond)
 			}
 			require.ErrorIs(t, err, ErrBackPressure)
 			assert.NotZero(t, a.Stats().Classes[Data].Rejected)
@@ -252,7 +258,9 @@ func TestBackPressure(t *testing.T) {
 
 // TestUnreachable: frames to a peer that does not answer are reported down once,
 // and later ones are refused at once; when it comes, frames flow by themselves.
-func TestUnreachable(t *testing.T) {
+func TestUnreachable(t *testing.T) { bubble.Test(t, testUnreachable) }
+
+func testUnreachable(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	a.rec.onUp = func(to sharding.Member, class Class) { // whoever hears that a peer is there again may send to it
 		assert.NoError(t, a.Send(to, class, []byte("at once")))
@@ -287,6 +295,10 @@ func TestUnreachable(t *testing.T) {
 
 // A failover starts when a connection is refused, so that attempt must not wait, however young the stream was.
 func TestFirstBreakOfProbesIsFollowedByADialAtOnce(t *testing.T) {
+	bubble.Test(t, testFirstBreakOfProbesIsFollowedByADialAtOnce)
+}
+
+func testFirstBreakOfProbesIsFollowedByADialAtOnce(t *testing.T) {
 	a, b := start(t, "a", func(c *Config) { c.BackoffMin, c.BackoffMax = time.Hour, time.Hour }), start(t, "b")
 	meet(a, b)
 	require.NoError(t, a.Send(b.member, Probes, []byte("one")))
@@ -296,7 +308,9 @@ func TestFirstBreakOfProbesIsFollowedByADialAtOnce(t *testing.T) {
 }
 
 // TestReplacedIncarnation: when a node comes back as another process, what leads to the old one ends, both ways.
-func TestReplacedIncarnation(t *testing.T) {
+func TestReplacedIncarnation(t *testing.T) { bubble.Test(t, testReplacedIncarnation) }
+
+func testReplacedIncarnation(t *testing.T) {
 	a, old := start(t, "a"), start(t, "b")
 	meet(a, old)
 	require.NoError(t, a.Send(old.member, Data, []byte("1")))
@@ -319,7 +333,9 @@ func TestReplacedIncarnation(t *testing.T) {
 
 // TestAnswerBeforeGossip: a member that has connected can be answered before
 // anybody told of its address, for as long as its connection stands.
-func TestAnswerBeforeGossip(t *testing.T) {
+func TestAnswerBeforeGossip(t *testing.T) { bubble.Test(t, testAnswerBeforeGossip) }
+
+func testAnswerBeforeGossip(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	a.SetPeers([]Target{{Member: b.member, Addr: b.Addr().String()}})
 	require.NoError(t, a.Send(b.member, Control, []byte("hello")))
@@ -335,7 +351,9 @@ func TestAnswerBeforeGossip(t *testing.T) {
 
 // TestReopenedStream: a stream that a peer opens anew is preceded by the end of the one
 // before, even where that one hangs in a handler and its connection was never seen to break.
-func TestReopenedStream(t *testing.T) {
+func TestReopenedStream(t *testing.T) { bubble.Test(t, testReopenedStream) }
+
+func testReopenedStream(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	held, release := make(chan struct{}), make(chan struct{})
@@ -364,7 +382,9 @@ func TestReopenedStream(t *testing.T) {
 }
 
 // TestOneStreamEach: a connection serves what its handshake was for, and one stream of it.
-func TestOneStreamEach(t *testing.T) {
+func TestOneStreamEach(t *testing.T) { bubble.Test(t, testOneStreamEach) }
+
+func testOneStreamEach(t *testing.T) {
 	a, b := start(t, "a", byGRPC), start(t, "b", byGRPC)
 	g := a.carrier.(*grpcCarrier)
 	open := func(client *grpc.ClientConn) error {
@@ -403,7 +423,9 @@ func TestOneStreamEach(t *testing.T) {
 
 // TestDownOnce: a generation of frames ends once, and a stream that breaks while
 // its writer sleeps leaves no wake-up behind that the next one would trip over.
-func TestDownOnce(t *testing.T) {
+func TestDownOnce(t *testing.T) { bubble.Test(t, testDownOnce) }
+
+func testDownOnce(t *testing.T) {
 	f := NewFaults(1)
 	a, b := start(t, "a", func(c *Config) { c.Faults = f }), start(t, "b")
 	meet(a, b)
@@ -420,7 +442,9 @@ func TestDownOnce(t *testing.T) {
 }
 
 // TestDrain: what was accepted is handed over before Drain returns, and both sides learn that nothing was lost.
-func TestDrain(t *testing.T) {
+func TestDrain(t *testing.T) { bubble.Test(t, testDrain) }
+
+func testDrain(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	gate := make(chan struct{})
@@ -451,7 +475,9 @@ func TestDrain(t *testing.T) {
 }
 
 // TestClusterIDLearned: connections of another cluster end once the ID is known.
-func TestClusterIDLearned(t *testing.T) {
+func TestClusterIDLearned(t *testing.T) { bubble.Test(t, testClusterIDLearned) }
+
+func testClusterIDLearned(t *testing.T) {
 	id := sharding.NewIncarnation()
 	a, b := start(t, "a"), start(t, "b", func(c *Config) { c.ClusterID = id })
 	meet(a, b)
@@ -581,7 +607,7 @@ func TestRaft(t *testing.T) {
 // TestNoGoroutineStays: Close ends everything, in every state that links and calls can be in.
 func TestNoGoroutineStays(t *testing.T) {
 	settle := func(limit int) bool { // require.Eventually has goroutines of its own
-		for deadline := time.Now().Add(patience); runtime.NumGoroutine() > limit; runtime.Gosched() {
+		for deadline := time.Now().Add(patience); runtime.NumGoroutine() > limit; time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				return false
 			}
@@ -619,11 +645,11 @@ func TestNoGoroutineStays(t *testing.T) {
 
 // SendNow takes a frame only while a connection stands, and Send also while one
 // is being made: what that one took is lost if it fails.
-func TestSendNow(t *testing.T) {
+func TestSendNow(t *testing.T) { bubble.Test(t, testSendNow) }
+
+func testSendNow(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
+	l := bubble.Listen(t, "127.0.0.1:0")
 	a.SetPeers([]Target{{Member: b.member, Addr: l.Addr().String()}})
 	require.ErrorAs(t, a.SendNow(b.member, Data, []byte("early")), new(*UnavailableError))
 	c, err := l.Accept() // it is being made, though nobody sends
@@ -639,7 +665,9 @@ func TestSendNow(t *testing.T) {
 
 // TestUnsent: of what Send accepted each frame arrives, comes back, or was on its way when the connection broke, and
 // these lie between the others. None does two of these.
-func TestUnsent(t *testing.T) {
+func TestUnsent(t *testing.T) { bubble.Test(t, testUnsent) }
+
+func testUnsent(t *testing.T) {
 	f := NewFaults(1)
 	a, b := start(t, "a", func(c *Config) { c.Faults = f }), start(t, "b")
 	gate := make(chan struct{})
@@ -665,7 +693,9 @@ func TestUnsent(t *testing.T) {
 }
 
 // TestReach: a connection can be had before there is anything to send.
-func TestReach(t *testing.T) {
+func TestReach(t *testing.T) { bubble.Test(t, testReach) }
+
+func testReach(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	assert.ErrorIs(t, a.Reach(b.member, Data), ErrUnknownPeer)
 	meet(a, b)
@@ -682,6 +712,10 @@ func TestReach(t *testing.T) {
 
 // A failed dial must not overtake the frame that caused it: the frame is accepted, and comes back as unsent.
 func TestFirstFrameIsQueuedBeforeTheDial(t *testing.T) {
+	bubble.Test(t, testFirstFrameIsQueuedBeforeTheDial)
+}
+
+func testFirstFrameIsQueuedBeforeTheDial(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	require.NoError(t, b.Close())

@@ -103,7 +103,7 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
-	lis, err := net.Listen("tcp", cfg.Bind)
+	lis, err := cfg.Network.Listen(context.Background(), cfg.Bind)
 	if err != nil {
 		return nil, fmt.Errorf("transport.bind %q: %w: choose a free port with [transport] bind", cfg.Bind, err)
 	}
@@ -446,8 +446,7 @@ func (t *Transport) connect(
 	if id.faults.partitioned(Out, to.Node, class) {
 		return nil, &HandshakeError{Reason: ReasonFault, Addr: addr, Err: errFaultBreak}
 	}
-	dialer := net.Dialer{Timeout: t.cfg.HandshakeTimeout}
-	raw, err := dialer.DialContext(ctx, "tcp", addr)
+	raw, err := reach.DialTimeout(ctx, t.cfg.Network, addr, t.cfg.HandshakeTimeout)
 	if err != nil {
 		return nil, &HandshakeError{Reason: ReasonIO, Addr: addr, Err: err}
 	}

@@ -5,14 +5,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // modes are the ways to prove who one is.
 func modes(t *testing.T, run func(t *testing.T, secure func(*Config))) {
 	ca := newAuthority(t)
-	t.Run("open", func(t *testing.T) { run(t, func(*Config) {}) })
-	t.Run("keyed", func(t *testing.T) { run(t, keyed(key(1))) })
-	t.Run("tls", func(t *testing.T) { run(t, ca.secure) })
+	bubble.Run(t, "open", func(t *testing.T) { run(t, func(*Config) {}) })
+	bubble.Run(t, "keyed", func(t *testing.T) { run(t, keyed(key(1))) })
+	bubble.Run(t, "tls", func(t *testing.T) { run(t, ca.secure) })
 }
 
 func TestFramesAndCalls(t *testing.T) {

@@ -29,6 +29,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -72,6 +73,7 @@ type Config struct {
 	Cluster  Cluster
 	Modules  Modules
 	Reloader *reload.Watcher // of the secret files; may be nil
+	Network  reach.Network   // nil: the machine's
 	Logger   *slog.Logger
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/internal/config"
@@ -49,7 +50,7 @@ type Host struct {
 	blocked    atomic.Pointer[error]         // why calls wait or fail; nil: they do not
 	validUntil atomic.Pointer[time.Time]     // of the record; set before blocked is first nil
 	changed    atomic.Pointer[chan struct{}] // closed and replaced after a change to either
-	loading    sync.Mutex                    // held by catchUp, so that it compiles nothing twice
+	loading    iolock.Mutex                  // held by catchUp, so that it compiles nothing twice
 
 	mu          sync.Mutex
 	codes       map[location]*loaded

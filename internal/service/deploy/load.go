@@ -171,7 +171,9 @@ func (h *Host) release(code Code) {
 
 func (h *Host) dial(address string, conns int) (Code, error) {
 	s := h.file.Service
-	c, err := remote.New(remote.Config{URL: address, Secrets: h.secrets, CA: s.CA, Insecure: s.Insecure, Conns: conns})
+	c, err := remote.New(remote.Config{
+		URL: address, Secrets: h.secrets, CA: s.CA, Insecure: s.Insecure, Conns: conns, Network: h.m.Network,
+	})
 	if err != nil {
 		return nil, err
 	}

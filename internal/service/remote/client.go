@@ -6,6 +6,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -23,6 +24,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/cafile"
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -33,11 +35,13 @@ type Config struct {
 	CA       string          // path of a PEM file; empty: the system's roots
 	Insecure bool            // permits plain HTTP and unsigned calls beyond loopback
 	Conns    int             // idle connections to keep; 0: 4
+	Network  reach.Network   // nil: the machine's
 }
 
 // Client is a contract.Code. It opens as many connections as it has concurrent calls.
 type Client struct {
 	url     string
+	network reach.Network
 	address string // host:port
 	head    string // of every request, up to the value of Content-Length
 	tls     *tls.Config
@@ -67,7 +71,9 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("%s is not loopback: set a secret file, or set insecure to permit unsigned calls",
 			u.Host)
 	}
-	c := &Client{url: cfg.URL, ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns}
+	c := &Client{
+		url: cfg.URL, network: cmp.Or(cfg.Network, reach.OS), ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns,
+	}
 	if c.maxIdle <= 0 {
 		c.maxIdle = 4
 	}
@@ -163,12 +169,19 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 }
 
 func (c *Client) dial(ctx context.Context, deadline time.Time) (*conn, error) {
-	dialer := &net.Dialer{Deadline: deadline}
-	dial := dialer.DialContext
-	if c.tls != nil {
-		dial = (&tls.Dialer{NetDialer: dialer, Config: c.tlsConfig()}).DialContext
+	if !deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
 	}
-	nc, err := dial(ctx, "tcp", c.address)
+	nc, err := c.network.Dial(ctx, c.address)
+	if err == nil && c.tls != nil {
+		secure := tls.Client(nc, c.tlsConfig())
+		if err = secure.HandshakeContext(ctx); err != nil {
+			nc.Close()
+		}
+		nc = secure
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s: %w", c.address, cause(err))
 	}

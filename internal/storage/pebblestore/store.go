@@ -35,6 +35,9 @@ import (
 // DirName is the name of the store's directory in data_dir.
 const DirName = "store"
 
+// FS is a file system. Packages that do not import Pebble pass one on under this name.
+type FS = vfs.FS
+
 // Config opens a Store.
 type Config struct {
 	Dir    string               // made if it is missing; nobody else may use it

@@ -64,7 +64,11 @@ const (
 // WatchFiles watches this node's files, and proposes what changes in them, until ctx ends.
 func (s *Service) WatchFiles(ctx context.Context) {
 	w := &s.files
-	watch := filewatch.Open(s.log)
+	open := filewatch.Open
+	if s.cfg.PollFiles {
+		open = filewatch.Poll
+	}
+	watch := open(s.log)
 	defer watch.Close()
 	watch.Watch(w.paths())
 	w.drift = time.Now()
