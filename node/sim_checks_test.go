@@ -1,0 +1,309 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	// failoverBound is lease_ttl × 1.1 + 1 s, an election, and the attempt of a client that was under way.
+	failoverBound = 6500*time.Millisecond + 3*time.Second + 3*time.Second
+	// harmlessBound is for progress after a fault that has stopped no node unannounced.
+	harmlessBound = 10 * time.Second
+	// recoveryBound is for progress after any faults. Parked work is retried after a minute at the latest.
+	recoveryBound = 75 * time.Second
+	// healthyBound is for all replicas to be in sync again, and all conditions to be cleared.
+	healthyBound = 5 * time.Minute
+)
+
+// checkFailover requires that every account takes a write while one node is gone, and that its follower gets it.
+func (s *simulation) checkFailover() {
+	began, before := time.Now(), s.bank.versions()
+	for account := range simAccountCount {
+		s.bank.writers.Go(func() { s.bank.transfer(account) })
+	}
+	s.await("failover", failoverBound, func(context.Context) error {
+		for account, version := range s.bank.versions() {
+			if version == before[account] {
+				return fmt.Errorf("account %d has taken no write", account)
+			}
+		}
+		return nil
+	})
+	s.faultf("  failover within %s", time.Since(began))
+	s.awaitFollowers(followerBound)
+}
+
+// followerBound is for a client to leave a node that has fallen silent.
+const followerBound = 45 * time.Second
+
+func (s *simulation) awaitFollowers(bound time.Duration) {
+	want := s.bank.versions()
+	s.await("followers", bound, func(context.Context) error {
+		s.bank.mu.Lock()
+		defer s.bank.mu.Unlock()
+		for account, position := range s.bank.followed {
+			if position < want[account] {
+				return fmt.Errorf("the follower of account %d is at %d of %d", account, position, want[account])
+			}
+		}
+		return nil
+	})
+}
+
+// checkProgress requires that every account serves, and that the Sends that it has made so far are answered.
+func (s *simulation) checkProgress(bound time.Duration) {
+	var accounts sync.WaitGroup
+	for account := range simAccountCount {
+		accounts.Go(func() {
+			var sent *[simAccountCount]uint64
+			s.await(fmt.Sprint("account ", account), bound, func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+				defer cancel()
+				a, err := s.bank.show(ctx, s.bank.routed, account)
+				if err != nil {
+					return err
+				}
+				if sent == nil {
+					sent = &a.Sent
+				}
+				for to, answered := range a.Answered {
+					if answered < sent[to] {
+						return fmt.Errorf("%d of its %d Sends to account %d are answered", answered, sent[to], to)
+					}
+				}
+				return nil
+			})
+		})
+	}
+	accounts.Wait()
+}
+
+// awaitHealthy waits until all nodes are ready and healthy, and all replicas in sync.
+func (s *simulation) awaitHealthy() {
+	for _, command := range s.afterHealing {
+		s.await("an operator's command", recoveryBound, command)
+	}
+	s.afterHealing = nil
+	s.await("a healthy cluster", healthyBound, func(ctx context.Context) error {
+		for _, m := range s.machines {
+			if ready := m.process.Load().admin.Ready(); !ready.Ready {
+				return fmt.Errorf("%s is not ready: %+v", m, ready)
+			}
+		}
+		api := s.machines[0].api
+		replication, err := client.Get(ctx, api, spec.Replication)
+		if err != nil {
+			return err
+		}
+		for _, t := range replication.Types {
+			reshard, err := client.Call(ctx, api, spec.ReshardStatus, spec.ReshardTarget{Type: t.Type})
+			if err != nil || reshard.State != spec.ReshardIdle || t.UnderReplicated+t.BelowMinReplicas+t.Blocked > 0 {
+				return fmt.Errorf("%+v, reshard %+v, error %w", t, reshard, err)
+			}
+		}
+		for _, member := range s.machines[0].process.Load().data.Members() {
+			if len(member.Conditions) > 0 {
+				return fmt.Errorf("%s has conditions: %+v", member.Member, member.Conditions)
+			}
+		}
+		return nil
+	})
+	s.faultf("healthy")
+}
+
+// watchRaft requires that no server's term goes back, also across crashes, and that a term has one leader.
+func (s *simulation) watchRaft(ctx context.Context, machines []*simMachine) {
+	terms, leaders := map[*simMachine]uint64{}, map[uint64]*simMachine{}
+	for sleepIn(ctx, 20*time.Millisecond) {
+		for _, m := range machines {
+			p := m.process.Load()
+			if p == nil || p.raft == nil {
+				continue
+			}
+			term := p.raft.Term()
+			if term < terms[m] {
+				s.failf("the Raft term of %s has gone back from %d to %d", m, terms[m], term)
+			}
+			terms[m] = term
+			if _, leader, _ := p.raft.Leader(); leader != p.server || p.raft.Term() != term {
+				continue
+			}
+			if leaders[term] = cmp.Or(leaders[term], m); leaders[term] != m {
+				s.failf("both %s and %s lead in term %d", leaders[term], m, term)
+			}
+		}
+	}
+}
+
+// simTells is the tells of one episode, which one node sends to new entities.
+type simTells struct {
+	s        *simulation
+	accepted map[string]int // by entity
+	done     chan struct{}
+}
+
+// startTells sends tells faster than the service takes them, so that they are waiting when the faults begin.
+func (s *simulation) startTells(from *simMachine) *simTells {
+	tells := &simTells{s: s, accepted: map[string]int{}, done: make(chan struct{})}
+	p, episode := from.process.Load(), s.episodes
+	go func() {
+		defer close(tells.done)
+		for i := range 200 {
+			id := fmt.Sprint(episode, "-", i%2)
+			if cmdPost.Tell(p, simInboxes.Ref(id), tells.accepted[id]+1) == nil {
+				tells.accepted[id]++
+			}
+			if i >= 160 && i%2 == 1 {
+				s.sleep(100 * time.Millisecond)
+			}
+		}
+	}()
+	return tells
+}
+
+// check requires that no tell was delivered twice or out of order, and if lossless, that all were delivered.
+func (tells *simTells) check(lossless bool) {
+	s := tells.s
+	<-tells.done
+	for id, accepted := range tells.accepted {
+		s.await("inbox "+id, recoveryBound, func(ctx context.Context) error {
+			in, err := cmdShowInbox.Ask(ctx, s.bank.routed, simInboxes.Ref(id), durable.None{})
+			switch {
+			case err != nil:
+				return err
+			case in.OutOfOrder > 0:
+				s.failf("inbox %s has got tells twice or out of order: %+v", id, in)
+			case lossless && in.Count != accepted:
+				return fmt.Errorf("a planned change has delivered %d of %d tells", in.Count, accepted)
+			}
+			return nil
+		})
+	}
+}
+
+// checkFinalState waits until all work has ended, and requires that it was done exactly once.
+func (s *simulation) checkFinalState() {
+	s.await("the end of all work", recoveryBound+maxClockStep, func(ctx context.Context) error {
+		var transfers uint64
+		accounts, err := settledAccounts(func(i int) (simAccount, error) { return s.bank.show(ctx, s.bank.routed, i) })
+		for _, a := range accounts {
+			transfers += a.Version
+		}
+		if made := s.bank.transfers.Load(); err == nil && transfers != made {
+			s.failf("clients have made %d transfers, and the accounts have %d", made, transfers)
+		}
+		return err
+	})
+	s.awaitFollowers(followerBound)
+}
+
+// settledAccounts reads all accounts. It returns an error unless each Send, alarm and effect has happened once.
+func settledAccounts(show func(int) (simAccount, error)) (accounts [simAccountCount]simAccount, err error) {
+	var cents int64
+	for i := range accounts {
+		if accounts[i], err = show(i); err != nil {
+			return accounts, err
+		}
+		cents += accounts[i].Cents
+	}
+	for from, a := range accounts {
+		for to, sent := range a.Sent {
+			if a.Answered[to] != sent || accounts[to].Received[from] != sent {
+				return accounts, fmt.Errorf("of %d Sends from account %d to %d, %d are received and %d answered",
+					sent, from, to, accounts[to].Received[from], a.Answered[to])
+			}
+		}
+		if len(a.Open)+len(a.Violations) > 0 {
+			return accounts, fmt.Errorf("account %d has open work %v, violations %q", from, a.Open, a.Violations)
+		}
+	}
+	if cents != 0 {
+		return accounts, fmt.Errorf("the accounts add up to %d cents", cents)
+	}
+	return accounts, nil
+}
+
+// checkRestore restores the newest backup into a new cluster. It must have all writes that were acknowledged before it
+// began, and its pending work must complete exactly once.
+func (s *simulation) checkRestore() {
+	if s.backup == nil || !s.ok() {
+		return
+	}
+	if r, err := backup.NewReader(bytes.NewReader(s.backup.file)); err != nil || !r.Head.Consistent {
+		s.failf("the backup is unreadable or not consistent: %v", err)
+		return
+	}
+	s.faultf("restoring the last backup into a new cluster")
+	s.stopCluster()
+	s.bank.mu.Lock()
+	s.bank.keys = nil
+	s.bank.mu.Unlock()
+	m := s.newMachine(len(s.machines), 0)
+	m.start()
+	defer func() { m.terminate()() }()
+	p := m.process.Load()
+	s.await("the new cluster", time.Minute, p.WaitReady)
+	if err := m.api.Restore(s.ctx, bytes.NewReader(s.backup.file)); err != nil {
+		s.failf("restore: %v", err)
+	}
+	s.await("the restored work", recoveryBound+maxClockStep, func(ctx context.Context) error {
+		accounts, err := settledAccounts(func(i int) (simAccount, error) {
+			return cmdShow.Ask(ctx, p, accountRef(i), durable.None{})
+		})
+		for i, a := range accounts {
+			if err == nil && a.Version < s.backup.versions[i] {
+				s.failf("the backup has version %d of account %d, but %d was acknowledged", a.Version, i,
+					s.backup.versions[i])
+			}
+		}
+		return err
+	})
+}
+
+// describe returns what each running node says about the cluster, for the report of a failure.
+func (s *simulation) describe() string {
+	var b strings.Builder
+	show := func(what string, view any, err error) {
+		text, errJSON := json.Marshal(view)
+		fmt.Fprintf(&b, "%s: %s %v\n", what, text, errors.Join(err, errJSON))
+	}
+	for _, m := range s.machines {
+		p := m.process.Load()
+		if p == nil {
+			fmt.Fprintf(&b, "== %s is down\n", m)
+			continue
+		}
+		fmt.Fprintf(&b, "== %s\n", m)
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		letters, _ := p.DeadLetters()
+		show("ready", p.admin.Ready(), nil)
+		show("dead letters", letters[max(0, len(letters)-10):], nil)
+		for _, t := range m.cfg.Types {
+			shards, err := client.Call(ctx, m.api, spec.Shards, spec.TypeQuery{Type: sharding.TypeName(t.Name)})
+			show("shards", shards, err)
+		}
+		health, err := client.Get(ctx, m.api, spec.Health)
+		show("health", health, err)
+		for account := range simAccountCount {
+			request := spec.EntityRequest{Type: sharding.TypeName(simAccounts), ID: accountRef(account).ID}
+			entity, err := client.Call(ctx, m.api, spec.InspectEntity, request)
+			show("account "+accountRef(account).ID, entity, err)
+		}
+		cancel()
+	}
+	return b.String()
+}

@@ -1,0 +1,374 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/testkit/memnet"
+	"github.com/droverhq/drover/sharding"
+)
+
+// simFault is one kind of fault. inject begins it at a machine that no other fault has taken, and heal ends it.
+type simFault struct {
+	name   string
+	inject func(s *simulation, m *simMachine) (heal func())
+	// The following promises hold if it is the only fault in a healthy cluster.
+	planned  bool // it loses no tell
+	failover bool // the other nodes serve everything within failoverBound
+	harmless bool // Sends are answered within harmlessBound of its end
+}
+
+var simFaults = []simFault{
+	{name: "kill", inject: (*simulation).kill, failover: true},
+	{name: "power-loss", inject: (*simulation).powerLoss, failover: true},
+	{name: "outage", inject: (*simulation).outage},
+	{name: "pause", inject: func(_ *simulation, m *simMachine) func() { return m.pause() }, failover: true},
+	{name: "isolate", inject: (*simulation).isolate, failover: true},
+	{name: "partition", inject: (*simulation).partition},
+	{name: "one-way", inject: (*simulation).oneWay},
+	{name: "delay", inject: (*simulation).delay},
+	{name: "loss", inject: (*simulation).loss},
+	{name: "reset", inject: (*simulation).reset, harmless: true},
+	{name: "slow-disk", inject: (*simulation).slowDisk},
+	{name: "hung-disk", inject: func(_ *simulation, m *simMachine) func() { return m.disk.stall() }},
+	{name: "clock-step", inject: (*simulation).clockStep},
+	{name: "restart", inject: (*simulation).restart, planned: true, harmless: true},
+	{name: "drain", inject: (*simulation).drain, planned: true, harmless: true},
+	{name: "move", inject: (*simulation).move, planned: true, harmless: true},
+	{name: "reshard", inject: (*simulation).reshard, planned: true, harmless: true},
+	{name: "backup", inject: (*simulation).takeBackup, planned: true, harmless: true},
+}
+
+// episode injects one fault, or several that overlap, under load. It then heals them, and checks the recovery.
+func (s *simulation) episode() {
+	s.episodes++
+	faults, victims := s.chooseFaults()
+	single := len(faults) == 1
+	tells := s.startTells(victims[len(victims)-1])
+	var heals []func()
+	for i, f := range faults {
+		s.bank.burst(8, 100*time.Millisecond)
+		s.bank.burst(4, 3*time.Second)
+		s.sleep(between(s.rand, time.Millisecond, 100*time.Millisecond))
+		s.faultf("%s at %s", f.name, victims[i])
+		heals = append(heals, f.inject(s, victims[i]))
+		if !single {
+			s.sleep(between(s.rand, 10*time.Millisecond, 5*time.Second))
+		}
+	}
+	lasts := between(s.rand, 100*time.Millisecond, 30*time.Second)
+	if single && faults[0].failover && lasts > 2*time.Second {
+		s.checkFailover()
+	}
+	s.sleep(lasts)
+	s.rand.Shuffle(len(heals), func(i, j int) { heals[i], heals[j] = heals[j], heals[i] })
+	s.bank.burst(4, time.Second)
+	s.faultf("healing")
+	for _, heal := range heals {
+		heal()
+	}
+	s.faultf("healed")
+	bound := recoveryBound
+	if single && faults[0].harmless {
+		bound = harmlessBound
+	}
+	s.checkProgress(bound)
+	s.awaitHealthy()
+	tells.check(single && faults[0].planned)
+}
+
+// chooseFaults returns up to three faults, and the machines in the order in which the faults take them.
+func (s *simulation) chooseFaults() (faults []simFault, victims []*simMachine) {
+	kinds := slices.DeleteFunc(slices.Clone(simFaults), func(f simFault) bool {
+		return *simOnly != "" && !slices.Contains(strings.Split(*simOnly, ","), f.name)
+	})
+	if len(kinds) == 0 {
+		s.t.Fatalf("-cluster.faults=%s names no fault", *simOnly)
+	}
+	for range []int{1, 1, 2, 3}[s.rand.IntN(4)] {
+		faults = append(faults, kinds[s.rand.IntN(len(kinds))])
+		if faults[len(faults)-1].name == "outage" { // it takes all machines
+			faults = faults[len(faults)-1:]
+			break
+		}
+	}
+	victims = slices.Clone(s.machines)
+	s.rand.Shuffle(len(victims), func(i, j int) { victims[i], victims[j] = victims[j], victims[i] })
+	if leader := slices.IndexFunc(victims, (*simMachine).leads); s.rand.IntN(3) == 0 && leader >= 0 {
+		victims[0], victims[leader] = victims[leader], victims[0]
+	}
+	return faults, victims
+}
+
+func (m *simMachine) leads() bool {
+	p := m.process.Load()
+	return p != nil && p.raft != nil && p.raft.Leads()
+}
+
+// other returns another machine than m.
+func (s *simulation) other(m *simMachine) *simMachine {
+	i := slices.Index(s.machines, m)
+	return s.machines[(i+1+s.rand.IntN(len(s.machines)-1))%len(s.machines)]
+}
+
+// awaitSync often waits until the machine is in the middle of a sync, where a crash has the most to lose.
+func (s *simulation) awaitSync(m *simMachine) {
+	if s.rand.IntN(3) > 0 {
+		select {
+		case <-m.disk.syncing:
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (s *simulation) kill(m *simMachine) (heal func()) {
+	s.awaitSync(m)
+	wait := m.crash(false)
+	return func() {
+		wait()
+		m.start()
+	}
+}
+
+func (s *simulation) powerLoss(m *simMachine) (heal func()) {
+	s.awaitSync(m)
+	return s.cutPower(m)
+}
+
+func (s *simulation) cutPower(m *simMachine) (heal func()) {
+	reconnect := s.setLinks(memnet.Link{Down: true}, func(from, to string) bool { return from == m.name || to == m.name })
+	wait := m.crash(true)
+	return func() {
+		wait()
+		reconnect()
+		m.start()
+	}
+}
+
+// outage is a power loss of all machines, which return one after the other.
+func (s *simulation) outage(first *simMachine) (heal func()) {
+	s.awaitSync(first)
+	var heals []func()
+	for _, m := range s.machines {
+		heals = append(heals, s.cutPower(m))
+	}
+	return func() {
+		for _, i := range s.rand.Perm(len(heals)) {
+			heals[i]()
+			s.sleep(between(s.rand, time.Millisecond, 5*time.Second))
+		}
+	}
+}
+
+func (s *simulation) restart(m *simMachine) (heal func()) {
+	wait := m.terminate()
+	return func() {
+		wait()
+		m.start()
+	}
+}
+
+// linkFault is the condition of the links that it selects.
+type linkFault struct {
+	link    memnet.Link
+	selects func(from, to string) bool
+}
+
+// setLinks adds a fault to the links. Where faults overlap, the worse condition holds.
+func (s *simulation) setLinks(l memnet.Link, selects func(from, to string) bool) (heal func()) {
+	fault := &linkFault{l, selects}
+	s.links = append(s.links, fault)
+	s.applyLinks()
+	return func() {
+		s.links = slices.DeleteFunc(s.links, func(f *linkFault) bool { return f == fault })
+		s.applyLinks()
+	}
+}
+
+func (s *simulation) applyLinks() {
+	names := []string{simClients, "service"}
+	for _, m := range s.machines {
+		names = append(names, m.name)
+	}
+	for _, from := range names {
+		for _, to := range names {
+			var l memnet.Link
+			for _, f := range s.links {
+				if from != to && f.selects(from, to) {
+					l = memnet.Link{
+						Down: l.Down || f.link.Down, Loss: max(l.Loss, f.link.Loss),
+						Delay: max(l.Delay, f.link.Delay), Jitter: max(l.Jitter, f.link.Jitter),
+					}
+				}
+			}
+			s.net.SetLink(from, to, l)
+		}
+	}
+}
+
+// across selects the links, in both directions, between some nodes and the others. Clients still reach all of them.
+func (s *simulation) across(side ...*simMachine) func(from, to string) bool {
+	inside := map[string]bool{}
+	for _, m := range s.machines {
+		inside[m.name] = slices.Contains(side, m)
+	}
+	return func(from, to string) bool {
+		a, fromNode := inside[from]
+		b, toNode := inside[to]
+		return fromNode && toNode && a != b
+	}
+}
+
+func (s *simulation) isolate(m *simMachine) (heal func()) {
+	return s.setLinks(memnet.Link{Down: true}, s.across(m))
+}
+
+// partition splits the cluster, or cuts one link.
+func (s *simulation) partition(m *simMachine) (heal func()) {
+	other := s.other(m)
+	if s.rand.IntN(2) == 0 {
+		s.faultf("  %s and %s are on one side", m, other)
+		return s.setLinks(memnet.Link{Down: true}, s.across(m, other))
+	}
+	s.faultf("  only the link to %s is cut", other)
+	return s.setLinks(memnet.Link{Down: true}, linkOf(m, other))
+}
+
+func linkOf(a, b *simMachine) func(from, to string) bool {
+	return func(from, to string) bool { return from == a.name && to == b.name || from == b.name && to == a.name }
+}
+
+func (s *simulation) oneWay(m *simMachine) (heal func()) {
+	across, outbound := s.across(m), s.rand.IntN(2) == 0
+	s.faultf("  outbound: %t", outbound)
+	return s.setLinks(memnet.Link{Down: true}, func(from, to string) bool {
+		return across(from, to) && (from == m.name) == outbound
+	})
+}
+
+func (s *simulation) delay(m *simMachine) (heal func()) {
+	d := between(s.rand, 5*time.Millisecond, time.Second)
+	s.faultf("  %s", d)
+	return s.setLinks(memnet.Link{Delay: d / 2, Jitter: d}, s.across(m))
+}
+
+func (s *simulation) loss(m *simMachine) (heal func()) {
+	share := 0.3 * s.rand.Float64()
+	s.faultf("  %.2f", share)
+	return s.setLinks(memnet.Link{Loss: share}, s.across(m))
+}
+
+// reset is a firewall between two nodes that restarts: it drops packets for a moment, and forgets the connections.
+func (s *simulation) reset(m *simMachine) (heal func()) {
+	other, down := s.other(m), between(s.rand, 10*time.Millisecond, 600*time.Millisecond)
+	s.faultf("  to %s, after %s", other, down)
+	reconnect := s.setLinks(memnet.Link{Down: true}, linkOf(m, other))
+	s.bank.burst(8, down)
+	s.sleep(down)
+	s.net.Reset(m.name, other.name)
+	reconnect()
+	return func() {}
+}
+
+func (s *simulation) slowDisk(m *simMachine) (heal func()) {
+	latency := between(s.rand, 20*time.Millisecond, 2*time.Second)
+	s.faultf("  %s", latency)
+	m.disk.latency.Store(int64(latency))
+	return func() { m.disk.latency.Store(int64(healthyLatency)) }
+}
+
+// maxClockStep is far below the time for which idempotency keys are kept.
+const maxClockStep = 2 * time.Minute
+
+func (s *simulation) clockStep(m *simMachine) (heal func()) {
+	step := between(s.rand, time.Second, maxClockStep) * time.Duration(1-2*s.rand.IntN(2))
+	s.faultf("  %s", step)
+	m.wallStep.Store(int64(step))
+	return func() { m.wallStep.Store(0) }
+}
+
+// operate runs an operator's command beside the other faults, which may make it fail. wait returns when it has ended.
+func (s *simulation) operate(what string, command func(context.Context) error) (wait func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
+		defer cancel()
+		s.faultf("  %s: error %v", what, command(ctx))
+	}()
+	return func() { <-done }
+}
+
+func (s *simulation) drain(m *simMachine) (heal func()) {
+	request := spec.DrainRequest{Node: sharding.NodeID(m.name), On: true}
+	wait := s.operate("drain", func(ctx context.Context) error { return client.Do(ctx, m.api, spec.Drain, request) })
+	return func() {
+		wait()
+		s.afterHealing = append(s.afterHealing, func(ctx context.Context) error {
+			return client.Do(ctx, m.api, spec.Drain, spec.DrainRequest{Node: request.Node})
+		})
+	}
+}
+
+// move moves the first shards of both types to a node.
+func (s *simulation) move(m *simMachine) (heal func()) {
+	var waits []func()
+	for _, t := range m.cfg.Types {
+		for _, shard := range s.rand.Perm(s.shards)[:2] {
+			request := spec.PlaceRequest{
+				Type: sharding.TypeName(t.Name), Shard: sharding.ShardID(shard), Node: sharding.NodeID(m.name),
+			}
+			waits = append(waits, s.operate(fmt.Sprint("move ", request), func(ctx context.Context) error {
+				_, err := client.Call(ctx, m.api, spec.MoveShard, request)
+				return err
+			}))
+		}
+	}
+	return func() {
+		for _, wait := range waits {
+			wait()
+		}
+	}
+}
+
+// maxDoublings limits the shards of a type, each of which costs processor time.
+const maxDoublings = 3
+
+func (s *simulation) reshard(m *simMachine) (heal func()) {
+	t := sharding.TypeName(m.cfg.Types[s.rand.IntN(len(m.cfg.Types))].Name)
+	shards, _ := m.process.Load().NumShards(t)
+	request := spec.ReshardRequest{Type: t, Shards: min(2*shards, uint32(s.shards)<<maxDoublings), Confirm: true}
+	return s.operate(fmt.Sprint("reshard ", request), func(ctx context.Context) error {
+		_, err := client.Call(ctx, m.api, spec.Reshard, request)
+		return err
+	})
+}
+
+// simBackup is a backup, and the versions that had been acknowledged when it began.
+type simBackup struct {
+	file     []byte
+	versions [simAccountCount]uint64
+}
+
+func (s *simulation) takeBackup(m *simMachine) (heal func()) {
+	taken, complete := &simBackup{versions: s.bank.versions()}, false
+	wait := s.operate("backup", func(ctx context.Context) error {
+		err := m.api.Backup(ctx, func(r io.Reader) (err error) {
+			taken.file, err = io.ReadAll(r)
+			return err
+		})
+		complete = err == nil
+		return err
+	})
+	return func() {
+		if wait(); complete {
+			s.backup = taken
+		}
+	}
+}

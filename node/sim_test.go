@@ -1,0 +1,198 @@
+package node
+
+// The cluster simulation runs three to seven real nodes in virtual time, and checks docs/guarantees.md.
+//
+//   - sim_cluster_test.go starts, pauses and crashes the nodes; sim_disk_test.go is their storage.
+//   - sim_bank_test.go has the entities, which record what must never happen in their own state.
+//   - sim_clients_test.go is the load, and checks what clients see.
+//   - sim_faults_test.go chooses the faults, and sim_checks_test.go checks progress and the final state.
+//
+// A seed chooses the cluster and its faults, but not the order of goroutines, so a failure may not repeat. The run
+// therefore keeps one timeline of faults, requests and all nodes' logs, and saves it with the state of the cluster.
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/internal/testkit/memnet"
+)
+
+var (
+	simFirst = flag.Uint64("cluster.seed", 1, "the first seed of TestSimulation")
+	simSeeds = flag.Uint64("cluster.seeds", 2, "how many seeds TestSimulation runs")
+	simTime  = flag.Duration("cluster.time", 5*time.Minute, "the virtual time in which a seed injects faults")
+	simOnly  = flag.String("cluster.faults", "", "the faults to choose from, separated by commas; default: all")
+)
+
+func TestSimulation(t *testing.T) {
+	var total time.Duration
+	for seed := *simFirst; seed < *simFirst+*simSeeds; seed++ {
+		bubble.Run(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
+			s := newSimulation(t, seed)
+			s.run()
+			total += time.Since(s.began)
+		})
+	}
+	t.Logf("%s of cluster time", total.Round(time.Second))
+}
+
+// simulation is the run of one seed.
+type simulation struct {
+	t     *testing.T
+	seed  uint64
+	rand  *rand.Rand // for the test's goroutine, which injects the faults
+	began time.Time
+	ctx   context.Context // ends with the first failure
+	abort context.CancelFunc
+
+	net        *memnet.Network
+	links      []*linkFault
+	machines   []*simMachine
+	serviceURL string
+	asService  bool // accounts are a service, and not compiled in
+	shards     int  // of each type at the start
+	bank       *simBank
+	episodes   int
+	backup     *simBackup // the newest one
+	// afterHealing has the commands that undo an operator's, once the cluster can take them.
+	afterHealing []func(context.Context) error
+
+	mu       sync.Mutex
+	timeline bytes.Buffer
+	faults   []string // the lines of the timeline that the test's output repeats
+	failed   bool
+}
+
+func newSimulation(t *testing.T, seed uint64) *simulation {
+	s := &simulation{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), net: memnet.New(seed)}
+	s.ctx, s.abort = context.WithCancel(context.Background())
+	s.asService, s.shards = s.rand.IntN(3) == 0, 2+s.rand.IntN(4)
+	s.bank = newSimBank(s)
+	return s
+}
+
+func (s *simulation) run() {
+	defer s.abort()
+	defer s.bank.serve()()
+	defer s.stopCluster()
+	s.startCluster([]int{3, 3, 3, 4, 5, 5, 6, 7}[s.rand.IntN(8)])
+	go s.watchRaft(s.ctx, s.machines)
+	stopClients := s.bank.startClients()
+	defer s.bank.writers.Wait()
+	defer stopClients()
+	defer s.abort()
+	s.awaitHealthy()
+	for time.Since(s.began) < *simTime && s.ok() {
+		s.episode()
+	}
+	s.bank.writers.Wait()
+	s.checkFinalState()
+	stopClients()
+	s.bank.checkLinearizable()
+	s.checkRestore()
+	s.t.Logf("%d nodes, %d episodes, %d transfers", len(s.machines), s.episodes, s.bank.transfers.Load())
+}
+
+func (s *simulation) ok() bool { return s.ctx.Err() == nil }
+
+// sleep returns early after a failure.
+func (s *simulation) sleep(d time.Duration) { sleepIn(s.ctx, d) }
+
+func sleepIn(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// between returns a duration of which each order of magnitude is equally likely.
+func between(r *rand.Rand, least, most time.Duration) time.Duration {
+	return time.Duration(float64(least) * math.Pow(float64(most)/float64(least), r.Float64()))
+}
+
+// Write appends a line to the timeline, after its virtual time.
+func (s *simulation) Write(line []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fmt.Fprintf(&s.timeline, "%9.4f %s", time.Since(s.began).Seconds(), line)
+	return len(line), nil
+}
+
+func (s *simulation) logf(format string, args ...any) { fmt.Fprintf(s, format+"\n", args...) }
+
+// faultf logs a step of the fault injection.
+func (s *simulation) faultf(format string, args ...any) {
+	s.logf("FAULT "+format, args...)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faults = append(s.faults, fmt.Sprintf("%9.4f ", time.Since(s.began).Seconds())+fmt.Sprintf(format, args...))
+}
+
+// failf ends the run, and saves what is needed to understand it. Only the first failure counts.
+func (s *simulation) failf(format string, args ...any) {
+	s.logf("FAILURE "+format, args...)
+	s.mu.Lock()
+	first, faults := !s.failed, slices.Clone(s.faults[max(0, len(s.faults)-12):])
+	s.failed = true
+	s.mu.Unlock()
+	if !first {
+		return
+	}
+	at := time.Since(s.began).Seconds()
+	var stacks bytes.Buffer
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a buffer takes everything
+	s.abort()
+	state := s.describe()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.save("timeline.txt", s.timeline.Bytes())
+	s.save("cluster.txt", []byte(state))
+	s.save("goroutines.txt", stacks.Bytes())
+	s.t.Errorf("at %.4f s: %s\nlast faults:\n%s\ndetails: %s\nsame faults: go test ./node -run TestSimulation "+
+		"-cluster.seed=%d -cluster.seeds=1 -cluster.time=%s", at, fmt.Sprintf(format, args...),
+		strings.Join(faults, "\n"), s.reportDir(), s.seed, *simTime)
+}
+
+func (s *simulation) reportDir() string {
+	return filepath.Join(os.TempDir(), fmt.Sprintf("drover-simulation-%d-%d", s.seed, os.Getpid()))
+}
+
+func (s *simulation) save(name string, content []byte) {
+	err := os.MkdirAll(s.reportDir(), 0o700)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(s.reportDir(), name), content, 0o600)
+	}
+	if err != nil {
+		s.t.Log(err)
+	}
+}
+
+// await polls until check returns nil, and fails the run if that takes longer than the bound.
+func (s *simulation) await(what string, bound time.Duration, check func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(s.ctx, bound)
+	defer cancel()
+	for s.ok() {
+		err := check(ctx)
+		if err == nil {
+			return
+		}
+		if !sleepIn(ctx, 500*time.Millisecond) && s.ok() {
+			s.failf("no progress within %s: %s: %v", bound, what, err)
+		}
+	}
+}
