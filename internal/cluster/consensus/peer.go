@@ -29,6 +29,8 @@ type addressed struct {
 	candidacy
 	resignation *resignation
 	election    *electionTimer
+	inbound     *inbound
+	transfers   *transfers
 	self        raft.ServerID
 }
 
@@ -46,7 +48,7 @@ func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress)
 	if err != nil {
 		return nil, err
 	}
-	return resigningPipeline{pipeline, t.resignation}, nil
+	return resigningPipeline{countedPipeline{pipeline, id, t.transfers}, t.resignation}, nil
 }
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,
@@ -87,11 +89,6 @@ func (t addressed) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raf
 func (t addressed) InstallSnapshot(id raft.ServerID, a raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader) error {
 	return t.NetworkTransport.InstallSnapshot(id, at(id, a), q, r, data)
-}
-
-func (t addressed) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *raft.TimeoutNowRequest,
-	r *raft.TimeoutNowResponse) error {
-	return t.NetworkTransport.TimeoutNow(id, at(id, a), q, r)
 }
 
 // streamLayer gives raft connections to the servers that it means, and from those that mean this one.

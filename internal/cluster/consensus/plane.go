@@ -7,6 +7,7 @@
 //     leadership watcher tells the machine the time itself while the owner has nothing to do;
 //   - the proposer: takes entries from the owner in order and hands them to raft, which may block;
 //   - the leadership watcher: compares raft's state and term with what the machine was told last;
+//   - the forwarder: passes the requests of other servers to raft;
 //   - the steward: on the leader, changes raft's membership one step at a time.
 package consensus
 
@@ -115,6 +116,8 @@ type Plane struct {
 
 	resignation resignation
 	election    electionTimer
+	inbound     inbound
+	transfers   transfers
 	configured  configuration
 	votersAt    uint64       // owner's: the index of the configuration that the machine knows
 	handovers   atomic.Int32 // of leadership that are under way
@@ -186,6 +189,7 @@ func Open(cfg Config) (*Plane, error) {
 	p.open.Store(1)
 	p.election.base = cfg.Heartbeat
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.inbound.requests, p.inbound.closing = make(chan raft.RPC), p.ctx.Done()
 	p.faults = newFaults(cfg.Logger, cfg.patience, p.ctx.Done())
 	if err := p.openLog(walDir, logger.Named("wal")); err != nil {
 		return nil, fmt.Errorf("raft log in %s cannot be opened: %w; %s", walDir, err, nextStep(err))
@@ -209,12 +213,14 @@ func Open(cfg Config) (*Plane, error) {
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
 		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
-		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, rc.LocalID}
+		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, &p.inbound, &p.transfers,
+		rc.LocalID}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
 	p.raft, err = p.newRaft(rc, noted{p.snaps, &p.configured}, trans)
 	if err != nil {
+		defer p.cancel()
 		p.inbox.Close()
 		p.wg.Wait()
 		return nil, errors.Join(err, trans.Close(), p.closeLog())
@@ -223,6 +229,8 @@ func Open(cfg Config) (*Plane, error) {
 	p.log.committed = p.raft.CommitIndex
 	p.log.live.Store(true)
 	p.disk.run()
+	p.inbound.raft.Store(p.raft)
+	p.wg.Go(func() { p.inbound.forward(trans.NetworkTransport.Consumer()) })
 	p.wg.Add(3)
 	go p.propose()
 	go p.watchLeadership()
@@ -295,11 +303,12 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 			err = fmt.Errorf("raft cannot start from the data in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
 		}
 	}()
-	log, err := raft.NewLogCache(cachedEntries, p.log)
+	log, err := raft.NewLogCache(cachedEntries, staleTailGuard{p.log, p.snaps})
 	if err != nil {
 		return nil, err
 	}
-	return raft.NewRaft(rc, fsm{p}, log, timedVotes{p.log, &p.election}, snaps, trans)
+	stable := fencedTerms{&orderedVotes{StableStore: timedVotes{p.log, &p.election}}, &p.inbound}
+	return raft.NewRaft(rc, fsm{p}, log, stable, snaps, trans)
 }
 
 // cachedEntries is how many of the newest entries stay in memory. A leader reads each entry once for each other server,
@@ -405,16 +414,6 @@ func (p *Plane) SetKnown(known []Server) {
 	case p.kick <- struct{}{}:
 	default:
 	}
-}
-
-// TransferLeadership hands leadership to another voter, if there is one that has caught up.
-func (p *Plane) TransferLeadership(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(p.ctx, cancel)()
-	p.handovers.Add(1)
-	defer p.handovers.Add(-1)
-	return wait(ctx, p.raft.LeadershipTransfer())
 }
 
 // patience is how long a change of raft's configuration may wait for its turn.

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -58,20 +57,12 @@ func (p *Plane) resign(c coordinator.TransferLeadership) {
 	if len(successors) == 0 || c.Optional && !majority {
 		return
 	}
-	best := slices.MinFunc(successors, func(a, b seat) int {
+	slices.SortStableFunc(successors, func(a, b seat) int {
 		return slices.Index(c.To, a.ID) - slices.Index(c.To, b.ID)
 	})
-	p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", best.Address)
-	if err := p.transferTo(best); err != nil && p.leadsIn(term) && majority {
+	p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", successors[0].Address)
+	if err := p.transferTo(successors...); err != nil && p.leadsIn(term) && majority {
 		p.cfg.Logger.Warn("the transfer of leadership has failed, so this node forces an election", "error", err)
 		p.resignation.until.Store(new(time.Now().Add(abstainFor * p.cfg.Heartbeat)))
 	}
-}
-
-func (p *Plane) transferTo(s seat) error {
-	ctx, cancel := context.WithTimeout(p.ctx, 2*p.cfg.Heartbeat)
-	defer cancel()
-	p.handovers.Add(1)
-	defer p.handovers.Add(-1)
-	return wait(ctx, p.raft.LeadershipTransferToServer(raft.ServerID(s.ID.String()), raft.ServerAddress(s.Address)))
 }
