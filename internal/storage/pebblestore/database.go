@@ -51,6 +51,7 @@ type database struct {
 	hasCopies atomic.Bool // by its format
 	unmarked  atomic.Bool // no marker covers the last write yet
 	blocked   atomic.Bool // background work has failed on damage
+	deferred  atomic.Bool // a repair waits for Upgrade
 	lost      atomic.Pointer[spans]
 }
 

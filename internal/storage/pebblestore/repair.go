@@ -46,9 +46,17 @@ func (s *Store) hasDamage() bool {
 	return false
 }
 
+// resumesRepairs reports whether a repair that was refused is allowed by now. A compaction may find damage while the
+// node starts, before it knows the cluster version, and Pebble may not try that compaction again for minutes.
+func (s *Store) resumesRepairs(d *database) bool { return d.deferred.Load() && s.upgraded.Load() }
+
 // prepareRepairs does steps 1 and 2 after a batch, and returns the tables to swap.
 func (s *Store) prepareRepairs(d *database, wiped map[place][]string) (paths []string) {
 	blocked := d.blocked.Swap(false) && time.Since(d.repairRefused) > sortAgain/2
+	if s.resumesRepairs(d) {
+		blocked = true
+		d.deferred.Store(false)
+	}
 	if !s.hasDamage() || !blocked && len(wiped) == 0 && !s.repairs.isDue(time.Now()) {
 		return nil
 	}
@@ -74,6 +82,7 @@ func (s *Store) prepareRepairs(d *database, wiped map[place][]string) (paths []s
 		err := w.repair(path, bounds)
 		if errors.Is(err, errNotUpgraded) {
 			d.repairRefused = time.Now() // Pebble may report the damage again at once, and for ever
+			d.deferred.Store(true)
 		}
 		if s.finishRepair(path, err, asked); err == nil {
 			paths = append(paths, path)

@@ -188,3 +188,21 @@ func TestAnyDamageHeals(t *testing.T) {
 		})
 	}
 }
+
+// A compaction finds damage before the store has learned the cluster version, as at a start. The repair follows the
+// news, without another compaction to ask for it.
+func TestRepairFollowsALateUpgrade(t *testing.T) {
+	d := newDamagedStore(t, 3, 100)
+	d.damage(1, 50)
+	db := d.db.Load()
+	db.sorter.resume()
+	require.Error(t, db.Compact(t.Context(), allKeys.Start, allKeys.End, false))
+	require.Eventually(t, func() bool { return db.Metrics().Compact.FailedCount > 0 }, patience, poll)
+	require.NoError(t, d.queue.Do(t.Context(), nil, journal.Sync)) // the batch that refuses the repair
+	require.Empty(t, d.Repaired())
+
+	d.Upgrade()
+	require.Eventually(t, func() bool { return len(d.Repaired()) > 0 }, sortAgain/4, poll)
+	d.compact()
+	require.Equal(t, []int{1}, d.check())
+}

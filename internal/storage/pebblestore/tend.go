@@ -28,7 +28,7 @@ func (s *Store) tend(ctx context.Context, d *database) {
 		if len(s.Quarantined()) > 0 {
 			s.refreshQuarantined()
 		}
-		if d.unmarked.Load() || d.blocked.Load() || s.repairs.isDue(time.Now()) {
+		if d.unmarked.Load() || d.blocked.Load() || s.resumesRepairs(d) || s.repairs.isDue(time.Now()) {
 			_ = s.queue.Do(ctx, nil, journal.Sync) // repeated at the next tick
 		}
 	}

@@ -222,6 +222,9 @@ func (s *Store) MapAdvanced(ev copies.MapAdvanced) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.cfg.Disk.SetReplicated(s.redundancy.replicatedTypes())
+	if ev.Version >= protocol.VersionOfMinReplicas {
+		s.cfg.Disk.Upgrade()
+	}
 	if s.outbox.Version = ev.Version; ev.Version >= protocol.VersionOfBatches {
 		s.cfg.Disk.UseNodeLog()
 	}

@@ -188,7 +188,7 @@ func (s *Store) noteDamage(p journal.Place, err error) error {
 	return err
 }
 
-// followReplicas notes which of this node's shards can be handed over, and tells the disk of the cluster version.
+// followReplicas notes which of this node's shards can be handed over.
 func (s *Store) followReplicas(ev copies.MapChanged) {
 	isOther := func(store sharding.Incarnation) bool { return store != s.cfg.Machine.Store }
 	c := &s.scrubber
@@ -201,7 +201,6 @@ func (s *Store) followReplicas(ev copies.MapChanged) {
 		if r.Copies == nil || r.Copies.Min == 0 { // only cluster version 5 records a minimum
 			continue
 		}
-		s.cfg.Disk.Upgrade()
 		if r.Owner == s.cfg.Machine.Self && slices.ContainsFunc(r.Copies.Set, isOther) {
 			c.replicated[p] = true
 		}
