@@ -269,6 +269,10 @@ func (g *guard) MkdirAll(dir string, perm os.FileMode) error {
 
 // Remove removes a file. Reopening does not help with one that is gone or protected, and Pebble tolerates both.
 func (g *guard) Remove(name string) error {
+	// Pebble removes a marker before it syncs the new one, so a power loss could leave neither.
+	if strings.HasPrefix(g.PathBase(name), "marker.") {
+		g.once(g.synced.syncDir)
+	}
 	g.once(func() error { return g.logs.take(name) })
 	err := g.try(func() error { return g.FS.Remove(name) })
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
