@@ -27,7 +27,11 @@ type statefulSet struct {
 	Spec struct {
 		ServiceName string `yaml:"serviceName"`
 		Replicas    int
-		Template    struct {
+
+		PodManagementPolicy string                `yaml:"podManagementPolicy"`
+		UpdateStrategy      struct{ Type string } `yaml:"updateStrategy"`
+
+		Template struct {
 			Spec struct {
 				TerminationGracePeriodSeconds int `yaml:"terminationGracePeriodSeconds"`
 				SecurityContext               struct {

@@ -47,6 +47,9 @@ spec:
   replicas: 3
   # Start all pods together: none is ready until bootstrap completes.
   podManagementPolicy: Parallel
+  # With Parallel, Kubernetes' rolling update deletes a ready pod while another is down, which loses the quorum. After a
+  # change to the template, run roll.sh. The null lets `kubectl apply` convert a StatefulSet that has rolling updates.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: drover}
   template:
