@@ -96,11 +96,14 @@ type differential struct {
 	engines []*engine
 	rounds  int
 	seen    map[string]int
+
+	generate    func(seed uint64) *wasmbin.Module
+	meteredOnly bool // the original does not run in the engines
 }
 
 func newDifferential(t *testing.T) *differential {
 	return &differential{engines: newEngines(t), rounds: environment(t, "DROVER_FUEL_ROUNDS", rounds),
-		seen: map[string]int{}}
+		seen: map[string]int{}, generate: reference.Generate}
 }
 
 func (d *differential) module(t *testing.T, seed uint64) {
@@ -109,7 +112,7 @@ func (d *differential) module(t *testing.T, seed uint64) {
 			t.Logf("seed %d; rerun with DROVER_FUEL_SEED=%d DROVER_FUEL_MODULES=1", seed, seed)
 		}
 	}()
-	wasm := wasmbin.Encode(reference.Generate(seed))
+	wasm := wasmbin.Encode(d.generate(seed))
 	decoded, err := wasmbin.Decode(wasm)
 	require.NoError(t, err)
 	require.Equal(t, wasm, wasmbin.Encode(decoded))
@@ -140,7 +143,7 @@ func (d *differential) check(t *testing.T, decoded *wasmbin.Module, seed uint64)
 	}
 	rng := rand.New(rand.NewPCG(seed, 1))
 	needs, made := d.run(t, decoded, res, compiled, limit, rng.Uint64(), nil)
-	if !initsActive(decoded) {
+	if !d.meteredOnly && !initsActive(decoded) && !losesRemainders(decoded) {
 		d.plain(t, decoded, plain, made)
 	}
 	budgets := rng.Uint64()

@@ -13,6 +13,8 @@ type body struct {
 	dst []byte
 	// The scratch locals, behind the guest's own.
 	left, length, calls, choice, address, other32, other64, f32, f64 uint32
+	// The operands of a remainder, for i32 and i64.
+	dividend, divisor [2]uint32
 
 	depth  int // of the emitted blocks that are open
 	frames []frame
@@ -111,7 +113,7 @@ func (r *rewriter) appendBody(dst []byte, i int) []byte {
 func (b *body) locals(i int) {
 	c, p := &b.r.in.Code[i], b.p
 	next := uint32(len(b.r.in.Types[b.r.in.Funcs[i]].Params) + c.NumLocals())
-	runs := append(make([]wasmbin.LocalRun, 0, len(c.Locals)+9), c.Locals...)
+	runs := append(make([]wasmbin.LocalRun, 0, len(c.Locals)+13), c.Locals...)
 	add := func(wanted bool, index *uint32, t wasmbin.ValType) {
 		if wanted {
 			*index = next
@@ -128,6 +130,10 @@ func (b *body) locals(i int) {
 	add(p.stores, &b.address, wasmbin.I32)
 	add(p.f32, &b.f32, wasmbin.F32)
 	add(p.f64, &b.f64, wasmbin.F64)
+	for wide, t := range []wasmbin.ValType{wasmbin.I32, wasmbin.I64} {
+		add(p.remainders[wide], &b.dividend[wide], t)
+		add(p.remainders[wide], &b.divisor[wide], t)
+	}
 	b.dst = wasmbin.AppendLocals(b.dst, runs)
 }
 
@@ -189,6 +195,8 @@ func (b *body) instr(in wasmbin.Instr, targets []uint32) {
 	default:
 		if price := lengthPrice(in.Op); price != 0 {
 			b.bulk(in, price)
+		} else if r, ok := remainderOf(in.Op); ok {
+			b.remainder(r)
 		} else {
 			b.move(in)
 		}

@@ -151,14 +151,14 @@ func TestCountersAreOutOfReach(t *testing.T) {
 			}
 		}
 		// A guest's own global.set never names a counter: the originals are a
-		// subsequence of the rewritten body, in which the rest is ours. Branches
-		// and selects are not kept as they were.
+		// subsequence of the rewritten body, in which the rest is ours. Branches,
+		// selects and remainders are not kept as they were.
 		for i, c := range m.Code {
 			at := 0
 			for _, in := range c.Body {
 				want := in
 				if in.Op == wasmbin.OpBr || in.Op == wasmbin.OpBrIf || in.Op == wasmbin.OpBrTable ||
-					in.Op == wasmbin.OpSelectT {
+					in.Op == wasmbin.OpSelectT || isRemainder(in) {
 					continue
 				}
 				if in.Op == wasmbin.OpCall || in.Op == wasmbin.OpRefFunc {

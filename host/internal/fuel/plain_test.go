@@ -3,8 +3,10 @@ package fuel_test
 import (
 	"context"
 	"reflect"
+	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -157,6 +159,15 @@ func selects(m *wasmbin.Module) bool {
 		})
 	})
 }
+
+// losesRemainders reports whether wazero may miscompile the module as it is; see TestOperatorsUnderPressure.
+func losesRemainders(m *wasmbin.Module) bool {
+	return runtime.GOARCH == "arm64" && slices.ContainsFunc(m.Code, func(c wasmbin.Code) bool {
+		return slices.ContainsFunc(c.Body, isRemainder)
+	})
+}
+
+func isRemainder(in wasmbin.Instr) bool { return strings.Contains(in.Op.String(), ".rem_") }
 
 // initsActive tells of a memory.init from an active data segment, where wazero's
 // own behaviour is not what the format says, see TestActiveSegmentsAreSpent.

@@ -25,6 +25,8 @@ type plan struct {
 	f32, f64, stores bool
 	// Has selects of floats, of either type.
 	select32, select64 bool
+	// Has remainders of i32, and of i64.
+	remainders [2]bool
 }
 
 // span is the instructions from..to-1.
@@ -256,9 +258,12 @@ func (p *plan) branchTable(r *rewriter, c *wasmbin.Code, at int, live bool) erro
 	return nil
 }
 
-// note records which block calls metered functions, and what is priced by its
-// length.
+// note records which block calls metered functions, what is priced by its
+// length, and the types of remainders.
 func (p *plan) note(r *rewriter, in wasmbin.Instr, at int) {
+	if rem, ok := remainderOf(in.Op); ok {
+		p.remainders[rem.wide] = true
+	}
 	switch {
 	case in.Op == wasmbin.OpCallIndirect, in.Op == wasmbin.OpCall && !r.imported(in.A):
 		p.top().calls, p.lastCall = true, at

@@ -102,3 +102,49 @@ func (b *body) selectFloat(t wasmbin.ValType) {
 	b.op(wasmbin.OpSelect)
 	b.op(float)
 }
+
+// remainder describes a remainder operator by the operators that replace it.
+type remainder struct {
+	wide                        int // 1 for i64
+	signed                      bool
+	div, mul, sub, eq, constant wasmbin.Op
+}
+
+func remainderOf(op wasmbin.Op) (r remainder, ok bool) {
+	switch op {
+	case wasmbin.OpI32RemS, wasmbin.OpI32RemU:
+		r = remainder{mul: wasmbin.OpI32Mul, sub: wasmbin.OpI32Sub, eq: wasmbin.OpI32Eq, constant: wasmbin.OpI32Const}
+	case wasmbin.OpI64RemS, wasmbin.OpI64RemU:
+		r = remainder{mul: wasmbin.OpI64Mul, sub: wasmbin.OpI64Sub, eq: wasmbin.OpI64Eq, constant: wasmbin.OpI64Const,
+			wide: 1}
+	default:
+		return r, false
+	}
+	r.signed = op == wasmbin.OpI32RemS || op == wasmbin.OpI64RemS
+	r.div = op - (wasmbin.OpI32RemS - wasmbin.OpI32DivS) // the same distance for all four
+	return r, true
+}
+
+// remainder emits x % y as x - x/y*y. On arm64, wazero 1.12 keeps the quotient and the remainder in one virtual
+// register, and loses the quotient if it is spilled (tetratelabs/wazero#2508). The replacement is emitted on every
+// machine, so that all run the same module. TestOperatorsUnderPressure fails on arm64 without this.
+func (b *body) remainder(r remainder) {
+	x, y := b.dividend[r.wide], b.divisor[r.wide]
+	b.index(wasmbin.OpLocalSet, y)
+	b.index(wasmbin.OpLocalTee, x)
+	b.index(wasmbin.OpLocalGet, x)
+	if r.signed { // the smallest integer divided by -1 traps; a divisor of 1 has the same remainder
+		b.dst = wasmbin.AppendS64(append(b.dst, byte(r.constant)), 1)
+		b.index(wasmbin.OpLocalGet, y)
+		b.index(wasmbin.OpLocalGet, y)
+		b.dst = wasmbin.AppendS64(append(b.dst, byte(r.constant)), -1)
+		b.op(r.eq)
+		b.op(wasmbin.OpSelect)
+		b.index(wasmbin.OpLocalSet, y)
+	}
+	b.index(wasmbin.OpLocalGet, y)
+	b.op(r.div)
+	b.index(wasmbin.OpLocalGet, y)
+	b.op(r.mul)
+	b.op(r.sub)
+}

@@ -42,6 +42,8 @@ type generator struct {
 	globals []wasmbin.GlobalType
 	funcs   []uint32
 
+	pressure bool // see GenerateWithPressure
+
 	// The function at hand.
 	self    int  // its index
 	leaf    bool // it calls imports alone
@@ -363,6 +365,10 @@ func (g *generator) label() (uint32, []wasmbin.ValType, []uint32) {
 
 // statement leaves the stack as it is, or unreachable.
 func (g *generator) statement(depth int) {
+	if g.pressure && g.chance(40) {
+		g.underPressure(depth)
+		return
+	}
 	switch g.IntN(29) {
 	case 0, 1, 2:
 		t := pick(g, numericTypes)
