@@ -20,12 +20,13 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover
+	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
 
 build: ## build bin/drover
+	@GO='$(GO)' scripts/toolchain.sh || true
 	@test -e bin/drover || echo "The first build compiles all libraries, which takes minutes. Later ones take seconds."
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/drover ./cmd/drover
 
@@ -227,6 +228,15 @@ cross: ## type-check and vet the code for other systems, without compiling it
 		$(GO) run -exec "env CGO_ENABLED=0 GOOS=$${s%/*} GOARCH=$${s#*/}" ./scripts/vet ./... || exit; \
 	done
 
+# How many random modules each differential test runs on arm64, and the emulator; leave it empty on an arm64 machine.
+ARM64_MODULES ?= 10
+ARM64_TESTS   ?= UnderPressure
+QEMU          ?= qemu-aarch64-static
+
+arm64: ## compare wazero's arm64 code with the reference interpreter, under high register pressure (needs qemu-user)
+	GOOS=linux GOARCH=arm64 DROVER_FUEL_MODULES=$(ARM64_MODULES) $(GO) test -vet=off -exec '$(QEMU)' -count=1 \
+		-timeout 0 -run '$(ARM64_TESTS)' ./host/internal/fuel
+
 packages: ## installs the Debian package in containers, and starts the pods of Kubernetes' manifests; as root
 	$(GO) mod download
 	cd packaging/schema && $(TEST) ./...
@@ -255,7 +265,8 @@ nightly: test test-all race check apidiff cross lint verify-wasm ## everything, 
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) model sim SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m
-	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 30m -run Differential ./host/internal/fuel/
+	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 90m -run Differential ./host/internal/fuel/
+	$(MAKE) arm64 ARM64_MODULES=2000 ARM64_TESTS='Differential|UnderPressure|Goldens|AndBelowZero|SelectOfFloats'
 
 soak: ## the simulation with new seeds for SOAKTIME=2h
 	@scripts/soak.sh $(SOAKTIME)

@@ -5,6 +5,8 @@
 # A graceful shutdown takes up to 35 s: docker run --stop-timeout 60.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETOS TARGETARCH VERSION
+# A cached base image may be older than the toolchain in go.mod.
+ENV GOTOOLCHAIN=auto
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

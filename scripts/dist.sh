@@ -16,6 +16,7 @@ umask 022
 export LC_ALL=C TZ=UTC CGO_ENABLED=0 SOURCE_DATE_EPOCH
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
+scripts/toolchain.sh
 tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU || { echo "GNU tar is needed: brew install gnu-tar" >&2; exit 1; }
 command -v dpkg-deb >/dev/null || { echo "dpkg-deb is needed: apt install dpkg, or brew install dpkg" >&2; exit 1; }

@@ -1,0 +1,11 @@
+#!/bin/sh
+# Fails if Go is older than the toolchain in go.mod. Go switches to that release by itself unless GOTOOLCHAIN is local.
+set -eu
+cd "$(dirname "$0")/.."
+
+want=$(sed -n 's/^toolchain //p' go.mod)
+have=$(${GO:-go} env GOVERSION)
+if [ "$(printf '%s\n' "$want" "$have" | sort -V | head -n 1)" != "$want" ]; then
+	echo "$have lacks the security and runtime fixes of $want: install that release, or set GOTOOLCHAIN=auto" >&2
+	exit 1
+fi
