@@ -35,10 +35,11 @@ func (p *Plane) SetUnreachable(peers []sharding.Member) {
 	}
 }
 
-// CutOff reports whether this node cannot reach some of its peers, or has long had no leader. Another node may then
-// serve what this one cannot.
+// CutOff reports whether this node cannot reach some of its peers, or has heard from no leader for longer than a
+// lease. Another node may then serve what this one cannot.
 func (p *Plane) CutOff() bool {
+	a := p.Authority()
 	p.linking.Lock()
 	defer p.linking.Unlock()
-	return len(p.unreachable) > 0 || p.isLeaderless(p.cfg.Now())
+	return len(p.unreachable) > 0 || a.Heard > 0 && p.cfg.Now() > a.Heard.Add(a.Patience)
 }

@@ -19,5 +19,6 @@
 // call adds and removes subscriptions in batches. Another is a long poll, which returns as soon as there are
 // notifications. An idle session costs one call in ten seconds. The local node is reached in the same way.
 //
-// Goroutines, all ended by Close: one for each feed, two for each link, and one that follows the shard map.
+// Goroutines, all ended by Close: one for each feed, two for each link, one that follows the shard map, and one that
+// checks whether the node is cut off (cutoff.go).
 package watch

@@ -13,7 +13,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
@@ -103,11 +102,9 @@ func (f *feed) read() bool {
 		return f.readLog()
 	}
 	number := f.begin()
-	ctx, cancel := context.WithTimeout(f.ctx, readTimeout)
-	defer cancel()
-	a := answerOf(f.hub.plane.Ask(ctx, f.key.typ, f.key.id, []byte(f.key.payload), protocol.Command{}))
+	a := answerOf(f.hub.ask(f.ctx, f.key.typ, f.key.id, []byte(f.key.payload)))
 	permanent := errors.Is(a.Err, sharding.ErrBadMessage) || errors.Is(a.Err, errNotJSON)
-	f.publish(number, a, !permanent && (a.Err == nil || !f.hub.plane.CutOff())) // else the client tries another node
+	f.publish(number, a, !permanent && !f.hub.cutOffBy(a.Err))
 	return a.Err == nil && (a.Refusal == nil || a.Refusal.Code != "")
 }
 

@@ -41,6 +41,7 @@ type tail struct {
 	entries []contract.Entry
 	bytes   int
 	rereads int           // how often the followers had to ask the entity: the log has gone back, or is unreadable
+	failure error         // ends the followers at the latest of those, instead of a read; may be nil
 	changed chan struct{} // is closed and replaced with each change
 	expiry  *time.Timer   // empties the tail of an idle log
 }
@@ -75,7 +76,7 @@ func (t *tail) add(p keeper.LogPage) uint64 {
 		t.known, t.after = true, p.Last
 	case p.Last < t.end():
 		t.drop(0)
-		t.after = p.Last
+		t.after, t.failure = p.Last, nil
 		t.rereads++
 	case p.First-1 > t.end():
 		t.drop(0)
@@ -104,11 +105,13 @@ func (t *tail) wakeFollowers() {
 	t.changed = make(chan struct{})
 }
 
-// reread has each follower ask the entity, so that it gets the error that keeps the feed from reading on.
-func (t *tail) reread() {
+// reread has each follower ask the entity, so that it gets the error that keeps the feed from reading on. With a
+// failure, they end with that instead.
+func (t *tail) reread(failure error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.rereads++
+	t.failure = failure
 	t.wakeFollowers()
 }
 
@@ -124,8 +127,10 @@ func (f *feed) readLog() bool {
 	t.mu.Unlock()
 	p, err := f.hub.askLog(f.ctx, f.key.typ, f.key.id, q)
 	// An unavailable entity is only retried, unless the clients would do better on another node.
-	if _, failed := errors.AsType[*sharding.EntityError](err); failed || err != nil && f.hub.plane.CutOff() {
-		t.reread()
+	if _, failed := errors.AsType[*sharding.EntityError](err); failed {
+		t.reread(nil)
+	} else if f.hub.cutOffBy(err) {
+		t.reread(err)
 	}
 	if err != nil {
 		return false
@@ -217,29 +222,32 @@ var atOnce = func() chan struct{} {
 }()
 
 func (w *follower) Next(ctx context.Context) (Batch, error) {
-	b, ok := w.fromTail()
-	if !ok {
-		var err error
-		if b, err = w.fromEntity(ctx); err != nil {
-			return Batch{}, err
-		}
+	b, ok, err := w.fromTail()
+	if !ok && err == nil {
+		b, err = w.fromEntity(ctx)
+	}
+	if err != nil {
+		return Batch{}, err
 	}
 	w.position = b.After + uint64(len(b.Entries))
 	return b, nil
 }
 
 // fromTail reports false if the follower has to ask the entity.
-func (w *follower) fromTail() (b Batch, ok bool) {
+func (w *follower) fromTail() (b Batch, ok bool, _ error) {
 	t := w.feed.tail
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if w.start == nil && w.rereads != t.rereads && t.failure != nil {
+		return b, false, t.failure
+	}
 	if w.start != nil || w.rereads != t.rereads || t.known && w.position < t.after {
 		w.rereads = t.rereads
-		return b, false
+		return b, false, nil
 	}
 	b = Batch{After: w.position, More: t.changed}
 	if !t.known || w.position >= t.end() {
-		return b, true
+		return b, true, nil
 	}
 	rest := t.entries[w.position-t.after:]
 	n := 1
@@ -249,7 +257,7 @@ func (w *follower) fromTail() (b Batch, ok bool) {
 	if b.Entries = slices.Clone(rest[:n]); n < len(rest) {
 		b.More = atOnce
 	}
-	return b, true
+	return b, true, nil
 }
 
 func (w *follower) fromEntity(ctx context.Context) (Batch, error) {

@@ -69,6 +69,7 @@ func New(plane Plane, calls Caller, mux *rpc.Mux) *Hub {
 	h.owner = &owner{plane: plane, sessions: map[sharding.NodeID]*session{}}
 	mux.Handle(callUpdate, rpc.Decoded(h.owner.serveUpdate))
 	mux.Handle(callPoll, rpc.Decoded(h.owner.servePoll))
+	h.wg.Go(h.pollWhileCutOff)
 	advanced, stop := plane.MapAdvances()
 	h.wg.Go(func() {
 		defer stop()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -78,9 +79,15 @@ func (h *Hub) subscribe(f *feed) (*subscription, error) {
 	if now := h.plane.Home(at.typ, at.shard); now.Owner != home.Owner || now.Epoch != home.Epoch {
 		h.unsubscribe(s)
 	}
-	select {
-	case <-s.settled:
-	case <-f.ctx.Done():
+	err = rpc.UnlessCutOff(f.ctx, h.plane.CutOff, cutOffGrace, func(ctx context.Context) error {
+		select {
+		case <-s.settled:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	if err != nil {
 		h.unsubscribe(s)
 	}
 	if s.ended.Load() {

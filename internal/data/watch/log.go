@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // ReadLog returns a page of an entity's log. It fails if the query is ahead of the log, as after a restore.
@@ -25,9 +24,7 @@ func (h *Hub) askLog(ctx context.Context, t sharding.TypeName, id string, q keep
 	if err := h.plane.CheckLogs(t); err != nil {
 		return keeper.LogPage{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	reply, err := h.plane.Ask(ctx, t, id, keeper.EncodeLog(q), protocol.Command{})
+	reply, err := h.ask(ctx, t, id, keeper.EncodeLog(q))
 	if err != nil {
 		return keeper.LogPage{}, logError(t, err)
 	}
