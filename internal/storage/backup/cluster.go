@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -123,7 +124,7 @@ func eachShard(ctx context.Context, types []Type, atOnce int, do func(context.Co
 }
 
 // atOwner has the owner of a shard do something. It tries again, wherever the shard is by then, until it is done,
-// refused as a conflict, or out of patience.
+// refused, or out of patience.
 func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Context, sharding.Member) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -132,7 +133,7 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 		if err == nil {
 			err = do(ctx, owner)
 		}
-		if refusal, ok := errors.AsType[*problem.Error](err); err == nil || ok && refusal.Kind == problem.Conflict {
+		if err == nil || isFinal(err) {
 			return err
 		}
 		select {
@@ -142,6 +143,9 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 		}
 	}
 }
+
+// isFinal reports whether a retry on this node is pointless.
+func isFinal(err error) bool { return rpc.HasKind(err, problem.Conflict) || errors.Is(err, rpc.ErrCutOff) }
 
 func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
 	switch home := c.Home(p); {
@@ -155,6 +159,9 @@ func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
 }
 
 func outOfReach(p journal.Place, err error) error {
+	if errors.Is(err, rpc.ErrCutOff) {
+		return err
+	}
 	return &problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: fmt.Sprintf("%s is unavailable: %s", p, detail(err)),

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -72,7 +71,7 @@ func pinCut(ctx context.Context, c Cluster, v Survey) (*cut, error) {
 		if errors.Is(err, errNewShard) {
 			newShards++
 		}
-		if rpc.HasKind(err, problem.Conflict) || time.Now().After(deadline) {
+		if isFinal(err) || time.Now().After(deadline) {
 			return nil, noCut(err)
 		}
 		select {
@@ -93,7 +92,8 @@ func noCut(err error) error {
 	return &problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: "the shards cannot be captured at one point in time: " + detail(err),
-		Hint:   "see drover cluster members and drover cluster replication, then run the same command again",
+		Hint:   "see drover cluster members and drover cluster replication, then run the command again, " +
+			"here or through another node",
 	}
 }
 
@@ -165,7 +165,7 @@ func (k *cut) askAll(ctx context.Context, do action, limit time.Duration) error 
 		}
 		calls.Go(func() error {
 			_, err := k.cluster.Ask(calling, owner, r)
-			if err != nil && !rpc.HasKind(err, problem.Conflict) {
+			if err != nil && !isFinal(err) {
 				return fmt.Errorf("node %s: %s", owner.Node, detail(err))
 			}
 			return err

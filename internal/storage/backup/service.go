@@ -4,9 +4,11 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -38,6 +40,8 @@ type Log interface {
 type Shards interface {
 	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
 	Want(sharding.TypeName, sharding.ShardID) error
+	// CutOff reports whether this node cannot reach the leader, or some of its peers.
+	CutOff() bool
 }
 
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
@@ -96,11 +100,27 @@ func (s *Service) restoring(ctx context.Context) (protocol.Restore, error) {
 }
 
 func (s *Service) survey(ctx context.Context, body []byte) (v Survey, err error) {
-	answer, err := s.calls.CallLeader(ctx, callSurvey, body, rpc.Read)
-	if err == nil {
-		err = rpc.Unmarshal(answer, &v)
-	}
+	err = s.call(ctx, func(ctx context.Context) error {
+		answer, err := s.calls.CallLeader(ctx, callSurvey, body, rpc.Read)
+		if err != nil {
+			return err
+		}
+		return rpc.Unmarshal(answer, &v)
+	})
 	return v, err
+}
+
+// cutOffGrace is how long a call may take on a node that is cut off from some of the others.
+const cutOffGrace = 5 * time.Second
+
+// call makes a call to a node. If it fails or stalls while this node is cut off, the error is rpc.ErrCutOff,
+// which is not retried: the operation would succeed through another node.
+func (s *Service) call(ctx context.Context, do func(context.Context) error) error {
+	err := rpc.UnlessCutOff(ctx, s.data.CutOff, cutOffGrace, do)
+	if err != nil && ctx.Err() == nil && !rpc.HasKind(err, problem.Conflict) && s.data.CutOff() {
+		return rpc.ErrCutOff
+	}
+	return err
 }
 
 // Advance implements Cluster.
@@ -124,16 +144,19 @@ func (s *Service) Home(p journal.Place) protocol.ShardRecord {
 
 // Ask implements Cluster.
 func (s *Service) Ask(ctx context.Context, node sharding.Member, r Request) (p Page, err error) {
-	if node == s.calls.Self {
-		return s.owner.Serve(ctx, r)
-	}
-	err = s.calls.Query(ctx, node, callBackupShard, r, &p)
+	err = s.call(ctx, func(ctx context.Context) (err error) {
+		if node != s.calls.Self {
+			return s.calls.Query(ctx, node, callBackupShard, r, &p)
+		}
+		p, err = s.owner.Serve(ctx, r)
+		return err
+	})
 	return p, err
 }
 
 // Kinds implements Cluster.
 func (s *Service) Kinds(ctx context.Context, node sharding.Member) (k Kinds, err error) {
-	err = s.calls.Query(ctx, node, callKinds, nil, &k)
+	err = s.call(ctx, func(ctx context.Context) error { return s.calls.Query(ctx, node, callKinds, nil, &k) })
 	return k, err
 }
 
