@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -95,7 +96,8 @@ The following are only warnings:
   - anything that would prevent the node from starting on this machine, such as a port in use or
     a data_dir that belongs to another node
   - an entity kind that only your own program can provide
-  - a type that does not set persistence`,
+  - a type that does not set persistence
+  - a secret in a world-readable file, including the configuration itself`,
 	}
 	flags, asJSON := addConfigFlags(cmd), command.JSONFlag(cmd)
 	flags.foreign = true
@@ -105,7 +107,7 @@ The following are only warnings:
 		if err == nil {
 			var odd []string
 			odd, err = checkNamed(cmd.Context(), c)
-			warnings = append(c.Warnings(), odd...)
+			warnings = slices.Concat(c.Warnings(), odd, checkInlineSecrets(flags.file))
 		}
 		if *asJSON {
 			return checkJSON(cmd, warnings, err)
