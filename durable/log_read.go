@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -27,6 +28,8 @@ func ReadLog[S any](ctx context.Context, s sharding.System, of Ref[S], after uin
 	return readLog(ctx, s, of.Type, of.ID, keeper.LogQuery{After: after})
 }
 
+var errLogReplaced = errors.New("the log was replaced while it was read, as by a restore: read it again")
+
 func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, from keeper.LogQuery,
 ) iter.Seq2[Entry, error] {
 	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0)
@@ -37,15 +40,19 @@ func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id str
 			if err == nil {
 				p, err = keeper.DecodeLog[keeper.LogPage](reply)
 			}
+			if err == nil && p.Replaced {
+				err = errLogReplaced
+			}
 			if err != nil {
 				yield(Entry{}, err)
 				return
 			}
 			for _, e := range p.Entries {
-				if q.After = e.Position; !yield(Entry(e), nil) {
+				if !yield(Entry(e), nil) {
 					return
 				}
 			}
+			q.After, q.Mark = p.End().Position, p.End().Mark
 			if len(p.Entries) == 0 || q.After == p.Last || q.After+1 == q.Before {
 				return
 			}
@@ -117,7 +124,7 @@ func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 		q.After = rec.LogAfter
 	}
 	page := keeper.LogPage{First: e.expired(e.meta.Event) + 1, Last: e.meta.Event, After: q.After}
-	if out.Err = e.protect(func() error { return e.fillPage(&page, q) }); out.Err == nil {
+	if out.Err = e.protect(func() error { return e.readPage(&page, q) }); out.Err == nil {
 		out.Reply = keeper.EncodeLog(page)
 	}
 }
@@ -155,11 +162,12 @@ func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 				full = true
 				break
 			}
-			p.Entries = append(p.Entries, entry)
+			p.Entries, p.Marks = append(p.Entries, entry), append(p.Marks, e.markOf(r.Value))
 		}
 	}
 	if q.Backward {
 		slices.Reverse(p.Entries)
+		slices.Reverse(p.Marks)
 	}
 	return nil
 }

@@ -150,6 +150,7 @@ func (r refusal) Unwrap() error { return r.error }
 // Receive implements sharding.Behavior.
 func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) {
 	x := ctx.(*call)
+	k.storage.logReads.begin(x)
 	if err := k.load(x); err != nil {
 		return nil, err
 	}

@@ -249,6 +249,9 @@ func (s *shard) enqueue(d *protocol.Deliver, size int) {
 		r.cfg.Unbegun(d, WhyTaken)
 		return
 	}
+	if s.divertLogRead(d, size) {
+		return
+	}
 	c := s.cell(d.Entity)
 	switch wake, ok := c.push(d, r.senderOf(d)); {
 	case !ok:

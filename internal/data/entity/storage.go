@@ -23,6 +23,8 @@ type shardStorage struct {
 	pause pause
 	runID atomic.Uint64
 
+	logReads logReads
+
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
 	timing     atomic.Bool                   // a record is being timed; see timeCommit
 

@@ -3,6 +3,7 @@ package keeper
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -41,6 +42,8 @@ type LogQuery struct {
 	// Client and Seq, if set, replace After with the end of the log just before that command ran.
 	Client sharding.Incarnation `cbor:"6,keyasint,omitzero"`
 	Seq    uint64               `cbor:"7,keyasint,omitempty"`
+	// Mark, if set, is what the reader has got for After. Older releases ignore it, and return no marks.
+	Mark LogMark `cbor:"8,keyasint,omitempty"`
 }
 
 // ByCommand reports whether the range begins at a command.
@@ -49,9 +52,33 @@ func (q LogQuery) ByCommand() bool { return !q.Client.IsZero() || q.Seq != 0 }
 // LogPage has consecutive entries in ascending order.
 type LogPage struct {
 	Entries []contract.Entry `cbor:"0,keyasint,omitempty"`
-	First   uint64           `cbor:"1,keyasint"` // the oldest position that is kept; Last+1 if none is
-	Last    uint64           `cbor:"2,keyasint"` // the latest position that was used
-	After   uint64           `cbor:"3,keyasint"` // of the query, or of its command
+	First   uint64           `cbor:"1,keyasint"`           // the oldest position that is kept; Last+1 if none is
+	Last    uint64           `cbor:"2,keyasint"`           // the latest position that was used
+	After   uint64           `cbor:"3,keyasint"`           // of the query, or of its command
+	Marks   []LogMark        `cbor:"4,keyasint,omitempty"` // of Entries
+	// StartMark is the mark of Start. It is set if the page is empty, or if entries after After were trimmed.
+	StartMark LogMark `cbor:"5,keyasint,omitempty"`
+	// Replaced says that LogQuery.Mark belongs to another history. The page is then empty.
+	Replaced bool `cbor:"6,keyasint,omitempty"`
+}
+
+// Start returns the position after which the entries of a forward query begin.
+func (p *LogPage) Start() uint64 { return min(max(p.After, p.First-1), p.Last) }
+
+// MarkOf returns the mark of the entry with an index.
+func (p *LogPage) MarkOf(i int) LogMark {
+	if i < len(p.Marks) {
+		return p.Marks[i]
+	}
+	return 0
+}
+
+// End returns the cursor from which a reader continues after the page.
+func (p *LogPage) End() LogCursor {
+	if n := len(p.Entries); n > 0 {
+		return LogCursor{p.Entries[n-1].Position, p.MarkOf(n - 1)}
+	}
+	return LogCursor{p.Start(), p.StartMark}
 }
 
 // EncodeLog encodes a query or a page as a payload.
@@ -78,4 +105,12 @@ func DecodeLog[T LogQuery | LogPage](payload []byte) (v T, err error) {
 type LogHost interface {
 	// CommittedRows is Host.Rows, but does not wait for a commit, and so may lack the entity's latest records.
 	CommittedRows(from []byte, limit int) ([]sharding.Row, error)
+}
+
+// LogReader is a Keeper that can answer a LogQuery without loading its entity.
+type LogReader interface {
+	// ReadLog is called on a new Keeper, which is not used again. It reads only through host.Rows and host.Row, so the
+	// entity may run meanwhile. It then fails if rows disappear between two reads. The reply must wait for the commit
+	// of all that was read.
+	ReadLog(host Host, now time.Time, payload []byte) (reply []byte, err error)
 }

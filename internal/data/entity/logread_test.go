@@ -1,0 +1,94 @@
+package entity
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// diaryKind appends n with "plus", trims up to -n if that is negative, and deletes the entity if it is 0.
+var diaryKind = durable.New("diary", durable.Options[total]{},
+	durable.On(plus, func(_ *total, t *durable.Turn, n int) (int, error) {
+		switch {
+		case n > 0:
+			t.Append(n)
+		case n < 0:
+			t.Trim(uint64(-n))
+		default:
+			t.Delete()
+		}
+		return n, nil
+	}),
+	durable.On(hang, func(_ *total, t *durable.Turn, _ durable.None) (int, error) {
+		<-t.Done()
+		return 0, nil
+	}),
+)
+
+func (s *shop) write(values ...int) {
+	for _, n := range values {
+		s.want(s.ask("a", "plus", n, 0), protocol.StatusOK, "")
+	}
+}
+
+func (s *shop) askLog(q keeper.LogQuery) chan protocol.Reply {
+	return s.deliver("a", keeper.EncodeLog(q), protocol.Command{})
+}
+
+func (s *shop) page(answer chan protocol.Reply) keeper.LogPage {
+	s.t.Helper()
+	select {
+	case r := <-answer:
+		p, err := keeper.DecodeLog[keeper.LogPage](r.Payload)
+		require.NoError(s.t, err, "%s", r.Payload)
+		return p
+	case <-time.After(2 * time.Second):
+		s.t.Fatal("no page")
+		return keeper.LogPage{}
+	}
+}
+
+func TestLogIsReadableWhileACommandHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShopOf(t, diaryKind, journal.NewMemory(), 1)
+		s.write(7)
+		s.want(s.ask("a", "plus", 8, 5), protocol.StatusOK, "")
+		s.write(9, -1)
+		queries := []keeper.LogQuery{{}, {After: 3}, {Seq: 5}, {Backward: true, Limit: 1}, {After: 2, NoWait: true}}
+		var want []keeper.LogPage
+		for _, q := range queries {
+			want = append(want, s.page(s.askLog(q)))
+		}
+		s.ask("a", "hang", "{}", 0)
+		began := time.Now()
+		for i, q := range queries {
+			assert.Equal(t, want[i], s.page(s.askLog(q)), "%+v", q)
+		}
+		s.want(s.askLog(keeper.LogQuery{Seq: 6}), protocol.StatusFailed, keeper.CodeNoCommand)
+		assert.Less(t, time.Since(began), time.Second, "only the first read waits")
+	})
+}
+
+func TestLogBehindAHangShowsOnlyWhatIsCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShopOf(t, diaryKind, d, 1)
+		s.write(1)
+		d.set(true, nil)
+		s.ask("a", "plus", 2, 0)
+		s.ask("a", "hang", "{}", 0)
+		answer := s.askLog(keeper.LogQuery{})
+		<-time.After(2 * time.Second)
+		s.silent(answer)
+		d.sync(t)
+		assert.Len(t, s.page(answer).Entries, 2)
+	})
+}
