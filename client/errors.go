@@ -102,6 +102,8 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.is = sharding.ErrBadMessage
 	case kind == "bad-entity-id":
 		err.is = sharding.ErrEntityID
+	case kind == "log-replaced":
+		err.is = ErrLogReplaced
 	case kind == "unknown-type":
 		err.is = sharding.ErrNoType
 	case !n.isSeed && (kind == "unauthorized" || kind == "forbidden" || kind == "not-found"):

@@ -42,8 +42,8 @@ func (r *reconnector) run(ctx context.Context, typ sharding.TypeName, id string,
 }
 
 // openEvents requests a stream of server-sent events.
-func (n *node) openEvents(ctx context.Context, target string) (*response, *failure) {
-	r, f := n.open(ctx, request{method: http.MethodGet, target: target})
+func (n *node) openEvents(ctx context.Context, target, logCursor string) (*response, *failure) {
+	r, f := n.open(ctx, request{method: http.MethodGet, target: target, logCursor: logCursor})
 	if f != nil {
 		return nil, f
 	}

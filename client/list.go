@@ -43,12 +43,12 @@ type page struct {
 }
 
 func (c *Client) page(ctx context.Context, typ sharding.TypeName, query url.Values) (*page, error) {
-	return getPage(ctx, c, typ, query.Get("after"), typePath(typ)+"?"+query.Encode(), parsePage)
+	return getPage(ctx, c, typ, query.Get("after"), request{target: typePath(typ) + "?" + query.Encode()}, parsePage)
 }
 
 // getPage reads from any node, with retries. spread selects the first one. parse returns nil for a foreign body.
 func getPage[P any](
-	ctx context.Context, c *Client, typ sharding.TypeName, spread, target string, parse func([]byte) *P,
+	ctx context.Context, c *Client, typ sharding.TypeName, spread string, r request, parse func([]byte) *P,
 ) (*P, error) {
 	deadline := deadlineOf(ctx)
 	t, err := c.tableOf(ctx, typ, deadline)
@@ -60,7 +60,7 @@ func getPage[P any](
 		if f := p.await(ctx, n, deadline); f != nil {
 			return nil, c.readError(ctx, f)
 		}
-		body, f := n.get(ctx, target, deadline)
+		body, f := n.get(ctx, r, deadline)
 		if f == nil {
 			if page := parse(body); page != nil {
 				return page, nil

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
@@ -19,16 +21,28 @@ import (
 // LogEnd stands for the present end of a log.
 const LogEnd uint64 = math.MaxUint64
 
+// ErrLogReplaced says that a cursor belongs to another history of the log, as after a restore from a backup. Discard
+// what you have read of the log, and read it again from the start.
+var ErrLogReplaced = errors.New("the log has been replaced")
+
 // Entry is an entry of a durable entity's log.
 type Entry struct {
 	Position uint64          `json:"position"`
 	Value    json.RawMessage `json:"value"`
 }
 
+// CursorEntry is an entry with the cursor that continues after it.
+type CursorEntry struct {
+	Entry
+	Cursor string `json:"cursor"`
+}
+
 // LogQuery selects a page of a log.
 type LogQuery struct {
 	// After leaves out the entries up to this position.
 	After uint64
+	// Cursor, if set, replaces After. It is that of a page or an entry, and may fail with [ErrLogReplaced].
+	Cursor string
 	// Before, unless it is 0, selects the last entries before this position, which may be LogEnd.
 	Before uint64
 	// Limit is the most entries of the page, up to 1 000. The default is 100.
@@ -40,6 +54,8 @@ type LogPage struct {
 	Entries []Entry `json:"entries"`
 	First   uint64  `json:"first"` // the oldest position that is kept; Last+1 if none is
 	Last    uint64  `json:"last"`  // the latest position that was used
+	// Cursor continues after the page. It is empty if the node runs an older release.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // TrimmedError says that entries were trimmed before a follower got them.
@@ -58,13 +74,24 @@ func positionText(position uint64) string {
 	return strconv.FormatUint(position, 10)
 }
 
+// checkCursor refuses what cannot be sent as a header. The node checks the rest.
+func checkCursor(cursor string) error {
+	if strings.ContainsFunc(cursor, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("%q is not the cursor of a log's page or entry", cursor)
+	}
+	return nil
+}
+
 // ReadLog returns a page of an entity's log.
 func (c *Client) ReadLog(ctx context.Context, t sharding.TypeName, id string, q LogQuery) (*LogPage, error) {
-	if err := sharding.CheckEntityID(id); err != nil {
+	if err := cmp.Or(sharding.CheckEntityID(id), checkCursor(q.Cursor)); err != nil {
 		return nil, err
 	}
 	query := url.Values{}
-	if q.After != 0 {
+	after, cursor := wire.SplitCursor(q.Cursor)
+	if q.Cursor != "" {
+		query.Set("after", after)
+	} else if q.After != 0 {
 		query.Set("after", positionText(q.After))
 	}
 	if q.Before != 0 {
@@ -73,7 +100,8 @@ func (c *Client) ReadLog(ctx context.Context, t sharding.TypeName, id string, q 
 	if q.Limit != 0 {
 		query.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return getPage(ctx, c, t, id, entityPath(t, id)+"/log?"+query.Encode(), func(body []byte) *LogPage {
+	r := request{target: entityPath(t, id) + "/log?" + query.Encode(), logCursor: cursor}
+	return getPage(ctx, c, t, id, r, func(body []byte) *LogPage {
 		var p LogPage
 		if json.Unmarshal(body, &p) != nil || p.Entries == nil {
 			return nil
@@ -85,9 +113,35 @@ func (c *Client) ReadLog(ctx context.Context, t sharding.TypeName, id string, q 
 // Follow yields every committed entry after a position, which may be LogEnd, once and in order, including future ones.
 //
 // If entries that it has not had are gone, Follow yields a *[TrimmedError] and goes on. Any other error is the last
-// element, as in [Client.Watch]. Once a node has accepted it, Follow reconnects for as long as it takes.
+// element, as in [Client.Watch]. Once a node has accepted it, Follow reconnects for as long as it takes. It ends
+// with [ErrLogReplaced] if the log's history is replaced meanwhile.
 func (c *Client) Follow(ctx context.Context, t sharding.TypeName, id string, after uint64) iter.Seq2[Entry, error] {
-	return c.follow(ctx, t, id, "after="+positionText(after), defaultTimeout)
+	return func(yield func(Entry, error) bool) {
+		for e, err := range c.FollowFrom(ctx, t, id, positionText(after)) {
+			if !yield(e.Entry, err) {
+				return
+			}
+		}
+	}
+}
+
+// FollowFrom is Follow after the cursor of an entry or a page, or from the start if that is empty. Store a cursor to
+// continue later: unlike a position, it fails with [ErrLogReplaced] if the log was replaced since.
+func (c *Client) FollowFrom(
+	ctx context.Context, t sharding.TypeName, id, cursor string,
+) iter.Seq2[CursorEntry, error] {
+	if err := checkCursor(cursor); err != nil {
+		return func(yield func(CursorEntry, error) bool) { yield(CursorEntry{}, err) }
+	}
+	return c.follow(ctx, t, id, startAfter(cmp.Or(cursor, "0")), defaultTimeout)
+}
+
+// logStart is where a connection of a follower begins.
+type logStart struct{ parameter, cursor string }
+
+func startAfter(cursor string) logStart {
+	position, header := wire.SplitCursor(cursor)
+	return logStart{"after=" + url.QueryEscape(position), header}
 }
 
 // CallAndWait is Call, and then returns the first entry since the command ran that until accepts. reply is set before
@@ -110,10 +164,11 @@ func (c *Client) CallAndWait(
 		return Entry{}, err
 	}
 	// The entity's record of the key says where its log ended before the command, so a retry misses no entry.
-	var entry Entry
+	var entry CursorEntry
 	var err error
-	for entry, err = range c.follow(ctx, t, id, fmt.Sprintf("command_id=%s-%d", client, seq), math.MaxInt64) {
-		if err != nil || until(entry) {
+	start := logStart{parameter: fmt.Sprintf("command_id=%s-%d", client, seq)}
+	for entry, err = range c.follow(ctx, t, id, start, math.MaxInt64) {
+		if err != nil || until(entry.Entry) {
 			break
 		}
 	}
@@ -123,19 +178,19 @@ func (c *Client) CallAndWait(
 	if err != nil {
 		return Entry{}, fmt.Errorf("the command has run, but no entry has matched: %w", err)
 	}
-	return entry, nil
+	return entry.Entry, nil
 }
 
 func (c *Client) follow(
-	ctx context.Context, t sharding.TypeName, id, start string, patience time.Duration,
-) iter.Seq2[Entry, error] {
-	return func(yield func(Entry, error) bool) {
+	ctx context.Context, t sharding.TypeName, id string, start logStart, patience time.Duration,
+) iter.Seq2[CursorEntry, error] {
+	return func(yield func(CursorEntry, error) bool) {
 		f := follower{reconnector{client: c, giveUp: time.Now().Add(patience)}, yield, start}
 		err := f.run(ctx, t, id, func(n *node) *failure {
-			return f.stream(ctx, n, entityPath(t, id)+"/log?follow&"+f.from)
+			return f.stream(ctx, n, entityPath(t, id)+"/log?follow&"+f.from.parameter)
 		})
 		if err != nil {
-			yield(Entry{}, err)
+			yield(CursorEntry{}, err)
 		}
 	}
 }
@@ -143,8 +198,8 @@ func (c *Client) follow(
 // follower is one iteration of Follow.
 type follower struct {
 	reconnector
-	yield func(Entry, error) bool
-	from  string // the parameter with which the next connection begins
+	yield func(CursorEntry, error) bool
+	from  logStart // of the next connection
 }
 
 // stream yields the entries of one connection. It returns nil if the consumer has stopped.
@@ -153,14 +208,14 @@ func (w *follower) stream(ctx context.Context, n *node, target string) *failure 
 	defer cancel()
 	silence := time.AfterFunc(firstAnswer, cancel)
 	defer silence.Stop()
-	r, f := n.openEvents(ctx, target)
+	r, f := n.openEvents(ctx, target, w.from.cursor)
 	if f != nil {
 		return f
 	}
 	defer r.close()
 	var garbled *failure
 	f = scanEvents(r, func() { silence.Reset(watchSilence) }, func(e wire.Event) bool {
-		var entry Entry
+		var entry CursorEntry
 		var trimmed TrimmedError
 		switch {
 		case e.ID == "":
@@ -170,10 +225,11 @@ func (w *follower) stream(ctx context.Context, n *node, target string) *failure 
 			garbled = n.foreignFailure(http.StatusOK)
 			return false
 		}
-		w.from, w.giveUp, w.retries = "after="+url.QueryEscape(e.ID), time.Time{}, 0
+		entry.Cursor = cmp.Or(e.Cursor, e.ID)
+		w.from, w.giveUp, w.retries = startAfter(entry.Cursor), time.Time{}, 0
 		silence.Stop() // the consumer may take its time
 		if trimmed.First != 0 {
-			return w.yield(Entry{}, &trimmed)
+			return w.yield(CursorEntry{}, &trimmed)
 		}
 		return entry.Position == 0 || w.yield(entry, nil)
 	})

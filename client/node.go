@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -125,8 +126,9 @@ func payloadOf(f sharding.Format, body []byte) []byte {
 	return append(append(make([]byte, 0, 1+len(body)), byte(f)), body...)
 }
 
-func (n *node) get(ctx context.Context, target string, deadline time.Time) ([]byte, *failure) {
-	response, f := n.open(ctx, request{method: http.MethodGet, target: target, deadline: deadline})
+func (n *node) get(ctx context.Context, r request, deadline time.Time) ([]byte, *failure) {
+	r.method, r.deadline = http.MethodGet, deadline
+	response, f := n.open(ctx, r)
 	if f != nil {
 		return nil, f
 	}
@@ -156,6 +158,7 @@ type request struct {
 	stream         io.Reader // in place of body
 	direct         bool
 	key            string
+	logCursor      string
 	trace          trace
 	deadline       time.Time // also for reading the response; zero: none
 	written        func()    // called once the request is written, perhaps more than once; may be nil
@@ -258,6 +261,9 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 }
 
 func (r *request) setHeaders(h http.Header, authorization string) {
+	if r.logCursor != "" {
+		h[wire.LogCursorHeader] = []string{r.logCursor}
+	}
 	if authorization != "" {
 		h["Authorization"] = []string{authorization}
 	}

@@ -204,7 +204,8 @@ func (t *table) fetch() {
 	asked := map[string]bool{}
 	for n := t.unasked(asked); n != nil; n = t.unasked(asked) {
 		asked[n.host] = true
-		body, f := n.get(t.client.life, "/cluster/map/"+segment(string(t.typ)), time.Now().Add(mapTimeout))
+		r := request{target: "/cluster/map/" + segment(string(t.typ))}
+		body, f := n.get(t.client.life, r, time.Now().Add(mapTimeout))
 		var m shardMap
 		if f != nil || json.Unmarshal(body, &m) != nil || !m.valid() {
 			continue

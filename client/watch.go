@@ -53,7 +53,7 @@ func (w *watcher) stream(ctx context.Context, n *node, target string) *failure {
 	defer cancel()
 	silence := time.AfterFunc(w.patience(), cancel)
 	defer silence.Stop()
-	r, f := n.openEvents(ctx, target)
+	r, f := n.openEvents(ctx, target, "")
 	if f != nil {
 		return f
 	}

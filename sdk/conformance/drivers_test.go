@@ -76,6 +76,8 @@ func goClient(t *testing.T, address string) driver {
 			text, err := json.Marshal(result)
 			require.NoError(t, err)
 			return string(text)
+		case errors.Is(err, client.ErrLogReplaced):
+			return "replaced"
 		case errors.Is(err, sharding.ErrUnavailable):
 			return "unavailable"
 		case errors.Is(err, sharding.ErrGone), errors.Is(err, context.DeadlineExceeded):
@@ -101,6 +103,8 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		return replies, errors.Join(errs...)
 	case "page":
 		return c.ReadLog(ctx, "counter", id, client.LogQuery{Before: client.LogEnd, Limit: 2})
+	case "resume":
+		return resumeInGo(ctx, c, id)
 	case "wait":
 		return c.CallAndWait(ctx, "counter", id, add, &reply,
 			func(e client.Entry) bool { return string(e.Value) == string(reply) })
@@ -114,6 +118,20 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		}
 	}
 	return seen, nil
+}
+
+func resumeInGo(ctx context.Context, c *client.Client, id string) (cursor string, _ error) {
+	for range 2 {
+		page, err := c.ReadLog(ctx, "counter", id, client.LogQuery{Cursor: cursor})
+		if err != nil {
+			return "", err
+		}
+		cursor = page.Cursor
+	}
+	for e, err := range c.FollowFrom(ctx, "counter", id, cursor) {
+		return e.Cursor, err
+	}
+	return "", nil
 }
 
 func processClient(t *testing.T, command []string) driver {

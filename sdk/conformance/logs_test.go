@@ -105,3 +105,37 @@ func TestClientsWaitForAnEntrySinceTheirCommand(t *testing.T) {
 		assert.Equal(t, "unknown", run("wait", "late", 2*time.Second))
 	})
 }
+
+// A cursor travels in a header, beside its position, so that a node of an older release can still serve the request.
+func TestClientsResumeALogAtACursor(t *testing.T) {
+	steps := map[string]string{ // by after and cursor
+		" ":     `{"entries":[],"first":1,"last":1,"cursor":"1-a"}`,
+		"1 1-a": `{"entries":[],"first":1,"last":2,"cursor":"2-b"}`,
+		"2 2-b": "cursor: 3-c\nid: 3\n\n",
+		"3 3-c": "cursor: 4-d\n" + entryEvent(4, "1"),
+		"4 4-d": entryEvent(5, "1"), // from an older node
+		"5 ":    "cursor: 6-e\n" + entryEvent(6, `"end"`),
+		"end ":  "cursor: 3-c\n" + entryEvent(3, "1"),
+	}
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, _ string) {
+			cursor := r.Header.Get("Drover-Log-Cursor")
+			step, known := steps[r.URL.Query().Get("after")+" "+cursor]
+			switch {
+			case !known || cursor != "" && strings.Contains(r.URL.Path, "/restored/"):
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(http.StatusConflict)
+				step = problemOf("log-replaced", 409)
+			case cursor == "3-c" && strings.Contains(r.URL.Path, "/meanwhile/"):
+				step = "event: problem\ndata: " + problemOf("log-replaced", 409) + "\n\n"
+			}
+			fmt.Fprint(w, step)
+		}))
+		assert.Equal(t, "[3,4,5,6]", run("follow", "a", patient))
+		assert.Equal(t, `"4-d"`, run("resume", "a", patient))
+		for _, op := range []string{"follow", "resume"} {
+			assert.Equal(t, "replaced", run(op, "restored", patient), op)
+			assert.Equal(t, "replaced", run(op, "meanwhile", patient), op)
+		}
+	})
+}

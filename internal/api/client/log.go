@@ -2,29 +2,38 @@ package client
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func logPath(typ, id string) string {
-	return "/entities/" + spec.Segment(typ) + "/" + spec.Segment(id) + "/log"
+// logRequest moves a cursor in the parameter after to its header.
+func logRequest(typ, id string, query url.Values) request {
+	r := request{method: http.MethodGet, query: maps.Clone(query)}
+	r.path = "/entities/" + spec.Segment(typ) + "/" + spec.Segment(id) + "/log"
+	if after, cursor := wire.SplitCursor(query.Get("after")); cursor != "" {
+		r.query.Set("after", after)
+		r.header = http.Header{wire.LogCursorHeader: {cursor}}
+	}
+	return r
 }
 
 // ReadLog returns a page of an entity's log.
 func (c *Client) ReadLog(ctx context.Context, typ, id string, query url.Values) (spec.LogView, error) {
-	return fetch[spec.LogView](ctx, c, request{method: http.MethodGet, path: logPath(typ, id), query: query})
+	return fetch[spec.LogView](ctx, c, logRequest(typ, id, query))
 }
 
 // LogStream is an open stream of an entity's log.
 type LogStream struct{ stream *Stream }
 
-// FollowLog opens a stream of the entries after a position.
+// FollowLog opens a stream of the entries after a position or a cursor.
 func (c *Client) FollowLog(ctx context.Context, typ, id, after string) (*LogStream, error) {
-	r := request{method: http.MethodGet, path: logPath(typ, id), query: url.Values{"follow": {"1"}, "after": {after}}}
+	r := logRequest(typ, id, url.Values{"follow": {"1"}, "after": {after}})
 	stream, err := c.openStream(ctx, r, 3*spec.WatchPulse, 2*protocol.MaxReply)
 	if err != nil {
 		return nil, err
@@ -46,6 +55,9 @@ func (s *LogStream) Next() (contract.Entry, error) {
 		}
 	}
 }
+
+// Cursor returns the cursor of the latest event, or "" if there was none.
+func (s *LogStream) Cursor() string { return s.stream.cursor }
 
 // Close ends the stream.
 func (s *LogStream) Close() { s.stream.Close() }

@@ -28,6 +28,7 @@ type Stream struct {
 	events  *wire.EventReader
 	silence time.Duration
 	silent  *time.Timer // ends the request after that
+	cursor  string      // of the latest event that had an ID
 	// Close ends the stream.
 	Close func()
 }
@@ -80,7 +81,9 @@ func (s *Stream) next() (event string, data []byte, err error) {
 	s.silent.Reset(s.silence)
 	defer s.silent.Stop()
 	for {
-		switch e, err := s.events.Next(); {
+		e, err := s.events.Next()
+		s.cursor = cmp.Or(e.Cursor, e.ID, s.cursor)
+		switch {
 		case errors.Is(err, io.EOF):
 			return "", nil, nil
 		case err != nil:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/watch"
@@ -31,21 +32,25 @@ var entityLogRoutes = []route{{
 	access:  client,
 	summary: "Read a page of a durable entity's log, or follow the log as server-sent events",
 	query: []param{
-		{Name: "after", Doc: "only entries after this position, or end; by default from the oldest entry that is kept"},
+		{Name: "after", Doc: "only entries after this position or cursor, or end; by default from the oldest"},
 		{Name: "before", Doc: "only entries before this position, or end; the page then has the last of them"},
 		{Name: "limit", Doc: "the most entries of the page: 1 to 1000, default 100"},
 		{Name: "follow", Doc: "stream all entries, including future ones; it needs no value"},
+		{Name: "cursors", Doc: "with follow, make the ID of each event its cursor; it needs no value"},
 		{Name: "key", Doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
 		{Name: "command_id", Doc: "like key, for a command with this " + commandHeader},
 	},
-	headers:   []param{{Name: spec.LastEventHeader, Doc: "with follow, resume after this position"}},
+	headers: []param{
+		{Name: spec.LastEventHeader, Doc: "with follow, resume after this position or cursor"},
+		{Name: wire.LogCursorHeader, Doc: "a cursor that replaces after; nodes of older releases ignore it"},
+	},
 	status:    200,
 	reply:     spec.LogView{},
 	ownTime:   true,
 	canStream: true,
 	problems: []problem.Kind{
 		problem.BadEntityID, problem.UnknownType, problem.NotDurable, problem.Conflict, problem.EntityError,
-		problem.Unavailable, problem.Busy,
+		problem.LogReplaced, problem.Unavailable, problem.Busy,
 	},
 	handle: (*Server).entityLog,
 }}
@@ -67,20 +72,31 @@ func (s *Server) entityLog(c *call) error {
 		return s.withTypes(t, err)
 	}
 	body := contract.AppendEntries([]byte(`{"entries":`), page.Entries)
-	return c.relay("application/json", fmt.Appendf(body, `,"first":%d,"last":%d}`, page.First, page.Last))
+	body = fmt.Appendf(body, `,"first":%d,"last":%d,"cursor":"%s"}`, page.First, page.Last, page.End())
+	return c.relay("application/json", body)
 }
 
 func badLogQuery(detail, hint string) error {
 	return &problem.Error{Kind: problem.BadRequest, Detail: detail, Hint: hint}
 }
 
+// switchOf reads a parameter that needs no value.
+func switchOf(c *call, name string) (bool, error) {
+	if !c.query.Has(name) {
+		return false, nil
+	}
+	on, err := strconv.ParseBool(cmp.Or(c.query.Get(name), "true"))
+	if err != nil {
+		return false, badLogQuery("parameter "+name+" is "+quote(c.query.Get(name)),
+			"write ?"+name+", or give it the value true or false")
+	}
+	return on, nil
+}
+
 func logQuery(c *call) (from watch.Start, follow bool, err error) {
 	has, q := c.query.Has, &from.Query
-	if has("follow") {
-		if follow, err = strconv.ParseBool(cmp.Or(c.query.Get("follow"), "true")); err != nil {
-			return from, false, badLogQuery("parameter follow is "+quote(c.query.Get("follow")),
-				"write ?follow, or give it the value true or false")
-		}
+	if follow, err = switchOf(c, "follow"); err != nil {
+		return from, false, err
 	}
 	var command protocol.Command
 	switch resumed := c.r.Header.Get(spec.LastEventHeader); {
@@ -90,9 +106,11 @@ func logQuery(c *call) (from watch.Start, follow bool, err error) {
 	case has("after") && (has("key") || has("command_id")), has("key") && has("command_id"):
 		err = badLogQuery("the request has more than one of after, key and command_id", "send one of them")
 	case follow && resumed != "":
-		q.After, err = positionOf("header "+spec.LastEventHeader, resumed)
+		q.After, q.Mark, err = cursorOf("header "+spec.LastEventHeader, resumed)
+	case c.r.Header.Get(wire.LogCursorHeader) != "":
+		q.After, q.Mark, err = cursorOf("header "+wire.LogCursorHeader, c.r.Header.Get(wire.LogCursorHeader))
 	case has("after"):
-		q.After, err = positionOf("parameter after", c.query.Get("after"))
+		q.After, q.Mark, err = cursorOf("parameter after", c.query.Get("after"))
 	case has("key"):
 		command, err = commandOfKey("parameter key", c.query.Get("key"))
 	case has("command_id"):
@@ -119,6 +137,18 @@ func logQuery(c *call) (from watch.Start, follow bool, err error) {
 	return from, false, err
 }
 
+func cursorOf(what, text string) (uint64, keeper.LogMark, error) {
+	if text == "end" {
+		return keeper.LogEnd, 0, nil
+	}
+	cursor, ok := keeper.ParseLogCursor(text)
+	if !ok {
+		return 0, 0, badLogQuery(what+" is "+quote(text)+": want a position, a cursor, or end",
+			"positions are whole numbers, and the first entry comes after 0; pass a cursor on unchanged")
+	}
+	return cursor.Position, cursor.Mark, nil
+}
+
 func positionOf(what, text string) (uint64, error) {
 	if text == "end" {
 		return keeper.LogEnd, nil
@@ -132,6 +162,10 @@ func positionOf(what, text string) (uint64, error) {
 }
 
 func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.Start) error {
+	cursorIDs, err := switchOf(c, "cursors")
+	if err != nil {
+		return err
+	}
 	defer s.watches.open.Add(-1)
 	if err := s.admitWatch(c); err != nil {
 		return err
@@ -142,7 +176,7 @@ func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.S
 	}
 	defer follower.Close()
 	stream := watchStream{call: c, control: http.NewResponseController(c.w), ending: s.watches.ending}
-	if err = s.withTypes(t, stream.followLog(follower, s.guard)); err == nil || !stream.begun {
+	if err = s.withTypes(t, stream.followLog(follower, cursorIDs, s.guard)); err == nil || !stream.begun {
 		return err
 	}
 	stream.write("event: problem\ndata: ", bodyOf(err).text())
@@ -150,7 +184,7 @@ func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.S
 }
 
 // followLog sends entries until the client is gone, or returns the reason why the node ends the stream.
-func (w *watchStream) followLog(follower watch.Follower, g *guard) error {
+func (w *watchStream) followLog(follower watch.Follower, cursorIDs bool, g *guard) error {
 	ctx, cancel := context.WithCancel(w.r.Context())
 	defer cancel()
 	defer context.AfterFunc(w.ending, cancel)()
@@ -162,7 +196,7 @@ func (w *watchStream) followLog(follower watch.Follower, g *guard) error {
 		if err != nil {
 			return err
 		}
-		if events := logEvents(b, !w.begun); len(events) > 0 {
+		if events := logEvents(b, !w.begun, cursorIDs); len(events) > 0 {
 			// write adds the blank line after the last event.
 			if sent, err := w.sendData("", events[:len(events)-2]); !sent || w.r.Method == http.MethodHead {
 				return err
@@ -187,16 +221,29 @@ func (w *watchStream) followLog(follower watch.Follower, g *guard) error {
 
 // logEvents returns the server-sent events of a batch. A stream without entries begins with a bare ID, so that a
 // browser resumes from there even if it has asked for the end of the log.
-func logEvents(b watch.Batch, first bool) (events []byte) {
+func logEvents(b watch.Batch, first, cursorIDs bool) (events []byte) {
 	switch {
 	case b.Trimmed:
-		events = fmt.Appendf(nil, "id: %d\nevent: trimmed\ndata: {\"first\":%d}\n\n", b.After, b.After+1)
+		events = appendEventID(nil, b.Cursor(0), cursorIDs)
+		events = fmt.Appendf(events, "\nevent: trimmed\ndata: {\"first\":%d}\n\n", b.After+1)
 	case first && len(b.Entries) == 0:
-		return fmt.Appendf(nil, "id: %d\n\n", b.After)
+		return append(appendEventID(nil, b.Cursor(0), cursorIDs), "\n\n"...)
 	}
-	for _, e := range b.Entries {
-		events = strconv.AppendUint(append(events, "id: "...), e.Position, 10)
+	for i, e := range b.Entries {
+		events = appendEventID(events, b.Cursor(i+1), cursorIDs)
 		events = append(contract.AppendEntry(append(events, "\ndata: "...), e), "\n\n"...)
 	}
 	return events
+}
+
+// appendEventID puts the cursor into a field of its own, unless the client has asked for it as the ID. Released clients
+// send an ID back to any node, and those of older releases reject a cursor.
+func appendEventID(events []byte, c keeper.LogCursor, cursorIDs bool) []byte {
+	if cursorIDs {
+		return append(append(events, "id: "...), c.String()...)
+	}
+	if c.Mark != 0 {
+		events = append(append(append(events, "cursor: "...), c.String()...), '\n')
+	}
+	return strconv.AppendUint(append(events, "id: "...), c.Position, 10)
 }

@@ -50,6 +50,8 @@ var kinds = map[problem.Kind]struct {
 		"the Allow header lists the allowed methods"},
 	problem.Conflict: {http.StatusConflict, "The state of the cluster does not allow it now",
 		"check the cluster's state, then retry: drover cluster members, cluster shards, strategy list"},
+	problem.LogReplaced: {http.StatusConflict, "The log has been replaced",
+		"discard what you have read of it, and read it again from the start"},
 	problem.TooLarge: {http.StatusRequestEntityTooLarge, "The body is too large",
 		"send less: docs/reference/http.md lists the limits"},
 	problem.Moved: {http.StatusMisdirectedRequest, "Another node owns the shard",

@@ -13,8 +13,8 @@ const EventStream = "text/event-stream"
 // ProblemEvent is the name of the event with which a node ends a stream. Its data is a Problem.
 const ProblemEvent = "problem"
 
-// Event is a server-sent event. A node writes its data on one line.
-type Event struct{ Name, ID, Data string }
+// Event is a server-sent event. A node writes its data on one line. Only a log's events have a cursor.
+type Event struct{ Name, ID, Data, Cursor string }
 
 // EventReader reads server-sent events.
 type EventReader struct {
@@ -40,6 +40,8 @@ func (r *EventReader) Next() (e Event, err error) {
 			e.Name = string(value)
 		case string(field) == "id":
 			e.ID = string(value)
+		case string(field) == "cursor":
+			e.Cursor = string(value)
 		case string(field) == "data":
 			e.Data = string(value)
 		case len(r.lines.Bytes()) == 0 && e != Event{}:

@@ -29,6 +29,7 @@ const (
 	NotDurable       Kind = "not-durable"        // the kind is not durable, or its owner runs an older release
 	MethodNotAllowed Kind = "method-not-allowed" //
 	Conflict         Kind = "conflict"           // the state of the cluster forbids it now
+	LogReplaced      Kind = "log-replaced"       // the cursor belongs to another history of the log
 	TooLarge         Kind = "too-large"          // body above http.max_body, or module above its limit
 	Moved            Kind = "moved"              // not done: another node owns the shard
 	Ask              Kind = "ask"                // not done: send this one request to the shard's next owner

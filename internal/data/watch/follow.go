@@ -14,7 +14,7 @@ import (
 )
 
 // All followers of a log on one node share a feed. Whenever the entity changes, the feed reads the new entries into its
-// tail, a window of consecutive entries that ends with the latest one. A follower is only a position. Within the window
+// tail, a window of consecutive entries that ends with the latest one. A follower is only a cursor. Within the window
 // it takes entries from there, and before it, it reads pages from the entity. Nothing is queued for a follower, so a
 // slow one delays nobody, and costs one page of memory.
 
@@ -36,9 +36,10 @@ type tail struct {
 	users   int           // followers; Hub.mu guards it
 
 	mu      sync.Mutex
-	known   bool   // the feed has found the end of the log
-	after   uint64 // the position before entries
+	known   bool             // the feed has found the end of the log
+	after   keeper.LogCursor // before entries
 	entries []contract.Entry
+	marks   []keeper.LogMark // of entries
 	bytes   int
 	rereads int           // how often the followers had to ask the entity: the log has gone back, or is unreadable
 	failure error         // ends the followers at the latest of those, instead of a read; may be nil
@@ -46,7 +47,15 @@ type tail struct {
 	expiry  *time.Timer   // empties the tail of an idle log
 }
 
-func (t *tail) end() uint64 { return t.after + uint64(len(t.entries)) }
+func (t *tail) end() uint64 { return t.after.Position + uint64(len(t.entries)) }
+
+// cursorAt returns the cursor of a position from t.after to the end. t.mu is held.
+func (t *tail) cursorAt(position uint64) keeper.LogCursor {
+	if position == t.after.Position {
+		return t.after
+	}
+	return keeper.LogCursor{Position: position, Mark: t.marks[position-t.after.Position-1]}
+}
 
 // drop removes the oldest entries until the tail has at most keep bytes. t.mu is held.
 func (t *tail) drop(keep int) {
@@ -55,8 +64,9 @@ func (t *tail) drop(keep int) {
 		t.bytes -= t.entries[n].Size()
 	}
 	clear(t.entries[:n])
-	if t.entries, t.after = t.entries[n:], t.after+uint64(n); len(t.entries) == 0 {
-		t.entries = nil
+	t.after = t.cursorAt(t.after.Position + uint64(n))
+	if t.entries, t.marks = t.entries[n:], t.marks[n:]; len(t.entries) == 0 {
+		t.entries, t.marks = nil, nil
 	}
 	t.all.Add(int64(t.bytes - before))
 }
@@ -73,14 +83,10 @@ func (t *tail) add(p keeper.LogPage) uint64 {
 	defer t.mu.Unlock()
 	switch {
 	case !t.known:
-		t.known, t.after = true, p.Last
-	case p.Last < t.end():
-		t.drop(0)
-		t.after, t.failure = p.Last, nil
-		t.rereads++
+		t.known, t.after = true, p.End()
 	case p.First-1 > t.end():
 		t.drop(0)
-		t.after = p.First - 1
+		t.after = keeper.LogCursor{Position: p.Start(), Mark: p.StartMark}
 	case len(p.Entries) == 0:
 		return t.end()
 	}
@@ -89,8 +95,9 @@ func (t *tail) add(p keeper.LogPage) uint64 {
 	}
 	t.drop(tailBytes)
 	size := 0
-	for _, e := range p.Entries {
+	for i, e := range p.Entries {
 		size += e.Size()
+		t.marks = append(t.marks, p.MarkOf(i))
 	}
 	t.entries, t.bytes = append(t.entries, p.Entries...), t.bytes+size
 	t.all.Add(int64(size))
@@ -115,6 +122,15 @@ func (t *tail) reread(failure error) {
 	t.wakeFollowers()
 }
 
+// reset forgets a log whose history was replaced. Each follower then checks its own cursor with the entity.
+func (t *tail) reset() {
+	t.mu.Lock()
+	t.drop(0)
+	t.known = false
+	t.mu.Unlock()
+	t.reread(nil)
+}
+
 // readLog reads a page into the tail. It reports whether the feed may wait until it is woken.
 func (f *feed) readLog() bool {
 	t := f.tail
@@ -122,7 +138,7 @@ func (f *feed) readLog() bool {
 	q := keeper.LogQuery{After: keeper.LogEnd, Bytes: feedBytes, NoWait: true}
 	t.mu.Lock()
 	if t.known {
-		q.After = t.end()
+		q.After, q.Mark = t.end(), t.cursorAt(t.end()).Mark
 	}
 	t.mu.Unlock()
 	p, err := f.hub.askLog(f.ctx, f.key.typ, f.key.id, q)
@@ -134,6 +150,12 @@ func (f *feed) readLog() bool {
 	}
 	if err != nil {
 		return false
+	}
+	if p.Replaced || q.After != keeper.LogEnd && p.Last < q.After {
+		t.reset()
+		t.last = 0
+		signal(f.wake)
+		return true
 	}
 	end, committed := t.add(p), t.last
 	if t.last = p.Last; end == q.After && end < committed { // the store does not show what it has committed
@@ -149,11 +171,25 @@ func (f *feed) readLog() bool {
 type Batch struct {
 	// After is the position before Entries, and the follower's new one if there are none.
 	After uint64
+	// AfterMark is its mark, if there are no entries or some were trimmed.
+	AfterMark keeper.LogMark
 	// Trimmed says that entries up to After, which the follower has not had, are gone.
 	Trimmed bool
 	Entries []contract.Entry
+	Marks   []keeper.LogMark // of Entries; empty if the owner runs an older release
 	// More is closed once Next may have more.
 	More <-chan struct{}
+}
+
+// Cursor returns the cursor after the first n entries.
+func (b *Batch) Cursor(n int) keeper.LogCursor {
+	c := keeper.LogCursor{Position: b.After + uint64(n)}
+	if n == 0 {
+		c.Mark = b.AfterMark
+	} else if n <= len(b.Marks) {
+		c.Mark = b.Marks[n-1]
+	}
+	return c
 }
 
 // Follower reads every committed entry of a log, once and in order. It is for one goroutine.
@@ -173,10 +209,11 @@ type Start struct {
 }
 
 type follower struct {
-	feed     *feed
-	start    *Start // nil after the first read
-	position uint64
-	rereads  int
+	feed    *feed
+	start   *Start // nil after the first read
+	cursor  keeper.LogCursor
+	rereads int
+	checked chan struct{} // tail.changed when the entity last had to decide between the cursor and the tail
 }
 
 // FollowLog starts to follow an entity's log.
@@ -229,7 +266,7 @@ func (w *follower) Next(ctx context.Context) (Batch, error) {
 	if err != nil {
 		return Batch{}, err
 	}
-	w.position = b.After + uint64(len(b.Entries))
+	w.cursor = b.Cursor(len(b.Entries))
 	return b, nil
 }
 
@@ -241,27 +278,35 @@ func (w *follower) fromTail() (b Batch, ok bool, _ error) {
 	if w.start == nil && w.rereads != t.rereads && t.failure != nil {
 		return b, false, t.failure
 	}
-	if w.start != nil || w.rereads != t.rereads || t.known && w.position < t.after {
+	if w.start != nil || w.rereads != t.rereads || t.known && w.cursor.Position < t.after.Position {
 		w.rereads = t.rereads
 		return b, false, nil
 	}
-	b = Batch{After: w.position, More: t.changed}
-	if !t.known || w.position >= t.end() {
+	b = Batch{After: w.cursor.Position, AfterMark: w.cursor.Mark, More: t.changed}
+	if !t.known || b.After > t.end() {
 		return b, true, nil
 	}
-	rest := t.entries[w.position-t.after:]
+	if w.cursor != t.cursorAt(b.After) { // one of them is of a replaced history, or older than a trim
+		ok, w.checked = w.checked == t.changed, t.changed
+		return b, ok, nil
+	}
+	from := int(b.After - t.after.Position)
+	rest := t.entries[from:]
+	if len(rest) == 0 {
+		return b, true, nil
+	}
 	n := 1
 	for size := rest[0].Size(); n < len(rest) && size+rest[n].Size() <= batchBytes; n++ {
 		size += rest[n].Size()
 	}
-	if b.Entries = slices.Clone(rest[:n]); n < len(rest) {
+	if b.Entries, b.Marks = slices.Clone(rest[:n]), slices.Clone(t.marks[from:from+n]); n < len(rest) {
 		b.More = atOnce
 	}
 	return b, true, nil
 }
 
 func (w *follower) fromEntity(ctx context.Context) (Batch, error) {
-	f, from := w.feed, Start{Query: keeper.LogQuery{After: w.position}}
+	f, from := w.feed, Start{Query: keeper.LogQuery{After: w.cursor.Position, Mark: w.cursor.Mark}}
 	if w.start != nil {
 		from, w.start = *w.start, nil
 	}
@@ -278,9 +323,11 @@ func (w *follower) fromEntity(ctx context.Context) (Batch, error) {
 	if err != nil {
 		return Batch{}, err
 	}
-	if p.After == keeper.LogEnd {
-		p.After = p.Last
+	if len(p.Entries) > 0 {
+		w.checked = nil // there may be more
 	}
-	trimmed := p.After < p.First-1 && !from.Oldest
-	return Batch{After: max(p.After, p.First-1), Trimmed: trimmed, Entries: p.Entries, More: atOnce}, nil
+	return Batch{
+		After: p.Start(), AfterMark: p.StartMark, Trimmed: p.After < p.First-1 && !from.Oldest,
+		Entries: p.Entries, Marks: p.Marks, More: atOnce,
+	}, nil
 }

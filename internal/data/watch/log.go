@@ -11,9 +11,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// ReadLog returns a page of an entity's log. It fails if the query is ahead of the log, as after a restore.
+// ReadLog returns a page of an entity's log. It fails if the query is ahead of the log, or of another history.
 func (h *Hub) ReadLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error) {
 	p, err := h.askLog(ctx, t, id, q)
+	if err == nil && p.Replaced {
+		return keeper.LogPage{}, errReplaced(p.After)
+	}
 	if err == nil && p.After > p.Last && p.After != keeper.LogEnd {
 		return keeper.LogPage{}, errAhead(p.After, p.Last)
 	}
@@ -49,6 +52,15 @@ func logError(t sharding.TypeName, err error) error {
 		return &problem.Error{Kind: problem.Conflict, Detail: refusal.Text, Hint: "send the command first"}
 	}
 	return err
+}
+
+func errReplaced(after uint64) error {
+	return &problem.Error{
+		Kind: problem.LogReplaced,
+		Detail: fmt.Sprintf("the log is not the one that was read up to position %d: it was restored, lost or "+
+			"created again", after),
+		Hint: "discard what you have read of it, and read it again from the start",
+	}
 }
 
 func errAhead(after, last uint64) error {

@@ -8,7 +8,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Client, DroverError, Unavailable, UnknownOutcome
+from drover import Client, DroverError, LogReplaced, Unavailable, UnknownOutcome
 
 
 def run(client: Client, op: str, id: str, timeout: float) -> object:
@@ -22,6 +22,9 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}
     if op == "wait":
         return client.ask_and_wait("counter", id, "add", 1, until=operator.eq, timeout=timeout)._asdict()
+    if op == "resume":
+        page = client.read_log("counter", id, after=client.read_log("counter", id).cursor)
+        return next(client.follow("counter", id, after=page.cursor)).cursor
     seen: list[int] = []
     for entry in client.follow("counter", id, after="end", on_trimmed=lambda first: seen.append(-first)):
         seen.append(entry.position)
@@ -35,6 +38,8 @@ def call(client: Client, op: str, id: str, timeout: int) -> str:
         return json.dumps(run(client, op, id, timeout / 1000), separators=(",", ":"))
     except UnknownOutcome:
         return "unknown"
+    except LogReplaced:
+        return "replaced"
     except DroverError as error:
         return "unavailable" if isinstance(error, Unavailable) else "rejected"
 

@@ -3,21 +3,35 @@
 from ._app import App
 from ._blocking import Client
 from ._client import AsyncClient, Page
-from ._log import Entry, LogPage
+from ._log import CursorEntry, CursorPage, Entry, LogPage
 from ._service import Service
 from ._turn import Effect, Turn
-from .errors import BadMessage, DroverError, Failed, NotDone, Refused, Rejected, Trimmed, Unavailable, UnknownOutcome
+from .errors import (
+    BadMessage,
+    DroverError,
+    Failed,
+    LogReplaced,
+    NotDone,
+    Refused,
+    Rejected,
+    Trimmed,
+    Unavailable,
+    UnknownOutcome,
+)
 
 __all__ = [
     "App",
     "AsyncClient",
     "BadMessage",
     "Client",
+    "CursorEntry",
+    "CursorPage",
     "DroverError",
     "Effect",
     "Entry",
     "Failed",
     "LogPage",
+    "LogReplaced",
     "NotDone",
     "Page",
     "Refused",

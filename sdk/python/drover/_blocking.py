@@ -12,7 +12,7 @@ from ._background import BackgroundLoop, Stopped
 from ._batches import Batches
 from ._client import AsyncClient, Page
 from ._http import tls_context
-from ._log import Entry, LogPage
+from ._log import CursorEntry, CursorPage, Entry
 from ._trace import InjectTrace
 from .errors import Refused
 
@@ -182,15 +182,15 @@ class Client:
         type: str,
         id: str,
         *,
-        after: int | None = None,
+        after: int | str | None = None,
         before: int | Literal["end"] | None = None,
         limit: int = 100,
         timeout: float | None = None,
         returns: Any = None,
-    ) -> LogPage:
+    ) -> CursorPage:
         """Returns up to `limit` entries of the log: the first after `after`, or the last before `before`.
 
-        Their values are JSON, or converted to the type `returns`.
+        `after` is a position or a cursor. The values are JSON, or converted to the type `returns`.
         """
         return self._loop.run(
             self._client.read_log(type, id, after=after, before=before, limit=limit, timeout=timeout, returns=returns)
@@ -201,24 +201,26 @@ class Client:
         type: str,
         id: str,
         *,
-        after: int | Literal["end"] | None = None,
+        after: int | str | None = None,
         on_trimmed: Callable[[int], object] | None = None,
         timeout: float | None = None,
         returns: Any = None,
-    ) -> Generator[Entry, None, None]:
+    ) -> Generator[CursorEntry, None, None]:
         """Yields every committed entry after `after`, once and in order, including future ones.
+
+        `after` is a position, a cursor or "end". It raises LogReplaced if the log's history is replaced.
 
         If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
         goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
         """
-        batches: Batches[Entry | int] = Batches()  # a number is the oldest position after a trim
+        batches: Batches[CursorEntry | int] = Batches()  # a number is the oldest position after a trim
         trimmed = None if on_trimmed is None else batches.put
         source = self._client.follow(type, id, after=after, on_trimmed=trimmed, timeout=timeout, returns=returns)
 
-        def entries() -> Generator[Entry, None, None]:
+        def entries() -> Generator[CursorEntry, None, None]:
             with contextlib.closing(self._iterate(batches.read(source))) as received:
                 for item in itertools.chain.from_iterable(received):
-                    if isinstance(item, Entry):
+                    if isinstance(item, CursorEntry):
                         yield item
                     elif on_trimmed is not None:
                         on_trimmed(item)

@@ -16,7 +16,7 @@ from urllib.parse import quote, unquote, urlencode
 from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
-from ._log import Entry, LogPage, entry_of
+from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
 from ._routing import (
     NO_RESPONSE,
     Call,
@@ -58,6 +58,7 @@ class _Event(NamedTuple):
     name: bytes  # empty if the event has only an ID
     id: bytes | None
     data: bytes
+    cursor: bytes | None = None  # only the events of a log have one
 
 
 class AsyncClient:
@@ -244,39 +245,43 @@ class AsyncClient:
         type: str,
         id: str,
         *,
-        after: int | None = None,
+        after: int | str | None = None,
         before: int | Literal["end"] | None = None,
         limit: int = 100,
         timeout: float | None = None,
         returns: Any = None,
-    ) -> LogPage:
+    ) -> CursorPage:
         """Returns up to `limit` entries of the log: the first after `after`, or the last before `before`.
 
-        Their values are JSON, or converted to the type `returns`.
+        `after` is a position or a cursor. The values are JSON, or converted to the type `returns`.
         """
         decode = _value_decoder(returns)
-        query = {"after": after, "before": before, "limit": limit}
+        start, headers = start_after(after)
+        query = {**start, "before": before, "limit": limit}
         path = _log_path(type, id) + urlencode({name: value for name, value in query.items() if value is not None})
-        page = await self._get(self._begin(type, None, timeout, None, True), path)
-        return LogPage([entry_of(entry, decode) for entry in page["entries"]], page["first"], page["last"])
+        body = await self._get(self._begin(type, None, timeout, None, True), path, headers)
+        page = CursorPage([entry_of(entry, decode) for entry in body["entries"]], body["first"], body["last"])
+        page.cursor = body.get("cursor")
+        return page
 
     def follow(
         self,
         type: str,
         id: str,
         *,
-        after: int | Literal["end"] | None = None,
+        after: int | str | None = None,
         on_trimmed: Callable[[int], object] | None = None,
         timeout: float | None = None,
         returns: Any = None,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[CursorEntry, None]:
         """Yields every committed entry after `after`, once and in order, including future ones.
+
+        `after` is a position, a cursor or "end". It raises LogReplaced if the log's history is replaced.
 
         If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
         goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
         """
-        start = {} if after is None else {"after": str(after)}
-        return self._follow(type, id, start, on_trimmed, timeout, _value_decoder(returns))
+        return self._follow(type, id, start_after(after), on_trimmed, timeout, _value_decoder(returns))
 
     async def ask_and_wait(
         self,
@@ -298,7 +303,7 @@ class AsyncClient:
         deadline = asyncio.get_running_loop().time() + (self._timeout if timeout is None else _check_timeout(timeout))
         reply = await self.ask(type, id, command, message, key=key, timeout=timeout)
         # The entity's record of the key says where its log ended before the command, so a retry misses no entry.
-        start = {"command_id" if is_automatic(key) else "key": key}
+        start = {"command_id" if is_automatic(key) else "key": key}, ""
         limit = asyncio.timeout_at(deadline)
         try:
             async with limit, contextlib.aclosing(self._follow(type, id, start, None, timeout, _same)) as entries:
@@ -373,20 +378,20 @@ class AsyncClient:
             await asyncio.sleep(call.failed(target, result, now()))
         raise call.final(Unavailable("the client was closed"))
 
-    async def _get(self, call: Call, path: str) -> Any:
+    async def _get(self, call: Call, path: str, headers: str = "") -> Any:
         now = asyncio.get_running_loop().time
         while not self._closed:
             target = await _next_target(call)
-            result = await self._fetch(target.address, path, target.timeout, target.cluster)
+            result = await self._fetch(target.address, path, target.timeout, target.cluster, headers)
             if result.status == 200:
                 return result.value
             await asyncio.sleep(call.failed(target, result, now()))
         raise Unavailable("the client was closed")
 
-    async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None) -> Result:
+    async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None, headers: str = "") -> Result:
         try:
             async with self._monitor.guard(address):
-                return await self._pool.get(address, path, timeout, cluster)
+                return await self._pool.get(address, path, timeout, cluster, headers)
         except Broken as error:
             return error.result
 
@@ -433,25 +438,29 @@ class AsyncClient:
         self,
         type: str,
         id: str,
-        start: dict[str, str],
+        start: tuple[dict[str, str], str],
         on_trimmed: Callable[[int], object] | None,
         timeout: float | None,
         decode: Callable[[Any], Any],
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[CursorEntry, None]:
         call = self._begin(type, None, timeout, None, True)
         now = asyncio.get_running_loop().time
         while not self._closed:
             target = await _next_target(call)
-            path = _log_path(type, id) + urlencode({"follow": "true", **start}, quote_via=quote)
+            query, headers = start
+            path = _log_path(type, id) + urlencode({"follow": "true", **query}, quote_via=quote)
             try:
-                async with contextlib.aclosing(self._events(target.address, path, target.timeout)) as events:
-                    async for name, position, data in events:
+                async with contextlib.aclosing(self._events(target.address, path, target.timeout, headers)) as events:
+                    async for name, position, data, marked in events:
                         if position is None:
                             continue
                         call = Call(self._router, type, None, math.inf, None, True)
-                        start = {"after": position.decode()}
+                        cursor = (marked or position).decode()
+                        start = start_after(cursor)
                         if name == b"message":
-                            yield entry_of(loads(data), decode)
+                            entry = CursorEntry(*entry_of(loads(data), decode))
+                            entry.cursor = cursor
+                            yield entry
                         elif name == b"trimmed":
                             if on_trimmed is None:
                                 raise Trimmed(loads(data)["first"])
@@ -459,12 +468,12 @@ class AsyncClient:
             except Broken as error:
                 await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
 
-    async def _events(self, address: str, path: str, timeout: float) -> AsyncGenerator[_Event, None]:
+    async def _events(self, address: str, path: str, timeout: float, headers: str = "") -> AsyncGenerator[_Event, None]:
         """Yields the events of one connection. It always ends with Broken."""
         deadline = asyncio.get_running_loop().time() + timeout
         async with self._monitor.guard(address):
             connection = await self._pool.connect(address, timeout / 2)
-        accept = "Accept: text/event-stream\r\n" + cluster_header(self._router.cluster_at(address))
+        accept = "Accept: text/event-stream\r\n" + cluster_header(self._router.cluster_at(address)) + headers
         abort = connection[1].transport.abort
         async with contextlib.AsyncExitStack() as stack:
             self._monitor.listen(address, abort)
@@ -529,7 +538,7 @@ async def _latest(
 
 
 async def _server_sent_events(response: Response) -> AsyncGenerator[_Event, None]:
-    name, id, data = b"message", None, list[bytes]()
+    name, id, cursor, data = b"message", None, None, list[bytes]()
     async with contextlib.aclosing(response.lines()) as lines:
         while True:
             async with asyncio.timeout(WATCH_SILENCE):
@@ -541,12 +550,14 @@ async def _server_sent_events(response: Response) -> AsyncGenerator[_Event, None
                 name = value.strip()
             elif field == b"id":
                 id = value.strip()
+            elif field == b"cursor":
+                cursor = value.strip()
             elif field == b"data":
                 data.append(value.removeprefix(b" "))
             elif not line:
                 if data or id is not None:
-                    yield _Event(name if data else b"", id, b"\n".join(data))
-                name, id, data = b"message", None, []
+                    yield _Event(name if data else b"", id, b"\n".join(data), cursor)
+                name, id, cursor, data = b"message", None, None, []
 
 
 def _body(command: str, message: object) -> bytes:

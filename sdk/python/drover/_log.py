@@ -1,5 +1,6 @@
 """The entries of an entity's log."""
 
+import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -18,6 +19,29 @@ class LogPage(NamedTuple):
     """The oldest position that is kept, or `last + 1` if none is."""
     last: int
     """The latest position that was used."""
+
+
+class CursorEntry(Entry):
+    """An entry that was followed. It unpacks and compares like an Entry."""
+
+    cursor: str
+    """As `after`, continues behind this entry, or raises LogReplaced."""
+
+
+class CursorPage(LogPage):
+    """A page that a client has read. It unpacks and compares like a LogPage."""
+
+    cursor: str | None
+    """As `after`, continues behind this page, or raises LogReplaced. A node of an older release sends none."""
+
+
+def start_after(after: int | str | None) -> tuple[dict[str, str], str]:
+    """Returns the query and the header lines. Nodes of older releases would reject a cursor in the query."""
+    if after is None:
+        return {}, ""
+    if cursor := re.fullmatch(r"([0-9]+)-[!-~]+", str(after)):
+        return {"after": cursor[1]}, f"Drover-Log-Cursor: {after}\r\n"
+    return {"after": str(after)}, ""
 
 
 def entry_of(form: dict[str, Any], decode: Callable[[Any], Any] = lambda value: value) -> Entry:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ._xxh64 import xxh64
-from .errors import BadMessage, DroverError, Failed, Refused, Rejected, Unavailable, UnknownOutcome
+from .errors import BadMessage, DroverError, Failed, LogReplaced, Refused, Rejected, Unavailable, UnknownOutcome
 
 MAX_REDIRECTS = 5
 MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
@@ -67,6 +67,8 @@ def error_of(result: Result) -> DroverError:
         error = Failed(hinted)
     elif body.get("type") == PROBLEM + "bad-message":
         error = BadMessage(hinted)
+    elif body.get("type") == PROBLEM + "log-replaced":
+        error = LogReplaced(hinted)
     elif status in (NOT_SENT, 408, 421, 429) or (status == 503 and from_node):  # a proxy's 503 proves nothing
         error = Unavailable(hinted)
     elif 300 <= status < 500 or status == 501:

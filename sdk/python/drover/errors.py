@@ -41,6 +41,10 @@ class Rejected(NotDone):
     """The node has rejected the request, for example for its token, type or size. A retry will not help."""
 
 
+class LogReplaced(Rejected):
+    """The cursor belongs to another history of the log, as after a restore. Read the log again from the start."""
+
+
 class Unavailable(NotDone):
     """No node could take the request before the deadline. It is safe to send it again."""
 

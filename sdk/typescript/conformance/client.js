@@ -1,7 +1,7 @@
 // The client that sdk/conformance drives. Its README has the format of the lines.
 
 import { createInterface } from "node:readline";
-import { BadRequestError, Client, NotDoneError, UnknownOutcomeError } from "@droverhq/drover";
+import { BadRequestError, Client, LogReplacedError, NotDoneError, UnknownOutcomeError } from "@droverhq/drover";
 
 /** @typedef {import("@droverhq/drover").Entity<unknown>} Entity */
 
@@ -11,6 +11,11 @@ const operations = {
   burst: (entity, timeout) => Promise.all(Array.from({ length: 20 }, () => entity.ask("add", 1, { timeout }))),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
+  async resume(entity) {
+    const page = await entity.readLog({ after: (await entity.readLog()).cursor });
+    for await (const { cursor } of entity.follow({ after: page.cursor })) return cursor;
+    return undefined;
+  },
   async follow(entity) {
     /** @type {number[]} */
     const seen = [];
@@ -29,6 +34,7 @@ for await (const line of createInterface(process.stdin)) {
     console.log(JSON.stringify(await operations[op]?.(client.entity("counter", id), timeout)));
   } catch (error) {
     if (error instanceof UnknownOutcomeError) console.log("unknown");
+    else if (error instanceof LogReplacedError) console.log("replaced");
     else
       console.log(error instanceof NotDoneError && !(error instanceof BadRequestError) ? "unavailable" : "rejected");
   }

@@ -34,6 +34,10 @@ export declare class NotDoneError extends DroverError {
 export declare class BadRequestError extends NotDoneError {
     readonly name: string;
 }
+/** The cursor belongs to another history of the log, as after a restore. Read the log again from the start. */
+export declare class LogReplacedError extends BadRequestError {
+    readonly name: string;
+}
 /** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export declare class UnknownOutcomeError extends DroverError {
     readonly name: string;

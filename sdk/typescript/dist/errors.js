@@ -28,6 +28,10 @@ export class NotDoneError extends DroverError {
 export class BadRequestError extends NotDoneError {
     name = "BadRequestError";
 }
+/** The cursor belongs to another history of the log, as after a restore. Read the log again from the start. */
+export class LogReplacedError extends BadRequestError {
+    name = "LogReplacedError";
+}
 /** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export class UnknownOutcomeError extends DroverError {
     name = "UnknownOutcomeError";

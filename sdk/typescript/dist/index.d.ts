@@ -1,7 +1,7 @@
 export type { CommandName, MessageOf, ReadName, ReplyOf } from "./api.ts";
 export type { CallOptions } from "./client/call.ts";
 export { type AskOptions, Client, type ClientOptions, type Entity, type ListOptions, type Page, type WaitOptions, } from "./client/client.ts";
-export type { FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
+export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";

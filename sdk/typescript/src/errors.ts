@@ -51,6 +51,11 @@ export class BadRequestError extends NotDoneError {
   override readonly name: string = "BadRequestError";
 }
 
+/** The cursor belongs to another history of the log, as after a restore. Read the log again from the start. */
+export class LogReplacedError extends BadRequestError {
+  override readonly name: string = "LogReplacedError";
+}
+
 /** The command may have been applied. If the type is durable, send it again with `key` to find out. */
 export class UnknownOutcomeError extends DroverError {
   override readonly name: string = "UnknownOutcomeError";

@@ -9,7 +9,7 @@ export {
   type Page,
   type WaitOptions,
 } from "./client/client.ts";
-export type { FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
+export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";

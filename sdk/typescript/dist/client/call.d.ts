@@ -1,4 +1,4 @@
-import { type Problem } from "../errors.ts";
+import { BadRequestError, type Problem } from "../errors.ts";
 import type { ShardMap } from "./shardmap.ts";
 import { type Exchange, type Peer, type Result } from "./transport.ts";
 export type Failure = Exclude<Result, {
@@ -17,6 +17,8 @@ export declare function onAbort(signal: AbortSignal | undefined, listener: () =>
 /** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
 export declare function pause(ms: number, signals: (AbortSignal | undefined)[], event?: Promise<void>): Promise<void>;
 export declare function problemText({ status, title, detail, hint }: Problem): string;
+/** Returns the error for a request that a node has rejected. */
+export declare function rejection(problem: Problem): BadRequestError;
 export declare function failureText(failure: Failure): string;
 /** Reports whether another attempt would get the same response. */
 export declare function isFinal({ status }: Problem): boolean;

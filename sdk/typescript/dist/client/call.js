@@ -1,6 +1,6 @@
 // One call: its deadline, the pauses between its attempts, and the error that it ends with.
 import { setMaxListeners } from "node:events";
-import { BadRequestError, FailedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
+import { BadRequestError, FailedError, LogReplacedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
 import { isAutomatic } from "./keys.js";
 import { avoid, isForeign } from "./transport.js";
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
@@ -45,6 +45,11 @@ export function pause(ms, signals, event) {
 }
 export function problemText({ status, title, detail, hint }) {
     return `${detail ?? title ?? `status ${status}`}${hint ? ` (${hint})` : ""}`;
+}
+/** Returns the error for a request that a node has rejected. */
+export function rejection(problem) {
+    const replaced = problem.type === "urn:drover:problem:log-replaced";
+    return new (replaced ? LogReplacedError : BadRequestError)(problemText(problem), { problem });
 }
 export function failureText(failure) {
     if (failure.kind === "problem")
@@ -171,7 +176,7 @@ export class Call {
             const text = problem.detail ?? problemText(problem);
             return problem.code ? new RefusedError(problem.code, text, { problem }) : new FailedError(text, { problem });
         }
-        return this.#uncertain ? this.#error() : new BadRequestError(problemText(problem), { problem });
+        return this.#uncertain ? this.#error() : rejection(problem);
     }
     #error() {
         const last = this.#last;

@@ -1,7 +1,7 @@
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
-import { type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
+import { type CursorEntry, type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
 export interface ClientOptions {
@@ -63,7 +63,7 @@ export interface Entity<S = unknown> {
     /** Returns a page of the log. */
     readLog<Value = unknown>(options?: ReadLogOptions): Promise<LogPage<Value>>;
     /** Yields every committed entry of the log once and in order, including future ones. */
-    follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<LogEntry<Value>, void>;
+    follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<CursorEntry<Value>, void>;
     /** Sends a command, and returns the first matching entry since it ran. The timeout covers both. */
     askAndWait<Name extends CommandName<S>, Value = unknown>(command: Name, message: MessageOf<S, Name>, options: WaitOptions<ReplyOf<S, Name>, Value>): Promise<LogEntry<Value>>;
 }

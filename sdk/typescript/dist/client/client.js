@@ -5,7 +5,7 @@ import { stringify } from "../json.js";
 import { checkId, checkName } from "../service/protocol.js";
 import { Call, checkTimeout, onAbort } from "./call.js";
 import { automaticKey, isAutomatic } from "./keys.js";
-import { follow } from "./log.js";
+import { follow, startAfter } from "./log.js";
 import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
 import { segment, Transport } from "./transport.js";
@@ -41,13 +41,16 @@ export class Client {
                 return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
             },
             readLog: ({ after, before, limit, ...options } = {}) => {
-                const query = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
-                const text = query.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
-                return this.#get(`${logPath(type, id)}?${text}`, options);
+                const { parameter, headers } = startAfter(after);
+                const query = Object.entries({ before, limit })
+                    .filter(([, value]) => value !== undefined)
+                    .map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
+                if (parameter)
+                    query.unshift(parameter);
+                return this.#get(`${logPath(type, id)}?${query.join("&")}`, options, headers);
             },
             follow: (options = {}) => {
-                const start = options.after === undefined ? "" : `after=${encodeURIComponent(options.after)}`;
-                return follow(this.#transport, logPath(type, id), start, this.#timeout, this.#closing.signal, options);
+                return follow(this.#transport, logPath(type, id), startAfter(options.after), this.#timeout, this.#closing.signal, options);
             },
             askAndWait: (command, message, options) => this.#askAndWait(type, id, command, message, options),
         };
@@ -89,10 +92,10 @@ export class Client {
         this.#closing.abort(new Error("the client is closed"));
         this.#transport.close();
     }
-    async #get(path, { timeout = this.#timeout, signal }) {
+    async #get(path, { timeout = this.#timeout, signal }, headers = {}) {
         const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
-            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
             if (result.kind === "reply")
                 return result.value;
             await call.recover(peer, result);
@@ -109,7 +112,7 @@ export class Client {
         const over = new AbortController();
         const timer = setTimeout(() => over.abort(), signal?.aborted ? 0 : Math.max(0, deadline - performance.now()));
         const removeListener = onAbort(signal, () => over.abort());
-        const start = `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}`;
+        const start = { parameter: `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}` };
         const entries = follow(this.#transport, logPath(type, id), start, Infinity, this.#closing.signal, over);
         try {
             for await (const entry of entries)

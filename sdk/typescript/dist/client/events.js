@@ -1,7 +1,7 @@
 // One connection of server-sent events.
-import { BadRequestError, FailedError, RefusedError } from "../errors.js";
+import { FailedError, RefusedError } from "../errors.js";
 import { isObject, parse } from "../json.js";
-import { isFinal, problemText } from "./call.js";
+import { isFinal, problemText, rejection } from "./call.js";
 import { asProblem, avoid, readLines } from "./transport.js";
 /** The node sends a comment every 15 s. */
 const SILENCE_MS = 40_000;
@@ -12,7 +12,7 @@ export function throwIfFinal(failure) {
     const { problem } = failure;
     if (problem.code)
         throw new RefusedError(problem.code, problemText(problem), { problem });
-    throw new (problem.status === 422 ? FailedError : BadRequestError)(problemText(problem), { problem });
+    throw problem.status === 422 ? new FailedError(problemText(problem), { problem }) : rejection(problem);
 }
 export class EventStream {
     /** Why the events have ended. */
@@ -20,8 +20,8 @@ export class EventStream {
     #exchange;
     #peer;
     #openTimer;
-    constructor(transport, peer, path, openWithinMs) {
-        const request = { method: "GET", path, headers: { Accept: "text/event-stream" } };
+    constructor(transport, peer, path, openWithinMs, headers = {}) {
+        const request = { method: "GET", path, headers: { ...headers, Accept: "text/event-stream" } };
         this.#exchange = transport.exchange(peer, request, async (response) => response);
         this.#peer = peer;
         this.#openTimer = setTimeout(() => this.#exchange.cancel(`${peer.address} has not answered in time`), Math.min(SILENCE_MS, openWithinMs));
@@ -59,6 +59,7 @@ export class EventStream {
 async function* parseEvents(response) {
     let name = "message";
     let id;
+    let cursor;
     let data = [];
     for await (const lines of readLines(response)) {
         for (const line of lines) {
@@ -66,14 +67,18 @@ async function* parseEvents(response) {
                 name = line.slice("event:".length).trim();
             if (line.startsWith("id:"))
                 id = line.slice("id:".length).trim();
+            if (line.startsWith("cursor:"))
+                cursor = line.slice("cursor:".length).trim();
             if (line.startsWith("data:"))
                 data.push(line.slice("data:".length));
             if (line !== "" && line !== "\r")
                 continue;
-            if (data.length > 0 || id !== undefined)
-                yield { name: data.length > 0 ? name : "", id, data: data.join("\n") };
+            if (data.length > 0 || id !== undefined) {
+                yield { name: data.length > 0 ? name : "", id, cursor, data: data.join("\n") };
+            }
             name = "message";
             id = undefined;
+            cursor = undefined;
             data = [];
         }
     }

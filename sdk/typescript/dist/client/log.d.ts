@@ -2,8 +2,8 @@ import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
 import type { Transport } from "./transport.ts";
 export interface ReadLogOptions extends CallOptions {
-    /** Only entries after this position. By default, from the oldest that is kept. */
-    after?: number | undefined;
+    /** Only entries after this position or cursor. By default, from the oldest that is kept. */
+    after?: number | string | undefined;
     /** Only entries before this position, or before the end. The page then has the last of them. */
     before?: number | "end" | undefined;
     /** At most this many entries: 1 to 1000, by default 100. */
@@ -16,10 +16,23 @@ export interface LogPage<Value = unknown> {
     first: number;
     /** The latest position that was used. */
     last: number;
+    /** As `after`, continues behind this page. A node of an older release sends none. */
+    cursor?: string;
 }
+export interface CursorEntry<Value = unknown> extends LogEntry<Value> {
+    /** As `after`, continues behind this entry, or throws `LogReplacedError`. It is not enumerable. */
+    readonly cursor: string;
+}
+/** Where a read of a log begins. */
+export interface LogStart {
+    parameter: string;
+    headers?: Record<string, string>;
+}
+/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+export declare function startAfter(after: number | string | undefined): LogStart;
 export interface FollowOptions {
-    /** Begins after this position, or after the present end. By default, with the oldest entry that is kept. */
-    after?: number | "end" | undefined;
+    /** Begins after this position or cursor, or after the present "end". By default, with the oldest entry. */
+    after?: number | string | undefined;
     /** Ends the iteration, without an error. */
     signal?: AbortSignal | undefined;
     /** Is told that the entries before `first` are gone, and the iteration goes on. Without it, that throws. */
@@ -28,4 +41,4 @@ export interface FollowOptions {
     onDisconnect?: (reason: string) => void;
 }
 /** It gives up if no node has accepted it within `timeout`. After that it reconnects for as long as it takes. */
-export declare function follow(transport: Transport, path: string, start: string, timeout: number, closed: AbortSignal, { signal, onTrimmed, onDisconnect }: FollowOptions): AsyncGenerator<LogEntry, void>;
+export declare function follow(transport: Transport, path: string, start: LogStart, timeout: number, closed: AbortSignal, { signal, onTrimmed, onDisconnect }: FollowOptions): AsyncGenerator<CursorEntry, void>;

@@ -1,8 +1,17 @@
-// Follows an entity's log. After a lost connection it resumes on any node, from the last position that it has seen.
+// Follows an entity's log. After a lost connection it resumes on any node, from the last cursor that it has seen.
 import { NotDoneError, TrimmedError } from "../errors.js";
 import { parse } from "../json.js";
 import { backoffMs, failureText, onAbort, pause } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
+/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+export function startAfter(after) {
+    if (after === undefined)
+        return { parameter: "" };
+    const position = /^(\d+)-[!-~]+$/.exec(String(after))?.[1];
+    if (!position)
+        return { parameter: `after=${encodeURIComponent(after)}` };
+    return { parameter: `after=${position}`, headers: { "Drover-Log-Cursor": String(after) } };
+}
 /** It gives up if no node has accepted it within `timeout`. After that it reconnects for as long as it takes. */
 export async function* follow(transport, path, start, timeout, closed, { signal, onTrimmed, onDisconnect }) {
     const stopped = () => closed.aborted || signal?.aborted;
@@ -12,19 +21,19 @@ export async function* follow(transport, path, start, timeout, closed, { signal,
     let peer;
     while (!stopped()) {
         peer = transport.anyPeer(peer);
-        const stream = new EventStream(transport, peer, `${path}?follow${from && `&${from}`}`, deadline - performance.now());
+        const stream = new EventStream(transport, peer, `${path}?follow${from.parameter && `&${from.parameter}`}`, deadline - performance.now(), from.headers);
         const removeListener = onAbort(signal, () => stream.close());
         try {
-            for await (const { name, id, data } of stream.events()) {
+            for await (const { name, id, cursor = id, data } of stream.events()) {
                 if (stopped())
                     return;
-                if (id === undefined)
+                if (cursor === undefined)
                     continue;
                 deadline = Number.POSITIVE_INFINITY;
                 failures = 0;
-                from = `after=${encodeURIComponent(id)}`;
+                from = startAfter(cursor);
                 if (name === "message")
-                    yield parse(data);
+                    yield Object.defineProperty(parse(data), "cursor", { value: cursor });
                 if (name !== "trimmed")
                     continue;
                 const { first } = parse(data);

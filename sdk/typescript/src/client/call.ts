@@ -4,6 +4,7 @@ import { setMaxListeners } from "node:events";
 import {
   BadRequestError,
   FailedError,
+  LogReplacedError,
   NotDoneError,
   type Problem,
   RefusedError,
@@ -64,6 +65,12 @@ export function pause(ms: number, signals: (AbortSignal | undefined)[], event?: 
 
 export function problemText({ status, title, detail, hint }: Problem): string {
   return `${detail ?? title ?? `status ${status}`}${hint ? ` (${hint})` : ""}`;
+}
+
+/** Returns the error for a request that a node has rejected. */
+export function rejection(problem: Problem): BadRequestError {
+  const replaced = problem.type === "urn:drover:problem:log-replaced";
+  return new (replaced ? LogReplacedError : BadRequestError)(problemText(problem), { problem });
 }
 
 export function failureText(failure: Failure): string {
@@ -192,7 +199,7 @@ export class Call {
       const text = problem.detail ?? problemText(problem);
       return problem.code ? new RefusedError(problem.code, text, { problem }) : new FailedError(text, { problem });
     }
-    return this.#uncertain ? this.#error() : new BadRequestError(problemText(problem), { problem });
+    return this.#uncertain ? this.#error() : rejection(problem);
   }
 
   #error(): Error {

@@ -8,7 +8,7 @@ import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
 import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
-import { type FollowOptions, follow, type LogPage, type ReadLogOptions } from "./log.ts";
+import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
 import { type Peer, segment, Transport } from "./transport.ts";
@@ -81,7 +81,7 @@ export interface Entity<S = unknown> {
   /** Returns a page of the log. */
   readLog<Value = unknown>(options?: ReadLogOptions): Promise<LogPage<Value>>;
   /** Yields every committed entry of the log once and in order, including future ones. */
-  follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<LogEntry<Value>, void>;
+  follow<Value = unknown>(options?: FollowOptions): AsyncGenerator<CursorEntry<Value>, void>;
   /** Sends a command, and returns the first matching entry since it ran. The timeout covers both. */
   askAndWait<Name extends CommandName<S>, Value = unknown>(
     command: Name,
@@ -123,16 +123,18 @@ export class Client {
         return watch(this.#transport, path, this.#timeout, this.#closing.signal, options);
       },
       readLog: ({ after, before, limit, ...options } = {}) => {
-        const query = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
-        const text = query.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
-        return this.#get(`${logPath(type, id)}?${text}`, options) as Promise<never>;
+        const { parameter, headers } = startAfter(after);
+        const query = Object.entries({ before, limit })
+          .filter(([, value]) => value !== undefined)
+          .map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
+        if (parameter) query.unshift(parameter);
+        return this.#get(`${logPath(type, id)}?${query.join("&")}`, options, headers) as Promise<never>;
       },
       follow: (options = {}) => {
-        const start = options.after === undefined ? "" : `after=${encodeURIComponent(options.after)}`;
         return follow(
           this.#transport,
           logPath(type, id),
-          start,
+          startAfter(options.after),
           this.#timeout,
           this.#closing.signal,
           options,
@@ -177,10 +179,10 @@ export class Client {
     this.#transport.close();
   }
 
-  async #get(path: string, { timeout = this.#timeout, signal }: CallOptions): Promise<unknown> {
+  async #get(path: string, { timeout = this.#timeout, signal }: CallOptions, headers = {}): Promise<unknown> {
     const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
-      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path }));
+      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
       if (result.kind === "reply") return result.value;
       await call.recover(peer, result);
     }
@@ -197,7 +199,7 @@ export class Client {
     const over = new AbortController();
     const timer = setTimeout(() => over.abort(), signal?.aborted ? 0 : Math.max(0, deadline - performance.now()));
     const removeListener = onAbort(signal, () => over.abort());
-    const start = `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}`;
+    const start = { parameter: `${isAutomatic(key) ? "command_id" : "key"}=${encodeURIComponent(key)}` };
     const entries = follow(this.#transport, logPath(type, id), start, Infinity, this.#closing.signal, over);
     try {
       for await (const entry of entries) if (until(entry.value, reply)) return entry;

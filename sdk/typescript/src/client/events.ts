@@ -1,9 +1,9 @@
 // One connection of server-sent events.
 
-import type { IncomingMessage } from "node:http";
-import { BadRequestError, FailedError, RefusedError } from "../errors.ts";
+import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
+import { FailedError, RefusedError } from "../errors.ts";
 import { isObject, parse } from "../json.ts";
-import { type Failure, isFinal, problemText } from "./call.ts";
+import { type Failure, isFinal, problemText, rejection } from "./call.ts";
 import { asProblem, avoid, type Exchange, type Peer, readLines, type Transport } from "./transport.ts";
 
 /** The node sends a comment every 15 s. */
@@ -13,6 +13,8 @@ export interface ServerEvent {
   /** Empty if the event has only an ID. */
   name: string;
   id: string | undefined;
+  /** Only the events of a log have one. */
+  cursor: string | undefined;
   data: string;
 }
 
@@ -21,7 +23,7 @@ export function throwIfFinal(failure: Failure): void {
   if (failure.kind !== "problem" || !isFinal(failure.problem)) return;
   const { problem } = failure;
   if (problem.code) throw new RefusedError(problem.code, problemText(problem), { problem });
-  throw new (problem.status === 422 ? FailedError : BadRequestError)(problemText(problem), { problem });
+  throw problem.status === 422 ? new FailedError(problemText(problem), { problem }) : rejection(problem);
 }
 
 export class EventStream {
@@ -31,8 +33,14 @@ export class EventStream {
   readonly #peer: Peer;
   readonly #openTimer: NodeJS.Timeout;
 
-  constructor(transport: Transport, peer: Peer, path: string, openWithinMs: number) {
-    const request = { method: "GET", path, headers: { Accept: "text/event-stream" } } as const;
+  constructor(
+    transport: Transport,
+    peer: Peer,
+    path: string,
+    openWithinMs: number,
+    headers: OutgoingHttpHeaders = {},
+  ) {
+    const request = { method: "GET", path, headers: { ...headers, Accept: "text/event-stream" } } as const;
     this.#exchange = transport.exchange(peer, request, async (response) => response);
     this.#peer = peer;
     this.#openTimer = setTimeout(
@@ -75,16 +83,21 @@ export class EventStream {
 async function* parseEvents(response: IncomingMessage): AsyncGenerator<ServerEvent> {
   let name = "message";
   let id: string | undefined;
+  let cursor: string | undefined;
   let data: string[] = [];
   for await (const lines of readLines(response)) {
     for (const line of lines) {
       if (line.startsWith("event:")) name = line.slice("event:".length).trim();
       if (line.startsWith("id:")) id = line.slice("id:".length).trim();
+      if (line.startsWith("cursor:")) cursor = line.slice("cursor:".length).trim();
       if (line.startsWith("data:")) data.push(line.slice("data:".length));
       if (line !== "" && line !== "\r") continue;
-      if (data.length > 0 || id !== undefined) yield { name: data.length > 0 ? name : "", id, data: data.join("\n") };
+      if (data.length > 0 || id !== undefined) {
+        yield { name: data.length > 0 ? name : "", id, cursor, data: data.join("\n") };
+      }
       name = "message";
       id = undefined;
+      cursor = undefined;
       data = [];
     }
   }

@@ -1,4 +1,4 @@
-// Follows an entity's log. After a lost connection it resumes on any node, from the last position that it has seen.
+// Follows an entity's log. After a lost connection it resumes on any node, from the last cursor that it has seen.
 
 import { NotDoneError, TrimmedError } from "../errors.ts";
 import { parse } from "../json.ts";
@@ -8,8 +8,8 @@ import { EventStream, throwIfFinal } from "./events.ts";
 import type { Peer, Transport } from "./transport.ts";
 
 export interface ReadLogOptions extends CallOptions {
-  /** Only entries after this position. By default, from the oldest that is kept. */
-  after?: number | undefined;
+  /** Only entries after this position or cursor. By default, from the oldest that is kept. */
+  after?: number | string | undefined;
   /** Only entries before this position, or before the end. The page then has the last of them. */
   before?: number | "end" | undefined;
   /** At most this many entries: 1 to 1000, by default 100. */
@@ -23,11 +23,32 @@ export interface LogPage<Value = unknown> {
   first: number;
   /** The latest position that was used. */
   last: number;
+  /** As `after`, continues behind this page. A node of an older release sends none. */
+  cursor?: string;
+}
+
+export interface CursorEntry<Value = unknown> extends LogEntry<Value> {
+  /** As `after`, continues behind this entry, or throws `LogReplacedError`. It is not enumerable. */
+  readonly cursor: string;
+}
+
+/** Where a read of a log begins. */
+export interface LogStart {
+  parameter: string;
+  headers?: Record<string, string>;
+}
+
+/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+export function startAfter(after: number | string | undefined): LogStart {
+  if (after === undefined) return { parameter: "" };
+  const position = /^(\d+)-[!-~]+$/.exec(String(after))?.[1];
+  if (!position) return { parameter: `after=${encodeURIComponent(after)}` };
+  return { parameter: `after=${position}`, headers: { "Drover-Log-Cursor": String(after) } };
 }
 
 export interface FollowOptions {
-  /** Begins after this position, or after the present end. By default, with the oldest entry that is kept. */
-  after?: number | "end" | undefined;
+  /** Begins after this position or cursor, or after the present "end". By default, with the oldest entry. */
+  after?: number | string | undefined;
   /** Ends the iteration, without an error. */
   signal?: AbortSignal | undefined;
   /** Is told that the entries before `first` are gone, and the iteration goes on. Without it, that throws. */
@@ -40,11 +61,11 @@ export interface FollowOptions {
 export async function* follow(
   transport: Transport,
   path: string,
-  start: string,
+  start: LogStart,
   timeout: number,
   closed: AbortSignal,
   { signal, onTrimmed, onDisconnect }: FollowOptions,
-): AsyncGenerator<LogEntry, void> {
+): AsyncGenerator<CursorEntry, void> {
   const stopped = () => closed.aborted || signal?.aborted;
   let deadline = performance.now() + timeout;
   let from = start;
@@ -55,18 +76,19 @@ export async function* follow(
     const stream = new EventStream(
       transport,
       peer,
-      `${path}?follow${from && `&${from}`}`,
+      `${path}?follow${from.parameter && `&${from.parameter}`}`,
       deadline - performance.now(),
+      from.headers,
     );
     const removeListener = onAbort(signal, () => stream.close());
     try {
-      for await (const { name, id, data } of stream.events()) {
+      for await (const { name, id, cursor = id, data } of stream.events()) {
         if (stopped()) return;
-        if (id === undefined) continue;
+        if (cursor === undefined) continue;
         deadline = Number.POSITIVE_INFINITY;
         failures = 0;
-        from = `after=${encodeURIComponent(id)}`;
-        if (name === "message") yield parse(data) as LogEntry;
+        from = startAfter(cursor);
+        if (name === "message") yield Object.defineProperty(parse(data) as CursorEntry, "cursor", { value: cursor });
         if (name !== "trimmed") continue;
         const { first } = parse(data) as { first: number };
         if (!onTrimmed) throw new TrimmedError(first);
