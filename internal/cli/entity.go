@@ -34,8 +34,11 @@ func newEntityCommand() *cobra.Command {
 }
 
 // message reads TYPE ID JSON. A JSON of "-" is standard input.
-func message(cmd *cobra.Command, args []string) (typ, id string, body []byte, err error) {
-	typ, id = args[0], args[1]
+func message(cmd *cobra.Command, c *client.Client, args []string) (typ, id string, body []byte, err error) {
+	typ = args[0]
+	if id, err = entityID(cmd, c, typ, args[1]); err != nil {
+		return "", "", nil, err
+	}
 	if err := sharding.CheckEntityID(id); err != nil {
 		hint := "use a shorter id, such as a hash of the long one"
 		if id == "" {
@@ -94,10 +97,11 @@ standard input.`,
 		Args:    command.Wants("TYPE", "ID", "JSON"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	addEscapedFlag(cmd)
 	key, timeout := keyFlag(cmd), timeoutFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		typ, id, body, err := message(cmd, args)
+		typ, id, body, err := message(cmd, c, args)
 		if err != nil {
 			return err
 		}
@@ -140,9 +144,10 @@ read the message from standard input.`,
 		Args:    command.Wants("TYPE", "ID", "JSON"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	addEscapedFlag(cmd)
 	key, asJSON := keyFlag(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		typ, id, body, err := message(cmd, args)
+		typ, id, body, err := message(cmd, c, args)
 		if err != nil {
 			return err
 		}

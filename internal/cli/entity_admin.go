@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,26 +30,21 @@ type entityCall struct {
 }
 
 // entityFlags are the flags of such a command.
-type entityFlags struct{ escaped, asJSON *bool }
+type entityFlags struct{ asJSON *bool }
 
 func addEntityFlags(cmd *cobra.Command) entityFlags {
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
-	return entityFlags{
-		escaped: cmd.Flags().Bool("escaped", false, "treat ID as percent-encoded, so that it can contain any bytes"),
-		asJSON:  command.JSONFlag(cmd),
-	}
+	addEscapedFlag(cmd)
+	return entityFlags{asJSON: command.JSONFlag(cmd)}
 }
 
 func (f entityFlags) parse(cmd *cobra.Command, c *client.Client, args []string) (e entityCall, err error) {
-	e = entityCall{cmd: cmd, client: c, typ: args[0], id: args[1], asJSON: *f.asJSON}
+	e = entityCall{cmd: cmd, client: c, typ: args[0], asJSON: *f.asJSON}
 	if e.typ == "" {
 		return e, command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
 	}
-	if *f.escaped {
-		if e.id, err = url.PathUnescape(e.id); err != nil {
-			return e, command.UsageError(fmt.Errorf("ID is not percent-encoded: %w", err),
-				"write a percent sign as %25")
-		}
+	if e.id, err = entityID(cmd, c, e.typ, args[1]); err != nil {
+		return e, err
 	}
 	if err := sharding.CheckEntityID(e.id); err != nil {
 		return e, command.UsageError(err, "drover entity stuck lists the entities that have stuck work")
@@ -141,7 +135,7 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 		_ = command.Table(&b, func(row func(...string)) { // a strings.Builder does not fail
 			row("NUMBER", "KIND", "NAME", "TO", "STATUS", "DUE", "TRIES", "MESSAGE", "ERROR")
 			for _, k := range v.Work {
-				row(fmt.Sprint(k.Number), k.Kind, k.Name, command.OrDash(k.To), k.Status, timeCell(k.Due),
+				row(fmt.Sprint(k.Number), k.Kind, k.Name, receiverOf(k), k.Status, timeCell(k.Due),
 					fmt.Sprint(k.Tries), textCell(k.Message, 40), textCell(k.Error, errorWidth))
 			}
 		})

@@ -20,8 +20,8 @@ func newEntityListCommand() *cobra.Command {
 		Use:   "list TYPE",
 		Short: "List the durable entities that have a state",
 		Long: `Print the ids of a type's entities that have a state, one per line, ordered by shard and id. No
-entity is loaded. An id that a shell or a terminal would misread is printed percent-encoded, as
---escaped of the other commands accepts it.`,
+entity is loaded. An id that a shell or a terminal would misread is printed percent-encoded. The other
+commands accept that form; in scripts, pass --escaped to them.`,
 		Example: `  drover entity list counter --prefix user-`,
 		Args:    command.Wants("TYPE"),
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,20 +31,25 @@ unreachable. --json prints one object per line, with the members position and va
 		Args: command.Wants("TYPE", "ID"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	addEscapedFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	follow := cmd.Flags().BoolP("follow", "f", false, "wait for new entries")
 	after := cmd.Flags().Uint64("after", 0, "print only the entries after this `position`")
 	tail := cmd.Flags().Uint64("tail", 0, "begin with the last `n` entries")
 	count := cmd.Flags().Uint64("count", 0, "exit after `n` entries; 0 is no limit")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		if err := sharding.CheckEntityID(args[1]); err != nil {
+		id, err := entityID(cmd, c, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		if err := sharding.CheckEntityID(id); err != nil {
 			return command.UsageError(err, "name an entity, with 1 to 1,024 bytes")
 		}
 		if cmd.Flags().Changed("after") && cmd.Flags().Changed("tail") {
 			return command.UsageError(errors.New("--after and --tail both say where to begin"), "use one of them")
 		}
 		p := logPrinter{
-			client: c, typ: args[0], id: args[1], out: cmd.OutOrStdout(), remarks: cmd.ErrOrStderr(),
+			client: c, typ: args[0], id: id, out: cmd.OutOrStdout(), remarks: cmd.ErrOrStderr(),
 			asJSON: *asJSON, count: *count, after: *after,
 		}
 		ends, err := c.ReadLog(cmd.Context(), p.typ, p.id, url.Values{"after": {"end"}})
@@ -58,6 +64,7 @@ unreachable. --json prints one object per line, with the members position and va
 			return fmt.Errorf("the log ends at position %d, before position %d: check the entity's id, or leave out "+
 				"--after if the cluster was restored from a backup", ends.Last, p.after)
 		}
+		p.cursor = strconv.FormatUint(p.after, 10)
 		if *follow {
 			return p.follow(cmd.Context())
 		}
@@ -71,6 +78,7 @@ type logPrinter struct {
 	out, remarks   io.Writer
 	asJSON         bool
 	after          uint64
+	cursor         string // from which the next request continues
 	count, printed uint64
 }
 
@@ -80,7 +88,7 @@ func (p *logPrinter) done() bool { return p.count > 0 && p.printed >= p.count }
 func (p *logPrinter) read(ctx context.Context, last uint64) error {
 	for p.after < last && !p.done() {
 		page, err := p.client.ReadLog(ctx, p.typ, p.id, url.Values{
-			"after": {strconv.FormatUint(p.after, 10)}, "limit": {strconv.Itoa(keeper.MaxPageEntries)},
+			"after": {p.cursor}, "limit": {strconv.Itoa(keeper.MaxPageEntries)},
 		})
 		if err != nil {
 			return err
@@ -93,6 +101,7 @@ func (p *logPrinter) read(ctx context.Context, last uint64) error {
 				return err
 			}
 		}
+		p.cursor = cmp.Or(page.Cursor, strconv.FormatUint(p.after, 10)) // an older node sends none
 	}
 	return nil
 }
@@ -100,9 +109,10 @@ func (p *logPrinter) read(ctx context.Context, last uint64) error {
 // follow prints a stream, and opens another one each time that it ends for a passing reason.
 func (p *logPrinter) follow(ctx context.Context) error {
 	for interrupted := false; ; {
-		stream, err := p.client.FollowLog(ctx, p.typ, p.id, strconv.FormatUint(p.after, 10))
+		stream, err := p.client.FollowLog(ctx, p.typ, p.id, p.cursor)
 		if err == nil {
 			interrupted, err = false, p.printAll(stream)
+			p.cursor = cmp.Or(stream.Cursor(), p.cursor)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil:

@@ -85,7 +85,7 @@ func printStuck(w io.Writer, v spec.StuckView, typ string, limit int) error {
 			for _, e := range v.Entities {
 				t, id := string(e.Type), e.Shown()
 				for _, k := range e.Work {
-					row(t, id, fmt.Sprint(k.Number), k.Kind, k.Name, command.OrDash(k.To), k.Status,
+					row(t, id, fmt.Sprint(k.Number), k.Kind, k.Name, receiverOf(k), k.Status,
 						fmt.Sprint(k.Tries), timeCell(k.FailingSince), textCell(k.Error, errorWidth))
 				}
 				if more := e.Stuck - len(e.Work); more > 0 {

@@ -28,10 +28,11 @@ the member reply or refused.`,
 		Args:    command.Wants("TYPE", "ID", "JSON"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	addEscapedFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	count := cmd.Flags().Uint("count", 0, "exit after `n` answers; 0 never exits")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		typ, id, body, err := message(cmd, args)
+		typ, id, body, err := message(cmd, c, args)
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -114,6 +115,9 @@ func (a *entityAPI) DeadLetters() spec.DeadLettersView {
 		}
 		if l.Path == "" {
 			v.Shard = &l.Shard
+		}
+		if !utf8.ValidString(l.Entity) {
+			v.EscapedID = spec.NameOf(l.Type, l.Entity).EscapedID
 		}
 		view.Letters = append(view.Letters, v)
 	}

@@ -29,6 +29,8 @@ type DeadLetterView struct {
 	From   sharding.NodeID   `json:"from"`   // the node that sent it
 	Reason string            `json:"reason"`
 	Bytes  int               `json:"bytes"`
+	// EscapedID is the exact ID, percent-encoded. It is present only if Entity is not valid UTF-8.
+	EscapedID string `json:"escapedId,omitempty"`
 }
 
 // Restrict implements Restricter: the read token sees no entity IDs. A storage error repeats the ID as TYPE/ID.
@@ -36,7 +38,7 @@ func (v *DeadLettersView) Restrict(admin bool) {
 	for i := range v.Letters {
 		if l := &v.Letters[i]; !admin && l.Entity != "" {
 			l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
-			l.Entity = ""
+			l.Entity, l.EscapedID = "", ""
 		}
 	}
 }
