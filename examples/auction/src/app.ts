@@ -34,7 +34,13 @@ export function createApp(client: Client, catalog: Listing[]): Server {
     const gone = new AbortController();
     const { signal } = gone;
     response.on("close", () => gone.abort());
-    response.writeHead(200, { "Content-Type": "text/event-stream", "Cache-Control": "no-store" });
+    response.writeHead(200, {
+      "Content-Type": "text/event-stream",
+      "Cache-Control": "no-store",
+      "X-Accel-Buffering": "no", // nginx would hold events back
+    });
+    const keepAlive = setInterval(() => response.write(":\n\n"), 15_000); // proxies close idle connections
+    signal.addEventListener("abort", () => clearInterval(keepAlive));
     const send = (event: string, data: unknown) =>
       response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
 

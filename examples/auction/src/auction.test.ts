@@ -124,6 +124,12 @@ test("two browsers see each other's bids, a refusal, an extension and the sale",
   await bo.print.getByRole("listitem").nth(1).waitFor();
   assert.deepEqual(await bo.print.locator("li span").allTextContents(), ["€200", "€120"]);
 
+  // A proxy answers 502 while the web server restarts. An EventSource does not retry that by itself.
+  await bo.page.route("**/events", (route) => route.fulfill({ status: 502 }), { times: 1 });
+  const streamed = bo.page.waitForResponse((response) => response.url().endsWith("/events") && response.ok());
+  await bo.page.reload();
+  assert.equal((await streamed).headers()["x-accel-buffering"], "no");
+
   await bid(ada.gouache);
   await shows(ada.gouache, "You have won this lot");
   await shows(bo.gouache, "Sold to Ada");

@@ -22,7 +22,7 @@ class Card {
   readonly element = fromTemplate("#lot");
   readonly #id: string;
   readonly #amount = find<HTMLInputElement>("input", this.element);
-  /** By position, so that a reconnect adds no bid twice. */
+  /** By position. */
   readonly #bids = new Map<number, AcceptedBid>();
   #view: View | undefined;
 
@@ -61,6 +61,11 @@ class Card {
   add(position: number, bid: AcceptedBid): void {
     this.#bids.set(position, bid);
     this.#showBids();
+  }
+
+  /** Each connection sends the bids again, and after a restore they differ. */
+  forgetBids(): void {
+    this.#bids.clear();
   }
 
   #showBids(): void {
@@ -126,26 +131,37 @@ nameField.addEventListener("input", rememberName);
 rememberName();
 
 const cards = new Map<string, Card>();
-const events = new EventSource("/events");
-events.addEventListener("catalog", ({ data }) => {
-  for (const listing of JSON.parse(data) as Listing[]) {
-    if (cards.has(listing.id)) continue;
-    const card = new Card(listing);
-    cards.set(listing.id, card);
-    find("#lots").append(card.element);
-  }
-});
-events.addEventListener("lot", ({ data }) => {
-  const { id, view, now } = JSON.parse(data) as Update;
-  clockOffset = now - Date.now();
-  cards.get(id)?.show(view);
-  showConnection(true);
-});
-events.addEventListener("bid", ({ data }) => {
-  const { id, position, value } = JSON.parse(data) as BidEvent;
-  cards.get(id)?.add(position, value);
-});
-for (const event of ["offline", "error"]) events.addEventListener(event, () => showConnection(false));
+
+function connect(): void {
+  const events = new EventSource("/events");
+  events.addEventListener("catalog", ({ data }) => {
+    for (const card of cards.values()) card.forgetBids();
+    for (const listing of JSON.parse(data) as Listing[]) {
+      if (cards.has(listing.id)) continue;
+      const card = new Card(listing);
+      cards.set(listing.id, card);
+      find("#lots").append(card.element);
+    }
+  });
+  events.addEventListener("lot", ({ data }) => {
+    const { id, view, now } = JSON.parse(data) as Update;
+    clockOffset = now - Date.now();
+    cards.get(id)?.show(view);
+    showConnection(true);
+  });
+  events.addEventListener("bid", ({ data }) => {
+    const { id, position, value } = JSON.parse(data) as BidEvent;
+    cards.get(id)?.add(position, value);
+  });
+  events.addEventListener("offline", () => showConnection(false));
+  events.addEventListener("error", () => {
+    showConnection(false);
+    // The browser reconnects by itself, except after an error status, such as a proxy's 502.
+    if (events.readyState === EventSource.CLOSED) setTimeout(connect, 1000 + 2000 * Math.random());
+  });
+}
+
+connect();
 setInterval(() => {
   for (const card of cards.values()) card.tick();
 }, 250);
