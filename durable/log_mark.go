@@ -45,7 +45,7 @@ func (e *entity) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
 	if p.Replaced = !q.Mark.Matches(now); p.Replaced {
 		return nil
 	}
-	if err := e.fillPage(p, q); err != nil {
+	if err := e.fillPage(p, q); err != nil || !q.WithMarks {
 		return err
 	}
 	switch start := p.Start(); {

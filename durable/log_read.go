@@ -33,6 +33,7 @@ var errLogReplaced = errors.New("the log was replaced while it was read, as by a
 func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, from keeper.LogQuery,
 ) iter.Seq2[Entry, error] {
 	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0)
+	from.WithMarks = true
 	return func(yield func(Entry, error) bool) {
 		for q := from; ; {
 			var p keeper.LogPage
@@ -162,7 +163,9 @@ func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 				full = true
 				break
 			}
-			p.Entries, p.Marks = append(p.Entries, entry), append(p.Marks, e.markOf(r.Value))
+			if p.Entries = append(p.Entries, entry); q.WithMarks {
+				p.Marks = append(p.Marks, e.markOf(r.Value))
+			}
 		}
 	}
 	if q.Backward {

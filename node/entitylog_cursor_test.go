@@ -24,7 +24,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 	defer cancel()
 	var m *member
 	var c *goclient.Client
-	start := func() (p *pantry) {
+	start := func(t *testing.T) (p *pantry) {
 		p, m = newLogPantry(t, "")
 		connected, err := goclient.New(goclient.Config{Addresses: []string{m.api(t).Address()}})
 		require.NoError(t, err)
@@ -32,7 +32,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 		c = connected
 		return p
 	}
-	grow := func(n int) {
+	grow := func(t *testing.T, n int) {
 		_, err := editLog.Ask(ctx, m.Node, editedLog, logEdit{Append: n})
 		require.NoError(t, err)
 	}
@@ -42,7 +42,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 		}
 		return e, err
 	}
-	eventSource := func(query, lastID string) (status int, id string) {
+	eventSource := func(t *testing.T, query, lastID string) (status int, id string) {
 		r, err := http.NewRequestWithContext(ctx, "GET", m.api(t).Address()+"/entities/jar/x/log?follow"+query, nil)
 		require.NoError(t, err)
 		r.Header.Set(spec.LastEventHeader, lastID)
@@ -54,31 +54,36 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 	}
 
 	var file []byte
-	p := start()
-	grow(1)
-	p.entryRows(t, &file)
-	grow(1)
-	kept, err := next("")
-	require.NoError(t, err)
-	undone, err := next(kept.Cursor)
-	require.NoError(t, err)
-	page, err := c.ReadLog(ctx, "jar", "x", goclient.LogQuery{})
-	require.NoError(t, err)
-	require.Equal(t, undone.Cursor, page.Cursor)
-	_, id := eventSource("&cursors", kept.Cursor)
-	require.Equal(t, undone.Cursor, id)
-
-	require.NoError(t, start().restore(file))
-	grow(3)
-	_, err = next(undone.Cursor)
-	require.ErrorIs(t, err, goclient.ErrLogReplaced)
-	_, err = c.ReadLog(ctx, "jar", "x", goclient.LogQuery{Cursor: page.Cursor})
-	require.ErrorIs(t, err, goclient.ErrLogReplaced)
-	status, _ := eventSource("&cursors", id)
-	require.Equal(t, http.StatusConflict, status)
-	e, err := next(kept.Cursor)
-	require.NoError(t, err)
-	require.EqualValues(t, 2, e.Position)
-	_, id = eventSource("", "2")
-	require.Equal(t, "3", id)
+	var kept, undone goclient.CursorEntry
+	require.True(t, t.Run("before", func(t *testing.T) {
+		var err error
+		p := start(t)
+		grow(t, 1)
+		p.entryRows(t, &file)
+		grow(t, 1)
+		kept, err = next("")
+		require.NoError(t, err)
+		undone, err = next(kept.Cursor)
+		require.NoError(t, err)
+		page, err := c.ReadLog(ctx, "jar", "x", goclient.LogQuery{})
+		require.NoError(t, err)
+		require.Equal(t, undone.Cursor, page.Cursor)
+		_, id := eventSource(t, "&cursors", kept.Cursor)
+		require.Equal(t, undone.Cursor, id)
+	}))
+	t.Run("after", func(t *testing.T) {
+		require.NoError(t, start(t).restore(file))
+		grow(t, 3)
+		_, err := next(undone.Cursor)
+		require.ErrorIs(t, err, goclient.ErrLogReplaced)
+		_, err = c.ReadLog(ctx, "jar", "x", goclient.LogQuery{Cursor: undone.Cursor})
+		require.ErrorIs(t, err, goclient.ErrLogReplaced)
+		status, _ := eventSource(t, "&cursors", undone.Cursor)
+		require.Equal(t, http.StatusConflict, status)
+		e, err := next(kept.Cursor)
+		require.NoError(t, err)
+		require.EqualValues(t, 2, e.Position)
+		_, id := eventSource(t, "", "2")
+		require.Equal(t, "3", id)
+	})
 }

@@ -40,6 +40,7 @@ func (s *shop) write(values ...int) {
 }
 
 func (s *shop) askLog(q keeper.LogQuery) chan protocol.Reply {
+	q.WithMarks = true
 	return s.deliver("a", keeper.EncodeLog(q), protocol.Command{})
 }
 

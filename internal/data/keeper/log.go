@@ -42,8 +42,9 @@ type LogQuery struct {
 	// Client and Seq, if set, replace After with the end of the log just before that command ran.
 	Client sharding.Incarnation `cbor:"6,keyasint,omitzero"`
 	Seq    uint64               `cbor:"7,keyasint,omitempty"`
-	// Mark, if set, is what the reader has got for After. Older releases ignore it, and return no marks.
-	Mark LogMark `cbor:"8,keyasint,omitempty"`
+	// Mark, if set, is what the reader has got for After. Older releases ignore it, and WithMarks.
+	Mark      LogMark `cbor:"8,keyasint,omitempty"`
+	WithMarks bool    `cbor:"9,keyasint,omitempty"` // asks for LogPage.Marks and LogPage.StartMark
 }
 
 // ByCommand reports whether the range begins at a command.

@@ -27,6 +27,7 @@ func (h *Hub) askLog(ctx context.Context, t sharding.TypeName, id string, q keep
 	if err := h.plane.CheckLogs(t); err != nil {
 		return keeper.LogPage{}, err
 	}
+	q.WithMarks = true
 	reply, err := h.ask(ctx, t, id, keeper.EncodeLog(q))
 	if err != nil {
 		return keeper.LogPage{}, logError(t, err)

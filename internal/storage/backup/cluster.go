@@ -145,7 +145,9 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 }
 
 // isFinal reports whether a retry on this node is pointless.
-func isFinal(err error) bool { return rpc.HasKind(err, problem.Conflict) || errors.Is(err, rpc.ErrCutOff) }
+func isFinal(err error) bool {
+	return rpc.HasKind(err, problem.Conflict) || errors.Is(err, rpc.ErrCutOff)
+}
 
 func ownerOf(c Cluster, p journal.Place) (owner sharding.Member, err error) {
 	switch home := c.Home(p); {

@@ -92,7 +92,7 @@ func noCut(err error) error {
 	return &problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: "the shards cannot be captured at one point in time: " + detail(err),
-		Hint:   "see drover cluster members and drover cluster replication, then run the command again, " +
+		Hint: "see drover cluster members and drover cluster replication, then run the command again, " +
 			"here or through another node",
 	}
 }

@@ -468,7 +468,9 @@ class AsyncClient:
             except Broken as error:
                 await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
 
-    async def _events(self, address: str, path: str, timeout: float, headers: str = "") -> AsyncGenerator[_Event, None]:
+    async def _events(
+        self, address: str, path: str, timeout: float, headers: str = ""
+    ) -> AsyncGenerator[_Event, None]:
         """Yields the events of one connection. It always ends with Broken."""
         deadline = asyncio.get_running_loop().time() + timeout
         async with self._monitor.guard(address):

@@ -179,12 +179,16 @@ class Pool:
             else:
                 self._discard(writer)
 
-    async def get(self, address: str, path: str, timeout: float, cluster: str | None = None, headers: str = "") -> Result:
+    async def get(
+        self, address: str, path: str, timeout: float, cluster: str | None = None, headers: str = ""
+    ) -> Result:
         deadline = asyncio.get_running_loop().time() + timeout
         try:
             connection = await self.connect(address, timeout / 2)
             async with (
-                self.exchange(address, connection, path, cluster_header(cluster) + headers, None, deadline) as response,
+                self.exchange(
+                    address, connection, path, cluster_header(cluster) + headers, None, deadline
+                ) as response,
                 asyncio.timeout_at(deadline),
             ):
                 return await response.result()
