@@ -101,6 +101,7 @@ func (n *Node) openDataPlane(_ context.Context, s *startup) error {
 		SendLease: func(to sharding.Member, frame []byte) error {
 			return n.transport.Send(to, transport.Leases, frame)
 		},
+		HandOffTimeout: n.cfg.Sharding.HandoffTimeout,
 	})
 	s.add("the data plane", func() error { n.data.Close(); return nil })
 	return nil

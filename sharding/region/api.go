@@ -325,6 +325,8 @@ type (
 	StopLocal struct {
 		Shard sharding.ShardID
 		Epoch sharding.Epoch
+		// HandOff says that the shard gets another owner, so messages that were not begun may be Returned.
+		HandOff bool
 	}
 	KillLocal struct {
 		Shard sharding.ShardID

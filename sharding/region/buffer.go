@@ -29,7 +29,11 @@ type waiting struct {
 func (r *Region) reserve(sh *shard, c charge) bool { return r.take(sh, c, false) }
 
 func (r *Region) take(sh *shard, c charge, ahead bool) bool {
-	if !r.admits(sh, c) || !r.cfg.Budget.Take(c.bytes, ahead) {
+	return r.admits(sh, c) && r.takeRoom(sh, c, ahead)
+}
+
+func (r *Region) takeRoom(sh *shard, c charge, ahead bool) bool {
+	if !r.cfg.Budget.Take(c.bytes, ahead) {
 		return false
 	}
 	sh.account(c, 1)

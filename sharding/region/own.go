@@ -318,7 +318,7 @@ func (r *Region) handOffOrdered(sh *shard, d *protocol.HandOff) {
 	case sh.stage == serving:
 		sh.stage, sh.local = stopping, false
 		r.unhold(sh)
-		r.emit(StopLocal{Shard: sh.home.Shard, Epoch: sh.epoch})
+		r.emit(StopLocal{Shard: sh.home.Shard, Epoch: sh.epoch, HandOff: true})
 	case sh.stage == stopped && sh.report != nil:
 		r.say(sh)
 	default:

@@ -14,6 +14,11 @@ func (r *Region) refuse(sh *shard, w waiting, reason string) {
 	if s := r.enter(sh, d.Sender, w.from); s != nil {
 		r.settleSpan(s, d.Seq, d.Seq)
 	}
+	r.reject(sh, d, reason)
+}
+
+// reject is refuse for a message whose number no hold waits for.
+func (r *Region) reject(sh *shard, d *protocol.Deliver, reason string) {
 	if d.Mode == protocol.Tell {
 		r.emit(DeadLetter{Deliver: d, Reason: reason})
 		return

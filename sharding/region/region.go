@@ -256,6 +256,8 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 		r.shortLeaseRenewed()
 	case Ordered:
 		r.ordered(ev.Directive)
+	case Returned:
+		r.returned(ev)
 	case ShardStopped:
 		r.shardStopped(ev)
 	case HomeWanted:

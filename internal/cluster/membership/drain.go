@@ -118,8 +118,8 @@ func (d *Drainer) needsSlowReplica() bool {
 }
 
 // stopInPlace stops the regions without a handoff. The coordinator is first canceled that the node drains, or it would
-// allocate the stopped shards here again. Entities that do not stop are abandoned once none has stopped for
-// handoff_timeout, as in a handoff.
+// allocate the stopped shards here again. Entities that do not stop are abandoned once none has stopped or begun a
+// message for handoff_timeout.
 func (d *Drainer) stopInPlace(ctx context.Context) error {
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
@@ -130,13 +130,16 @@ func (d *Drainer) stopInPlace(ctx context.Context) error {
 		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		left, last := d.entities(), time.Now()
+		waiting, _ := d.regions.Room().Used()
 		for {
 			select {
 			case <-stopping.Done():
 				return
 			case <-tick.C:
 			}
-			if now := d.entities(); now != left {
+			before := waiting
+			waiting, _ = d.regions.Room().Used()
+			if now := d.entities(); now != left || waiting < before {
 				left, last = now, time.Now()
 			} else if time.Since(last) > d.handoffTimeout {
 				stop(fmt.Errorf("no entity has stopped for %s (sharding.handoff_timeout), and %d are left",

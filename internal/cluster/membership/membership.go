@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -74,6 +75,7 @@ type Session interface {
 type Regions interface {
 	Records(sharding.TypeName) (region.Records, sharding.Revision)
 	Size(sharding.TypeName) (shards, entities int)
+	Room() *queue.Budget
 	Drain(ctx context.Context, handOff bool) error
 	Forsake()
 }

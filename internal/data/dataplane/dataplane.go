@@ -98,6 +98,8 @@ type Config struct {
 	MaxMessages int             // that wait on the node, in all buffers and mailboxes
 	MaxBytes    int             // … and of those
 	DeadLetters int             // how many are kept; default 1 000
+	// HandOffTimeout is the time after which the leader forces a handoff. It may be zero.
+	HandOffTimeout time.Duration
 	// The hooks are called by the session's goroutine and must not block.
 	OnRegistered func(cluster sharding.Incarnation, term uint64)
 	OnRefused    func(protocol.Refusal)

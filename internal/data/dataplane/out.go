@@ -222,7 +222,7 @@ func (s *shell) transmit(c *region.Transmit) {
 	}
 	var err error
 	if s.frame, err = protocol.AppendFrameUnder(s.p.version(), s.frame[:0], c.Message); err == nil {
-		err = s.p.cfg.Sender.SendData(c.To, s.frame)
+		err = s.send(c)
 	}
 	if cap(s.frame) > protocol.MaxPayload {
 		s.frame = nil // too large to keep for each type

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/cpu"
 
@@ -36,6 +37,8 @@ type shell struct {
 	out     []region.Command         // reused
 	frame   []byte                   // reused
 	met     map[sharding.Member]bool // members of which the region knows whether there is a stream to them
+
+	waitUntil, restUntil time.Time // see forwarding.go
 
 	_         cpu.CacheLinePad
 	latencies Latencies
@@ -98,6 +101,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Logger:   p.cfg.Logger,
 			Reply:    s.answer,
 			Stopped:  s.stopped,
+			Returned: s.returned,
 			Unbegun:  p.unbegun,
 			Misfit:   p.letter,
 			Panicked: p.panicked,
@@ -110,7 +114,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
 
-			ShortLease: deadline,
+			ShortLease:     deadline,
+			HandOffTimeout: p.cfg.HandOffTimeout,
 		})
 	}
 	for _, ev := range first {
@@ -220,6 +225,11 @@ func (s *shell) stopped(shard sharding.ShardID, epoch sharding.Epoch) {
 	s.inbox.Put(regionItem{event: region.ShardStopped{Shard: shard, Epoch: epoch}})
 }
 
+// returned takes back the messages that a shard has not begun before its handoff.
+func (s *shell) returned(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver) {
+	s.inbox.Put(regionItem{event: region.Returned{Shard: shard, Epoch: epoch, Messages: messages}})
+}
+
 func (p *Plane) panicked() { p.counts.Panics.Add(1) }
 
 // tick has the region look at the time, unless it is to do so already. Where nobody is at work that wakes nobody: who
@@ -258,7 +268,7 @@ func (s *shell) do(commands []region.Command) {
 		s.run(c)
 		commands[i] = nil
 	}
-	s.out = commands
+	s.out, s.waitUntil = commands, time.Time{}
 }
 
 func (s *shell) run(c region.Command) {
@@ -278,7 +288,11 @@ func (s *shell) run(c region.Command) {
 		s.p.counts.Suspended.Add(uint64(len(c.Shards)))
 		s.runtime.Suspend(c.Shards)
 	case region.StopLocal:
-		s.runtime.Stop(c.Shard, c.Epoch)
+		if c.HandOff {
+			s.runtime.HandOff(c.Shard, c.Epoch)
+		} else {
+			s.runtime.Stop(c.Shard, c.Epoch)
+		}
 	case region.KillLocal:
 		s.runtime.Kill(c.Shard, c.Epoch)
 	case region.LayoutLocal:

@@ -22,6 +22,8 @@ type call struct {
 	stopSelf bool
 	over     bool // nobody can be answered any more; of Stop: nobody ever could
 	hasTrace bool // so that the methods of context.Context need not read rare, which Later may be setting
+
+	inherited bool // it was sent to the parent of its shard
 }
 
 // rare is what few calls need.
@@ -36,6 +38,7 @@ type rare struct {
 // fill takes from a Deliver what its entity needs.
 func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member) {
 	x.cell, x.payload, x.ask, x.sender, x.mode = c, d.Payload, d.Ask, sender, d.Mode
+	x.inherited = d.Shard != c.shard.id
 	if d.Command != (protocol.Command{}) || d.Waiting != "" || d.Trace != "" {
 		x.rare = &rare{command: d.Command, waiting: d.Waiting}
 		if d.Trace != "" {

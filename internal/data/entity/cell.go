@@ -158,20 +158,25 @@ func (c *cell) resume(from state) {
 func (c *cell) abandon() (unbegun []*protocol.Deliver) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	giveBack := func(calls []call) {
-		for i := range calls {
-			unbegun = append(unbegun, calls[i].deliver())
-		}
-	}
-	if next := int(c.next.Swap(none)); c.taken != nil && next < len(c.taken.calls) {
-		giveBack(c.taken.calls[next:])
-	}
-	for b := c.mailbox.take(); b != nil; b = c.mailbox.take() {
-		giveBack(b.calls)
-	}
+	c.claimAll(func(x *call) { unbegun = append(unbegun, x.deliver()) })
 	c.state = dead
 	c.shard.rt.cfg.Cache.remove(c)
 	return unbegun
+}
+
+// claimAll removes the messages that have not begun, and passes them to f in order; c.mu is held.
+func (c *cell) claimAll(f func(*call)) {
+	each := func(calls []call) {
+		for i := range calls {
+			f(&calls[i])
+		}
+	}
+	if next := int(c.next.Swap(none)); c.taken != nil && next < len(c.taken.calls) {
+		each(c.taken.calls[next:])
+	}
+	for b := c.mailbox.take(); b != nil; b = c.mailbox.take() {
+		each(b.calls)
+	}
 }
 
 // run is called by a worker. It gives the number of messages that have begun.
@@ -211,6 +216,14 @@ func (c *cell) run() (all int) {
 			c.park(now)
 			return all
 		}
+		phase := s.phase.Load()
+		if phase == returning {
+			c.returnBacklog()
+			if _, more := c.take(); more && c.leave(queued) { // otherwise the entity has stopped
+				s.rt.cfg.Pool.submit(c)
+			}
+			return all
+		}
 		if admission != nil && slot == nil {
 			var admitted bool
 			if slot, admitted = admission.admit(c); !admitted {
@@ -226,7 +239,7 @@ func (c *cell) run() (all int) {
 		c.retire = false
 		begun++
 		bytes += x.size()
-		if next == len(c.taken.calls)-1 || begun == together {
+		if next == len(c.taken.calls)-1 || begun == together || phase != serving { // a shutdown watches the room
 			s.left(begun, bytes)
 			begun, bytes = 0, 0
 		}
@@ -381,6 +394,9 @@ func (c *cell) handle(x *call) bool {
 	c.weigh()
 	if panicked {
 		return c.failed(x)
+	}
+	if err != nil && c.returnRefused(x, err) {
+		return true
 	}
 	if c.failures > 0 {
 		c.failures = 0

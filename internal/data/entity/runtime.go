@@ -46,6 +46,10 @@ type Config struct {
 	Reply func(shard sharding.ShardID, epoch sharding.Epoch, to sharding.Member, r protocol.Reply)
 	// Stopped ends Stop: the shard is empty, every entity's Stop has ended.
 	Stopped func(shard sharding.ShardID, epoch sharding.Epoch)
+	// Returned precedes Stopped after HandOff, if messages were not begun. Those of one entity are in order.
+	Returned func(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver)
+	// HandOffTimeout is the time after which the leader forces a handoff. Default: long enough.
+	HandOffTimeout time.Duration
 	// Unbegun takes a message that was never begun and never will be here, and the reason.
 	Unbegun func(d *protocol.Deliver, why string)
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
@@ -152,6 +156,7 @@ type shard struct {
 	rt      *Runtime
 	id      sharding.ShardID
 	killed  atomic.Bool
+	phase   atomic.Uint32 // see stop.go
 	timing  atomic.Uint32 // mask of the messages that are timed, see sample.go
 	started sharding.Instant
 	epoch   sharding.Epoch
@@ -169,6 +174,7 @@ type shard struct {
 	cells      map[string]*cell
 	parked     []*cell // wait for the lease
 	stopping   bool
+	returned   returned
 	departing  map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
 	aliasLoans int              // of its child; no freeze begins during one
 	lives      bool             // is among Runtime.lived
@@ -324,30 +330,6 @@ func (s *shard) left(messages, bytes int) {
 	}
 }
 
-// Stop ends every entity of the shard once it has handled what is in its mailbox, then calls Stopped.
-func (r *Runtime) Stop(id sharding.ShardID, epoch sharding.Epoch) {
-	r.changing.Lock()
-	s := r.find(id, epoch)
-	if s == nil {
-		r.changing.Unlock()
-		r.cfg.Stopped(id, epoch)
-		return
-	}
-	s.mu.Lock()
-	s.stopping = true
-	r.changing.Unlock()
-	for _, c := range s.cells {
-		c.stop()
-	}
-	empty := len(s.cells) == 0
-	s.mu.Unlock()
-	if empty {
-		s.ended()
-	} else if s.calls != nil {
-		time.AfterFunc(handoffGrace, s.abandonCalls)
-	}
-}
-
 // ended takes the shard out, once.
 func (s *shard) ended() {
 	if s.killed.Swap(true) {
@@ -367,6 +349,9 @@ func (s *shard) gone() {
 	s.cancel()
 	s.rt.quiet.drop(s)
 	s.rt.shards.drop(s)
+	if messages := s.takeReturned(); len(messages) > 0 {
+		s.rt.cfg.Returned(s.id, s.epoch, messages)
+	}
 	s.rt.cfg.Stopped(s.id, s.epoch)
 }
 
@@ -398,6 +383,9 @@ func (s *shard) kill() {
 	s.rt.quiet.drop(s)
 	if s.storage != nil {
 		s.storage.close()
+	}
+	for _, d := range s.takeReturned() {
+		s.rt.cfg.Unbegun(d, WhyTaken)
 	}
 	for _, d := range unbegun {
 		s.rt.left(1, sizeOf(d))

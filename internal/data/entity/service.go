@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -29,10 +28,6 @@ func (k *keeping) Service() contract.Service {
 
 // shardService is the service of a type, as the entities of one shard call it.
 type shardService struct{ shard *shard }
-
-// handoffGrace is how long a shard that leaves the node goes on calling its service. That is enough for a healthy one
-// to empty the mailboxes. After it, open calls are abandoned and messages are answered as not done.
-const handoffGrace = time.Second
 
 var errHandoff = errors.New("the shard is leaving its node, and the service has not answered in time")
 

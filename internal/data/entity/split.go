@@ -65,11 +65,30 @@ func (r *Runtime) Split(c split.Child, epoch sharding.Epoch, state protocol.Spli
 		r.advance(c, protocol.SplitLive, r.find(c.ID, epoch), (*shard).becomeLive)
 	case protocol.SplitLive:
 		r.advance(c, protocol.SplitCleaned, r.shards.get(c.Parent()), func(s *shard, ctx context.Context) error {
-			return s.clean(ctx, c)
+			if err := s.clean(ctx, c); err != nil {
+				return err
+			}
+			return r.awaitInherited(ctx, c.ID)
 		})
 	default:
 		r.advance(c, state, nil, nil)
 	}
+}
+
+// maxInheritedWait bounds the time for which the tells that a child has inherited delay the end of its split.
+const maxInheritedWait = time.Minute
+
+// awaitInherited keeps a child from being moved while it has tells that a handoff could not forward; see stop.go.
+func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) error {
+	for until := time.Now().Add(maxInheritedWait); time.Now().Before(until); {
+		if s := r.shards.get(child); s == nil || !s.hasTell(true) {
+			break
+		}
+		if err := sleep(ctx, gracePoll); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // advance has a shard do the work that leads to a state, unless it is at it already. It ends the work for any other

@@ -1,0 +1,175 @@
+package entity
+
+import (
+	"errors"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A shard that stops first works on its mailboxes for a grace period. What follows depends on why it stops:
+//
+//   - In a handoff, each entity returns the messages that it has not begun, and the region forwards them to the next
+//     owner. Open calls to a service are abandoned, which changes nothing, and their messages return too.
+//   - Without a next owner, the entities empty their mailboxes. Calls to a service are abandoned once no tell is left.
+//
+// The messages that a child has inherited in a split have their parent's sequence numbers, and cannot be forwarded in
+// order. The grace period lasts until no such tell is left.
+
+// The phases of a shard.
+const (
+	serving uint32 = iota
+	finishing
+	returning
+)
+
+const (
+	// handoffGrace is enough for healthy entities to empty their mailboxes.
+	handoffGrace = time.Second
+	gracePoll    = 100 * time.Millisecond
+)
+
+// returned are the messages of a shard that go back to the region. shard.mu guards them.
+type returned struct {
+	messages []*protocol.Deliver
+	room     struct{ messages, bytes int } // that they still take, so that newer messages cannot displace them
+}
+
+// Stop ends every entity of the shard once it has handled what is in its mailbox, then calls Stopped.
+func (r *Runtime) Stop(id sharding.ShardID, epoch sharding.Epoch) { r.stop(id, epoch, false) }
+
+// HandOff is Stop for a shard that gets another owner. It passes what is left in the mailboxes after the grace period
+// to Returned.
+func (r *Runtime) HandOff(id sharding.ShardID, epoch sharding.Epoch) { r.stop(id, epoch, true) }
+
+func (r *Runtime) stop(id sharding.ShardID, epoch sharding.Epoch, handOff bool) {
+	r.changing.Lock()
+	s := r.find(id, epoch)
+	if s == nil {
+		r.changing.Unlock()
+		r.cfg.Stopped(id, epoch)
+		return
+	}
+	s.mu.Lock()
+	s.stopping = true
+	s.phase.Store(finishing)
+	r.changing.Unlock()
+	for _, c := range s.cells {
+		c.stop()
+	}
+	empty := len(s.cells) == 0
+	s.mu.Unlock()
+	if empty {
+		s.ended()
+	} else if handOff || s.calls != nil {
+		grace := handoffGrace
+		if r.cfg.HandOffTimeout > 0 {
+			grace = min(grace, r.cfg.HandOffTimeout/2)
+		}
+		time.AfterFunc(grace, func() { s.endGrace(handOff) })
+	}
+}
+
+func (s *shard) endGrace(handOff bool) {
+	if s.killed.Load() {
+		return
+	}
+	if s.hasTell(handOff) {
+		time.AfterFunc(gracePoll, func() { s.endGrace(handOff) })
+		return
+	}
+	if handOff {
+		s.phase.Store(returning)
+	}
+	if s.calls != nil {
+		s.abandonCalls()
+	}
+}
+
+// hasTell reports whether a tell is waiting or being handled.
+func (s *shard) hasTell(onlyInherited bool) bool {
+	match := func(calls []call) bool {
+		for i := range calls { // no copy, because the worker writes other fields
+			if calls[i].mode == protocol.Tell && (calls[i].inherited || !onlyInherited) {
+				return true
+			}
+		}
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.cells { // unordered: any one will do
+		c.mu.Lock()
+		found := false
+		if c.taken != nil {
+			next := min(int(c.next.Load()), len(c.taken.calls))
+			if c.state == running {
+				next = max(next-1, 0)
+			}
+			found = match(c.taken.calls[next:])
+		}
+		for b := c.mailbox.first; b != nil && !found; b = b.next {
+			found = match(b.calls)
+		}
+		c.mu.Unlock()
+		if found {
+			return true
+		}
+	}
+	return false
+}
+
+// returnBacklog empties the mailbox of a shard that is returning. Only the worker calls it.
+func (c *cell) returnBacklog() {
+	s := c.shard
+	var refused []*protocol.Deliver
+	s.mu.Lock()
+	c.mu.Lock()
+	c.claimAll(func(x *call) {
+		if x.mode != wake && !x.inherited {
+			s.returned.messages = append(s.returned.messages, x.deliver())
+			s.returned.room.messages++
+			s.returned.room.bytes += x.size()
+			return
+		}
+		if s.rt.left(1, x.size()); x.mode != wake { // the index still says when a wake is due
+			refused = append(refused, x.deliver())
+		}
+	})
+	c.mu.Unlock()
+	s.mu.Unlock()
+	for _, d := range refused {
+		s.rt.cfg.Unbegun(d, WhyTaken)
+	}
+}
+
+// returnRefused reports whether it has returned a message that has failed without changing anything. It does not if
+// later messages were handled in the same call of a service, because they would overtake it.
+func (c *cell) returnRefused(x *call, err error) bool {
+	s := c.shard
+	if _, unbegun := errors.AsType[refusal](err); !unbegun || x.inherited || s.phase.Load() != returning {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if next := int(c.next.Load()); next > len(c.taken.calls) || x != &c.taken.calls[next-1] {
+		return false
+	}
+	s.returned.messages = append(s.returned.messages, x.deliver())
+	if t := x.traced(); t != nil {
+		t.handler.End(err)
+	}
+	x.end()
+	return true
+}
+
+// takeReturned returns the messages that the entities have returned, and frees their room.
+func (s *shard) takeReturned() []*protocol.Deliver {
+	s.mu.Lock()
+	r := s.returned
+	s.returned = returned{}
+	s.mu.Unlock()
+	s.rt.left(r.room.messages, r.room.bytes)
+	return r.messages
+}
