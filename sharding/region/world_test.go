@@ -74,6 +74,7 @@ type wshard struct {
 	epoch    sharding.Epoch
 	queue    []*protocol.Deliver
 	stopping bool
+	handOff  bool
 }
 
 func newWorld(t tester, draw func(int) int, faults bool, limit int, off Mutations) *world {
@@ -171,7 +172,7 @@ func (w *world) run(n *wnode, commands []Command) {
 			if w.stops[key]++; w.stops[key] > 1 {
 				w.fail("I10: shard %s is stopped twice", key)
 			}
-			n.running[c.Shard].stopping = true
+			n.running[c.Shard].stopping, n.running[c.Shard].handOff = true, c.HandOff
 		case KillLocal:
 			if !w.aborted[fmt.Sprint(c.Shard, "/", c.Epoch)] {
 				w.fail("%s kills %d/%d, which nothing has superseded", n.self, c.Shard, c.Epoch)
@@ -376,6 +377,10 @@ func (w *world) work(n *wnode, s sharding.ShardID) bool {
 	if run == nil {
 		return false
 	}
+	if len(run.queue) > 0 && run.handOff && !w.lies && w.draw(2) == 0 {
+		w.giveBack(n, s, run)
+		return true
+	}
 	if len(run.queue) > 0 {
 		d := run.queue[0]
 		run.queue = run.queue[1:]
@@ -391,6 +396,22 @@ func (w *world) work(n *wnode, s sharding.ShardID) bool {
 		return true
 	}
 	return false
+}
+
+// giveBack ends a handoff early. The messages in the mailbox then count as not begun.
+func (w *world) giveBack(n *wnode, s sharding.ShardID, run *wshard) {
+	ev := Returned{Shard: s, Epoch: run.epoch}
+	for _, d := range run.queue {
+		key := fmt.Sprint(d.Sender.Node, " ", s)
+		w.lastSeq[key]--
+		w.begunCmd[d.Command.Seq]--
+		w.begun = slices.DeleteFunc(w.begun, func(b string) bool { return b == fmt.Sprint(key, " ", d.Command.Seq) })
+		back := *d
+		back.Seq = 0 // a mailbox does not keep it
+		ev.Messages = append(ev.Messages, &back)
+	}
+	run.queue = nil
+	w.step(n, ev)
 }
 
 func (w *world) breakLink(i, j int) {

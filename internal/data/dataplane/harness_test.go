@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/queue"
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -31,6 +30,7 @@ type world struct {
 	nodes []*node
 	pool  *entity.Pool
 	kinds *kinds
+	began time.Time
 
 	mu    sync.Mutex
 	wires map[wire]*queue.Queue[func()]
@@ -39,6 +39,9 @@ type world struct {
 	ended bool           // no wire is laid any more
 	wg    sync.WaitGroup
 }
+
+// now also works in a synctest bubble.
+func (w *world) now() sharding.Instant { return sharding.Instant(time.Hour + time.Since(w.began)) }
 
 type wire struct {
 	from, to sharding.Member
@@ -240,7 +243,7 @@ func (c *coordHost) run() {
 }
 
 func (c *coordHost) step(ev coordinator.Event) {
-	for _, cmd := range c.machine.Step(sys.Now(), ev) {
+	for _, cmd := range c.machine.Step(c.w.now(), ev) {
 		switch cmd := cmd.(type) {
 		case coordinator.Propose:
 			c.index++
@@ -294,7 +297,7 @@ const (
 // newWorld starts a coordinator and a plane a name. A name that ends in * hosts nothing and has no type configured.
 func newWorld(t *testing.T, names ...string) *world {
 	t.Helper()
-	w := &world{t: t, pool: entity.NewPool(), kinds: &kinds{
+	w := &world{t: t, began: time.Now(), pool: entity.NewPool(), kinds: &kinds{
 		gate:  make(chan struct{}),
 		later: make(chan func(any, error), 64),
 	},
@@ -359,7 +362,7 @@ func (w *world) start(self sharding.Member, hosts bool, change func(*Config)) *n
 	cfg := Config{Session: region.SessionConfig{
 		Self: self,
 		Info: protocol.NodeInfo{MinWire: 1, MaxWire: protocol.Version},
-	}, Sender: hub{w, self}, Pool: w.pool, Now: sys.Now,
+	}, Sender: hub{w, self}, Pool: w.pool, Now: w.now,
 		Logger: slog.New(slog.DiscardHandler), OnRegistered: func(
 			c sharding.Incarnation, _ uint64,
 		) {
