@@ -283,7 +283,7 @@ contains only the messages that the node at --address discarded.`,
 			for _, l := range v.Letters {
 				to := l.Path
 				if to == "" {
-					escapedID := cmp.Or(l.EscapedID, spec.NameOf(l.Type, l.Entity).EscapedID) // an older node sends none
+					escapedID := cmp.Or(l.EscapedID, spec.NameOf(l.Type, l.Entity).EscapedID)
 					to = string(l.Type) + " " + spec.EntityName{ID: l.Entity, EscapedID: escapedID}.Shown()
 				}
 				row(l.Time, to, string(l.From), strconv.Itoa(l.Bytes), l.Reason)

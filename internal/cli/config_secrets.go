@@ -49,9 +49,8 @@ func checkInlineSecrets(file string) []string {
 	if len(keys) == 0 {
 		return nil
 	}
-	return []string{
-		fmt.Sprintf("%q is world-readable, and has a secret in %s: run chmod o-r on it", file, strings.Join(keys, ", ")),
-	}
+	const warning = "%q is world-readable, and has a secret in %s: run chmod o-r on it"
+	return []string{fmt.Sprintf(warning, file, strings.Join(keys, ", "))}
 }
 
 func hasPrivateKey(path string) bool {

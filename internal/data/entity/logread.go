@@ -65,7 +65,8 @@ func (s *shard) divertLogRead(d *protocol.Deliver, size int) bool {
 		if _, ok := s.rt.cfg.Kind.NewKeeper().(keeper.LogReader); !l.expire(read, id, ok) {
 			return
 		}
-		if r := s.readStoredLog(id, payload); r.Status != protocol.StatusUnavailable { // else the entity may still reply
+		r := s.readStoredLog(id, payload)
+		if r.Status != protocol.StatusUnavailable { // otherwise the entity may still reply
 			s.replyToLogRead(read, r)
 		}
 	})

@@ -41,9 +41,8 @@ func TestBackupFailsSoonOnANodeThatIsCutOff(t *testing.T) {
 	for _, version := range []uint8{0, protocol.VersionOfServices} {
 		synctest.Test(t, func(t *testing.T) {
 			p, self := partitioned{since: time.Now()}, sharding.Member{Node: "a"}
-			calls := &rpc.Client{
-				Self: self, Transport: p, Local: &rpc.Mux{}, Leader: func() (sharding.Member, uint64) { return self, 1 },
-			}
+			calls := &rpc.Client{Self: self, Transport: p, Local: &rpc.Mux{}}
+			calls.Leader = func() (sharding.Member, uint64) { return self, 1 }
 			calls.Local.Handle(callSurvey, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 				return cbor.Marshal(Survey{Version: version, Types: []Type{{Name: "cart", Shards: 2}}})
 			})
