@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"strings"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,8 @@ func (s *shard) divertLogRead(d *protocol.Deliver, size int) bool {
 	if !isLogQuery(d.Payload) || s.storage == nil || d.Mode != protocol.Ask {
 		return false
 	}
-	l, read, id, payload := &s.storage.logReads, logRead{d.Sender, d.Ask}, d.Entity, d.Payload
+	l, read, payload := &s.storage.logReads, logRead{d.Sender, d.Ask}, d.Payload
+	id := strings.Clone(d.Entity) // the region reuses its bytes
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.slots == nil {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -91,5 +92,18 @@ func TestLogBehindAHangShowsOnlyWhatIsCommitted(t *testing.T) {
 		s.silent(answer)
 		d.sync(t)
 		assert.Len(t, s.page(answer).Entries, 2)
+	})
+}
+
+// A region lends the entity's ID only until its next step.
+func TestDelayedLogReadKeepsItsEntity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShopOf(t, diaryKind, journal.NewMemory(), 1)
+		s.write(7)
+		s.ask("a", "hang", "{}", 0)
+		id := []byte("a")
+		answer := s.deliver(unsafe.String(&id[0], 1), keeper.EncodeLog(keeper.LogQuery{}), protocol.Command{})
+		id[0] = 'b'
+		assert.Len(t, s.page(answer).Entries, 1)
 	})
 }
