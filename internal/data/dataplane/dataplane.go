@@ -148,6 +148,7 @@ type Plane struct {
 	room       *queue.Budget
 	cache      *entity.Cache
 	backlog    backlog
+	resets     resets
 	short      shortLease
 
 	linking     sync.Mutex        // so that regions hear of a stream's changes in order

@@ -11,12 +11,21 @@ import (
 // out: PeerUp, the shard's next home, or its deadline.
 
 // PeerClosed says that the data stream from a peer has ended.
-func (p *Plane) PeerClosed(m sharding.Member) { p.toAll(region.PeerClosed{Peer: m}) }
+func (p *Plane) PeerClosed(m sharding.Member) {
+	p.streamBroke(stream{peer: m, inbound: true})
+	p.toAll(region.PeerClosed{Peer: m})
+}
+
+// PeerOpened says that a data stream from a peer stands.
+func (p *Plane) PeerOpened(m sharding.Member) { p.streamOpened(stream{peer: m, inbound: true}) }
 
 // PeerDown says that the data stream to a peer has ended, or that none has come about.
 func (p *Plane) PeerDown(m sharding.Member) {
 	p.linking.Lock()
 	defer p.linking.Unlock()
+	if p.isLinked(m) {
+		p.streamBroke(stream{peer: m})
+	}
 	p.link(m, false)
 	p.toAll(region.PeerDown{Peer: m})
 }
@@ -25,6 +34,7 @@ func (p *Plane) PeerDown(m sharding.Member) {
 func (p *Plane) PeerUp(m sharding.Member) {
 	p.linking.Lock()
 	defer p.linking.Unlock()
+	p.streamOpened(stream{peer: m})
 	p.link(m, true)
 	p.toAll(region.PeerUp{Peer: m})
 }

@@ -172,11 +172,11 @@ func TestAsksThatWereHandedOnOutliveTheirNode(t *testing.T) {
 	_, now := w.owner("e")
 	require.Greater(t, now.Epoch, rec.Epoch)
 	n, reply := c.asks.Begin()
-	c.asks.Note(n, way{from.self, "t", rec.Shard, rec.Epoch})
+	c.asks.Note(n, way{to: from.self, typ: "t", shard: rec.Shard, epoch: rec.Epoch})
 	c.Gone(from.self)
 	c.call(func() {}) // behind Gone
 	assert.Empty(t, reply)
-	c.asks.Note(n, way{to.self, "t", rec.Shard, now.Epoch})
+	c.asks.Note(n, way{to: to.self, typ: "t", shard: rec.Shard, epoch: now.Epoch})
 	c.Gone(to.self)
 	assert.Equal(t, statusGone, (<-reply).Status)
 }

@@ -210,12 +210,17 @@ type way struct {
 	typ   sharding.TypeName
 	shard sharding.ShardID
 	epoch sharding.Epoch
+
+	resets uint64 // resets.count at that time
 }
 
 // transmit sends a frame. What surely does not arrive ends here: an Ask in Unavailable, a Tell as a dead letter.
 func (s *shell) transmit(c *region.Transmit) {
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell && d.Sender == s.p.cfg.Session.Self {
-		s.p.asks.Note(d.Ask, way{c.To, d.Type, d.Shard, d.Epoch}) // before the reply can come
+		w := way{c.To, d.Type, d.Shard, d.Epoch, s.p.resets.count.Load()}
+		s.p.asks.Note(d.Ask, w) // before the reply can come
+	} else if ok && d.Mode != protocol.Tell {
+		s.p.resets.noteForwarded(c.To, d)
 	}
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Trace != "" {
 		s.p.forwarded(d.Trace, c.To)

@@ -47,6 +47,7 @@ type StreamObserver interface {
 // DataPlane receives messages for entities and the coordinator's directives.
 type DataPlane interface {
 	StreamObserver
+	PeerOpened(sharding.Member)
 	PeerClosed(sharding.Member)
 	HandleData(from sharding.Member, frames ...[]byte)
 	HandleUnsent(to sharding.Member, frame []byte)
@@ -168,6 +169,11 @@ func (d *Dispatcher) Call(ctx context.Context, from transport.Peer, method strin
 func (d *Dispatcher) Opened(from transport.Peer, class transport.Class) {
 	if class == transport.Data {
 		d.peers.HearStream(from.Member, transport.In, true)
+		select {
+		case <-d.life.Ready():
+			d.to.Data.PeerOpened(from.Member)
+		default: // no ask has left yet
+		}
 	}
 }
 
