@@ -13,9 +13,11 @@ import (
 type lifecycle struct {
 	ready   chan struct{} // closed once all components are open
 	closing chan struct{} // closed when they begin to be closed, also after a failed start
-	fatal   chan error    // holds the first error that stops the node
 	left    chan struct{} // closed by FinishLeave
 	leave   sync.Once
+
+	failed context.Context // ends with the first error that stops the node as its cause
+	fail   context.CancelCauseFunc
 
 	serving  atomic.Bool // ready is closed and closing is not; read for every message
 	leaving  atomic.Bool
@@ -24,10 +26,12 @@ type lifecycle struct {
 }
 
 func newLifecycle() *lifecycle {
+	failed, fail := context.WithCancelCause(context.Background())
 	return &lifecycle{
 		ready:   make(chan struct{}),
 		closing: make(chan struct{}),
-		fatal:   make(chan error, 1),
+		failed:  failed,
+		fail:    fail,
 		left:    make(chan struct{}),
 	}
 }
@@ -61,12 +65,7 @@ func (l *lifecycle) Await() bool {
 }
 
 // Fail stops the node with an error. Only the first error counts.
-func (l *lifecycle) Fail(err error) {
-	select {
-	case l.fatal <- err:
-	default:
-	}
-}
+func (l *lifecycle) Fail(err error) { l.fail(err) }
 
 // SetStage records what the shutdown waits for.
 func (l *lifecycle) SetStage(what string) { l.stage.Store(&what) }

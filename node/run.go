@@ -32,8 +32,12 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.life.serving.Store(false)
 		close(n.life.closing)
-		return errors.Join(cause, parts.close())
+		return parts.close()
 	})
+	if graceful {
+		cause = context.Cause(n.life.failed) // a fault during the shutdown
+	}
+	err = errors.Join(cause, err)
 	if err == nil && started {
 		n.log.Info("stopped")
 	}
@@ -50,8 +54,8 @@ func (n *Node) waitForStop(ctx context.Context) (fault error, graceful bool) {
 	case <-n.life.left:
 		n.log.Info("leaving the cluster")
 		return nil, true
-	case err := <-n.life.fatal:
-		return err, false
+	case <-n.life.failed.Done():
+		return context.Cause(n.life.failed), false
 	}
 }
 

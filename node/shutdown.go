@@ -6,12 +6,12 @@ import (
 )
 
 // shutdown is the graceful part of stopping: drain, hand over the vote and leadership, and leave gossip. The closers
-// do the rest.
+// do the rest. A fatal error cuts it short.
 func (n *Node) shutdown() {
 	n.life.stopping.Store(true)
 	n.peers.Retire()
 	n.http.Retire()
-	ctx, cancel := context.WithDeadline(context.Background(), n.deadline)
+	ctx, cancel := context.WithDeadline(n.life.failed, n.deadline)
 	defer cancel()
 	// The goodbyes after a drain that is cut short need some of the time too.
 	drain, cancelDrain := context.WithDeadline(ctx, n.deadline.Add(-min(n.cfg.ShutdownTimeout/4, 5*time.Second)))
