@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
@@ -95,5 +96,6 @@ func IsConfig(err error) bool {
 	var invalid config.Errors
 	return errors.As(err, &refused) || errors.As(err, &strategy) || errors.As(err, &certificate) ||
 		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second) ||
-		errors.As(err, &service) || errors.As(err, &invalid) || errors.As(err, new(httpsError))
+		errors.As(err, &service) || errors.As(err, &invalid) || errors.As(err, new(httpsError)) ||
+		errors.As(err, new(*datadir.CopyError))
 }

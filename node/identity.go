@@ -52,5 +52,12 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 	return nil
 }
 
+// refuseCopy keeps a copy of a data_dir out of the cluster that it was taken from.
+func (n *Node) refuseCopy(context.Context, *startup) error {
+	return n.dir.RecordSettings(datadir.Settings{
+		Cluster: n.cfg.Cluster, Join: n.cfg.Gossip.Join, Address: n.transport.Advertised(),
+	})
+}
+
 // version is the release that this node tells the others.
 func (n *Node) version() string { return cmp.Or(n.opts.version, buildinfo.Version()) }

@@ -55,6 +55,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openTracing,
 		n.openStrategies,
 		n.openTransport,
+		n.refuseCopy,  // before any peer is contacted
 		n.openRouters, // before other nodes can learn of this one
 		n.listenHTTP,
 		n.openRaftServer,
