@@ -58,6 +58,8 @@ func TestServicesStopGracefully(t *testing.T) {
 
 			_, err = code.Call(t.Context(), effect("added-later", "k-0"))
 			require.ErrorAs(t, err, new(contract.NotRunError), "an older replica must not use up an attempt")
+			status, _ := errors.AsType[*remote.StatusError](err)
+			require.True(t, status != nil && status.UnknownEffect(), "a removed effect must be recognised: %v", err)
 
 			running, finish := context.WithCancel(t.Context())
 			defer finish()

@@ -42,7 +42,7 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	}
 	attempt.Deadline = time.Now().Add(timeout)
 	ctx = contract.WithAttempt(ctx, attempt)
-	a, err := rel.attempt(ctx, request, timeout)
+	a, err := rel.attempt(ctx, name, request, timeout)
 	b.counters.effect(a, err)
 	return a, err
 }
@@ -78,7 +78,9 @@ const warnOfOvertime = 10 * time.Second
 // attempt calls the service, and fails at the timeout. The call stays open and keeps its slot until the service
 // answers, since only that shows that the handler has stopped. So the limit holds even if handlers ignore their
 // cancellation.
-func (rel *release) attempt(ctx context.Context, request []byte, timeout time.Duration) (contract.Answer, error) {
+func (rel *release) attempt(ctx context.Context, name string, request []byte, timeout time.Duration) (
+	contract.Answer, error,
+) {
 	var answer contract.Answer
 	done, expired := make(chan error, 1), time.After(timeout)
 	go func() {
@@ -91,7 +93,7 @@ func (rel *release) attempt(ctx context.Context, request []byte, timeout time.Du
 				"hint", "make its handler stop when it is cancelled")
 		}).Stop()
 		var err error
-		answer, err = rel.effect(open, request)
+		answer, err = rel.effect(open, name, request)
 		done <- err
 	}()
 	select {
@@ -105,14 +107,14 @@ func (rel *release) attempt(ctx context.Context, request []byte, timeout time.Du
 	}
 }
 
-func (rel *release) effect(ctx context.Context, request []byte) (contract.Answer, error) {
+func (rel *release) effect(ctx context.Context, name string, request []byte) (contract.Answer, error) {
 	switch {
 	case rel.target.Effects == nil:
 		return contract.Answer{}, errNoEffects
 	case len(request) > contract.MaxBody:
 		return contract.Answer{}, errRequestTooLarge
 	}
-	body, err := rel.target.Effects.Call(ctx, request)
+	body, err := rel.callEffect(ctx, name, request)
 	if _, tooLarge := errors.AsType[*contract.Fault](err); tooLarge {
 		return contract.Answer{Refused: contract.BadResult(err)}, nil
 	}

@@ -22,6 +22,7 @@ type release struct {
 	desc    atomic.Pointer[contract.Description]
 	fuel    fuelMeter
 	crashes crashes
+	misses  misses
 
 	reconnect atomic.Bool // see changeReplica
 

@@ -76,3 +76,14 @@ func TestAttemptIsNotResentAfterALateBreak(t *testing.T) {
 	require.Error(t, err)
 	assert.EqualValues(t, 2, calls.Load())
 }
+
+func TestUnknownEffectDoesNotBlameTheURL(t *testing.T) {
+	for reason, code := range map[string]int{
+		`unknown effect 'a'`:                                   http.StatusNotFound,
+		`Error: unknown effect "a": the service has b`:         http.StatusInternalServerError,
+		`the kind cart has no effect "a": add durable.Outside`: http.StatusInternalServerError,
+	} {
+		assert.Contains(t, (&StatusError{Code: code, Reason: reason}).Error(), "drover entity skip")
+	}
+	assert.NotContains(t, (&StatusError{Code: http.StatusNotFound}).Error(), "drover entity skip")
+}

@@ -258,6 +258,8 @@ func (e *StatusError) Error() string {
 		text += fmt.Sprintf(" (%q)", e.Reason)
 	}
 	switch {
+	case e.UnknownEffect():
+		return text + ": deploy code that has the effect, or end it with drover entity skip"
 	case e.Code == http.StatusUnauthorized || e.Code == http.StatusForbidden:
 		return text + ": check that node and service share a secret, and that their clocks agree"
 	case e.Code == http.StatusNotFound || e.Code == http.StatusMethodNotAllowed:
@@ -279,15 +281,21 @@ func (e *StatusError) Transient() bool {
 	return false
 }
 
-var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect "|the kind \S+ has no effect ")`)
+var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect ["']|the kind \S+ has no effect ")`)
+
+// UnknownEffect reports whether a service library has answered that the code has no effect of the requested name.
+func (e *StatusError) UnknownEffect() bool {
+	return (e.Code == http.StatusNotFound || e.Code == http.StatusInternalServerError) &&
+		unknownEffect.MatchString(e.Reason)
+}
 
 // turnedAway reports whether the status says that no handler has got the request.
 func (e *StatusError) turnedAway() bool {
 	switch e.Code {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests:
 		return true
-	case http.StatusInternalServerError: // an older replica, in the words of the TypeScript and Go libraries
-		return unknownEffect.MatchString(e.Reason)
+	case http.StatusInternalServerError: // it may be an older replica
+		return e.UnknownEffect()
 	case http.StatusServiceUnavailable: // middleware and proxies also send it after they have started a handler
 		return strings.HasPrefix(e.Reason, "the service is stopping") || e.Reason == "too many connections"
 	}
