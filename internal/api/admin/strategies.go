@@ -24,9 +24,15 @@ type strategyAPI struct{ strategies *swap.Service }
 func (a *strategyAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(a.Strategies))
 	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		if r.Revision != 0 {
+			return a.chooseAt(ctx, swap.ChoosePromote, r)
+		}
 		return a.Promote(ctx, r.Type, r.Expected())
 	})
 	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+		if r.Revision != 0 {
+			return a.chooseAt(ctx, swap.ChooseRollback, r)
+		}
 		return a.Rollback(ctx, r.Type, r.Expected())
 	})
 	httpapi.Handle(s, spec.EndShadow, func(ctx context.Context, r spec.TypeRequest) (spec.StrategyView, error) {
@@ -75,6 +81,11 @@ func (a *strategyAPI) Rollback(
 	return strategyView(now), err
 }
 
+func (a *strategyAPI) chooseAt(ctx context.Context, op swap.ChoiceOp, r spec.ChangeBody) (spec.StrategyView, error) {
+	now, err := a.strategies.ChooseAt(ctx, op, r.Type, r.Expected(), r.Revision)
+	return strategyView(now), err
+}
+
 func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (spec.StrategyView, error) {
 	now, err := a.strategies.EndShadow(ctx, t)
 	return strategyView(now), err
@@ -84,6 +95,7 @@ func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (spec.
 func strategyView(s swap.Status) spec.StrategyView {
 	v := spec.StrategyView{
 		Type:     s.Type,
+		Revision: s.Revision(),
 		Name:     s.Name,
 		Digest:   digestText(s.Spec.Digest),
 		Source:   swap.SourceOf(s.Spec.Source, s.Spec.Digest),

@@ -20,7 +20,7 @@ func (c *Client) ChangeService(ctx context.Context, change deploy.Change, u depl
 	case deploy.Rollback:
 		return Call(ctx, c, spec.RollbackService, spec.RollbackServiceRequest{Type: t, Force: change.Force})
 	case deploy.EndShadow:
-		return Call(ctx, c, spec.EndServiceShadow, spec.TypeRequest{Type: t})
+		return Call(ctx, c, spec.EndServiceShadow, spec.EndServiceShadowRequest{Type: t})
 	default:
 		return c.putCode(ctx, change, u)
 	}

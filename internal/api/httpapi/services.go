@@ -66,13 +66,17 @@ func (s *Server) registerServices() {
 		return s.node.Deployer().Differences(ctx, r.Type)
 	})
 	Handle(s, spec.PromoteService, func(ctx context.Context, r spec.PromoteServiceRequest) (spec.ServiceView, error) {
-		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.Promote, OneWay: r.OneWay, Force: r.Force})
+		return change(ctx, deploy.Change{
+			Type: r.Type, Op: deploy.Promote, OneWay: r.OneWay, Force: r.Force, Revision: r.Revision,
+		})
 	})
 	Handle(s, spec.RollbackService, func(ctx context.Context, r spec.RollbackServiceRequest) (spec.ServiceView, error) {
-		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.Rollback, Force: r.Force})
+		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.Rollback, Force: r.Force, Revision: r.Revision})
 	})
-	Handle(s, spec.EndServiceShadow, func(ctx context.Context, r spec.TypeRequest) (spec.ServiceView, error) {
-		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.EndShadow})
+	Handle(s, spec.EndServiceShadow, func(
+		ctx context.Context, r spec.EndServiceShadowRequest,
+	) (spec.ServiceView, error) {
+		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.EndShadow, Revision: r.Revision})
 	})
 }
 

@@ -16,7 +16,7 @@ var Services = declare[None, ServicesView](Route{
 var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/promote", Access: Admin,
 	Summary:  "Activate the shadow of a service",
-	Query:    []Param{OneWayParam, ForceParam},
+	Query:    []Param{OneWayParam, ForceParam, revisionParam},
 	Problems: Deploying(),
 	Timeout:  SwapTimeout,
 })
@@ -25,15 +25,16 @@ var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
 var RollbackService = declare[RollbackServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/rollback", Access: Admin,
 	Summary:  "Roll a service back to its previous code",
-	Query:    []Param{ForceParam},
+	Query:    []Param{ForceParam, revisionParam},
 	Problems: Deploying(),
 	Timeout:  SwapTimeout,
 })
 
 // EndServiceShadow is DELETE /cluster/services/{type}/shadow.
-var EndServiceShadow = declare[TypeRequest, ServiceView](Route{
+var EndServiceShadow = declare[EndServiceShadowRequest, ServiceView](Route{
 	Method: "DELETE", Pattern: "/cluster/services/{type}/shadow", Access: Admin,
 	Summary:  "Remove the shadow of a service",
+	Query:    []Param{revisionParam},
 	Problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
 	Timeout:  SwapTimeout,
 })
@@ -51,6 +52,8 @@ var (
 	ForceParam  = Param{Name: "force", Doc: "1 allows a lower state version or another name", OneOf: zeroOrOne}
 )
 
+var revisionParam = Param{Name: "revision", Doc: "refuses the change unless the service still has this revision"}
+
 // Deploying returns the problems of a change to a service's code, and more.
 func Deploying(more ...problem.Kind) []problem.Kind {
 	return append(more, problem.UnknownType, problem.UnknownModule, problem.RefusedCode, problem.Conflict,
@@ -59,15 +62,23 @@ func Deploying(more ...problem.Kind) []problem.Kind {
 
 // PromoteServiceRequest activates the shadow of a service.
 type PromoteServiceRequest struct {
-	Type   sharding.TypeName `path:"type,known"`
-	OneWay bool              `query:"one_way"`
-	Force  bool              `query:"force"`
+	Type     sharding.TypeName `path:"type,known"`
+	OneWay   bool              `query:"one_way"`
+	Force    bool              `query:"force"`
+	Revision uint64            `query:"revision"`
 }
 
 // RollbackServiceRequest activates the previous code of a service.
 type RollbackServiceRequest struct {
-	Type  sharding.TypeName `path:"type,known"`
-	Force bool              `query:"force"`
+	Type     sharding.TypeName `path:"type,known"`
+	Force    bool              `query:"force"`
+	Revision uint64            `query:"revision"`
+}
+
+// EndServiceShadowRequest removes the shadow of a service.
+type EndServiceShadowRequest struct {
+	Type     sharding.TypeName `path:"type,known"`
+	Revision uint64            `query:"revision"`
 }
 
 // ServiceBody is the JSON body of PUT /cluster/services/{type}. Exactly one field is set.
@@ -85,6 +96,8 @@ type ServicesView struct {
 // ServiceView is the code of a type.
 type ServiceView struct {
 	Type sharding.TypeName `json:"type"`
+	// Revision grows with each change of the active, previous or shadow code.
+	Revision uint64 `json:"revision,omitempty"`
 	// Cause is what has activated the code. With file, each node runs the code in its node.toml.
 	Cause   string  `json:"cause" oneOf:"file,swap,promote,rollback"`
 	Changed *string `json:"changed"`           // RFC 3339, UTC; nil: never

@@ -55,6 +55,8 @@ type ChangeBody struct {
 	Type sharding.TypeName `json:"-" path:"type,known"`
 	// Digest makes sure of what is meant: the shadow to promote, or the active strategy to go back from.
 	Digest string `json:"digest,omitempty"`
+	// Revision, unless it is 0, must be that of the type's strategy. Unlike Digest, it also covers the configuration.
+	Revision uint64 `json:"revision,omitempty"`
 }
 
 // Check implements Checker.
@@ -128,6 +130,7 @@ type StrategyView struct {
 	Digest   string            `json:"digest"` // sha256:…
 	Source   string            `json:"source"` // builtin:NAME, a file name or sha256:…, for people
 	State    StrategyState     `json:"state"`
+	Revision uint64            `json:"revision,omitempty"` // grows with each change of the strategy or its shadow
 	Calls    uint64            `json:"calls"`
 	Failures uint64            `json:"failures"`
 	Fuel     FuelView          `json:"fuel"`

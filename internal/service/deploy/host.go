@@ -207,6 +207,9 @@ func (h *Host) prepare(ctx context.Context, c protocol.ServiceCode, from shardin
 	defer cancel()
 	reply := prepared{Node: h.m.Self.Node, Target: withDescription(c, d), Running: h.fileCode}
 	current, err := h.Describe(ctx)
+	if err == nil {
+		current = h.freshRelease(ctx, current)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.active != nil {
@@ -216,6 +219,21 @@ func (h *Host) prepare(ctx context.Context, c protocol.ServiceCode, from shardin
 		reply.Running = withDescription(reply.Running, current)
 	}
 	return reply, nil
+}
+
+// freshRelease updates a description of the active URL, whose process may just have been replaced. A rollback will
+// expect the release that is recorded now.
+func (h *Host) freshRelease(ctx context.Context, last *contract.Description) *contract.Description {
+	h.mu.Lock()
+	active := h.active
+	h.mu.Unlock()
+	if active == nil || active.desc != nil {
+		return last
+	}
+	if d, err := h.describe(ctx, active.code); err == nil && d.Version >= last.Version {
+		return d
+	}
+	return last
 }
 
 func (h *Host) status() hostStatus {

@@ -53,7 +53,7 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 	reply.Probation = onProbation(reply.Record, time.Now())
 	if reply.Probation && q.Seq == reply.Record.Seq {
 		if p, failure := m.addTally(q, reply.Record.Changed); failure != "" {
-			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, expect: q.Seq}, p) })
+			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, Revision: q.Seq}, p) })
 		}
 	}
 	return reply, nil
@@ -89,7 +89,7 @@ func (m *Manager) addTally(q readRequest, changed int64) (p *probationState, fai
 
 const rollbackRetry = 5 * time.Second
 
-// rollBack is an ordinary change, so it does not return to a URL that no longer answers.
+// rollBack is an ordinary change, so it does not return to a URL that no longer answers, or has another release.
 func (m *Manager) rollBack(c Change, p *probationState) {
 	ctx, cancel := context.WithTimeout(m.life, probation)
 	defer cancel()

@@ -30,10 +30,10 @@ type Change struct {
 	Code   protocol.ServiceCode // for Swap and Shadow
 	OneWay bool                 // the code may have a higher state version
 	Force  bool                 // the code may have a lower state version
+	// Revision, unless it is 0, is the Seq of the record that the change was decided for.
+	Revision uint64
 
-	// An automatic rollback has its reason, and the Seq of the record that it is about.
-	failure string
-	expect  uint64
+	failure string // the reason for an automatic rollback
 }
 
 // location identifies code. The zero value stands for the code in node.toml.
@@ -56,8 +56,8 @@ func (l location) String() string {
 // target returns the code that every host must load before the change. It is nil if there is none.
 func (c *Change) target(r protocol.ServiceRecord) (*protocol.ServiceCode, error) {
 	switch {
-	case c.expect != 0 && c.expect != r.Seq:
-		return nil, conflict("", "the code of %s was changed meanwhile", c.Type)
+	case c.Revision != 0 && c.Revision != r.Seq:
+		return nil, conflict("check it again: drover service list", "the code of %s was changed meanwhile", c.Type)
 	case c.Op == Promote && r.Shadow == nil:
 		return nil, conflict(fmt.Sprintf("set one: drover service shadow %s CODE", c.Type),
 			"%s has no shadow to promote", c.Type)
@@ -110,12 +110,18 @@ func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.Set
 				c.Type, locationOf(code))
 		}
 		next.Shadow = &code // a repeated request starts the counts again
+		if p := r.Previous; p != nil && p.Release == "" && code.URL != "" && locationOf(*p) == locationOf(code) {
+			next.Previous = nil // a rollback could not tell that the shadow has taken its place
+		}
 		return entry, nil
 	}
 	if err := c.checkVersion(old.Version, code.Version, target.Version); err != nil {
 		return nil, err
 	}
 	if err := c.checkName(old.Name, code.Name, target.Name); err != nil {
+		return nil, err
+	}
+	if err := c.checkRelease(*target, hosts); err != nil {
 		return nil, err
 	}
 	if r.Shadow != nil && locationOf(*r.Shadow) == locationOf(code) {
@@ -204,6 +210,28 @@ func (c *Change) checkName(from, to, recorded string) error {
 	}
 	return conflict("check the URL or the module; if the service was only renamed, add --force (?force=1)",
 		"%s runs the service %q, and the new code is the service %q", c.Type, from, to)
+}
+
+// checkRelease refuses a promotion or a rollback unless every host finds the release that the record names, because
+// that is what an operator was shown. The process behind a URL may have been replaced since.
+func (c *Change) checkRelease(recorded protocol.ServiceCode, hosts []prepared) error {
+	if c.Op != Promote && c.Op != Rollback || recorded.Version == 0 { // 0: it had never answered
+		return nil
+	}
+	for _, h := range hosts {
+		found := h.Target
+		if found.Name != recorded.Name || found.Release != recorded.Release || found.Version != recorded.Version {
+			return conflict(fmt.Sprintf("start the expected release there, or name the code to run: "+
+				"drover service swap %s CODE", c.Type),
+				"expected %s at %s, but it now has %s for node %s",
+				releaseText(recorded), locationOf(recorded), releaseText(found), h.Node)
+		}
+	}
+	return nil
+}
+
+func releaseText(c protocol.ServiceCode) string {
+	return fmt.Sprintf("release %q of %q (state version %d)", c.Release, c.Name, c.Version)
 }
 
 func conflict(hint, format string, args ...any) error {

@@ -22,6 +22,7 @@ func at(url string, version int) code { return code{URL: url, Release: "r", Vers
 func TestPlan(t *testing.T) {
 	a, b, c, b2 := at("a", 1), at("b", 1), at("c", 1), at("b", 2)
 	one := func(running, target code) []prepared { return []prepared{{"n", target, running}} }
+	later := code{URL: "a", Release: "s", Version: 1}
 	swap := Change{Op: Swap, Code: code{URL: "b"}}
 	cart, site := code{URL: "a", Name: "cart", Version: 1}, code{URL: "b", Name: "site", Version: 1}
 	for name, tc := range map[string]struct {
@@ -81,11 +82,11 @@ func TestPlan(t *testing.T) {
 			change: swap, hosts: []prepared{{"n", b, a}, {"m", b2, a}}, err: "1 on node n and 2 on node m",
 		},
 		"rollback": {
-			change: Change{Op: Rollback, failure: "x", expect: 4}, from: record{Seq: 4, Active: b, Previous: &a},
+			change: Change{Op: Rollback, failure: "x", Revision: 4}, from: record{Seq: 4, Active: b, Previous: &a},
 			hosts: one(b, a), want: &record{Active: a, Cause: "rollback", Failure: "x"},
 		},
 		"an overtaken rollback": {
-			change: Change{Op: Rollback, expect: 3}, from: record{Seq: 4, Previous: &a}, err: "meanwhile",
+			change: Change{Op: Rollback, Revision: 3}, from: record{Seq: 4, Previous: &a}, err: "meanwhile",
 		},
 		"rollback across a version": {
 			change: Change{Op: Rollback}, from: record{Active: b2, Previous: &a}, hosts: one(b2, a), err: "from 2 to 1",
@@ -104,6 +105,21 @@ func TestPlan(t *testing.T) {
 		"the same, automatically": {
 			change: Change{Op: Rollback, failure: "x"}, from: record{Active: a, Previous: &b}, hosts: one(a, b2),
 			err: "from 1 to 2",
+		},
+		"rollback to a URL that has another release": {
+			change: Change{Op: Rollback, Force: true}, from: record{Active: b, Previous: &a}, hosts: one(b, later),
+			err: "now has",
+		},
+		"an automatic rollback, if one host has another release": {
+			change: Change{Op: Rollback, failure: "x"}, from: record{Active: b, Previous: &a},
+			hosts: []prepared{{"n", a, b}, {"m", later, b}}, err: "now has",
+		},
+		"promotion of a shadow that has been replaced": {
+			change: Change{Op: Promote}, from: record{Active: b, Shadow: &a}, hosts: one(b, later), err: "now has",
+		},
+		"a shadow without a release takes the place of the previous code": {
+			change: Change{Op: Shadow, Code: code{URL: "a"}}, from: record{Active: b, Previous: &cart},
+			hosts: one(b, cart), want: &record{Active: b, Shadow: &cart},
 		},
 		"nothing to roll back": {change: Change{Op: Rollback}, err: "no previous code"},
 		"nothing to promote":   {change: Change{Op: Promote}, err: "no shadow"},

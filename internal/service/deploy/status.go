@@ -92,7 +92,7 @@ func serviceView(
 ) spec.ServiceView {
 	r := reply.Record
 	v := spec.ServiceView{
-		Type: t, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation,
+		Type: t, Revision: r.Seq, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation,
 		Nodes: []spec.ServiceNodeView{},
 	}
 	fromFile := locationOf(r.Active) == location{}

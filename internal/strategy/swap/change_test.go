@@ -136,6 +136,23 @@ func TestShadowIsPromotedOnce(t *testing.T) {
 	assert.Equal(t, want, digest.Digest(now.Spec.Digest))
 }
 
+// A digest does not tell two shadows of one module apart.
+func TestChoiceAtAnOldRevisionIsRefused(t *testing.T) {
+	t.Parallel()
+	_, b, _ := three(t)
+	shadow := Request{Type: "ledger", Module: variant(t, 1), Shadow: true}
+	seen, _, err := b.Swap(t.Context(), shadow)
+	require.NoError(t, err)
+	shadow.Limits = &Limits{MovesPerPass: new(uint32(3))}
+	now, _, err := b.Swap(t.Context(), shadow)
+	require.NoError(t, err)
+	_, err = b.ChooseAt(t.Context(), ChoosePromote, "ledger", nil, seen.Revision())
+	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
+	promoted, err := b.ChooseAt(t.Context(), ChoosePromote, "ledger", nil, now.Revision())
+	require.NoError(t, err)
+	assert.Equal(t, now.Shadow.Spec, promoted.Spec)
+}
+
 // A rollback goes back to the strategy that has given a decision before, and needs one.
 func TestRollback(t *testing.T) {
 	t.Parallel()

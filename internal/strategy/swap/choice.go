@@ -14,9 +14,15 @@ import (
 // Promote puts a type's shadow in force; where want is not nil, only a shadow of that digest.
 func (s *Service) Promote(ctx context.Context, t sharding.TypeName, want *digest.Digest) (Status, error) {
 	now, err := s.Of(ctx, t)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Status{}, err
+	}
+	return s.promote(ctx, now, want)
+}
+
+func (s *Service) promote(ctx context.Context, now Status, want *digest.Digest) (Status, error) {
+	t := now.Type
+	switch {
 	case now.Shadow == nil && want != nil && *want == now.Spec.Digest: // it was promoted, and the answer got lost
 		return now, nil
 	case now.Shadow == nil:
@@ -40,9 +46,15 @@ func (s *Service) Promote(ctx context.Context, t sharding.TypeName, want *digest
 // that digest.
 func (s *Service) Rollback(ctx context.Context, t sharding.TypeName, from *digest.Digest) (Status, error) {
 	now, err := s.Of(ctx, t)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Status{}, err
+	}
+	return s.rollBack(ctx, now, from)
+}
+
+func (s *Service) rollBack(ctx context.Context, now Status, from *digest.Digest) (Status, error) {
+	t := now.Type
+	switch {
 	case from != nil && *from != now.Spec.Digest:
 		return Status{}, &problem.Error{
 			Kind:   problem.Conflict,
@@ -57,6 +69,26 @@ func (s *Service) Rollback(ctx context.Context, t sharding.TypeName, from *diges
 		}
 	}
 	return s.choose(ctx, Choice{Op: ChooseRollback, Type: t, Expect: now.Seq})
+}
+
+// ChooseAt is Promote or Rollback, but only if the type's strategy still has a revision.
+func (s *Service) ChooseAt(
+	ctx context.Context, op ChoiceOp, t sharding.TypeName, expected *digest.Digest, revision uint64,
+) (Status, error) {
+	switch now, err := s.Of(ctx, t); {
+	case err != nil:
+		return Status{}, err
+	case now.Revision() != revision:
+		return Status{}, &problem.Error{
+			Kind:   problem.Conflict,
+			Detail: fmt.Sprintf("the strategy of %s or its shadow was changed meanwhile", t),
+			Hint:   "check it again: drover strategy list",
+		}
+	case op == ChoosePromote:
+		return s.promote(ctx, now, expected)
+	default:
+		return s.rollBack(ctx, now, expected)
+	}
 }
 
 // EndShadow ends the shadow of a type. Without one there is nothing to do.

@@ -38,6 +38,9 @@ type Status struct {
 	Drift    []Drift               `cbor:"21,keyasint,omitempty"`
 }
 
+// Revision returns a number that grows with each change of the strategy or its shadow.
+func (s Status) Revision() uint64 { return s.Seq + s.ShadowSeq }
+
 // State is how a strategy is doing on the leader.
 type State string
 

@@ -10,7 +10,7 @@ export interface Action {
   title: string;
   effects: string[];
   path: string;
-  body?: { digest: string };
+  body?: { revision: number };
   /** A danger that the operator has to accept first. */
   risk?: string;
   /** Replaces the POST to path. It returns a remark if the action has succeeded only in part. */
@@ -108,7 +108,7 @@ export function unpin(type: ShardedType, shard: number): Action {
   };
 }
 
-// The digests make the cluster refuse if somebody has changed the strategy since the operator read the effects.
+// The revision makes the cluster refuse if somebody has changed the strategy since the operator read the effects.
 
 export function promote(active: Strategy, shadow: Shadow): Action {
   const moves = shadow.last?.op === "rebalance" ? shadow.last.counts.shadow : 0;
@@ -122,7 +122,7 @@ export function promote(active: Strategy, shadow: Shadow): Action {
       ...(shadow.failures ? [`It has failed ${count(shadow.failures, "time")}.`] : []),
     ],
     path: url`cluster/strategies/${active.type}/promote`,
-    body: { digest: shadow.digest },
+    body: { revision: active.revision },
   };
 }
 
@@ -135,6 +135,6 @@ export function rollBack(active: Strategy): Action {
       `To return to ${active.source}, swap it in again.`,
     ],
     path: url`cluster/strategies/${active.type}/rollback`,
-    body: active.digest ? { digest: active.digest } : undefined,
+    body: { revision: active.revision },
   };
 }

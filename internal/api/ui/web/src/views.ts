@@ -210,6 +210,7 @@ export interface Module {
 
 export interface Strategy extends Module {
   type: string;
+  revision: number;
   shadow: Shadow | null;
   previous: { digest: string; source: string } | null;
 }
@@ -237,6 +238,7 @@ export interface Code {
 
 export interface Service {
   type: string;
+  revision: number;
   cause: "file" | "swap" | "promote" | "rollback";
   changed: string | null;
   failure?: string;

@@ -178,7 +178,7 @@ step("a change of the state version needs consent, and a stale dialog does nothi
   await visitor.button(title).click();
   await deploy(3, "?shadow=1");
   await visitor.button("Promote").click();
-  await page.getByText("has changed since this dialog opened").waitFor();
+  await page.getByText("was changed meanwhile").waitFor();
   await visitor.button("Close").click();
 
   await visitor.reads(SERVICE, /runs release 1.1<i>.*Its shadow is release 1.3<i>/);
