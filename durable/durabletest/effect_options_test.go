@@ -57,3 +57,28 @@ func TestEffectOptionsAndAlarmsForItems(t *testing.T) {
 	assert.Equal(t, log{"limited gave-up", "x cancelled", "y cancelled"}, durabletest.State(s, ref))
 	assert.Equal(t, []int{1, 2, 2, 3}, attempts)
 }
+
+func TestRemovedEffectUsesUpItsAttempts(t *testing.T) {
+	ref := durable.Type[string]("order").Ref("a")
+	start := durable.Command[string, durable.None, int]{Name: "start"}
+	done := durable.Command[string, durable.Result[int], int]{Name: "done"}
+	charge := durable.Effect[int, int]{Name: "charge"}
+	onDone := durable.On(done, func(code *string, _ *durable.Turn, r durable.Result[int]) (int, error) {
+		*code = r.Refused.Code
+		return 0, nil
+	})
+	s := durabletest.New(t, durable.New("order", durable.Options[string]{}, onDone,
+		durable.Outside[string](charge, func(context.Context, string, int) (int, error) {
+			return 0, contract.NotRun(errors.New("down"))
+		}),
+		durable.On(start, func(_ *string, t *durable.Turn, _ durable.None) (int, error) {
+			charge.StartWith(t, 1, done, durable.EffectOptions{Attempts: 3})
+			return 0, nil
+		})))
+	_, err := start.Ask(t.Context(), s, ref, durable.None{})
+	require.NoError(t, err)
+	s.Host("order", durable.New("order", durable.Options[string]{}, onDone,
+		durable.On(start, func(*string, *durable.Turn, durable.None) (int, error) { return 0, nil })))
+	s.Advance(time.Minute)
+	assert.Equal(t, "gave-up", durabletest.State(s, ref))
+}
