@@ -25,7 +25,7 @@ type slowLog struct {
 type slowEntity struct{ log *slowLog }
 
 func (e slowEntity) Receive(ctx sharding.Context, m probeMsg) (int, error) {
-	time.Sleep(100 * time.Millisecond)
+	<-time.After(100 * time.Millisecond)
 	e.log.mu.Lock()
 	defer e.log.mu.Unlock()
 	key := ctx.ID() + " from " + m.Do[:1]
@@ -77,7 +77,7 @@ func TestBacklogFollowsItsShard(t *testing.T) {
 				}
 			}
 		}
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		tell(40)
 		owner, _ := w.owner("e")
 		asked := make(chan error, 1)
@@ -89,17 +89,17 @@ func TestBacklogFollowsItsShard(t *testing.T) {
 		}()
 		want["e from x"] = []int{7}
 		for i := range 4 {
-			time.Sleep(100 * time.Millisecond)
+			<-time.After(100 * time.Millisecond)
 			if i == 1 { // the send queue is full when the backlog leaves
 				full.Store(true)
 				time.AfterFunc(1500*time.Millisecond, func() { full.Store(false) })
 			}
 			owner = nodes[(int(owner.self.Node[0]-'a')+1)%len(nodes)]
 			w.move("e", owner)
-			time.Sleep(time.Second)
+			<-time.After(time.Second)
 			tell(2)
 		}
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 		require.NoError(t, <-asked)
 		log.mu.Lock()
 		defer log.mu.Unlock()

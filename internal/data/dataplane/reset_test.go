@@ -45,7 +45,7 @@ func resetTest(t *testing.T, test func(*testing.T, resetWorld)) {
 			return n
 		}
 		w.asker, w.owner, w.next = start("a", false), start("b", true), start("c", true)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		w.activate()
 		_, err := w.asker.ask(t, "e", probeMsg{})
 		require.NoError(t, err)
@@ -95,7 +95,7 @@ func TestResetEndsTheAsksThatItMayHaveLost(t *testing.T) {
 		done := w.ask(probeMsg{})
 		time.AfterFunc(1500*time.Millisecond, func() { close(w.kinds.gate) })
 		w.move("e", w.next)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		return done
 	}
 	direct := func(w resetWorld) <-chan error { return w.ask(probeMsg{}) }
@@ -126,7 +126,7 @@ func TestReplyIsLostWhileItsStreamIsDown(t *testing.T) {
 		w.drops[w.owner].Store(w.asker)
 		w.disconnect(w.owner, w.asker)
 		done := w.ask(probeMsg{})
-		time.Sleep(3 * time.Second)
+		<-time.After(3 * time.Second)
 		w.connect(w.owner, w.asker)
 		endsSoon(t, done)
 	})
@@ -137,7 +137,7 @@ func TestResetSparesLaterAsks(t *testing.T) {
 		w.disconnect(w.asker, w.owner)
 		w.connect(w.asker, w.owner)
 		done := w.ask(probeMsg{Do: "block"})
-		time.Sleep(5 * time.Second)
+		<-time.After(5 * time.Second)
 		close(w.kinds.gate)
 		require.NoError(t, <-done)
 	})
@@ -154,7 +154,7 @@ func TestExitOfAFormerOwnerSparesItsAsks(t *testing.T) {
 		w.disconnect(w.asker, w.owner)
 		w.disconnect(w.owner, w.asker)
 		w.disconnect(w.owner, w.next)
-		time.Sleep(5 * time.Second)
+		<-time.After(5 * time.Second)
 		close(w.kinds.gate)
 		require.NoError(t, <-done)
 	})

@@ -58,7 +58,7 @@ func TestTellsThatCannotBeForwardedAreHandled(t *testing.T) {
 				}
 				_, returned := backlog(s, a, sentTo)
 				stop(0, s.epoch)
-				time.Sleep(5 * handoffGrace)
+				<-time.After(5 * handoffGrace)
 				close(a.hold)
 				<-s.stopped
 				assert.Empty(t, returned)

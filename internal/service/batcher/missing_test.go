@@ -34,18 +34,18 @@ func TestMissingEffect(t *testing.T) {
 		for range 100 {
 			assert.False(t, counts(t, b))
 		}
-		time.Sleep(15 * time.Second)
+		<-time.After(15 * time.Second)
 		assert.True(t, counts(t, b))
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 		assert.True(t, counts(t, b))
-		time.Sleep(time.Hour)
+		<-time.After(time.Hour)
 		assert.False(t, counts(t, b), "another deployment may have begun")
 	})
 	run(t, "uses up none while one replica of many has it", Config{}, func(t *testing.T, b *Batcher, f *fake) {
 		b.Activate(Target{Turns: f, Effects: replicas(20)})
 		for range 100 {
 			assert.False(t, counts(t, b))
-			time.Sleep(15 * time.Second)
+			<-time.After(15 * time.Second)
 		}
 	})
 }
