@@ -11,8 +11,8 @@ import (
 )
 
 // A copy of a data_dir has the node's identity and the addresses of its peers, so it would take the node's place as
-// soon as that is down. Its configuration gives it away: a node may move, and a cluster may be renamed, but a node that
-// does both at once is meant for another cluster.
+// soon as that is down. Its configuration gives it away: a node may move, and a cluster may be renamed, but a node
+// that does both at once is meant for another cluster.
 
 // settingsFile is not part of the identity, because an earlier release would drop it when it rewrites that file.
 const settingsFile = "settings.json"
@@ -43,8 +43,8 @@ func (e *CopyError) Hint() string {
 		"node and its cluster is being renamed, delete " + e.File
 }
 
-// RecordSettings stores the settings of this start. It returns a *CopyError instead if the node has a cluster, and both
-// the cluster's name and an address have changed since the last start.
+// RecordSettings stores the settings of this start. It returns a *CopyError instead if the node has a cluster, and
+// both the cluster's name and an address have changed since the last start.
 func (d *Dir) RecordSettings(now Settings) error {
 	now.Join = slices.Sorted(slices.Values(now.Join))
 	file := d.Path(settingsFile)

@@ -12,8 +12,8 @@ import (
 )
 
 // A stream that breaks loses the asks and replies in flight, and nobody knows which. If both nodes stay up, nothing
-// else ends those asks before their deadlines. So the asks that may have used the stream get resetGrace to be answered,
-// and then end with an unknown outcome. Sends are retried at that point.
+// else ends those asks before their deadlines. So the asks that may have used the stream get resetGrace to be
+// answered, and then end with an unknown outcome. Sends are retried at that point.
 //
 // This happens when the stream breaks, and again when it is back, because replies are also lost in between. Only a
 // former owner knows of the asks that it has forwarded, so it answers for those.
