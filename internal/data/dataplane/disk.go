@@ -25,6 +25,7 @@ type Disk interface {
 type Copies interface {
 	MapChanged(copies.MapChanged)
 	MapAdvanced(copies.MapAdvanced)
+	SetVersion(active uint8)
 	Measure(*protocol.NodeLoad)
 }
 

@@ -40,7 +40,9 @@ func (p *Plane) noteAuthority() {
 	if a := p.session.Authority(); a.Heard > 0 {
 		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
 		if a.LeaseUntil > 0 { // the version comes with the first lease
-			p.active.Store(uint32(a.Active))
+			if was := p.active.Swap(uint32(a.Active)); was != uint32(a.Active) && p.cfg.Copies != nil {
+				p.cfg.Copies.SetVersion(a.Active)
+			}
 		}
 	}
 }

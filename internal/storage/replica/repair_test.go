@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -47,7 +46,7 @@ func TestDamageIsRepairedWithoutStandbys(t *testing.T) {
 
 	a := open(t, "a", fs)
 	defer a.Close()
-	a.MapAdvanced(copies.MapAdvanced{Version: protocol.VersionOfMinReplicas})
+	a.SetVersion(protocol.VersionOfMinReplicas)
 	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, patience/4, poll,
 		"a scrub follows the repair")
 	_, err = fs.Stat("store/" + table + ".damaged")

@@ -222,13 +222,24 @@ func (s *Store) MapAdvanced(ev copies.MapAdvanced) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.cfg.Disk.SetReplicated(s.redundancy.replicatedTypes())
-	if ev.Version >= protocol.VersionOfMinReplicas {
+	s.setVersion(ev.Version)
+	s.step(ev)
+}
+
+// SetVersion takes the active cluster version, which can become known while the map does not change.
+func (s *Store) SetVersion(active uint8) {
+	s.mu.Lock()
+	defer s.unlock()
+	s.setVersion(active)
+}
+
+func (s *Store) setVersion(active uint8) {
+	if active >= protocol.VersionOfMinReplicas {
 		s.cfg.Disk.Upgrade()
 	}
-	if s.outbox.Version = ev.Version; ev.Version >= protocol.VersionOfBatches {
+	if s.outbox.Version = active; active >= protocol.VersionOfBatches {
 		s.cfg.Disk.UseNodeLog()
 	}
-	s.step(ev)
 }
 
 func (s *Store) post(ev copies.Event) {
