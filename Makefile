@@ -20,7 +20,7 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64
+	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -38,23 +38,21 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 
 # TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
-# The packages of test, of test-unit, and of the first part of test-all. By default, test takes only the core packages,
-# because compiling all tests takes three times as long.
-TEST_PACKAGES ?=
-CORE_PACKAGES := ./e2e ./sharding/... ./host ./durable ./router ./client ./strategies/... ./pluginapi/...
+# The packages of test, of test-unit, and of the first part of test-all.
+TEST_PACKAGES ?= ./...
 TEST = $(GO) test -vet=off $(TEST_FLAGS)
 # Many tests wait for timers and disks, so two packages run per processor.
 JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))
-TEST_UNIT = $(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(or $(TEST_PACKAGES),./...) | grep -v -e /e2e -e /packaging)
+TEST_UNIT = $(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(TEST_PACKAGES) | grep -v -e /e2e -e /packaging)
 
-test: ## the core's unit tests, ten simulation seeds and a three-node smoke test; TEST_PACKAGES=./... takes all packages
-	$(TEST) -short -p $(JOBS) $(or $(TEST_PACKAGES),$(CORE_PACKAGES))
+test: ## all packages without their slow tests, and whole clusters in virtual time
+	$(TEST) -short -p $(JOBS) $(TEST_PACKAGES)
 
 test-unit: ## test-all without the clusters of processes in e2e
 	$(TEST_UNIT)
 
 # Clusters of processes have short timeouts, and e2e/fleet checks recovery times, so each gets the machine to itself.
-test-all: ## all packages, with their slow tests: simulation, whole nodes, other languages
+test-all: ## all packages, with their slow tests: more seeds, real processes, PostgreSQL, other languages
 	status=0; \
 	$(TEST_UNIT) || status=1; \
 	$(TEST) -timeout 30m ./e2e || status=1; \
@@ -89,10 +87,19 @@ UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
 race: ## the tests under the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) -race $(UNRACED:%=-gcflags=%=-race=false) -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
 
-sim: ## the cluster simulation, and the routers' random tests, SEEDS=2000 seeds
+sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
 	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
 	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
+
+# A seed is at least five minutes of cluster time. One process for each processor is faster than threads in one.
+CLUSTER_SEEDS ?= 600
+FIRST_SEED    ?= 1
+
+sim-cluster: ## real nodes under faults in virtual time, CLUSTER_SEEDS=600 seeds (50 hours) from FIRST_SEED=1
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && $(GO) test -vet=off -c -o "$$dir/test" ./node && cd node && \
+	seq $(FIRST_SEED) $$(($(FIRST_SEED) + $(CLUSTER_SEEDS) - 1)) | GOGC=400 xargs -P "$$(getconf _NPROCESSORS_ONLN)" \
+		-I SEED "$$dir/test" -test.run TestSimulation -test.cpu 1 -cluster.seeds=1 -cluster.seed=SEED
 
 model: ## check the models of the short lease exhaustively (needs spin and a C compiler)
 	sharding/model/check.sh
@@ -263,7 +270,7 @@ nightly: test test-all race check apidiff cross lint verify-wasm ## everything, 
 	$(MAKE) services sdk-modules sdk-test
 	$(MAKE) packages
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
-	$(MAKE) model sim SEEDS=20000
+	$(MAKE) model sim sim-cluster SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m
 	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 90m -run Differential ./host/internal/fuel/
 	$(MAKE) arm64 ARM64_MODULES=2000 ARM64_TESTS='Differential|UnderPressure|Goldens|AndBelowZero|SelectOfFloats'

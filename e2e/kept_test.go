@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,6 +20,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 // A kept load speaks to counters and kvs whose state survives, while nodes, disks and databases fail. A client sends
@@ -163,13 +164,13 @@ func (l *keptLoad) client(ctx context.Context, c int) {
 		l.mu.Lock()
 		turn := l.answers / keptTurn
 		l.mu.Unlock()
-		which := rand.IntN(2 * keptIDs)
+		which := seeded.N(2 * keptIDs)
 		if l.pinned {
 			which = c / 2 % (2 * keptIDs) // neighbors share an entity, and try different nodes first
 		}
 		e := keptEntity{"counter", keptID(turn, which/2)}
-		m := message{command: "add", value: 1 + rand.Int64N(3)}
-		if rand.IntN(4) == 0 {
+		m := message{command: "add", value: 1 + seeded.N[int64](3)}
+		if seeded.N(4) == 0 {
 			m = message{command: "get"}
 		}
 		if which%2 == 0 {
@@ -180,7 +181,7 @@ func (l *keptLoad) client(ctx context.Context, c int) {
 				{command: "cas", value: document, version: seen[e.id]},
 				{command: "delete"},
 				{command: "get"},
-			}[rand.IntN(4)]
+			}[seeded.N(4)]
 		}
 		answer, ok := l.insist(pace, c, fmt.Sprintf("%d-%d", c, n), e, m)
 		if !ok {

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 var clusters = flag.Int("e2e.clusters", 1,
@@ -154,7 +155,7 @@ func (r *faultRig) replicaSet() []*node {
 	var s shardRow
 	eventually(r.t, "a shard has three replicas", func() error {
 		shards := r.nodes[0].shards().Shards
-		if s = shards[rand.IntN(len(shards))]; s.Node == "" || len(s.Standbys) != 2 {
+		if s = shards[seeded.N(len(shards))]; s.Node == "" || len(s.Standbys) != 2 {
 			return errNotYet
 		}
 		return nil
@@ -207,12 +208,12 @@ func (n *node) flipBit() {
 	logs, err := filepath.Glob(filepath.Join(n.data(), "store", "*.log"))
 	require.NoError(t, err)
 	files := slices.Concat(tables, logs)
-	for _, i := range rand.Perm(len(files)) {
+	for _, i := range seeded.Perm(len(files)) {
 		data, err := os.ReadFile(files[i])
 		require.NoError(t, err)
 		if used := len(bytes.TrimRight(data, "\x00")); used > 0 {
-			at := rand.IntN(used)
-			data[at] ^= 1 << rand.IntN(8)
+			at := seeded.N(used)
+			data[at] ^= 1 << seeded.N(8)
 			require.NoError(t, os.WriteFile(files[i], data, 0o600))
 			t.Logf("flipped a bit in byte %d of %d in %s", at, used, filepath.Base(files[i]))
 			return
@@ -250,14 +251,14 @@ func TestPairedFaults(t *testing.T) {
 	beside(t)
 	onThreeAndFive(t, func(t *testing.T, r *faultRig) {
 		stallNames, crashNames := slices.Sorted(maps.Keys(stalls)), slices.Sorted(maps.Keys(crashes))
-		first, began := rand.IntN(len(stalls)*len(crashes)), time.Now()
+		first, began := seeded.N(len(stalls)*len(crashes)), time.Now()
 		for round := range r.rounds {
 			stall, crash := stallNames[(first+round)%len(stalls)], crashNames[(first+round)%len(crashes)]
 			// Both faults hit replicas of one shard. The two nodes have other roles in the other shards.
 			replicas := r.replicaSet()
-			crashed, stalled := replicas[0], replicas[1+rand.IntN(2)]
+			crashed, stalled := replicas[0], replicas[1+seeded.N(2)]
 			// An owner gives up a silent replica after one second, and a lease lasts two.
-			gap, overlap, restartFirst := rand.N(3*time.Second), rand.N(time.Second), rand.IntN(2) == 0
+			gap, overlap, restartFirst := seeded.N(3*time.Second), seeded.N(time.Second), seeded.N(2) == 0
 			t.Logf("%s round %d: %s of %s, %s later %s of %s; restart first: %t", time.Now().Format(time.TimeOnly),
 				round, stall, stalled.name, gap.Round(time.Millisecond), crash, crashed.name, restartFirst)
 
@@ -290,7 +291,7 @@ func TestLastingFaults(t *testing.T) {
 	beside(t)
 	onThreeAndFive(t, func(t *testing.T, r *faultRig) {
 		faults := []string{"full disk", "disk loss", "pause", "partition"}
-		first := rand.IntN(len(faults))
+		first := seeded.N(len(faults))
 		for round := range max(r.rounds/10, 2) {
 			fault, n, began := faults[(first+round)%len(faults)], r.replicaSet()[0], time.Now()
 			t.Logf("%s round %d: %s of %s", began.Format(time.TimeOnly), round, fault, n.name)

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 // A machine that loses power loses what its kernel has not written to the disk yet. To see that with a real node, the
@@ -111,9 +112,9 @@ func (p *powered) run(name string, args ...string) {
 // may say that something was synced that is lost: a machine without power would tell nobody.
 func (p *powered) cut(n *node) {
 	p.t.Helper()
-	if rand.IntN(2) == 0 {
+	if seeded.N(2) == 0 {
 		require.NoError(p.t, filepath.WalkDir(n.data(), func(path string, e fs.DirEntry, err error) error {
-			if err != nil || !e.Type().IsRegular() || rand.IntN(2) == 0 {
+			if err != nil || !e.Type().IsRegular() || seeded.N(2) == 0 {
 				return nil //nolint:nilerr // the node removes files meanwhile
 			}
 			if f, err := os.Open(path); err == nil {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -22,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	droverclient "github.com/droverhq/drover/client"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -59,8 +59,8 @@ func TestServicesThroughFaults(t *testing.T) {
 	for round := range *rounds {
 		l.progress()
 		for _, name := range []string{"order", "typescript", "module"} {
-			n, to := c.nodes[rand.IntN(3)], c.nodes[rand.IntN(3)]
-			path := fmt.Sprintf("/cluster/shards/%s/%d/move?node=%s", name, rand.IntN(serviceShards), to.name)
+			n, to := c.nodes[seeded.N(3)], c.nodes[seeded.N(3)]
+			path := fmt.Sprintf("/cluster/shards/%s/%d/move?node=%s", name, seeded.N(serviceShards), to.name)
 			if err := n.do(http.MethodPost, path, nil, nil); err != nil {
 				t.Logf("no move: %v", err) // the shard may be moving already
 			}
@@ -196,12 +196,12 @@ func (l *serviceLoad) call(typeName, id, command string, message, reply any) err
 
 func (l *serviceLoad) order() {
 	assert.NoError(l.t, l.call("order", fmt.Sprint(l.orders.Add(1)), "place", map[string]string{
-		"buyer": fmt.Sprint("buyer-", rand.IntN(shopBuyers)), "item": fmt.Sprint("item-", rand.IntN(shopItems)),
+		"buyer": fmt.Sprint("buyer-", seeded.N(shopBuyers)), "item": fmt.Sprint("item-", seeded.N(shopItems)),
 	}, nil))
 }
 
 func (l *serviceLoad) add(caller int, typeName string, began time.Time) {
-	id, called := fmt.Sprint(rand.IntN(5)), time.Since(began)
+	id, called := fmt.Sprint(seeded.N(5)), time.Since(began)
 	var value int64
 	assert.NoError(l.t, l.call(typeName, id, "add", 1, &value), typeName)
 	o := porcupine.Operation{

@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -19,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -97,7 +97,7 @@ func startWaitingLoad(c *cluster) *waitingLoad {
 		via := c.nodes[i%len(c.nodes)]
 		wg.Go(func() {
 			for c.t.Context().Err() == nil {
-				switch err := via.do(http.MethodPost, paths[rand.IntN(serialShards)], []byte(`{"run":1}`), nil); {
+				switch err := via.do(http.MethodPost, paths[seeded.N(serialShards)], []byte(`{"run":1}`), nil); {
 				case err == nil:
 					l.answered.Add(1)
 				case !strings.Contains(err.Error(), "it was not executed"): // as when a handoff finds it in a queue

@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 
 	droverclient "github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -221,11 +221,11 @@ func (s *soak) checkData() {
 	}
 }
 
-func (s *soak) anyNode() *node { return s.c.nodes[rand.IntN(len(s.c.nodes))] }
+func (s *soak) anyNode() *node { return s.c.nodes[seeded.N(len(s.c.nodes))] }
 
 func (s *soak) move() {
 	for _, name := range []sharding.TypeName{"visit", "other"} {
-		path := fmt.Sprintf("/cluster/shards/%s/%d/move?node=%s", name, rand.IntN(soakShards), s.anyNode().name)
+		path := fmt.Sprintf("/cluster/shards/%s/%d/move?node=%s", name, seeded.N(soakShards), s.anyNode().name)
 		if s.anyNode().do(http.MethodPost, path, nil, nil) == nil { // the shard may be there, or moving
 			s.moves++
 		}

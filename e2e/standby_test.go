@@ -5,7 +5,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -84,11 +84,11 @@ func TestStandbysThroughKills(t *testing.T) {
 	for round := range *rounds {
 		l.note(round)
 		l.progress(some())
-		n := c.nodes[rand.IntN(len(c.nodes))]
+		n := c.nodes[seeded.N(len(c.nodes))]
 		if round%2 == 0 {
 			n.awaitStandbys()
 		}
-		if power == nil || rand.IntN(2) == 0 {
+		if power == nil || seeded.N(2) == 0 {
 			n.kill()
 		} else {
 			power.cut(n)
@@ -112,7 +112,7 @@ func TestStandbysThroughCuts(t *testing.T) {
 	l.progress(200)
 	for round := range *rounds {
 		l.note(round)
-		n, other := c.nodes[round%3], c.nodes[(round+1+rand.IntN(2))%3]
+		n, other := c.nodes[round%3], c.nodes[(round+1+seeded.N(2))%3]
 		n.awaitStandbys()
 		require.NoError(t, n.fault("partition peer="+other.name))
 		l.progress(2 * keptClients)

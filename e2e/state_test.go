@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 var rounds = flag.Int("e2e.rounds", 3, "how often stories of kept state kill a node or take its power")
@@ -24,7 +24,7 @@ var rounds = flag.Int("e2e.rounds", 3, "how often stories of kept state kill a n
 // but that of the lost disk has a load whose end judges that.
 
 // some is how many answers a load gets between two failures.
-func some() int { return 1 + rand.IntN(200) }
+func some() int { return 1 + seeded.N(200) }
 
 // A lone node is killed again and again under load.
 func TestStateThroughKills(t *testing.T) {
@@ -131,16 +131,16 @@ func TestStateInPostgres(t *testing.T) {
 	for round := range *rounds {
 		l.note(round)
 		l.progress(some())
-		n := c.nodes[rand.IntN(len(c.nodes))]
-		if power == nil || rand.IntN(2) == 0 {
+		n := c.nodes[seeded.N(len(c.nodes))]
+		if power == nil || seeded.N(2) == 0 {
 			n.kill()
 		} else {
 			power.cut(n)
 		}
-		if rand.IntN(2) == 0 { // the others take over
+		if seeded.N(2) == 0 { // the others take over
 			l.progress(some())
 		}
-		if rand.IntN(2) == 0 {
+		if seeded.N(2) == 0 {
 			server.Kill()
 			server.Run()
 		}

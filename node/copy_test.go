@@ -4,10 +4,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 func TestDataDirOfAnotherClusterIsRefused(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testDataDirOfAnotherClusterIsRefused)
+}
+
+func testDataDirOfAnotherClusterIsRefused(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
 	a := f.start(c)

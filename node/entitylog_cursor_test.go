@@ -12,21 +12,22 @@ import (
 	goclient "github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/api/wire"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // After a restore, the log grows past its readers. Those with a cursor are told, and a position works as before.
 func TestLogCursorsThroughARestore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts nodes")
-	}
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
-	defer cancel()
+	var ctx context.Context
 	var m *member
 	var c *goclient.Client
 	start := func(t *testing.T) (p *pantry) {
 		p, m = newLogPantry(t, "")
-		connected, err := goclient.New(goclient.Config{Addresses: []string{m.api(t).Address()}})
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(t.Context(), patience)
+		t.Cleanup(cancel)
+		connected, err := goclient.New(goclient.Config{
+			Addresses: []string{m.api(t).Address()}, HTTPClient: bubble.Client(t),
+		})
 		require.NoError(t, err)
 		t.Cleanup(func() { connected.Close() })
 		c = connected
@@ -46,7 +47,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 		r, err := http.NewRequestWithContext(ctx, "GET", m.api(t).Address()+"/entities/jar/x/log?follow"+query, nil)
 		require.NoError(t, err)
 		r.Header.Set(spec.LastEventHeader, lastID)
-		response, err := http.DefaultClient.Do(r)
+		response, err := bubble.Client(t).Do(r)
 		require.NoError(t, err)
 		defer response.Body.Close()
 		e, _ := wire.NewEventReader(response.Body, 1<<20, func() {}).Next()
@@ -55,7 +56,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 
 	var file []byte
 	var kept, undone goclient.CursorEntry
-	require.True(t, t.Run("before", func(t *testing.T) {
+	require.True(t, bubble.Run(t, "before", func(t *testing.T) {
 		var err error
 		p := start(t)
 		grow(t, 1)
@@ -71,7 +72,7 @@ func TestLogCursorsThroughARestore(t *testing.T) {
 		_, id := eventSource(t, "&cursors", kept.Cursor)
 		require.Equal(t, undone.Cursor, id)
 	}))
-	t.Run("after", func(t *testing.T) {
+	bubble.Run(t, "after", func(t *testing.T) {
 		require.NoError(t, start(t).restore(file))
 		grow(t, 3)
 		_, err := next(undone.Cursor)

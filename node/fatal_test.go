@@ -2,21 +2,25 @@ package node
 
 import (
 	"errors"
-	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 func TestFatalErrorDuringShutdownIsReturned(t *testing.T) {
-	t.Parallel()
+	bubble.Test(t, testFatalErrorDuringShutdownIsReturned)
+}
+
+func testFatalErrorDuringShutdownIsReturned(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
 	f.settled()
 	a.cancel()
-	for !a.life.Stopping() {
-		runtime.Gosched()
-	}
+	synctest.Wait()
+	require.True(t, a.life.Stopping())
 	fault := errors.New("the disk has failed")
 	a.life.Fail(fault)
 	require.ErrorIs(t, f.stop(a), fault)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -136,7 +136,7 @@ func (a *simAccount) notified(_ *durable.Turn, r durable.Result[uint64]) (durabl
 // notify is the external system. It takes time, and fails now and then.
 func (b *simBank) notify(ctx context.Context, key string, n simNotice) (uint64, error) {
 	b.sawEffect(key, n)
-	if !sleepIn(ctx, rand.N(200*time.Millisecond)) || rand.IntN(10) == 0 {
+	if !sleepIn(ctx, seeded.N(200*time.Millisecond)) || seeded.N(10) == 0 {
 		return 0, errors.New("try again")
 	}
 	return n.Version, nil

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"path/filepath"
 	"strconv"
@@ -20,6 +19,7 @@ import (
 	"github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -84,8 +84,8 @@ func (b *simBank) startClients() (stop func()) {
 	}
 	for via := range b.pinned {
 		clients.Go(func() {
-			for sleepIn(ctx, rand.N(2*time.Second)) {
-				b.read(ctx, via, rand.IntN(simAccountCount))
+			for sleepIn(ctx, seeded.N(2*time.Second)) {
+				b.read(ctx, via, seeded.N(simAccountCount))
 			}
 		})
 	}
@@ -99,10 +99,10 @@ func (b *simBank) startClients() (stop func()) {
 func (b *simBank) burst(count int, period time.Duration) {
 	for range count {
 		b.writers.Go(func() {
-			account := rand.IntN(simAccountCount)
-			if sleepIn(b.s.ctx, rand.N(period)) {
+			account := seeded.N(simAccountCount)
+			if sleepIn(b.s.ctx, seeded.N(period)) {
 				b.transfer(account)
-				b.read(b.s.ctx, rand.IntN(len(b.pinned)), account)
+				b.read(b.s.ctx, seeded.N(len(b.pinned)), account)
 			}
 		})
 	}
@@ -114,9 +114,9 @@ const transferTimeout = 5 * time.Minute
 // transfer retries with one idempotency key until it has a reply, so every outcome is known. Sometimes it repeats the
 // request afterwards, which must get the same reply.
 func (b *simBank) transfer(account int) {
-	m := simTransfer{ID: b.transfers.Add(1), To: rand.IntN(simAccountCount), Cents: 1 + rand.Int64N(100)}
-	if rand.IntN(3) == 0 {
-		m.Delay = time.Millisecond + rand.N(3*time.Second)
+	m := simTransfer{ID: b.transfers.Add(1), To: seeded.N(simAccountCount), Cents: 1 + seeded.N[int64](100)}
+	if seeded.N(3) == 0 {
+		m.Delay = time.Millisecond + seeded.N(3*time.Second)
 	}
 	ctx, cancel := context.WithTimeout(durable.WithKey(b.s.ctx, fmt.Sprint("transfer-", m.ID)), transferTimeout)
 	defer cancel()
@@ -130,11 +130,11 @@ func (b *simBank) transfer(account int) {
 	if receipt.ID != m.ID {
 		b.s.failf("transfer %d got the reply of transfer %d", m.ID, receipt.ID)
 	}
-	if rand.IntN(8) == 0 {
+	if seeded.N(8) == 0 {
 		b.writers.Go(func() {
 			ctx, cancel := context.WithTimeout(durable.WithKey(b.s.ctx, fmt.Sprint("transfer-", m.ID)), transferTimeout)
 			defer cancel()
-			sleepIn(ctx, rand.N(5*time.Second))
+			sleepIn(ctx, seeded.N(5*time.Second))
 			if again, ok := b.askUntilAnswered(ctx, account, m); ok && again != receipt {
 				b.s.failf("a retry of transfer %d got %+v, after %+v", m.ID, again, receipt)
 			}
@@ -145,7 +145,7 @@ func (b *simBank) transfer(account int) {
 func (b *simBank) askUntilAnswered(ctx context.Context, account int, m simTransfer) (simReceipt, bool) {
 	for attempt := 0; ; attempt++ {
 		c, via := b.routed, "its owner"
-		if i := rand.IntN(len(b.pinned)); attempt == 0 && rand.IntN(2) == 0 {
+		if i := seeded.N(len(b.pinned)); attempt == 0 && seeded.N(2) == 0 {
 			c, via = b.pinned[i], b.s.machines[i].name
 		}
 		try, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -160,7 +160,7 @@ func (b *simBank) askUntilAnswered(ctx context.Context, account int, m simTransf
 		case !retryable(err) || ctx.Err() != nil:
 			b.s.failf("transfer %d from account %d: %v", m.ID, account, err)
 		default:
-			sleepIn(ctx, rand.N(200*time.Millisecond))
+			sleepIn(ctx, seeded.N(200*time.Millisecond))
 			continue
 		}
 		return receipt, false

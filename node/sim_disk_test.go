@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 // simDisk decides how long the syncs of one machine take.
@@ -31,7 +33,7 @@ func (d *simDisk) sync() {
 	default:
 	}
 	latency := time.Duration(d.latency.Load())
-	time.Sleep(latency/4 + rand.N(latency*3/4))
+	time.Sleep(latency/4 + seeded.N(latency*3/4))
 	if stalled := d.stalled.Load(); stalled != nil {
 		<-*stalled
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -94,18 +94,18 @@ func TestEverythingAtOnce(t *testing.T) {
 			if !assert.NoError(t, err) {
 				return
 			}
-			<-time.After(rand.N(20 * time.Millisecond))
+			<-time.After(seeded.N(20 * time.Millisecond))
 			deregister()
 		})
 		churn(func() {
-			h.SetMembers(members[rand.IntN(3):])
-			h.PeerDown(members[rand.IntN(3)].Member)
-			h.PeerUp(members[rand.IntN(3)].Member)
+			h.SetMembers(members[seeded.N(3):])
+			h.PeerDown(members[seeded.N(3)].Member)
+			h.PeerUp(members[seeded.N(3)].Member)
 			h.Mailboxes()
-			<-time.After(rand.N(time.Millisecond))
+			<-time.After(seeded.N(time.Millisecond))
 		})
 	}
-	churn(func() { cut.Store('a' + rand.Int64N(4)); <-time.After(time.Millisecond) })
+	churn(func() { cut.Store('a' + seeded.N[int64](4)); <-time.After(time.Millisecond) })
 	var number atomic.Int64
 	var askers sync.WaitGroup
 	for _, m := range members {
@@ -122,7 +122,7 @@ func TestEverythingAtOnce(t *testing.T) {
 						if s == Broadcast {
 							break
 						}
-						if rand.IntN(2) == 0 {
+						if seeded.N(2) == 0 {
 							told.Add(1)
 							_ = r.Tell(fmt.Append(nil, "t", number.Add(1))) // an error is a dead letter too
 							continue

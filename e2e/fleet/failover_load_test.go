@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -107,7 +107,7 @@ func startCounterLoad(c *serviceCluster) *counterLoad {
 	clients.Go(func() {
 		for pace := time.Tick(readPace); ctx.Err() == nil; <-pace {
 			if target := l.target.Load(); target != nil {
-				clients.Go(func() { l.read(ctx, target.machine, target.shards[rand.IntN(len(target.shards))]) })
+				clients.Go(func() { l.read(ctx, target.machine, target.shards[seeded.N(len(target.shards))]) })
 			}
 		}
 	})
@@ -119,11 +119,11 @@ func startCounterLoad(c *serviceCluster) *counterLoad {
 }
 
 func (l *counterLoad) write(ctx context.Context, shard int) {
-	<-time.After(rand.N(counterPace))
+	<-time.After(seeded.N(counterPace))
 	for n, pace := 1, time.Tick(counterPace); ctx.Err() == nil; n++ {
 		check := l.counters[shard].begin(true)
 		for candidates := l.c.nodes; ctx.Err() == nil; <-time.After(readPace) {
-			via := candidates[rand.IntN(len(candidates))]
+			via := candidates[seeded.N(len(candidates))]
 			value, err := l.send(ctx, attemptTimeout, via, shard, fmt.Sprint("write-", n), `{"add":1}`)
 			if err == nil {
 				if !assert.NoError(l.c.t, check(value), "write to shard %d through %s", shard, via.name) {

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"syscall"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 var (
@@ -62,7 +63,7 @@ var ownerFaults = []ownerFault{
 		inject: func(c *serviceCluster, owner *machine) func() {
 			defer c.reject("", between(owner, c.except(owner)...))()
 			heal := c.reject("tcp dport 7947", links{owner: c.except(owner)})
-			<-time.After(100*time.Millisecond + rand.N(200*time.Millisecond))
+			<-time.After(100*time.Millisecond + seeded.N(200*time.Millisecond))
 			return heal
 		}},
 }
@@ -165,7 +166,7 @@ func (l *counterLoad) chooseOwner() *readTarget {
 		if err != nil {
 			return err
 		}
-		chosen := shards[rand.IntN(len(shards))]
+		chosen := shards[seeded.N(len(shards))]
 		i := slices.IndexFunc(c.nodes, func(m *machine) bool { return m.name == chosen.Node })
 		if i < 0 {
 			return fmt.Errorf("%+v has none", chosen)

@@ -7,7 +7,6 @@ import (
 	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"sync"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -103,9 +103,9 @@ func (l *writeLoad) run(ctx context.Context, shard sharding.ShardID) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(writeInterval/2 + rand.N(writeInterval)):
+		case <-time.After(writeInterval/2 + seeded.N(writeInterval)):
 		}
-		via := l.f.balanced(rand.Int())
+		via := l.f.balanced(seeded.N(1 << 30))
 		if via == nil || l.paused.Load() {
 			continue
 		}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 var (
@@ -47,7 +49,7 @@ func TestLongPartialFaults(t *testing.T) {
 		kinds = strings.Split(*faultKinds, ",")
 		require.Subset(t, slices.Sorted(maps.Keys(faults)), kinds, "-fleet.faults has an unknown kind")
 	}
-	chosen := cmp.Or(*seed, rand.Uint64())
+	chosen := cmp.Or(*seed, seeded.Uint64())
 	t.Logf("-fleet.seed=%d", chosen)
 	for name, size := range map[string]int{"three": 3, "five": 5} {
 		t.Run(name, func(t *testing.T) {

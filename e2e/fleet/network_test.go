@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -17,6 +16,8 @@ import (
 	"encoding/binary"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 const (
@@ -165,7 +166,7 @@ func (s *nameServer) answer(query []byte, from netip.Addr) ([]byte, error) {
 		s.mu.Lock()
 		up := slices.Clone(s.up)
 		s.mu.Unlock()
-		rand.Shuffle(len(up), func(i, j int) { up[i], up[j] = up[j], up[i] })
+		seeded.Shuffle(len(up), func(i, j int) { up[i], up[j] = up[j], up[i] })
 		for _, a := range up {
 			if *easy && a == from {
 				continue

@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 // rounds gives how often a story repeats its change.
@@ -138,7 +140,7 @@ func TestOneMoreAtTheFounding(t *testing.T) {
 	need(t)
 	s := *seed
 	if s == 0 {
-		s = rand.Uint64N(1 << 32)
+		s = seeded.N[uint64](1 << 32)
 	}
 	t.Logf("moments of -fleet.seed=%d", s)
 	r := rand.New(rand.NewPCG(s, 0))

@@ -1,11 +1,12 @@
 package queue
 
 import (
-	"math/rand/v2"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 func fill(s *Share, bytes int, ahead bool) (n int) {
@@ -59,7 +60,7 @@ func TestAccountsBalance(t *testing.T) {
 		s := b.Share()
 		all.Go(func() {
 			for range 20_000 {
-				size, ahead := rand.IntN(400), rand.IntN(3) == 0
+				size, ahead := seeded.N(400), seeded.N(3) == 0
 				if s.Take(size, ahead) {
 					s.Give(1, size, ahead)
 				}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -53,9 +53,10 @@ func newScriptedVoter(t *testing.T) *scriptedVoter {
 	start(t, v.server)
 	t.Cleanup(func() { require.NoError(t, v.Close()) })
 	require.NoError(t, v.Bootstrap(t.Context(), Server{ID: v.id, Address: v.addr}, scriptedPeer(2), scriptedPeer(3)))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	stream := &streamLayer{StreamLayer: tcp{l}, ctx: t.Context(), logger: slog.New(slog.DiscardHandler)}
+	l := bubble.Listen(t, "127.0.0.1:0")
+	stream := &streamLayer{
+		StreamLayer: onNetwork{l, bubble.Network(t, "peer")}, ctx: t.Context(), logger: slog.New(slog.DiscardHandler),
+	}
 	v.client = raft.NewNetworkTransport(stream, 0, 20*time.Second, io.Discard)
 	t.Cleanup(func() { v.client.Close() })
 	return v
@@ -116,6 +117,10 @@ func inBackground(f func() bool) <-chan bool {
 
 // A heartbeat of term 2 and a request for a vote in term 3 overlap. The voter ends in term 3.
 func TestHeartbeatDoesNotLowerTheTerm(t *testing.T) {
+	bubble.Test(t, testHeartbeatDoesNotLowerTheTerm)
+}
+
+func testHeartbeatDoesNotLowerTheTerm(t *testing.T) {
 	v := newScriptedVoter(t)
 	held, release := v.holdWrite("CurrentTerm")
 	heartbeat := inBackground(func() bool { return v.appendFrom(2, raft.AppendEntriesRequest{Term: 2}) })
@@ -136,7 +141,9 @@ func TestHeartbeatDoesNotLowerTheTerm(t *testing.T) {
 }
 
 // Heartbeats of the current term are answered while Raft's main goroutine waits for the disk.
-func TestHeartbeatBypassesTheDisk(t *testing.T) {
+func TestHeartbeatBypassesTheDisk(t *testing.T) { bubble.Test(t, testHeartbeatBypassesTheDisk) }
+
+func testHeartbeatBypassesTheDisk(t *testing.T) {
 	v := newScriptedVoter(t)
 	require.True(t, v.appendFrom(2, raft.AppendEntriesRequest{Term: 2}))
 	held, release := v.holdWrite("LastVoteCand")

@@ -6,13 +6,15 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A follower installs a snapshot over uncommitted entries of a former leader, which end at index 4. It then accepts
 // the next entry, or ends and accepts it after a restart.
 func TestSnapshotOverAConflictingLog(t *testing.T) {
 	for index, ends := range map[uint64]bool{3: true, 4: true, 5: false} {
-		t.Run(fmt.Sprint("snapshot at ", index), func(t *testing.T) {
+		bubble.Run(t, fmt.Sprint("snapshot at ", index), func(t *testing.T) {
 			v := newScriptedVoter(t)
 			fatal, change := make(chan error, 1), v.change
 			v.change = func(c Config) Config { c.Fatal = func(err error) { fatal <- err }; return change(c) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -65,6 +66,10 @@ func acceptsEntries(s *server) func() bool {
 // Transfers to a voter that entries do not reach fail. The leader accepts entries after each, and the transfer works
 // once the voter is back.
 func TestFailedTransfersDoNotBlockEntries(t *testing.T) {
+	bubble.Test(t, testFailedTransfersDoNotBlockEntries)
+}
+
+func testFailedTransfersDoNotBlockEntries(t *testing.T) {
 	var network stall
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat, c.Stream = time.Second, stallingLayer{c.Stream, &network}
@@ -92,6 +97,10 @@ func TestFailedTransfersDoNotBlockEntries(t *testing.T) {
 
 // A voter that has caught up never answers the request to take over. The leader does not wait for the call's timeout.
 func TestUnansweredTransferDoesNotBlockEntries(t *testing.T) {
+	bubble.Test(t, testUnansweredTransferDoesNotBlockEntries)
+}
+
+func testUnansweredTransferDoesNotBlockEntries(t *testing.T) {
 	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
 	defer closeAll(t, servers)
 	require.Error(t, (&committer{t: t}).commit(1, servers...).TransferLeadership(t.Context()))

@@ -8,11 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 // A voter crashes before each write of a vote. After its restart, the candidate of its previous vote, whose log is
 // behind by now, does not get the new one.
-func TestCrashDuringAVote(t *testing.T) {
+func TestCrashDuringAVote(t *testing.T) { bubble.Test(t, testCrashDuringAVote) }
+
+func testCrashDuringAVote(t *testing.T) {
 	v := newScriptedVoter(t)
 	require.True(t, v.votesFor(2, raft.RequestVoteRequest{Term: 2, LastLogIndex: 1, LastLogTerm: 1}))
 	require.True(t, v.appendFrom(3, raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 1, PrevLogTerm: 1,

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -43,7 +44,7 @@ func TestCount(t *testing.T) {
 
 // After a loss of power the count is that of the records that are there.
 func TestCountThroughPowerLoss(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 20 {

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -100,7 +101,7 @@ func TestFlippedBit(t *testing.T) {
 		t.Skip("takes seconds")
 	}
 	const entities, shards = 400, 200
-	seed := rand.Uint64()
+	seed := seeded.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	value := func(i int) []byte { return bytes.Repeat(fmt.Appendf(nil, "%x.", i*7919), 40) }
@@ -173,7 +174,7 @@ func TestDamageWhileSorting(t *testing.T) {
 		var at journal.Position
 		for i := range 100 {
 			var err error
-			key, value := fmt.Append(nil, epoch), fmt.Append(nil, rand.Perm(100))
+			key, value := fmt.Append(nil, epoch), fmt.Append(nil, seeded.Perm(100))
 			at, err = l.Append([]journal.Row{{Entity: fmt.Sprint("e", i), Key: key, Value: value}})
 			require.NoError(t, err)
 		}

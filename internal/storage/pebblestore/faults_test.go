@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"runtime"
 	"strconv"
@@ -22,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding/copies"
 )
 
@@ -261,7 +261,7 @@ func failCalls(t *testing.T, step int64) {
 	}
 	calls := run(t, 1<<60, 0, false).fs.calls.Load()
 	errnos := []syscall.Errno{syscall.EIO, syscall.EMFILE, syscall.EIO, syscall.ENOSPC}
-	shift := rand.Int64N(step * 4)
+	shift := seeded.N[int64](step * 4)
 	t.Logf("%d calls, shift %d", calls, shift)
 	var all sync.WaitGroup
 	for i, persistent := range []bool{false, false, true, true} { // the runs spend most of their time waiting

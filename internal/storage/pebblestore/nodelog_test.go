@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -83,7 +84,7 @@ func (smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // Random writes go through power losses, restarts and truncations. The store always has what the model has, whether
 // it is in the node log or under its own key.
 func TestNodeLogAgainstModel(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	fs, model, replayed := vfs.NewCrashableMem(), make([]modelReplica, 4), 0

@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -141,7 +142,7 @@ var model = porcupine.Model{
 }
 
 func TestEntitiesThroughPowerLoss(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 1))
 	const histories, losses, clients = 20, 5, 4

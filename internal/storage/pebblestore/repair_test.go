@@ -3,13 +3,13 @@ package pebblestore
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding/copies"
 )
 
@@ -169,9 +169,9 @@ func TestAnyDamageHeals(t *testing.T) {
 			d := newDamagedStore(t, 6, 10)
 			d.Upgrade()
 			size := len(content(t, d.fs, d.table))
-			at := rand.IntN(size)
+			at := seeded.N(size)
 			if i%2 == 0 {
-				at = size - 1 - rand.IntN(1000)
+				at = size - 1 - seeded.N(1000)
 			}
 			t.Logf("byte %d of %d", at, size)
 			rot(t, d.fs, d.table, at)

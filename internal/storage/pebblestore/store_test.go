@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 const (
@@ -55,7 +56,7 @@ func rows(n int) []journal.Row {
 
 // The machine loses power at any moment: what was told to be durable is there, and of the rest a first part, in order.
 func TestPowerLoss(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 20 {

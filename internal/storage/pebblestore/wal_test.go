@@ -2,7 +2,6 @@ package pebblestore
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
 func snapshot(t *testing.T, fs vfs.FS) map[string]string {
@@ -65,7 +65,7 @@ func TestDamagedLog(t *testing.T) {
 		}
 		if size > 1 {
 			for range 5 {
-				refused(rand.IntN(ends[2]), 1)
+				refused(seeded.N(ends[2]), 1)
 			}
 			continue
 		}

@@ -164,9 +164,9 @@ var Rules = []Rule{
 			"internal/storage/postgres/pgtest", "internal/base/tracing/tracingtest"},
 	},
 	{
-		Name: "only tests import virtual time", Reason: "a node gets its network and clock passed in",
+		Name: "only tests import their network and seed", Reason: "a node gets its network and clock passed in",
 		In: []string{"..."}, Except: []string{"internal/testkit/bubble"},
-		Deny: []string{"internal/testkit/bubble", "internal/testkit/memnet"},
+		Deny: []string{"internal/testkit/bubble", "internal/testkit/memnet", "internal/testkit/seeded"},
 	},
 	{
 		Name:   "durable imports sharding alone",

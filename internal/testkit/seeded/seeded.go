@@ -1,8 +1,8 @@
-// Package random has the functions of math/rand/v2 for tests, seeded from the environment variable TEST_SEED.
+// Package seeded makes the random choices of tests, which follow from the environment variable TEST_SEED.
 //
 // Each place that calls one of them has its own sequence, so its choices do not depend on which other tests run, or in
 // which order. Without TEST_SEED, the seed is random. It is printed, which `go test` shows if a test fails.
-package random
+package seeded
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package random
+package seeded
 
 import (
 	"testing"
