@@ -195,9 +195,8 @@ func TestRepairFollowsALateUpgrade(t *testing.T) {
 	d := newDamagedStore(t, 3, 100)
 	d.damage(1, 50)
 	db := d.db.Load()
-	db.sorter.resume()
-	require.Error(t, db.Compact(t.Context(), allKeys.Start, allKeys.End, false))
-	require.Eventually(t, func() bool { return db.Metrics().Compact.FailedCount > 0 }, patience, poll)
+	require.Equal(t, []int{1}, d.check())
+	db.blocked.Store(true) // as after a failed compaction
 	require.NoError(t, d.queue.Do(t.Context(), nil, journal.Sync)) // the batch that refuses the repair
 	require.Empty(t, d.Repaired())
 
@@ -205,4 +204,38 @@ func TestRepairFollowsALateUpgrade(t *testing.T) {
 	require.Eventually(t, func() bool { return len(d.Repaired()) > 0 }, sortAgain/4, poll)
 	d.compact()
 	require.Equal(t, []int{1}, d.check())
+}
+
+// Without standbys, what a repair counts as lost stays lost. So an entity that was readable before it still is.
+func TestRepairLosesNoReadableEntity(t *testing.T) {
+	for _, row := range []int{30, 70} {
+		d := newDamagedStore(t, 1, 1)
+		d.Upgrade()
+		d.docs = append(d.docs, documents(1, 100, 1000))
+		for i := range d.docs[1] { // with gaps, so that the index has bounds between the blocks
+			d.docs[1][i].Entity = fmt.Sprintf("e%03d-x", 3*i)
+		}
+		require.NoError(t, d.a.write(apply(cart(1), d.docs[1]...)))
+		require.NoError(t, d.db.Load().Flush())
+		tables := files(t, d.fs, ".sst")
+		d.table = tables[len(tables)-1]
+		d.damage(1, row)
+		unreadable := func() (entities []string) {
+			r, err := d.Open(t.Context(), cart(1), 1)
+			require.NoError(t, err)
+			defer r.Close()
+			for _, doc := range d.docs[1] {
+				if _, err := r.Rows(t.Context(), 0, doc.Entity, nil, 0); err != nil {
+					entities = append(entities, doc.Entity)
+				}
+			}
+			return entities
+		}
+		before, db := unreadable(), d.db.Load()
+		require.NotEmpty(t, before)
+		db.blocked.Store(true) // as after a failed compaction
+		require.Eventually(t, func() bool { return len(d.Repaired()) > 0 }, patience, poll)
+		require.Subset(t, before, unreadable())
+		require.Equal(t, []int{1}, d.check())
+	}
 }

@@ -70,7 +70,7 @@ func copyReadable(w sstable.RawWriter, damaged []byte, bounds span) (missing spa
 	return missing, err
 }
 
-// nextReadable returns the first key of the first intact block after a key, or nil.
+// nextReadable returns the lower bound of the first intact block after a key, or nil.
 func nextReadable(r *sstable.Reader, from []byte) []byte {
 	ends, err := blockEnds(r)
 	if err != nil {
@@ -82,10 +82,8 @@ func nextReadable(r *sstable.Reader, from []byte) []byte {
 	}
 	defer it.Close()
 	for _, end := range ends {
-		if less(from, end) {
-			if kv := it.SeekGE(end, 0); kv != nil {
-				return bytes.Clone(kv.K.UserKey)
-			}
+		if less(from, end) && it.SeekGE(end, 0) != nil {
+			return end
 		}
 	}
 	return nil
