@@ -196,7 +196,7 @@ func TestRepairFollowsALateUpgrade(t *testing.T) {
 	d.damage(1, 50)
 	db := d.db.Load()
 	require.Equal(t, []int{1}, d.check())
-	db.blocked.Store(true) // as after a failed compaction
+	db.blocked.Store(true)                                         // as after a failed compaction
 	require.NoError(t, d.queue.Do(t.Context(), nil, journal.Sync)) // the batch that refuses the repair
 	require.Empty(t, d.Repaired())
 
