@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )
@@ -161,7 +162,7 @@ func inboxKind() sharding.Kind {
 			return *in, nil
 		}),
 		durable.On(cmdPost, func(in *simInbox, _ *durable.Turn, n int) (durable.None, error) {
-			time.Sleep(inboxTurn) // so that tells wait for the service
+			bubble.Sleep(inboxTurn) // so that tells wait for the service
 			if n <= in.Last {
 				in.OutOfOrder++
 			}

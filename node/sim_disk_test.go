@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/seeded"
 )
 
@@ -33,7 +34,7 @@ func (d *simDisk) sync() {
 	default:
 	}
 	latency := time.Duration(d.latency.Load())
-	time.Sleep(latency/4 + seeded.N(latency*3/4))
+	bubble.Sleep(latency/4 + seeded.N(latency*3/4))
 	if stalled := d.stalled.Load(); stalled != nil {
 		<-*stalled
 	}

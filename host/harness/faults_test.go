@@ -2,6 +2,7 @@ package harness_test
 
 import (
 	"flag"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -10,7 +11,6 @@ import (
 
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
-	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -193,7 +193,7 @@ func seeded() []struct {
 			return h, nil
 		}}, "deterministic"},
 		{"the process's chance", funcs{allocate: func(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
-			return first(s, shards, func(int) int { return seeded.N(1 << 20) }), nil
+			return first(s, shards, func(int) int { return rand.IntN(1 << 20) }), nil
 		}}, "deterministic"},
 		{"goes on where it left off", funcs{allocate: func(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes,
 			error) {

@@ -512,7 +512,7 @@ func testFollowerOnAFullDisk(t *testing.T) {
 			committed = append(committed, uint64(len(committed)+1))
 			leader.Post(coordinator.Requested{ID: committed[len(committed)-1]})
 			for len(leader.rec.log()) < len(committed)-3 && leader.rec.leads() { // a few are on their way at a time
-				time.Sleep(10 * time.Microsecond)
+				bubble.Sleep(10 * time.Microsecond)
 			}
 		}
 		eventually(t, "all are committed", func() bool { return len(leader.rec.log()) == len(committed) })

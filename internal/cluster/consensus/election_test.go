@@ -23,7 +23,7 @@ type slowVotes struct {
 
 func (s slowVotes) SetStable(key, value []byte) error {
 	if s.slow.Load() {
-		time.Sleep(450 * time.Millisecond)
+		bubble.Sleep(450 * time.Millisecond)
 	}
 	return s.MetaStore.SetStable(key, value)
 }

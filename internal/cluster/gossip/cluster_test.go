@@ -336,7 +336,7 @@ func testTagStorm(t *testing.T) {
 	for i := 0; time.Since(began) < 2*time.Second; i++ {
 		last = fmt.Sprint(i)
 		require.NoError(t, a.Update(func(info *Info) { info.Zone = last }))
-		time.Sleep(time.Millisecond)
+		bubble.Sleep(time.Millisecond)
 	}
 	require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return zone == last }, patience, poll)
 	mu.Lock()

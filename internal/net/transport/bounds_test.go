@@ -353,7 +353,7 @@ func testUnwantedPeerThatDoesNotRead(t *testing.T) {
 	b.rec.onFrame = func(Peer, Class, []byte) { <-release }
 	frame := make([]byte, 1<<20)
 	for a.Send(b.member, Data, frame) == nil {
-		time.Sleep(10 * time.Microsecond)
+		bubble.Sleep(10 * time.Microsecond)
 	}
 	a.SetPeers(nil)
 	require.Eventually(t, func() bool { return a.link(b.member, Data) == nil }, patience, time.Millisecond)

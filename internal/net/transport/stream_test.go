@@ -32,10 +32,10 @@ func sendAll(t *testing.T, a *node, to sharding.Member, class Class, from, until
 		switch {
 		case err == nil:
 			if i++; i%16 == 0 { // lets time pass, in which streams break
-				time.Sleep(200 * time.Microsecond)
+				bubble.Sleep(200 * time.Microsecond)
 			}
 		case errors.Is(err, ErrBackPressure), errors.As(err, new(*UnavailableError)):
-			time.Sleep(10 * time.Microsecond)
+			bubble.Sleep(10 * time.Microsecond)
 		default:
 			t.Errorf("send %d: %v", i, err)
 			return
@@ -235,7 +235,7 @@ func TestBackPressure(t *testing.T) {
 					sent++
 				}
 				require.Less(t, sent, 10_000, "no back-pressure")
-				time.Sleep(10 * time.Microsecond)
+				bubble.Sleep(10 * time.Microsecond)
 			}
 			require.ErrorIs(t, err, ErrBackPressure)
 			assert.NotZero(t, a.Stats().Classes[Data].Rejected)
@@ -607,7 +607,7 @@ func TestRaft(t *testing.T) {
 // TestNoGoroutineStays: Close ends everything, in every state that links and calls can be in.
 func TestNoGoroutineStays(t *testing.T) {
 	settle := func(limit int) bool { // require.Eventually has goroutines of its own
-		for deadline := time.Now().Add(patience); runtime.NumGoroutine() > limit; time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(patience); runtime.NumGoroutine() > limit; bubble.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				return false
 			}

@@ -53,7 +53,7 @@ func TestNoTestSleeps(t *testing.T) {
 		file, err := parser.ParseFile(fset, filepath.Join(root, f.Path), nil, parser.SkipObjectResolution)
 		require.NoError(t, err)
 		for _, at := range sleeps(fset, file) {
-			t.Errorf("%s:%d: time.Sleep in a test: wait for the condition, or use testing/synctest", f.Path, at.Line)
+			t.Errorf("%s:%d: time.Sleep in a test: wait for the condition, or use bubble.Sleep", f.Path, at.Line)
 		}
 	}
 	require.Greater(t, looked, 100)

@@ -74,6 +74,14 @@ func Step(t *testing.T, name string, f func(*testing.T)) {
 	f(t)
 }
 
+// Sleep lets virtual time pass. It panics outside a bubble, where a test must wait for a condition instead.
+func Sleep(d time.Duration) {
+	if now := time.Now(); now != now.Round(0) { // only the real clock has a monotonic reading
+		panic("bubble.Sleep outside a bubble")
+	}
+	time.Sleep(d)
+}
+
 // Once is sync.OnceFunc for a function that sleeps or uses the network while others wait for it.
 func Once(f func()) func() {
 	var mu iolock.Mutex

@@ -96,7 +96,7 @@ func TestLinkThatIsDownHoldsOneDirection(t *testing.T) {
 func TestKillResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		write(t, p.served, "delivered")
-		time.Sleep(time.Second)
+		_, _ = read(t, p.served) // a second passes
 		write(t, p.served, "in flight")
 		p.b.Kill()
 		got, err := read(t, p.dialed)

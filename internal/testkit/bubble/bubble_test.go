@@ -1,0 +1,31 @@
+package bubble
+
+import (
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestSleepNeedsABubble(t *testing.T) { assert.Panics(t, func() { Sleep(time.Hour) }) }
+
+func TestSlowServerTakesVirtualTime(t *testing.T) {
+	Test(t, func(t *testing.T) {
+		server := Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			Sleep(time.Hour)
+			io.WriteString(w, "late")
+		}))
+		defer server.Close()
+		began := Clock(t)()
+		r, err := Client(t).Get(server.URL)
+		require.NoError(t, err)
+		defer r.Body.Close()
+		body, err := io.ReadAll(r.Body)
+		require.NoError(t, err)
+		assert.Equal(t, "late", string(body))
+		assert.Equal(t, time.Hour, Clock(t)().Sub(began).Round(time.Second))
+	})
+}
