@@ -217,7 +217,7 @@ check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
 
 # The released commit whose API is in scripts/apidiff/$(API_BASE).zip.
-API_BASE ?= 0866833
+API_BASE ?= 228b8c0
 
 apidiff: ## fail if the public Go API is incompatible with the last release
 	cd scripts/apidiff && $(GO) test -vet=off . && $(GO) run . $(API_BASE).zip ../..

@@ -127,7 +127,7 @@ func (s *simulation) awaitHealthy() {
 
 // watchRaft requires that no server's term goes back, also across crashes, and that a term has one leader.
 func (s *simulation) watchRaft(ctx context.Context, machines []*simMachine) {
-	terms, leaders := map[*simMachine]uint64{}, map[uint64]*simMachine{}
+	terms, leaders := map[sharding.Incarnation]uint64{}, map[uint64]*simMachine{}
 	for sleepIn(ctx, 20*time.Millisecond) {
 		for _, m := range machines {
 			p := m.process.Load()
@@ -135,10 +135,10 @@ func (s *simulation) watchRaft(ctx context.Context, machines []*simMachine) {
 				continue
 			}
 			term := p.raft.Term()
-			if term < terms[m] {
-				s.failf("the Raft term of %s has gone back from %d to %d", m, terms[m], term)
+			if term < terms[p.server] {
+				s.failf("the Raft term of %s has gone back from %d to %d", m, terms[p.server], term)
 			}
-			terms[m] = term
+			terms[p.server] = term
 			if _, leader, _ := p.raft.Leader(); leader != p.server || p.raft.Term() != term {
 				continue
 			}

@@ -130,7 +130,7 @@ func (m *simMachine) start() {
 			now:     func() sharding.Instant { return p.now(m.clockRate) },
 			wall:    func() time.Time { return time.Now().Add(time.Duration(m.wallStep.Load())) },
 
-			storeFS:     slowFS{m.fs, delayCommit},
+			storeFS:     slowFS{m.fs, delayCommit, &m.disk.volatile},
 			witnessDir:  witness,
 			segmentSize: 64 << 10,
 			beforeSync:  m.disk.sync,

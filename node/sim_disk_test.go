@@ -15,9 +15,10 @@ import (
 
 // simDisk decides how long the syncs of one machine take.
 type simDisk struct {
-	latency atomic.Int64                  // the maximum of a sync
-	stalled atomic.Pointer[chan struct{}] // if set, syncs wait until it is closed
-	syncing chan struct{}                 // gets a value when a sync begins, if somebody waits for one
+	latency  atomic.Int64                  // the maximum of a sync
+	stalled  atomic.Pointer[chan struct{}] // if set, syncs wait until it is closed
+	volatile atomic.Bool                   // the store's syncs return without making anything durable
+	syncing  chan struct{}                 // gets a value when a sync begins, if somebody waits for one
 }
 
 const healthyLatency = 2 * time.Millisecond
@@ -53,7 +54,8 @@ func (d *simDisk) stall() (resume func()) {
 // other files, opens or closes, and a delay there would stop virtual time.
 type slowFS struct {
 	vfs.FS
-	delay func()
+	delay    func()
+	volatile *atomic.Bool
 }
 
 func (fs slowFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -70,16 +72,18 @@ func (fs slowFS) wrap(name string, f vfs.File) vfs.File {
 	if f == nil || !strings.HasSuffix(name, ".log") {
 		return f
 	}
-	return slowFile{f, fs.delay}
+	return slowFile{f, fs}
 }
 
 type slowFile struct {
 	vfs.File
-	delay func()
+	fs slowFS
 }
 
 func (f slowFile) Sync() error {
-	f.delay()
+	if f.fs.delay(); f.fs.volatile.Load() {
+		return nil
+	}
 	return f.File.Sync()
 }
 

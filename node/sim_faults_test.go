@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
@@ -18,6 +21,7 @@ import (
 type simFault struct {
 	name   string
 	inject func(s *simulation, m *simMachine) (heal func())
+	alone  bool // the guarantees do not cover it together with others, or it takes all machines
 	// The following promises hold if it is the only fault in a healthy cluster.
 	planned  bool // it loses no tell
 	failover bool // the other nodes serve everything within failoverBound
@@ -27,7 +31,9 @@ type simFault struct {
 var simFaults = []simFault{
 	{name: "kill", inject: (*simulation).kill, failover: true},
 	{name: "power-loss", inject: (*simulation).powerLoss, failover: true},
-	{name: "outage", inject: (*simulation).outage},
+	{name: "outage", inject: (*simulation).outage, alone: true},
+	{name: "lost-writes", inject: (*simulation).loseWrites, alone: true, failover: true},
+	{name: "lost-disk", inject: (*simulation).loseDisk, alone: true, failover: true},
 	{name: "pause", inject: func(_ *simulation, m *simMachine) func() { return m.pause() }, failover: true},
 	{name: "isolate", inject: (*simulation).isolate, failover: true},
 	{name: "partition", inject: (*simulation).partition},
@@ -93,7 +99,7 @@ func (s *simulation) chooseFaults() (faults []simFault, victims []*simMachine) {
 	}
 	for range []int{1, 1, 2, 3}[s.rand.IntN(4)] {
 		faults = append(faults, kinds[s.rand.IntN(len(kinds))])
-		if faults[len(faults)-1].name == "outage" { // it takes all machines
+		if faults[len(faults)-1].alone {
 			faults = faults[len(faults)-1:]
 			break
 		}
@@ -141,11 +147,38 @@ func (s *simulation) powerLoss(m *simMachine) (heal func()) {
 	return s.cutPower(m)
 }
 
+func (s *simulation) disconnect(m *simMachine) (heal func()) {
+	return s.setLinks(memnet.Link{Down: true}, func(from, to string) bool { return from == m.name || to == m.name })
+}
+
 func (s *simulation) cutPower(m *simMachine) (heal func()) {
-	reconnect := s.setLinks(memnet.Link{Down: true}, func(from, to string) bool { return from == m.name || to == m.name })
+	reconnect := s.disconnect(m)
 	wait := m.crash(true)
 	return func() {
 		wait()
+		reconnect()
+		m.start()
+	}
+}
+
+// loseWrites is a power loss in which the disk drops the last writes that it has confirmed.
+func (s *simulation) loseWrites(m *simMachine) (heal func()) {
+	m.disk.volatile.Store(true)
+	defer m.disk.volatile.Store(false)
+	s.sleep(between(s.rand, 10*time.Millisecond, 200*time.Millisecond))
+	return s.cutPower(m)
+}
+
+// loseDisk replaces a machine with an empty one of the same name.
+func (s *simulation) loseDisk(m *simMachine) (heal func()) {
+	reconnect := s.disconnect(m)
+	wait := m.crash(true)
+	return func() {
+		wait()
+		err := os.RemoveAll(m.cfg.DataDir)
+		require.NoError(s.t, err)
+		m.fs, err = newStoreFS(m.cfg.DataDir)
+		require.NoError(s.t, err)
 		reconnect()
 		m.start()
 	}
