@@ -1,8 +1,10 @@
 package dataplane
 
 import (
+	"slices"
 	"time"
 
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -35,4 +37,18 @@ func (s *shell) send(c *region.Transmit) error {
 		err = s.p.cfg.Sender.SendData(c.To, s.frame)
 	}
 	return err
+}
+
+// hasSuccessor reports whether a node, which may be this one, can take a shard that is being handed off. If none can,
+// the shard's backlog would wait in the buffer, and be lost when this node exits.
+func (p *Plane) hasSuccessor(t protocol.RegionInfo, shard sharding.ShardID) (found bool) {
+	p.call(func() {
+		home := p.session.Home(t.Type, shard)
+		found = slices.ContainsFunc(p.session.Members(), func(m protocol.MemberRecord) bool {
+			hasState := t.Persistence != protocol.PersistEmbedded || m.Member == home.Owner ||
+				m.Member == home.Target || home.Copies.Has(m.Info.Store)
+			return hasState && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type)
+		})
+	})
+	return found
 }

@@ -49,8 +49,9 @@ type resets struct {
 func (r *resets) noteForwarded(to sharding.Member, d *protocol.Deliver) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forwarded = append(r.forwarded, forwardedAsk{to, d.Sender, d.Ask, time.Now()})
-	for len(r.forwarded) > maxForwarded || time.Since(r.forwarded[0].at) > DefaultAskTimeout {
+	now := time.Now()
+	r.forwarded = append(r.forwarded, forwardedAsk{to, d.Sender, d.Ask, now})
+	for len(r.forwarded) > maxForwarded || now.Sub(r.forwarded[0].at) > DefaultAskTimeout {
 		r.forwarded = r.forwarded[1:]
 	}
 }

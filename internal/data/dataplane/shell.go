@@ -117,6 +117,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
+			HasSuccessor:   func(shard sharding.ShardID) bool { return p.hasSuccessor(t.Info, shard) },
 		})
 	}
 	for _, ev := range first {

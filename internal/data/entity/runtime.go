@@ -48,6 +48,8 @@ type Config struct {
 	Stopped func(shard sharding.ShardID, epoch sharding.Epoch)
 	// Returned precedes Stopped after HandOff, if messages were not begun. Those of one entity are in order.
 	Returned func(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver)
+	// HasSuccessor reports whether a node can take a shard after its handoff. It may block. nil: one always can.
+	HasSuccessor func(sharding.ShardID) bool
 	// HandOffTimeout is the time after which the leader forces a handoff. Default: long enough.
 	HandOffTimeout time.Duration
 	// Unbegun takes a message that was never begun and never will be here, and the reason.

@@ -13,6 +13,7 @@ import (
 //   - In a handoff, each entity returns the messages that it has not begun, and the region forwards them to the next
 //     owner. Open calls to a service are abandoned, which changes nothing, and their messages return too.
 //   - Without a next owner, the entities empty their mailboxes. Calls to a service are abandoned once no tell is left.
+//     That includes a handoff during a shutdown, if no other node can take the shard.
 //
 // The messages that a child has inherited in a split have their parent's sequence numbers, and cannot be forwarded in
 // order. The grace period lasts until no such tell is left.
@@ -75,11 +76,13 @@ func (s *shard) endGrace(handOff bool) {
 	if s.killed.Load() {
 		return
 	}
-	if s.hasTell(handOff) {
+	hasSuccessor := s.rt.cfg.HasSuccessor
+	forward := handOff && (hasSuccessor == nil || hasSuccessor(s.id))
+	if s.hasTell(forward) {
 		time.AfterFunc(gracePoll, func() { s.endGrace(handOff) })
 		return
 	}
-	if handOff {
+	if forward {
 		s.phase.Store(returning)
 	}
 	if s.calls != nil {
