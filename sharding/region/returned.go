@@ -1,6 +1,7 @@
 package region
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -69,4 +70,16 @@ func (r *Region) returned(ev Returned) {
 	}
 	sh.arrived = append(front, sh.arrived...)
 	r.watch(sh, r.now)
+}
+
+// HasToForward reports whether messages wait here for the next owner of a shard, unless that waits for its state.
+func (r *Region) HasToForward() bool {
+	for i := range r.shards {
+		sh := &r.shards[i]
+		if sh.stage == idle && sh.home.State != protocol.Waiting &&
+			slices.ContainsFunc(sh.arrived, func(w waiting) bool { return w.d != nil }) {
+			return true
+		}
+	}
+	return false
 }

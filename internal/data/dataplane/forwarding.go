@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -14,6 +15,11 @@ import (
 const (
 	forwardWait = 2 * time.Second  // of one step
 	forwardRest = 10 * time.Second // without waiting, after a step has waited in vain
+)
+
+const (
+	forwardLinger = 5 * time.Second // how long a drain waits for messages to be forwarded
+	forwardPoll   = 20 * time.Millisecond
 )
 
 // send queues the frame of a command.
@@ -37,6 +43,31 @@ func (s *shell) send(c *region.Transmit) error {
 		err = s.p.cfg.Sender.SendData(c.To, s.frame)
 	}
 	return err
+}
+
+// awaitForwarding returns once the regions have queued what they forward. That may need a stream, or another owner.
+func (p *Plane) awaitForwarding(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, forwardLinger)
+	defer cancel()
+	for _, s := range p.shells() {
+		for s.hasToForward(ctx) {
+			time.Sleep(forwardPoll)
+		}
+	}
+}
+
+// hasToForward asks the region, behind the events that it has got by now. It returns false once ctx has ended.
+func (s *shell) hasToForward(ctx context.Context) bool {
+	answer := make(chan bool, 1)
+	if ctx.Err() != nil || !s.inbox.Put(regionItem{call: func() { answer <- s.region.HasToForward() }}) {
+		return false
+	}
+	select {
+	case has := <-answer:
+		return has
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // hasSuccessor reports whether a node, which may be this one, can take a shard that is being handed off. If none can,

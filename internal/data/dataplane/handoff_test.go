@@ -111,3 +111,33 @@ func TestBacklogFollowsItsShard(t *testing.T) {
 		}
 	})
 }
+
+// A node exits after its drain, so that must include the wait for the send queue.
+func TestDrainWaitsUntilTheBacklogIsForwarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, log, full := newWorld(t, "proxy*"), &slowLog{got: map[string][]int{}}, &atomic.Bool{}
+		kind := sharding.NewKind("slow", func(sharding.Context) sharding.Entity[probeMsg, int] {
+			return slowEntity{log}
+		}, sharding.Options[probeMsg, int]{})
+		for _, name := range []sharding.NodeID{"a", "b"} {
+			w.start(sharding.Member{Node: name, Incarnation: sharding.NewIncarnation()}, true,
+				func(c *Config) { c.Types[0].Kind, c.Sender = kind, fullQueue{c.Sender, full} })
+		}
+		<-time.After(time.Second)
+		var want []int
+		for n := range 40 {
+			require.NoError(t, w.node("a").Tell("t", "e", payload(probeMsg{Add: n, Do: "a"}), protocol.Command{}))
+			want = append(want, n)
+		}
+		owner, _ := w.owner("e")
+		<-time.After(100 * time.Millisecond)
+		full.Store(true)
+		time.AfterFunc(2*time.Second, func() { full.Store(false) })
+		require.NoError(t, owner.Drain(t.Context(), true))
+		owner.Close()
+		<-time.After(10 * time.Second)
+		log.mu.Lock()
+		defer log.mu.Unlock()
+		assert.Equal(t, want, log.got["e from a"])
+	})
+}

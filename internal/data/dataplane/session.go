@@ -241,6 +241,7 @@ func (p *Plane) Drain(ctx context.Context, handOff bool) error {
 	p.post(region.StopRequested{Drain: handOff})
 	select {
 	case <-p.drained:
+		p.awaitForwarding(ctx)
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("drain did not end in time: %w", context.Cause(ctx))
