@@ -54,7 +54,8 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 	}
 	vote := &voteGate{
 		server: c.Server, open: !replaces || c.Raft == nil, countUp: losses.countPresent,
-		voters: func() ([]sharding.Incarnation, error) { return c.Raft.VoterIDs() },
+		voters:  func() ([]sharding.Incarnation, error) { return c.Raft.VoterIDs() },
+		servers: func() ([]sharding.Incarnation, error) { return c.Raft.Servers() },
 	}
 	return &readinessAPI{
 		clusterID: c.ClusterID, refusal: c.Refusal, session: c.Session, stores: c.Stores, raft: c.Raft,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -109,11 +110,12 @@ func (r *replacement) countPresent(servers []sharding.Incarnation) int {
 	return len(r.roll.present(members))
 }
 
-// voteGate keeps a new coordinator unready while a voter is down whose vote it can take. Like catchUpGate, it stays
-// open, and opens after a timeout.
+// voteGate keeps a new coordinator unready while a voter is down whose vote it can take, and while the cluster has
+// fewer voters than its running servers allow. Like catchUpGate, it stays open, and opens after a timeout.
 type voteGate struct {
 	server  sharding.Incarnation
 	voters  func() ([]sharding.Incarnation, error)
+	servers func() ([]sharding.Incarnation, error) // voters and spares
 	countUp func([]sharding.Incarnation) int
 
 	mu    sync.Mutex
@@ -132,12 +134,15 @@ func (g *voteGate) waitsFor() string {
 		g.since = time.Now()
 	}
 	voters, err := g.voters()
+	servers, errServers := g.servers()
 	switch {
 	case time.Since(g.since) >= catchUpStallTimeout:
-	case err != nil || len(voters) == 0:
+	case err != nil || errServers != nil || len(voters) == 0:
 		return "this coordinator has not received the Raft log yet"
 	case (!slices.Contains(voters, g.server) || len(voters)%2 == 0) && g.countUp(voters) < len(voters):
 		return "a voter is down, and this coordinator has not replaced it yet"
+	case len(voters) < consensus.VotersFor(g.countUp(servers)): // as after the removal of a lost voter
+		return "the cluster has too few voters, and a spare has not been promoted yet"
 	}
 	g.open = true
 	return ""

@@ -66,6 +66,7 @@ func TestNewCoordinatorWaitsForTheLostVote(t *testing.T) {
 	var voters []sharding.Incarnation
 	g := &voteGate{
 		server: self, voters: func() ([]sharding.Incarnation, error) { return voters, nil },
+		servers: func() ([]sharding.Incarnation, error) { return []sharding.Incarnation{a, b, self}, nil },
 		countUp: func(all []sharding.Incarnation) int {
 			if slices.Contains(all, lost) {
 				return len(all) - 1
@@ -73,7 +74,7 @@ func TestNewCoordinatorWaitsForTheLostVote(t *testing.T) {
 			return len(all)
 		},
 	}
-	for _, voters = range [][]sharding.Incarnation{nil, {a, b, lost}, {a, b, lost, self}} {
+	for _, voters = range [][]sharding.Incarnation{nil, {a, b, lost}, {a, b, lost, self}, {a, b}, {a}} {
 		assert.NotEmpty(t, g.waitsFor(), "%v", voters)
 	}
 	for _, voters = range [][]sharding.Incarnation{{a, b, self}, {a, b, lost}} {

@@ -11,6 +11,12 @@ import (
 // MaxVoters bounds the voters. There is one more while a vote moves to another zone.
 const MaxVoters = 5
 
+// VotersFor returns how many of so many healthy servers vote: the largest odd number up to MaxVoters.
+func VotersFor(servers int) int {
+	n := min(servers, MaxVoters)
+	return n - 1 + n%2
+}
+
 // Server is a coordinator-capable node as membership knows it.
 type Server struct {
 	ID      sharding.Incarnation // the raft server's UUID
@@ -154,10 +160,7 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 	if leaderEnds {
 		sound--
 	}
-	target := min(sound+len(spares), MaxVoters)
-	if target%2 == 0 {
-		target--
-	}
+	target := VotersFor(sound + len(spares))
 	odd, quorum := voters%2 == 1, 2*up > voters
 	pair := odd && voters > 3 && len(yielding) > 1 && !yielding[1].Up && yielding[1].Gone > pairPatience*patience
 	switch {
