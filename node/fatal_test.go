@@ -17,6 +17,7 @@ func TestFatalErrorDuringShutdownIsReturned(t *testing.T) {
 func testFatalErrorDuringShutdownIsReturned(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.config("a"))
+	f.start(f.config("b")) // so that the shutdown takes time
 	f.settled()
 	a.cancel()
 	synctest.Wait()

@@ -25,6 +25,8 @@ const (
 	harmlessBound = 10 * time.Second
 	// recoveryBound is for progress after any faults. Parked work is retried after a minute at the latest.
 	recoveryBound = 75 * time.Second
+	// diagnosisDelay is how long after the end of a fault a node may still be found unhealthy because of it.
+	diagnosisDelay = 5 * time.Second
 	// healthyBound is for all replicas to be in sync again, and all conditions to be cleared.
 	healthyBound = 5 * time.Minute
 )

@@ -85,6 +85,9 @@ func (s *simulation) episode() {
 		bound = harmlessBound
 	}
 	s.checkProgress(bound)
+	if !single || !faults[0].planned {
+		s.sleep(diagnosisDelay)
+	}
 	s.awaitHealthy()
 	tells.check(single && faults[0].planned)
 }
