@@ -130,7 +130,8 @@ func (s *simulation) awaitHealthy() {
 // watchRaft requires that no server's term goes back, also across crashes, and that a term has one leader.
 func (s *simulation) watchRaft(ctx context.Context, machines []*simMachine) {
 	terms, leaders := map[sharding.Incarnation]uint64{}, map[uint64]*simMachine{}
-	for sleepIn(ctx, 20*time.Millisecond) {
+	for pause := time.Millisecond; sleepIn(ctx, pause); {
+		pause = 20 * time.Millisecond
 		for _, m := range machines {
 			p := m.process.Load()
 			if p == nil || p.raft == nil {
@@ -141,7 +142,11 @@ func (s *simulation) watchRaft(ctx context.Context, machines []*simMachine) {
 				s.failf("the Raft term of %s has gone back from %d to %d", m, terms[p.server], term)
 			}
 			terms[p.server] = term
-			if _, leader, _ := p.raft.Leader(); leader != p.server || p.raft.Term() != term {
+			_, leader, known := p.raft.Leader()
+			if !known { // two leaders would depose each other within a round trip
+				pause = 2 * time.Millisecond
+			}
+			if leader != p.server || p.raft.Term() != term {
 				continue
 			}
 			if leaders[term] = cmp.Or(leaders[term], m); leaders[term] != m {

@@ -34,6 +34,7 @@ var simFaults = []simFault{
 	{name: "outage", inject: (*simulation).outage, alone: true},
 	{name: "lost-writes", inject: (*simulation).loseWrites, alone: true, failover: true},
 	{name: "lost-disk", inject: (*simulation).loseDisk, alone: true, failover: true},
+	{name: "new-disks", inject: (*simulation).replaceDisks, alone: true},
 	{name: "pause", inject: func(_ *simulation, m *simMachine) func() { return m.pause() }, failover: true},
 	{name: "isolate", inject: (*simulation).isolate, failover: true},
 	{name: "partition", inject: (*simulation).partition},
@@ -168,7 +169,8 @@ func (s *simulation) cutPower(m *simMachine) (heal func()) {
 func (s *simulation) loseWrites(m *simMachine) (heal func()) {
 	m.disk.volatile.Store(true)
 	defer m.disk.volatile.Store(false)
-	s.sleep(between(s.rand, 10*time.Millisecond, 200*time.Millisecond))
+	s.bank.burst(8, 100*time.Millisecond)
+	s.sleep(between(s.rand, 50*time.Millisecond, 200*time.Millisecond))
 	return s.cutPower(m)
 }
 
@@ -187,12 +189,32 @@ func (s *simulation) loseDisk(m *simMachine) (heal func()) {
 	}
 }
 
-// outage is a power loss of all machines, which return one after the other.
+// replaceDisks replaces three machines in turn, each as soon as the one before reports ready.
+func (s *simulation) replaceDisks(*simMachine) (heal func()) {
+	for _, i := range s.rand.Perm(len(s.machines))[:3] {
+		m := s.machines[i]
+		s.faultf("  replacing %s", m)
+		s.bank.burst(4, time.Second)
+		s.loseDisk(m)()
+		if s.await(m.name+" is ready", healthyBound, m.process.Load().WaitReady); !s.ok() {
+			break
+		}
+	}
+	return func() {}
+}
+
+// outage is a power loss of all machines, which return one after the other. One disk may lose confirmed writes.
 func (s *simulation) outage(first *simMachine) (heal func()) {
-	s.awaitSync(first)
-	var heals []func()
+	cutFirst := s.powerLoss
+	if s.rand.IntN(2) == 0 {
+		s.faultf("  with lost writes")
+		cutFirst = s.loseWrites
+	}
+	heals := []func(){cutFirst(first)}
 	for _, m := range s.machines {
-		heals = append(heals, s.cutPower(m))
+		if m != first {
+			heals = append(heals, s.cutPower(m))
+		}
 	}
 	return func() {
 		for _, i := range s.rand.Perm(len(heals)) {
