@@ -14,12 +14,7 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{
-	changes: []string{
-		// The newest cluster version that a build reads. It grows by design.
-		"sharding/protocol: Version: value changed from 7 to ",
-	},
-}
+var allowed = exceptions{}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {
