@@ -23,6 +23,8 @@ type waiting struct {
 	from  sharding.Member
 	at    sharding.Instant // when it came; of one that is held, when the hold began, former owners' included
 	until sharding.Instant // an Ask's deadline; 0: none
+	// trusted is set for one that is ahead of the map, but not limited to half of the buffers; see pushAhead.
+	trusted bool
 }
 
 // reserve takes room in the buffers; false: they are full (I14), or the share of the entity or the shard is.
@@ -73,9 +75,10 @@ func (r *Region) ahead(sh *shard, believed sharding.Epoch) bool {
 
 // pushAhead puts a message or claim aside until the map shows the epoch in which its sender believes. It holds up
 // nothing that others send, has at most half of the buffers, and waits no longer than forgetAfter: a peer may name
-// any epoch.
+// any epoch. What the shard's owner forwards may use all of the buffers, because it is the backlog of a handoff.
 func (r *Region) pushAhead(sh *shard, w waiting) {
-	if !r.take(sh, chargeOf(w.d), true) {
+	w.trusted = w.from == sh.home.Owner && (w.d == nil || w.d.Hops > 0)
+	if !r.take(sh, chargeOf(w.d), !w.trusted) {
 		if w.d != nil {
 			r.refuse(sh, w, DeadBufferFull)
 		}
@@ -92,7 +95,7 @@ func (r *Region) takeAhead(sh *shard, f func(*waiting) bool) (taken []waiting) {
 		if !f(&w) {
 			return false
 		}
-		r.give(sh, chargeOf(w.d), true)
+		r.give(sh, chargeOf(w.d), !w.trusted)
 		taken = append(taken, w)
 		return true
 	})
