@@ -154,14 +154,19 @@ func (s *shard) readCommittedPage(ctx context.Context, id string, payload []byte
 	if err != nil {
 		return nil, refusal{err}
 	}
+	var seen journal.Position
 	for range logReadAttempts {
 		host := &storedHost{ctx: ctx, shard: s, log: log, id: id, after: f.latest()}
 		page, err = s.rt.cfg.Kind.NewKeeper().(keeper.LogReader).ReadLog(host, s.rt.cfg.Wall(), payload)
-		if _, refused := errors.AsType[*sharding.EntityError](err); err == nil || refused || f.latest() == host.after {
+		var late error
+		if seen, late = f.latestVisible(ctx); late != nil {
+			return nil, refusal{late}
+		}
+		if _, refused := errors.AsType[*sharding.EntityError](err); err == nil || refused || seen == host.after {
 			break
 		}
 	}
-	if lost := f.wait(ctx, f.latest()); lost != nil {
+	if lost := f.wait(ctx, seen); lost != nil {
 		return nil, refusal{lost}
 	}
 	if s.killed.Load() || !s.serves(id) { // its rows may have been dropped meanwhile

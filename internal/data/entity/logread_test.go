@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -105,5 +108,49 @@ func TestDelayedLogReadKeepsItsEntity(t *testing.T) {
 		answer := s.deliver(unsafe.String(&id[0], 1), keeper.EncodeLog(keeper.LogQuery{}), protocol.Command{})
 		id[0] = 'b'
 		assert.Len(t, s.page(answer).Entries, 1)
+	})
+}
+
+// eagerStore shows a record to readers before Append has returned, and commits none after hold is set.
+type eagerStore struct {
+	*journal.Memory
+	hold    atomic.Bool
+	durable atomic.Uint64
+}
+
+type eagerLog struct {
+	journal.Log
+	store *eagerStore
+}
+
+func (e *eagerStore) Open(
+	ctx context.Context, p journal.Place, epoch sharding.Epoch, _ func(journal.Position, error),
+) (journal.Log, error) {
+	log, err := e.Memory.Open(ctx, p, epoch, func(journal.Position, error) {})
+	return eagerLog{log, e}, err
+}
+
+func (l eagerLog) Durable() journal.Position { return journal.Position(l.store.durable.Load()) }
+
+func (l eagerLog) Append(rows []journal.Row) (journal.Position, error) {
+	at, err := l.Log.Append(rows)
+	if l.store.hold.Load() {
+		<-time.After(time.Second)
+	} else {
+		l.store.durable.Store(uint64(at))
+	}
+	return at, err
+}
+
+func TestLogHidesARecordWhoseAppendHasNotReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &eagerStore{Memory: journal.NewMemory()}
+		s := newShopOf(t, diaryKind, store, 1)
+		s.write(1)
+		store.hold.Store(true)
+		s.ask("a", "plus", 2, 0)
+		answer := s.askLog(keeper.LogQuery{})
+		<-time.After(2 * time.Second)
+		s.silent(answer)
 	})
 }

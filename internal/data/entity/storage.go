@@ -41,6 +41,7 @@ type shardStorage struct {
 	mu      sync.Mutex
 	log     journal.Log // nil: not open
 	gate    commitgate.Gate[waiter]
+	appends uint64      // counts the records that the gate knows of
 	timer   *time.Timer // for the first of the index
 	next    int64       // when it fires, ns since 1970; 0: it does not
 	looks   int         // through the index that have not ended, and loans: each needs the log
@@ -145,6 +146,7 @@ func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Posi
 	}
 	f.mu.Lock()
 	f.gate.Append(at)
+	f.appends++
 	f.mu.Unlock()
 	if a := f.shard.attempt.Load(); a != nil {
 		a.mirror(f.shard, rows)
@@ -158,6 +160,24 @@ func (f *shardStorage) latest() journal.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.gate.Appended()
+}
+
+// latestVisible returns a position that covers every record that an earlier read may have seen. A store may show a
+// record before its Append returns, which is too early for latest. So it waits until no append is in progress, or one
+// that began later has returned.
+func (f *shardStorage) latestVisible(ctx context.Context) (journal.Position, error) {
+	appends := func() uint64 {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.appends
+	}
+	inProgress := uint64(f.pause.appending.Load())
+	for before := appends(); inProgress > 0 && f.pause.appending.Load() > 0 && appends()-before <= inProgress; {
+		if err := sleep(ctx, time.Millisecond); err != nil {
+			return 0, err
+		}
+	}
+	return f.latest(), nil
 }
 
 // committed reports whether the log is known to be durable up to a position.
