@@ -154,7 +154,7 @@ func TestDrainAbortsAnAttemptForGood(t *testing.T) {
 func TestDrainWaitsForLateMessages(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)
-	k.advance(2, protocol.SplitSwitched)
+	k.advance(2, protocol.SplitSwitched, protocol.SplitLive)
 	k.ask(DrainNode{Node: k.shards()[2].Owner.Node, On: true})
 	k.pass(settleFor / 10)
 	assert.Zero(t, k.shards()[0].Target)
@@ -353,4 +353,23 @@ func TestLatePauseKeepsALowerGoal(t *testing.T) {
 	k.finishDoubling()
 	k.m.state.applyReshard(pause.Reshard)
 	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 4}, k.status())
+}
+
+func TestDrainWaitsForInheritedTells(t *testing.T) {
+	for name, end := range map[string]func(*loaded){
+		"handled": func(k *loaded) { k.advance(2, protocol.SplitLive); k.pass(time.Second) },
+		"timeout": func(k *loaded) { k.pass(time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := newSplittable(t)
+			k.reshard(4)
+			k.advance(2, protocol.SplitSwitched)
+			before := k.shards()[2]
+			k.ask(DrainNode{Node: before.Owner.Node, On: true})
+			k.pass(2 * time.Second)
+			assert.Equal(t, before, k.shards()[2])
+			end(k)
+			assert.NotEqual(t, before.Target, k.shards()[2].Target)
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -208,6 +209,8 @@ func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitSte
 
 // drainAt returns when a drain may move a shard, or 0 if it may now. A parent can pass late messages on only while
 // both shards stay in place. A node that ends has little time, so a drain waits for only a part of SplitSettle.
+//
+// It also waits for a child that can commit to be reported as live, which follows the tells that it has inherited.
 func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
 	child := i%t.whole() + t.whole()
 	if !t.inSplit(i) || t.isAlias(child) {
@@ -219,6 +222,11 @@ func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
 	}
 	if at := switchedAt.Add(m.cfg.SplitSettle / 5); at > m.at {
 		return at
+	}
+	reg := m.state.slots[t.owner[i]].reg
+	if i == child && t.splitOf(i) == protocol.SplitSwitched && reg != nil && reg.drains(t.name) &&
+		!t.copies[i].BelowMin() && m.at < switchedAt.Add(split.MaxInheritedWait) {
+		return m.at.Add(splitEvery)
 	}
 	return 0
 }

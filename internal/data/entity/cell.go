@@ -42,8 +42,9 @@ type cell struct {
 	mu       sync.Mutex
 	state    state
 	stopping bool
-	poked    bool  // a wake is in the mailbox
-	doing    Doing // what entity code is being called for, since last
+	poked    bool   // a wake is in the mailbox
+	doing    Doing  // what entity code is being called for, since last
+	pushed   uint32 // counts the messages that the mailbox has taken
 	mailbox  mailbox
 	known    known
 	named    sharding.Instant // the last for which the log has named it
@@ -87,6 +88,7 @@ func (c *cell) push(d *protocol.Deliver, sender *sharding.Member) (wake, ok bool
 	}
 	c.mailbox.add().fill(c, d, sender)
 	c.mailbox.charge(sizeOf(d))
+	c.pushed++
 	c.shard.stampArrival(c.mailbox.last)
 	if c.state != idle && !c.waitsInBackground() {
 		return false, true
@@ -253,7 +255,7 @@ func (c *cell) run() (all int) {
 	return all
 }
 
-// left counts the messages of taken that nobody has claimed. Only the worker calls it.
+// left counts the messages of taken that nobody has claimed. Any caller but the worker holds c.mu.
 func (c *cell) left() int {
 	if c.taken == nil {
 		return 0

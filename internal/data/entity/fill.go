@@ -36,6 +36,8 @@ type attempt struct {
 	continueScan chan struct{}
 	mirroring    atomic.Bool
 	freeze       atomic.Uint32 // a freezeLevel; see freeze.go
+	backlogged   atomic.Bool   // it has had to wait for a backlog; see backlog.go
+	bursts       int           // pauses that a burst has ended; only the current pause uses it
 	frozenAt     sharding.Instant
 	beganAt      sharding.Instant
 	stoppedIDs   []string // the entities that Stop has taken out of memory; parent.mu guards it
@@ -81,7 +83,7 @@ func (a *attempt) run() {
 			return
 		case <-time.After(splitTick / 5):
 		}
-		if a.freeze.Load() != thawed || a.ctx.Err() != nil {
+		if a.freeze.Load() != thawed || a.backlogged.Load() || a.ctx.Err() != nil {
 			endBulk()
 		}
 	}

@@ -112,9 +112,12 @@ func (c *cell) frozenLocked() uint32 {
 	return thawed
 }
 
-// pause reports whether a moment has come at which no departing entity handles a message. It first waits for backups
-// that read the departing entities from the parent.
+// pause reports whether a moment has come at which no departing entity handles a message. It first waits for their
+// backlogs, and for backups that read them from the parent.
 func (a *attempt) pause(patience time.Duration) bool {
+	if a.awaitBacklogs() != nil {
+		return false
+	}
 	for !a.beginFreeze() {
 		if sleep(a.ctx, splitTick/5) != nil {
 			return false
@@ -123,7 +126,7 @@ func (a *attempt) pause(patience time.Duration) bool {
 	for until := time.Now().Add(patience); time.Now().Before(until); {
 		cells := a.departingCells()
 		if !slices.ContainsFunc(cells, (*cell).isHandling) {
-			return true
+			return !a.retriesAfterBurst(cells)
 		}
 		a.passAwaited(cells)
 		if sleep(a.ctx, freezePoll) != nil {
@@ -131,13 +134,13 @@ func (a *attempt) pause(patience time.Duration) bool {
 		}
 	}
 	cells := a.departingCells()
-	if i := slices.IndexFunc(cells, (*cell).isHandling); i >= 0 {
-		const what = "a slow handler delays a split"
-		a.rt.cfg.Advance(protocol.SplitStep{Child: a.child.ID, Epoch: a.epoch, To: protocol.SplitFilling,
-			Why: fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id)})
-		if ok, hidden := a.rt.warned.Pass(what); ok {
-			cells[i].logger().Warn(what, "waited", patience, "repeated", hidden)
-		}
+	switch i := slices.IndexFunc(cells, (*cell).isHandling); {
+	case i < 0:
+	case cells[i].hasBurst(): // a service gets many messages in one call
+		a.reportBacklog(cells[i])
+	default:
+		a.reportDelay(cells[i], fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id),
+			"a slow handler delays a split", "waited", patience)
 	}
 	return false
 }

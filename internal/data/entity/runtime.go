@@ -168,6 +168,8 @@ type shard struct {
 	cancel  context.CancelFunc
 	storage *shardStorage           // nil: the entities keep no state
 	attempt atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
+	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
+	inheritedUntil atomic.Int64
 	// calls is the context of calls to the type's service, if it has one.
 	calls    context.Context
 	endCalls context.CancelFunc

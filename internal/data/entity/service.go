@@ -29,7 +29,8 @@ func (k *keeping) Service() contract.Service {
 // shardService is the service of a type, as the entities of one shard call it.
 type shardService struct{ shard *shard }
 
-var errHandoff = errors.New("the shard is leaving its node, and the service has not answered in time")
+// errHandoff ends the calls of a shard that leaves. It does not name the service, which may be healthy.
+var errHandoff = errors.New(WhyTaken)
 
 func (s shardService) Turns(_ context.Context, e *contract.Entity) (*contract.Result, error) {
 	if err := s.usable(); err != nil {

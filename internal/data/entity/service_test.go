@@ -381,7 +381,7 @@ func TestHandoffAbandonsTheCallsOfASlowService(t *testing.T) {
 		<-s.stopped
 		assert.Less(t, time.Since(began), 2*handoffGrace)
 		for _, ask := range asks {
-			s.want(ask, protocol.StatusUnavailable, "leaving")
+			s.want(ask, protocol.StatusUnavailable, WhyTaken)
 		}
 	})
 }

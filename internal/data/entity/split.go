@@ -62,7 +62,12 @@ func (r *Runtime) Split(c split.Child, epoch sharding.Epoch, state protocol.Spli
 			r.beginAttempt(c, epoch)
 		}
 	case protocol.SplitSwitched:
-		r.advance(c, protocol.SplitLive, r.find(c.ID, epoch), (*shard).becomeLive)
+		r.advance(c, protocol.SplitLive, r.find(c.ID, epoch), func(s *shard, ctx context.Context) error {
+			if err := s.becomeLive(ctx); err != nil {
+				return err
+			}
+			return r.awaitInherited(ctx, c.ID)
+		})
 	case protocol.SplitLive:
 		r.advance(c, protocol.SplitCleaned, r.shards.get(c.Parent()), func(s *shard, ctx context.Context) error {
 			if err := s.clean(ctx, c); err != nil {
@@ -75,15 +80,15 @@ func (r *Runtime) Split(c split.Child, epoch sharding.Epoch, state protocol.Spli
 	}
 }
 
-// maxInheritedWait bounds the time for which the tells that a child has inherited delay the end of its split.
-const maxInheritedWait = time.Minute
-
-// awaitInherited keeps a child from being moved while it has tells that a handoff could not forward; see stop.go.
+// awaitInherited keeps a child in place while it has tells that a handoff could not forward; see stop.go. A drain waits
+// for the report that the child is live, and other moves for the end of the split. Both waits share one deadline.
 func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) error {
-	for until := time.Now().Add(maxInheritedWait); time.Now().Before(until); {
-		if s := r.shards.get(child); s == nil || !s.hasTell(true) {
-			break
-		}
+	s := r.shards.get(child)
+	if s == nil {
+		return nil
+	}
+	s.inheritedUntil.CompareAndSwap(0, int64(r.cfg.Now().Add(split.MaxInheritedWait)))
+	for int64(r.cfg.Now()) < s.inheritedUntil.Load() && s.hasTell(true) {
 		if err := sleep(ctx, gracePoll); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 //     That includes a handoff during a shutdown, if no other node can take the shard.
 //
 // The messages that a child has inherited in a split have their parent's sequence numbers, and cannot be forwarded in
-// order. The grace period lasts until no such tell is left.
+// order. The grace period lasts until no such tell is left. A split keeps them few; see backlog.go.
 
 // The phases of a shard.
 const (
@@ -92,6 +92,21 @@ func (s *shard) endGrace(handOff bool) {
 
 // hasTell reports whether a tell is waiting or being handled.
 func (s *shard) hasTell(onlyInherited bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.cells { // unordered: any one will do
+		c.mu.Lock()
+		found := c.hasTell(onlyInherited)
+		c.mu.Unlock()
+		if found {
+			return true
+		}
+	}
+	return false
+}
+
+// hasTell is shard.hasTell for one entity; c.mu is held.
+func (c *cell) hasTell(onlyInherited bool) (found bool) {
 	match := func(calls []call) bool {
 		for i := range calls { // no copy, because the worker writes other fields
 			if calls[i].mode == protocol.Tell && (calls[i].inherited || !onlyInherited) {
@@ -100,27 +115,17 @@ func (s *shard) hasTell(onlyInherited bool) bool {
 		}
 		return false
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.cells { // unordered: any one will do
-		c.mu.Lock()
-		found := false
-		if c.taken != nil {
-			next := min(int(c.next.Load()), len(c.taken.calls))
-			if c.state == running {
-				next = max(next-1, 0)
-			}
-			found = match(c.taken.calls[next:])
+	if c.taken != nil {
+		next := min(int(c.next.Load()), len(c.taken.calls))
+		if c.state == running {
+			next = max(next-1, 0)
 		}
-		for b := c.mailbox.first; b != nil && !found; b = b.next {
-			found = match(b.calls)
-		}
-		c.mu.Unlock()
-		if found {
-			return true
-		}
+		found = match(c.taken.calls[next:])
 	}
-	return false
+	for b := c.mailbox.first; b != nil && !found; b = b.next {
+		found = match(b.calls)
+	}
+	return found
 }
 
 // returnBacklog empties the mailbox of a shard that is returning. Only the worker calls it.

@@ -76,6 +76,8 @@ const (
 const (
 	// MaxWrite bounds the bytes of a record of copied rows, unless a single row has more.
 	MaxWrite = 512 << 10
+	// MaxInheritedWait bounds the time for which a child stays in place to handle the tells sent to its parent.
+	MaxInheritedWait = time.Minute
 	// maxPending and maxMirrored bound an attempt's memory, to about 64 MiB and 160 MiB.
 	maxPending  = 64 << 20
 	maxMirrored = 4 << 20
@@ -106,7 +108,7 @@ type (
 	}
 	// Written answers Write.
 	Written struct{}
-	// Paused answers Pause. Unless OK, the patience has run out.
+	// Paused answers Pause. Unless OK, the patience has run out, or a burst of tells has arrived.
 	Paused struct{ OK bool }
 	// Stopped answers Stop.
 	Stopped struct{}
@@ -139,7 +141,8 @@ type (
 	ContinueScan struct{}
 	// Write commits rows to the child.
 	Write struct{ Rows []copies.Row }
-	// Pause lets the departing entities begin no message, and waits until none of them is handling one.
+	// Pause lets the departing entities begin no message, and waits until none of them is handling one. It may
+	// first wait for them to work off a backlog.
 	Pause struct{ Patience time.Duration }
 	// Stop takes the paused entities out of memory, and waits until all records of the parent are committed. Their
 	// messages stay queued.
