@@ -136,7 +136,7 @@ func (a *attempt) pause(patience time.Duration) bool {
 	cells := a.departingCells()
 	switch i := slices.IndexFunc(cells, (*cell).isHandling); {
 	case i < 0:
-	case cells[i].hasBurst(): // a service gets many messages in one call
+	case cells[i].sampleQueue().queued > 1: // a service gets many messages in one call
 		a.reportBacklog(cells[i])
 	default:
 		a.reportDelay(cells[i], fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id),
