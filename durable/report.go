@@ -2,9 +2,10 @@ package durable
 
 import (
 	"cmp"
+	"net/url"
 	"slices"
-	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -118,7 +119,10 @@ func (s *sending) describe() keeper.Work {
 	name, message, _ := openCommand(s.Payload)
 	w := keeper.Work{Kind: "effect", Name: name, Message: preview(message), Status: "waiting", Due: timeOf(s.next)}
 	if s.Effect == "" {
-		w.Kind, w.To = "send", strings.ToValidUTF8(string(s.Type)+"/"+s.ID, "\uFFFD")
+		w.Kind, w.To = "send", string(s.Type)+"/"+s.ID
+		if !utf8.ValidString(w.To) { // JSON would lose bytes. The slash is encoded too, which marks this form.
+			w.To = url.PathEscape(w.To)
+		}
 	}
 	if s.Answer != nil {
 		_, result, _ := openCommand(s.Answer.command(s.Then))

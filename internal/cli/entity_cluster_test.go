@@ -81,6 +81,8 @@ func (j *jobs) kinds() []sharding.Kind {
 					fragile.Send(t, durable.Type[job]("job").Ref("receiver"), "from "+t.ID(), logged)
 				case "send nowhere":
 					fragile.Send(t, durable.Type[job]("gone").Ref("receiver"), "", logged)
+				case "send to bytes":
+					fragile.Send(t, durable.Type[job]("gone").Ref("\xff%"), "", logged)
 				case "alarm":
 					fragile.At(t, t.Now(), "alarm")
 				case "effect":

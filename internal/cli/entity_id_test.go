@@ -48,3 +48,22 @@ func TestPrintedIDsWorkInEveryCommand(t *testing.T) {
 	j.must(command.ExitUsage, "entity", "delete", "note", "a%20b", "--accept-data-loss")
 	assert.NotContains(t, j.must(0, "entity", "inspect", "--escaped", "note", "a%20b"), "other")
 }
+
+func TestPrintedIDsWithoutAState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node")
+	}
+	j := &jobs{t: t, dir: t.TempDir(), nodes: map[string]*jobNode{}, noteVersion: 1}
+	defer j.stopAll()
+	j.start("a")
+	j.must(0, "entity", "ask", "--escaped", "job", "a%20b", `{"start":"send to bytes"}`)
+	assert.Equal(t, "a%20b\n", j.must(0, "entity", "list", "job", "--prefix", "a%20"))
+	assert.Equal(t, "a%20b\n", j.must(0, "entity", "list", "job", "--prefix", "%61", "--escaped"))
+	assert.Empty(t, j.must(0, "entity", "list", "job", "--prefix", "a%20", "--escaped=false"))
+
+	j.must(0, "entity", "delete", "job", "a%20b", "--accept-data-loss") // its Send stays
+	assert.Contains(t, j.must(0, "entity", "inspect", "job", "a%20b"), "gone/%FF%25")
+
+	assert.Contains(t, j.must(0, "entity", "ask", "note", "c%20d", `{"write":""}`), "c%2520d", "a warning")
+	assert.NotContains(t, j.must(0, "entity", "ask", "--escaped=false", "note", "c%20d", `{"write":""}`), "c%2520d")
+}

@@ -20,13 +20,15 @@ func newEntityListCommand() *cobra.Command {
 		Use:   "list TYPE",
 		Short: "List the durable entities that have a state",
 		Long: `Print the ids of a type's entities that have a state, one per line, ordered by shard and id. No
-entity is loaded. An id that a shell or a terminal would misread is printed percent-encoded. The other
-commands accept that form; in scripts, pass --escaped to them.`,
+entity is loaded. An id that a shell or a terminal would misread is printed percent-encoded. --prefix and
+the other commands accept that form; in scripts, add --escaped.`,
 		Example: `  drover entity list counter --prefix user-`,
 		Args:    command.Wants("TYPE"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	prefix := cmd.Flags().String("prefix", "", "list only the ids that begin with this `text`")
+	cmd.Flags().Bool(escapedFlag, false,
+		"treat the prefix as percent-encoded, as ids are printed; by default only if that matches an entity")
 	after := cmd.Flags().String("after", "", "continue at this `cursor`, which an earlier run has printed")
 	limit := cmd.Flags().Int("limit", 0, "stop after `n` ids; 0 lists all")
 	partial := cmd.Flags().Bool("partial", false, "skip unavailable shards with a warning, instead of failing")
@@ -35,15 +37,19 @@ commands accept that form; in scripts, pass --escaped to them.`,
 		if *limit < 0 {
 			return command.UsageError(fmt.Errorf("--limit is %d: want 0 or more", *limit), "leave it out to list all")
 		}
+		request := spec.ListRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Partial: *partial}
+		decoded, err := idPrefix(cmd, c, request)
+		if err != nil {
+			return err
+		}
 		all := spec.EntityListView{IDs: []string{}, Next: *after}
 		for listed := 0; ; {
 			size := listing.MaxLimit
 			if *limit > 0 {
 				size = min(size, *limit-listed)
 			}
-			page, err := client.Call(cmd.Context(), c, spec.ListEntities, spec.ListRequest{
-				Type: sharding.TypeName(args[0]), Prefix: *prefix, After: all.Next, Limit: size, Partial: *partial,
-			})
+			request.Prefix, request.After, request.Limit = decoded, all.Next, size
+			page, err := client.Call(cmd.Context(), c, spec.ListEntities, request)
 			if err != nil {
 				return err
 			}

@@ -3,6 +3,8 @@ package entityadmin
 import (
 	"context"
 	"errors"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
@@ -125,8 +127,21 @@ func workViews(work []keeper.Work) []spec.WorkView {
 			Number: w.Number, Kind: w.Kind, Name: w.Name, To: w.To, Message: w.Message, Status: w.Status,
 			Due: text(w.Due), Tries: w.Tries, FailingSince: text(w.Since), Error: w.Error,
 		}
+		if typ, id, ok := encodedReceiver(w.To); ok {
+			views[i].To = strings.ToValidUTF8(typ+"/"+id, "\uFFFD")
+			views[i].EscapedTo = typ + "/" + spec.NameOf("", id).EscapedID
+		}
 	}
 	return views
+}
+
+// encodedReceiver decodes a receiver that is not UTF-8, which a report percent-encodes along with its slash.
+func encodedReceiver(to string) (typ, id string, ok bool) {
+	decoded, err := url.PathUnescape(to)
+	if err != nil || strings.Contains(to, "/") {
+		return "", "", false
+	}
+	return strings.Cut(decoded, "/")
 }
 
 func silentOf(p Page) spec.Silent {

@@ -139,6 +139,7 @@ type WorkView struct {
 	Kind         string `json:"kind" oneOf:"alarm,send,effect,answer"`
 	Name         string `json:"name"`
 	To           string `json:"to,omitempty"`
+	EscapedTo    string `json:"escapedTo,omitempty"` // To with its id percent-encoded, if that is not UTF-8
 	Message      string `json:"message,omitempty"`
 	Status       string `json:"status" oneOf:"waiting,running,parked,skipping"`
 	Due          string `json:"due,omitempty"`
