@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -25,7 +27,10 @@ func newEntityLogCommand() *cobra.Command {
 		Short: "Print the log of an entity, or follow it",
 		Long: `Print the entries of a durable entity's log, oldest first: on each line a position, a tab and a value.
 With --follow, go on printing new entries until you press Ctrl-C, and reconnect if the node becomes
-unreachable. --json prints one object per line, with the members position and value.`,
+unreachable. --json prints one object per line, with the members position, value and cursor.
+
+To resume, pass the cursor of the last entry to --after. Unlike a position, it makes the command fail if
+the log was replaced meanwhile, as by a restore.`,
 		Example: `  drover entity log room lobby
   drover entity log room lobby -f --tail 10`,
 		Args: command.Wants("TYPE", "ID"),
@@ -34,7 +39,7 @@ unreachable. --json prints one object per line, with the members position and va
 	addEscapedFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	follow := cmd.Flags().BoolP("follow", "f", false, "wait for new entries")
-	after := cmd.Flags().Uint64("after", 0, "print only the entries after this `position`")
+	after := cmd.Flags().String("after", "", "print only the entries after this position or `cursor`")
 	tail := cmd.Flags().Uint64("tail", 0, "begin with the last `n` entries")
 	count := cmd.Flags().Uint64("count", 0, "exit after `n` entries; 0 is no limit")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -48,11 +53,20 @@ unreachable. --json prints one object per line, with the members position and va
 		if cmd.Flags().Changed("after") && cmd.Flags().Changed("tail") {
 			return command.UsageError(errors.New("--after and --tail both say where to begin"), "use one of them")
 		}
+		from, ok := keeper.ParseLogCursor(*after)
+		if !ok && cmd.Flags().Changed("after") {
+			return command.UsageError(fmt.Errorf("--after is %q: want a position or a cursor", *after),
+				"--json prints both for each entry")
+		}
 		p := logPrinter{
 			client: c, typ: args[0], id: id, out: cmd.OutOrStdout(), remarks: cmd.ErrOrStderr(),
-			asJSON: *asJSON, count: *count, after: *after,
+			asJSON: *asJSON, count: *count, after: from.Position,
 		}
-		ends, err := c.ReadLog(cmd.Context(), p.typ, p.id, url.Values{"after": {"end"}})
+		query := url.Values{"after": {"end"}}
+		if from.Mark != 0 { // the node checks it, even if no entry follows
+			query = url.Values{"after": {*after}, "limit": {"1"}}
+		}
+		ends, err := c.ReadLog(cmd.Context(), p.typ, p.id, query)
 		switch {
 		case err != nil:
 			return err
@@ -64,7 +78,7 @@ unreachable. --json prints one object per line, with the members position and va
 			return fmt.Errorf("the log ends at position %d, before position %d: check the entity's id, or leave out "+
 				"--after if the cluster was restored from a backup", ends.Last, p.after)
 		}
-		p.cursor = strconv.FormatUint(p.after, 10)
+		p.cursor = keeper.LogCursor{Position: p.after, Mark: from.Mark}.String()
 		if *follow {
 			return p.follow(cmd.Context())
 		}
@@ -87,23 +101,38 @@ func (p *logPrinter) done() bool { return p.count > 0 && p.printed >= p.count }
 // read prints pages until it has reached a position.
 func (p *logPrinter) read(ctx context.Context, last uint64) error {
 	for p.after < last && !p.done() {
-		page, err := p.client.ReadLog(ctx, p.typ, p.id, url.Values{
-			"after": {p.cursor}, "limit": {strconv.Itoa(keeper.MaxPageEntries)},
-		})
+		page, err := p.nextPage(ctx)
 		if err != nil {
 			return err
 		}
 		if p.skipTo(page.First); len(page.Entries) == 0 {
 			break
 		}
-		for _, e := range page.Entries {
-			if err := p.print(e); err != nil || p.done() {
+		for i, e := range page.Entries {
+			cursor := ""
+			if i < len(page.Cursors) {
+				cursor = page.Cursors[i]
+			}
+			if err := p.print(e, cursor); err != nil || p.done() {
 				return err
 			}
 		}
 		p.cursor = cmp.Or(page.Cursor, strconv.FormatUint(p.after, 10)) // an older node sends none
 	}
 	return nil
+}
+
+func (p *logPrinter) nextPage(ctx context.Context) (spec.LogView, error) {
+	query := url.Values{"after": {p.cursor}, "limit": {strconv.Itoa(keeper.MaxPageEntries)}}
+	if p.asJSON {
+		query.Set("cursors", "1")
+		page, err := p.client.ReadLog(ctx, p.typ, p.id, query)
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Kind() != problem.BadRequest {
+			return page, err
+		}
+		query.Del("cursors") // an older node does not know it
+	}
+	return p.client.ReadLog(ctx, p.typ, p.id, query)
 }
 
 // follow prints a stream, and opens another one each time that it ends for a passing reason.
@@ -120,7 +149,7 @@ func (p *logPrinter) follow(ctx context.Context) error {
 		case !mayPass(err):
 			return err
 		case !interrupted:
-			fmt.Fprintf(p.remarks, "drover: warning: %s; retrying every second\n", client.Printable(err.Error()))
+			warnOfRetries(p.remarks, err)
 			interrupted = true
 		}
 		select {
@@ -136,7 +165,7 @@ func (p *logPrinter) printAll(stream *client.LogStream) error {
 	for !p.done() {
 		e, err := stream.Next()
 		if err == nil {
-			err = p.print(e)
+			err = p.print(e, stream.Cursor())
 		}
 		if err != nil {
 			return err
@@ -153,11 +182,13 @@ func (p *logPrinter) skipTo(position uint64) {
 	}
 }
 
-func (p *logPrinter) print(e contract.Entry) (err error) {
+// print uses the position as the cursor if the node has sent none.
+func (p *logPrinter) print(e contract.Entry, cursor string) (err error) {
 	p.skipTo(e.Position)
 	p.after = e.Position
 	if p.printed++; p.asJSON {
-		_, err = fmt.Fprintln(p.out, printableJSON(contract.AppendEntry(nil, e)))
+		_, err = fmt.Fprintln(p.out, printableJSON(fmt.Appendf(nil, `{"position":%d,"value":%s,"cursor":%q}`,
+			e.Position, e.Value, cmp.Or(cursor, strconv.FormatUint(e.Position, 10)))))
 	} else {
 		_, err = fmt.Fprintf(p.out, "%d\t%s\n", e.Position, printableJSON(e.Value))
 	}

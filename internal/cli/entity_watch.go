@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -66,7 +67,7 @@ func (p *answerPrinter) follow(ctx context.Context, open func() (*client.Watch, 
 		case p.printed == 0 || !mayPass(err):
 			return err
 		case !interrupted:
-			fmt.Fprintf(p.remarks, "drover: warning: %s; retrying every second\n", client.Printable(err.Error()))
+			warnOfRetries(p.remarks, err)
 			interrupted = true
 		}
 		select {
@@ -74,6 +75,16 @@ func (p *answerPrinter) follow(ctx context.Context, open func() (*client.Watch, 
 			return nil
 		case <-time.After(time.Second):
 		}
+	}
+}
+
+// warnOfRetries says why a stream was interrupted, and what to do other than wait.
+func warnOfRetries(w io.Writer, err error) {
+	fmt.Fprintf(w, "drover: warning: %s; retrying every second\n", client.Printable(err.Error()))
+	if p, ok := errors.AsType[*client.Error](err); ok && p.Hint() != "" {
+		fmt.Fprintf(w, "hint: %s\n", p.Hint())
+	} else if !ok {
+		fmt.Fprintln(w, "hint: if the node stays unreachable, use another one (--address)")
 	}
 }
 

@@ -36,7 +36,7 @@ var entityLogRoutes = []route{{
 		{Name: "before", Doc: "only entries before this position, or end; the page then has the last of them"},
 		{Name: "limit", Doc: "the most entries of the page: 1 to 1000, default 100"},
 		{Name: "follow", Doc: "stream all entries, including future ones; it needs no value"},
-		{Name: "cursors", Doc: "with follow, make the ID of each event its cursor; it needs no value"},
+		{Name: "cursors", Doc: "list each entry's cursor, or with follow make it the event ID; it needs no value"},
 		{Name: "key", Doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
 		{Name: "command_id", Doc: "like key, for a command with this " + commandHeader},
 	},
@@ -67,13 +67,27 @@ func (s *Server) entityLog(c *call) error {
 	if follow {
 		return s.followLog(c, t, id, from)
 	}
+	withCursors, err := switchOf(c, "cursors")
+	if err != nil {
+		return err
+	}
 	page, err := s.node.ReadLog(c.r.Context(), t, id, from.Query)
 	if err != nil {
 		return s.withTypes(t, err)
 	}
 	body := contract.AppendEntries([]byte(`{"entries":`), page.Entries)
-	body = fmt.Appendf(body, `,"first":%d,"last":%d,"cursor":"%s"}`, page.First, page.Last, page.End())
-	return c.relay("application/json", body)
+	body = fmt.Appendf(body, `,"first":%d,"last":%d,"cursor":"%s"`, page.First, page.Last, page.End())
+	if withCursors {
+		body = append(body, `,"cursors":[`...)
+		for i, e := range page.Entries {
+			if i > 0 {
+				body = append(body, ',')
+			}
+			body = fmt.Appendf(body, `"%s"`, keeper.LogCursor{Position: e.Position, Mark: page.MarkOf(i)})
+		}
+		body = append(body, ']')
+	}
+	return c.relay("application/json", append(body, '}'))
 }
 
 func badLogQuery(detail, hint string) error {

@@ -42,9 +42,10 @@ type EntityListView struct {
 // LogView is a page of GET /entities/{type}/{id}/log.
 type LogView struct {
 	Entries []contract.Entry `json:"entries"`
-	First   uint64           `json:"first"`  // the oldest position that is kept; last+1 if none is
-	Last    uint64           `json:"last"`   // the latest position that was used
-	Cursor  string           `json:"cursor"` // the value of after that continues behind this page
+	First   uint64           `json:"first"`             // the oldest position that is kept; last+1 if none is
+	Last    uint64           `json:"last"`              // the latest position that was used
+	Cursor  string           `json:"cursor"`            // the value of after that continues behind this page
+	Cursors []string         `json:"cursors,omitempty"` // of Entries, on request
 }
 
 // Refusal is the data of a watch's event "refused". The code is empty if the command has failed.
