@@ -34,6 +34,7 @@ import (
 type release struct {
 	url   string
 	calls atomic.Int64
+	turns atomic.Int64                  // calls other than for the description
 	hold  atomic.Pointer[chan struct{}] // if set, answers wait until it is closed
 }
 
@@ -52,6 +53,7 @@ func startRelease(t *testing.T, name string, version int) *release {
 			fmt.Fprintf(w, `{"v":1,"name":"cart","release":%q,"version":%d,"reads":["who"]}`, name, version)
 			return
 		}
+		r.turns.Add(1)
 		var answer contract.Results
 		for _, e := range q.Entities {
 			count, _ := strconv.Atoi(string(e.State))
@@ -180,10 +182,10 @@ func testDeployAService(t *testing.T) {
 	stopLoad()
 
 	require.NoError(t, f.stop(b))
-	calls := one.calls.Load()
+	calls := one.turns.Load()
 	b = f.start(b.cfg)
 	assert.Equal(t, "two", b.runs(t), "from its first turn on")
-	assert.Equal(t, calls, one.calls.Load())
+	assert.Equal(t, calls, one.turns.Load())
 	a.awaitHosts(t, 2)
 	assert.Equal(t, one.url, a.service(t).Nodes[1].Drift.URL)
 
@@ -195,7 +197,7 @@ func testDeployAService(t *testing.T) {
 	require.ErrorContains(t, err, "service.allow", "a late joiner does not fall back to its file")
 	require.NoError(t, f.stop(c))
 	require.Eventually(t, func() bool { return !a.peers.IsUp(c.self) }, patience, poll)
-	assert.Equal(t, calls, one.calls.Load())
+	assert.Equal(t, calls, one.turns.Load())
 
 	_, err = a.deploy(t, to(deploy.Swap, broken))
 	require.NoError(t, err)

@@ -102,6 +102,10 @@ type ServiceView struct {
 	Cause   string  `json:"cause" oneOf:"file,swap,promote,rollback"`
 	Changed *string `json:"changed"`           // RFC 3339, UTC; nil: never
 	Failure string  `json:"failure,omitempty"` // why the latest rollback was automatic
+	// RollbackError says why the active code should have been rolled back automatically, and why it was not.
+	RollbackError string `json:"rollbackError,omitempty"`
+	// PreviousError says why a rollback would be refused now.
+	PreviousError string `json:"previousError,omitempty"`
 	// Probation says that the active code may still be rolled back automatically.
 	Probation bool               `json:"probation"`
 	Active    ServiceCodeView    `json:"active"`

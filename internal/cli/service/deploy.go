@@ -117,6 +117,8 @@ func applyChange(cmd *cobra.Command, c *client.Client, change deploy.Change, arg
 			fmt.Sprintf("%s has the shadow %s", v.Type, codeText(v.Shadow.ServiceCodeView)),
 			fmt.Sprintf("see how it compares: drover service shadow %s", v.Type),
 		}
+	case v.Previous != nil && v.PreviousError != "":
+		lines = append(lines, noRollback(v))
 	case v.Probation:
 		lines = append(lines, "if most turns fail in the first minute, it returns to "+codeText(*v.Previous))
 	}

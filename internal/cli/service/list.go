@@ -63,7 +63,12 @@ func serviceNotes(s spec.ServiceView) (notes []string) {
 	if s.Failure != "" {
 		notes = append(notes, "newer code was rolled back automatically: "+s.Failure)
 	}
-	if s.Previous != nil {
+	if s.RollbackError != "" {
+		notes = append(notes, "the automatic rollback has failed: "+s.RollbackError)
+	}
+	if s.Previous != nil && s.PreviousError != "" {
+		notes = append(notes, noRollback(s))
+	} else if s.Previous != nil {
 		notes = append(notes, "a rollback returns to "+codeText(*s.Previous))
 	}
 	if s.Shadow != nil {
@@ -79,6 +84,10 @@ func serviceNotes(s spec.ServiceView) (notes []string) {
 		}
 	}
 	return append(notes, nodeErrors(s)...)
+}
+
+func noRollback(s spec.ServiceView) string {
+	return fmt.Sprintf("a rollback to %s is not possible now: %s", codeText(*s.Previous), s.PreviousError)
 }
 
 func nodeErrors(s spec.ServiceView) (lines []string) {

@@ -202,6 +202,13 @@ func (b *Batcher) Status() Status {
 	return s
 }
 
+// Refresh updates Status with a new description from the active URL, unless ctx ends first.
+func (b *Batcher) Refresh(ctx context.Context) {
+	if rel := b.active.Load(); rel != nil && !rel.target.Module {
+		_ = rel.awaitDescription(ctx) // Status has the outcome
+	}
+}
+
 // warn logs a message at most once a minute.
 func (b *Batcher) warn(message string, args ...any) bool {
 	ok, hidden := b.warnings.Pass(message)

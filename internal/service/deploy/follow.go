@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,13 +113,13 @@ func (h *Host) setRecord(reply readReply) {
 		h.tally = tally{}
 	}
 	if reply.Record.Seq != h.record.Seq {
-		h.tally, h.shadowError = tally{}, ""
+		h.tally, h.shadowError, h.rollbackError = tally{}, "", ""
 		if h.shadow != nil {
 			h.stopShadow()
 			h.shadow = nil
 		}
 	}
-	h.record = reply.Record
+	h.record, h.rollbackError = reply.Record, cmp.Or(reply.RollbackError, h.rollbackError)
 }
 
 // catchUp loads what the record names and the host does not run yet.

@@ -52,17 +52,18 @@ type Host struct {
 	changed    atomic.Pointer[chan struct{}] // closed and replaced after a change to either
 	loading    iolock.Mutex                  // held by catchUp, so that it compiles nothing twice
 
-	mu          sync.Mutex
-	codes       map[location]*loaded
-	record      protocol.ServiceRecord
-	running     protocol.ServiceCode // the record's active code, resolved
-	active      *loaded              // of running; nil until that is loaded
-	hasRun      bool                 // some code has been active
-	probation   bool
-	tally       tally
-	shadow      *shadow
-	stopShadow  context.CancelFunc
-	shadowError string
+	mu            sync.Mutex
+	codes         map[location]*loaded
+	record        protocol.ServiceRecord
+	running       protocol.ServiceCode // the record's active code, resolved
+	active        *loaded              // of running; nil until that is loaded
+	hasRun        bool                 // some code has been active
+	probation     bool
+	tally         tally
+	shadow        *shadow
+	stopShadow    context.CancelFunc
+	shadowError   string
+	rollbackError string // see readReply
 }
 
 var _ contract.Service = (*Host)(nil)
@@ -240,7 +241,7 @@ func (h *Host) freshRelease(ctx context.Context, last *contract.Description) *co
 func (h *Host) status() hostStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s := hostStatus{Seq: h.record.Seq, File: h.fileCode, Error: h.shadowError}
+	s := hostStatus{Seq: h.record.Seq, File: h.fileCode, Error: h.shadowError, RollbackError: h.rollbackError}
 	if err := h.Err(); err != nil {
 		s.Error = err.Error()
 		return s

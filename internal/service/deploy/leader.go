@@ -23,6 +23,9 @@ type readRequest struct {
 type readReply struct {
 	Record    protocol.ServiceRecord `cbor:"0,keyasint"`
 	Probation bool                   `cbor:"1,keyasint,omitempty"`
+	// RollbackError says why an automatic rollback from Record was due, and why it failed. Hosts keep it, so that it
+	// outlasts the leader.
+	RollbackError string `cbor:"2,keyasint,omitempty"`
 }
 
 // probationState is the leader's view of code on probation. The hosts' counts are totals, so a new leader has them
@@ -32,6 +35,7 @@ type probationState struct {
 	changed     int64 // of the record: seq starts anew when the name of a dropped type is reused
 	tallies     map[sharding.NodeID]tally
 	rollingBack bool
+	err         string // of the latest rollback
 }
 
 func (m *Manager) read(ctx context.Context, q readRequest) (readReply, error) {
@@ -55,6 +59,11 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 		if p, failure := m.addTally(q, reply.Record.Changed); failure != "" {
 			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, Revision: q.Seq}, p) })
 		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p := m.probations[q.Type]; p != nil && p.seq == reply.Record.Seq && p.changed == reply.Record.Changed {
+		reply.RollbackError = p.err
 	}
 	return reply, nil
 }
@@ -99,6 +108,9 @@ func (m *Manager) rollBack(c Change, p *probationState) {
 		return
 	}
 	m.Logger.Error("cannot roll back the new code of a service", "type", c.Type, "reason", c.failure, "error", err)
+	m.mu.Lock()
+	p.err = c.failure + ", but " + detailOf(err)
+	m.mu.Unlock()
 	sleep(m.life, rollbackRetry)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
@@ -12,7 +13,10 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const statusTimeout = 2 * time.Second
+const (
+	statusTimeout  = 2 * time.Second
+	inspectTimeout = time.Second // for the descriptions that a status waits for
+)
 
 type statusRequest struct {
 	Type        sharding.TypeName `cbor:"0,keyasint,omitempty"` // empty: all
@@ -21,29 +25,80 @@ type statusRequest struct {
 
 // hostStatus is what a host knows of one type.
 type hostStatus struct {
-	Seq         uint64                       `cbor:"0,keyasint"` // of the record that it has read last
-	File        protocol.ServiceCode         `cbor:"1,keyasint"`
-	Running     *protocol.ServiceCode        `cbor:"2,keyasint,omitempty"`
-	Error       string                       `cbor:"3,keyasint,omitempty"`
-	Shadow      spec.ServiceShadowView       `cbor:"4,keyasint"`
-	Differences []spec.ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
+	Seq           uint64                       `cbor:"0,keyasint"` // of the record that it has read last
+	File          protocol.ServiceCode         `cbor:"1,keyasint"`
+	Running       *protocol.ServiceCode        `cbor:"2,keyasint,omitempty"`
+	Error         string                       `cbor:"3,keyasint,omitempty"`
+	Shadow        spec.ServiceShadowView       `cbor:"4,keyasint"`
+	Differences   []spec.ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
+	PreviousError string                       `cbor:"6,keyasint,omitempty"` // why this host would refuse a rollback
+	RollbackError string                       `cbor:"7,keyasint,omitempty"` // see readReply
 }
 
 // nodeStatus has the service types that a node hosts.
 type nodeStatus map[sharding.TypeName]hostStatus
 
-func (m *Manager) serveStatus(_ context.Context, q statusRequest) (nodeStatus, error) {
+func (m *Manager) serveStatus(ctx context.Context, q statusRequest) (nodeStatus, error) {
 	out := nodeStatus{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
 	for t, h := range m.hosts {
-		if q.Type == "" || q.Type == t {
-			s := h.status()
-			if !q.Differences {
+		if q.Type != "" && q.Type != t {
+			continue
+		}
+		wg.Go(func() {
+			var s hostStatus
+			if q.Differences {
+				s = h.status()
+			} else {
+				s = h.inspect(ctx)
 				s.Differences = nil
 			}
+			mu.Lock()
+			defer mu.Unlock()
 			out[t] = s
-		}
+		})
 	}
+	wg.Wait()
 	return out, nil
+}
+
+// inspect returns the status after it has asked the active and the previous URL, whose processes may have been
+// replaced at any time.
+func (h *Host) inspect(ctx context.Context) hostStatus {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	h.mu.Lock()
+	r := h.record
+	h.mu.Unlock()
+	var wg sync.WaitGroup
+	wg.Go(func() { h.batcher.Refresh(ctx) })
+	previousError := h.checkPrevious(ctx, r.Previous)
+	wg.Wait()
+	s := h.status()
+	if s.Seq == r.Seq {
+		s.PreviousError = previousError
+	}
+	return s
+}
+
+// checkPrevious says why the previous code is not at its URL, or returns "". A module cannot change.
+func (h *Host) checkPrevious(ctx context.Context, previous *protocol.ServiceCode) string {
+	if previous == nil || locationOf(h.resolve(*previous)).isModule() {
+		return ""
+	}
+	l, err := h.load(ctx, *previous, sharding.Member{})
+	if err != nil {
+		return clip(detailOf(err))
+	}
+	d, err := h.describe(ctx, l.code)
+	if err != nil {
+		return "the URL gives no description: " + clip(err.Error())
+	}
+	if found := withDescription(*previous, d); previous.Version != 0 && found != *previous {
+		return "the URL now has " + releaseText(found)
+	}
+	return ""
 }
 
 func (m *Manager) statuses(ctx context.Context, of []protocol.MemberRecord, q statusRequest) ([]nodeStatus, []error) {
@@ -93,7 +148,7 @@ func serviceView(
 	r := reply.Record
 	v := spec.ServiceView{
 		Type: t, Revision: r.Seq, Cause: string(r.Cause), Failure: r.Failure, Probation: reply.Probation,
-		Nodes: []spec.ServiceNodeView{},
+		RollbackError: reply.RollbackError, Nodes: []spec.ServiceNodeView{},
 	}
 	fromFile := locationOf(r.Active) == location{}
 	if fromFile {
@@ -133,6 +188,12 @@ func serviceView(
 		}
 		if v.Shadow != nil && s.Seq == r.Seq {
 			mergeCounts(v.Shadow, s.Shadow)
+		}
+		if s.Seq == r.Seq {
+			v.RollbackError = cmp.Or(v.RollbackError, s.RollbackError)
+			if v.PreviousError == "" && s.PreviousError != "" {
+				v.PreviousError = "node " + string(node.Node) + ": " + s.PreviousError
+			}
 		}
 		v.Nodes = append(v.Nodes, node)
 	}
