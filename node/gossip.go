@@ -6,6 +6,8 @@ import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
 )
 
+const gossipSnapshot = "gossip.snapshot"
+
 // openGossip begins to tell the others of this node, and to hear of them.
 func (n *Node) openGossip(ctx context.Context, s *startup) error {
 	at, err := n.listener(ctx, "gossip.bind", n.cfg.Gossip.Bind, n.cfg.Gossip.Advertise)
@@ -39,7 +41,7 @@ func (n *Node) openGossip(ctx context.Context, s *startup) error {
 		OnChange:   func(all []gossip.Member) { n.peers.HearGossip(all); n.heard.ring() },
 		OnStranger: n.membership.Duplicates.MetForeign,
 		Fast:       n.opts.FastGossip,
-		Snapshot:   n.dir.Path("gossip.snapshot"),
+		Snapshot:   n.dir.Path(gossipSnapshot),
 		Remember:   n.dir.Path("members.json"),
 	})
 	if err != nil {

@@ -8,7 +8,9 @@ import (
 
 	"github.com/droverhq/drover/internal/base/buildinfo"
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )
@@ -53,10 +55,36 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 }
 
 // refuseCopy keeps a copy of a data_dir out of the cluster that it was taken from.
-func (n *Node) refuseCopy(context.Context, *startup) error {
+func (n *Node) refuseCopy(ctx context.Context, _ *startup) error {
+	if n.dir.PredatesSettings() && n.gossipMoved(ctx) {
+		if err := n.dir.RecordMove(); err != nil {
+			return err
+		}
+	}
 	return n.dir.RecordSettings(datadir.Settings{
 		Cluster: n.cfg.Cluster, Join: n.cfg.Gossip.Join, Address: n.transport.Advertised(),
 	})
+}
+
+// gossipMoved reports whether the gossip address is known to differ from that of the last run. It leaves a bad
+// address to openGossip.
+func (n *Node) gossipMoved(ctx context.Context) bool {
+	was := gossip.LastAddress(n.dir.Path(gossipSnapshot), n.self.Node)
+	at, err := n.listener(ctx, "gossip.bind", n.cfg.Gossip.Bind, n.cfg.Gossip.Advertise)
+	if was == "" || err != nil {
+		return false
+	}
+	now, err := reach.Listen(ctx, cmp.Or(n.opts.resolver, reach.Default), reach.WithPort(at.told, at.bind))
+	return err == nil && now != was
+}
+
+// confirmCluster ends the node if a peer's name for the cluster shows that data_dir is a copy.
+func (n *Node) confirmCluster(name string) error {
+	err := n.dir.ConfirmCluster(name)
+	if err != nil {
+		n.life.Fail(err)
+	}
+	return err
 }
 
 // version is the release that this node tells the others.

@@ -28,6 +28,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		Logger:       n.log,
 		Faults:       n.opts.Faults,
 		TLS:          n.credentials.Load(),
+		CheckLabel:   n.confirmCluster,
 		OnStranger: func(address string) {
 			if isClosed(n.life.ready) { // gossip is open
 				n.membership.Duplicates.DialedForeign(address)

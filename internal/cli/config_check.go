@@ -53,6 +53,9 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		}
 		hint = "docs/operations/security.md describes the files of tokens and gossip keys"
 	}
+	if copied, ok := checkCopy(ctx, c); ok {
+		refused.list, hint = append(refused.list, refusal{"cluster", copied.Error()}), copied.Hint()
+	}
 	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
 	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)
 	warnings = append(warnings, checkExposure(c)...)

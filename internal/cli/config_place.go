@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/datadir"
@@ -35,6 +37,28 @@ func checkPlace(ctx context.Context, c *config.Config) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// checkCopy returns the error with which a node would refuse its data_dir as a copy from another cluster.
+func checkCopy(ctx context.Context, c *config.Config) (*datadir.CopyError, bool) {
+	bind, err := reach.Listen(ctx, reach.Default, c.Transport.Bind)
+	if err != nil {
+		return nil, false // checkPlace reports it
+	}
+	advertised, err := reach.Advertise(c.Transport.Advertise, bind, func(v6 bool) (netip.Addr, error) {
+		m, err := reach.ThisMachine()
+		if err != nil {
+			return netip.Addr{}, err
+		}
+		return m.Pick(v6)
+	})
+	if err != nil {
+		return nil, false
+	}
+	err = datadir.CheckSettings(c.DataDir, sharding.NodeID(c.Name), datadir.Settings{
+		Cluster: c.Cluster, Join: c.Gossip.Join, Address: reach.WithPort(advertised, bind),
+	})
+	return errors.AsType[*datadir.CopyError](err)
 }
 
 // canListen listens for a moment.

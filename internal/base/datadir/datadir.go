@@ -25,6 +25,9 @@ type Identity struct {
 	Cluster sharding.Incarnation `json:"cluster"` // zero until the node belongs to a cluster
 	// Past lists earlier incarnations, newest last, at most maxPast. Whoever holds the lock knows that they are dead.
 	Past []sharding.Incarnation `json:"past"`
+	// Recorded says that settingsFile was written, so that an operator has deleted it if it is missing. Earlier
+	// releases drop the field.
+	Recorded bool `json:"recorded,omitempty"`
 	// Sum is the checksum of the file without it, see withSum; files of the first releases lack it.
 	Sum string `json:"sum"`
 }
@@ -54,8 +57,10 @@ type Dir struct {
 	locking chan struct{} // full: somebody works with lock, for as long as the disk takes
 	lock    *os.File
 
-	mu       sync.Mutex
-	identity Identity
+	mu          sync.Mutex
+	identity    Identity
+	unconfirmed *Settings // of this start, until a peer has confirmed the cluster's name
+	refused     error     // once a peer has had another name
 }
 
 // Open creates path (0700) where needed, locks it and reads its identity, making one on first use, with a fresh

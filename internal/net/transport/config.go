@@ -43,6 +43,8 @@ type Config struct {
 	Faults *Faults // nil outside tests
 	// OnStranger is told the address of a peer that turned out to belong to another cluster. It must not block.
 	OnStranger func(address string)
+	// CheckLabel may refuse an authenticated peer of this cluster because of its Label. It may be nil.
+	CheckLabel func(label string) error
 
 	HandshakeTimeout time.Duration // default 5 s
 	Handshakes       int           // unfinished inbound ones at once, default 512

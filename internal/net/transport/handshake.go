@@ -25,6 +25,8 @@ type identity struct {
 	timeout   time.Duration
 	faults    *Faults
 	localhost bool // neither TLS nor key: believe loopback alone
+
+	checkLabel func(string) error // may be nil
 }
 
 func refuse(reason Reason, err error) *HandshakeError {
@@ -319,6 +321,11 @@ func (id *identity) check(g *greeting, cert *pki.Identity, class Class, wanted, 
 			e.PeerLabel = cert.Cluster
 		}
 		return Peer{}, refuse(ReasonCluster, e)
+	}
+	if id.checkLabel != nil {
+		if err := id.checkLabel(g.label); err != nil {
+			return Peer{}, refuse(ReasonName, err) // not ReasonCluster, which starts a search for a second cluster
+		}
 	}
 	version, ok := me.versions.common(g.versions)
 	if !ok {

@@ -118,6 +118,7 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 	t.conns.all, t.conns.uses = map[*conn]struct{}{}, map[sharding.NodeID]*use{}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	t.id = identity{self: cfg.greeting(), ring: ring, creds: cfg.TLS, timeout: cfg.HandshakeTimeout, faults: cfg.Faults}
+	t.id.checkLabel = cfg.CheckLabel
 	t.id.localhost = t.id.self.mode == modeOpen
 	grpcLog.open(t.log)
 	byGRPC := newGRPCCarrier(t, lis.Addr(), cfg.HandshakeTimeout)
