@@ -27,11 +27,12 @@ type addressed struct {
 	*raft.NetworkTransport
 	insistence
 	candidacy
-	resignation *resignation
-	election    *electionTimer
-	inbound     *inbound
-	transfers   *transfers
-	self        raft.ServerID
+	resignation   *resignation
+	election      *electionTimer
+	inbound       *inbound
+	transfers     *transfers
+	confirmations *confirmations
+	self          raft.ServerID
 }
 
 // LocalAddr implements raft.Transport. Raft never dials it, but tells candidates and leaders apart by it: servers that
@@ -57,7 +58,12 @@ func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft
 		if err := t.resignation.err(); err != nil {
 			return err
 		}
-		return t.NetworkTransport.AppendEntries(id, at(id, a), q, r)
+		round := t.confirmations.round.Load()
+		err := t.NetworkTransport.AppendEntries(id, at(id, a), q, r)
+		if err == nil && r.Success && isHeartbeat(q) {
+			t.confirmations.accepted(id, q.Term, round)
+		}
+		return err
 	})
 }
 

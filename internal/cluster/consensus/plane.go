@@ -119,13 +119,14 @@ type Plane struct {
 	said    string                             // steward's: the last trouble that it has told, and when
 	saidAt  time.Time
 
-	resignation resignation
-	election    electionTimer
-	inbound     inbound
-	transfers   transfers
-	configured  configuration
-	votersAt    uint64       // owner's: the index of the configuration that the machine knows
-	handovers   atomic.Int32 // of leadership that are under way
+	resignation   resignation
+	election      electionTimer
+	inbound       inbound
+	transfers     transfers
+	confirmations confirmations
+	configured    configuration
+	votersAt      uint64       // owner's: the index of the configuration that the machine knows
+	handovers     atomic.Int32 // of leadership that are under way
 
 	mu    sync.Mutex
 	known []Server
@@ -222,7 +223,7 @@ func Open(cfg Config) (*Plane, error) {
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
 		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
 		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, &p.inbound, &p.transfers,
-		rc.LocalID}
+		&p.confirmations, rc.LocalID}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
@@ -426,11 +427,6 @@ func (p *Plane) SetKnown(known []Server) {
 
 // patience is how long a change of raft's configuration may wait for its turn.
 const patience = 10 * time.Second
-
-// ConfirmLeadership reports whether a majority of the voters still follows this server. It writes nothing.
-func (p *Plane) ConfirmLeadership(ctx context.Context) bool {
-	return wait(ctx, p.raft.VerifyLeader()) == nil
-}
 
 // wait waits for raft's answer, which may not come before there is room on the disk again. raft (1.8) forgets some
 // answers when it ends: to a transfer of leadership that it has not begun, and to entries that are committed and still
