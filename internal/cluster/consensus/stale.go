@@ -27,8 +27,11 @@ func (g staleTailGuard) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// leavesStaleTail reports whether a deletion removes the whole log for a snapshot that conflicts with its last entry.
+// leavesStaleTail reports whether a deletion removes the whole log for a snapshot that does not cover its last entry.
 func (g staleTailGuard) leavesStaleTail(from, to uint64) bool {
+	if first, err := g.FirstIndex(); err != nil || first != from {
+		return false
+	}
 	var last raft.Log
 	if index, err := g.LastIndex(); err != nil || index != to || g.WAL.GetLog(to, &last) != nil {
 		return false
@@ -38,5 +41,5 @@ func (g staleTailGuard) leavesStaleTail(from, to uint64) bool {
 		return false
 	}
 	newest := list[0]
-	return from <= newest.Index && (newest.Index < to || newest.Index == to && newest.Term != last.Term)
+	return newest.Index < to || newest.Index == to && newest.Term != last.Term
 }
