@@ -21,7 +21,7 @@ func (g staleTailGuard) DeleteRange(from, to uint64) error {
 	stale := g.leavesStaleTail(from, to)
 	err := g.store.DeleteRange(from, to)
 	if err == nil && stale {
-		g.fatal(fmt.Errorf("a snapshot from the leader has replaced uncommitted raft entries up to %d, and raft "+
+		g.fatal(fmt.Errorf("a snapshot from the leader has replaced the raft entries up to %d, and raft "+
 			"cannot continue from there: no data is lost; start the node again", to))
 	}
 	return err

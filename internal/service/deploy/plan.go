@@ -110,7 +110,7 @@ func (c *Change) plan(r protocol.ServiceRecord, hosts []prepared) (*protocol.Set
 				c.Type, locationOf(code))
 		}
 		next.Shadow = &code // a repeated request starts the counts again
-		if p := r.Previous; p != nil && p.Release == "" && code.URL != "" && locationOf(*p) == locationOf(code) {
+		if p := r.Previous; p != nil && p.Release == "" && code.URL != "" && endpointOf(p.URL) == endpointOf(code.URL) {
 			next.Previous = nil // a rollback could not tell that the shadow has taken its place
 		}
 		return entry, nil

@@ -25,6 +25,7 @@ func TestPlan(t *testing.T) {
 	later := code{URL: "a", Release: "s", Version: 1}
 	swap := Change{Op: Swap, Code: code{URL: "b"}}
 	cart, site := code{URL: "a", Name: "cart", Version: 1}, code{URL: "b", Name: "site", Version: 1}
+	local, spelled := code{URL: "http://127.0.0.1:80/", Version: 1}, code{URL: "http://LOCALHOST", Version: 1}
 	for name, tc := range map[string]struct {
 		change Change
 		from   record
@@ -120,6 +121,10 @@ func TestPlan(t *testing.T) {
 		"a shadow without a release takes the place of the previous code": {
 			change: Change{Op: Shadow, Code: code{URL: "a"}}, from: record{Active: b, Previous: &cart},
 			hosts: one(b, cart), want: &record{Active: b, Shadow: &cart},
+		},
+		"and so it does under another spelling of the URL": {
+			change: Change{Op: Shadow, Code: code{URL: spelled.URL}}, from: record{Active: b, Previous: &local},
+			hosts: one(b, spelled), want: &record{Active: b, Shadow: &spelled},
 		},
 		"nothing to roll back": {change: Change{Op: Rollback}, err: "no previous code"},
 		"nothing to promote":   {change: Change{Op: Promote}, err: "no shadow"},
