@@ -92,7 +92,9 @@ func (h *Host) checkPrevious(ctx context.Context, previous *protocol.ServiceCode
 		return clip(detailOf(err))
 	}
 	d, err := h.describe(ctx, l.code)
-	if err != nil {
+	if err != nil && ctx.Err() != nil { // a rollback waits longer, and may succeed
+		return ""
+	} else if err != nil {
 		return "the URL gives no description: " + clip(err.Error())
 	}
 	if found := withDescription(*previous, d); previous.Version != 0 && found != *previous {
