@@ -20,7 +20,7 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster
+	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -212,6 +212,14 @@ sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Py
 	sdk/python/check.sh
 	$(MAKE) build
 	cd examples/auction && npm test
+
+# The golden files of sharding/protocol are left out, because they hold released formats.
+golden: ## regenerate the golden files and the generated pages of the manual; review the diff
+	$(TEST) ./internal/api/httpapi -run Golden -update
+	$(TEST) ./internal/config -update
+	$(TEST) ./host -run RulesAreDocumented -update
+	$(TEST) ./internal/cli -run TestComparePage -update-compare
+	$(TEST) ./sharding/coordinator ./sharding/region -run 'Scripts|Stories' -rewrite
 
 check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh

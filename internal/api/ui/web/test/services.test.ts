@@ -199,10 +199,12 @@ step("a change of the state version needs consent, and a stale dialog does nothi
 
 step("the timeline has standby moves, and an outage that all nodes share", async () => {
   await visitor.reads("Node b", "3 standbys");
+  await call("POST", "/cluster/pause"); // a shard that moves to c would replace its standby on b by itself
   await fleet.start("c", 'roles=["compute"]');
   await visitor.reads("Node c", "shard");
   await call("POST", "/cluster/drain?node=b");
   await visitor.reads("Timeline", /Moved \d+ standbys? of order/);
+  await call("POST", "/cluster/resume");
 
   orders.down = true;
   await place(12);
