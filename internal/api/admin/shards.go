@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
@@ -76,7 +77,7 @@ type shardAPI struct {
 	life     Lifecycle
 	log      *slog.Logger
 
-	listing sync.Mutex // see serialized
+	listing iolock.Mutex // see serialized
 }
 
 func newShardAPI(c Config, types catalog) *shardAPI {

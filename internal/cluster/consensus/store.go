@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/droverhq/drover/internal/base/iolock"
 )
 
 // store is raft's view of the log, on a disk that may refuse a write or not answer at all. raft keeps in memory where
@@ -40,7 +42,7 @@ type store struct {
 	committed   func() uint64
 	beforeWrite func() // see Config
 
-	writing sync.Mutex     // held to change the log
+	writing iolock.Mutex   // held to change the log
 	late    atomic.Bool    // an append that raft has given up still runs
 	busy    sync.WaitGroup // writes that have begun, those that raft has given up included
 	// cut is where a deletion began that took the log's end with it, until the append that follows it begins; 0: none.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -39,7 +39,7 @@ type Joiner struct {
 	log       *slog.Logger
 
 	announced chan sharding.Incarnation // a cluster ID from the coordinator, for the reconciler to persist
-	adopting  sync.Mutex                // serializes adopt
+	adopting  iolock.Mutex              // serializes adopt
 
 	rejections atomic.Pointer[[]string] // from the last round of FindRefusal
 }

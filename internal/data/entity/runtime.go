@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
@@ -119,7 +120,7 @@ type Runtime struct {
 	loads     loads
 	splits    splits
 	warned    logging.Limiter // of what entities do by themselves and fail with
-	recalls   sync.Mutex      // held by the one who remembers entities
+	recalls   iolock.Mutex    // held by the one who remembers entities
 	began     time.Time
 	offset    time.Duration // by which the clock was set since then; only Sweep touches it
 	live      atomic.Int64
