@@ -33,8 +33,8 @@ func testGoodbyeInSpiteOfAnOpenRequest(t *testing.T) {
 
 	ended := make(chan error, 1)
 	go func() {
-		r, err := bubble.Client(t).Post("http://"+a.addr.HTTP+"/entities/ledger/"+accountOn(3)+"?timeout=5m", "application/json",
-			strings.NewReader(`{"Account":"x","Do":"never"}`))
+		r, err := bubble.Client(t).Post("http://"+a.addr.HTTP+"/entities/ledger/"+accountOn(3)+"?timeout=5m",
+			"application/json", strings.NewReader(`{"Account":"x","Do":"never"}`))
 		if err == nil {
 			r.Body.Close()
 		}

@@ -56,7 +56,8 @@ func (m *simMachine) String() string { return m.name }
 // startCluster starts nodes with the default timers, and with the replication that the manual recommends.
 func (s *simulation) startCluster(size int) {
 	coordinators := 3 + s.rand.IntN(size-2)
-	s.faultf("%d nodes, %d coordinators, %d shards; accounts are a service: %t", size, coordinators, s.shards, s.asService)
+	s.faultf("%d nodes, %d coordinators, %d shards; accounts are a service: %t",
+		size, coordinators, s.shards, s.asService)
 	for i := range size {
 		m := s.newMachine(i, 2)
 		m.cfg.Raft.BootstrapExpect = 3
