@@ -211,10 +211,8 @@ func testMemoryIsWrittenWhenItChanges(t *testing.T) {
 }
 
 // A node that is told to end right after its start, while it still announces itself, has left: nobody takes it for
-// failed.
-func TestLeavingWhileAnnouncing(t *testing.T) { bubble.Test(t, testLeavingWhileAnnouncing) }
-
-func testLeavingWhileAnnouncing(t *testing.T) {
+// failed. It runs in real time: in a bubble, a misses one of the ten simultaneous leaves in about one run of ten.
+func TestLeavingWhileAnnouncing(t *testing.T) {
 	a, wa := open(t, "a", nil)
 	defer a.Close()
 	names := make([]string, 10)

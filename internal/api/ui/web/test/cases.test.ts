@@ -89,7 +89,7 @@ test("with stored state, seen from a node without the log", async (t) => {
     await call(a, "POST", "/entities/counter/raw%FF", '{"add":7}');
     await page.getByLabel("ID or prefix").fill("raw");
     await visitor.button("Search").click();
-    await visitor.button("raw%FF").click();
+    await visitor.part("Entity IDs").getByRole("button", { name: "raw%FF", exact: true }).click();
     await visitor.reads("State", "7");
     await visitor.button("Close").click();
   });
