@@ -125,7 +125,9 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
 	case hasFormat(in.Payload, keeper.FormatBatch):
-		e.receive(in, &out)
+		if !e.receiveTogether(in, w, &out) {
+			e.receive(in, &out)
+		}
 	case hasFormat(in.Payload, keeper.FormatRead):
 		e.run(in, call{payload: in.Payload[1:], read: true}, &out).replyTo(&out)
 	case !e.requestBatch(in, w, &out):

@@ -159,6 +159,13 @@ func (o *outbox) park(s *sending, r *retry) {
 	heap.Push(q, s)
 }
 
+// requeue makes work ready for another attempt, without counting a failure.
+func (o *outbox) requeue(s *sending) {
+	q := o.queueOf(s)
+	q.detach(s)
+	heap.Push(q, s)
+}
+
 // wake ends the backoff of parked work.
 func (o *outbox) wake(s *sending) {
 	if s.next = 0; s.index > 0 {

@@ -187,6 +187,10 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 func (e *entity) delivered(in *sharding.Incoming, to receiver, out *output) {
 	var r receipt
 	err := in.Ended.Err
+	if first := e.outbox.lanes[to][0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
+		e.outbox.requeue(first)
+		return
+	}
 	if err == nil {
 		err = unframe(in.Ended.Reply, &r)
 	}

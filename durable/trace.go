@@ -60,6 +60,24 @@ func beginRequests(in *sharding.Incoming, requests []keeper.Following, turns []c
 	return spans
 }
 
+// beginSends is beginRequests for the Sends of some batches.
+func beginSends(in *sharding.Incoming, arrivals []*arrival, turns []contract.Turn) (spans []keeper.Span) {
+	tracer, ok := in.System.(keeper.Tracer)
+	if !ok {
+		return nil
+	}
+	for _, a := range arrivals {
+		for _, s := range a.Sends {
+			t := &turns[len(spans)]
+			span := tracer.Turn(keeper.CauseSend, t.Command, s.Trace)
+			if spans = append(spans, span); span != nil {
+				t.Traceparent, t.Tracestate = sharding.TraceOf(span.Into(in.Context))
+			}
+		}
+	}
+	return spans
+}
+
 // traceDelivery is sendBatch for envelopes that have the traces of their turns. Each gets a span, which the receiver
 // continues.
 func traceDelivery(tracer keeper.Tracer, to receiver, b batch, batched bool) attempt {

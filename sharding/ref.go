@@ -10,6 +10,8 @@ import (
 var (
 	// ErrUnavailable: the message was surely not delivered; it may be sent again.
 	ErrUnavailable = errors.New("unavailable")
+	// ErrOverloaded is ErrUnavailable from a node that has more work than it can start in time. A retry should wait.
+	ErrOverloaded = fmt.Errorf("%w: overloaded", ErrUnavailable)
 	// ErrGone: the node that had the message was given up before it answered, and nobody knows how far it came.
 	// errors.Is finds context.Canceled in it too, as in other errors of asks that ended before their time without an
 	// outcome.

@@ -1,6 +1,7 @@
 package region
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ type Returned struct {
 
 func (Returned) event() {}
 
-// returnedTimeout bounds the wait of a returned ask, because a mailbox does not keep its deadline.
+// returnedTimeout bounds the wait of a returned ask that has no deadline.
 const returnedTimeout = 30 * time.Second
 
 func (r *Region) returned(ev Returned) {
@@ -40,7 +41,8 @@ func (r *Region) returned(ev Returned) {
 		d.Epoch, d.Origin, d.Hops = ev.Epoch, 0, 1
 		w := waiting{d: d, from: r.cfg.Self, class: ev.Epoch, at: r.now}
 		if d.Mode != protocol.Tell {
-			w.until, d.Deadline = r.now.Add(returnedTimeout), returnedTimeout.Milliseconds()
+			d.Deadline = cmp.Or(d.Deadline, returnedTimeout.Milliseconds())
+			w.until = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 		}
 		switch {
 		case sh.stage != stopping || sh.epoch != ev.Epoch:

@@ -79,6 +79,7 @@ type ShardMap interface {
 type Entities interface {
 	entityadmin.Local
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
+	Shed(t sharding.TypeName, id string, timeout time.Duration) error
 	TellTraced(t sharding.TypeName, id string, payload []byte, c protocol.Command, trace tracing.Context) error
 	Start(ctx context.Context, t sharding.TypeName, id string) error
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)

@@ -58,6 +58,11 @@ func (a *entityAPI) Ask(ctx context.Context, m httpapi.Message) ([]byte, error) 
 	return reply, a.withHint(m, err)
 }
 
+// Shed implements httpapi.Entities.
+func (a *entityAPI) Shed(t sharding.TypeName, id string, timeout time.Duration) error {
+	return a.entities.Shed(t, id, timeout)
+}
+
 // Tell implements httpapi.Entities.
 func (a *entityAPI) Tell(m httpapi.Message) error {
 	return a.entities.TellTraced(m.Type, m.Entity, m.Payload, m.Command, m.Trace)

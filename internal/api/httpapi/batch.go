@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"runtime"
@@ -32,6 +33,7 @@ var batchRoutes = []route{{
 	pattern: "/entities/{type}",
 	access:  client,
 	traced:  true,
+	sends:   true,
 	summary: "Send up to 10000 messages as JSON lines, and stream one line with index, status and reply or problem " +
 		"for each, in any order",
 	query:    []param{timeoutParam},
@@ -218,6 +220,9 @@ type resultWriter struct {
 	covered  int    // bytes of the payloads in text
 	broken   bool   // the client is gone
 
+	lastErr     error
+	lastProblem []byte
+
 	stoppedReading atomic.Bool // the node has interrupted the body of a streamed batch
 }
 
@@ -291,15 +296,25 @@ func (w *resultWriter) put(r result) {
 		w.text, err = appendReply(w.text, r.payload)
 	}
 	if err != nil {
-		body := bodyOf(err)
-		if body.Status == http.StatusInternalServerError {
-			w.server.log.Error("a line of a batch failed", "type", w.typ, "error", err)
-		}
-		w.text = fmt.Appendf(w.text, `,"status":%d,"problem":%s`, body.Status, body.text())
+		w.text = append(w.text, w.problem(err)...)
 	}
 	if w.text = append(w.text, '}', '\n'); len(w.text) >= stallBytes {
 		w.write()
 	}
+}
+
+// problem returns the members of a line that has failed. Under overload, many lines in a row have the same error.
+func (w *resultWriter) problem(err error) []byte {
+	if errors.Is(err, sharding.ErrOverloaded) && errors.Is(err, w.lastErr) {
+		return w.lastProblem
+	}
+	body := bodyOf(err)
+	if body.Status == http.StatusInternalServerError {
+		w.server.log.Error("a line of a batch failed", "type", w.typ, "error", err)
+	}
+	w.lastErr = err
+	w.lastProblem = fmt.Appendf(w.lastProblem[:0], `,"status":%d,"problem":%s`, body.Status, body.text())
+	return w.lastProblem
 }
 
 func appendReply(text, reply []byte) ([]byte, error) {

@@ -43,6 +43,7 @@ var streamRoute = route{
 	pattern: "/batches/{type}",
 	access:  client,
 	traced:  true,
+	sends:   true,
 	summary: "Like POST /entities/{type}, but handle each line as it arrives, and echo blank lines",
 	query:   []param{timeoutParam},
 	headers: []param{routeParam},

@@ -16,7 +16,8 @@ import (
 //
 //   - Above 7/8 of the cap, accepting a connection closes others on which the server is only waiting for the client,
 //     longest wait first, and replies ask their clients to disconnect.
-//   - Above 15/16 of the cap in running requests, further ones are refused, except for probes.
+//   - Above 15/16 of the cap in running requests, further ones are refused, except for probes and operators' routes.
+//   - The messages to one type may occupy half of the cap. Further ones are refused.
 //   - At the cap, new connections wait in the kernel's backlog.
 type conns struct {
 	max      int64
@@ -24,8 +25,9 @@ type conns struct {
 	requests atomic.Int64
 	evicted  func() // counts a connection that was closed to make space
 
-	mu  sync.Mutex
-	all map[*conn]struct{}
+	mu     sync.Mutex
+	all    map[*conn]struct{}
+	byType map[string]int64 // requests that send messages, if they began while over a sixteenth of the cap was running
 }
 
 const (
@@ -55,11 +57,43 @@ var errOverloaded = &problem.Error{
 	Kind:   problem.Unavailable,
 	Detail: "this node is serving as many HTTP requests as its limits on open files and memory allow",
 	Hint:   "retry later or use another node; docs/reference/limits.md says how to raise the limit",
+
+	Overloaded: true,
 }
 
-// isProbe reports whether a route is served even when the node is overloaded. r may be nil.
-func isProbe(r *route) bool {
-	return r != nil && (r.pattern == "/healthz" || r.pattern == "/readyz" || r.pattern == "/metrics")
+var errTypeOverloaded = &problem.Error{
+	Kind:   problem.Unavailable,
+	Detail: "the requests for this type occupy half of this node's HTTP connections",
+	Hint:   errOverloaded.Hint,
+
+	Overloaded: true,
+}
+
+// admit returns why a request is refused. Otherwise the caller calls leave, if that is not nil, when the request ends.
+// r may be nil.
+func (cs *conns) admit(r *route, ps []string) (leave func(), err error) {
+	switch {
+	case r != nil && r.access != client && !r.sends && r.pattern != "/openapi.json":
+		return nil, nil
+	case cs.overloaded():
+		return nil, errOverloaded
+	case r == nil || !r.sends || cs.requests.Load() <= cs.max/16:
+		return nil, nil
+	}
+	target := ps[0]
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.byType[target] >= cs.max/2 {
+		return nil, errTypeOverloaded
+	}
+	cs.byType[target]++
+	return func() {
+		cs.mu.Lock()
+		defer cs.mu.Unlock()
+		if cs.byType[target]--; cs.byType[target] == 0 {
+			delete(cs.byType, target)
+		}
+	}, nil
 }
 
 // evict closes a connection whose grace period is over, and reports whether there was one.

@@ -53,6 +53,14 @@ func (s *Server) entity(c *call) error {
 		return err
 	}
 	mode := c.query.Get("mode")
+	if timeout, invalid := timeoutOf(c.query.Get("timeout")); invalid == nil && mode != "tell" {
+		if err := s.node.Shed(m.Type, m.Entity, timeout); err != nil {
+			if c.r.ContentLength < 0 || c.r.ContentLength > unbudgeted { // net/http discards a small body cheaply
+				c.skipBody()
+			}
+			return err
+		}
+	}
 	switch {
 	case mode == "start":
 		err = c.noBody()

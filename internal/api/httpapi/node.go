@@ -51,6 +51,8 @@ type Entities interface {
 	// Ask sends a message and waits for its answer, for 30 s where ctx has no deadline. The reply begins with its
 	// sharding.Format, like the payload.
 	Ask(ctx context.Context, m Message) (reply []byte, err error)
+	// Shed returns sharding.ErrOverloaded if an ask with that timeout would be refused now.
+	Shed(t sharding.TypeName, entity string, timeout time.Duration) error
 	// Tell sends a message, at most once. An error says that it surely was not sent.
 	Tell(m Message) error
 	// Start places an entity's shard and starts the entity.

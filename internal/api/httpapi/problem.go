@@ -82,6 +82,8 @@ var kinds = map[problem.Kind]struct {
 	problem.Internal: {http.StatusInternalServerError, "Internal error", "its log has the cause"},
 }
 
+const overloadHint = "it was not executed: retry later, or with a longer timeout; drover cluster top shows the cause"
+
 // problemOf turns any error into what the client is told. Only a *problem.Error
 // chooses its own words; an error that nobody foresaw says nothing.
 func problemOf(err error) *problem.Error {
@@ -103,6 +105,8 @@ func problemOf(err error) *problem.Error {
 		return &problem.Error{Kind: problem.BadEntityID, Detail: err.Error()}
 	case errors.Is(err, sharding.ErrBadMessage):
 		return &problem.Error{Kind: problem.BadMessage, Detail: err.Error()}
+	case errors.Is(err, sharding.ErrOverloaded):
+		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error(), Overloaded: true, Hint: overloadHint}
 	case errors.Is(err, sharding.ErrUnavailable):
 		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error()}
 	case errors.Is(err, sharding.ErrGone):
@@ -163,6 +167,8 @@ func bodyOf(err error) problemBody {
 		Hint:     cmp.Or(p.Hint, k.hint),
 		Findings: p.Findings,
 		Known:    p.Known,
+
+		Overloaded: p.Overloaded,
 	}
 	if r, ok := errors.AsType[*redirect](err); ok {
 		body.Shard, body.Node, body.HTTP, body.Epoch = &r.shard, r.to.Name, r.to.HTTP, r.epoch

@@ -37,6 +37,7 @@ type route struct {
 	problems    []problem.Kind // besides those that every route has
 	ownTime     bool           // the handler bounds its time; others have defaultTimeout
 	duplex      bool           // it answers while the body arrives
+	sends       bool           // it sends messages to the type or router in its first parameter
 	traced      bool           // requests get a span
 	handle      func(*Server, *call) error
 }
@@ -135,6 +136,7 @@ var baseRoutes = []route{
 	{
 		method:  http.MethodPost,
 		pattern: "/entities/{type}/{id}",
+		sends:   true,
 		access:  client,
 		traced:  true,
 		summary: "Send a message to an entity and return its reply; mode=tell returns 202 without waiting. The id " +
@@ -166,6 +168,7 @@ var baseRoutes = []route{
 	{
 		method:  http.MethodPost,
 		pattern: "/routers/{name}",
+		sends:   true,
 		access:  admin,
 		summary: "Send a message through a router and return the routee's reply; mode=tell returns 202 without " +
 			"waiting. A broadcast returns Answers. Idempotency-Key is rejected: put your own key in the message",

@@ -127,6 +127,7 @@ func (s *Server) setLimits(files int, memory int64) {
 		Help: "Idle or stalled HTTP connections closed, by the limit that was reached.",
 	}, []string{"limit"})
 	s.conns.max, s.conns.all = maxConns(files, memory), map[*conn]struct{}{}
+	s.conns.byType = map[string]int64{}
 	s.conns.evicted = evicted.WithLabelValues("connections").Inc
 	s.bodies = newBudget(max(memory/16, minBudget), evicted.WithLabelValues("bodies").Inc)
 	s.replies = newBudget(max(memory/4, minBudget), evicted.WithLabelValues("replies").Inc)
@@ -277,9 +278,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			c.r = r
 		}
 	}
-	if s.conns.overloaded() && !isProbe(route) {
+	if leave, refusal := s.conns.admit(route, ps); refusal != nil {
 		c.skipBody()
-		err = errOverloaded
+		err = refusal
+	} else if leave != nil {
+		defer leave()
 	}
 	if err == nil {
 		c.query, err = route.checkQuery(r.URL.RawQuery)

@@ -22,6 +22,8 @@ type Problem struct {
 	Hint     string            `json:"hint,omitempty"`
 	Findings []problem.Finding `json:"findings,omitempty"`
 	Known    []string          `json:"known,omitempty"`
+	// Overloaded is set if the problem is "unavailable" because of too much work.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// Only a redirect has these.
 	Shard *sharding.ShardID `json:"shard,omitempty"`
 	Node  sharding.NodeID   `json:"node,omitempty"`

@@ -67,6 +67,8 @@ type Error struct {
 	Findings []Finding
 	// Known lists what there is, where the detail names what is not.
 	Known []string
+	// Overloaded marks an Unavailable whose cause is too much work, so that clients retry sparingly.
+	Overloaded bool
 	// RetryAfter is sent where set; Unavailable has 1 s without it.
 	RetryAfter time.Duration
 }

@@ -58,6 +58,9 @@ func (p *Plane) outcome(t sharding.TypeName, shard sharding.ShardID, r protocol.
 	case statusGone:
 		return nil, gone(t, r.Payload)
 	case protocol.StatusUnavailable:
+		if text := string(r.Payload); isOverload(text) {
+			return nil, &said{sentinel: sharding.ErrOverloaded, text: text}
+		}
 		if string(r.Payload) == region.DeadDeadline {
 			return nil, &said{sentinel: sharding.ErrUnavailable, text: p.whyWaited(t, shard)}
 		}

@@ -44,7 +44,6 @@ func (p *Plane) AskBatch(
 	if err != nil {
 		return nil, err
 	}
-	p.counts.Asks.Add(uint64(len(requests)))
 	b := &batch{s: s, began: p.cfg.Now(), shards: make([]sharding.ShardID, len(requests)), deliver: deliver}
 	if slices.ContainsFunc(requests, func(r Request) bool { return r.Trace != "" }) {
 		b.spans = make([]tracing.Span, len(requests))
@@ -53,7 +52,11 @@ func (p *Plane) AskBatch(
 	deadline := p.deadline(b.began, timeout)
 	group := make([]region.Submitted, 0, min(len(requests), glance))
 	for i, r := range requests {
-		if err := checkMessage(r.Entity, r.Payload); err != nil {
+		err := checkMessage(r.Entity, r.Payload)
+		if err == nil {
+			err = s.shed(b.began, r.Entity, deadline)
+		}
+		if err := err; err != nil { // a copy, so that only a failure is moved to the heap
 			deliver(i, nil, func() error { return err })
 			continue
 		}
@@ -75,6 +78,7 @@ func (p *Plane) AskBatch(
 		}
 	}
 	s.submitAsks(group)
+	p.counts.Asks.Add(uint64(len(asks)))
 	return func() {
 		for _, n := range asks {
 			if p.asks.Forget(n) {
@@ -125,6 +129,7 @@ func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
 		failed := r // so that only a failure is moved to the heap
 		b.deliver(index, r.Payload, func() error {
 			_, err := b.s.p.outcome(b.s.typ, b.shards[index], failed)
+			b.s.learn(b.shards[index], &failed, err)
 			return err
 		})
 	}

@@ -61,6 +61,8 @@ type Type struct {
 	Habits entity.Habits
 	// Service runs the commands of a kind that builtin.Service has made.
 	Service contract.Service
+	// ServiceCalls is the number of concurrent calls that Service makes.
+	ServiceCalls int
 }
 
 // system sends what entities send.

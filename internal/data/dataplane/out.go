@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -42,18 +43,24 @@ func (p *Plane) ask(
 	if err := ctx.Err(); err != nil { // before anything has been sent
 		return nil, fmt.Errorf("not sent to %s: %w", t, err)
 	}
-	p.counts.Asks.Add(1)
 	patience := DefaultAskTimeout
 	if at, has := ctx.Deadline(); has {
 		patience = time.Until(at)
 	}
 	now := p.cfg.Now()
+	deadline, byCaller := p.deadline(now, patience), entity.IsCaller(payload)
+	if byCaller {
+		if err := s.shed(now, id, deadline); err != nil {
+			return nil, err
+		}
+	}
+	p.counts.Asks.Add(1)
 	w := p.newWait()
 	n := p.asks.BeginOn(w.replied)
 	m := region.Submitted{
 		Mode:     mode,
 		Ask:      n,
-		Deadline: p.deadline(now, patience),
+		Deadline: deadline,
 		Command:  command,
 		Waiting:  waiting,
 		Trace:    string(trace),
@@ -77,7 +84,11 @@ func (p *Plane) ask(
 	if r.Status == protocol.StatusOK {
 		return r.Payload, nil
 	}
-	return p.outcome(t, s.shardOf(id), r)
+	shard := s.shardOf(id)
+	if _, err = p.outcome(t, shard, r); byCaller {
+		s.learn(shard, &r, err)
+	}
+	return nil, err
 }
 
 // wait is what an ask needs to wait for its reply. Asks that got theirs leave it to others.

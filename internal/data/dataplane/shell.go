@@ -40,8 +40,9 @@ type shell struct {
 
 	waitUntil, restUntil time.Time // see forwarding.go
 
-	_         cpu.CacheLinePad
-	latencies Latencies
+	_          cpu.CacheLinePad
+	latencies  Latencies
+	congestion congestion
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -115,6 +116,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
 
+			ServiceCalls:   t.ServiceCalls,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
 			HasSuccessor:   func(shard sharding.ShardID) bool { return p.hasSuccessor(t.Info, shard) },

@@ -1,109 +1,118 @@
 package entity
 
 import (
-	"slices"
-	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// admission bounds the workers that the entities of one service can block, so that a slow service leaves workers for
-// other types. Further entities wait here in order, without a worker. Those that only have alarms and answers to run
-// have slots of their own, so that a backlog of them does not delay callers.
-//
-// Lock order: slots.mu, then cell.mu.
-type admission struct{ callers, background slots }
+// This file applies package admission to messages: it classifies them, and refuses the asks that would wait too long.
+// Tells and asks without a deadline are never refused here.
 
-const (
-	callerSlots     = 1024
-	backgroundSlots = 512
-)
+// IsCaller reports whether a message is neither background work nor an operator's request.
+func IsCaller(payload []byte) bool { return classOf(payload) == admission.Caller }
 
-func newAdmission() *admission {
-	return &admission{callers: slots{free: callerSlots}, background: slots{free: backgroundSlots}}
-}
-
-type slots struct {
-	mu      sync.Mutex
-	free    int
-	waiting []*cell
-}
-
-// admit returns the slots of which the worker now holds one for the cell's next message. If it returns false, the
-// worker must leave the cell, which runs again when a slot is free.
-func (a *admission) admit(c *cell) (*slots, bool) {
-	s := &a.callers
-	if c.onlyWakes() {
-		s = &a.background
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case c.shard.calls.Err() != nil: // it blocks no worker
-		return nil, true
-	case s.free > 0:
-		s.free--
-		return s, true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.state == dead:
-	case s == &a.background && c.mailbox.first != nil: // a message has just arrived
-		c.state, c.doing = queued, Nothing
-		c.shard.rt.cfg.Pool.submit(c)
-	default:
-		c.state, c.doing, c.taken.background = waiting, Nothing, s == &a.background
-		s.waiting = append(s.waiting, c)
-	}
-	return nil, false
-}
-
-// onlyWakes reports whether the worker has taken no message of a caller.
-func (c *cell) onlyWakes() bool {
-	next := min(int(c.next.Load()), len(c.taken.calls))
-	return !slices.ContainsFunc(c.taken.calls[next:], func(x call) bool { return x.mode != wake })
-}
-
-// waitsInBackground reports whether a new message should take the cell out of the queue for background slots; c.mu is
-// held. Its entry there stays, and is skipped.
-func (c *cell) waitsInBackground() bool {
-	return c.state == waiting && c.taken != nil && c.taken.background
-}
-
-// release passes a slot on to the first entity that waits.
-func (s *slots) release() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for len(s.waiting) > 0 {
-		c := s.waiting[0]
-		s.waiting[0], s.waiting = nil, s.waiting[1:]
-		if c.resumeWith(s) {
-			return
+func classOf(payload []byte) admission.Class {
+	if len(payload) > 0 {
+		switch sharding.Format(payload[0]) {
+		case keeper.FormatBatch, keeper.FormatRead:
+			return admission.Background
+		case keeper.FormatAdmin:
+			return admission.Urgent
 		}
 	}
-	s.free++
+	return admission.Caller
 }
 
-// releaseShard lets the entities of a shard run without a slot, once its calls have ended.
-func (a *admission) releaseShard(of *shard) {
-	for _, s := range [...]*slots{&a.callers, &a.background} {
-		s.mu.Lock()
-		s.waiting = slices.DeleteFunc(s.waiting, func(c *cell) bool {
-			return c.shard == of && c.resumeWith(nil)
-		})
-		s.mu.Unlock()
+// refusals counts the messages that a runtime has not started because of overload.
+type refusals struct{ typeWait, entityWait, expired, full atomic.Uint64 }
+
+// maxDeadline is the time from which on a deadline counts as none, as in the region.
+const maxDeadline = 24 * time.Hour
+
+// timeLeft returns the time for which a message may wait, or 0 if there is no limit.
+func timeLeft(d *protocol.Deliver) time.Duration {
+	if d.Mode == protocol.Tell || d.Deadline <= 0 || d.Deadline >= maxDeadline.Milliseconds() {
+		return 0
 	}
+	return time.Duration(d.Deadline) * time.Millisecond
 }
 
-// resumeWith runs a cell that waits for a slot. It returns false if the cell is dead.
-func (c *cell) resumeWith(s *slots) bool {
-	c.mu.Lock()
-	waits := c.state == waiting
-	if waits {
-		c.state, c.taken.slot = queued, s
+// arrival returns the time at which a message arrives, if it has a deadline. Messages that come together share one
+// reading of the clock.
+func (r *Runtime) arrival(d *protocol.Deliver) admission.Millis {
+	if timeLeft(d) == 0 {
+		return 0
 	}
-	c.mu.Unlock()
-	if waits {
-		c.shard.rt.cfg.Pool.submit(c)
+	if !r.held || r.heldAsks%batch == 0 {
+		r.heldAt = admission.MillisOf(r.cfg.Now())
 	}
-	return waits
+	r.heldAsks++
+	return r.heldAt
+}
+
+// refuseForType returns why an ask is refused whichever entity it is for, or "".
+func (r *Runtime) refuseForType(d *protocol.Deliver) string {
+	left := timeLeft(d)
+	if left == 0 {
+		return ""
+	}
+	wait := r.cfg.Pool.wait(r, classOf(d.Payload))
+	if !admission.Refuses(wait, left) {
+		return ""
+	}
+	r.refusals.typeWait.Add(1)
+	return admission.TypeRefusal(wait)
+}
+
+// refuse returns why an ask is refused because of the entity's backlog, or ""; c.mu is held.
+func (c *cell) refuse(d *protocol.Deliver, class admission.Class, now admission.Millis) string {
+	pending := c.pending()
+	if pending == 0 {
+		c.backlog = admission.Backlog{}
+		return ""
+	}
+	left := timeLeft(d)
+	if left == 0 || c.state == parked {
+		return ""
+	}
+	wait := c.backlog.Wait(now, pending, c.pushed-uint32(pending))
+	if class == admission.Urgent && c.handling() { // an operator should learn of a turn that hangs
+		wait = max(wait, now.Sub(admission.MillisOf(sharding.Instant(c.last.Load()))))
+	}
+	if !admission.Refuses(wait, left) {
+		return ""
+	}
+	c.shard.rt.refusals.entityWait.Add(1)
+	return admission.EntityRefusal(wait, pending)
+}
+
+// expired reports whether the deadline of an ask has passed.
+func (x *call) expired(now sharding.Instant) bool {
+	return x.deadline != 0 && x.deadline.Sub(admission.MillisOf(now)) < 0
+}
+
+// expire answers an ask that the worker has claimed after its deadline.
+func (c *cell) expire(x *call) {
+	r := c.shard.rt
+	r.left(1, x.size())
+	r.refusals.expired.Add(1)
+	r.cfg.Unbegun(x.deliver(), admission.Expired)
+	x.end()
+}
+
+// hurry exempts the entities of a stopping shard from the limits, once they only have to give up their messages.
+func (s *shard) hurry() {
+	s.hurried.Store(true)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.cells { // unordered: all of them stop
+		c.mu.Lock()
+		c.promote(admission.Urgent)
+		c.mu.Unlock()
+	}
 }

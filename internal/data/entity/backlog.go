@@ -31,7 +31,7 @@ type queueSample struct {
 func (c *cell) sampleQueue() queueSample {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	queued := c.mailbox.messages + max(c.left(), 0)
+	queued := c.pending()
 	sample := queueSample{cell: c, started: c.pushed - uint32(queued)}
 	if c.hasTell(false) {
 		sample.queued = queued

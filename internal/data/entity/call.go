@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -18,13 +19,19 @@ type call struct {
 	ask      uint64
 	sender   *sharding.Member // shared, never changed
 	rare     *rare            // nil: it has nothing of that
+	deadline admission.Millis // until which it may begin; 0: no limit
 	mode     protocol.Mode
 	stopSelf bool
-	over     bool // nobody can be answered any more; of Stop: nobody ever could
-	hasTrace bool // so that the methods of context.Context need not read rare, which Later may be setting
-
-	inherited bool // it was sent to the parent of its shard
+	over     bool  // nobody can be answered any more; of Stop: nobody ever could
+	flags    uint8 // never changed
 }
+
+const (
+	flagTraced    = 1 << iota // so that the methods of context.Context need not read rare, which Later may be setting
+	flagInherited             // it was sent to the parent of its shard
+)
+
+func (x *call) inherited() bool { return x.flags&flagInherited != 0 }
 
 // rare is what few calls need.
 type rare struct {
@@ -36,13 +43,18 @@ type rare struct {
 }
 
 // fill takes from a Deliver what its entity needs.
-func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member) {
+func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member, now admission.Millis) {
 	x.cell, x.payload, x.ask, x.sender, x.mode = c, d.Payload, d.Ask, sender, d.Mode
-	x.inherited = d.Shard != c.shard.id
+	if d.Shard != c.shard.id {
+		x.flags = flagInherited
+	}
+	if timeLeft(d) > 0 {
+		x.deadline = max(now+admission.Millis(d.Deadline), 1)
+	}
 	if d.Command != (protocol.Command{}) || d.Waiting != "" || d.Trace != "" {
 		x.rare = &rare{command: d.Command, waiting: d.Waiting}
 		if d.Trace != "" {
-			x.rare.traced, x.hasTrace = newTraced(c.shard.rt.cfg.Tracer, d.Trace), true
+			x.rare.traced, x.flags = newTraced(c.shard.rt.cfg.Tracer, d.Trace), x.flags|flagTraced
 		}
 	}
 }
@@ -81,6 +93,9 @@ func (x *call) deliver() *protocol.Deliver {
 		Ask:     x.ask,
 		Entity:  x.cell.id,
 		Payload: x.payload,
+	}
+	if x.deadline != 0 {
+		d.Deadline = max(x.deadline.Sub(admission.MillisOf(s.rt.cfg.Now())).Milliseconds(), 1)
 	}
 	if x.rare != nil {
 		d.Command, d.Waiting, d.Trace = x.rare.command, x.rare.waiting, x.rare.traced.sent()

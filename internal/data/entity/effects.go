@@ -2,9 +2,12 @@ package entity
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -63,10 +66,18 @@ func (f *effects) end(t *try) (next *try) {
 	return t.next
 }
 
+// shedPause is the least time before Sends are repeated that an overloaded receiver has refused. They count as in flight
+// meanwhile, which bounds the rate of an entity's retries.
+const shedPause = time.Second
+
 // start does what the entity has started, and tells it how that ended.
 func (k *keeping) start(s sharding.Start) {
 	if s.Effect == "" {
-		k.hear(k.do(s))
+		ended := k.do(s)
+		if errors.Is(ended.Err, sharding.ErrOverloaded) { // the entity repeats it as soon as it hears this
+			_ = sleep(k.cell.shard.ctx, shedPause+rand.N(shedPause)) // if the shard has ended, nobody hears it
+		}
+		k.hear(ended)
 		return
 	}
 	t := &try{by: k, start: s}

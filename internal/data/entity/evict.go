@@ -80,8 +80,8 @@ func (c *cell) evict(now sharding.Instant) eviction {
 	}
 	c.state = running
 	c.mu.Unlock()
-	if !c.finish() && c.leave(queued) {
-		rt.cfg.Pool.submit(c) // a message has arrived meanwhile
+	if !c.finish() {
+		c.yield() // a message has arrived meanwhile
 	}
 	return evicted
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -180,7 +181,7 @@ func (c *cell) isHandling() bool {
 }
 
 // handling reports whether a worker or Later's function has the cell; c.mu is held.
-func (c *cell) handling() bool { return c.state == running || c.state == waiting && c.doing != Nothing }
+func (c *cell) handling() bool { return c.state == running || c.state == waiting }
 
 func (c *cell) isAwaited() bool {
 	c.mu.Lock()
@@ -234,21 +235,21 @@ func (a *attempt) limitFreeze() {
 // stopForSplit has a worker stop the entity, unless that is done. k is the entity if it is durable.
 func (c *cell) stopForSplit() (k *keeping, done bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.state == dead || c.handling() {
-		defer c.mu.Unlock()
 		return nil, c.state == dead
 	}
-	k, _ = c.behavior.(*keeping)
-	done = c.behavior == nil
-	submit := !done && c.state != queued
-	if !done {
-		c.state, c.retire = queued, true
+	if c.behavior == nil {
+		return nil, true
 	}
-	c.mu.Unlock()
-	if submit {
+	k, _ = c.behavior.(*keeping)
+	if c.retire = true; c.state == queued {
+		c.promote(admission.Urgent)
+	} else {
+		c.enqueueAs(admission.Urgent)
 		c.shard.rt.cfg.Pool.submit(c)
 	}
-	return k, done
+	return k, false
 }
 
 func (k *keeping) holdsOutput() bool {
@@ -309,7 +310,7 @@ func (a *attempt) switchOver() {
 	if s := r.find(a.parent.id, a.parent.epoch); s != nil {
 		for _, d := range s.removeDeparting() {
 			if d.Mode != wake && child != nil {
-				child.enqueue(d, sizeOf(d))
+				child.enqueue(d, sizeOf(d), admission.MillisOf(r.cfg.Now()))
 			} else if r.left(1, sizeOf(d)); d.Mode != wake {
 				r.cfg.Unbegun(d, WhyTaken)
 			}

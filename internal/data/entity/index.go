@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -104,10 +105,12 @@ func (f *shardStorage) arm() {
 const (
 	wakeTogether = 256
 	wakePause    = 50 * time.Millisecond
-	// While more than maxBacklog entities are at work, a shard wakes only one per backlogPause. Otherwise alarms that
-	// are due together would take a worker each.
-	maxBacklog   = 2048
-	backlogPause = 250 * time.Millisecond
+	// Alarms stay in the index until their type has room for them. While wakeAhead of its entities run or wait with
+	// background work, a shard wakes only one per pause, and none if that one would wait for longer than maxWakeWait.
+	// Sends are refused from a shorter wait on, so they cannot keep alarms out.
+	wakeAhead    = 1024
+	maxWakeWait  = 20 * time.Second
+	crowdedPause = 250 * time.Millisecond
 	// lookAgain is the pause after which a store is asked again that gave no rows.
 	lookAgain = time.Second
 )
@@ -167,7 +170,8 @@ func (f *shardStorage) wakeSome(log journal.Log, from []byte) (next []byte, paus
 	case err != nil:
 		return from, lookAgain
 	}
-	now := f.shard.rt.cfg.Wall().UnixNano()
+	rt := f.shard.rt
+	now := rt.cfg.Wall().UnixNano()
 	for i, r := range rows {
 		if len(r.Key) < 8 {
 			continue
@@ -179,8 +183,10 @@ func (f *shardStorage) wakeSome(log journal.Log, from []byte) (next []byte, paus
 			return nil, 0
 		case i == wakeTogether:
 			return r.Key, wakePause
-		case i > 0 && f.shard.rt.cfg.Pool.backlog() > maxBacklog:
-			return r.Key, backlogPause
+		case i > 0 && rt.cfg.Pool.background(rt) >= wakeAhead:
+			return r.Key, max(min(rt.cfg.Pool.wait(rt, admission.Background)/2, crowdedPause), wakePause)
+		case rt.cfg.Pool.wait(rt, admission.Background) > maxWakeWait:
+			return r.Key, crowdedPause
 		}
 		f.shard.wake(string(r.Key[8:]), at)
 	}

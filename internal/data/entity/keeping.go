@@ -121,27 +121,6 @@ func (c *cell) seen() journal.Position {
 	return c.shard.storage.latest() // it has lost what it had in memory
 }
 
-// poke adds a message that nobody has sent, unless one waits already: each does all that is due, and an entity that is
-// always due must not fill its own mailbox. The shard's lock is held.
-func (c *cell) poke(at int64) (added bool) {
-	c.mu.Lock()
-	if c.poked {
-		c.mu.Unlock()
-		return false
-	}
-	c.poked = true
-	*c.mailbox.add() = call{cell: c, mode: wake, sender: &nobody, ask: uint64(at)}
-	idles := c.state == idle
-	if idles {
-		c.state = queued
-	}
-	c.mu.Unlock()
-	if idles {
-		c.shard.rt.cfg.Pool.submit(c)
-	}
-	return true
-}
-
 // refusal is why an entity could not take a message, which was surely not begun.
 type refusal struct{ error }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -137,7 +138,7 @@ func (r *Runtime) nameStuck() {
 			continue
 		}
 		one.cell.mu.Lock()
-		since := sharding.Instant(one.cell.last.Load())
+		since := admission.MillisOf(sharding.Instant(one.cell.last.Load()))
 		before := one.cell.named == since
 		one.cell.named = since
 		one.cell.mu.Unlock()

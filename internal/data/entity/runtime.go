@@ -5,8 +5,8 @@
 // A Runtime is driven by whoever is at work on its region, one at a time. Workers of the Pool run entities; they call
 // Config's functions, which must not block.
 //
-// A message comes by Deliver into the mailbox of its entity (cell.go), which a worker of the pool empties
-// (pool.go). What the entity answers leaves by answer.go.
+// Deliver admits a message (admission.go) to the mailbox of its entity (mailbox.go). The entity then waits in the queue
+// of the pool (pool.go) for a worker, which runs its messages (run.go, cell.go). Replies leave through answer.go.
 package entity
 
 import (
@@ -27,6 +27,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -74,6 +75,8 @@ type Config struct {
 	Cache *Cache
 	// Service runs the commands of a kind that builtin.Service has made, and is nil for every other kind.
 	Service contract.Service
+	// ServiceCalls is the number of concurrent calls that Service makes. Default: 4.
+	ServiceCalls int
 	// Commits takes a sample of the times that Store needs to commit. It may be nil.
 	Commits *latency.Histogram
 	// Tracer records the spans of messages that have a trace. Default: none.
@@ -104,30 +107,33 @@ const DeadBadMessage = "bad_message"
 
 // Runtime runs the entities of one type on this node.
 type Runtime struct {
-	cfg       Config
-	shards    shards
-	changing  sync.Mutex // held to start, stop, kill or restart a shard, or to replace its lease; never in a callback
-	extended  *extension
-	lived     lived
-	fresh     fresh
-	quiet     quiet
-	meter     *meter // nil only in the benchmark of its cost
-	activity  activity
-	effects   effects
-	flights   flights
-	admission *admission // nil unless the type is a service
-	stuck     stuck
-	loads     loads
-	splits    splits
-	warned    logging.Limiter // of what entities do by themselves and fail with
-	recalls   iolock.Mutex    // held by the one who remembers entities
-	began     time.Time
-	offset    time.Duration // by which the clock was set since then; only Sweep touches it
-	live      atomic.Int64
-	sweepAt   int
-	sender    *sharding.Member // of the last message
-	held      bool             // by Hold
-	woken     []*cell          // … those that Release submits
+	cfg      Config
+	shards   shards
+	changing sync.Mutex // held to start, stop, kill or restart a shard, or to replace its lease; never in a callback
+	extended *extension
+	lived    lived
+	fresh    fresh
+	quiet    quiet
+	meter    *meter // nil only in the benchmark of its cost
+	activity activity
+	effects  effects
+	flights  flights
+	flow     admission.Flow[*cell] // the pool's lock guards it
+	refusals refusals
+	stuck    stuck
+	loads    loads
+	splits   splits
+	warned   logging.Limiter // of what entities do by themselves and fail with
+	recalls  iolock.Mutex    // held by the one who remembers entities
+	began    time.Time
+	offset   time.Duration // by which the clock was set since then; only Sweep touches it
+	live     atomic.Int64
+	sweepAt  int
+	sender   *sharding.Member // of the last message
+	held     bool             // by Hold
+	woken    []*cell          // … those that Release submits
+	heldAt   admission.Millis // see arrival
+	heldAsks int
 }
 
 // New makes a runtime without shards.
@@ -146,8 +152,8 @@ func New(cfg Config) *Runtime {
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
 	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
-	if cfg.Service != nil {
-		r.admission = newAdmission()
+	if r.flow.Stores = cfg.Kind.Keeps() && cfg.Store != nil; cfg.Service != nil {
+		r.flow.Service = admission.NewServiceLimit(cmp.Or(cfg.ServiceCalls, 4), contract.MaxCallTurns)
 	}
 	r.warnOfKind()
 	return r
@@ -159,6 +165,7 @@ type shard struct {
 	rt      *Runtime
 	id      sharding.ShardID
 	killed  atomic.Bool
+	hurried atomic.Bool   // see hurry
 	phase   atomic.Uint32 // see stop.go
 	timing  atomic.Uint32 // mask of the messages that are timed, see sample.go
 	started sharding.Instant
@@ -185,7 +192,7 @@ type shard struct {
 	lives      bool             // is among Runtime.lived
 	empty      sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
 	spot       *list.Element    // there
-	bags       uint32           // counts them, for stampArrival
+	chunks     uint32           // counts them, for stampArrival
 	measured   uint64           // count at the last Measure
 	count      atomic.Uint64    // messages begun
 	work       atomic.Int64     // estimated time.Duration of handlers since the last Measure
@@ -242,16 +249,21 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		r.cfg.Unbegun(d, WhyTaken)
 		return
 	}
+	if refusal := r.refuseForType(d); refusal != "" {
+		r.cfg.Unbegun(d, refusal)
+		return
+	}
 	size := sizeOf(d)
 	if !r.cfg.Room.Take(size, false) {
+		r.refusals.full.Add(1)
 		r.cfg.Unbegun(d, WhyFull)
 		return
 	}
-	s.enqueue(d, size)
+	s.enqueue(d, size, r.arrival(d))
 }
 
 // enqueue adds a message that has taken its room to the mailbox of its entity.
-func (s *shard) enqueue(d *protocol.Deliver, size int) {
+func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	r := s.rt
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,11 +276,11 @@ func (s *shard) enqueue(d *protocol.Deliver, size int) {
 		return
 	}
 	c := s.cell(d.Entity)
-	switch wake, ok := c.push(d, r.senderOf(d)); {
-	case !ok:
+	switch submit, refusal := c.push(d, r.senderOf(d), now); {
+	case refusal != "":
 		r.left(1, size)
-		r.cfg.Unbegun(d, WhyFull)
-	case !wake:
+		r.cfg.Unbegun(d, refusal)
+	case !submit:
 	case r.held:
 		r.woken = append(r.woken, c)
 	default:
@@ -307,7 +319,7 @@ func (r *Runtime) senderOf(d *protocol.Deliver) *sharding.Member {
 
 // Hold has entities that get a message from now on begin it no sooner than Release. For messages that come together it
 // is done once: their entities are woken together.
-func (r *Runtime) Hold() { r.held = true }
+func (r *Runtime) Hold() { r.held, r.heldAsks = true, 0 }
 
 // Release ends Hold. Whoever holds has to call it soon.
 func (r *Runtime) Release() {

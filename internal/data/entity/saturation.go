@@ -22,9 +22,10 @@ const saturationWindow = 9
 
 // activity has the counters of a runtime's saturation.
 type activity struct {
-	cells atomic.Int32 // queued in the pool or running; written under the pool's lock, which guards since and busy
-	since sharding.Instant
-	busy  time.Duration
+	cells   atomic.Int32 // queued in the pool or running; written under the pool's lock, which guards since and busy
+	running int          // of those; the same lock guards it
+	since   sharding.Instant
+	busy    time.Duration
 
 	solo, waits meanTime // of handlers that began alone, and in mailboxes
 	failures    atomic.Uint64
@@ -73,17 +74,17 @@ func (r *Runtime) takeBusy() (busy time.Duration) {
 	return busy
 }
 
-// stampArrival notes the time in a sample of the bags; the locks of the shard and the cell are held.
-func (s *shard) stampArrival(b *bag) {
+// stampArrival notes the time in a sample of the chunks; the locks of the shard and the cell are held.
+func (s *shard) stampArrival(b *chunk) {
 	if m := s.rt.meter; m != nil && len(b.calls) == 1 {
-		if s.bags++; s.bags&m.hot.mask.Load() == 0 {
+		if s.chunks++; s.chunks&m.hot.mask.Load() == 0 {
 			b.arrived = s.rt.cfg.Now()
 		}
 	}
 }
 
-// takeBag takes the first bag out of the mailbox, if there is one, and measures how long it has waited; c.mu is held.
-func (c *cell) takeBag() *bag {
+// takeChunk takes the first chunk out of the mailbox, if there is one, and measures how long it has waited; c.mu is held.
+func (c *cell) takeChunk() *chunk {
 	b := c.mailbox.take()
 	if r := c.shard.rt; b != nil && b.arrived != 0 {
 		r.activity.waits.add(r.cfg.Now().Sub(b.arrived), int64(len(b.calls)))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -23,23 +24,30 @@ func (k *keeping) Service() contract.Service {
 	if k.cell.shard.rt.cfg.Service == nil {
 		return nil
 	}
-	return shardService{k.cell.shard}
+	return shardService{k.cell.shard, k.cell}
 }
 
-// shardService is the service of a type, as the entities of one shard call it.
-type shardService struct{ shard *shard }
+// MaxTurns implements keeper.ServiceHost.
+func (k *keeping) MaxTurns() int { return min(int(k.cell.taken.turns), contract.MaxEntityTurns) }
+
+// shardService is the service of a type, as one entity calls it.
+type shardService struct {
+	shard *shard
+	cell  *cell // only for Turns, which its worker calls
+}
 
 // errHandoff ends the calls of a shard that leaves. It does not name the service, which may be healthy.
 var errHandoff = errors.New(WhyTaken)
 
-func (s shardService) Turns(_ context.Context, e *contract.Entity) (*contract.Result, error) {
+func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.Result, err error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	cfg, calls := &s.shard.rt.cfg, 0
-	cfg.Pool.away(&calls)
-	defer cfg.Pool.back(&calls)
-	r, err := cfg.Service.Turns(s.shard.calls, e)
+	rt, class := s.shard.rt, s.cell.taken.class
+	e.Background = class == admission.Background
+	place, began := rt.cfg.Pool.beginCall(rt, class, len(e.Turns)), rt.cfg.Now()
+	defer func() { rt.cfg.Pool.endCall(rt, place, began, r != nil) }()
+	r, err = rt.cfg.Service.Turns(s.shard.calls, e)
 	return r, s.explain(err)
 }
 
@@ -72,12 +80,6 @@ func (s shardService) explain(err error) error {
 	return err
 }
 
-// abandonCalls ends the calls of a shard that is stopping.
-func (s *shard) abandonCalls() {
-	s.endCalls()
-	s.rt.admission.releaseShard(s)
-}
-
 // riders are the requests that one call of a service has run behind the present message.
 type riders struct {
 	calls   []call
@@ -87,11 +89,11 @@ type riders struct {
 // handleBatch is Handle for a request, which takes along those behind it.
 func (k *keeping) handleBatch(in sharding.Incoming, with *riders) (out sharding.Outcome) {
 	c := k.cell
-	next := int(c.next.Load())
+	next, now := int(c.next.Load()), sharding.Instant(c.last.Load())
 	var following []keeper.Following
-	for i := next; i < len(c.taken.calls) && len(following) < contract.MaxEntityTurns-1; i++ {
+	for i := next; i < len(c.taken.calls) && len(following) < k.MaxTurns()-1; i++ {
 		x := &c.taken.calls[i]
-		if x.mode != protocol.Ask && x.mode != protocol.Tell {
+		if x.mode != protocol.Ask && x.mode != protocol.Tell || x.expired(now) {
 			break
 		}
 		following = append(following, keeper.Following{Context: x, Payload: x.payload})
@@ -138,24 +140,4 @@ func (r *riders) answer(err error) {
 		}
 		x.end()
 	}
-}
-
-// gather moves messages from the mailbox behind those that the worker has left, until they fill a call; c.mu is held.
-func (c *cell) gather() {
-	left := max(c.left(), 0)
-	if c.mailbox.first == nil || left >= contract.MaxEntityTurns || left == 0 && c.mailbox.first.next == nil {
-		return
-	}
-	all := &bag{calls: make([]call, 0, min(left+c.mailbox.messages, contract.MaxEntityTurns+largestBag))}
-	if left > 0 {
-		all.calls = append(all.calls, c.taken.calls[c.next.Load():]...)
-	}
-	for c.mailbox.first != nil && len(all.calls) < contract.MaxEntityTurns {
-		all.calls = append(all.calls, c.takeBag().calls...)
-	}
-	for i := range all.calls {
-		all.bytes += all.calls[i].size()
-	}
-	c.taken = all
-	c.next.Store(0)
 }

@@ -86,7 +86,10 @@ func (s *shard) endGrace(handOff bool) {
 		s.phase.Store(returning)
 	}
 	if s.calls != nil {
-		s.abandonCalls()
+		s.endCalls()
+	}
+	if forward || s.calls != nil {
+		s.hurry()
 	}
 }
 
@@ -109,7 +112,7 @@ func (s *shard) hasTell(onlyInherited bool) bool {
 func (c *cell) hasTell(onlyInherited bool) (found bool) {
 	match := func(calls []call) bool {
 		for i := range calls { // no copy, because the worker writes other fields
-			if calls[i].mode == protocol.Tell && (calls[i].inherited || !onlyInherited) {
+			if calls[i].mode == protocol.Tell && (calls[i].inherited() || !onlyInherited) {
 				return true
 			}
 		}
@@ -135,7 +138,7 @@ func (c *cell) returnBacklog() {
 	s.mu.Lock()
 	c.mu.Lock()
 	c.claimAll(func(x *call) {
-		if x.mode != wake && !x.inherited {
+		if x.mode != wake && !x.inherited() {
 			s.returned.messages = append(s.returned.messages, x.deliver())
 			s.returned.room.messages++
 			s.returned.room.bytes += x.size()
@@ -156,7 +159,7 @@ func (c *cell) returnBacklog() {
 // later messages were handled in the same call of a service, because they would overtake it.
 func (c *cell) returnRefused(x *call, err error) bool {
 	s := c.shard
-	if _, unbegun := errors.AsType[refusal](err); !unbegun || x.inherited || s.phase.Load() != returning {
+	if _, unbegun := errors.AsType[refusal](err); !unbegun || x.inherited() || s.phase.Load() != returning {
 		return false
 	}
 	s.mu.Lock()

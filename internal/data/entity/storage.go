@@ -27,7 +27,6 @@ type shardStorage struct {
 	logReads logReads
 
 	subscribed atomic.Pointer[subscriptions] // nil until the first one; see subscribe.go
-	timing     atomic.Bool                   // a record is being timed; see timeCommit
 
 	marking iolock.Mutex // held while a child becomes live; see child.go
 	isLive  atomic.Bool
@@ -38,14 +37,15 @@ type shardStorage struct {
 	opening iolock.Mutex // one opens or closes it, the others wait
 	lost    bool         // the store went back while the log was closed, so the shard restarts
 
-	mu      sync.Mutex
-	log     journal.Log // nil: not open
-	gate    commitgate.Gate[waiter]
-	appends uint64      // counts the records that the gate knows of
-	timer   *time.Timer // for the first of the index
-	next    int64       // when it fires, ns since 1970; 0: it does not
-	looks   int         // through the index that have not ended, and loans: each needs the log
-	stirred bool        // the index has been looked through from its beginning
+	mu          sync.Mutex
+	log         journal.Log // nil: not open
+	gate        commitgate.Gate[waiter]
+	appends     uint64        // counts the records that the gate knows of
+	timer       *time.Timer   // for the first of the index
+	next        int64         // when it fires, ns since 1970; 0: it does not
+	looks       int           // through the index that have not ended, and loans: each needs the log
+	uncommitted []uncommitted // see uncommitted.go
+	stirred     bool          // the index has been looked through from its beginning
 }
 
 // waiter is an output in the commit gate. lost is nil if its records are committed, or else why that is unknown.
@@ -115,8 +115,10 @@ func (f *shardStorage) onCommit(at journal.Position, err error) {
 	f.mu.Lock()
 	if err == nil {
 		f.gate.Commit(at)
+		f.releaseCommitted(at)
 		done = f.gate.Release()
 	} else {
+		f.releaseLost()
 		done = f.gate.Close()
 	}
 	f.mu.Unlock()
@@ -144,14 +146,21 @@ func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Posi
 	if err != nil {
 		return 0, err
 	}
+	record := f.takePlace(at, rows)
 	f.mu.Lock()
 	f.gate.Append(at)
-	f.appends++
+	if f.appends++; record.at != 0 {
+		f.uncommitted = append(f.uncommitted, record)
+		if f.gate.Closed() {
+			f.releaseLost()
+		} else {
+			f.releaseCommitted(log.Durable()) // onCommit may have come first
+		}
+	}
 	f.mu.Unlock()
 	if a := f.shard.attempt.Load(); a != nil {
 		a.mirror(f.shard, rows)
 	}
-	f.timeCommit(at)
 	return at, nil
 }
 
@@ -235,6 +244,7 @@ func (f *shardStorage) close() {
 	f.lockGate()
 	log, waiting := f.log, f.gate.Close()
 	f.log = nil
+	f.releaseLost()
 	if f.timer != nil {
 		f.timer.Stop()
 	}

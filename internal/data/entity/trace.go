@@ -38,7 +38,7 @@ func (t *traced) sent() string {
 }
 
 func (x *call) traced() *traced {
-	if !x.hasTrace {
+	if x.flags&flagTraced == 0 {
 		return nil
 	}
 	return x.rare.traced

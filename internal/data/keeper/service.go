@@ -17,6 +17,8 @@ type ServiceHost interface {
 	Host
 	// Service returns the code of the entity's type. Handle blocks while it is called.
 	Service() contract.Service
+	// MaxTurns returns how many turns the present call of Handle may put into one call of the service.
+	MaxTurns() int
 }
 
 // Batcher is an entity that can handle several requests with one call of its service.

@@ -39,6 +39,8 @@ type feed struct {
 	// Hub.mu guards the following.
 	watchers map[*watcher]struct{}
 	reads    uint64 // begun so far
+
+	shed bool // the last read was refused because of overload; only run touches it
 }
 
 type watcher struct {
@@ -68,6 +70,9 @@ func (f *feed) run() {
 			case <-f.ctx.Done():
 				return
 			}
+		}
+		if f.shed {
+			backoff = maxBackoff
 		}
 		if !f.pause(backoff) {
 			return
@@ -103,6 +108,7 @@ func (f *feed) read() bool {
 	}
 	number := f.begin()
 	a := answerOf(f.hub.ask(f.ctx, f.key.typ, f.key.id, []byte(f.key.payload)))
+	f.shed = errors.Is(a.Err, sharding.ErrOverloaded)
 	permanent := errors.Is(a.Err, sharding.ErrBadMessage) || errors.Is(a.Err, errNotJSON)
 	f.publish(number, a, !permanent && !f.hub.cutOffBy(a.Err))
 	return a.Err == nil && (a.Refusal == nil || a.Refusal.Code != "")

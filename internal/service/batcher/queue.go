@@ -34,20 +34,20 @@ func (r *request) cut(limit int) {
 	r.entity.Turns = turns[:n]
 }
 
-// callerShare is how many turns of callers go before each alarm or answer, while both wait.
-const callerShare = 9
-
-// queue has the requests that wait for a call. Callers that retry go before other callers.
+// queue has the requests that wait for a call. The runtime admits only as many as the service can run soon, and decides
+// their shares. So the queue only keeps callers and background work out of each other's way: they share no call, and
+// neither can take all calls while the other waits. Callers that retry go before other callers.
 type queue struct {
 	retries, callers, background []*request
-	credit                       int // turns of callers that have gone before the waiting alarms and answers
+	backgroundCalls              int  // under way
+	wasBackground                bool // the latest call
 }
 
 func (q *queue) len() int { return len(q.retries) + len(q.callers) + len(q.background) }
 
 func (q *queue) push(r *request) {
 	switch {
-	case r.entity.Turns[0].Command == "":
+	case r.entity.Background:
 		q.background = append(q.background, r)
 	case r.retry:
 		q.retries = append(q.retries, r)
@@ -56,42 +56,53 @@ func (q *queue) push(r *request) {
 	}
 }
 
-// next returns the list whose first request is next, or nil.
-func (q *queue) next() *[]*request {
-	switch {
-	case len(q.background) > 0 && q.credit >= callerShare:
-		return &q.background
-	case len(q.retries) > 0:
-		return &q.retries
-	case len(q.callers) > 0:
-		return &q.callers
-	case len(q.background) > 0:
-		return &q.background
+// allowsBackground reports whether a call may begin for background work, which leaves one of several calls free.
+func (q *queue) allowsBackground(window int) bool { return q.backgroundCalls < max(window-1, 1) }
+
+// began and ended count a call.
+func (q *queue) began(first *request) {
+	if q.wasBackground = first.entity.Background; q.wasBackground {
+		q.backgroundCalls++
 	}
-	return nil
 }
 
-// take removes the requests for one call. It drops those whose context has ended.
-func (q *queue) take(maxTurns int) (batch []*request) {
+func (q *queue) ended(first *request) {
+	if first.entity.Background {
+		q.backgroundCalls--
+	}
+}
+
+// take removes the requests for the next call, and counts that call. It returns nil if there is none.
+func (q *queue) take(maxTurns, window int) (batch []*request) {
+	if q.backgroundCalls == 0 && !q.wasBackground {
+		batch = takeFrom(maxTurns, &q.background)
+	}
+	if batch == nil {
+		batch = takeFrom(maxTurns, &q.retries, &q.callers)
+	}
+	if batch == nil && q.allowsBackground(window) {
+		batch = takeFrom(maxTurns, &q.background)
+	}
+	if batch != nil {
+		q.began(batch[0])
+	}
+	return batch
+}
+
+// takeFrom removes the first requests that fit into a call. It drops those whose context has ended.
+func takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) {
 	turns, size, maxEntities := 0, 0, maxTurns
-	for list := q.next(); list != nil && size < contract.CallBytes; list = q.next() {
-		r := (*list)[0]
-		wanted, n := r.ctx.Err() == nil, len(r.entity.Turns)
-		if wanted && batch != nil && (turns+n > maxTurns || len(batch) >= min(maxEntities, r.maxEntities)) {
-			break
-		}
-		(*list)[0], *list = nil, (*list)[1:]
-		if !wanted {
-			continue
-		}
-		batch, turns, size, maxEntities = append(batch, r), turns+n, size+r.size, min(maxEntities, r.maxEntities)
-		switch {
-		case len(q.background) == 0:
-			q.credit = 0
-		case list == &q.background:
-			q.credit = max(q.credit-callerShare, 0)
-		default:
-			q.credit += n
+	for _, list := range lists {
+		for len(*list) > 0 && size < contract.CallBytes {
+			r := (*list)[0]
+			wanted, n := r.ctx.Err() == nil, len(r.entity.Turns)
+			if wanted && batch != nil && (turns+n > maxTurns || len(batch) >= min(maxEntities, r.maxEntities)) {
+				return batch
+			}
+			if (*list)[0], *list = nil, (*list)[1:]; wanted {
+				batch, turns, size = append(batch, r), turns+n, size+r.size
+				maxEntities = min(maxEntities, r.maxEntities)
+			}
 		}
 	}
 	return batch

@@ -102,10 +102,11 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 		return nil, errDown
 	}
 	r.cut(rel.prefixOf(r.entity.ID))
-	if rel.calls < rel.window { // then the queue is empty
+	if rel.calls < rel.window && (!r.entity.Background || rel.queue.allowsBackground(rel.window)) {
 		rel.calls++
+		rel.queue.began(r)
 		rel.mu.Unlock()
-		defer rel.endCall()
+		defer rel.endCall(r)
 		rel.call(r.ctx, []*request{r})
 		return r.result, r.err
 	}
@@ -120,9 +121,10 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	}
 }
 
-func (rel *release) endCall() {
+func (rel *release) endCall(first *request) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
+	rel.queue.ended(first)
 	rel.calls--
 	rel.dispatch()
 	rel.checkDrained()
@@ -131,7 +133,7 @@ func (rel *release) endCall() {
 // dispatch starts calls while the window has room and requests wait; mu is held.
 func (rel *release) dispatch() {
 	for rel.calls < rel.window {
-		batch := rel.queue.take(rel.maxTurns)
+		batch := rel.queue.take(rel.maxTurns, rel.window)
 		if batch == nil {
 			return
 		}
@@ -140,18 +142,23 @@ func (rel *release) dispatch() {
 	}
 }
 
-// serve makes calls until the queue is empty or the window has shrunk.
+// serve makes calls until the queue has none to make, or the window has shrunk.
 func (rel *release) serve(batch []*request) {
-	defer rel.endCall()
 	for batch != nil {
 		rel.call(rel.ctx, batch)
 		for _, r := range batch {
 			close(r.done)
 		}
 		rel.mu.Lock()
+		rel.queue.ended(batch[0])
 		if batch = nil; rel.calls <= rel.window {
-			batch = rel.queue.take(rel.maxTurns)
+			batch = rel.queue.take(rel.maxTurns, rel.window)
 		}
+		if batch == nil {
+			rel.calls--
+			rel.checkDrained()
+		}
+		rel.dispatch()
 		rel.mu.Unlock()
 	}
 }

@@ -78,6 +78,8 @@ type Entity struct {
 	State   json.RawMessage `json:"state,omitempty"`
 	Next    uint64          `json:"next,omitempty"` // position in the log; 0 before cluster version 8
 	Turns   []Turn          `json:"turns"`
+	// Background is set if no caller waits for the turns. It is not sent.
+	Background bool `json:"-"`
 }
 
 // Turn is a command, an alarm or an answer. Exactly one of the three names is set.

@@ -28,6 +28,9 @@ func (n *Node) Start(_ context.Context, t sharding.TypeName, entity string) erro
 	return n.note("start %s %s", t, entity)
 }
 
+// Shed implements httpapi.Entities. It refuses nothing.
+func (n *Node) Shed(sharding.TypeName, string, time.Duration) error { return nil }
+
 // AskBatch implements httpapi.Entities. Each entity has a goroutine, which asks its messages in order.
 func (n *Node) AskBatch(
 	t sharding.TypeName, messages []httpapi.Message, _ time.Duration, deliver func(int, []byte, func() error),

@@ -1,0 +1,128 @@
+package durable
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Sends share a call of a service as requests do (service_batch.go), with three more rules:
+//
+//  1. A call takes one batch from each sender. A batch and its retry would both look new.
+//  2. Only Sends that have not been applied go into a call. The last batch may be cut short: its sender repeats the rest.
+//  3. A Send that fails blocks the later ones of its sender. If the service has run one of those, the answer is
+//     discarded, and the first batch runs alone.
+
+// receiveTogether handles a batch of Sends with those that follow it. It returns false if the batch has to be handled
+// alone, one Send at a time.
+func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output) bool {
+	if e.remote == nil || w == nil || e.stateErr != nil || e.outbox.full(false) {
+		return false
+	}
+	messages := append([]keeper.Following{{Context: in.Context, Payload: in.Payload}}, w.following...)
+	arrivals, turns := e.planSends(messages)
+	if len(turns) < 2 {
+		return false
+	}
+	spans := beginSends(in, arrivals, turns)
+	answer, err := e.callService(in.Context, turns)
+	if err != nil {
+		out.Reply = framed(receipt{Failure: errorText(err)})
+		return true
+	}
+	decisions := decisionsOf(answer)
+	for i := 0; spans != nil && i < len(decisions); i++ {
+		decisions[i].span = spans[i]
+	}
+	arrivals = assign(arrivals, decisions)
+	if len(decisions) > 1 && !(keepOrder(arrivals) && e.acceptsAll(in.Context, decisions, out)) {
+		return false
+	}
+	if !w.claim(len(arrivals) - 1) {
+		out.Err, out.Unbegun = errTaken, true
+		return true
+	}
+	replies := make([]keeper.Reply, len(arrivals))
+	for i, a := range arrivals {
+		one := *in
+		one.Context, one.Payload, a.shared = messages[i].Context, messages[i].Payload, len(decisions) > 1
+		replies[i].Reply = e.applyBatch(&one, a, out)
+	}
+	out.Reply, w.replies = replies[0].Reply, replies[1:]
+	return true
+}
+
+// planSends returns the first batches, cut to the Sends that go into one call, and their turns.
+func (e *entity) planSends(messages []keeper.Following) (arrivals []*arrival, turns []contract.Turn) {
+	most, size := e.host.(keeper.ServiceHost).MaxTurns(), 0
+	for _, m := range messages {
+		a := &arrival{}
+		if unframe(m.Payload, &a.batch) != nil || a.isProbe() ||
+			slices.ContainsFunc(arrivals, func(b *arrival) bool { return b.From == a.From }) || e.readSender(a) != nil {
+			break
+		}
+		n, last := 0, a.sender.Applied
+		for _, s := range a.Sends {
+			if len(turns) >= most || s.Skip || s.Position.compare(last) <= 0 {
+				break
+			}
+			t, ok := e.turnOfSend(a.From, s)
+			if size += t.Size(); !ok || size > contract.CallBytes {
+				break
+			}
+			n, last, turns = n+1, s.Position, append(turns, t)
+		}
+		whole := n == len(a.Sends)
+		if a.Sends = a.Sends[:n]; n > 0 {
+			arrivals = append(arrivals, a)
+		}
+		if !whole || n == 0 {
+			break
+		}
+	}
+	return arrivals, turns
+}
+
+func (e *entity) turnOfSend(from sharding.Incarnation, s envelope) (contract.Turn, bool) {
+	name, message, err := openCommand(s.Payload)
+	if err != nil || e.kind.allows(name, bySender) != nil {
+		return contract.Turn{}, false
+	}
+	t, err := e.turnOf(name, message, s.call(from))
+	return t, err == nil
+}
+
+// assign gives each batch its decisions, and drops the Sends that the service has not answered.
+func assign(arrivals []*arrival, decisions []decision) []*arrival {
+	for i, a := range arrivals {
+		if len(decisions) == 0 {
+			return arrivals[:i]
+		}
+		n := min(len(a.Sends), len(decisions))
+		a.Sends, a.decisions, decisions = a.Sends[:n], decisions[:n], decisions[n:]
+	}
+	return arrivals
+}
+
+// keepOrder reports whether each batch can be applied to its end: no Send but its last has failed, and its receipt has
+// room for all answers.
+func keepOrder(arrivals []*arrival) bool {
+	size := 0
+	for _, a := range arrivals {
+		for i := range a.decisions {
+			o := a.decisions[i].outcome
+			if (o.Bad != nil || o.Failed != nil) && i < len(a.decisions)-1 {
+				return false
+			}
+			if size += 64 + len(o.Reply); o.Refused != nil {
+				size += len(o.Refused.Code) + len(o.Refused.Text)
+			}
+		}
+		for i := range a.sender.Answers { // the sender's row is written again
+			size += a.sender.Answers[i].size()
+		}
+	}
+	return size <= batchBytes/2
+}

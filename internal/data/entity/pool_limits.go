@@ -1,0 +1,97 @@
+package entity
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/sharding"
+)
+
+// This file gives the pool's admission.Queue its clock and its lock.
+
+const tickEvery = 10 * time.Millisecond
+
+// startTicker starts the ticks of the queue, unless they are running; p.mu is held.
+func (p *Pool) startTicker() {
+	if !p.ticked.IsZero() {
+		return
+	}
+	if p.ticked = time.Now(); p.ticker == nil {
+		p.ticker = time.AfterFunc(tickEvery, p.tick)
+	} else {
+		p.ticker.Reset(tickEvery)
+	}
+}
+
+func (p *Pool) tick() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	congested, again := p.queue.Tick(time.Since(p.ticked))
+	p.congested.Store(congested)
+	if p.ticked = (time.Time{}); again && !p.closed {
+		p.startTicker()
+		p.wake(p.queue.Len()) // places may have expired
+	}
+}
+
+// wait predicts how long an entity of a type would wait for its turn.
+func (p *Pool) wait(r *Runtime, class admission.Class) time.Duration {
+	if !p.congested.Load() {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queue.Wait(&r.flow, class)
+}
+
+// background counts a type's entities that are running, or wait with background work only.
+func (p *Pool) background(r *Runtime) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return r.activity.running + r.flow.Waiting(admission.Background)
+}
+
+// takeStore takes a place for an uncommitted record.
+func (p *Pool) takeStore(units int) admission.Place {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queue.Store.Take(admission.Caller, units)
+}
+
+// releaseStore releases the places of records that were committed at a time, or were not if that is 0.
+func (p *Pool) releaseStore(records []uncommitted, committed sharding.Instant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	limit := p.queue.Store
+	wasFull := limit.Held() >= limit.Size()
+	for i := range records {
+		r := &records[i]
+		if limit.Release(r.place); committed != 0 {
+			limit.Observe(committed, r.place, committed.Sub(r.appended))
+		}
+	}
+	if wasFull {
+		p.wake(p.queue.Len())
+	}
+}
+
+// beginCall is called before an entity calls its service with so many turns. Its worker holds a place for the first.
+func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int) admission.Place {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waiting++
+	place := r.flow.Service.Take(class, turns-1)
+	p.wake(1)
+	return place
+}
+
+// endCall follows beginCall. Only the latency of a call that was answered is recorded.
+func (p *Pool) endCall(r *Runtime, place admission.Place, began sharding.Instant, answered bool) {
+	now := r.cfg.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waiting--
+	if r.flow.Service.Release(place); answered {
+		r.flow.Service.Observe(now, place, now.Sub(began))
+	}
+}
