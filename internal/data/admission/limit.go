@@ -8,16 +8,19 @@ import (
 
 // Limit bounds the units of work that are inside a resource, and adapts that bound to the resource's latency.
 //
-// The target latency is the baseline, which is the latency without queueing, plus queueingDelay. By Little's law, a
-// resource that completes a load of n units in the time t meets the target with a load of n × target / t. That is the
-// next size. It is exact for a saturated resource, and a lower bound for any other.
+// By Little's law, a resource that completes a load of n units in the time t meets a target latency with a load of
+// n × target / t. That is the next size. It is exact for a saturated resource, and a lower bound for any other. A small
+// constant is added, so that the nodes which share a resource converge to equal shares.
 //
-// The baseline is the lowest latency seen. It rises only while the load is at the floor, where little can be queueing.
+// The target is the baseline, which is the lowest latency seen, plus as much again or queueingDelay. The baseline rises
+// when it can be measured anew: while the load is low, or when even the floor misses the target. In the latter case the
+// cause may be the queueing of other nodes, and each would outbid the others. So the target then stays within
+// maxBusyTarget, or just above the latency.
 //
 // A place expires if it is held for much longer than others are, so that work which hangs cannot block the resource.
 type Limit struct {
 	floor, ceiling int
-	size           int
+	size           float64
 	opens          bool // see NewStoreLimit
 
 	held       [2][classes]int // by the parity of the generation
@@ -27,10 +30,10 @@ type Limit struct {
 	blocked    bool          // work has waited for a place since the last tick
 	silence    time.Duration // for which work has waited since the last sample
 
-	measured          bool
-	baseline, latency time.Duration
-	window            window
-	pinnedSince       sharding.Instant // since when work has waited with the size at the floor; 0: it does not
+	baseline, target time.Duration // target is 0 before the first sample
+	latency          time.Duration // in the last window
+	growing          bool          // work has waited in that window, although the resource had room
+	window           window
 }
 
 // window sums up samples, weighted by their units.
@@ -47,10 +50,9 @@ const (
 	windowLength  = 100 * time.Millisecond
 	minHold       = 100 * time.Millisecond // a place expires after one to two holds
 
-	// Other nodes may keep a shared resource busy, and their queueing would then pass for its baseline. So while work
-	// waits, the baseline rises above maxBusyBaseline only after the size has been at the floor for pinnedPatience.
-	maxBusyBaseline = 250 * time.Millisecond
-	pinnedPatience  = 10 * time.Second
+	maxBusyTarget = 375 * time.Millisecond
+	// A target is missed by a latency that is missedBy times as long. busySlack is less, so that nobody is outbid.
+	missedBy, busySlack = 1.15, 1.1
 
 	// A size is at most so many times the load that was seen, or the floor, because the next work may cost more.
 	peakFactor  = 8
@@ -64,13 +66,13 @@ const (
 // NewServiceLimit returns the limit for the turns of a service that takes so many concurrent calls, of up to callTurns
 // turns each.
 func NewServiceLimit(calls, callTurns int) *Limit {
-	return &Limit{floor: calls, size: calls, ceiling: max(min(2*calls*callTurns, 4096), calls)}
+	return &Limit{floor: calls, size: float64(calls), ceiling: max(min(2*calls*callTurns, 4096), calls)}
 }
 
 // NewStoreLimit returns the limit for uncommitted records. It admits everything once nothing has committed for
 // storeOutage, because the waiting entities may only want to read.
 func NewStoreLimit() *Limit {
-	return &Limit{floor: storeFloor, size: floorFactor * storeFloor, ceiling: storeCeiling, opens: true}
+	return &Limit{floor: storeFloor, size: 4 * storeFloor, ceiling: storeCeiling, opens: true}
 }
 
 // Place is what one piece of work holds of a Limit. The zero value holds nothing.
@@ -81,7 +83,7 @@ type Place struct {
 }
 
 // Size returns the number of units that the limit admits.
-func (l *Limit) Size() int { return l.size }
+func (l *Limit) Size() int { return int(l.size) }
 
 // Held returns the number of units whose places have not been released and have not expired.
 func (l *Limit) Held() int { return l.total }
@@ -104,66 +106,71 @@ func (l *Limit) Release(p Place) {
 // Observe records that the work of a place has succeeded after a latency. Failures and timeouts must not be recorded.
 func (l *Limit) Observe(now sharding.Instant, p Place, latency time.Duration) {
 	w, units := &l.window, float64(max(p.units, 1))
-	if !l.measured {
-		l.measured, l.baseline = true, latency
+	if l.target == 0 {
+		l.rebase(latency, w.blocked)
 	}
 	if w.units == 0 {
 		w.began = now
 	}
-	target := l.target()
 	w.units += units
 	w.load += units * float64(p.load)
-	w.latency += units * float64(min(latency, 4*max(target, l.latency))) // an outlier must not outweigh the others
+	w.latency += units * float64(min(latency, 4*max(l.target, l.latency))) // an outlier must not outweigh the others
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
 	if now.Sub(w.began) >= windowLength {
-		l.endWindow(now)
-	} else if l.latency < target-queueingDelay/2 && l.size < l.maxSize() { // far from saturation: grow at once
+		l.endWindow()
+	} else if l.hasRoom() && l.size < l.maxSize() {
 		l.size = max(l.size, l.fit())
 	}
 }
 
-func (l *Limit) target() time.Duration {
-	return min(l.baseline+max(queueingDelay, l.baseline/2), maxTarget)
+// rebase adopts a baseline, which was measured while work was waiting if busy is set.
+func (l *Limit) rebase(baseline time.Duration, busy bool) {
+	l.baseline, l.target = baseline, min(baseline+max(queueingDelay, baseline), maxTarget)
+	if busy {
+		l.target = min(l.target, max(maxBusyTarget, time.Duration(busySlack*float64(baseline))))
+	}
 }
 
-func (l *Limit) maxSize() int {
-	return min(max(peakFactor*l.window.peak, floorFactor*l.floor), l.ceiling)
+// hasRoom reports whether the latency is nearer to the baseline than to the target.
+func (l *Limit) hasRoom() bool { return l.latency < (l.baseline+l.target)/2 }
+
+func (l *Limit) maxSize() float64 {
+	return float64(min(max(peakFactor*l.window.peak, floorFactor*l.floor), l.ceiling))
 }
 
 // fit returns the size that would have met the target in the present window.
-func (l *Limit) fit() int {
-	size := l.window.load * float64(l.target()) / max(l.window.latency, 1)
-	return max(int(min(size+0.5, float64(l.maxSize()))), l.floor)
+func (l *Limit) fit() float64 {
+	floor := float64(l.floor)
+	size := l.window.load*float64(l.target)/max(l.window.latency, 1) + floor/8
+	return max(min(size, l.maxSize()), floor)
 }
 
-func (l *Limit) endWindow(now sharding.Instant) {
+func (l *Limit) endWindow() {
 	w := &l.window
-	l.latency = time.Duration(w.latency / w.units)
-	if pinned := l.size == l.floor && w.blocked; !pinned {
-		l.pinnedSince = 0
-	} else if l.pinnedSince == 0 {
-		l.pinnedSince = now
+	switch l.latency = time.Duration(w.latency / w.units); {
+	case w.peak <= l.floor && !w.blocked:
+		l.rebase(l.latency, false)
+	case l.latency < l.baseline:
+		before := l.target
+		l.rebase(l.latency, false)
+		l.target = min(l.target, before)
+	case l.Size() == l.floor && float64(l.latency) > missedBy*float64(l.target):
+		l.rebase(l.latency, true)
 	}
-	switch {
-	case l.latency < l.baseline, w.peak <= l.floor && !w.blocked,
-		l.pinnedSince != 0 && now.Sub(l.pinnedSince) >= pinnedPatience:
-		l.baseline = l.latency
-	case l.size == l.floor && l.latency > l.target():
-		l.baseline = max(l.baseline, min(l.latency, maxBusyBaseline))
-	}
-	if l.latency > l.target() {
-		l.size = min(l.size, l.fit())
+	if l.latency > l.target {
+		l.size = l.fit()
 	} else {
 		l.size = max(l.size/2, l.fit())
 	}
+	l.growing = w.blocked && l.hasRoom() && l.Size() < l.ceiling
 	*w = window{}
 }
 
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
 // work cannot keep them out.
 func (l *Limit) admits(class Class) bool {
-	if l.total < l.size || class == Caller && !l.opens && l.held[0][Caller]+l.held[1][Caller] < l.floor {
+	if l.total < l.Size() || class == Caller && !l.opens && l.held[0][Caller]+l.held[1][Caller] < l.floor {
 		return true
 	}
 	l.blocked, l.window.blocked = true, true
@@ -172,13 +179,16 @@ func (l *Limit) admits(class Class) bool {
 
 // turns returns how many turns an entity may take along while so many other entities wait.
 func (l *Limit) turns(waiting int) int {
-	return max(l.size/l.floor, (l.size-l.total)/(waiting+1), 1)
+	return max(l.Size()/l.floor, (l.Size()-l.total)/(waiting+1), 1)
 }
 
 func (l *Limit) hold() time.Duration { return max(minHold, 2*l.latency, 2*l.baseline) }
 
 // stalled reports whether work waits for a resource that has stopped completing any.
 func (l *Limit) stalled() bool { return l.silence > l.hold() }
+
+// settling reports whether the size is catching up with the resource, so that the rate of admissions says little.
+func (l *Limit) settling() bool { return l.growing || float64(l.total) > 1.5*l.size }
 
 func (l *Limit) tick(elapsed time.Duration) {
 	if l.blocked {

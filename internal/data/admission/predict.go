@@ -30,9 +30,9 @@ type drain struct {
 
 func (d *drain) congested() bool { return d.standing >= congestedAfter }
 
-func (d *drain) tick(elapsed time.Duration, waiting int, stalled bool) {
+func (d *drain) tick(elapsed time.Duration, waiting int, unsteady bool) {
 	switch moving := waiting > 0 && !d.emptied; {
-	case stalled, !moving && !d.congested():
+	case unsteady, !moving && !d.congested():
 		*d = drain{}
 	case moving:
 		if d.busy > float64(memory) && d.items > minServed {

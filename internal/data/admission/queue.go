@@ -41,6 +41,9 @@ type Grant[T any] struct {
 	Contended bool
 	// Turns is how many of the item's messages may share its call of a service.
 	Turns int
+	// Margin is the time that a request needs once it has begun. It is 0 unless the flow is congested, and then a
+	// request with less time left counts as expired.
+	Margin time.Duration
 	// Place is the unit of the service's limit that the item holds, and has to release.
 	Place Place
 }
@@ -112,6 +115,9 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 	} else if g.Class == Caller {
 		f.passed++
 	}
+	if f.lines[g.Class].drain.congested() {
+		g.Margin = q.latency(f)
+	}
 	if f.Service != nil {
 		g.Turns = f.Service.turns(f.waiting)
 		g.Place = f.Service.Take(g.Class, 1)
@@ -140,6 +146,9 @@ func (q *Queue[T]) next(f *Flow[T]) Class {
 // Charge adds to the time that a flow has used.
 func (f *Flow[T]) Charge(d time.Duration) { f.used += d }
 
+// Wasted takes back the grant of an item that has started nothing, so that it does not count towards the flow's speed.
+func (f *Flow[T]) Wasted(class Class) { f.lines[class].drain.served-- }
+
 // Waiting returns the number of a flow's items that wait in a class.
 func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].waiting }
 
@@ -147,13 +156,21 @@ func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].waiting }
 // makes Refuses leave enough time for that. It is 0 unless the flow is congested.
 func (q *Queue[T]) Wait(f *Flow[T], class Class) time.Duration {
 	wait := f.lines[class].drain.wait(f.lines[class].waiting)
-	if wait > 0 && f.Service != nil {
-		wait += f.Service.latency / 2
-	}
-	if wait > 0 && f.Stores {
-		wait += q.Store.latency / 2
+	if wait > 0 {
+		wait += q.latency(f) / 2
 	}
 	return wait
+}
+
+// latency returns the time that a flow's work spends inside its limits.
+func (q *Queue[T]) latency(f *Flow[T]) (d time.Duration) {
+	if f.Service != nil {
+		d = f.Service.latency
+	}
+	if f.Stores {
+		d += q.Store.latency
+	}
+	return d
 }
 
 // Tick expires places, and measures how fast the flows move. It must be called about every 10 ms from a Push on, until
@@ -167,9 +184,10 @@ func (q *Queue[T]) Tick(elapsed time.Duration) (congested, again bool) {
 			f.Service.tick(elapsed)
 		}
 		stalled := f.Service != nil && f.Service.stalled() || f.Stores && q.Store.stalled()
+		settling := f.Service != nil && f.Service.settling() || f.Stores && q.Store.settling()
 		f.watched = f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
-			l.drain.tick(elapsed, l.waiting, stalled)
+			l.drain.tick(elapsed, l.waiting, stalled || settling && !l.drain.congested())
 			congested = congested || l.drain.congested()
 			f.watched = f.watched || l.drain.standing > 0
 		}

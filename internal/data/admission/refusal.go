@@ -13,7 +13,7 @@ const (
 	typeWait   = overloaded + "the entities of this type on the owner's node wait for about "
 
 	// Expired is the text for an ask whose deadline has passed in a mailbox.
-	Expired = overloaded + "the deadline passed before the entity could start the message"
+	Expired = overloaded + "the entity could not start the message in time"
 )
 
 // TypeRefusal returns the text for an ask whose entity would wait too long for its turn.

@@ -119,7 +119,7 @@ func TestChildIsReportedLiveAfterItsInheritedTells(t *testing.T) {
 func TestDeadLettersOfAKilledShardHaveOneReason(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
 		backlog(s, a, 0)
-		reasons := make(chan string, 4*callerSlots)
+		reasons := make(chan string, 4*manyEntities)
 		s.cfg.Unbegun = func(_ *protocol.Deliver, why string) { reasons <- why }
 		s.Kill(0, s.epoch)
 		synctest.Wait()
@@ -127,6 +127,6 @@ func TestDeadLettersOfAKilledShardHaveOneReason(t *testing.T) {
 		for len(reasons) > 0 {
 			counts[<-reasons]++
 		}
-		assert.Equal(t, map[string]int{WhyTaken: 3 * (callerSlots + 50)}, counts)
+		assert.Equal(t, map[string]int{WhyTaken: 3 * (manyEntities + 50)}, counts)
 	})
 }

@@ -104,7 +104,7 @@ func TestMessagesThatComeTogetherWakeTogether(t *testing.T) {
 	woken := func() uint64 {
 		pool.mu.Lock()
 		defer pool.mu.Unlock()
-		return pool.taken + uint64(len(pool.queue)-pool.head)
+		return pool.taken + uint64(pool.queue.Len())
 	}
 	w.Hold()
 	var asks []uint64

@@ -377,13 +377,13 @@ func TestAlarmsThatAreDueTogether(t *testing.T) {
 			durable.On(plus, func(*total, *durable.Turn, int) (int, error) { rung.Add(1); <-goOn; return 0, nil }))
 		s := newShopOf(t, kind, nil, 1)
 		at := fmt.Sprintf("%q", time.Now().Add(time.Minute).Format(time.RFC3339))
-		for i := range maxBacklog + 500 {
+		for i := range wakeAhead + 500 {
 			s.want(s.ask(fmt.Sprint(i), "later", at, 0), protocol.StatusOK, "")
 		}
 		s.pass(time.Minute + 5*time.Second)
-		assert.InDelta(t, maxBacklog, rung.Load(), 50)
+		assert.InDelta(t, wakeAhead, rung.Load(), 50)
 		close(goOn)
 		s.pass(5 * time.Second)
-		assert.EqualValues(t, maxBacklog+500, rung.Load())
+		assert.EqualValues(t, wakeAhead+500, rung.Load())
 	})
 }

@@ -108,7 +108,7 @@ const (
 	// Alarms stay in the index until their type has room for them. While wakeAhead of its entities run or wait with
 	// background work, a shard wakes only one per pause, and none if that one would wait for longer than maxWakeWait.
 	// Sends are refused from a shorter wait on, so they cannot keep alarms out.
-	wakeAhead    = 1024
+	wakeAhead    = 2048
 	maxWakeWait  = 20 * time.Second
 	crowdedPause = 250 * time.Millisecond
 	// lookAgain is the pause after which a store is asked again that gave no rows.
@@ -183,9 +183,7 @@ func (f *shardStorage) wakeSome(log journal.Log, from []byte) (next []byte, paus
 			return nil, 0
 		case i == wakeTogether:
 			return r.Key, wakePause
-		case i > 0 && rt.cfg.Pool.background(rt) >= wakeAhead:
-			return r.Key, max(min(rt.cfg.Pool.wait(rt, admission.Background)/2, crowdedPause), wakePause)
-		case rt.cfg.Pool.wait(rt, admission.Background) > maxWakeWait:
+		case i > 0 && rt.cfg.Pool.background(rt) >= wakeAhead, rt.cfg.Pool.wait(rt, admission.Background) > maxWakeWait:
 			return r.Key, crowdedPause
 		}
 		f.shard.wake(string(r.Key[8:]), at)

@@ -50,7 +50,7 @@ func (m *metered) send(id sharding.ShardID, entity string, n int, cost time.Dura
 	for range n {
 		m.now, m.cost = m.now.Add(time.Duration(1+m.random.IntN(1000))), cost
 		m.Deliver(id, m.shards.get(id).epoch, &protocol.Deliver{Entity: entity, Payload: []byte{0}})
-		m.woken[0].run()
+		m.woken[0].run(&grant{})
 		m.woken = m.woken[:0]
 	}
 }
@@ -114,7 +114,7 @@ func TestOneMessageAMinuteCountsAndIdleShardsLeaveTheReport(t *testing.T) {
 
 	c := m.shards.get(1).cells["e"]
 	c.retire = true
-	c.run()
+	c.run(&grant{})
 	assert.Len(t, m.after(time.Second).Shards, 1, "it has no entities, but recent traffic")
 	assert.Empty(t, m.after(5*time.Minute).Shards)
 	assert.Empty(t, m.meter.averages)

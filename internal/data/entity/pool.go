@@ -182,7 +182,8 @@ func (p *Pool) run(w *worker) {
 		if g.Contended {
 			began = time.Now()
 		}
-		w.turn.handled += g.Item.run(g)
+		begun := g.Item.run(g)
+		w.turn.handled += begun
 		charge := serviceCharge
 		if g.Contended && g.Flow.Service == nil {
 			charge = min(time.Since(began), maxCharge)
@@ -190,6 +191,9 @@ func (p *Pool) run(w *worker) {
 		p.mu.Lock()
 		if g.Contended {
 			g.Flow.Charge(max(charge, time.Microsecond))
+		}
+		if begun == 0 {
+			g.Flow.Wasted(g.Class)
 		}
 		if g.Flow.Service != nil {
 			g.Flow.Service.Release(g.Place)

@@ -42,7 +42,7 @@ func (c *cell) run(g *grant) (all int) {
 			return all // the shard was killed
 		}
 		x := &c.taken.calls[next]
-		if x.expired(now) {
+		if x.expired(now.Add(g.Margin)) {
 			c.expire(x)
 			continue
 		}

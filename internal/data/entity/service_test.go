@@ -328,26 +328,28 @@ func TestAlarmsOfAServiceAreBounded(t *testing.T) {
 
 func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
-		const entities = backgroundSlots + 20
+		const entities = 500
 		at := time.Now().Add(time.Second).UnixMilli()
 		for i := range entities {
 			arm := fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":1}}}`, at)
 			s.is(s.ask(strconv.Itoa(i), "do", arm, 0), "0")
 		}
 		hold := make(chan struct{})
-		a.set(func() { a.hold = hold })
-		s.pass(3 * time.Second)
-		a.set(func() { assert.Equal(t, backgroundSlots, a.held) })
-		for i := range entities {
-			s.ask(strconv.Itoa(i), "show", 0, 0)
-		}
-		s.pass(time.Second)
-		a.set(func() { assert.Equal(t, entities, a.held) })
+		a.set(func() { a.hold, a.calls = hold, nil })
+		s.pass(1500 * time.Millisecond)
+				assert.Less(t, len(a.taken()), entities*2/3, "the alarms are not limited")
+		s.ask("other", "show", 0, 0)
+		s.ask(strconv.Itoa(entities-1), "show", 0, 0) // its alarm is the last in the queue
+		synctest.Wait()
+		assert.ElementsMatch(t, []string{"show", "ring"}, a.taken())
 		close(hold)
 		s.pass(time.Second)
-		assert.Equal(t, backgroundSlots, s.admission.background.free)
+		assert.Zero(t, s.flow.Service.Held())
 	})
 }
+
+// manyEntities is far above the limit of a service that has not answered yet.
+const manyEntities = 1024
 
 func TestReadUnderAnAutomaticKeyWritesNothing(t *testing.T) {
 	const automatic = keeper.AutomaticSeq
@@ -371,11 +373,11 @@ func TestHandoffAbandonsTheCallsOfASlowService(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
 		a.hold = make(chan struct{})
 		var asks []chan protocol.Reply
-		for i := range callerSlots + 50 {
+		for i := range manyEntities + 50 {
 			asks = append(asks, s.ask(strconv.Itoa(i), "plus", 1, 0))
 		}
-		s.pass(time.Second)
-		a.set(func() { assert.Equal(t, callerSlots, a.held) })
+		synctest.Wait()
+		a.set(func() { assert.Equal(t, 4, a.held) })
 		began := time.Now()
 		s.Stop(0, s.epoch)
 		<-s.stopped
@@ -386,11 +388,11 @@ func TestHandoffAbandonsTheCallsOfASlowService(t *testing.T) {
 	})
 }
 
-func TestEntitiesBeyondTheSlotsRunLater(t *testing.T) {
+func TestEntitiesBeyondTheLimitRunLater(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
 		a.hold = make(chan struct{})
 		var asks []chan protocol.Reply
-		for i := range 2*callerSlots + 50 {
+		for i := range 2*manyEntities + 50 {
 			asks = append(asks, s.ask(strconv.Itoa(i), "plus", 1, 0))
 		}
 		s.pass(time.Second)
@@ -399,7 +401,7 @@ func TestEntitiesBeyondTheSlotsRunLater(t *testing.T) {
 			s.is(ask, "1")
 		}
 		synctest.Wait()
-		assert.Equal(t, callerSlots, s.admission.callers.free)
+		assert.Zero(t, s.flow.Service.Held())
 	})
 }
 

@@ -26,7 +26,7 @@ func backlog(s *shop, a *adder, sentTo sharding.ShardID) (sent, returned map[str
 	}
 	a.hold = make(chan struct{})
 	for n := range 3 {
-		for i := range callerSlots + 50 {
+		for i := range manyEntities + 50 {
 			id, payload := strconv.Itoa(i), fmt.Appendf([]byte{byte(sharding.FormatJSON)}, `{"plus":%d}`, n+1)
 			sent[id] = append(sent[id], string(payload))
 			s.Deliver(0, s.epoch, &protocol.Deliver{Shard: sentTo, Entity: id, Payload: payload})
@@ -65,7 +65,7 @@ func TestTellsThatCannotBeForwardedAreHandled(t *testing.T) {
 				s.epoch++
 				s.begin()
 				s.is(s.ask("0", "show", 0, 0), "6")
-				s.is(s.ask(strconv.Itoa(callerSlots+49), "show", 0, 0), "6")
+				s.is(s.ask(strconv.Itoa(manyEntities+49), "show", 0, 0), "6")
 			})
 		})
 	}

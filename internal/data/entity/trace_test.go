@@ -14,7 +14,7 @@ import (
 func TestContextIsSafeDuringLater(t *testing.T) {
 	for _, trace := range []string{"", "opaque"} {
 		var x call
-		x.fill(&cell{shard: &shard{rt: &Runtime{}, ctx: t.Context()}}, &protocol.Deliver{Trace: trace}, &nobody)
+		x.fill(&cell{shard: &shard{rt: &Runtime{}, ctx: t.Context()}}, &protocol.Deliver{Trace: trace}, &nobody, 0)
 		var wg sync.WaitGroup
 		wg.Go(func() { assert.NoError(t, x.Err()) })
 		x.Later()

@@ -1,0 +1,279 @@
+package admission
+
+import (
+	"container/heap"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+const ms = time.Millisecond
+
+// resource is a queueing model: so many servers take cost for each job, and the answer then takes delay.
+type resource struct {
+	servers     int
+	cost, delay time.Duration
+	free        []time.Duration // by server
+}
+
+func (r *resource) capacity() float64 { return float64(r.servers) / r.cost.Seconds() }
+
+func (r *resource) finishes(now time.Duration, random *rand.Rand) time.Duration {
+	if r.free == nil {
+		r.free = make([]time.Duration, r.servers)
+	}
+	first := 0
+	for i, at := range r.free {
+		if at < r.free[first] {
+			first = i
+		}
+	}
+	r.free[first] = max(r.free[first], now) + r.cost/2 + time.Duration(random.Int64N(int64(r.cost)))
+	return r.free[first] + r.delay
+}
+
+type job struct {
+	ticket            Ticket
+	from              *source
+	arrived, deadline time.Duration
+}
+
+// source offers jobs at a rate, whatever becomes of them.
+type source struct {
+	node    *node
+	flow    *Flow[*job]
+	class   Class
+	rate    float64
+	timeout time.Duration
+	tally
+}
+
+type tally struct{ offered, inTime, late, refused, expired int }
+
+type node struct {
+	queue    Queue[*job]
+	resource *resource
+}
+
+type event struct {
+	at time.Duration
+	do func()
+}
+
+// model is a discrete event simulation of nodes whose workers take no time.
+type model struct {
+	now     time.Duration
+	events  []event
+	random  *rand.Rand
+	sources []*source
+}
+
+func (m *model) Len() int           { return len(m.events) }
+func (m *model) Less(i, j int) bool { return m.events[i].at < m.events[j].at }
+func (m *model) Swap(i, j int)      { m.events[i], m.events[j] = m.events[j], m.events[i] }
+func (m *model) Push(e any)         { m.events = append(m.events, e.(event)) }
+
+func (m *model) Pop() any {
+	e := m.events[len(m.events)-1]
+	m.events = m.events[:len(m.events)-1]
+	return e
+}
+
+func newModel(seed uint64) *model {
+	return &model{now: time.Hour, random: rand.New(rand.NewPCG(seed, 0))}
+}
+
+func (m *model) at(at time.Duration, do func()) { heap.Push(m, event{at, do}) }
+
+func (m *model) node(r *resource) *node {
+	n := &node{resource: r, queue: Queue[*job]{Store: NewStoreLimit()}}
+	var tick func()
+	tick = func() {
+		n.queue.Tick(10 * ms)
+		m.dispatch(n)
+		m.at(m.now+10*ms, tick)
+	}
+	tick()
+	return n
+}
+
+func service() *Flow[*job] { return &Flow[*job]{Service: NewServiceLimit(4, 256)} }
+func stored() *Flow[*job]  { return &Flow[*job]{Stores: true} }
+
+func (m *model) source(n *node, f *Flow[*job], class Class, rate float64) *source {
+	s := &source{node: n, flow: f, class: class, rate: rate, timeout: 2 * time.Second}
+	m.sources = append(m.sources, s)
+	var arrive func()
+	arrive = func() {
+		m.offer(s)
+		m.at(m.now+time.Duration(m.random.ExpFloat64()/s.rate*1e9), arrive)
+	}
+	arrive()
+	return s
+}
+
+func (m *model) offer(s *source) {
+	s.offered++
+	if Refuses(s.node.queue.Wait(s.flow, s.class), s.timeout*9/10) {
+		s.refused++
+		return
+	}
+	j := &job{from: s, arrived: m.now, deadline: m.now + s.timeout*9/10}
+	s.node.queue.Push(s.flow, j, &j.ticket, s.class)
+	m.dispatch(s.node)
+}
+
+func (m *model) dispatch(n *node) {
+	for g, ok := n.queue.Pop(); ok; g, ok = n.queue.Pop() {
+		j, limit, place, began := g.Item, g.Flow.Service, g.Place, m.now
+		if g.Flow.Charge(20 * time.Microsecond); limit == nil {
+			limit = n.queue.Store
+			place = limit.Take(Caller, 1)
+		}
+		if m.now+g.Margin > j.deadline {
+			g.Flow.Wasted(g.Class)
+			j.from.expired++
+			limit.Release(place)
+			continue
+		}
+		m.at(n.resource.finishes(m.now, m.random), func() {
+			limit.Release(place)
+			limit.Observe(sharding.Instant(m.now), place, m.now-began)
+			if m.now-j.arrived <= j.from.timeout {
+				j.from.inTime++
+			} else {
+				j.from.late++
+			}
+			m.dispatch(n)
+		})
+	}
+}
+
+// run resets the tallies, and lets time pass.
+func (m *model) run(d time.Duration) {
+	for _, s := range m.sources {
+		s.tally = tally{}
+	}
+	for end := m.now + d; m.events[0].at < end; {
+		e := heap.Pop(m).(event)
+		m.now = e.at
+		e.do()
+	}
+}
+
+func TestGoodputHoldsAndRecovers(t *testing.T) {
+	for name, c := range map[string]struct {
+		resource resource
+		flow     func() *Flow[*job]
+	}{
+		"a slow service":    {resource{servers: 1, cost: 10 * ms}, service},
+		"a fast service":    {resource{servers: 1, cost: ms / 2, delay: ms}, service},
+		"a distant service": {resource{servers: 1, cost: 2 * ms, delay: 120 * ms}, service},
+		"a waiting service": {resource{servers: 64, cost: 200 * ms}, service},
+		"a store":           {resource{servers: 1, cost: ms, delay: 3 * ms}, stored},
+		"a slow disk":       {resource{servers: 1, cost: ms / 2, delay: 150 * ms}, stored},
+	} {
+		for _, load := range []float64{1.2, 2, 10} {
+			t.Run(fmt.Sprint(name, " at ", load), func(t *testing.T) {
+				m, capacity := newModel(1), c.resource.capacity()
+				r := c.resource
+				s := m.source(m.node(&r), c.flow(), Caller, 0.7*capacity)
+				m.run(10 * time.Second)
+				assert.Zero(t, s.refused+s.expired+s.late, "below the capacity")
+				s.rate = load * capacity
+				m.run(5 * time.Second)
+				m.run(10 * time.Second)
+				assert.Greater(t, float64(s.inTime), 0.9*10*capacity, "%+v", s.tally)
+				assert.Less(t, s.late+s.expired, s.inTime/50, "%+v", s.tally)
+				s.rate = 0.7 * capacity
+				m.run(2 * time.Second)
+				m.run(5 * time.Second)
+				assert.Zero(t, s.refused+s.expired+s.late, "afterwards")
+			})
+		}
+	}
+}
+
+func TestBurstIsAcceptedWhole(t *testing.T) {
+	m := newModel(2)
+	s := m.source(m.node(&resource{servers: 1, cost: ms / 20, delay: ms}), service(), Caller, 1)
+	m.run(10 * time.Second)
+	m.at(m.now, func() {
+		for range 20_000 {
+			m.offer(s)
+		}
+	})
+	m.run(2 * time.Second)
+	assert.GreaterOrEqual(t, s.inTime, 20_000, "%+v", s.tally)
+}
+
+func TestOutageIsNotOverload(t *testing.T) {
+	for _, flow := range []*Flow[*job]{service(), stored()} {
+		m, r := newModel(3), &resource{servers: 1, cost: ms / 5, delay: ms}
+		s := m.source(m.node(r), flow, Caller, 1000)
+		s.timeout = 5 * time.Second
+		m.run(5 * time.Second)
+		r.free[0] = m.now + 2*time.Second
+		m.run(5 * time.Second)
+		assert.Zero(t, s.refused+s.expired+s.late, "%+v", s.tally)
+	}
+}
+
+func TestLimitFollowsAResourceThatChanges(t *testing.T) {
+	m, r := newModel(4), &resource{servers: 1, cost: ms, delay: ms}
+	s := m.source(m.node(r), service(), Caller, 3000)
+	for _, next := range []resource{
+		{cost: ms, delay: 60 * ms}, {cost: 10 * ms}, {cost: ms, delay: 400 * ms}, {cost: ms, delay: ms},
+	} {
+		r.cost, r.delay = next.cost, next.delay
+		m.run(30 * time.Second)
+		m.run(5 * time.Second)
+		assert.Greater(t, float64(s.inTime), 0.9*5*r.capacity(), "%v: %+v", next, s.tally)
+	}
+}
+
+func TestBackgroundGetsATenthAndAllThatIsSpare(t *testing.T) {
+	m, f := newModel(5), service()
+	n := m.node(&resource{servers: 1, cost: 10 * ms})
+	callers, background := m.source(n, f, Caller, 20), m.source(n, f, Background, 300)
+	background.timeout = 30 * time.Second
+	m.run(20 * time.Second)
+	assert.Zero(t, callers.refused+callers.expired+callers.late)
+	assert.InDelta(t, 20*80, background.inTime, 100)
+	callers.rate = 500
+	m.run(5 * time.Second)
+	m.run(10 * time.Second)
+	assert.InDelta(t, 10*10, background.inTime+background.expired+background.late, 20)
+}
+
+func TestLightTypeIsServedBesideAFlood(t *testing.T) {
+	m := newModel(6)
+	n := m.node(&resource{servers: 1, cost: ms, delay: 3 * ms})
+	flood, light := m.source(n, stored(), Caller, 5000), m.source(n, stored(), Caller, 300)
+	m.run(20 * time.Second)
+	assert.Zero(t, light.refused+light.expired+light.late)
+	assert.InDelta(t, 20*700, flood.inTime, 700)
+}
+
+// Each node takes the queueing that the others cause for the resource's own latency. That must not feed on itself.
+func TestNodesShareAResource(t *testing.T) {
+	m, r := newModel(7), &resource{servers: 1, cost: 2 * ms, delay: ms}
+	for range 5 {
+		m.source(m.node(r), service(), Caller, 600)
+		m.run(5 * time.Second)
+	}
+	m.run(2 * time.Minute)
+	m.run(10 * time.Second)
+	all := 0
+	for _, s := range m.sources {
+		all += s.inTime
+		assert.Less(t, s.flow.Service.latency, 600*ms)
+		assert.Greater(t, s.inTime, 100)
+	}
+	assert.Greater(t, float64(all), 0.95*10*r.capacity())
+}

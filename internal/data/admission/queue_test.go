@@ -1,0 +1,113 @@
+package admission
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+)
+
+// Whatever is pushed and promoted, each item leaves exactly once, in its class.
+func TestQueueLosesAndRepeatsNothing(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var q Queue[int]
+		var flows [3]Flow[int]
+		var tickets [12]Ticket
+		waiting := map[int]Class{}
+		pop := func() {
+			g, ok := q.Pop()
+			require.Equal(t, len(waiting) > 0, ok)
+			if ok {
+				require.Equal(t, waiting[g.Item], g.Class)
+				require.Same(t, &flows[g.Item%3], g.Flow)
+				delete(waiting, g.Item)
+			}
+		}
+		for range rapid.IntRange(1, 200).Draw(t, "steps") {
+			i, class := rapid.IntRange(0, 11).Draw(t, "item"), Class(rapid.IntRange(0, 3).Draw(t, "class"))
+			switch was := waiting[i]; {
+			case class == 0:
+				pop()
+			case was == 0:
+				require.False(t, q.Promote(&flows[i%3], i, &tickets[i], class))
+				q.Push(&flows[i%3], i, &tickets[i], class)
+				waiting[i] = class
+			default:
+				require.Equal(t, class > was, q.Promote(&flows[i%3], i, &tickets[i], class))
+				waiting[i] = max(was, class)
+			}
+			require.Equal(t, len(waiting), q.Len())
+		}
+		for len(waiting) > 0 {
+			pop()
+		}
+		_, again := q.Tick(10 * ms)
+		require.False(t, again)
+	})
+}
+
+func TestTypesShareTheWorkersByTime(t *testing.T) {
+	var q Queue[int]
+	var flows [2]Flow[int]
+	var tickets [2]Ticket
+	var used [2]time.Duration
+	cost := [2]time.Duration{ms / 10, 5 * ms}
+	for i := range flows {
+		q.Push(&flows[i], i, &tickets[i], Caller)
+	}
+	for range 10_000 {
+		g, _ := q.Pop()
+		g.Flow.Charge(cost[g.Item])
+		used[g.Item] += cost[g.Item]
+		q.Push(g.Flow, g.Item, &tickets[g.Item], Caller)
+	}
+	assert.InEpsilon(t, used[0], used[1], 0.01)
+}
+
+func TestPlacesThatHangExpire(t *testing.T) {
+	l := NewServiceLimit(4, 256)
+	hung := l.Take(Background, 4)
+	assert.False(t, l.admits(Background))
+	assert.True(t, l.admits(Caller), "background work cannot keep callers out")
+	l.tick(minHold)
+	l.tick(minHold)
+	assert.True(t, l.admits(Background))
+	l.Release(hung)
+	assert.Zero(t, l.Held())
+}
+
+func TestStoreThatCommitsNothingLetsReadersIn(t *testing.T) {
+	l := NewStoreLimit()
+	for waited := time.Duration(0); waited < storeOutage; waited += minHold {
+		l.Take(Caller, l.Size())
+		require.False(t, l.admits(Caller))
+		l.tick(minHold)
+	}
+	l.Take(Caller, l.Size())
+	assert.True(t, l.admits(Caller))
+}
+
+func TestBacklogPredictsFromTheMessagesThatLeave(t *testing.T) {
+	for _, start := range []Millis{1, math.MaxUint32 - 3000} {
+		var b Backlog
+		first := uint32(math.MaxUint32 - 5)
+		assert.Zero(t, b.Wait(start, 1, first))
+		assert.Zero(t, b.Wait(start+2000, 500, first), "a turn that hangs")
+		assert.Zero(t, b.Wait(start+2100, 490, first+10), "too early to tell")
+		for n := uint32(30); n < 1000; n += 10 {
+			assert.InEpsilon(t, 5*time.Second, b.Wait(start+2000+Millis(10*n), 500, first+n), 0.05)
+		}
+	}
+}
+
+func TestRefusalTexts(t *testing.T) {
+	assert.Equal(t, 1043*ms, TypeWait(TypeRefusal(1043*ms)))
+	for _, text := range []string{EntityRefusal(time.Second, 3), Expired, typeWait + "x", typeWait + "-1s"} {
+		assert.True(t, IsRefusal(text))
+		assert.Zero(t, TypeWait(text))
+	}
+	assert.False(t, IsRefusal("deadline"))
+}
