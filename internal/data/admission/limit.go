@@ -15,7 +15,8 @@ import (
 // The target is the baseline, which is the lowest latency seen, plus as much again or queueingDelay. The baseline rises
 // when it can be measured anew: while the load is low, or when even the floor misses the target. In the latter case the
 // cause may be the queueing of other nodes, and each would outbid the others. So the target then stays within
-// maxBusyTarget, or just above the latency.
+// maxBusyTarget, or just above the latency. A saturated limit with a higher target pauses now and then, so that all
+// nodes see whether the latency falls.
 //
 // A place expires if it is held for much longer than others are, so that work which hangs cannot block the resource.
 type Limit struct {
@@ -27,6 +28,7 @@ type Limit struct {
 	total      int
 	generation uint32
 	age        time.Duration // of the generation
+	probe time.Duration // for which it has been saturated with a high target; while below 0, it pauses
 	blocked    bool          // work has waited for a place since the last tick
 	silence    time.Duration // for which work has waited since the last sample
 
@@ -53,6 +55,8 @@ const (
 	maxBusyTarget = 375 * time.Millisecond
 	// A target is missed by a latency that is missedBy times as long. busySlack is less, so that nobody is outbid.
 	missedBy, busySlack = 1.15, 1.1
+	// probeEvery is after how many targets such a limit pauses for half of one.
+	probeEvery = 15
 
 	// A size is at most so many times the load that was seen, or the floor, because the next work may cost more.
 	peakFactor  = 8
@@ -142,7 +146,11 @@ func (l *Limit) maxSize() float64 {
 // fit returns the size that would have met the target in the present window.
 func (l *Limit) fit() float64 {
 	floor := float64(l.floor)
-	size := l.window.load*float64(l.target)/max(l.window.latency, 1) + floor/8
+	target := l.target
+	if l.growing { // a target just above the baseline would take long to find the capacity
+		target = max(target, l.baseline*3/2)
+	}
+	size := l.window.load*float64(target)/max(l.window.latency, 1) + floor/8
 	return max(min(size, l.maxSize()), floor)
 }
 
@@ -153,24 +161,24 @@ func (l *Limit) endWindow() {
 		l.rebase(l.latency, false)
 	case l.latency < l.baseline:
 		before := l.target
-		l.rebase(l.latency, false)
+		l.rebase(l.latency, w.blocked)
 		l.target = min(l.target, before)
 	case l.Size() == l.floor && float64(l.latency) > missedBy*float64(l.target):
 		l.rebase(l.latency, true)
 	}
-	if l.latency > l.target {
-		l.size = l.fit()
-	} else {
-		l.size = max(l.size/2, l.fit())
-	}
 	l.growing = w.blocked && l.hasRoom() && l.Size() < l.ceiling
+	size := l.fit() + l.size - float64(l.Size()) // loads are whole numbers, so the fraction has to be carried over
+	if l.latency <= l.target {
+		size = max(size, l.size/2)
+	}
+	l.size = min(size, float64(l.ceiling))
 	*w = window{}
 }
 
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
 // work cannot keep them out.
 func (l *Limit) admits(class Class) bool {
-	if l.total < l.Size() || class == Caller && !l.opens && l.held[0][Caller]+l.held[1][Caller] < l.floor {
+	if l.total < l.Size() && l.probe >= 0 || class == Caller && !l.opens && l.held[0][Caller]+l.held[1][Caller] < l.floor {
 		return true
 	}
 	l.blocked, l.window.blocked = true, true
@@ -191,6 +199,11 @@ func (l *Limit) stalled() bool { return l.silence > l.hold() }
 func (l *Limit) settling() bool { return l.growing || float64(l.total) > 1.5*l.size }
 
 func (l *Limit) tick(elapsed time.Duration) {
+	if l.probe < 0 || l.blocked && l.target > maxBusyTarget && !l.hasRoom() {
+		if l.probe += elapsed; l.probe > probeEvery*l.target {
+			l.probe = -l.target / 2
+		}
+	}
 	if l.blocked {
 		l.silence, l.blocked = l.silence+elapsed, false
 	}

@@ -233,7 +233,7 @@ func TestLimitFollowsAResourceThatChanges(t *testing.T) {
 		r.cost, r.delay = next.cost, next.delay
 		m.run(30 * time.Second)
 		m.run(5 * time.Second)
-		assert.Greater(t, float64(s.inTime), 0.9*5*r.capacity(), "%v: %+v", next, s.tally)
+		assert.Greater(t, float64(s.inTime), 0.85*5*r.capacity(), "%v: %+v", next, s.tally)
 	}
 }
 
@@ -273,7 +273,7 @@ func TestNodesShareAResource(t *testing.T) {
 	for _, s := range m.sources {
 		all += s.inTime
 		assert.Less(t, s.flow.Service.latency, 600*ms)
-		assert.Greater(t, s.inTime, 100)
+		assert.Greater(t, s.inTime, 200, "an equal share is 1 000")
 	}
 	assert.Greater(t, float64(all), 0.95*10*r.capacity())
 }

@@ -5,6 +5,7 @@ var core = []string{
 	"sharding/internal/...",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
+	"internal/data/admission",
 }
 
 // Rules are the import rules of the project.
