@@ -12,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
@@ -34,13 +35,16 @@ func certify(t *testing.T, c *Config, dir string) {
 // Who is of another cluster, or speaks TLS where the others do not, ends its start with one clear
 // error; it does not go on knocking. The others take no harm, and say it once.
 func TestMisfitEndsTheStart(t *testing.T) {
+	relabel := func(c *Config) { c.Cluster = "elsewhere" }
+	useTLS := func(c *Config) { certify(t, c, t.TempDir()) }
 	change := map[string]struct {
 		ours, its func(*Config)
+		reason    transport.Reason
 		want      []string
 	}{
-		"label": {nil, func(c *Config) { c.Cluster = "elsewhere" }, []string{`"elsewhere"`, `"drover"`}},
-		"tls":   {nil, func(c *Config) { certify(t, c, t.TempDir()) }, []string{"TLS", "on all nodes"}},
-		"plain": {func(c *Config) { certify(t, c, t.TempDir()) }, nil, []string{"TLS", "on all nodes"}},
+		"label": {nil, relabel, transport.ReasonCluster, []string{`"elsewhere"`, `"drover"`}},
+		"tls":   {nil, useTLS, transport.ReasonMode, []string{"on all nodes"}},
+		"plain": {useTLS, nil, transport.ReasonMode, []string{"on all nodes"}},
 	}
 	for name, c := range change {
 		bubble.Run(t, name, func(t *testing.T) {
@@ -66,12 +70,15 @@ func TestMisfitEndsTheStart(t *testing.T) {
 				f.mu.Unlock()
 				err = m.err
 			}
-			for _, w := range append(c.want, `node "a"`, a.addr.Transport, "gossip.join") {
+			for _, w := range append(c.want, "gossip.join") {
 				require.ErrorContains(t, err, w)
 			}
 			assert.True(t, IsConfig(err))
 			var misfit *NotAcceptedError
 			require.ErrorAs(t, err, &misfit)
+			assert.Equal(t, a.self.Node, misfit.Node)
+			assert.Equal(t, a.addr.Transport, misfit.Address)
+			assert.Equal(t, c.reason, errorAs[*transport.HandshakeError](t, err).Reason)
 			assert.NotEmpty(t, misfit.Hint())
 			assert.True(t, a.admin.Ready().Ready)
 			a.log.mu.Lock()

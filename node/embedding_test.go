@@ -76,7 +76,9 @@ func TestEmbedding(t *testing.T) {
 				require.NoError(t, err)
 				assert.Equal(t, c.want, b.Cents)
 				_, err = Accounts(n).Ask(ask, Deposit{Account: "ada", Cents: -1000})
-				assert.ErrorContains(t, err, "account ada has 300 cents")
+				var refusal *sharding.EntityError
+				require.ErrorAs(t, err, &refusal)
+				assert.Equal(t, "account ada has 300 cents", refusal.Text)
 				require.NoError(t, Resize(ask, n))
 			} else {
 				var said *sharding.EntityError

@@ -326,13 +326,12 @@ func (f *fleet) awaitEnd(m *member) {
 func (f *fleet) settled() {
 	f.t.Helper()
 	all := f.all()
-	require.Eventually(f.t, func() bool {
+	require.EventuallyWithT(f.t, func(t *assert.CollectT) {
 		for _, m := range all {
-			if !m.admin.Ready().Ready || len(m.data.Members()) != len(all) {
-				return false
-			}
+			ready := m.admin.Ready()
+			require.True(t, ready.Ready, "node %s is not ready: %+v", m.cfg.Name, ready)
+			require.Equal(t, len(all), len(m.data.Members()), "the members that node %s sees", m.cfg.Name)
 		}
-		return true
 	}, patience, poll)
 }
 
@@ -347,7 +346,7 @@ func (f *fleet) leader() *member {
 			}
 		}
 		return false
-	}, patience, poll)
+	}, patience, poll, "no node leads")
 	return found
 }
 
@@ -360,12 +359,12 @@ func (m *member) region() sharding.Region[entry, receipt] {
 func (m *member) add(t *testing.T, account string, amount int) receipt {
 	t.Helper()
 	var r receipt
-	require.Eventually(t, func() bool {
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		var err error
 		r, err = m.region().Ask(ctx, entry{Account: account, Amount: amount})
-		return err == nil
+		assert.NoError(t, err, "account %q through node %s", account, m.cfg.Name)
 	}, patience, poll)
 	return r
 }
@@ -376,14 +375,14 @@ func (m *member) refused(t *testing.T, e entry) string {
 	t.Helper()
 	var mu sync.Mutex // assert.Eventually leaves its last look behind
 	var told error
-	require.Eventually(t, func() bool {
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
 		_, err := m.region().Ask(ctx, e)
 		mu.Lock()
 		defer mu.Unlock()
 		told = err
-		return errors.Is(err, sharding.ErrUnavailable)
+		assert.ErrorIs(t, err, sharding.ErrUnavailable)
 	}, patience, poll)
 	mu.Lock()
 	defer mu.Unlock()
@@ -448,7 +447,7 @@ func noLeaks(t *testing.T) {
 		defer mu.Unlock()
 		told = left
 		return left == ""
-	}, patience, 50*time.Millisecond)
+	}, patience, 50*time.Millisecond, "the test has leaked goroutines")
 	if !ok {
 		mu.Lock()
 		defer mu.Unlock()
@@ -492,6 +491,13 @@ func TestLeaksAreSeen(t *testing.T) {
 	require.Empty(t, leftBy("TestOther"))
 	close(end)
 	noLeaks(t)
+}
+
+// errorAs requires that err has an error of type E in its chain, and returns that.
+func errorAs[E error](t *testing.T, err error) (found E) {
+	t.Helper()
+	require.ErrorAs(t, err, &found)
+	return found
 }
 
 // scrape gets a node's metrics over HTTP.

@@ -43,8 +43,8 @@ func TestEveryLegalMessageFitsIntoAFrame(t *testing.T) {
 
 	cfg := config.Default()
 	cfg.Name, cfg.HTTP.MaxBody = "a", protocol.MaxPayload
-	assert.ErrorContains(t, cfg.Validate(nil), "http.max_body", "with the byte that names its format it would be too "+
-		"large")
+	assert.Equal(t, "http.max_body", errorAs[*config.Error](t, cfg.Validate(nil)).Key,
+		"with the byte that names its format it would be too large")
 	cfg.HTTP.MaxBody = 4 * config.MiB
 	assert.NoError(t, cfg.Validate(nil))
 }

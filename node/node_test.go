@@ -1,6 +1,7 @@
 package node
 
 import (
+	"io/fs"
 	"path/filepath"
 	"testing"
 	"time"
@@ -8,9 +9,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/dispatch"
+	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
@@ -73,6 +78,14 @@ func testErrorsAtStart(t *testing.T) {
 	f := newFleet(t)
 	taken := bubble.Listen(t, "127.0.0.1:0")
 	port := taken.Addr().String()
+	failedStart := func(change func(*Config)) error {
+		cfg := f.config("a")
+		change(cfg)
+		_, err := f.tryStart(cfg)
+		require.Error(t, err)
+		noLeaks(t)
+		return err
+	}
 	for _, c := range []struct {
 		name   string
 		change func(*Config)
@@ -80,26 +93,34 @@ func testErrorsAtStart(t *testing.T) {
 	}{
 		{"transport", func(c *Config) { c.Transport.Bind = port }, []string{"transport.bind", port, "in use",
 			"choose"}},
-		{"http", func(c *Config) { c.HTTP.Address = port }, []string{"http.address", port, "in use"}},
 		{"gossip", func(c *Config) { c.Gossip.Bind = port }, []string{"gossip.bind", port, "in use", "choose another"}},
-		{"module", func(c *Config) {
-			c.Types[0].Strategy = filepath.Join(t.TempDir(), "no.wasm")
-		}, []string{`type "ledger"`, "no.wasm", "no such file"}},
-		{"strategy", func(c *Config) {
-			c.Types[0].Strategy = smallModule(t, "../admission/export-abi.missing")
-		}, []string{`type "ledger"`, "export-abi"}},
 	} {
 		bubble.Step(t, c.name, func(t *testing.T) {
-			cfg := f.config("a")
-			c.change(cfg)
-			_, err := f.tryStart(cfg)
-			require.Error(t, err)
+			err := failedStart(c.change)
 			for _, s := range c.says {
 				assert.ErrorContains(t, err, s)
 			}
-			noLeaks(t)
 		})
 	}
+	bubble.Step(t, "http", func(t *testing.T) {
+		err := errorAs[*httpapi.ListenError](t, failedStart(func(c *Config) { c.HTTP.Address = port }))
+		assert.Equal(t, port, err.Address)
+		assert.True(t, reach.InUse(err.Err), "%v", err)
+	})
+	bubble.Step(t, "module", func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "no.wasm")
+		err := errorAs[*StrategyError](t, failedStart(func(c *Config) { c.Types[0].Strategy = path }))
+		assert.EqualValues(t, "ledger", err.Type)
+		assert.Equal(t, path, err.Strategy)
+		assert.ErrorIs(t, err, fs.ErrNotExist)
+	})
+	bubble.Step(t, "strategy", func(t *testing.T) {
+		path := smallModule(t, "../admission/export-abi.missing")
+		err := errorAs[*StrategyError](t, failedStart(func(c *Config) { c.Types[0].Strategy = path }))
+		assert.EqualValues(t, "ledger", err.Type)
+		assert.Equal(t, path, err.Strategy)
+		assert.Equal(t, host.RuleExportABI, errorAs[*host.RefusedError](t, err).Findings[0].Rule)
+	})
 	bubble.Step(t, "kind twice", func(t *testing.T) {
 		_, err := New(f.config("a"), Options{}, f.kind(), f.kind())
 		require.ErrorContains(t, err, `"ledger" is given twice`)
@@ -140,8 +161,9 @@ func testForeignCluster(t *testing.T) {
 	f.mu.Lock()
 	delete(f.nodes, "s")
 	f.mu.Unlock()
-	require.ErrorContains(t, m.err, "belongs to another cluster")
-	require.ErrorContains(t, m.err, a.dir.Cluster().String())
+	other := errorAs[*gossip.OtherClusterError](t, m.err)
+	require.False(t, other.Former)
+	require.Equal(t, a.dir.Cluster(), other.Its)
 	require.ErrorContains(t, m.err, "gossip.join")
 }
 

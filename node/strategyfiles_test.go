@@ -253,7 +253,8 @@ func testReload(t *testing.T) {
 	require.NoError(t, a.Reload(again(a, func(c *Config) { leastshard(c, "many") })))
 	require.Eventually(t, func() bool { return a.changes(t, swap.FileRefused) == 1 }, patience, poll)
 
-	assert.ErrorContains(t, a.Reload(again(a, func(c *Config) { c.Types[0].Fuel = 1 })), "type.ledger.fuel")
+	invalid := errorAs[*config.Error](t, a.Reload(again(a, func(c *Config) { c.Types[0].Fuel = 1 })))
+	assert.Equal(t, "type.ledger.fuel", invalid.Key)
 	assert.Error(t, a.Reload(nil))
 	record2, err := b.strategies.Of(t.Context(), "ledger")
 	require.NoError(t, err)
