@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -143,17 +144,39 @@ func (b *simBank) notify(ctx context.Context, key string, n simNotice) (uint64, 
 	return n.Version, nil
 }
 
-func (b *simBank) accountKind() sharding.Kind {
+// logged adds each turn of a command to the timeline, whether or not it is committed later.
+func logged[M, R any](
+	log func(string), name string, turn func(*simAccount, *durable.Turn, M) (R, error),
+) func(*simAccount, *durable.Turn, M) (R, error) {
+	return func(a *simAccount, t *durable.Turn, m M) (R, error) {
+		before := len(a.Violations)
+		reply, err := turn(a, t, m)
+		line := fmt.Sprintf("account %s at version %d: %s %+v", t.ID(), a.Version, name, m)
+		if len(a.Violations) > before {
+			line += fmt.Sprintf(" VIOLATION %q", a.Violations[before:])
+		}
+		log(line)
+		return reply, err
+	}
+}
+
+// accountKind returns the accounts of one process, whose turns appear in the timeline until it is killed.
+func (b *simBank) accountKind(machine string, killed *atomic.Bool) sharding.Kind {
+	log := func(turn string) {
+		if !killed.Load() {
+			b.s.logf("TURN node=%s %s", machine, turn)
+		}
+	}
 	return durable.New("account", durable.Options[simAccount]{},
 		durable.Read(cmdShow, func(a *simAccount, _ *durable.Turn, _ durable.None) (simAccount, error) {
 			return *a, nil
 		}),
-		durable.On(cmdTransfer, (*simAccount).transfer),
-		durable.On(cmdCredit, (*simAccount).credit),
-		durable.On(cmdCredited, (*simAccount).credited),
-		durable.Internal(cmdDue, (*simAccount).due),
+		durable.On(cmdTransfer, logged(log, "transfer", (*simAccount).transfer)),
+		durable.On(cmdCredit, logged(log, "credit", (*simAccount).credit)),
+		durable.On(cmdCredited, logged(log, "credited", (*simAccount).credited)),
+		durable.Internal(cmdDue, logged(log, "due", (*simAccount).due)),
 		durable.Outside[simAccount](effectNotify, b.notify),
-		durable.On(cmdNotified, (*simAccount).notified))
+		durable.On(cmdNotified, logged(log, "notified", (*simAccount).notified)))
 }
 
 func inboxKind() sharding.Kind {
@@ -176,7 +199,7 @@ const inboxTurn = 25 * time.Millisecond
 // serve starts the service that all nodes call. No fault affects it.
 func (b *simBank) serve() (stop func()) {
 	mux := http.NewServeMux()
-	for _, kind := range []sharding.Kind{b.accountKind(), inboxKind()} {
+	for _, kind := range []sharding.Kind{b.accountKind("service", new(atomic.Bool)), inboxKind()} {
 		handler, err := service.NewHandler(kind, service.WithLogger(slog.New(slog.DiscardHandler)))
 		require.NoError(b.s.t, err)
 		mux.Handle("/"+kind.Name(), handler)

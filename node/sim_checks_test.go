@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -281,36 +280,56 @@ func (s *simulation) checkRestore() {
 	})
 }
 
-// describe returns what each running node says about the cluster, for the report of a failure.
+// describeTimeout is how long the report of a failure waits for a node.
+const describeTimeout = 5 * time.Second
+
+// describe returns what each running node says about the cluster, for the report of a failure. It sends all requests
+// at once, so that one which a fault blocks does not delay the others.
 func (s *simulation) describe() string {
-	var b strings.Builder
-	show := func(what string, view any, err error) {
-		text, errJSON := json.Marshal(view)
-		fmt.Fprintf(&b, "%s: %s %v\n", what, text, errors.Join(err, errJSON))
+	ctx, cancel := context.WithTimeout(context.Background(), describeTimeout)
+	defer cancel()
+	var lines []*string
+	var requests sync.WaitGroup
+	show := func(what string, get func() (any, error)) {
+		lines = append(lines, &what)
+		requests.Go(func() {
+			if view, err := get(); err != nil {
+				what += fmt.Sprint(": error: ", err)
+			} else if text, err := json.Marshal(view); err != nil {
+				what += fmt.Sprintf(": %+v", view)
+			} else {
+				what += ": " + string(text)
+			}
+		})
 	}
 	for _, m := range s.machines {
 		p := m.process.Load()
 		if p == nil {
-			fmt.Fprintf(&b, "== %s is down\n", m)
+			lines = append(lines, new("== "+m.name+" is down"))
 			continue
 		}
-		fmt.Fprintf(&b, "== %s\n", m)
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		letters, _ := p.DeadLetters()
-		show("ready", p.admin.Ready(), nil)
-		show("dead letters", letters[max(0, len(letters)-10):], nil)
+		lines = append(lines, new("== "+m.name))
+		show("ready", func() (any, error) { return p.admin.Ready(), nil })
+		show("dead letters", func() (any, error) {
+			letters, _ := p.DeadLetters()
+			return letters[max(0, len(letters)-10):], nil
+		})
 		for _, t := range m.cfg.Types {
-			shards, err := client.Call(ctx, m.api, spec.Shards, spec.TypeQuery{Type: sharding.TypeName(t.Name)})
-			show("shards", shards, err)
+			query := spec.TypeQuery{Type: sharding.TypeName(t.Name)}
+			show("shards", func() (any, error) { return client.Call(ctx, m.api, spec.Shards, query) })
 		}
-		health, err := client.Get(ctx, m.api, spec.Health)
-		show("health", health, err)
+		show("health", func() (any, error) { return client.Get(ctx, m.api, spec.Health) })
 		for account := range simAccountCount {
 			request := spec.EntityRequest{Type: sharding.TypeName(simAccounts), ID: accountRef(account).ID}
-			entity, err := client.Call(ctx, m.api, spec.InspectEntity, request)
-			show("account "+accountRef(account).ID, entity, err)
+			show("account "+request.ID, func() (any, error) {
+				return client.Call(ctx, m.api, spec.InspectEntity, request)
+			})
 		}
-		cancel()
+	}
+	requests.Wait()
+	var b strings.Builder
+	for _, line := range lines {
+		fmt.Fprintln(&b, *line)
 	}
 	return b.String()
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
 	"sync/atomic"
 	"testing/fstest"
@@ -138,12 +139,13 @@ func (m *simMachine) start() {
 			machine:     sys.MachineIn(fstest.MapFS{}),
 			pollFiles:   true,
 		},
-	}, s.bank.accountKind())
+	}, s.bank.accountKind(m.name, &p.killed))
 	require.NoError(s.t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	go func() {
 		defer close(p.done)
+		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("node", m.name))) // for goroutines.txt
 		if err := p.Run(ctx); !p.ending.Load() || err != nil && !p.killed.Load() {
 			s.failf("node %s has exited: %v", m, err)
 		}
@@ -245,6 +247,7 @@ func copyFiles(from, to string) error {
 }
 
 func (s *simulation) stopCluster() {
+	s.awaitReport()
 	var running []*simProcess
 	for _, m := range s.machines {
 		if p := m.process.Swap(nil); p != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -52,6 +53,39 @@ var simFaults = []simFault{
 	{name: "backup", inject: (*simulation).takeBackup, planned: true, harmless: true},
 }
 
+// selectFaults returns the faults that a comma-separated list names, in the order of simFaults. Empty selects all.
+func selectFaults(list string) (selected []simFault, err error) {
+	if list == "" {
+		return simFaults, nil
+	}
+	names := strings.Split(list, ",")
+	var known []string
+	for _, f := range simFaults {
+		known = append(known, f.name)
+		if slices.Contains(names, f.name) {
+			selected = append(selected, f)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown fault %q: choose from %s", name, strings.Join(known, ","))
+		}
+	}
+	return selected, nil
+}
+
+// A misspelt fault must not let a run pass without it.
+func TestSelectFaults(t *testing.T) {
+	for _, list := range []string{"kil", "reset,drian", "reset,", "reset, drain"} {
+		_, err := selectFaults(list)
+		require.Error(t, err, list)
+	}
+	selected, err := selectFaults("drain,reset,drain")
+	require.NoError(t, err)
+	require.Len(t, selected, 2)
+	require.Equal(t, "reset", selected[0].name, "the order in the list must not change a seed")
+}
+
 // episode injects one fault, or several that overlap, under load. It then heals them, and checks the recovery.
 func (s *simulation) episode() {
 	s.episodes++
@@ -95,14 +129,8 @@ func (s *simulation) episode() {
 
 // chooseFaults returns up to three faults, and the machines in the order in which the faults take them.
 func (s *simulation) chooseFaults() (faults []simFault, victims []*simMachine) {
-	kinds := slices.DeleteFunc(slices.Clone(simFaults), func(f simFault) bool {
-		return *simOnly != "" && !slices.Contains(strings.Split(*simOnly, ","), f.name)
-	})
-	if len(kinds) == 0 {
-		s.t.Fatalf("-cluster.faults=%s names no fault", *simOnly)
-	}
 	for range []int{1, 1, 2, 3}[s.rand.IntN(4)] {
-		faults = append(faults, kinds[s.rand.IntN(len(kinds))])
+		faults = append(faults, s.kinds[s.rand.IntN(len(s.kinds))])
 		if faults[len(faults)-1].alone {
 			faults = faults[len(faults)-1:]
 			break

@@ -20,7 +20,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/pprof"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -38,10 +37,19 @@ var (
 )
 
 func TestSimulation(t *testing.T) {
+	if *simSeeds == 0 || *simTime <= 0 {
+		t.Fatalf("-cluster.seeds=%d and -cluster.time=%s must both be positive", *simSeeds, *simTime)
+	}
+	kinds, err := selectFaults(*simOnly)
+	if err != nil {
+		t.Fatalf("-cluster.faults: %v", err)
+	}
 	var total time.Duration
-	for seed := *simFirst; seed < *simFirst+*simSeeds; seed++ {
+	for i := range *simSeeds {
+		seed := *simFirst + i
 		bubble.Run(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSimulation(t, seed)
+			s.kinds = kinds
 			s.run()
 			total += time.Since(s.began)
 		})
@@ -53,6 +61,7 @@ func TestSimulation(t *testing.T) {
 type simulation struct {
 	t     *testing.T
 	seed  uint64
+	kinds []simFault // to choose from
 	rand  *rand.Rand // for the test's goroutine, which injects the faults
 	began time.Time
 	ctx   context.Context // ends with the first failure
@@ -73,7 +82,8 @@ type simulation struct {
 	mu       sync.Mutex
 	timeline bytes.Buffer
 	faults   []string // the lines of the timeline that the test's output repeats
-	failed   bool
+	// reported is nil until the first failure, and is closed once that is saved.
+	reported chan struct{}
 }
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
@@ -109,7 +119,23 @@ func (s *simulation) run() {
 func (s *simulation) ok() bool { return s.ctx.Err() == nil }
 
 // sleep returns early after a failure.
-func (s *simulation) sleep(d time.Duration) { sleepIn(s.ctx, d) }
+func (s *simulation) sleep(d time.Duration) {
+	sleepIn(s.ctx, d)
+	s.awaitReport()
+}
+
+// awaitReport keeps the faults in place until a failure is saved, so that the report does not show a healed cluster.
+func (s *simulation) awaitReport() {
+	s.mu.Lock()
+	reported := s.reported
+	s.mu.Unlock()
+	if reported != nil {
+		select {
+		case <-reported:
+		case <-time.After(2 * describeTimeout): // a fault blocks the report
+		}
+	}
+}
 
 func sleepIn(ctx context.Context, d time.Duration) bool {
 	select {
@@ -147,25 +173,35 @@ func (s *simulation) faultf(format string, args ...any) {
 func (s *simulation) failf(format string, args ...any) {
 	s.logf("FAILURE "+format, args...)
 	s.mu.Lock()
-	first, faults := !s.failed, slices.Clone(s.faults[max(0, len(s.faults)-12):])
-	s.failed = true
-	s.mu.Unlock()
-	if !first {
+	if s.reported != nil {
+		s.mu.Unlock()
 		return
 	}
+	s.reported = make(chan struct{})
+	defer close(s.reported)
+	faults := strings.Join(s.faults[max(0, len(s.faults)-12):], "\n")
+	s.save("timeline.txt", s.timeline.Bytes())
+	s.mu.Unlock()
 	at := time.Since(s.began).Seconds()
 	var stacks bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a buffer takes everything
 	s.abort()
-	state := s.describe()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.save("timeline.txt", s.timeline.Bytes())
-	s.save("cluster.txt", []byte(state))
 	s.save("goroutines.txt", stacks.Bytes())
-	s.t.Errorf("at %.4f s: %s\nlast faults:\n%s\ndetails: %s\nsame faults: go test ./node -run TestSimulation "+
-		"-cluster.seed=%d -cluster.seeds=1 -cluster.time=%s", at, fmt.Sprintf(format, args...),
-		strings.Join(faults, "\n"), s.reportDir(), s.seed, *simTime)
+	summary := fmt.Sprintf("at %.4f s: %s\nlast faults:\n%s\ndetails: %s\nsame faults: %s",
+		at, fmt.Sprintf(format, args...), faults, s.reportDir(), s.command())
+	s.save("failure.txt", []byte(summary+"\n"))
+	s.t.Error(summary)
+	s.save("cluster.txt", []byte(s.describe()))
+}
+
+// command returns the command that runs this seed again.
+func (s *simulation) command() string {
+	command := fmt.Sprintf("go test ./node -run TestSimulation -cluster.seed=%d -cluster.seeds=1 -cluster.time=%s",
+		s.seed, *simTime)
+	if *simOnly != "" {
+		command += " -cluster.faults=" + *simOnly
+	}
+	return command
 }
 
 func (s *simulation) reportDir() string {
@@ -184,6 +220,7 @@ func (s *simulation) save(name string, content []byte) {
 
 // await polls until check returns nil, and fails the run if that takes longer than the bound.
 func (s *simulation) await(what string, bound time.Duration, check func(context.Context) error) {
+	defer s.awaitReport()
 	ctx, cancel := context.WithTimeout(s.ctx, bound)
 	defer cancel()
 	for s.ok() {
