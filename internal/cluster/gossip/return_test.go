@@ -211,8 +211,10 @@ func testMemoryIsWrittenWhenItChanges(t *testing.T) {
 }
 
 // A node that is told to end right after its start, while it still announces itself, has left: nobody takes it for
-// failed. It runs in real time: in a bubble, a misses one of the ten simultaneous leaves in about one run of ten.
-func TestLeavingWhileAnnouncing(t *testing.T) {
+// failed. Ten leave at once, so most of their gossip goes to nodes that do not pass it on.
+func TestLeavingWhileAnnouncing(t *testing.T) { bubble.Test(t, testLeavingWhileAnnouncing) }
+
+func testLeavingWhileAnnouncing(t *testing.T) {
 	a, wa := open(t, "a", nil)
 	defer a.Close()
 	names := make([]string, 10)
@@ -231,6 +233,6 @@ func TestLeavingWhileAnnouncing(t *testing.T) {
 	}
 	nodes.Wait()
 	for _, name := range names {
-		require.Eventually(t, sees(wa, name, Left), patience, poll, name)
+		require.Eventually(t, sees(wa, name, Left), time.Second, poll, name) // before any periodic exchange
 	}
 }
