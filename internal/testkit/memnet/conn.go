@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/iolock"
 )
 
 // window is how many bytes a connection holds in one direction before Write blocks.
@@ -27,7 +29,9 @@ type conn struct {
 	peer *conn
 
 	inbox    []segment // from the peer, in order; the segments that are held back come last
-	buffered int       // bytes in inbox
+	buffered int       // bytes in inbox, or sent to this end in vain since it was closed or reset
+
+	writing iolock.Mutex // held during a Write, so that concurrent ones do not interleave
 
 	closed   bool      // by Close
 	finished bool      // this end has sent its last segment
@@ -56,9 +60,8 @@ func (c *conn) arrival() time.Time {
 func (c *conn) send(s segment) {
 	p := c.peer
 	if p.closed || p.failed {
-		if s.end == nil && c.rejected.IsZero() && !c.blocked() && !p.blocked() {
-			c.rejected = c.arrival()
-		}
+		p.buffered += len(s.data)
+		c.reject()
 		return
 	}
 	if !c.blocked() {
@@ -67,6 +70,14 @@ func (c *conn) send(s segment) {
 	p.inbox, p.buffered = append(p.inbox, s), p.buffered+len(s.data)
 	if len(p.inbox) == 1 {
 		p.readable.wake()
+	}
+}
+
+// reject has a peer that is gone answer the bytes that it was sent with a reset, if both directions are up.
+func (c *conn) reject() {
+	if p := c.peer; (p.closed || p.failed) && p.buffered > 0 && c.rejected.IsZero() && !c.blocked() && !p.blocked() {
+		c.rejected = c.arrival()
+		c.writable.wake()
 	}
 }
 
@@ -143,6 +154,8 @@ func (c *conn) Read(b []byte) (int, error) {
 			return 0, opError("read", c.peer.at, os.ErrDeadlineExceeded)
 		case c.failed:
 			return 0, opError("read", c.peer.at, syscall.ECONNRESET)
+		case len(b) == 0:
+			return 0, nil
 		case !reached(due):
 			c.readable.wait(mu, due, c.readDeadline)
 		case c.inbox[0].end == io.EOF: //nolint:errorlint // never wrapped
@@ -171,6 +184,8 @@ func (c *conn) take(b []byte) (n int) {
 }
 
 func (c *conn) Write(b []byte) (n int, err error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	mu := &c.host.n.mu
 	mu.Lock()
 	defer mu.Unlock()
@@ -185,7 +200,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 		case n == len(b):
 			return n, nil
 		case free == 0:
-			c.writable.wait(mu, c.writeDeadline, time.Time{})
+			c.writable.wait(mu, c.writeDeadline, c.rejected)
 		default:
 			part := b[n:min(len(b), n+free)]
 			c.send(segment{data: slices.Clone(part)})
@@ -217,7 +232,11 @@ func (c *conn) Close() error {
 	if c.closed {
 		return opError("close", c.peer.at, net.ErrClosed)
 	}
-	c.finish()
+	if len(c.inbox) > 0 && c.inbox[0].end == nil && reached(c.inbox[0].due) {
+		c.send(segment{end: syscall.ECONNRESET}) // as TCP does for unread bytes
+	} else {
+		c.finish()
+	}
 	c.closed = true
 	c.discard()
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/nettest"
 )
 
 const address = "127.0.0.1:7000"
@@ -158,5 +159,76 @@ func TestDatagramsAreLostWhileTheLinkIsDown(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, "delivered", string(b[:n]))
 		assert.Equal(t, from.LocalAddr(), sender)
+	})
+}
+
+func TestConnContract(t *testing.T) {
+	nettest.TestConn(t, func() (dialed, served net.Conn, stop func(), err error) {
+		n := New(1)
+		l, err := n.Host("b").Listen(t.Context(), address)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		defer l.Close()
+		if dialed, err = n.Host("a").Dial(t.Context(), address); err != nil {
+			return nil, nil, nil, err
+		}
+		served, err = l.Accept()
+		return dialed, served, func() { dialed.Close(); served.Close() }, err
+	})
+}
+
+func TestEmptyReadDoesNotWait(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		require.NoError(t, p.served.SetReadDeadline(time.Now().Add(time.Second)))
+		_, err := p.served.Read(nil)
+		require.NoError(t, err)
+	})
+}
+
+func TestConcurrentWritesDoNotInterleave(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		go func() { _, _ = p.dialed.Write(make([]byte, 2*window)) }()
+		_, err := p.served.Read(make([]byte, 1)) // makes room, which the next Write must not take
+		require.NoError(t, err)
+		rest := make(chan []byte)
+		time.AfterFunc(time.Second, func() {
+			got, _ := read(t, p.served)
+			rest <- []byte(got)
+		})
+		write(t, p.dialed, "x")
+		assert.Equal(t, 2*window-1, bytes.IndexByte(<-rest, 'x'))
+	})
+}
+
+func TestCloseWithUnreadBytesResets(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		write(t, p.dialed, "unread")
+		_, _ = read(t, p.dialed) // a second passes
+		write(t, p.served, "last")
+		require.NoError(t, p.served.Close())
+		got, err := read(t, p.dialed)
+		assert.Equal(t, "last", got)
+		require.ErrorIs(t, err, syscall.ECONNRESET)
+	})
+}
+
+func TestWritesToAMachineWithoutPowerFillTheWindow(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.SetLink("a", "b", Link{Down: true})
+		p.SetLink("b", "a", Link{Down: true})
+		p.b.Kill()
+		require.NoError(t, p.dialed.SetWriteDeadline(time.Now().Add(time.Second)))
+		n, err := p.dialed.Write(make([]byte, 2*window))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		assert.Equal(t, window, n)
+
+		require.NoError(t, p.dialed.SetWriteDeadline(time.Time{}))
+		time.AfterFunc(time.Second, func() {
+			p.SetLink("a", "b", Link{})
+			p.SetLink("b", "a", Link{})
+		})
+		_, err = p.dialed.Write(make([]byte, 2*window))
+		require.ErrorIs(t, err, syscall.EPIPE)
 	})
 }

@@ -87,6 +87,7 @@ func (n *Network) Reset(a, b string) {
 func (n *Network) release(after time.Duration) {
 	for c := range n.conns {
 		c.release(after)
+		c.reject()
 	}
 }
 
