@@ -29,3 +29,8 @@ func TestSlowServerTakesVirtualTime(t *testing.T) {
 		assert.Equal(t, time.Hour, Clock(t)().Sub(began).Round(time.Second))
 	})
 }
+
+// The watchdog's ticker must not keep a test alive in which nothing else can happen.
+func TestDeadlockEndsTheTest(t *testing.T) {
+	assert.Panics(t, func() { Test(t, func(*testing.T) { select {} }) })
+}

@@ -38,13 +38,16 @@ func startWatchdog(test string) *watchdog {
 	return w
 }
 
-// feed is called inside the bubble. It counts virtual seconds until stop is called.
+// maxFeed is longer than any test. After it, synctest can detect a deadlock, which a running ticker hides.
+const maxFeed = 7 * 24 * time.Hour
+
+// feed is called inside the bubble. It counts virtual seconds until stop is called, or for maxFeed.
 func (w *watchdog) feed() (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for {
+		for range maxFeed / time.Second {
 			select {
 			case <-tick.C:
 				w.seconds.Add(1)
