@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/durable"
@@ -32,13 +33,17 @@ const (
 
 // checkFailover requires that every account takes a write while one node is gone, and that its follower gets it.
 func (s *simulation) checkFailover() {
-	began, before := time.Now(), s.bank.versions()
+	began := time.Now()
+	var written [simAccountCount]atomic.Bool // a higher version would not do: its write may precede the fault
 	for account := range simAccountCount {
-		s.bank.writers.Go(func() { s.bank.transfer(account) })
+		s.bank.writers.Go(func() {
+			s.bank.transfer(account)
+			written[account].Store(true)
+		})
 	}
 	s.await("failover", failoverBound, func(context.Context) error {
-		for account, version := range s.bank.versions() {
-			if version == before[account] {
+		for account := range written {
+			if !written[account].Load() {
 				return fmt.Errorf("account %d has taken no write", account)
 			}
 		}

@@ -91,6 +91,7 @@ func (s *simulation) episode() {
 	s.episodes++
 	faults, victims := s.chooseFaults()
 	single := len(faults) == 1
+	s.single = single
 	tells := s.startTells(victims[len(victims)-1])
 	var heals []func()
 	for i, f := range faults {
@@ -379,14 +380,18 @@ func (s *simulation) clockStep(m *simMachine) (heal func()) {
 	return func() { m.wallStep.Store(0) }
 }
 
-// operate runs an operator's command beside the other faults, which may make it fail. wait returns when it has ended.
+// operate runs an operator's command, which only other faults may make fail. wait returns when it has ended.
 func (s *simulation) operate(what string, command func(context.Context) error) (wait func()) {
-	done := make(chan struct{})
+	done, single := make(chan struct{}), s.single
 	go func() {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
 		defer cancel()
-		s.faultf("  %s: error %v", what, command(ctx))
+		err := command(ctx)
+		s.faultf("  %s: error %v", what, err)
+		if err != nil && single && s.ok() {
+			s.failf("%s has failed in a healthy cluster: %v", what, err)
+		}
 	}()
 	return func() { <-done }
 }
@@ -429,7 +434,11 @@ const maxDoublings = 3
 func (s *simulation) reshard(m *simMachine) (heal func()) {
 	t := sharding.TypeName(m.cfg.Types[s.rand.IntN(len(m.cfg.Types))].Name)
 	shards, _ := m.process.Load().NumShards(t)
-	request := spec.ReshardRequest{Type: t, Shards: min(2*shards, uint32(s.shards)<<maxDoublings), Confirm: true}
+	if shards >= uint32(s.shards)<<maxDoublings {
+		s.faultf("  skipped: %s has %d shards", t, shards)
+		return func() {}
+	}
+	request := spec.ReshardRequest{Type: t, Shards: 2 * shards, Confirm: true}
 	return s.operate(fmt.Sprint("reshard ", request), func(ctx context.Context) error {
 		_, err := client.Call(ctx, m.api, spec.Reshard, request)
 		return err

@@ -75,6 +75,7 @@ type simulation struct {
 	shards     int  // of each type at the start
 	bank       *simBank
 	episodes   int
+	single     bool       // the episode has only one fault
 	backup     *simBackup // the newest one
 	// afterHealing has the commands that undo an operator's, once the cluster can take them.
 	afterHealing []func(context.Context) error
