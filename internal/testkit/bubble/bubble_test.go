@@ -34,3 +34,9 @@ func TestSlowServerTakesVirtualTime(t *testing.T) {
 func TestDeadlockEndsTheTest(t *testing.T) {
 	assert.Panics(t, func() { Test(t, func(*testing.T) { select {} }) })
 }
+
+func TestStallOfZeroDisablesTheWatchdog(t *testing.T) {
+	defer func(d time.Duration) { *stallTimeout = d }(*stallTimeout)
+	*stallTimeout = 0
+	Test(t, func(*testing.T) { Sleep(time.Hour) })
+}

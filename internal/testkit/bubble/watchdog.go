@@ -10,7 +10,7 @@ import (
 )
 
 var stallTimeout = flag.Duration("bubble.stall", 3*time.Minute,
-	"the real time after which a test whose virtual clock stands still fails")
+	"the real time after which a test whose virtual clock stands still fails; 0 means never")
 
 // watchdog ends the process if a bubble's clock stands still, because no timeout inside the bubble can.
 type watchdog struct {
@@ -21,17 +21,22 @@ type watchdog struct {
 // startWatchdog is called outside the bubble.
 func startWatchdog(test string) *watchdog {
 	w := &watchdog{done: make(chan struct{})}
+	timeout := *stallTimeout
+	if timeout <= 0 {
+		return w
+	}
 	go func() {
 		for last := uint64(0); ; last = w.seconds.Load() {
 			select {
 			case <-w.done:
 				return
-			case <-time.After(*stallTimeout):
+			case <-time.After(timeout):
 			}
 			if w.seconds.Load() == last {
 				busy := slices.DeleteFunc(stacks(), func(g string) bool { return strings.Contains(g, "(durable)") })
-				panic(fmt.Sprintf("%s: virtual time has stood still for %s, because of these goroutines:\n\n%s",
-					test, *stallTimeout, strings.Join(busy, "\n\n")))
+				panic(fmt.Sprintf("%s: virtual time has stood still for %s. If a goroutine waits for a sync.Mutex "+
+					"whose holder sleeps or does I/O, use iolock.Mutex there. These goroutines stop the clock:\n\n%s",
+					test, timeout, strings.Join(busy, "\n\n")))
 			}
 		}
 	}()
