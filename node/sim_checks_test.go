@@ -49,6 +49,7 @@ func (s *simulation) checkFailover() {
 		}
 		return nil
 	})
+	s.slowestFailover = max(s.slowestFailover, time.Since(began))
 	s.faultf("  failover within %s", time.Since(began))
 	s.awaitFollowers(followerBound)
 }
@@ -190,6 +191,9 @@ func (s *simulation) startTells(from *simMachine) *simTells {
 func (tells *simTells) check(lossless bool) {
 	s := tells.s
 	<-tells.done
+	if len(tells.accepted) == 0 && s.ok() { // the first ones precede the faults
+		s.failf("a healthy node has accepted no tell")
+	}
 	for id, accepted := range tells.accepted {
 		s.await("inbox "+id, recoveryBound, func(ctx context.Context) error {
 			in, err := cmdShowInbox.Ask(ctx, s.bank.routed, simInboxes.Ref(id), durable.None{})

@@ -89,6 +89,9 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 	c.Name, c.DataDir = m.name, filepath.Join(root, "data")
 	c.Gossip.Bind, c.Transport.Bind, c.HTTP.Address = simAddress(i, 0), simAddress(i, 1), simAddress(i, 2)
 	c.Migration.PauseCPU = 100 // the processors are not simulated
+	if s.longLeaseOnly {
+		c.Sharding.FastFailover = false
+	}
 	strategy, err := filepath.Abs("../plugins-examples/wat/round-robin.wasm")
 	require.NoError(s.t, err)
 	for _, name := range []string{string(simAccounts), string(simInboxes)} {
@@ -193,7 +196,21 @@ func (m *simMachine) terminate() (wait func()) {
 	p := m.process.Swap(nil)
 	p.ending.Store(true)
 	p.stop()
-	return func() { <-p.done }
+	return func() { m.awaitExit(p) }
+}
+
+// exitBound is far above the time limit of a shutdown.
+const exitBound = 10 * time.Minute
+
+// awaitExit reports a shutdown that hangs. The watchdog cannot, because the other nodes keep the clock running.
+func (m *simMachine) awaitExit(p *simProcess) {
+	select {
+	case <-p.done:
+	case <-time.After(exitBound):
+		m.s.failf("node %s has not exited within %s", m, exitBound)
+		p.kill()
+		m.s.t.FailNow()
+	}
 }
 
 // crash kills the process in this instant. A power loss also discards the witness, and the store's unsynced writes.
@@ -216,7 +233,7 @@ func (m *simMachine) crash(powerLoss bool) (wait func()) {
 	}
 	p.kill()
 	return func() {
-		<-p.done
+		m.awaitExit(p)
 		require.NoError(t, errors.Join(os.RemoveAll(m.root), os.Rename(image, m.root)))
 	}
 }

@@ -80,6 +80,9 @@ type simulation struct {
 	// afterHealing has the commands that undo an operator's, once the cluster can take them.
 	afterHealing []func(context.Context) error
 
+	longLeaseOnly   bool // fast failover is off
+	slowestFailover time.Duration
+
 	mu       sync.Mutex
 	timeline bytes.Buffer
 	faults   []string // the lines of the timeline that the test's output repeats
@@ -106,7 +109,7 @@ func (s *simulation) run() {
 	defer stopClients()
 	defer s.abort()
 	s.awaitHealthy()
-	for time.Since(s.began) < *simTime && s.ok() {
+	for s.ok() && (s.episodes == 0 || time.Since(s.began) < *simTime) {
 		s.episode()
 	}
 	s.bank.writers.Wait()
@@ -114,7 +117,8 @@ func (s *simulation) run() {
 	stopClients()
 	s.bank.checkLinearizable()
 	s.checkRestore()
-	s.t.Logf("%d nodes, %d episodes, %d transfers", len(s.machines), s.episodes, s.bank.transfers.Load())
+	s.t.Logf("%d nodes, %d episodes, %d transfers, slowest failover %s",
+		len(s.machines), s.episodes, s.bank.transfers.Load(), s.slowestFailover)
 }
 
 func (s *simulation) ok() bool { return s.ctx.Err() == nil }
