@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -52,11 +53,45 @@ var simFaults = []simFault{
 	{name: "backup", inject: (*simulation).takeBackup, planned: true, harmless: true},
 }
 
+// selectFaults returns the faults that a comma-separated list names, in the order of simFaults. Empty selects all.
+func selectFaults(list string) (selected []simFault, err error) {
+	if list == "" {
+		return simFaults, nil
+	}
+	names := strings.Split(list, ",")
+	var known []string
+	for _, f := range simFaults {
+		known = append(known, f.name)
+		if slices.Contains(names, f.name) {
+			selected = append(selected, f)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown fault %q: choose from %s", name, strings.Join(known, ","))
+		}
+	}
+	return selected, nil
+}
+
+// A misspelt fault must not let a run pass without it.
+func TestSelectFaults(t *testing.T) {
+	for _, list := range []string{"kil", "reset,drian", "reset,", "reset, drain"} {
+		_, err := selectFaults(list)
+		require.Error(t, err, list)
+	}
+	selected, err := selectFaults("drain,reset,drain")
+	require.NoError(t, err)
+	require.Len(t, selected, 2)
+	require.Equal(t, "reset", selected[0].name, "the order in the list must not change a seed")
+}
+
 // episode injects one fault, or several that overlap, under load. It then heals them, and checks the recovery.
 func (s *simulation) episode() {
 	s.episodes++
 	faults, victims := s.chooseFaults()
 	single := len(faults) == 1
+	s.single = single
 	tells := s.startTells(victims[len(victims)-1])
 	var heals []func()
 	for i, f := range faults {
@@ -95,14 +130,8 @@ func (s *simulation) episode() {
 
 // chooseFaults returns up to three faults, and the machines in the order in which the faults take them.
 func (s *simulation) chooseFaults() (faults []simFault, victims []*simMachine) {
-	kinds := slices.DeleteFunc(slices.Clone(simFaults), func(f simFault) bool {
-		return *simOnly != "" && !slices.Contains(strings.Split(*simOnly, ","), f.name)
-	})
-	if len(kinds) == 0 {
-		s.t.Fatalf("-cluster.faults=%s names no fault", *simOnly)
-	}
 	for range []int{1, 1, 2, 3}[s.rand.IntN(4)] {
-		faults = append(faults, kinds[s.rand.IntN(len(kinds))])
+		faults = append(faults, s.kinds[s.rand.IntN(len(s.kinds))])
 		if faults[len(faults)-1].alone {
 			faults = faults[len(faults)-1:]
 			break
@@ -351,14 +380,18 @@ func (s *simulation) clockStep(m *simMachine) (heal func()) {
 	return func() { m.wallStep.Store(0) }
 }
 
-// operate runs an operator's command beside the other faults, which may make it fail. wait returns when it has ended.
+// operate runs an operator's command, which only other faults may make fail. wait returns when it has ended.
 func (s *simulation) operate(what string, command func(context.Context) error) (wait func()) {
-	done := make(chan struct{})
+	done, single := make(chan struct{}), s.single
 	go func() {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
 		defer cancel()
-		s.faultf("  %s: error %v", what, command(ctx))
+		err := command(ctx)
+		s.faultf("  %s: error %v", what, err)
+		if err != nil && single && s.ok() {
+			s.failf("%s has failed in a healthy cluster: %v", what, err)
+		}
 	}()
 	return func() { <-done }
 }
@@ -401,7 +434,11 @@ const maxDoublings = 3
 func (s *simulation) reshard(m *simMachine) (heal func()) {
 	t := sharding.TypeName(m.cfg.Types[s.rand.IntN(len(m.cfg.Types))].Name)
 	shards, _ := m.process.Load().NumShards(t)
-	request := spec.ReshardRequest{Type: t, Shards: min(2*shards, uint32(s.shards)<<maxDoublings), Confirm: true}
+	if shards >= uint32(s.shards)<<maxDoublings {
+		s.faultf("  skipped: %s has %d shards", t, shards)
+		return func() {}
+	}
+	request := spec.ReshardRequest{Type: t, Shards: 2 * shards, Confirm: true}
 	return s.operate(fmt.Sprint("reshard ", request), func(ctx context.Context) error {
 		_, err := client.Call(ctx, m.api, spec.Reshard, request)
 		return err
