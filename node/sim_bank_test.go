@@ -55,8 +55,12 @@ type simNotice struct {
 	Due time.Time
 }
 
-// simInbox counts the tells of one sender, which are numbered from 1.
-type simInbox struct{ Count, Last, OutOfOrder int }
+// simInbox counts the tells of one sender, which are numbered from 1. It also takes bursts.
+type simInbox struct {
+	Count, Last, OutOfOrder int
+	Worked                  []int
+	Gathered                [burstSenders]int
+}
 
 var (
 	simAccounts  = durable.Type[simAccount]("account")
@@ -184,6 +188,9 @@ func inboxKind() sharding.Kind {
 		durable.Read(cmdShowInbox, func(in *simInbox, _ *durable.Turn, _ durable.None) (simInbox, error) {
 			return *in, nil
 		}),
+		durable.On(cmdWork, (*simInbox).work),
+		durable.On(cmdScatter, (*simInbox).scatter),
+		durable.On(cmdGather, (*simInbox).gather),
 		durable.On(cmdPost, func(in *simInbox, _ *durable.Turn, n int) (durable.None, error) {
 			bubble.Sleep(inboxTurn) // so that tells wait for the service
 			if n <= in.Last {

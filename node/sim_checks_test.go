@@ -102,7 +102,7 @@ func (s *simulation) checkProgress(bound time.Duration) {
 // awaitHealthy waits until all nodes are ready and healthy, and all replicas in sync.
 func (s *simulation) awaitHealthy() {
 	for _, command := range s.afterHealing {
-		s.await("an operator's command", recoveryBound, command)
+		s.await("a step after healing", recoveryBound, command)
 	}
 	s.afterHealing = nil
 	s.await("a healthy cluster", healthyBound, func(ctx context.Context) error {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,6 +47,7 @@ var simFaults = []simFault{
 	{name: "slow-disk", inject: (*simulation).slowDisk},
 	{name: "hung-disk", inject: func(_ *simulation, m *simMachine) func() { return m.disk.stall() }},
 	{name: "clock-step", inject: (*simulation).clockStep},
+	{name: "burst", inject: (*simulation).overload, planned: true, harmless: true},
 	{name: "restart", inject: (*simulation).restart, planned: true, harmless: true},
 	{name: "drain", inject: (*simulation).drain, planned: true, harmless: true},
 	{name: "move", inject: (*simulation).move, planned: true, harmless: true},
@@ -200,7 +202,11 @@ func (s *simulation) loseWrites(m *simMachine) (heal func()) {
 	defer m.disk.volatile.Store(false)
 	s.bank.burst(8, 100*time.Millisecond)
 	s.sleep(between(s.rand, 50*time.Millisecond, 200*time.Millisecond))
-	return s.cutPower(m)
+	start := s.cutPower(m)
+	return func() { // an operator has deleted the first corrupt store, since a node keeps only two
+		require.NoError(s.t, m.fs.RemoveAll(filepath.Join(m.cfg.DataDir, "store.corrupt-1")))
+		start()
+	}
 }
 
 // loseDisk replaces a machine with an empty one of the same name.

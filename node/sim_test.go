@@ -6,6 +6,7 @@ package node
 //   - sim_bank_test.go has the entities, which record what must never happen in their own state.
 //   - sim_clients_test.go is the load, and checks what clients see.
 //   - sim_faults_test.go chooses the faults, and sim_checks_test.go checks progress and the final state.
+//   - sim_burst_test.go overloads the service.
 //
 // A seed chooses the cluster and its faults, but not the order of goroutines, so a failure may not repeat. The run
 // therefore keeps one timeline of faults, requests and all nodes' logs, and saves it with the state of the cluster.
@@ -77,7 +78,7 @@ type simulation struct {
 	episodes   int
 	single     bool       // the episode has only one fault
 	backup     *simBackup // the newest one
-	// afterHealing has the commands that undo an operator's, once the cluster can take them.
+	// afterHealing has the commands that undo an operator's, and the checks of bursts. Each is repeated until it succeeds.
 	afterHealing []func(context.Context) error
 
 	longLeaseOnly   bool // fast failover is off

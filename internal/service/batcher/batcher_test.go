@@ -193,13 +193,24 @@ func TestBatches(t *testing.T) {
 		playAll(t, b, many(3, "ok", "ok")...)
 		require.Equal(t, []int{2, 2, 2}, sizes(f))
 	})
-	run(t, "alarms get a tenth", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
+	run(t, "background work shares no call, and takes turns with callers", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		entities := many(600, "ok")
 		for _, e := range entities[:300] {
-			e.Turns[0].Command, e.Turns[0].Alarm = "", "ring"
+			e.Turns[0].Command, e.Turns[0].Alarm, e.Background = "", "ring", true
 		}
 		playAll(t, b, entities...)
-		require.Equal(t, 25, strings.Count(fmt.Sprint(turnsOf(f.calls[1])), "ring"))
+		require.Equal(t, []int{1, 256, 256, 44, 43}, sizes(f))
+		for i, call := range f.calls {
+			require.Equal(t, sizes(f)[i]*((i+1)%2), strings.Count(fmt.Sprint(turnsOf(call)), "ring"))
+		}
+	})
+	run(t, "background work leaves a call free", Config{Calls: 3}, func(t *testing.T, b *Batcher, f *fake) {
+		entities := many(6, "ok")
+		for _, e := range entities[:5] {
+			e.Background = true
+		}
+		playAll(t, b, entities...)
+		require.Equal(t, []int{1, 1, 1, 3}, sizes(f))
 	})
 	run(t, "cancellation concerns one entity", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		var wg sync.WaitGroup
