@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -29,16 +30,22 @@ const (
 	linesType       = "application/x-ndjson"
 	// Calls share a request if their deadlines differ by at most this fraction of the timeout.
 	deadlineShare = 32
+	// A queued call is not sent with less than this fraction of its timeout left.
+	minTimeShare = 4
+	// Each open batch holds a connection. Beyond maxOpenBatches, a lane collects calls for batchDelay.
+	maxOpenBatches = 256
+	batchDelay     = 10 * time.Millisecond
 )
 
 // lane batches the calls of one type to one node. It writes one batch at a time, and the next takes whatever has been
-// queued meanwhile. It never waits for more calls or for results, so a slow entity delays no other.
+// queued meanwhile. It never waits for results, so a slow entity delays no other.
 type lane struct {
 	node     *node
 	typ      sharding.TypeName
 	isDirect bool
 
-	inFlight atomic.Int64
+	inFlight atomic.Int64 // calls
+	batches  atomic.Int64 // open requests
 	maxBytes atomic.Int64 // 0: maxBatchBytes; it shrinks if the node's http.max_body is smaller
 
 	mu      sync.Mutex
@@ -55,8 +62,16 @@ type pending struct {
 	line      []byte
 	mayRepeat bool
 	deadline  time.Time
-	claimed   atomic.Bool // by a batch, or by the caller who gives up first
+	timeout   time.Duration // that was left when it was queued
+	claimed   atomic.Bool   // by a batch, or by the caller who gives up first
 	done      chan lineResult
+}
+
+func newPending(m *message, deadline time.Time) *pending {
+	return &pending{
+		line: lineOf(m), mayRepeat: m.mayRepeat, deadline: deadline, timeout: time.Until(deadline),
+		done: make(chan lineResult, 1),
+	}
 }
 
 // finish delivers a result without blocking. The caller takes only the first.
@@ -105,7 +120,7 @@ func lineOf(m *message) []byte {
 
 // ask queues a message and waits for its result; the batch enforces the deadline. Unless batched, nothing was done.
 func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply []byte, f *failure, batched bool) {
-	p := &pending{line: lineOf(m), mayRepeat: m.mayRepeat, deadline: deadline, done: make(chan lineResult, 1)}
+	p := newPending(m, deadline)
 	if s := l.stream.Load(); s == nil || ctx.Err() != nil || !s.add(p) {
 		l.enqueue(p)
 	}
@@ -115,6 +130,9 @@ func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply [
 	case <-ctx.Done():
 	}
 	if !p.claimed.Swap(true) {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) && p.timeout >= minAttempt {
+			return nil, l.node.backlogged(), true
+		}
 		return nil, notSent("not sent to %s: %v", l.node.host, ctx.Err()), true
 	}
 	return nil, l.node.noAnswer(ctx.Err()), true
@@ -131,6 +149,9 @@ func (l *lane) enqueue(p *pending) {
 
 func (l *lane) run() {
 	for {
+		if l.batches.Load() > maxOpenBatches {
+			<-time.After(batchDelay)
+		}
 		runtime.Gosched() // callers that are ready to run join this batch
 		b := l.take()
 		if b == nil {
@@ -158,35 +179,60 @@ type batch struct {
 func (l *lane) take() *batch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b, rest := &batch{calls: make([]*pending, 0, min(len(l.queue), maxBatchLines))}, l.queue[:0]
-	var first time.Time
-	var tolerance time.Duration
-	for _, p := range l.queue {
-		if len(b.calls) == 0 {
-			first, tolerance, b.deadline = p.deadline, time.Until(p.deadline)/deadlineShare, p.deadline
-		} else if len(b.calls) == maxBatchLines || b.size+len(p.line) > l.limit() ||
-			p.deadline.Sub(first).Abs() > tolerance {
-			rest = append(rest, p)
+	b, now := &batch{calls: make([]*pending, 0, min(len(l.queue), maxBatchLines))}, time.Now()
+	var late *failure
+	skipped, seen := 0, 0
+	for ; seen < len(l.queue); seen++ {
+		p := l.queue[seen]
+		if p.deadline.Sub(now) < p.timeout/minTimeShare || !p.deadline.After(now) {
+			if late == nil {
+				late = l.node.backlogged()
+			}
+			p.finish(lineResult{failure: late})
 			continue
+		}
+		if len(b.calls) > 0 {
+			if len(b.calls) == maxBatchLines || b.size+len(p.line) > l.limit() {
+				break
+			}
+			if first := b.calls[0]; p.deadline.Sub(first.deadline).Abs() > first.timeout/deadlineShare {
+				l.queue[skipped] = p
+				skipped++
+				continue
+			}
 		}
 		if p.claimed.Swap(true) {
 			continue
 		}
-		b.calls, b.size = append(b.calls, p), b.size+len(p.line)
-		if p.deadline.Before(b.deadline) {
+		if len(b.calls) == 0 || p.deadline.Before(b.deadline) {
 			b.deadline = p.deadline
 		}
+		b.calls, b.size = append(b.calls, p), b.size+len(p.line)
 	}
-	clear(l.queue[len(rest):])
-	if l.queue = rest; len(b.calls) == 0 {
+	l.remove(skipped, seen)
+	if len(b.calls) == 0 {
 		l.running = false
 		return nil
 	}
 	return b
 }
 
+// remove deletes l.queue[from:to]. It moves only the calls before those, so its cost does not grow with a backlog. It
+// requires l.mu.
+func (l *lane) remove(from, to int) {
+	if to == len(l.queue) {
+		l.queue = slices.Delete(l.queue, from, to)
+		return
+	}
+	copy(l.queue[to-from:], l.queue[:from])
+	clear(l.queue[:to-from])
+	l.queue = l.queue[to-from:]
+}
+
 // send makes the request of a batch, and gives each call a result.
 func (l *lane) send(b *batch, written func()) {
+	l.batches.Add(1)
+	defer l.batches.Add(-1)
 	body := make([]byte, 0, b.size)
 	for _, p := range b.calls {
 		body = append(body, p.line...)
@@ -232,7 +278,7 @@ func (l *lane) send(b *batch, written func()) {
 // read delivers results as they arrive, and returns the failure of the calls that are left without one.
 func (b *batch) read(r *response) *failure {
 	defer r.close()
-	lines := bufio.NewScanner(r.Body)
+	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, min(128*len(b.calls), 32<<10)), maxResponse)
 	for lines.Scan() {
 		index, result, ok := r.node.parseResult(lines.Bytes())

@@ -164,7 +164,7 @@ func (s *batchStream) read(r *response) *failure {
 		s.push([]byte{'\n'})
 	}
 	s.mu.Unlock()
-	lines := bufio.NewScanner(r.Body)
+	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 8<<10), maxResponse)
 	for lines.Scan() {
 		index, result, ok := r.node.parseResult(lines.Bytes())

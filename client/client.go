@@ -12,8 +12,9 @@
 //
 //   - Refused: the entity has answered with a *[sharding.EntityError]. A typed command returns a *durable.Error
 //     instead, if the error has a code.
-//   - Not done: [sharding.ErrUnavailable] may pass. [sharding.ErrBadMessage], [sharding.ErrEntityID] and
-//     [sharding.ErrNoType] will not, and neither will a rejected token.
+//   - Not done: [sharding.ErrUnavailable] may pass; under overload, the error is also [sharding.ErrOverloaded].
+//     [sharding.ErrBadMessage], [sharding.ErrEntityID] and [sharding.ErrNoType] will not pass, nor will a rejected
+//     token.
 //   - Unknown: [sharding.ErrGone], [context.DeadlineExceeded] or [context.Canceled]. The message may have been handled.
 package client
 
@@ -75,6 +76,8 @@ type Client struct {
 	autoKeys      bool
 	inject        func(context.Context, map[string]string) // may be nil
 
+	budget *retryBudget
+
 	keyPrefix string // of automatic keys, which are numbered
 	lastKey   atomic.Uint64
 	tables    sync.Map // sharding.TypeName → *table
@@ -89,7 +92,7 @@ var _ sharding.System = (*Client)(nil)
 func New(config Config) (*Client, error) {
 	c := &Client{
 		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys, inject: config.Trace,
-		keyPrefix: sharding.NewIncarnation().String() + "-",
+		keyPrefix: sharding.NewIncarnation().String() + "-", budget: newRetryBudget(),
 	}
 	if err := config.loadCAFile(); err != nil {
 		return nil, err

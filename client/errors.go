@@ -35,6 +35,7 @@ type failure struct {
 	retryAfter time.Duration // that a gateway has asked for
 	busy       bool          // a node has answered 503
 	busyFor    time.Duration // that node's Retry-After, which does not bind the other nodes
+	overloaded bool          // the node, or the client's queue for it, has too much work
 }
 
 func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
@@ -60,6 +61,15 @@ var errClosed = &callError{text: "the client is closed", is: sharding.ErrUnavail
 // notSent is the failure of a message that has not left the client.
 func notSent(format string, args ...any) *failure {
 	return &failure{outcome: unavailable, err: &callError{fmt.Sprintf(format, args...), sharding.ErrUnavailable}}
+}
+
+// backlogged is the failure of a message that has waited too long in the client's queue.
+func (n *node) backlogged() *failure {
+	if n.down.Load() {
+		return notSent("not sent to %s: %v", n.host, errSilent)
+	}
+	err := &callError{"not sent to " + n.host + ": too many calls wait for it", sharding.ErrOverloaded}
+	return &failure{outcome: unavailable, err: err, overloaded: true}
 }
 
 // tlsHint returns the next step after a failed handshake, in parentheses, or "".
@@ -112,6 +122,8 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.text = n.host + ": " + p.Detail + " (set Config.Token to the node's http.tokens.client)"
 	case kind == "moved", kind == "ask":
 		f.outcome, f.redirect, err.is = redirected, &p, sharding.ErrUnavailable
+	case status == http.StatusServiceUnavailable && p.Overloaded:
+		f.outcome, f.overloaded, err.is = unavailable, true, sharding.ErrOverloaded
 	case status == http.StatusServiceUnavailable:
 		f.outcome, f.busy, err.is = unavailable, true, sharding.ErrUnavailable
 	case status < 400 || status >= 500:

@@ -33,7 +33,11 @@ func (r *reconnector) run(ctx context.Context, typ sharding.TypeName, id string,
 		if f == nil {
 			return nil
 		}
-		if f.isFinal() || !r.client.pause(ctx, max(backoff(r.retries, maxPause), f.retryAfter), r.giveUp) {
+		d := max(backoff(r.retries, maxPause), f.retryAfter)
+		if f.overloaded {
+			d = overloadBackoff(f, r.retries)
+		}
+		if f.isFinal() || !r.client.pause(ctx, d, r.giveUp) {
 			return r.client.readError(ctx, f)
 		}
 		r.retries++

@@ -63,11 +63,12 @@ func getPage[P any](
 		body, f := n.get(ctx, r, deadline)
 		if f == nil {
 			if page := parse(body); page != nil {
+				c.budget.recordSuccess()
 				return page, nil
 			}
 			f = n.foreignFailure(http.StatusOK)
 		}
-		if f.isFinal() || !c.pause(ctx, p.record(n, f, false), deadline) {
+		if f.isFinal() || !p.retry(ctx, n, f, false, deadline) {
 			return nil, c.readError(ctx, f)
 		}
 	}

@@ -61,7 +61,7 @@ func (n *node) probe() {
 		defer n.probing.Store(false)
 		life := n.client.life
 		f := n.ping(connectTimeout)
-		if n.down.Store(f != nil && f.outcome != rejected); n.down.Load() {
+		if n.down.Store(f != nil && f.outcome != rejected && !f.overloaded); n.down.Load() {
 			select {
 			case <-time.After(probeInterval):
 			case <-life.Done():
@@ -298,6 +298,15 @@ func (r *response) broken(err error) *failure {
 		r.node.probe()
 	}
 	return r.node.noAnswer(err)
+}
+
+// Read reads the body. Whatever arrives shows that the node is not silent.
+func (r *response) Read(b []byte) (int, error) {
+	n, err := r.Body.Read(b)
+	if n > 0 {
+		r.node.silence.hear()
+	}
+	return n, err
 }
 
 func (r *response) contentType() string {

@@ -16,7 +16,7 @@ const (
 	defaultTimeout = 30 * time.Second
 	maxAttempt     = 5 * time.Minute // the longest ?timeout= that a node accepts
 	// firstAttempt bounds the first attempt of a call that may be repeated, so that a node that hangs does not use up
-	// the deadline. It doubles after each timeout.
+	// the deadline. It doubles after each timeout, and after overload.
 	firstAttempt = 5 * time.Second
 	// minAttempt is the least time for a retry. With less, it would only turn "not done" into "unknown".
 	minAttempt   = 50 * time.Millisecond
@@ -97,17 +97,19 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		s.begin()
 		reply, f := n.attempt(ctx, m, direct, s.attemptDeadline())
 		if f == nil {
+			c.budget.recordSuccess()
 			return reply, nil
 		}
 		if f.outcome == redirected && direct {
 			s.follow(n, f.redirect)
 			continue
 		}
-		if !s.mayRetry(f) || !c.pause(ctx, s.record(n, f, direct), s.deadline) {
+		if !s.mayRetry(f) || !s.retry(ctx, n, f, direct, s.deadline) {
 			return nil, s.errorOf(ctx, f)
 		}
 		s.failed = n
-		s.forward = true // a node holds a forwarded message until the shard has an owner again
+		// A node holds a forwarded message until the shard has an owner again. An overloaded owner stays the owner.
+		s.forward = s.forward || !f.overloaded
 	}
 }
 
@@ -174,16 +176,18 @@ func (s *call) mayRetry(f *failure) bool {
 	if f.isFinal() {
 		return false
 	}
-	s.table.refresh()
+	if f.overloaded || f.timedOut {
+		s.patience = min(2*s.patience, maxAttempt)
+	}
+	if !f.overloaded {
+		s.table.refresh()
+	}
 	if f.outcome != unknown {
 		return true
 	}
 	s.unknown = f
 	if end := s.began.Add(repeatFor); s.mode != modeStart && end.Before(s.deadline) {
 		s.deadline = end
-	}
-	if f.timedOut {
-		s.patience = min(2*s.patience, maxAttempt)
 	}
 	return s.repeatable()
 }
