@@ -1,7 +1,14 @@
 // The client that sdk/conformance drives. Its README has the format of the lines.
 
 import { createInterface } from "node:readline";
-import { BadRequestError, Client, LogReplacedError, NotDoneError, UnknownOutcomeError } from "@droverhq/drover";
+import {
+  BadRequestError,
+  Client,
+  LogReplacedError,
+  NotDoneError,
+  OverloadedError,
+  UnknownOutcomeError,
+} from "@droverhq/drover";
 
 /** @typedef {import("@droverhq/drover").Entity<unknown>} Entity */
 
@@ -9,6 +16,12 @@ import { BadRequestError, Client, LogReplacedError, NotDoneError, UnknownOutcome
 const operations = {
   add: (entity, timeout) => entity.ask("add", 1, { timeout }),
   burst: (entity, timeout) => Promise.all(Array.from({ length: 20 }, () => entity.ask("add", 1, { timeout }))),
+  mixed: (entity, timeout) =>
+    Promise.all(
+      Array.from({ length: 20 }, (_, i) =>
+        i % 2 ? client.entity("counter", "other").ask("add", 1) : entity.ask("add", 1, { timeout }),
+      ),
+    ),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async resume(entity) {
@@ -34,6 +47,7 @@ for await (const line of createInterface(process.stdin)) {
     console.log(JSON.stringify(await operations[op]?.(client.entity("counter", id), timeout)));
   } catch (error) {
     if (error instanceof UnknownOutcomeError) console.log("unknown");
+    else if (error instanceof OverloadedError) console.log("overloaded");
     else if (error instanceof LogReplacedError) console.log("replaced");
     else
       console.log(error instanceof NotDoneError && !(error instanceof BadRequestError) ? "unavailable" : "rejected");

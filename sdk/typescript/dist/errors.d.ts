@@ -6,6 +6,7 @@ export interface Problem {
     detail?: string;
     hint?: string;
     code?: string;
+    overloaded?: boolean;
 }
 interface Details {
     problem?: Problem | undefined;
@@ -28,6 +29,10 @@ export declare class FailedError extends DroverError {
 }
 /** The command has certainly not been applied. */
 export declare class NotDoneError extends DroverError {
+    readonly name: string;
+}
+/** Not done, because the cluster has more work than it can start in time. Send less, or allow more time. */
+export declare class OverloadedError extends NotDoneError {
     readonly name: string;
 }
 /** Not done, and sending it again will not help: the message, the type or the token is wrong. */

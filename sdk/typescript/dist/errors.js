@@ -24,6 +24,10 @@ export class FailedError extends DroverError {
 export class NotDoneError extends DroverError {
     name = "NotDoneError";
 }
+/** Not done, because the cluster has more work than it can start in time. Send less, or allow more time. */
+export class OverloadedError extends NotDoneError {
+    name = "OverloadedError";
+}
 /** Not done, and sending it again will not help: the message, the type or the token is wrong. */
 export class BadRequestError extends NotDoneError {
     name = "BadRequestError";

@@ -8,6 +8,7 @@ export interface Problem {
   detail?: string;
   hint?: string;
   code?: string;
+  overloaded?: boolean;
 }
 
 interface Details {
@@ -44,6 +45,11 @@ export class FailedError extends DroverError {
 /** The command has certainly not been applied. */
 export class NotDoneError extends DroverError {
   override readonly name: string = "NotDoneError";
+}
+
+/** Not done, because the cluster has more work than it can start in time. Send less, or allow more time. */
+export class OverloadedError extends NotDoneError {
+  override readonly name: string = "OverloadedError";
 }
 
 /** Not done, and sending it again will not help: the message, the type or the token is wrong. */

@@ -1,15 +1,20 @@
 // One call: its deadline, the pauses between its attempts, and the error that it ends with.
-import { setMaxListeners } from "node:events";
-import { BadRequestError, FailedError, LogReplacedError, NotDoneError, RefusedError, UnknownOutcomeError, } from "../errors.js";
+import { BadRequestError, FailedError, LogReplacedError, NotDoneError, OverloadedError, RefusedError, UnknownOutcomeError, } from "../errors.js";
 import { isAutomatic } from "./keys.js";
 import { avoid, isForeign } from "./transport.js";
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-/** After this time an attempt is given up, if the call can be repeated. It doubles each time. */
+/** After this time an attempt is given up, if the call can be repeated. A timeout or overload doubles it. */
 const FIRST_ATTEMPT_MS = 5000;
 /** During the first FAILOVER_MS of a call, in which a failover ends, no pause is longer than FAILOVER_PAUSE_MS. */
 const FAILOVER_MS = 2000;
 const FAILOVER_PAUSE_MS = 50;
+/** The least pause after overload. A line of a batch has no Retry-After. */
+const OVERLOAD_PAUSE_MS = 1000;
+/** After so many other 503s to forwarded requests, a call's retries need budget too. */
+const FREE_RETRIES = 2;
+/** The least time for a retry that needs budget. */
+const MIN_ATTEMPT_MS = 50;
 export function checkTimeout(timeout) {
     if (timeout >= 1 && timeout <= MAX_TIMEOUT_MS)
         return timeout;
@@ -19,13 +24,44 @@ export function checkTimeout(timeout) {
 export function backoffMs(failures, limit = 1000) {
     return Math.min(1000, limit, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
 }
+export function isOverload(failure) {
+    if (failure?.kind !== "problem")
+        return false;
+    return failure.problem.status === 503 && failure.problem.overloaded === true && !isForeign(failure.problem);
+}
+/** Returns the pause before a stream's next connection, with jitter. */
+export function reconnectMs(failure, failures) {
+    return isOverload(failure) ? overloadMs(failure, failures) : backoffMs(failures);
+}
+function overloadMs(failure, doublings) {
+    const retryAfterMs = (failure.kind === "problem" && failure.retryAfterMs) || 0;
+    return Math.max(retryAfterMs, OVERLOAD_PAUSE_MS * 2 ** Math.min(doublings, 3)) * (1 + Math.random() / 2);
+}
+/** Returns the error of a request that was certainly not applied. */
+export function notDone(text, failure) {
+    return new (isOverload(failure) ? OverloadedError : NotDoneError)(text, detailsOf(failure));
+}
+function detailsOf(failure) {
+    return failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
+}
+/** Thousands of calls may share a signal, whose own list of listeners takes linear time to change. */
+const abortListeners = new WeakMap();
+function notifyAbort() {
+    for (const listener of [...(abortListeners.get(this) ?? [])])
+        listener();
+}
 /** Calls `listener` on abort. It returns a function that removes it. */
 export function onAbort(signal, listener) {
     if (!signal)
         return () => { };
-    setMaxListeners(0, signal); // many calls may share one signal
-    signal.addEventListener("abort", listener);
-    return () => signal.removeEventListener("abort", listener);
+    const listeners = abortListeners.get(signal) ?? new Set();
+    abortListeners.set(signal, listeners.add(listener));
+    signal.addEventListener("abort", notifyAbort);
+    return () => {
+        listeners.delete(listener);
+        if (listeners.size === 0)
+            signal.removeEventListener("abort", notifyAbort);
+    };
 }
 /** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
 export function pause(ms, signals, event) {
@@ -62,6 +98,7 @@ export function isFinal({ status }) {
     return (status < 500 && ![408, 421, 429].includes(status)) || status === 501;
 }
 export class Call {
+    #budget;
     #deadline;
     #signal;
     #closed;
@@ -71,13 +108,15 @@ export class Call {
     #attemptMs;
     #started = performance.now();
     #failures = 0;
-    #overloads = 0;
+    /** How many forwarded requests have got a 503 without overload. */
+    #refusals = 0;
     /** When each node's Retry-After ends. */
     #notBefore;
     #last;
     /** Whether some attempt may have been applied. No later failure takes that back. */
     #uncertain = false;
-    constructor(timeout, signal, closed, key, readOnly = false) {
+    constructor(budget, timeout, signal, closed, key, readOnly = false) {
+        this.#budget = budget;
         this.#deadline = performance.now() + checkTimeout(timeout);
         this.#signal = signal;
         this.#closed = closed;
@@ -96,7 +135,7 @@ export class Call {
         const limit = Math.min(remaining, this.#attemptMs);
         const { result, cancel } = send(this.#repeatable(map) ? limit : remaining);
         const expire = () => {
-            if (limit >= FIRST_ATTEMPT_MS)
+            if (limit >= FIRST_ATTEMPT_MS && !this.#budget.refusedLately())
                 avoid(peer);
             peer.probe(); // the node may hang, or only the entity
             cancel(new Error(`${peer.address} has not answered in time`));
@@ -119,6 +158,8 @@ export class Call {
         peer.onSilence.delete(giveUp);
         clearTimeout(timer);
         removeListener();
+        if (outcome.kind === "reply")
+            this.#budget.recordSuccess();
         return outcome;
     }
     /** Waits until the next attempt is due, or throws if there must be none. */
@@ -140,27 +181,46 @@ export class Call {
             if (!this.#repeatable(map))
                 throw this.#error();
         }
-        if (mayBeApplied(failure))
+        if (mayBeApplied(failure) || isOverload(failure))
             this.#attemptMs *= 2;
-        await this.#pause(this.#delay(peer, failure, direct));
+        await this.#backOff(peer, failure, direct);
     }
     /**
-     * Returns the pause after a failure. A 503 means overload only if the request was not direct: a direct one also gets
-     * it during a failover, which a forwarded one waits out at the node.
+     * Waits after a failure. A direct request gets a 503 during a failover, which a forwarded one waits out at the node.
+     * So only the retries of a forwarded one slow down.
      */
-    #delay(peer, failure, direct) {
+    #backOff(peer, failure, direct) {
+        if (isOverload(failure))
+            return this.#awaitBudget(overloadMs(failure, 0));
         const now = performance.now();
         const delay = backoffMs(this.#failures++, Math.max(FAILOVER_PAUSE_MS, (now - this.#started - FAILOVER_MS) / 2));
         if (failure.kind !== "problem")
-            return delay;
+            return this.#pause(delay);
         const { problem, retryAfterMs = 0 } = failure;
         if (isForeign(problem))
-            return Math.max(delay, retryAfterMs);
+            return this.#pause(Math.max(delay, retryAfterMs));
         if (problem.status !== 503 || direct)
-            return delay;
+            return this.#pause(delay);
         this.#notBefore ??= new Map();
         this.#notBefore.set(peer, now + retryAfterMs);
-        return backoffMs(this.#overloads++);
+        const ms = backoffMs(this.#refusals++);
+        return this.#refusals > FREE_RETRIES ? this.#awaitBudget(ms) : this.#pause(ms);
+    }
+    /** Waits for `ms`, and then for budget. Without that it throws at the deadline, so that a loop adds no load. */
+    async #awaitBudget(ms) {
+        this.#budget.recordRefusal();
+        const signals = [this.#signal, this.#closed];
+        const left = () => this.#deadline - performance.now();
+        const margin = Math.min(Math.max(left() / 4, MIN_ATTEMPT_MS), 1000); // a later retry would be cut short
+        if (ms < left() - margin) {
+            await pause(ms, signals);
+            if (signals.some((signal) => signal?.aborted))
+                throw this.#error();
+            if (await this.#budget.acquire((granted) => pause(Math.max(0, left() - margin), signals, granted)))
+                return;
+        }
+        await pause(Math.max(0, left() - MIN_ATTEMPT_MS), signals);
+        throw this.#error();
     }
     async #pause(ms) {
         if (performance.now() + ms >= this.#deadline)
@@ -183,9 +243,9 @@ export class Call {
         const aborted = [this.#signal, this.#closed].find((signal) => signal?.aborted);
         const failure = aborted ? { kind: "lost", sent: false, cause: aborted.reason } : last;
         const reason = failure ? failureText(failure) : "the deadline has passed";
-        const details = failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
         if (!this.#uncertain)
-            return new NotDoneError(`not done: ${reason}`, details);
+            return notDone(`not done: ${reason}`, failure);
+        const details = detailsOf(failure);
         const next = this.#key === undefined
             ? "read the entity before you resend it"
             : "if the type is durable, resend it with this error's key";

@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { NotDoneError, UnknownOutcomeError } from "../errors.js";
 import { stringify } from "../json.js";
 import { checkId, checkName } from "../service/protocol.js";
+import { RetryBudget } from "./budget.js";
 import { Call, checkTimeout, onAbort } from "./call.js";
 import { automaticKey, isAutomatic } from "./keys.js";
 import { follow, startAfter } from "./log.js";
@@ -12,6 +13,7 @@ import { segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
 export class Client {
     #transport;
+    #budget = new RetryBudget();
     #timeout;
     #inject;
     #routing;
@@ -93,7 +95,7 @@ export class Client {
         this.#transport.close();
     }
     async #get(path, { timeout = this.#timeout, signal }, headers = {}) {
-        const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+        const call = new Call(this.#budget, timeout, signal, this.#closing.signal, undefined, true);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
             if (result.kind === "reply")
@@ -133,7 +135,7 @@ export class Client {
     }
     async #send(type, id, command, message, options, tell) {
         const key = this.#key(options.key);
-        const call = new Call(options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+        const call = new Call(this.#budget, options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
         let router = this.#routers.get(type);
         if (!router) {
             router = new Router(this.#transport, type, this.#routing);

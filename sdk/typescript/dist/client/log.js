@@ -1,7 +1,7 @@
 // Follows an entity's log. After a lost connection it resumes on any node, from the last cursor that it has seen.
-import { NotDoneError, TrimmedError } from "../errors.js";
+import { TrimmedError } from "../errors.js";
 import { parse } from "../json.js";
-import { backoffMs, failureText, onAbort, pause } from "./call.js";
+import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
 /** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
 export function startAfter(after) {
@@ -50,9 +50,9 @@ export async function* follow(transport, path, start, timeout, closed, { signal,
             return;
         throwIfFinal(stream.failure);
         const reason = failureText(stream.failure);
-        const wait = backoffMs(failures++);
+        const wait = reconnectMs(stream.failure, failures++);
         if (performance.now() + wait >= deadline)
-            throw new NotDoneError(`cannot follow the log: ${reason}`);
+            throw notDone(`cannot follow the log: ${reason}`, stream.failure);
         onDisconnect?.(reason);
         await pause(wait, [signal, closed]);
     }

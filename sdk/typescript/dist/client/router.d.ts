@@ -1,5 +1,5 @@
 import { type Command } from "./batcher.ts";
-import type { Call } from "./call.ts";
+import { type Call } from "./call.ts";
 import { type Transport } from "./transport.ts";
 export declare class Router {
     #private;
@@ -7,6 +7,6 @@ export declare class Router {
         direct: boolean;
         batch: boolean;
     });
-    /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
+    /** Tries the owner and follows its redirects. After any other failure but overload, the nodes forward the command. */
     send(command: Command, call: Call): Promise<unknown>;
 }

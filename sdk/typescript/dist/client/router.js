@@ -1,5 +1,6 @@
 // Takes one type's commands to their owners.
 import { Batcher } from "./batcher.js";
+import { isOverload } from "./call.js";
 import { ShardMap } from "./shardmap.js";
 import { avoid, isForeign, isReachable } from "./transport.js";
 const MAX_REDIRECTS = 5;
@@ -18,7 +19,7 @@ export class Router {
         this.#routesDirectly = direct;
         this.#map = new ShardMap(transport, type, direct);
     }
-    /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
+    /** Tries the owner and follows its redirects. After any other failure but overload, the nodes forward the command. */
     async send(command, call) {
         const visited = [];
         let owner;
@@ -40,13 +41,16 @@ export class Router {
             }
             else {
                 const direct = owner !== undefined;
-                owner = undefined;
+                if (!isOverload(result))
+                    owner = undefined;
                 if (result.kind === "problem" && !this.#transport.seeds.includes(peer) && isForeign(result.problem)) {
                     avoid(peer);
                     if (result.problem.status < 500 && result.problem.status !== 408)
                         continue;
                 }
                 await call.recover(peer, result, this.#map, direct);
+                if (owner)
+                    owner = this.#map.owner(command.id);
             }
         }
     }

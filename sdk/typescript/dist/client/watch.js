@@ -1,8 +1,8 @@
 // Follows the answers of a read over server-sent events, across reconnects.
 import { setImmediate as nextPass } from "node:timers/promises";
-import { NotDoneError, RefusedError } from "../errors.js";
+import { RefusedError } from "../errors.js";
 import { parse } from "../json.js";
-import { backoffMs, failureText, onAbort, pause } from "./call.js";
+import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
 /** How many of the latest events wait for a busy consumer. */
 const BACKLOG = 3;
@@ -40,9 +40,9 @@ export async function* watch(transport, path, timeout, closed, { signal, onRefus
             return;
         const { failure } = stream;
         throwIfFinal(failure);
-        const wait = backoffMs(failures++);
+        const wait = reconnectMs(failure, failures++);
         if (performance.now() + wait >= deadline)
-            throw new NotDoneError(`cannot watch: ${failureText(failure)}`);
+            throw notDone(`cannot watch: ${failureText(failure)}`, failure);
         onDisconnect?.(failureText(failure));
         await pause(wait, [signal, closed]);
     }

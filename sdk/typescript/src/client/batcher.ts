@@ -21,6 +21,8 @@ const MAX_LINES = 1000;
 const MAX_BYTES = 256 << 10;
 /** How long commands go singly after the node has rejected a batch, as an older release does. */
 const PAUSE_MS = 60_000;
+/** Commands share a request, and its timeout, if their deadlines differ by at most this fraction of the timeout. */
+const DEADLINE_SHARE = 1 / 16;
 
 export interface Command {
   id: string;
@@ -35,6 +37,7 @@ interface Entry {
   command: Command;
   line: string;
   timeoutMs: number;
+  deadline: number;
   /** Undefined once the command has its result. */
   resolve: ((result: Result) => void) | undefined;
   cancel: (cause: unknown) => void;
@@ -84,6 +87,7 @@ export class Batcher {
       command,
       line: `{"id":${JSON.stringify(command.id)},"message":${command.body}${key}}\n`,
       timeoutMs,
+      deadline: performance.now() + timeoutMs,
       resolve: undefined,
       cancel: (cause) => settle(entry, { kind: "lost", sent: false, cause }),
     };
@@ -98,10 +102,14 @@ export class Batcher {
   #flush(entries: Entry[]): void {
     let batch: Entry[] = [];
     let bytes = 0;
-    for (const entry of entries) {
+    const now = performance.now();
+    for (const entry of entries.sort((a, b) => a.deadline - b.deadline)) {
+      if (entry.deadline <= now) entry.cancel(new Error("the deadline has passed"));
       if (!entry.resolve) continue;
+      const [first = entry] = batch;
+      const tooLate = entry.deadline - first.deadline > first.timeoutMs * DEADLINE_SHARE;
       const size = Buffer.byteLength(entry.line);
-      if (batch.length === MAX_LINES || bytes + size > this.#maxBytes) {
+      if (tooLate || batch.length === MAX_LINES || bytes + size > this.#maxBytes) {
         void this.#sendBatch(batch, bytes);
         batch = [];
         bytes = 0;
@@ -115,18 +123,19 @@ export class Batcher {
   async #sendBatch(batch: Entry[], bytes: number): Promise<void> {
     if (batch.length <= 1 || this.#pausedUntil > performance.now()) {
       for (const entry of batch) {
-        const { result, cancel } = this.#sendSingle(entry.command, entry.timeoutMs);
+        const { result, cancel } = this.#sendSingle(entry.command, remainingMs(entry));
         entry.cancel = cancel;
         void result.then((outcome) => settle(entry, outcome));
       }
       return;
     }
 
-    const path = `${this.#path}?timeout=${Math.max(...batch.map((entry) => entry.timeoutMs))}ms`;
+    const path = `${this.#path}?timeout=${Math.max(...batch.map(remainingMs))}ms`;
     const headers = { ...this.#headers, "Content-Type": "application/x-ndjson" };
     const body = batch.map((entry) => entry.line).join("");
     const request = { method: "POST", path, headers, body } as const;
-    const exchange = this.#transport.exchange(this.#peer, request, (response) => readResults(response, batch));
+    const peer = this.#peer;
+    const exchange = this.#transport.exchange(peer, request, (response) => readResults(peer, response, batch));
     for (const entry of batch) {
       entry.cancel = (cause) => {
         settle(entry, { kind: "lost", sent: true, cause });
@@ -145,13 +154,18 @@ export class Batcher {
   }
 }
 
+function remainingMs({ deadline }: Entry): number {
+  return Math.max(1, Math.ceil(deadline - performance.now()));
+}
+
 function settle(entry: Entry, result: Result): void {
   entry.resolve?.(result);
   entry.resolve = undefined;
 }
 
-async function readResults(response: IncomingMessage, batch: Entry[]): Promise<void> {
+async function readResults(peer: Peer, response: IncomingMessage, batch: Entry[]): Promise<void> {
   for await (const lines of readLines(response)) {
+    peer.heardAt = performance.now();
     for (const text of lines) {
       const line = text.trim() === "" ? undefined : parse(text);
       if (!isObject(line) || typeof line.index !== "number" || typeof line.status !== "number") continue;

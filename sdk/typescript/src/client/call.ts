@@ -1,26 +1,33 @@
 // One call: its deadline, the pauses between its attempts, and the error that it ends with.
 
-import { setMaxListeners } from "node:events";
 import {
   BadRequestError,
   FailedError,
   LogReplacedError,
   NotDoneError,
+  OverloadedError,
   type Problem,
   RefusedError,
   UnknownOutcomeError,
 } from "../errors.ts";
+import type { RetryBudget } from "./budget.ts";
 import { isAutomatic } from "./keys.ts";
 import type { ShardMap } from "./shardmap.ts";
 import { avoid, type Exchange, isForeign, type Peer, type Result } from "./transport.ts";
 
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-/** After this time an attempt is given up, if the call can be repeated. It doubles each time. */
+/** After this time an attempt is given up, if the call can be repeated. A timeout or overload doubles it. */
 const FIRST_ATTEMPT_MS = 5000;
 /** During the first FAILOVER_MS of a call, in which a failover ends, no pause is longer than FAILOVER_PAUSE_MS. */
 const FAILOVER_MS = 2000;
 const FAILOVER_PAUSE_MS = 50;
+/** The least pause after overload. A line of a batch has no Retry-After. */
+const OVERLOAD_PAUSE_MS = 1000;
+/** After so many other 503s to forwarded requests, a call's retries need budget too. */
+const FREE_RETRIES = 2;
+/** The least time for a retry that needs budget. */
+const MIN_ATTEMPT_MS = 50;
 
 export type Failure = Exclude<Result, { kind: "reply" }>;
 
@@ -40,12 +47,47 @@ export function backoffMs(failures: number, limit = 1000): number {
   return Math.min(1000, limit, 10 * 2 ** failures) * (0.5 + Math.random() / 2);
 }
 
+export function isOverload(failure: Failure | undefined): boolean {
+  if (failure?.kind !== "problem") return false;
+  return failure.problem.status === 503 && failure.problem.overloaded === true && !isForeign(failure.problem);
+}
+
+/** Returns the pause before a stream's next connection, with jitter. */
+export function reconnectMs(failure: Failure, failures: number): number {
+  return isOverload(failure) ? overloadMs(failure, failures) : backoffMs(failures);
+}
+
+function overloadMs(failure: Failure, doublings: number): number {
+  const retryAfterMs = (failure.kind === "problem" && failure.retryAfterMs) || 0;
+  return Math.max(retryAfterMs, OVERLOAD_PAUSE_MS * 2 ** Math.min(doublings, 3)) * (1 + Math.random() / 2);
+}
+
+/** Returns the error of a request that was certainly not applied. */
+export function notDone(text: string, failure: Failure | undefined): NotDoneError {
+  return new (isOverload(failure) ? OverloadedError : NotDoneError)(text, detailsOf(failure));
+}
+
+function detailsOf(failure: Failure | undefined) {
+  return failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
+}
+
+/** Thousands of calls may share a signal, whose own list of listeners takes linear time to change. */
+const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+function notifyAbort(this: AbortSignal): void {
+  for (const listener of [...(abortListeners.get(this) ?? [])]) listener();
+}
+
 /** Calls `listener` on abort. It returns a function that removes it. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (!signal) return () => {};
-  setMaxListeners(0, signal); // many calls may share one signal
-  signal.addEventListener("abort", listener);
-  return () => signal.removeEventListener("abort", listener);
+  const listeners = abortListeners.get(signal) ?? new Set();
+  abortListeners.set(signal, listeners.add(listener));
+  signal.addEventListener("abort", notifyAbort);
+  return () => {
+    listeners.delete(listener);
+    if (listeners.size === 0) signal.removeEventListener("abort", notifyAbort);
+  };
 }
 
 /** Waits for `ms`, until one of the signals aborts, or until `event` resolves. */
@@ -85,6 +127,7 @@ export function isFinal({ status }: Problem): boolean {
 }
 
 export class Call {
+  readonly #budget: RetryBudget;
   readonly #deadline: number;
   readonly #signal: AbortSignal | undefined;
   readonly #closed: AbortSignal;
@@ -94,7 +137,8 @@ export class Call {
   #attemptMs: number;
   readonly #started = performance.now();
   #failures = 0;
-  #overloads = 0;
+  /** How many forwarded requests have got a 503 without overload. */
+  #refusals = 0;
   /** When each node's Retry-After ends. */
   #notBefore: Map<Peer, number> | undefined;
   #last: Failure | undefined;
@@ -102,12 +146,14 @@ export class Call {
   #uncertain = false;
 
   constructor(
+    budget: RetryBudget,
     timeout: number,
     signal: AbortSignal | undefined,
     closed: AbortSignal,
     key: string | undefined,
     readOnly = false,
   ) {
+    this.#budget = budget;
     this.#deadline = performance.now() + checkTimeout(timeout);
     this.#signal = signal;
     this.#closed = closed;
@@ -125,7 +171,7 @@ export class Call {
     const limit = Math.min(remaining, this.#attemptMs);
     const { result, cancel } = send(this.#repeatable(map) ? limit : remaining);
     const expire = () => {
-      if (limit >= FIRST_ATTEMPT_MS) avoid(peer);
+      if (limit >= FIRST_ATTEMPT_MS && !this.#budget.refusedLately()) avoid(peer);
       peer.probe(); // the node may hang, or only the entity
       cancel(new Error(`${peer.address} has not answered in time`));
     };
@@ -145,6 +191,7 @@ export class Call {
     peer.onSilence.delete(giveUp);
     clearTimeout(timer);
     removeListener();
+    if (outcome.kind === "reply") this.#budget.recordSuccess();
     return outcome;
   }
 
@@ -163,25 +210,41 @@ export class Call {
       if (map?.durable === false || (!map?.durable && isAutomatic(this.#key ?? ""))) this.#key = undefined;
       if (!this.#repeatable(map)) throw this.#error();
     }
-    if (mayBeApplied(failure)) this.#attemptMs *= 2;
-
-    await this.#pause(this.#delay(peer, failure, direct));
+    if (mayBeApplied(failure) || isOverload(failure)) this.#attemptMs *= 2;
+    await this.#backOff(peer, failure, direct);
   }
 
   /**
-   * Returns the pause after a failure. A 503 means overload only if the request was not direct: a direct one also gets
-   * it during a failover, which a forwarded one waits out at the node.
+   * Waits after a failure. A direct request gets a 503 during a failover, which a forwarded one waits out at the node.
+   * So only the retries of a forwarded one slow down.
    */
-  #delay(peer: Peer, failure: Failure, direct: boolean): number {
+  #backOff(peer: Peer, failure: Failure, direct: boolean): Promise<void> {
+    if (isOverload(failure)) return this.#awaitBudget(overloadMs(failure, 0));
     const now = performance.now();
     const delay = backoffMs(this.#failures++, Math.max(FAILOVER_PAUSE_MS, (now - this.#started - FAILOVER_MS) / 2));
-    if (failure.kind !== "problem") return delay;
+    if (failure.kind !== "problem") return this.#pause(delay);
     const { problem, retryAfterMs = 0 } = failure;
-    if (isForeign(problem)) return Math.max(delay, retryAfterMs);
-    if (problem.status !== 503 || direct) return delay;
+    if (isForeign(problem)) return this.#pause(Math.max(delay, retryAfterMs));
+    if (problem.status !== 503 || direct) return this.#pause(delay);
     this.#notBefore ??= new Map();
     this.#notBefore.set(peer, now + retryAfterMs);
-    return backoffMs(this.#overloads++);
+    const ms = backoffMs(this.#refusals++);
+    return this.#refusals > FREE_RETRIES ? this.#awaitBudget(ms) : this.#pause(ms);
+  }
+
+  /** Waits for `ms`, and then for budget. Without that it throws at the deadline, so that a loop adds no load. */
+  async #awaitBudget(ms: number): Promise<void> {
+    this.#budget.recordRefusal();
+    const signals = [this.#signal, this.#closed];
+    const left = () => this.#deadline - performance.now();
+    const margin = Math.min(Math.max(left() / 4, MIN_ATTEMPT_MS), 1000); // a later retry would be cut short
+    if (ms < left() - margin) {
+      await pause(ms, signals);
+      if (signals.some((signal) => signal?.aborted)) throw this.#error();
+      if (await this.#budget.acquire((granted) => pause(Math.max(0, left() - margin), signals, granted))) return;
+    }
+    await pause(Math.max(0, left() - MIN_ATTEMPT_MS), signals);
+    throw this.#error();
   }
 
   async #pause(ms: number): Promise<void> {
@@ -207,8 +270,8 @@ export class Call {
     const aborted = [this.#signal, this.#closed].find((signal) => signal?.aborted);
     const failure: Failure | undefined = aborted ? { kind: "lost", sent: false, cause: aborted.reason } : last;
     const reason = failure ? failureText(failure) : "the deadline has passed";
-    const details = failure?.kind === "problem" ? { problem: failure.problem } : { cause: failure?.cause };
-    if (!this.#uncertain) return new NotDoneError(`not done: ${reason}`, details);
+    if (!this.#uncertain) return notDone(`not done: ${reason}`, failure);
+    const details = detailsOf(failure);
     const next =
       this.#key === undefined
         ? "read the entity before you resend it"

@@ -6,6 +6,7 @@ import { NotDoneError, UnknownOutcomeError } from "../errors.ts";
 import { stringify } from "../json.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
+import { RetryBudget } from "./budget.ts";
 import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
@@ -92,6 +93,7 @@ export interface Entity<S = unknown> {
 
 export class Client {
   readonly #transport: Transport;
+  readonly #budget = new RetryBudget();
   readonly #timeout: number;
   readonly #inject: InjectTrace | undefined;
   readonly #routing: { direct: boolean; batch: boolean };
@@ -180,7 +182,7 @@ export class Client {
   }
 
   async #get(path: string, { timeout = this.#timeout, signal }: CallOptions, headers = {}): Promise<unknown> {
-    const call = new Call(timeout, signal, this.#closing.signal, undefined, true);
+    const call = new Call(this.#budget, timeout, signal, this.#closing.signal, undefined, true);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
       if (result.kind === "reply") return result.value;
@@ -219,7 +221,7 @@ export class Client {
 
   async #send(type: string, id: string, command: string, message: unknown, options: AskOptions, tell: boolean) {
     const key = this.#key(options.key);
-    const call = new Call(options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+    const call = new Call(this.#budget, options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
     let router = this.#routers.get(type);
     if (!router) {
       router = new Router(this.#transport, type, this.#routing);

@@ -1,9 +1,9 @@
 // Follows an entity's log. After a lost connection it resumes on any node, from the last cursor that it has seen.
 
-import { NotDoneError, TrimmedError } from "../errors.ts";
+import { TrimmedError } from "../errors.ts";
 import { parse } from "../json.ts";
 import type { LogEntry } from "../service/definition.ts";
-import { backoffMs, type CallOptions, failureText, onAbort, pause } from "./call.ts";
+import { type CallOptions, failureText, notDone, onAbort, pause, reconnectMs } from "./call.ts";
 import { EventStream, throwIfFinal } from "./events.ts";
 import type { Peer, Transport } from "./transport.ts";
 
@@ -102,8 +102,8 @@ export async function* follow(
 
     throwIfFinal(stream.failure);
     const reason = failureText(stream.failure);
-    const wait = backoffMs(failures++);
-    if (performance.now() + wait >= deadline) throw new NotDoneError(`cannot follow the log: ${reason}`);
+    const wait = reconnectMs(stream.failure, failures++);
+    if (performance.now() + wait >= deadline) throw notDone(`cannot follow the log: ${reason}`, stream.failure);
     onDisconnect?.(reason);
     await pause(wait, [signal, closed]);
   }

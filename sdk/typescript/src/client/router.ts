@@ -2,7 +2,7 @@
 
 import type { Problem } from "../errors.ts";
 import { Batcher, type Command } from "./batcher.ts";
-import type { Call } from "./call.ts";
+import { type Call, isOverload } from "./call.ts";
 import { ShardMap } from "./shardmap.ts";
 import { avoid, isForeign, isReachable, type Peer, type Transport } from "./transport.ts";
 
@@ -25,7 +25,7 @@ export class Router {
     this.#map = new ShardMap(transport, type, direct);
   }
 
-  /** Tries the owner and follows its redirects. After any other failure, it lets the nodes forward the command. */
+  /** Tries the owner and follows its redirects. After any other failure but overload, the nodes forward the command. */
   async send(command: Command, call: Call): Promise<unknown> {
     const visited: Peer[] = [];
     let owner: Peer | undefined;
@@ -43,12 +43,13 @@ export class Router {
         owner = this.#redirect(result.problem, visited);
       } else {
         const direct = owner !== undefined;
-        owner = undefined;
+        if (!isOverload(result)) owner = undefined;
         if (result.kind === "problem" && !this.#transport.seeds.includes(peer) && isForeign(result.problem)) {
           avoid(peer);
           if (result.problem.status < 500 && result.problem.status !== 408) continue;
         }
         await call.recover(peer, result, this.#map, direct);
+        if (owner) owner = this.#map.owner(command.id);
       }
     }
   }

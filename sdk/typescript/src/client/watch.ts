@@ -1,9 +1,9 @@
 // Follows the answers of a read over server-sent events, across reconnects.
 
 import { setImmediate as nextPass } from "node:timers/promises";
-import { NotDoneError, RefusedError } from "../errors.ts";
+import { RefusedError } from "../errors.ts";
 import { parse } from "../json.ts";
-import { backoffMs, failureText, onAbort, pause } from "./call.ts";
+import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.ts";
 import { EventStream, type ServerEvent, throwIfFinal } from "./events.ts";
 import type { Peer, Transport } from "./transport.ts";
 
@@ -54,8 +54,8 @@ export async function* watch(
 
     const { failure } = stream;
     throwIfFinal(failure);
-    const wait = backoffMs(failures++);
-    if (performance.now() + wait >= deadline) throw new NotDoneError(`cannot watch: ${failureText(failure)}`);
+    const wait = reconnectMs(failure, failures++);
+    if (performance.now() + wait >= deadline) throw notDone(`cannot watch: ${failureText(failure)}`, failure);
     onDisconnect?.(failureText(failure));
     await pause(wait, [signal, closed]);
   }
