@@ -8,7 +8,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Client, DroverError, LogReplaced, Unavailable, UnknownOutcome
+from drover import Client, DroverError, LogReplaced, Overloaded, Unavailable, UnknownOutcome
 
 
 def run(client: Client, op: str, id: str, timeout: float) -> object:
@@ -17,6 +17,9 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "burst":
         with ThreadPoolExecutor(20) as threads:
             return list(threads.map(lambda _: run(client, "add", id, timeout), range(20)))
+    if op == "mixed":
+        with ThreadPoolExecutor(20) as threads:
+            return list(threads.map(lambda call: run(client, "add", *call), [(id, timeout), ("other", 30)] * 10))
     if op == "page":
         page = client.read_log("counter", id, before="end", limit=2, timeout=timeout)
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}
@@ -38,6 +41,8 @@ def call(client: Client, op: str, id: str, timeout: int) -> str:
         return json.dumps(run(client, op, id, timeout / 1000), separators=(",", ":"))
     except UnknownOutcome:
         return "unknown"
+    except Overloaded:
+        return "overloaded"
     except LogReplaced:
         return "replaced"
     except DroverError as error:

@@ -13,6 +13,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any, Literal, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
 
+from ._budget import RetryBudget
 from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
@@ -90,6 +91,7 @@ class AsyncClient:
         self._router = Router(nodes, direct)
         self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
         self._monitor = Monitor(self._pool, self._router)
+        self._budget = RetryBudget()
         self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
         self._refreshes: dict[str, asyncio.Task[None]] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -104,6 +106,7 @@ class AsyncClient:
     async def aclose(self) -> None:
         """Closes the connections. Calls in flight end with UnknownOutcome or Unavailable, and watches end."""
         self._closed = True
+        self._budget.close()
         refreshes = list(self._refreshes.values())
         for task in refreshes:
             task.cancel()
@@ -374,19 +377,28 @@ class AsyncClient:
             result = await self._senders[route].send(command, target.timeout, call.repeatable())
             if result.status == 200:
                 self._router.observe(target.address, True, 0)
+                self._budget.record_success()
                 return result.value
-            await asyncio.sleep(call.failed(target, result, now()))
+            await self._recover(call, target, result)
         raise call.final(Unavailable("the client was closed"))
 
     async def _get(self, call: Call, path: str, headers: str = "") -> Any:
-        now = asyncio.get_running_loop().time
         while not self._closed:
             target = await _next_target(call)
             result = await self._fetch(target.address, path, target.timeout, target.cluster, headers)
             if result.status == 200:
+                self._budget.record_success()
                 return result.value
-            await asyncio.sleep(call.failed(target, result, now()))
+            await self._recover(call, target, result)
         raise Unavailable("the client was closed")
+
+    async def _recover(self, call: Call, target: Target, result: Result) -> None:
+        """Waits until the next attempt is due, or raises the call's error."""
+        delay = call.failed(target, result, asyncio.get_running_loop().time())
+        if call.refusal is None:
+            await asyncio.sleep(delay)
+        elif not await self._budget.await_retry(delay, call.deadline) and not self._closed:
+            raise call.final(call.refusal)
 
     async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None, headers: str = "") -> Result:
         try:
@@ -432,7 +444,7 @@ class AsyncClient:
                             refused = event.name == b"refused"
                             yield Refused(value["code"], value.get("text", "")) if refused else decode(value)
             except Broken as error:
-                await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
+                await asyncio.sleep(max(call.failed(target, error.result, now(), stream=True), backoff(2)))
 
     async def _follow(
         self,
@@ -466,7 +478,7 @@ class AsyncClient:
                                 raise Trimmed(loads(data)["first"])
                             on_trimmed(loads(data)["first"])
             except Broken as error:
-                await asyncio.sleep(max(call.failed(target, error.result, now()), backoff(2)))
+                await asyncio.sleep(max(call.failed(target, error.result, now(), stream=True), backoff(2)))
 
     async def _events(
         self, address: str, path: str, timeout: float, headers: str = ""

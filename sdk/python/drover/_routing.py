@@ -10,7 +10,17 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ._xxh64 import xxh64
-from .errors import BadMessage, DroverError, Failed, LogReplaced, Refused, Rejected, Unavailable, UnknownOutcome
+from .errors import (
+    BadMessage,
+    DroverError,
+    Failed,
+    LogReplaced,
+    Overloaded,
+    Refused,
+    Rejected,
+    Unavailable,
+    UnknownOutcome,
+)
 
 MAX_REDIRECTS = 5
 MAX_ATTEMPT = 10.0  # seconds, if the request can be repeated
@@ -18,6 +28,8 @@ MIN_ATTEMPT = 0.05
 REPEAT_FOR = 300.0  # a type that the map calls durable keeps its keys for at least twice as long
 FAILOVER_TIME = 2.0  # the start of a call, in which a failover ends
 FAILOVER_PAUSE = 0.05  # the longest pause during that time
+OVERLOAD_PAUSE = 1.0  # the least pause after overload; a line of a batch has no Retry-After
+FREE_RETRIES = 2  # after so many other 503s to forwarded requests, a call's retries need budget too
 MAP_LIFETIME = 30.0
 MAP_RESTART = 600.0  # after which epochs are forgotten, because a rebuilt cluster starts them again
 MAP_INTERVAL = 1.0  # between two requests for a map
@@ -69,6 +81,8 @@ def error_of(result: Result) -> DroverError:
         error = BadMessage(hinted)
     elif body.get("type") == PROBLEM + "log-replaced":
         error = LogReplaced(hinted)
+    elif status == 503 and from_node and body.get("overloaded") is True:
+        error = Overloaded(hinted)
     elif status in (NOT_SENT, 408, 421, 429) or (status == 503 and from_node):  # a proxy's 503 proves nothing
         error = Unavailable(hinted)
     elif 300 <= status < 500 or status == 501:
@@ -242,6 +256,7 @@ class Call:
         self, router: Router, type: str, id: bytes | None, deadline: float, key: str | None, harmless: bool
     ) -> None:
         self.deadline = deadline
+        self.refusal: DroverError | None = None  # of the latest attempt, if its retry needs budget
         self._router, self._type, self._id, self._key, self._harmless = router, type, id, key, harmless
         self._forward = id is None or not router.direct
         self._redirect: str | None = None
@@ -249,6 +264,7 @@ class Call:
         self._visited: list[str] = []
         self._retries = 0
         self._overloads = 0
+        self._refusals = 0  # other 503s to forwarded requests
         self._not_before: dict[str, tuple[float, DroverError]] = {}  # the end of each node's Retry-After, and why
         self._first = math.inf  # when the first attempt began
         self._started = 0.0  # the latest attempt
@@ -271,7 +287,7 @@ class Call:
         self._first, self._started, self._durable = min(self._first, now), start, known.durable is True
         timeout = self.deadline - start
         if timeout > 1 and self.repeatable():  # leaves time for another node, if this one hangs
-            timeout = min(max(timeout / 2, 1), MAX_ATTEMPT)
+            timeout = min(min(max(timeout / 2, 1), MAX_ATTEMPT) * 2 ** min(self._overloads, 5), timeout)
         if owner:
             return Target(owner, True, timeout, None if owner in self._router.addresses else known.cluster)
         return Target(address, False, timeout, self._router.cluster_at(address), start - now)
@@ -293,14 +309,17 @@ class Call:
                 return address
         return self._router.any_node(now)
 
-    def failed(self, target: Target, result: Result, now: float) -> float:
-        """Returns the seconds to wait before the next attempt, or raises the call's error."""
+    def failed(self, target: Target, result: Result, now: float, stream: bool = False) -> float:
+        """Returns the seconds to wait before the next attempt, or raises the call's error.
+
+        If it sets `refusal`, the retry budget decides whether there is a next attempt. A stream needs no budget.
+        """
         if result.status >= 300 and target.address not in self._router.addresses and _is_foreign(result):
             detail = f"the advertised address {target.address} has answered: {error_of(result)}"
             result = problem(NOT_SENT if result.status < 500 else NO_RESPONSE, detail)
             self._forward = True
         error = error_of(result)
-        self._redirect = None
+        self._redirect = self.refusal = None
         if result.status == NO_RESPONSE:  # also if this call cannot be repeated
             self._router.observe(target.address, False, now)
         if isinstance(error, Refused):
@@ -318,8 +337,15 @@ class Call:
         delay = 0.0
         if result.status == 421 and target.direct:
             self._follow(target, result.value)
+        elif isinstance(error, Overloaded):  # the node is alive, and the map is right
+            doublings = min(self._overloads, 3) if stream else 0
+            delay = max(result.retry_after, OVERLOAD_PAUSE * 2**doublings) * random.uniform(1, 1.5)
+            self._overloads += 1
+            self.refusal = error
         else:
             delay = self._back_off(target, result, error, now)
+        if self.refusal and not stream:
+            return delay
         # A retry that is cut short would only turn "not done" into "unknown".
         needed = MIN_ATTEMPT + (now - self._started if result.status == 503 else 0)
         if now + delay + needed > self.deadline:
@@ -344,11 +370,12 @@ class Call:
             self._router.map(self._type).expires = float("-inf")
         if gone and self._retries == 1:
             return 0
-        # A direct request also gets a 503 during a failover, so only that of a forwarded one means overload.
+        # A direct request also gets a 503 during a failover, which a forwarded one waits out at the node.
         if result.status == 503 and not (gone or target.direct or _is_foreign(result)):
             self._not_before[target.address] = now + result.retry_after, error
-            self._overloads += 1
-            return backoff(self._overloads)
+            self._refusals += 1
+            self.refusal = error if self._refusals > FREE_RETRIES else None
+            return backoff(self._refusals)
         age = now - self._first if self.deadline < math.inf else math.inf  # a stream reconnects without haste
         delay = backoff(self._retries, max(FAILOVER_PAUSE, (age - FAILOVER_TIME) / 2))
         return max(delay, result.retry_after) if _is_foreign(result) else delay

@@ -21,6 +21,8 @@ BATCH_FROM = 8  # commands in flight
 BATCH_LINES = 1000
 BATCH_BYTES = 256 << 10
 MAX_REQUESTS = 64
+DEADLINE_SHARE = 1 / 16  # of the timeout, by which the deadlines of the commands in one request may differ
+MIN_TIME_LEFT = 1 / 4  # of its timeout; a queued command with less is not sent
 
 
 def entity_path(type: str, id: str) -> str:
@@ -46,6 +48,7 @@ class Command:
 @dataclass(slots=True)
 class _Attempt:
     command: Command
+    timeout: float
     deadline: float
     future: asyncio.Future[Result]
     sent: bool = False
@@ -71,8 +74,8 @@ class Sender:
 
     async def send(self, command: Command, timeout: float, repeatable: bool) -> Result:
         """Makes one attempt. If the node goes silent, it gives up one that is repeatable or not sent yet."""
-        attempt = _Attempt(command, self._loop.time() + timeout, self._loop.create_future())
-        timer = self._loop.call_at(attempt.deadline, self._abandon, attempt, "timed out")
+        attempt = _Attempt(command, timeout, self._loop.time() + timeout, self._loop.create_future())
+        timer = self._loop.call_at(attempt.deadline, self._expire, attempt)
         self._queue.append(attempt)
         self._in_flight += 1
         if not self._scheduled:
@@ -99,6 +102,17 @@ class Sender:
             task.cancel()
         await asyncio.gather(*self._requests, return_exceptions=True)
 
+    def _expire(self, attempt: _Attempt) -> None:
+        if not attempt.sent and len(self._requests) >= MAX_REQUESTS:
+            self._shed(attempt)
+        else:
+            self._abandon(attempt, "timed out")
+
+    def _shed(self, attempt: _Attempt) -> None:
+        """Ends an attempt that has waited too long in the queue, as a node would."""
+        detail = f"not sent to {self._address}: too many commands wait for it"
+        attempt.finish(Result(503, {"type": PROBLEM + "unavailable", "detail": detail, "overloaded": True}))
+
     def _abandon(self, attempt: _Attempt, reason: str) -> None:
         if attempt.sent:
             attempt.finish(problem(NO_RESPONSE, f"no response from {self._address}: {reason}"))
@@ -117,18 +131,27 @@ class Sender:
         self._flush()
 
     def _take(self) -> list[_Attempt]:
-        """Removes the attempts for one request from the queue."""
+        """Removes the attempts for one request from the queue. They share its timeout, so need similar deadlines."""
         taken: list[_Attempt] = []
+        skipped: list[_Attempt] = []
+        now = self._loop.time()
         room = self._batch_bytes if self._in_flight >= BATCH_FROM else 0
         while self._queue and len(taken) < BATCH_LINES:
             attempt = self._queue[0]
+            if attempt.deadline - now < attempt.timeout * MIN_TIME_LEFT:
+                self._shed(attempt)
             if not attempt.future.done():
                 command = attempt.command
-                room = -1 if command.tell or command.trace.sampled else room - len(command.body) - len(command.id) - 64
-                if taken and room < 0:
+                left = -1 if command.tell or command.trace.sampled else room - len(command.body) - len(command.id) - 64
+                if taken and left < 0:
                     break
-                taken.append(attempt)
+                if taken and abs(attempt.deadline - taken[0].deadline) > taken[0].timeout * DEADLINE_SHARE:
+                    skipped.append(attempt)
+                else:
+                    taken.append(attempt)
+                    room = left
             self._queue.popleft()
+        self._queue.extendleft(reversed(skipped))
         return taken
 
     async def _request(self, attempts: list[_Attempt]) -> None:
@@ -141,13 +164,14 @@ class Sender:
                 return
             for attempt in attempts:
                 attempt.sent = True
-            path, headers, body = self._format(attempts, deadline - self._loop.time())
+            earliest = min(attempt.deadline for attempt in attempts)
+            path, headers, body = self._format(attempts, earliest - self._loop.time())
             async with (
                 self._pool.exchange(self._address, connection, path, headers, body, deadline) as response,
                 asyncio.timeout_at(deadline),
             ):
                 if len(attempts) > 1 and response.status == 200:
-                    await _read_batch(response, attempts)
+                    await self._read_batch(response, attempts)
                     result = problem(NO_RESPONSE, f"the response of {self._address} to a batch is incomplete")
                 else:
                     result = await response.result(attempts[0].command.tell)
@@ -177,15 +201,15 @@ class Sender:
             headers += f"{name}: {command.key}\r\n"
         return entity_path(self._type, command.id) + ("?mode=tell" if command.tell else query), headers, command.body
 
-
-async def _read_batch(response: Response, attempts: list[_Attempt]) -> None:
-    async with contextlib.aclosing(response.lines()) as lines:
-        async for line in lines:
-            member: Any = loads(line) if line else None
-            match member:
-                case {"index": int(index), "status": 200, "reply": reply} if 0 <= index < len(attempts):
-                    attempts[index].finish(Result(200, reply))
-                case {"index": int(index), "status": int(status), "problem": dict(body)} if (
-                    0 <= index < len(attempts) and status >= 400
-                ):
-                    attempts[index].finish(Result(status, body))
+    async def _read_batch(self, response: Response, attempts: list[_Attempt]) -> None:
+        async with contextlib.aclosing(response.lines()) as lines:
+            async for line in lines:
+                self._pool.heard[self._address] = self._loop.time()
+                member: Any = loads(line) if line else None
+                match member:
+                    case {"index": int(index), "status": 200, "reply": reply} if 0 <= index < len(attempts):
+                        attempts[index].finish(Result(200, reply))
+                    case {"index": int(index), "status": int(status), "problem": dict(body)} if (
+                        0 <= index < len(attempts) and status >= 400
+                    ):
+                        attempts[index].finish(Result(status, body))

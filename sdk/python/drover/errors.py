@@ -49,6 +49,10 @@ class Unavailable(NotDone):
     """No node could take the request before the deadline. It is safe to send it again."""
 
 
+class Overloaded(Unavailable):
+    """The cluster has more work than it can start in time. Send less, or allow more time."""
+
+
 class UnknownOutcome(DroverError):
     """The command may or may not have run. If the type is durable, send it again with `key` to find out."""
 
