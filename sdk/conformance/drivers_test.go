@@ -78,6 +78,8 @@ func goClient(t *testing.T, address string) driver {
 			return string(text)
 		case errors.Is(err, client.ErrLogReplaced):
 			return "replaced"
+		case errors.Is(err, sharding.ErrOverloaded):
+			return "overloaded"
 		case errors.Is(err, sharding.ErrUnavailable):
 			return "unavailable"
 		case errors.Is(err, sharding.ErrGone), errors.Is(err, context.DeadlineExceeded):
@@ -93,11 +95,17 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 	case "add":
 		err := c.Call(ctx, "counter", id, add, &reply)
 		return reply, err
-	case "burst":
+	case "burst", "mixed":
 		replies, errs := make([]json.RawMessage, burst), make([]error, burst)
 		var calls sync.WaitGroup
 		for i := range burst {
-			calls.Go(func() { errs[i] = c.Call(ctx, "counter", id, add, &replies[i]) })
+			calls.Go(func() {
+				if op == "mixed" && i%2 == 1 {
+					errs[i] = c.Call(context.WithoutCancel(ctx), "counter", "other", add, &replies[i])
+				} else {
+					errs[i] = c.Call(ctx, "counter", id, add, &replies[i])
+				}
+			})
 		}
 		calls.Wait()
 		return replies, errors.Join(errs...)
