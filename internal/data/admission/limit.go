@@ -10,7 +10,8 @@ import (
 //
 // By Little's law, a resource that completes a load of n units in the time t meets a target latency with a load of
 // n × target / t. That is the next size. It is exact for a saturated resource, and a lower bound for any other. A small
-// constant is added, so that the nodes which share a resource converge to equal shares.
+// constant is added, so that the nodes which share a resource converge to equal shares. In a service, callers overtake
+// background work, so the load of a sample is only what has completed during its stay.
 //
 // The target is the baseline, which is the lowest latency seen, plus as much again or queueingDelay. The baseline rises
 // when it can be measured anew: while the load is low, or when even the floor misses the target. In the latter case the
@@ -22,19 +23,22 @@ import (
 type Limit struct {
 	floor, ceiling int
 	size           float64
-	opens          bool // see NewStoreLimit
+	isStore        bool // see NewStoreLimit
 
 	held       [2][classes]int // by the parity of the generation
 	total      int
 	generation uint32
+	completed  uint32        // units; wraps around
 	age        time.Duration // of the generation
-	probe time.Duration // for which it has been saturated with a high target; while below 0, it pauses
+	probe      time.Duration // for which it has been saturated with a high target; while below 0, it pauses
 	blocked    bool          // work has waited for a place since the last tick
 	silence    time.Duration // for which work has waited since the last sample
 
 	baseline, target time.Duration // target is 0 before the first sample
 	latency          time.Duration // in the last window
 	growing          bool          // work has waited in that window, although the resource had room
+	ramping          bool          // and the size has grown since the window before
+	lastSize         float64
 	window           window
 }
 
@@ -50,7 +54,8 @@ const (
 	queueingDelay = 50 * time.Millisecond
 	maxTarget     = 2 * time.Second
 	windowLength  = 100 * time.Millisecond
-	minHold       = 100 * time.Millisecond // a place expires after one to two holds
+	// A place expires after one to two holds. Those of a service last longer, since one slow turn delays a whole call.
+	minHold, minServiceHold = 100 * time.Millisecond, 500 * time.Millisecond
 
 	maxBusyTarget = 375 * time.Millisecond
 	// A target is missed by a latency that is missedBy times as long. busySlack is less, so that nobody is outbid.
@@ -76,14 +81,14 @@ func NewServiceLimit(calls, callTurns int) *Limit {
 // NewStoreLimit returns the limit for uncommitted records. It admits everything once nothing has committed for
 // storeOutage, because the waiting entities may only want to read.
 func NewStoreLimit() *Limit {
-	return &Limit{floor: storeFloor, size: 4 * storeFloor, ceiling: storeCeiling, opens: true}
+	return &Limit{floor: storeFloor, size: 4 * storeFloor, ceiling: storeCeiling, isStore: true}
 }
 
 // Place is what one piece of work holds of a Limit. The zero value holds nothing.
 type Place struct {
-	units, load int32 // load includes units
-	generation  uint32
-	class       Class
+	units, load           int32 // load includes units
+	generation, completed uint32
+	class                 Class
 }
 
 // Size returns the number of units that the limit admits.
@@ -96,7 +101,7 @@ func (l *Limit) Held() int { return l.total }
 func (l *Limit) Take(class Class, units int) Place {
 	l.held[l.generation%2][class] += units
 	l.total += units
-	return Place{units: int32(units), load: int32(l.total), generation: l.generation, class: class}
+	return Place{units: int32(units), load: int32(l.total), generation: l.generation, completed: l.completed, class: class}
 }
 
 // Release gives a place back.
@@ -108,8 +113,12 @@ func (l *Limit) Release(p Place) {
 }
 
 // Observe records that the work of a place has succeeded after a latency. Failures and timeouts must not be recorded.
-func (l *Limit) Observe(now sharding.Instant, p Place, latency time.Duration) {
-	w, units := &l.window, float64(max(p.units, 1))
+// extra counts the units that the same work holds through another place.
+func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.Duration) {
+	w, units, load := &l.window, float64(int(p.units)+extra), float64(p.load)
+	if l.completed += uint32(units); !l.isStore {
+		load = min(load, float64(l.completed-p.completed))
+	}
 	if l.target == 0 {
 		l.rebase(latency, w.blocked)
 	}
@@ -117,7 +126,7 @@ func (l *Limit) Observe(now sharding.Instant, p Place, latency time.Duration) {
 		w.began = now
 	}
 	w.units += units
-	w.load += units * float64(p.load)
+	w.load += units * load
 	w.latency += units * float64(min(latency, 4*max(l.target, l.latency))) // an outlier must not outweigh the others
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
@@ -172,17 +181,18 @@ func (l *Limit) endWindow() {
 		size = max(size, l.size/2)
 	}
 	l.size = min(size, float64(l.ceiling))
+	l.ramping, l.lastSize = l.growing && l.size > 1.2*l.lastSize, l.size
 	*w = window{}
 }
 
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
 // work cannot keep them out.
 func (l *Limit) admits(class Class) bool {
-	if l.total < l.Size() && l.probe >= 0 || class == Caller && !l.opens && l.held[0][Caller]+l.held[1][Caller] < l.floor {
+	if l.total < l.Size() && l.probe >= 0 || class == Caller && !l.isStore && l.held[0][Caller]+l.held[1][Caller] < l.floor {
 		return true
 	}
 	l.blocked, l.window.blocked = true, true
-	return l.opens && l.silence >= storeOutage
+	return l.isStore && l.silence >= storeOutage
 }
 
 // turns returns how many turns an entity may take along while so many other entities wait.
@@ -196,7 +206,7 @@ func (l *Limit) hold() time.Duration { return max(minHold, 2*l.latency, 2*l.base
 func (l *Limit) stalled() bool { return l.silence > l.hold() }
 
 // settling reports whether the size is catching up with the resource, so that the rate of admissions says little.
-func (l *Limit) settling() bool { return l.growing || float64(l.total) > 1.5*l.size }
+func (l *Limit) settling() bool { return l.ramping || float64(l.total) > 1.5*l.size }
 
 func (l *Limit) tick(elapsed time.Duration) {
 	if l.probe < 0 || l.blocked && l.target > maxBusyTarget && !l.hasRoom() {
@@ -207,7 +217,7 @@ func (l *Limit) tick(elapsed time.Duration) {
 	if l.blocked {
 		l.silence, l.blocked = l.silence+elapsed, false
 	}
-	if l.age += elapsed; l.age < l.hold() {
+	if l.age += elapsed; l.age < l.hold() || !l.isStore && l.age < minServiceHold {
 		return
 	}
 	l.generation, l.age = l.generation+1, 0

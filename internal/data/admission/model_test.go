@@ -143,7 +143,7 @@ func (m *model) dispatch(n *node) {
 		}
 		m.at(n.resource.finishes(m.now, m.random), func() {
 			limit.Release(place)
-			limit.Observe(sharding.Instant(m.now), place, m.now-began)
+			limit.Observe(sharding.Instant(m.now), place, 0, m.now-began)
 			if m.now-j.arrived <= j.from.timeout {
 				j.from.inTime++
 			} else {
@@ -249,6 +249,19 @@ func TestBackgroundGetsATenthAndAllThatIsSpare(t *testing.T) {
 	m.run(5 * time.Second)
 	m.run(10 * time.Second)
 	assert.InDelta(t, 10*10, background.inTime+background.expired+background.late, 20)
+}
+
+// Callers that overtake a long queue are quick, which must not look like room for more.
+func TestOvertakingIsNoSpareCapacity(t *testing.T) {
+	l, now := NewServiceLimit(4, 256), sharding.Instant(time.Hour)
+	l.Take(Background, 50)
+	for range 100 {
+		p := l.Take(Caller, 1)
+		now = now.Add(30 * ms)
+		l.Release(p)
+		l.Observe(now, p, 0, 30*ms)
+	}
+	assert.Less(t, l.Size(), 10)
 }
 
 func TestLightTypeIsServedBesideAFlood(t *testing.T) {

@@ -67,7 +67,7 @@ func (p *Pool) releaseStore(records []uncommitted, committed sharding.Instant) {
 	for i := range records {
 		r := &records[i]
 		if limit.Release(r.place); committed != 0 {
-			limit.Observe(committed, r.place, committed.Sub(r.appended))
+			limit.Observe(committed, r.place, 0, committed.Sub(r.appended))
 		}
 	}
 	if wasFull {
@@ -92,6 +92,6 @@ func (p *Pool) endCall(r *Runtime, place admission.Place, began sharding.Instant
 	defer p.mu.Unlock()
 	p.waiting--
 	if r.flow.Service.Release(place); answered {
-		r.flow.Service.Observe(now, place, now.Sub(began))
+		r.flow.Service.Observe(now, place, 1, now.Sub(began))
 	}
 }
