@@ -20,7 +20,8 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden
+	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden \
+	bench-overload
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -169,6 +170,13 @@ bench: ## all benchmarks, and the ratios of host, router and node with their tar
 	cd bench/node && $(GO) run . -rounds $(BENCH_ROUNDS)
 	cd bench/node && $(GO) run . -state -rounds $(BENCH_ROUNDS)
 	cd bench/node && $(GO) run . -services -rounds $(BENCH_ROUNDS) -node-modules '$(BENCH_NODE_MODULES)'
+
+# Further flags of bench-overload, such as -only writes -plain. Paths must be absolute.
+BENCH_FLAGS ?=
+
+bench-overload: ## replies in time at 0.5 to 10 times the capacity, beside etcd if it is in PATH; Linux, 2 processors
+	mkdir -p bin
+	cd bench/node && $(GO) run . -overload -plot '$(CURDIR)/bin/overload.svg' $(BENCH_FLAGS)
 
 # The benchmarks against others are modules of their own.
 lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds the tool on first use)

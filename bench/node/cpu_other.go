@@ -2,6 +2,13 @@
 
 package main
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 func processorTimeOf(int) time.Duration { return 0 }
+
+func allowedProcessors() ([]int, error) { return nil, errors.ErrUnsupported }
+
+func pin(int) error { return errors.ErrUnsupported }

@@ -187,7 +187,8 @@ func (d *daemon) ready() (time.Duration, error) {
 // metrics of a node; those with labels are added up.
 func (d *daemon) metrics() (map[string]float64, error) { return scrape(d.http) }
 
-// scrape reads the Prometheus metrics of a server, summed over their labels.
+// scrape reads the Prometheus metrics of a server, summed over their labels. A series with labels is also there
+// by itself, as name{labels}.
 func scrape(address string) (map[string]float64, error) {
 	r, err := get(address, "/metrics")
 	if err != nil {
@@ -200,6 +201,9 @@ func scrape(address string) (map[string]float64, error) {
 		name := line[:max(0, strings.IndexAny(line, "{ "))]
 		if x, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64); err == nil && name != "#" {
 			all[name] += x
+			if end := strings.LastIndexByte(line, '}'); end > 0 {
+				all[line[:end+1]] = x
+			}
 		}
 	}
 	return all, errors.Join(lines.Err(), r.Body.Close())

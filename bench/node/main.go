@@ -5,6 +5,7 @@
 // with etcd's.
 // With -services it compares counters in TypeScript, Python and modules with the built-in one, workerd and Restate, and
 // measures shadows, routing, watches and the Go client's batches.
+// With -overload it offers up to ten times the capacity, open loop, and plots the replies that come in time.
 // It is in the module bench, so that nothing else depends on protoactor-go.
 //
 // Each side has processes of its own, on loopback, and the sides take turns in each round. A ratio is the median of
@@ -68,6 +69,10 @@ func measureAll() error {
 		"sections counters, logs, shadow, routing, watch and pipeline")
 	var s services
 	s.addFlags()
+	overloaded := flag.Bool("overload", false, "measure replies in time against offered load, instead, on the disk "+
+		"of the temporary directory (TMPDIR); -only matches the sections service, writes, etcd and waiting")
+	var v overload
+	v.addFlags()
 	flag.Parse()
 	if o.rounds < 1 || o.turn < time.Millisecond {
 		return errors.New("it takes 1 round and 1ms at least")
@@ -85,6 +90,8 @@ func measureAll() error {
 		return report(o, r.run)
 	case *failing:
 		return f.run(&r)
+	case *overloaded:
+		return v.run(o.only, r.binaries)
 	case *served:
 		if !isSet("turn") {
 			o.turn = serviceTurn

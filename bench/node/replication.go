@@ -126,8 +126,9 @@ type replication struct {
 }
 
 func (r *replication) addFlags() {
-	flag.Func("drover", "with -replication, -failover or -services: the `[label=]path` of a drover binary; with "+
-		"-replication, repeat it to compare the first with others (default: this checkout)", func(s string) error {
+	flag.Func("drover", "with -replication, -failover, -services or -overload: the `[label=]path` of a drover "+
+		"binary; with -replication, repeat it to compare the first with others "+
+		"(default: this checkout)", func(s string) error {
 		r.binaries = append(r.binaries, s)
 		return nil
 	})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ type droverCluster struct {
 	program string
 	shards  int
 	config  []string // of the counter type
+	entity  string   // the lines that define it, if it is neither a counter nor a value
+	others  int      // shards of the other types that config defines
 	nodes   []*daemon
 	plain   []*connections   // by node
 	options *goclient.Config // nil: plain HTTP
@@ -80,6 +83,7 @@ func (c *droverCluster) start(dir string) error {
 	if c.size > 0 {
 		entity = `entity = "kv"`
 	}
+	entity = cmp.Or(c.entity, entity)
 	var addresses []string
 	for i, gossip := range founders {
 		d, err := newDaemonOf(entity, c.program, dir, fmt.Sprint("n", i), gossip, founders, c.shards, c.config...)
@@ -159,9 +163,9 @@ func (c *droverCluster) healthy() error {
 		incomplete += m["drover_shards_without_standby"] + m["drover_shards_under_replicated"] +
 			m["drover_replicas_recovering"] + m["drover_migrations"]
 	}
-	if int(running) != c.shards || incomplete > 0 {
+	if int(running) != c.shards+c.others || incomplete > 0 {
 		return fmt.Errorf("%g of %d shards run, and %g replicas are missing or being copied",
-			running, c.shards, incomplete)
+			running, c.shards+c.others, incomplete)
 	}
 	return nil
 }
