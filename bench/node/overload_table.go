@@ -79,6 +79,9 @@ func (t table) curve(c curve, isDrover bool) {
 	row("longest lag of the generator, ms", func(s overloadStep) string {
 		return count(int(s.heavy.lag.Milliseconds()))
 	})
+	if peak > 1.25*c.capacity {
+		fmt.Fprintln(t, "\n**The capacity was underestimated**, so the loads are too low. Repeat on an idle machine.")
+	}
 }
 
 // plotCurves draws replies in time against the load that was really sent, both relative to the capacity.
