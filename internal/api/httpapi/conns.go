@@ -20,10 +20,11 @@ import (
 //   - The messages to one type may occupy half of the cap. Further ones are refused.
 //   - At the cap, new connections wait in the kernel's backlog.
 type conns struct {
-	max      int64
-	open     atomic.Int64
-	requests atomic.Int64
-	evicted  func() // counts a connection that was closed to make space
+	max        int64
+	open       atomic.Int64
+	requests   atomic.Int64
+	saturation saturation
+	evicted    func() // counts a connection that was closed to make space
 
 	mu     sync.Mutex
 	all    map[*conn]struct{}
@@ -130,8 +131,10 @@ func monotonic() int64 { return int64(time.Since(processStart)) }
 // cappedListener applies the cap of conns.
 type cappedListener struct {
 	net.Listener
-	conns  *conns
-	closed atomic.Bool
+	conns     *conns
+	closed    atomic.Bool
+	encrypted bool
+	buffer    []byte // see turnAway
 }
 
 // Accept implements net.Listener.
@@ -142,11 +145,16 @@ func (l *cappedListener) Accept() (net.Conn, error) {
 			time.Sleep(acceptRetry)
 		}
 	}
-	raw, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
+	c := &conn{of: cs}
+	for refused := true; refused; {
+		var err error
+		if c.Conn, err = l.Listener.Accept(); err != nil {
+			return nil, err
+		}
+		if refused = cs.saturation.check(&cs.open); refused {
+			c.unread, refused = l.turnAway(c.Conn)
+		}
 	}
-	c := &conn{Conn: raw, of: cs}
 	cs.mu.Lock()
 	cs.all[c] = struct{}{}
 	cs.open.Add(1)
@@ -170,6 +178,19 @@ type conn struct {
 	net.Conn
 	of        *conns
 	evictable atomic.Int64 // from when on, see monotonic; 0: the server is working for it
+	unread    []byte       // what the listener has read already
+}
+
+// Read implements net.Conn.
+func (c *conn) Read(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.unread)
+	if c.unread = c.unread[n:]; len(c.unread) == 0 {
+		c.unread = nil
+	}
+	return n, nil
 }
 
 // awaitClient marks the connection as evictable once the client has been silent for grace. c may be nil.

@@ -182,7 +182,7 @@ func Listen(ctx context.Context, network reach.Network, address string) (net.Lis
 
 // Serve answers until Shutdown, which makes it return nil at once; what is in flight then still ends.
 func (s *Server) Serve(l net.Listener) error {
-	capped := &cappedListener{Listener: l, conns: &s.conns}
+	capped := &cappedListener{Listener: l, conns: &s.conns, encrypted: s.Certificate != nil}
 	if l = capped; s.Certificate != nil {
 		l = s.newTLSListener(capped)
 	}
@@ -310,6 +310,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if rec.status != 0 {
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
+	}
+	if p.Overloaded && s.conns.saturation.on.Load() {
+		w.Header().Set("Connection", "close")
 	}
 	writeProblem(rec, err)
 	if c.skipped {

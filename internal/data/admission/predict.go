@@ -30,10 +30,11 @@ type drain struct {
 
 func (d *drain) congested() bool { return d.standing >= congestedAfter }
 
-func (d *drain) tick(elapsed time.Duration, waiting int, unsteady bool) {
+func (d *drain) tick(elapsed time.Duration, waiting int, stalled, settling bool) {
 	switch moving := waiting > 0 && !d.emptied; {
-	case unsteady, !moving && !d.congested():
+	case !d.congested() && (stalled || settling || !moving):
 		*d = drain{}
+	case moving && stalled: // the last estimate stands
 	case moving:
 		if d.busy > float64(memory) && d.items > minServed {
 			keep := max(1-2*float64(elapsed)/d.busy, 0.5)

@@ -187,7 +187,7 @@ func (q *Queue[T]) Tick(elapsed time.Duration) (congested, again bool) {
 		settling := f.Service != nil && f.Service.settling() || f.Stores && q.Store.settling()
 		f.watched = f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
-			l.drain.tick(elapsed, l.waiting, stalled || settling && !l.drain.congested())
+			l.drain.tick(elapsed, l.waiting, stalled, settling)
 			congested = congested || l.drain.congested()
 			f.watched = f.watched || l.drain.standing > 0
 		}

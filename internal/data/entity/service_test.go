@@ -337,7 +337,7 @@ func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
 		hold := make(chan struct{})
 		a.set(func() { a.hold, a.calls = hold, nil })
 		s.pass(1500 * time.Millisecond)
-				assert.Less(t, len(a.taken()), entities*2/3, "the alarms are not limited")
+		assert.Less(t, len(a.taken()), entities*2/3, "the alarms are not limited")
 		s.ask("other", "show", 0, 0)
 		s.ask(strconv.Itoa(entities-1), "show", 0, 0) // its alarm is the last in the queue
 		synctest.Wait()
