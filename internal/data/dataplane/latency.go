@@ -22,6 +22,7 @@ var Outcomes = [...]string{"ok", "error", "unavailable", "unknown"}
 type Latencies struct {
 	Asks    [len(Outcomes)]latency.Histogram // sent from this node
 	Commits latency.Histogram                // a sample of the writes of this node's shards
+	Waits   latency.Histogram                // a sample of the messages in this node's mailboxes
 }
 
 // Latencies returns the histograms of a type, or nil if it has no region on this node.

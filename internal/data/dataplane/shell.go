@@ -43,6 +43,7 @@ type shell struct {
 	_          cpu.CacheLinePad
 	latencies  Latencies
 	congestion congestion
+	overload   overloadStats
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -113,6 +114,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			System:   system{p},
 			Version:  p.version,
 			Commits:  &s.latencies.Commits,
+			Waits:    &s.latencies.Waits,
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
 

@@ -49,6 +49,7 @@ func (p *Plane) tick() {
 		}
 		if now >= loadAt {
 			loadAt = now.Add(loadEvery)
+			p.sampleOverload(now)
 			p.post(region.LoadMeasured{Load: p.load()})
 		}
 	}
@@ -82,7 +83,7 @@ func (p *Plane) load() protocol.NodeLoad {
 			continue
 		}
 		r := s.runtime.Report()
-		entities, rate, depth = entities+uint64(r.Entities), rate+r.Rate, depth+uint64(s.inbox.Len())
+		entities, rate, depth = entities+uint64(r.Entities), rate+r.Rate, depth+uint64(s.inbox.Len()+r.Backlog)
 		load.Shards, load.Hottest = append(load.Shards, r.Shards...), append(load.Hottest, r.Hottest...)
 	}
 	slices.SortStableFunc(load.Hottest, func(a, b protocol.EntityLoad) int { return cmp.Compare(b.Rate, a.Rate) })

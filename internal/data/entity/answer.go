@@ -81,7 +81,8 @@ func (x *call) answer(reply []byte, err error) {
 		refused, coded := errors.AsType[*sharding.EntityError](err)
 		_, unbegun := errors.AsType[refusal](err)
 		badMessage := errors.Is(err, sharding.ErrBadMessage)
-		if !coded && !badMessage { // those would fail on any node
+		// Coded errors and bad messages would fail on any node. Overload reaches strategies as delay.
+		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) {
 			x.cell.shard.rt.activity.failures.Add(1)
 		}
 		switch {

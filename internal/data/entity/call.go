@@ -36,10 +36,11 @@ func (x *call) inherited() bool { return x.flags&flagInherited != 0 }
 // rare is what few calls need.
 type rare struct {
 	command protocol.Command
-	result  *result        // what a retry is answered; nil without a command
-	later   *later         // nil: Receive answers
-	waiting protocol.Chain // for the answer
-	traced  *traced        // nil: it has no trace
+	result  *result          // what a retry is answered; nil without a command
+	later   *later           // nil: Receive answers
+	waiting protocol.Chain   // for the answer
+	traced  *traced          // nil: it has no trace
+	arrived sharding.Instant // 0 unless its wait is measured
 }
 
 // fill takes from a Deliver what its entity needs.

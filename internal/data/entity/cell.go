@@ -35,6 +35,7 @@ type cell struct {
 	next     atomic.Int32 // the first of taken that nobody has claimed
 	failures uint8
 	retire   bool             // passivate once the mailbox is empty; only the worker sets it, if there is one
+	listed   bool             // in depth.listed; the shard's lock guards it
 	ticket   admission.Ticket // the pool's lock guards it
 	last     atomic.Int64     // sharding.Instant at which its last message began, or its Stop
 

@@ -35,7 +35,12 @@ func (c *cell) weigh() {
 		return
 	}
 	was, is := c.weight.Load(), c.estimate()
-	if (is > was+was/8 || is < was-was/8) && cache.set(c, is) {
+	if is <= was+was/8 && is >= was-was/8 {
+		return
+	}
+	trim := cache.set(c, is)
+	c.rankSize()
+	if trim {
 		cache.Trim()
 	}
 }

@@ -18,8 +18,7 @@ type chunk struct {
 	calls   []call
 	next    *chunk
 	bytes   int
-	arrived sharding.Instant // of its first message; 0 unless it is sampled
-	callers int32            // messages that are not background work
+	callers int32 // messages that are not background work
 	// From the grant of the worker that runs it, if the type is a service.
 	turns int16
 	class admission.Class
@@ -122,6 +121,7 @@ func (c *cell) poke(at int64) (added bool) {
 // added counts a new message, and reports whether the caller has to submit the cell; c.mu is held.
 func (c *cell) added(class admission.Class) (submit bool) {
 	c.pushed++
+	c.countArrival()
 	if c.state == idle {
 		c.enqueueAs(class)
 		return true
@@ -151,7 +151,7 @@ func (c *cell) claimAll(f func(*call)) {
 	if next := int(c.next.Swap(none)); c.taken != nil && next < len(c.taken.calls) {
 		each(c.taken.calls[next:])
 	}
-	for b := c.mailbox.take(); b != nil; b = c.mailbox.take() {
+	for b := c.takeChunk(); b != nil; b = c.takeChunk() {
 		each(b.calls)
 	}
 }

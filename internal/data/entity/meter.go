@@ -72,6 +72,7 @@ func (m *meter) forget(id sharding.ShardID) {
 // Report is the load of a runtime.
 type Report struct {
 	Entities int
+	Backlog  int                   // messages in mailboxes
 	Rate     float64               // messages a second, since the last report
 	Shards   []protocol.ShardLoad  // in order; the others are idle and empty
 	Hottest  []protocol.EntityLoad // by rate
@@ -88,6 +89,8 @@ func (r *Runtime) Report() (out Report) {
 
 	var begun uint64
 	var work time.Duration
+	out.Backlog = r.Backlog()
+	r.outliers.refresh(now)
 	measured := r.Measure()
 	add := func(sample Measured) {
 		if l, ok := m.update(r.shards.get(sample.Shard), sample, now, interval); ok {

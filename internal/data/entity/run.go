@@ -42,6 +42,7 @@ func (c *cell) run(g *grant) (all int) {
 			return all // the shard was killed
 		}
 		x := &c.taken.calls[next]
+		x.observeWait(now)
 		if x.expired(now.Add(g.Margin)) {
 			c.expire(x)
 			continue
@@ -178,6 +179,7 @@ func (c *cell) park(now sharding.Instant) {
 	c.mu.Unlock()
 	s := c.shard
 	s.mu.Lock()
+	c.list()
 	s.rt.lived.wait(s) // before the check, so that a Resume after it finds the shard
 	back := s.covered(now) && c.frozenLocked() == thawed
 	if !back {

@@ -79,6 +79,8 @@ type Config struct {
 	ServiceCalls int
 	// Commits takes a sample of the times that Store needs to commit. It may be nil.
 	Commits *latency.Histogram
+	// Waits takes a sample of the times that messages spend in mailboxes. It may be nil.
+	Waits *latency.Histogram
 	// Tracer records the spans of messages that have a trace. Default: none.
 	Tracer *tracing.Tracer
 	// Advance sends a step of a split to the leader. The runtime repeats it while it matters.
@@ -120,6 +122,7 @@ type Runtime struct {
 	flights  flights
 	flow     admission.Flow[*cell] // the pool's lock guards it
 	refusals refusals
+	outliers outliers
 	stuck    stuck
 	loads    loads
 	splits   splits
@@ -192,7 +195,7 @@ type shard struct {
 	lives      bool             // is among Runtime.lived
 	empty      sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
 	spot       *list.Element    // there
-	chunks     uint32           // counts them, for stampArrival
+	depth      depth            // of its mailboxes
 	measured   uint64           // count at the last Measure
 	count      atomic.Uint64    // messages begun
 	work       atomic.Int64     // estimated time.Duration of handlers since the last Measure

@@ -34,11 +34,13 @@ func (c *cell) handleSampled(x *call, now sharding.Instant) bool {
 	goOn := c.handle(x) // the cell may belong to another worker after this
 	took := s.rt.cfg.Now().Sub(now)
 	s.work.Add(int64(took) * int64(timing+1))
+	c.rankTurn(now, took)
 	if alone {
 		s.rt.activity.solo.add(took, int64(timing+1))
 	}
 	if random&hot == 0 {
 		m.hot.add(s.id, c.id, float64(hot)+1)
+		c.rankSize()
 	}
 	return goOn
 }

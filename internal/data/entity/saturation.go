@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -74,24 +75,6 @@ func (r *Runtime) takeBusy() (busy time.Duration) {
 	return busy
 }
 
-// stampArrival notes the time in a sample of the chunks; the locks of the shard and the cell are held.
-func (s *shard) stampArrival(b *chunk) {
-	if m := s.rt.meter; m != nil && len(b.calls) == 1 {
-		if s.chunks++; s.chunks&m.hot.mask.Load() == 0 {
-			b.arrived = s.rt.cfg.Now()
-		}
-	}
-}
-
-// takeChunk takes the first chunk out of the mailbox, if there is one, and measures how long it has waited; c.mu is held.
-func (c *cell) takeChunk() *chunk {
-	b := c.mailbox.take()
-	if r := c.shard.rt; b != nil && b.arrived != 0 {
-		r.activity.waits.add(r.cfg.Now().Sub(b.arrived), int64(len(b.calls)))
-	}
-	return b
-}
-
 // period is what happened between two reports.
 type period struct {
 	length, busy  time.Duration
@@ -157,6 +140,7 @@ func median[T time.Duration | float64](values []T) T {
 func (r *Runtime) reportSaturation(p period) {
 	a, s, pool := &r.activity, &r.meter.saturation, r.cfg.Pool
 	p.busy, p.wait, p.failed = r.takeBusy(), a.waits.take(), a.failures.Swap(0)
+	p.wait = max(p.wait, pool.wait(r, admission.Caller)) // what the asks that are refused would have waited
 	s.add(p, a.solo.take())
 	load := s.load()
 	load.Type = r.cfg.Type

@@ -114,6 +114,7 @@ func (c *cell) begin(calls []call) {
 	bytes := 0
 	for i := range calls {
 		bytes += calls[i].size()
+		calls[i].observeWait(sharding.Instant(c.last.Load()))
 		if t := calls[i].traced(); t != nil {
 			c.waited(t.parent, t)
 		}
