@@ -177,6 +177,10 @@ var alertCases = []alertCase{
 		m.traffic(m.node("a"), "order", `{"fail":1}`)
 	}},
 	{
+		name: "overload", cause: overload,
+		fires: []string{`Overloaded type="order"`}, allows: []string{"RequestsFailing"},
+	},
+	{
 		name: "certificates-not-renewed",
 		fires: []string{`CertificateExpiring instance="a",severity="warning"`,
 			`CertificateExpiring instance="b",severity="critical"`, `ReloadFailing instance="a"`},
@@ -223,6 +227,23 @@ func restartInTurn(m *monitored) {
 		done = len(samples) > 0
 	}
 	m.await(m.outlastsAlerts())
+}
+
+// overload sends one entity more commands than its service can run in time. The node stays healthy and ready.
+func overload(m *monitored) {
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		<-time.After(100 * time.Millisecond)
+		serveOrders(w, r)
+	}))
+	m.t.Cleanup(slow.Close)
+	a := m.define("a", "type.order.url="+slow.URL)
+	m.run()
+	for range 20 {
+		m.repeat(func(int) { a.do(http.MethodPost, "/entities/order/hot?timeout=1s", []byte(`{"place":1}`), nil) })
+	}
+	m.await(`ALERTS{cluster="$cluster",alertname="DroverOverloaded",alertstate="firing"}`)
+	m.await(`min_over_time(drover_ready{cluster="$cluster"}[30s]) == 1`)
+	m.await(`absent_over_time(drover_member_unhealthy{cluster="$cluster"}[1h])`)
 }
 
 // corruptTable flips a bit in a stored value, and reads it. Large values on either side keep the shard's own rows,

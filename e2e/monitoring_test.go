@@ -95,6 +95,13 @@ func (m *monitored) await(expr string) {
 
 // traffic sends a message to twenty entities of a type in turn until the test ends, whatever the answers are.
 func (m *monitored) traffic(via *node, typ, message string) {
+	m.repeat(func(i int) {
+		via.do(http.MethodPost, fmt.Sprintf("/entities/%s/%d?timeout=3s", typ, i%20), []byte(message), nil)
+	})
+}
+
+// repeat calls send up to ten times a second, until the test ends.
+func (m *monitored) repeat(send func(i int)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	m.t.Cleanup(func() { cancel(); wg.Wait() })
@@ -102,7 +109,7 @@ func (m *monitored) traffic(via *node, typ, message string) {
 		pace := time.NewTicker(100 * time.Millisecond)
 		defer pace.Stop()
 		for i := 0; ctx.Err() == nil; i++ {
-			via.do(http.MethodPost, fmt.Sprintf("/entities/%s/%d?timeout=3s", typ, i%20), []byte(message), nil)
+			send(i)
 			<-pace.C
 		}
 	})

@@ -501,6 +501,7 @@ func testMetricsAreDocumented(t *testing.T) {
 		"drover_http_request_seconds":        "route",
 		"drover_http_handshake_errors_total": "",
 		"drover_http_evicted_total":          "limit",
+		"drover_http_refused_total":          "limit",
 		"drover_http_connections":            "",
 		"drover_http_connections_limit":      "",
 		"drover_watches":                     "",

@@ -24,6 +24,10 @@ terminal, print the view once.
 A "!" marks a hot node. Sorting by bytes lists the largest shards instead of the busiest.
 Rates are averages over about 5 seconds. With the admin token, the busiest entities are listed too.
 
+QUEUE counts the messages that wait on a node. A type whose messages wait or are refused gets a row
+with its backlog, mean wait and refusals. With the admin token, OUTLIER names the entities with the
+largest backlog, the longest turn and the largest size.
+
 Keys:
   N, S, E, R, B, P, M   sort nodes by name, shards, entities, rate, bytes, CPU or memory
   I                     reverse the sort order

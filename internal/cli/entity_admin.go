@@ -90,7 +90,9 @@ func newInspectCommand() *cobra.Command {
 		Use:   "inspect TYPE ID",
 		Short: "Show the state and pending work of a durable entity",
 		Long: `Show a durable entity's state, alarms and last error, and its pending Sends, effects and replies.
-This works even if the entity's state is unreadable. Requires the admin token.`,
+This works even if the entity's state is unreadable. If earlier messages hold up the request for
+2 seconds, it fails with the entity's backlog and the duration of its current turn.
+Requires the admin token.`,
 		Example: "  drover entity inspect account ada",
 		Args:    command.Wants("TYPE", "ID"),
 	}

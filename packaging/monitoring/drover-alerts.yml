@@ -173,6 +173,22 @@ groups:
             {{ $value | humanizePercentage }} of the asks are unavailable or get no reply.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#requests-fail
 
+      # Messages also expire during a fault, which has an alert of its own.
+      - alert: DroverOverloaded
+        expr: |
+          sum by (cluster, type) (rate(drover_overload_refused_total{reason!="expired"}[3m])) > 1
+          or
+          max by (cluster, type) (
+            rate(drover_mailbox_wait_seconds_sum[3m]) / rate(drover_mailbox_wait_seconds_count[3m]) > 5
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Type {{ $labels.type }} in {{ $labels.cluster }} is overloaded.
+          description: Its messages are refused, or wait for over 5 seconds. Run `drover cluster top`.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-type-is-overloaded
+
       - alert: DroverWorkStuck
         expr: sum by (cluster, type) (drover_stuck_work) > 0
         for: 10m

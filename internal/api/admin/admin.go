@@ -17,6 +17,7 @@
 //	readiness.go   /readyz
 //	catchup.go     the readiness condition that waits for replicas after a start
 //	dashboard.go   overview, shard map, load and events
+//	overload.go    backlogs, waiting times, refusals and outliers
 //
 // Goroutines: Run uses one to log warnings about min_replicas, and one until the replicas have caught up. A view that
 // queries several nodes uses one per node, bounded by a timeout.
@@ -78,6 +79,10 @@ type ShardMap interface {
 // Entities sends messages to entities, and describes those that run on this node.
 type Entities interface {
 	entityadmin.Local
+	Overload
+	CountHTTPRefusal(sharding.TypeName)
+	Owner(t sharding.TypeName, id string) sharding.Member
+	Mailbox(t sharding.TypeName, id string) entity.Mailbox
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
 	Shed(t sharding.TypeName, id string, timeout time.Duration) error
 	TellTraced(t sharding.TypeName, id string, payload []byte, c protocol.Command, trace tracing.Context) error
@@ -160,6 +165,7 @@ type Backend struct {
 	*dashboardAPI
 	*dropAPI
 	*reshardAPI
+	*overloadAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
@@ -191,6 +197,7 @@ func New(c Config) *Backend {
 		dashboardAPI:   newDashboardAPI(c, types),
 		dropAPI:        &dropAPI{c.Drops},
 		reshardAPI:     newReshardAPI(c, operations),
+		overloadAPI:    newOverloadAPI(c, types),
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
@@ -216,6 +223,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.dashboardAPI.register(s)
 	b.dropAPI.register(s)
 	b.reshardAPI.register(s)
+	b.overloadAPI.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 

@@ -26,7 +26,10 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const callStuck = "stuck/1" // entityadmin.Query → entityadmin.Summary
+const (
+	callStuck   = "stuck/1"   // entityadmin.Query → entityadmin.Summary
+	callMailbox = "mailbox/1" // entityadmin.Key → entityadmin.Mailbox; to the owner
+)
 
 // entityAPI sends HTTP clients' messages to entities.
 type entityAPI struct {
@@ -42,6 +45,7 @@ func newEntityAPI(c Config) *entityAPI {
 		self: c.Self, entities: c.Entities, shardMap: c.ShardMap, session: c.Session, peers: c.Peers, calls: c.Calls,
 	}
 	c.Mux.Handle(callStuck, rpc.Decoded(cluster.serveStuck))
+	c.Mux.Handle(callMailbox, rpc.Decoded(cluster.serveMailbox))
 	return &entityAPI{
 		cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster, durable: durableTypes(c),
 	}
@@ -62,6 +66,9 @@ func (a *entityAPI) Ask(ctx context.Context, m httpapi.Message) ([]byte, error) 
 func (a *entityAPI) Shed(t sharding.TypeName, id string, timeout time.Duration) error {
 	return a.entities.Shed(t, id, timeout)
 }
+
+// CountRefusal implements httpapi.Entities.
+func (a *entityAPI) CountRefusal(t sharding.TypeName) { a.entities.CountHTTPRefusal(t) }
 
 // Tell implements httpapi.Entities.
 func (a *entityAPI) Tell(m httpapi.Message) error {
@@ -177,4 +184,19 @@ func (a *entityCluster) Summary(ctx context.Context, of sharding.Member, q entit
 
 func (a *entityCluster) serveStuck(_ context.Context, _ transport.Peer, q entityadmin.Query) ([]byte, error) {
 	return cbor.Marshal(entityadmin.Summarize(a.entities, q))
+}
+
+func (a *entityCluster) Mailbox(ctx context.Context, k entityadmin.Key) (m entityadmin.Mailbox, err error) {
+	owner := a.entities.Owner(k.Type, k.ID)
+	if owner.IsZero() {
+		return m, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	err = a.calls.Query(ctx, owner, callMailbox, k, &m)
+	return m, err
+}
+
+func (a *entityCluster) serveMailbox(_ context.Context, _ transport.Peer, k entityadmin.Key) ([]byte, error) {
+	return cbor.Marshal(entityadmin.Mailbox(a.entities.Mailbox(k.Type, k.ID)))
 }

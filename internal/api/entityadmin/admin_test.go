@@ -58,6 +58,10 @@ func (c cluster) Summary(ctx context.Context, m sharding.Member, q Query) (Summa
 	return overWire(Summarize(c.hosts[m.Node], overWire(q))), nil
 }
 
+func (cluster) Mailbox(context.Context, Key) (Mailbox, error) {
+	return Mailbox{}, errors.New("it runs another release")
+}
+
 func overWire[T any](v T) (out T) {
 	b, err := cbor.Marshal(v)
 	if err := errors.Join(err, cbor.Unmarshal(b, &out)); err != nil {

@@ -29,6 +29,8 @@ type Cluster interface {
 	Hosts(t sharding.TypeName) (hosts []sharding.Member, waiting map[sharding.NodeID]int)
 	// Summary has a member run Summarize.
 	Summary(ctx context.Context, of sharding.Member, q Query) (Summary, error)
+	// Mailbox asks the owner of an entity about its mailbox. It fails if the owner runs an older release.
+	Mailbox(ctx context.Context, k Key) (Mailbox, error)
 }
 
 // Admin runs the requests. It has no state of its own.
@@ -44,11 +46,6 @@ const (
 	requestTimeout = 10 * time.Second // of a request for one entity
 	skipWait       = 3 * time.Second  // for the receiver of a skipped Send
 )
-
-// Inspect describes an entity.
-func (a Admin) Inspect(ctx context.Context, k Key) (keeper.Report, error) {
-	return a.request(ctx, k, keeper.Request{Op: keeper.Inspect}, requestTimeout)
-}
 
 // Retry ends the backoff of the work with a number, or of all work if that is 0. It does not wait for the attempt.
 func (a Admin) Retry(ctx context.Context, k Key, work uint64) (keeper.Report, error) {

@@ -32,7 +32,8 @@ func TestTokens(t *testing.T) {
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
 		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" ||
-			path == "/cluster/load/entities" || strings.HasSuffix(path, "/differences") {
+			path == "/cluster/load/entities" || path == "/cluster/load/outliers" ||
+			strings.HasSuffix(path, "/differences") {
 			reads = false // they show entities' data
 		}
 		for _, tc := range []struct {

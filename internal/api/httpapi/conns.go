@@ -2,13 +2,16 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
 )
 
 // conns caps the connections of a server, so that they exhaust neither the node's file descriptors nor its memory,
@@ -24,6 +27,8 @@ type conns struct {
 	open     atomic.Int64
 	requests atomic.Int64
 	evicted  func() // counts a connection that was closed to make space
+	// These count errOverloaded and errTypeOverloaded.
+	refusedAll, refusedType func()
 
 	mu     sync.Mutex
 	all    map[*conn]struct{}
@@ -94,6 +99,18 @@ func (cs *conns) admit(r *route, ps []string) (leave func(), err error) {
 			delete(cs.byType, target)
 		}
 	}, nil
+}
+
+// countRefusal counts an error of admit.
+func (s *Server) countRefusal(refusal error, r *route, ps []string) {
+	if errors.Is(refusal, errTypeOverloaded) {
+		s.conns.refusedType()
+	} else {
+		s.conns.refusedAll()
+	}
+	if r != nil && r.sends && strings.Contains(r.pattern, "{type}") {
+		s.node.CountRefusal(sharding.TypeName(ps[0]))
+	}
 }
 
 // evict closes a connection whose grace period is over, and reports whether there was one.

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -29,6 +31,7 @@ type limited struct {
 	backlog chan net.Conn
 	closed  chan struct{}
 	once    sync.Once
+	refused atomic.Int64 // requests for the type counter
 }
 
 const (
@@ -49,6 +52,10 @@ func newLimited(t *testing.T) *limited {
 			return nil, ctx.Err()
 		}
 		return []byte("\x01true"), nil
+	}, OnRefusal: func(t sharding.TypeName) {
+		if t == "counter" {
+			l.refused.Add(1)
+		}
 	}})
 	l.SetLimits(testConns, testBudget, testBudget)
 	go l.Serve(l)
@@ -154,6 +161,22 @@ func TestProbesPassRunningRequests(t *testing.T) {
 		l.expect(200, probeText, atOnce)
 		status, _ := l.reply(first, time.Minute)
 		assert.Equal(t, 504, status)
+	})
+}
+
+// A refusal is counted for its limit, and for its type.
+func TestRefusalsAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		const requests = testConns * 3 / 4
+		for range requests {
+			l.dial(askText("hang", "1"))
+			synctest.Wait()
+		}
+		const refused = requests - testConns/2 - testConns/16
+		assert.EqualValues(t, refused, l.refused.Load())
+		assert.Contains(t, send(l.Server, "GET", "/metrics", "").Body.String(),
+			fmt.Sprintf("drover_http_refused_total{limit=%q} %d\n", "type", refused))
 	})
 }
 

@@ -53,6 +53,8 @@ type Entities interface {
 	Ask(ctx context.Context, m Message) (reply []byte, err error)
 	// Shed returns sharding.ErrOverloaded if an ask with that timeout would be refused now.
 	Shed(t sharding.TypeName, entity string, timeout time.Duration) error
+	// CountRefusal counts a request for a type that the server has refused because of overload. The type may not exist.
+	CountRefusal(t sharding.TypeName)
 	// Tell sends a message, at most once. An error says that it surely was not sent.
 	Tell(m Message) error
 	// Start places an entity's shard and starts the entity.

@@ -169,6 +169,7 @@ func bodyOf(err error) problemBody {
 		Known:    p.Known,
 
 		Overloaded: p.Overloaded,
+		Mailbox:    p.Mailbox,
 	}
 	if r, ok := errors.AsType[*redirect](err); ok {
 		body.Shard, body.Node, body.HTTP, body.Epoch = &r.shard, r.to.Name, r.to.HTTP, r.epoch

@@ -126,6 +126,12 @@ func (s *Server) setLimits(files int, memory int64) {
 		Name: "drover_http_evicted_total",
 		Help: "Idle or stalled HTTP connections closed, by the limit that was reached.",
 	}, []string{"limit"})
+	refused := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "drover_http_refused_total",
+		Help: "HTTP requests refused because too many were running, by the limit that was reached.",
+	}, []string{"limit"})
+	s.conns.refusedAll = refused.WithLabelValues("requests").Inc
+	s.conns.refusedType = refused.WithLabelValues("type").Inc
 	s.conns.max, s.conns.all = maxConns(files, memory), map[*conn]struct{}{}
 	s.conns.byType = map[string]int64{}
 	s.conns.evicted = evicted.WithLabelValues("connections").Inc
@@ -137,6 +143,7 @@ func (s *Server) setLimits(files int, memory int64) {
 	}
 	s.registry.MustRegister(
 		evicted,
+		refused,
 		gauge("drover_http_connections", "Open HTTP connections.", s.conns.open.Load),
 		gauge("drover_http_connections_limit", "Maximum HTTP connections.", func() int64 { return s.conns.max }),
 	)
@@ -280,6 +287,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if leave, refusal := s.conns.admit(route, ps); refusal != nil {
 		c.skipBody()
+		s.countRefusal(refusal, route, ps)
 		err = refusal
 	} else if leave != nil {
 		defer leave()

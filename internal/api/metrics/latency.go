@@ -16,6 +16,7 @@ func (s scrape) latencies(t sharding.TypeName) {
 		s.latency("drover_request_seconds", &l.Asks[i], string(t), outcome)
 	}
 	s.latency("drover_commit_seconds", &l.Commits, string(t))
+	s.latency("drover_mailbox_wait_seconds", &l.Waits, string(t))
 }
 
 func (s scrape) latency(name string, h *latency.Histogram, labels ...string) {

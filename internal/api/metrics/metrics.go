@@ -96,5 +96,6 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.certificates()
 		s.reloads()
 		s.gossipKeys()
+		s.overload()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/droverhq/drover/internal/service/batcher"
+	"github.com/droverhq/drover/sharding"
 )
 
 // services reports the service types that this node hosts.
@@ -11,7 +12,8 @@ func (s scrape) services() {
 	for t, b := range s.Batchers {
 		stats, status := b.Stats(), b.Status()
 		s.flag("drover_service_up", status.Err == nil && status.Description != nil, t)
-		s.gauge("drover_service_waiting_entities", float64(status.Waiting), t)
+		waiting := status.Waiting + s.Data.QueuedEntities(sharding.TypeName(t))
+		s.gauge("drover_service_waiting_entities", float64(waiting), t)
 		for i, n := range stats.Calls {
 			s.count("drover_service_calls_total", n, t, batcher.CallLabels[i])
 		}

@@ -24,6 +24,8 @@ type Problem struct {
 	Known    []string          `json:"known,omitempty"`
 	// Overloaded is set if the problem is "unavailable" because of too much work.
 	Overloaded bool `json:"overloaded,omitempty"`
+	// Mailbox is set if an entity's earlier messages keep an inspection from starting.
+	Mailbox *problem.Mailbox `json:"mailbox,omitempty"`
 	// Only a redirect has these.
 	Shard *sharding.ShardID `json:"shard,omitempty"`
 	Node  sharding.NodeID   `json:"node,omitempty"`

@@ -69,8 +69,16 @@ type Error struct {
 	Known []string
 	// Overloaded marks an Unavailable whose cause is too much work, so that clients retry sparingly.
 	Overloaded bool
+	// Mailbox says what keeps an inspection from starting. It may be nil.
+	Mailbox *Mailbox
 	// RetryAfter is sent where set; Unavailable has 1 s without it.
 	RetryAfter time.Duration
+}
+
+// Mailbox describes the work of an entity that goes before a request.
+type Mailbox struct {
+	Backlog     int     `json:"backlog"`     // messages that have not started
+	TurnSeconds float64 `json:"turnSeconds"` // of the current turn so far; 0 if there is none
 }
 
 // Finding is one reason why a module is refused, or what is odd about one that

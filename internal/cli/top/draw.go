@@ -3,6 +3,7 @@ package top
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -35,7 +36,10 @@ func (v *View) Draw(s Sample) []string {
 	story := v.story(s)
 
 	room := 10
-	if v.height > 0 {
+	if v.height == 0 {
+		lines = append(lines, v.overload(s, math.MaxInt)...)
+	} else { // overload goes before the busiest shards
+		lines = append(lines, v.overload(s, v.height-len(lines)-len(story)-1)...)
 		room = v.height - len(lines) - len(story) - 3
 	}
 	shards, entities := s.Busiest, s.Hottest[:min(len(s.Hottest), mostEntities)]

@@ -29,6 +29,13 @@ type Sample struct {
 	Warnings []string              `json:"warnings"`
 	Hottest  []spec.EntityLoadView `json:"hottest"` // empty without the admin token
 
+	Types  []spec.TypeLoadView `json:"types"`
+	Silent []sharding.NodeID   `json:"silent"` // are missing from Types and the following
+	// These are empty without the admin token.
+	SlowEntities       []spec.SlowEntityView       `json:"slowEntities"`
+	LargeEntities      []spec.LargeEntityView      `json:"largeEntities"`
+	BackloggedEntities []spec.BackloggedEntityView `json:"backloggedEntities"`
+
 	events  []*events.Event // the latest, oldest first
 	failure error           // why there is no newer sample
 }
@@ -66,6 +73,7 @@ func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) 
 		hottest, _ := client.Call(ctx, c, spec.Hottest, spec.NodeRequest{})
 		s.Hottest = append(s.Hottest, hottest.Entities...)
 	}
+	s.takeOverload(ctx, c)
 	loads := map[sharding.NodeID]spec.NodeLoadView{}
 	for _, l := range load.Nodes {
 		loads[l.Node] = l

@@ -30,7 +30,7 @@ func thirtyNodes() (s Sample) {
 func TestPicturesFitEveryTerminalAndSteerNone(t *testing.T) {
 	for size := 1; size < 130; size++ {
 		v := View{width: size, height: size}
-		lines := v.Draw(thirtyNodes())
+		lines := v.Draw(overloaded(thirtyNodes()))
 		require.Len(t, lines, size)
 		for _, line := range lines {
 			require.LessOrEqual(t, utf8.RuneCountInString(line), size)
@@ -96,4 +96,31 @@ func TestUnhealthyNodesAreShownWithTheirCause(t *testing.T) {
 	} {
 		assert.Regexp(t, want, text)
 	}
+}
+
+func TestBacklogsAreShownBeforeTheBusiestShards(t *testing.T) {
+	s := thirtyNodes()
+	s.Nodes = s.Nodes[:3]
+	text := strings.Join((&View{width: 80, height: 24}).Draw(s), "\n")
+	for _, want := range []string{
+		`order +n01 +833 +1.5s +12 +16/16`, `backlog 820 +e%1B`, `turn 250ms +e%1B`, `size 1.0 MiB +e%1B`, `\[n02\]`,
+	} {
+		assert.NotRegexp(t, want, text)
+		assert.Regexp(t, want, strings.Join((&View{width: 80, height: 24}).Draw(overloaded(s)), "\n"))
+	}
+	assert.NotContains(t, strings.Join(new(View).Draw(overloaded(s)), "\n"), "idle")
+}
+
+func overloaded(s Sample) Sample {
+	e := spec.PlacedEntity{EntityName: spec.NameOf("order", "e\x1b[2J\n"), Node: "n01"}
+	e.EscapedID = "e%1B"
+	s.Types = []spec.TypeLoadView{{Type: "idle"}, {
+		Type: "order", Node: "n01", Backlog: 833, WaitSeconds: 1.5, RefusalRate: 12,
+		Service: &spec.LimitView{Limit: 16, InUse: 16},
+	}}
+	s.Silent = []sharding.NodeID{"n02"}
+	s.BackloggedEntities = []spec.BackloggedEntityView{{PlacedEntity: e, Backlog: 820}}
+	s.SlowEntities = []spec.SlowEntityView{{PlacedEntity: e, TurnSeconds: 0.25}}
+	s.LargeEntities = []spec.LargeEntityView{{PlacedEntity: e, Bytes: 1 << 20}}
+	return s
 }

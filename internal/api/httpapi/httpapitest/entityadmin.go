@@ -18,7 +18,8 @@ const OddID = "-a/b c\n\x00\xff"
 
 // EntityAdmin serves the entities. Every entity has the same stuck Send, number 7, whose skip completes at once,
 // and the same alarm. The list has OddID, "ada", and "down", which does not reply; nor does node c. The entity
-// "broken" cannot be read, and "plain" is not durable. Requests that change something are noted in Calls.
+// "broken" cannot be read, "plain" is not durable, and "busy" has a backlog. Requests that change something are noted
+// in Calls.
 func (n *Node) EntityAdmin() entityadmin.Admin { return entityadmin.Admin{Cluster: adminCluster{n}} }
 
 type adminCluster struct{ n *Node }
@@ -82,6 +83,13 @@ func (c adminCluster) Summary(_ context.Context, m sharding.Member, q entityadmi
 		return entityadmin.Summary{}, context.DeadlineExceeded
 	}
 	return entityadmin.Summarize(c, q), nil
+}
+
+func (adminCluster) Mailbox(_ context.Context, k entityadmin.Key) (m entityadmin.Mailbox, _ error) {
+	if k.ID == "busy" {
+		m = entityadmin.Mailbox{Backlog: 833, Turn: time.Minute}
+	}
+	return m, nil
 }
 
 func (adminCluster) StuckWork(sharding.TypeName) (work, entities int) { return 3, 3 }

@@ -28,6 +28,8 @@ type Node struct {
 	// OnAsk, where set, answers asks. Otherwise {"add":n} and {"get":true}
 	// count, an id at a time, for the type counter.
 	OnAsk func(ctx context.Context, m httpapi.Message) ([]byte, error)
+	// OnRefusal, where set, gets the type of each request that the server refuses.
+	OnRefusal func(sharding.TypeName)
 	// OnRouting, where set, gives the owners of the shards of every type.
 	OnRouting func() httpapi.Routing
 	// Known are the types; default counter alone.

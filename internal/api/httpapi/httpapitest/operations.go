@@ -21,6 +21,8 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Overview, httpapi.Local(n.Overview))
 	httpapi.Handle(s, spec.Load, n.Load)
 	httpapi.Handle(s, spec.Hottest, n.Hottest)
+	httpapi.Handle(s, spec.TypeLoad, httpapi.NoRequest(n.typeLoad))
+	httpapi.Handle(s, spec.Outliers, httpapi.NoRequest(n.outliers))
 	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
 		return n.Shards(ctx, r.Type)
 	})
