@@ -37,7 +37,7 @@ func TestInspectReportsWhatHoldsItUp(t *testing.T) {
 		want    *problem.Mailbox // nil: it times out
 	}{
 		"hung turn":    {describing{hangs, Mailbox{Turn: time.Minute}}, 0, &problem.Mailbox{TurnSeconds: 60}},
-		"slow turn":    {describing{hangs, Mailbox{Backlog: 1, Turn: 1e9}}, busyAfter, &problem.Mailbox{TurnSeconds: 1}},
+		"slow turn":    {describing{hangs, Mailbox{1, 1e9, false}}, busyAfter, &problem.Mailbox{TurnSeconds: 1}},
 		"backlog":      {describing{hangs, Mailbox{Backlog: 834}}, busyAfter, &problem.Mailbox{Backlog: 833}},
 		"refused":      {describing{refuses, Mailbox{Backlog: 833}}, 0, &problem.Mailbox{Backlog: 833}},
 		"its own turn": {describing{hangs, Mailbox{Turn: time.Second}}, requestTimeout, nil},

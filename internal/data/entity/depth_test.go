@@ -26,7 +26,7 @@ func TestSizesOfCellAndCall(t *testing.T) {
 
 // settle waits until the pool has started a worker for each entity that can run.
 func settle() {
-	time.Sleep(time.Second)
+	<-time.After(time.Second)
 	synctest.Wait()
 }
 
