@@ -37,7 +37,7 @@ func testABacklogIsVisible(t *testing.T) {
 	for range 833 {
 		tell(owner, entry{})
 	}
-	<-time.After(time.Minute)
+	bubble.Sleep(time.Minute)
 
 	api := other.api(t)
 	load, err := client.Call(t.Context(), api, spec.Load, spec.LoadQuery{})

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/latency"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -26,7 +27,7 @@ func TestSizesOfCellAndCall(t *testing.T) {
 
 // settle waits until the pool has started a worker for each entity that can run.
 func settle() {
-	<-time.After(time.Second)
+	bubble.Sleep(time.Second)
 	synctest.Wait()
 }
 
