@@ -39,7 +39,7 @@ const (
 type saturation struct {
 	on       atomic.Bool
 	sampling atomic.Bool
-	refused  atomic.Uint64 // connections
+	refused  func() // counts a connection
 
 	mu         sync.Mutex
 	processors admission.Processors
@@ -113,7 +113,7 @@ func (l *cappedListener) turnAway(c net.Conn) (read []byte, refused bool) {
 	_ = c.SetDeadline(time.Now().Add(firstBytesWait))
 	_, _ = c.Write(saturatedReply()) // the client may be gone
 	_ = c.Close()
-	l.conns.saturation.refused.Add(1)
+	l.conns.saturation.refused()
 	return nil, true
 }
 
