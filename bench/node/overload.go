@@ -199,8 +199,9 @@ func (v *overload) span() time.Duration { return time.Duration(v.seconds) * time
 // sweep takes the best closed loop as the capacity, and then offers each multiple of it.
 func (v *overload) sweep(name string, t overloadTarget, callers []int) (curve, error) {
 	c := curve{name: name}
+	closedLoop(t.heavy, callers[0], v.span()) // an empty store has nothing to compact, and is faster than it stays
 	for _, n := range callers {
-		rate, _ := closedLoop(t.heavy, n, v.span()*3/5)
+		rate, _ := closedLoop(t.heavy, n, v.span())
 		c.capacity = max(c.capacity, rate)
 	}
 	if c.capacity == 0 {

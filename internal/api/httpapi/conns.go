@@ -162,13 +162,14 @@ func (l *cappedListener) Accept() (net.Conn, error) {
 			time.Sleep(acceptRetry)
 		}
 	}
+	cs.saturation.pace()
 	c := &conn{of: cs}
 	for refused := true; refused; {
 		var err error
 		if c.Conn, err = l.Listener.Accept(); err != nil {
 			return nil, err
 		}
-		if refused = cs.saturation.check(&cs.open); refused {
+		if refused = !cs.saturation.admit(&cs.open); refused {
 			c.unread, refused = l.turnAway(c.Conn)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -58,6 +59,14 @@ func Reply(w http.ResponseWriter, v any) error {
 // SetLimits replaces the limits that a server has derived from the machine, before it serves.
 func (s *Server) SetLimits(connections, bodies, replies int64) {
 	s.conns.max, s.bodies.max, s.replies.max = connections, bodies, replies
+}
+
+// Saturate makes the processors count as saturated for a second.
+func (s *Server) Saturate() {
+	s.conns.saturation.mu.Lock()
+	defer s.conns.saturation.mu.Unlock()
+	s.conns.saturation.sampling = true
+	s.conns.saturation.processors.Observe(instant(), time.Second)
 }
 
 // Usage gives the open connections, and the bytes of bodies and replies that count against the budgets.

@@ -43,7 +43,8 @@ var largeBody = `"` + strings.Repeat("x", 1_000_000) + `"`
 
 func newLimited(t *testing.T) *limited {
 	l := &limited{t: t, backlog: make(chan net.Conn, 1000), closed: make(chan struct{})}
-	l.Server = open(t, &httpapitest.Node{OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
+	known := []sharding.TypeName{"counter", "slow", "slower"}
+	l.Server = open(t, &httpapitest.Node{Known: known, OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
 		switch m.Entity {
 		case "large":
 			return []byte("\x01" + largeBody), nil
@@ -161,6 +162,42 @@ func TestProbesPassRunningRequests(t *testing.T) {
 		l.expect(200, probeText, atOnce)
 		status, _ := l.reply(first, time.Minute)
 		assert.Equal(t, 504, status)
+	})
+}
+
+// A flood of one type leaves connections for the others, and all types together leave some for operators.
+func TestFloodLeavesConnectionsForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		flood := func(typ string, requests int) {
+			for range requests {
+				l.dial(postHead("/entities/"+typ+"/hang", 1) + "1")
+			}
+		}
+		flood("slow", testConns/2+testConns/16)
+		assert.Contains(t, l.expect(503, postHead("/entities/slow/e", 1)+"1", time.Second), `"overloaded":true`)
+		l.expect(200, askText("e", "1"), time.Second)
+		<-time.After(5 * time.Second)
+		flood("slower", testConns/2-testConns/8)
+		assert.Contains(t, l.expect(503, askText("e", "1"), 5*time.Second), `"overloaded":true`)
+		l.expect(200, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n", 5*time.Second)
+		status, _ := l.reply(l.dial("GET /cluster/members HTTP/1.1\r\nHost: localhost\r\n\r\n"), 5*time.Second)
+		assert.NotEqual(t, 503, status)
+	})
+}
+
+func TestSaturatedServerTakesNoConnectionsForMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		open := l.dial("")
+		l.Saturate()
+		assert.Contains(t, l.expect(503, askText("e", "1"), atOnce), `"overloaded":true`)
+		l.expect(200, probeText, atOnce)
+		go io.WriteString(open, askText("e", "1"))
+		status, _ := l.reply(open, atOnce)
+		assert.Equal(t, 200, status)
+		<-time.After(time.Second)
+		l.expect(200, askText("e", "1"), time.Second)
 	})
 }
 

@@ -30,6 +30,7 @@ import (
 const (
 	// minSaturating connections are needed before this applies, because other processes may cause the delay.
 	minSaturating = 256
+	yieldEvery    = 128 // connections
 	sampleEvery   = 20 * time.Millisecond
 	// firstBytesWait is how long the accepting goroutine waits for a request, or pauses before a TLS handshake.
 	firstBytesWait = 2 * time.Millisecond
@@ -37,50 +38,72 @@ const (
 
 // saturation samples the scheduling delay while many connections are open.
 type saturation struct {
-	on       atomic.Bool
-	sampling atomic.Bool
-	refused  func() // counts a connection
+	refused func() // counts a connection
 
 	mu         sync.Mutex
 	processors admission.Processors
-	yielded    int64 // when the present sample began, see monotonic; 0: none has
+	sampling   bool
+	accepted   int
+	yielded    sharding.Instant // when the present sample began; 0: none has
 }
 
-// check reports whether the processors are saturated. It is called for each new connection.
-func (s *saturation) check(open *atomic.Int64) bool {
-	if open.Load() < minSaturating {
-		return false
-	}
-	if !s.sampling.Swap(true) {
-		go s.sample(open)
-	}
+func instant() sharding.Instant { return sharding.Instant(monotonic()) }
+
+// admit reports whether the server takes a new connection, whatever it is for.
+func (s *saturation) admit(open *atomic.Int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := monotonic(); s.yielded != 0 && now-s.yielded > int64(4*sampleEvery) {
-		s.observe(now)
+	if !s.sampling {
+		if s.sampling = open.Load() >= minSaturating; s.sampling {
+			go s.sample(open)
+		}
+		return true
 	}
-	return s.on.Load()
+	now := instant()
+	if s.yielded != 0 && now.Sub(s.yielded) > 4*sampleEvery {
+		s.processors.Observe(now, now.Sub(s.yielded))
+	}
+	return s.processors.Admit(now)
 }
 
-func (s *saturation) observe(now int64) {
-	s.processors.Observe(sharding.Instant(now), time.Duration(now-s.yielded))
-	s.on.Store(s.processors.Saturated())
+// pace slows the accepting goroutine down before the processors count as saturated. Otherwise it could start thousands
+// of goroutines between two samples. The connections wait in the kernel's backlog meanwhile.
+func (s *saturation) pace() {
+	s.mu.Lock()
+	s.accepted++
+	yield := s.sampling && s.accepted%yieldEvery == 0
+	pause := s.sampling && s.processors.High() && !s.processors.Saturated(instant())
+	s.mu.Unlock()
+	if pause {
+		time.Sleep(firstBytesWait)
+	} else if yield {
+		runtime.Gosched()
+	}
+}
+
+// delayed reports whether the server should have fewer connections.
+func (s *saturation) delayed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sampling && s.processors.High() && s.processors.Saturated(instant())
 }
 
 func (s *saturation) sample(open *atomic.Int64) {
-	for open.Load() >= minSaturating {
-		s.mu.Lock()
-		s.yielded = monotonic()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for open.Load() >= minSaturating || s.processors.Saturated(instant()) && open.Load() > 0 {
+		s.yielded = instant()
 		s.mu.Unlock()
 		runtime.Gosched()
 		s.mu.Lock()
-		s.observe(monotonic())
+		now := instant()
+		s.processors.Observe(now, now.Sub(s.yielded))
 		s.yielded = 0
 		s.mu.Unlock()
 		time.Sleep(sampleEvery)
+		s.mu.Lock()
 	}
-	s.on.Store(false)
-	s.sampling.Store(false)
+	s.sampling, s.processors = false, admission.Processors{}
 }
 
 var saturatedReply = sync.OnceValue(func() []byte {

@@ -320,7 +320,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rec.status != 0 {
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
 	}
-	if p.Overloaded && s.conns.saturation.on.Load() {
+	if p.Overloaded && s.conns.saturation.delayed() {
 		w.Header().Set("Connection", "close")
 	}
 	writeProblem(rec, err)

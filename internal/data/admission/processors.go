@@ -6,26 +6,43 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Processors tells from samples of the scheduling delay whether goroutines queue for the node's processors. A short
-// peak, such as many clients that connect at once, does not count. The zero value is not saturated.
+// Processors decides from samples of the scheduling delay how many new connections a node takes. The zero value takes
+// all.
+//
+// The processors are saturated once the delay has been high for congestedAfter, so a short peak does not count. They
+// stay so until it has been low for congestedFor. Meanwhile a high sample admits no connection, and each low one twice
+// as many as the one before.
 type Processors struct {
-	since, last sharding.Instant // of the high samples, with gaps below congestedFor; 0: there was none
-	high        bool             // the latest sample
+	since, last   sharding.Instant // the first and the latest of the high samples
+	high          bool             // the latest sample
+	grant, credit int
 }
+
+const maxGrant = 256
 
 // Observe records that a goroutine has waited for a processor until now, or is still waiting.
 func (p *Processors) Observe(now sharding.Instant, delay time.Duration) {
-	began := now.Add(-delay)
-	wasSaturated := p.last.Sub(p.since) >= congestedAfter && began.Sub(p.last) < congestedFor
 	if delay <= queueingDelay {
-		p.high = false
+		p.grant = min(max(2*p.grant, 1), maxGrant)
+		p.high, p.credit = false, p.grant
 		return
 	}
-	if !p.high && !wasSaturated {
+	if began := now.Add(-delay); !p.high && !p.Saturated(began) {
 		p.since = began
 	}
-	p.high, p.last = true, now
+	p.high, p.last, p.grant, p.credit = true, now, 0, 0
 }
 
-// Saturated reports whether the delay is high, and has been for a while.
-func (p *Processors) Saturated() bool { return p.high && p.last.Sub(p.since) >= congestedAfter }
+// Saturated reports whether new connections are limited.
+func (p *Processors) Saturated(now sharding.Instant) bool {
+	return p.last.Sub(p.since) >= congestedAfter && now.Sub(p.last) < congestedFor
+}
+
+// Admit reports whether the node takes one more connection.
+func (p *Processors) Admit(now sharding.Instant) bool {
+	p.credit--
+	return p.credit >= 0 || !p.Saturated(now)
+}
+
+// High reports whether the latest sample was high.
+func (p *Processors) High() bool { return p.high }

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/droverhq/drover/sharding"
 )
 
 // Whatever is pushed and promoted, each item leaves exactly once, in its class.
@@ -101,6 +103,29 @@ func TestBacklogPredictsFromTheMessagesThatLeave(t *testing.T) {
 			assert.InEpsilon(t, 5*time.Second, b.Wait(start+2000+Millis(10*n), 500, first+n), 0.05)
 		}
 	}
+}
+
+func TestProcessorsAdmitConnectionsGradually(t *testing.T) {
+	var p Processors
+	now := sharding.Instant(time.Hour)
+	admitted := func(delay time.Duration) (n int) {
+		now = now.Add(20*ms + delay)
+		for p.Observe(now, delay); n < 1000 && p.Admit(now); {
+			n++
+		}
+		return n
+	}
+	for _, step := range []struct {
+		delay time.Duration
+		want  int
+	}{
+		{200 * ms, 1000}, {0, 1000}, {200 * ms, 1000}, {100 * ms, 0}, {0, 1}, {0, 2}, {0, 4}, {60 * ms, 0}, {0, 1},
+	} {
+		require.Equal(t, step.want, admitted(step.delay))
+	}
+	now = now.Add(congestedFor)
+	assert.Equal(t, 1000, admitted(0))
+	assert.Equal(t, 1000, admitted(100*ms), "a new peak")
 }
 
 func TestRefusalTexts(t *testing.T) {
