@@ -19,6 +19,11 @@ import (
 // maxBusyTarget, or just above the latency. A saturated limit with a higher target pauses now and then, so that all
 // nodes see whether the latency falls.
 //
+// A service whose turns wait, for a database or another API, needs more than that. A call lasts as long as its slowest
+// turn, and a turn may have to wait for a whole call, so batching alone multiplies the latency. Its target is therefore
+// at least soloFactor times the latency of a turn that runs alone. That latency may include the queueing of other
+// nodes, so this part of the target is bounded by a third of the time that the requests have left.
+//
 // A place expires if it is held for much longer than others are, so that work which hangs cannot block the resource.
 type Limit struct {
 	floor, ceiling int
@@ -35,6 +40,8 @@ type Limit struct {
 	silence    time.Duration // for which work has waited since the last sample
 
 	baseline, target time.Duration // target is 0 before the first sample
+	baseTarget       time.Duration // the part of the target that follows from the baseline
+	solo, timeLeft   time.Duration // of a service: the mean latency of a turn that runs alone, and see Expect
 	latency          time.Duration // in the last window
 	growing          bool          // work has waited in that window, although the resource had room
 	ramping          bool          // and the size has grown since the window before
@@ -62,6 +69,10 @@ const (
 	missedBy, busySlack = 1.15, 1.1
 	// probeEvery is after how many targets such a limit pauses for half of one.
 	probeEvery = 15
+
+	soloFactor = 4
+	// A third of maxTimeLeft leaves a margin to the default timeout of a call.
+	maxTimeLeft = 9 * time.Second
 
 	// A size is at most so many times the load that was seen, or the floor, because the next work may cost more.
 	peakFactor  = 8
@@ -112,6 +123,17 @@ func (l *Limit) Release(p Place) {
 	}
 }
 
+// Expect records how much time a request has left when it is handed to a service, or 0 if it has no deadline.
+func (l *Limit) Expect(left time.Duration) {
+	if left == 0 || left > maxTimeLeft {
+		left = maxTimeLeft
+	}
+	if l.timeLeft == 0 {
+		l.timeLeft = left
+	}
+	l.timeLeft += (left - l.timeLeft) / 8
+}
+
 // Observe records that the work of a place has succeeded after a latency. Failures and timeouts must not be recorded.
 // extra counts the units that the same work holds through another place.
 func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.Duration) {
@@ -120,14 +142,20 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 		load = min(load, float64(l.completed-p.completed))
 	}
 	if l.target == 0 {
+		l.solo = latency
 		l.rebase(latency, w.blocked)
+		l.setTarget()
+	}
+	capped := min(latency, 4*max(l.target, l.latency)) // an outlier must not outweigh the others
+	if load <= 1 && !w.blocked {
+		l.solo += (capped - l.solo) / 8
 	}
 	if w.units == 0 {
 		w.began = now
 	}
 	w.units += units
 	w.load += units * load
-	w.latency += units * float64(min(latency, 4*max(l.target, l.latency))) // an outlier must not outweigh the others
+	w.latency += units * float64(capped)
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
 	if now.Sub(w.began) >= windowLength {
@@ -139,11 +167,13 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 
 // rebase adopts a baseline, which was measured while work was waiting if busy is set.
 func (l *Limit) rebase(baseline time.Duration, busy bool) {
-	l.baseline, l.target = baseline, min(baseline+max(queueingDelay, baseline), maxTarget)
+	l.baseline, l.baseTarget = baseline, min(baseline+max(queueingDelay, baseline), maxTarget)
 	if busy {
-		l.target = min(l.target, max(maxBusyTarget, time.Duration(busySlack*float64(baseline))))
+		l.baseTarget = min(l.baseTarget, max(maxBusyTarget, time.Duration(busySlack*float64(baseline))))
 	}
 }
+
+func (l *Limit) setTarget() { l.target = max(l.baseTarget, min(soloFactor*l.solo, l.timeLeft/3)) }
 
 // hasRoom reports whether the latency is nearer to the baseline than to the target.
 func (l *Limit) hasRoom() bool { return l.latency < (l.baseline+l.target)/2 }
@@ -169,12 +199,16 @@ func (l *Limit) endWindow() {
 	case w.peak <= l.floor && !w.blocked:
 		l.rebase(l.latency, false)
 	case l.latency < l.baseline:
-		before := l.target
+		before := l.baseTarget
 		l.rebase(l.latency, w.blocked)
-		l.target = min(l.target, before)
+		l.baseTarget = min(l.baseTarget, before)
 	case l.Size() == l.floor && float64(l.latency) > missedBy*float64(l.target):
 		l.rebase(l.latency, true)
 	}
+	if l.solo > 2*l.latency {
+		l.solo = l.latency * 3 / 2
+	}
+	l.setTarget()
 	l.growing = w.blocked && l.hasRoom() && l.Size() < l.ceiling
 	size := l.fit() + l.size - float64(l.Size()) // loads are whole numbers, so the fraction has to be carried over
 	if l.latency <= l.target {

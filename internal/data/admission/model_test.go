@@ -19,6 +19,39 @@ type resource struct {
 	servers     int
 	cost, delay time.Duration
 	free        []time.Duration // by server
+
+	calls  int      // if set, jobs share so many concurrent calls, each as slow as its slowest job
+	open   int      // of those
+	queued []func() // jobs that wait for a call
+}
+
+// submit runs a job, and calls done at its end.
+func (r *resource) submit(m *model, done func()) {
+	if r.calls == 0 {
+		m.at(r.finishes(m.now, m.random), done)
+		return
+	}
+	r.queued = append(r.queued, done)
+	r.call(m)
+}
+
+func (r *resource) call(m *model) {
+	n := min(len(r.queued), 256)
+	if n == 0 || r.open == r.calls {
+		return
+	}
+	batch, end := r.queued[:n], m.now
+	r.queued, r.open = r.queued[n:], r.open+1
+	for range batch {
+		end = max(end, r.finishes(m.now, m.random))
+	}
+	m.at(end, func() {
+		r.open--
+		r.call(m)
+		for _, done := range batch {
+			done()
+		}
+	})
 }
 
 func (r *resource) capacity() float64 { return float64(r.servers) / r.cost.Seconds() }
@@ -57,6 +90,7 @@ type tally struct{ offered, inTime, late, refused, expired int }
 
 type node struct {
 	queue    Queue[*job]
+	store    *Limit
 	resource *resource
 }
 
@@ -91,7 +125,8 @@ func newModel(seed uint64) *model {
 func (m *model) at(at time.Duration, do func()) { heap.Push(m, event{at, do}) }
 
 func (m *model) node(r *resource) *node {
-	n := &node{resource: r, queue: Queue[*job]{Store: NewStoreLimit()}}
+	n := &node{resource: r}
+	n.store = n.queue.AddStore()
 	var tick func()
 	tick = func() {
 		n.queue.Tick(10 * ms)
@@ -103,10 +138,13 @@ func (m *model) node(r *resource) *node {
 }
 
 func service() *Flow[*job] { return &Flow[*job]{Service: NewServiceLimit(4, 256)} }
-func stored() *Flow[*job]  { return &Flow[*job]{Stores: true} }
+func stored() *Flow[*job]  { return &Flow[*job]{} }
 
 func (m *model) source(n *node, f *Flow[*job], class Class, rate float64) *source {
 	s := &source{node: n, flow: f, class: class, rate: rate, timeout: 2 * time.Second}
+	if f.Service == nil {
+		f.Store = n.store
+	}
 	m.sources = append(m.sources, s)
 	var arrive func()
 	arrive = func() {
@@ -132,7 +170,7 @@ func (m *model) dispatch(n *node) {
 	for g, ok := n.queue.Pop(); ok; g, ok = n.queue.Pop() {
 		j, limit, place, began := g.Item, g.Flow.Service, g.Place, m.now
 		if g.Flow.Charge(20 * time.Microsecond); limit == nil {
-			limit = n.queue.Store
+			limit = g.Flow.Store
 			place = limit.Take(Caller, 1)
 		}
 		if m.now+g.Margin > j.deadline {
@@ -141,7 +179,10 @@ func (m *model) dispatch(n *node) {
 			limit.Release(place)
 			continue
 		}
-		m.at(n.resource.finishes(m.now, m.random), func() {
+		if g.Flow.Service != nil {
+			limit.Expect(max(j.deadline-m.now, 1))
+		}
+		n.resource.submit(m, func() {
 			limit.Release(place)
 			limit.Observe(sharding.Instant(m.now), place, 0, m.now-began)
 			if m.now-j.arrived <= j.from.timeout {
@@ -195,6 +236,20 @@ func TestGoodputHoldsAndRecovers(t *testing.T) {
 				m.run(5 * time.Second)
 				assert.Zero(t, s.refused+s.expired+s.late, "afterwards")
 			})
+		}
+	}
+}
+
+// The turns wait for another API, so the service can run hundreds at once, but batching multiplies their latency.
+func TestSlowTurnsAreNotOverload(t *testing.T) {
+	for _, cost := range []time.Duration{100 * ms, 300 * ms, 500 * ms} {
+		for seed := range uint64(4) {
+			m := newModel(seed)
+			s := m.source(m.node(&resource{servers: 600, cost: cost, calls: 4}), service(), Caller, 200)
+			s.timeout = 30 * time.Second
+			m.run(30 * time.Second)
+			m.run(30 * time.Second)
+			assert.Zero(t, s.refused+s.expired+s.late, "%v, seed %d: %+v", cost, seed, s.tally)
 		}
 	}
 }

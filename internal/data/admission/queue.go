@@ -8,19 +8,18 @@ import (
 // Queue holds the entities of a node that have work, until a worker is free and their type's limits admit them. The
 // zero value is empty.
 type Queue[T any] struct {
-	// Store limits the flows that write to the node's store. It may be nil if none does.
-	Store *Limit
-
+	stores  []*Limit
 	active  []*Flow[T] // those with waiting items
 	watched []*Flow[T] // those that Tick has to measure
 	waiting int
 	clock   time.Duration // the highest Flow.used that was chosen
+	late    bool          // the last Tick
 }
 
 // Flow is the part of a Queue that belongs to one type.
 type Flow[T any] struct {
 	Service *Limit // nil unless a service runs the type's commands
-	Stores  bool   // its work writes to the store
+	Store   *Limit // from Queue.AddStore; nil unless its work writes to a store
 
 	lines   [classes]line[T]
 	waiting int
@@ -50,6 +49,13 @@ type Grant[T any] struct {
 
 // maxLead bounds how far a flow that has not run can fall behind the others, and so how long it may then run alone.
 const maxLead = 10 * time.Millisecond
+
+// AddStore returns a limit for the flows that write to one store.
+func (q *Queue[T]) AddStore() *Limit {
+	l := NewStoreLimit()
+	q.stores = append(q.stores, l)
+	return l
+}
 
 // Len returns the number of waiting items.
 func (q *Queue[T]) Len() int { return q.waiting }
@@ -116,7 +122,7 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 		f.passed++
 	}
 	if f.lines[g.Class].drain.congested() {
-		g.Margin = q.latency(f)
+		g.Margin = f.latency()
 	}
 	if f.Service != nil {
 		g.Turns = f.Service.turns(f.waiting)
@@ -136,7 +142,7 @@ func (q *Queue[T]) next(f *Flow[T]) Class {
 	}
 	for _, class := range [...]Class{first, second} {
 		if f.lines[class].waiting > 0 && (f.Service == nil || f.Service.admits(class)) &&
-			(!f.Stores || q.Store.admits(class)) {
+			(f.Store == nil || f.Store.admits(class)) {
 			return class
 		}
 	}
@@ -157,18 +163,18 @@ func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].waiting }
 func (q *Queue[T]) Wait(f *Flow[T], class Class) time.Duration {
 	wait := f.lines[class].drain.wait(f.lines[class].waiting)
 	if wait > 0 {
-		wait += q.latency(f) / 2
+		wait += f.latency() / 2
 	}
 	return wait
 }
 
 // latency returns the time that a flow's work spends inside its limits.
-func (q *Queue[T]) latency(f *Flow[T]) (d time.Duration) {
+func (f *Flow[T]) latency() (d time.Duration) {
 	if f.Service != nil {
 		d = f.Service.latency
 	}
-	if f.Stores {
-		d += q.Store.latency
+	if f.Store != nil {
+		d += f.Store.latency
 	}
 	return d
 }
@@ -176,15 +182,18 @@ func (q *Queue[T]) latency(f *Flow[T]) (d time.Duration) {
 // Tick expires places, and measures how fast the flows move. It must be called about every 10 ms from a Push on, until
 // it returns false for again. congested reports whether Wait may be above 0 for some flow.
 func (q *Queue[T]) Tick(elapsed time.Duration) (congested, again bool) {
-	if q.Store != nil {
-		q.Store.tick(elapsed)
+	for _, l := range q.stores {
+		l.tick(elapsed)
 	}
+	late := elapsed >= congestedAfter
+	suspended := late && !q.late // one gap, in which the process did not run, says nothing about a flow's speed
+	q.late = late
 	q.watched = slices.DeleteFunc(q.watched, func(f *Flow[T]) bool {
 		if f.Service != nil {
 			f.Service.tick(elapsed)
 		}
-		stalled := f.Service != nil && f.Service.stalled() || f.Stores && q.Store.stalled()
-		settling := f.Service != nil && f.Service.settling() || f.Stores && q.Store.settling()
+		stalled := suspended || f.Service != nil && f.Service.stalled() || f.Store != nil && f.Store.stalled()
+		settling := f.Service != nil && f.Service.settling() || f.Store != nil && f.Store.settling()
 		f.watched = f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
 			l.drain.tick(elapsed, l.waiting, stalled, settling)

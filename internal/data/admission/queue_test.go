@@ -67,6 +67,21 @@ func TestTypesShareTheWorkersByTime(t *testing.T) {
 	assert.InEpsilon(t, used[0], used[1], 0.01)
 }
 
+func TestSuspendedProcessIsNotCongested(t *testing.T) {
+	var q Queue[int]
+	var f Flow[int]
+	var tickets [10]Ticket
+	for i := range tickets {
+		q.Push(&f, i, &tickets[i], Caller)
+	}
+	q.Pop()
+	q.Tick(2 * time.Second)
+	assert.Zero(t, q.Wait(&f, Caller))
+	q.Pop()
+	q.Tick(time.Second)
+	assert.Equal(t, 8*time.Second, q.Wait(&f, Caller), "ticks that keep coming late are a sign of overload")
+}
+
 func TestPlacesThatHangExpire(t *testing.T) {
 	l := NewServiceLimit(4, 256)
 	hung := l.Take(Background, 4)

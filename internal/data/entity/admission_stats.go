@@ -36,9 +36,12 @@ func (r *Runtime) AdmissionStats() AdmissionStats {
 	return s
 }
 
-// StoreLimit returns the state of the node's limit on uncommitted writes.
-func (p *Pool) StoreLimit() LimitStats {
+// StoreLimit returns the state of the limits on uncommitted writes, summed over the node's stores.
+func (p *Pool) StoreLimit() (sum LimitStats) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return LimitStats{p.queue.Store.Size(), p.queue.Store.Held()}
+	for _, l := range p.stores { // unordered: only counts
+		sum.Size, sum.Held = sum.Size+l.Size(), sum.Held+l.Held()
+	}
+	return sum
 }

@@ -150,7 +150,55 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 		for _, ask := range asks {
 			s.want(ask, protocol.StatusUnknown, "")
 		}
-		assert.Zero(t, s.cfg.Pool.queue.Store.Held())
+		assert.Zero(t, s.cfg.Pool.StoreLimit().Held)
+	})
+}
+
+func TestSlowStoreDoesNotLimitAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow, fast := newShop(t, &disk{Memory: journal.NewMemory()}), newShop(t, &disk{Memory: journal.NewMemory()})
+		cfg := fast.cfg
+		cfg.Pool = slow.cfg.Pool
+		fast.Close()
+		fast.Runtime = New(cfg)
+		fast.begin()
+		slow.is(slow.ask("e", "plus", 1, 0), "1")
+		slow.disk.set(true, nil)
+		for i := range 2000 {
+			slow.ask(strconv.Itoa(i), "plus", 1, 0)
+		}
+		synctest.Wait()
+		began := time.Now()
+		fast.is(fast.ask("e", "plus", 1, 0), "1")
+		assert.Zero(t, time.Since(began))
+		slow.Kill(0, slow.epoch)
+	})
+}
+
+// waitingService is an adder that runs any number of calls at once, each in 2.5 s.
+type waitingService struct{ adder }
+
+func (a *waitingService) Turns(ctx context.Context, e *contract.Entity) (*contract.Result, error) {
+	<-time.After(2500 * time.Millisecond)
+	return a.adder.Turns(ctx, e)
+}
+
+func TestServiceWithSlowTurnsRunsManyAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShopWith(t, builtin.Service(contract.KindHTTP, 0), &waitingService{}, nil, 1, Habits{})
+		s.replyToRefusals()
+		var asks []chan protocol.Reply
+		for i := range 400 {
+			asks = append(asks, s.askWithin(strconv.Itoa(i), "plus", 1, 30*time.Second))
+			s.pass(200 * time.Millisecond)
+		}
+		failed := 0
+		for i, ask := range asks {
+			if r := <-ask; i >= 300 && r.Status != protocol.StatusOK {
+				failed++
+			}
+		}
+		assert.Zero(t, failed)
 	})
 }
 

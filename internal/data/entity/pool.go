@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -27,6 +28,7 @@ type Pool struct {
 	work    sync.Cond // for idle workers
 	watch   sync.Cond // for the monitor
 	queue   admission.Queue[*cell]
+	stores  map[journal.Store]*admission.Limit
 	ticker  *time.Timer
 	ticked  time.Time // zero while the ticker is stopped
 	idle    int       // workers that wait, and that nobody has woken
@@ -67,7 +69,7 @@ const (
 // NewPool starts an empty pool.
 func NewPool() *Pool {
 	p := &Pool{base: runtime.GOMAXPROCS(0), max: maxWorkers, all: map[*worker]struct{}{}}
-	p.queue.Store = admission.NewStoreLimit()
+	p.stores = map[journal.Store]*admission.Limit{}
 	p.bulk = make(chan struct{}, 1)
 	p.work.L, p.watch.L = &p.mu, &p.mu
 	p.wg.Go(p.monitor)

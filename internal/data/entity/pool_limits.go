@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -51,18 +52,28 @@ func (p *Pool) background(r *Runtime) int {
 	return r.activity.running + r.flow.Waiting(admission.Background)
 }
 
-// takeStore takes a place for an uncommitted record.
-func (p *Pool) takeStore(units int) admission.Place {
+// storeLimit returns the limit that the types of one store share.
+func (p *Pool) storeLimit(store journal.Store) *admission.Limit {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.queue.Store.Take(admission.Caller, units)
+	if p.stores[store] == nil {
+		p.stores[store] = p.queue.AddStore()
+	}
+	return p.stores[store]
+}
+
+// takeStore takes a place for an uncommitted record.
+func (p *Pool) takeStore(r *Runtime, units int) admission.Place {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return r.flow.Store.Take(admission.Caller, units)
 }
 
 // releaseStore releases the places of records that were committed at a time, or were not if that is 0.
-func (p *Pool) releaseStore(records []uncommitted, committed sharding.Instant) {
+func (p *Pool) releaseStore(rt *Runtime, records []uncommitted, committed sharding.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	limit := p.queue.Store
+	limit := rt.flow.Store
 	wasFull := limit.Held() >= limit.Size()
 	for i := range records {
 		r := &records[i]
@@ -76,10 +87,12 @@ func (p *Pool) releaseStore(records []uncommitted, committed sharding.Instant) {
 }
 
 // beginCall is called before an entity calls its service with so many turns. Its worker holds a place for the first.
-func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int) admission.Place {
+// left is the time until that turn's deadline, or 0.
+func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int, left time.Duration) admission.Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting++
+	r.flow.Service.Expect(left)
 	place := r.flow.Service.Take(class, turns-1)
 	p.wake(1)
 	return place

@@ -155,7 +155,10 @@ func New(cfg Config) *Runtime {
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
 	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
-	if r.flow.Stores = cfg.Kind.Keeps() && cfg.Store != nil; cfg.Service != nil {
+	if cfg.Kind.Keeps() && cfg.Store != nil {
+		r.flow.Store = cfg.Pool.storeLimit(cfg.Store)
+	}
+	if cfg.Service != nil {
 		r.flow.Service = admission.NewServiceLimit(cmp.Or(cfg.ServiceCalls, 4), contract.MaxCallTurns)
 	}
 	r.warnOfKind()

@@ -21,14 +21,14 @@ const unitBytes = 16 << 10
 // takePlace returns the entry of a record that was just appended. It is zero if the state is only in memory.
 func (f *shardStorage) takePlace(at journal.Position, rows []journal.Row) uncommitted {
 	rt := f.shard.rt
-	if !rt.flow.Stores {
+	if rt.flow.Store == nil {
 		return uncommitted{}
 	}
 	size := 0
 	for i := range rows {
 		size += len(rows[i].Value)
 	}
-	return uncommitted{at: at, appended: rt.cfg.Now(), place: rt.cfg.Pool.takeStore(1 + size/unitBytes)}
+	return uncommitted{at: at, appended: rt.cfg.Now(), place: rt.cfg.Pool.takeStore(rt, 1+size/unitBytes)}
 }
 
 // releaseCommitted releases the places of the records up to a position; f.mu is held. The oldest is the sample for
@@ -46,7 +46,7 @@ func (f *shardStorage) releaseCommitted(upTo journal.Position) {
 	if cfg.Commits != nil {
 		cfg.Commits.Observe(now.Sub(f.uncommitted[0].appended))
 	}
-	cfg.Pool.releaseStore(f.uncommitted[:n], now)
+	cfg.Pool.releaseStore(f.shard.rt, f.uncommitted[:n], now)
 	if f.uncommitted = slices.Delete(f.uncommitted, 0, n); len(f.uncommitted) == 0 && cap(f.uncommitted) > batch {
 		f.uncommitted = nil
 	}
@@ -55,7 +55,7 @@ func (f *shardStorage) releaseCommitted(upTo journal.Position) {
 // releaseLost releases the places of all records of a log that has failed or is closed; f.mu is held.
 func (f *shardStorage) releaseLost() {
 	if len(f.uncommitted) > 0 {
-		f.shard.rt.cfg.Pool.releaseStore(f.uncommitted, 0)
+		f.shard.rt.cfg.Pool.releaseStore(f.shard.rt, f.uncommitted, 0)
 	}
 	f.uncommitted = nil
 }
