@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -21,8 +22,8 @@ import (
 //
 // A service whose turns wait, for a database or another API, needs more than that. A call lasts as long as its slowest
 // turn, and a turn may have to wait for a whole call, so batching alone multiplies the latency. Its target is therefore
-// at least soloFactor times the latency of a turn that runs alone. That latency may include the queueing of other
-// nodes, so this part of the target is bounded by a third of the time that the requests have left.
+// at least soloFactor times the latency of a turn that runs alone, and what a trial has found to pay. Both may include
+// the queueing of other nodes, so this part of the target is bounded by half of the requests' timeout.
 //
 // A place expires if it is held for much longer than others are, so that work which hangs cannot block the resource.
 type Limit struct {
@@ -47,6 +48,7 @@ type Limit struct {
 	ramping          bool          // and the size has grown since the window before
 	lastSize         float64
 	window           window
+	trial            trial
 }
 
 // window sums up samples, weighted by their units.
@@ -71,8 +73,8 @@ const (
 	probeEvery = 15
 
 	soloFactor = 4
-	// A third of maxTimeLeft leaves a margin to the default timeout of a call.
-	maxTimeLeft = 9 * time.Second
+	// Half of maxTimeLeft leaves a margin to the default timeout of a call.
+	maxTimeLeft = 6 * time.Second
 
 	// A size is at most so many times the load that was seen, or the floor, because the next work may cost more.
 	peakFactor  = 8
@@ -123,7 +125,7 @@ func (l *Limit) Release(p Place) {
 	}
 }
 
-// Expect records how much time a request has left when it is handed to a service, or 0 if it has no deadline.
+// Expect records the timeout of a request that is handed to a service, or 0 if it has none.
 func (l *Limit) Expect(left time.Duration) {
 	if left == 0 || left > maxTimeLeft {
 		left = maxTimeLeft
@@ -159,7 +161,7 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
 	if now.Sub(w.began) >= windowLength {
-		l.endWindow()
+		l.endWindow(now)
 	} else if l.hasRoom() && l.size < l.maxSize() {
 		l.size = max(l.size, l.fit())
 	}
@@ -169,11 +171,24 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 func (l *Limit) rebase(baseline time.Duration, busy bool) {
 	l.baseline, l.baseTarget = baseline, min(baseline+max(queueingDelay, baseline), maxTarget)
 	if busy {
-		l.baseTarget = min(l.baseTarget, max(maxBusyTarget, time.Duration(busySlack*float64(baseline))))
+		most := min(time.Duration(busySlack*float64(baseline)), cmp.Or(l.affordable(), maxTarget))
+		l.baseTarget = min(l.baseTarget, max(maxBusyTarget, most))
 	}
 }
 
-func (l *Limit) setTarget() { l.target = max(l.baseTarget, min(soloFactor*l.solo, l.timeLeft/3)) }
+func (l *Limit) setTarget() {
+	l.target = max(l.baseTarget, min(max(soloFactor*l.solo, l.trial.target), l.affordable()))
+}
+
+// affordable returns about half of the requests' timeout, or 0 for a store. It is rounded down to a coarse step, because
+// among nodes that share a service, the one with the highest target would get nearly all of it.
+func (l *Limit) affordable() time.Duration {
+	const step = 400 * time.Millisecond
+	if half := l.timeLeft / 2; half < step {
+		return half
+	}
+	return (l.timeLeft / 2).Truncate(step)
+}
 
 // hasRoom reports whether the latency is nearer to the baseline than to the target.
 func (l *Limit) hasRoom() bool { return l.latency < (l.baseline+l.target)/2 }
@@ -193,7 +208,7 @@ func (l *Limit) fit() float64 {
 	return max(min(size, l.maxSize()), floor)
 }
 
-func (l *Limit) endWindow() {
+func (l *Limit) endWindow(now sharding.Instant) {
 	w := &l.window
 	switch l.latency = time.Duration(w.latency / w.units); {
 	case w.peak <= l.floor && !w.blocked:
@@ -205,6 +220,9 @@ func (l *Limit) endWindow() {
 	case l.Size() == l.floor && float64(l.latency) > missedBy*float64(l.target):
 		l.rebase(l.latency, true)
 	}
+	if !l.isStore {
+		l.trial.observe(now, w, l.target, l.latency)
+	}
 	if l.solo > 2*l.latency {
 		l.solo = l.latency * 3 / 2
 	}
@@ -215,7 +233,7 @@ func (l *Limit) endWindow() {
 		size = max(size, l.size/2)
 	}
 	l.size = min(size, float64(l.ceiling))
-	l.ramping, l.lastSize = l.growing && l.size > 1.2*l.lastSize, l.size
+	l.ramping, l.lastSize = l.growing && l.size > 1.2*l.lastSize && !l.trial.running || l.trial.gaining, l.size
 	*w = window{}
 }
 

@@ -20,6 +20,8 @@ type resource struct {
 	cost, delay time.Duration
 	free        []time.Duration // by server
 
+	slow float64 // if set, this share of the jobs has the cost, and the others a hundredth of it
+
 	calls  int      // if set, jobs share so many concurrent calls, each as slow as its slowest job
 	open   int      // of those
 	queued []func() // jobs that wait for a call
@@ -66,7 +68,11 @@ func (r *resource) finishes(now time.Duration, random *rand.Rand) time.Duration 
 			first = i
 		}
 	}
-	r.free[first] = max(r.free[first], now) + r.cost/2 + time.Duration(random.Int64N(int64(r.cost)))
+	cost := r.cost
+	if r.slow > 0 && random.Float64() > r.slow {
+		cost /= 100
+	}
+	r.free[first] = max(r.free[first], now) + cost/2 + time.Duration(random.Int64N(int64(cost)))
 	return r.free[first] + r.delay
 }
 
@@ -180,7 +186,7 @@ func (m *model) dispatch(n *node) {
 			continue
 		}
 		if g.Flow.Service != nil {
-			limit.Expect(max(j.deadline-m.now, 1))
+			limit.Expect(j.deadline - j.arrived)
 		}
 		n.resource.submit(m, func() {
 			limit.Release(place)
@@ -230,7 +236,8 @@ func TestGoodputHoldsAndRecovers(t *testing.T) {
 				m.run(5 * time.Second)
 				m.run(10 * time.Second)
 				assert.Greater(t, float64(s.inTime), 0.9*10*capacity, "%+v", s.tally)
-				assert.Less(t, s.late+s.expired, s.inTime/50, "%+v", s.tally)
+				assert.Less(t, s.late, s.inTime/50, "work is wasted: %+v", s.tally)
+				assert.Less(t, s.expired, s.inTime/10, "refusals come late: %+v", s.tally)
 				s.rate = 0.7 * capacity
 				m.run(2 * time.Second)
 				m.run(5 * time.Second)
@@ -242,15 +249,39 @@ func TestGoodputHoldsAndRecovers(t *testing.T) {
 
 // The turns wait for another API, so the service can run hundreds at once, but batching multiplies their latency.
 func TestSlowTurnsAreNotOverload(t *testing.T) {
-	for _, cost := range []time.Duration{100 * ms, 300 * ms, 500 * ms} {
+	for _, c := range []struct {
+		cost, timeout time.Duration
+		slow, rate    float64
+	}{
+		{100 * ms, 2 * time.Second, 0, 200}, {300 * ms, 2 * time.Second, 0, 200}, {500 * ms, 5 * time.Second, 0, 200},
+		{time.Second, 30 * time.Second, 0, 200}, {500 * ms, 30 * time.Second, 0, 200},
+		{300 * ms, 2 * time.Second, 0.1, 600}, {300 * ms, 5 * time.Second, 0.01, 2000},
+	} {
 		for seed := range uint64(4) {
 			m := newModel(seed)
-			s := m.source(m.node(&resource{servers: 600, cost: cost, calls: 4}), service(), Caller, 200)
-			s.timeout = 30 * time.Second
+			s := m.source(m.node(&resource{servers: 600, cost: c.cost, slow: c.slow, calls: 4}), service(), Caller, c.rate)
+			s.timeout = c.timeout
 			m.run(30 * time.Second)
 			m.run(30 * time.Second)
-			assert.Zero(t, s.refused+s.expired+s.late, "%v, seed %d: %+v", cost, seed, s.tally)
+			lost := s.refused + s.expired + s.late // a mix takes a few trials
+			assert.LessOrEqual(t, float64(lost), c.slow*float64(s.offered), "%v, seed %d: %+v", c, seed, s.tally)
 		}
+	}
+}
+
+// Each batch takes 60 % of its timeout, and the next one follows at once.
+func TestBatchesInARowAreAcceptedWhole(t *testing.T) {
+	m := newModel(8)
+	s := m.source(m.node(&resource{servers: 1, cost: ms, delay: ms}), stored(), Caller, 0.001)
+	s.timeout = 5 * time.Second
+	for range 3 {
+		m.at(m.now, func() {
+			for range 3000 {
+				m.offer(s)
+			}
+		})
+		m.run(3100 * ms)
+		assert.Zero(t, s.refused+s.expired+s.late, "%+v", s.tally)
 	}
 }
 
@@ -340,8 +371,8 @@ func TestNodesShareAResource(t *testing.T) {
 	all := 0
 	for _, s := range m.sources {
 		all += s.inTime
-		assert.Less(t, s.flow.Service.latency, 600*ms)
-		assert.Greater(t, s.inTime, 200, "an equal share is 1 000")
+		assert.Less(t, s.flow.Service.latency, 1100*ms)
+		assert.Greater(t, s.inTime, 100, "an equal share is 1 000, and the floor would give 50")
 	}
 	assert.Greater(t, float64(all), 0.95*10*r.capacity())
 }

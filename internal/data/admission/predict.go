@@ -24,6 +24,7 @@ type drain struct {
 	served  int  // since the last tick
 	emptied bool // likewise
 
+	unbroken    time.Duration // since the line was last empty
 	standing    time.Duration // grows while the line is not empty; above congestedAfter it also shrinks gradually
 	busy, items float64       // decaying sums of time and of served
 }
@@ -47,6 +48,9 @@ func (d *drain) tick(elapsed time.Duration, waiting int, stalled, settling bool)
 	default:
 		d.standing -= elapsed
 	}
+	if d.unbroken += elapsed; waiting == 0 || d.emptied {
+		d.unbroken = 0
+	}
 	d.served, d.emptied = 0, false
 }
 
@@ -54,7 +58,11 @@ func (d *drain) wait(waiting int) time.Duration {
 	if !d.congested() || d.items < 1 {
 		return 0
 	}
-	return time.Duration(min(float64(waiting)*d.busy/d.items, float64(time.Hour)))
+	wait := time.Duration(min(float64(waiting)*d.busy/d.items, float64(time.Hour)))
+	if d.emptied || d.unbroken < congestedAfter { // a new burst is refused only where it would miss its deadline
+		return wait / 2
+	}
+	return wait
 }
 
 // Millis is a sharding.Instant in four bytes. It wraps around after 49 days, and 0 means none.

@@ -87,12 +87,11 @@ func (p *Pool) releaseStore(rt *Runtime, records []uncommitted, committed shardi
 }
 
 // beginCall is called before an entity calls its service with so many turns. Its worker holds a place for the first.
-// left is the time until that turn's deadline, or 0.
-func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int, left time.Duration) admission.Place {
+func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int) admission.Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting++
-	r.flow.Service.Expect(left)
+	r.flow.Service.Expect(time.Duration(r.timeout.Load()))
 	place := r.flow.Service.Take(class, turns-1)
 	p.wake(1)
 	return place

@@ -121,6 +121,7 @@ type Runtime struct {
 	effects  effects
 	flights  flights
 	flow     admission.Flow[*cell] // the pool's lock guards it
+	timeout  atomic.Int64          // time.Duration of the latest caller of a service; 0: it had none
 	refusals refusals
 	outliers outliers
 	stuck    stuck
@@ -254,6 +255,9 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 	if s == nil {
 		r.cfg.Unbegun(d, WhyTaken)
 		return
+	}
+	if r.cfg.Service != nil && classOf(d.Payload) == admission.Caller {
+		r.timeout.Store(int64(timeLeft(d)))
 	}
 	if refusal := r.refuseForType(d); refusal != "" {
 		r.cfg.Unbegun(d, refusal)

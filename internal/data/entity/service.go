@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -40,17 +39,13 @@ type shardService struct {
 // errHandoff ends the calls of a shard that leaves. It does not name the service, which may be healthy.
 var errHandoff = errors.New(WhyTaken)
 
-func (s shardService) Turns(ctx context.Context, e *contract.Entity) (r *contract.Result, err error) {
+func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.Result, err error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
 	rt, class := s.shard.rt, s.cell.taken.class
 	e.Background = class == admission.Background
-	began, left := rt.cfg.Now(), time.Duration(0)
-	if x, ok := ctx.(*call); ok && x.deadline != 0 {
-		left = max(x.deadline.Sub(admission.MillisOf(began)), 1)
-	}
-	place := rt.cfg.Pool.beginCall(rt, class, len(e.Turns), left)
+	place, began := rt.cfg.Pool.beginCall(rt, class, len(e.Turns)), rt.cfg.Now()
 	defer func() { rt.cfg.Pool.endCall(rt, place, began, r != nil) }()
 	r, err = rt.cfg.Service.Turns(s.shard.calls, e)
 	return r, s.explain(err)
