@@ -15,7 +15,8 @@ const (
 )
 
 // retryBudget limits the retries that a client makes after refusals, so that they add little to the load that has
-// caused them. Calls get tokens in the order in which they began to wait.
+// caused them. Each type has its own, so that one in trouble cannot use up the retries of the others. Calls get tokens
+// in the order in which they began to wait.
 type retryBudget struct {
 	tokens    chan struct{}
 	created   time.Time

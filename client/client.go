@@ -76,8 +76,6 @@ type Client struct {
 	autoKeys      bool
 	inject        func(context.Context, map[string]string) // may be nil
 
-	budget *retryBudget
-
 	keyPrefix string // of automatic keys, which are numbered
 	lastKey   atomic.Uint64
 	tables    sync.Map // sharding.TypeName → *table
@@ -92,7 +90,7 @@ var _ sharding.System = (*Client)(nil)
 func New(config Config) (*Client, error) {
 	c := &Client{
 		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys, inject: config.Trace,
-		keyPrefix: sharding.NewIncarnation().String() + "-", budget: newRetryBudget(),
+		keyPrefix: sharding.NewIncarnation().String() + "-",
 	}
 	if err := config.loadCAFile(); err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func getPage[P any](
 	if err != nil {
 		return nil, err
 	}
-	for p := (pacer{started: time.Now()}); ; {
+	for p := (pacer{budget: t.budget, started: time.Now()}); ; {
 		n := t.anyNode(spread, p.retries)
 		if f := p.await(ctx, n, deadline); f != nil {
 			return nil, c.readError(ctx, f)
@@ -63,7 +63,7 @@ func getPage[P any](
 		body, f := n.get(ctx, r, deadline)
 		if f == nil {
 			if page := parse(body); page != nil {
-				c.budget.recordSuccess()
+				t.budget.recordSuccess()
 				return page, nil
 			}
 			f = n.foreignFailure(http.StatusOK)

@@ -20,6 +20,7 @@ const (
 
 // pacer decides how long a call waits between its attempts.
 type pacer struct {
+	budget    *retryBudget // of the call's type
 	started   time.Time
 	retries   int
 	refusals  int                 // 503s without overload to forwarded requests
@@ -35,7 +36,7 @@ func (p *pacer) retry(ctx context.Context, n *node, f *failure, direct bool, dea
 	p.last = f
 	p.retries++
 	if f.overloaded {
-		return c.awaitBudget(ctx, overloadBackoff(f, 0), deadline)
+		return c.awaitBudget(ctx, p.budget, overloadBackoff(f, 0), deadline)
 	}
 	if !f.busy || direct {
 		limit := min(max(failoverPause, (time.Since(p.started)-failoverTime)/2), maxPause)
@@ -47,7 +48,7 @@ func (p *pacer) retry(ctx context.Context, n *node, f *failure, direct bool, dea
 	p.notBefore[n] = time.Now().Add(f.busyFor)
 	d := backoff(p.refusals, maxPause)
 	if p.refusals++; p.refusals > freeRetries {
-		return c.awaitBudget(ctx, d, deadline)
+		return c.awaitBudget(ctx, p.budget, d, deadline)
 	}
 	return c.pause(ctx, d, deadline)
 }
@@ -74,11 +75,11 @@ func overloadBackoff(f *failure, doublings int) time.Duration {
 
 // awaitBudget waits for d and then for budget, and reports whether a refused call may retry. Otherwise it returns just
 // before the deadline, so that a caller in a loop adds no load either.
-func (c *Client) awaitBudget(ctx context.Context, d time.Duration, deadline time.Time) bool {
-	c.budget.recordRefusal()
+func (c *Client) awaitBudget(ctx context.Context, budget *retryBudget, d time.Duration, deadline time.Time) bool {
+	budget.recordRefusal()
 	margin := min(max(time.Until(deadline)/4, minAttempt), time.Second) // a later retry would be cut short
 	if d < time.Until(deadline)-margin && c.pause(ctx, d, deadline) &&
-		c.budget.acquire(ctx, c.life, time.Until(deadline)-margin) {
+		budget.acquire(ctx, c.life, time.Until(deadline)-margin) {
 		return true
 	}
 	c.pause(ctx, time.Until(deadline)-minAttempt, time.Time{})

@@ -88,7 +88,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		m.key = c.keyPrefix + strconv.FormatUint(automaticSeq|c.lastKey.Add(1), 10)
 	}
 	s := call{message: m, table: t, deadline: deadline, patience: firstAttempt, forward: !c.routing}
-	s.started = started
+	s.budget, s.started = t.budget, started
 	for {
 		n, direct := s.destination()
 		if f := s.await(ctx, n, s.deadline); f != nil {
@@ -97,7 +97,7 @@ func (c *Client) send(ctx context.Context, m *message) ([]byte, error) {
 		s.begin()
 		reply, f := n.attempt(ctx, m, direct, s.attemptDeadline())
 		if f == nil {
-			c.budget.recordSuccess()
+			t.budget.recordSuccess()
 			return reply, nil
 		}
 		if f.outcome == redirected && direct {

@@ -32,6 +32,7 @@ const (
 type table struct {
 	client     *Client
 	typ        sharding.TypeName
+	budget     *retryBudget
 	loaded     chan struct{} // closed after the first fetch, even a failed one
 	durability atomic.Int32
 	cluster    atomic.Pointer[string] // the ID in the latest map
@@ -59,7 +60,7 @@ func (c *Client) tableOf(ctx context.Context, typ sharding.TypeName, deadline ti
 	}
 	found, ok := c.tables.Load(typ)
 	if !ok {
-		t := &table{client: c, typ: typ, loaded: make(chan struct{})}
+		t := &table{client: c, typ: typ, budget: newRetryBudget(), loaded: make(chan struct{})}
 		for _, host := range c.seeds {
 			t.nodes = append(t.nodes, t.newNode(host))
 		}

@@ -95,14 +95,17 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 	case "add":
 		err := c.Call(ctx, "counter", id, add, &reply)
 		return reply, err
-	case "burst", "mixed":
+	case "burst", "mixed", "other":
 		replies, errs := make([]json.RawMessage, burst), make([]error, burst)
 		var calls sync.WaitGroup
 		for i := range burst {
 			calls.Go(func() {
-				if op == "mixed" && i%2 == 1 {
+				switch {
+				case op == "other":
+					errs[i] = c.Call(ctx, "other", "a", add, &replies[i])
+				case op == "mixed" && i%2 == 1:
 					errs[i] = c.Call(context.WithoutCancel(ctx), "counter", "other", add, &replies[i])
-				} else {
+				default:
 					errs[i] = c.Call(ctx, "counter", id, add, &replies[i])
 				}
 			})

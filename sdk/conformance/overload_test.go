@@ -71,7 +71,7 @@ func (n *refusingNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	body, _ := io.ReadAll(r.Body)
 	timeout, _ := time.ParseDuration(r.URL.Query().Get("timeout"))
-	id, single := strings.CutPrefix(r.URL.Path, "/entities/counter/")
+	_, id, single := strings.Cut(strings.TrimPrefix(r.URL.Path, "/entities/"), "/")
 	ids := []string{id}
 	if !single {
 		ids = nil
@@ -138,6 +138,17 @@ func TestOverloadRetriesShareABudget(t *testing.T) {
 			assert.LessOrEqual(t, a.timeout, timeout)
 		}
 		assert.Zero(t, n.maps.Load())
+	})
+}
+
+func TestOverloadOfOneTypeLeavesTheBudgetOfAnother(t *testing.T) {
+	t.Parallel()
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		run, n := withRefusingNode(t, connect, overloadProblem)
+		require.Equal(t, "overloaded", run("burst", "a", 3*time.Second))
+		n.take()
+		assert.Equal(t, "overloaded", run("other", "a", 3*time.Second))
+		assert.Greater(t, len(n.take()), burst+8, "the reserve is full")
 	})
 }
 

@@ -20,6 +20,9 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "mixed":
         with ThreadPoolExecutor(20) as threads:
             return list(threads.map(lambda call: run(client, "add", *call), [(id, timeout), ("other", 30)] * 10))
+    if op == "other":
+        with ThreadPoolExecutor(20) as threads:
+            return list(threads.map(lambda _: client.ask("other", "a", "add", 1, timeout=timeout), range(20)))
     if op == "page":
         page = client.read_log("counter", id, before="end", limit=2, timeout=timeout)
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}

@@ -8,7 +8,7 @@ import os
 import re
 import ssl
 import uuid
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Callable, Iterable
 from typing import Any, Literal, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode
@@ -91,7 +91,7 @@ class AsyncClient:
         self._router = Router(nodes, direct)
         self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
         self._monitor = Monitor(self._pool, self._router)
-        self._budget = RetryBudget()
+        self._budgets: defaultdict[str, RetryBudget] = defaultdict(RetryBudget)  # by type
         self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
         self._refreshes: dict[str, asyncio.Task[None]] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -106,7 +106,8 @@ class AsyncClient:
     async def aclose(self) -> None:
         """Closes the connections. Calls in flight end with UnknownOutcome or Unavailable, and watches end."""
         self._closed = True
-        self._budget.close()
+        for budget in self._budgets.values():
+            budget.close()
         refreshes = list(self._refreshes.values())
         for task in refreshes:
             task.cancel()
@@ -377,7 +378,7 @@ class AsyncClient:
             result = await self._senders[route].send(command, target.timeout, call.repeatable())
             if result.status == 200:
                 self._router.observe(target.address, True, 0)
-                self._budget.record_success()
+                self._budgets[call.type].record_success()
                 return result.value
             await self._recover(call, target, result)
         raise call.final(Unavailable("the client was closed"))
@@ -387,7 +388,7 @@ class AsyncClient:
             target = await _next_target(call)
             result = await self._fetch(target.address, path, target.timeout, target.cluster, headers)
             if result.status == 200:
-                self._budget.record_success()
+                self._budgets[call.type].record_success()
                 return result.value
             await self._recover(call, target, result)
         raise Unavailable("the client was closed")
@@ -397,7 +398,9 @@ class AsyncClient:
         delay = call.failed(target, result, asyncio.get_running_loop().time())
         if call.refusal is None:
             await asyncio.sleep(delay)
-        elif not await self._budget.await_retry(delay, call.deadline) and not self._closed:
+        elif self._closed:  # a budget that was created now would not be closed
+            return
+        elif not await self._budgets[call.type].await_retry(delay, call.deadline) and not self._closed:
             raise call.final(call.refusal)
 
     async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None, headers: str = "") -> Result:

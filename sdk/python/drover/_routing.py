@@ -255,9 +255,10 @@ class Call:
     def __init__(
         self, router: Router, type: str, id: bytes | None, deadline: float, key: str | None, harmless: bool
     ) -> None:
+        self.type = type
         self.deadline = deadline
         self.refusal: DroverError | None = None  # of the latest attempt, if its retry needs budget
-        self._router, self._type, self._id, self._key, self._harmless = router, type, id, key, harmless
+        self._router, self._id, self._key, self._harmless = router, id, key, harmless
         self._forward = id is None or not router.direct
         self._redirect: str | None = None
         self._redirects = 0
@@ -277,7 +278,7 @@ class Call:
 
     def target(self, now: float) -> Target:
         """Chooses the next attempt, or raises the call's error if a Retry-After leaves no time for it."""
-        known = self._router.map(self._type)
+        known = self._router.map(self.type)
         owner = self._owner(now)
         address = owner or self._any_node(now)
         start, error = self._not_before.get(address, (now, None))
@@ -295,9 +296,9 @@ class Call:
     def _owner(self, now: float) -> str | None:
         if self._forward or self._id is None:
             return None
-        owner = self._redirect or self._router.owner(self._type, self._id)
+        owner = self._redirect or self._router.owner(self.type, self._id)
         if owner and not self._router.is_up(owner, now):
-            self._router.map(self._type).expires = float("-inf")  # it may have been replaced
+            self._router.map(self.type).expires = float("-inf")  # it may have been replaced
             return None
         return owner
 
@@ -354,7 +355,7 @@ class Call:
 
     def _follow(self, target: Target, redirect: dict[str, Any]) -> None:
         if redirect.get("type") == PROBLEM + "moved":
-            self._router.moved(self._type, redirect)
+            self._router.moved(self.type, redirect)
         self._visited.append(target.address)
         self._redirect = self._router.usable(redirect.get("http"))
         self._redirects += 1
@@ -367,7 +368,7 @@ class Call:
         if gone:
             self._router.observe(target.address, False, now)
         if target.direct:
-            self._router.map(self._type).expires = float("-inf")
+            self._router.map(self.type).expires = float("-inf")
         if gone and self._retries == 1:
             return 0
         # A direct request also gets a 503 during a failover, which a forwarded one waits out at the node.
@@ -386,7 +387,7 @@ class Call:
             return error
         # A later "not done" says nothing about the earlier attempt.
         later = "" if error is self._unknown else f"; then: {error}"
-        key = None if self._router.map(self._type).durable is False else self._key
+        key = None if self._router.map(self.type).durable is False else self._key
         if key and is_automatic(key) and not self._durable:  # an older node may have ignored it
             key = None
         final = UnknownOutcome(f"the command may have run: {self._unknown}{later}", key)

@@ -22,6 +22,8 @@ const operations = {
         i % 2 ? client.entity("counter", "other").ask("add", 1) : entity.ask("add", 1, { timeout }),
       ),
     ),
+  other: (_, timeout) =>
+    Promise.all(Array.from({ length: 20 }, () => client.entity("other", "a").ask("add", 1, { timeout }))),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async resume(entity) {

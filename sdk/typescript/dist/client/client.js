@@ -13,7 +13,7 @@ import { segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
 export class Client {
     #transport;
-    #budget = new RetryBudget();
+    #budgets = new Map();
     #timeout;
     #inject;
     #routing;
@@ -49,7 +49,7 @@ export class Client {
                     .map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
                 if (parameter)
                     query.unshift(parameter);
-                return this.#get(`${logPath(type, id)}?${query.join("&")}`, options, headers);
+                return this.#get(type, `${logPath(type, id)}?${query.join("&")}`, options, headers);
             },
             follow: (options = {}) => {
                 return follow(this.#transport, logPath(type, id), startAfter(options.after), this.#timeout, this.#closing.signal, options);
@@ -84,7 +84,7 @@ export class Client {
         if (onSkipped)
             query.set("partial", "1");
         const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
-        const { ids, escapedIds, next, skipped } = (await this.#get(path, options));
+        const { ids, escapedIds, next, skipped } = (await this.#get(type, path, options));
         if (skipped?.length)
             onSkipped?.(skipped);
         return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
@@ -94,8 +94,15 @@ export class Client {
         this.#closing.abort(new Error("the client is closed"));
         this.#transport.close();
     }
-    async #get(path, { timeout = this.#timeout, signal }, headers = {}) {
-        const call = new Call(this.#budget, timeout, signal, this.#closing.signal, undefined, true);
+    /** Each type has its own, so that one in trouble cannot use up the retries of the others. */
+    #budget(type) {
+        const budget = this.#budgets.get(type) ?? new RetryBudget();
+        this.#budgets.set(type, budget);
+        return budget;
+    }
+    async #get(type, path, options, headers = {}) {
+        const { timeout = this.#timeout, signal } = options;
+        const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
             if (result.kind === "reply")
@@ -135,7 +142,8 @@ export class Client {
     }
     async #send(type, id, command, message, options, tell) {
         const key = this.#key(options.key);
-        const call = new Call(this.#budget, options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+        const { timeout = this.#timeout, signal } = options;
+        const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, key);
         let router = this.#routers.get(type);
         if (!router) {
             router = new Router(this.#transport, type, this.#routing);

@@ -93,7 +93,7 @@ export interface Entity<S = unknown> {
 
 export class Client {
   readonly #transport: Transport;
-  readonly #budget = new RetryBudget();
+  readonly #budgets = new Map<string, RetryBudget>();
   readonly #timeout: number;
   readonly #inject: InjectTrace | undefined;
   readonly #routing: { direct: boolean; batch: boolean };
@@ -130,7 +130,7 @@ export class Client {
           .filter(([, value]) => value !== undefined)
           .map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
         if (parameter) query.unshift(parameter);
-        return this.#get(`${logPath(type, id)}?${query.join("&")}`, options, headers) as Promise<never>;
+        return this.#get(type, `${logPath(type, id)}?${query.join("&")}`, options, headers) as Promise<never>;
       },
       follow: (options = {}) => {
         return follow(
@@ -170,7 +170,7 @@ export class Client {
     if (limit !== undefined) query.set("limit", String(limit));
     if (onSkipped) query.set("partial", "1");
     const path = `/entities/${segment(checkName(type, "an entity type"))}?${query}`;
-    const { ids, escapedIds, next, skipped } = (await this.#get(path, options)) as Page & { skipped?: number[] };
+    const { ids, escapedIds, next, skipped } = (await this.#get(type, path, options)) as Page & { skipped?: number[] };
     if (skipped?.length) onSkipped?.(skipped);
     return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
   }
@@ -181,8 +181,16 @@ export class Client {
     this.#transport.close();
   }
 
-  async #get(path: string, { timeout = this.#timeout, signal }: CallOptions, headers = {}): Promise<unknown> {
-    const call = new Call(this.#budget, timeout, signal, this.#closing.signal, undefined, true);
+  /** Each type has its own, so that one in trouble cannot use up the retries of the others. */
+  #budget(type: string): RetryBudget {
+    const budget = this.#budgets.get(type) ?? new RetryBudget();
+    this.#budgets.set(type, budget);
+    return budget;
+  }
+
+  async #get(type: string, path: string, options: CallOptions, headers = {}): Promise<unknown> {
+    const { timeout = this.#timeout, signal } = options;
+    const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
       if (result.kind === "reply") return result.value;
@@ -221,7 +229,8 @@ export class Client {
 
   async #send(type: string, id: string, command: string, message: unknown, options: AskOptions, tell: boolean) {
     const key = this.#key(options.key);
-    const call = new Call(this.#budget, options.timeout ?? this.#timeout, options.signal, this.#closing.signal, key);
+    const { timeout = this.#timeout, signal } = options;
+    const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, key);
     let router = this.#routers.get(type);
     if (!router) {
       router = new Router(this.#transport, type, this.#routing);
