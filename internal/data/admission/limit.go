@@ -40,6 +40,7 @@ type Limit struct {
 	ramping          bool          // and the size has grown since the window before
 	lastSize         float64
 	window           window
+	missed           int // windows in a row in which a small, saturated limit has missed the target
 }
 
 // window sums up samples, weighted by their units.
@@ -181,8 +182,24 @@ func (l *Limit) endWindow() {
 		size = max(size, l.size/2)
 	}
 	l.size = min(size, float64(l.ceiling))
+	l.remeasure()
 	l.ramping, l.lastSize = l.growing && l.size > 1.2*l.lastSize, l.size
 	*w = window{}
+}
+
+// remeasure holds a small size at the floor for two windows once it keeps missing the target, and adopts the latency of
+// the second. An outdated target that is missed only narrowly would otherwise hold the size just above the floor.
+func (l *Limit) remeasure() {
+	const after = 10 // windows
+	switch l.missed++; {
+	case l.missed == after+2:
+		l.rebase(l.latency, true)
+		l.missed = 0
+	case l.missed >= after:
+		l.size = float64(l.floor)
+	case l.isStore || !l.window.blocked || l.latency <= l.target || l.Size() >= 4*l.floor:
+		l.missed = 0
+	}
 }
 
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
