@@ -76,11 +76,12 @@ func (p *Pool) releaseStore(records []uncommitted, committed sharding.Instant) {
 }
 
 // beginCall is called before an entity calls its service with so many turns. Its worker holds a place for the first.
-func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int) admission.Place {
+func (p *Pool) beginCall(r *Runtime, turns int) admission.Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting++
-	place := r.flow.Service.Take(class, turns-1)
+	// The others do not count towards the callers' floor, or a few entities with backlogs would fill it.
+	place := r.flow.Service.Take(admission.Background, turns-1)
 	p.wake(1)
 	return place
 }

@@ -43,9 +43,9 @@ func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	rt, class := s.shard.rt, s.cell.taken.class
-	e.Background = class == admission.Background
-	place, began := rt.cfg.Pool.beginCall(rt, class, len(e.Turns)), rt.cfg.Now()
+	rt := s.shard.rt
+	e.Background = s.cell.taken.class == admission.Background
+	place, began := rt.cfg.Pool.beginCall(rt, len(e.Turns)), rt.cfg.Now()
 	defer func() { rt.cfg.Pool.endCall(rt, place, began, r != nil) }()
 	r, err = rt.cfg.Service.Turns(s.shard.calls, e)
 	return r, s.explain(err)
