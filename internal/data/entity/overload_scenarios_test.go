@@ -1,0 +1,251 @@
+package entity
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/builtin"
+	servicebatcher "github.com/droverhq/drover/internal/service/batcher"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// timedCode is the code of a service behind a real batcher. A turn takes as many milliseconds as its message says. The
+// command "do" takes none, and returns its message as the outcome.
+type timedCode struct {
+	computes  bool // turns take the processor one at a time; otherwise the entities of a call wait together
+	calls     int  // service.calls; 0: the default
+	processor chan struct{}
+	alarms    atomic.Int64 // that have run
+}
+
+func (c *timedCode) Call(ctx context.Context, body []byte) ([]byte, error) {
+	var r contract.Request
+	if err := json.Unmarshal(body, &r); err != nil || r.Op == contract.OpDescribe {
+		return []byte(`{"v":1,"name":"timed","version":1}`), err
+	}
+	var results contract.Results
+	var longest time.Duration
+	alarms := 0
+	for _, e := range r.Entities {
+		result := &contract.Result{Version: 1, State: []byte("0")}
+		var cost time.Duration
+		for _, turn := range e.Turns {
+			o := contract.Outcome{Reply: []byte("0")}
+			if turn.Command == "do" {
+				_ = json.Unmarshal(turn.Message, &o)
+			} else if turn.Alarm != "" {
+				alarms++
+			}
+			ms, _ := strconv.Atoi(string(turn.Message))
+			cost += time.Duration(ms) * time.Millisecond
+			result.Turns = append(result.Turns, o)
+		}
+		results.Entities = append(results.Entities, result)
+		if !c.computes {
+			longest = max(longest, cost)
+			continue
+		}
+		c.processor <- struct{}{}
+		<-time.After(cost)
+		<-c.processor
+	}
+	select {
+	case <-time.After(longest):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	c.alarms.Add(int64(alarms))
+	return json.Marshal(results)
+}
+
+func timedTest(t *testing.T, code *timedCode, test func(*testing.T, *shop)) {
+	synctest.Test(t, func(t *testing.T) {
+		code.processor = make(chan struct{}, 1)
+		b := servicebatcher.New(servicebatcher.Config{Type: "t", Calls: code.calls})
+		b.Activate(servicebatcher.Target{Turns: code})
+		_, err := b.Describe(t.Context())
+		require.NoError(t, err)
+		s := newShopWith(t, builtin.Service(contract.KindHTTP, 0), b, &disk{Memory: journal.NewMemory()}, 1, Habits{})
+		s.replyToRefusals()
+		if code.calls > 0 {
+			s.cfg.Pool.mu.Lock()
+			s.flow.Service = admission.NewServiceLimit(code.calls, contract.MaxCallTurns)
+			s.cfg.Pool.mu.Unlock()
+		}
+		t.Cleanup(func() { b.Close(); <-time.After(time.Minute) })
+		test(t, s)
+	})
+}
+
+// stream is the asks of one kind of caller, whose timeout is 2 s.
+type stream struct {
+	rate int
+	next func(n int) (id string, ms int)
+
+	offered   int
+	latencies []time.Duration // of the replies in time
+}
+
+func (c *stream) share() float64 { return float64(len(c.latencies)) / float64(c.offered) }
+
+func (c *stream) String() string {
+	slices.Sort(c.latencies)
+	if len(c.latencies) == 0 {
+		return fmt.Sprint("none of ", c.offered)
+	}
+	return fmt.Sprint(len(c.latencies), " of ", c.offered, ", median ", c.latencies[len(c.latencies)/2])
+}
+
+func spread(rate, ms int) *stream {
+	return &stream{rate: rate, next: func(n int) (string, int) { return fmt.Sprint("c", n%2000), ms }}
+}
+
+// offer runs streams for a time, and counts the asks of its second half.
+func (s *shop) offer(d time.Duration, streams ...*stream) {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	for _, c := range streams {
+		c.offered, c.latencies = 0, nil
+		wg.Go(func() {
+			all := int(d.Seconds()) * c.rate
+			for n := range all {
+				id, ms := c.next(n)
+				began, answer := time.Now(), s.askWithin(id, "work", ms, 2*time.Second)
+				if n >= all/2 {
+					c.offered++
+					wg.Go(func() {
+						select {
+						case r := <-answer:
+							mu.Lock()
+							defer mu.Unlock()
+							if r.Status == protocol.StatusOK {
+								c.latencies = append(c.latencies, time.Since(began))
+							}
+						case <-time.After(2 * time.Second):
+						}
+					})
+				}
+				<-time.After(time.Second / time.Duration(c.rate))
+			}
+		})
+	}
+	s.pass(d)
+	wg.Wait()
+}
+
+// setAlarms gives n entities an alarm that is due in a second, and takes ms.
+func (s *shop) setAlarms(n, ms int) {
+	outcome := fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":%d}}}`,
+		time.Now().Add(time.Second).UnixMilli(), ms)
+	for i := range n {
+		s.is(s.ask(fmt.Sprint("a", i), "do", outcome, 0), "0")
+	}
+}
+
+func TestDueAlarmsLeaveRoomForCallers(t *testing.T) {
+	code := &timedCode{computes: true}
+	timedTest(t, code, func(t *testing.T, s *shop) {
+		s.setAlarms(1500, 10)
+		callers := spread(20, 10)
+		s.offer(8*time.Second, callers)
+		assert.Greater(t, callers.share(), 0.99, "%v", callers)
+		s.pass(12 * time.Second)
+		assert.EqualValues(t, 1500, code.alarms.Load())
+	})
+}
+
+func TestHangingAlarmsLeaveRoomForCallers(t *testing.T) {
+	for _, alarms := range []int{3, 300} {
+		t.Run(strconv.Itoa(alarms), func(t *testing.T) {
+			timedTest(t, &timedCode{}, func(t *testing.T, s *shop) {
+				s.setAlarms(alarms, 1e6)
+				for range 3 {
+					callers := spread(200, 10)
+					s.offer(6*time.Second, callers)
+					assert.Greater(t, callers.share(), 0.99, "%v", callers)
+				}
+			})
+		})
+	}
+}
+
+func TestHotEntitiesLeaveRoomForOthers(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		code         *timedCode
+		entities, ms int
+		rate         int
+	}{
+		{"4 that compute", &timedCode{computes: true}, 4, 10, 300},
+		{"16 that compute", &timedCode{computes: true}, 16, 10, 300},
+		{"4 that wait, with more calls", &timedCode{calls: 32}, 4, 50, 300},
+		{"16 that wait, with more calls", &timedCode{calls: 32}, 16, 100, 300},
+		{"one that computes 100 times as long", &timedCode{computes: true}, 1, 200, 10},
+		{"one that waits 100 times as long", &timedCode{}, 1, 200, 10},
+		{"4 that wait 100 times as long, with more calls", &timedCode{calls: 32}, 4, 200, 40},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			timedTest(t, c.code, func(t *testing.T, s *shop) {
+				hot := &stream{rate: c.rate, next: func(n int) (string, int) { return fmt.Sprint("h", n%c.entities), c.ms }}
+				others := spread(50, 2)
+				s.offer(12*time.Second, hot, others)
+				assert.Greater(t, others.share(), 0.99, "%v", others)
+			})
+		})
+	}
+}
+
+// The database of a service becomes slower, up to just the latency that the limit has aimed for until then.
+func TestServiceThatBeginsToWaitIsNotOverloaded(t *testing.T) {
+	for _, ms := range []int{46, 49} {
+		timedTest(t, &timedCode{}, func(t *testing.T, s *shop) {
+			s.offer(time.Second, spread(100, 1))
+			callers := spread(300, ms)
+			s.offer(16*time.Second, callers)
+			assert.Greater(t, callers.share(), 0.9, "%d ms: %v", ms, callers)
+		})
+	}
+}
+
+// On average, 15 turns wait at a time.
+func TestSlowTurnsAmongFastOnesWithEnoughCalls(t *testing.T) {
+	timedTest(t, &timedCode{calls: 32}, func(t *testing.T, s *shop) {
+		random := rand.New(rand.NewPCG(1, 0))
+		callers := &stream{rate: 300, next: func(n int) (string, int) {
+			if random.IntN(10) == 0 {
+				return strconv.Itoa(n), 500
+			}
+			return strconv.Itoa(n), 1
+		}}
+		s.offer(10*time.Second, callers)
+		assert.Greater(t, callers.share(), 0.99, "%v", callers)
+	})
+}
+
+func TestTypeRecoversFromCommandsThatHang(t *testing.T) {
+	timedTest(t, &timedCode{}, func(t *testing.T, s *shop) {
+		s.offer(2*time.Second, spread(200, 1e6))
+		s.pass(time.Minute)
+		s.cfg.Pool.mu.Lock()
+		assert.Zero(t, s.flow.Service.Held())
+		s.cfg.Pool.mu.Unlock()
+		callers := spread(200, 10)
+		s.offer(2*time.Second, callers)
+		assert.Greater(t, callers.share(), 0.99, "%v", callers)
+	})
+}
