@@ -49,6 +49,7 @@ type Limit struct {
 	lastSize         float64
 	window           window
 	trial            trial
+	missed           int // windows in a row in which a small, saturated limit has missed the target
 }
 
 // window sums up samples, weighted by their units.
@@ -233,8 +234,24 @@ func (l *Limit) endWindow(now sharding.Instant) {
 		size = max(size, l.size/2)
 	}
 	l.size = min(size, float64(l.ceiling))
+	l.remeasure()
 	l.ramping, l.lastSize = l.growing && l.size > 1.2*l.lastSize && !l.trial.running || l.trial.gaining, l.size
 	*w = window{}
+}
+
+// remeasure holds a small size at the floor for two windows once it keeps missing the target, and adopts the latency of
+// the second. An outdated target that is missed only narrowly would otherwise hold the size just above the floor.
+func (l *Limit) remeasure() {
+	const after = 10 // windows
+	switch l.missed++; {
+	case l.missed == after+2:
+		l.rebase(l.latency, true)
+		l.missed = 0
+	case l.missed >= after:
+		l.size = float64(l.floor)
+	case l.isStore || !l.window.blocked || l.latency <= l.target || l.Size() >= 4*l.floor:
+		l.missed = 0
+	}
 }
 
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
@@ -250,6 +267,12 @@ func (l *Limit) admits(class Class) bool {
 // turns returns how many turns an entity may take along while so many other entities wait.
 func (l *Limit) turns(waiting int) int {
 	return max(l.Size()/l.floor, (l.Size()-l.total)/(waiting+1), 1)
+}
+
+// TurnsAfter returns the most turns that an entity should have in a call, after one with so many turns has taken so
+// long. An entity whose turns are expensive would otherwise take far more time than the others.
+func (l *Limit) TurnsAfter(turns int, took time.Duration) int {
+	return max(int(float64(turns)*float64(l.baseTarget)/float64(max(took, time.Microsecond))), 1)
 }
 
 func (l *Limit) hold() time.Duration { return max(minHold, 2*l.latency, 2*l.baseline) }

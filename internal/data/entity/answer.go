@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -82,7 +83,7 @@ func (x *call) answer(reply []byte, err error) {
 		_, unbegun := errors.AsType[refusal](err)
 		badMessage := errors.Is(err, sharding.ErrBadMessage)
 		// Coded errors and bad messages would fail on any node. Overload reaches strategies as delay.
-		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) {
+		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) && !admission.IsRefusal(err.Error()) {
 			x.cell.shard.rt.activity.failures.Add(1)
 		}
 		switch {

@@ -29,6 +29,7 @@ type keeping struct {
 	units   func() // releases those of loads; nil: it holds none
 	stuck   int32  // as reported to the storage
 	errors  uint8  // of wakes, in a row
+	turns   uint8  // the most in its next call of a service; 0: not known
 	fresh   bool   // no command has run since it was loaded
 
 	// mu guards the following. The small fields come first, to fill the word that those above have begun.

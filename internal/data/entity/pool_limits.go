@@ -87,23 +87,27 @@ func (p *Pool) releaseStore(rt *Runtime, records []uncommitted, committed shardi
 }
 
 // beginCall is called before an entity calls its service with so many turns. Its worker holds a place for the first.
-func (p *Pool) beginCall(r *Runtime, class admission.Class, turns int) admission.Place {
+func (p *Pool) beginCall(r *Runtime, turns int) admission.Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting++
 	r.flow.Service.Expect(time.Duration(r.timeout.Load()))
-	place := r.flow.Service.Take(class, turns-1)
+	// The others do not count towards the callers' floor, or a few entities with backlogs would fill it.
+	place := r.flow.Service.Take(admission.Background, turns-1)
 	p.wake(1)
 	return place
 }
 
-// endCall follows beginCall. Only the latency of a call that was answered is recorded.
-func (p *Pool) endCall(r *Runtime, place admission.Place, began sharding.Instant, answered bool) {
-	now := r.cfg.Now()
+// endCall follows beginCall. If the call was answered, it records the latency and returns the most turns for the entity's
+// next call. Otherwise it returns 0.
+func (p *Pool) endCall(r *Runtime, place admission.Place, began sharding.Instant, turns int, answered bool) int {
+	now, limit := r.cfg.Now(), r.flow.Service
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting--
-	if r.flow.Service.Release(place); answered {
-		r.flow.Service.Observe(now, place, 1, now.Sub(began))
+	if limit.Release(place); !answered {
+		return 0
 	}
+	limit.Observe(now, place, 1, now.Sub(began))
+	return limit.TurnsAfter(turns, now.Sub(began))
 }

@@ -1,10 +1,12 @@
 package entity
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -24,29 +26,36 @@ func (k *keeping) Service() contract.Service {
 	if k.cell.shard.rt.cfg.Service == nil {
 		return nil
 	}
-	return shardService{k.cell.shard, k.cell}
+	return shardService{k.cell.shard, k}
 }
 
 // MaxTurns implements keeper.ServiceHost.
-func (k *keeping) MaxTurns() int { return min(int(k.cell.taken.turns), contract.MaxEntityTurns) }
+func (k *keeping) MaxTurns() int {
+	return min(int(k.cell.taken.turns), cmp.Or(int(k.turns), contract.MaxEntityTurns))
+}
 
 // shardService is the service of a type, as one entity calls it.
 type shardService struct {
-	shard *shard
-	cell  *cell // only for Turns, which its worker calls
+	shard  *shard
+	entity *keeping // only for Turns, which its worker calls
 }
 
 // errHandoff ends the calls of a shard that leaves. It does not name the service, which may be healthy.
 var errHandoff = errors.New(WhyTaken)
 
-func (s shardService) Turns(_ context.Context, e *contract.Entity) (r *contract.Result, err error) {
+func (s shardService) Turns(ctx context.Context, e *contract.Entity) (r *contract.Result, err error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	rt, class := s.shard.rt, s.cell.taken.class
-	e.Background = class == admission.Background
-	place, began := rt.cfg.Pool.beginCall(rt, class, len(e.Turns)), rt.cfg.Now()
-	defer func() { rt.cfg.Pool.endCall(rt, place, began, r != nil) }()
+	rt := s.shard.rt
+	e.Background = s.entity.cell.taken.class == admission.Background
+	place, began := rt.cfg.Pool.beginCall(rt, len(e.Turns)), rt.cfg.Now()
+	if x, ok := ctx.(*call); ok && x.deadline != 0 && IsCaller(x.payload) {
+		e.StartBy = time.Now().Add(x.deadline.Sub(admission.MillisOf(began)))
+	}
+	defer func() {
+		s.entity.turns = uint8(min(rt.cfg.Pool.endCall(rt, place, began, len(e.Turns), r != nil), contract.MaxEntityTurns))
+	}()
 	r, err = rt.cfg.Service.Turns(s.shard.calls, e)
 	return r, s.explain(err)
 }

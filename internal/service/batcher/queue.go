@@ -2,8 +2,11 @@ package batcher
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -19,6 +22,13 @@ type request struct {
 	done   chan struct{} // closed once result or err is set; nil if the request was not queued
 	result *contract.Result
 	err    error
+}
+
+var errExpired = errors.New(admission.Expired)
+
+// expired reports whether the caller of the first turn has stopped waiting.
+func (r *request) expired() bool {
+	return !r.entity.StartBy.IsZero() && time.Now().After(r.entity.StartBy)
 }
 
 // cut keeps the turns that fit into a call: at least one, and at most limit.
@@ -89,13 +99,18 @@ func (q *queue) take(maxTurns, window int) (batch []*request) {
 	return batch
 }
 
-// takeFrom removes the first requests that fit into a call. It drops those whose context has ended.
+// takeFrom removes the first requests that fit into a call. It drops those that have expired or
+// whose context has ended.
 func takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) {
 	turns, size, maxEntities := 0, 0, maxTurns
 	for _, list := range lists {
 		for len(*list) > 0 && size < contract.CallBytes {
 			r := (*list)[0]
 			wanted, n := r.ctx.Err() == nil, len(r.entity.Turns)
+			if wanted && r.expired() {
+				wanted, r.err = false, errExpired
+				close(r.done)
+			}
 			if wanted && batch != nil && (turns+n > maxTurns || len(batch) >= min(maxEntities, r.maxEntities)) {
 				return batch
 			}

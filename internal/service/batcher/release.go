@@ -100,6 +100,9 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	case rel.down != nil:
 		rel.mu.Unlock()
 		return nil, errDown
+	case r.retry && r.timedOut && r.expired(): // other failures end within seconds, with their own cause
+		rel.mu.Unlock()
+		return nil, errExpired
 	}
 	r.cut(rel.prefixOf(r.entity.ID))
 	if rel.calls < rel.window && (!r.entity.Background || rel.queue.allowsBackground(rel.window)) {

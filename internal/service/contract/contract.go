@@ -11,6 +11,7 @@ package contract
 import (
 	"context"
 	"encoding/json"
+	"time"
 )
 
 // Version is the value of "v" in every request.
@@ -80,6 +81,8 @@ type Entity struct {
 	Turns   []Turn          `json:"turns"`
 	// Background is set if no caller waits for the turns. It is not sent.
 	Background bool `json:"-"`
+	// StartBy is the time after which no call is made or repeated for the turns, unless it is zero. It is not sent.
+	StartBy time.Time `json:"-"`
 }
 
 // Turn is a command, an alarm or an answer. Exactly one of the three names is set.
