@@ -49,7 +49,7 @@ func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress)
 	if err != nil {
 		return nil, err
 	}
-	return resigningPipeline{countedPipeline{pipeline, id, t.transfers}, t.resignation}, nil
+	return resigningPipeline{countedPipeline{newBufferedPipeline(pipeline), id, t.transfers}, t.resignation}, nil
 }
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,

@@ -150,11 +150,8 @@ const (
 // leastPatience is what a sound disk may take for a write while the machine is busy with something else.
 const leastPatience = 3 * time.Second
 
-// inFlight is how many requests a voter may be sent before it has answered the first. Once it has refused an
-// entry nobody takes the answers, and raft finds that out by the toss of a coin before each further request.
-// With its default, 2, the next one waits for good: that voter gets no entry of this leader any more, though
-// it hears its heartbeats, and the leader's end waits for it (hashicorp/raft#612). With 18 that takes some
-// thirty tosses in a row. Without a pipeline, 1, a server that is removed under load hardly ever hears of it.
+// inFlight is how many requests a voter may be sent before it has answered the first; see also pipeline.go. Without a
+// pipeline, 1, a server that is removed under load hardly ever hears of it.
 const inFlight = 18
 
 // together is how many entries may share a write to the disk. A node that ends, or comes, brings one for each of its
