@@ -191,6 +191,11 @@ func (l *Limit) affordable() time.Duration {
 	return (l.timeLeft / 2).Truncate(step)
 }
 
+// expectedLatency returns a cautious estimate for the next turn of a saturated service, whose latency varies widely.
+func (l *Limit) expectedLatency() time.Duration {
+	return max(l.latency, min(2*max(l.latency, l.target), l.timeLeft/2))
+}
+
 // hasRoom reports whether the latency is nearer to the baseline than to the target.
 func (l *Limit) hasRoom() bool { return l.latency < (l.baseline+l.target)/2 }
 

@@ -171,7 +171,7 @@ func (q *Queue[T]) Wait(f *Flow[T], class Class) time.Duration {
 // latency returns the time that a flow's work spends inside its limits.
 func (f *Flow[T]) latency() (d time.Duration) {
 	if f.Service != nil {
-		d = f.Service.latency
+		d = f.Service.expectedLatency()
 	}
 	if f.Store != nil {
 		d += f.Store.latency

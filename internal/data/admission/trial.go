@@ -15,7 +15,7 @@ type trial struct {
 	target time.Duration // the least that the limit should aim for
 
 	began         sharding.Instant // the round
-	units         float64
+	load, latency float64 // sums of its windows
 	windows, idle int // of the round; those in which no work has waited
 
 	running bool
@@ -37,15 +37,16 @@ func (t *trial) observe(now sharding.Instant, w *window, target, latency time.Du
 	if t.began == 0 {
 		t.began = w.began
 	}
-	if t.units, t.windows = t.units+w.units, t.windows+1; !w.blocked {
+	if t.load, t.latency, t.windows = t.load+w.load, t.latency+w.latency, t.windows+1; !w.blocked {
 		t.idle++
 	}
 	elapsed := now.Sub(t.began)
 	if elapsed < max(minRound, roundCalls*latency) {
 		return
 	}
-	rate, busy := t.units/elapsed.Seconds(), 2*t.idle < t.windows
-	t.began, t.units, t.windows, t.idle = now, 0, 0, 0
+	// The rate follows from Little's law. Counting would be less exact, because large calls end together.
+	rate, busy := t.load/max(t.latency, 1), 2*t.idle < t.windows
+	t.began, t.load, t.latency, t.windows, t.idle = now, 0, 0, 0, 0
 	switch t.gaining = t.running && rate > minGain*t.rate; {
 	case !busy:
 		if t.running, t.gaining, t.pause = false, false, 0; latency < t.target/4 {

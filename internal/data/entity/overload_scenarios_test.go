@@ -3,6 +3,7 @@
 package entity
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -32,6 +33,7 @@ type timedCode struct {
 	computes  bool // turns take the processor one at a time; otherwise the entities of a call wait together
 	calls     int  // service.calls; 0: the default
 	processor chan struct{}
+	threads   int          // if set, the entities of a call run together, on so many threads
 	alarms    atomic.Int64 // that have run
 }
 
@@ -42,6 +44,7 @@ func (c *timedCode) Call(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	var results contract.Results
 	var longest time.Duration
+	var threads sync.WaitGroup
 	alarms := 0
 	for _, e := range r.Entities {
 		result := &contract.Result{Version: 1, State: []byte("0")}
@@ -58,6 +61,15 @@ func (c *timedCode) Call(ctx context.Context, body []byte) ([]byte, error) {
 			result.Turns = append(result.Turns, o)
 		}
 		results.Entities = append(results.Entities, result)
+		if c.threads > 0 {
+			threads.Go(func() {
+				<-time.After(rand.N(time.Millisecond)) // so that calls interleave
+				c.processor <- struct{}{}
+				<-time.After(cost)
+				<-c.processor
+			})
+			continue
+		}
 		if !c.computes {
 			longest = max(longest, cost)
 			continue
@@ -66,6 +78,7 @@ func (c *timedCode) Call(ctx context.Context, body []byte) ([]byte, error) {
 		<-time.After(cost)
 		<-c.processor
 	}
+	threads.Wait()
 	select {
 	case <-time.After(longest):
 	case <-ctx.Done():
@@ -77,7 +90,7 @@ func (c *timedCode) Call(ctx context.Context, body []byte) ([]byte, error) {
 
 func timedTest(t *testing.T, code *timedCode, test func(*testing.T, *shop)) {
 	synctest.Test(t, func(t *testing.T) {
-		code.processor = make(chan struct{}, 1)
+		code.processor = make(chan struct{}, max(code.threads, 1))
 		b := servicebatcher.New(servicebatcher.Config{Type: "t", Calls: code.calls})
 		b.Activate(servicebatcher.Target{Turns: code})
 		_, err := b.Describe(t.Context())
@@ -94,10 +107,12 @@ func timedTest(t *testing.T, code *timedCode, test func(*testing.T, *shop)) {
 	})
 }
 
-// stream is the asks of one kind of caller, whose timeout is 2 s.
+// stream is the asks of one kind of caller.
 type stream struct {
-	rate int
-	next func(n int) (id string, ms int)
+	timeout time.Duration // default 2 s
+	unknown atomic.Int64  // asks without any reply in that time
+	rate    int
+	next    func(n int) (id string, ms int)
 
 	offered   int
 	latencies []time.Duration // of the replies in time
@@ -124,10 +139,11 @@ func (s *shop) offer(d time.Duration, streams ...*stream) {
 	for _, c := range streams {
 		c.offered, c.latencies = 0, nil
 		wg.Go(func() {
+			timeout := cmp.Or(c.timeout, 2*time.Second)
 			all := int(d.Seconds()) * c.rate
 			for n := range all {
 				id, ms := c.next(n)
-				began, answer := time.Now(), s.askWithin(id, "work", ms, 2*time.Second)
+				began, answer := time.Now(), s.askWithin(id, "work", ms, timeout-timeout/16)
 				if n >= all/2 {
 					c.offered++
 					wg.Go(func() {
@@ -138,7 +154,8 @@ func (s *shop) offer(d time.Duration, streams ...*stream) {
 							if r.Status == protocol.StatusOK {
 								c.latencies = append(c.latencies, time.Since(began))
 							}
-						case <-time.After(2 * time.Second):
+						case <-time.After(timeout):
+							c.unknown.Add(1)
 						}
 					})
 				}
@@ -271,6 +288,44 @@ func TestSlowTurnsAmongFastOnes(t *testing.T) {
 			return strconv.Itoa(n), []int{200, 1}[min(random.IntN(10), 1)]
 		}}
 		s.offer(20*time.Second, callers)
+		assert.Greater(t, callers.share(), 0.99, "%v", callers)
+	})
+}
+
+func TestServiceWithAFewThreadsAtTenTimesItsCapacity(t *testing.T) {
+	for _, ms := range []int{40, 100} {
+		timedTest(t, &timedCode{threads: 4}, func(t *testing.T, s *shop) {
+			s.offer(2*time.Second, spread(10, ms))
+			callers := spread(10*4000/ms, ms)
+			callers.timeout = 4 * time.Second
+			s.offer(16*time.Second, callers)
+			assert.Greater(t, callers.share(), 0.065, "%d ms: %v; a tenth would be all", ms, callers)
+			assert.Less(t, int(callers.unknown.Load()), len(callers.latencies)/10, "%d ms: %v", ms, callers)
+		})
+	}
+}
+
+// Cheap commands have raised the limit far above what fits for the expensive ones.
+func TestExpensiveBatchAfterCheapCommands(t *testing.T) {
+	timedTest(t, &timedCode{threads: 4}, func(t *testing.T, s *shop) {
+		burst := func(n int, command string, ms int) (replies int) {
+			var answers []chan protocol.Reply
+			for i := range n {
+				answers = append(answers, s.askWithin(strconv.Itoa(i), command, ms, 10*time.Second))
+			}
+			for _, answer := range answers {
+				if r := <-answer; r.Status == protocol.StatusOK {
+					replies++
+				}
+			}
+			return replies
+		}
+		burst(3000, "look", 0)
+		began := time.Now()
+		assert.Greater(t, burst(3000, "work", 40), 800, "of the 1 000 that fit")
+		assert.Less(t, time.Since(began), 13*time.Second)
+		callers := spread(50, 40)
+		s.offer(4*time.Second, callers)
 		assert.Greater(t, callers.share(), 0.99, "%v", callers)
 	})
 }

@@ -199,7 +199,7 @@ func TestBatches(t *testing.T) {
 			e.Turns[0].Command, e.Turns[0].Alarm, e.Background = "", "ring", true
 		}
 		playAll(t, b, entities...)
-		require.Equal(t, []int{1, 256, 256, 44, 43}, sizes(f))
+		require.Equal(t, []int{1, unknownTurns, 256, 256, 43, 28}, sizes(f))
 		for i, call := range f.calls {
 			require.Equal(t, sizes(f)[i]*((i+1)%2), strings.Count(fmt.Sprint(turnsOf(call)), "ring"))
 		}

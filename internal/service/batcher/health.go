@@ -218,10 +218,11 @@ func (rel *release) hangs(err error, began time.Time) bool {
 }
 
 // answered opens the window, and lets calls grow again.
-func (rel *release) answered(turns int, took time.Duration) {
+func (rel *release) answered(call []*request, turns int, took time.Duration) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	rel.lastAnswer, rel.stall = time.Now(), stall{}
+	rel.queue.sizes.learn(call, took, rel.cfg.Timeout)
 	if took < rel.cfg.Timeout/4 && 2*turns > rel.maxTurns {
 		rel.maxTurns = min(2*rel.maxTurns, contract.MaxCallTurns)
 	}

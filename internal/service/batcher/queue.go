@@ -49,7 +49,8 @@ func (r *request) cut(limit int) {
 // neither can take all calls while the other waits. Callers that retry go before other callers.
 type queue struct {
 	retries, callers, background []*request
-	backgroundCalls              int  // under way
+	backgroundCalls              int // under way
+	sizes                        callSizes
 	wasBackground                bool // the latest call
 }
 
@@ -85,13 +86,13 @@ func (q *queue) ended(first *request) {
 // take removes the requests for the next call, and counts that call. It returns nil if there is none.
 func (q *queue) take(maxTurns, window int) (batch []*request) {
 	if q.backgroundCalls == 0 && !q.wasBackground {
-		batch = takeFrom(maxTurns, &q.background)
+		batch = q.takeFrom(maxTurns, &q.background)
 	}
 	if batch == nil {
-		batch = takeFrom(maxTurns, &q.retries, &q.callers)
+		batch = q.takeFrom(maxTurns, &q.retries, &q.callers)
 	}
 	if batch == nil && q.allowsBackground(window) {
-		batch = takeFrom(maxTurns, &q.background)
+		batch = q.takeFrom(maxTurns, &q.background)
 	}
 	if batch != nil {
 		q.began(batch[0])
@@ -101,8 +102,8 @@ func (q *queue) take(maxTurns, window int) (batch []*request) {
 
 // takeFrom removes the first requests that fit into a call. It drops those that have expired or
 // whose context has ended.
-func takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) {
-	turns, size, maxEntities := 0, 0, maxTurns
+func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) {
+	turns, size, maxEntities, full := 0, 0, maxTurns, 0.0
 	for _, list := range lists {
 		for len(*list) > 0 && size < contract.CallBytes {
 			r := (*list)[0]
@@ -111,7 +112,10 @@ func takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) {
 				wanted, r.err = false, errExpired
 				close(r.done)
 			}
-			if wanted && batch != nil && (turns+n > maxTurns || len(batch) >= min(maxEntities, r.maxEntities)) {
+			if wanted {
+				full += q.sizes.share(r)
+			}
+			if wanted && batch != nil && (turns+n > maxTurns || full > 1.001 || len(batch) >= min(maxEntities, r.maxEntities)) {
 				return batch
 			}
 			if (*list)[0], *list = nil, (*list)[1:]; wanted {

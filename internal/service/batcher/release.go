@@ -42,7 +42,7 @@ type release struct {
 func newRelease(b *Batcher, t Target) *release {
 	rel := &release{
 		Batcher: b, target: t, wake: make(chan struct{}, 1), drained: make(chan struct{}), fuel: newFuelMeter(t.Turns),
-		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1,
+		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1, queue: queue{sizes: callSizes{}},
 		health: health{described: make(chan struct{}), settled: make(chan struct{})},
 	}
 	rel.settle = sync.OnceFunc(func() { close(rel.settled) })
@@ -196,7 +196,7 @@ func (rel *release) call(ctx context.Context, batch []*request) {
 	}
 	if err == nil {
 		rel.counters.call(CallAnswered, turns, took, &rel.fuel)
-		rel.answered(turns, took)
+		rel.answered(sent, turns, took)
 		rel.deliver(sent, results, invalid)
 		return
 	}

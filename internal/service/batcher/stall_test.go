@@ -94,6 +94,6 @@ func TestDescriptionsDuringAStallAreNoAnswer(t *testing.T) {
 	fail("a", time.Now())
 	assert.Equal(t, began, b.Answered())
 
-	rel.answered(1, 0)
+	rel.answered(nil, 1, 0)
 	assert.True(t, b.Answered().After(began))
 }
