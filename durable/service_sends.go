@@ -11,7 +11,8 @@ import (
 // Sends share a call of a service as requests do (service_batch.go), with three more rules:
 //
 //  1. A call takes one batch from each sender. A batch and its retry would both look new.
-//  2. Only Sends that have not been applied go into a call. The last batch may be cut short: its sender repeats the rest.
+//  2. Only Sends that have not been applied go into a call. The last batch may be cut short: its sender repeats the
+//     rest.
 //  3. A Send that fails blocks the later ones of its sender. If the service has run one of those, the answer is
 //     discarded, and the first batch runs alone.
 

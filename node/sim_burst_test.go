@@ -115,7 +115,8 @@ func (b *simBurst) check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if in.OutOfOrder > 0 || !slices.IsSorted(in.Worked) || len(slices.Compact(slices.Clone(in.Worked))) != len(in.Worked) {
+		distinct := slices.Compact(slices.Clone(in.Worked))
+		if in.OutOfOrder > 0 || !slices.IsSorted(in.Worked) || len(distinct) != len(in.Worked) {
 			b.s.failf("inbox %s has run messages twice or out of order: %+v", b.inbox(i).ID, in)
 		}
 		for n := i; n < burstAsks; n += burstInboxes {

@@ -78,7 +78,8 @@ type simulation struct {
 	episodes   int
 	single     bool       // the episode has only one fault
 	backup     *simBackup // the newest one
-	// afterHealing has the commands that undo an operator's, and the checks of bursts. Each is repeated until it succeeds.
+	// afterHealing has the commands that undo an operator's, and the checks of bursts. Each is repeated until it
+	// succeeds.
 	afterHealing []func(context.Context) error
 
 	longLeaseOnly   bool // fast failover is off

@@ -44,7 +44,7 @@ var largeBody = `"` + strings.Repeat("x", 1_000_000) + `"`
 func newLimited(t *testing.T) *limited {
 	l := &limited{t: t, backlog: make(chan net.Conn, 1000), closed: make(chan struct{})}
 	known := []sharding.TypeName{"counter", "slow", "slower"}
-	l.Server = open(t, &httpapitest.Node{Known: known, OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
+	node := &httpapitest.Node{Known: known, OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
 		switch m.Entity {
 		case "large":
 			return []byte("\x01" + largeBody), nil
@@ -57,7 +57,8 @@ func newLimited(t *testing.T) *limited {
 		if t == "counter" {
 			l.refused.Add(1)
 		}
-	}})
+	}}
+	l.Server = open(t, node)
 	l.SetLimits(testConns, testBudget, testBudget)
 	go l.Serve(l)
 	t.Cleanup(func() {

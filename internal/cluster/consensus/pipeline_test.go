@@ -34,7 +34,8 @@ func TestPipelineWithoutAReaderBlocksNoSender(t *testing.T) {
 	sent := make(chan int)
 	go func() {
 		for n := 0; ; n++ {
-			if _, err := pipeline.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}); err != nil {
+			_, err := pipeline.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
+			if err != nil {
 				sent <- n
 				return
 			}

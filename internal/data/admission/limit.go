@@ -115,7 +115,9 @@ func (l *Limit) Held() int { return l.total }
 func (l *Limit) Take(class Class, units int) Place {
 	l.held[l.generation%2][class] += units
 	l.total += units
-	return Place{units: int32(units), load: int32(l.total), generation: l.generation, completed: l.completed, class: class}
+	return Place{
+		units: int32(units), load: int32(l.total), generation: l.generation, completed: l.completed, class: class,
+	}
 }
 
 // Release gives a place back.
@@ -181,8 +183,8 @@ func (l *Limit) setTarget() {
 	l.target = max(l.baseTarget, min(max(soloFactor*l.solo, l.trial.target), l.affordable()))
 }
 
-// affordable returns about half of the requests' timeout, or 0 for a store. It is rounded down to a coarse step, because
-// among nodes that share a service, the one with the highest target would get nearly all of it.
+// affordable returns about half of the requests' timeout, or 0 for a store. It is rounded down to a coarse step,
+// because among nodes that share a service, the one with the highest target would get nearly all of it.
 func (l *Limit) affordable() time.Duration {
 	const step = 400 * time.Millisecond
 	if half := l.timeLeft / 2; half < step {
@@ -262,7 +264,8 @@ func (l *Limit) remeasure() {
 // admits reports whether waiting work of a class may take a place. Callers always get the floor, so that background
 // work cannot keep them out.
 func (l *Limit) admits(class Class) bool {
-	if l.total < l.Size() && l.probe >= 0 || class == Caller && !l.isStore && l.held[0][Caller]+l.held[1][Caller] < l.floor {
+	callers := l.held[0][Caller] + l.held[1][Caller]
+	if l.total < l.Size() && l.probe >= 0 || class == Caller && !l.isStore && callers < l.floor {
 		return true
 	}
 	l.blocked, l.window.blocked = true, true

@@ -259,7 +259,8 @@ func TestSlowTurnsAreNotOverload(t *testing.T) {
 	} {
 		for seed := range uint64(4) {
 			m := newModel(seed)
-			s := m.source(m.node(&resource{servers: 600, cost: c.cost, slow: c.slow, calls: 4}), service(), Caller, c.rate)
+			r := &resource{servers: 600, cost: c.cost, slow: c.slow, calls: 4}
+			s := m.source(m.node(r), service(), Caller, c.rate)
 			s.timeout = c.timeout
 			m.run(30 * time.Second)
 			m.run(30 * time.Second)

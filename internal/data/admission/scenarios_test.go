@@ -42,7 +42,8 @@ func TestLowBaselineDoesNotPinTheLimit(t *testing.T) {
 
 // The store is far from its capacity, and only its latency varies.
 func TestSlowCommitsAmongFastOnesAreNoOverload(t *testing.T) {
-	for share, slow := range map[float64]time.Duration{0.01: time.Second, 0.1: time.Second, 0.3: 200 * ms, 0.5: 100 * ms} {
+	mixes := map[float64]time.Duration{0.01: time.Second, 0.1: time.Second, 0.3: 200 * ms, 0.5: 100 * ms}
+	for share, slow := range mixes {
 		m, r := newModel(11), &resource{servers: 1, cost: ms / 10}
 		m.vary(ms, func() {
 			if r.delay = 2 * ms; m.random.Float64() < share {

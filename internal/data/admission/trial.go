@@ -9,14 +9,14 @@ import (
 // trial finds out by experiment whether a service would complete more turns at a higher latency. Latency alone cannot
 // tell: one slow command among fast ones delays a whole call, although the service has capacity to spare.
 //
-// While work keeps waiting, it measures the throughput in rounds. Now and then it doubles the target for a round. If the
-// throughput rises, it keeps that target and doubles it again. Otherwise it returns to somewhat less than before.
+// While work keeps waiting, it measures the throughput in rounds. Now and then it doubles the target for a round. If
+// the throughput rises, it keeps that target and doubles it again. Otherwise it returns to somewhat less than before.
 type trial struct {
 	target time.Duration // the least that the limit should aim for
 
 	began         sharding.Instant // the round
-	load, latency float64 // sums of its windows
-	windows, idle int // of the round; those in which no work has waited
+	load, latency float64          // sums of its windows
+	windows, idle int              // of the round; those in which no work has waited
 
 	running bool
 	gaining bool          // the last experiment has succeeded

@@ -37,7 +37,8 @@ func (s *shop) askWithin(id, command string, m any, timeout time.Duration) chan 
 
 func (s *shop) replyToRefusals() {
 	s.cfg.Unbegun = func(d *protocol.Deliver, why string) {
-		s.cfg.Reply(0, 0, d.Sender, protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(why)})
+		r := protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(why)}
+		s.cfg.Reply(0, 0, d.Sender, r)
 	}
 }
 

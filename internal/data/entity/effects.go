@@ -66,8 +66,8 @@ func (f *effects) end(t *try) (next *try) {
 	return t.next
 }
 
-// shedPause is the least time before Sends are repeated that an overloaded receiver has refused. They count as in flight
-// meanwhile, which bounds the rate of an entity's retries.
+// shedPause is the least time before Sends are repeated that an overloaded receiver has refused. They count as in
+// flight meanwhile, which bounds the rate of an entity's retries.
 const shedPause = time.Second
 
 // start does what the entity has started, and tells it how that ended.

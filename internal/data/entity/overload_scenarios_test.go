@@ -220,7 +220,8 @@ func TestHotEntitiesLeaveRoomForOthers(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			timedTest(t, c.code, func(t *testing.T, s *shop) {
-				hot := &stream{rate: c.rate, next: func(n int) (string, int) { return fmt.Sprint("h", n%c.entities), c.ms }}
+				next := func(n int) (string, int) { return fmt.Sprint("h", n%c.entities), c.ms }
+				hot := &stream{rate: c.rate, next: next}
 				others := spread(50, 2)
 				s.offer(12*time.Second, hot, others)
 				assert.Greater(t, others.share(), 0.99, "%v", others)

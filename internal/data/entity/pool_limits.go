@@ -98,8 +98,8 @@ func (p *Pool) beginCall(r *Runtime, turns int) admission.Place {
 	return place
 }
 
-// endCall follows beginCall. If the call was answered, it records the latency and returns the most turns for the entity's
-// next call. Otherwise it returns 0.
+// endCall follows beginCall. If the call was answered, it records the latency and returns the most turns for the
+// entity's next call. Otherwise it returns 0.
 func (p *Pool) endCall(r *Runtime, place admission.Place, began sharding.Instant, turns int, answered bool) int {
 	now, limit := r.cfg.Now(), r.flow.Service
 	p.mu.Lock()

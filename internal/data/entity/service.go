@@ -54,7 +54,8 @@ func (s shardService) Turns(ctx context.Context, e *contract.Entity) (r *contrac
 		e.StartBy = time.Now().Add(x.deadline.Sub(admission.MillisOf(began)))
 	}
 	defer func() {
-		s.entity.turns = uint8(min(rt.cfg.Pool.endCall(rt, place, began, len(e.Turns), r != nil), contract.MaxEntityTurns))
+		turns := rt.cfg.Pool.endCall(rt, place, began, len(e.Turns), r != nil)
+		s.entity.turns = uint8(min(turns, contract.MaxEntityTurns))
 	}()
 	r, err = rt.cfg.Service.Turns(s.shard.calls, e)
 	return r, s.explain(err)

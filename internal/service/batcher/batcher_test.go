@@ -193,7 +193,7 @@ func TestBatches(t *testing.T) {
 		playAll(t, b, many(3, "ok", "ok")...)
 		require.Equal(t, []int{2, 2, 2}, sizes(f))
 	})
-	run(t, "background work shares no call, and takes turns with callers", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
+	run(t, "background work has calls of its own", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		entities := many(600, "ok")
 		for _, e := range entities[:300] {
 			e.Turns[0].Command, e.Turns[0].Alarm, e.Background = "", "ring", true

@@ -115,7 +115,8 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 			if wanted {
 				full += q.sizes.share(r)
 			}
-			if wanted && batch != nil && (turns+n > maxTurns || full > 1.001 || len(batch) >= min(maxEntities, r.maxEntities)) {
+			fits := turns+n <= maxTurns && full <= 1.001 && len(batch) < min(maxEntities, r.maxEntities)
+			if wanted && batch != nil && !fits {
 				return batch
 			}
 			if (*list)[0], *list = nil, (*list)[1:]; wanted {

@@ -6,8 +6,8 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
-// callSizes keeps calls well within their timeout when the work changes from cheap commands to expensive ones, which the
-// runtime's limit learns only afterwards. It remembers for each command how many of its turns fit into a call.
+// callSizes keeps calls well within their timeout when the work changes from cheap commands to expensive ones, which
+// the runtime's limit learns only afterwards. It remembers for each command how many of its turns fit into a call.
 type callSizes map[string]callSize
 
 type callSize struct {
