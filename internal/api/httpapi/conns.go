@@ -79,7 +79,7 @@ var errTypeOverloaded = &problem.Error{
 // r may be nil.
 func (cs *conns) admit(r *route, ps []string) (leave func(), err error) {
 	switch {
-	case r != nil && r.access != client && !r.sends && r.pattern != "/openapi.json":
+	case r != nil && r.access != client && !r.sends && r.pattern != "/openapi.json" && r.pattern != "/cluster/events":
 		return nil, nil
 	case cs.overloaded():
 		return nil, errOverloaded

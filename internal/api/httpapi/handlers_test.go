@@ -30,7 +30,7 @@ import (
 var update = flag.Bool("update", false, "write the golden files anew")
 
 // open gives a server over a node, on the default configuration without tokens.
-func open(t *testing.T, n *httpapitest.Node, change ...func(*config.HTTP)) *httpapi.Server {
+func open(t *testing.T, n httpapi.Node, change ...func(*config.HTTP)) *httpapi.Server {
 	t.Helper()
 	c := config.Default().HTTP
 	for _, f := range change {

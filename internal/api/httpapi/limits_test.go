@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/sharding"
@@ -41,10 +42,17 @@ const (
 
 var largeBody = `"` + strings.Repeat("x", 1_000_000) + `"`
 
+// withoutEvents keeps event streams open.
+type withoutEvents struct{ *httpapitest.Node }
+
+func (withoutEvents) Events(context.Context, events.ID) (events.Page, error) {
+	return events.Page{}, nil
+}
+
 func newLimited(t *testing.T) *limited {
 	l := &limited{t: t, backlog: make(chan net.Conn, 1000), closed: make(chan struct{})}
 	known := []sharding.TypeName{"counter", "slow", "slower"}
-	l.Server = open(t, &httpapitest.Node{Known: known, OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
+	node := &httpapitest.Node{Known: known, OnAsk: func(ctx context.Context, m httpapi.Message) ([]byte, error) {
 		switch m.Entity {
 		case "large":
 			return []byte("\x01" + largeBody), nil
@@ -57,7 +65,8 @@ func newLimited(t *testing.T) *limited {
 		if t == "counter" {
 			l.refused.Add(1)
 		}
-	}})
+	}}
+	l.Server = open(t, withoutEvents{node})
 	l.SetLimits(testConns, testBudget, testBudget)
 	go l.Serve(l)
 	t.Cleanup(func() {
@@ -183,6 +192,17 @@ func TestFloodLeavesConnectionsForOthers(t *testing.T) {
 		l.expect(200, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n", 5*time.Second)
 		status, _ := l.reply(l.dial("GET /cluster/members HTTP/1.1\r\nHost: localhost\r\n\r\n"), 5*time.Second)
 		assert.NotEqual(t, 503, status)
+	})
+}
+
+// Event streams never end by themselves, so they must not take the connections that are reserved for probes.
+func TestEventStreamsLeaveConnectionsForProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		for range testConns {
+			go io.Copy(io.Discard, l.dial("GET /cluster/events HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+		}
+		l.expect(200, probeText, 5*time.Second)
 	})
 }
 
