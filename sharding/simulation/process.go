@@ -650,6 +650,9 @@ func (p *process) runMachine(ev coordinator.Event) {
 	w.logStep("coordinator", p, ev, len(commands))
 	for _, c := range commands {
 		w.logCommand("coordinator", p, c)
+		if w.opts.record != nil {
+			w.opts.record(w.now, p.self, c)
+		}
 		p.machineCommand(c)
 	}
 }

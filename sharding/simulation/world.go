@@ -69,6 +69,8 @@ type Options struct {
 	split           split.Mutations
 	// wakeDeparted takes out a rule of the runtime: a parent fires the alarms of entities that have departed.
 	wakeDeparted bool
+	// record is given every command of every coordinator: see record_test.go.
+	record func(at int64, by sharding.Member, c coordinator.Command)
 }
 
 // Result is what a run came to.
