@@ -111,8 +111,8 @@ linters:
             - {pkg: math/rand, desc: "a strategy is a function of its input"}
         core:
           list-mode: lax
-          files: ["**/sharding/coordinator/**", "**/sharding/region/**", "**/sharding/migration/**", "**/sharding/protocol/**", "**/sharding/placement/**", "**/sharding/simulation/**", "!$test"]
-          allow: [github.com/droverhq/drover/internal/storage/commitgate, github.com/droverhq/drover/internal/cluster/health, github.com/droverhq/drover/internal/cluster/lease, github.com/droverhq/drover/internal/data/split]
+          files: ["**/sharding/coordinator/**", "**/sharding/region/**", "**/sharding/migration/**", "**/sharding/protocol/**", "**/sharding/placement/**", "**/sharding/simulation/**", "**/internal/cluster/scheduler/**", "!$test"]
+          allow: [github.com/droverhq/drover/internal/storage/commitgate, github.com/droverhq/drover/internal/cluster/health, github.com/droverhq/drover/internal/cluster/lease, github.com/droverhq/drover/internal/data/split, github.com/droverhq/drover/internal/cluster/scheduler]
           deny:
             - {pkg: net, desc: "the machines must be the same in the simulation, in tests and in a node"}
             - {pkg: os, desc: "the machines must be the same in the simulation, in tests and in a node"}

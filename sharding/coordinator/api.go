@@ -5,16 +5,20 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/internal/cluster/lease"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// HomesPerQuestion bounds the shards of one allocate call, so that its fuel and its time do not grow with the type.
+const HomesPerQuestion = scheduler.ShardsPerCall
+
 // Config holds what the machine cannot take from the log. Times are limits of this coordinator, not of the cluster.
 type Config struct {
 	Self              sharding.Member
 	RebalanceInterval time.Duration // default 2 s
-	MoveCooldown      time.Duration // 0: see Machine.rest
+	MoveCooldown      time.Duration // after a move, before the strategy is asked again; default 2 s
 	Settle            time.Duration // before a new node is a candidate; default 1 s
 	HandOffTimeout    time.Duration // default 10 s
 	// ReplaceAfter is how long a shard with enough other replicas waits for an absent one; default 2 minutes.
@@ -356,26 +360,26 @@ const (
 	NoteTypeDropped      = "type_dropped"
 	NoteReshard          = "reshard" // started, paused or complete; Count is the number of shards
 	NoteSplitAborted     = "split_aborted"
-	NoteStoreGivenUp     = "store_given_up"    // Node had it
-	NoteMoveAborted      = "move_aborted"      // Node keeps the shard
-	NoteCopyFailed       = "copy_failed"       // Node had it, or was to get it
-	NoteStandbysPromoted = "standbys_promoted" // Node owned the shards
-	NoteMinReplicasSet   = "min_replicas_set"  // Count is the new value
-	NoteStoreEvicted     = "store_evicted"     // Node has come back with an outdated disk
+	NoteStoreGivenUp     = "store_given_up"          // Node had it
+	NoteMoveAborted      = scheduler.NoteMoveAborted // Node keeps the shard
+	NoteCopyFailed       = "copy_failed"             // Node had it, or was to get it
+	NoteStandbysPromoted = "standbys_promoted"       // Node owned the shards
+	NoteMinReplicasSet   = "min_replicas_set"        // Count is the new value
+	NoteStoreEvicted     = "store_evicted"           // Node has come back with an outdated disk
 	NoteLeaseLapsed      = "lease_lapsed"
 	NoteStrategySet      = "strategy_set"
 	NoteStrategyFailed   = "strategy_failed"
 	NoteStrategyReverted = "strategy_reverted"
 	NoteShadowSet        = "shadow_set"
 	NoteShadowEnded      = "shadow_ended"
-	NotePassPlanned      = "pass_planned"
-	NoteStandbysPlanned  = "standbys_planned"
-	NoteCopiesDeferred   = "copies_deferred" // by the copy budget
+	NotePassPlanned      = scheduler.NotePassPlanned
+	NoteStandbysPlanned  = scheduler.NoteStandbysPlanned
+	NoteCopiesDeferred   = scheduler.NoteCopiesDeferred // by the copy budget
 	NoteVersionActivated = "version_activated"
 	NoteSettingsChanged  = "settings_changed"
-	NoteEntryRefused     = "entry_refused" // a proposal of this leader changed nothing when it was applied
-	NoteNoCandidates     = "no_candidates" // no node may be the home of a shard that needs one
-	NoteNoHome           = "no_home"       // the strategy leaves shards without one
+	NoteEntryRefused     = "entry_refused"            // a proposal of this leader changed nothing when it was applied
+	NoteNoCandidates     = scheduler.NoteNoCandidates // no node may be the home of a shard that needs one
+	NoteNoHome           = scheduler.NoteNoHome       // the strategy leaves shards without one
 )
 
 // NoteLevel grades a Note.

@@ -188,19 +188,6 @@ func (s *State) touch(t *typeState, i uint32) {
 	s.touched = append(s.touched, TypeShard{t.name, sharding.ShardID(i)})
 }
 
-const maxReason = 200 // bytes of a decision's or a shard's reason that the state keeps
-
-func clip(r string) string {
-	if len(r) <= maxReason {
-		return r
-	}
-	n := maxReason
-	for n > 0 && r[n]&0xc0 == 0x80 { // not inside a rune: the snapshot holds text
-		n--
-	}
-	return r[:n]
-}
-
 // One entry can end a member, give up the moves to it, and have standbys take over. So the key of a decision is its
 // entry's index, with one of these bits for the latter two.
 const (
@@ -237,6 +224,14 @@ func (s *State) decide(t *typeState, i uint32, d protocol.Decision, reason strin
 	} else {
 		t.reasons[i] = reason
 	}
+}
+
+// lastCause returns that of the last decision about a shard, or "".
+func (t *typeState) lastCause(i uint32) protocol.Cause {
+	if d := t.decisions[t.decided[i]]; d != nil {
+		return d.Cause
+	}
+	return ""
 }
 
 // slotFor gives the member's slot, a new one where it has none: the lowest that

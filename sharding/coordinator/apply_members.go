@@ -201,7 +201,5 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	return Result{Members: true}
 }
 
-// fit says whether a member may be given a shard of the type: registered, hosting, not draining.
-func (s *State) fit(t *typeState, m sharding.Member) bool {
-	return board{s: s, t: t}.Candidate(int(s.lookup[m]))
-}
+// fit reports whether a member may be given a shard or a standby of the type.
+func (s *State) fit(t *typeState, m sharding.Member) bool { return s.node(t, s.lookup[m]).Eligible() }

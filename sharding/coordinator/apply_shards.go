@@ -1,8 +1,10 @@
 package coordinator
 
 import (
+	"errors"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/placement"
@@ -61,7 +63,7 @@ func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
 	}
 	for _, m := range p.Moves {
 		i := uint32(m.Shard)
-		if i >= t.numShards || !s.off.RecheckApply && !s.movable(t, i, m) {
+		if i >= t.numShards || !s.off.RecheckApply && s.checkMove(t, m) != nil {
 			continue
 		}
 		if p.Decision.Cause == protocol.CauseStore && !s.mayRegain(t, i, m.Target) {
@@ -78,16 +80,20 @@ func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
 	return s.counted(t, "plan")
 }
 
-// movable checks one planned move against the state (I6): the owner is still
+// checkMove checks one planned move against the state (I6): the owner is still
 // the one planned on, and the rule for moves holds.
-func (s *State) movable(t *typeState, i uint32, m protocol.Move) bool {
-	target := pluginapi.NoTarget
+func (s *State) checkMove(t *typeState, m protocol.Move) error {
+	i, target := uint32(m.Shard), pluginapi.NoTarget
 	if !m.Target.IsZero() {
 		target = int(s.lookup[m.Target]) // slot 0 is nobody, and no candidate
 	}
-	return s.slots[t.owner[i]].member == m.From && t.epoch[i] == m.Epoch &&
-		placement.CheckMove(board{s, t, m.Target.Node}, i, target) == nil
+	if s.slots[t.owner[i]].member != m.From || t.epoch[i] != m.Epoch {
+		return errOwnerChanged
+	}
+	return placement.CheckMove(board{s, t, m.Target.Node}, i, target)
 }
+
+var errOwnerChanged = errors.New("its owner has changed since the move was planned")
 
 // board is the state as the rule for moves and homes sees it: nodes are slots. A pin
 // does not hold against a move to the pinned node. Neither it nor a split holds if the owner is draining or unhealthy.
@@ -128,13 +134,10 @@ func (b board) Pinned(shard uint32) bool {
 	pin, pinned := b.t.pins[shard]
 	reg := b.s.slots[b.t.owner[shard]].reg
 	held := pinned && pin != b.to || b.t.inSplit(shard)
-	return held && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).sheds())
+	return held && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).Sheds())
 }
 
-func (b board) Candidate(node int) bool {
-	reg := b.s.slots[node].reg
-	return reg != nil && !reg.drains(b.t.name) && reg.hosts(b.t.name)
-}
+func (b board) Candidate(node int) bool { return b.s.node(b.t, uint32(node)).Eligible() }
 
 func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {
 	t, r := s.entryType(a.Type)
@@ -174,7 +177,7 @@ func (s *State) pinnedElsewhere(t *typeState, i uint32, m sharding.Member) bool 
 		return false
 	}
 	n := s.newest(pin)
-	return n != 0 && s.fit(t, s.slots[n].member) && s.severityAt(t, n) == healthy
+	return n != 0 && s.fit(t, s.slots[n].member) && s.severityAt(t, n) == scheduler.Healthy
 }
 
 // grant gives a shard an owner under a new epoch, above every one before (I2).

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -312,7 +313,7 @@ func (s *State) obstacleAt(t *typeState, n uint32) string {
 		return "its owner has stopped"
 	case reg.drains(t.name):
 		return "its owner is draining"
-	case severityFor(t, reg.conditions) > slow:
+	case severityFor(t, reg.conditions) > scheduler.Slow:
 		return "its owner is unhealthy"
 	}
 	return ""

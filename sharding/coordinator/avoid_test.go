@@ -37,7 +37,7 @@ func TestFlappingNodeGetsItsShardsBackLater(t *testing.T) {
 	k := newKeepers(t, 6, 2, "a", "b", "c")
 	before := k.owners()
 	for lapses := range 2 {
-		k.m.noteLapse(who("b"))
+		k.m.schedulers.LeaseExpired(who("b"), k.m.at)
 		k.stop()
 		k.settle()
 		k.add("b")

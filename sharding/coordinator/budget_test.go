@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -19,7 +20,7 @@ type budgeted struct{ *keepers }
 func newBudgeted(t *testing.T, standby uint8) budgeted {
 	k := budgeted{newKeepers(t, 12, standby, "a", "b", "c")}
 	k.passes(3)
-	k.m.cfg.CopyBudget, k.moves = 25, 0
+	k.m.schedulers.CopyBudget, k.moves = 25, 0
 	k.report()
 	return k
 }
@@ -94,7 +95,7 @@ func TestCopyBudgetDefersAStrategysCopies(t *testing.T) {
 
 func TestPromotionsAreFree(t *testing.T) {
 	k := newBudgeted(t, 2)
-	k.m.cfg.CopyBudget = 1
+	k.m.schedulers.CopyBudget = 1
 	assert.Empty(t, k.rebalance(rotate))
 	assert.Greater(t, k.copying(), 1)
 }
@@ -110,7 +111,13 @@ func TestCopyBudgetCoversAStrategysStandbys(t *testing.T) {
 	}
 	assert.Len(t, k.rebalance(others), 1)
 	assert.Equal(t, 3, k.copying())
-	assert.Positive(t, k.m.runs["t"].budget.Take(time.Duration(k.at), 0), "they have been charged")
+	k.rebalance(func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		for i := uint32(6); i < 9; i++ {
+			plan.Moves = append(plan.Moves, pluginapi.Move{Shard: i, Target: int(3 - s.Standby[i] - s.Owners[i])})
+		}
+		return plan
+	})
+	assert.Equal(t, 4, k.copying(), "they have been charged, and the budget has since refilled for one")
 }
 
 // paced lets the window, and not moves_per_pass, limit the moves.
@@ -149,16 +156,16 @@ func moving(pairs ...[2]int) func(*pluginapi.Snapshot) pluginapi.Plan {
 
 func TestQueuedMovesAvoidATargetThatHasFailed(t *testing.T) {
 	k := newBudgeted(t, 0).paced()
-	k.m.cfg.CopyBudget = 0
+	k.m.schedulers.CopyBudget = 0
 	k.rebalance(moving([2]int{0, 2}, [2]int{1, 2}))
-	require.Equal(t, fewMoves, k.failCopies("c"))
+	require.Equal(t, scheduler.MinWindow, k.failCopies("c"))
 	k.commit(k.step(Ticked{Wall: 1}))
 	assert.Zero(t, k.copying())
 }
 
 func TestSkippedMovesLeaveTheBudgetToOthers(t *testing.T) {
 	k := newBudgeted(t, 0)
-	k.m.runs["t"].copying.standbys.faulty[diskOf("c")] = k.at
+	k.m.runs["t"].scheduler.StoreForgotten(diskOf("c"))
 	k.rebalance(moving([2]int{0, 2}, [2]int{1, 0}))
 	assert.Equal(t, 3, k.copying(), "the moves from b to a")
 }
@@ -166,7 +173,7 @@ func TestSkippedMovesLeaveTheBudgetToOthers(t *testing.T) {
 func TestAFailedCopyCostsWhatItCanHaveSent(t *testing.T) {
 	for took, want := range map[time.Duration]int{time.Second: 3, time.Minute: 1} {
 		k := newBudgeted(t, 0)
-		k.m.cfg.CopyRate = 100 << 20
+		k.m.schedulers.CopyRate = 100 << 20
 		k.rebalance(moving([2]int{0, 2}))
 		k.at = k.at.Add(took)
 		require.Equal(t, 3, k.failCopies("c"))
@@ -194,18 +201,18 @@ func toThirdNode(s *pluginapi.Snapshot, i int) uint32 { return 3 - s.Owners[i] -
 // A node that becomes overloaded must not wait for the copies of an earlier plan, which may take hours.
 func TestLongCopiesDoNotHoldUpPromotions(t *testing.T) {
 	k := newBudgeted(t, 1).paced()
-	k.m.cfg.CopyBudget = 0
+	k.m.schedulers.CopyBudget = 0
 	copies := each(toThirdNode)
 	k.rebalance(copies)
-	require.Equal(t, fewMoves, k.copying())
+	require.Equal(t, scheduler.MinWindow, k.copying())
 
 	k.at = k.at.Add(10 * time.Second)
 	k.rebalance(copies)
-	require.Equal(t, fewMoves, k.copying(), "further copies wait")
+	require.Equal(t, scheduler.MinWindow, k.copying(), "further copies wait")
 
 	k.at = k.at.Add(10 * time.Second)
 	k.rebalance(each(toStandby))
-	assert.Equal(t, 2*fewMoves, k.copying())
+	assert.Equal(t, 2*scheduler.MinWindow, k.copying())
 }
 
 func TestNewLeaderCopiesNothingBeforeItKnowsASize(t *testing.T) {
@@ -223,18 +230,18 @@ func TestNewLeaderCopiesNothingBeforeItKnowsASize(t *testing.T) {
 
 // Small shards let the window grow, so large ones behind them can begin by the hundred.
 func TestManyLongCopiesDoNotHoldUpPromotions(t *testing.T) {
-	const copies = 2 * heldMoves
+	const copies = 2 * scheduler.RepeatedMoves
 	k := budgeted{newKeepers(t, copies+12, 1, "a", "b", "c")}
 	k.passes(3)
 	k.paced()
 	k.rebalance(each(toThirdNode))
-	k.m.runs["t"].window.size = copies
+	k.m.runs["t"].scheduler.SetWindow(copies)
 	k.commit(k.step(Ticked{Wall: 1}))
 	require.Equal(t, copies, k.copying())
 
-	k.at = k.at.Add(stalePlan)
+	k.at = k.at.Add(scheduler.StalePlan)
 	k.rebalance(each(toStandby))
-	assert.Equal(t, copies+fewMoves, k.copying())
+	assert.Equal(t, copies+scheduler.MinWindow, k.copying())
 }
 
 // Copies that end every second leave no rest, and a queue of them can last for a quarter of an hour.
@@ -243,7 +250,7 @@ func TestAStreamOfCopiesDoesNotKeepTheStrategyWaiting(t *testing.T) {
 	k.passes(3)
 	k.paced()
 	k.rebalance(each(toThirdNode))
-	for range 2 * stalePlan / time.Second {
+	for range 2 * scheduler.StalePlan / time.Second {
 		k.at = k.at.Add(time.Second)
 		if len(of[AskStrategy](k.commit(k.step(Ticked{Wall: 1})))) > 0 {
 			return
@@ -267,7 +274,7 @@ func (k budgeted) finishCopy() {
 
 func TestPromotionsGoBeforeTheCopiesOfTheirPlan(t *testing.T) {
 	k := newBudgeted(t, 1).paced()
-	k.m.cfg.CopyBudget = 0
+	k.m.schedulers.CopyBudget = 0
 	k.rebalance(each(func(s *pluginapi.Snapshot, i int) uint32 {
 		if i == len(s.Owners)-1 {
 			return toStandby(s, i)

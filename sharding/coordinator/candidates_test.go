@@ -21,9 +21,9 @@ func (k *keepers) refuse(on bool, nodes ...string) {
 func (k *keepers) candidatesOf(t *testing.T, name sharding.TypeName) (nodes string) {
 	typ := k.m.state.typeAt(name)
 	r := k.m.run(typ)
-	in, members := k.m.input(r, typ)
-	require.Len(t, in.Candidates, len(r.candidates))
-	for i, c := range r.candidates {
+	in, members := r.scheduler.Input()
+	require.Len(t, in.Candidates, len(r.scheduler.Candidates()))
+	for i, c := range r.scheduler.Candidates() {
 		require.Equal(t, c, members[in.Candidates[i]])
 		nodes += string(c.Node)
 	}

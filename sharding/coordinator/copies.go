@@ -406,3 +406,35 @@ func (s *State) applyAbortMove(e *protocol.AbortMove) Result {
 	s.touch(t, i)
 	return Result{}
 }
+
+// standbysWanted is the most that the file of any host asks for, so a rolling restart raises it at its first node, and
+// lowers it at its last. It is never too few for min_replicas.
+func (s *State) standbysWanted(t *typeState) int {
+	cache := s.memberIndex().standbys
+	asked, known := cache[t]
+	if !known {
+		for _, n := range s.members() {
+			if g := s.slots[n].reg.region(t.name); g != nil && g.Hosts {
+				if asked = max(asked, int(g.Standby)); asked >= protocol.MaxStandbys {
+					break
+				}
+			}
+		}
+		cache[t] = asked
+	}
+	wanted := max(asked, int(t.minimum.value())-1)
+	if !s.hasMinimum() {
+		return min(wanted, 1)
+	}
+	return min(wanted, protocol.MaxStandbys)
+}
+
+// movesStandbys says that the cluster's version moves standbys that are healthy.
+func (s *State) movesStandbys() bool { return s.version >= protocol.VersionOfStandbyMoves }
+
+// isSettled says that a shard is served, and that its set is its owner and its standbys.
+func (t *typeState) isSettled(i uint32) bool {
+	c := t.copies[i]
+	return t.state[i] == protocol.Homed && t.target[i] == 0 &&
+		(c == nil || c.Joiner().IsZero() && len(c.Former) == 0 && len(c.Set) == 1+len(c.Standbys()))
+}

@@ -48,6 +48,6 @@ func TestTypeIsBoundToDatabase(t *testing.T) {
 	assert.Equal(t, []sharding.TypeName{"cart"}, w.s.Types())
 	m := &Machine{state: w.s}
 	_, reg := w.s.registered(at("d", 1))
-	assert.True(t, m.sameRegistration(at("d", 1), reg, msg))
-	assert.Len(t, m.refusals(at("d", 1), msg), 1)
+	assert.True(t, m.state.sameRegistration(at("d", 1), reg, msg))
+	assert.Len(t, m.state.refusals(at("d", 1), msg), 1)
 }

@@ -1,11 +1,14 @@
 // Package coordinator decides who owns which shard. It holds the replicated [State], changed by committed log
 // entries alone and the same on every raft server, and the leader's [Machine] over it: events in, commands
 // out. It is pure: no goroutine, no clock, no context, no logger, nothing that ranges over a map into its
-// output; the shell (internal/cluster/consensus, node) carries out commands and logs. It may import pluginapi,
-// strategies/hash (the fallback), sharding and sharding/protocol, and nothing else of this project.
+// output; the shell (internal/cluster/consensus, node) carries out commands and logs. It may import only other pure
+// packages.
 //
-// Files: state.go (columns, reads), apply_*.go (one log entry, rechecked), snapshot.go; machine.go (the
-// leader's life, dispatch), members.go (registration, candidates), leases.go, homes.go (contact, allocate),
-// passes.go (rebalance), handoff.go (moves, fences), starts.go (grants told to their owners), strategy.go
-// (failures, swap), requests.go (operators), publish.go (map deltas), input.go (what a strategy sees).
+// The machine keeps the log, membership, leases, handoffs and the published map. Where shards should go is decided by
+// internal/cluster/scheduler, which sees the machine through view.go.
+//
+// Files: state.go (columns, reads), apply_*.go (one log entry, rechecked), successors.go (failover), snapshot.go;
+// machine.go (the leader's life, dispatch), members.go (registration), leases.go, handoff.go (moves, fences), starts.go
+// (grants told to their owners), strategy.go (replies, failures), requests.go (operators), publish.go (map deltas),
+// input.go (what a strategy sees).
 package coordinator

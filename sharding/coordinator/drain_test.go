@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -61,6 +62,6 @@ func TestADrainAsksForManyHomesAtOnce(t *testing.T) {
 			out = append(out, more...)
 		}
 	}
-	assert.LessOrEqual(t, most, leavingTogether)
-	assert.LessOrEqual(t, asks, 2+owned/(leavingTogether/2), "questions")
+	assert.LessOrEqual(t, most, scheduler.LeavingTogether)
+	assert.LessOrEqual(t, asks, 2+owned/(scheduler.LeavingTogether/2), "questions")
 }

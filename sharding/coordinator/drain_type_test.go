@@ -66,7 +66,7 @@ func TestDrainOfAType(t *testing.T) {
 	assert.Contains(t, k.ask(MoveShard{Type: "t", Shard: 1, To: "b"}).Err, "draining")
 	for i, want := range []pluginapi.NodeState{pluginapi.StateDraining, pluginapi.StateUp} {
 		typ := k.m.state.types[i]
-		in, _ := k.m.input(k.m.run(typ), typ)
+		in, _ := k.m.run(typ).scheduler.Input()
 		assert.Equal(t, want, in.Nodes[1].State)
 		assert.Len(t, in.Candidates, 2+i)
 	}

@@ -111,8 +111,8 @@ func nodeList(nodes []sharding.NodeID) string {
 	return "nodes " + strings.Join(names, ", ")
 }
 
-func (m *Machine) dropType(q DropType) (*protocol.Entry, Result) {
-	if r := m.state.MayDrop(q); r.Code != "" || m.state.typeAt(q.Type) == nil {
+func (s *State) dropType(q DropType) (*protocol.Entry, Result) {
+	if r := s.MayDrop(q); r.Code != "" || s.typeAt(q.Type) == nil {
 		return nil, r
 	}
 	return &protocol.Entry{Kind: protocol.KindDropType, DropType: &protocol.DropType{Type: q.Type}}, Result{}
@@ -151,8 +151,8 @@ func (s *State) tombstonesChanged() {
 	s.mapChanged()
 }
 
-func (m *Machine) finishDrop(q FinishDrop) (*protocol.Entry, Result) {
-	if d := m.state.Dropped(q.Body.Type); !d.Pending || d.Index != q.Body.Index {
+func (s *State) finishDrop(q FinishDrop) (*protocol.Entry, Result) {
+	if d := s.Dropped(q.Body.Type); !d.Pending || d.Index != q.Body.Index {
 		return nil, Result{}
 	}
 	return &protocol.Entry{Kind: protocol.KindFinishDrop, FinishDrop: &q.Body}, Result{}

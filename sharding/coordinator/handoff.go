@@ -17,6 +17,14 @@ const (
 	workKill             // KillShard until ShardsStopped or the lapse
 )
 
+// handoffs returns 1 if a shard with such work is leaving its owner, and 0 otherwise.
+func (k workKind) handoffs() int {
+	if k == workHandOff || k == workKill {
+		return 1
+	}
+	return 0
+}
+
 // work is the leader's part in one shard's life.
 type work struct {
 	kind     workKind
@@ -239,7 +247,7 @@ func (m *Machine) shardStarted(from sharding.Member, msg *protocol.ShardStarted)
 		if r.work[i].kind == workStart && !r.work[i].stopped {
 			m.disarm(r, i)
 		}
-		r.window.end(i, m.at)
+		r.scheduler.ShardStarted(i)
 		if _, handed := t.handovers[i]; handed && r.confirmed[i] != se.Epoch { // once, however often it is said
 			r.confirmed[i] = se.Epoch
 			r.started = append(r.started, se)
@@ -258,7 +266,8 @@ func (m *Machine) driveHandovers(r *run, t *typeState) {
 		Kind:             protocol.KindReleaseHandovers,
 		ReleaseHandovers: &protocol.ReleaseHandovers{Type: t.name, Shards: shards},
 	}, func(res Result) {
-		r.releasing, r.look = false, true
+		r.releasing = false
+		r.scheduler.Rescan()
 		if res.isOpen() { // nobody confirms them again
 			r.started = append(shards, r.started...)
 			return

@@ -3,49 +3,19 @@ package coordinator
 import (
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The leader gives the nodes' reports to its health.Detector, and commits the resulting conditions with SetHealth.
-// Placement knows them only as a severity per member and type. A type's candidates are its hosts with the lowest
-// severity (candidates.go), and shards leave hosts with a higher one (evacuate.go). So a fault that all hosts share
-// moves nothing, and a slow host still takes shards from one that cannot serve at all.
+// Placement knows them only as a severity per member and type.
 
-// severity says how badly a member serves a type. It is a set of bits, of which higher ones are worse.
-type severity uint8
+type severity = scheduler.Severity
 
-const (
-	slow       severity = 1 << iota // requests take much longer
-	unwritable                      // its store takes no new data; it hands shards over by itself (C9)
-	relays                          // only in rankAsHeir
-	cutOff                          // some nodes cannot reach it
-	failing                         // every request fails
-
-	healthy severity = 0
-)
-
-// sheds reports whether the leader moves shards away from such a member.
-func (s severity) sheds() bool { return s&^unwritable != 0 }
-
-// severityFor ignores slowness and unresponsiveness for a type in memory, since a move discards its state.
-func severityFor(t *typeState, conditions protocol.Conditions) (worst severity) {
-	for _, c := range conditions {
-		switch {
-		case c.Type != "" && c.Type == t.name, c.Fault == protocol.FaultUnresponsive && t.persistence != "":
-			worst |= failing
-		case c.Fault == protocol.FaultPartition:
-			worst |= cutOff
-		case c.Fault == protocol.FaultDisk && t.keepsState():
-			worst |= unwritable
-		case c.Fault == protocol.FaultSlowDisk && t.keepsState(),
-			c.Fault == protocol.FaultPacketLoss && t.persistence != "":
-			worst |= slow
-		}
-	}
-	return worst
+func severityFor(t *typeState, conditions protocol.Conditions) severity {
+	return scheduler.SeverityOf(t.name, t.persistence, conditions)
 }
 
 func (s *State) hasHealth() bool { return s.version >= protocol.VersionOfHealth }
@@ -69,7 +39,8 @@ func (s *State) applySetHealth(h *protocol.SetHealth) Result {
 	s.setRegistration(n, &c)
 	for _, t := range s.types {
 		// Slowness aborts no move, because the copy itself may be its cause.
-		if now := severityFor(t, c.conditions); now < cutOff || now <= severityFor(t, reg.conditions) {
+		now := severityFor(t, c.conditions)
+		if now < scheduler.CutOff || now <= severityFor(t, reg.conditions) {
 			continue
 		}
 		for _, i := range union(s.indexOf(t).bySlot[n]) { // a standby takes over sooner than a copy can finish
@@ -146,15 +117,8 @@ func (m *Machine) yieldLeadership() {
 func (m *Machine) tellHealth(h *protocol.SetHealth) {
 	note := Note{Kind: NoteMemberHealthy, Node: h.Member.Node, Text: "node is healthy again"}
 	if len(h.Conditions) > 0 {
-		note.Kind, note.Level, note.Text = NoteMemberUnhealthy, Warn, "node is unhealthy: "+messagesOf(h.Conditions)
+		note.Kind, note.Level, note.Text = NoteMemberUnhealthy, Warn,
+			"node is unhealthy: "+scheduler.Messages(h.Conditions)
 	}
 	m.note(note)
-}
-
-func messagesOf(conditions protocol.Conditions) string {
-	var messages []string
-	for _, c := range conditions {
-		messages = append(messages, c.Message)
-	}
-	return strings.Join(messages, "; ")
 }

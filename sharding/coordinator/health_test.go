@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -65,10 +66,10 @@ func TestJoiningNodeNeedsItsService(t *testing.T) {
 
 func TestSlownessIsNoReasonToDiscardState(t *testing.T) {
 	slowness := protocol.Conditions{{Fault: protocol.FaultSlowDisk}, {Fault: protocol.FaultPacketLoss}}
-	assert.Equal(t, healthy, severityFor(&typeState{name: "t"}, slowness))
-	assert.Equal(t, healthy, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness[:1]))
-	assert.Equal(t, slow, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness))
-	assert.Equal(t, healthy, severityFor(&typeState{name: "t"}, protocol.Conditions{{Fault: "service", Type: "u"}}))
+	assert.Equal(t, scheduler.Healthy, severityFor(&typeState{name: "t"}, slowness))
+	assert.Equal(t, scheduler.Healthy, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness[:1]))
+	assert.Equal(t, scheduler.Slow, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness))
+	assert.Zero(t, severityFor(&typeState{name: "t"}, protocol.Conditions{{Fault: "service", Type: "u"}}))
 }
 
 // observe has all members report for a while, after edit has changed their reports.
@@ -107,9 +108,9 @@ func TestCopyThatSlowsItsTargetGoesOn(t *testing.T) {
 
 func TestFullDiskDoesNotHideASlowOne(t *testing.T) {
 	both := protocol.Conditions{{Fault: protocol.FaultDisk}, {Fault: protocol.FaultSlowDisk}}
-	embedded := &typeState{store: []uint32{}}
-	assert.False(t, severityFor(embedded, both[:1]).sheds())
-	assert.True(t, severityFor(embedded, both).sheds())
+	embedded := &typeState{persistence: protocol.PersistEmbedded}
+	assert.False(t, severityFor(embedded, both[:1]).Sheds())
+	assert.True(t, severityFor(embedded, both).Sheds())
 }
 
 func TestEmptyNodeEndsTheWaitForAnAbsentOne(t *testing.T) {

@@ -1,11 +1,9 @@
 package coordinator
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -59,25 +57,4 @@ func TestActivationDecidesAlikeAfterSnapshot(t *testing.T) {
 		w.is(0, protocol.Homed, again)
 		checkIndexes(t, w.s)
 	}
-}
-
-func TestShardQueueGivesEachShardOnce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var q, other shardQueue
-		want := rapid.SliceOf(rapid.Uint32Range(0, 300)).Draw(t, "added")
-		for _, i := range want {
-			other.add(i)
-		}
-		filled := rapid.Uint32Range(0, 200).Draw(t, "filled")
-		q.fill(filled)
-		q.absorb(&other)
-		for i := range filled {
-			want = append(want, i)
-		}
-		slices.Sort(want)
-		for _, i := range slices.Compact(want) {
-			require.Equal(t, i, q.pop())
-		}
-		require.Zero(t, q.size+other.size)
-	})
 }

@@ -10,12 +10,13 @@ import (
 
 // showLoads fills in the last known load of the type's shards, and the sums over each node's shards. A node's sums
 // follow a move at once. index gives the node of each slot.
-func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []sharding.Member, index []uint32) {
+func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, index []uint32) {
+	m, t := v.m, v.t
 	loads := m.loads.types[t]
 	if loads == nil {
 		return
 	}
-	m.showAges(&in.Load, t)
+	v.showAges(&in.Load)
 	loads.showTraffic(&in.Load)
 	loads.showState(&in.Load)
 
@@ -32,7 +33,7 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 				others[in.Owners[i]].subtract(l.total())
 			}
 		}
-		m.anticipateOthers(others, t, index)
+		v.anticipateOthers(others, index)
 	}
 	for k, who := range members {
 		p, node := m.peers[who], &in.Nodes[k].Load
@@ -56,13 +57,14 @@ func (m *Machine) showLoads(in *pluginapi.Snapshot, t *typeState, members []shar
 
 // anticipateOthers counts the shards of other types that are being copied at their targets. Otherwise, for as long as a
 // copy takes, every type would correct the same overload.
-func (m *Machine) anticipateOthers(others []loadTotal, t *typeState, index []uint32) {
+func (v *view) anticipateOthers(others []loadTotal, index []uint32) {
+	m, t := v.m, v.t
 	for _, other := range m.state.types {
 		r, loads := m.runs[other.name], m.loads.types[other]
 		if other == t || r == nil || loads == nil {
 			continue
 		}
-		for i := range r.copying.moves { // unordered: only sums
+		for _, i := range r.scheduler.Copying() {
 			l := &loads.shards[i]
 			if from, to := index[l.slot], index[other.target[i]]; from != pluginapi.NoOwner && to != pluginapi.NoOwner {
 				others[from].subtract(l.total())
@@ -82,7 +84,8 @@ func showSaturation(node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sh
 	}
 }
 
-func (m *Machine) showAges(out *pluginapi.ShardLoads, t *typeState) {
+func (v *view) showAges(out *pluginapi.ShardLoads) {
+	m, t := v.m, v.t
 	out.Age = unknown(len(t.owner))
 	for i, g := range m.ages.of(t) {
 		if t.owner[i] != 0 {

@@ -7,8 +7,10 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// standbys shows who has an in-sync standby of each shard, so that a move there costs nothing, and who is getting one.
-func (m *Machine) standbys(in *pluginapi.Snapshot, t *typeState, index []uint32) {
+// showStandbys shows who has an in-sync standby of each shard, so that a move there costs nothing, and who is getting
+// one.
+func (v *view) showStandbys(in *pluginapi.Snapshot, index []uint32) {
+	m, t := v.m, v.t
 	if len(m.state.indexOf(t).byStore) == 0 {
 		return
 	}

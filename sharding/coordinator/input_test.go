@@ -42,7 +42,7 @@ func TestInput(t *testing.T) {
 	r.commit(r.step(Received{From: who("c"), Message: reg}))
 	r.commit(r.step(Requested{ID: 7, Request: DrainNode{Node: "b", On: true}}))
 	m := r.m
-	in, members := m.input(m.runs["t"], m.state.types[0])
+	in, members := m.runs["t"].scheduler.Input()
 	require.NoError(t, in.Validate(nil))
 	require.Equal(t, []sharding.Member{who("a"), who("b"), who("c")}, members)
 	require.Equal(t, []int{0}, in.Candidates, "b drains, c has not settled")
@@ -75,7 +75,7 @@ func TestInput(t *testing.T) {
 	require.Equal(t, pluginapi.Known(1), b.Load.Shards)
 	// A second incarnation: one node, its predecessor's shards are on it, and busy.
 	r.commit(r.step(Received{From: who("b2"), Message: &protocol.Register{Regions: reg.Regions}}))
-	in, members = m.input(m.runs["t"], m.state.types[0])
+	in, members = m.runs["t"].scheduler.Input()
 	require.NoError(t, in.Validate(nil))
 	require.Equal(t, who("b2"), members[1])
 	require.Contains(t, in.Busy, pluginapi.Busy{Shard: 1, Target: pluginapi.NoTarget})
@@ -87,7 +87,7 @@ func TestShardsThatAreNotNamedAreEmpty(t *testing.T) {
 	r.cluster(6, "hash", "a", "b")
 	r.answer(r.contact("a", 0, 1, 2, 3))
 	loads := func() pluginapi.ShardLoads {
-		in, _ := r.m.input(r.m.runs["t"], r.m.state.types[0])
+		in, _ := r.m.runs["t"].scheduler.Input()
 		return in.Load
 	}
 	require.Nil(t, loads().Entities, "nobody has counted")

@@ -10,6 +10,7 @@ import (
 	"github.com/google/btree"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -63,7 +64,7 @@ func newLargeCluster(tb testing.TB, nodes, types int, shards uint32) *largeClust
 	}
 	for k := range nodes {
 		var id sharding.Incarnation
-		binary.LittleEndian.PutUint64(id[:], mix(uint64(k+1)))
+		binary.LittleEndian.PutUint64(id[:], scheduler.Mix(uint64(k+1)))
 		n := &modelNode{member: sharding.Member{Node: sharding.NodeID(fmt.Sprintf("n%04d", k)), Incarnation: id}}
 		n.register.Info = protocol.NodeInfo{Store: id, MaxWire: protocol.VersionOfHealth, Zone: fmt.Sprint("z", k%3)}
 		n.register.Regions = regions

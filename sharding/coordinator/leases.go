@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -208,7 +209,7 @@ func (m *Machine) dropLapsed() {
 			Node:  who.Node,
 			Text:  fmt.Sprintf("the lease of %s has expired: its shards get new owners", nodeText(who)),
 		})
-		m.noteLapse(who)
+		m.schedulers.LeaseExpired(who, m.at)
 		m.deregister(who, nil, protocol.CauseLapsed)
 	}
 }
@@ -247,4 +248,18 @@ func (s *State) applySettleTTL(c *protocol.SettleTTL) Result {
 	}
 	s.longestTTL = c.Longest
 	return Result{}
+}
+
+// diskHeadroom is how much of a disk optional copies leave free, unless a tenth of it is less.
+const diskHeadroom = 4 << 30
+
+// diskSpace returns how many more bytes a member should get. It is negative if the disk is too full already, and
+// infinite if it is not known. p may be nil.
+func (p *peer) diskSpace() float64 {
+	if p == nil || p.load == nil || p.load.DiskFree == nil || p.load.Disk == nil {
+		return math.Inf(1)
+	}
+	free := float64(*p.load.DiskFree)
+	size := free * 1000 / max(1000-float64(*p.load.Disk), 1)
+	return free - min(diskHeadroom, size/10)
 }

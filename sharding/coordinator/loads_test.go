@@ -46,7 +46,7 @@ func (k *loaded) report(node string, bytes uint64, shards ...protocol.ShardLoad)
 
 func (k *loaded) input() *pluginapi.Snapshot {
 	t := k.m.state.typeAt("t")
-	in, _ := k.m.input(k.m.run(t), t)
+	in, _ := k.m.run(t).scheduler.Input()
 	require.NoError(k, in.Validate(nil))
 	return in
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -45,6 +46,7 @@ type Machine struct {
 	loads      loadTable
 	health     *health.Detector
 	short      shortLeases
+	schedulers scheduler.Group
 	runs       map[sharding.TypeName]*run
 	starts     []*starts          // by slot
 	starting   bool               // some member may have starts
@@ -57,13 +59,10 @@ type Machine struct {
 	renewing   bool               // some renewal waits for the next one
 	published  sharding.Revision  // all members have been sent this revision, or wait for the draft
 	draft      *draft
-	resume     *typeState              // the first type for which the last step had no time
-	settled    sharding.Instant        // leases under a longer TTL than the present one have lapsed after this
-	shortening bool                    // a SettleTTL in flight
-	placing    *asking                 // the last question for homes, until it is answered; see mayPlace
-	turn       int                     // the place in state.types of who comes first; see mayPlace
-	coming     map[sharding.NodeID]int // shards that decisions on their way into the log bring, or take
-	lapses     map[sharding.Member]lapse
+	resume     *typeState       // the first type for which the last step had no time
+	settled    sharding.Instant // leases under a longer TTL than the present one have lapsed after this
+	shortening bool             // a SettleTTL in flight
+	turn       int              // the place in state.types of who comes first
 	hinted     map[sharding.Member]sharding.Instant
 	offers     map[sharding.Incarnation]offer            // by store
 	watchAt    sharding.Instant                          // candidates are not looked at before
@@ -73,10 +72,10 @@ type Machine struct {
 	emptyAt    sharding.Instant                          // when a node last joined with an empty store
 	evicting   bool                                      // an EvictStore is on its way
 	joined     bool                                      // look at candidates again
-	changed    bool                                      // registrations or drains have changed: whatever the look shows
+	changed    bool                                      // registrations or drains have changed
 	live       []sharding.Member                         // at the last look
 	refusing   []sharding.Member                         // those of live whose store takes no new data
-	gathering  bool                                      // some type gathers, or a host is on probation: look again though nothing has changed
+	gathering  bool                                      // time alone may change the candidates
 }
 
 // sight is what Serf says of a member.
@@ -121,6 +120,10 @@ func New(cfg Config) *Machine {
 		cfg.StartWindow = 1024
 	}
 	m := &Machine{cfg: cfg, state: NewState(cfg.Off), seed: cfg.Seed, seen: map[sharding.Member]sight{}}
+	m.schedulers.Config = scheduler.Config{
+		Self: cfg.Self, RebalanceInterval: cfg.RebalanceInterval, MoveCooldown: cfg.MoveCooldown, Settle: cfg.Settle,
+		ReplaceAfter: cfg.ReplaceAfter, CopyBudget: cfg.CopyBudget, CopyRate: cfg.CopyRate, Off: cfg.Off.Health,
+	}
 	m.reset()
 	return m
 }
@@ -143,10 +146,10 @@ func (m *Machine) reset() {
 	m.pending = map[uint64]pending{}
 	m.starts, m.loads, m.short = nil, loadTable{}, shortLeases{}
 	m.expiring, m.overdue = 0, false
-	m.placing, m.turn = nil, 0
+	m.turn = 0
+	m.schedulers.Reset()
 	m.published, m.draft, m.resume = sharding.Revision{}, nil, nil
 	m.health = health.NewDetector(m.cfg.Self, m.cfg.Off.Health)
-	m.coming, m.lapses = map[sharding.NodeID]int{}, map[sharding.Member]lapse{}
 	m.hinted = map[sharding.Member]sharding.Instant{}
 	m.heardAt, m.emptyAt = map[sharding.Incarnation]sharding.Instant{}, 0
 	m.offers = map[sharding.Incarnation]offer{}
@@ -252,16 +255,14 @@ func (m *Machine) lead() {
 		r := m.run(t)
 		handed, indexed := t.handed(), m.state.indexOf(t).shards
 		for i := range t.numShards {
-			atRest := t.state[i] == protocol.Homed && t.target[i] == 0 && !handed.has(i) ||
+			atRest := t.state[i] == protocol.Homed && t.target[i] == 0 && !handed.Has(i) ||
 				t.state[i] == protocol.Unassigned && (t.epoch[i] == 0 || t.storeOf(i) != 0)
 			if !atRest || indexed[i].hasPreferred {
 				m.reconcile(r, t, i, true)
 			}
 		}
 		m.charge(len(t.state), costOfScan)
-		r.copying.standbys.all = true
-		r.candidates, r.none = m.candidates(t, live), m.state.index
-		r.replicaHosts, r.ring = m.replicaHosts(t, live), nil
+		r.scheduler.Start(live)
 		m.prepare(t)
 		if t.strategy.shadow.on() {
 			m.do(PrepareShadow{Type: t.name, Spec: t.strategy.shadow.spec})
@@ -356,13 +357,12 @@ func (m *Machine) committed(ev Committed) {
 		if r.Members {
 			m.syncPeers()
 			for _, t := range m.state.types {
-				r := m.run(t)
-				r.look, r.copying.standbys.all, r.evacuateAt = true, true, 0
+				m.run(t).scheduler.MembersChanged()
 			}
 			m.replaceAt = 0
 		}
 		if ev.Entry.Kind == protocol.KindPinShard && r.Code == "" {
-			m.run(m.state.typeAt(ev.Entry.PinShard.Type)).look = true
+			m.run(m.state.typeAt(ev.Entry.PinShard.Type)).scheduler.Rescan()
 		}
 		for _, ts := range r.Touched {
 			t := m.state.typeAt(ts.Type)
@@ -404,7 +404,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:
 		c := e.SetMinReplicas
-		m.run(m.state.typeAt(c.Type)).copying.standbys.all = true
+		m.run(m.state.typeAt(c.Type)).scheduler.ReviewStandbys()
 		m.note(Note{Kind: NoteMinReplicasSet, Level: Warn, Type: c.Type, Count: int(c.Min),
 			Text: fmt.Sprintf("an operator has set min_replicas of %s to %d", c.Type, c.Min)})
 	case protocol.KindEvictStore:
@@ -618,14 +618,7 @@ func (m *Machine) drive() {
 		m.driveHandovers(r, t)
 		m.driveSplits(r, t)
 		m.driveSets(r, t)
-		m.driveStandbys(r, t)
-		m.driveStrategy(r, t)
-		m.driveHomes(r, t)
-		m.driveEvacuation(r, t)
-		m.driveOrders(r, t)
-		m.driveAimless(r, t)
-		m.driveRegain(r, t)
-		m.drivePass(r, t)
+		r.scheduler.Drive()
 	}
 	m.driveStarts()
 }
@@ -653,16 +646,4 @@ func (m *Machine) tick() {
 		m.callStrangers()
 	}
 	m.joined = true // settle times and lapses pass without an event
-}
-
-// random gives the next number of a splitmix64 sequence.
-func (m *Machine) random() uint64 {
-	m.seed += 0x9e3779b97f4a7c15
-	return mix(m.seed)
-}
-
-func mix(z uint64) uint64 {
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return z ^ z>>31
 }

@@ -400,10 +400,10 @@ func TestBackBeforeItIsGone(t *testing.T) {
 	require.Len(t, back, 1)
 	r.commit([]Command{gone[0]})
 	r.commit([]Command{back[0]})
-	require.Equal(t, []sharding.Member{who("a")}, r.m.candidates(r.m.state.types[0], r.m.living()), "b has to settle")
+	require.Equal(t, []sharding.Member{who("a")}, r.m.runs["t"].scheduler.Candidates(), "b has to settle")
 	r.at = r.at.Add(1100 * time.Millisecond)
 	r.step(Ticked{Wall: 1})
-	require.Len(t, r.m.candidates(r.m.state.types[0], r.m.living()), 2)
+	require.Len(t, r.m.runs["t"].scheduler.Candidates(), 2)
 }
 
 // The answer of a strategy that was replaced while it thought is dropped, and the question asked again.
@@ -733,7 +733,7 @@ func BenchmarkInput(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if in, _ := m.input(m.run(t), t); len(in.Busy) != 4 {
+		if in, _ := m.run(t).scheduler.Input(); len(in.Busy) != 4 {
 			b.Fatal(len(in.Busy))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -81,7 +82,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 	if p.registering {
 		return // the one under way answers with what was asked last
 	}
-	if _, reg := m.state.registered(from); reg != nil && m.sameRegistration(from, reg, msg) {
+	if _, reg := m.state.registered(from); reg != nil && m.state.sameRegistration(from, reg, msg) {
 		m.registered(from, msg)
 		return
 	}
@@ -112,26 +113,26 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 
 // sameRegistration says that a Register brings nothing new: its regions,
 // without those that are refused, and its info are known.
-func (m *Machine) sameRegistration(from sharding.Member, reg *registration, msg *protocol.Register) bool {
+func (s *State) sameRegistration(from sharding.Member, reg *registration, msg *protocol.Register) bool {
 	n := 0
-	for _, g := range m.state.withoutWrongDatabase(msg.Regions) {
-		if t := m.state.typeAt(g.Type); t != nil && !t.accepts(&g) || t == nil && m.state.noRoom(&g) != "" {
+	for _, g := range s.withoutWrongDatabase(msg.Regions) {
+		if t := s.typeAt(g.Type); t != nil && !t.accepts(&g) || t == nil && s.noRoom(&g) != "" {
 			continue
 		}
-		if m.keepsElsewhere(from, &g) != "" {
+		if s.keepsElsewhere(from, &g) != "" {
 			continue
 		}
 		n++
-		if !m.state.hasCopies() {
+		if !s.hasCopies() {
 			g.Standby = 0 // the log does not take it yet
 		}
-		if !m.state.hasMinimum() {
+		if !s.hasMinimum() {
 			g.MinReplicas = 0
 		}
-		if m.state.version < protocol.VersionOfServices {
+		if s.version < protocol.VersionOfServices {
 			g.Database = sharding.Incarnation{}
 		}
-		if m.state.version < protocol.VersionOfSplits {
+		if s.version < protocol.VersionOfSplits {
 			g.InitialShards = 0
 		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
@@ -147,7 +148,7 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 	p.synced = true
 	p.sent, p.applied, p.lacks = msg.Applied, msg.Applied, m.at
 	m.commitHealth(from) // before its first lease, if it was unhealthy when its last one expired
-	m.registerAck(from, m.refusals(from, msg))
+	m.registerAck(from, m.state.refusals(from, msg))
 	m.publishTo(from, p)
 	n, _ := m.state.registered(from)
 	for _, t := range m.state.types {
@@ -161,15 +162,15 @@ func (m *Machine) registered(from sharding.Member, msg *protocol.Register) {
 
 // startMissing has a member start the shards that it owns and does not serve.
 func (m *Machine) startMissing(t *typeState, n uint32, owned []protocol.TypeShards) {
-	serves, mine := make(shardSet, (t.numShards+63)/64), m.state.indexOf(t).bySlot[n]
+	serves, mine := make(scheduler.ShardSet, (t.numShards+63)/64), m.state.indexOf(t).bySlot[n]
 	left := len(mine)
 	for _, ts := range owned {
 		if ts.Type != t.name {
 			continue
 		}
 		for _, se := range ts.Shards {
-			if i := uint32(se.Shard); t.owns(i, se.Epoch) && t.owner[i] == n && !serves.has(i) {
-				serves.set(i)
+			if i := uint32(se.Shard); t.owns(i, se.Epoch) && t.owner[i] == n && !serves.Has(i) {
+				serves.Add(i)
 				left--
 			}
 		}
@@ -179,7 +180,7 @@ func (m *Machine) startMissing(t *typeState, n uint32, owned []protocol.TypeShar
 	}
 	var missing []uint32
 	for i := range mine { // unordered: sorted below
-		if t.owner[i] == n && t.state[i] == protocol.Homed && !serves.has(i) {
+		if t.owner[i] == n && t.state[i] == protocol.Homed && !serves.Has(i) {
 			missing = append(missing, i)
 		}
 	}
@@ -190,19 +191,19 @@ func (m *Machine) startMissing(t *typeState, n uint32, owned []protocol.TypeShar
 }
 
 // refusals lists the regions that can't be registered, and why.
-func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []protocol.Refusal {
-	if refused := m.state.refusedByDrop(msg); refused != nil { // the drop came just before the registration
+func (s *State) refusals(from sharding.Member, msg *protocol.Register) []protocol.Refusal {
+	if refused := s.refusedByDrop(msg); refused != nil { // the drop came just before the registration
 		return refused
 	}
 	var out []protocol.Refusal
 	for _, g := range msg.Regions {
-		if why := m.keepsElsewhere(from, &g); why != "" {
+		if why := s.keepsElsewhere(from, &g); why != "" {
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "persistence", Detail: why})
 			continue
 		}
-		num, ok := m.state.NumShards(g.Type)
+		num, ok := s.NumShards(g.Type)
 		switch {
-		case ok && g.InitialShards > 0 && !m.state.typeAt(g.Type).accepts(&g):
+		case ok && g.InitialShards > 0 && !s.typeAt(g.Type).accepts(&g):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("the rows of type %s were split from %d into %d shards, but not in this cluster: "+
 					"adopt the database in a new cluster of this release, with shards = %[2]d", g.Type, g.InitialShards,
@@ -212,12 +213,12 @@ func (m *Machine) refusals(from sharding.Member, msg *protocol.Register) []proto
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
 					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d",
 					g.Type, num, g.NumShards)})
-		case ok && !m.state.typeAt(g.Type).hasHad(g.NumShards):
+		case ok && !s.typeAt(g.Type).hasHad(g.NumShards):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
 					"shards = %d", g.Type, num, g.NumShards, num)})
 		case !ok:
-			why := m.state.noRoom(&g)
+			why := s.noRoom(&g)
 			if why == "" { // there is room now: with its next registration
 				continue
 			}
@@ -335,7 +336,7 @@ func (m *Machine) living() []sharding.Member {
 func (m *Machine) eager() {
 	for _, t := range m.state.types {
 		r := m.run(t)
-		if !t.eager || r.placed || uint32(len(m.live)) < t.expect || len(r.candidates) == 0 {
+		if !t.eager || r.placed || uint32(len(m.live)) < t.expect || len(r.scheduler.Candidates()) == 0 {
 			continue
 		}
 		if m.effort >= maxEffort {
@@ -346,8 +347,35 @@ func (m *Machine) eager() {
 		m.charge(len(t.state), costOfRecord)
 		for i, st := range t.state {
 			if st == protocol.Unassigned && t.storeOf(uint32(i)) == 0 && !t.isAlias(uint32(i)) {
-				r.wish(uint32(i), protocol.CauseEager)
+				r.scheduler.Allocate(uint32(i), protocol.CauseEager)
 			}
 		}
 	}
+}
+
+// refuses says that a member has reported a full or faulty store. The node applies the hysteresis, which thus survives
+// an election. One that has not reported to this leader counts as healthy, or every election would move shards.
+func (m *Machine) refuses(who sharding.Member) bool {
+	p := m.peers[who]
+	return p != nil && p.load != nil && p.load.State != nil && p.load.State.Refuses
+}
+
+// watchCandidates compares each type's candidates with those of the last look. A change asks for homes and for
+// a pass at once. Time alone changes who is living, so that most looks end there, however many types there are.
+func (m *Machine) watchCandidates() {
+	live := m.living()
+	var refusing []sharding.Member
+	for _, who := range live {
+		if m.refuses(who) {
+			refusing = append(refusing, who)
+		}
+	}
+	if !m.changed && !m.gathering && slices.Equal(live, m.live) && slices.Equal(refusing, m.refusing) {
+		return
+	}
+	m.changed, m.gathering, m.live, m.refusing = false, false, live, refusing
+	for _, t := range m.state.types {
+		m.gathering = m.run(t).scheduler.UpdateCandidates(live) || m.gathering
+	}
+	m.eager()
 }

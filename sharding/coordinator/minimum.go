@@ -91,9 +91,9 @@ func (s *State) spreadMinimum(t *typeState) {
 	}
 }
 
-func (m *Machine) setMinReplicas(q SetMinReplicas) (*protocol.Entry, Result) {
+func (s *State) setMinReplicas(q SetMinReplicas) (*protocol.Entry, Result) {
 	body := &protocol.SetMinReplicas{Type: q.Type, Min: q.Min}
-	if t, r := m.state.maySetMinimum(body); t == nil || t.minimum.value() == q.Min {
+	if t, r := s.maySetMinimum(body); t == nil || t.minimum.value() == q.Min {
 		return nil, r
 	}
 	return &protocol.Entry{Kind: protocol.KindSetMinReplicas, SetMinReplicas: body}, Result{}
@@ -189,8 +189,7 @@ func (m *Machine) forgetStore(node sharding.NodeID) (e *protocol.Entry) {
 			continue
 		}
 		for _, t := range s.types {
-			b := &m.run(t).copying.standbys
-			b.faulty[st.id], b.all = m.at, true
+			m.run(t).scheduler.StoreForgotten(st.id)
 			has := func(i uint32) bool { return t.copies[i].Has(st.id) }
 			if slices.ContainsFunc(union(s.indexOf(t).byStore[st.id]), has) {
 				e = &protocol.Entry{Kind: protocol.KindEvictStore, EvictStore: &protocol.EvictStore{Store: st.id}}

@@ -14,7 +14,7 @@ func (s *State) LastTerm() uint64 { return s.term }
 // Unallocated counts the shards of a type that this leader has been asked to allocate, and has not yet.
 func (m *Machine) Unallocated(t sharding.TypeName) int {
 	if r := m.runs[t]; r != nil {
-		return len(r.wishes)
+		return r.scheduler.Unallocated()
 	}
 	return 0
 }
@@ -29,4 +29,13 @@ func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 		}
 	}
 	return loads
+}
+
+// LastRebalance returns the reason that a type's strategy gave for its last plan in this term, and describes the
+// shard's move if the copy budget deferred it. Both are empty before cluster version 8.
+func (m *Machine) LastRebalance(name sharding.TypeName, shard sharding.ShardID) (reason, deferred string) {
+	if r := m.runs[name]; r != nil && m.state.version >= protocol.VersionOfSaturation {
+		return r.scheduler.LastRebalance(uint32(shard))
+	}
+	return "", ""
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
@@ -315,8 +316,8 @@ func TestHeavyShardsMoveGently(t *testing.T) {
 		w.stop = fixed(5 * time.Second)
 		w.join("b")
 		w.run(time.Minute)
-		assert.Equal(t, fewMoves, w.mostOnce)
-		assert.GreaterOrEqual(t, len(w.moves), 11*fewMoves, "and yet they go on")
+		assert.Equal(t, scheduler.MinWindow, w.mostOnce)
+		assert.GreaterOrEqual(t, len(w.moves), 11*scheduler.MinWindow, "and yet they go on")
 	})
 	t.Run("some", func(t *testing.T) {
 		w := newMachines(t, "leastshard", 2000, nil, "a")
@@ -331,7 +332,7 @@ func TestHeavyShardsMoveGently(t *testing.T) {
 		w.run(20 * time.Second)
 		w.mostOnce = 0
 		w.run(time.Minute)
-		assert.Equal(t, fewMoves, w.mostOnce)
+		assert.Equal(t, scheduler.MinWindow, w.mostOnce)
 	})
 }
 
@@ -380,7 +381,7 @@ func TestSetLimitsAreKept(t *testing.T) {
 		{"moves_per_pass", "hash", func(_ *config.Config, entry *config.Type) { entry.MovesPerPass = 5 }, 25, 5},
 		{"move_cooldown", "hash", func(c *config.Config, _ *config.Type) {
 			c.Sharding.MoveCooldown = 10 * time.Second
-		}, leavingTogether, leavingTogether},
+		}, scheduler.LeavingTogether, scheduler.LeavingTogether},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newMachines(t, c.strategy, 5000, c.edit, "a")
@@ -415,13 +416,13 @@ func TestToAndFroIsHeldBack(t *testing.T) {
 	w.run(30 * time.Second)
 	w.moves = nil
 	w.run(time.Minute)
-	assert.LessOrEqual(t, len(w.moves), 30*heldMoves)
-	assert.Greater(t, len(w.moves), 20*heldMoves)
+	assert.LessOrEqual(t, len(w.moves), 30*scheduler.RepeatedMoves)
+	assert.Greater(t, len(w.moves), 20*scheduler.RepeatedMoves)
 }
 
 // A strategy whose plan comes to nothing is asked again at the interval, however long the plan is.
 func TestAPlanThatComesToNothing(t *testing.T) {
-	const shards = 2*leavingTogether + 2
+	const shards = 2*scheduler.LeavingTogether + 2
 	w := newMachines(t, "hash", shards, nil, "a")
 	for i := range uint32(shards) { // no strategy hears of pins to a node that has gone
 		w.m.state.typeAt("t").pins[i] = "gone"

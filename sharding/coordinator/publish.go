@@ -176,3 +176,28 @@ func (m *Machine) sendMap(who sharding.Member, p *peer, parts []*protocol.ShardM
 		m.send(who, u)
 	}
 }
+
+// homesPerAnswer bounds what one question sends at once, for the sake of what else is to go to that
+// node: its lease's acknowledgements. The map tells of the others, and who still lacks one asks again.
+const homesPerAnswer = 1024
+
+// getShardHome answers for shards that have a home, and wishes one for the others: the map tells of it.
+func (m *Machine) getShardHome(from sharding.Member, msg *protocol.GetShardHome) {
+	t := m.state.typeAt(msg.Type)
+	if t == nil {
+		return
+	}
+	r := m.run(t)
+	told := 0
+	for _, shard := range msg.Shards[:min(len(msg.Shards), int(t.numShards))] { // each once is all that anybody needs
+		i := uint32(shard)
+		switch {
+		case i >= t.numShards || t.isAlias(i):
+		case t.state[i] == protocol.Unassigned && t.storeOf(i) == 0:
+			r.scheduler.Allocate(i, protocol.CauseContact)
+		case told < homesPerAnswer:
+			told++
+			m.send(from, &protocol.ShardHome{Term: m.term, Type: t.name, Shard: m.state.record(t, i)})
+		}
+	}
+}

@@ -61,7 +61,7 @@ func (m *Machine) heirs(at uint32) (heirs []protocol.Heir) {
 
 // recover gives up the store that a shard waits for.
 func (m *Machine) recover(q RecoverShard) (*protocol.Entry, Result) {
-	t, r := m.shard(q.Type, q.Shard)
+	t, r := m.state.shard(q.Type, q.Shard)
 	if t == nil {
 		return nil, r
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -48,7 +49,7 @@ func TestStrategyRebalancesIfTheNodeStaysAway(t *testing.T) {
 	k.moves = 0
 	k.settle()
 	require.Zero(t, k.moves)
-	k.at = k.at.Add(regainWaits)
+	k.at = k.at.Add(scheduler.ReturnTimeout)
 	k.settle()
 	assert.Positive(t, k.moves)
 }

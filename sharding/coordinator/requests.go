@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -37,9 +38,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return &protocol.Entry{Kind: protocol.KindConfigure, Configure: &protocol.Configure{Settings: q.Settings}},
 			Result{}
 	case ActivateVersion:
-		return m.activate(q)
+		return m.state.activate(q)
 	case AdvanceRestore:
-		return m.advanceRestore(q)
+		return m.state.advanceRestore(q)
 	case Pause:
 		return &protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: q.On}}, Result{}
 	case PutServer:
@@ -61,19 +62,19 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 	case DrainType:
 		return m.drainType(q)
 	case SetService:
-		return m.setService(q)
+		return m.state.setService(q)
 	case Reshard:
 		return m.reshard(q)
 	case PauseReshard:
-		return m.pauseReshard(q)
+		return m.state.pauseReshard(q)
 	case DropType:
-		return m.dropType(q)
+		return m.state.dropType(q)
 	case FinishDrop:
-		return m.finishDrop(q)
+		return m.state.finishDrop(q)
 	case ForgetNode:
 		return m.forget(q.Node)
 	case PinShard:
-		if _, r := m.shard(q.Type, q.Shard); r.Code != "" {
+		if _, r := m.state.shard(q.Type, q.Shard); r.Code != "" {
 			return nil, r
 		}
 		if q.Node != "" { // a pin to a name that is mistyped would hold the shard for nobody
@@ -91,9 +92,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			PinShard: &protocol.PinShard{Type: q.Type, Shard: q.Shard, Node: q.Node},
 		}, Result{}
 	case SwapStrategy:
-		return m.swap(q)
+		return m.state.swap(q)
 	case SetShadow:
-		return m.setShadow(q)
+		return m.state.setShadow(q)
 	case PromoteShadow:
 		t, r := m.state.entryType(q.Type)
 		if t != nil && !t.strategy.shadow.on() {
@@ -125,7 +126,7 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 	case MoveShard:
 		return m.move(q)
 	case SetMinReplicas:
-		return m.setMinReplicas(q)
+		return m.state.setMinReplicas(q)
 	case RecoverShard:
 		return m.recover(q)
 	}
@@ -136,16 +137,16 @@ func unknownNode(n sharding.NodeID) Result {
 	return refuse(CodeUnknownNode, "no node %q is registered", n)
 }
 
-func (m *Machine) shard(name sharding.TypeName, shard sharding.ShardID) (*typeState, Result) {
-	t, r := m.state.entryType(name)
+func (s *State) shard(name sharding.TypeName, shard sharding.ShardID) (*typeState, Result) {
+	t, r := s.entryType(name)
 	if t != nil && uint32(shard) >= t.numShards {
 		return nil, refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", name, shard, t.numShards-1)
 	}
 	return t, r
 }
 
-func (m *Machine) swap(q SwapStrategy) (*protocol.Entry, Result) {
-	t, r := m.state.entryType(q.Type)
+func (s *State) swap(q SwapStrategy) (*protocol.Entry, Result) {
+	t, r := s.entryType(q.Type)
 	if t == nil {
 		return nil, r
 	}
@@ -169,8 +170,8 @@ func or(v *uint64, present uint64) uint64 {
 	return present
 }
 
-func (m *Machine) setShadow(q SetShadow) (*protocol.Entry, Result) {
-	t, r := m.state.entryType(q.Type)
+func (s *State) setShadow(q SetShadow) (*protocol.Entry, Result) {
+	t, r := s.entryType(q.Type)
 	if t == nil {
 		return nil, r
 	}
@@ -189,7 +190,7 @@ func (m *Machine) setShadow(q SetShadow) (*protocol.Entry, Result) {
 
 // move plans one move, or a home where the shard has none.
 func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
-	t, r := m.shard(q.Type, q.Shard)
+	t, r := m.state.shard(q.Type, q.Shard)
 	if t == nil {
 		return nil, r
 	}
@@ -212,9 +213,9 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case !m.state.fit(t, to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
-	case owner != to && m.state.severityAt(t, n).sheds() && !m.isCandidate(m.run(t), to):
+	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
 		return nil, refuse(CodeConflict, "node %s is unhealthy (%s): choose another node, or repair this one first",
-			q.To, messagesOf(m.state.conditionsAt(n)))
+			q.To, scheduler.Messages(m.state.conditionsAt(n)))
 	case t.state[i] == protocol.Unassigned && m.state.pinnedElsewhere(t, i, to):
 		return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
 			t.pins[i])
@@ -228,7 +229,7 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 		return nil, Result{}
 	default:
 		mv := protocol.Move{Shard: q.Shard, From: owner, Epoch: t.epoch[i], Target: to}
-		if !m.state.movable(t, i, mv) {
+		if m.state.checkMove(t, mv) != nil {
 			return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
 				t.pins[i])
 		}

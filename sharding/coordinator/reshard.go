@@ -42,8 +42,8 @@ func (m *Machine) reshard(q Reshard) (*protocol.Entry, Result) {
 	return &protocol.Entry{Kind: protocol.KindReshard, Reshard: body}, Result{}
 }
 
-func (m *Machine) pauseReshard(q PauseReshard) (*protocol.Entry, Result) {
-	t, r := m.state.entryType(q.Type)
+func (s *State) pauseReshard(q PauseReshard) (*protocol.Entry, Result) {
+	t, r := s.entryType(q.Type)
 	if t == nil {
 		return nil, r
 	}
@@ -125,7 +125,7 @@ func (m *Machine) splitRoom(who sharding.Member) float64 {
 	if m.refuses(who) {
 		return 0
 	}
-	return m.diskRoom(who)
+	return m.peers[who].diskSpace()
 }
 
 // ReshardStatus is the progress of a type's reshard. Goal equals Shards and Splits is 0 if there is none.

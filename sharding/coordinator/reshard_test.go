@@ -346,7 +346,7 @@ func TestAdoptedChildrenAreNoAliases(t *testing.T) {
 func TestLatePauseKeepsALowerGoal(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(8)
-	pause, _ := k.m.pauseReshard(PauseReshard{Type: "t"})
+	pause, _ := k.m.state.pauseReshard(PauseReshard{Type: "t"})
 	k.reshard(4)
 	k.m.state.applyReshard(pause.Reshard)
 	assert.EqualValues(t, 4, k.status().Goal)

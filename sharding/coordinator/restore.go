@@ -26,10 +26,10 @@ func (s *State) Persistence(name sharding.TypeName) string {
 	return ""
 }
 
-func (m *Machine) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
-	if protocol.KindRestore.Allowed(m.state.version) != nil {
+func (s *State) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
+	if protocol.KindRestore.Allowed(s.version) != nil {
 		return nil, refuse(CodeRefused, "a restore needs version 3 of the cluster, and version %d is active: "+
-			"run drover cluster upgrade --activate", m.state.version)
+			"run drover cluster upgrade --activate", s.version)
 	}
 	return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -36,7 +37,7 @@ func TestStandbysStayAmongNeighbors(t *testing.T) {
 		}
 	}
 	for _, n := range s.members() {
-		assert.LessOrEqual(t, len(peers[n]), 2*neighborsPerSide)
+		assert.LessOrEqual(t, len(peers[n]), 2*scheduler.NeighborsPerSide)
 		assert.InEpsilon(t, 2*6000/90, standbys[s.storeAt(n)], 0.25)
 	}
 
@@ -75,14 +76,14 @@ func TestSweepOfStandbysTakesSeveralSteps(t *testing.T) {
 	c := newLargeCluster(t, 3, 1, 10_000)
 	c.until("cold start", func() bool { return c.replicated(3) })
 	c.run(time.Second)
-	b := &c.m.runs["t0"].copying.standbys
-	b.all = true
+	s := c.m.runs["t0"].scheduler
+	s.ReviewStandbys()
 	c.step(Ticked{})
-	left := b.others.size
+	left := s.UncheckedStandbys()
 	require.Positive(t, left)
 	require.Less(t, left, 10_000)
 	c.run(time.Second)
-	require.Zero(t, b.others.size)
+	require.Zero(t, s.UncheckedStandbys())
 }
 
 func TestALostZoneExpiresInSlices(t *testing.T) {
@@ -98,15 +99,4 @@ func TestALostZoneExpiresInSlices(t *testing.T) {
 	c.measure = func(step func()) time.Duration { step(); most = max(most, c.m.expiring); return 0 }
 	assert.Less(t, c.kill(func(int) bool { return false }), failoverBound+250*time.Millisecond)
 	assert.InDelta(t, expiringTogether+500, most, 500)
-}
-
-func TestARefilledShardDoesNotStarveTheOthers(t *testing.T) {
-	var q shardQueue
-	for _, i := range []uint32{1, 5, 127} {
-		q.add(i)
-	}
-	for _, want := range []uint32{1, 5, 127, 1, 5} {
-		require.Equal(t, want, q.pop())
-		q.add(want)
-	}
 }

@@ -31,8 +31,8 @@ func cloneService(r protocol.ServiceRecord) protocol.ServiceRecord {
 	return r
 }
 
-func (m *Machine) setService(q SetService) (*protocol.Entry, Result) {
-	if r := m.state.maySetService(&q.Body); r.Code != "" {
+func (s *State) setService(q SetService) (*protocol.Entry, Result) {
+	if r := s.maySetService(&q.Body); r.Code != "" {
 		return nil, r
 	}
 	return &protocol.Entry{Kind: protocol.KindSetService, SetService: &q.Body}, Result{}

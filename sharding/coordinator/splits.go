@@ -64,7 +64,8 @@ func (m *Machine) followDoubling(t *typeState) {
 		loads.shards = grown(loads.shards, t.numShards)
 	}
 	if r := m.runs[t.name]; r != nil && len(r.work) < int(t.numShards) {
-		r.work, r.moved, r.copying.standbys.sizes = grown(r.work, t.numShards), nil, nil
+		r.work = grown(r.work, t.numShards)
+		r.scheduler.Grown()
 	}
 }
 
@@ -195,7 +196,7 @@ func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitSte
 		p := r.splitting.progress[child]
 		for _, i := range [...]uint32{child, child - t.whole()} {
 			if t.owner[i] == 0 && t.storeOf(i) == 0 && !t.isAlias(child) {
-				r.wish(i, protocol.CauseContact) // the remaining steps need both owners
+				r.scheduler.Allocate(i, protocol.CauseContact) // the remaining steps need both owners
 			}
 		}
 		since := m.at.Sub(p.switchedAt) - m.cfg.SplitSettle
@@ -259,7 +260,7 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 			continue
 		}
 		if owner == 0 && t.storeOf(parent) == 0 {
-			r.wish(parent, protocol.CauseContact)
+			r.scheduler.Allocate(parent, protocol.CauseContact)
 		}
 		if why := m.splitObstacle(t, parent); why != "" {
 			if obstacle == "" {
@@ -314,17 +315,13 @@ func (m *Machine) splitObstacle(t *typeState, parent uint32) string {
 	return s.obstacleAt(t, t.owner[parent])
 }
 
-// holdsPasses reports whether the strategy must wait. During a doubling it would move shards to even out counts that
-// are about to change.
-func (t *typeState) holdsPasses() bool { return t.isDoubling() && !t.reshard.Paused }
-
 // tellReshard makes the notes of an entry that may have begun or ended a doubling.
 func (m *Machine) tellReshard(t *typeState, e *protocol.Entry) {
 	note := Note{Kind: NoteReshard, Type: t.name, Count: int(t.numShards)}
 	switch {
 	case !t.isDoubling() && t.changed == m.state.index: // by its last split, or by a lower goal while paused
 		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.name, t.numShards)
-		m.run(t).passDue = protocol.CauseInterval
+		m.run(t).scheduler.RequestRebalance(protocol.CauseInterval)
 	case e.Reshard == nil || !t.isDoubling():
 		return
 	case t.reshard.Paused:

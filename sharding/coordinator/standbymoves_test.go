@@ -165,7 +165,7 @@ func TestStrategiesSeeAllReplicas(t *testing.T) {
 	k.passes(1)
 	k.add("c")
 	k.tick(2, 3*time.Second)
-	input := func() *pluginapi.Snapshot { in, _ := k.m.input(k.m.runs["t"], k.m.state.types[0]); return in }
+	input := func() *pluginapi.Snapshot { in, _ := k.m.runs["t"].scheduler.Input(); return in }
 	assert.Equal(t, []pluginapi.Pin{{Node: 2}}, input().Joining)
 	assert.Nil(t, input().Standby2)
 	k.settle()

@@ -117,8 +117,9 @@ type typeState struct {
 
 	reshard resharding // see apply_splits.go
 
-	index  shardIndex // not replicated
-	splits splitIndex // likewise
+	index  shardIndex      // not replicated
+	splits splitIndex      // likewise
+	nodes  []describedNode // likewise; by slot
 
 	strategy strategyState
 	service  protocol.ServiceRecord

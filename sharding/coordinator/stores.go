@@ -159,7 +159,7 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	if g.Persistence == t.persistence {
 		return ""
 	}
-	t.persistence, t.store = g.Persistence, nil
+	t.persistence, t.store, t.nodes = g.Persistence, nil, nil
 	dropped := s.Dropped(t.name).Index
 	if dropped != 0 {
 		for _, i := range t.copied() {
@@ -269,16 +269,16 @@ func (s *State) bringer(id sharding.Incarnation, but sharding.NodeID) uint32 {
 }
 
 // keepsElsewhere says why a region may not host its type, as far as state is concerned.
-func (m *Machine) keepsElsewhere(from sharding.Member, g *protocol.RegionInfo) string {
-	if g.Persistence != "" && g.Hosts && m.state.version < protocol.VersionOfStores {
+func (s *State) keepsElsewhere(from sharding.Member, g *protocol.RegionInfo) string {
+	if g.Persistence != "" && g.Hosts && s.version < protocol.VersionOfStores {
 		return fmt.Sprintf("type %s keeps state (persistence = %q), which version %d of the cluster brings, and "+
 			"version %d is active: run drover cluster upgrade --activate, and start the node again", g.Type,
 			g.Persistence,
-			protocol.VersionOfStores, m.state.version)
+			protocol.VersionOfStores, s.version)
 	}
-	t := m.state.typeAt(g.Type)
+	t := s.typeAt(g.Type)
 	if t == nil {
 		return ""
 	}
-	return m.state.misfits(t, g, from)
+	return s.misfits(t, g, from)
 }

@@ -3,7 +3,10 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -14,6 +17,8 @@ const (
 	verdictMissing = "missing"
 )
 
+const verdictOK = scheduler.VerdictOK
+
 // verdictOutput is that of an answer that breaks the contract.
 const verdictOutput = "output"
 
@@ -22,20 +27,55 @@ func (t *typeState) usable() bool {
 	return t.strategy.seq != 0 && t.strategy.spec.Digest != [32]byte{}
 }
 
-// driveStrategy asks for a pass after a change of strategy.
-func (m *Machine) driveStrategy(r *run, t *typeState) {
-	if r.seq == t.strategy.seq {
+// answered ends a strategy call.
+func (m *Machine) answered(ev StrategyAnswered) {
+	if !m.active {
 		return
 	}
-	if r.seq != 0 {
-		r.passDue, r.moved = protocol.CauseStrategy, nil
+	for _, t := range m.state.types {
+		r := m.run(t)
+		call := r.scheduler.Pending()
+		if call == nil || call.ID != ev.Ask {
+			continue
+		}
+		failure := ev.check(call)
+		reply := &scheduler.Reply{Verdict: verdictOK, Homes: ev.Homes, Plan: ev.Plan, Record: ev.Record}
+		if failure != nil {
+			reply.Verdict = failure.Verdict
+		}
+		switch {
+		case !r.scheduler.Finish(reply):
+		case failure != nil:
+			m.strategyFailed(r, t, failure)
+		default:
+			m.strategyWorked(r, t)
+		}
+		return
 	}
-	r.seq, r.missing, r.tellLeft = t.strategy.seq, false, 0
+}
+
+// check holds an answer against what was asked, by the very rules that the host goes by.
+func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
+	if ev.Failure != nil {
+		return ev.Failure
+	}
+	var err error
+	if c.Op == pluginapi.OpRebalance {
+		if ev.Plan.Standbys, err = placement.CheckStandbyMoves(c.Input, ev.Plan); err == nil {
+			ev.Plan.Moves, err = placement.CheckPlan(c.Input, ev.Plan.Moves)
+		}
+	} else if err = placement.CheckHomes(c.Input, c.Shards, ev.Homes.Nodes); err == nil {
+		err = placement.CheckStandbyHomes(c.Input, c.Shards, ev.Homes)
+	}
+	if err != nil {
+		return &StrategyFailure{Verdict: verdictOutput, Detail: err.Error()}
+	}
+	return nil
 }
 
 // strategyWorked puts into the log what the state does not know yet.
 func (m *Machine) strategyWorked(r *run, t *typeState) {
-	r.missing = false
+	r.missing = 0
 	if !t.strategy.worked || t.strategy.failed > 0 {
 		m.count(t, "")
 	}
@@ -45,7 +85,7 @@ func (m *Machine) strategyWorked(r *run, t *typeState) {
 // after the entries that follow from the call: they were decided while this strategy was in force.
 func (m *Machine) strategyFailed(r *run, t *typeState, f *StrategyFailure) {
 	missing := f.Verdict == verdictMissing
-	if !missing || !r.missing {
+	if !missing || r.missing != t.strategy.seq {
 		m.note(Note{
 			Kind:  NoteStrategyFailed,
 			Level: Warn,
@@ -53,7 +93,9 @@ func (m *Machine) strategyFailed(r *run, t *typeState, f *StrategyFailure) {
 			Text:  fmt.Sprintf("a call of the strategy %s gave no decision: %s", sourceText(t.strategy.spec), f),
 		})
 	}
-	r.missing, r.failure = missing, LastFailure{t.strategy.seq, t.strategy.spec, *f}
+	if r.missing, r.failure = 0, (LastFailure{t.strategy.seq, t.strategy.spec, *f}); missing {
+		r.missing = t.strategy.seq
+	}
 	if !missing && f.Verdict != verdictBudget {
 		m.count(t, f.String())
 	}
@@ -131,18 +173,4 @@ func (m *Machine) tellEnded(r Result, why string) {
 			Text: fmt.Sprintf("%s has no shadow any more: %s", r.Shadow, why),
 		})
 	}
-}
-
-// shadowAsk is a question's form for the type's shadow; nil: there is none, or it could not have answered with a move.
-func (m *Machine) shadowAsk(r *run, t *typeState, a *asking) *ShadowAsk {
-	h := &t.strategy.shadow
-	if !h.on() {
-		return nil
-	}
-	in := *a.input // what it points to is changed by nobody
-	in.Config, in.MaxMoves = h.spec.Config, uint64(room(r, &h.spec))
-	if in.MaxMoves == 0 {
-		return nil
-	}
-	return &ShadowAsk{Term: m.term, Against: t.strategy.seq, Seq: h.seq, Spec: h.spec, Input: &in}
 }

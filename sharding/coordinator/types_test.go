@@ -199,6 +199,6 @@ func TestSlowStrategyHoldsUpNoOtherType(t *testing.T) {
 	r.step(StrategyAnswered{Ask: late[0].Ask, Homes: pluginapi.Homes{Nodes: []int{0}}})
 	next := of[AskStrategy](r.step(StrategyAnswered{Ask: first[0].Ask, Failure: &StrategyFailure{Verdict: "budget"}}))
 	require.Empty(t, next)
-	in, _ := r.m.input(r.m.runs["t"], r.m.state.typeAt("t"))
+	in, _ := r.m.runs["t"].scheduler.Input()
 	require.Equal(t, pluginapi.Known(2), in.Nodes[0].Load.Shards)
 }

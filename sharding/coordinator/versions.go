@@ -122,6 +122,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 	s.derived = nil // the holders depend on the version
 	s.trackMembers()
 	for _, t := range s.types {
+		t.nodes = nil // likewise
 		s.spreadMinimum(t)
 	}
 	return Result{}
@@ -148,9 +149,9 @@ func (s *State) unreadable(info *protocol.NodeInfo) string {
 }
 
 // activate turns a request into its entry, or says who does not read the version yet.
-func (m *Machine) activate(q ActivateVersion) (*protocol.Entry, Result) {
+func (s *State) activate(q ActivateVersion) (*protocol.Entry, Result) {
 	body := &protocol.ActivateVersion{Version: q.Version, Servers: q.Servers}
-	if r := m.state.mayActivate(body); r.Code != "" {
+	if r := s.mayActivate(body); r.Code != "" {
 		return nil, r
 	}
 	if q.Version > protocol.Newest {

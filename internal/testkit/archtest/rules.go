@@ -2,7 +2,7 @@ package archtest
 
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
-	"sharding/internal/...",
+	"internal/cluster/scheduler/...",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 }
@@ -116,6 +116,7 @@ var Rules = []Rule{
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
+			"internal/cluster/scheduler/...",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},

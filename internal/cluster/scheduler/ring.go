@@ -1,4 +1,4 @@
-package coordinator
+package scheduler
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // If standbys could be anywhere, every pair of nodes would share some shard, and any two failures would block it. As
@@ -14,8 +15,8 @@ import (
 //
 // A standby is not moved merely because the ring has changed.
 
-// neighborsPerSide weighs the chance that two failures meet against how many nodes share a failed one's load.
-const neighborsPerSide = 8
+// NeighborsPerSide weighs the chance that two failures meet against how many nodes share a failed one's load.
+const NeighborsPerSide = 8
 
 // ring orders the hosts that may get standbys.
 type ring struct {
@@ -32,17 +33,17 @@ type ringHost struct {
 	angle  float64
 }
 
-// ringOf returns nil if there are so few hosts that all are neighbors.
-func (m *Machine) ringOf(r *run) *ring {
-	if r.ring != nil || len(r.replicaHosts) <= 2*neighborsPerSide+1 {
-		return r.ring
+// ring returns nil if there are so few hosts that all are neighbors.
+func (s *Scheduler) ring() *ring {
+	if s.hosts.ring != nil || len(s.hosts.replicas) <= 2*NeighborsPerSide+1 {
+		return s.hosts.ring
 	}
 	g := &ring{position: map[sharding.Member]int{}, neighbors: map[int][]sharding.Member{}}
 	size, placed := map[string]float64{}, map[string]float64{}
-	for _, who := range r.replicaHosts {
-		if _, reg := m.state.registered(who); reg != nil {
-			g.hosts = append(g.hosts, ringHost{member: who, store: reg.info.Store, zone: reg.info.Zone})
-			size[reg.info.Zone]++
+	for _, who := range s.hosts.replicas {
+		if n := s.view.NodeOf(who); n.Registered {
+			g.hosts = append(g.hosts, ringHost{member: who, store: n.Store, zone: n.Zone})
+			size[n.Zone]++
 		}
 	}
 	// The IDs of stores are random, whereas similar names may share a rack.
@@ -57,7 +58,7 @@ func (m *Machine) ringOf(r *run) *ring {
 	for k, h := range g.hosts {
 		g.position[h.member] = k
 	}
-	g.zones, r.ring = len(size), g
+	g.zones, s.hosts.ring = len(size), g
 	return g
 }
 
@@ -74,9 +75,9 @@ func (g *ring) neighborsOf(owner sharding.Member) []sharding.Member {
 	}
 	var list []sharding.Member
 	zones := map[string]bool{g.hosts[at].zone: true}
-	for d := 1; 2*d <= n && (d <= neighborsPerSide || len(zones) < min(g.zones, maxReplicas)); d++ {
+	for d := 1; 2*d <= n && (d <= NeighborsPerSide || len(zones) < min(g.zones, protocol.MaxStandbys+1)); d++ {
 		for _, h := range [...]ringHost{g.hosts[(at+d)%n], g.hosts[(at+n-d)%n]} {
-			if d <= neighborsPerSide || !zones[h.zone] {
+			if d <= NeighborsPerSide || !zones[h.zone] {
 				list, zones[h.zone] = append(list, h.member), true
 			}
 		}
@@ -85,16 +86,16 @@ func (g *ring) neighborsOf(owner sharding.Member) []sharding.Member {
 	return list
 }
 
-// standbyHosts returns the hosts to try first for a shard: its owner's neighbors, and those that have its data.
-func (m *Machine) standbyHosts(r *run, owner sharding.Member, stores ...[]sharding.Incarnation) []sharding.Member {
-	g := m.ringOf(r)
+// nearbyHosts returns the hosts to try first for a shard: its owner's neighbors, and those that have its data.
+func (p *placer) nearbyHosts() []sharding.Member {
+	g := p.ring()
 	if g == nil {
-		return r.replicaHosts
+		return p.hosts.replicas
 	}
-	hosts := slices.Clip(g.neighborsOf(owner))
-	for _, store := range slices.Concat(stores...) {
-		who := m.state.slots[m.state.bringer(store, "")].member
-		if _, on := g.position[who]; on && who != owner && !slices.Contains(hosts, who) {
+	hosts := slices.Clip(g.neighborsOf(p.owner.Member))
+	for _, store := range slices.Concat(p.copies.Set, p.copies.Former) {
+		who := p.view.NodeWith(store).Member
+		if _, on := g.position[who]; on && who != p.owner.Member && !slices.Contains(hosts, who) {
 			hosts = append(hosts, who)
 		}
 	}

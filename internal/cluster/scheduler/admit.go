@@ -1,0 +1,163 @@
+package scheduler
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// MovesPerEntry keeps log entries small, in owners or moves, because Raft sends an entry whole.
+	MovesPerEntry = 4096
+	// LeavingTogether is how many shards leave draining nodes at once, unless moves_per_pass is higher.
+	LeavingTogether = ShardsPerCall
+	// maxJoiners is how many standbys an owner may be building when a strategy gives it another. Repairs and drains
+	// share its queue.
+	maxJoiners = 8
+)
+
+const overBudget = "the copy budget is used up"
+
+// refusal says why an intent has to wait. The zero value admits it.
+type refusal struct {
+	reason  string
+	retryAt sharding.Instant // 0 if some event will end the wait
+}
+
+func (r refusal) refused() bool { return r.reason != "" }
+
+// batch collects the intents that are admitted together.
+type batch struct {
+	capacity int                   // how many it may hold
+	joiners  map[uint32]int        // standbys that are being copied, by the slot of their owner
+	trial    *placement.CopyBudget // is charged for the copies; nil if they are only charged when they start
+	waived   guards
+	admitted []Intent
+	open     []uint32 // the shards of the admitted intents without a target, which are not in admitted
+}
+
+func (b *batch) full() bool { return len(b.admitted)+len(b.open) >= b.capacity }
+
+// newBatch returns a batch with the capacity that a cause has now.
+func (s *Scheduler) newBatch(c Cause) batch {
+	_, spec := s.view.Strategy()
+	switch policies[c].limit {
+	case movesPerPass:
+		return batch{capacity: int(s.MaxMoves(spec))}
+	case leaving:
+		// None may leave until half of those before have gone. A scan visits all shards, and must be worth it.
+		if most := max(spec.MovesPass, LeavingTogether); s.moving <= most/2 {
+			return batch{capacity: int(min(most-s.moving, ShardsPerCall))}
+		}
+		return batch{}
+	}
+	return batch{capacity: MovesPerEntry}
+}
+
+// MaxMoves returns how many moves a strategy may plan now.
+func (s *Scheduler) MaxMoves(spec *protocol.StrategySpec) uint32 {
+	switch {
+	case !isPaced(spec):
+		return min(spec.MovesPass-min(s.moving, spec.MovesPass), MovesPerEntry)
+	case s.moving > LeavingTogether/2:
+		return 0
+	}
+	return LeavingTogether // the same each time, so a strategy that takes fewer has a limit of its own
+}
+
+// isPaused reports whether a pause stops a cause now, so that its source need not run.
+func (s *Scheduler) isPaused(c Cause) bool { return policies[c].guards&pause != 0 && s.view.Paused() }
+
+// admit adds an intent to a batch, unless it has to wait.
+func (s *Scheduler) admit(b *batch, in Intent) refusal {
+	g := policies[in.Cause].guards &^ b.waived
+	r := s.check(g, &in)
+	if !r.refused() && g&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in) {
+		r = refusal{reason: overBudget}
+	}
+	if !r.refused() && in.Role == Standby && s.isPaused(in.Cause) {
+		r = refusal{reason: "rebalancing is paused"}
+	}
+	if !r.refused() && (b.full() || policies[in.Cause].limit == joiners && !s.takeJoiner(b, &in)) {
+		r = refusal{reason: "too many moves are in progress"}
+	}
+	if !r.refused() && g&state != 0 && in.Role == Owner && !in.open {
+		if err := s.view.CheckMove(in.move()); err != nil {
+			r = refusal{reason: err.Error()}
+		}
+	}
+	switch {
+	case r.refused():
+	case in.open:
+		b.open = append(b.open, in.Shard)
+	default:
+		b.admitted = append(b.admitted, in)
+	}
+	return r
+}
+
+// check applies the guards that change nothing.
+func (s *Scheduler) check(g guards, in *Intent) refusal {
+	v, i := s.view, in.Shard
+	target := v.NodeOf(in.Target)
+	switch {
+	case g&nonCandidate != 0 && !s.IsCandidate(in.Target):
+		return refusal{reason: "that node is not among the healthiest hosts of the type"}
+	case g&unhealthy != 0 && target.Severity.Sheds() && !s.IsCandidate(in.Target):
+		return refusal{reason: "that node is unhealthy"}
+	case g&split != 0 && v.InSplit(i):
+		return refusal{"the shard is being split", s.nextInterval()}
+	case g&splitDelay != 0 && v.SplitDelay(i) != 0:
+		return refusal{"the shard has just been split", v.SplitDelay(i)}
+	case g&backoff != 0 && s.backsOff(in.Role, i):
+		return refusal{"an earlier move or copy of the shard has failed", s.nextInterval()}
+	case g&state != 0 && in.Role == Standby && !s.mayReplaceStandby(i, in.replace, target.Store):
+		return refusal{reason: "the replicas of the shard are changing"}
+	case g&unreliable != 0:
+		return refusal{reason: s.unreliability(in, target)}
+	}
+	return refusal{}
+}
+
+// unreliability returns why the target of a move is a bad choice for now, or "".
+func (s *Scheduler) unreliability(in *Intent, target *Node) string {
+	const copiesFail = "copies to that node have failed lately"
+	v, now := s.view, s.view.Now()
+	switch {
+	case in.Role == Standby:
+		if s.avoidsForStandby(in.Shard, target.Store) {
+			return copiesFail
+		}
+	case v.Persistence() == "" && v.NodeOf(in.from).Severity.Sheds():
+		return "its owner is unhealthy, so only an evacuation may discard its state"
+	case in.Target.IsZero():
+	case s.group.flaps(in.Target, now):
+		return "the lease of that node keeps expiring"
+	case !target.Conditions.Connected() || v.Health().Cut(in.from, in.Target):
+		return "that node cannot be reached"
+	case !v.Shard(in.Shard).Copies.Has(target.Store) && s.backoffs.active(storeKey(copiesTo, target.Store), now):
+		return copiesFail
+	}
+	return ""
+}
+
+func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {
+	c := s.view.Shard(i).Copies
+	return s.view.Settled(i) && c.IsStandby(from) && !c.Has(to) && !to.IsZero()
+}
+
+// takeJoiner counts a new standby against the limit of its owner. A shard gets one at a time.
+func (s *Scheduler) takeJoiner(b *batch, in *Intent) bool {
+	owner := s.view.Shard(in.Shard).Owner
+	if _, planned := s.standbys.moves[in.Shard]; planned || b.joiners[owner] >= maxJoiners {
+		return false
+	}
+	b.joiners[owner]++
+	return true
+}
+
+// Refuses returns why an operator may not give a shard to a node now, or "".
+func (s *Scheduler) Refuses(i uint32, target sharding.Member) string {
+	b := s.newBatch(Operator)
+	return s.admit(&b, s.intent(Operator, i, target, "")).reason
+}

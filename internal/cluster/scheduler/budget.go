@@ -1,0 +1,132 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
+)
+
+// Causes with the guard copyBudget draw on their type's copy budget. A plan is cut to what a trial copy of the budget
+// allows, and each move is charged when it starts, because the rest may be discarded. A deferred move is not
+// remembered: its source wants it again later, or does not. A move to an in-sync replica is free, and so is one from a
+// draining node.
+//
+// The budget is not replicated. A new leader starts with a full one, and so does a new strategy, which may have to
+// undo what its predecessor did.
+
+const warnDeferredEvery = time.Minute
+
+// budget is a type's copy budget, and what became of its last rebalance.
+type budget struct {
+	placement.CopyBudget
+	strategy uint64 // its number
+	reason   string // of its last plan
+	unsized  bool   // no size is known yet, so no copy can be charged
+	deferred map[uint32]deferral
+	charged  map[uint32]bool // shards whose owner's move is being copied at the budget's expense
+	warnAt   sharding.Instant
+}
+
+// deferral is a move that the budget has refused.
+type deferral struct {
+	to    sharding.NodeID
+	role  Role
+	until sharding.Instant
+}
+
+// measureBudget takes the sizes of the shards from the input of a call.
+func (s *Scheduler) measureBudget(c *Call) {
+	sizes := c.Input.Load.Bytes
+	s.budget.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
+	s.budget.unsized = s.group.CopyBudget > 0 &&
+		!slices.ContainsFunc(sizes, func(size uint64) bool { return size != pluginapi.UnknownBytes })
+}
+
+// needsCopy reports whether an intent has a target, which lacks the shard's state.
+func (s *Scheduler) needsCopy(in *Intent) bool {
+	shard := s.view.Shard(in.Shard)
+	return !in.Target.IsZero() && shard.HasState && !shard.Copies.Has(s.view.NodeOf(in.Target).Store)
+}
+
+// isCharged reports whether an intent draws on the budget. One without a target is charged when it has one.
+func (s *Scheduler) isCharged(in *Intent) bool {
+	return in.Role == Standby || s.needsCopy(in) && !s.ownerOf(in.Shard).Drains
+}
+
+// affords charges an intent, or records its deferral.
+func (s *Scheduler) affords(b *placement.CopyBudget, in *Intent) bool {
+	if !s.isCharged(in) {
+		return true
+	}
+	if s.budget.unsized {
+		return false
+	}
+	wait := b.Take(time.Duration(s.view.Now()), in.Shard)
+	if wait == 0 {
+		return true
+	}
+	if s.budget.deferred == nil {
+		s.budget.deferred = map[uint32]deferral{}
+	}
+	s.budget.deferred[in.Shard] = deferral{in.Target.Node, in.Role, s.view.Now().Add(wait)}
+	return false
+}
+
+// chargeCopies charges the moves that are about to start, and removes those that have to wait. All have the same
+// guards.
+func (s *Scheduler) chargeCopies(intents []Intent) []Intent {
+	if len(intents) > 0 && policies[intents[0].Cause].guards&copyBudget == 0 {
+		return intents
+	}
+	b := &s.budget
+	intents = slices.DeleteFunc(intents, func(in Intent) bool { return !s.affords(&b.CopyBudget, &in) })
+	for k := range intents {
+		if s.isCharged(&intents[k]) {
+			if b.charged == nil {
+				b.charged = map[uint32]bool{}
+			}
+			b.charged[intents[k].Shard] = true
+		}
+	}
+	s.warnDeferred()
+	return intents
+}
+
+// copyEnded refunds what an aborted move had no time to send. Otherwise a target that refuses every copy would use up
+// the budget of all others.
+func (s *Scheduler) copyEnded(i uint32, took time.Duration, aborted bool) {
+	if b := &s.budget; aborted && b.charged[i] && s.group.CopyRate > 0 {
+		b.Refund(time.Duration(s.view.Now()), i, float64(s.group.CopyRate)*took.Seconds())
+	}
+	delete(s.budget.charged, i)
+}
+
+func (s *Scheduler) warnDeferred() {
+	if b, now := &s.budget, s.view.Now(); len(b.deferred) > 0 && now >= b.warnAt {
+		b.warnAt = now.Add(warnDeferredEvery)
+		s.view.Note(Note{Kind: NoteCopiesDeferred, Warning: true, Count: len(b.deferred), Text: fmt.Sprintf(
+			"the strategy of %s has used up its copy budget, which defers %s: check that it does not oscillate, or "+
+				"raise sharding.copy_budget", s.view.Name(), Count(len(b.deferred), "move"))})
+	}
+}
+
+// LastRebalance returns the reason that the strategy gave for its last plan, and describes the shard's move if the copy
+// budget deferred it.
+func (s *Scheduler) LastRebalance(i uint32) (reason, deferred string) {
+	if seq, _ := s.view.Strategy(); s.budget.strategy != seq {
+		return "", ""
+	}
+	if d, is := s.budget.deferred[i]; is {
+		what := "its move"
+		if d.role == Standby {
+			what = "the move of its standby"
+		}
+		deferred = fmt.Sprintf("the copy budget is used up: %s to %s waits for at least %s", what, d.to,
+			max(d.until.Sub(s.view.Now()), time.Second).Round(time.Second))
+	}
+	return s.budget.reason, deferred
+}

@@ -1,0 +1,234 @@
+package scheduler
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies/hash"
+)
+
+// The strategy is asked to rebalance, or to allocate: to choose owners for shards that have none or must leave theirs.
+// If it fails to allocate, the built-in hash decides. If it fails to rebalance, nothing moves.
+
+const (
+	// ShardsPerCall bounds the shards of one allocation, so that its fuel and its time do not grow with the type.
+	ShardsPerCall = 1024
+	// allocationTimeout is how long an allocation holds up those of other types, so a slow strategy delays only its
+	// own.
+	allocationTimeout = 50 * time.Millisecond
+	warnDeclinedEvery = time.Minute
+
+	// VerdictOK is the verdict of a call that gave a decision.
+	VerdictOK = "ok"
+)
+
+// Call is a call of the strategy.
+type Call struct {
+	ID     uint64 // set by Leader.Ask
+	Op     pluginapi.Op
+	Seq    uint64 // the number of the strategy
+	Spec   protocol.StrategySpec
+	Input  *pluginapi.Snapshot
+	Shards []uint32 // to be allocated
+
+	cause   Cause
+	members []sharding.Member // of the nodes in Input
+	epochs  []sharding.Epoch  // of Shards, at the time of the call
+	began   sharding.Instant
+	pass    uint64         // the log index of the rebalance that it belongs to, or 0
+	trigger protocol.Cause // of a rebalance
+	resumes bool           // a rebalance that goes on where the one before was cut short
+}
+
+// Reply is the end of a Call. If the verdict is VerdictOK, the caller has checked Homes or Plan against the input.
+type Reply struct {
+	Verdict string
+	Homes   pluginapi.Homes
+	Plan    pluginapi.Plan
+	Record  [32]byte // the digest of the input
+}
+
+func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
+	seq, spec := s.view.Strategy()
+	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
+	c.Input, c.members = s.Input()
+	return c
+}
+
+// Input returns what the strategy would be shown now, and the process of each of its nodes.
+func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) {
+	now := s.view.Now()
+	in, members := s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
+		return s.backoffs.active(shardKey(ownerMoves, i), now)
+	})
+	_, spec := s.view.Strategy()
+	in.MaxMoves = uint64(s.MaxMoves(spec))
+	return in, members
+}
+
+func (s *Scheduler) ask(c *Call) {
+	s.deciding, s.call = true, c
+	s.view.Ask(c)
+}
+
+// askForOwners has the strategy choose the owners of some shards. Without a strategy, the hash does so at once.
+func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
+	v := s.view
+	c := s.newCall(pluginapi.OpAllocate, cause)
+	in := c.Input
+	c.Shards, in.Seed = shards, Mix(v.Index()^uint64(shards[0])<<32^uint64(len(shards)))
+	for _, i := range shards {
+		c.epochs = append(c.epochs, v.Shard(i).Epoch)
+		if cause == Reallocation && !v.Busy(i) { // it is asked as for any shard that it has set free
+			in.Owners[i] = pluginapi.NoOwner
+		}
+	}
+	if cause == Reallocation {
+		c.pass, _, _ = v.LastPass()
+	}
+	if cause == Evacuation { // all its shards have the same owner
+		owner := s.ownerOf(shards[0]).Member
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
+	}
+	if cause == Evacuation || cause == Drain {
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
+			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
+		})
+	}
+	if !s.hasModule() {
+		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: fallback(c)})
+		return
+	}
+	if len(shards) < ShardsPerCall { // a full call spreads its shards itself
+		s.group.allocation = c
+	}
+	s.ask(c)
+}
+
+// mayAllocate reports whether it is this type's turn. Each call is told how many shards the earlier ones have given to
+// every node. A dozen small types that were asked at once would all see the same emptiest node.
+func (s *Scheduler) mayAllocate() bool {
+	c := s.group.allocation
+	return c == nil || s.view.Now() >= c.began.Add(allocationTimeout)
+}
+
+func fallback(c *Call) pluginapi.Homes {
+	homes, err := hash.Strategy{}.Allocate(c.Input, c.Shards)
+	if err != nil {
+		panic("scheduler: the built-in hash failed: " + err.Error()) // it has no way to fail
+	}
+	return homes
+}
+
+// Pending returns the call in progress, or nil.
+func (s *Scheduler) Pending() *Call { return s.call }
+
+// Finish ends the call in progress. It reports false if the strategy has been replaced meanwhile. Then the reply is
+// dropped, and the source asks again.
+func (s *Scheduler) Finish(r *Reply) bool {
+	c := s.call
+	if s.deciding, s.call = false, nil; s.group.allocation == c {
+		s.group.allocation = nil
+	}
+	if seq, _ := s.view.Strategy(); seq != c.Seq {
+		s.scan.dirty = true
+		return false
+	}
+	switch ok := r.Verdict == VerdictOK; {
+	case c.Op == pluginapi.OpRebalance && ok:
+		s.rebalanced(c, r)
+	case c.Op == pluginapi.OpRebalance:
+		s.followPlan(c, nil)
+	case ok:
+		s.allocated(c, r)
+	case c.cause != Reallocation: // only the strategy wanted that move
+		r.Homes = fallback(c)
+		s.allocated(c, r)
+	}
+	return true
+}
+
+// allocated commits the owners that a call has chosen.
+func (s *Scheduler) allocated(c *Call, r *Reply) {
+	owners := make([]sharding.Member, len(c.Shards))
+	var declined []uint32
+	for k, i := range c.Shards {
+		owners[k] = c.memberAt(r.Homes.Nodes[k])
+		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
+			if n := c.Input.NodeIndex(string(pin)); n >= 0 && c.Input.IsCandidate(n) {
+				owners[k] = c.members[n]
+			}
+		}
+		if owners[k].IsZero() {
+			declined = append(declined, i)
+		}
+	}
+	if r.Verdict == VerdictOK && len(declined) > 0 {
+		s.warnDeclined(c, len(declined), r.Homes.Reason)
+	}
+	if c.cause == Allocation {
+		s.allocation.postpone(declined, s.nextInterval())
+		s.assign(c, r, owners)
+		return
+	}
+	var intents []Intent
+	for k, i := range c.Shards {
+		in := s.intent(c.cause, i, owners[k], r.reason(k))
+		// If the shard has moved since the call, the cause may be gone.
+		if !in.Target.IsZero() && in.epoch == c.epochs[k] && s.view.Shard(i).State == protocol.Homed &&
+			in.Target != in.from {
+			intents = append(intents, in)
+		}
+	}
+	if len(declined) > 0 || len(intents) == 0 {
+		s.scan.retryAt = s.nextInterval()
+	}
+	s.start(c.decision(policies[c.cause].logged, r, r.Homes.Reason), intents)
+}
+
+// warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.
+func (s *Scheduler) warnDeclined(c *Call, shards int, reason string) {
+	if s.view.Now() < s.allocation.warnDeclinedAt {
+		return
+	}
+	s.allocation.warnDeclinedAt = s.view.Now().Add(warnDeclinedEvery)
+	where, gives := "without a home", "gives none"
+	if c.cause != Allocation {
+		where, gives = "on a node that has to be left", "gives no other home"
+	}
+	if reason = Clip(reason); reason != "" {
+		reason = ": " + reason
+	}
+	s.view.Note(Note{Kind: NoteNoHome, Warning: true, Count: shards, Text: fmt.Sprintf(
+		"%s of %s %s: the strategy %s %s%s", Count(shards, "shard"), s.view.Name(), where, StrategyName(c.Spec), gives,
+		reason)})
+}
+
+// reason returns what the strategy said about the k-th shard of an allocation.
+func (r *Reply) reason(k int) string {
+	if k < len(r.Homes.Reasons) {
+		return Clip(r.Homes.Reasons[k])
+	}
+	return ""
+}
+
+func (c *Call) memberAt(node int) sharding.Member {
+	if node == pluginapi.NoTarget {
+		return sharding.Member{}
+	}
+	return c.members[node]
+}
+
+// decision ties an entry to the call that it follows from.
+func (c *Call) decision(cause protocol.Cause, r *Reply, reason string) protocol.Decision {
+	d := protocol.Decision{
+		Seq: c.Seq, Pass: c.pass, Record: r.Record, Cause: cause, Reason: Clip(reason), Verdict: r.Verdict,
+	}
+	if r.Verdict == VerdictOK { // otherwise the hash has decided
+		d.Digest = c.Spec.Digest
+	}
+	return d
+}

@@ -1,0 +1,23 @@
+// Package scheduler decides where the shards of a type and their standbys should go. It is a part of the coordinator's
+// leader, which keeps the log, membership, leases and handoffs, and which shows it the cluster through a [View].
+//
+// Every move takes the same path:
+//
+//	source ──Intent──▶ admit ──▶ log entry ──▶ checked again when it is applied
+//	                     │
+//	                     └──▶ refusal, which is kept for the operator
+//
+// A source says what it wants and why: a drain wants a node empty, a strategy wants a balance. It does not decide
+// whether now is a good time. One function does that, by the table in policy.go, which has a row for each cause. To
+// learn why a shard moved or did not, read that table.
+//
+// A source that has no target for a shard asks the type's strategy for one (calls.go). A type has at most one strategy
+// call, or one entry with moves of owners, in progress. While it has, its other sources wait, so the order of the rows
+// is their priority.
+//
+// The scheduler does not choose the successor of a failed owner. That cannot wait for a leader, so it is decided when
+// the log is applied.
+//
+// Nothing here is replicated, and a new leader starts with a new scheduler. The package has no clock, goroutine or
+// logger, and must not import the coordinator.
+package scheduler

@@ -1,0 +1,111 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Pinned shards go to their nodes, and the shards of draining nodes leave, whatever the strategy thinks. It only
+// chooses the targets of a drain. A node that is shutting down has no time for a copy, so each of its shards goes to an
+// in-sync replica, or waits for the node.
+
+// scan says when the owners have to be checked.
+type scan struct {
+	dirty   bool             // an owner, a pin or a member has changed
+	retryAt sharding.Instant // of a shard that had to wait; 0: none
+}
+
+// scanOwners is the source for pins and drains.
+func (s *Scheduler) scanOwners() {
+	if s.scan.retryAt != 0 && s.view.Now() >= s.scan.retryAt {
+		s.scan = scan{dirty: true}
+	}
+	if s.deciding || !s.scan.dirty {
+		return
+	}
+	draining := s.drainingSlots()
+	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
+	if draining == nil && pins.full() || draining != nil && drains.full() || !s.mayAllocate() {
+		return // the end of a move or of the allocation runs this again
+	}
+	s.scan.dirty = false
+	if s.findPins(&pins); len(pins.admitted) > 0 {
+		s.scan.dirty = true
+		s.start(s.decision(Pin, "pinned"), pins.admitted)
+		return
+	}
+	if draining == nil {
+		return
+	}
+	switch s.findDrains(&drains, draining); {
+	case len(drains.admitted) > 0:
+		s.scan.dirty = true
+		s.start(s.decision(Shutdown, ""), drains.admitted)
+	case len(drains.open) == 0:
+	case len(s.hosts.candidates) == 0:
+		s.scan.retryAt = s.nextInterval()
+	default:
+		s.askForOwners(Drain, drains.open)
+	}
+}
+
+// admitOrRetry is admit for an intent that only another scan would find again.
+func (s *Scheduler) admitOrRetry(b *batch, in Intent) {
+	if r := s.admit(b, in); r.retryAt != 0 {
+		s.scan.retryAt = r.retryAt
+	}
+}
+
+func (s *Scheduler) findPins(b *batch) {
+	for _, i := range s.view.Pinned() {
+		if b.full() {
+			return
+		}
+		pin := s.view.Pin(i)
+		if target := s.view.NodeNamed(pin); target.Registered && s.ownerOf(i).Member.Node != pin {
+			s.admitOrRetry(b, s.intent(Pin, i, target.Member, "pinned"))
+		}
+	}
+}
+
+// drainingSlots returns the set of the slots whose nodes drain, or nil if there is none.
+func (s *Scheduler) drainingSlots() (set ShardSet) {
+	for _, slot := range s.view.Slots() {
+		if s.view.Node(slot).Drains {
+			set.Add(slot)
+		}
+	}
+	return set
+}
+
+func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
+	v := s.view
+	for k, slot := range v.Owners() {
+		if !draining.Has(slot) {
+			continue
+		}
+		i := uint32(k)
+		switch shard := v.Shard(i); {
+		case b.full():
+			return
+		case shard.State != protocol.Homed || v.Busy(i):
+		case shard.HasState && v.Node(slot).Departing:
+			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
+		default:
+			s.admitOrRetry(b, s.openIntent(Drain, i))
+		}
+	}
+}
+
+// shutdownIntent gives a shard to an in-sync replica, or to nobody.
+func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
+	// Any replica is better than none.
+	for _, who := range slices.Concat(s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()) {
+		if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() {
+			return s.intent(Shutdown, i, who, "a copy of its state is there")
+		}
+	}
+	return s.intent(Shutdown, i, sharding.Member{}, "its state stays here: it waits for this node")
+}

@@ -1,0 +1,151 @@
+package scheduler
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Cause says why a replica should move. A lower one has priority.
+type Cause uint8
+
+// The causes.
+const (
+	StandbyBalance  Cause = iota // the standbys are uneven
+	StandbyRepair                // a standby is missing, or on a node that cannot keep it
+	Allocation                   // the shard has no owner
+	Evacuation                   // its owner is unhealthy, and the move is cheap or urgent
+	SlowEvacuation               // its owner is only slow, and the move needs a copy
+	Pin                          // it is not on the node to which it is pinned
+	Shutdown                     // its owner is shutting down
+	Drain                        // its owner is draining
+	Reallocation                 // the strategy wants it moved, and has not said where
+	Return                       // its owner before a restart or a fault is back
+	Rebalance                    // the strategy wants it moved
+	StrategyStandby              // the strategy wants its standby moved
+	Operator                     // an operator wants it moved
+	numCauses
+)
+
+var causeNames = [numCauses]string{
+	"standby balance", "standby repair", "allocation", "evacuation", "evacuation", "pin", "shutdown", "drain",
+	"rebalance", "return", "rebalance", "rebalance", "operator",
+}
+
+// String returns the name that an operator sees.
+func (c Cause) String() string { return causeNames[c] }
+
+// guards is a set of conditions under which a move has to wait. admit.go has the code of each.
+type guards uint16
+
+const (
+	// pause: an operator has paused rebalancing.
+	pause guards = 1 << iota
+	// split: the shard is being split.
+	split
+	// splitDelay: the shard has just been split, and its parent is still passing late messages on.
+	splitDelay
+	// backoff: a move or a copy of the shard has failed lately.
+	backoff
+	// nonCandidate: the target is not among the healthiest hosts.
+	nonCandidate
+	// unhealthy: the target is so unhealthy that the shard would be evacuated again.
+	unhealthy
+	// unreliable: the target's lease keeps expiring, it is cut off, or copies to it fail.
+	unreliable
+	// copyBudget: the move needs a copy, and the type's copy budget is used up.
+	copyBudget
+	// state: the log would refuse the move, because the shard is busy or pinned, or the target is not eligible.
+	// A pin does not hold a shard on a node that drains or is unhealthy.
+	state
+)
+
+// limit says how many moves may be in progress for another to begin.
+type limit uint8
+
+const (
+	unlimited    limit = iota
+	movesPerPass       // the strategy's moves_per_pass, or else a window that follows the speed of the moves
+	leaving            // many, because a node that ends has little time
+	joiners            // as movesPerPass, but counting standbys that are being copied, and a few for each owner
+)
+
+// policy is a row of the table.
+type policy struct {
+	// source finds the intents. It is nil if that of an earlier row finds them, or if they arrive as an event.
+	source func(*Scheduler)
+	logged protocol.Cause
+	limit  limit
+	guards guards
+}
+
+// policies is the table that decides whether a shard moves now.
+var policies [numCauses]policy
+
+func init() { // the sources read the table, so it cannot be their variable's initializer
+	type s = Scheduler
+	policies = [...]policy{
+		StandbyBalance:  {(*s).balanceStandbys, "", unlimited, pause | backoff | nonCandidate | unreliable | state},
+		StandbyRepair:   {(*s).repairStandbys, "", unlimited, 0},
+		Allocation:      {(*s).allocate, "", unlimited, 0},
+		Evacuation:      {(*s).evacuate, protocol.CauseHealth, leaving, 0},
+		SlowEvacuation:  {nil, protocol.CauseHealth, leaving, backoff},
+		Pin:             {(*s).scanOwners, protocol.CauseOperator, movesPerPass, split | backoff | nonCandidate | state},
+		Shutdown:        {nil, protocol.CauseDrain, leaving, splitDelay},
+		Drain:           {nil, protocol.CauseDrain, leaving, splitDelay | backoff},
+		Reallocation:    {(*s).reallocate, protocol.CauseRebalance, unlimited, pause | copyBudget},
+		Return:          {(*s).returnShards, protocol.CauseStore, movesPerPass, pause | backoff | state},
+		Rebalance:       {(*s).runRebalance, protocol.CauseRebalance, movesPerPass, optional},
+		StrategyStandby: {nil, "", joiners, optional | nonCandidate},
+		Operator:        {nil, protocol.CauseOperator, unlimited, unhealthy},
+	}
+}
+
+// optional are the guards of a move that only improves the balance.
+const optional = pause | backoff | unreliable | copyBudget | state
+
+// Role says which replica of a shard moves.
+type Role uint8
+
+// The roles.
+const (
+	Owner Role = iota
+	Standby
+)
+
+// String returns the role's name.
+func (r Role) String() string { return [...]string{"owner", "standby"}[r] }
+
+// Intent is a move that a source wants.
+type Intent struct {
+	Shard  uint32
+	Role   Role
+	Target sharding.Member // zero if it is open, or if the shard is only to leave its owner
+	Cause  Cause
+	Reason string
+
+	open    bool                 // the strategy is still to choose the target
+	from    sharding.Member      // the owner, when the source made the intent
+	epoch   sharding.Epoch       // likewise
+	replace sharding.Incarnation // the store of the standby that moves
+}
+
+// intent returns the intent to give a shard another owner.
+func (s *Scheduler) intent(c Cause, i uint32, target sharding.Member, reason string) Intent {
+	shard := s.view.Shard(i)
+	return Intent{
+		Shard: i, Target: target, Cause: c, Reason: reason, from: s.view.Node(shard.Owner).Member, epoch: shard.Epoch,
+	}
+}
+
+// openIntent returns the intent to give a shard an owner that the strategy chooses.
+func (s *Scheduler) openIntent(c Cause, i uint32) Intent {
+	in := s.intent(c, i, sharding.Member{}, "")
+	in.open = true
+	return in
+}
+
+func (in *Intent) move() protocol.Move {
+	return protocol.Move{
+		Shard: sharding.ShardID(in.Shard), From: in.from, Epoch: in.epoch, Target: in.Target, Reason: in.Reason,
+	}
+}

@@ -1,0 +1,223 @@
+package scheduler
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Config has the leader's settings: see coordinator.Config.
+type Config struct {
+	Self              sharding.Member
+	RebalanceInterval time.Duration
+	MoveCooldown      time.Duration
+	Settle            time.Duration
+	ReplaceAfter      time.Duration
+	CopyBudget        int
+	CopyRate          int64
+	Off               health.Mutations
+}
+
+func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, 2*time.Minute) }
+
+// Group is what the schedulers of all types share during one term.
+type Group struct {
+	Config
+
+	allocation *Call                   // the last small allocation, until it is answered: see mayAllocate
+	incoming   map[sharding.NodeID]int // shards that proposed entries bring to a node, less those that they take
+	backoffs   backoffs                // of nodes
+}
+
+// Reset starts a term.
+func (g *Group) Reset() { *g = Group{Config: g.Config, incoming: map[sharding.NodeID]int{}} }
+
+// Incoming returns by how many shards the entries on their way into the log will change a node's count.
+func (g *Group) Incoming(node sharding.NodeID) int { return g.incoming[node] }
+
+func (g *Group) expect(who sharding.Member, shards int) {
+	if !who.IsZero() {
+		g.incoming[who.Node] += shards
+	}
+}
+
+// Scheduler places the shards of one type during one term.
+type Scheduler struct {
+	view  View
+	group *Group
+
+	// deciding is set while a strategy call or an entry about owners is in progress. call is that strategy call.
+	deciding bool
+	call     *Call
+	strategy uint64 // the number of the active strategy at the last Drive
+
+	moving   uint32                      // shards that are being copied, in handoff or fenced
+	copying  map[uint32]sharding.Instant // those that are being copied, and since when
+	lastMove sharding.Instant            // began or ended
+
+	backoffs backoffs
+	budget   budget
+
+	hosts      hosts
+	allocation allocation
+	evacuation evacuation
+	scan       scan
+	returns    returns
+	rebalance  rebalance
+	standbys   standbys
+}
+
+// New returns the scheduler of a type.
+func New(group *Group, view View) *Scheduler {
+	return &Scheduler{
+		view: view, group: group, copying: map[uint32]sharding.Instant{},
+		allocation: allocation{pending: map[uint32]pendingAllocation{}},
+		scan:       scan{dirty: true},
+		returns:    returns{shards: map[uint32]sharding.Incarnation{}},
+		rebalance:  rebalance{last: view.Now()},
+		standbys:   newStandbys(),
+	}
+}
+
+// Drive runs the sources that are due, in the order of their priority.
+func (s *Scheduler) Drive() {
+	if seq, _ := s.view.Strategy(); seq != s.strategy {
+		if s.strategy != 0 {
+			s.rebalance.due, s.rebalance.moved = protocol.CauseStrategy, nil
+		}
+		s.strategy, s.allocation.warnDeclinedAt = seq, 0
+	}
+	for c := range policies {
+		if source := policies[c].source; source != nil {
+			source(s)
+		}
+	}
+}
+
+// Idle reports whether no shard is moving or waiting for an owner, and no decision is in progress.
+func (s *Scheduler) Idle() bool {
+	return !s.deciding && s.moving == 0 && len(s.allocation.pending) == 0
+}
+
+// Copying returns the shards whose state is being copied for a move, in ascending order.
+func (s *Scheduler) Copying() []uint32 { return slices.Sorted(maps.Keys(s.copying)) }
+
+// ShardChanged follows an entry that has changed a shard, or the start of a term. handoffs is 1 if its handoff or fence
+// has begun, -1 if that has ended, and 0 otherwise.
+func (s *Scheduler) ShardChanged(i uint32, handoffs int) {
+	shard := s.view.Shard(i)
+	delete(s.allocation.pending, i)
+	s.scan.dirty = true
+	s.countMove(handoffs)
+	if s.view.HasReplicas() {
+		s.standbys.changed.Add(i)
+		s.returns.follow(i, shard.Copies)
+		s.followCopy(i, shard)
+	}
+	if shard.State == protocol.Fenced || !s.view.Busy(i) { // otherwise the move ends with ShardStarted
+		s.rebalance.window.end(i, s.view.Now())
+	}
+}
+
+func (s *Scheduler) countMove(change int) {
+	if s.moving += uint32(change); change < 0 {
+		s.lastMove = s.view.Now()
+	}
+}
+
+// followCopy notes when the copy for a move begins and ends.
+func (s *Scheduler) followCopy(i uint32, shard Shard) {
+	began, was := s.copying[i]
+	switch is, now := shard.copying(), s.view.Now(); {
+	case is && !was:
+		s.copying[i] = now
+		s.backoffs.cancel(shardKey(ownerMoves, i))
+		s.countMove(1)
+	case was && !is:
+		delete(s.copying, i)
+		s.countMove(-1)
+		reason, aborted := s.view.Aborted(i)
+		s.copyEnded(i, now.Sub(began), aborted)
+		if aborted {
+			s.moveAborted(i, now.Sub(began))
+			s.view.Note(Note{
+				Kind: NoteMoveAborted, Warning: true, Shard: i, Node: s.ownerOf(i).Member.Node, Text: reason,
+			})
+		}
+	}
+}
+
+// ShardStarted follows a new owner's confirmation.
+func (s *Scheduler) ShardStarted(i uint32) { s.rebalance.window.end(i, s.view.Now()) }
+
+// MembersChanged follows a change of a registration, a drain or a health condition.
+func (s *Scheduler) MembersChanged() { s.scan.dirty, s.standbys.all, s.evacuation.next = true, true, 0 }
+
+// Rescan follows a change that may let a pinned or draining shard move.
+func (s *Scheduler) Rescan() { s.scan.dirty = true }
+
+// ReviewStandbys has the standbys of all shards checked.
+func (s *Scheduler) ReviewStandbys() { s.standbys.all = true }
+
+// RequestRebalance has the strategy asked without waiting for the interval.
+func (s *Scheduler) RequestRebalance(cause protocol.Cause) { s.rebalance.due = cause }
+
+// Grown follows a doubling of the number of shards.
+func (s *Scheduler) Grown() { s.rebalance.moved, s.standbys.sizes = nil, nil }
+
+// hasModule reports whether there is a strategy to ask.
+func (s *Scheduler) hasModule() bool {
+	seq, spec := s.view.Strategy()
+	return seq != 0 && spec.Digest != [32]byte{}
+}
+
+// decision returns that of an entry which the strategy had no part in.
+func (s *Scheduler) decision(c Cause, reason string) protocol.Decision {
+	d := protocol.Decision{Cause: policies[c].logged, Reason: Clip(reason)}
+	if d.Cause != protocol.CauseOperator { // which does not become stale when the strategy changes
+		d.Seq, _ = s.view.Strategy()
+	}
+	return d
+}
+
+// start proposes admitted moves of owners. They all have the same cause in the log.
+func (s *Scheduler) start(d protocol.Decision, intents []Intent) {
+	if intents = s.chargeCopies(intents); len(intents) == 0 {
+		return
+	}
+	moves := make([]protocol.Move, len(intents))
+	for k := range intents {
+		moves[k] = intents[k].move()
+	}
+	expect := func(sign int) {
+		for _, mv := range moves {
+			if !mv.Target.IsZero() {
+				s.group.expect(mv.Target, sign)
+				s.group.expect(mv.From, -sign)
+			}
+		}
+	}
+	expect(1)
+	s.deciding = true
+	body := &protocol.PlanMoves{Type: s.view.Name(), Decision: d, Moves: moves}
+	s.view.Propose(&protocol.Entry{Kind: protocol.KindPlanMoves, PlanMoves: body}, func(res Result) {
+		expect(-1)
+		s.deciding, s.lastMove = false, s.view.Now()
+		if d.Cause == protocol.CauseRebalance {
+			s.rebalanceStarted(res.Moved)
+		}
+		if !res.Applied {
+			s.rebalance.discard()
+			s.scan.dirty, s.scan.retryAt = false, s.nextInterval()
+		}
+	})
+}
+
+func (s *Scheduler) nextInterval() sharding.Instant {
+	return s.view.Now().Add(s.group.RebalanceInterval)
+}

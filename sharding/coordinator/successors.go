@@ -1,0 +1,54 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The successor of an owner is chosen when an entry is applied (see giveBack), from replicated state alone. This file
+// has the order of the replicas, and the record of which store should get a shard back.
+
+// rankAsHeir orders the replicas of a shard. It is their severity, with two exceptions. A node that is
+// unresponsive or cannot reach the leader comes last. A node whose service fails goes before one that is cut off, if
+// there is a working host to which it can copy the shard.
+func (s *State) rankAsHeir(t *typeState, n uint32) severity {
+	grade := s.severityAt(t, n)
+	works := func(other uint32) bool {
+		return s.severityAt(t, other) <= scheduler.Slow && s.fit(t, s.slots[other].member)
+	}
+	switch {
+	case s.conditionsAt(n).Unresponsive(),
+		slices.ContainsFunc(s.conditionsAt(n), func(c protocol.Condition) bool { return c.FromLeader }):
+		return ^scheduler.Healthy
+	case grade&^scheduler.Slow == scheduler.Failing && slices.ContainsFunc(s.members(), works):
+		return scheduler.Relays | grade&scheduler.Slow
+	}
+	return grade
+}
+
+// notePreferred follows a change of the owner's store.
+func (s *State) notePreferred(t *typeState, c *protocol.Copies, former, store sharding.Incarnation) {
+	n := s.bringer(former, "")
+	switch left := n == 0 || s.parts(n) || s.severityAt(t, n).Sheds(); {
+	case !s.hasMinimum() || !left || c.Preferred == store:
+		c.Preferred = sharding.Incarnation{}
+	case c.Preferred.IsZero():
+		c.Preferred = former
+	}
+}
+
+// tidyPreferred forgets a preferred store that has no replica any more.
+func tidyPreferred(c *protocol.Copies) {
+	if !c.Has(c.Preferred) && !c.IsStandby(c.Preferred) && !slices.Contains(c.Former, c.Preferred) {
+		c.Preferred = sharding.Incarnation{}
+	}
+}
+
+// mayRegain says that a member has the preferred store of a shard, and is in sync.
+func (s *State) mayRegain(t *typeState, i uint32, who sharding.Member) bool {
+	c := t.copiesAt(i)
+	return c != nil && c.Has(c.Preferred) && c.Preferred == s.storeAt(s.lookup[who])
+}
