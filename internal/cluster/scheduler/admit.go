@@ -31,12 +31,17 @@ type batch struct {
 	capacity int                   // how many it may hold
 	joiners  map[uint32]int        // standbys that are being copied, by the slot of their owner
 	trial    *placement.CopyBudget // is charged for the copies; nil if they are only charged when they start
-	waived   guards
 	admitted []Intent
 	open     []uint32 // the shards of the admitted intents without a target, which are not in admitted
 }
 
 func (b *batch) full() bool { return len(b.admitted)+len(b.open) >= b.capacity }
+
+func (b *batch) add(in Intent, owner uint32) {
+	if b.admitted = append(b.admitted, in); b.joiners != nil {
+		b.joiners[owner]++
+	}
+}
 
 // newBatch returns a batch with the capacity that a cause has now.
 func (s *Scheduler) newBatch(c Cause) batch {
@@ -70,28 +75,18 @@ func (s *Scheduler) isPaused(c Cause) bool { return policies[c].guards&pause != 
 
 // admit adds an intent to a batch, unless it has to wait.
 func (s *Scheduler) admit(b *batch, in Intent) refusal {
-	g := policies[in.Cause].guards &^ b.waived
-	r := s.check(g, &in)
-	if !r.refused() && g&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in) {
-		r = refusal{reason: overBudget}
-	}
-	if !r.refused() && in.Role == Standby && s.isPaused(in.Cause) {
-		r = refusal{reason: "rebalancing is paused"}
-	}
-	if !r.refused() && (b.full() || policies[in.Cause].limit == joiners && !s.takeJoiner(b, &in)) {
-		r = refusal{reason: "too many moves are in progress"}
-	}
-	if !r.refused() && g&state != 0 && in.Role == Owner && !in.open {
-		if err := s.view.CheckMove(in.move()); err != nil {
-			r = refusal{reason: err.Error()}
-		}
-	}
+	p := &policies[in.Cause]
+	r := s.check(p.guards, &in)
 	switch {
 	case r.refused():
+	case b.full() || p.limit == joiners && !s.mayJoin(b, &in):
+		r = refusal{reason: "too many moves are in progress"}
+	case p.guards&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in):
+		r = refusal{reason: overBudget}
 	case in.open:
 		b.open = append(b.open, in.Shard)
 	default:
-		b.admitted = append(b.admitted, in)
+		b.add(in, s.view.Owners()[in.Shard])
 	}
 	return r
 }
@@ -101,6 +96,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 	v, i := s.view, in.Shard
 	target := v.NodeOf(in.Target)
 	switch {
+	case g&pause != 0 && v.Paused():
+		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.IsCandidate(in.Target):
 		return refusal{reason: "that node is not among the healthiest hosts of the type"}
 	case g&unhealthy != 0 && target.Severity.Sheds() && !s.IsCandidate(in.Target):
@@ -111,12 +108,28 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{"the shard has just been split", v.SplitDelay(i)}
 	case g&backoff != 0 && s.backsOff(in.Role, i):
 		return refusal{"an earlier move or copy of the shard has failed", s.nextInterval()}
-	case g&state != 0 && in.Role == Standby && !s.mayReplaceStandby(i, in.replace, target.Store):
-		return refusal{reason: "the replicas of the shard are changing"}
-	case g&unreliable != 0:
+	case g&unreliable != 0 && s.unreliability(in, target) != "":
 		return refusal{reason: s.unreliability(in, target)}
+	case g&state != 0:
+		return refusal{reason: s.conflict(in, target)}
 	}
 	return refusal{}
+}
+
+// conflict returns why the log would refuse an intent, or "".
+func (s *Scheduler) conflict(in *Intent, target *Node) string {
+	switch {
+	case in.Role == Standby:
+		if !s.mayReplaceStandby(in.Shard, in.replace, target.Store) {
+			return "the replicas of the shard are changing"
+		}
+	case in.open:
+	default:
+		if err := s.view.CheckMove(in.move()); err != nil {
+			return err.Error()
+		}
+	}
+	return ""
 }
 
 // unreliability returns why the target of a move is a bad choice for now, or "".
@@ -146,14 +159,10 @@ func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) b
 	return s.view.Settled(i) && c.IsStandby(from) && !c.Has(to) && !to.IsZero()
 }
 
-// takeJoiner counts a new standby against the limit of its owner. A shard gets one at a time.
-func (s *Scheduler) takeJoiner(b *batch, in *Intent) bool {
-	owner := s.view.Shard(in.Shard).Owner
-	if _, planned := s.standbys.moves[in.Shard]; planned || b.joiners[owner] >= maxJoiners {
-		return false
-	}
-	b.joiners[owner]++
-	return true
+// mayJoin reports whether a shard's owner may build another standby. A shard gets one at a time.
+func (s *Scheduler) mayJoin(b *batch, in *Intent) bool {
+	_, planned := s.standbys.moves[in.Shard]
+	return !planned && b.joiners[s.view.Owners()[in.Shard]] < maxJoiners
 }
 
 // Refuses returns why an operator may not give a shard to a node now, or "".

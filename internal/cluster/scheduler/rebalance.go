@@ -184,7 +184,7 @@ func (s *Scheduler) startQueued() {
 			}
 		}
 	}
-	b := batch{capacity: r.window.capacity(len(r.queue), overtaken, s.view.Now()), waived: backoff}
+	b := batch{capacity: r.window.capacity(len(r.queue), overtaken, s.view.Now())}
 	if b.full() || s.moving >= uint32(r.window.size+overtaken+RepeatedMoves) { // a drain comes first
 		return
 	}
