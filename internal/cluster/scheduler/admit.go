@@ -16,7 +16,11 @@ const (
 	maxJoiners = 8
 )
 
-const overBudget = "the copy budget is used up"
+// The reasons of refusals that others branch on.
+const (
+	overBudget = "the copy budget is used up"
+	moving     = "the shard is moving already, or has no owner"
+)
 
 // refusal says why an intent has to wait. The zero value admits it.
 type refusal struct {
@@ -96,6 +100,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 	v, i := s.view, in.Shard
 	target := v.NodeOf(in.Target)
 	switch {
+	case g&state != 0 && in.Role == Owner && (v.Shard(i).State != protocol.Homed || v.Busy(i)):
+		return refusal{reason: moving}
 	case g&pause != 0 && v.Paused():
 		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.IsCandidate(in.Target):

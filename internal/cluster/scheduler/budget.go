@@ -79,7 +79,7 @@ func (s *Scheduler) affords(b *placement.CopyBudget, in *Intent) bool {
 // chargeCopies charges the moves that are about to start, and removes those that have to wait. All have the same
 // guards.
 func (s *Scheduler) chargeCopies(intents []Intent) []Intent {
-	if len(intents) > 0 && policies[intents[0].Cause].guards&copyBudget == 0 {
+	if len(intents) == 0 || policies[intents[0].Cause].guards&copyBudget == 0 {
 		return intents
 	}
 	b := &s.budget

@@ -174,19 +174,17 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		s.assign(c, r, owners)
 		return
 	}
-	var intents []Intent
+	b := batch{capacity: len(c.Shards)} // they were counted before the call
 	for k, i := range c.Shards {
-		in := s.intent(c.cause, i, owners[k], r.reason(k))
 		// If the shard has moved since the call, the cause may be gone.
-		if !in.Target.IsZero() && in.epoch == c.epochs[k] && s.view.Shard(i).State == protocol.Homed &&
-			in.Target != in.from {
-			intents = append(intents, in)
+		if in := s.intent(c.cause, i, owners[k], r.reason(k)); !in.Target.IsZero() && in.epoch == c.epochs[k] {
+			s.admit(&b, in)
 		}
 	}
-	if len(declined) > 0 || len(intents) == 0 {
+	if len(b.admitted) < len(c.Shards) {
 		s.scan.retryAt = s.nextInterval()
 	}
-	s.start(c.decision(policies[c.cause].logged, r, r.Homes.Reason), intents)
+	s.start(c.decision(policies[c.cause].logged, r, r.Homes.Reason), b.admitted)
 }
 
 // warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.

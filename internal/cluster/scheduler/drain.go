@@ -90,7 +90,6 @@ func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
 		switch shard := v.Shard(i); {
 		case b.full():
 			return
-		case shard.State != protocol.Homed || v.Busy(i):
 		case shard.HasState && v.Node(slot).Departing:
 			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
 		default:

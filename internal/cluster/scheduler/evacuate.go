@@ -110,7 +110,6 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 		case successor == 0 && !hasTarget:
 		case fences && (successor != 0 || inDatabase || inMemory && lasted && unreachable):
 			fence = append(fence, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: shard.Epoch})
-		case v.Busy(i):
 		case successor != 0:
 			if !s.admit(b, s.intent(Evacuation, i, v.Node(successor).Member, "")).refused() {
 				promoted[successor]++

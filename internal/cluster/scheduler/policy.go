@@ -84,16 +84,16 @@ var policies [numCauses]policy
 func init() { // the sources read the table, so it cannot be their variable's initializer
 	type s = Scheduler
 	policies = [...]policy{
-		StandbyBalance:  {(*s).balanceStandbys, "", unlimited, pause | backoff | nonCandidate | unreliable | state},
+		StandbyBalance:  {(*s).balanceStandbys, "", unlimited, optional&^copyBudget | nonCandidate},
 		StandbyRepair:   {(*s).repairStandbys, "", unlimited, 0},
 		Allocation:      {(*s).allocate, "", unlimited, 0},
-		Evacuation:      {(*s).evacuate, protocol.CauseHealth, leaving, 0},
-		SlowEvacuation:  {nil, protocol.CauseHealth, leaving, backoff},
+		Evacuation:      {(*s).evacuate, protocol.CauseHealth, leaving, state},
+		SlowEvacuation:  {nil, protocol.CauseHealth, leaving, backoff | state},
 		Pin:             {(*s).scanOwners, protocol.CauseOperator, movesPerPass, split | backoff | nonCandidate | state},
-		Shutdown:        {nil, protocol.CauseDrain, leaving, splitDelay},
-		Drain:           {nil, protocol.CauseDrain, leaving, splitDelay | backoff},
-		Reallocation:    {(*s).reallocate, protocol.CauseRebalance, unlimited, pause | copyBudget},
-		Return:          {(*s).returnShards, protocol.CauseStore, movesPerPass, pause | backoff | state},
+		Shutdown:        {nil, protocol.CauseDrain, leaving, splitDelay | state},
+		Drain:           {nil, protocol.CauseDrain, leaving, splitDelay | backoff | state},
+		Reallocation:    {(*s).reallocate, protocol.CauseRebalance, unlimited, optional},
+		Return:          {(*s).returnShards, protocol.CauseStore, movesPerPass, optional},
 		Rebalance:       {(*s).runRebalance, protocol.CauseRebalance, movesPerPass, optional},
 		StrategyStandby: {nil, "", joiners, optional | nonCandidate},
 		Operator:        {nil, protocol.CauseOperator, unlimited, unhealthy},

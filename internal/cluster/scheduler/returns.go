@@ -52,7 +52,7 @@ func (s *Scheduler) returnShards() {
 	}
 	back := map[sharding.Incarnation]sharding.Member{}
 	for _, who := range s.hosts.candidates {
-		if n := v.NodeOf(who); n.Eligible() && !s.group.flaps(who, now) {
+		if n := v.NodeOf(who); n.Eligible() {
 			back[n.Store] = who
 		}
 	}
