@@ -65,3 +65,20 @@ func TestADrainAsksForManyHomesAtOnce(t *testing.T) {
 	assert.LessOrEqual(t, most, scheduler.LeavingTogether)
 	assert.LessOrEqual(t, asks, 2+owned/(scheduler.LeavingTogether/2), "questions")
 }
+
+func TestADrainDoesNotWaitForTheCopiesOfAnother(t *testing.T) {
+	k := newKeepers(t, 3300, 0, "a", "b", "c")
+	for _, node := range []sharding.NodeID{"a", "b"} {
+		require.Empty(t, k.ask(DrainNode{Node: node, On: true}).Err)
+	}
+	k.at = k.at.Add(3 * time.Second)
+	k.do(Ticked{Wall: 1})
+	leaving := map[sharding.NodeID]int{}
+	for _, s := range k.shards() {
+		if !s.Target.IsZero() {
+			leaving[s.Owner.Node]++
+		}
+	}
+	assert.Greater(t, leaving["a"], scheduler.LeavingTogether/2)
+	assert.Greater(t, leaving["b"], scheduler.LeavingTogether/2)
+}

@@ -17,14 +17,6 @@ const (
 	workKill             // KillShard until ShardsStopped or the lapse
 )
 
-// handoffs returns 1 if a shard with such work is leaving its owner, and 0 otherwise.
-func (k workKind) handoffs() int {
-	if k == workHandOff || k == workKill {
-		return 1
-	}
-	return 0
-}
-
 // work is the leader's part in one shard's life.
 type work struct {
 	kind     workKind

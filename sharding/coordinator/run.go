@@ -54,7 +54,7 @@ func (m *Machine) run(t *typeState) *run {
 // handover was not confirmed is started again; the others prove themselves by registering.
 func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 	w := &r.work[i]
-	was, unasked := w.kind, w.unasked
+	unasked := w.unasked
 	switch t.state[i] {
 	case protocol.Homed:
 		_, handed := t.handovers[i]
@@ -81,7 +81,7 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 	case protocol.Unassigned:
 		m.disarm(r, i)
 	}
-	r.scheduler.ShardChanged(i, w.kind.handoffs()-was.handoffs())
+	r.scheduler.ShardChanged(i)
 	switch {
 	case t.state[i] != protocol.Unassigned || t.isAlias(i):
 	case unasked:

@@ -9,7 +9,7 @@ import (
 const (
 	// MovesPerEntry keeps log entries small, in owners or moves, because Raft sends an entry whole.
 	MovesPerEntry = 4096
-	// LeavingTogether is how many shards leave draining nodes at once, unless moves_per_pass is higher.
+	// LeavingTogether is how many shards leave a draining node at once, unless moves_per_pass is higher.
 	LeavingTogether = ShardsPerCall
 	// maxJoiners is how many standbys an owner may be building when a strategy gives it another. Repairs and drains
 	// share its queue.
@@ -33,7 +33,8 @@ func (r refusal) refused() bool { return r.reason != "" }
 // batch collects the intents that are admitted together.
 type batch struct {
 	capacity int                   // how many it may hold
-	joiners  map[uint32]int        // standbys that are being copied, by the slot of their owner
+	byOwner  map[uint32]int        // what counts against the limit of each owner, by slot
+	counted  bool                  // its intents were within the limits when they had no target yet
 	trial    *placement.CopyBudget // is charged for the copies; nil if they are only charged when they start
 	admitted []Intent
 	open     []uint32 // the shards of the admitted intents without a target, which are not in admitted
@@ -42,33 +43,57 @@ type batch struct {
 func (b *batch) full() bool { return len(b.admitted)+len(b.open) >= b.capacity }
 
 func (b *batch) add(in Intent, owner uint32) {
-	if b.admitted = append(b.admitted, in); b.joiners != nil {
-		b.joiners[owner]++
+	if in.open {
+		b.open = append(b.open, in.Shard)
+	} else {
+		b.admitted = append(b.admitted, in)
 	}
+	if b.byOwner == nil {
+		b.byOwner = map[uint32]int{}
+	}
+	b.byOwner[owner]++
 }
 
 // newBatch returns a batch with the capacity that a cause has now.
 func (s *Scheduler) newBatch(c Cause) batch {
-	_, spec := s.view.Strategy()
 	switch policies[c].limit {
 	case movesPerPass:
+		_, spec := s.view.Strategy()
 		return batch{capacity: int(s.MaxMoves(spec))}
 	case leaving:
-		// None may leave until half of those before have gone. A scan visits all shards, and must be worth it.
-		if most := max(spec.MovesPass, LeavingTogether); s.moving <= most/2 {
-			return batch{capacity: int(min(most-s.moving, ShardsPerCall))}
-		}
-		return batch{}
+		return batch{capacity: ShardsPerCall}
 	}
 	return batch{capacity: MovesPerEntry}
 }
 
+// mayLeave returns how many more shards may leave a node. None may until half of those before have gone, because a scan
+// visits all shards and must be worth it. Each node has its own limit, so that slow copies from one delay no other.
+func (s *Scheduler) mayLeave(slot uint32) int {
+	_, spec := s.view.Strategy()
+	if most := int(max(spec.MovesPass, LeavingTogether)); s.leaving[slot] <= most/2 {
+		return most - s.leaving[slot]
+	}
+	return 0
+}
+
+// exceeds reports whether another move of a shard would exceed a limit.
+func (s *Scheduler) exceeds(l limit, b *batch, i uint32) bool {
+	switch owner := s.view.Owners()[i]; l {
+	case leaving:
+		return b.full() || b.byOwner[owner] >= s.mayLeave(owner)
+	case joiners:
+		_, planned := s.standbys.moves[i] // a shard gets one new standby at a time
+		return b.full() || planned || b.byOwner[owner] >= maxJoiners
+	}
+	return b.full()
+}
+
 // MaxMoves returns how many moves a strategy may plan now.
 func (s *Scheduler) MaxMoves(spec *protocol.StrategySpec) uint32 {
-	switch {
+	switch moving := uint32(len(s.moving)); {
 	case !isPaced(spec):
-		return min(spec.MovesPass-min(s.moving, spec.MovesPass), MovesPerEntry)
-	case s.moving > LeavingTogether/2:
+		return min(spec.MovesPass-min(moving, spec.MovesPass), MovesPerEntry)
+	case moving > LeavingTogether/2:
 		return 0
 	}
 	return LeavingTogether // the same each time, so a strategy that takes fewer has a limit of its own
@@ -83,12 +108,10 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	r := s.check(p.guards, &in)
 	switch {
 	case r.refused():
-	case b.full() || p.limit == joiners && !s.mayJoin(b, &in):
+	case !b.counted && s.exceeds(p.limit, b, in.Shard):
 		r = refusal{reason: "too many moves are in progress"}
 	case p.guards&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in):
 		r = refusal{reason: overBudget}
-	case in.open:
-		b.open = append(b.open, in.Shard)
 	default:
 		b.add(in, s.view.Owners()[in.Shard])
 	}
@@ -163,12 +186,6 @@ func (s *Scheduler) unreliability(in *Intent, target *Node) string {
 func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {
 	c := s.view.Shard(i).Copies
 	return s.view.Settled(i) && c.IsStandby(from) && !c.Has(to) && !to.IsZero()
-}
-
-// mayJoin reports whether a shard's owner may build another standby. A shard gets one at a time.
-func (s *Scheduler) mayJoin(b *batch, in *Intent) bool {
-	_, planned := s.standbys.moves[in.Shard]
-	return !planned && b.joiners[s.view.Owners()[in.Shard]] < maxJoiners
 }
 
 // Refuses returns why an operator may not give a shard to a node now, or "".

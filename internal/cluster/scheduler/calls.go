@@ -174,7 +174,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		s.assign(c, r, owners)
 		return
 	}
-	b := batch{capacity: len(c.Shards)} // they were counted before the call
+	b := batch{counted: true}
 	for k, i := range c.Shards {
 		// If the shard has moved since the call, the cause may be gone.
 		if in := s.intent(c.cause, i, owners[k], r.reason(k)); !in.Target.IsZero() && in.epoch == c.epochs[k] {

@@ -25,17 +25,17 @@ func (s *Scheduler) scanOwners() {
 	if s.deciding || !s.scan.dirty {
 		return
 	}
-	draining := s.drainingSlots()
-	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
-	if draining == nil && pins.full() || draining != nil && drains.full() || !s.mayAllocate() {
-		return // the end of a move or of the allocation runs this again
+	if !s.mayAllocate() {
+		return
 	}
-	s.scan.dirty = false
+	s.scan.dirty = false // the end of a move sets it again
+	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
 	if s.findPins(&pins); len(pins.admitted) > 0 {
 		s.scan.dirty = true
 		s.start(s.decision(Pin, "pinned"), pins.admitted)
 		return
 	}
+	draining := s.drainingSlots()
 	if draining == nil {
 		return
 	}
@@ -59,6 +59,9 @@ func (s *Scheduler) admitOrRetry(b *batch, in Intent) {
 }
 
 func (s *Scheduler) findPins(b *batch) {
+	if b.full() {
+		return
+	}
 	for _, i := range s.view.Pinned() {
 		if b.full() {
 			return
@@ -70,10 +73,10 @@ func (s *Scheduler) findPins(b *batch) {
 	}
 }
 
-// drainingSlots returns the set of the slots whose nodes drain, or nil if there is none.
+// drainingSlots returns the set of the slots from which a drain may take more shards now, or nil if there is none.
 func (s *Scheduler) drainingSlots() (set ShardSet) {
 	for _, slot := range s.view.Slots() {
-		if s.view.Node(slot).Drains {
+		if s.view.Node(slot).Drains && s.mayLeave(slot) > 0 {
 			set.Add(slot)
 		}
 	}

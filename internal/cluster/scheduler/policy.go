@@ -65,7 +65,7 @@ type limit uint8
 const (
 	unlimited    limit = iota
 	movesPerPass       // the strategy's moves_per_pass, or else a window that follows the speed of the moves
-	leaving            // many, because a node that ends has little time
+	leaving            // many for each owner, because a node that ends has little time
 	joiners            // as movesPerPass, but counting standbys that are being copied, and a few for each owner
 )
 

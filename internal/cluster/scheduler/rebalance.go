@@ -185,7 +185,7 @@ func (s *Scheduler) startQueued() {
 		}
 	}
 	b := batch{capacity: r.window.capacity(len(r.queue), overtaken, s.view.Now())}
-	if b.full() || s.moving >= uint32(r.window.size+overtaken+RepeatedMoves) { // a drain comes first
+	if b.full() || len(s.moving) >= r.window.size+overtaken+RepeatedMoves { // a drain comes first
 		return
 	}
 	for !b.full() && len(r.queue) > 0 && (overtaken == 0 || !s.needsCopy(&r.queue[0])) {

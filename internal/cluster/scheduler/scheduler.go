@@ -56,7 +56,8 @@ type Scheduler struct {
 	call     *Call
 	strategy uint64 // the number of the active strategy at the last Drive
 
-	moving   uint32                      // shards that are being copied, in handoff or fenced
+	moving   map[uint32]uint32           // shards being copied, in handoff or fenced, and their owners' slots
+	leaving  map[uint32]int              // how many of them each slot has
 	copying  map[uint32]sharding.Instant // those that are being copied, and since when
 	lastMove sharding.Instant            // began or ended
 
@@ -76,6 +77,7 @@ type Scheduler struct {
 func New(group *Group, view View) *Scheduler {
 	return &Scheduler{
 		view: view, group: group, copying: map[uint32]sharding.Instant{},
+		moving: map[uint32]uint32{}, leaving: map[uint32]int{},
 		allocation: allocation{pending: map[uint32]pendingAllocation{}},
 		scan:       scan{dirty: true},
 		returns:    returns{shards: map[uint32]sharding.Incarnation{}},
@@ -101,19 +103,18 @@ func (s *Scheduler) Drive() {
 
 // Idle reports whether no shard is moving or waiting for an owner, and no decision is in progress.
 func (s *Scheduler) Idle() bool {
-	return !s.deciding && s.moving == 0 && len(s.allocation.pending) == 0
+	return !s.deciding && len(s.moving) == 0 && len(s.allocation.pending) == 0
 }
 
 // Copying returns the shards whose state is being copied for a move, in ascending order.
 func (s *Scheduler) Copying() []uint32 { return slices.Sorted(maps.Keys(s.copying)) }
 
-// ShardChanged follows an entry that has changed a shard, or the start of a term. handoffs is 1 if its handoff or fence
-// has begun, -1 if that has ended, and 0 otherwise.
-func (s *Scheduler) ShardChanged(i uint32, handoffs int) {
+// ShardChanged follows an entry that has changed a shard, or the start of a term.
+func (s *Scheduler) ShardChanged(i uint32) {
 	shard := s.view.Shard(i)
 	delete(s.allocation.pending, i)
 	s.scan.dirty = true
-	s.countMove(handoffs)
+	s.followMove(i, shard)
 	if s.view.HasReplicas() {
 		s.standbys.changed.Add(i)
 		s.returns.follow(i, shard.Copies)
@@ -124,9 +125,18 @@ func (s *Scheduler) ShardChanged(i uint32, handoffs int) {
 	}
 }
 
-func (s *Scheduler) countMove(change int) {
-	if s.moving += uint32(change); change < 0 {
-		s.lastMove = s.view.Now()
+// followMove notes when a shard begins and ceases to leave its owner.
+func (s *Scheduler) followMove(i uint32, shard Shard) {
+	is := shard.copying() || shard.State == protocol.Moving || shard.State == protocol.Fenced
+	if from, was := s.moving[i]; was {
+		delete(s.moving, i)
+		if s.leaving[from]--; !is {
+			s.lastMove = s.view.Now()
+		}
+	}
+	if is {
+		s.moving[i] = shard.Owner
+		s.leaving[shard.Owner]++
 	}
 }
 
@@ -137,10 +147,9 @@ func (s *Scheduler) followCopy(i uint32, shard Shard) {
 	case is && !was:
 		s.copying[i] = now
 		s.backoffs.cancel(shardKey(ownerMoves, i))
-		s.countMove(1)
 	case was && !is:
 		delete(s.copying, i)
-		s.countMove(-1)
+		s.lastMove = now
 		reason, aborted := s.view.Aborted(i)
 		s.copyEnded(i, now.Sub(began), aborted)
 		if aborted {

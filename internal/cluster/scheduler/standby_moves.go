@@ -82,9 +82,9 @@ func (s *Scheduler) followPlan(c *Call, plan *standbyPlan) {
 // takeStandbyMoves is the source for a strategy's moves of standbys. They start at once, and so are charged at once.
 func (s *Scheduler) takeStandbyMoves(c *Call, plan *standbyPlan) {
 	v := s.view
-	b := batch{capacity: int(c.Input.MaxMoves) - len(c.Input.Joining), joiners: map[uint32]int{}, trial: plan.trial}
+	b := batch{capacity: int(c.Input.MaxMoves) - len(c.Input.Joining), byOwner: map[uint32]int{}, trial: plan.trial}
 	for _, j := range c.Input.Joining {
-		b.joiners[v.Owners()[j.Shard]]++
+		b.byOwner[v.Owners()[j.Shard]]++
 	}
 	for _, mv := range plan.moves {
 		s.moveStandby(&b, Intent{
@@ -135,7 +135,7 @@ func (p *placer) applyChoices(plan *standbyPlaces) {
 // balanceStandbys is the source that evens out the standbys.
 func (s *Scheduler) balanceStandbys() {
 	v, m := s.view, &s.standbys
-	if !m.due || m.planning || s.deciding || s.moving > 0 || len(s.rebalance.queue) > 0 || v.Now() < m.next ||
+	if !m.due || m.planning || s.deciding || len(s.moving) > 0 || len(s.rebalance.queue) > 0 || v.Now() < m.next ||
 		!v.Fits(int(v.NumShards()), CostOfRecord) {
 		return
 	}
