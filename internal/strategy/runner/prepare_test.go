@@ -131,13 +131,13 @@ func (b *bench) asked(t *testing.T, spec protocol.StrategySpec) string {
 	l := b.start(spec)
 	b.Strategist.mu.Unlock()
 	defer b.release(l)
-	s, err := b.wait(l, spec)
+	s, err := b.wait(l, spec, pluginapi.OpAllocate)
 	require.NoError(t, err)
 	return s.Name()
 }
 
-// For any other strategy calls wait, but not for ever: then the fallback gives homes. Once it is
-// ready it decides, as if it had been all the time: no slow machine costs a type its strategy.
+// A rebalance waits for a module only briefly. An allocation waits until it is compiled: a slow machine must not
+// make the fallback place shards.
 func TestPatienceEnds(t *testing.T) {
 	b := newBench(t)
 	wasm, gate := fixture(t, "attack/well-behaved"), make(chan struct{})
@@ -146,19 +146,26 @@ func TestPatienceEnds(t *testing.T) {
 	spec := specOf(wasm)
 	b.Prepare("t", spec)
 	b.loadingOf(spec).began = time.Now().Add(-loadPatience)
-	a := b.ask(t, spec)
+	b.Ask(coordinator.AskStrategy{Ask: 7, Type: "t", Spec: spec, Op: pluginapi.OpRebalance, Input: input(3)})
+	a := <-b.answers
 	require.NotNil(t, a.Failure)
 	assert.Equal(t, "missing", a.Failure.Verdict)
 	assert.Contains(t, a.Failure.Detail, "still being fetched or compiled")
 	state, _ := b.State(spec)
 	assert.Equal(t, Preparing, state, "the next call may find it")
 	assert.Equal(t, Stats{}, b.Stats("t", spec), "it counts as a call of the strategy")
+	b.Ask(coordinator.AskStrategy{Ask: 8, Type: "t", Spec: spec, Op: pluginapi.OpAllocate, Input: input(3),
+		Shards: []uint32{0}})
+	select {
+	case a := <-b.answers:
+		t.Fatalf("the allocation did not wait: %+v", a.Failure)
+	case <-time.After(50 * time.Millisecond):
+	}
 	close(gate)
-	<-b.loadingOf(spec).done
-	require.Nil(t, b.ask(t, spec).Failure)
+	require.Nil(t, (<-b.answers).Failure)
 	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "strategies", "sandbox.md"))
 	require.NoError(t, err)
-	assert.Contains(t, string(doc), fmt.Sprintf("Only that strategy's calls wait, for up to %.0f s",
+	assert.Contains(t, string(doc), fmt.Sprintf("a rebalance waits for up to %.0f s",
 		loadPatience.Seconds()))
 }
 

@@ -97,8 +97,7 @@ type loading struct {
 const (
 	// fetchPatience is how long the other nodes may take to hand out a module.
 	fetchPatience = 10 * time.Second
-	// loadPatience is how long calls wait for a module, from when it began to
-	// be fetched and compiled: shards without a home wait with them.
+	// loadPatience is how long a rebalance waits for a module, from when it began to be fetched and compiled.
 	loadPatience = 2 * time.Second
 	// What failed is tried again after a pause: the module may be had now. One that the host refuses is
 	// refused the next time too, unless a clock was to blame, and finding out takes seconds of a core.
@@ -416,7 +415,7 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	l := s.start(a.Spec)
 	s.mu.Unlock()
 	defer s.release(l)
-	strategy, err := s.wait(l, a.Spec)
+	strategy, err := s.wait(l, a.Spec, a.Op)
 	if err != nil {
 		out.Failure = &coordinator.StrategyFailure{Verdict: "missing", Detail: err.Error()}
 		return out, host.Decision{Err: err}
@@ -455,7 +454,10 @@ func (s *Strategist) allowed(t sharding.TypeName, d digest.Digest) error {
 
 // wait gives the strategy to call. While a built-in one is compiled, its pure form
 // answers instead: it decides the same, and shards without a home need not wait.
-func (s *Strategist) wait(l *loading, spec protocol.StrategySpec) (*host.Strategy, error) {
+//
+// An allocation waits for any other module, because the fallback would put shards where the strategy does not want
+// them. Fetching and compiling have their own timeouts. A rebalance gives up, since it holds up the type's other moves.
+func (s *Strategist) wait(l *loading, spec protocol.StrategySpec, op pluginapi.Op) (*host.Strategy, error) {
 	select {
 	case <-l.done:
 		return l.strategy, l.err
@@ -466,6 +468,9 @@ func (s *Strategist) wait(l *loading, spec protocol.StrategySpec) (*host.Strateg
 	}
 	patience := time.NewTimer(time.Until(l.began.Add(s.patience)))
 	defer patience.Stop()
+	if op == pluginapi.OpAllocate {
+		patience.Stop()
+	}
 	select {
 	case <-l.done:
 		return l.strategy, l.err
