@@ -261,5 +261,6 @@ func TestUnknownKeys(t *testing.T) {
 	require.Contains(t, rep.Findings[0].Message, `"treshold"; it accepts `)
 	require.Contains(t, rep.Findings[0].Message, "threshold")
 	require.Empty(t, host.UnknownKeys(pluginapi.Description{}, nil))
+	require.Empty(t, host.UnknownKeys(pluginapi.Description{Name: "unnamed"}, config), "a strategy without Describe")
 	require.Len(t, host.UnknownKeys(pluginapi.Description{}, pluginapi.Config{0xff}), 1, "no configuration at all")
 }

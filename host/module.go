@@ -111,6 +111,9 @@ func UnknownKeys(d pluginapi.Description, config pluginapi.Config) []Finding {
 	if err != nil {
 		return []Finding{finding(RuleConfigKey, "%v", err)}
 	}
+	if d.Name == "unnamed" && len(d.Config) == 0 { // what an SDK says for a strategy that does not describe itself
+		return nil
+	}
 	var known []string
 	for _, k := range d.Config {
 		known = append(known, k.Key)
