@@ -49,8 +49,8 @@ func (s *simulation) checkFailover() {
 	s.awaitFollowers(followerBound)
 }
 
-// followerBound is for a client to leave a node that has fallen silent.
-const followerBound = 45 * time.Second
+// followerBound is for a client to leave a node that has fallen silent (45 s), and to try that node once more (12 s).
+const followerBound = 60 * time.Second
 
 func (s *simulation) awaitFollowers(bound time.Duration) {
 	want := s.bank.versions()
