@@ -112,7 +112,7 @@ linters:
         core:
           list-mode: lax
           files: ["**/sharding/coordinator/**", "**/sharding/region/**", "**/sharding/migration/**", "**/sharding/protocol/**", "**/sharding/placement/**", "**/sharding/simulation/**", "**/internal/cluster/scheduler/**", "!$test"]
-          allow: [github.com/droverhq/drover/internal/storage/commitgate, github.com/droverhq/drover/internal/cluster/health, github.com/droverhq/drover/internal/cluster/lease, github.com/droverhq/drover/internal/data/split, github.com/droverhq/drover/internal/cluster/scheduler]
+          allow: [github.com/droverhq/drover/internal/storage/commitgate, github.com/droverhq/drover/internal/cluster/health, github.com/droverhq/drover/internal/cluster/lease, github.com/droverhq/drover/internal/data/split, github.com/droverhq/drover/internal/cluster/scheduler, github.com/droverhq/drover/internal/base/selector]
           deny:
             - {pkg: net, desc: "the machines must be the same in the simulation, in tests and in a node"}
             - {pkg: os, desc: "the machines must be the same in the simulation, in tests and in a node"}

@@ -117,6 +117,17 @@ var alertCases = []alertCase{
 		},
 	},
 	{
+		name: "rule-violated", set: []string{"type.counter.standby=1"}, fires: []string{`RuleViolated type="counter"`},
+		cause: func(m *monitored) {
+			m.run("a", "b")
+			m.traffic(m.node("a"), "counter", `{"add":1}`)
+			m.await(`sum(drover_shards{cluster="$cluster",type="counter"}) > 0 and ` +
+				`sum(drover_shards_under_replicated{cluster="$cluster"}) == 0`)
+			cli(m.t, "cluster", "set", "type.counter.require", "name=a", "--force", "--address", m.node("a").http)
+		},
+		allows: []string{"ShardsUnderReplicated"},
+	},
+	{
 		name:  "strategy-allocates-nothing",
 		set:   []string{"type.kv.strategy=../host/testdata/attack/homeless.wasm"},
 		fires: []string{`ShardsWithoutOwner type="kv"`}, allows: []string{"RequestsFailing", "StrategyFailing"},

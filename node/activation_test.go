@@ -25,6 +25,7 @@ func TestVersionIsActivatedByItself(t *testing.T) {
 
 func testVersionIsActivatedByItself(t *testing.T) {
 	f := newFleet(t)
+	f.firstVersion = protocol.OldestVersion
 	for _, n := range []string{"a", "b"} {
 		c := f.config(n)
 		c.Raft.ActivateAfter = time.Second
@@ -43,6 +44,16 @@ func testVersionIsActivatedByItself(t *testing.T) {
 		require.NoError(t, err, "it is so already")
 		assert.Equal(t, v, again)
 	}
+}
+
+// A new cluster has the newest version, also if all its types are in memory.
+func TestNewClusterHasTheNewestVersion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		a := f.start(f.config("a"))
+		f.settled()
+		assert.EqualValues(t, protocol.Version, a.data.Authority().Active)
+	})
 }
 
 // A setting of the whole cluster takes what a file would take.
@@ -125,6 +136,7 @@ func TestReplacedNodesHoldUpNothing(t *testing.T) {
 
 func testReplacedNodesHoldUpNothing(t *testing.T) {
 	f := newFleet(t)
+	f.firstVersion = protocol.OldestVersion
 	leader, follower, third := threeVoters(f)
 	for i, old := range []*member{third, follower, leader} {
 		m := f.start(f.config(fmt.Sprint("new-", i)))
@@ -149,6 +161,7 @@ func TestLostNodeHoldsUpTheVersion(t *testing.T) { bubble.Test(t, testLostNodeHo
 
 func testLostNodeHoldsUpTheVersion(t *testing.T) {
 	f := newFleet(t)
+	f.firstVersion = protocol.OldestVersion
 	leader, follower, lost := threeVoters(f)
 	name := lost.self.Node
 	require.Eventually(t, func() bool { return follower.says(t, leader) }, patience, poll)

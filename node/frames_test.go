@@ -232,6 +232,7 @@ func TestHostileFrames(t *testing.T) { bubble.Test(t, testHostileFrames) }
 
 func testHostileFrames(t *testing.T) {
 	f := newFleet(t)
+	f.firstVersion = protocol.OldestVersion // which accepts a member that names no versions
 	a := f.start(f.routed("a"))
 	f.settled()
 	b := f.start(f.routed("b"))
@@ -375,6 +376,7 @@ func TestMapLargerThanAQueue(t *testing.T) { bubble.Test(t, testMapLargerThanAQu
 
 func testMapLargerThanAQueue(t *testing.T) {
 	f := newFleet(t)
+	f.firstVersion = protocol.OldestVersion // whose maps are not compressed
 	a := f.start(f.config("a"))
 	f.settled()
 	k := keeper{let: make(chan struct{}), parts: make(chan *protocol.ShardMapUpdate, 1000)}

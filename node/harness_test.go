@@ -115,7 +115,8 @@ type fleet struct {
 	hang  chan struct{}
 	alone bool // what is started now joins nobody
 
-	more []sharding.Kind // that nodes have beside the ledger
+	more         []sharding.Kind // that nodes have beside the ledger
+	firstVersion uint8           // of the cluster; 0: the newest
 
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
 	version                           string        // that it tells the others; empty: this build's
@@ -261,6 +262,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 		leaderTimeout:  f.leaderPatience,
 		bootstrapDelay: f.listen,
 		version:        f.version,
+		firstVersion:   f.firstVersion,
 		resolver:       f.resolver,
 		builtinName:    f.builtinName,
 		platform:       f.platform(c.Name),

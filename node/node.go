@@ -100,6 +100,8 @@ type Options struct {
 	// builtinName gives the name of a built-in strategy by its module's digest, those of earlier releases included;
 	// nil: strategies.NameOf.
 	builtinName func([32]byte) (string, bool)
+	// firstVersion is the version of a cluster that this node creates, in tests. 0: the newest.
+	firstVersion uint8
 	// bootstrapDelay overrides how long a single node waits before it bootstraps, in tests.
 	bootstrapDelay time.Duration
 	platform       *platform // nil: the operating system

@@ -31,6 +31,7 @@ func (n *Node) openMembership(_ context.Context, s *startup) (err error) {
 		Types:          s.regions(),
 		FastProbes:     n.opts.FastGossip,
 		BootstrapDelay: n.opts.bootstrapDelay,
+		FirstVersion:   n.opts.firstVersion,
 		OnDuplicate:    func(e *membership.DuplicateClusterError) { n.life.Fail((*SecondClusterError)(e)) },
 		Dir:            n.dir,
 		Raft:           n.raft,

@@ -65,6 +65,9 @@ func (s *simulation) startCluster(size int) {
 		if i >= coordinators {
 			m.cfg.Roles, m.cfg.Raft.BootstrapExpect = []string{"compute"}, 1
 		}
+		if s.configure != nil {
+			s.configure(i, m.cfg)
+		}
 		s.machines = append(s.machines, m)
 	}
 	for _, m := range s.machines {

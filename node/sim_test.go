@@ -69,6 +69,8 @@ type simulation struct {
 	backup     *simBackup // the newest one
 	// afterHealing has the commands that undo an operator's, once the cluster can take them.
 	afterHealing []func(context.Context) error
+	// configure changes the file of each machine before the cluster starts. It may be nil.
+	configure func(machine int, c *Config)
 
 	mu       sync.Mutex
 	timeline bytes.Buffer

@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -85,6 +86,11 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 		if err != nil {
 			return nil, &StrategyError{Type: sharding.TypeName(t.Name), Strategy: t.Strategy, Err: err}
 		}
+		rules, err := selector.ParseRules(t.Require, t.Prefer)
+		if err != nil {
+			return nil, fmt.Errorf("type %q: %w", t.Name, err)
+		}
+		require, prefer := rules.Texts()
 		out = append(out, dataplane.Type{
 			Kind: n.kindOf(t),
 			Habits: entity.Habits{
@@ -106,6 +112,8 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Persistence: persistenceOf(t, n.kindOf(t)),
 				Standby:     uint8(t.Standby),
 				MinReplicas: minReplicasOf(t),
+				Require:     require,
+				Prefer:      prefer,
 			},
 		})
 	}

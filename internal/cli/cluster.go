@@ -66,11 +66,13 @@ func newMembersCommand() *cobra.Command {
 				}
 				return ""
 			}
-			row("NAME", "STATE", "LEADER", "VOTER", "SHARDS", "ADDRESS", "ZONE", "ROLES", "VERSION")
+			tags := tagCell(v.Members)
+			row("NAME", "STATE", "LEADER", "VOTER", "SHARDS", "ADDRESS", "ZONE", "ROLES", "VERSION", tags("TAGS"))
 			for _, m := range v.Members {
 				row(string(m.Name), m.State.Label(m.Conditions), mark(m.Leader), mark(m.Voter),
 					strconv.Itoa(m.Shards), m.Address,
-					command.OrDash(m.Zone), command.OrDash(strings.Join(m.Roles, ",")), command.OrDash(m.Version))
+					command.OrDash(m.Zone), command.OrDash(strings.Join(m.Roles, ",")), command.OrDash(m.Version),
+					tags(formatTags(m.Tags)))
 			}
 		})
 		if err == nil {
@@ -150,7 +152,7 @@ next message arrives. "?" means that a node did not report in time.`,
 		case *list:
 			err = listShards(cmd.OutOrStdout(), v)
 		default:
-			err = drawShardsAndReshard(cmd, c, v)
+			err = errors.Join(drawShardsAndReshard(cmd, c, v), tellRules(cmd, c, v.Type))
 		}
 		return errors.Join(err, tellWarnings(cmd, v.Warnings))
 	})

@@ -75,6 +75,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseStandby:    "its owner was gone",
 	protocol.CauseHealth:     "its owner was unhealthy",
 	protocol.CauseFailover:   "its owner failed",
+	protocol.CausePrefer:     "the type prefers this node",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 
@@ -83,6 +84,9 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 	switch {
 	case v.Node == "":
 		where = "without an owner (" + v.State + ")"
+	case v.MissingRole != "":
+		where = fmt.Sprintf("not served: node %s has its state, but lacks the role %[2]s; add %[2]s to its roles, "+
+			"and drain it before you remove the role again", v.Node, v.MissingRole)
 	case v.Unhosted:
 		where = "not served: node " + string(v.Node) + " has its state, but no longer hosts the type; add the type " +
 			"to its node.toml again, or delete a removed type with drover cluster drop-type"
@@ -114,7 +118,8 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			{"standby", joinNodes(standbysOf(v.Standby, v.Standbys))}, {"minimum", least},
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
-			{"last plan", v.LastRebalance}, {"deferred", v.Deferred},
+			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
+			{"violation", v.Violation},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -93,10 +94,14 @@ files differ from them.
 
   drover cluster set lease_ttl 10s
   drover cluster set type.counter.min_replicas 2
+  drover cluster set type.patient.require region=eu --dry-run
+  drover cluster set type.patient.prefer 'zone=fra; zone=ams'
 
 The initial values come from the node that bootstrapped the cluster. After that, only this command
 changes them; editing a configuration file does not. The exception is min_replicas, which a file
-can raise but never lower.`,
+can raise but never lower.
+
+A change of require or prefer prints what has to move. An empty value removes the rule.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 0 && len(args) != 2 {
 				return command.UsageError(errors.New("set takes a name and a value, or nothing"),
@@ -106,7 +111,21 @@ can raise but never lower.`,
 		},
 	}
 	asJSON := command.JSONFlag(cmd)
+	var rule spec.SetRuleRequest
+	cmd.Flags().BoolVar(&rule.DryRun, "dry-run", false, "show what a rule would move, and change nothing")
+	cmd.Flags().BoolVar(&rule.Force, "force", false, "accept a require that leaves fewer than standby + 1 hosts")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if len(args) == 2 {
+			var is bool
+			if rule.Type, rule.Rule, is = spec.ParseRuleSetting(args[0]); is {
+				rule.Value = args[1]
+				return setRule(cmd, c, rule, *asJSON)
+			}
+		}
+		if rule.DryRun || rule.Force {
+			return command.UsageError(errors.New("--dry-run and --force are for the rules require and prefer"),
+				"drover cluster set type.TYPE.require region=eu --dry-run")
+		}
 		if len(args) == 2 {
 			if err := client.Do(cmd.Context(), c, spec.Set, spec.SetRequest{
 				Name: args[0], Value: args[1],
@@ -127,9 +146,9 @@ can raise but never lower.`,
 			for _, s := range v.Settings {
 				var drift []string
 				for _, d := range s.Drift {
-					drift = append(drift, fmt.Sprintf("%s: %s", d.Node, d.Value))
+					drift = append(drift, fmt.Sprintf("%s: %s", d.Node, cmp.Or(d.Value, "none")))
 				}
-				row(s.Name, s.Value, command.OrDash(strings.Join(drift, ", ")))
+				row(s.Name, command.OrDash(s.Value), command.OrDash(strings.Join(drift, ", ")))
 			}
 		})
 	})

@@ -141,6 +141,8 @@ type Type struct {
 	Standby          int
 	MinReplicas      int // 0 counts as 1
 	Role             string
+	Require          string
+	Prefer           []string
 	IdleTimeout      time.Duration
 	ShardIdleTimeout time.Duration
 	MaxEntities      int

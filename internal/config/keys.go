@@ -73,7 +73,7 @@ var tables = []table{
 	},
 	{
 		name: "tags",
-		doc:  "Custom labels, passed to strategies. Limited to 512 bytes in total, including Drover's own tags.",
+		doc:  "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own tags.",
 		keys: []key{
 			{name: "", field: func(c *Config, _ int) any { return &c.Tags }, example: `rack = "r7"`,
 				doc: "Any key with a string value."},
@@ -466,6 +466,12 @@ var tables = []table{
 			},
 			{name: "role", field: func(c *Config, i int) any { return &c.Types[i].Role },
 				doc: "Role required to host the type. Empty allows any node."},
+			{name: "require", field: func(c *Config, i int) any { return &c.Types[i].Require },
+				doc: "Selector over tags, zone and name that every owner and standby must match, such as region=eu. " +
+					"The first file that sets it counts; change it with drover cluster set."},
+			{name: "prefer", field: func(c *Config, i int) any { return &c.Types[i].Prefer },
+				doc: "Selectors for the owner, best first: it matches the first one that a healthy host matches. " +
+					"The first file that sets it counts; change it with drover cluster set."},
 			{
 				name:  "idle_timeout",
 				field: func(c *Config, i int) any { return &c.Types[i].IdleTimeout },

@@ -97,6 +97,17 @@ groups:
           description: Requests to {{ $value }} shards fail.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-shard-has-no-owner
 
+      - alert: DroverRuleViolated
+        expr: max by (cluster, type) (drover_rule_violations) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Replicas of {{ $labels.type }} in {{ $labels.cluster }} are on forbidden nodes.
+          description: >-
+            {{ $value }} owners and standbys are on nodes that do not match the type's rule require.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-rule-is-violated
+
   - name: drover-storage
     rules:
       - alert: DroverWritesBlocked

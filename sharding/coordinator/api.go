@@ -61,6 +61,7 @@ type Mutations struct {
 
 	Health health.Mutations
 	Lease  lease.Mutations
+	Rules  scheduler.Mutations
 }
 
 // Event is what happens to the machine. Events are past tense.
@@ -365,7 +366,8 @@ const (
 	NoteCopyFailed       = "copy_failed"             // Node had it, or was to get it
 	NoteStandbysPromoted = "standbys_promoted"       // Node owned the shards
 	NoteMinReplicasSet   = "min_replicas_set"        // Count is the new value
-	NoteStoreEvicted     = "store_evicted"           // Node has come back with an outdated disk
+	NoteRuleSet          = "rule_set"
+	NoteStoreEvicted     = "store_evicted" // Node has come back with an outdated disk
 	NoteLeaseLapsed      = "lease_lapsed"
 	NoteStrategySet      = "strategy_set"
 	NoteStrategyFailed   = "strategy_failed"

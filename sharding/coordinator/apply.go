@@ -135,6 +135,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applyEvictStore(e.EvictStore)
 	case protocol.KindSetMinReplicas:
 		return s.applySetMinReplicas(e.SetMinReplicas)
+	case protocol.KindSetRule:
+		return s.applySetRule(e.SetRule)
 	case protocol.KindSetPaused:
 		s.paused = e.SetPaused.On
 		return Result{}

@@ -91,6 +91,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	if at := s.numbers[r.Info.Store]; at != 0 {
 		s.stores[at-1].node = r.Member.Node
 	}
+	s.takeRules(n)
 	s.takeMinimums(reg)
 	if s.newest(r.Member.Node) == n {
 		s.trackUsage(r.Member.Node, r.Regions)
@@ -130,6 +131,11 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 	}
 	if len(d.Types) == 0 {
 		s.setRegistration(n, nil)
+		for _, t := range s.types {
+			if older := s.newest(d.Member.Node); older != 0 { // its labels count again
+				s.followLabels(t, older)
+			}
+		}
 		s.gone = append(s.gone, departed{d.Member, s.index, d.Cause == protocol.CauseSuperseded})
 		if len(s.gone) > maxGone {
 			s.goneFrom = max(s.goneFrom, s.gone[0].index)

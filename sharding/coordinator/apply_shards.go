@@ -131,10 +131,8 @@ func (b board) Owner(shard uint32) int {
 }
 
 func (b board) Pinned(shard uint32) bool {
-	pin, pinned := b.t.pins[shard]
-	reg := b.s.slots[b.t.owner[shard]].reg
-	held := pinned && pin != b.to || b.t.inSplit(shard)
-	return held && (reg == nil || !reg.drains(b.t.name) && !severityFor(b.t, reg.conditions).Sheds())
+	pin, owner := b.s.pin(b.t, shard), b.s.node(b.t, b.t.owner[shard])
+	return (pin != "" && pin != b.to || b.t.inSplit(shard)) && !owner.Drains && !owner.Severity.Sheds()
 }
 
 func (b board) Candidate(node int) bool { return b.s.node(b.t, uint32(node)).Eligible() }
@@ -273,6 +271,9 @@ func (s *State) applyPin(p *protocol.PinShard) Result {
 	}
 	if uint32(p.Shard) >= t.numShards {
 		return refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", p.Type, p.Shard, t.numShards-1)
+	}
+	if r := s.mayPlaceOn(t, p.Node); r.Code != "" {
+		return r
 	}
 	shards := []uint32{uint32(p.Shard)}
 	if child := shards[0] + t.whole(); child < t.numShards && t.isAlias(child) && t.pins[child] == t.pins[shards[0]] {

@@ -313,6 +313,8 @@ func (s *State) obstacleAt(t *typeState, n uint32) string {
 		return "its owner has stopped"
 	case reg.drains(t.name):
 		return "its owner is draining"
+	case s.node(t, n).Forbidden && !s.off.Rules.Split:
+		return "its owner does not match the type's require"
 	case severityFor(t, reg.conditions) > scheduler.Slow:
 		return "its owner is unhealthy"
 	}

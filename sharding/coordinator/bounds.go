@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -31,8 +32,8 @@ func (s *State) noRoom(g *protocol.RegionInfo) string {
 	case len(s.types) >= maxTypes:
 		return fmt.Sprintf("type %s is one too many: a cluster has at most %d", g.Type, maxTypes)
 	case all > sharding.MaxAllShards:
-		return fmt.Sprintf("type %s cannot have %d shards: with it the types of this cluster would have %d, at most %d "+
-			"are allowed", g.Type, g.NumShards, all, sharding.MaxAllShards)
+		return fmt.Sprintf("type %s cannot have %d shards: with it the types of this cluster would have %d, "+
+			"at most %d are allowed", g.Type, g.NumShards, all, sharding.MaxAllShards)
 	}
 	return ""
 }
@@ -55,6 +56,7 @@ func tooLarge(msg *protocol.Register) string {
 	for n := range msg.Regions {
 		g := &msg.Regions[n]
 		regions += 64 + len(g.Type) + len(g.Role) + len(g.Place) + len(g.Strategy.Source) + len(g.Strategy.Config)
+		regions += len(g.Require) + len(strings.Join(g.Prefer, " "))
 	}
 	if regions > maxRegions {
 		return fmt.Sprintf("the %d types of this node, their strategies' configurations included, have %d bytes, at "+

@@ -216,7 +216,7 @@ func (s *State) inherit(t *typeState, i uint32, owner uint32) {
 	c := s.copiesOf(t, i)
 	c.Life = max(c.Life, dropped) // see drop.go
 	if former != 0 {
-		s.notePreferred(t, &c, s.stores[former-1].id, store)
+		s.notePreferred(t, i, &c, s.stores[former-1].id, store)
 	}
 	joins := slices.IndexFunc(c.Standbys(), func(standby sharding.Incarnation) bool { return !c.Has(standby) })
 	switch {
@@ -242,7 +242,7 @@ func (s *State) stopCopying(t *typeState, n uint32, why string) {
 			continue
 		}
 		c := *t.copies[i]
-		drained := reg.drains(t.name) && !reg.ends && slices.Contains(c.Former, store)
+		drained := s.node(t, n).Drains && !reg.ends && slices.Contains(c.Former, store)
 		joins := drained || c.IsStandby(store) && !c.Has(store)
 		moves := t.isCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.ends)
 		if joins {

@@ -139,6 +139,7 @@ type memberIndex struct {
 }
 
 func (s *State) setRegistration(n uint32, reg *registration) {
+	defer s.forgetNodes(s.slots[n].member.Node)
 	if reg == nil && s.slots[n].reg != nil {
 		s.unregister(n)
 		return

@@ -61,11 +61,11 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 	return in, members
 }
 
-// showPins shows which shards stay where they are: those that an operator has pinned, and those whose state cannot move
-// at present. The latter wait where their node is away.
+// showPins shows which shards stay where they are: those that an operator has pinned, those that a forbidden node
+// keeps, and those whose state cannot move at present. The latter wait where their node is away.
 func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32) bool) {
 	m, t := v.m, v.t
-	if !t.keepsState() && !t.isDoubling() {
+	if !t.keepsState() && !t.isDoubling() && len(t.parsed.Require) == 0 {
 		for _, i := range sortedKeys(t.pins) {
 			if n := in.NodeIndex(string(t.pins[i])); n != pluginapi.NoTarget {
 				in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
@@ -73,13 +73,22 @@ func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32
 		}
 		return
 	}
+	var kept scheduler.ShardSet // slots
+	for _, n := range m.state.members() {
+		if v.Node(n).Keeps() {
+			kept.Add(n)
+		}
+	}
 	for i := range t.numShards {
 		n := pluginapi.NoTarget
-		if pin, pinned := t.pins[i]; pinned {
+		if pin := m.state.pin(t, i); pin != "" {
 			n = in.NodeIndex(string(pin))
 		}
 		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner &&
 			(m.state.obstacleAt(t, t.owner[i]) == "" || v.SplitDelay(i) != 0) {
+			n = int(index[t.owner[i]])
+		}
+		if kept.Has(t.owner[i]) && n == pluginapi.NoTarget && !t.inherited(i) {
 			n = int(index[t.owner[i]])
 		}
 		if t.storeOf(i) != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || held(i)) {
@@ -110,7 +119,7 @@ func (t *typeState) handed() scheduler.ShardSet {
 
 // showNode describes a member from its registration, Serf's view and its last load report.
 func (v *view) showNode(who sharding.Member) pluginapi.Node {
-	m, t := v.m, v.t
+	m := v.m
 	_, reg := m.state.registered(who)
 	p, seen := m.peers[who], m.seen[who]
 	n := pluginapi.Node{
@@ -126,7 +135,7 @@ func (v *view) showNode(who sharding.Member) pluginapi.Node {
 	}
 	pluginapi.SortTags(n.Tags)
 	switch {
-	case reg.drains(t.name):
+	case v.NodeOf(who).Drains:
 		n.State = pluginapi.StateDraining
 	case p == nil || p.dropping || seen.status == MemberLeft:
 		n.State = pluginapi.StateLeaving

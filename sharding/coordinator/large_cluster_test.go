@@ -50,6 +50,11 @@ type modelNode struct {
 }
 
 func newLargeCluster(tb testing.TB, nodes, types int, shards uint32) *largeCluster {
+	return newLargeClusterWith(tb, nodes, types, protocol.RegionInfo{NumShards: shards})
+}
+
+// newLargeClusterWith takes the shards and the rules of each type from a region.
+func newLargeClusterWith(tb testing.TB, nodes, types int, like protocol.RegionInfo) *largeCluster {
 	c := &largeCluster{TB: tb, m: New(Config{Self: who("leader")}), now: sharding.Instant(time.Hour)}
 	c.byMember = map[sharding.Member]*modelNode{}
 	c.measure = func(step func()) time.Duration { step(); return 0 }
@@ -57,16 +62,17 @@ func newLargeCluster(tb testing.TB, nodes, types int, shards uint32) *largeClust
 	var regions []protocol.RegionInfo
 	for k := range types {
 		regions = append(regions, protocol.RegionInfo{
-			Type: sharding.TypeName(fmt.Sprint("t", k)), NumShards: shards, Hosts: true, Place: "eager",
+			Type: sharding.TypeName(fmt.Sprint("t", k)), NumShards: like.NumShards, Hosts: true, Place: "eager",
 			Expect: uint32(nodes), Persistence: protocol.PersistEmbedded, Standby: 2, MinReplicas: 2,
-			Strategy: specOf("hash"),
+			Strategy: specOf("hash"), Require: like.Require, Prefer: like.Prefer,
 		})
 	}
 	for k := range nodes {
 		var id sharding.Incarnation
 		binary.LittleEndian.PutUint64(id[:], scheduler.Mix(uint64(k+1)))
 		n := &modelNode{member: sharding.Member{Node: sharding.NodeID(fmt.Sprintf("n%04d", k)), Incarnation: id}}
-		n.register.Info = protocol.NodeInfo{Store: id, MaxWire: protocol.VersionOfHealth, Zone: fmt.Sprint("z", k%3)}
+		n.register.Info = protocol.NodeInfo{Store: id, MaxWire: protocol.Version, Zone: fmt.Sprint("z", k%3)}
+		n.register.Info.Tags = map[string]string{"region": "eu", "rack": fmt.Sprint(k % 50)}
 		n.register.Regions = regions
 		c.nodes, c.byMember[n.member] = append(c.nodes, n), n
 		every := func(d time.Duration, f func(*modelNode)) {
@@ -84,7 +90,7 @@ func newLargeCluster(tb testing.TB, nodes, types int, shards uint32) *largeClust
 	c.every(0, 100*time.Millisecond, func() { c.step(Ticked{Wall: time.Duration(c.now).Milliseconds()}) })
 	c.elect()
 	c.step(Requested{ID: 1, Request: CreateCluster{Body: protocol.CreateCluster{
-		ClusterID: inc(9), Version: protocol.VersionOfHealth, Settings: protocol.Settings{LeaseTTL: 5000},
+		ClusterID: inc(9), Version: protocol.Version, Settings: protocol.Settings{LeaseTTL: 5000},
 	}}})
 	return c
 }

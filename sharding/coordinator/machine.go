@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
@@ -123,6 +124,7 @@ func New(cfg Config) *Machine {
 	m.schedulers.Config = scheduler.Config{
 		Self: cfg.Self, RebalanceInterval: cfg.RebalanceInterval, MoveCooldown: cfg.MoveCooldown, Settle: cfg.Settle,
 		ReplaceAfter: cfg.ReplaceAfter, CopyBudget: cfg.CopyBudget, CopyRate: cfg.CopyRate, Off: cfg.Off.Health,
+		OffRules: cfg.Off.Rules,
 	}
 	m.reset()
 	return m
@@ -164,7 +166,7 @@ func (m *Machine) hint(who sharding.Member) {
 		clear(m.hinted)
 	}
 	m.hinted[who] = m.at
-	m.send(who, &protocol.Leading{Term: m.term})
+	m.send(who, m.state.leading(m.term))
 }
 
 // Step takes one event at a time and returns what is to be done, in order. at
@@ -269,9 +271,9 @@ func (m *Machine) lead() {
 		}
 	}
 	if m.state.created {
-		m.do(Broadcast{Message: &protocol.Leading{Term: m.term}})
+		m.do(Broadcast{Message: m.state.leading(m.term)})
 		for _, n := range m.state.members() { // whom Serf may not know as up yet: they have shards to keep (I16)
-			m.send(m.state.slots[n].member, &protocol.Leading{Term: m.term})
+			m.send(m.state.slots[n].member, m.state.leading(m.term))
 		}
 	}
 }
@@ -369,7 +371,7 @@ func (m *Machine) committed(ev Committed) {
 			m.reconcile(m.run(t), t, uint32(ts.Shard), false)
 		}
 		if ev.Entry.Kind == protocol.KindCreateCluster && r.Code == "" {
-			m.do(Broadcast{Message: &protocol.Leading{Term: m.term}})
+			m.do(Broadcast{Message: m.state.leading(m.term)})
 		}
 		if r.Code == "" {
 			m.outlast(ev.Entry)
@@ -407,6 +409,10 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		m.run(m.state.typeAt(c.Type)).scheduler.ReviewStandbys()
 		m.note(Note{Kind: NoteMinReplicasSet, Level: Warn, Type: c.Type, Count: int(c.Min),
 			Text: fmt.Sprintf("an operator has set min_replicas of %s to %d", c.Type, c.Min)})
+	case protocol.KindSetRule:
+		c := e.SetRule
+		m.note(Note{Kind: NoteRuleSet, Type: c.Type,
+			Text: fmt.Sprintf("an operator has set %s of %s to %q", c.Rule, c.Type, strings.Join(c.Selectors, "; "))})
 	case protocol.KindEvictStore:
 		if len(r.Touched) == 0 {
 			break

@@ -66,6 +66,10 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registerAck(from, []protocol.Refusal{{Code: "too_large", Detail: why}})
 		return
 	}
+	if why := badRules(msg); why != "" {
+		m.registerAck(from, []protocol.Refusal{{Code: "cluster", Detail: why}})
+		return
+	}
 	if m.state.superseded(from) {
 		m.registerAck(from, []protocol.Refusal{{
 			Code:   "superseded",
@@ -134,6 +138,9 @@ func (s *State) sameRegistration(from sharding.Member, reg *registration, msg *p
 		}
 		if s.version < protocol.VersionOfSplits {
 			g.InitialShards = 0
+		}
+		if !s.hasRules() {
+			g.Require, g.Prefer = "", nil
 		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
@@ -291,7 +298,7 @@ func (m *Machine) sees(ev MemberSeen) {
 	m.joined = m.joined || m.active
 	if p := m.peers[ev.Member]; ev.Status == MemberUp && m.active && m.state.created && (p == nil || !p.synced) {
 		// it was not known as up when this term began, or lost the word
-		m.send(ev.Member, &protocol.Leading{Term: m.term})
+		m.send(ev.Member, m.state.leading(m.term))
 	}
 }
 
@@ -311,7 +318,7 @@ func (m *Machine) callStrangers() {
 		return 1
 	})
 	for _, who := range strangers {
-		m.send(who, &protocol.Leading{Term: m.term})
+		m.send(who, m.state.leading(m.term))
 	}
 }
 

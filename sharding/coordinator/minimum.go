@@ -44,7 +44,7 @@ func (s *State) MinReplicas(name sharding.TypeName) (value, ofNewShard int) {
 func (s *State) hostsOf(t *typeState, except uint32) (hosts int) {
 	for _, n := range s.members() {
 		if reg := s.slots[n].reg; n != except && s.newest(s.slots[n].member.Node) == n && reg.hosts(t.name) &&
-			(!reg.drains(t.name) || reg.ends) {
+			(!reg.drains(t.name) || reg.ends) && !s.node(t, n).Forbidden {
 			hosts++
 		}
 	}
@@ -140,7 +140,7 @@ func (s *State) mayDrain(n uint32) Result {
 // keepsMinimum does that for one type.
 func (s *State) keepsMinimum(t *typeState, n uint32) Result {
 	least, left := int(t.minimum.ofNewShard()), s.hostsOf(t, n)
-	if least > 1 && left < least && s.slots[n].reg.hosts(t.name) && !s.slots[n].reg.drains(t.name) {
+	if least > 1 && left < least && s.node(t, n).Eligible() {
 		return refuse(CodeConflict, "draining node %s would leave %s with %s, and its min_replicas is %d: add a "+
 			"node first, or lower min_replicas with drover cluster set", s.slots[n].member.Node, t.name,
 			count(left, "host"), least)

@@ -1,6 +1,11 @@
 package coordinator
 
-import "github.com/droverhq/drover/internal/cluster/scheduler"
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/sharding"
+)
 
 // describedNode is a cached result of State.node. A registration is replaced and never changed, so the entry is valid
 // while its slot has the same one.
@@ -29,5 +34,23 @@ func (s *State) describeNode(t *typeState, n uint32) *scheduler.Node {
 	node.Registered, node.Store, node.Zone, node.Capacity = true, reg.info.Store, reg.info.Zone, reg.info.Capacity
 	node.Conditions, node.Severity = reg.conditions, severityFor(t, reg.conditions)
 	node.Hosts, node.Drains, node.Ends, node.Departing = reg.hosts(t.name), reg.drains(t.name), reg.ends, s.parts(n)
+	if !t.parsed.IsZero() {
+		labels := s.labelsOf(n)
+		node.Forbidden, node.Rank = !t.parsed.Permits(labels) && !s.off.Rules.Require, t.parsed.Rank(labels)
+		_, confirmed := slices.BinarySearch(t.rules.Confirmed, node.Member.Node)
+		node.DrainsByRule = node.Forbidden && confirmed && !node.Drains
+		node.Drains = node.Drains || node.DrainsByRule
+	}
 	return node
+}
+
+// forgetNodes discards what is cached of a node's processes, which all depend on the labels of the newest.
+func (s *State) forgetNodes(name sharding.NodeID) {
+	for _, t := range s.types {
+		for n := 0; !t.parsed.IsZero() && n < len(t.nodes); n++ {
+			if s.slots[n].member.Node == name {
+				t.nodes[n] = describedNode{}
+			}
+		}
+	}
 }

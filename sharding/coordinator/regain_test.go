@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -43,15 +44,51 @@ func TestReturningNodeRegainsItsShards(t *testing.T) {
 	}
 }
 
+// While a node is awaited, the strategy may only give that node's shards to their other standbys.
 func TestStrategyRebalancesIfTheNodeStaysAway(t *testing.T) {
 	k := newKeepers(t, 60, 2, "a", "b", "c", "d", "e")
+	before := k.shards()
 	k.stop()
 	k.moves = 0
 	k.settle()
-	require.Zero(t, k.moves)
-	k.at = k.at.Add(scheduler.ReturnTimeout)
+	for i, s := range k.shards() {
+		if before[i].Owner == who("b") {
+			require.True(t, before[i].Copies.Has(diskOf(s.Owner.Node)))
+		} else {
+			require.Equal(t, before[i].Owner, s.Owner)
+		}
+	}
+	k.moves, k.at = 0, k.at.Add(scheduler.ReturnTimeout)
+	k.add("f")
 	k.settle()
 	assert.Positive(t, k.moves)
+}
+
+func TestStrategyCorrectsAFailoverAndTheShardStillReturns(t *testing.T) {
+	k := budgeted{newKeepers(t, 12, 2, "a", "b", "c")}
+	before := k.owners()
+	k.stop()
+	k.rebalance(func(s *pluginapi.Snapshot) (plan pluginapi.Plan) {
+		for i := range s.Owners {
+			if c := s.NodeIndex("c"); s.OwnerOf(uint32(i)) != c {
+				plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(i), Target: c})
+			}
+		}
+		return plan
+	})
+	promoted := 0
+	for i, s := range k.shards() {
+		if s.State == protocol.Moving {
+			promoted++
+			require.EqualValues(t, "b", before[i], "only the shards of the absent node move")
+			k.commit(k.step(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Shard: s.Shard, Epoch: s.Epoch}}))
+			require.Equal(t, diskOf("b"), k.shards()[i].Copies.Preferred)
+		}
+	}
+	require.Positive(t, promoted)
+	k.start()
+	k.settle()
+	assert.Equal(t, before, k.owners())
 }
 
 func TestPauseHoldsBackTheShardsOfAReturningNode(t *testing.T) {

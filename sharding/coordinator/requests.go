@@ -86,6 +86,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 				return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks "+
 					"the role", q.Node, q.Type)
 			}
+			if r := m.state.mayPlaceOn(m.state.typeAt(q.Type), q.Node); r.Code != "" {
+				return nil, r
+			}
 		}
 		return &protocol.Entry{
 			Kind:     protocol.KindPinShard,
@@ -127,6 +130,11 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return m.move(q)
 	case SetMinReplicas:
 		return m.state.setMinReplicas(q)
+	case SetRule:
+		if t, _, r := m.state.maySetRule(&q.Body); t == nil {
+			return nil, r
+		}
+		return &protocol.Entry{Kind: protocol.KindSetRule, SetRule: &q.Body}, Result{}
 	case RecoverShard:
 		return m.recover(q)
 	}
@@ -210,6 +218,8 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case owner != to && m.state.stuck(t, i, n) != "":
 		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, %s", q.Shard, q.Type,
 			m.state.stores[t.store[i]-1].node, m.state.stuck(t, i, n))
+	case m.state.node(t, n).Forbidden:
+		return nil, m.state.mayPlaceOn(t, q.To)
 	case !m.state.fit(t, to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func threadTime() time.Duration {
@@ -19,10 +21,21 @@ func threadTime() time.Duration {
 // BenchmarkLargeCluster steps the leader of 1,000 nodes and 500,000 shards with two standbys each. The clock advances
 // by the processor time of each step.
 func BenchmarkLargeCluster(b *testing.B) {
+	benchmarkLargeCluster(b, protocol.RegionInfo{NumShards: 100_000})
+}
+
+// BenchmarkLargeClusterWithRules forbids 20 of the nodes, and prefers all but 20 others.
+func BenchmarkLargeClusterWithRules(b *testing.B) {
+	benchmarkLargeCluster(b, protocol.RegionInfo{
+		NumShards: 100_000, Require: "region=eu,rack!=49", Prefer: []string{"rack!=48"},
+	})
+}
+
+func benchmarkLargeCluster(b *testing.B, like protocol.RegionInfo) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for b.Loop() {
-		c := newLargeCluster(b, 1000, 5, 100_000)
+		c := newLargeClusterWith(b, 1000, 5, like)
 		c.measure = func(step func()) time.Duration {
 			began := threadTime()
 			step()

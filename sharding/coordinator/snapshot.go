@@ -6,6 +6,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -107,6 +108,8 @@ type typeForm struct {
 	Usage usage `cbor:"28,keyasint,omitzero" since:"7"`
 
 	Reshard resharding `cbor:"29,keyasint,omitzero" since:"8"`
+
+	Rules rules `cbor:"30,keyasint,omitzero" since:"9"`
 }
 
 type copiesForm struct {
@@ -269,6 +272,7 @@ func (t *typeState) form() typeForm {
 		Service:     t.service,
 		Usage:       t.usage,
 		Reshard:     t.reshard,
+		Rules:       t.rules,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -410,7 +414,9 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 		}
 		return nil
 	}
-	err := t.restoreResharding(f.Reshard)
+	parsed, err := selector.ParseRules(f.Rules.Require, f.Rules.Prefer)
+	t.rules, t.parsed = f.Rules, parsed
+	err = first(err, t.restoreResharding(f.Reshard))
 	for _, x := range f.Copies {
 		if int(x.Shard) >= len(t.store) {
 			return nil, fmt.Errorf("copies of shard %d, and %d shards keep state", x.Shard, len(t.store))

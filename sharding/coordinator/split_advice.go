@@ -25,7 +25,7 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 		return ""
 	}
 	for _, n := range s.members() {
-		if reg := s.slots[n].reg; reg.hosts(name) && !reg.drains(name) {
+		if s.node(t, n).Eligible() {
 			hosts++
 		}
 	}

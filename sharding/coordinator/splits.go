@@ -224,8 +224,7 @@ func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
 	if at := switchedAt.Add(m.cfg.SplitSettle / 5); at > m.at {
 		return at
 	}
-	reg := m.state.slots[t.owner[i]].reg
-	if i == child && t.splitOf(i) == protocol.SplitSwitched && reg != nil && reg.drains(t.name) &&
+	if i == child && t.splitOf(i) == protocol.SplitSwitched && m.state.node(t, t.owner[i]).Drains &&
 		!t.copies[i].BelowMin() && m.at < switchedAt.Add(split.MaxInheritedWait) {
 		return m.at.Add(splitEvery)
 	}

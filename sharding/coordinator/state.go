@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -93,6 +94,8 @@ type typeState struct {
 	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
 	database sharding.Incarnation
 	minimum  minimum
+	rules    rules
+	parsed   selector.Rules // of rules
 	usage    usage
 	dropped  bool // it is no longer in the state, but a pending proposal may refer to it
 

@@ -484,7 +484,7 @@ func TestRestoreRefuses(t *testing.T) {
 	for cut := range good {
 		require.Error(t, NewState(Mutations{}).Restore(good[:cut]))
 	}
-	require.ErrorContains(t, s.Restore([]byte{0xa1, 0, 9}), "unreadable protocol version 9")
+	require.ErrorContains(t, s.Restore([]byte{0xa1, 0, 23}), "unreadable protocol version 23")
 	require.True(t, bytes.Equal(good, snapshotOf(t, s)))
 	f := s.types[0].form()
 	f.Owner[0] = 200

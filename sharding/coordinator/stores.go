@@ -111,20 +111,14 @@ func (s *State) reunite(kind protocol.Kind) {
 	}
 }
 
-// giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3). A healthier
-// holder goes first.
+// giveBack gives a waiting shard to its successor, if it has one.
 func (s *State) giveBack(t *typeState, i uint32) {
 	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
 		return
 	}
-	last, holders := s.stores[t.store[i]-1], s.holders(t)
-	c := s.copiesOf(t, i)
-	outdone := func(n uint32) bool {
-		return !s.off.Health.Heir && slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool {
-			return holders[store] != 0 && s.rankAsHeir(t, holders[store]) < s.rankAsHeir(t, n)
-		})
-	}
-	if n := holders[last.id]; n != 0 && !outdone(n) {
+	last, c := s.stores[t.store[i]-1], s.copiesOf(t, i)
+	n := s.successor(t, last.id, c.Set)
+	if n != 0 && s.storeAt(n) == last.id {
 		s.grant(t, i, n)
 		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
 		return
@@ -132,16 +126,14 @@ func (s *State) giveBack(t *typeState, i uint32) {
 	if s.off.Inherit && !c.Joiner().IsZero() {
 		c.Set = append(slices.Clone(c.Set), c.Joiner())
 		s.setCopies(t, i, c)
+		n = s.successor(t, last.id, c.Set)
 	}
-	for _, store := range c.Set {
-		if n := holders[store]; n != 0 && !outdone(n) {
-			s.grant(t, i, n)
-			s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
-				"its standby has taken over from node "+string(last.node))
-			return
-		}
-	}
-	if c.Fresh { // there is no state to wait for
+	switch {
+	case n != 0:
+		s.grant(t, i, n)
+		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
+			"its standby has taken over from node "+string(last.node))
+	case c.Fresh: // there is no state to wait for
 		s.setCopies(t, i, protocol.Copies{Task: c.Task, Life: s.index})
 		t.store[i] = 0
 		s.touch(t, i)

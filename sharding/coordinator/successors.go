@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/droverhq/drover/internal/cluster/scheduler"
@@ -30,9 +31,11 @@ func (s *State) rankAsHeir(t *typeState, n uint32) severity {
 }
 
 // notePreferred follows a change of the owner's store.
-func (s *State) notePreferred(t *typeState, c *protocol.Copies, former, store sharding.Incarnation) {
+func (s *State) notePreferred(t *typeState, i uint32, c *protocol.Copies, former, store sharding.Incarnation) {
 	n := s.bringer(former, "")
 	switch left := n == 0 || s.parts(n) || s.severityAt(t, n).Sheds(); {
+	case s.hasRules() && c.Preferred != store && !c.Preferred.IsZero() && c.IsStandby(store) &&
+		t.lastCause(i) == protocol.CauseRebalance: // a promotion only bridges the time until it returns
 	case !s.hasMinimum() || !left || c.Preferred == store:
 		c.Preferred = sharding.Incarnation{}
 	case c.Preferred.IsZero():
@@ -52,3 +55,38 @@ func (s *State) mayRegain(t *typeState, i uint32, who sharding.Member) bool {
 	c := t.copiesAt(i)
 	return c != nil && c.Has(c.Preferred) && c.Preferred == s.storeAt(s.lookup[who])
 }
+
+// successorOrder orders the nodes that could inherit a shard, the best first. A permitted node goes before a forbidden
+// one, even if it is slow, but not if it cannot serve.
+func (s *State) successorOrder(t *typeState, n uint32) int {
+	rank := s.rankAsHeir(t, n)
+	order := int(rank&^scheduler.Slow)<<2 | int(rank&scheduler.Slow)
+	if s.node(t, n).Forbidden && !s.off.Rules.Successor {
+		order |= 2
+	}
+	return order
+}
+
+// successor returns the slot of the in-sync replica that should inherit a shard, or 0. It is the store of its last
+// owner, unless another one is better by health or require. Among equally good others it is the most preferred (C3).
+func (s *State) successor(t *typeState, last sharding.Incarnation, set []sharding.Incarnation) uint32 {
+	holders := s.holders(t)
+	best := holders[last]
+	for _, store := range set {
+		n := holders[store]
+		if n == 0 || best != 0 && s.off.Health.Heir {
+			continue
+		}
+		order := cmp.Compare(s.successorOrder(t, n), s.successorOrder(t, best))
+		if order == 0 && best != holders[last] && !s.off.Rules.Prefer {
+			order = cmp.Compare(s.node(t, n).Rank, s.node(t, best).Rank)
+		}
+		if best == 0 || order < 0 {
+			best = n
+		}
+	}
+	return best
+}
+
+// inherited reports whether a shard's owner took it over as a standby.
+func (t *typeState) inherited(i uint32) bool { return t.lastCause(i) == protocol.CauseStandby }

@@ -25,6 +25,14 @@ func (s *State) activeWord() uint8 {
 	return s.version
 }
 
+// leading returns the message by which the leader of a term announces itself.
+func (s *State) leading(term uint64) *protocol.Leading {
+	if s.hasRules() {
+		return &protocol.Leading{Term: term, Active: s.version}
+	}
+	return &protocol.Leading{Term: term}
+}
+
 // Activated is when the active version was activated, in ms since 1970; 0: it is the first.
 func (s *State) Activated() int64 { return s.activated }
 

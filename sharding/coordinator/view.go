@@ -50,9 +50,18 @@ func (v *view) Settled(i uint32) bool                { return v.t.isSettled(i) }
 func (v *view) Busy(i uint32) bool                   { return v.t.busy(i) }
 func (v *view) InSplit(i uint32) bool                { return v.t.inSplit(i) }
 func (v *view) SplitDelay(i uint32) sharding.Instant { return v.m.drainAt(v.r, v.t, i) }
-func (v *view) Pin(i uint32) sharding.NodeID         { return v.t.pins[i] }
+func (v *view) Pin(i uint32) sharding.NodeID         { return v.m.state.pin(v.t, i) }
 func (v *view) Pinned() []uint32                     { return sortedKeys(v.t.pins) }
 func (v *view) CheckMove(mv protocol.Move) error     { return v.m.state.checkMove(v.t, mv) }
+
+func (v *view) Held(i uint32) bool      { return board{s: v.m.state, t: v.t}.Pinned(i) }
+func (v *view) Inherited(i uint32) bool { return v.t.inherited(i) }
+func (v *view) HasPreference() bool     { return len(v.t.parsed.Prefer) > 0 }
+func (v *view) Requirements() string    { return v.m.state.requirements(v.t) }
+
+func (v *view) Parent(i uint32) (parent uint32, splitting bool) {
+	return i - v.t.whole(), v.t.isAlias(i)
+}
 
 func (v *view) Aborted(i uint32) (reason string, aborted bool) {
 	return v.t.reasons[i], v.t.lastCause(i) == protocol.CauseAborted
@@ -93,7 +102,7 @@ func (v *view) NodeOf(who sharding.Member) *scheduler.Node     { return v.Node(v
 func (v *view) NodeNamed(name sharding.NodeID) *scheduler.Node { return v.Node(v.m.state.newest(name)) }
 func (v *view) ShardCount(slot uint32) int                     { return v.m.state.slots[slot].shards }
 func (v *view) Holders() map[sharding.Incarnation]uint32       { return v.m.state.holders(v.t) }
-func (v *view) SuccessorRank(slot uint32) severity             { return v.m.state.rankAsHeir(v.t, slot) }
+func (v *view) SuccessorOrder(slot uint32) int                 { return v.m.state.successorOrder(v.t, slot) }
 func (v *view) Living() []sharding.Member                      { return v.m.living() }
 func (v *view) Superseded(store sharding.Incarnation) bool     { return v.m.emptyAt > v.m.heardAt[store] }
 func (v *view) Health() *health.Detector                       { return v.m.health }

@@ -259,6 +259,7 @@ func (e *Entry) check() error {
 		{KindReshard, e.Reshard != nil},
 		{KindAdvanceSplits, e.AdvanceSplits != nil},
 		{KindSetLeaseVoters, e.SetLeaseVoters != nil},
+		{KindSetRule, e.SetRule != nil},
 	} {
 		if b.set {
 			set++

@@ -231,6 +231,9 @@ func entries() []*Entry {
 		e(KindSetLeaseVoters, func(e *Entry) {
 			e.SetLeaseVoters = &SetLeaseVoters{Members: []sharding.Member{{Node: "a", Incarnation: incA}}}
 		}),
+		e(KindSetRule, func(e *Entry) {
+			e.SetRule = &SetRule{Type: "counter", Rule: RulePrefer, Selectors: []string{"zone=a", "!spot"}, Force: true}
+		}),
 		e(KindPlanStandbys, func(e *Entry) {
 			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
 		}),
@@ -374,7 +377,7 @@ func TestBadEntries(t *testing.T) {
 	require.Error(t, err)
 	_, err = EncodeEntry(&Entry{Kind: 200})
 	require.ErrorIs(t, err, ErrUnknownKind)
-	b, err := encMode.Marshal(&Entry{V: 9, Kind: KindSetPaused, SetPaused: &SetPaused{}})
+	b, err := encMode.Marshal(&Entry{V: Version + 1, Kind: KindSetPaused, SetPaused: &SetPaused{}})
 	require.NoError(t, err)
 	_, err = DecodeEntry(b)
 	require.ErrorIs(t, err, ErrVersion)

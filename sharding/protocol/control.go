@@ -354,4 +354,7 @@ type KillShard struct {
 // Leading is sent by a leader to every node that it knows of once its barrier has passed, so that they register.
 type Leading struct {
 	Term uint64 `cbor:"0,keyasint"`
+	// Active is the cluster version from VersionOfRules on, and 0 before. A node needs it to register a type with
+	// rules.
+	Active uint8 `cbor:"1,keyasint,omitempty"`
 }

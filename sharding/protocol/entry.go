@@ -46,6 +46,7 @@ const (
 	KindReshard          Kind = 64
 	KindAdvanceSplits    Kind = 65
 	KindSetLeaseVoters   Kind = 66
+	KindSetRule          Kind = 67
 )
 
 // Command identifies one request of one client, so that a retry is known.
@@ -104,6 +105,7 @@ type Entry struct {
 	Reshard          *Reshard          `cbor:"64,keyasint,omitempty"`
 	AdvanceSplits    *AdvanceSplits    `cbor:"65,keyasint,omitempty"`
 	SetLeaseVoters   *SetLeaseVoters   `cbor:"66,keyasint,omitempty"`
+	SetRule          *SetRule          `cbor:"67,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -198,6 +200,9 @@ type RegionInfo struct {
 	Database sharding.Incarnation `cbor:"10,keyasint,omitzero" since:"6"`
 	// InitialShards is set if the database shows that NumShards is the result of doubling this number.
 	InitialShards uint32 `cbor:"11,keyasint,omitempty" since:"8"`
+	// Require and Prefer are the placement rules of the node's file. Each counts only if the type has never had one.
+	Require string   `cbor:"12,keyasint,omitempty" since:"9"`
+	Prefer  []string `cbor:"13,keyasint,omitempty" since:"9"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -240,6 +245,7 @@ const (
 	CauseHealth     Cause = "health"   // its owner is unhealthy
 	CauseFailover   Cause = "failover" // its owner's short lease was revoked
 	CauseSplit      Cause = "split"
+	CausePrefer     Cause = "prefer" // a more preferred node can have it
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their

@@ -21,8 +21,9 @@ import (
 //	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
 //	   compressed map updates; logs of entities; splitting shards; replication frames with many messages, and the
 //	   store's node log; short leases
+//	9  placement rules; promotions while a restarting node is waited for
 const (
-	Version       = 8
+	Version       = 9
 	OldestVersion = 1
 
 	VersionOfStores = 2
@@ -44,6 +45,8 @@ const (
 	VersionOfSaturation = 8
 	VersionOfSplits     = 8
 	VersionOfBatches    = 8
+
+	VersionOfRules = 9
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

@@ -59,6 +59,8 @@ type Session struct {
 	stopping, draining, drained bool
 	stopAt                      sharding.Instant
 
+	rules sessionRules
+
 	partitioned []sharding.Member
 
 	leaseVoters uint64 // their version in the newest LeaseAck
@@ -91,6 +93,7 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		s.tick()
 	case DirectiveReceived:
 		s.directive(ev)
+		s.reviewRules()
 	case LeaderHinted:
 		s.hint(ev)
 	case MembershipChanged:
@@ -182,12 +185,12 @@ func (s *Session) register() {
 	}
 	s.registerAt, s.acceptedAt = s.now.Add(every), 0
 	s.hintAgain = s.now.Add(retryEvery)
-	if to.IsZero() || s.stopping && !s.draining && s.drained {
+	if to.IsZero() || s.awaitsVersion() || s.stopping && !s.draining && s.drained {
 		return
 	}
 	s.emit(SendLeader{To: to, Message: &protocol.Register{
-		Info: s.cfg.Info, Regions: s.cfg.Regions, Owned: s.owned, Applied: s.revision, Supersedes: s.cfg.Supersedes,
-		Count: s.count,
+		Info: s.cfg.Info, Regions: s.offerRegions(), Owned: s.owned, Applied: s.revision,
+		Supersedes: s.cfg.Supersedes, Count: s.count,
 	}})
 }
 
@@ -246,7 +249,7 @@ func (s *Session) drop(ev DirectiveReceived, why DropReason) {
 func (s *Session) directive(ev DirectiveReceived) {
 	term := ev.Message.DirectiveTerm()
 	ack, isAck := ev.Message.(*protocol.RegisterAck)
-	_, isLeading := ev.Message.(*protocol.Leading)
+	leading, isLeading := ev.Message.(*protocol.Leading)
 	switch {
 	case !ev.Coordinator:
 		s.drop(ev, DropNotCoordinator)
@@ -260,6 +263,9 @@ func (s *Session) directive(ev DirectiveReceived) {
 	case term == s.term && ev.From != s.leader:
 		s.drop(ev, DropNotLeader)
 		return
+	}
+	if isLeading {
+		s.rules.announced = max(s.rules.announced, leading.Active)
 	}
 	if term > s.term { // whatever it says: from now on nothing of an older term counts (I4)
 		s.follow(ev.From, term)

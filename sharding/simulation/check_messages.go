@@ -495,7 +495,8 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 			ch.After.Copies.Target == was.Preferred {
 			return "" // it returns to a node that has restarted
 		}
-		if c.passes[d.Pass] != e.PlanMoves.Type && d.Cause != protocol.CauseDrain && d.Cause != protocol.CauseOperator {
+		if c.passes[d.Pass] != e.PlanMoves.Type && d.Cause != protocol.CauseDrain && d.Cause != protocol.CauseOperator &&
+			d.Cause != protocol.CausePrefer {
 			return fmt.Sprintf("no pass, drain or operator asked for it (cause %q, pass %d)", d.Cause, d.Pass)
 		}
 	case protocol.KindAssignHomes:

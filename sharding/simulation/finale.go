@@ -219,6 +219,7 @@ func (w *world) close() {
 		w.fail("I25", "%v", err)
 	}
 	w.upgradeDone()
+	w.rulesSettled()
 	w.judgeSplitRows()
 	w.observe(Ended{Global: w.now})
 	w.ended = true

@@ -42,6 +42,9 @@ func (w *world) createCluster() {
 	if w.opts.reshard {
 		body.Version = protocol.VersionOfSplits
 	}
+	if w.opts.rules {
+		body.Version = protocol.VersionOfRules
+	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)
 }

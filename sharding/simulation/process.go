@@ -18,16 +18,17 @@ import (
 
 // node is a computer with a data_dir; processes come and go on it.
 type node struct {
-	slot   int
-	name   sharding.NodeID
-	server bool
-	proxy  bool // hosts nothing of the second type
-	clock  clock
-	disk   *disk
-	proc   *process // nil: none runs
-	starts int
-	logged string // address of its raft server in raft's log: that of its first process
-	late   bool   // joins while the cluster has run for a while
+	slot     int
+	name     sharding.NodeID
+	server   bool
+	proxy    bool // hosts nothing of the second type
+	clock    clock
+	disk     *disk
+	proc     *process // nil: none runs
+	starts   int
+	logged   string // address of its raft server in raft's log: that of its first process
+	untagged bool   // its file lacks the tag that rules ask for
+	late     bool   // joins while the cluster has run for a while
 
 	ailments
 	rejectsUntil int64 // a firewall refuses probes
@@ -146,6 +147,7 @@ func (w *world) start(n *node) *process {
 
 	info := protocol.NodeInfo{Address: p.address, Zone: []string{"a", "b"}[n.slot%2], Version: "1.0", Capacity: 100}
 	p.release(&info)
+	w.labelNode(n, &info)
 	if w.opts.health && n.server {
 		info.Server = raftServer(n.slot)
 	}
@@ -173,6 +175,7 @@ func (w *world) start(n *node) *process {
 			Type: t.name, NumShards: t.configured(n), Hosts: hosts, Place: t.place, Expect: uint32(w.servers),
 			Strategy: w.spec(t.strategy),
 		})
+		w.fileRules(&conf.Regions[i])
 		if t.name == w.keeps() {
 			conf.Regions[i].Persistence = protocol.PersistEmbedded
 			conf.Regions[i].Standby, conf.Regions[i].MinReplicas = w.replication()

@@ -47,7 +47,7 @@ func (w *world) planReplicaFaults(at func(times int, what string, do func(*proce
 	})
 	at(2, "a replica becomes corrupt", w.corrupt)
 	at(1, "its store may stay full", func(p *process) {
-		if standby > 0 && w.rng.IntN(4) == 0 {
+		if standby > 0 && !w.opts.rules && w.rng.IntN(4) == 0 { // beside a forbidden node, too few would be left
 			w.schedule(int64(faultsTill), nil, func() {
 				if s := p.node.store; s != nil && !w.anyCorrupt() {
 					s.fullUntil = math.MaxInt64

@@ -82,6 +82,9 @@ func report(o Options, r Result) string {
 	if o.reshard {
 		keep = " -sim.reshard"
 	}
+	if o.rules {
+		keep = " -sim.rules"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -115,6 +118,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simFailover {
 			plain = failingOver(*simSeed)
+		}
+		if *simRules {
+			plain = withRules(*simSeed)
 		}
 		o := plain
 		if *simTrace {

@@ -69,6 +69,8 @@ type Options struct {
 	split           split.Mutations
 	// wakeDeparted takes out a rule of the runtime: a parent fires the alarms of entities that have departed.
 	wakeDeparted bool
+	// rules adds placement rules, under cluster version 9: see rules.go.
+	rules bool
 	// record is given every command of every coordinator: see record_test.go.
 	record func(at int64, by sharding.Member, c coordinator.Command)
 }
@@ -156,6 +158,7 @@ type world struct {
 	ended    bool
 	lasting  lasting
 	splits   worldSplits
+	rules    worldRules
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
@@ -346,6 +349,9 @@ func (w *world) setUp() {
 	if w.opts.failover && !w.opts.steady {
 		w.planFailovers()
 	}
+	if w.opts.rules {
+		w.planRules()
+	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
 	}
@@ -525,6 +531,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 				w.votersChanged()
 			}
 			w.observe(fact)
+			if w.opts.rules {
+				w.judgeRules(p.machine.State(), fact)
+			}
 			if w.opts.Copy {
 				w.setsChanged(fact.Changes)
 				w.judgeHarm(fact)

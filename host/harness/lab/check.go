@@ -53,7 +53,7 @@ func allowed(p *placement.Error, c *Cluster) string {
 		return fmt.Sprintf("an existing shard; there are %d, numbered from 0", len(c.s.Owners))
 	case placement.UnknownNode, placement.NotCandidate:
 		var candidates []string
-		for i, is := range c.candidate {
+		for i, is := range c.shown() {
 			if is {
 				candidates = append(candidates, fmt.Sprintf("%d (%s)", i, c.name(i)))
 			}
@@ -539,7 +539,7 @@ func (s *Strategy) KeepsPins(ctx context.Context, c *Cluster) error {
 	}
 	var want []Home
 	for _, p := range c.s.Pinned {
-		if c.candidate[p.Node] && !c.s.IsWaiting(p.Shard) && !c.s.IsBusy(p.Shard) {
+		if slices.Contains(c.candidates(), p.Node) && !c.s.IsWaiting(p.Shard) && !c.s.IsBusy(p.Shard) {
 			want = append(want, Home{Shard: p.Shard, Node: c.name(p.Node)})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
 )
@@ -19,7 +20,9 @@ type Cluster struct {
 	s         pluginapi.Snapshot // without Candidates
 	candidate []bool             // by node index
 	health    map[string]health  // by node
-	err       error              // the first
+	rules     selector.Rules
+	ranks     []int // by node index, as far as they have been worked out: see rank
+	err       error // the first
 }
 
 // NewCluster returns a cluster of so many nodes and shards. The nodes are a, b, c,
@@ -70,7 +73,8 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 
 // Clone returns a copy.
 func (c *Cluster) Clone() *Cluster {
-	return &Cluster{s: copyOf(&c.s), candidate: slices.Clone(c.candidate), health: maps.Clone(c.health), err: c.err}
+	return &Cluster{s: copyOf(&c.s), candidate: slices.Clone(c.candidate), health: maps.Clone(c.health),
+		rules: c.rules, err: c.err}
 }
 
 // Snapshot returns the snapshot that a strategy is asked about; it is the
@@ -80,11 +84,8 @@ func (c *Cluster) Snapshot() (*pluginapi.Snapshot, error) {
 		return nil, c.err
 	}
 	s := copyOf(&c.s)
-	for i, is := range c.candidate {
-		if is {
-			s.Candidates = append(s.Candidates, i)
-		}
-	}
+	s.Candidates = c.candidates()
+	c.showRules(&s)
 	return &s, nil
 }
 
@@ -130,7 +131,7 @@ func (c *Cluster) node(name string) int {
 
 // each calls f for each of the named nodes, or all where none is named.
 func (c *Cluster) each(names []string, f func(i int, n *pluginapi.Node)) *Cluster {
-	if len(names) == 0 {
+	if c.ranks = nil; len(names) == 0 {
 		names = c.Nodes()
 	}
 	for _, name := range names {
@@ -212,6 +213,7 @@ func (c *Cluster) Remove(names ...string) *Cluster {
 
 // reindex puts other indices in the place of all that the snapshot holds.
 func (c *Cluster) reindex(to func(int) int) {
+	c.ranks = nil
 	for _, column := range [...][]uint32{c.s.Owners, c.s.Standby, c.s.Standby2} {
 		for i, n := range column {
 			if n != pluginapi.NoOwner {

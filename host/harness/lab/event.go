@@ -167,7 +167,9 @@ func (c *Cluster) After(a *Answer) *Cluster {
 			w.put(h.Shard, to)
 		}
 	}
-	w.c.placeStandbys(a.Standbys)
+	if !c.narrowed() {
+		w.c.placeStandbys(a.Standbys)
+	}
 	w.tally()
 	return w.c
 }

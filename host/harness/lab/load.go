@@ -138,17 +138,17 @@ func (m *meter) measure(unowned int) {
 	for _, bytes := range m.actual.Bytes {
 		m.load.Stored += bytes
 	}
-	if slices.Contains(m.c.candidate, true) {
+	if len(m.c.candidates()) > 0 {
 		m.load.Unowned = unowned
 	}
 }
 
 // loadImbalance is RoundLoad.Traffic or Bytes. It leaves out the shards that are not on a candidate.
 func loadImbalance[T uint32 | uint64](c *Cluster, load []T) float64 {
-	held := make([]uint64, len(c.s.Nodes))
+	held, shown := make([]uint64, len(c.s.Nodes)), c.shown()
 	var total, largest uint64
 	for shard, v := range load {
-		if owner := c.s.Owners[shard]; owner != pluginapi.NoOwner && c.candidate[owner] {
+		if owner := c.s.Owners[shard]; owner != pluginapi.NoOwner && shown[owner] {
 			held[owner], total, largest = held[owner]+uint64(v), total+uint64(v), max(largest, uint64(v))
 		}
 	}
@@ -157,7 +157,7 @@ func loadImbalance[T uint32 | uint64](c *Cluster, load []T) float64 {
 	}
 	var fullest, capacity, strongest float64
 	for i := range c.s.Nodes {
-		if weight := float64(max(c.s.Nodes[i].Weight, 1)); c.candidate[i] {
+		if weight := float64(max(c.s.Nodes[i].Weight, 1)); shown[i] {
 			fullest = max(fullest, float64(held[i])/weight)
 			capacity, strongest = capacity+weight, max(strongest, weight)
 		}

@@ -38,14 +38,21 @@ func (m *meter) failOver() {
 		}
 		m.holder[shard] = ""
 		delete(m.moving, uint32(shard))
-		for _, column := range m.standbys() {
-			if column[shard] != pluginapi.NoOwner {
-				s.Owners[shard], column[shard] = column[shard], pluginapi.NoOwner
-				m.holder[shard], m.since[shard] = m.c.Owner(uint32(shard)), m.second(m.round)
-				break
-			}
+		if standby := m.successor(uint32(shard)); standby != nil {
+			s.Owners[shard], *standby = *standby, pluginapi.NoOwner
+			m.holder[shard], m.since[shard] = m.c.Owner(uint32(shard)), m.second(m.round)
 		}
 	}
+}
+
+// successor returns the element that names the first of a shard's most preferred standbys, or nil.
+func (m *meter) successor(shard uint32) (best *uint32) {
+	for _, column := range m.standbys() {
+		if n := column[shard]; n != pluginapi.NoOwner && (best == nil || m.c.rank(int(n)) < m.c.rank(int(*best))) {
+			best = &column[shard]
+		}
+	}
+	return best
 }
 
 // replaceStandbys gives each shard with an owner the standbys that it lacks.
@@ -56,14 +63,20 @@ func (m *meter) replaceStandbys() {
 			continue
 		}
 		replicas := []uint32{owner}
+		var forbidden []uint32 // they stay unless they can be replaced
 		for _, column := range columns {
 			if n := column[shard]; n != pluginapi.NoOwner && !slices.Contains(replicas, n) && !m.c.goes(int(n)) {
 				replicas = append(replicas, n)
+			} else if n != pluginapi.NoOwner && n != owner && m.c.forbids(int(n)) && m.c.candidate[n] {
+				forbidden = append(forbidden, n)
 			}
 		}
 		for i, column := range columns {
 			if len(replicas) == i+1 {
 				replicas = append(replicas, m.chooseStandby(shard, replicas))
+			}
+			if replicas[i+1] == pluginapi.NoOwner && len(forbidden) > 0 {
+				replicas[i+1], forbidden = forbidden[0], forbidden[1:]
 			}
 			column[shard] = replicas[i+1]
 		}
@@ -75,7 +88,7 @@ func (m *meter) replaceStandbys() {
 func (m *meter) chooseStandby(shard int, replicas []uint32) uint32 {
 	nodes, chosen, best := m.c.s.Nodes, pluginapi.NoOwner, uint64(0)
 	for i := range nodes {
-		if !m.c.candidate[i] || slices.Contains(replicas, uint32(i)) {
+		if !m.c.eligible(i) || slices.Contains(replicas, uint32(i)) {
 			continue
 		}
 		score := mix(nodes[i].Name, shard)>>2 | 1

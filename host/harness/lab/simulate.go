@@ -12,7 +12,6 @@ import (
 	"github.com/droverhq/drover/internal/strategy/queueing"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/strategies/hash"
 )
 
 // EventKind says what happens to a cluster.
@@ -117,6 +116,7 @@ type NodeShare struct {
 	Rate      uint64 `json:"rate"`    // messages a second of its shards, as far as known
 	Weight    uint64 `json:"weight"`  // its capacity; 100 is one unit
 	Candidate bool   `json:"candidate"`
+	Standbys  int    `json:"-"` // that are in sync
 }
 
 // Round is what happened in one round.
@@ -159,7 +159,8 @@ type Run struct {
 	// failed is the first answer that was a failure, and about what.
 	failed   *Answer
 	failedAt *Cluster
-	tally    *queueing.Tally // what callers got; nil without a Service
+	visits   map[string]visit // by node
+	tally    *queueing.Tally  // what callers got; nil without a Service
 }
 
 // Simulate plays a strategy on a copy of a cluster. Each round the events of the round happen, moves
@@ -230,6 +231,9 @@ type world struct {
 	cycles  bool                          // one of them has come back
 	others  map[string]uint64             // shards of other types, of the nodes that tell how many they have in all
 	meter   *meter                        // nil without a workload
+
+	preferred []string // the candidates under the rules, as of this round
+	stableAt  int      // the round from which state may be copied to them
 }
 
 func newWorld(c *Cluster) *world {
@@ -336,12 +340,14 @@ func (w *world) place(ctx context.Context, r *Round) (arrived bool, err error) {
 	}
 	arrived = w.arrive(r.Number)
 	w.pins(r)
+	copies := w.followRules(r)
 	if m != nil {
 		m.settle()
 	}
-	if err := w.allocate(ctx, r); err != nil {
+	if err := w.allocate(ctx, r, copies); err != nil {
 		return false, err
 	}
+	w.noteVisits(r.Number)
 	w.leave()
 	return arrived, nil
 }
@@ -421,7 +427,7 @@ func (w *world) arrive(n int) bool {
 		i := slices.IndexFunc(w.c.s.Busy, func(b pluginapi.Busy) bool { return b.Shard == d.shard })
 		if i >= 0 {
 			target := w.c.s.Busy[i].Target
-			if target != pluginapi.NoTarget && !w.c.candidate[target] {
+			if target != pluginapi.NoTarget && !w.c.eligible(target) {
 				target = pluginapi.NoTarget // no longer fit: the shard is free again
 			}
 			w.put(d.shard, target)
@@ -560,7 +566,7 @@ func (w *world) needy() []uint32 {
 // goes tells whether a node is handing off its shards.
 func (c *Cluster) goes(node int) bool {
 	state := c.s.Nodes[node].State
-	return !c.candidate[node] && (state == pluginapi.StateLeaving || state == pluginapi.StateDraining)
+	return c.forbids(node) || !c.candidate[node] && (state == pluginapi.StateLeaving || state == pluginapi.StateDraining)
 }
 
 // fixed is the set of the shards that nobody may move: busy and waiting ones.
@@ -582,7 +588,7 @@ func (w *world) pins(r *Round) {
 	}
 	fixed := w.fixed()
 	for _, p := range w.c.s.Pinned {
-		if !w.c.candidate[p.Node] || fixed[p.Shard] {
+		if !w.c.eligible(p.Node) || fixed[p.Shard] {
 			continue
 		}
 		fixed[p.Shard] = true // of several pins of one shard the first holds
@@ -595,9 +601,10 @@ func (w *world) pins(r *Round) {
 	}
 }
 
-// allocate asks for homes as a node does: of so many shards at once.
-func (w *world) allocate(ctx context.Context, r *Round) error {
-	for shards := range slices.Chunk(w.needy(), coordinator.HomesPerQuestion) {
+// allocate asks for homes as a node does: of so many shards at once. Those of also have to move too.
+func (w *world) allocate(ctx context.Context, r *Round, also []uint32) error {
+	needy := slices.Sorted(slices.Values(append(w.needy(), also...)))
+	for shards := range slices.Chunk(needy, coordinator.HomesPerQuestion) {
 		if err := w.home(ctx, r, shards); err != nil {
 			return err
 		}
@@ -614,11 +621,7 @@ func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
 	w.run.note(r, a, w.c)
 	homes := a.Homes
 	if a.Err != nil {
-		snap, err := w.c.Snapshot()
-		if err != nil {
-			return err
-		}
-		fallback, err := hash.Strategy{}.Allocate(snap, shards)
+		fallback, err := w.c.fallback(shards)
 		if err != nil {
 			return err
 		}
@@ -628,7 +631,7 @@ func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
 	}
 	pinned := map[uint32]int{}
 	for _, p := range slices.Backward(w.c.s.Pinned) {
-		if w.c.candidate[p.Node] {
+		if w.c.eligible(p.Node) {
 			pinned[p.Shard] = p.Node
 		}
 	}
@@ -640,6 +643,9 @@ func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
 			w.put(h.Shard, to)
 			r.Homes = append(r.Homes, h)
 		}
+	}
+	if w.c.narrowed() {
+		a.Standbys = nil
 	}
 	// A pin may have given a shard the home that was meant for its standby.
 	w.placeStandbys(slices.DeleteFunc(a.Standbys, func(m Move) bool { return m.To == w.c.Owner(m.Shard) }))
@@ -675,6 +681,10 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 		return err
 	}
 	w.run.note(r, a, w.c)
+	a.Moves = slices.DeleteFunc(a.Moves, func(m Move) bool { return w.awaitsStability(m, r.Number) })
+	if w.c.narrowed() {
+		a.Standbys = nil
+	}
 	if w.meter != nil && w.o.CopyBudget > 0 {
 		w.meter.afford(a, w.o.CopyBudget)
 	}
@@ -692,6 +702,7 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 		w.c.s.Busy = append(w.c.s.Busy, pluginapi.Busy{Shard: m.Shard, Target: to})
 		w.due = append(w.due, handoff{shard: m.Shard, round: r.Number + w.o.Handoff})
 	}
+	w.noteVisits(r.Number)
 	return nil
 }
 
@@ -727,10 +738,17 @@ func (c *Cluster) measure(r *Round) {
 }
 
 func (c *Cluster) shares() []NodeShare {
-	p := c.s.Placement()
+	p, shown := c.s.Placement(), c.shown()
 	shares := make([]NodeShare, len(c.s.Nodes))
 	for i, n := range c.s.Nodes {
-		shares[i] = NodeShare{Node: n.Name, Shards: p.Counts[i], Weight: n.Weight, Candidate: c.candidate[i]}
+		shares[i] = NodeShare{Node: n.Name, Shards: p.Counts[i], Weight: n.Weight, Candidate: shown[i]}
+	}
+	for _, column := range [...][]uint32{c.s.Standby, c.s.Standby2} {
+		for _, n := range column {
+			if n != pluginapi.NoOwner {
+				shares[n].Standbys++
+			}
+		}
 	}
 	for _, shard := range c.s.Waiting {
 		if o := c.s.OwnerOf(shard); o != pluginapi.NoTarget && !c.candidate[o] {

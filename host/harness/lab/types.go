@@ -62,7 +62,7 @@ func (r *Round) merge(typ string, other *Round) {
 // jointImbalance is RoundLoad.Traffic and Bytes of the shards of all types. A message counts by its cost.
 func jointImbalance(worlds []*world) (traffic, bytes float64) {
 	first := worlds[0].c
-	all := &Cluster{s: pluginapi.Snapshot{Nodes: first.s.Nodes}, candidate: first.candidate}
+	all := &Cluster{s: pluginapi.Snapshot{Nodes: first.s.Nodes}, candidate: first.candidate, rules: first.rules}
 	var work, sizes []uint64
 	for _, w := range worlds {
 		index := make([]uint32, len(w.c.s.Nodes))

@@ -19,7 +19,8 @@ var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pi
 	"load", "limits", "config", "type", "revision", "now", "seed"}
 
 // clusterKeys are all that say what the cluster is.
-var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random"})
+var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random",
+	"require", "prefer"})
 
 // mostNodes bounds nodes that are given as a number, and mostShards the shards of a scenario.
 const (
@@ -109,7 +110,7 @@ func (w *world) cluster() *lab.Cluster {
 		}
 		return lab.NewCluster(0, 0)
 	}
-	return lab.FromSnapshot(&file.Snapshot)
+	return w.withRules(lab.FromSnapshot(&file.Snapshot))
 }
 
 // path turns the path of something in the input into its path in the file.

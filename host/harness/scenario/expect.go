@@ -83,6 +83,8 @@ var expectations = []expectation{
 	{"owners", anyOp, (*parser).ownersAfter},
 	{"on", anyOp, (*parser).on},
 	{"empty", anyOp, (*parser).empty},
+	{"never_owns", anyOp, never(false)},
+	{"never_holds", anyOp, never(true)},
 	{"homeless", anyOp, (*parser).homeless},
 	{"imbalance_at_most", anyOp, (*parser).imbalance},
 	{"capacity_error_at_most", anyOp, (*parser).capacity},

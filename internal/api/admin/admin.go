@@ -10,6 +10,7 @@
 //	migrations.go  migrations and their progress
 //	replication.go the replication status and scrubs
 //	minreplicas.go min_replicas, and where the files differ from it
+//	rules.go       placement rules
 //	operations.go  drain, pause, move, pin, recover, forget and leave
 //	settings.go    cluster-wide settings
 //	upgrade.go     the cluster version
@@ -18,8 +19,8 @@
 //	catchup.go     the readiness condition that waits for replicas after a start
 //	dashboard.go   overview, shard map, load and events
 //
-// Goroutines: Run uses one to log warnings about min_replicas, and one until the replicas have caught up. A view that
-// queries several nodes uses one per node, bounded by a timeout.
+// Goroutines: Run uses two to log warnings about min_replicas and rules, and one until the replicas have caught up. A
+// view that queries several nodes uses one per node, bounded by a timeout.
 package admin
 
 import (
@@ -159,6 +160,7 @@ type Backend struct {
 	*dashboardAPI
 	*dropAPI
 	*reshardAPI
+	*rulesAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
@@ -173,6 +175,7 @@ func New(c Config) *Backend {
 	types, operations, migrations := catalog{c.File.Types, c.ShardMap}, newOperationAPI(c), newMigrationAPI(c)
 	restores := newRestoreMonitor(c)
 	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations, restores)
+	rules := newRulesAPI(c, operations)
 	return &Backend{
 		catalog:        types,
 		entityAPI:      newEntityAPI(c),
@@ -182,7 +185,8 @@ func New(c Config) *Backend {
 		migrationAPI:   migrations,
 		replicationAPI: replication,
 		operationAPI:   operations,
-		settingsAPI:    newSettingsAPI(c, operations, replication),
+		settingsAPI:    newSettingsAPI(c, operations, replication, rules),
+		rulesAPI:       rules,
 		upgradeAPI:     &upgradeAPI{c.Membership.Upgrader, c.Peers},
 		strategyAPI:    &strategyAPI{c.Strategies},
 		readinessAPI:   readiness,
@@ -215,6 +219,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.dashboardAPI.register(s)
 	b.dropAPI.register(s)
 	b.reshardAPI.register(s)
+	b.rulesAPI.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 
@@ -231,6 +236,7 @@ func (b *Backend) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { b.catchUp.run(ctx) })
 	wg.Go(func() { b.readinessAPI.restores.run(ctx) })
+	wg.Go(func() { b.logRules(ctx) })
 	b.logMinimums(ctx)
 	wg.Wait()
 }

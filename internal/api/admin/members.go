@@ -39,6 +39,7 @@ type memberAPI struct {
 	unknownTypes func(context.Context) []string
 	drops        *drop.Service // may be nil
 	restores     *restoreMonitor
+	rules        rulesOfFile
 	peerWarnings func() []string // may be nil
 }
 
@@ -47,7 +48,7 @@ func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
-		peerWarnings: c.PeerWarnings,
+		peerWarnings: c.PeerWarnings, rules: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self},
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -100,7 +101,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 		Members:  []spec.MemberView{},
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
-		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings()),
+		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings(), a.rules.inactive()),
 	}
 	if a.peerWarnings != nil {
 		view.Warnings = append(view.Warnings, a.peerWarnings()...)
@@ -113,7 +114,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 		v := spec.MemberView{Name: m.Name, Address: m.Transport, HTTP: m.HTTP, Incarnation: m.Incarnation,
 			Roles: m.Roles, Zone: m.Zone, Version: m.Version, Reads: reads[id],
 			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m),
-			DrainingTypes: a.typeDrains(id)}
+			DrainingTypes: a.typeDrains(id), Tags: m.Tags}
 		for _, c := range a.peers.LastConditions(m) {
 			v.Conditions = append(v.Conditions,
 				spec.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})

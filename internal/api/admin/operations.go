@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -42,6 +43,8 @@ type operation struct {
 	MinReplicas uint8 `cbor:"6,keyasint,omitempty"`
 	// Shards is the goal of a reshard.
 	Shards uint32 `cbor:"7,keyasint,omitempty"`
+	// Rule is the change of a placement rule.
+	Rule *protocol.SetRule `cbor:"8,keyasint,omitempty"`
 }
 
 // The operations.
@@ -58,6 +61,7 @@ const (
 	opReshard        = "reshard"
 	opPauseReshard   = "pause-reshard"
 	opSetMinReplicas = "set-min-replicas"
+	opSetRule        = "set-rule"
 	opDrainType      = "drain-type" // not opDrain with a Type: an older leader would drain the whole node
 )
 
@@ -71,7 +75,7 @@ func (op operation) policy() rpc.Policy {
 		return rpc.Policy{Idempotent: true, Check: explain}
 	case opReshard, opPauseReshard:
 		return rpc.Policy{Idempotent: true, Check: fmt.Sprintf("drover cluster reshard %s --status", op.Type)}
-	case opSetTTL, opSetMinReplicas:
+	case opSetTTL, opSetMinReplicas, opSetRule:
 		return rpc.Policy{Idempotent: true, Check: "drover cluster set"}
 	}
 	return rpc.Policy{Idempotent: true, Check: "drover cluster members"} // drain, pause, forget, leave
@@ -252,6 +256,8 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		req = coordinator.Configure{Settings: protocol.Settings{LeaseTTL: op.Millis}}
 	case opSetMinReplicas:
 		req = coordinator.SetMinReplicas{Type: op.Type, Min: op.MinReplicas}
+	case opSetRule:
+		req = coordinator.SetRule{Body: *cmp.Or(op.Rule, &protocol.SetRule{})}
 	case opReshard:
 		req = coordinator.Reshard{Type: op.Type, Shards: op.Shards}
 	case opPauseReshard:
@@ -321,6 +327,8 @@ func (a *operationAPI) logDone(op operation) {
 		text = fmt.Sprintf("the lease TTL of the cluster is %s", time.Duration(op.Millis)*time.Millisecond)
 	case op.Op == opSetMinReplicas:
 		text = fmt.Sprintf("min_replicas of %s is %d", op.Type, op.MinReplicas)
+	case op.Op == opSetRule:
+		text = fmt.Sprintf("%s of %s is %q", op.Rule.Rule, op.Rule.Type, joinSelectors(op.Rule.Selectors))
 	case op.Op == opReshard:
 		text = fmt.Sprintf("reshard %s to %d shards", op.Type, op.Shards)
 	case op.Op == opPauseReshard:

@@ -41,6 +41,7 @@ type settingsAPI struct {
 	fileLeaseTTL func() time.Duration
 	operations   *operationAPI
 	replication  *replicationAPI
+	rules        *rulesAPI
 	session      Session
 	peers        *peers.Peers
 	voters       *membership.Voters
@@ -49,11 +50,11 @@ type settingsAPI struct {
 	log          *slog.Logger
 }
 
-func newSettingsAPI(c Config, operations *operationAPI, replication *replicationAPI) *settingsAPI {
+func newSettingsAPI(c Config, operations *operationAPI, replication *replicationAPI, rules *rulesAPI) *settingsAPI {
 	a := &settingsAPI{
 		cfg: c.File, kinds: c.Kinds, fileLeaseTTL: c.FileLeaseTTL, operations: operations, session: c.Session,
 		peers: c.Peers, voters: c.Membership.Voters, upgrader: c.Membership.Upgrader, calls: c.Calls, log: c.Logger,
-		replication: replication,
+		replication: replication, rules: rules,
 	}
 	c.Mux.Handle(callSettings, a.serveSettings)
 	return a
@@ -78,7 +79,8 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	}
 	v := spec.SettingView{Name: settingLeaseTTL, Value: ttl.String()}
 	var wg sync.WaitGroup
-	var ofTypes []spec.SettingView
+	var ofTypes, rules []spec.SettingView
+	wg.Go(func() { rules = a.rules.asSettings(ctx) })
 	wg.Go(func() { ofTypes = a.replication.minReplicasSettings(ctx) })
 	asking, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
@@ -102,7 +104,7 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(v.Drift, func(x, y spec.FiledView) int { return cmp.Compare(x.Node, y.Node) })
-	return spec.SettingsView{Settings: append([]spec.SettingView{v}, ofTypes...)}, nil
+	return spec.SettingsView{Settings: slices.Concat([]spec.SettingView{v}, ofTypes, rules)}, nil
 }
 
 // Set changes a setting.
@@ -110,11 +112,16 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 	if t, ok := typeOfSetting(name); ok {
 		return a.setMinReplicas(ctx, t, value)
 	}
+	if t, rule, ok := spec.ParseRuleSetting(name); ok {
+		_, err := a.rules.SetRule(ctx, spec.SetRuleRequest{Type: t, Rule: rule, Value: value})
+		return err
+	}
 	if name != settingLeaseTTL {
 		return &problem.Error{Kind: problem.BadRequest,
 			Detail: fmt.Sprintf("there is no cluster-wide setting %q", name),
-			Known:  []string{settingLeaseTTL, minReplicasSetting("TYPE")},
-			Hint:   "other keys are per node: change node.toml and restart the node"}
+			Known: []string{settingLeaseTTL, minReplicasSetting("TYPE"),
+				spec.RuleSetting("TYPE", protocol.RuleRequire), spec.RuleSetting("TYPE", protocol.RulePrefer)},
+			Hint: "other keys are per node: change node.toml and restart the node"}
 	}
 	ttl, err := time.ParseDuration(value)
 	if err != nil {

@@ -62,6 +62,10 @@ type explanation struct {
 	// See coordinator.Machine.LastRebalance.
 	LastRebalance string `cbor:"5,keyasint,omitempty"`
 	Deferred      string `cbor:"6,keyasint,omitempty"`
+	// See coordinator.Obstacles.
+	Blocked     string `cbor:"7,keyasint,omitempty"`
+	Violation   string `cbor:"8,keyasint,omitempty"`
+	MissingRole string `cbor:"9,keyasint,omitempty"`
 }
 
 // shardAPI lists shards and explains their allocation.
@@ -358,6 +362,9 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 
 		LastRebalance: e.LastRebalance,
 		Deferred:      e.Deferred,
+		Blocked:       e.Blocked,
+		Violation:     e.Violation,
+		MissingRole:   e.MissingRole,
 
 		MinReplicas: minReplicasOf(&e.Record),
 		Unhosted:    e.Record.State == protocol.Waiting && a.runsWithout(dataplane.NodeOf(e.Record), t),
@@ -399,6 +406,8 @@ func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShar
 			e.Reason = strings.TrimSuffix(why+"; "+e.Reason, "; ") // why the last attempt was aborted, if any
 		}
 		e.LastRebalance, e.Deferred = a.raft.Machine.LastRebalance(ts.Type, ts.Shard)
+		o := a.raft.Machine.Obstacles(ts.Type, ts.Shard)
+		e.Blocked, e.Violation, e.MissingRole = o.Blocked, o.Violation, o.MissingRole
 	})
 	switch {
 	case !known:

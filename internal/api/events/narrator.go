@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -168,6 +169,10 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 	case protocol.KindSetMinReplicas:
 		set := e.SetMinReplicas
 		text := fmt.Sprintf("Type %s now has min_replicas = %d.", set.Type, set.Min)
+		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
+	case protocol.KindSetRule:
+		set := e.SetRule
+		text := fmt.Sprintf("Type %s now has %s = %q.", set.Type, set.Rule, strings.Join(set.Selectors, "; "))
 		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
 	case protocol.KindSetService:
 		n.tell(serviceChange(e.SetService))

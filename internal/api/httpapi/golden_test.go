@@ -70,7 +70,8 @@ func TestGoldenReplies(t *testing.T) {
 
 // targetsOf returns a valid target of an operation, followed by its variants.
 func targetsOf(pattern string, op object) []string {
-	valid := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a", "{name}", "work")
+	valid := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a", "{name}", "work",
+		"{rule}", "require")
 	required := map[string]string{"node": "b", "work": "7"}
 	var names, query []string
 	parameters, _ := op["parameters"].([]any)

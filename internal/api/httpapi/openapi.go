@@ -232,6 +232,8 @@ func (s schemas) of(t reflect.Type) object {
 		return object{"$ref": "#/components/schemas/" + name}
 	case reflect.Slice:
 		return object{"type": "array", "items": s.of(t.Elem())}
+	case reflect.Map:
+		return object{"type": "object", "additionalProperties": s.of(t.Elem())}
 	case reflect.Interface:
 		return object{} // any JSON
 	case reflect.String:

@@ -281,6 +281,7 @@ func (s scrape) placement() {
 	if !s.Raft.Leads() {
 		return
 	}
+	s.rules(types)
 	unallocated := make([]int, len(types))
 	s.Raft.View(func() {
 		for i, t := range types {

@@ -141,6 +141,8 @@ type MemberView struct {
 	DrainingTypes []TypeDrainView `json:"drainingTypes,omitempty"`
 	// Conditions are the faults that the leader attributes to it. A healthy member has none.
 	Conditions []MemberCondition `json:"conditions,omitempty"`
+	// Tags are the [tags] of its node.toml.
+	Tags map[string]string `json:"tags,omitempty"`
 }
 
 // TypeDrainView is what a member still holds of a type that it drains.

@@ -141,7 +141,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer"`
 	// Reason is in the strategy's own words.
 	Reason string `json:"reason,omitempty"`
 	// Strategy is the source of the strategy that decided. It is empty where the host did, or where the
@@ -159,6 +159,12 @@ type ExplainView struct {
 	Deferred string `json:"deferred,omitempty"`
 	// Unhosted is set if the shard waits for a node that is up, but does not host the type any more.
 	Unhosted bool `json:"unhosted,omitempty"`
+	// MissingRole is set if that is because the node lacks the type's role.
+	MissingRole string `json:"missingRole,omitempty"`
+	// Blocked says why the shard has no owner, cannot leave a draining node, or was refused a move.
+	Blocked string `json:"blocked,omitempty"`
+	// Violation says which of its replicas and pins break the type's rule require.
+	Violation string `json:"violation,omitempty"`
 }
 
 // IsSettledOn reports whether the shard is on a node and not moving.

@@ -144,6 +144,7 @@ func (f *compareFlags) bind(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.configs, "strategy-config", nil,
 		"configuration of all strategies as a `JSON` object, or of the Nth as N=JSON; repeatable "+
 			"(default: that of the scenario or the records)")
+	f.addRuleFlags(cmd)
 	flags.StringVar(&f.out, "out", "", "write the chart to this `file`: .svg or .html")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	f.limits = limitFlags(cmd)

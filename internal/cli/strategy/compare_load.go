@@ -50,13 +50,17 @@ func (f *compareFlags) load(cmd *cobra.Command) (*comparedLoad, error) {
 			}
 		}
 	}
-	switch {
-	case changed("records"):
-		return f.recorded(cmd)
-	case changed("scenarios"):
-		return f.ofScenarios(cmd)
+	source := f.generated
+	if changed("records") {
+		source = f.recorded
+	} else if changed("scenarios") {
+		source = f.ofScenarios
 	}
-	return f.generated(cmd)
+	load, err := source(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return load, f.applyRules(cmd, load.plays...)
 }
 
 // generated makes a scenario of each --workload, or the default ones.

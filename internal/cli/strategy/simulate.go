@@ -36,6 +36,7 @@ type simulateResult struct {
 // simulateFlags are those of a cluster that is in no file; their names are those of keys of a scenario, but for event.
 type simulateFlags struct {
 	callFlags
+	ruleFlags
 	nodes, allOn, workload  string
 	shards, rounds, handoff int
 	random                  int64
@@ -105,6 +106,7 @@ Exit codes:
 	flags.StringVar(&f.out, "out", "",
 		"write the chart to this `file`: .svg, or .html to include the figures for each round")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
+	f.addRuleFlags(cmd)
 	f.limits = limitFlags(cmd)
 	flags.DurationVar(&f.budget, "budget", lab.Patience,
 		"time limit per call; generous by default, so that machine load does not affect the result")
@@ -181,7 +183,7 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 		return nil, err
 	}
 	s.Cluster.Configure(settings)
-	return s, nil
+	return s, f.applyRules(cmd, s)
 }
 
 // ofFile reads a scenario file and picks one scenario of it.

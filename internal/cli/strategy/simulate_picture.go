@@ -290,7 +290,7 @@ func (d *drawing) lane(i, y int) {
 	}
 	d.data.Values = append(d.data.Values, values)
 	d.add(`<g class="lane" data-node="%s"><title>%s: %s at the end, %d at most</title><rect class="hit" x="%d" y="%d" width="%d" height="%d"/>`,
-		svgText(l.node), svgText(l.node), l.last, most, simLeft, y, simWidth, d.pitch)
+		svgText(l.node), svgText(l.node), l.withStandbys(" standbys"), most, simLeft, y, simWidth, d.pitch)
 	if d.pitch >= simTall {
 		d.areas(l, bottom, height)
 	} else {
@@ -300,7 +300,8 @@ func (d *drawing) lane(i, y int) {
 		size := min(12, max(9, d.pitch))
 		middle := float64(y) + height/2 + float64(size)*.35
 		d.add(`<text class="end" x="%d" y="%.1f" font-size="%d">%s</text><text class="now" data-row="%d" x="%d" y="%.1f" font-size="%d">%s</text>`,
-			simLeft-8, middle, size, svgText(cut(l.node, 18)), i, simLeft+simWidth+8, middle, size, l.last)
+			simLeft-8, middle, size, svgText(cut(l.node, 18)), i, simLeft+simWidth+8, middle, size,
+			l.withStandbys(""))
 	}
 	d.add("</g>")
 }

@@ -33,9 +33,18 @@ type column []lab.Round
 
 // lane is what a node has in each column.
 type lane struct {
-	node  string
-	cells []cell
-	last  string // shards at the end; "gone"
+	node     string
+	cells    []cell
+	last     string // shards at the end; "gone"
+	standbys int    // at the end
+}
+
+// withStandbys returns what the node has at the end, with a noun for its standbys.
+func (l *lane) withStandbys(noun string) string {
+	if l.standbys == 0 {
+		return l.last
+	}
+	return fmt.Sprintf("%s + %d%s", l.last, l.standbys, noun)
 }
 
 // cell is the round of a column in which a node has the most shards.
@@ -64,7 +73,7 @@ func (r *simulateResult) timeline(mostColumns, mostLanes int) *timeline {
 			i, known := index[n.Node]
 			if !known {
 				i, index[n.Node] = len(lanes), len(lanes)
-				lanes = append(lanes, lane{n.Node, make([]cell, len(t.columns)), "gone"})
+				lanes = append(lanes, lane{node: n.Node, cells: make([]cell, len(t.columns)), last: "gone"})
 			}
 			c := cell{there: true, candidate: n.Candidate, shards: n.Shards + n.Waiting}
 			if n.Candidate && weights > 0 {
@@ -89,6 +98,7 @@ func (r *simulateResult) timeline(mostColumns, mostLanes int) *timeline {
 	}
 	for _, n := range r.last() {
 		lanes[index[n.Node]].last = fmt.Sprint(n.Shards + n.Waiting)
+		lanes[index[n.Node]].standbys = n.Standbys
 	}
 	slices.SortFunc(lanes, func(a, b lane) int {
 		return cmp.Or(cmp.Compare(off[b.node], off[a.node]),
@@ -240,7 +250,7 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	tables := []func(row func(...string)){func(row func(...string)) {
 		row("NODE", fmt.Sprintf("ROUNDS 0 TO %d", len(r.Rounds)), "SHARDS")
 		for _, l := range t.lanes {
-			row(l.node, l.sparkline(t.top), l.last)
+			row(l.node, l.sparkline(t.top), l.withStandbys(" standbys"))
 		}
 		if t.others > 0 {
 			row(fmt.Sprintf("and %s, closer to their fair share", command.Counted(t.others, "node")))

@@ -100,6 +100,8 @@ type Config struct {
 	// waits before it bootstraps. Both are for tests.
 	FastProbes     bool
 	BootstrapDelay time.Duration
+	// FirstVersion is the version of a cluster that this node creates, for tests. 0: the newest.
+	FirstVersion uint8
 	// OnDuplicate stops a node that has bootstrapped a second cluster.
 	OnDuplicate func(*DuplicateClusterError)
 

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -25,7 +26,7 @@ type reconciler struct {
 	server   sharding.Incarnation
 	label    string        // of the cluster
 	leaseTTL time.Duration // of a new cluster
-	types    []protocol.RegionInfo
+	version  uint8         // likewise
 	dir      *datadir.Dir
 	raft     *control.Server
 	peers    *peers.Peers
@@ -39,9 +40,9 @@ type reconciler struct {
 
 func newReconciler(c Config, j *Joiner, r *Remover, m *Monitor) *reconciler {
 	return &reconciler{
-		server: c.Server, label: c.File.Cluster, leaseTTL: c.File.Sharding.LeaseTTL, types: c.Types, dir: c.Dir,
+		server: c.Server, label: c.File.Cluster, leaseTTL: c.File.Sharding.LeaseTTL, dir: c.Dir,
 		raft: c.Raft, peers: c.Peers, session: c.Session, joiner: j, remover: r, monitor: m, log: c.Logger,
-		warnings: logging.Limiter{Every: time.Minute},
+		version: cmp.Or(c.FirstVersion, protocol.Newest), warnings: logging.Limiter{Every: time.Minute},
 	}
 }
 
@@ -112,7 +113,7 @@ func (r *reconciler) createCluster(ctx context.Context) {
 		ClusterID: id,
 		Label:     r.label,
 		Settings:  protocol.Settings{LeaseTTL: r.leaseTTL.Milliseconds()},
-		Version:   r.initialVersion(),
+		Version:   r.version,
 	}})
 	transient := []string{coordinator.CodeNotLeader, coordinator.CodeUnavailable, coordinator.CodeUnknownOutcome,
 		coordinator.CodeStaleTerm}
@@ -124,17 +125,6 @@ func (r *reconciler) createCluster(ctx context.Context) {
 	default:
 		r.log.Info("cluster created", "cluster", id)
 	}
-}
-
-// initialVersion returns the version that a new cluster starts with. Persistent types need a newer one than the
-// oldest. Without them, nodes of the first release can still join.
-func (r *reconciler) initialVersion() uint8 {
-	for _, t := range r.types {
-		if t.Persistence != "" {
-			return max(protocol.Newest, protocol.VersionOfStores)
-		}
-	}
-	return protocol.OldestVersion
 }
 
 // recordServers records in the log which node runs which Raft server, so that a server can be removed by node name. It

@@ -19,6 +19,7 @@ const (
 // The reasons of refusals that others branch on.
 const (
 	overBudget = "the copy budget is used up"
+	outranked  = "that node is less preferred than its owner"
 	moving     = "the shard is moving already, or has no owner"
 )
 
@@ -60,7 +61,7 @@ func (s *Scheduler) newBatch(c Cause) batch {
 	case movesPerPass:
 		_, spec := s.view.Strategy()
 		return batch{capacity: int(s.MaxMoves(spec))}
-	case leaving:
+	case leaving, few:
 		return batch{capacity: ShardsPerCall}
 	}
 	return batch{capacity: MovesPerEntry}
@@ -81,6 +82,8 @@ func (s *Scheduler) exceeds(l limit, b *batch, i uint32) bool {
 	switch owner := s.view.Owners()[i]; l {
 	case leaving:
 		return b.full() || b.byOwner[owner] >= s.mayLeave(owner)
+	case few:
+		return b.full() || s.leaving[owner]+b.byOwner[owner] >= maxJoiners
 	case joiners:
 		_, planned := s.standbys.moves[i] // a shard gets one new standby at a time
 		return b.full() || planned || b.byOwner[owner] >= maxJoiners
@@ -115,6 +118,7 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	default:
 		b.add(in, s.view.Owners()[in.Shard])
 	}
+	s.record(&in, r)
 	return r
 }
 
@@ -137,6 +141,14 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{"the shard has just been split", v.SplitDelay(i)}
 	case g&backoff != 0 && s.backsOff(in.Role, i):
 		return refusal{"an earlier move or copy of the shard has failed", s.nextInterval()}
+	case g&awaitedNode != 0 && s.awaitsReturn() && !s.bridgesReturn(in):
+		return refusal{reason: "a restarting node is expected back"}
+	case g&kept != 0 && s.isKept(in):
+		return refusal{reason: "its node is forbidden, and keeps it until an operator confirms that"}
+	case g&lessPreferred != 0 && target.Rank > s.ownerOf(i).Rank && s.IsCandidate(in.from):
+		return refusal{reason: outranked}
+	case g&unstable != 0 && s.awaitsStability(in):
+		return refusal{reason: "a copy waits until the preferred nodes have been stable for sharding.replace_after"}
 	case g&unreliable != 0 && s.unreliability(in, target) != "":
 		return refusal{reason: s.unreliability(in, target)}
 	case g&state != 0:
@@ -153,6 +165,9 @@ func (s *Scheduler) conflict(in *Intent, target *Node) string {
 			return "the replicas of the shard are changing"
 		}
 	case in.open:
+		if s.view.Held(in.Shard) {
+			return "the shard is pinned, or is being split"
+		}
 	default:
 		if err := s.view.CheckMove(in.move()); err != nil {
 			return err.Error()
@@ -183,6 +198,14 @@ func (s *Scheduler) unreliability(in *Intent, target *Node) string {
 	return ""
 }
 
+// isKept reports whether the replica that an intent would move is kept by a forbidden node.
+func (s *Scheduler) isKept(in *Intent) bool {
+	if in.Role == Standby {
+		return s.view.NodeWith(in.replace).Keeps()
+	}
+	return s.ownerOf(in.Shard).Keeps() && !s.view.Inherited(in.Shard)
+}
+
 func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {
 	c := s.view.Shard(i).Copies
 	return s.view.Settled(i) && c.IsStandby(from) && !c.Has(to) && !to.IsZero()
@@ -190,6 +213,6 @@ func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) b
 
 // Refuses returns why an operator may not give a shard to a node now, or "".
 func (s *Scheduler) Refuses(i uint32, target sharding.Member) string {
-	b := s.newBatch(Operator)
-	return s.admit(&b, s.intent(Operator, i, target, "")).reason
+	in := s.intent(Operator, i, target, "")
+	return s.check(policies[Operator].guards, &in).reason
 }

@@ -104,8 +104,7 @@ func (s *Scheduler) warnNoCandidates(shards int) {
 	}
 	a.warnNoCandidatesAt = s.nextInterval()
 	v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: shards, Text: fmt.Sprintf(
-		"%s of %s: no node can be the owner: it must host the type, have finished joining and not be draining",
-		Count(shards, "shard"), v.Name())})
+		"%s of %s: no node can be the owner: it must %s", Count(shards, "shard"), v.Name(), v.Requirements())})
 }
 
 // assign proposes the owners of the shards that still need one, with an entry for each cause.
@@ -117,7 +116,7 @@ func (s *Scheduler) assign(c *Call, r *Reply, owners []sharding.Member) {
 		if !pending || owners[k].IsZero() {
 			continue
 		}
-		if k < len(r.Homes.Standbys) && v.HasReplicas() {
+		if k < len(r.Homes.Standbys) && v.HasReplicas() && !c.narrowed() {
 			s.standbys.name(i, c, r.Homes.Standbys[k])
 		}
 		byCause[p.cause] = append(byCause[p.cause], protocol.Home{

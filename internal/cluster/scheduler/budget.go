@@ -38,8 +38,16 @@ type deferral struct {
 	until sharding.Instant
 }
 
+// follow gives a new strategy a full budget.
+func (b *budget) follow(strategy uint64) {
+	if b.strategy != strategy {
+		*b = budget{strategy: strategy}
+	}
+}
+
 // measureBudget takes the sizes of the shards from the input of a call.
 func (s *Scheduler) measureBudget(c *Call) {
+	s.budget.follow(c.Seq)
 	sizes := c.Input.Load.Bytes
 	s.budget.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
 	s.budget.unsized = s.group.CopyBudget > 0 &&

@@ -1,7 +1,9 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -34,13 +36,14 @@ type Call struct {
 	Input  *pluginapi.Snapshot
 	Shards []uint32 // to be allocated
 
-	cause   Cause
-	members []sharding.Member // of the nodes in Input
-	epochs  []sharding.Epoch  // of Shards, at the time of the call
-	began   sharding.Instant
-	pass    uint64         // the log index of the rebalance that it belongs to, or 0
-	trigger protocol.Cause // of a rebalance
-	resumes bool           // a rebalance that goes on where the one before was cut short
+	cause     Cause
+	members   []sharding.Member // of the nodes in Input
+	permitted []int             // the candidates before prefer has narrowed them
+	epochs    []sharding.Epoch  // of Shards, at the time of the call
+	began     sharding.Instant
+	pass      uint64         // the log index of the rebalance that it belongs to, or 0
+	trigger   protocol.Cause // of a rebalance
+	resumes   bool           // a rebalance that goes on where the one before was cut short
 }
 
 // Reply is the end of a Call. If the verdict is VerdictOK, the caller has checked Homes or Plan against the input.
@@ -51,22 +54,22 @@ type Reply struct {
 	Record  [32]byte // the digest of the input
 }
 
+// newCall returns a call whose candidates have yet to be narrowed.
 func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
 	seq, spec := s.view.Strategy()
 	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
-	c.Input, c.members = s.Input()
+	c.Input, c.members = s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
+		return s.backoffs.active(shardKey(ownerMoves, i), c.began)
+	})
+	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }
 
 // Input returns what the strategy would be shown now, and the process of each of its nodes.
 func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) {
-	now := s.view.Now()
-	in, members := s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
-		return s.backoffs.active(shardKey(ownerMoves, i), now)
-	})
-	_, spec := s.view.Strategy()
-	in.MaxMoves = uint64(s.MaxMoves(spec))
-	return in, members
+	c := s.newCall(pluginapi.OpRebalance, Rebalance)
+	s.narrow(c)
+	return c.Input, c.members
 }
 
 func (s *Scheduler) ask(c *Call) {
@@ -98,8 +101,8 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})
 	}
-	if !s.hasModule() {
-		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: fallback(c)})
+	if s.narrow(c); !s.hasModule() {
+		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
 	if len(shards) < ShardsPerCall { // a full call spreads its shards itself
@@ -115,10 +118,19 @@ func (s *Scheduler) mayAllocate() bool {
 	return c == nil || s.view.Now() >= c.began.Add(allocationTimeout)
 }
 
-func fallback(c *Call) pluginapi.Homes {
-	homes, err := hash.Strategy{}.Allocate(c.Input, c.Shards)
+// Fallback allocates shards for a strategy that has failed. A shard goes to a candidate with an in-sync standby, or
+// else to the one that the built-in hash chooses.
+func Fallback(in *pluginapi.Snapshot, shards []uint32) pluginapi.Homes {
+	homes, err := hash.Strategy{}.Allocate(in, shards)
 	if err != nil {
 		panic("scheduler: the built-in hash failed: " + err.Error()) // it has no way to fail
+	}
+	for k, i := range shards {
+		for _, standbys := range [...][]uint32{in.Standby2, in.Standby} { // the first one wins
+			if standbys != nil && standbys[i] != pluginapi.NoOwner && in.IsCandidate(int(standbys[i])) {
+				homes.Nodes[k] = int(standbys[i])
+			}
+		}
 	}
 	return homes
 }
@@ -145,7 +157,7 @@ func (s *Scheduler) Finish(r *Reply) bool {
 	case ok:
 		s.allocated(c, r)
 	case c.cause != Reallocation: // only the strategy wanted that move
-		r.Homes = fallback(c)
+		r.Homes = Fallback(c.Input, c.Shards)
 		s.allocated(c, r)
 	}
 	return true
@@ -158,12 +170,14 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	for k, i := range c.Shards {
 		owners[k] = c.memberAt(r.Homes.Nodes[k])
 		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
-			if n := c.Input.NodeIndex(string(pin)); n >= 0 && c.Input.IsCandidate(n) {
+			if n := c.Input.NodeIndex(string(pin)); slices.Contains(c.permitted, n) {
 				owners[k] = c.members[n]
 			}
 		}
 		if owners[k].IsZero() {
 			declined = append(declined, i)
+			why := "the strategy has chosen no owner: " + cmp.Or(r.reason(k), Clip(r.Homes.Reason), "it gave no reason")
+			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 		}
 	}
 	if r.Verdict == VerdictOK && len(declined) > 0 {
@@ -173,6 +187,9 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		s.allocation.postpone(declined, s.nextInterval())
 		s.assign(c, r, owners)
 		return
+	}
+	if c.cause == PreferredNode && s.view.HasReplicas() {
+		s.measureBudget(c)
 	}
 	b := batch{counted: true}
 	for k, i := range c.Shards {

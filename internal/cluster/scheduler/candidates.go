@@ -31,9 +31,11 @@ const (
 // hosts has the nodes that may get replicas, as of the last UpdateCandidates. The lists are ordered by member.
 type hosts struct {
 	candidates []sharding.Member
+	preferred  []sharding.Member // the candidates with the best rank
 	replicas   []sharding.Member // may get standbys, which need no working service
 	ring       *ring             // of replicas: see Scheduler.ring
 
+	preferredAt sharding.Instant // when preferred last changed
 	lostAt      uint64           // the log index at which the last candidate went; 0 if there never was one
 	gatherUntil sharding.Instant // 0 if the type is not gathering
 }
@@ -42,6 +44,7 @@ type hosts struct {
 func (s *Scheduler) Start(living []sharding.Member) {
 	s.standbys.all = true
 	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living), lostAt: s.view.Index()}
+	s.updatePreferred()
 }
 
 // Candidates returns the nodes that may get shards. The caller must not change the list.
@@ -72,8 +75,10 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 	again = again || slices.ContainsFunc(living, func(who sharding.Member) bool {
 		return s.onProbation(who) && s.grade(who) <= s.grade(h.candidates[0])
 	})
-	if !slices.Equal(candidates, h.candidates) {
-		h.candidates, s.scan.dirty, s.standbys.all, s.returns.next = candidates, true, true, 0
+	changed := !slices.Equal(candidates, h.candidates)
+	if h.candidates = candidates; s.updatePreferred() || changed {
+		s.Rescan()
+		s.standbys.all, s.returns.next = true, 0
 		s.rebalance.due, s.rebalance.moved = protocol.CauseMembership, nil
 		s.allocation.retryNow()
 	}

@@ -1,8 +1,6 @@
 package scheduler
 
 import (
-	"slices"
-
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -73,10 +71,16 @@ func (s *Scheduler) findPins(b *batch) {
 	}
 }
 
+// mustLeave reports whether a shard has to leave its owner. A forbidden node that has inherited it was only to copy it
+// away.
+func (s *Scheduler) mustLeave(owner *Node, i uint32) bool {
+	return owner.Drains || owner.Forbidden && (s.view.Inherited(i) || s.group.OffRules.Keep)
+}
+
 // drainingSlots returns the set of the slots from which a drain may take more shards now, or nil if there is none.
 func (s *Scheduler) drainingSlots() (set ShardSet) {
 	for _, slot := range s.view.Slots() {
-		if s.view.Node(slot).Drains && s.mayLeave(slot) > 0 {
+		if n := s.view.Node(slot); (n.Drains || n.Forbidden) && s.view.ShardCount(slot) > 0 && s.mayLeave(slot) > 0 {
 			set.Add(slot)
 		}
 	}
@@ -93,6 +97,7 @@ func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
 		switch shard := v.Shard(i); {
 		case b.full():
 			return
+		case !s.mustLeave(v.Node(slot), i):
 		case shard.HasState && v.Node(slot).Departing:
 			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
 		default:
@@ -101,12 +106,17 @@ func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
 	}
 }
 
-// shutdownIntent gives a shard to an in-sync replica, or to nobody.
+// shutdownIntent gives a shard to the most preferred of its healthiest in-sync replicas, or to nobody.
 func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
-	// Any replica is better than none.
-	for _, who := range slices.Concat(s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()) {
-		if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() {
-			return s.intent(Shutdown, i, who, "a copy of its state is there")
+	for _, nodes := range [...][]sharding.Member{s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()} {
+		var best *Node
+		for _, who := range nodes {
+			if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() && (best == nil || n.Rank < best.Rank) {
+				best = n
+			}
+		}
+		if best != nil {
+			return s.intent(Shutdown, i, best.Member, "a copy of its state is there")
 		}
 	}
 	return s.intent(Shutdown, i, sharding.Member{}, "its state stays here: it waits for this node")

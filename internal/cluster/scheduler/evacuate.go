@@ -88,7 +88,7 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
 			!s.IsCandidate(n.Member)
-		return v.SuccessorRank(slot) >= v.SuccessorRank(owner.Slot) || unproven || !fences && !n.Eligible()
+		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven || !fences && !n.Eligible()
 	})
 	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.LeaseTTL()),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
@@ -121,8 +121,8 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 	return fence
 }
 
-// successorOf returns the healthiest of some slots that has an in-sync replica, or 0. Among equals it is the one with
-// the fewest shards.
+// successorOf returns the healthiest of some slots that has an in-sync replica, or 0. Among equals it is the most
+// preferred, and then the one with the fewest shards.
 func (s *Scheduler) successorOf(c *protocol.Copies, slots map[sharding.Incarnation]uint32, promoted map[uint32]int) (
 	best uint32,
 ) {
@@ -133,7 +133,8 @@ func (s *Scheduler) successorOf(c *protocol.Copies, slots map[sharding.Incarnati
 	for _, store := range c.Set {
 		n := slots[store]
 		if n != 0 && (best == 0 || cmp.Or(
-			cmp.Compare(v.SuccessorRank(n), v.SuccessorRank(best)),
+			cmp.Compare(v.SuccessorOrder(n), v.SuccessorOrder(best)),
+			cmp.Compare(v.Node(n).Rank, v.Node(best).Rank),
 			cmp.Compare(v.ShardCount(n)+promoted[n], v.ShardCount(best)+promoted[best]),
 		) < 0) {
 			best = n

@@ -10,25 +10,27 @@ type Cause uint8
 
 // The causes.
 const (
-	StandbyBalance  Cause = iota // the standbys are uneven
-	StandbyRepair                // a standby is missing, or on a node that cannot keep it
-	Allocation                   // the shard has no owner
-	Evacuation                   // its owner is unhealthy, and the move is cheap or urgent
-	SlowEvacuation               // its owner is only slow, and the move needs a copy
-	Pin                          // it is not on the node to which it is pinned
-	Shutdown                     // its owner is shutting down
-	Drain                        // its owner is draining
-	Reallocation                 // the strategy wants it moved, and has not said where
-	Return                       // its owner before a restart or a fault is back
-	Rebalance                    // the strategy wants it moved
-	StrategyStandby              // the strategy wants its standby moved
-	Operator                     // an operator wants it moved
+	StandbyBalance   Cause = iota // the standbys are uneven
+	StandbyRepair                 // a standby is missing, or on a node that cannot keep it
+	Allocation                    // the shard has no owner
+	Evacuation                    // its owner is unhealthy, and the move is cheap or urgent
+	SlowEvacuation                // its owner is only slow, and the move needs a copy
+	Pin                           // it is not on the node to which it is pinned
+	Shutdown                      // its owner is shutting down
+	Drain                         // its owner is draining, or has to give it up because of require
+	Reallocation                  // the strategy wants it moved, and has not said where
+	Return                        // its owner before a restart or a fault is back
+	PreferredStandby              // a standby is on a more preferred node than its owner
+	PreferredNode                 // another node is more preferred than its owner
+	Rebalance                     // the strategy wants it moved
+	StrategyStandby               // the strategy wants its standby moved
+	Operator                      // an operator wants it moved
 	numCauses
 )
 
 var causeNames = [numCauses]string{
 	"standby balance", "standby repair", "allocation", "evacuation", "evacuation", "pin", "shutdown", "drain",
-	"rebalance", "return", "rebalance", "rebalance", "operator",
+	"rebalance", "return", "prefer", "prefer", "rebalance", "rebalance", "operator",
 }
 
 // String returns the name that an operator sees.
@@ -52,6 +54,15 @@ const (
 	unhealthy
 	// unreliable: the target's lease keeps expiring, it is cut off, or copies to it fail.
 	unreliable
+	// awaitedNode: a restarting node is expected back, so the present imbalance is temporary. One of its shards may
+	// still go to another standby.
+	awaitedNode
+	// kept: the replica is on a forbidden node, and no operator has confirmed that it should leave.
+	kept
+	// lessPreferred: the target has a worse rank than the owner, which is a candidate.
+	lessPreferred
+	// unstable: the move is a copy to more preferred nodes, and those have changed within replace_after.
+	unstable
 	// copyBudget: the move needs a copy, and the type's copy budget is used up.
 	copyBudget
 	// state: the log would refuse the move, because the shard is busy or pinned, or the target is not eligible.
@@ -66,6 +77,7 @@ const (
 	unlimited    limit = iota
 	movesPerPass       // the strategy's moves_per_pass, or else a window that follows the speed of the moves
 	leaving            // many for each owner, because a node that ends has little time
+	few                // a few for each owner, because each is a copy that nothing waits for
 	joiners            // as movesPerPass, but counting standbys that are being copied, and a few for each owner
 )
 
@@ -83,25 +95,33 @@ var policies [numCauses]policy
 
 func init() { // the sources read the table, so it cannot be their variable's initializer
 	type s = Scheduler
+	const (
+		health, drain, prefer      = protocol.CauseHealth, protocol.CauseDrain, protocol.CausePrefer
+		operator, rebalance, store = protocol.CauseOperator, protocol.CauseRebalance, protocol.CauseStore
+
+		// optional are the guards of any move that nothing depends on.
+		optional = pause | backoff | unreliable | state
+		// balancing are those of a move that may copy state only to improve the placement.
+		balancing = optional | awaitedNode | kept | copyBudget
+	)
 	policies = [...]policy{
-		StandbyBalance:  {(*s).balanceStandbys, "", unlimited, optional&^copyBudget | nonCandidate},
-		StandbyRepair:   {(*s).repairStandbys, "", unlimited, 0},
-		Allocation:      {(*s).allocate, "", unlimited, 0},
-		Evacuation:      {(*s).evacuate, protocol.CauseHealth, leaving, state},
-		SlowEvacuation:  {nil, protocol.CauseHealth, leaving, backoff | state},
-		Pin:             {(*s).scanOwners, protocol.CauseOperator, movesPerPass, split | backoff | nonCandidate | state},
-		Shutdown:        {nil, protocol.CauseDrain, leaving, splitDelay | state},
-		Drain:           {nil, protocol.CauseDrain, leaving, splitDelay | backoff | state},
-		Reallocation:    {(*s).reallocate, protocol.CauseRebalance, unlimited, optional},
-		Return:          {(*s).returnShards, protocol.CauseStore, movesPerPass, optional},
-		Rebalance:       {(*s).runRebalance, protocol.CauseRebalance, movesPerPass, optional},
-		StrategyStandby: {nil, "", joiners, optional | nonCandidate},
-		Operator:        {nil, protocol.CauseOperator, unlimited, unhealthy},
+		StandbyBalance:   {(*s).balanceStandbys, "", unlimited, optional | awaitedNode | nonCandidate},
+		StandbyRepair:    {(*s).repairStandbys, "", unlimited, 0},
+		Allocation:       {(*s).allocate, "", unlimited, 0},
+		Evacuation:       {(*s).evacuate, health, leaving, state},
+		SlowEvacuation:   {nil, health, leaving, backoff | state},
+		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | state},
+		Shutdown:         {nil, drain, leaving, splitDelay | state},
+		Drain:            {nil, drain, leaving, splitDelay | backoff | state},
+		Reallocation:     {(*s).reallocate, rebalance, unlimited, balancing | lessPreferred | unstable},
+		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
+		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},
+		PreferredNode:    {nil, prefer, few, balancing | lessPreferred | unstable},
+		Rebalance:        {(*s).runRebalance, rebalance, movesPerPass, balancing | lessPreferred | unstable},
+		StrategyStandby:  {nil, "", joiners, balancing | nonCandidate},
+		Operator:         {nil, operator, unlimited, unhealthy},
 	}
 }
-
-// optional are the guards of a move that only improves the balance.
-const optional = pause | backoff | unreliable | copyBudget | state
 
 // Role says which replica of a shard moves.
 type Role uint8

@@ -61,7 +61,7 @@ func (s *Scheduler) runRebalance() {
 		r.discard()
 		return
 	}
-	if s.deciding || s.awaitsReturn() || v.Overdue() {
+	if s.deciding || s.returnHoldsPlans() || v.Overdue() {
 		return
 	}
 	now, stale := v.Now(), false
@@ -100,11 +100,12 @@ func (s *Scheduler) beginPass(trigger protocol.Cause, resumes bool) {
 	s.deciding = true
 	body := &protocol.BeginPass{Type: v.Name(), Seed: v.Random(), Cause: trigger}
 	v.Propose(&protocol.Entry{Kind: protocol.KindBeginPass, BeginPass: body}, func(res Result) {
-		if s.deciding = false; !res.Applied || !s.hasModule() || s.awaitsReturn() {
+		if s.deciding = false; !res.Applied || !s.hasModule() || s.returnHoldsPlans() {
 			s.rebalance.due = trigger
 			return
 		}
 		c := s.newCall(pluginapi.OpRebalance, Rebalance)
+		s.narrow(c)
 		index, seed, now := v.LastPass()
 		c.Input.Seed, c.Input.Now = seed, uint64(max(now, 0))
 		c.pass, c.trigger, c.resumes = index, trigger, resumes
@@ -115,9 +116,7 @@ func (s *Scheduler) beginPass(trigger protocol.Cause, resumes bool) {
 // rebalanced takes a strategy's plan, in its order.
 func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
 	v, r, plan := s.view, &s.rebalance, &reply.Plan
-	if s.budget.strategy != c.Seq {
-		s.budget = budget{strategy: c.Seq}
-	}
+	s.budget.follow(c.Seq)
 	s.budget.reason, s.budget.deferred = Clip(plan.Reason), nil
 	if v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 {
 		s.measureBudget(c)

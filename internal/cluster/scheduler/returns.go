@@ -39,6 +39,19 @@ func (s *Scheduler) awaitsReturn() bool {
 	return len(r.shards) > 0 && (r.since == 0 || s.view.Now() < r.since.Add(min(ReturnTimeout, s.group.replaceAfter())))
 }
 
+// returnHoldsPlans reports whether the strategy is not even asked meanwhile. Before cluster version 9, a promotion
+// would make the log forget where the shard belongs.
+func (s *Scheduler) returnHoldsPlans() bool {
+	return s.awaitsReturn() && s.view.Version() < protocol.VersionOfRules
+}
+
+// bridgesReturn reports whether an intent only gives a shard that awaits its return to another standby. The log has
+// chosen its present owner without the strategy, which may not allow that node.
+func (s *Scheduler) bridgesReturn(in *Intent) bool {
+	_, awaits := s.returns.shards[in.Shard]
+	return awaits && in.Role == Owner && !in.Target.IsZero() && !s.needsCopy(in) && !s.returnHoldsPlans()
+}
+
 // returnShards is the source for shards whose former owner is back.
 func (s *Scheduler) returnShards() {
 	v, r := s.view, &s.returns
@@ -63,13 +76,17 @@ func (s *Scheduler) returnShards() {
 		}
 	}
 	slices.Sort(due)
-	b := s.newBatch(Return)
+	b, away := s.newBatch(Return), len(r.shards)-len(due)
 	for _, i := range due {
-		if c := v.Shard(i).Copies; !b.full() && c.Has(c.Preferred) {
-			s.admit(&b, s.intent(Return, i, back[c.Preferred], "that node owned it before its restart or fault"))
+		c := v.Shard(i).Copies
+		if b.full() || !c.Has(c.Preferred) {
+			continue
+		}
+		in := s.intent(Return, i, back[c.Preferred], "that node owned it before its restart or fault")
+		if s.admit(&b, in).reason == outranked { // waiting would not help
+			delete(r.shards, i)
 		}
 	}
-	away := len(r.shards) - len(due)
 	if r.since == 0 || len(b.admitted) > 0 || away != r.away {
 		r.since = now
 	}

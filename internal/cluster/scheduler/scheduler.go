@@ -21,6 +21,18 @@ type Config struct {
 	CopyBudget        int
 	CopyRate          int64
 	Off               health.Mutations
+	OffRules          Mutations
+}
+
+// Mutations names the checks of placement rules that a mutation test can take out.
+type Mutations struct {
+	Require    bool // treat a forbidden node as eligible
+	StopCopies bool // let the copies in progress to a node go on when it becomes forbidden
+	Successor  bool // let a forbidden replica inherit beside a permitted one
+	Split      bool // split shards on a forbidden node
+	Replace    bool // give up a forbidden standby that has no replacement
+	Keep       bool // move shards off a forbidden node that no operator has confirmed
+	Prefer     bool // ignore prefer at a failover
 }
 
 func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, 2*time.Minute) }
@@ -63,12 +75,14 @@ type Scheduler struct {
 
 	backoffs backoffs
 	budget   budget
+	refusals map[uint32]lastRefusal
 
 	hosts      hosts
 	allocation allocation
 	evacuation evacuation
 	scan       scan
 	returns    returns
+	preference preference
 	rebalance  rebalance
 	standbys   standbys
 }
@@ -77,7 +91,7 @@ type Scheduler struct {
 func New(group *Group, view View) *Scheduler {
 	return &Scheduler{
 		view: view, group: group, copying: map[uint32]sharding.Instant{},
-		moving: map[uint32]uint32{}, leaving: map[uint32]int{},
+		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, refusals: map[uint32]lastRefusal{},
 		allocation: allocation{pending: map[uint32]pendingAllocation{}},
 		scan:       scan{dirty: true},
 		returns:    returns{shards: map[uint32]sharding.Incarnation{}},
@@ -113,7 +127,7 @@ func (s *Scheduler) Copying() []uint32 { return slices.Sorted(maps.Keys(s.copyin
 func (s *Scheduler) ShardChanged(i uint32) {
 	shard := s.view.Shard(i)
 	delete(s.allocation.pending, i)
-	s.scan.dirty = true
+	s.scan.dirty, s.preference.settled = true, false
 	s.followMove(i, shard)
 	if s.view.HasReplicas() {
 		s.standbys.changed.Add(i)
@@ -164,11 +178,14 @@ func (s *Scheduler) followCopy(i uint32, shard Shard) {
 // ShardStarted follows a new owner's confirmation.
 func (s *Scheduler) ShardStarted(i uint32) { s.rebalance.window.end(i, s.view.Now()) }
 
-// MembersChanged follows a change of a registration, a drain or a health condition.
-func (s *Scheduler) MembersChanged() { s.scan.dirty, s.standbys.all, s.evacuation.next = true, true, 0 }
+// MembersChanged follows a change of a registration, a drain, a health condition or a rule.
+func (s *Scheduler) MembersChanged() {
+	s.Rescan()
+	s.standbys.all, s.evacuation.next = true, 0
+}
 
 // Rescan follows a change that may let a pinned or draining shard move.
-func (s *Scheduler) Rescan() { s.scan.dirty = true }
+func (s *Scheduler) Rescan() { s.scan.dirty, s.preference.settled = true, false }
 
 // ReviewStandbys has the standbys of all shards checked.
 func (s *Scheduler) ReviewStandbys() { s.standbys.all = true }

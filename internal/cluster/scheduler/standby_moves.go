@@ -66,7 +66,7 @@ func (s *Scheduler) followPlan(c *Call, plan *standbyPlan) {
 	if !s.view.HasReplicas() || !s.movesStandbys() {
 		return
 	}
-	byStrategy := plan != nil && plan.moves != nil
+	byStrategy := plan != nil && plan.moves != nil && !c.narrowed()
 	if m.strategy != c.Seq || plan != nil && byStrategy != m.byStrategy {
 		m.strategy, m.byStrategy, m.all = c.Seq, byStrategy, true
 	}
@@ -113,7 +113,8 @@ func (s *Scheduler) noteStandbyMoves(n int, why string) {
 	}
 }
 
-// applyChoices puts an admitted move into a shard's plan, or the first standbys that its strategy has named.
+// applyChoices puts an admitted move into a shard's plan, or else its first standbys: those that its strategy has
+// named, or those of the shard from which it is split.
 func (p *placer) applyChoices(plan *standbyPlaces) {
 	v, c := p.view, &p.copies
 	if in, is := p.standbys.moves[p.shard]; is && !p.check(policies[in.Cause].guards, &in).refused() {
@@ -125,6 +126,14 @@ func (p *placer) applyChoices(plan *standbyPlaces) {
 		return !p.IsCandidate(who) || !v.NodeOf(who).Eligible() || who == p.owner.Member
 	})
 	delete(p.standbys.named, p.shard)
+	if parent, splitting := v.Parent(p.shard); splitting && v.Shard(parent).Copies != nil {
+		named = nil // it gets half of its parent's data, which must not go to further nodes
+		for _, store := range v.Shard(parent).Copies.Standbys() {
+			if n := v.NodeWith(store); n.Eligible() && store != p.owner.Store {
+				named = append(named, n.Member)
+			}
+		}
+	}
 	if plan[0].IsZero() && len(c.Set) == 1 && len(c.Former) == 0 {
 		for k, who := range named[:min(len(named), len(plan))] {
 			plan[k] = v.NodeOf(who).Store

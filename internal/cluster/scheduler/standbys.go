@@ -224,7 +224,7 @@ func (p *placer) awaited() []sharding.Incarnation {
 		if !n.Registered {
 			return p.view.Superseded(store)
 		}
-		return n.Store != store || !n.Hosts || n.Drains && !n.Ends
+		return n.Store != store || !n.Hosts || n.Forbidden || n.Drains && !n.Ends
 	})
 }
 
@@ -258,6 +258,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 
 	if !present.IsZero() {
 		switch n, inSync := v.NodeWith(present), c.Has(present); {
+		case n.DrainsByRule && n.Hosts && inSync && !p.group.OffRules.Replace: // it stays unless it can be replaced
 		case n.Registered && (n.Drains && !n.Ends || !n.Hosts):
 			if v.Version() >= protocol.VersionOfMinReplicas { // its owner keeps it for as long as the minimum needs it
 				x.best = sharding.Incarnation{}
@@ -267,7 +268,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 			x.anyHealth = false
 		case !n.Conditions.Connected() && !inSync: // a disk may be slow because of the copy
 			x.best = sharding.Incarnation{}
-		case !n.Registered || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys():
+		case !n.Registered || n.Keeps() || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys():
 			return present
 		default:
 			x.anyZone, x.anyHealth = false, false

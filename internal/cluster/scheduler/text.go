@@ -31,6 +31,8 @@ func Because(c protocol.Cause) string {
 		return "its node is unhealthy"
 	case protocol.CauseFailover:
 		return "its owner's short lease was revoked"
+	case protocol.CausePrefer:
+		return "the type prefers that node"
 	case protocol.CauseSplit:
 		return "the type is being resharded"
 	case protocol.CauseOperator:

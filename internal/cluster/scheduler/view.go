@@ -34,6 +34,10 @@ type Shards interface {
 	// HasStandbys reports whether any shard has ever had a second replica.
 	HasStandbys() bool
 	AnyServed() bool
+	// HasPreference reports whether the type has the rule prefer.
+	HasPreference() bool
+	// Requirements completes the sentence "An owner must …".
+	Requirements() string
 
 	Shard(i uint32) Shard
 	// Owners returns the slot of each shard's owner.
@@ -52,7 +56,13 @@ type Shards interface {
 	InSplit(i uint32) bool
 	// SplitDelay returns when a shard that has just been split may leave a draining node, or 0 if it may now.
 	SplitDelay(i uint32) sharding.Instant
-	// Pin returns the node to which a shard is pinned, or "".
+	// Parent returns the shard from which a shard is being split, if it does not serve its entities yet.
+	Parent(i uint32) (parent uint32, splitting bool)
+	// Held reports whether a pin or a split keeps a shard on its owner.
+	Held(i uint32) bool
+	// Inherited reports whether a shard's owner took it over as a standby.
+	Inherited(i uint32) bool
+	// Pin returns the node to which a shard is pinned. It is "" if there is none, or that node is forbidden.
 	Pin(i uint32) sharding.NodeID
 	// Pinned returns the pinned shards in ascending order.
 	Pinned() []uint32
@@ -112,8 +122,8 @@ type Nodes interface {
 	ShardCount(slot uint32) int
 	// Holders returns the slots of the nodes that could inherit a shard, by store.
 	Holders() map[sharding.Incarnation]uint32
-	// SuccessorRank returns the severity by which the log chooses among the replicas of a shard without an owner.
-	SuccessorRank(slot uint32) Severity
+	// SuccessorOrder is how the log chooses among the replicas of a shard without an owner. Lower is better.
+	SuccessorOrder(slot uint32) int
 
 	// Living returns the members that have settled, hold a lease and are not leaving, in order.
 	Living() []sharding.Member
@@ -152,10 +162,17 @@ type Node struct {
 	Drains    bool // it gives up its shards and standbys of the type
 	Ends      bool // it drains because its process is shutting down
 	Departing bool // it drains, and has no time or no means to copy state first
+
+	Forbidden    bool // by the rule require
+	DrainsByRule bool // it drains only because it is forbidden, and an operator has confirmed that
+	Rank         int  // by the rule prefer; lower is better
 }
 
 // Eligible reports whether the log lets the node get a shard or a standby.
-func (n *Node) Eligible() bool { return n.Hosts && !n.Drains }
+func (n *Node) Eligible() bool { return n.Hosts && !n.Drains && !n.Forbidden }
+
+// Keeps reports whether the node is forbidden, but keeps what it has until an operator confirms that.
+func (n *Node) Keeps() bool { return n.Forbidden && !n.Drains }
 
 // Session is the leader's contact with a member.
 type Session struct {

@@ -2,7 +2,7 @@ package archtest
 
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
-	"internal/cluster/scheduler/...",
+	"internal/cluster/scheduler/...", "internal/base/selector",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 }
@@ -116,7 +116,7 @@ var Rules = []Rule{
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
-			"internal/cluster/scheduler/...",
+			"internal/cluster/scheduler/...", "internal/base/selector",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
@@ -268,7 +268,8 @@ var Rules = []Rule{
 		Name: "config and tomldoc import toml alone", Reason: "a configuration can be checked without anything that " +
 			"it configures",
 		In: []string{"internal/config/...", "internal/base/tomldoc/..."}, Allow: []string{"github.com/BurntSushi/toml",
-			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest"},
+			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest",
+			"internal/base/selector"},
 	},
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",

@@ -80,6 +80,7 @@ func (n *Node) registerCommands(s *httpapi.Server) {
 		return spec.NodesHealthView{Nodes: healthyNodes()}, n.note("scrub %s", r.Node)
 	})
 	n.registerReshard(s)
+	n.registerRules(s)
 	httpapi.Handle(s, spec.DropType, func(_ context.Context, r spec.DropRequest) (spec.DropView, error) {
 		v := spec.DropView{
 			Type: r.Type, State: spec.DropRemoved, Shards: 4,

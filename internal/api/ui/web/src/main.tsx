@@ -14,6 +14,7 @@ import { Inspector } from "./panels/inspector";
 import { Letters } from "./panels/letters";
 import { MemberList } from "./panels/members";
 import { ReplicationPanel } from "./panels/replication";
+import { RulesPanel } from "./panels/rules";
 import { SignIn } from "./panels/signin";
 import { Strategies } from "./panels/strategies";
 import { Summary } from "./panels/summary";
@@ -67,6 +68,7 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
             <EntityList />
             <Strategies />
             <ReplicationPanel />
+            <RulesPanel />
             <MemberList />
             <Letters />
           </div>

@@ -98,6 +98,26 @@ export interface ShardRows {
   shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
+export interface Rules {
+  types: TypeRules[];
+}
+
+export interface TypeRules {
+  type: string;
+  require: string;
+  prefer: string[];
+  unpreferred: number;
+  violations: Violation[];
+}
+
+export interface Violation {
+  node: string;
+  shards: number;
+  standbys: number;
+  pins: number;
+  draining: boolean;
+}
+
 export interface Replication {
   types: TypeReplication[];
   nodes: { node: string; corrupt: number; fault: string }[];

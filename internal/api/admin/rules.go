@@ -1,0 +1,258 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const callRules = "rules/1" // rulesQuery → spec.RulesView, in JSON; to the leader
+
+const rulesLogInterval = 5 * time.Second
+
+// rulesQuery asks for the rules of all types, or for those that one type would have after a change.
+type rulesQuery struct {
+	Plan *protocol.SetRule `cbor:"0,keyasint,omitempty"`
+}
+
+// rulesAPI shows and changes the placement rules.
+type rulesAPI struct {
+	file       rulesOfFile
+	operations *operationAPI
+	raft       *control.Server
+	calls      *rpc.Client
+	log        *slog.Logger
+}
+
+func newRulesAPI(c Config, operations *operationAPI) *rulesAPI {
+	a := &rulesAPI{
+		file: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self}, operations: operations, raft: c.Raft, calls: c.Calls,
+		log: c.Logger,
+	}
+	c.Mux.Handle(callRules, rpc.Decoded(a.serveRules))
+	return a
+}
+
+func (a *rulesAPI) register(s *httpapi.Server) {
+	httpapi.Handle(s, spec.Rules, httpapi.NoRequest(a.Rules))
+	httpapi.Handle(s, spec.SetRule, a.SetRule)
+}
+
+// Rules lists the rules of all types. A coordinator answers from its own copy of the log.
+func (a *rulesAPI) Rules(ctx context.Context) (v spec.RulesView, err error) {
+	if a.raft != nil {
+		a.raft.ViewState(func(s *coordinator.State) { v = rulesView(s) })
+		return v, nil
+	}
+	if a.file.checkVersion() != nil { // the leader may run an older release
+		return spec.RulesView{Types: []spec.TypeRulesView{}}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	return a.queryRules(ctx, rulesQuery{})
+}
+
+// SetRule changes a rule, and returns what has to move because of that.
+func (a *rulesAPI) SetRule(ctx context.Context, r spec.SetRuleRequest) (spec.TypeRulesView, error) {
+	selectors, err := parseRule(r.Rule, r.Value)
+	if err != nil {
+		return spec.TypeRulesView{}, &problem.Error{Kind: problem.BadRequest, Detail: err.Error(),
+			Hint: "docs/operations/placement.md describes the rules"}
+	}
+	change := &protocol.SetRule{Type: r.Type, Rule: r.Rule, Selectors: selectors, Force: r.Force}
+	plan, err := a.queryRules(ctx, rulesQuery{Plan: change})
+	if err != nil || len(plan.Types) == 0 { // a leader of an older release could not explain it
+		return spec.TypeRulesView{}, cmp.Or(a.file.checkVersion(), err)
+	}
+	if !r.DryRun {
+		err = a.operations.submit(ctx, operation{Op: opSetRule, Rule: change})
+	}
+	return plan.Types[0], err
+}
+
+// parseRule returns the selectors in a rule's value. Those of prefer are separated by semicolons, or are a TOML array.
+func parseRule(rule, value string) (selectors []string, err error) {
+	switch value = strings.TrimSpace(value); {
+	case rule != protocol.RuleRequire && rule != protocol.RulePrefer:
+		return nil, fmt.Errorf("there is no rule %.20q: use require or prefer", rule)
+	case value == "":
+		return nil, nil
+	case rule == protocol.RuleRequire:
+		s, err := selector.Parse(value)
+		return []string{s.String()}, err
+	}
+	array := struct{ Prefer []string }{strings.Split(value, ";")}
+	if strings.HasPrefix(value, "[") {
+		if array.Prefer = nil; tomldoc.Decode("Prefer = "+value, &array) != nil {
+			return nil, fmt.Errorf(`%.100q is not a list of selectors: write it like "zone=a; zone=b"`, value)
+		}
+	}
+	rules, err := selector.ParseRules("", array.Prefer)
+	_, selectors = rules.Texts()
+	return selectors, err
+}
+
+func joinSelectors(selectors []string) string { return strings.Join(selectors, "; ") }
+
+func (a *rulesAPI) queryRules(ctx context.Context, q rulesQuery) (v spec.RulesView, err error) {
+	body, err := cbor.Marshal(q)
+	if err == nil {
+		body, err = a.calls.CallLeader(ctx, callRules, body, rpc.Read)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &v)
+	}
+	return v, err
+}
+
+func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery) (_ []byte, err error) {
+	if !a.raft.Leads() {
+		return nil, rpc.ErrNotLeader
+	}
+	var v spec.RulesView
+	err = rpc.ErrNotLeader // if the server has closed
+	a.raft.ViewState(func(s *coordinator.State) {
+		if err = nil; q.Plan == nil {
+			v = rulesView(s)
+			return
+		}
+		status, r := s.PlanRule(coordinator.SetRule{Body: *q.Plan})
+		if v.Types = append(v.Types, typeRulesView(s, q.Plan.Type, status)); r.Code != "" {
+			err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(v)
+}
+
+func rulesView(s *coordinator.State) spec.RulesView {
+	v := spec.RulesView{Types: []spec.TypeRulesView{}}
+	for _, t := range s.Types() {
+		r := typeRulesView(s, t, s.Rules(t))
+		if r.Require != "" || len(r.Prefer)+len(r.RequireDrift)+len(r.PreferDrift) > 0 {
+			v.Types = append(v.Types, r)
+		}
+	}
+	return v
+}
+
+func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator.RulesStatus) spec.TypeRulesView {
+	v := spec.TypeRulesView{
+		Type: t, Require: status.Require, Prefer: append([]string{}, status.Prefer...),
+		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
+		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
+		Violations: []spec.ViolationView{},
+	}
+	for _, violation := range status.Violations {
+		v.Violations = append(v.Violations, spec.ViolationView(violation))
+	}
+	s.FiledRules(t, func(node sharding.NodeID, require string, prefer []string) {
+		if require != v.Require {
+			v.RequireDrift = append(v.RequireDrift, spec.FiledView{Node: node, Value: require})
+		}
+		if !slices.Equal(prefer, v.Prefer) {
+			v.PreferDrift = append(v.PreferDrift, spec.FiledView{Node: node, Value: joinSelectors(prefer)})
+		}
+	})
+	return v
+}
+
+// asSettings lists the rules as cluster-wide settings. It is empty without a leader.
+func (a *rulesAPI) asSettings(ctx context.Context) []spec.SettingView {
+	v, _ := a.Rules(ctx)
+	var views []spec.SettingView
+	for _, t := range v.Types {
+		require, prefer := spec.RuleSetting(t.Type, protocol.RuleRequire), spec.RuleSetting(t.Type, protocol.RulePrefer)
+		views = append(views,
+			spec.SettingView{Name: require, Value: t.Require, Drift: t.RequireDrift},
+			spec.SettingView{Name: prefer, Value: joinSelectors(t.Prefer), Drift: t.PreferDrift})
+	}
+	return slices.DeleteFunc(views, func(s spec.SettingView) bool { return s.Value == "" && len(s.Drift) == 0 })
+}
+
+// logRules logs each warning about the rules in this node's file when it begins to apply, until ctx ends.
+func (a *rulesAPI) logRules(ctx context.Context) {
+	tick := time.NewTicker(rulesLogInterval)
+	defer tick.Stop()
+	var logged []string
+	for slices.ContainsFunc(a.file.regions, func(g protocol.RegionInfo) bool { return g.HasRules() }) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		warnings := a.file.inactive()
+		for _, s := range a.asSettings(ctx) {
+			k := slices.IndexFunc(s.Drift, func(d spec.FiledView) bool { return d.Node == a.file.self.Node })
+			if k >= 0 {
+				warnings = append(warnings, fmt.Sprintf("%s is %q in the cluster, but this node's file says %q: "+
+					"change the file, or the cluster with drover cluster set", s.Name, s.Value, s.Drift[k].Value))
+			}
+		}
+		for _, w := range warnings {
+			if !slices.Contains(logged, w) {
+				a.log.Warn(w)
+			}
+		}
+		logged = warnings
+	}
+}
+
+// rulesOfFile tells whether the rules in this node's file can take effect.
+type rulesOfFile struct {
+	regions []protocol.RegionInfo
+	session Session
+	peers   *peers.Peers
+	self    sharding.Member
+}
+
+// checkVersion returns an error if the cluster is known to be too old for rules.
+func (f rulesOfFile) checkVersion() error {
+	if own := f.session.Authority(); own.LeaseUntil > 0 && own.Active < protocol.VersionOfRules {
+		return &problem.Error{Kind: problem.Conflict,
+			Detail: fmt.Sprintf("placement rules need cluster version %d, and version %d is active",
+				protocol.VersionOfRules, own.Active),
+			Hint: "drover cluster upgrade shows what the next version waits for"}
+	}
+	return nil
+}
+
+// inactive returns a warning for each type whose rules wait for the cluster version.
+func (f rulesOfFile) inactive() (warnings []string) {
+	for _, g := range f.regions {
+		if !g.HasRules() || f.checkVersion() == nil {
+			continue
+		}
+		effect := "does not serve this new type yet"
+		if slices.ContainsFunc(f.peers.Registered(), func(m protocol.MemberRecord) bool {
+			return m.Member == f.self && slices.Contains(slices.Concat(m.Hosts, m.Proxies), g.Type)
+		}) {
+			effect = "serves the type without them"
+		}
+		warnings = append(warnings, fmt.Sprintf("the placement rules of %s need cluster version %d, so node %s %s: "+
+			"see drover cluster upgrade", g.Type, protocol.VersionOfRules, f.self.Node, effect))
+	}
+	return warnings
+}

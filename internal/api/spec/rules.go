@@ -1,0 +1,78 @@
+package spec
+
+import (
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Rules is GET /cluster/rules.
+var Rules = declare[None, RulesView](Route{
+	Method: "GET", Pattern: "/cluster/rules", Access: Read, Recent: true,
+	Summary:  "List the placement rules of each type, and the nodes that violate them",
+	Problems: []problem.Kind{problem.Unavailable},
+})
+
+// SetRule is POST /cluster/types/{type}/rules/{rule}.
+var SetRule = declare[SetRuleRequest, TypeRulesView](Route{
+	Method: "POST", Pattern: "/cluster/types/{type}/rules/{rule}", Access: Admin, Recent: true,
+	Summary: "Change the rule require or prefer of a type, and show what has to move",
+	Query: []Param{
+		{Name: "value", Doc: "a selector, or for prefer several, separated by semicolons; omit it to remove the rule"},
+		{Name: "dry_run", Doc: "1: check the request, but change nothing", OneOf: onlyOne},
+		{Name: "force", Doc: "1: accept a require that leaves fewer than standby + 1 hosts", OneOf: onlyOne},
+	},
+	Problems: operating(problem.UnknownType),
+})
+
+// SetRuleRequest changes a placement rule.
+type SetRuleRequest struct {
+	Type   sharding.TypeName `path:"type,known"`
+	Rule   string            `path:"rule"`
+	Value  string            `query:"value"`
+	DryRun bool              `query:"dry_run"`
+	Force  bool              `query:"force"`
+}
+
+// RuleSetting names a rule as a cluster-wide setting.
+func RuleSetting(t sharding.TypeName, rule string) string { return "type." + string(t) + "." + rule }
+
+// ParseRuleSetting is the inverse of RuleSetting.
+func ParseRuleSetting(name string) (t sharding.TypeName, rule string, ok bool) {
+	rule = name[strings.LastIndex(name, ".")+1:]
+	t = sharding.TypeName(strings.TrimSuffix(strings.TrimPrefix(name, "type."), "."+rule))
+	return t, rule, name == RuleSetting(t, rule) && (rule == protocol.RuleRequire || rule == protocol.RulePrefer)
+}
+
+// RulesView is GET /cluster/rules.
+type RulesView struct {
+	Types []TypeRulesView `json:"types"` // that have a rule in the cluster or in a file, by name
+}
+
+// TypeRulesView has the placement rules of a type.
+type TypeRulesView struct {
+	Type    sharding.TypeName `json:"type"`
+	Require string            `json:"require"`
+	Prefer  []string          `json:"prefer"`
+	// Hosts may get owners and standbys. Preferred are those of them that have the best rank.
+	Hosts     []sharding.NodeID `json:"hosts"`
+	Preferred []sharding.NodeID `json:"preferred"`
+	// Unpreferred counts the shards that are not pinned, and whose owners are other hosts than those.
+	Unpreferred int             `json:"unpreferred"`
+	Violations  []ViolationView `json:"violations"`
+	// RequireDrift and PreferDrift list the nodes whose files have another value.
+	RequireDrift []FiledView `json:"requireDrift,omitempty"`
+	PreferDrift  []FiledView `json:"preferDrift,omitempty"`
+}
+
+// ViolationView is what a node still has of a type, although it does not match require.
+type ViolationView struct {
+	Node     sharding.NodeID `json:"node"`
+	Shards   int             `json:"shards"`
+	Standbys int             `json:"standbys"`
+	Pins     int             `json:"pins"` // they are ignored
+	// Draining is false if the node keeps its replicas until an operator confirms the rule.
+	Draining bool `json:"draining"`
+}

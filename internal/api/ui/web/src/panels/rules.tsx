@@ -1,0 +1,32 @@
+import { usePoll } from "../live";
+import { Panel, Table } from "../parts";
+import type { Rules, Violation } from "../views";
+import { figure } from "../words";
+
+const HEADS = ["Type", "require", "prefer", "On less preferred nodes", "Violations"];
+
+function describe(v: Violation): string {
+  const next = v.draining ? "moving away" : "kept until confirmed";
+  const held = v.shards + v.standbys > 0 ? [`${figure(v.shards)} owned, ${figure(v.standbys)} standby, ${next}`] : [];
+  return `${v.node}: ${[...held, ...(v.pins > 0 ? [`${figure(v.pins)} pinned, ignored`] : [])].join("; ")}`;
+}
+
+export function RulesPanel() {
+  const types = usePoll<Rules>("cluster/rules", 5000).data?.types.filter((t) => t.require || t.prefer.length) ?? [];
+  if (!types.length) return null;
+  return (
+    <Panel title="Placement rules">
+      <Table label="Placement rules and their violations" heads={HEADS}>
+        {types.map((t) => (
+          <tr key={t.type}>
+            <td>{t.type}</td>
+            <td>{t.require || "any node"}</td>
+            <td>{t.prefer.join("; ") || "none"}</td>
+            <td>{figure(t.unpreferred)}</td>
+            <td>{t.violations.length ? t.violations.map((v) => <div key={v.node}>{describe(v)}</div>) : "none"}</td>
+          </tr>
+        ))}
+      </Table>
+    </Panel>
+  );
+}

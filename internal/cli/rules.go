@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/sharding"
+)
+
+// setRule changes a placement rule, and prints what has to move.
+func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON bool) error {
+	v, err := client.Call(cmd.Context(), c, spec.SetRule, r)
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		return command.WriteJSON(cmd.OutOrStdout(), v)
+	}
+	lines := describeRules(v)
+	if len(v.Violations)+v.Unpreferred == 0 {
+		lines = append(lines, "nothing has to move")
+	}
+	switch name := spec.RuleSetting(r.Type, r.Rule); {
+	case r.DryRun:
+		lines = append(lines, "this was a dry run: nothing was changed")
+	case strings.TrimSpace(r.Value) == "":
+		lines = append(lines, name+" is removed; also remove it from each node's node.toml")
+	default:
+		lines = append(lines, name+" is set; also set it in each node's node.toml")
+	}
+	return printLines(cmd, lines)
+}
+
+// tellRules adds a type's rules to its shards. It is silent if the node cannot tell, as one of an older release.
+func tellRules(cmd *cobra.Command, c *client.Client, t sharding.TypeName) error {
+	v, _ := client.Get(cmd.Context(), c, spec.Rules)
+	for _, rules := range v.Types {
+		if lines := describeRules(rules); rules.Type == t && len(lines) > 0 {
+			return printLines(cmd, append([]string{""}, lines...))
+		}
+	}
+	return nil
+}
+
+func printLines(cmd *cobra.Command, lines []string) error {
+	for i := range lines {
+		lines[i] = client.Printable(lines[i])
+	}
+	return command.WriteText(cmd.OutOrStdout(), strings.Join(lines, "\n")+"\n")
+}
+
+func describeRules(v spec.TypeRulesView) (lines []string) {
+	if v.Require != "" {
+		lines = append(lines, fmt.Sprintf("require: %s (permits %s)", v.Require, fewNodes(v.Hosts)))
+	}
+	if len(v.Prefer) > 0 {
+		lines = append(lines, fmt.Sprintf("prefer: %s (now %s)", strings.Join(v.Prefer, "; "), fewNodes(v.Preferred)))
+	}
+	if v.Unpreferred > 0 {
+		lines = append(lines, "on less preferred nodes: "+command.Counted(v.Unpreferred, "shard"))
+	}
+	for _, n := range v.Violations {
+		next := "they move away as soon as permitted nodes can take them"
+		if !n.Draining {
+			next = fmt.Sprintf("correct its labels, or move them with drover cluster drain %s --type %s",
+				n.Node, v.Type)
+		}
+		if n.Shards+n.Standbys > 0 {
+			lines = append(lines, fmt.Sprintf("violation: node %s has %s and %s; %s", n.Node,
+				command.Counted(n.Shards, "shard"), command.Counted(n.Standbys, "standby"), next))
+		}
+		if n.Pins > 0 {
+			lines = append(lines, fmt.Sprintf("ignored: %s to node %s", command.Counted(n.Pins, "pin"), n.Node))
+		}
+	}
+	return lines
+}
+
+// fewNodes names some nodes, or counts them if there are many.
+func fewNodes(nodes []sharding.NodeID) string {
+	if len(nodes) > 10 {
+		return command.Counted(len(nodes), "node")
+	}
+	return cmp.Or(joinNodes(nodes), "no node")
+}
+
+// tagCell returns what makes a cell of the column of tags, which is left out if no member has any.
+func tagCell(members []spec.MemberView) func(string) string {
+	if slices.ContainsFunc(members, func(m spec.MemberView) bool { return len(m.Tags) > 0 }) {
+		return command.OrDash
+	}
+	return func(string) string { return "" }
+}
+
+func formatTags(tags map[string]string) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(tags)) {
+		pairs = append(pairs, key+"="+tags[key])
+	}
+	return strings.Join(pairs, ",")
+}

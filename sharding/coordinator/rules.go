@@ -1,0 +1,204 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Placement rules are replicated state, so they also hold for the decisions that cannot wait for a strategy. The first
+// file that has a rule puts it into the log. After that only an operator changes it.
+//
+// A node that require forbids is not eligible: no entry gives it a shard or a new replica (I33). The one exception is
+// failover, which gives it a shard whose state it has if no permitted replica can serve (see successors.go).
+//
+// What a forbidden node has already leaves it only once an operator has confirmed that, by setting the rule or by a
+// drain. So a mistake in a file, such as a lost tag, moves no data.
+
+// rules is the replicated state of a type's placement rules.
+type rules struct {
+	Require string   `cbor:"0,keyasint,omitempty"`
+	Prefer  []string `cbor:"1,keyasint,omitempty"`
+	// A rule that has been set, even if it was removed since, is no longer taken from files.
+	RequireSet bool `cbor:"2,keyasint,omitempty"`
+	PreferSet  bool `cbor:"3,keyasint,omitempty"`
+	// Confirmed are the nodes that were forbidden or absent when an operator set require, and have not been permitted
+	// since. They are sorted.
+	Confirmed []sharding.NodeID `cbor:"4,keyasint,omitempty"`
+}
+
+// SetRule changes a placement rule of a type.
+type SetRule struct{ Body protocol.SetRule }
+
+func (SetRule) request() {}
+
+func (s *State) hasRules() bool { return s.version >= protocol.VersionOfRules }
+
+// labelsOf returns those of a registered member. They are the labels of its node's newest process, because an older one
+// stands for the same store.
+func (s *State) labelsOf(n uint32) selector.Labels {
+	name := s.slots[n].member.Node
+	info := &s.slots[s.newest(name)].reg.info
+	return selector.Labels{Name: string(name), Zone: info.Zone, Tags: info.Tags}
+}
+
+func (t *typeState) setRules(parsed selector.Rules) {
+	t.parsed, t.nodes = parsed, nil
+	t.rules.Require, t.rules.Prefer = parsed.Texts()
+}
+
+// takeRules follows the registration of a member. It takes the rules of its file, and applies those of each type to it.
+func (s *State) takeRules(n uint32) {
+	if !s.hasRules() {
+		return
+	}
+	for _, g := range s.slots[n].reg.regions {
+		t := s.typeAt(g.Type)
+		filed, err := selector.ParseRules(g.Require, g.Prefer)
+		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet
+		takesPrefer := len(filed.Prefer) > 0 && !t.rules.PreferSet
+		if err != nil || !takesRequire && !takesPrefer { // a leader refuses a node with a bad rule
+			continue
+		}
+		next := t.parsed
+		if takesRequire {
+			next.Require, t.rules.RequireSet = filed.Require, true
+		}
+		if takesPrefer {
+			next.Prefer, t.rules.PreferSet = filed.Prefer, true
+		}
+		t.setRules(next)
+		s.stopForbiddenCopies(t, s.members()...)
+	}
+	for _, t := range s.types {
+		s.followLabels(t, n)
+	}
+}
+
+// followLabels applies a type's require to a member whose labels may have changed.
+func (s *State) followLabels(t *typeState, n uint32) {
+	if len(t.parsed.Require) == 0 {
+		return
+	}
+	name := s.slots[n].member.Node
+	for _, process := range s.members() {
+		if s.slots[process].member.Node == name {
+			s.stopForbiddenCopies(t, process)
+		}
+	}
+	if k, is := slices.BinarySearch(t.rules.Confirmed, name); is && !s.node(t, n).Forbidden {
+		t.rules.Confirmed = slices.Concat(t.rules.Confirmed[:k], t.rules.Confirmed[k+1:])
+	}
+}
+
+// stopForbiddenCopies ends the copies in progress to those of some members that are forbidden.
+func (s *State) stopForbiddenCopies(t *typeState, members ...uint32) {
+	for _, n := range members {
+		if s.node(t, n).Forbidden && !s.off.Rules.StopCopies {
+			s.stopCopying(t, n, "is forbidden by require")
+		}
+	}
+}
+
+// badRules says what is wrong with the rules in a registration, or returns "".
+func badRules(msg *protocol.Register) string {
+	for i := range msg.Regions {
+		if _, err := selector.ParseRules(msg.Regions[i].Require, msg.Regions[i].Prefer); err != nil {
+			return fmt.Sprintf("type %s: %v", msg.Regions[i].Type, err)
+		}
+	}
+	return ""
+}
+
+// maySetRule returns a type and the rules that it would have, or nil and the refusal.
+func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rules, r Result) {
+	if !s.hasRules() {
+		return nil, next, refuse(CodeConflict, "placement rules need cluster version %d, and version %d is active: "+
+			"run drover cluster upgrade", protocol.VersionOfRules, s.version)
+	}
+	if t, r = s.entryType(e.Type); t == nil {
+		return nil, next, r
+	}
+	var err error
+	switch next = t.parsed; e.Rule {
+	case protocol.RuleRequire:
+		next.Require, err = selector.Parse(strings.Join(e.Selectors, ","))
+	case protocol.RulePrefer:
+		next.Prefer, err = selector.ParsePrefer(e.Selectors)
+	default:
+		err = errors.New("there is no such rule")
+	}
+	if err != nil {
+		return nil, next, refuse(CodeRefused, "%.20s: %v", e.Rule, err)
+	}
+	if e.Rule == protocol.RuleRequire && len(next.Require) > 0 && !e.Force {
+		if hosts, needed := len(s.permittedHosts(t, next)), s.standbysWanted(t)+1; hosts < needed {
+			return nil, next, refuse(CodeConflict, "require = %q would leave %s with %s, and it needs %d "+
+				"(standby + 1): check the labels with drover cluster members, or add --force", next.Require, t.name,
+				count(hosts, "host"), needed)
+		}
+	}
+	return t, next, Result{}
+}
+
+// permittedHosts returns the slots of the nodes that could get replicas of a type under some rules.
+func (s *State) permittedHosts(t *typeState, under selector.Rules) []uint32 {
+	return slices.DeleteFunc(slices.Clone(s.members()), func(n uint32) bool {
+		reg := s.slots[n].reg
+		return s.newest(s.slots[n].member.Node) != n || !reg.hosts(t.name) || reg.drains(t.name) && !reg.ends ||
+			!under.Permits(s.labelsOf(n))
+	})
+}
+
+func (s *State) applySetRule(e *protocol.SetRule) Result {
+	t, next, r := s.maySetRule(e)
+	if t == nil {
+		return r
+	}
+	if e.Rule == protocol.RulePrefer {
+		t.rules.PreferSet = true
+	} else {
+		t.rules.RequireSet, t.rules.Confirmed = true, s.unpermitted(t, next)
+	}
+	t.setRules(next)
+	s.stopForbiddenCopies(t, s.members()...)
+	s.countHosts(t)
+	return Result{Members: true}
+}
+
+// unpermitted returns the nodes that some rules forbid, and the absent ones with replicas, whose labels are not known.
+func (s *State) unpermitted(t *typeState, under selector.Rules) []sharding.NodeID {
+	if len(under.Require) == 0 {
+		return nil
+	}
+	nodes := slices.DeleteFunc(s.StoreNodes(t.name), func(node sharding.NodeID) bool { return s.newest(node) != 0 })
+	for _, n := range s.members() {
+		if !under.Permits(s.labelsOf(n)) {
+			nodes = append(nodes, s.slots[n].member.Node)
+		}
+	}
+	return sortedNodes(nodes)
+}
+
+// pin returns the node to which a shard is pinned, or "". A pin to a forbidden node is ignored.
+func (s *State) pin(t *typeState, i uint32) sharding.NodeID {
+	pin := t.pins[i]
+	if pin != "" && len(t.parsed.Require) > 0 && s.node(t, s.newest(pin)).Forbidden {
+		return ""
+	}
+	return pin
+}
+
+// mayPlaceOn refuses an operator's request to put a shard on a forbidden node.
+func (s *State) mayPlaceOn(t *typeState, node sharding.NodeID) Result {
+	if s.node(t, s.newest(node)).Forbidden {
+		return refuse(CodeRefused, "node %s may not have shards of %s, because it does not match require = %q: choose "+
+			"another node, or change the rule with drover cluster set", node, t.name, t.rules.Require)
+	}
+	return Result{}
+}

@@ -1,0 +1,235 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// ruled is a cluster with rules in its files. A node's tag "region" is "us" if its name begins with u, and "eu"
+// otherwise.
+type ruled struct {
+	*keepers
+	restarts int
+}
+
+func newRuled(t *testing.T, standby uint8, rule string, prefer []string, nodes ...string) *ruled {
+	k := &ruled{keepers: newKeepers(t, 12, standby)}
+	k.region.Require, k.region.Prefer = rule, prefer
+	for _, n := range nodes {
+		k.register(who(n), map[bool]string{true: "us", false: "eu"}[n[0] == 'u'])
+	}
+	k.settle()
+	return k
+}
+
+func (k *ruled) register(m sharding.Member, region string) {
+	k.do(Received{m, &protocol.Register{
+		Count: &protocol.StoreCount{}, Regions: []protocol.RegionInfo{k.region},
+		Info: protocol.NodeInfo{
+			Zone: string(m.Node[:1]), Store: diskOf(m.Node), MaxWire: protocol.Version,
+			Tags: map[string]string{"region": region},
+		},
+	}})
+}
+
+func (k *ruled) kill(node sharding.NodeID) {
+	k.do(Received{k.m.state.slots[k.m.state.newest(node)].member, &protocol.Stopping{}})
+}
+
+func (k *ruled) restart(node sharding.NodeID, region string) {
+	k.restarts++
+	k.register(sharding.Member{Node: node, Incarnation: inc(100 + k.restarts)}, region)
+	k.settle()
+}
+
+func (k *ruled) set(rule string, force bool, selectors ...string) Answer {
+	return k.ask(SetRule{protocol.SetRule{Type: "t", Rule: rule, Selectors: selectors, Force: force}})
+}
+
+func (k *ruled) holds(node sharding.NodeID) (owned, replicas int) {
+	for _, s := range k.shards() {
+		if s.Owner.Node == node {
+			owned++
+		}
+		if s.Owner.Node == node || s.Copies.Has(diskOf(node)) || s.Copies.Joiner() == diskOf(node) {
+			replicas++
+		}
+	}
+	return owned, replicas
+}
+
+func (k *ruled) requireHolds(node sharding.NodeID, owned, replicas int) {
+	k.Helper()
+	o, r := k.holds(node)
+	require.Equal(k, [2]int{owned, replicas}, [2]int{o, r}, "owners and replicas on node %s", node)
+}
+
+func TestRequireLeavesShardsUnderReplicatedAndDrainsBlocked(t *testing.T) {
+	k := newRuled(t, 1, "region=eu", nil, "a", "b", "u")
+	k.requireHolds("u", 0, 0)
+	assert.Equal(t, CodeRefused, k.ask(PinShard{Type: "t", Node: "u"}).Code)
+	assert.Equal(t, CodeRefused, k.ask(MoveShard{Type: "t", To: "u"}).Code)
+
+	k.kill("b")
+	for _, s := range k.shards() {
+		k.do(request(s, diskOf("a")))
+	}
+	k.at = k.at.Add(5 * time.Minute)
+	k.settle()
+	assert.Contains(t, k.m.Obstacles("t", 0).Blocked, "region=eu")
+	k.ask(DrainNode{Node: "a", On: true})
+	k.settle()
+	k.requireHolds("a", 12, 12)
+	k.requireHolds("u", 0, 0)
+	assert.Contains(t, k.m.Obstacles("t", 0).Blocked, "cannot leave node a")
+}
+
+func TestRequireLeavesShardsUnallocated(t *testing.T) {
+	k := newRuled(t, 0, "region=eu", nil, "u")
+	k.requireHolds("u", 0, 0)
+	assert.Contains(t, k.m.Obstacles("t", 0).Blocked, "region=eu")
+	k.restart("a", "eu")
+	k.requireHolds("a", 12, 12)
+}
+
+func TestSettingRequireMovesReplicasOnlyToReplacements(t *testing.T) {
+	k := newRuled(t, 1, "", nil, "a", "u")
+	require.Empty(t, k.ask(PinShard{Type: "t", Node: "u"}).Code)
+	k.settle()
+	plan, _ := k.m.State().PlanRule(SetRule{protocol.SetRule{
+		Type: "t", Rule: protocol.RuleRequire, Selectors: []string{"region=eu"}, Force: true,
+	}})
+	owned, _ := k.holds("u")
+	assert.Equal(t, []RuleViolation{{Node: "u", Shards: owned, Standbys: 12 - owned, Pins: 1, Draining: true}},
+		plan.Violations)
+
+	assert.Equal(t, CodeConflict, k.set(protocol.RuleRequire, false, "region=eu").Code, "too few hosts")
+	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, true, "region in eu").Code)
+	require.Empty(t, k.set(protocol.RuleRequire, true, "region = eu").Code)
+	k.settle()
+	k.requireHolds("u", 0, 12)
+	assert.Contains(t, k.m.Obstacles("t", 0).Violation, "pin is ignored")
+
+	k.restart("b", "eu")
+	k.requireHolds("u", 0, 0)
+	assert.Equal(t, []RuleViolation{{Node: "u", Pins: 1, Draining: true}}, k.m.State().Rules("t").Violations)
+
+	snapshot, err := k.m.Snapshot()
+	require.NoError(t, err)
+	restored := NewState(Mutations{})
+	require.NoError(t, restored.Restore(snapshot))
+	assert.Equal(t, k.m.State().Rules("t"), restored.Rules("t"))
+}
+
+func TestALostTagMovesNothingUntilItIsConfirmed(t *testing.T) {
+	k := newRuled(t, 0, "region=eu", nil, "a", "b", "c")
+	require.Empty(t, k.set(protocol.RuleRequire, false, "region=eu").Code)
+	k.kill("b")
+	k.restart("b", "")
+	k.requireHolds("b", 4, 4)
+	assert.Equal(t, []RuleViolation{{Node: "b", Shards: 4}}, k.m.State().Rules("t").Violations)
+
+	require.Empty(t, k.set(protocol.RuleRequire, false, "region=eu").Code)
+	k.settle()
+	k.requireHolds("b", 0, 0)
+}
+
+func TestAForbiddenReplicaInheritsOnlyToCopyTheShardAway(t *testing.T) {
+	k := newRuled(t, 1, "", nil, "a", "u")
+	for i := range k.shards() {
+		k.ask(PinShard{Type: "t", Shard: sharding.ShardID(i), Node: "a"})
+	}
+	k.settle()
+	for i := range k.shards() {
+		k.ask(PinShard{Type: "t", Shard: sharding.ShardID(i)})
+	}
+	k.region.Require = "region=eu"
+	k.restart("b", "eu")
+	k.requireHolds("u", 0, 12)
+	k.ask(Pause{On: true})
+	k.kill("a")
+	k.settle()
+	k.requireHolds("b", 12, 12)
+}
+
+func TestOnlyTheFirstFileSetsARule(t *testing.T) {
+	k := newRuled(t, 0, "region=eu", nil, "a")
+	k.region.Require, k.region.Prefer = "region=us", []string{"zone = b"}
+	k.restart("b", "eu")
+	status := k.m.State().Rules("t")
+	assert.Equal(t, "region=eu", status.Require)
+	assert.Equal(t, []string{"zone=b"}, status.Prefer)
+
+	require.Empty(t, k.set(protocol.RuleRequire, false).Code)
+	k.restart("c", "eu")
+	assert.Empty(t, k.m.State().Rules("t").Require)
+}
+
+func TestFailoverFollowsPrefer(t *testing.T) {
+	k := newRuled(t, 2, "", []string{"zone=c", "zone=b"}, "a", "b", "c")
+	k.requireHolds("c", 12, 12)
+	k.kill("c")
+	k.requireHolds("b", 12, 12)
+	k.restart("c", "eu")
+	k.requireHolds("c", 12, 12)
+
+	k.ask(Pause{On: true})
+	require.Empty(t, k.ask(PinShard{Type: "t", Node: "b"}).Code)
+	require.Empty(t, k.set(protocol.RulePrefer, false, "zone=a").Code)
+	k.settle()
+	k.requireHolds("a", 0, 12)
+	k.ask(Pause{})
+	k.settle()
+	k.requireHolds("a", 11, 12)
+	k.requireHolds("b", 1, 12)
+}
+
+func TestAReturnByCopyWaitsForStableCandidates(t *testing.T) {
+	k := newRuled(t, 0, "", []string{"zone=a"}, "b")
+	k.restart("a", "eu")
+	k.requireHolds("a", 0, 0)
+	assert.Contains(t, k.m.Obstacles("t", 0).Blocked, "replace_after")
+	k.at = k.at.Add(2 * time.Minute)
+	k.settle()
+	k.requireHolds("a", 12, 12)
+}
+
+func TestPreferDoesNotMoveATypeInMemory(t *testing.T) {
+	k := &ruled{keepers: newKeepers(t, 12, 0)}
+	k.region.Persistence, k.region.Strategy, k.region.Prefer = "", protocol.StrategySpec{}, []string{"zone=a"}
+	k.restart("b", "eu")
+	k.restart("a", "eu")
+	k.at = k.at.Add(5 * time.Minute)
+	k.settle()
+	k.requireHolds("b", 12, 12)
+}
+
+func TestASplitsChildGetsItsParentsStandbys(t *testing.T) {
+	k := newKeepers(t, 12, 1, "a", "b", "c", "d", "e")
+	require.Empty(t, k.ask(Reshard{Type: "t"}).Code)
+	shards := k.shards()
+	for i, child := range shards[12:] {
+		assert.Equal(t, shards[i].Copies.Standby, child.Copies.Standby, "shard %d", child.Shard)
+	}
+}
+
+func TestExplainNamesAMissingRole(t *testing.T) {
+	k := newRuled(t, 0, "", nil, "a")
+	k.kill("a")
+	k.region.Hosts, k.region.Role = false, "eu"
+	k.restart("a", "eu")
+	assert.Equal(t, "eu", k.m.Obstacles("t", 0).MissingRole)
+}
+
+func TestRulesNeedTheirVersion(t *testing.T) {
+	r := newRig(t, Config{})
+	r.cluster(2, "", "a")
+	q := SetRule{protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=a"}}}
+	assert.Equal(t, CodeConflict, of[Answer](r.step(Requested{ID: 1, Request: q}))[0].Code)
+}

@@ -1,0 +1,52 @@
+package region
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Before cluster version 9 the log cannot hold placement rules, and a leader drops them without a word. A new type
+// would then be placed on forbidden nodes. So a node withholds a type with rules until that version is active. A type
+// that the cluster has already is registered, because its shards must stay available.
+
+// sessionRules says what the last Register did about rules.
+type sessionRules struct {
+	announced uint8 // the newest version that a Leading has named
+	withheld  int   // regions that it left out
+	dropped   bool  // it was sent before version 9
+}
+
+func (s *Session) hasRules() bool {
+	return slices.ContainsFunc(s.cfg.Regions, func(g protocol.RegionInfo) bool { return g.HasRules() })
+}
+
+func (s *Session) rulesActive() bool {
+	return max(s.active, s.rules.announced) >= protocol.VersionOfRules
+}
+
+// awaitsVersion reports whether a registration should wait for a leader to speak, and so be complete at once.
+func (s *Session) awaitsVersion() bool { return s.term == 0 && s.hasRules() }
+
+func (s *Session) admissibleRegions() []protocol.RegionInfo {
+	if s.rulesActive() || !s.hasRules() {
+		return s.cfg.Regions
+	}
+	return slices.DeleteFunc(slices.Clone(s.cfg.Regions), func(g protocol.RegionInfo) bool {
+		return g.HasRules() && s.types[g.Type] == nil
+	})
+}
+
+// offerRegions returns the regions for a Register.
+func (s *Session) offerRegions() []protocol.RegionInfo {
+	regions := s.admissibleRegions()
+	s.rules.withheld, s.rules.dropped = len(s.cfg.Regions)-len(regions), s.hasRules() && !s.rulesActive()
+	return regions
+}
+
+// reviewRules registers again if the version or the map now lets the node offer more.
+func (s *Session) reviewRules() {
+	if s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
+		s.register()
+	}
+}

@@ -1,0 +1,34 @@
+package region
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A leader before version 9 would drop the rules, and place a new type anywhere.
+func TestNewTypeWithRulesIsWithheld(t *testing.T) {
+	s := NewSession(SessionConfig{
+		Self:    sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1}},
+		Regions: []protocol.RegionInfo{{Type: "plain", NumShards: 4}, {Type: "ruled", NumShards: 4, Require: "eu"}},
+	})
+	leader := sharding.Member{Node: "l", Incarnation: sharding.Incarnation{2}}
+	offered := func(at sharding.Instant, active uint8) (types []sharding.TypeName) {
+		leading := &protocol.Leading{Term: 1, Active: active}
+		for _, c := range s.Step(at, DirectiveReceived{From: leader, Coordinator: true, Message: leading}) {
+			send, _ := c.(SendLeader)
+			if r, ok := send.Message.(*protocol.Register); ok {
+				types = nil
+				for _, g := range r.Regions {
+					types = append(types, g.Type)
+				}
+			}
+		}
+		return types
+	}
+	assert.Equal(t, []sharding.TypeName{"plain"}, offered(1, 0))
+	assert.Equal(t, []sharding.TypeName{"plain", "ruled"}, offered(2, protocol.VersionOfRules))
+}
