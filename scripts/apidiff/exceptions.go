@@ -14,7 +14,10 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{}
+var allowed = exceptions{changes: []string{
+	// Version is the newest cluster version, and grows by design. Each version has a constant that stays.
+	"sharding/protocol: Version: value changed",
+}}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {
