@@ -14,7 +14,7 @@ import (
 // draining. The strategy is shown only the most preferred candidates, and then has no say about standbys. Pins and
 // standbys use all permitted nodes.
 
-// stableRounds is the default of sharding.replace_after, in rounds of a workload.
+// stableRounds is the default of migration.replace_after, in rounds of a workload.
 const stableRounds = 120_000 / workloadRound
 
 // Require sets the placement rule require: a selector that every owner and standby must match. "" removes it.

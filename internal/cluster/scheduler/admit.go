@@ -148,7 +148,7 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 	case g&lessPreferred != 0 && target.Rank > s.ownerOf(i).Rank && s.IsCandidate(in.from):
 		return refusal{reason: outranked}
 	case g&unstable != 0 && s.awaitsStability(in):
-		return refusal{reason: "a copy waits until the preferred nodes have been stable for sharding.replace_after"}
+		return refusal{reason: "a copy waits until the preferred nodes have been stable for migration.replace_after"}
 	case g&unreliable != 0 && s.unreliability(in, target) != "":
 		return refusal{reason: s.unreliability(in, target)}
 	case g&state != 0:
