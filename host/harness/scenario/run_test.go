@@ -165,6 +165,8 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 			row{doc, "owners", after.owners, `["b", "a", "a", "a", "b", "c"]`, lab.CheckOwners, nil, nil},
 			row{doc, "on", after.on, `{ b = [0] }`, lab.CheckOwners, nil, nil},
 			row{doc, "empty", after.empty, `["a"]`, lab.CheckOwners, nil, nil},
+			row{doc, "never_owns", `[]`, `["a"]`, lab.CheckOwners, nil, nil},
+			row{doc, "never_holds", `[]`, `["a"]`, lab.CheckOwners, nil, nil},
 			row{doc, "homeless", map[bool]string{true: "1", false: "0"}[doc == question], `2`, lab.CheckHomes, nil,
 				nil},
 			row{doc, "imbalance_at_most", map[string]string{question: "1", placing: "3", simulated: "0"}[doc], `0`,
