@@ -609,7 +609,9 @@ func (w *world) viewPins(s *coordinator.State) map[ShardKey]sharding.NodeID {
 	out := map[ShardKey]sharding.NodeID{}
 	for _, t := range w.types {
 		for _, p := range s.Pins(t.name) {
-			out[ShardKey{t.name, p.Shard}] = p.Node
+			if !w.opts.rules || !nodesUnder(s, t.name).named(p.Node).forbidden { // or else it is ignored
+				out[ShardKey{t.name, p.Shard}] = p.Node
+			}
 		}
 	}
 	return out
