@@ -81,6 +81,8 @@ type simulation struct {
 	// afterHealing has the commands that undo an operator's, and the checks of bursts. Each is repeated until it
 	// succeeds.
 	afterHealing []func(context.Context) error
+	// configure changes the file of each machine before the cluster starts. It may be nil.
+	configure func(machine int, c *Config)
 
 	longLeaseOnly   bool // fast failover is off
 	slowestFailover time.Duration

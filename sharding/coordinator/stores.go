@@ -111,20 +111,14 @@ func (s *State) reunite(kind protocol.Kind) {
 	}
 }
 
-// giveBack gives a waiting shard to the store of its last owner, or else to another one of its set (C3). A healthier
-// holder goes first.
+// giveBack gives a waiting shard to its successor, if it has one.
 func (s *State) giveBack(t *typeState, i uint32) {
 	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
 		return
 	}
-	last, holders := s.stores[t.store[i]-1], s.holders(t)
-	c := s.copiesOf(t, i)
-	outdone := func(n uint32) bool {
-		return !s.off.Health.Heir && slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool {
-			return holders[store] != 0 && s.rankAsHeir(t, holders[store]) < s.rankAsHeir(t, n)
-		})
-	}
-	if n := holders[last.id]; n != 0 && !outdone(n) {
+	last, c := s.stores[t.store[i]-1], s.copiesOf(t, i)
+	n := s.successor(t, last.id, c.Set)
+	if n != 0 && s.storeAt(n) == last.id {
 		s.grant(t, i, n)
 		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
 		return
@@ -132,16 +126,14 @@ func (s *State) giveBack(t *typeState, i uint32) {
 	if s.off.Inherit && !c.Joiner().IsZero() {
 		c.Set = append(slices.Clone(c.Set), c.Joiner())
 		s.setCopies(t, i, c)
+		n = s.successor(t, last.id, c.Set)
 	}
-	for _, store := range c.Set {
-		if n := holders[store]; n != 0 && !outdone(n) {
-			s.grant(t, i, n)
-			s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
-				"its standby has taken over from node "+string(last.node))
-			return
-		}
-	}
-	if c.Fresh { // there is no state to wait for
+	switch {
+	case n != 0:
+		s.grant(t, i, n)
+		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStandby},
+			"its standby has taken over from node "+string(last.node))
+	case c.Fresh: // there is no state to wait for
 		s.setCopies(t, i, protocol.Copies{Task: c.Task, Life: s.index})
 		t.store[i] = 0
 		s.touch(t, i)
@@ -159,7 +151,7 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	if g.Persistence == t.persistence {
 		return ""
 	}
-	t.persistence, t.store = g.Persistence, nil
+	t.persistence, t.store, t.nodes = g.Persistence, nil, nil
 	dropped := s.Dropped(t.name).Index
 	if dropped != 0 {
 		for _, i := range t.copied() {
@@ -269,16 +261,16 @@ func (s *State) bringer(id sharding.Incarnation, but sharding.NodeID) uint32 {
 }
 
 // keepsElsewhere says why a region may not host its type, as far as state is concerned.
-func (m *Machine) keepsElsewhere(from sharding.Member, g *protocol.RegionInfo) string {
-	if g.Persistence != "" && g.Hosts && m.state.version < protocol.VersionOfStores {
+func (s *State) keepsElsewhere(from sharding.Member, g *protocol.RegionInfo) string {
+	if g.Persistence != "" && g.Hosts && s.version < protocol.VersionOfStores {
 		return fmt.Sprintf("type %s keeps state (persistence = %q), which version %d of the cluster brings, and "+
 			"version %d is active: run drover cluster upgrade --activate, and start the node again", g.Type,
 			g.Persistence,
-			protocol.VersionOfStores, m.state.version)
+			protocol.VersionOfStores, s.version)
 	}
-	t := m.state.typeAt(g.Type)
+	t := s.typeAt(g.Type)
 	if t == nil {
 		return ""
 	}
-	return m.state.misfits(t, g, from)
+	return s.misfits(t, g, from)
 }

@@ -25,6 +25,14 @@ func (s *State) activeWord() uint8 {
 	return s.version
 }
 
+// leading returns the message by which the leader of a term announces itself.
+func (s *State) leading(term uint64) *protocol.Leading {
+	if s.hasRules() {
+		return &protocol.Leading{Term: term, Active: s.version}
+	}
+	return &protocol.Leading{Term: term}
+}
+
 // Activated is when the active version was activated, in ms since 1970; 0: it is the first.
 func (s *State) Activated() int64 { return s.activated }
 
@@ -122,6 +130,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 	s.derived = nil // the holders depend on the version
 	s.trackMembers()
 	for _, t := range s.types {
+		t.nodes = nil // likewise
 		s.spreadMinimum(t)
 	}
 	return Result{}
@@ -148,9 +157,9 @@ func (s *State) unreadable(info *protocol.NodeInfo) string {
 }
 
 // activate turns a request into its entry, or says who does not read the version yet.
-func (m *Machine) activate(q ActivateVersion) (*protocol.Entry, Result) {
+func (s *State) activate(q ActivateVersion) (*protocol.Entry, Result) {
 	body := &protocol.ActivateVersion{Version: q.Version, Servers: q.Servers}
-	if r := m.state.mayActivate(body); r.Code != "" {
+	if r := s.mayActivate(body); r.Code != "" {
 		return nil, r
 	}
 	if q.Version > protocol.Newest {

@@ -1,0 +1,123 @@
+package scheduler
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Pinned shards go to their nodes, and the shards of draining nodes leave, whatever the strategy thinks. It only
+// chooses the targets of a drain. A node that is shutting down has no time for a copy, so each of its shards goes to an
+// in-sync replica, or waits for the node.
+
+// scan says when the owners have to be checked.
+type scan struct {
+	dirty   bool             // an owner, a pin or a member has changed
+	retryAt sharding.Instant // of a shard that had to wait; 0: none
+}
+
+// scanOwners is the source for pins and drains.
+func (s *Scheduler) scanOwners() {
+	if s.scan.retryAt != 0 && s.view.Now() >= s.scan.retryAt {
+		s.scan = scan{dirty: true}
+	}
+	if s.deciding || !s.scan.dirty {
+		return
+	}
+	if !s.mayAllocate() {
+		return
+	}
+	s.scan.dirty = false // the end of a move sets it again
+	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
+	if s.findPins(&pins); len(pins.admitted) > 0 {
+		s.scan.dirty = true
+		s.start(s.decision(Pin, "pinned"), pins.admitted)
+		return
+	}
+	draining := s.drainingSlots()
+	if draining == nil {
+		return
+	}
+	switch s.findDrains(&drains, draining); {
+	case len(drains.admitted) > 0:
+		s.scan.dirty = true
+		s.start(s.decision(Shutdown, ""), drains.admitted)
+	case len(drains.open) == 0:
+	case len(s.hosts.candidates) == 0:
+		s.scan.retryAt = s.nextInterval()
+	default:
+		s.askForOwners(Drain, drains.open)
+	}
+}
+
+// admitOrRetry is admit for an intent that only another scan would find again.
+func (s *Scheduler) admitOrRetry(b *batch, in Intent) {
+	if r := s.admit(b, in); r.retryAt != 0 {
+		s.scan.retryAt = r.retryAt
+	}
+}
+
+func (s *Scheduler) findPins(b *batch) {
+	if b.full() {
+		return
+	}
+	for _, i := range s.view.Pinned() {
+		if b.full() {
+			return
+		}
+		pin := s.view.Pin(i)
+		if target := s.view.NodeNamed(pin); target.Registered && s.ownerOf(i).Member.Node != pin {
+			s.admitOrRetry(b, s.intent(Pin, i, target.Member, "pinned"))
+		}
+	}
+}
+
+// mustLeave reports whether a shard has to leave its owner. A forbidden node that has inherited it was only to copy it
+// away.
+func (s *Scheduler) mustLeave(owner *Node, i uint32) bool {
+	return owner.Drains || owner.Forbidden && (s.view.Inherited(i) || s.group.OffRules.Keep)
+}
+
+// drainingSlots returns the set of the slots from which a drain may take more shards now, or nil if there is none.
+func (s *Scheduler) drainingSlots() (set ShardSet) {
+	for _, slot := range s.view.Slots() {
+		if n := s.view.Node(slot); (n.Drains || n.Forbidden) && s.view.ShardCount(slot) > 0 && s.mayLeave(slot) > 0 {
+			set.Add(slot)
+		}
+	}
+	return set
+}
+
+func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
+	v := s.view
+	for k, slot := range v.Owners() {
+		if !draining.Has(slot) {
+			continue
+		}
+		i := uint32(k)
+		switch shard := v.Shard(i); {
+		case b.full():
+			return
+		case !s.mustLeave(v.Node(slot), i):
+		case shard.HasState && v.Node(slot).Departing:
+			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
+		default:
+			s.admitOrRetry(b, s.openIntent(Drain, i))
+		}
+	}
+}
+
+// shutdownIntent gives a shard to the most preferred of its healthiest in-sync replicas, or to nobody.
+func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
+	for _, nodes := range [...][]sharding.Member{s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()} {
+		var best *Node
+		for _, who := range nodes {
+			if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() && (best == nil || n.Rank < best.Rank) {
+				best = n
+			}
+		}
+		if best != nil {
+			return s.intent(Shutdown, i, best.Member, "a copy of its state is there")
+		}
+	}
+	return s.intent(Shutdown, i, sharding.Member{}, "its state stays here: it waits for this node")
+}
