@@ -82,7 +82,8 @@ const (
 	peakFactor  = 8
 	floorFactor = 16
 
-	storeFloor   = 32
+	// Small records are cheap only in large group commits, so fewer of them would lower the capacity itself.
+	storeFloor   = 256
 	storeCeiling = 1 << 16
 	storeOutage  = 2 * time.Second
 )

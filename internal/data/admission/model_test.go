@@ -177,7 +177,7 @@ func (m *model) dispatch(n *node) {
 		j, limit, place, began := g.Item, g.Flow.Service, g.Place, m.now
 		if g.Flow.Charge(20 * time.Microsecond); limit == nil {
 			limit = g.Flow.Store
-			place = limit.Take(Caller, 1)
+			place = limit.Take(Caller, 8) // a document of a few kB
 		}
 		if m.now+g.Margin > j.deadline {
 			g.Flow.Wasted(g.Class)

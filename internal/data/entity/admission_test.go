@@ -139,12 +139,12 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 		s.is(s.ask("e", "plus", 1, 0), "1")
 		d.set(true, nil)
 		var asks []chan protocol.Reply
-		for i := range 2000 {
+		for i := range 8000 {
 			asks = append(asks, s.ask(strconv.Itoa(i), "plus", 1, 0))
 		}
 		read := s.ask("e", "show", "{}", 0)
 		synctest.Wait()
-		assert.Less(t, s.shards.get(0).storage.latest(), journal.Position(1000))
+		assert.Less(t, s.shards.get(0).storage.latest(), journal.Position(4200))
 		s.pass(3 * time.Second)
 		s.is(read, "1")
 		s.Kill(0, s.epoch)

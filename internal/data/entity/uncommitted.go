@@ -16,7 +16,7 @@ type uncommitted struct {
 }
 
 // unitBytes is the size for which a record takes one more unit of the limit.
-const unitBytes = 16 << 10
+const unitBytes = 512
 
 // takePlace returns the entry of a record that was just appended. It is zero if the state is only in memory.
 func (f *shardStorage) takePlace(at journal.Position, rows []journal.Row) uncommitted {
