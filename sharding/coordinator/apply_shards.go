@@ -132,6 +132,9 @@ func (b board) Owner(shard uint32) int {
 
 func (b board) Pinned(shard uint32) bool {
 	pin, owner := b.s.pin(b.t, shard), b.s.node(b.t, b.t.owner[shard])
+	if owner.Forbidden && b.t.inherited(shard) { // it has the shard only to copy it away
+		pin = ""
+	}
 	return (pin != "" && pin != b.to || b.t.inSplit(shard)) && !owner.Drains && !owner.Severity.Sheds()
 }
 

@@ -233,3 +233,51 @@ func TestRulesNeedTheirVersion(t *testing.T) {
 	q := SetRule{protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=a"}}}
 	assert.Equal(t, CodeConflict, of[Answer](r.step(Requested{ID: 1, Request: q}))[0].Code)
 }
+
+func TestAPinToAnAbsentNodeKeepsNoShardOnAForbiddenOne(t *testing.T) {
+	k := newRuled(t, 1, "", nil, "a", "u")
+	for i := range k.shards() {
+		k.ask(PinShard{Type: "t", Shard: sharding.ShardID(i), Node: "a"})
+	}
+	k.settle()
+	k.region.Require = "region=eu"
+	k.restart("b", "eu")
+	k.requireHolds("u", 0, 12)
+	k.kill("a")
+	k.settle()
+	k.requireHolds("b", 12, 12)
+}
+
+func TestAForbiddenReplicaTakesOverIfNoPermittedNodeCanServe(t *testing.T) {
+	faults := map[string]func(*ruled){
+		"service": func(k *ruled) { k.report(5*time.Second, "a") },
+		"partition": func(k *ruled) {
+			k.observe(5*time.Second, func(node sharding.NodeID, r *protocol.HealthReport) {
+				r.Links = []protocol.LinkReport{{Peer: who("a"), Silent: node != "a"}}
+			})
+		},
+	}
+	for name, fault := range faults {
+		for _, rule := range []string{"region=eu", "region=nowhere"} {
+			t.Run(name+"/"+rule, func(t *testing.T) {
+				k := newRuled(t, 1, "", nil, "a", "u1", "u2", "u3")
+				k.region.Require = rule
+				k.restart("u4", "us")
+				require.Contains(t, k.ownerNames(), sharding.NodeID("a"))
+				fault(k)
+				fault(k)
+				for _, s := range k.shards() {
+					assert.Equal(t, protocol.Homed, s.State, "shard %d", s.Shard)
+					assert.NotEqual(t, who("a"), s.Owner, "shard %d", s.Shard)
+					assert.NotEqual(t, who("a"), s.Target, "shard %d", s.Shard)
+				}
+				k.requireHolds("u4", 0, 0)
+
+				if k.report(20 * time.Second); rule == "region=eu" {
+					k.settle()
+					assert.Contains(t, k.ownerNames(), sharding.NodeID("a"), "it has recovered")
+				}
+			})
+		}
+	}
+}

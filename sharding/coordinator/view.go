@@ -56,6 +56,7 @@ func (v *view) CheckMove(mv protocol.Move) error     { return v.m.state.checkMov
 
 func (v *view) Held(i uint32) bool      { return board{s: v.m.state, t: v.t}.Pinned(i) }
 func (v *view) Inherited(i uint32) bool { return v.t.inherited(i) }
+func (v *view) HasRequire() bool        { return len(v.t.parsed.Require) > 0 }
 func (v *view) HasPreference() bool     { return len(v.t.parsed.Prefer) > 0 }
 func (v *view) Requirements() string    { return v.m.state.requirements(v.t) }
 

@@ -145,6 +145,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{reason: "a restarting node is expected back"}
 	case g&kept != 0 && s.isKept(in):
 		return refusal{reason: "its node is forbidden, and keeps it until an operator confirms that"}
+	case g&outage != 0 && in.Role == Owner && s.isLastResort(s.ownerOf(i)):
+		return refusal{reason: "no node that matches require is healthy enough to serve it"}
 	case g&lessPreferred != 0 && target.Rank > s.ownerOf(i).Rank && s.IsCandidate(in.from):
 		return refusal{reason: outranked}
 	case g&unstable != 0 && s.awaitsStability(in):
@@ -204,6 +206,12 @@ func (s *Scheduler) isKept(in *Intent) bool {
 		return s.view.NodeWith(in.replace).Keeps()
 	}
 	return s.ownerOf(in.Shard).Keeps() && !s.view.Inherited(in.Shard)
+}
+
+// isLastResort reports whether an owner is forbidden, but works while the candidates do not.
+func (s *Scheduler) isLastResort(owner *Node) bool {
+	return owner.Forbidden && !owner.Departing && owner.Severity < CutOff && len(s.hosts.candidates) > 0 &&
+		s.view.NodeOf(s.hosts.candidates[0]).Severity >= CutOff
 }
 
 func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {

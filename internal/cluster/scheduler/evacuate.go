@@ -15,7 +15,7 @@ import (
 //
 //   - If a healthier node has its state, as a standby or through a database, it moves at once. An owner that is
 //     unresponsive, or has a network or database fault, may never complete a handoff. Its shards are fenced instead,
-//     and the log gives them to their successors.
+//     and the log gives them to their successors. So are those of a failing owner if only forbidden nodes can serve.
 //   - Otherwise the state has to be copied, or is discarded. That waits until the fault has lasted as long as a lease,
 //     which is the outage that the operator has chosen to tolerate. A slow disk is no reason for either.
 
@@ -34,14 +34,16 @@ type evacuation struct {
 // evacuate is the source for the shards of unhealthy owners. It attends to one owner at a time, in turn.
 func (s *Scheduler) evacuate() {
 	v, e := s.view, &s.evacuation
-	if s.deciding || v.Now() < e.next || len(s.hosts.candidates) == 0 || s.group.Off.Evacuate {
+	noCandidates := len(s.hosts.candidates) == 0 // if require is the reason, forbidden replicas can still take over
+	if s.deciding || v.Now() < e.next || noCandidates && !v.HasRequire() || s.group.Off.Evacuate {
 		return
 	}
 	e.next = v.Now().Add(evacuateEvery)
 	slots := v.Slots()
 	for range slots {
 		e.last = (e.last + 1) % len(slots)
-		if owner := v.Node(slots[e.last]); owner.Severity.Sheds() && s.evacuateNode(owner) {
+		owner := v.Node(slots[e.last])
+		if owner.Severity.Sheds() && (!noCandidates || !owner.Eligible()) && s.evacuateNode(owner) {
 			return
 		}
 	}
@@ -88,7 +90,10 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
 			!s.IsCandidate(n.Member)
-		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven || !fences && !n.Eligible()
+		lastResort := n.Forbidden && !hasTarget && owner.Severity >= Failing && n.Severity < CutOff &&
+			!detector.Unproven(n.Member, v.Name())
+		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven ||
+			!fences && !n.Eligible() && !lastResort
 	})
 	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.LeaseTTL()),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
@@ -108,7 +113,8 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 		}
 		switch successor := s.successorOf(shard.Copies, successors, promoted); {
 		case successor == 0 && !hasTarget:
-		case fences && (successor != 0 || inDatabase || inMemory && lasted && unreachable):
+		case fences && (successor != 0 || inDatabase || inMemory && lasted && unreachable),
+			v.Node(successor).Forbidden:
 			fence = append(fence, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: shard.Epoch})
 		case successor != 0:
 			if !s.admit(b, s.intent(Evacuation, i, v.Node(successor).Member, "")).refused() {

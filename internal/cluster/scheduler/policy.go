@@ -59,6 +59,8 @@ const (
 	awaitedNode
 	// kept: the replica is on a forbidden node, and no operator has confirmed that it should leave.
 	kept
+	// outage: the owner is forbidden but serves the shard, and no permitted node can.
+	outage
 	// lessPreferred: the target has a worse rank than the owner, which is a candidate.
 	lessPreferred
 	// unstable: the move is a copy to more preferred nodes, and those have changed within replace_after.
@@ -100,7 +102,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		operator, rebalance, store = protocol.CauseOperator, protocol.CauseRebalance, protocol.CauseStore
 
 		// optional are the guards of any move that nothing depends on.
-		optional = pause | backoff | unreliable | state
+		optional = pause | backoff | unreliable | outage | state
 		// balancing are those of a move that may copy state only to improve the placement.
 		balancing = optional | awaitedNode | kept | copyBudget
 	)
@@ -110,9 +112,9 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Allocation:       {(*s).allocate, "", unlimited, 0},
 		Evacuation:       {(*s).evacuate, health, leaving, state},
 		SlowEvacuation:   {nil, health, leaving, backoff | state},
-		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | state},
+		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | outage | state},
 		Shutdown:         {nil, drain, leaving, splitDelay | state},
-		Drain:            {nil, drain, leaving, splitDelay | backoff | state},
+		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
 		Reallocation:     {(*s).reallocate, rebalance, unlimited, balancing | lessPreferred | unstable},
 		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
 		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},

@@ -34,6 +34,8 @@ type Shards interface {
 	// HasStandbys reports whether any shard has ever had a second replica.
 	HasStandbys() bool
 	AnyServed() bool
+	// HasRequire reports whether the type has the rule require.
+	HasRequire() bool
 	// HasPreference reports whether the type has the rule prefer.
 	HasPreference() bool
 	// Requirements completes the sentence "An owner must …".
