@@ -423,6 +423,9 @@ func (s *simulation) move(m *simMachine) (heal func()) {
 			}
 			waits = append(waits, s.operate(fmt.Sprint("move ", request), func(ctx context.Context) error {
 				_, err := client.Call(ctx, m.api, spec.MoveShard, request)
+				if err != nil && sleepIn(ctx, time.Second) { // it may have met the shard's first allocation
+					_, err = client.Call(ctx, m.api, spec.MoveShard, request)
+				}
 				return err
 			}))
 		}
