@@ -51,7 +51,7 @@ func testABacklogIsVisible(t *testing.T) {
 		assert.Equal(t, want, row.Backlog)
 		assert.EqualValues(t, want, *load.Nodes[i].Depth)
 		assert.Equal(t, row.Node, types.Stores[i].Node)
-		assert.Positive(t, types.Stores[i].Limit)
+		assert.Zero(t, types.Stores[i].Limit, "the type is in memory, so the node has no store")
 	}
 	assert.Contains(t, scrape(t, owner.addr.HTTP), fmt.Sprintf("drover_mailbox_messages{type=%q} 833\n", "ledger"))
 

@@ -97,6 +97,7 @@ type simulation struct {
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), net: memnet.New(seed)}
 	s.ctx, s.abort = context.WithCancel(context.Background())
+	s.kinds = simFaults
 	s.asService, s.shards = s.rand.IntN(3) == 0, 2+s.rand.IntN(4)
 	s.bank = newSimBank(s)
 	return s
