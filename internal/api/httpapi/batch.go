@@ -57,6 +57,7 @@ func (s *Server) batch(c *call) error {
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
 	defer cancel()
+	defer s.conns.await(c.params[0])()
 	w := s.newResultWriter(c, len(lines))
 	defer w.queue.close()
 	abandon, err := w.send(lines, 0, timeout)

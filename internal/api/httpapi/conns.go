@@ -33,7 +33,7 @@ type conns struct {
 
 	mu     sync.Mutex
 	all    map[*conn]struct{}
-	byType map[string]int64 // requests that send messages, if they began while over a sixteenth of the cap was running
+	byType map[string]int64 // requests that await replies, if they began while over a sixteenth of the cap was running
 }
 
 const (
@@ -75,23 +75,32 @@ var errTypeOverloaded = &problem.Error{
 	Overloaded: true,
 }
 
-// admit returns why a request is refused. Otherwise the caller calls leave, if that is not nil, when the request ends.
-// r may be nil.
-func (cs *conns) admit(r *route, ps []string) (leave func(), err error) {
+// admit returns why a request is refused, or nil. r may be nil.
+func (cs *conns) admit(r *route, ps []string) error {
 	switch {
 	case r != nil && r.access != client && !r.sends && r.pattern != "/openapi.json" && r.pattern != "/cluster/events":
-		return nil, nil
+		return nil
 	case cs.overloaded():
-		return nil, errOverloaded
+		return errOverloaded
 	case r == nil || !r.sends || cs.requests.Load() <= cs.max/16:
-		return nil, nil
+		return nil
 	}
-	target := ps[0]
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.byType[target] >= cs.max/2 {
-		return nil, errTypeOverloaded
+	if cs.byType[ps[0]] >= cs.max/2 {
+		return errTypeOverloaded
 	}
+	return nil
+}
+
+// await counts a request that waits for a type or a router, until done is called. One whose body is still arriving does
+// not count, or stalled uploads could lock a type out.
+func (cs *conns) await(target string) (done func()) {
+	if cs.requests.Load() <= cs.max/16 {
+		return func() {}
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
 	cs.byType[target]++
 	return func() {
 		cs.mu.Lock()
@@ -99,7 +108,7 @@ func (cs *conns) admit(r *route, ps []string) (leave func(), err error) {
 		if cs.byType[target]--; cs.byType[target] == 0 {
 			delete(cs.byType, target)
 		}
-	}, nil
+	}
 }
 
 // countRefusal counts an error of admit.

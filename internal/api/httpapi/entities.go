@@ -84,6 +84,7 @@ func (s *Server) entity(c *call) error {
 	case mode == "tell":
 		return c.done(http.StatusAccepted, s.withTypes(m.Type, s.node.Tell(m)))
 	}
+	defer s.conns.await(c.params[0])()
 	return c.ask("", m.Entity, "", func(ctx context.Context) ([]byte, error) {
 		reply, err := s.node.Ask(ctx, m)
 		return reply, s.withTypes(m.Type, err)
@@ -97,6 +98,7 @@ func (s *Server) start(c *call, m Message) error {
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
 	defer cancel()
+	defer s.conns.await(c.params[0])()
 	return c.done(http.StatusNoContent, s.withTypes(m.Type, s.node.Start(ctx, m.Type, m.Entity)))
 }
 

@@ -174,6 +174,16 @@ func TestProbesPassRunningRequests(t *testing.T) {
 	})
 }
 
+func TestStalledUploadsLockNoTypeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		for range testConns * 3 / 4 {
+			l.dial(postHead("/entities/counter/e", 100) + "{")
+		}
+		l.expect(200, askText("e", "1"), atOnce)
+	})
+}
+
 // A flood of one type leaves connections for the others, and all types together leave some for operators.
 func TestFloodLeavesConnectionsForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

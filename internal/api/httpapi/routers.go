@@ -46,6 +46,7 @@ func (s *Server) router(c *call) error {
 	if c.query.Get("mode") == "tell" {
 		return c.done(http.StatusAccepted, s.node.TellRouter(name, payload))
 	}
+	defer s.conns.await(name)()
 	return c.ask("router ", name, HintTwice, func(ctx context.Context) ([]byte, error) {
 		return s.node.AskRouter(ctx, name, payload)
 	})

@@ -286,12 +286,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			c.r = r
 		}
 	}
-	if leave, refusal := s.conns.admit(route, ps); refusal != nil {
+	if refusal := s.conns.admit(route, ps); refusal != nil {
 		c.skipBody()
 		s.countRefusal(refusal, route, ps)
 		err = refusal
-	} else if leave != nil {
-		defer leave()
 	}
 	if err == nil {
 		c.query, err = route.checkQuery(r.URL.RawQuery)
