@@ -156,6 +156,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				require.Equal(t, want.Reason, got.Reason)
 				require.True(t, slices.Equal(want.Moves, got.Moves), "%+v", s)
 				require.Equal(t, want.Standbys, got.Standbys)
+				require.Equal(t, s.Memo, got.Memo)
 			}
 			for _, value := range []any{
 				nil, 0, 7, -1, int64(math.MinInt64), uint64(math.MaxUint64), 1 << 40, 1.5, 3.0, true, false, "", "x",
@@ -194,6 +195,9 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 			for _, n := range []int{0, 23, 24, 255, 256, 65535, 65536} {
 				s := cluster(3, n)
 				s.MaxMoves = math.MaxUint64
+				for i := range n {
+					s.Memo = append(s.Memo, byte(i))
+				}
 				same(s)
 				shards := make([]uint32, n)
 				for i := range shards {

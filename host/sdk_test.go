@@ -97,7 +97,7 @@ func everything(op pluginapi.Op) []byte {
 	s.Owners[5] = pluginapi.NoOwner
 	s.Busy = []pluginapi.Busy{{Shard: 0, Target: 1}, {Shard: 1, Target: pluginapi.NoTarget}}
 	s.Pinned = []pluginapi.Pin{{Shard: 2, Node: 2}}
-	s.Waiting = []uint32{3, 7}
+	s.Waiting, s.Memo = []uint32{3, 7}, []byte{0, 0xff}
 	s.Standby = make([]uint32, 12)
 	s.Load = pluginapi.ShardLoads{Entities: make([]uint32, 12), Rate: make([]uint32, 12), Bytes: make([]uint64, 12)}
 	s.Config, _ = pluginapi.NewConfig(map[string]any{"other": []any{1, "x", map[string]any{"deep": 1.5}}})

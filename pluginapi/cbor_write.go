@@ -54,6 +54,10 @@ func appendText(dst []byte, s string) []byte {
 	return append(appendHead(dst, majorText, uint64(len(s))), s...)
 }
 
+func appendBytes(dst, b []byte) []byte {
+	return append(appendHead(dst, majorBytes, uint64(len(b))), b...)
+}
+
 // appendTarget appends an index, or null for NoTarget.
 func appendTarget(dst []byte, node int) []byte {
 	if node < 0 {

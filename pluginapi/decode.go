@@ -106,6 +106,8 @@ func (d *inputDecoder) field(key string) (err error) {
 		})
 	case "load":
 		err = d.shardLoads(&s.Load)
+	case "memo":
+		s.Memo, err = d.memo()
 	case "seed":
 		d.got |= 1 << 4
 		s.Seed, err = d.uint()
@@ -185,6 +187,20 @@ func (d *inputDecoder) field(key string) (err error) {
 		err = d.skip(0)
 	}
 	return err
+}
+
+// memo reads a byte string of at most MaxMemo bytes. An empty one is nil.
+func (r *reader) memo() ([]byte, error) {
+	b, err := r.bytes(majorBytes, "a byte string")
+	switch {
+	case err != nil || len(b) == 0:
+		return nil, err
+	case len(b) > MaxMemo:
+		return nil, r.fail(memoTooLong(len(b)))
+	case r.alias:
+		return slices.Clip(b), nil
+	}
+	return slices.Clone(b), nil
 }
 
 func (r *reader) pins() ([]Pin, error) {

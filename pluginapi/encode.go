@@ -13,7 +13,7 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	n := uint64(11)
 	for _, there := range [...]bool{
 		op == OpAllocate, len(s.Waiting) > 0, len(s.Pinned) > 0, s.Standby != nil, s.Load.any(), s.Config != nil,
-		len(s.Joining) > 0, s.Standby2 != nil,
+		len(s.Joining) > 0, s.Standby2 != nil, len(s.Memo) > 0,
 	} {
 		if there {
 			n++
@@ -30,6 +30,9 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	}
 	if s.Load.any() {
 		dst = s.Load.append(appendText(dst, "load"))
+	}
+	if len(s.Memo) > 0 {
+		dst = appendBytes(appendText(dst, "memo"), s.Memo)
 	}
 	dst = appendUint(appendText(dst, "seed"), s.Seed)
 	dst = appendText(appendText(dst, "type"), s.Type)

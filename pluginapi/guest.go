@@ -52,7 +52,7 @@ func decide(st Strategy, op Op, data []byte) []byte {
 	if err != nil {
 		return AppendFailure(nil, err.Error())
 	}
-	size := 64 + len(plan.Reason)
+	size := 64 + len(plan.Reason) + len(plan.Memo)
 	for i := range plan.Moves {
 		size += 12 + len(plan.Moves[i].Reason)
 	}

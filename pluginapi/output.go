@@ -51,7 +51,13 @@ func AppendPlan(dst []byte, p *Plan) []byte {
 	if p.Standbys != nil {
 		n++
 	}
+	if len(p.Memo) > 0 {
+		n++
+	}
 	dst = appendHead(dst, majorMap, n)
+	if len(p.Memo) > 0 {
+		dst = appendBytes(appendText(dst, "memo"), p.Memo)
+	}
 	dst = appendHead(appendText(dst, "moves"), majorArray, uint64(len(p.Moves)))
 	for i := range p.Moves {
 		m := &p.Moves[i]

@@ -173,6 +173,11 @@ func DecodePlanUpTo(data []byte, most int) (Plan, error) {
 		case "standbys":
 			p.Standbys, err = r.standbyMoves(min(most, math.MaxInt/maxStandbys) * maxStandbys)
 			return err
+		case "memo": // any other value is skipped, as it was before the key had a meaning
+			if r.peek()&0xe0 == majorBytes {
+				p.Memo, err = r.memo()
+				return err
+			}
 		}
 		return r.skip(0)
 	})

@@ -15,6 +15,9 @@ const (
 	NoTarget = -1
 )
 
+// MaxMemo is the most bytes that a Plan.Memo may have.
+const MaxMemo = 64 << 10
+
 // Op is the operation that an input asks for.
 type Op uint8
 
@@ -91,6 +94,9 @@ type Snapshot struct {
 
 	MaxMoves uint64 // most moves that the host will take from this answer
 	Config   Config // [type.config] of node.toml; nil where there is none
+	// Memo is the Plan.Memo of the strategy's last rebalance of this type. It is empty at first, after a swap or an
+	// election, and after a rebalance that failed for another reason than its time budget.
+	Memo []byte
 
 	counted []int // shards without a node, then those of each, as Owners was decoded; nil where not known
 }

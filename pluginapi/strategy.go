@@ -3,8 +3,8 @@ package pluginapi
 import "strconv"
 
 // Strategy decides which node hosts which shard. Both methods are pure functions of the snapshot: the same input gives
-// the same answer on every node, and nothing survives a call. An error is the strategy's own failure: rebalance then
-// makes no move, and allocate falls back to the built-in hash.
+// the same answer on every node, and only Plan.Memo survives a call. An error is the strategy's own failure: rebalance
+// then makes no move, and allocate falls back to the built-in hash.
 type Strategy interface {
 	// Allocate finds a home for each of shards. The homes are as many and in the same order.
 	Allocate(s *Snapshot, shards []uint32) (Homes, error)
@@ -40,6 +40,9 @@ type Plan struct {
 	// Standbys are moves of standbys, most important first. If it is nil, the host balances the standbys. Otherwise,
 	// even if it is empty, the host only replaces those that are missing.
 	Standbys []StandbyMove
+	// Memo is what the following calls get as Snapshot.Memo, until the next rebalance replaces it. To keep it, return
+	// it again. It has at most MaxMemo bytes, which the host does not interpret.
+	Memo []byte
 }
 
 // StandbyMove proposes another node for an in-sync standby. The old replica stays until the new one is in sync.

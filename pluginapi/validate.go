@@ -31,9 +31,16 @@ func outOf(kind string, got, n int) string {
 	return kind + " " + strconv.Itoa(got) + " is out of range: there are " + strconv.Itoa(n)
 }
 
+func memoTooLong(n int) string {
+	return strconv.Itoa(n) + " bytes are too many: at most " + strconv.Itoa(MaxMemo)
+}
+
 // validate takes one more than the highest index of each column, which the decoder knows already.
 func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit, secondLimit uint32) *DecodeError {
 	nodes, n := len(s.Nodes), len(s.Owners)
+	if len(s.Memo) > MaxMemo {
+		return invalid("memo", -1, memoTooLong(len(s.Memo)))
+	}
 	for i := 1; i < nodes; i++ {
 		if s.Nodes[i-1].Name < s.Nodes[i].Name {
 			continue

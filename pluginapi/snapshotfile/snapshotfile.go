@@ -4,6 +4,7 @@
 package snapshotfile
 
 import (
+	"encoding/hex"
 	"fmt"
 	"math"
 	"slices"
@@ -172,7 +173,7 @@ func keys(path string, m map[string]any, known ...string) error {
 // The keys of an input and of a node.
 var (
 	inputKeys = []string{"v", "op", "type", "revision", "now", "seed", "nodes", "candidates", "owners", "busy",
-		"waiting", "pinned", "standby", "standby2", "joining", "load", "limits", "config", "shards"}
+		"waiting", "pinned", "standby", "standby2", "joining", "load", "limits", "config", "shards", "memo"}
 	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags",
 		"coord", "load"}
 	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
@@ -269,6 +270,7 @@ func (p *parser) input(m map[string]any) error {
 		{"load", p.loads},
 		{"limits", p.limits},
 		{"config", p.config},
+		{"memo", p.memo},
 	} {
 		if v, found := m[step.key]; found {
 			if err := step.read(v); err != nil {
@@ -284,6 +286,21 @@ func (p *parser) input(m map[string]any) error {
 		}
 	}
 	return nil
+}
+
+// memo reads a byte string, or hexadecimal digits where the format has none.
+func (p *parser) memo(v any) error {
+	switch v := v.(type) {
+	case []byte:
+		p.file.Snapshot.Memo = v
+		return nil
+	case string:
+		if b, err := hex.DecodeString(v); err == nil {
+			p.file.Snapshot.Memo = b
+			return nil
+		}
+	}
+	return fault("memo", "want text with two hexadecimal digits for each byte, such as \"01ff\"")
 }
 
 func (p *parser) nodes(v any) error {

@@ -11,6 +11,7 @@ import { Date as Dates } from "date";
 export const NONE: u32 = u32.MAX_VALUE; // no owner, no target; a load figure of 32 bits that is not known
 export const UNKNOWN: u64 = u64.MAX_VALUE; // a load figure of 64 bits that is not known
 export const FREE: u32 = NONE - 1; // of Placement.keptAt: the strategy may choose
+export const MAX_MEMO: i32 = 65536; // bytes of Plan.memo
 
 export abstract class Strategy {
   abstract describe(): Description;
@@ -305,7 +306,7 @@ const figures: StaticArray<string> = ["cpu", "mem", "entities", "rate", "depth",
   "other_work", "busy", "handled", "service_time", "delay", "failures"];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
-  "pinned", "standby", "load", "config", "standby2", "joining"];
+  "pinned", "standby", "load", "config", "standby2", "joining", "memo"];
 
 export class Node {
   name: Text = new Text();
@@ -461,6 +462,7 @@ export class Snapshot {
   loadAge: Column = new Column(); // seconds since a shard got its present owner
   maxMoves: u64 = 0; // most moves that the host will take
   config: Config = new Config();
+  memo: ArrayBuffer = new ArrayBuffer(0); // the last Plan.memo; empty at first, and after a swap or an election
   shards: Column = new Column(); // of allocate: those that need a home
 
   isCandidate(node: u32): bool {
@@ -549,6 +551,12 @@ export class Snapshot {
       }
       case 17: this.standby2 = r.typed(69, 70); break;
       case 18: this.joining = pairs(r, false); break;
+      case 19: {
+        const memo = r.text(BYTES);
+        this.memo = new ArrayBuffer(memo.len);
+        memory.copy(changetype<usize>(this.memo), memo.at, memo.len);
+        break;
+      }
       default: r.skip();
     }
   }
@@ -680,6 +688,7 @@ export class Plan {
   moves: Move[] = [];
   standbys: StandbyMove[] | null = null; // null leaves the balancing of standbys to the host
   reason: string | null = null; // of the whole plan
+  memo: ArrayBuffer = new ArrayBuffer(0); // at most MAX_MEMO bytes, which the following calls get as Snapshot.memo
   constructor(private limit: u64) {}
 
   // move adds a move; a target of NONE asks allocate once the shard is free. It returns false, and adds nothing, where the host would take no more.
@@ -734,6 +743,11 @@ class Writer {
     const bytes = String.UTF8.encode(s, false, String.UTF8.ErrorMode.REPLACE), n = bytes.byteLength; // half a character is none: the host takes UTF-8 alone
     this.head(TEXT, n);
     memory.copy(this.reserve(n), changetype<usize>(bytes), n);
+  }
+
+  bytes(b: ArrayBuffer): void {
+    this.head(BYTES, b.byteLength);
+    memory.copy(this.reserve(b.byteLength), changetype<usize>(b), b.byteLength);
   }
 
   node(n: u32): void {
@@ -794,7 +808,12 @@ export function drover_rebalance(at: usize, len: u32): u64 {
   const plan = new Plan(s.maxMoves), error = strategy!.rebalance(s, plan);
   if (error !== null) return failure(error);
   const reason = plan.reason, standbys = plan.standbys;
-  const w = new Writer(1 + u64(reason !== null) + u64(standbys !== null));
+  const remembers = plan.memo.byteLength > 0;
+  const w = new Writer(1 + u64(reason !== null) + u64(standbys !== null) + u64(remembers));
+  if (remembers) {
+    w.text("memo");
+    w.bytes(plan.memo);
+  }
   w.text("moves");
   w.head(ARRAY, plan.moves.length);
   for (let i = 0; i < plan.moves.length; i++) {

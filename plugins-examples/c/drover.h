@@ -91,6 +91,7 @@ typedef struct {
 	drover_column standby2;   // as standby: the second in-sync standby
 	const drover_pair *joining; // standbys that are being copied and are not in sync yet
 	u32 joining_count;
+	drover_text memo;         // see drover_remember; empty at first, and after a swap or an election
 } drover_snapshot;
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text). help and text may be 0.
@@ -584,7 +585,7 @@ static void drover_one_a_shard(drover_input *in, const char *key, drover_column 
 // drover_read reads an input into s, and returns 0 or what is wrong with it.
 static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocate) {
 	static const char *const keys[] = {"v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates",
-		"shards", "waiting", "pinned", "standby", "load", "config", "standby2", "joining"};
+		"shards", "waiting", "pinned", "standby", "load", "config", "standby2", "joining", "memo"};
 	enum { KEYS = sizeof keys / sizeof *keys, REQUIRED = 11 };
 	drover_input in = {{(const u8 *)ptr, (const u8 *)ptr + len, 0}, "", ""};
 	drover_reader *r = &in.r;
@@ -649,6 +650,7 @@ static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocat
 		case 16: s->config = drover_raw(r); break;
 		case 17: s->standby2 = drover_typed(r, 69, 70); break;
 		case 18: s->joining = drover_pairs(r, &s->joining_count, 0); break;
+		case 19: s->memo = drover_string(r, DROVER_BYTES); break;
 		default: drover_skip(r);
 		}
 	}
@@ -772,7 +774,18 @@ struct drover_plan {
 	u64 count, limit;
 	const char *reason; // of the whole plan; 0 for none
 	struct { drover_standby_move *first, *last; u64 count; int kept; } standbys;
+	drover_text memo;
 };
+
+#define DROVER_MAX_MEMO 65536
+
+// drover_remember copies a memo of at most DROVER_MAX_MEMO bytes, which the following calls get as s->memo. A rebalance
+// that does not call it leaves an empty one.
+DROVER_API void drover_remember(drover_plan *plan, const void *memo, u32 len) {
+	u8 *copy = drover_alloc(len);
+	if (len) __builtin_memcpy(copy, memo, len);
+	plan->memo.at = copy, plan->memo.len = len;
+}
 
 // drover_move adds a move; a target of DROVER_NONE asks allocate once the shard is free, and reason, which has to stay, may be 0. It returns 0, and adds nothing, where the
 // host would take no more.
@@ -882,14 +895,19 @@ DROVER_EXPORT("drover_rebalance") u64 drover_rebalance(u32 ptr, u32 len) {
 	drover_snapshot s;
 	const char *error = drover_read(&s, ptr, len, 0);
 	if (error) return drover_failure(error);
-	drover_plan plan = {0, 0, 0, s.max_moves, 0, {0, 0, 0, 0}};
+	drover_plan plan = {0, 0, 0, s.max_moves, 0, {0, 0, 0, 0}, {0, 0}};
 	if ((error = strategy_rebalance(&s, &plan))) return drover_failure(error);
-	u64 room = 96 + drover_room(plan.reason) + 16 * plan.standbys.count;
+	u64 room = 112 + (u64)plan.memo.len + drover_room(plan.reason) + 16 * plan.standbys.count;
 	for (drover_moves *m = plan.first; m; m = m->next)
 		for (u32 i = 0; i < m->count; i++) room += drover_room(m->of[i].reason);
 	u8 *out = drover_alloc(room);
-	u8 *w = drover_put_text(drover_put(out, DROVER_MAP, 1 + (plan.reason != 0) + plan.standbys.kept), "moves");
-	w = drover_put(w, DROVER_ARRAY, plan.count);
+	u8 *w = drover_put(out, DROVER_MAP, 1 + (plan.reason != 0) + plan.standbys.kept + (plan.memo.len != 0));
+	if (plan.memo.len) {
+		w = drover_put(drover_put_text(w, "memo"), DROVER_BYTES, plan.memo.len);
+		__builtin_memcpy(w, plan.memo.at, plan.memo.len);
+		w += plan.memo.len;
+	}
+	w = drover_put(drover_put_text(w, "moves"), DROVER_ARRAY, plan.count);
 	for (drover_moves *m = plan.first; m; m = m->next)
 		for (u32 i = 0; i < m->count; i++) {
 			w = drover_put(drover_put(w, DROVER_ARRAY, m->of[i].reason ? 3 : 2), DROVER_UINT, m->of[i].shard);

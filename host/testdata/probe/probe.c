@@ -19,6 +19,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 }
 
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
+	drover_remember(plan, s->memo.at, s->memo.len);
 	u64 u;
 	int b;
 	drover_text text;

@@ -25,6 +25,7 @@ class Probe extends Strategy {
   }
 
   rebalance(s: Snapshot, plan: Plan): string | null {
+    plan.memo = s.memo;
     const u = s.config.uint("u", 7), b = s.config.bool("b", true), reason = s.config.text("größe", "default").toString();
     if (s.config.error !== null) return s.config.error;
     plan.reason = reason;

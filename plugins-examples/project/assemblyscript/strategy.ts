@@ -63,6 +63,7 @@ class MyStrategy extends Strategy {
 
   // rebalance moves shards from the node that is loaded most to the one that is loaded least.
   // The host balances standbys, unless this calls plan.moveStandby or plan.keepStandbys.
+  // To remember something, set plan.memo: the next call finds it in s.memo.
   rebalance(s: Snapshot, plan: Plan): string | null {
     const set = new Settings(s.config), p = new Placement(s);
     if (s.mixedVersions()) {

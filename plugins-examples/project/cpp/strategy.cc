@@ -58,6 +58,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 
 // Moves shards from the node that is loaded most to the one that is loaded least.
 // The host balances standbys, unless this calls drover_move_standby or drover_keep_standbys.
+// To remember something, call drover_remember: the next call finds it in s->memo.
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
 	Settings set;
 	if (const char *error = set.read(s->config)) return error;

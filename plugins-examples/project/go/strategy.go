@@ -8,7 +8,7 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// Strategy has no state: nothing survives a call.
+// Strategy has no state: only the memo survives a call.
 type Strategy struct{}
 
 // elsewhere is more than any load within the zone.
@@ -88,6 +88,7 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 
 // Rebalance moves shards from the node that is loaded most to the one that is loaded least.
 // The host balances standbys, unless this sets Plan.Standbys.
+// To remember something, set Plan.Memo: the next call finds it in s.Memo.
 func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	set, err := read(s.Config)
 	if err != nil {

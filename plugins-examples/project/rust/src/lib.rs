@@ -59,6 +59,7 @@ impl Strategy for MyStrategy {
 
     /// Moves shards from the node that is loaded most to the one that is loaded least.
     /// The host balances standbys, unless this calls `plan.move_standby` or `plan.keep_standbys`.
+    /// To remember something, call `plan.remember`: the next call finds it in `s.memo`.
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
         let (set, p) = (read(s.config)?, Placement::new(s));
         if s.mixed_versions() {

@@ -4,8 +4,8 @@
 //! into the nodes, a shard is below [`Snapshot::shard_count`]. An input that is not of the contract is answered with an error that names the key; unknown
 //! keys may hold any well-formed CBOR, in which at most 32 arrays, maps or strings of indefinite length are open at once.
 //!
-//! A strategy may use std: collections, `format!`, sorting. What [`List`] and [`filled`] give costs less, and is all free again at the next call: no state
-//! survives a call, so `'static` means this call's. A panic traps, and logs its text with file and line.
+//! A strategy may use std: collections, `format!`, sorting. What [`List`] and [`filled`] give costs less, and is all free again at the next call: only the
+//! memo survives a call, so `'static` means this call's. A panic traps, and logs its text with file and line.
 
 use std::panic;
 
@@ -16,7 +16,7 @@ mod reader;
 mod snapshot;
 
 pub use memory::{filled, say, List};
-pub use output::{answer_allocate, answer_configure, answer_describe, answer_rebalance, Move, Plan};
+pub use output::{answer_allocate, answer_configure, answer_describe, answer_rebalance, Move, Plan, MAX_MEMO};
 pub use placement::Placement;
 pub use snapshot::{Column, Config, Node, NodeLoad, Pair, Snapshot, State};
 

@@ -3,7 +3,7 @@
 use crate::{
     filled,
     memory::List,
-    reader::{Reader, ARRAY, FALSE, MAP, NULL, TEXT, TRUE, UINT},
+    reader::{Reader, ARRAY, BYTES, FALSE, MAP, NULL, TEXT, TRUE, UINT},
     say,
     snapshot::{Config, Snapshot},
     Error, Strategy, Value,
@@ -17,12 +17,16 @@ pub struct Move {
     pub reason: Option<&'static str>,
 }
 
+/// The most bytes that [`Plan::remember`] may be given.
+pub const MAX_MEMO: usize = 65536;
+
 /// The moves of a rebalance.
 pub struct Plan {
     moves: List<Move>,
     /// Shard, from and to. None leaves the balancing of standbys to the host.
     standbys: Option<List<[u32; 3]>>,
     limit: u64,
+    memo: List<u8>,
     /// Of the whole plan.
     pub reason: Option<&'static str>,
 }
@@ -39,6 +43,13 @@ impl Plan {
 
     pub fn moves(&self) -> &[Move] {
         &self.moves
+    }
+
+    /// Copies a memo of at most [`MAX_MEMO`] bytes, which the following calls get as [`Snapshot::memo`]. A rebalance
+    /// that does not call it leaves an empty one.
+    pub fn remember(&mut self, memo: &[u8]) {
+        self.memo = List::new();
+        self.memo.extend(memo);
     }
 
     /// Takes over the balancing of standbys for this round: the host only replaces those that are missing.
@@ -140,9 +151,15 @@ pub fn answer_allocate<S: Strategy>(input: &[u8]) -> u64 {
 pub fn answer_rebalance<S: Strategy>(input: &[u8]) -> u64 {
     let decide = || {
         let s = Snapshot::read(input, "rebalance")?;
-        let mut plan = Plan { moves: List::new(), standbys: None, limit: s.max_moves, reason: None };
+        let mut plan = Plan { moves: List::new(), standbys: None, limit: s.max_moves, memo: List::new(), reason: None };
         S::rebalance(&s, &mut plan)?;
-        let mut w = Writer::map(1 + plan.reason.is_some() as u64 + plan.standbys.is_some() as u64);
+        let remembers = !plan.memo.is_empty();
+        let mut w = Writer::map(1 + plan.reason.is_some() as u64 + plan.standbys.is_some() as u64 + remembers as u64);
+        if remembers {
+            w.text("memo");
+            w.head(BYTES, plan.memo.len() as u64);
+            w.0.extend(&plan.memo);
+        }
         w.text("moves");
         w.head(ARRAY, plan.moves.len() as u64);
         for m in plan.moves() {

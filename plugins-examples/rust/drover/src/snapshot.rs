@@ -178,6 +178,8 @@ pub struct Snapshot<'a> {
     /// Most moves that the host will take.
     pub max_moves: u64,
     pub config: Config<'a>,
+    /// See [`Plan::remember`](crate::Plan::remember). It is empty at first, and after a swap or an election.
+    pub memo: &'a [u8],
     /// Of allocate: those that need a home.
     pub shards: Column<'a>,
 }
@@ -326,7 +328,7 @@ impl Keys {
 fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapshot<'a>, Error> {
     let names = &[
         "v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting", "pinned", "standby", "load",
-        "config", "standby2", "joining",
+        "config", "standby2", "joining", "memo",
     ];
     let mut keys = Keys { names, got: 0 };
     let none = Column::default();
@@ -355,6 +357,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         load_age: none,
         max_moves: 0,
         config: Config(&[]),
+        memo: &[],
         shards: none,
     };
     let r = &mut Reader::new(input);
@@ -432,6 +435,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
                     }
                 }
             }
+            "memo" => s.memo = r.byte_string()?,
             "config" => s.config = Config(r.skip()?),
             _ => drop(r.skip()?),
         }
