@@ -22,6 +22,7 @@ type scratch struct {
 	input  []byte
 	output []byte // of a native strategy
 	check  placement.Checker
+	hasher hasher
 }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -56,7 +57,6 @@ func (s *Strategy) Call(ctx context.Context, op pluginapi.Op, snap *pluginapi.Sn
 // keep copies a record that is lent.
 func (r *Result) keep(rec *Record) {
 	kept := *rec
-	kept.DigestInput()
 	kept.Input, kept.Output = bytes.Clone(rec.Input), bytes.Clone(rec.Output)
 	if rec.Fuel != nil {
 		fuel := *rec.Fuel
@@ -84,11 +84,12 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 		sc.input = pluginapi.AppendInput(sc.input[:0], op, &sc.snap, shards)
 		rec.Input = sc.input
 	}
+	sc.hasher.start(rec.Input)
 	var in *instance
 	if s.native != nil {
 		err = s.callNative(sc, shards)
 	} else {
-		in, err = s.callWasm(ctx, sc, limits, mostOutput(len(snap.Owners)+len(shards)))
+		in, err = s.callWasm(ctx, sc, limits, mostOutputOf(op, len(snap.Owners)+len(shards)))
 	}
 	ended := err == nil
 	if ended {
@@ -102,8 +103,10 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 	if err != nil {
 		rec.fail(err)
 	}
-	if err != nil || len(plan.Moves) > 0 || len(plan.Standbys) > 0 || len(homes.Nodes) > 0 {
-		rec.DigestInput() // what follows from the call tells by it what it followed from
+	if keep != nil || hasEffect(&plan, &homes, err) {
+		rec.InputDigest = sc.hasher.wait()
+	} else {
+		rec.InputDigest = sc.hasher.cancel()
 	}
 	if s.recorder != nil {
 		s.recorder.Record(rec)
@@ -117,6 +120,19 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 		s.wasm.relay.relay(ctx, lines, dropped)
 	}
 	return plan, homes, err
+}
+
+// hasEffect reports whether a call leads to a log entry, which names its record by the digest of the input.
+func hasEffect(plan *pluginapi.Plan, homes *pluginapi.Homes, err error) bool {
+	return err != nil || len(plan.Moves) > 0 || len(plan.Standbys) > 0 || len(homes.Nodes) > 0
+}
+
+// mostOutputOf is the longest answer of an operation about so many shards, in bytes.
+func mostOutputOf(op pluginapi.Op, shards int) uint32 {
+	if op == pluginapi.OpRebalance {
+		return mostOutput(shards) + pluginapi.MaxMemo
+	}
+	return mostOutput(shards)
 }
 
 // fail fills in how a call ended that did not end well.
@@ -291,7 +307,10 @@ func (d *Decision) ask(ctx context.Context, s *Strategy, op pluginapi.Op, snap *
 	if sc.rec.Fuel != nil {
 		f.Fuel = *sc.rec.Fuel
 	}
-	d.InputDigest, d.calls[d.made] = sc.rec.InputDigest, f
+	d.InputDigest, d.calls[d.made] = Digest{}, f
+	if hasEffect(&d.Plan, &d.Homes, d.Err) {
+		d.InputDigest = sc.rec.InputDigest
+	}
 	d.made++
 }
 

@@ -15,7 +15,7 @@ type Record struct {
 	Type        string // the sharded type that was decided about
 	CostModel   int
 	Op          pluginapi.Op
-	InputDigest Digest // zero until DigestInput has been asked for
+	InputDigest Digest // may be zero until DigestInput has been asked for
 	Input       []byte
 	Output      []byte // nil unless the guest returned
 	// Fuel is what the call spent: nil if it trapped or ran out of time, the

@@ -273,7 +273,7 @@ func (s *Strategy) askWarmUp(in *instance) error {
 	snap := warmUp()
 	snap.Config = s.config
 	out, err := in.ask(in.rebalance, pluginapi.AppendInput(nil, pluginapi.OpRebalance, snap, nil),
-		mostOutput(len(snap.Owners)))
+		mostOutputOf(pluginapi.OpRebalance, len(snap.Owners)))
 	if err == nil {
 		_, err = readPlan(&placement.Checker{}, snap, out)
 	}
