@@ -298,6 +298,8 @@ type (
 		// Shadow is the same question to the type's shadow; nil: there is none. Nothing
 		// that comes of it is an event of this machine, so that it has no effect.
 		Shadow *ShadowAsk
+		// Term is the leader's, and Seq the number of the active strategy. A memo lasts until one of them changes.
+		Term, Seq uint64
 	}
 	// PrepareStrategy: a strategy became active (told on every server), or this server leads
 	// now: the shell fetches, compiles and warms it. Where it can't be had, AskStrategy is

@@ -192,6 +192,7 @@ func (v *view) Ask(c *scheduler.Call) {
 	m.asks++
 	c.ID = m.asks
 	ask := AskStrategy{Ask: c.ID, Type: t.name, Spec: c.Spec, Op: c.Op, Input: c.Input, Shards: c.Shards}
+	ask.Term, ask.Seq = m.term, t.strategy.seq
 	if moves := v.r.scheduler.MaxMoves(&shadow.spec); shadow.on() && moves > 0 {
 		in := *c.Input // nobody changes what it points to
 		in.Config, in.MaxMoves = shadow.spec.Config, uint64(moves)

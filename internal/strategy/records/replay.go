@@ -135,10 +135,26 @@ func (p *Replayer) Replay(ctx context.Context, rec *host.Record) (Replayed, erro
 	if v := res.Record.Verdict; v == host.VerdictBudget || v == host.VerdictRefused {
 		return not(NotReplayed, "%v", res.Err)
 	}
+	if native && lacksMemo(rec) && len(res.Plan.Memo) > 0 {
+		// An earlier release made the call without a module, so the record does not say with which code.
+		if plan, err := pluginapi.DecodePlan(res.Record.Output); err == nil {
+			plan.Memo = nil
+			res.Record.Output = pluginapi.AppendPlan(nil, &plan)
+		}
+		if len(compare(rec, res.Record)) > 0 {
+			return not(NotReplayed, "an earlier version of %s made it: use the release that wrote it", rec.Strategy)
+		}
+	}
 	if d := compare(rec, res.Record); len(d) > 0 {
 		return Replayed{Outcome: Differs, Differences: d}, nil
 	}
 	return Replayed{Outcome: Same}, nil
+}
+
+// lacksMemo reports whether a record holds a plan without a memo.
+func lacksMemo(rec *host.Record) bool {
+	plan, err := pluginapi.DecodePlan(rec.Output)
+	return err == nil && len(plan.Memo) == 0
 }
 
 // strategy prepares what a record was made by, unless it is among the latest.

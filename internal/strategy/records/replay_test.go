@@ -194,3 +194,22 @@ func TestReplayerIsBounded(t *testing.T) {
 		}
 	}
 }
+
+// While its module compiled, an earlier release answered with its native balanced, which left no memo.
+func TestReplayOfANativeCallWithoutMemo(t *testing.T) {
+	keep := &roundTrip{t: t}
+	impl, _ := strategies.Native("balanced")
+	s, err := host.NewNative("native:balanced", impl, nil, host.WithRecorder(keep))
+	require.NoError(t, err)
+	plan := s.Rebalance(t.Context(), snapshot(3, 12, nil)).Plan
+	require.NotEmpty(t, plan.Memo)
+	rec := keep.recs[0]
+	plan.Memo = nil
+	for _, want := range []Outcome{Same, NotReplayed} {
+		rec.Output = pluginapi.AppendPlan(nil, &plan)
+		got, err := NewReplayer(nil, nil).Replay(t.Context(), rec)
+		require.NoError(t, err)
+		require.Equal(t, want, got.Outcome)
+		plan.Reason = "otherwise"
+	}
+}

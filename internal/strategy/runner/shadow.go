@@ -16,6 +16,7 @@ type shadow struct {
 	prepared *loading // it is a user of it; nil: the type has no shadow at present
 	asking   bool     // a call of it is under way
 	of       matchUp
+	memo     *memo // its own, for this comparison
 	seen     Comparison
 	fuel     []uint64 // of the latest calls
 	time     []uint64
@@ -75,6 +76,7 @@ type Move struct {
 func (s *Strategist) PrepareShadow(t sharding.TypeName, spec protocol.StrategySpec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.shadowOf(t).memo = nil
 	s.prepareShadow(t, spec)
 }
 
@@ -110,13 +112,14 @@ func (s *Strategist) shadowOf(t sharding.TypeName) *shadow {
 func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) {
 	q := a.Shadow
 	of := matchUp{q.Term, q.Against, q.Seq}
-	l := s.beginShadow(a.Type, of, q.Spec)
+	l, memo := s.beginShadow(a.Type, of, q.Spec)
 	if l == nil {
 		return
 	}
 	asked := a
-	asked.Spec, asked.Input = q.Spec, q.Input
+	asked.Spec, asked.Input = q.Spec, memo.addTo(q.Input)
 	d := s.decide(l, l.strategy.AsShadow(), asked, func(*host.Decision) {})
+	memo.update(a.Op, &d)
 	var diff *Difference
 	if d.Err == nil && active.Err == nil {
 		diff = compare(a, &active, &d)
@@ -133,15 +136,16 @@ func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) 
 }
 
 // beginShadow notes a question, and counts a user of the shadow that is to be asked; nil: it is not asked.
-func (s *Strategist) beginShadow(t sharding.TypeName, of matchUp, spec protocol.StrategySpec) *loading {
+func (s *Strategist) beginShadow(t sharding.TypeName, of matchUp, spec protocol.StrategySpec) (*loading, *memo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.shadowOf(t)
 	if of.before(h.of) {
-		return nil
+		return nil, nil
 	}
 	if h.of != of {
 		h.of, h.seen, h.fuel, h.time = of, Comparison{Since: time.Now()}, nil, nil
+		h.memo = nil
 	}
 	l := h.prepared
 	ready := false
@@ -154,11 +158,14 @@ func (s *Strategist) beginShadow(t sharding.TypeName, of matchUp, spec protocol.
 	}
 	if s.closed || h.asking || !ready {
 		h.seen.Skipped++
-		return nil
+		return nil, nil
+	}
+	if h.memo == nil {
+		h.memo = &memo{}
 	}
 	h.asking = true
 	l.users++
-	return l
+	return l, h.memo
 }
 
 // ended counts a call of the shadow; the strategist's lock is held.

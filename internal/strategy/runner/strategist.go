@@ -55,6 +55,7 @@ type Strategist struct {
 	prepared map[sharding.TypeName]*loading // the latest of each type; it is a user of it
 	stats    map[sharding.TypeName]*typeStats
 	shadows  map[sharding.TypeName]*shadow
+	memos    map[sharding.TypeName]*memo // of the active strategies
 	// capacityWarned has the digest of each type's strategy while the warning that it ignores capacity stands.
 	capacityWarned map[sharding.TypeName][32]byte
 }
@@ -111,7 +112,8 @@ const (
 func New(cfg Config) *Strategist {
 	s := &Strategist{cfg: cfg, patience: loadPatience, loaded: map[key]*loading{},
 		prepared: map[sharding.TypeName]*loading{}, stats: map[sharding.TypeName]*typeStats{},
-		shadows: map[sharding.TypeName]*shadow{}, capacityWarned: map[sharding.TypeName][32]byte{}}
+		shadows: map[sharding.TypeName]*shadow{}, capacityWarned: map[sharding.TypeName][32]byte{},
+		memos: map[sharding.TypeName]*memo{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -145,6 +147,7 @@ func (s *Strategist) Prepare(t sharding.TypeName, spec protocol.StrategySpec) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	delete(s.memos, t) // a type that is dropped and created again may repeat its strategy's number
 	s.prepare(t, spec)
 }
 
@@ -395,8 +398,11 @@ func (s *Strategist) Ask(a coordinator.AskStrategy) {
 	if s.closed {
 		return
 	}
+	memo := s.memoOf(&a)
 	s.wg.Go(func() {
+		a.Input = memo.addTo(a.Input)
 		out, d := s.answer(a)
+		memo.update(a.Op, &d)
 		s.cfg.Post(out)
 		if a.Shadow != nil && s.allowed(a.Type, a.Shadow.Spec.Digest) == nil { // the decision waits for nothing of it
 			s.askShadow(a, d)
