@@ -33,6 +33,12 @@ var released = map[string]string{
 	"eec41b32f947092e5510b3df37b29ce4872e9fc5d5f0d1bcb005f7ee43fba35b": "hash",
 	"fbf0d4a081dec0f4466a3fabab5643c3ad713ec7ef5f8cd546f638edf219bc1c": "leastshard",
 	"127b2af590eae7c9389593d978f0a2e70e0e8f63151bc0383ae919fbde084dc9": "rendezvous",
+
+	// Revision 228b8c0.
+	"12d0f98590a44dccdc048b6c1e02780371fd331a1ac57505a8a001fd772d4d63": "balanced",
+	"90d0a5bbd08f950ec5f9fde9eac90d66aeefd3bc5f5368984c31853ce21c0811": "hash",
+	"ebc21daffe0c749fc5a3231f50f63867d78d39bd2f0989c0d3c4bb3e01a1eda4": "leastshard",
+	"608115cb36f1e4f4129c19c6fd4da0a02631ecd0a43d081e06669e2782b555c1": "rendezvous",
 }
 
 // known are released and the modules of this build.

@@ -23,7 +23,7 @@ func allocate(s *pluginapi.Snapshot, set settings, shards []uint32) pluginapi.Ho
 		return homes
 	}
 	homes.Reasons = make([]string, len(shards))
-	c := newCluster(s, set, shards)
+	c := newCluster(s, set, nil, shards)
 	c.emphasiseCounts(shards)
 
 	type request struct {

@@ -3,7 +3,9 @@
 //
 // A call has four steps. signals.go, trend.go and expense.go read each shard's load from the input, saturation.go sets
 // slow and failing nodes aside, shares.go and slack.go compute how far each other node is from its share and may be,
-// and rebalance.go or allocate.go decides. DESIGN.md gives the reasons.
+// and rebalance.go or allocate.go decides. A rebalance also keeps a memo (memo.go): forecast.go and patterns.go learn
+// how traffic fluctuates, headroom.go acts on that, and baseline.go keeps shards from moving twice. DESIGN.md gives the
+// reasons.
 //
 // Every floating-point product that feeds a sum is wrapped in float64(), which forbids fused multiply-add: the native
 // package then gives the same answers as the module on every architecture.
@@ -69,7 +71,7 @@ func (Strategy) Configure(c pluginapi.Config) error {
 func (Strategy) Describe() pluginapi.Description {
 	return pluginapi.Description{
 		Name:    "balanced",
-		Version: "2",
+		Version: "3",
 		Summary: "Balances traffic and bytes in proportion to capacity, and copies as little as it can.",
 		Config: append([]pluginapi.ConfigKey{
 			{Key: "tolerance", Type: "float", Default: defaultTolerance,
@@ -102,7 +104,11 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 		return pluginapi.Plan{}, err
 	}
 	if reason := s.Hold(); reason != "" {
-		return pluginapi.Plan{Reason: reason}, nil
+		return pluginapi.Plan{Reason: reason, Memo: s.Memo}, nil
 	}
-	return rebalance(s, set), nil
+	m := readMemo(s)
+	m.observe(s)
+	plan := rebalance(s, set, m)
+	plan.Memo = m.encode()
+	return plan, nil
 }

@@ -206,10 +206,10 @@ func TestWaitsForLoadReports(t *testing.T) {
 	for i := range s.Nodes {
 		s.Nodes[i].Load.Shards = pluginapi.Known(20)
 	}
-	assert.Equal(t, pluginapi.Plan{Reason: "waiting for the first load report of n000"}, plan(t, s))
+	assert.Equal(t, "waiting for the first load report of n000", plan(t, s).Reason)
 	even(s, pluginapi.UnknownLoad, 0)
 	s.Nodes[0].Load.Rate, s.Load.Rate[0] = pluginapi.Known(9000), 9000
-	assert.Equal(t, pluginapi.Plan{Reason: "waiting for the first load report of n001"}, plan(t, s))
+	assert.Equal(t, "waiting for the first load report of n001", plan(t, s).Reason)
 }
 
 func TestUnknownFiguresCountAsAverage(t *testing.T) {

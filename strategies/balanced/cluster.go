@@ -76,13 +76,15 @@ type cluster struct {
 	hot   load // a shard above this is too hot for any node
 	large load // a shard above this counts in the bulky layer
 
+	coarse bool // see fewShards
+	sparse bool // see manyNodes
 	moving bool // shards have just moved
 	alert  bool // that, or the load has just changed: nodes have less slack
 }
 
-// newCluster measures the candidates. incoming are the shards that are being allocated.
-func newCluster(s *pluginapi.Snapshot, set settings, incoming []uint32) *cluster {
-	c := &cluster{signals: readSignals(s, set), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
+// newCluster measures the candidates. incoming are the shards that are being allocated. m may be nil.
+func newCluster(s *pluginapi.Snapshot, set settings, m *memo, incoming []uint32) *cluster {
+	c := &cluster{signals: readSignals(s, set, m), settings: set, s: s, byIndex: make([]*node, len(s.Nodes))}
 	c.tally = c.tallies(len(s.Nodes))
 	nodes, weights := make([]node, len(s.Candidates)), 0.0
 	c.nodes = make([]*node, len(nodes))

@@ -32,7 +32,7 @@ func (r *search) exchange(t task, others []int) bool {
 	for _, index := range others {
 		other, end := r.byIndex[index], r.fuel-step/len(others)
 		for left := len(other.shards[whole]); left > 0 && r.fuel > end; left-- {
-			if !r.draw(&theirs, other, whole) || theirs.hot || !n.accepts(&theirs) {
+			if !r.draw(&theirs, other, whole) || theirs.hot || !r.accepts(n, &theirs) {
 				continue
 			}
 			for i := range mine {
@@ -62,7 +62,7 @@ func (r *search) scoreExchange(t task, mine *piece, other *node, theirs *piece) 
 	}
 	gain := n.penalty[whole] - n.penaltyWith(whole, &net, 1) + other.penalty[whole] - other.penaltyWith(whole, &net, -1)
 	gain -= r.margin(a) + r.margin(b)
-	if gain <= 0 || !other.accepts(mine) || gain <= r.doubt(mine, n, other)+r.doubt(theirs, other, n) {
+	if gain <= 0 || !r.accepts(other, mine) || gain <= r.doubt(mine, n, other)+r.doubt(theirs, other, n) {
 		return 0
 	}
 	if t.resource == traffic && !(r.pays(mine, n, other) && r.pays(theirs, other, n)) {

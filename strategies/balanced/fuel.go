@@ -14,8 +14,10 @@ const (
 
 	// Decoding and measuring the input.
 	fuelPerShard   = 265
-	fuelPerTrend   = 550 // a shard whose averages are compared
-	fuelPerExpense = 900 // a shard whose handler time is weighed
+	fuelPerTrend   = 550  // a shard whose averages are compared
+	fuelPerExpense = 900  // a shard whose handler time is weighed
+	fuelPerRow     = 2000 // a shard in the memo
+	fuelPerPattern = 5000 // a shard that has loadings
 	fuelPerDetour  = 30
 	fuelPerVisit   = 200
 	fuelPerNode    = 55_000
@@ -30,6 +32,7 @@ const (
 	fuelToDoubt    = 400
 	fuelToExchange = 1100 // a pair of shards
 	fuelToOffer    = 4000 // a shard
+	fuelToAssess   = 500  // a node's risk
 	fuelToMove     = 10_000
 )
 
@@ -41,6 +44,12 @@ func (c *cluster) searchFuel() int {
 		int64(len(s.Nodes))*fuelPerNode + int64(listed)*fuelPerListed + int64(c.detours)*fuelPerDetour
 	if c.smoothed && len(s.Owners) <= maxTrendShards {
 		used += int64(len(s.Owners)) * fuelPerTrend
+	}
+	if c.memo != nil {
+		used += int64(len(s.Owners)) * fuelPerRow
+		if c.memo.patterns != nil {
+			used += int64(len(s.Owners)) * fuelPerPattern
+		}
 	}
 	return int(min(max(callFuel-used, minSearchFuel), maxSearchFuel))
 }

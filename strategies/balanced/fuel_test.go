@@ -178,19 +178,61 @@ func TestLargeClustersFitTheDefaultFuel(t *testing.T) {
 	}
 }
 
+// The same holds from call to call for the largest types that have a memo, and patterns in it.
+func TestMemoFitsTheDefaultFuel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a large wasm module")
+	}
+	guest := module(t)
+	for _, size := range []struct{ nodes, shards int }{{6, 240}, {100, 2048}, {100, 6500}} {
+		r := rand.New(rand.NewPCG(1, 0))
+		means := zipf(r, size.shards, 100*size.shards, 0.5, 100*float64(size.shards))
+		l := newLive(t, r, size.nodes, 1, slices.Clone(means), logNormal(r, size.shards, 0.5))
+		l.each = func() {
+			for i, mean := range means {
+				l.rate[i] = mean * r.ExpFloat64()
+			}
+		}
+		most := int64(0)
+		for round := range 60 {
+			if l.run(2); round%10 != 2 {
+				continue
+			}
+			in := *l.Snapshot
+			in.Now, in.Busy = in.Now+2000, nil
+			want, err := balanced.Strategy{}.Rebalance(&in)
+			require.NoError(t, err)
+			got := guest.Call(t.Context(), pluginapi.OpRebalance, &in, nil, 0)
+			require.NoError(t, got.Err, "%+v", size)
+			require.True(t, slices.Equal(pluginapi.AppendPlan(nil, &want), got.Record.Output), "the answers differ")
+			most = max(most, *got.Record.Fuel)
+		}
+		t.Logf("%+v: %d fuel, a memo of %d bytes", size, most, len(l.Memo))
+		assert.Less(t, most, int64(47e6), "%+v: a margin to the default fuel", size)
+	}
+}
+
 // BenchmarkLargeClusters times whole calls of the module: encoding, isolation, metering, decoding and checks.
+// digest-ns/op is how long the finished decision then waits, mostly for the digest of its input.
 func BenchmarkLargeClusters(b *testing.B) {
 	guest := module(b)
 	for _, c := range largeCases {
 		for _, in := range calls(large(c.change)) {
 			b.Run(c.name+"/"+in.Op.String(), func(b *testing.B) {
-				var res host.Result
+				var d host.Decision
+				var deciding time.Duration
 				for b.Loop() {
-					if res = guest.Call(b.Context(), in.Op, &in.Snapshot, in.Shards, 0); res.Err != nil {
-						b.Fatal(res.Err)
+					if in.Op == pluginapi.OpAllocate {
+						d = guest.Allocate(b.Context(), &in.Snapshot, in.Shards)
+					} else {
+						d = guest.Rebalance(b.Context(), &in.Snapshot)
+					}
+					if deciding += d.Calls()[0].Elapsed; d.Err != nil {
+						b.Fatal(d.Err)
 					}
 				}
-				b.ReportMetric(float64(*res.Record.Fuel), "fuel")
+				b.ReportMetric(float64(d.Calls()[0].Fuel), "fuel")
+				b.ReportMetric(float64(b.Elapsed()-deciding)/float64(b.N), "digest-ns/op")
 			})
 		}
 	}

@@ -23,13 +23,17 @@ type live struct {
 	second     int
 	arrives    map[uint32]int // by busy shard
 	moves      int
-	lastMove   int // the second in which it was planned
+	lastMove   int    // the second in which it was planned
+	movesOf    []int  // by shard
+	each       func() // changes the truth before each second; may be nil
+	forgets    bool   // the strategy gets no memo
 }
 
 func newLive(t testing.TB, r *rand.Rand, nodes, standbys int, rate, size []float64) *live {
 	n := len(rate)
 	l := &live{Snapshot: even(cluster(nodes, n), 0, 0), t: t, r: r, rate: rate, size: size, stalls: *stalls,
-		fast: make([]float64, n), slow: make([]float64, n), late: make([]float64, n), arrives: map[uint32]int{}}
+		fast: make([]float64, n), slow: make([]float64, n), late: make([]float64, n), arrives: map[uint32]int{},
+		movesOf: make([]int, n)}
 	l.Load.RateFast, l.Load.RateSlow, l.Load.Age = make([]uint32, n), make([]uint32, n), make([]uint32, n)
 	for _, owner := range l.Owners {
 		others := r.Perm(nodes - 1)
@@ -61,6 +65,10 @@ func (l *live) run(seconds int) {
 
 func (l *live) tick() {
 	l.second++
+	l.Now += 1000
+	if l.each != nil {
+		l.each()
+	}
 	weight := func(period float64) float64 { return math.Expm1(-1/period) / math.Expm1(-float64(l.second)/period) }
 	fast, slow := weight(5), weight(60)
 	delayed := make([]float64, len(l.Nodes))
@@ -93,10 +101,13 @@ func (l *live) rebalance() {
 	for i, size := range l.size {
 		l.Load.Bytes[i] = uint64(size * (1 + 0.03*l.r.NormFloat64()))
 	}
-	l.Seed = l.r.Uint64()
+	if l.Seed = l.r.Uint64(); l.forgets {
+		l.Memo = nil
+	}
 	for _, m := range plan(l.t, l.Snapshot).Moves {
 		l.Busy = append(l.Busy, pluginapi.Busy{Shard: m.Shard, Target: m.Target})
 		l.arrives[m.Shard], l.moves, l.lastMove = l.second+2+l.r.IntN(5), l.moves+1, l.second
+		l.movesOf[m.Shard]++
 		if *trace {
 			l.t.Logf("%d s: shard %d (%.0f/s, %.0f MiB) to %d: %s; traffic %.2f, bytes %.2f", l.second, m.Shard,
 				l.rate[m.Shard], l.size[m.Shard]/mib, m.Target, m.Reason,

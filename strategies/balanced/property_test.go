@@ -38,7 +38,7 @@ func loaded(r *rand.Rand) *pluginapi.Snapshot {
 }
 
 // Under steady load every node ends within 15 % of both shares, and hardly any shard returns to a node that it
-// has left. A strategy remembers nothing, so a later call can prefer another shard than an earlier one did.
+// has left. With many shards a node, a later call can prefer another shard than an earlier one did.
 func TestSteadyLoadConverges(t *testing.T) {
 	all, back := 0, 0
 	for seed := range uint64(seeds) {

@@ -19,6 +19,8 @@ const (
 	standbyCost = handoffCost / 16
 	// A shard that has just moved costs restCost times more, which fades over restSeconds.
 	restCost, restSeconds = 7, 300
+	// negligiblePart is the part of the tolerance below which a shard's load needs no room.
+	negligiblePart = 0.05
 	// partners is how many nodes are tried as the other end of a move.
 	partners = 5
 )
@@ -31,6 +33,7 @@ type search struct {
 	limit  int
 	fuel   int     // an estimate of what is left
 	lasted float64 // seconds since the traffic changed; see payback.go
+	kept   bool    // some shards are excluded because they have moved; see baseline.go
 	unpaid bool    // a move was refused because its gain may not outlast its cost
 }
 
@@ -49,8 +52,8 @@ type option struct {
 	score    float64 // gain for its cost; 0 if there is no move
 }
 
-func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
-	c := newCluster(s, set, nil)
+func rebalance(s *pluginapi.Snapshot, set settings, m *memo) pluginapi.Plan {
+	c := newCluster(s, set, m, nil)
 	if n := c.unreported(); n != nil {
 		return pluginapi.Plan{Reason: "waiting for the first load report of " + c.name(n)}
 	}
@@ -59,6 +62,7 @@ func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
 	if r.limit == 0 {
 		return pluginapi.Plan{Reason: "no move is allowed"}
 	}
+	defer r.recordMoves()
 	reason := r.relieve()
 	if reason == "" && r.unconfirmed && r.movedWithin(gaugeSeconds) {
 		reason = waitingForGauges
@@ -69,6 +73,7 @@ func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
 	if reason != "" {
 		return pluginapi.Plan{Moves: r.moves, Reason: reason}
 	}
+	r.keepMoved()
 	worst, found := r.nextTask(whole)
 	state := c.balancedText()
 	if found {
@@ -78,8 +83,16 @@ func rebalance(s *pluginapi.Snapshot, set settings) pluginapi.Plan {
 	spare := r.fuel / 2
 	r.fuel -= spare
 	r.run(bulky)
-	r.fuel += spare
+	// Moves of small shards would be final, so in a sparse type they wait until the large ones are placed.
+	unfinished := r.sparse && r.fuel <= 0 && len(r.moves) > 0
+	if r.fuel += spare; unfinished {
+		r.run(bulky)
+	}
 	r.run(whole)
+	r.releaseStranded()
+	if len(r.moves) == 0 {
+		r.makeHeadroom()
+	}
 	switch {
 	case !found && len(r.moves) > 0:
 		state = r.moves[0].Reason
@@ -325,10 +338,20 @@ func (n *node) fits(p *piece) bool {
 	return p.bytes <= n.room || p.standbys.on(n.index) && n.room >= 0
 }
 
-// accepts reports whether the node may take a shard in the whole layer. It refuses one that adds to its bulky overload,
-// because the next call would move a large shard again.
-func (n *node) accepts(p *piece) bool {
-	return n.fits(p) && !(p.large && n.penaltyWith(bulky, &p.load[bulky], 1) > n.penalty[bulky])
+// accepts reports whether a node may take a shard in the whole layer. It refuses a large one that adds to its bulky
+// overload, because the next call would move a large shard again. In a sparse type it also refuses a small one that it
+// could not make room for.
+func (c *cluster) accepts(n *node, p *piece) bool {
+	if p.large {
+		return n.fits(p) && n.penaltyWith(bulky, &p.load[bulky], 1) <= n.penalty[bulky]
+	}
+	for i := 0; c.sparse && i < len(measured); i++ {
+		l, tolerance := p.load[whole][measured[i]], c.tolerance*n.weight
+		if l > negligiblePart*tolerance && n.excess[bulky][measured[i]]+l > tolerance {
+			return false
+		}
+	}
+	return n.fits(p)
 }
 
 // consider replaces best if moving p is allowed and gains more for its cost. relief is what the source gains.
@@ -353,7 +376,7 @@ func (r *search) consider(best *option, t task, p *piece, from, to *node, relief
 	if t.resource == traffic && !r.pays(p, from, to) {
 		return
 	}
-	if t.in == whole && to.accepts(p) || t.in == bulky && to.fits(p) && r.relieves(t.resource, p, from, to) {
+	if t.in == whole && r.accepts(to, p) || t.in == bulky && to.fits(p) && r.relieves(t.resource, p, from, to) {
 		*best = option{p.shard, from.index, to.index, gain / cost}
 	}
 }
@@ -374,6 +397,9 @@ func (r *search) apply(o option, reason string) {
 	r.record(&p, to, reason)
 	from.add(&p, -1)
 	to.add(&p, 1)
+	if r.sparse {
+		to.fix(&p)
+	}
 }
 
 // record adds a move to the plan.

@@ -11,6 +11,12 @@ const (
 	minCountNoise = 50
 	// dearMessage is the most handler time, in microseconds, that a message of min_rate stands for.
 	dearMessage = 1000
+	// A type is coarse with fewer shards a node than this, or than it has nodes. Its search often changes its mind, so
+	// the moves of one call bind the next ones; see baseline.go.
+	fewShards = 16
+	// A coarse type on so many nodes is sparse. Some nodes are then full in one resource and cannot reach their share
+	// of the other, which the cluster can afford. Underload has no steep penalty, or it would be traded for overload.
+	manyNodes = 12
 	// refinements bounds the iterations that look for a level. Each gets closer, and two are usually exact.
 	refinements = 6
 )
@@ -20,6 +26,8 @@ func (c *cluster) setShares(total load) {
 	for r := range resources {
 		c.level[r] = total[r] / float64(len(c.nodes))
 	}
+	c.coarse = c.level[count] < max(fewShards, float64(len(c.nodes)))
+	c.sparse = c.coarse && len(c.nodes) >= manyNodes
 	for _, r := range measured {
 		c.findHot(r, total[r])
 	}
@@ -29,7 +37,7 @@ func (c *cluster) setShares(total load) {
 		c.divide(r, held, pinned)
 	}
 	c.moving = c.smoothed && c.movedWithin(alertSeconds)
-	c.alert = c.moving || c.trend.fresh
+	c.alert = (c.moving || c.trend.fresh) && !c.memo.fluctuates()
 	for i, n := range c.nodes {
 		for r := range resources {
 			n.excess[whole][r] = (held[i][r] - n.share[r]) * c.unit[r]

@@ -34,6 +34,7 @@ type signals struct {
 	perMessage float64 // one message a second in the unit of rate
 	grain      float64 // likewise the message that its noise comes from, which is more if some are expensive
 	trend      trend
+	memo       *memo // nil in an allocation, and in a type that is too large
 
 	expensive   bool // expensive messages make up much of rate
 	unconfirmed bool // much handler time is left out of it, because the nodes' saturation does not bear it out
@@ -48,22 +49,28 @@ type signals struct {
 	detours int
 }
 
-func readSignals(s *pluginapi.Snapshot, set settings) signals {
+func readSignals(s *pluginapi.Snapshot, set settings, m *memo) signals {
 	g := signals{rate: s.Load.Rate, bytes: s.Load.Bytes, standby: s.Standby, standby2: s.Standby2, age: s.Load.Age,
-		stateful: s.Load.Bytes != nil, perMessage: 1, grain: 1, owners: s.Owners, placement: s.Placement()}
+		stateful: s.Load.Bytes != nil, perMessage: 1, grain: 1, owners: s.Owners, placement: s.Placement(), memo: m}
 	if len(s.Busy)+len(s.Pinned) > 0 {
 		g.anticipate(s)
 	}
 	if s.Load.RateSlow != nil {
-		g.smoothed, g.perMessage, g.grain, g.trend = true, smoothedUnit, smoothedUnit, readTrend(s, g.owners)
+		dispersion := m.dispersion()
+		g.smoothed, g.perMessage, g.grain = true, smoothedUnit, smoothedUnit
+		g.trend = readTrend(s, g.owners, dispersion)
 		if g.timed = set.weighWork && s.Load.Work != nil; g.timed {
 			g.rate, g.trend.lead, g.trend.fresh = s.Load.Work, 0, false
 		} else {
 			g.rate = g.trend.heading(&s.Load)
+			if m.bursty() {
+				g.rate, dispersion = m.forecast(g.rate, g.owners, len(s.Nodes))
+			}
 		}
 		if set.weighDear && !g.timed && len(g.owners) <= maxTrendShards {
 			g.addExpenses(s)
 		}
+		g.grain *= dispersion
 	}
 	if g.rate == nil {
 		g.rate = make([]uint32, len(s.Owners))

@@ -54,7 +54,9 @@ func (c *cluster) setSlack(n *node) {
 	if !c.smoothed {
 		return
 	}
-	n.knee[bulky], n.floor = bulkyPart*tolerance, float64(-floorPart*tolerance)
+	if n.knee[bulky] = bulkyPart * tolerance; !c.sparse {
+		n.floor = float64(-floorPart * tolerance)
+	}
 	allowed := tolerance
 	if c.alert {
 		allowed = float64(alertPart * tolerance)

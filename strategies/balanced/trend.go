@@ -38,6 +38,8 @@ type trend struct {
 	lasted    float64 // seconds, roughly, since the change began; 0 if it has not lasted or is no change
 	scale     float64 // gives the fast averages the total of the slow ones
 	nodes     []rates // by node index
+
+	dispersion float64 // the variance of a count, where that of Poisson arrivals is 1
 }
 
 // variance returns that of the estimate, where that of one second's count is 1.
@@ -47,8 +49,8 @@ func (t *trend) variance() float64 {
 }
 
 // readTrend compares the averages. The input has a slow one.
-func readTrend(s *pluginapi.Snapshot, owners []uint32) trend {
-	t, l := trend{nodes: make([]rates, len(s.Nodes))}, &s.Load
+func readTrend(s *pluginapi.Snapshot, owners []uint32, dispersion float64) trend {
+	t, l := trend{dispersion: dispersion, nodes: make([]rates, len(s.Nodes))}, &s.Load
 	if l.RateFast == nil || len(owners) > maxTrendShards {
 		for i := range s.Nodes { // these include other types, but cost no fuel
 			if n := &s.Nodes[i].Load; n.RateFast.Known && n.RateSlow.Known {
@@ -118,7 +120,7 @@ func (t *trend) measure(l *pluginapi.ShardLoads, owners []uint32, scale rates) {
 		scatter += float64((last - fast) * (last - fast))
 		risen, rising = risen+float64(up*r.slow), rising+float64(up*fast)
 	}
-	unit := smoothedUnit * max(scale.fast, 1)
+	unit := smoothedUnit * max(scale.fast, 1) * t.dispersion
 	chance := float64((fastVariance + slowVariance - 2*covariance) * unit * total)
 	beyond := float64(maxOvershoot*change) + float64(overshootDeviations*math.Sqrt(unit*spread))
 	t.unsettled = math.Abs(overshoot) > beyond ||

@@ -92,12 +92,14 @@ func apply(s *pluginapi.Snapshot, moves []pluginapi.Move) {
 	}
 }
 
-// plan rebalances once, and checks that the host would accept every move.
+// plan rebalances once, and checks that the host would accept every move. It leaves the memo in s.
 func plan(t testing.TB, s *pluginapi.Snapshot) pluginapi.Plan {
 	t.Helper()
 	p, err := balanced.Strategy{}.Rebalance(s)
 	require.NoError(t, err)
 	require.NotEmpty(t, p.Reason)
+	require.LessOrEqual(t, len(p.Memo), pluginapi.MaxMemo)
+	s.Memo = p.Memo
 	require.LessOrEqual(t, uint64(len(p.Moves)), s.MaxMoves)
 	placement, seen := s.Placement(), map[uint32]bool{}
 	for _, m := range p.Moves {
@@ -115,9 +117,11 @@ func plan(t testing.TB, s *pluginapi.Snapshot) pluginapi.Plan {
 func settle(t testing.TB, s *pluginapi.Snapshot) (moves []pluginapi.Move, undone int) {
 	t.Helper()
 	left := map[[2]uint32]bool{}
-	for len(moves) <= 2*len(s.Owners) {
+	for quiet := 0; len(moves) <= 2*len(s.Owners); {
 		p := plan(t, s)
-		if len(p.Moves) == 0 {
+		if quiet++; len(p.Moves) > 0 {
+			quiet = 0
+		} else if quiet == 2 { // the first call without a move may release shards
 			return moves, undone
 		}
 		for _, m := range p.Moves {
