@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"flag"
 	"os"
 	"path/filepath"
@@ -54,6 +55,17 @@ func TestWorkloadsPage(t *testing.T) {
 	require.Equal(t, 2, commands)
 }
 
+// docs/strategies/traces.md shows what its command prints.
+func TestTracesPage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "strategies", "traces.md"))
+	require.NoError(t, err)
+	_, commands := runPage(t, string(page), t.TempDir())
+	require.Equal(t, 1, commands)
+}
+
 // docs/strategies/callers.md shows what its command prints, and its example scenarios hold.
 func TestCallersPage(t *testing.T) {
 	if testing.Short() {
@@ -65,4 +77,13 @@ func TestCallersPage(t *testing.T) {
 	_, commands := runPage(t, string(page), t.TempDir())
 	require.Equal(t, 1, commands)
 	drover(t, 0, "strategy", "test", "builtin:balanced", filepath.Join(docs, "overload.toml"))
+	out, _ := drover(t, 0, "strategy", "compare", "builtin:leastshard", "builtin:balanced", "--json",
+		"--scenarios", filepath.Join(docs, "overload.toml"))
+	var ranked struct {
+		Strategies []struct{ Strategy string }
+		Why        string
+	}
+	require.NoError(t, json.Unmarshal([]byte(out), &ranked))
+	assert.Equal(t, "builtin:balanced", ranked.Strategies[0].Strategy, "it has the higher throughput and the lower p99")
+	assert.NotEmpty(t, ranked.Why)
 }

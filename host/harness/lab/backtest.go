@@ -70,6 +70,9 @@ type Backtested struct {
 // gets config, or, where that is nil, the configuration that the record's input holds. How
 // long the recorded call took, and whether a clock ended it, depended on the machine: a call
 // that a clock ended counts as one without a decision. The error is the host's own trouble.
+//
+// The recorded memo goes only to the module that made the record. Any other strategy gets its own, from its previous
+// Backtest of the type, as a shadow would.
 func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config pluginapi.Config) (Backtested, error) {
 	not := func(format string, args ...any) (Backtested, error) {
 		return Backtested{Judgement: NotCompared, Reason: fmt.Sprintf(format, args...)}, nil
@@ -94,7 +97,16 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 	}
 	h, err := s.ready(ctx, way{s.by.Engine, string(snap.Config)})
 	if err == nil {
+		if s.native != nil || h.Digest() != rec.Digest {
+			snap.Memo = s.backtested[snap.Type]
+		}
 		b.Candidate = answer(h.Call(ctx, in.Op, snap, in.Shards, 0), in.Op, snap, in.Shards)
+		if s.backtested == nil {
+			s.backtested = map[string][]byte{}
+		}
+		if in.Op == pluginapi.OpRebalance {
+			s.backtested[snap.Type] = b.Candidate.Memo
+		}
 	} else if b.Candidate, err = refused(in.Op, err); err != nil {
 		return b, err
 	}

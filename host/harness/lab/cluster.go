@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
@@ -67,7 +68,7 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 			Bytes: slices.Clone(s.Load.Bytes), Read: slices.Clone(s.Load.Read), Write: slices.Clone(s.Load.Write),
 			RateFast: slices.Clone(s.Load.RateFast), RateSlow: slices.Clone(s.Load.RateSlow),
 			Work: slices.Clone(s.Load.Work), Age: slices.Clone(s.Load.Age)},
-		MaxMoves: s.MaxMoves, Config: s.Config,
+		MaxMoves: s.MaxMoves, Config: s.Config, Memo: slices.Clone(s.Memo),
 	}
 }
 
@@ -87,6 +88,19 @@ func (c *Cluster) Snapshot() (*pluginapi.Snapshot, error) {
 	s.Candidates = c.candidates()
 	c.showRules(&s)
 	return &s, nil
+}
+
+// Memo sets what the strategy remembers from its last rebalance. After and Simulate carry it from call to call.
+func (c *Cluster) Memo(memo []byte) *Cluster {
+	c.s.Memo = slices.Clone(memo)
+	return c
+}
+
+// remember keeps the memo of a rebalance, as a leader does.
+func (c *Cluster) remember(a *Answer) {
+	if a.Op == pluginapi.OpRebalance && a.Verdict != host.VerdictBudget {
+		c.s.Memo = a.Memo
+	}
 }
 
 // Homeless returns the shards that need a home: they have none, and are neither busy nor waiting.

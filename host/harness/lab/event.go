@@ -159,6 +159,7 @@ func (c *Cluster) unpin(shards []uint32) *Cluster {
 // the simulator makes them: a shard takes its share of the load along.
 func (c *Cluster) After(a *Answer) *Cluster {
 	w := newWorld(c.Clone())
+	w.c.remember(a)
 	for _, m := range a.Moves {
 		w.put(m.Shard, w.c.node(m.To))
 	}

@@ -681,6 +681,7 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 		return err
 	}
 	w.run.note(r, a, w.c)
+	w.c.remember(a)
 	a.Moves = slices.DeleteFunc(a.Moves, func(m Move) bool { return w.awaitsStability(m, r.Number) })
 	if w.c.narrowed() {
 		a.Standbys = nil

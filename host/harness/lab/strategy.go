@@ -28,6 +28,8 @@ type Strategy struct {
 	runtimes []*host.Runtime
 	compiled map[host.Engine]*host.Module
 	prepared map[way]*host.Strategy
+	// backtested has, by type, what the last rebalance of Backtest left. It is nil before the first.
+	backtested map[string][]byte
 }
 
 // way is how a call is made: by which engine, with which configuration.
@@ -160,6 +162,7 @@ type Answer struct {
 	Moves   []Move // of rebalance: those that the host takes
 	Homes   []Home // of allocate: one for each shard asked for, in order
 	Reason  string // of the answer as a whole
+	Memo    []byte // of rebalance: for the next calls
 	Verdict host.Verdict
 	Err     error // nil for VerdictOK
 
@@ -249,7 +252,7 @@ func refused(op pluginapi.Op, err error) (*Answer, error) {
 func answer(r host.Result, op pluginapi.Op, snap *pluginapi.Snapshot, shards []uint32) *Answer {
 	a := &Answer{Op: op, Verdict: r.Record.Verdict, Err: r.Err, Output: r.Record.Output, Fuel: -1,
 		Pages:   r.Record.Pages,
-		Elapsed: r.Record.Elapsed, Reason: r.Plan.Reason}
+		Elapsed: r.Record.Elapsed, Reason: r.Plan.Reason, Memo: r.Plan.Memo}
 	if r.Record.Fuel != nil {
 		a.Fuel = *r.Record.Fuel
 	}

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -72,6 +73,9 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 			busy[i] = [2]any{b.Shard, name(b.Target)}
 		}
 		m["busy"] = busy
+	}
+	if len(s.Memo) > 0 {
+		m["memo"] = hex.EncodeToString(s.Memo)
 	}
 	if len(s.Waiting) > 0 {
 		m["waiting"] = s.Waiting

@@ -22,7 +22,7 @@ func (w *world) otherType(index int) *world {
 			c.Standby2("")
 		}
 	}
-	c.s.Type, c.s.Pinned = t.Name, nil
+	c.s.Type, c.s.Pinned, c.s.Memo = t.Name, nil, nil
 	c.s.Seed += uint64(index+1) * 0x9e3779b97f4a7c15
 	o.Workload = t.Workload
 	o.Events = slices.DeleteFunc(slices.Clone(o.Events), func(e Event) bool {

@@ -53,7 +53,9 @@ func (p *parser) otherType(t *table, spec workload.Spec, service *lab.Service) {
 		return key == "rate" || key == "service_rate" || key == "types"
 	})
 	p.unknownKeys(t, append([]string{"name", "shards"}, own...))
-	p.setKeys(t, &spec)
+	if p.setKeys(t, &spec); t.m["seed"] != nil { // otherwise it has the workload's, which is shifted already
+		spec.ShiftSeed(p.seedShift)
+	}
 	name, _ := t.text("name")
 	taken := slices.ContainsFunc(service.Others, func(other lab.OtherType) bool { return other.Name == name })
 	if (name == "" || taken) && !p.failed(t.child("name")) {

@@ -62,6 +62,10 @@ type Step struct {
 
 	Expects []Expectation
 
+	// TraceSummary says in lines for people how the trace of a Play was read, and how skewed it is. It is empty
+	// without one.
+	TraceSummary string
+
 	standbys int // of Play: how many its workload gives every shard
 }
 
@@ -112,6 +116,10 @@ type Option func(*parser)
 
 // ToPlay is for scenarios that are played and not judged: nothing need be expected.
 func ToPlay(p *parser) { p.toPlay = true }
+
+// WithSeed gives a seed to the workloads that have none. One with its own seed s gets s + seed - 1, so 1 changes
+// nothing.
+func WithSeed(seed uint32) Option { return func(p *parser) { p.seedShift = seed - 1 } }
 
 // Load reads a file. The error is Errors where the file could be read.
 func Load(path string, options ...Option) ([]*Scenario, error) {

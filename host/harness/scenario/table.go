@@ -12,11 +12,12 @@ import (
 
 // parser reads one file, and goes on after an error: a file is told everything that is wrong with it.
 type parser struct {
-	file   string
-	spots  map[string]tomldoc.Spot
-	toPlay bool // nothing need be expected
-	errs   Errors
-	world  *world // of the scenario that is being read
+	file      string
+	spots     map[string]tomldoc.Spot
+	toPlay    bool   // nothing need be expected
+	seedShift uint32 // added to the seeds of workloads
+	errs      Errors
+	world     *world // of the scenario that is being read
 }
 
 // fail reports what is wrong with the value at a path: at its place, or that of the nearest thing around it.

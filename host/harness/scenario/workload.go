@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/strategy/trace"
 	"github.com/droverhq/drover/internal/strategy/workload"
 	"github.com/droverhq/drover/sharding/placement"
 )
@@ -25,6 +27,10 @@ func (p *parser) workload(step *table, s *Step) {
 		p.fail(at, "want the name of a preset or a table, got %s", tomldoc.Describe(v))
 		return
 	}
+	if _, given := t.m["trace"]; given {
+		p.trace(t, s)
+		return
+	}
 	name := workload.DefaultPreset
 	if text, ok := t.text("preset"); ok {
 		name = text
@@ -37,17 +43,49 @@ func (p *parser) workload(step *table, s *Step) {
 	}
 	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "copy_budget", "other_types"))
 	p.setKeys(t, &spec)
-	if n, ok := t.number("standby", 0, 2); ok {
-		s.standbys = int(n)
-	}
+	spec.ShiftSeed(p.seedShift)
 	if spec.HasCallers() { // the others were released without a budget, and must give the same placements
 		s.Play.CopyBudget = placement.DefaultCopyBudget
+	}
+	p.replication(t, s)
+	s.Play.Workload = spec.For(p.world.shards)
+	p.service(t, spec, s)
+}
+
+// replication reads the keys that generated workloads and traces share.
+func (p *parser) replication(t *table, s *Step) {
+	if n, ok := t.number("standby", 0, 2); ok {
+		s.standbys = int(n)
 	}
 	if n, ok := t.number("copy_budget", 0, 1_000_000); ok {
 		s.Play.CopyBudget = int(n)
 	}
-	s.Play.Workload = spec.For(p.world.shards)
-	p.service(t, spec, s)
+}
+
+// trace reads a workload that names a CSV file, relative to the scenario's own. It sets the number of rounds.
+func (p *parser) trace(t *table, s *Step) {
+	p.unknownKeys(t, []string{"trace", "key_separator", "columns", "standby", "copy_budget"})
+	p.replication(t, s)
+	o := trace.Options{Shards: p.world.shards, Rounds: s.Play.Rounds, Columns: map[string]string{}}
+	o.KeySeparator, _ = t.text("key_separator")
+	if columns := t.sub("columns"); columns != nil {
+		for role := range columns.m {
+			o.Columns[role], _ = columns.text(role)
+		}
+	}
+	path, _ := t.text("trace")
+	if p.failed(t.path) {
+		return
+	}
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(p.file), path)
+	}
+	read, err := trace.Open(path, o)
+	if err != nil {
+		p.fail(t.child("trace"), "%v", err)
+		return
+	}
+	s.Play.Workload, s.Play.Rounds, s.TraceSummary = read.Workload(), read.Rounds, read.Text(len(p.world.nodes))
 }
 
 // setKeys changes a workload by the keys of a table.

@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/trace"
 	"github.com/droverhq/drover/internal/strategy/workload"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -30,9 +31,12 @@ const (
 // compareResult is what compare prints for machines.
 type compareResult struct {
 	Workloads  []comparedWorkload `json:"workloads"`
-	Strategies []*contender       `json:"strategies"` // by rank; those without one come last
-	Next       *string            `json:"next"`       // the command that shadows the winner
+	Strategies []*contender       `json:"strategies"`      // by rank; those without one come last
+	Next       *string            `json:"next"`            // the command that shadows the winner
+	Why        string             `json:"why"`             // the figures that put it first, if any do
+	Trace      *trace.Summary     `json:"trace,omitempty"` // nil without --trace
 
+	traces string // their summaries, for people
 	source string // what was played, for people
 	advice string // the next step, for people
 }
@@ -82,6 +86,7 @@ The load is one of:
                  and with callers that wait: a slow node, a failing node, and three types
   --workload     generated workloads of your choice (docs/strategies/workloads.md)
   --scenarios    the scenarios of a file that have a workload
+  --trace        your own history, from a CSV file (docs/strategies/traces.md)
   --records      the load that a real cluster recorded in its leader's data_dir
 
 Imbalance is the load of the fullest node divided by its fair share, or by the largest shard if that
@@ -93,7 +98,7 @@ A workload with callers also has throughput and p99 latency (docs/strategies/cal
 Exit codes:
   0  every strategy was ranked
   1  no records, no load, or another failure
-  2  usage error or invalid scenario
+  2  usage error, or invalid scenario or trace
   3  a module or its configuration was rejected
   4  a call failed, or a shard was left without an owner`,
 		Example: "  drover strategy compare builtin:balanced mine.wasm --out compare.svg\n" +
@@ -130,7 +135,7 @@ Exit codes:
 func (f *compareFlags) bind(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.workloads, "workload", nil, "play this `workload`: "+workloadHelp()+"; repeatable")
-	f.seed = flags.Int64("seed", 1, "seed of the generated workloads")
+	f.seed = flags.Int64("seed", 1, "seed of the generated workloads, also in --scenarios")
 	flags.StringVar(&f.nodes, "nodes", "6", "number of nodes, or their `names`, such as a,b,c")
 	flags.IntVar(&f.shards, "shards", 240, "number of shards; each strategy allocates them itself")
 	flags.IntVar(&f.rounds, "rounds", 60, "number of rounds; a round stands for 2 seconds")
@@ -145,6 +150,7 @@ func (f *compareFlags) bind(cmd *cobra.Command) {
 		"configuration of all strategies as a `JSON` object, or of the Nth as N=JSON; repeatable "+
 			"(default: that of the scenario or the records)")
 	f.addRuleFlags(cmd)
+	f.addTraceFlags(cmd)
 	flags.StringVar(&f.out, "out", "", "write the chart to this `file`: .svg or .html")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	f.limits = limitFlags(cmd)
@@ -199,7 +205,8 @@ func (f *compareFlags) compare(cmd *cobra.Command, args []string) (*compareResul
 	if err := res.rank(); err != nil {
 		return nil, command.WithHint(err, load.withoutLoad)
 	}
-	res.source = load.source
+	res.source, res.Trace, res.traces = load.source, f.summary, traceText(load.plays...)
+	res.Why = res.why()
 	res.advise(load)
 	return res, nil
 }

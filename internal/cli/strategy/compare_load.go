@@ -44,17 +44,26 @@ func (f *compareFlags) load(cmd *cobra.Command) (*comparedLoad, error) {
 		}
 	}
 	for _, source := range []string{"records", "scenarios"} {
-		for _, name := range []string{"scenarios", "workload", "seed", "nodes", "shards", "rounds", "event"} {
-			if changed(source) && changed(name) && name != source {
+		for _, name := range []string{"scenarios", "trace", "workload", "seed", "nodes", "shards", "rounds", "event"} {
+			if changed(source) && changed(name) && name != source && (source != "scenarios" || name != "seed") {
 				return nil, usage("--%s does not go with --%s, which defines the cluster and its load", name, source)
 			}
 		}
 	}
+	if err := checkTraceFlags(cmd); err != nil {
+		return nil, err
+	}
+	if *f.seed < 0 || *f.seed > math.MaxUint32 {
+		return nil, usage("--seed %d: between 0 and %d", *f.seed, uint32(math.MaxUint32))
+	}
 	source := f.generated
-	if changed("records") {
+	switch {
+	case changed("records"):
 		source = f.recorded
-	} else if changed("scenarios") {
+	case changed("scenarios"):
 		source = f.ofScenarios
+	case changed("trace"):
+		source = f.traced
 	}
 	load, err := source(cmd)
 	if err != nil {
@@ -66,9 +75,6 @@ func (f *compareFlags) load(cmd *cobra.Command) (*comparedLoad, error) {
 // generated makes a scenario of each --workload, or the default ones.
 func (f *compareFlags) generated(cmd *cobra.Command) (*comparedLoad, error) {
 	usage := command.UsageOf(cmd)
-	if *f.seed < 0 || *f.seed > math.MaxUint32 {
-		return nil, usage("--seed %d: between 0 and %d", *f.seed, uint32(math.MaxUint32))
-	}
 	if len(f.workloads) > mostWorkloads {
 		return nil, usage("--workload is given %d times: at most %d", len(f.workloads), mostWorkloads)
 	}
@@ -113,7 +119,7 @@ func addDefaultEvents(plays []*scenario.Scenario, nodes []string, rounds int) {
 }
 
 func (f *compareFlags) ofScenarios(cmd *cobra.Command) (*comparedLoad, error) {
-	all, err := scenariosToPlay(f.scenarios)
+	all, err := scenariosToPlay(f.scenarios, scenario.WithSeed(uint32(*f.seed)))
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +132,24 @@ func (f *compareFlags) ofScenarios(cmd *cobra.Command) (*comparedLoad, error) {
 		return nil, command.UsageOf(cmd)("%s has %d scenarios with a workload: at most %d", f.scenarios, len(all),
 			mostWorkloads)
 	}
+	source := fmt.Sprintf("%s of %s", command.Counted(len(all), "scenario"), f.scenarios)
+	if cmd.Flags().Changed("seed") {
+		source += fmt.Sprintf(", seed %d", *f.seed)
+	}
 	return &comparedLoad{plays: all, typ: anyType, withoutLoad: "give the scenarios nodes, shards and a rate",
-		source: fmt.Sprintf("%s of %s", command.Counted(len(all), "scenario"), f.scenarios)}, nil
+		source: source}, nil
+}
+
+func (f *compareFlags) traced(cmd *cobra.Command) (*comparedLoad, error) {
+	play, err := f.ofTrace(cmd)
+	if err != nil {
+		return nil, err
+	}
+	play.Name = "trace"
+	return &comparedLoad{plays: []*scenario.Scenario{play}, typ: anyType,
+		withoutLoad: "give the cluster nodes, and the trace counts above 0",
+		source: fmt.Sprintf("%s in %s on %s and %s", f.trace, command.Counted(f.summary.Rounds, "round"),
+			command.Counted(len(play.Cluster.Nodes()), "node"), command.Counted(f.summary.Shards, "shard"))}, nil
 }
 
 const hintRecords = "only the leader records calls: run traffic for a minute, and name the leader's data_dir " +

@@ -84,7 +84,7 @@ func (r *compareResult) drawRanking(p *picture) {
 	p.text(cmpCopied, cmpTable, "dim", "Copied (share of the state)")
 	p.text(cmpMoves, cmpTable, "dim end", "Moves")
 	p.text(cmpWidth-cmpMargin, cmpTable, "dim end", "Undone")
-	mostExcess, mostCopied := workload.Margin, 1.0
+	mostExcess, mostCopied := 0.05, 1.0
 	for _, c := range r.Strategies {
 		if c.Rank != nil {
 			mostExcess = max(mostExcess, c.Total.Cost-1)

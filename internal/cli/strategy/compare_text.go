@@ -13,8 +13,8 @@ import (
 var rankingRule = fmt.Sprintf(
 	`Cost measures throughput, p99 and failures against the best, or is the imbalance without callers.
 Copying all state once in ten minutes adds %v.
-The lowest cost wins. Within %v of it, fewer bytes copied win, then fewer moves.
-A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.CopyPrice, workload.Margin)
+The lowest cost wins. At the same cost, fewer bytes copied win, then fewer moves.
+A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.CopyPrice)
 
 // failure says why a score does not count, or returns "".
 func failure(s *workload.Score) string {
@@ -54,7 +54,7 @@ func (r *compareResult) costRows(row func(...string)) {
 	section := func(name string, of func(*contender) *workload.Score) {
 		for _, c := range r.Strategies {
 			if c.Rank != nil {
-				write(name, c.Label, fmt.Sprintf("%.2f", of(c).Cost), servedCells(of(c).Served))
+				write(name, c.Label, costText(of(c)), servedCells(of(c).Served))
 				name = ""
 			}
 		}
@@ -68,6 +68,57 @@ func (r *compareResult) costRows(row func(...string)) {
 	section("all", func(c *contender) *workload.Score { return c.Total })
 }
 
+func costText(s *workload.Score) string { return fmt.Sprintf("%.2f", s.RoundedCost()) }
+
+// why says which figures put the winner before the runner-up, and which speak against it.
+func (r *compareResult) why() string {
+	first, second := r.Strategies[0], r.Strategies[1]
+	if second.Rank == nil || *second.Rank == *first.Rank {
+		return ""
+	}
+	a, b := first.Total, second.Total
+	var better, worse []string
+	figure := func(name, mine, theirs string, isBetter bool) {
+		if text := name + " " + mine + " against " + theirs; mine != theirs && isBetter {
+			better = append(better, text)
+		} else if mine != theirs {
+			worse = append(worse, text)
+		}
+	}
+	if x, y := a.Served, b.Served; x != nil {
+		mine, theirs := servedCells(x), servedCells(y)
+		figure("throughput", mine[0], theirs[0], x.Throughput > y.Throughput)
+		figure("p99", mine[1], theirs[1], x.P99 < y.P99)
+		figure("failed", mine[2], theirs[2], x.Failed < y.Failed)
+	}
+	figure("imbalance", meanText(a.Imbalance), meanText(b.Imbalance), a.Imbalance.Mean < b.Imbalance.Mean)
+	figure("copied", sizeText(a.Copied), sizeText(b.Copied), a.Copied < b.Copied)
+	figure("moves", fmt.Sprint(a.Moves), fmt.Sprint(b.Moves), a.Moves < b.Moves)
+
+	text := fmt.Sprintf("%s costs %s, against %s for %s.", printable(first.Label), costText(a), costText(b),
+		printable(second.Label))
+	if costText(a) == costText(b) {
+		text = fmt.Sprintf("%s and %s both cost %s, so bytes copied and then moves decide.", printable(first.Label),
+			printable(second.Label), costText(a))
+	}
+	if len(better) > 0 {
+		text += "\n  better: " + strings.Join(better, ", ")
+	}
+	if len(worse) > 0 {
+		text += "\n  worse: " + strings.Join(worse, ", ")
+	}
+	var lost []string
+	for i, load := range r.Workloads {
+		if first.Scores[i].RoundedCost() > second.Scores[i].RoundedCost() {
+			lost = append(lost, printable(load.Name))
+		}
+	}
+	if len(lost) > 0 {
+		text += "\n  costs more in: " + strings.Join(lost, ", ")
+	}
+	return text
+}
+
 func (c *contender) rankText() string {
 	if c.Rank == nil {
 		return "-"
@@ -79,6 +130,7 @@ func (c *contender) rankText() string {
 func (r *compareResult) print(w io.Writer, _ string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Played %s.\n", printable(r.source))
+	b.WriteString(r.traces)
 	head := []string{"STRATEGY", "IMBALANCE", "TRAFFIC", "BYTES", "MOVES", "UNDONE", "COPIED"}
 	var tables []func(row func(...string))
 	if len(r.Workloads) > 1 {
@@ -118,6 +170,10 @@ func (r *compareResult) print(w io.Writer, _ string) error {
 		}
 	}
 	fmt.Fprintf(&b, "\nImbalance is the fullest node's load over its fair share (or the largest shard); 1.00 is "+
-		"ideal.\n%s\n\n%s\n", rankingRule, r.advice)
+		"ideal.\n%s\n\n", rankingRule)
+	if r.Why != "" {
+		b.WriteString(r.Why + "\n\n")
+	}
+	b.WriteString(r.advice + "\n")
 	return command.WriteText(w, b.String())
 }

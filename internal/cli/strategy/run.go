@@ -3,6 +3,7 @@ package strategy
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -89,6 +90,7 @@ type decision struct {
 	Homes    *[]decidedHome        `json:"homes,omitempty"`
 	Reason   *string               `json:"reason"`
 	Standbys *[]decidedStandbyMove `json:"standbys,omitempty"`
+	Memo     string                `json:"memo,omitempty"` // hexadecimal, as an input file takes it
 }
 
 type decidedMove struct {
@@ -315,6 +317,7 @@ func (r *runRequest) run(ctx context.Context, rt *host.Runtime) (*runResult, err
 		res.Decision = decideHomes(snap, r.file.Shards, first.Homes)
 	} else {
 		res.Decision = decideMoves(snap, first.Plan)
+		res.Decision.Memo = hex.EncodeToString(first.Plan.Memo)
 	}
 	return res, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/trace"
 	"github.com/droverhq/drover/internal/strategy/workload"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
 )
@@ -28,15 +29,18 @@ type simulateResult struct {
 	Digest host.Digest `json:"digest"`
 	Shards int         `json:"shards"`
 	*lab.Run
-	Load *workload.Score `json:"load,omitempty"` // nil without a workload
+	Load  *workload.Score `json:"load,omitempty"`  // nil without a workload
+	Trace *trace.Summary  `json:"trace,omitempty"` // nil without --trace
 
-	first uint32 // what the file calls the first shard
+	traces string // their summaries, for people
+	first  uint32 // what the file calls the first shard
 }
 
 // simulateFlags are those of a cluster that is in no file; their names are those of keys of a scenario, but for event.
 type simulateFlags struct {
 	callFlags
 	ruleFlags
+	traceFlags
 	nodes, allOn, workload  string
 	shards, rounds, handoff int
 	random                  int64
@@ -75,10 +79,16 @@ then adds throughput and p99 latency, and nodes can be slow or fail (docs/strate
 
   --workload waiting --event '10 slow a factor=4' --event '30 fail b share=0.5'
 
+With --trace, the load is your own history: a CSV file with a time and an entity ID or a shard, and
+optionally counts and bytes. There are no default events. The output adds the busiest keys, so that
+you can see the skew of a key separator before you choose it (docs/strategies/traces.md):
+
+  --trace orders.csv --key-separator :
+
 Exit codes:
   0  success, even if the strategy never converges (the output reports this)
   1  other failure
-  2  usage error or invalid scenario
+  2  usage error, or invalid scenario or trace
   3  module rejected
   4  a call failed`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -107,6 +117,7 @@ Exit codes:
 		"write the chart to this `file`: .svg, or .html to include the figures for each round")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	f.addRuleFlags(cmd)
+	f.addTraceFlags(cmd)
 	f.limits = limitFlags(cmd)
 	flags.DurationVar(&f.budget, "budget", lab.Patience,
 		"time limit per call; generous by default, so that machine load does not affect the result")
@@ -133,7 +144,8 @@ Exit codes:
 		}
 		// of a refused module
 		none := &lab.Run{Strategy: args[0], Start: []lab.NodeShare{}, Rounds: []lab.Round{}, Cycles: []lab.Cycle{}}
-		res := &simulateResult{Digest: host.DigestOf(wasm), Run: none, first: play.First}
+		res := &simulateResult{Digest: host.DigestOf(wasm), Run: none, first: play.First, Trace: f.summary,
+			traces: traceText(play)}
 		s, err := compileForLab(cmd, args[0], wasm, engine, limits)
 		if err == nil {
 			err = errors.Join(res.run(cmd, s, play), s.Close(context.WithoutCancel(cmd.Context())))
@@ -173,11 +185,17 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 	if err != nil {
 		return nil, err
 	}
+	if err := checkTraceFlags(cmd); err != nil {
+		return nil, err
+	}
 	var s *scenario.Scenario
-	if len(files) == 0 {
-		s, err = f.ofFlags(cmd)
-	} else {
+	switch {
+	case len(files) > 0:
 		s, err = f.ofFile(cmd, files[0])
+	case cmd.Flags().Changed("trace"):
+		s, err = f.ofTrace(cmd)
+	default:
+		s, err = f.ofFlags(cmd)
 	}
 	if err != nil {
 		return nil, err
@@ -190,7 +208,7 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scenario, error) {
 	usage := command.UsageOf(cmd)
 	for _, name := range []string{"nodes", "shards", "all-on", "even", "random", "event", "rounds", "handoff",
-		"workload"} {
+		"workload", "trace"} {
 		if cmd.Flags().Changed(name) {
 			return nil, usage("--%s is for a cluster without a scenario file: %s defines the cluster and its "+
 				"events", name, file)
@@ -215,8 +233,8 @@ func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scena
 }
 
 // scenariosToPlay reads a file whose expectations do not matter.
-func scenariosToPlay(file string) ([]*scenario.Scenario, error) {
-	all, err := scenario.Load(file, scenario.ToPlay)
+func scenariosToPlay(file string, options ...scenario.Option) ([]*scenario.Scenario, error) {
+	all, err := scenario.Load(file, append(options, scenario.ToPlay)...)
 	if wrong, ok := errors.AsType[scenario.Errors](err); ok {
 		return nil, command.UsageError(wrong, "docs/strategies/scenarios.md has every key")
 	} else if err != nil {

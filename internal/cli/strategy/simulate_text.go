@@ -246,6 +246,7 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.first != 0 {
 		line("shards", "numbered from 0, as the strategy sees them: 0 is %d of the file", r.first)
 	}
+	b.WriteString(r.traces)
 	t := r.timeline(textColumns, textNodes)
 	tables := []func(row func(...string)){func(row func(...string)) {
 		row("NODE", fmt.Sprintf("ROUNDS 0 TO %d", len(r.Rounds)), "SHARDS")

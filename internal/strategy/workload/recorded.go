@@ -46,6 +46,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 		start.MaxMoves, start.Config, previous = max(start.MaxMoves, s.MaxMoves), s.Config, s
 	}
 	o.Workload = (&recording{inputs: inputs}).load
+	start.Memo = nil // each strategy starts as after a swap
 	start.Waiting, start.Nodes = nil, slices.Clone(start.Nodes)
 	for i := range start.Nodes {
 		// What depends on the recorded placement would mislead a strategy that places otherwise.

@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"math"
-	"slices"
 
 	"github.com/droverhq/drover/host/harness/lab"
 )
@@ -83,8 +82,6 @@ func imbalanceOf(loads []*lab.RoundLoad, ratio func(*lab.RoundLoad) float64) *Im
 func (s *Score) Failed() bool { return s.Failures > 0 || s.Unowned > 0 }
 
 const (
-	// Margin is the difference in cost within which the strategy that copies less ranks higher.
-	Margin = 0.05
 	// CopyPrice is the cost of copying all state once in copyPeriod.
 	CopyPrice = 0.1
 	// copyPeriod is ten minutes, in rounds. A shorter run counts as that long: the gain of a move outlasts it.
@@ -97,8 +94,20 @@ const (
 // With callers, the cost is the best throughput of any strategy over this one's, times the fourth root of its p99 over
 // the best, over the part of its messages that succeeded. The root keeps p99, which varies far more than throughput,
 // from deciding alone. Without callers, the cost is the mean imbalance: the factor by which the fullest node lowers
-// what the cluster can take. Copies add to both. The total is the mean over all rounds.
+// what the cluster can take. Copies add to both.
+//
+// The total is the mean over all rounds. In it, the workloads with callers are judged by their joint figures, so that
+// the total cost agrees with the total throughput and p99 that are shown beside it.
 func SetCosts(scores [][]*Score, totals []*Score) {
+	// others returns what the callers of each ranked strategy got.
+	others := func(of func(strategy int) *Score) (all []*lab.Served) {
+		for i, total := range totals {
+			if total != nil && !total.Failed() {
+				all = append(all, of(i).Served)
+			}
+		}
+		return all
+	}
 	for i, total := range totals {
 		if total == nil || total.Failed() {
 			continue
@@ -108,16 +117,16 @@ func SetCosts(scores [][]*Score, totals []*Score) {
 			if s.Imbalance == nil {
 				continue
 			}
-			cost := s.Imbalance.Mean
+			alone, jointly, copies := s.Imbalance.Mean, s.Imbalance.Mean, 0.0
 			if s.Served != nil {
-				cost = 1 / max(1-s.Served.Failed, leastFigure)
-				cost = float64(cost * behindBest(scores, totals, w, s.Served))
+				alone = serviceCost(s.Served, others(func(j int) *Score { return scores[j][w] }))
+				jointly = serviceCost(total.Served, others(func(j int) *Score { return totals[j] }))
 			}
 			if s.Stored > 0 {
-				cost += CopyPrice * float64(s.Copied) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
+				copies = CopyPrice * float64(s.Copied) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
 			}
-			s.Cost = math.Round(1e4*cost) / 1e4
-			sum, rounds = sum+float64(s.Cost*float64(s.rounds)), rounds+float64(s.rounds)
+			s.Cost = math.Round(1e4*(alone+copies)) / 1e4
+			sum, rounds = sum+float64((jointly+copies)*float64(s.rounds)), rounds+float64(s.rounds)
 		}
 		total.Cost = math.Round(1e4*sum/max(rounds, 1)) / 1e4
 	}
@@ -126,47 +135,36 @@ func SetCosts(scores [][]*Score, totals []*Score) {
 // leastFigure stands in for a figure of 0 in a ratio.
 const leastFigure = 1e-4
 
-// behindBest compares throughput and p99 with the best of any strategy on a workload.
-func behindBest(scores [][]*Score, totals []*Score, workload int, own *lab.Served) float64 {
+// serviceCost compares throughput and p99 with the best of all, and adds failures.
+func serviceCost(own *lab.Served, all []*lab.Served) float64 {
 	throughput, p99 := max(own.Throughput, leastFigure), max(own.P99, leastFigure)
 	highest, lowest := throughput, p99
-	for i, total := range totals {
-		if total != nil && !total.Failed() {
-			other := scores[i][workload].Served
-			highest, lowest = max(highest, other.Throughput), min(lowest, max(other.P99, leastFigure))
-		}
+	for _, other := range all {
+		highest, lowest = max(highest, other.Throughput), min(lowest, max(other.P99, leastFigure))
 	}
-	return highest / throughput * math.Sqrt(math.Sqrt(p99/lowest))
+	return highest / throughput * math.Sqrt(math.Sqrt(p99/lowest)) / max(1-own.Failed, leastFigure)
 }
 
-// Rank returns the rank of each score, from 1, or 0 for one that failed or met no load. The next rank goes to one of
-// the remaining scores within Margin of their lowest cost: that with the fewest bytes copied, then the fewest moves,
-// then the lowest cost. Scores that are equal in all three share a rank.
+// RoundedCost returns the cost as it is shown and ranked.
+func (s *Score) RoundedCost() float64 { return math.Round(100*s.Cost) / 100 }
+
+// Rank returns the rank of each score, from 1, or 0 for one that failed or met no load. The lowest RoundedCost comes
+// first, then the fewest bytes copied, then the fewest moves. Scores that are equal in all three share a rank.
 func Rank(scores []Score) []int {
-	order := func(i, j int) int {
-		a, b := &scores[i], &scores[j]
-		return cmp.Or(cmp.Compare(a.Copied, b.Copied), cmp.Compare(a.Moves, b.Moves),
-			cmp.Compare(a.Cost, b.Cost))
-	}
-	var rest []int
-	for i := range scores {
-		if !scores[i].Failed() && scores[i].Imbalance != nil {
-			rest = append(rest, i)
-		}
-	}
-	slices.SortFunc(rest, order)
+	ranked := func(s *Score) bool { return !s.Failed() && s.Imbalance != nil }
 	ranks := make([]int, len(scores))
-	for rank, previous := 1, -1; len(rest) > 0; rank++ {
-		lowest := math.Inf(1)
-		for _, i := range rest {
-			lowest = min(lowest, scores[i].Cost)
+	for i := range scores {
+		if !ranked(&scores[i]) {
+			continue
 		}
-		at := slices.IndexFunc(rest, func(i int) bool { return scores[i].Cost <= lowest+Margin+1e-9 })
-		next := rest[at]
-		if ranks[next] = rank; previous >= 0 && order(previous, next) == 0 {
-			ranks[next] = ranks[previous]
+		ranks[i] = 1
+		for j := range scores {
+			a, b := &scores[j], &scores[i]
+			if ranked(a) && cmp.Or(cmp.Compare(a.RoundedCost(), b.RoundedCost()), cmp.Compare(a.Copied, b.Copied),
+				cmp.Compare(a.Moves, b.Moves)) < 0 {
+				ranks[i]++
+			}
 		}
-		previous, rest = next, slices.Delete(rest, at, at+1)
 	}
 	return ranks
 }

@@ -108,6 +108,9 @@ func Keys() []string {
 	return names
 }
 
+// ShiftSeed adds to the seed, modulo its range.
+func (s *Spec) ShiftSeed(by uint32) { s.seed = float64(uint32(s.seed) + by) }
+
 // Set changes one key to an int64 or a float64. The error says which values the key takes.
 func (s *Spec) Set(key string, value any) error {
 	for _, k := range keys {

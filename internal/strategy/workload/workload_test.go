@@ -169,10 +169,9 @@ func TestRank(t *testing.T) {
 		scores []Score
 		want   []int
 	}{
-		"balance first":        {[]Score{score(1.16, 0, 0), score(1.1, 9, 9)}, []int{2, 1}},
-		"then bytes":           {[]Score{score(1.1, 9, 0), score(1.15, 8, 9)}, []int{2, 1}},
-		"then moves":           {[]Score{score(1.1, 0, 9), score(1.15, 0, 8)}, []int{2, 1}},
-		"margins do not chain": {[]Score{score(1.1, 9, 0), score(1.14, 8, 0), score(1.18, 7, 0)}, []int{2, 1, 3}},
+		"cost first":           {[]Score{score(1.17, 0, 0), score(1.14, 9, 9)}, []int{2, 1}},
+		"then bytes":           {[]Score{score(1.096, 9, 0), score(1.104, 8, 9)}, []int{2, 1}},
+		"then moves":           {[]Score{score(1.096, 0, 9), score(1.104, 0, 8)}, []int{2, 1}},
 		"tie":                  {[]Score{score(2, 0, 0), score(1.1, 1, 1), score(1.1, 1, 1)}, []int{3, 1, 1}},
 		"failure is not cheap": {[]Score{failed, unowned, {}, score(3, 9, 9)}, []int{0, 0, 0, 1}},
 	} {

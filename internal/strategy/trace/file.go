@@ -1,0 +1,218 @@
+package trace
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"encoding/csv"
+	"errors"
+	"io"
+	"math"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
+	"golang.org/x/text/transform"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	// headerWindow is how far into the file the header is looked for.
+	headerWindow = 64 << 10
+	// maxRowBytes bounds a row, which an unclosed quote would extend to the end of the file.
+	maxRowBytes = 1 << 20
+	// maxIDBytes bounds an entity ID, of which a few thousand are kept.
+	maxIDBytes = 4096
+)
+
+// file is a CSV file that can be read more than once.
+type file struct {
+	data   *io.SectionReader
+	names  map[string]string // Options.Columns
+	header header
+	style  *style // nil until a value is ambiguous
+	times  timeParser
+}
+
+// row is a line of the file. It has an entity or a shard.
+type row struct {
+	line         int
+	second       int64
+	entity       string
+	shard        int
+	count, bytes float64
+	hasBytes     bool
+}
+
+// text returns the contents as UTF-8 with line feeds, and without a byte-order mark.
+func (f *file) text() (*bufio.Reader, error) {
+	r := bufio.NewReaderSize(io.NewSectionReader(f.data, 0, f.data.Size()), headerWindow)
+	starts := func(prefix string) bool {
+		b, _ := r.Peek(len(prefix)) // an error comes again with the next read
+		return string(b) == prefix
+	}
+	through := func(next io.Reader) { r = bufio.NewReaderSize(next, headerWindow) }
+	if starts("\x1f\x8b") {
+		unzipped, err := gzip.NewReader(r)
+		if err != nil {
+			return nil, err
+		}
+		through(unzipped)
+	}
+	b, _ := r.Peek(2)
+	switch {
+	case starts("PK\x03\x04"), starts("\xd0\xcf\x11\xe0"):
+		return nil, errorAt(0, "this is a workbook or an archive: export it as CSV")
+	case starts("\xff\xfe\x00\x00"), starts("\x00\x00\xfe\xff"):
+		through(transform.NewReader(r, utf32.UTF32(utf32.BigEndian, utf32.ExpectBOM).NewDecoder()))
+	case starts("\xff\xfe"), len(b) == 2 && b[0] != 0 && b[1] == 0:
+		through(transform.NewReader(r, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder()))
+	case starts("\xfe\xff"), len(b) == 2 && b[0] == 0 && b[1] != 0:
+		through(transform.NewReader(r, unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder()))
+	case starts("\ufeff"):
+		_, _ = r.Discard(len("\ufeff")) // they are in the buffer
+	}
+	start, _ := r.Peek(headerWindow)
+	if cr := bytes.IndexByte(start, '\r'); cr >= 0 && !bytes.Contains(start[:min(cr+3, len(start))], []byte("\n")) {
+		through(lineFeeds{r})
+	}
+	return r, nil
+}
+
+// lineFeeds replaces the carriage returns of a file whose lines end in those alone.
+type lineFeeds struct{ io.Reader }
+
+func (l lineFeeds) Read(p []byte) (int, error) {
+	n, err := l.Reader.Read(p)
+	for i, c := range p[:n] {
+		if c == '\r' {
+			p[i] = '\n'
+		}
+	}
+	return n, err
+}
+
+// records calls visit for each record that has data, with the field of each role.
+func (f *file) records(visit func(line int, fields *[roles]string) error) error {
+	text, err := f.text()
+	if err != nil {
+		return err
+	}
+	start, err := text.Peek(headerWindow)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	h, offset, err := findHeader(start, f.names)
+	if err != nil {
+		return err
+	}
+	if _, err := text.Discard(offset); err != nil {
+		return err
+	}
+	if f.header.line == 0 {
+		f.header = h
+	}
+	limited := &io.LimitedReader{R: text}
+	reader := newReader(limited, h.delimiter)
+	var fields [roles]string
+	for line := h.line; ; {
+		limited.N = maxRowBytes
+		record, err := reader.Read()
+		bad, isBad := errors.AsType[*csv.ParseError](err)
+		switch {
+		case limited.N == 0:
+			return errorAt(line+1, "this row is longer than 1 MiB: close its quote")
+		case errors.Is(err, io.EOF):
+			return nil
+		case isBad:
+			return errorAt(h.line+bad.StartLine, "%v: put the field in quotes, and double the quotes in it", bad.Err)
+		case err != nil:
+			return err
+		case h.skips(record):
+			continue
+		}
+		line, _ = reader.FieldPos(0)
+		line += h.line
+		if strings.TrimSpace(strings.Join(record[min(len(h.names), len(record)):], "")) != "" {
+			return errorAt(line, "the row has %d fields, the header %d: put values that contain %q in quotes",
+				len(record), len(h.names), h.delimiter)
+		}
+		for role, i := range h.at {
+			if fields[role] = ""; i >= 0 && i < len(record) {
+				fields[role] = strings.TrimSpace(record[i])
+			}
+			if fields[role] == "" && i >= 0 && role != bytesColumn {
+				return errorAt(line, "column %s is empty: fill it in, or delete the row", quote(h.names[i]))
+			}
+		}
+		if err := visit(line, &fields); err != nil {
+			return err
+		}
+	}
+}
+
+// each calls visit for each row.
+func (f *file) each(visit func(*row) error) error {
+	f.times = timeParser{}
+	var r row
+	return f.records(func(line int, fields *[roles]string) error {
+		r = row{line: line, entity: fields[entityColumn], count: 1, hasBytes: fields[bytesColumn] != ""}
+		if role, err := f.parse(&r, fields); err != nil {
+			return errorAt(line, "column %s: %s %v", quote(f.header.names[f.header.at[role]]), quote(fields[role]), err)
+		}
+		return visit(&r)
+	})
+}
+
+// parse fills in a row. An error continues a sentence about the field of the role.
+func (f *file) parse(r *row, fields *[roles]string) (role int, err error) {
+	if r.second, err = f.time(fields); err != nil {
+		return timeColumn, err
+	}
+	switch {
+	case len(r.entity) > maxIDBytes:
+		return entityColumn, errors.New("is too long for an ID")
+	case !utf8.ValidString(r.entity): // another encoding would give other shards
+		return entityColumn, errors.New("is not UTF-8: save the file as UTF-8")
+	case r.entity == "":
+		n, err := f.number(fields[shardColumn])
+		if err != nil || n != math.Floor(n) || n >= sharding.MaxShards {
+			return shardColumn, errors.New("is not a shard: want its number, from 0")
+		}
+		r.shard = int(n)
+	}
+	if fields[countColumn] != "" {
+		if r.count, err = f.amount(fields[countColumn]); err != nil {
+			return countColumn, err
+		}
+	}
+	if r.hasBytes = r.hasBytes && fields[bytesColumn] != "-"; r.hasBytes { // as access logs write an unknown figure
+		r.bytes, err = f.amount(fields[bytesColumn])
+	}
+	return bytesColumn, err
+}
+
+// style is what the unambiguous values of a file say about its ambiguous ones.
+type style struct {
+	decimalPoint, decimalComma bool
+	dayFirst, monthFirst       bool
+}
+
+// findStyle reads the whole file once more, the first time that it is needed.
+func (f *file) findStyle() *style {
+	if f.style == nil {
+		f.style = &style{}
+		// A row that cannot be read ends the evidence. The pass that is under way reports it.
+		_ = f.records(func(_ int, fields *[roles]string) error {
+			for _, text := range [...]string{fields[shardColumn], fields[countColumn], fields[bytesColumn]} {
+				f.style.noteNumber(text)
+			}
+			f.style.noteNumber(fields[timeColumn])
+			f.style.noteDate(timeText(fields))
+			return nil
+		})
+	}
+	return f.style
+}
