@@ -88,7 +88,7 @@ func Load(o Options) (*Config, error) {
 		return nil, err
 	}
 	l.config.warnings = append(append(l.config.warnings, l.config.oddities()...), l.unplaced()...)
-	return l.config, nil
+	return withTrimmedLabels(l.config), nil
 }
 
 // files checks that the files that the configuration names are there.

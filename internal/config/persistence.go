@@ -11,9 +11,10 @@ import (
 // remembers whether "memory" was chosen or is only the default. In a Type written in Go, the empty value is the
 // default. Resolve and PersistenceWarning are not methods, because package node exports Config.
 
-// Resolve returns the configuration with the default in place of each empty Persistence. It does not change c.
+// Resolve returns the configuration with the default in place of each empty Persistence, and with trimmed labels. It
+// does not change c.
 func Resolve(c *Config) *Config {
-	out := c
+	out := withTrimmedLabels(c)
 	for i, t := range c.Types {
 		if t.Persistence != "" {
 			continue

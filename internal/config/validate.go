@@ -147,21 +147,6 @@ func labelProblem(s string, most int) string {
 	return ""
 }
 
-// matchedLabelProblem is labelProblem for a label that is compared with those of other nodes. It also refuses what
-// cannot be seen, because that makes a different label of what looks the same.
-func matchedLabelProblem(s string, most int) string {
-	if message := labelProblem(s, most); message != "" {
-		return message
-	}
-	if strings.TrimSpace(s) != s {
-		return tomldoc.QuoteText(s) + " begins or ends with a space: remove it"
-	}
-	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return fmt.Sprintf("%+q holds an invisible character: type it again", s)
-	}
-	return ""
-}
-
 func (k *checks) top() {
 	c := k.c
 	if message := labelProblem(c.Cluster, 128); c.Cluster == "" || message != "" {
@@ -170,7 +155,7 @@ func (k *checks) top() {
 	if message := nameProblem(c.Name, 128, true); message != "" {
 		k.add("name", "%s", message)
 	}
-	if message := matchedLabelProblem(c.Zone, 128); message != "" {
+	if message := labelProblem(c.Zone, 128); message != "" {
 		k.add("zone", "%s", message)
 	}
 	if c.DataDir == "" || strings.ContainsRune(c.DataDir, 0) {
@@ -190,7 +175,7 @@ func (k *checks) top() {
 		if message := nameProblem(tag, 64, true); message != "" {
 			k.add(tomldoc.Join("tags", tag), "the name of a tag: %s", message)
 		}
-		if message := matchedLabelProblem(c.Tags[tag], TagLimit); message != "" {
+		if message := labelProblem(c.Tags[tag], TagLimit); message != "" {
 			k.add(tomldoc.Join("tags", tag), "%s", message)
 		}
 	}

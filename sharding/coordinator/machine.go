@@ -390,6 +390,9 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			Node: e.Register.Member.Node,
 			Text: nodeText(e.Register.Member) + " has registered",
 		})
+		for _, n := range m.state.waitingRules(e.Register) {
+			m.note(n)
+		}
 	case protocol.KindDeregister:
 		d := e.Deregister
 		if len(d.Types) == 0 {

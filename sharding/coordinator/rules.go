@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -18,7 +19,8 @@ import (
 // failover, which gives it a shard whose state it has if no permitted replica can serve (see successors.go).
 //
 // What a forbidden node has already leaves it only once an operator has confirmed that, by setting the rule or by a
-// drain. So a mistake in a file, such as a lost tag, moves no data.
+// drain. So a mistake in a file, such as a lost tag, moves no data. Nor may a mistyped rule stop a type that is in use:
+// a file's require waits until enough hosts match it.
 
 // rules is the replicated state of a type's placement rules.
 type rules struct {
@@ -30,6 +32,8 @@ type rules struct {
 	// Confirmed are the nodes that were forbidden or absent when an operator set require, and have not been permitted
 	// since. They are sorted.
 	Confirmed []sharding.NodeID `cbor:"4,keyasint,omitempty"`
+	// Since is the log index at which require was taken from a file.
+	Since uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 // SetRule changes a placement rule of a type.
@@ -60,14 +64,14 @@ func (s *State) takeRules(n uint32) {
 	for _, g := range s.slots[n].reg.regions {
 		t := s.typeAt(g.Type)
 		filed, err := selector.ParseRules(g.Require, g.Prefer)
-		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet
+		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet && !s.wouldStop(t, filed)
 		takesPrefer := len(filed.Prefer) > 0 && !t.rules.PreferSet
 		if err != nil || !takesRequire && !takesPrefer { // a leader refuses a node with a bad rule
 			continue
 		}
 		next := t.parsed
 		if takesRequire {
-			next.Require, t.rules.RequireSet = filed.Require, true
+			next.Require, t.rules.RequireSet, t.rules.Since = filed.Require, true, s.index
 		}
 		if takesPrefer {
 			next.Prefer, t.rules.PreferSet = filed.Prefer, true
@@ -78,6 +82,24 @@ func (s *State) takeRules(n uint32) {
 	for _, t := range s.types {
 		s.followLabels(t, n)
 	}
+}
+
+// wouldStop reports whether a type is in use, and some rules would leave it too few hosts to take writes.
+func (s *State) wouldStop(t *typeState, under selector.Rules) bool {
+	return len(s.permittedHosts(t, under)) < int(t.minimum.ofNewShard()) &&
+		slices.ContainsFunc(t.epoch, func(e sharding.Epoch) bool { return e != 0 })
+}
+
+// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log.
+func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
+	for _, g := range r.Regions {
+		if t := s.typeAt(g.Type); t != nil && s.hasRules() && g.Require != "" && !t.rules.RequireSet {
+			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
+				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
+					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})
+		}
+	}
+	return notes
 }
 
 // followLabels applies a type's require to a member whose labels may have changed.

@@ -144,7 +144,7 @@ func (s *State) violation(t *typeState, i uint32) string {
 			continue
 		}
 		next := "it is being moved away"
-		if !n.Drains && (slot != t.owner[i] || !t.inherited(i)) {
+		if !n.Drains && (slot != t.owner[i] || !t.inherited(i) && t.target[i] == 0) {
 			next = fmt.Sprintf("it stays until you correct the node's labels, drain it, or confirm the rule with "+
 				"drover cluster set type.%s.require", t.name)
 		}

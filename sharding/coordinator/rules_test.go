@@ -1,12 +1,15 @@
 package coordinator
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -262,6 +265,8 @@ func TestAForbiddenReplicaTakesOverIfNoPermittedNodeCanServe(t *testing.T) {
 			t.Run(name+"/"+rule, func(t *testing.T) {
 				k := newRuled(t, 1, "", nil, "a", "u1", "u2", "u3")
 				k.region.Require = rule
+				k.restart("v", rule[len("region="):])
+				k.kill("v")
 				k.restart("u4", "us")
 				require.Contains(t, k.ownerNames(), sharding.NodeID("a"))
 				fault(k)
@@ -280,4 +285,110 @@ func TestAForbiddenReplicaTakesOverIfNoPermittedNodeCanServe(t *testing.T) {
 			})
 		}
 	}
+}
+
+// inheritAll leaves the forbidden node u with every shard, and the permitted node b ready to get them.
+func inheritAll(t *testing.T) *ruled {
+	k := newRuled(t, 1, "", nil, "a", "u")
+	for i := range k.shards() {
+		k.ask(PinShard{Type: "t", Shard: sharding.ShardID(i), Node: "a"})
+	}
+	k.settle()
+	k.region.Require = "region=eu"
+	k.restart("b", "eu")
+	k.kill("a")
+	k.requireHolds("u", 12, 12)
+	return k
+}
+
+func TestAnInheritedShardLeavesAfterAFailedCopy(t *testing.T) {
+	k := inheritAll(t)
+	for _, s := range k.shards() {
+		require.Equal(t, diskOf("b"), s.Copies.Target)
+		assert.Contains(t, k.m.Obstacles("t", s.Shard).Violation, "being moved away")
+		require.Empty(t, k.ask(MoveShard{Type: "t", Shard: s.Shard, To: "u"}).Code)
+	}
+	for range 3 {
+		k.at = k.at.Add(5 * time.Minute)
+		k.settle()
+	}
+	k.requireHolds("b", 12, 12)
+}
+
+func TestAFailoverBeforeARuleConfirmsNothing(t *testing.T) {
+	k := newRuled(t, 1, "", nil, "a", "u")
+	k.ask(Pause{On: true})
+	k.kill("a")
+	k.region.Require = "region=eu"
+	k.restart("b", "eu")
+	k.requireHolds("u", 12, 12)
+}
+
+func TestAFileCannotSetARequireThatStopsAType(t *testing.T) {
+	k := newRuled(t, 1, "", nil, "a", "b", "u")
+	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Code)
+	k.region.Require = "region=ue"
+	k.restart("c", "eu")
+	assert.Empty(t, k.m.State().Rules("t").Require, "no host matches")
+	k.restart("d", "ue")
+	assert.Empty(t, k.m.State().Rules("t").Require, "fewer than min_replicas match")
+	k.restart("e", "ue")
+	assert.Equal(t, "region=ue", k.m.State().Rules("t").Require)
+}
+
+// without gives the answers of a strategy that places nothing, or is not loaded yet, until the map rests.
+func (k *ruled) without(failure *StrategyFailure, ev Event) (asked [][]uint32) {
+	for asks := of[AskStrategy](k.commit(k.step(ev))); len(asks) > 0; {
+		answer := StrategyAnswered{Ask: asks[0].Ask, Failure: failure}
+		if answer.Homes.Nodes = slices.Repeat([]int{pluginapi.NoTarget}, len(asks[0].Shards)); len(asks[0].Shards) > 0 {
+			asked = append(asked, asks[0].Shards)
+		}
+		asks = append(asks[1:], of[AskStrategy](k.commit(k.step(answer)))...)
+	}
+	return asked
+}
+
+func (k *ruled) requireLeaving(node sharding.NodeID) {
+	k.Helper()
+	for _, s := range k.shards() {
+		require.False(k, s.Owner.Node == node && s.State != protocol.Moving, "shard %d", s.Shard)
+	}
+}
+
+func TestAModuleThatIsLoadingHoldsUpNoShutdown(t *testing.T) {
+	k := newRuled(t, 2, "", nil, "a", "b", "c")
+	loading := &StrategyFailure{Verdict: scheduler.VerdictLoading}
+	require.Len(t, k.without(loading, Requested{ID: 1, Request: DrainNode{Node: "a", On: true}}), 1)
+	k.requireHolds("a", 4, 12)
+	assert.Contains(t, k.m.Obstacles("t", sharding.ShardID(slices.Index(k.ownerNames(), "a"))).Blocked, "loading")
+
+	k.without(loading, Received{who("b"), &protocol.Stopping{Drain: true}})
+	k.requireLeaving("b")
+	k.settle()
+	owned, _ := k.holds("a")
+	assert.Zero(t, owned, "the strategy is asked again")
+}
+
+func TestStuckDrainsHoldUpNoOthers(t *testing.T) {
+	const shards = 4 * scheduler.ShardsPerCall
+	k := &ruled{keepers: newKeepers(t, shards, 0, "a")}
+	for _, node := range []string{"b", "c", "d"} {
+		k.ask(Pause{On: true})
+		k.register(who(node), "eu")
+		k.settle()
+	}
+	k.ask(MoveShard{Type: "t", Shard: shards - 1, To: "b"})
+	k.ask(MoveShard{Type: "t", Shard: shards - 2, To: "c"})
+	k.settle()
+	k.without(nil, Requested{ID: 1, Request: DrainNode{Node: "a", On: true}})
+
+	k.without(nil, Received{who("b"), &protocol.Stopping{Drain: true}})
+	k.requireLeaving("b")
+
+	asked := k.without(nil, Requested{ID: 3, Request: DrainNode{Node: "c", On: true}})
+	for range shards / scheduler.ShardsPerCall {
+		k.at = k.at.Add(time.Minute)
+		asked = append(asked, k.without(nil, Ticked{Wall: 1})...)
+	}
+	assert.Contains(t, slices.Concat(asked...), uint32(shards-2))
 }

@@ -44,7 +44,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 			reply.Verdict = failure.Verdict
 		}
 		switch {
-		case !r.scheduler.Finish(reply):
+		case !r.scheduler.Finish(reply), reply.Verdict == scheduler.VerdictLoading:
 		case failure != nil:
 			m.strategyFailed(r, t, failure)
 		default:

@@ -88,5 +88,8 @@ func (s *State) successor(t *typeState, last sharding.Incarnation, set []shardin
 	return best
 }
 
-// inherited reports whether a shard's owner took it over as a standby.
-func (t *typeState) inherited(i uint32) bool { return t.lastCause(i) == protocol.CauseStandby }
+// inherited reports whether a shard's owner took it over as a standby, or failed to copy it away, since the type has had
+// its require. If that node is forbidden, the shard leaves it without an operator's confirmation.
+func (t *typeState) inherited(i uint32) bool {
+	return t.decided[i]&(keyStandby|keyAborted) != 0 && t.decided[i]&^(keyStandby|keyAborted) > t.rules.Since
+}

@@ -22,7 +22,7 @@ type worldRules struct {
 	final     map[sharding.TypeName]bool // its last rule is in the log
 	confirmed map[sharding.TypeName]bool // an operator has set its require
 	drained   map[sharding.NodeID]bool   // at any time
-	inherited map[generation]bool        // granted by a failover
+	inherited map[generation]bool        // granted by a failover, or left by an aborted move
 }
 
 // labelNode puts a node's tags into its registration.
@@ -164,6 +164,9 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 				continue
 			}
 			x, _ := s.Explain(t.name, ch.Key.Shard)
+			if x.Decision.Cause == protocol.CauseStandby || x.Decision.Cause == protocol.CauseAborted {
+				w.rules.inherited[generation{key: ch.Key, epoch: ch.After.Epoch}] = true
+			}
 			if why := cmp.Or(w.badGrant(nodes, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
 				w.fail("I33", "entry %d (%s): %v %s", a.Index, a.Entry.Kind, ch.Key, why)
 			}
@@ -176,9 +179,6 @@ func (w *world) badGrant(nodes ruledNodes, ch Change, cause protocol.Cause) stri
 	owner := nodes.named(ch.After.Owner.Node)
 	if ch.After.Owner.IsZero() || ch.After.Epoch == ch.Before.Epoch || owner.unclear {
 		return ""
-	}
-	if cause == protocol.CauseStandby {
-		w.rules.inherited[generation{key: ch.Key, epoch: ch.After.Epoch}] = true
 	}
 	was := ch.Before
 	hadState := ch.Key.Type == w.keeps() &&

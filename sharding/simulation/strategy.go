@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -78,6 +79,8 @@ func (w *world) callStrategy(p *process, ask coordinator.AskStrategy, ready bool
 	answer := coordinator.StrategyAnswered{Ask: ask.Ask, Record: sha256.Sum256([]byte{byte(ask.Ask)})}
 	var err error
 	switch run := policies[ask.Spec.Digest]; {
+	case !ready && w.opts.rules && ask.Op == pluginapi.OpAllocate && w.rng.IntN(4) != 0:
+		answer.Failure = &coordinator.StrategyFailure{Verdict: scheduler.VerdictLoading}
 	case !ready:
 		answer.Failure = &coordinator.StrategyFailure{Verdict: "missing", Detail: "the module is not here"}
 	case w.strategy.failing || w.rng.IntN(40) == 0:

@@ -13,7 +13,8 @@ import (
 )
 
 // The strategy is asked to rebalance, or to allocate: to choose owners for shards that have none or must leave theirs.
-// If it fails to allocate, the built-in hash decides. If it fails to rebalance, nothing moves.
+// If it fails to allocate, the built-in hash decides. If it fails to rebalance, nothing moves. A module that is still
+// loading has not failed. Its call ends all the same, so that moves which need no strategy go on, and is repeated.
 
 const (
 	// ShardsPerCall bounds the shards of one allocation, so that its fuel and its time do not grow with the type.
@@ -25,6 +26,10 @@ const (
 
 	// VerdictOK is the verdict of a call that gave a decision.
 	VerdictOK = "ok"
+	// VerdictLoading is that of an allocation whose module is still being fetched or compiled.
+	VerdictLoading = "loading"
+	// loadingRetry is the delay before such an allocation is repeated.
+	loadingRetry = 100 * time.Millisecond
 )
 
 // Call is a call of the strategy.
@@ -156,11 +161,23 @@ func (s *Scheduler) Finish(r *Reply) bool {
 		s.followPlan(c, nil)
 	case ok:
 		s.allocated(c, r)
+	case r.Verdict == VerdictLoading:
+		s.awaitModule(c)
 	case c.cause != Reallocation: // only the strategy wanted that move
 		r.Homes = Fallback(c.Input, c.Shards)
 		s.allocated(c, r)
 	}
 	return true
+}
+
+// awaitModule has the source of an allocation ask again soon.
+func (s *Scheduler) awaitModule(c *Call) {
+	for _, i := range c.Shards {
+		s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: "the strategy's module is still loading"})
+	}
+	retryAt := s.view.Now().Add(max(loadingRetry, 5*ScanInterval(int(s.view.NumShards()))))
+	s.allocation.postpone(c.Shards, retryAt)
+	s.scan.retryAt = retryAt
 }
 
 // allocated commits the owners that a call has chosen.

@@ -1,6 +1,8 @@
 package scheduler
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -13,12 +15,13 @@ import (
 type scan struct {
 	dirty   bool             // an owner, a pin or a member has changed
 	retryAt sharding.Instant // of a shard that had to wait; 0: none
+	cursor  int              // the shard at which the search for drains begins
 }
 
 // scanOwners is the source for pins and drains.
 func (s *Scheduler) scanOwners() {
 	if s.scan.retryAt != 0 && s.view.Now() >= s.scan.retryAt {
-		s.scan = scan{dirty: true}
+		s.scan.dirty, s.scan.retryAt = true, 0
 	}
 	if s.deciding || !s.scan.dirty {
 		return
@@ -33,11 +36,10 @@ func (s *Scheduler) scanOwners() {
 		s.start(s.decision(Pin, "pinned"), pins.admitted)
 		return
 	}
-	draining := s.drainingSlots()
-	if draining == nil {
-		return
-	}
-	switch s.findDrains(&drains, draining); {
+	ending, staying := s.drainingSlots()
+	s.findDrains(&drains, ending)
+	s.findDrains(&drains, staying)
+	switch slices.Sort(drains.open); {
 	case len(drains.admitted) > 0:
 		s.scan.dirty = true
 		s.start(s.decision(Shutdown, ""), drains.admitted)
@@ -77,31 +79,40 @@ func (s *Scheduler) mustLeave(owner *Node, i uint32) bool {
 	return owner.Drains || owner.Forbidden && (s.view.Inherited(i) || s.group.OffRules.Keep)
 }
 
-// drainingSlots returns the set of the slots from which a drain may take more shards now, or nil if there is none.
-func (s *Scheduler) drainingSlots() (set ShardSet) {
+// drainingSlots returns the slots from which a drain may take more shards now: those of the nodes that are shutting
+// down, and the others. An empty set is nil.
+func (s *Scheduler) drainingSlots() (ending, staying ShardSet) {
 	for _, slot := range s.view.Slots() {
-		if n := s.view.Node(slot); (n.Drains || n.Forbidden) && s.view.ShardCount(slot) > 0 && s.mayLeave(slot) > 0 {
-			set.Add(slot)
+		switch n := s.view.Node(slot); {
+		case !n.Drains && !n.Forbidden || s.view.ShardCount(slot) == 0 || s.mayLeave(slot) == 0:
+		case n.Ends:
+			ending.Add(slot)
+		default:
+			staying.Add(slot)
 		}
 	}
-	return set
+	return ending, staying
 }
 
+// findDrains fills a batch. The next search goes on where a full batch has ended, so that shards which cannot leave do
+// not hide the others.
 func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
-	v := s.view
-	for k, slot := range v.Owners() {
+	v, owners := s.view, s.view.Owners()
+	for k := 0; k < len(owners) && draining != nil && !b.full(); k++ {
+		i := uint32((s.scan.cursor + k) % len(owners))
+		slot := owners[i]
 		if !draining.Has(slot) {
 			continue
 		}
-		i := uint32(k)
 		switch shard := v.Shard(i); {
-		case b.full():
-			return
 		case !s.mustLeave(v.Node(slot), i):
 		case shard.HasState && v.Node(slot).Departing:
 			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
 		default:
 			s.admitOrRetry(b, s.openIntent(Drain, i))
+		}
+		if b.full() {
+			s.scan.cursor = int(i) + 1
 		}
 	}
 }

@@ -13,9 +13,8 @@ import (
 // go there. A shard that a failure has left on a worse node returns:
 //
 //   - by promotion, as soon as it has an in-sync standby on a better candidate;
-//   - otherwise by a copy, once the preferred candidates have been stable for replace_after. A node that keeps coming
-// and
-//     going must not cause a copy each time.
+//   - otherwise by a copy, once the preferred candidates have been stable for replace_after. A node that keeps
+//     coming and going must not cause a copy each time.
 //
 // A type in memory is never moved for this, because that would discard its state. Ranks do not restrict pins,
 // evacuations or standbys.

@@ -62,7 +62,7 @@ type Shards interface {
 	Parent(i uint32) (parent uint32, splitting bool)
 	// Held reports whether a pin or a split keeps a shard on its owner.
 	Held(i uint32) bool
-	// Inherited reports whether a shard's owner took it over as a standby.
+	// Inherited reports whether a shard's owner has it only until it can be copied away, if that node is forbidden.
 	Inherited(i uint32) bool
 	// Pin returns the node to which a shard is pinned. It is "" if there is none, or that node is forbidden.
 	Pin(i uint32) sharding.NodeID

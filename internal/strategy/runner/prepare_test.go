@@ -131,13 +131,13 @@ func (b *bench) asked(t *testing.T, spec protocol.StrategySpec) string {
 	l := b.start(spec)
 	b.Strategist.mu.Unlock()
 	defer b.release(l)
-	s, err := b.wait(l, spec, pluginapi.OpAllocate)
+	s, err := b.wait(l, spec)
 	require.NoError(t, err)
 	return s.Name()
 }
 
-// A rebalance waits for a module only briefly. An allocation waits until it is compiled: a slow machine must not
-// make the fallback place shards.
+// A call waits for a module only briefly. An allocation is told to come back: a slow machine must not make the fallback
+// place shards.
 func TestPatienceEnds(t *testing.T) {
 	b := newBench(t)
 	wasm, gate := fixture(t, "attack/well-behaved"), make(chan struct{})
@@ -154,15 +154,10 @@ func TestPatienceEnds(t *testing.T) {
 	state, _ := b.State(spec)
 	assert.Equal(t, Preparing, state, "the next call may find it")
 	assert.Equal(t, Stats{}, b.Stats("t", spec), "it counts as a call of the strategy")
-	b.Ask(coordinator.AskStrategy{Ask: 8, Type: "t", Spec: spec, Op: pluginapi.OpAllocate, Input: input(3),
-		Shards: []uint32{0}})
-	select {
-	case a := <-b.answers:
-		t.Fatalf("the allocation did not wait: %+v", a.Failure)
-	case <-time.After(50 * time.Millisecond):
-	}
+	assert.Equal(t, "loading", b.ask(t, spec).Failure.Verdict)
 	close(gate)
-	require.Nil(t, (<-b.answers).Failure)
+	<-b.loadingOf(spec).done
+	require.Nil(t, b.ask(t, spec).Failure)
 	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "strategies", "sandbox.md"))
 	require.NoError(t, err)
 	assert.Contains(t, string(doc), fmt.Sprintf("a rebalance waits for up to %.0f s",

@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -97,7 +98,7 @@ type loading struct {
 const (
 	// fetchPatience is how long the other nodes may take to hand out a module.
 	fetchPatience = 10 * time.Second
-	// loadPatience is how long a rebalance waits for a module, from when it began to be fetched and compiled.
+	// loadPatience is how long a call waits for a module, from when it began to be fetched and compiled.
 	loadPatience = 2 * time.Second
 	// What failed is tried again after a pause: the module may be had now. One that the host refuses is
 	// refused the next time too, unless a clock was to blame, and finding out takes seconds of a core.
@@ -415,9 +416,12 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	l := s.start(a.Spec)
 	s.mu.Unlock()
 	defer s.release(l)
-	strategy, err := s.wait(l, a.Spec, a.Op)
+	strategy, err := s.wait(l, a.Spec)
 	if err != nil {
 		out.Failure = &coordinator.StrategyFailure{Verdict: "missing", Detail: err.Error()}
+		if errors.Is(err, errLoading) && a.Op == pluginapi.OpAllocate {
+			out.Failure.Verdict = scheduler.VerdictLoading
+		}
 		return out, host.Decision{Err: err}
 	}
 	s.warnOfCapacity(a, l)
@@ -452,12 +456,14 @@ func (s *Strategist) allowed(t sharding.TypeName, d digest.Digest) error {
 	return s.cfg.Allowed(s.ctx, t, d)
 }
 
+var errLoading = errors.New("the module is still being fetched or compiled")
+
 // wait gives the strategy to call. While a built-in one is compiled, its pure form
 // answers instead: it decides the same, and shards without a home need not wait.
 //
-// An allocation waits for any other module, because the fallback would put shards where the strategy does not want
-// them. Fetching and compiling have their own timeouts. A rebalance gives up, since it holds up the type's other moves.
-func (s *Strategist) wait(l *loading, spec protocol.StrategySpec, op pluginapi.Op) (*host.Strategy, error) {
+// For any other module it waits only briefly, because a call holds up the type's other moves. The scheduler repeats an
+// allocation until the module has loaded or failed to.
+func (s *Strategist) wait(l *loading, spec protocol.StrategySpec) (*host.Strategy, error) {
 	select {
 	case <-l.done:
 		return l.strategy, l.err
@@ -468,14 +474,11 @@ func (s *Strategist) wait(l *loading, spec protocol.StrategySpec, op pluginapi.O
 	}
 	patience := time.NewTimer(time.Until(l.began.Add(s.patience)))
 	defer patience.Stop()
-	if op == pluginapi.OpAllocate {
-		patience.Stop()
-	}
 	select {
 	case <-l.done:
 		return l.strategy, l.err
 	case <-patience.C:
-		return nil, errors.New("the module is still being fetched or compiled")
+		return nil, errLoading
 	case <-s.ctx.Done():
 		return nil, errStopping
 	}
