@@ -190,7 +190,9 @@ func (s *State) grant(t *typeState, i uint32, owner uint32) {
 	}
 	t.state[i], t.owner[i], t.target[i] = protocol.Homed, owner, 0
 	if t.keepsState() {
+		former := t.store[i]
 		s.inherit(t, i, owner)
+		s.followHeir(t, i, owner, t.store[i] != former)
 	}
 	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), s.baseEpoch, s.Dropped(t.name).Fence) + 1
 	t.granted[i] = s.index

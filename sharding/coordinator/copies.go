@@ -348,6 +348,7 @@ func (s *State) changeSet(t *typeState, i uint32, ch *protocol.SetChange) {
 			c.Standby = sharding.Incarnation{}
 		}
 		t.store[i], t.target[i], c.Preferred = s.numbers[heir], 0, sharding.Incarnation{}
+		s.followHeir(t, i, s.bringer(heir, ""), true)
 		t.state[i], t.fenced[i] = protocol.Fenced, s.index
 	}
 	s.setCopies(t, i, c)

@@ -140,12 +140,19 @@ func (s *State) mayDrain(n uint32) Result {
 // keepsMinimum does that for one type.
 func (s *State) keepsMinimum(t *typeState, n uint32) Result {
 	least, left := int(t.minimum.ofNewShard()), s.hostsOf(t, n)
-	if least > 1 && left < least && s.node(t, n).Eligible() {
+	if least > 1 && left < least && (s.node(t, n).Eligible() || s.minimumNeedsForbidden(t, n)) {
 		return refuse(CodeConflict, "draining node %s would leave %s with %s, and its min_replicas is %d: add a "+
 			"node first, or lower min_replicas with drover cluster set", s.slots[n].member.Node, t.name,
 			count(left, "host"), least)
 	}
 	return Result{}
+}
+
+// minimumNeedsForbidden reports whether a member is forbidden, and some shard is at its minimum with a replica there.
+func (s *State) minimumNeedsForbidden(t *typeState, n uint32) bool {
+	return s.node(t, n).Forbidden && slices.ContainsFunc(t.copies, func(c *protocol.Copies) bool {
+		return c.Has(s.storeAt(n)) && len(c.Set) <= int(c.Min)
+	})
 }
 
 // evict takes a store out of the sets, because its node has come back with an empty, outdated or different disk. An

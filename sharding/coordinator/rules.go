@@ -32,8 +32,13 @@ type rules struct {
 	// Confirmed are the nodes that were forbidden or absent when an operator set require, and have not been permitted
 	// since. They are sorted.
 	Confirmed []sharding.NodeID `cbor:"4,keyasint,omitempty"`
-	// Since is the log index at which require was taken from a file.
-	Since uint64 `cbor:"5,keyasint,omitempty"`
+	// Inherited are the shards that a forbidden node has taken over. They leave it without a confirmation.
+	Inherited scheduler.ShardSet `cbor:"5,keyasint,omitempty"`
+}
+
+func (r rules) clone() rules {
+	r.Inherited = slices.Clone(r.Inherited)
+	return r
 }
 
 // SetRule changes a placement rule of a type.
@@ -71,13 +76,13 @@ func (s *State) takeRules(n uint32) {
 		}
 		next := t.parsed
 		if takesRequire {
-			next.Require, t.rules.RequireSet, t.rules.Since = filed.Require, true, s.index
+			next.Require, t.rules.RequireSet = filed.Require, true
 		}
 		if takesPrefer {
 			next.Prefer, t.rules.PreferSet = filed.Prefer, true
 		}
 		t.setRules(next)
-		s.stopForbiddenCopies(t, s.members()...)
+		s.applyRequire(t, s.members()...)
 	}
 	for _, t := range s.types {
 		s.followLabels(t, n)
@@ -110,7 +115,7 @@ func (s *State) followLabels(t *typeState, n uint32) {
 	name := s.slots[n].member.Node
 	for _, process := range s.members() {
 		if s.slots[process].member.Node == name {
-			s.stopForbiddenCopies(t, process)
+			s.applyRequire(t, process)
 		}
 	}
 	if k, is := slices.BinarySearch(t.rules.Confirmed, name); is && !s.node(t, n).Forbidden {
@@ -118,9 +123,12 @@ func (s *State) followLabels(t *typeState, n uint32) {
 	}
 }
 
-// stopForbiddenCopies ends the copies in progress to those of some members that are forbidden.
-func (s *State) stopForbiddenCopies(t *typeState, members ...uint32) {
+// applyRequire publishes whether some members are forbidden, and ends the copies in progress to those that are.
+func (s *State) applyRequire(t *typeState, members ...uint32) {
 	for _, n := range members {
+		reg := *s.slots[n].reg
+		reg.changed = s.index
+		s.setRegistration(n, &reg)
 		if s.node(t, n).Forbidden && !s.off.Rules.StopCopies {
 			s.stopCopying(t, n, "is forbidden by require")
 		}
@@ -188,7 +196,7 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 		t.rules.RequireSet, t.rules.Confirmed = true, s.unpermitted(t, next)
 	}
 	t.setRules(next)
-	s.stopForbiddenCopies(t, s.members()...)
+	s.applyRequire(t, s.members()...)
 	s.countHosts(t)
 	return Result{Members: true}
 }

@@ -97,7 +97,29 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 			status.Violations = append(status.Violations, v)
 		}
 	}
+	status.Violations = append(status.Violations, s.absentViolations(t)...)
 	return status
+}
+
+// absentViolations returns the replicas on the absent nodes that are to give them up. Of other absent nodes the labels
+// are not known.
+func (s *State) absentViolations(t *typeState) (violations []RuleViolation) {
+	for _, node := range t.rules.Confirmed {
+		v := RuleViolation{Node: node, Draining: true}
+		for i := 0; i < len(t.store) && s.newest(node) == 0; i++ {
+			switch onNode := func(store sharding.Incarnation) bool { return s.nodeOf(store) == node }; {
+			case t.store[i] == 0:
+			case s.stores[t.store[i]-1].node == node:
+				v.Shards++
+			case t.copies[i] != nil && slices.ContainsFunc(t.copies[i].Set, onNode):
+				v.Standbys++
+			}
+		}
+		if v.Shards+v.Standbys > 0 {
+			violations = append(violations, v)
+		}
+	}
+	return violations
 }
 
 // Obstacles says why a shard is not where it should be. Each field is empty if it does not apply.
@@ -144,7 +166,7 @@ func (s *State) violation(t *typeState, i uint32) string {
 			continue
 		}
 		next := "it is being moved away"
-		if !n.Drains && (slot != t.owner[i] || !t.inherited(i) && t.target[i] == 0) {
+		if !n.Drains && (slot != t.owner[i] || !t.inherited(i)) {
 			next = fmt.Sprintf("it stays until you correct the node's labels, drain it, or confirm the rule with "+
 				"drover cluster set type.%s.require", t.name)
 		}

@@ -272,7 +272,7 @@ func (t *typeState) form() typeForm {
 		Service:     t.service,
 		Usage:       t.usage,
 		Reshard:     t.reshard,
-		Rules:       t.rules,
+		Rules:       t.rules.clone(),
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)

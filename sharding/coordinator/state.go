@@ -401,6 +401,9 @@ func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	for _, g := range r.regions {
 		if g.Hosts {
 			rec.Hosts = append(rec.Hosts, g.Type)
+			if t := s.typeAt(g.Type); t != nil && len(t.parsed.Require) > 0 && !t.parsed.Permits(s.labelsOf(n)) {
+				rec.Forbidden = append(rec.Forbidden, g.Type)
+			}
 		} else {
 			rec.Proxies = append(rec.Proxies, g.Type)
 		}

@@ -88,8 +88,14 @@ func (s *State) successor(t *typeState, last sharding.Incarnation, set []shardin
 	return best
 }
 
-// inherited reports whether a shard's owner took it over as a standby, or failed to copy it away, since the type has had
-// its require. If that node is forbidden, the shard leaves it without an operator's confirmation.
-func (t *typeState) inherited(i uint32) bool {
-	return t.decided[i]&(keyStandby|keyAborted) != 0 && t.decided[i]&^(keyStandby|keyAborted) > t.rules.Since
+// followHeir records whether a shard is on a forbidden node's store because it had nowhere else to go.
+func (s *State) followHeir(t *typeState, i, holder uint32, changedStore bool) {
+	if !s.node(t, holder).Forbidden {
+		t.rules.Inherited.Remove(i)
+	} else if changedStore {
+		t.rules.Inherited.Add(i)
+	}
 }
+
+// inherited reports whether a shard's owner has it only until it can be copied away, if that node is forbidden.
+func (t *typeState) inherited(i uint32) bool { return t.rules.Inherited.Has(i) }

@@ -244,6 +244,8 @@ type MemberRecord struct {
 	// DrainingTypes are drained one by one, whatever Draining says. They are sorted, and stay in Hosts.
 	DrainingTypes []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 	Conditions    Conditions          `cbor:"6,keyasint,omitempty"`
+	// Forbidden are those of Hosts whose rule require it does not match.
+	Forbidden []sharding.TypeName `cbor:"7,keyasint,omitempty"`
 }
 
 // TypeDelta is the change of one type.

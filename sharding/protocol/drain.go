@@ -17,3 +17,8 @@ type SetTypeDrain struct {
 func (m *MemberRecord) Drains(t sharding.TypeName) bool {
 	return m.Draining || slices.Contains(m.DrainingTypes, t)
 }
+
+// Accepts reports whether the member may get shards and standbys of a type.
+func (m *MemberRecord) Accepts(t sharding.TypeName) bool {
+	return slices.Contains(m.Hosts, t) && !m.Drains(t) && !slices.Contains(m.Forbidden, t)
+}

@@ -18,11 +18,12 @@ import (
 
 // worldRules is what the world knows of the rules.
 type worldRules struct {
-	finalRule string                     // forbids one node, once the faults have ended
-	final     map[sharding.TypeName]bool // its last rule is in the log
-	confirmed map[sharding.TypeName]bool // an operator has set its require
-	drained   map[sharding.NodeID]bool   // at any time
-	inherited map[generation]bool        // granted by a failover, or left by an aborted move
+	finalRule string                       // forbids one node, once the faults have ended
+	final     map[sharding.TypeName]bool   // its last rule is in the log
+	confirmed map[sharding.TypeName]bool   // an operator has set its require
+	drained   map[sharding.NodeID]bool     // at any time
+	owners    map[ShardKey]sharding.NodeID // the latest
+	inherited map[ShardKey]bool            // its owner was forbidden when it got the shard
 }
 
 // labelNode puts a node's tags into its registration.
@@ -48,7 +49,7 @@ func (w *world) fileRules(g *protocol.RegionInfo) {
 func (w *world) planRules() {
 	w.rules = worldRules{
 		final: map[sharding.TypeName]bool{}, confirmed: map[sharding.TypeName]bool{},
-		drained: map[sharding.NodeID]bool{}, inherited: map[generation]bool{},
+		drained: map[sharding.NodeID]bool{}, inherited: map[ShardKey]bool{}, owners: map[ShardKey]sharding.NodeID{},
 	}
 	w.anyNode().untagged = w.rng.IntN(2) == 0
 	at := func(times int, what string, do func()) {
@@ -164,13 +165,18 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 				continue
 			}
 			x, _ := s.Explain(t.name, ch.Key.Shard)
-			if x.Decision.Cause == protocol.CauseStandby || x.Decision.Cause == protocol.CauseAborted {
-				w.rules.inherited[generation{key: ch.Key, epoch: ch.After.Epoch}] = true
-			}
+			w.followOwner(nodes, ch)
 			if why := cmp.Or(w.badGrant(nodes, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
 				w.fail("I33", "entry %d (%s): %v %s", a.Index, a.Entry.Kind, ch.Key, why)
 			}
 		}
+	}
+}
+
+func (w *world) followOwner(nodes ruledNodes, ch Change) {
+	owner := nodes.named(ch.After.Owner.Node)
+	if owner.name != "" && owner.name != w.rules.owners[ch.Key] {
+		w.rules.owners[ch.Key], w.rules.inherited[ch.Key] = owner.name, owner.forbidden || owner.unclear
 	}
 }
 
@@ -206,7 +212,7 @@ func (w *world) badMove(nodes ruledNodes, e *protocol.Entry, ch Change) string {
 	owner := nodes.named(ch.Before.Owner.Node)
 	if p := e.PlanMoves; p != nil && p.Decision.Cause == protocol.CauseDrain && owner.forbidden &&
 		!w.rules.confirmed[p.Type] && !w.rules.drained[owner.name] &&
-		!w.rules.inherited[generation{key: ch.Key, epoch: ch.Before.Epoch}] {
+		!w.rules.inherited[ch.Key] {
 		return fmt.Sprintf("is taken from node %s, and no operator has confirmed that", owner.name)
 	}
 	was, is := ch.Before.Copies, ch.After.Copies

@@ -35,7 +35,7 @@ func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members [
 // hostStores lists the stores that may get replicas of a type.
 func hostStores(t sharding.TypeName, members []protocol.MemberRecord) (stores []sharding.Incarnation) {
 	for _, m := range members {
-		if !m.Drains(t) && slices.Contains(m.Hosts, t) {
+		if m.Accepts(t) {
 			stores = append(stores, m.Info.Store)
 		}
 	}

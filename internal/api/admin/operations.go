@@ -358,7 +358,7 @@ func (a *operationAPI) typesWithoutHost(drained sharding.NodeID) (types []shardi
 			mine = append(mine, m.Hosts...)
 		case a.peers.IsUp(m.Member):
 			for _, t := range m.Hosts {
-				elsewhere[t] = elsewhere[t] || !m.Drains(t)
+				elsewhere[t] = elsewhere[t] || m.Accepts(t)
 			}
 		}
 	}

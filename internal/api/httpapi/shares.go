@@ -50,7 +50,7 @@ func (u usage) shares(
 	hosts := map[sharding.NodeID]protocol.MemberRecord{} // a restarted node can be registered twice, and counts once
 	for _, m := range members {
 		if _, measures := u.byNode[m.Member.Node]; measures && !m.Draining {
-			m.Hosts = slices.DeleteFunc(slices.Clone(m.Hosts), m.Drains)
+			m.Hosts = slices.DeleteFunc(slices.Clone(m.Hosts), func(t sharding.TypeName) bool { return !m.Accepts(t) })
 			hosts[m.Member.Node] = m
 		}
 	}

@@ -95,7 +95,7 @@ func (d *Drainer) needsSlowReplica() bool {
 		for _, m := range d.peers.Registered() {
 			if m.Member != d.self && !m.Conditions.Prompt() &&
 				!m.Conditions.Has(protocol.FaultPartition, protocol.FaultDisk) &&
-				d.peers.IsUp(m.Member) && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type) {
+				d.peers.IsUp(m.Member) && m.Accepts(t.Type) {
 				slow = append(slow, m.Info.Store)
 			}
 		}
@@ -195,8 +195,9 @@ func (d *Drainer) hasSuccessor() bool {
 		if m.Member.Node == d.self.Node || !d.peers.IsUp(m.Member) {
 			continue
 		}
-		for _, t := range m.Hosts {
-			if mine[t] && !m.Drains(t) {
+		for _, t := range d.types {
+			mayInherit := t.Persistence == protocol.PersistEmbedded && slices.Contains(m.Forbidden, t.Type)
+			if mine[t.Type] && (m.Accepts(t.Type) || mayInherit && !m.Drains(t.Type)) {
 				return true
 			}
 		}

@@ -211,7 +211,7 @@ func (s *Scheduler) isKept(in *Intent) bool {
 // isLastResort reports whether an owner is forbidden, but works while the candidates do not.
 func (s *Scheduler) isLastResort(owner *Node) bool {
 	return owner.Forbidden && !owner.Departing && owner.Severity < CutOff && len(s.hosts.candidates) > 0 &&
-		s.view.NodeOf(s.hosts.candidates[0]).Severity >= CutOff
+		s.grade(s.hosts.candidates[0])&^Slow > s.grade(owner.Member)&^Slow
 }
 
 func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {

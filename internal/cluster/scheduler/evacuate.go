@@ -84,13 +84,14 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 	fences := stuck && !s.group.Off.Fence
 	healthier := func(who sharding.Member) bool { return v.NodeOf(who).Severity < owner.Severity }
 	hasTarget := slices.ContainsFunc(s.hosts.candidates, healthier)
+	hasWritableTarget := hasTarget && s.grade(s.hosts.candidates[0])&Unwritable == 0
 
 	successors := maps.Clone(v.Holders()) // one that is not eligible can inherit a shard, but is no target for a move
 	maps.DeleteFunc(successors, func(_ sharding.Incarnation, slot uint32) bool {
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
 			!s.IsCandidate(n.Member)
-		lastResort := n.Forbidden && !hasTarget && owner.Severity >= Failing && n.Severity < CutOff &&
+		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= Failing && n.Severity < CutOff &&
 			!detector.Unproven(n.Member, v.Name())
 		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven ||
 			!fences && !n.Eligible() && !lastResort

@@ -19,6 +19,13 @@ func (s *ShardSet) Add(i uint32) {
 	(*s)[i>>6] |= 1 << (i & 63)
 }
 
+// Remove removes a shard, if it is in the set.
+func (s ShardSet) Remove(i uint32) {
+	if s.Has(i) {
+		s[i>>6] &^= 1 << (i & 63)
+	}
+}
+
 // ShardQueue is a set of shards that are taken out in rotation, so that none waits for more than one round.
 type ShardQueue struct {
 	set  ShardSet

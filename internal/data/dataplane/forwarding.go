@@ -76,8 +76,10 @@ func (p *Plane) hasSuccessor(t protocol.RegionInfo, shard sharding.ShardID) (fou
 	p.call(func() {
 		home := p.session.Home(t.Type, shard)
 		found = slices.ContainsFunc(p.session.Members(), func(m protocol.MemberRecord) bool {
-			hasState := t.Persistence != protocol.PersistEmbedded || m.Member == home.Owner ||
-				m.Member == home.Target || home.Copies.Has(m.Info.Store)
+			if t.Persistence != protocol.PersistEmbedded {
+				return m.Accepts(t.Type)
+			}
+			hasState := m.Member == home.Owner || m.Member == home.Target || home.Copies.Has(m.Info.Store)
 			return hasState && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type)
 		})
 	})

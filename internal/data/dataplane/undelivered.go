@@ -134,7 +134,7 @@ func (p *Plane) whomFor(t sharding.TypeName, shard sharding.ShardID) string {
 func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 	var a region.Authority
 	var home protocol.ShardRecord
-	hosts, draining := 0, 0
+	hosts, draining, accepting := 0, 0, 0
 	p.call(func() {
 		a = p.session.Authority()
 		home = p.session.Home(t, shard)
@@ -145,6 +145,8 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 			hosts++
 			if m.Drains(t) {
 				draining++
+			} else if m.Accepts(t) {
+				accepting++
 			}
 		}
 	})
@@ -170,6 +172,8 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 		return what + ": no node that hosts the type is registered"
 	case draining == hosts:
 		return what + ": every node that hosts the type is draining; end a drain: drover cluster drain --undo"
+	case accepting == 0:
+		return what + ": no node that could take it matches the type's require; drover shard explain says more"
 	}
 	return what + ": it has no owner yet"
 }
