@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -18,7 +19,8 @@ import (
 // failover, which gives it a shard whose state it has if no permitted replica can serve (see successors.go).
 //
 // What a forbidden node has already leaves it only once an operator has confirmed that, by setting the rule or by a
-// drain. So a mistake in a file, such as a lost tag, moves no data.
+// drain. So a mistake in a file, such as a lost tag, moves no data. Nor may a mistyped rule stop a type that is in use:
+// a file's require waits until enough hosts match it.
 
 // rules is the replicated state of a type's placement rules.
 type rules struct {
@@ -30,6 +32,13 @@ type rules struct {
 	// Confirmed are the nodes that were forbidden or absent when an operator set require, and have not been permitted
 	// since. They are sorted.
 	Confirmed []sharding.NodeID `cbor:"4,keyasint,omitempty"`
+	// Inherited are the shards that a forbidden node has taken over. They leave it without a confirmation.
+	Inherited scheduler.ShardSet `cbor:"5,keyasint,omitempty"`
+}
+
+func (r rules) clone() rules {
+	r.Inherited = slices.Clone(r.Inherited)
+	return r
 }
 
 // SetRule changes a placement rule of a type.
@@ -60,7 +69,7 @@ func (s *State) takeRules(n uint32) {
 	for _, g := range s.slots[n].reg.regions {
 		t := s.typeAt(g.Type)
 		filed, err := selector.ParseRules(g.Require, g.Prefer)
-		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet
+		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet && !s.wouldStop(t, filed)
 		takesPrefer := len(filed.Prefer) > 0 && !t.rules.PreferSet
 		if err != nil || !takesRequire && !takesPrefer { // a leader refuses a node with a bad rule
 			continue
@@ -73,11 +82,29 @@ func (s *State) takeRules(n uint32) {
 			next.Prefer, t.rules.PreferSet = filed.Prefer, true
 		}
 		t.setRules(next)
-		s.stopForbiddenCopies(t, s.members()...)
+		s.applyRequire(t, s.members()...)
 	}
 	for _, t := range s.types {
 		s.followLabels(t, n)
 	}
+}
+
+// wouldStop reports whether a type is in use, and some rules would leave it too few hosts to take writes.
+func (s *State) wouldStop(t *typeState, under selector.Rules) bool {
+	return len(s.permittedHosts(t, under)) < int(t.minimum.ofNewShard()) &&
+		slices.ContainsFunc(t.epoch, func(e sharding.Epoch) bool { return e != 0 })
+}
+
+// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log.
+func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
+	for _, g := range r.Regions {
+		if t := s.typeAt(g.Type); t != nil && s.hasRules() && g.Require != "" && !t.rules.RequireSet {
+			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
+				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
+					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})
+		}
+	}
+	return notes
 }
 
 // followLabels applies a type's require to a member whose labels may have changed.
@@ -88,7 +115,7 @@ func (s *State) followLabels(t *typeState, n uint32) {
 	name := s.slots[n].member.Node
 	for _, process := range s.members() {
 		if s.slots[process].member.Node == name {
-			s.stopForbiddenCopies(t, process)
+			s.applyRequire(t, process)
 		}
 	}
 	if k, is := slices.BinarySearch(t.rules.Confirmed, name); is && !s.node(t, n).Forbidden {
@@ -96,9 +123,12 @@ func (s *State) followLabels(t *typeState, n uint32) {
 	}
 }
 
-// stopForbiddenCopies ends the copies in progress to those of some members that are forbidden.
-func (s *State) stopForbiddenCopies(t *typeState, members ...uint32) {
+// applyRequire publishes whether some members are forbidden, and ends the copies in progress to those that are.
+func (s *State) applyRequire(t *typeState, members ...uint32) {
 	for _, n := range members {
+		reg := *s.slots[n].reg
+		reg.changed = s.index
+		s.setRegistration(n, &reg)
 		if s.node(t, n).Forbidden && !s.off.Rules.StopCopies {
 			s.stopCopying(t, n, "is forbidden by require")
 		}
@@ -166,7 +196,7 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 		t.rules.RequireSet, t.rules.Confirmed = true, s.unpermitted(t, next)
 	}
 	t.setRules(next)
-	s.stopForbiddenCopies(t, s.members()...)
+	s.applyRequire(t, s.members()...)
 	s.countHosts(t)
 	return Result{Members: true}
 }
