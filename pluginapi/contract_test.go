@@ -119,7 +119,7 @@ func normal(s pluginapi.Snapshot) string {
 	}
 	text := fmt.Sprintf("%s %d %d %d %d cand%v own%v busy%v wait%v pin%v sb%v/%t load%v config%x", s.Type, s.Revision, s.Now, s.Seed,
 		s.MaxMoves, s.Candidates, s.Owners, s.Busy, s.Waiting, s.Pinned, s.Standby, s.Standby == nil, s.Load, []byte(s.Config))
-	text += fmt.Sprintf(" second%v/%t joining%v", s.Standby2, s.Standby2 == nil, s.Joining)
+	text += fmt.Sprintf(" second%v/%t joining%v memo%x", s.Standby2, s.Standby2 == nil, s.Joining, s.Memo)
 	for _, n := range s.Nodes {
 		bits := []uint64{}
 		for _, f := range append(slices.Clone(n.Coord.Vec), n.Coord.Error, n.Coord.Adjustment, n.Coord.Height) {
@@ -157,7 +157,7 @@ func full() []byte {
 			Read: []uint32{7, 8}, Write: []uint32{9, 10},
 			RateFast: []uint32{11, 12}, RateSlow: []uint32{13, 14}, Work: []uint32{15, 16}, Age: []uint32{17, 18},
 		},
-		Config: pluginapi.Config{0xa0},
+		Config: pluginapi.Config{0xa0}, Memo: []byte{1},
 	}
 	return pluginapi.AppendInput(nil, pluginapi.OpAllocate, &s, []uint32{1})
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // smallStrategy loads faster than a module in Go.
-const smallStrategy = "../../host/testdata/guests/leastshard.wasm"
+const smallStrategy = "../../plugins-examples/wat/round-robin.wasm"
 
 func TestTraceFlags(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "trace.csv")

@@ -67,6 +67,9 @@ func (s *Summary) Text(nodes int) string {
 		}
 	}
 	fmt.Fprintf(&b, ".\nColumns: %s.", strings.Join(columns, ", "))
+	if _, ok := s.Columns[roleNames[countColumn]]; !ok {
+		b.WriteString(" Each row is one message.")
+	}
 	if _, ok := s.Columns[roleNames[bytesColumn]]; !ok {
 		b.WriteString(" Without bytes, moves copy nothing.")
 	} else if s.EstimatedSizes {
