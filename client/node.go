@@ -274,7 +274,7 @@ func (r *request) setHeaders(h http.Header, authorization string) {
 		h["Content-Type"] = []string{r.contentType}
 	}
 	if r.direct {
-		h["Drover-Route"] = []string{"direct"}
+		h["Drover-Route"], h["Drover-Keys"] = []string{"direct"}, []string{"1"}
 	}
 	if r.key != "" { // not Idempotency-Key, under which net/http would repeat the request by itself
 		h["Drover-Command-Id"] = []string{r.key}

@@ -42,6 +42,8 @@ type table struct {
 	nodes   []*node // the seeds, and then the nodes that maps have named
 	shards  []shard // empty until a map has been fetched
 	created time.Time
+
+	separator string // ends the part of an ID that is hashed
 }
 
 type shard struct {
@@ -101,7 +103,7 @@ func (t *table) route(id string) (n *node, direct bool) {
 	hasMap := len(t.shards) > 0
 	var s shard
 	if hasMap {
-		s = t.shards[sharding.ShardOf(id, uint32(len(t.shards)))]
+		s = t.shards[sharding.ShardOfEntity(id, t.separator, uint32(len(t.shards)))]
 	}
 	t.mu.RUnlock()
 	switch n = s.owner; {
@@ -119,7 +121,7 @@ func (t *table) route(id string) (n *node, direct bool) {
 func (t *table) anyNode(id string, retries int) *node {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	first := int(sharding.ShardOf(id, uint32(len(t.client.seeds)))) + retries
+	first := int(sharding.ShardOfEntity(id, "", uint32(len(t.client.seeds)))) + retries
 	preferred := t.nodes
 	if retries == 0 {
 		preferred = t.nodes[:len(t.client.seeds)]
@@ -192,6 +194,8 @@ type shardMap struct {
 	Owners  []int            `json:"owners"`
 	Epochs  []sharding.Epoch `json:"epochs"`
 	Durable *bool            `json:"durable"`
+
+	KeySeparator string `json:"key_separator"`
 }
 
 func (m *shardMap) valid() bool {
@@ -247,6 +251,7 @@ func (t *table) apply(m *shardMap) {
 	if before == nil || *before != cluster || len(t.shards) != m.Shards || time.Since(t.created) > epochMemory {
 		t.shards, t.created = make([]shard, m.Shards), time.Now()
 	}
+	t.separator = m.KeySeparator
 	nodes := make([]*node, 1+len(m.Nodes)) // the first stands for -1
 	for i, n := range m.Nodes {
 		nodes[1+i] = t.nodeAt(n.HTTP)

@@ -74,24 +74,25 @@ func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store jour
 	return nil
 }
 
-// checkShards refuses a type whose rows were written with another number of shards. It runs before the node joins, so
-// that the cluster does not learn the wrong number. An embedded store needs no such check: a cluster accepts no store
-// with another cluster's state.
+// checkShards refuses a type whose rows were written with another number of shards or key separator. It runs before the
+// node joins, so that the cluster does not learn the wrong one. An embedded store needs no such check: a cluster
+// accepts no store with another cluster's state.
 func (n *Node) checkShards(ctx context.Context, info *protocol.RegionInfo, store *postgres.Store) error {
 	name, shards := info.Type, info.NumShards
 	layout, err := store.Layout(ctx, name)
 	if err != nil {
 		return noDatabase(fmt.Errorf("cannot check the number of shards of type %s: %w", name, err))
 	}
-	switch err := layout.Check(shards); {
+	switch err := layout.Check(shards, info.KeySeparator); {
 	case errors.Is(err, postgres.ErrMixedLayout):
 		n.log.Error("a type has misplaced entities", "type", name, "shards", shards, "reason", err,
 			"hint", "see docs/operations/postgres.md, The number of shards")
 	case err != nil:
-		return noStore(fmt.Errorf("type %s: %w", name, err), postgres.ShardsHint+ifDropped)
+		return noStore(fmt.Errorf("type %s: %w", name, err), layout.Hint(info.KeySeparator)+ifDropped)
 	case layout.Split != nil: // a new cluster takes over the result of the reshard
 		info.NumShards, info.InitialShards = layout.Split.Count(), layout.Split.Initial()
 	}
+	store.UseKeySeparator(name, info.KeySeparator, layout)
 	return nil
 }
 

@@ -114,6 +114,8 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				MinReplicas: minReplicasOf(t),
 				Require:     require,
 				Prefer:      prefer,
+
+				KeySeparator: t.KeySeparator,
 			},
 		})
 	}

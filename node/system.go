@@ -74,6 +74,15 @@ func (n *Node) NumShards(t sharding.TypeName) (uint32, error) {
 	return data.NumShards(t)
 }
 
+// KeySeparator implements sharding.KeyedSystem.
+func (n *Node) KeySeparator(t sharding.TypeName) (string, error) {
+	data, err := n.serving()
+	if err != nil {
+		return "", err
+	}
+	return data.KeySeparator(t)
+}
+
 // WakeShard implements sharding.ShardSystem.
 func (n *Node) WakeShard(t sharding.TypeName, s sharding.ShardID) error {
 	data, err := n.serving()

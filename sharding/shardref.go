@@ -14,6 +14,8 @@ type MapChange struct {
 	NumShards uint32   // 0: the cluster has no such type yet
 	Shards    []ShardHome
 	Regions   []RegionCount
+	// KeySeparator is that of the type, or empty: see ShardOfEntity.
+	KeySeparator string
 }
 
 // ShardHome is where a shard is. Shards without a home are absent.
@@ -69,28 +71,53 @@ type ShardSystem interface {
 	ShardStats(ctx context.Context, t TypeName, s ShardID) (ShardStats, error)
 }
 
+// KeyedSystem is a ShardSystem whose types may have shard keys; *node.Node is one.
+type KeyedSystem interface {
+	// KeySeparator returns that of a type, which is empty if it has none. The errors are those of NumShards.
+	KeySeparator(t TypeName) (string, error)
+}
+
 // ShardRef is bound to one shard. It survives passivation and moves: it keeps no place, only the number.
 type ShardRef struct {
 	system    ShardSystem
 	name      TypeName
 	shard     ShardID
 	numShards uint32
+	separator string
 }
 
 // ShardRefOf takes a ref to a shard by number, and places the shard if it has
 // no home. Errors: ErrNoType, ErrUnavailable, ErrShard.
 func ShardRefOf(s ShardSystem, t TypeName, shard ShardID) (ShardRef, error) {
-	n, err := s.NumShards(t)
-	if err == nil {
-		err = CheckShard(t, shard, n)
+	r, err := unboundRef(s, t)
+	if err != nil {
+		return ShardRef{}, err
 	}
+	return r.bind(shard)
+}
+
+// unboundRef returns a ref that knows how a type maps ids to shards.
+func unboundRef(s ShardSystem, t TypeName) (r ShardRef, err error) {
+	r.system, r.name = s, t
+	if r.numShards, err = s.NumShards(t); err != nil {
+		return r, err
+	}
+	if keyed, ok := s.(KeyedSystem); ok {
+		r.separator, err = keyed.KeySeparator(t)
+	}
+	return r, err
+}
+
+func (r ShardRef) bind(shard ShardID) (ShardRef, error) {
+	err := CheckShard(r.name, shard, r.numShards)
 	if err == nil {
-		err = s.WakeShard(t, shard)
+		err = r.system.WakeShard(r.name, shard)
 	}
 	if err != nil {
 		return ShardRef{}, err
 	}
-	return ShardRef{system: s, name: t, shard: shard, numShards: n}, nil
+	r.shard = shard
+	return r, nil
 }
 
 // ShardRefOfEntity takes a ref to the shard that an entity belongs to. Errors: ErrEntityID too.
@@ -98,11 +125,11 @@ func ShardRefOfEntity(s ShardSystem, t TypeName, id string) (ShardRef, error) {
 	if err := CheckEntityID(id); err != nil {
 		return ShardRef{}, err
 	}
-	n, err := s.NumShards(t)
+	r, err := unboundRef(s, t)
 	if err != nil {
 		return ShardRef{}, err
 	}
-	return ShardRefOf(s, t, ShardOf(id, n))
+	return r.bind(ShardOfEntity(id, r.separator, r.numShards))
 }
 
 // Type gives the shard's type; Shard its number.
@@ -149,7 +176,7 @@ func (r ShardRef) check(id string) error {
 	if err := CheckEntityID(id); err != nil {
 		return err
 	}
-	if got := ShardOf(id, r.numShards); got != r.shard {
+	if got := ShardOfEntity(id, r.separator, r.numShards); got != r.shard {
 		return fmt.Errorf("%w: entity %q is of shard %d, this ref is of shard %d", ErrShard, id, got, r.shard)
 	}
 	return nil

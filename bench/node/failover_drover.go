@@ -22,7 +22,8 @@ func newDroverFailover(program string, shards int, config ...string) *droverFail
 		byShard:       make([]int, shards),
 	}
 	for key, missing := 1, shards; missing > 0; key++ {
-		if shard := sharding.ShardOf(counterID(key), uint32(shards)); c.byShard[shard] == 0 { //nolint:gosec // small
+		shard := sharding.ShardOfEntity(counterID(key), "", uint32(shards)) //nolint:gosec // small
+		if c.byShard[shard] == 0 {
 			c.byShard[shard] = key
 			missing--
 		}

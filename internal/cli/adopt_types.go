@@ -19,6 +19,8 @@ type adoptedType struct {
 	ShardCounts []uint32 `json:"shardCounts"`
 	Status      string   `json:"status"`
 
+	KeySeparator string `json:"key_separator,omitempty"`
+
 	shards, note string
 }
 
@@ -28,6 +30,9 @@ func compareTypes(stored []postgres.StoredType, c *config.Config) (types []adopt
 	for _, s := range stored {
 		a := adoptedType{Name: string(s.Name), Kind: s.Kind, Status: "ok"}
 		a.ShardCounts, a.shards = s.Layout.Counts(), s.Layout.String()
+		if a.KeySeparator = s.Layout.KeySeparator; a.KeySeparator != "" {
+			a.shards += fmt.Sprintf(", key separator %q", a.KeySeparator)
+		}
 		misfit = cmp.Or(misfit, a.compare(s.Layout, c))
 		types = append(types, a)
 	}
@@ -51,11 +56,11 @@ func (a *adoptedType) compare(layout postgres.Layout, c *config.Config) error {
 		return refuse(fmt.Errorf("its state was written by %s, and the configuration has entity = %q",
 			a.Kind, t.Entity), "set entity back, and give the new kind a type with another name")
 	}
-	switch err := layout.Check(uint32(t.Shards)); {
+	switch err := layout.Check(uint32(t.Shards), t.KeySeparator); {
 	case errors.Is(err, postgres.ErrMixedLayout):
 		a.Status, a.note = "mixed", err.Error()+"; keep the number that the cluster last had"
 	case err != nil:
-		return refuse(err, postgres.ShardsHint)
+		return refuse(err, layout.Hint(t.KeySeparator))
 	case a.Kind != "" && a.Kind != t.Entity && !service:
 		a.note = fmt.Sprintf("the configuration has entity = %q, which may misread the state of %q", t.Entity, a.Kind)
 	}

@@ -191,6 +191,8 @@ type backupType struct {
 	Name   sharding.TypeName `json:"name"`
 	Shards uint32            `json:"shards"`
 	Kind   string            `json:"kind"` // empty if it is not known
+
+	KeySeparator string `json:"key_separator,omitempty"`
 }
 
 func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summary) error {
@@ -218,6 +220,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		}
 		for _, t := range s.Types {
 			about := fmt.Sprintf("%s, %s", t.Name, command.Counted(int(t.Shards), "shard"))
+			if t.KeySeparator != "" {
+				about += fmt.Sprintf(", key separator %q", t.KeySeparator)
+			}
 			if t.Kind != "" {
 				about += fmt.Sprintf(", entity kind %q", t.Kind)
 			}

@@ -243,6 +243,9 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int) error {
 	}
 	fmt.Fprintf(w, "%s: %s: %s; revision %s\n", client.Printable(string(v.Type)),
 		command.Counted(int(v.NumShards), "shard"), strings.Join(parts, ", "), v.Revision)
+	if v.KeySeparator != "" {
+		fmt.Fprintf(w, "key separator: %q\n", v.KeySeparator)
+	}
 
 	hosts := slices.DeleteFunc(slices.Clone(v.Regions), func(r spec.RegionView) bool { return r.Proxy })
 	if len(hosts) == 0 {

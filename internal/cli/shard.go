@@ -35,17 +35,50 @@ func shardNumber(arg string) (sharding.ShardID, error) {
 	return sharding.ShardID(n), nil
 }
 
+const entityFlag = "entity"
+
+// acceptEntity lets --entity stand for the argument SHARD. rest names the arguments behind that.
+func acceptEntity(cmd *cobra.Command, rest ...string) {
+	cmd.Flags().String(entityFlag, "", "the shard of the entity with this `ID`, instead of SHARD")
+	addEscapedFlag(cmd)
+	withShard, withEntity := cmd.Args, command.Wants(append([]string{"TYPE"}, rest...)...)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed(entityFlag) {
+			return withEntity(cmd, args)
+		}
+		return withShard(cmd, args)
+	}
+}
+
+// shardArg returns the shard that the arguments TYPE SHARD or --entity name, and the arguments behind it.
+func shardArg(cmd *cobra.Command, c *client.Client, args []string) (shard sharding.ShardID, rest []string, err error) {
+	if !cmd.Flags().Changed(entityFlag) {
+		shard, err = shardNumber(args[1])
+		return shard, args[2:], err
+	}
+	id, _ := cmd.Flags().GetString(entityFlag)
+	if id, err = entityID(cmd, c, args[0], id); err != nil {
+		return 0, nil, err
+	}
+	if err := sharding.CheckEntityID(id); err != nil {
+		return 0, nil, command.UsageError(fmt.Errorf("--entity: %w", err), "drover entity list shows the IDs")
+	}
+	v, err := client.Call(cmd.Context(), c, spec.Locate, spec.LocateRequest{Type: sharding.TypeName(args[0]), Entity: id})
+	return v.Shard, args[1:], err
+}
+
 func newShardExplainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "explain TYPE SHARD",
 		Short:   "Explain why a shard is on its current node",
-		Example: "  drover shard explain counter 42",
+		Example: "  drover shard explain counter 42\n  drover shard explain order --entity ada:17",
 		Args:    command.Wants("TYPE", "SHARD"),
 	}
+	acceptEntity(cmd)
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		shard, err := shardNumber(args[1])
+		shard, _, err := shardArg(cmd, c, args)
 		if err != nil {
 			return err
 		}
@@ -132,9 +165,10 @@ func newShardPinCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "pin TYPE SHARD NODE",
 		Short:   "Pin a shard to a node, overriding the strategy",
-		Example: "  drover shard pin counter 42 b",
+		Example: "  drover shard pin counter 42 b\n  drover shard pin customer --entity ada b",
 		Args:    command.Wants("TYPE", "SHARD", "NODE"),
 	}
+	acceptEntity(cmd, "NODE")
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		node string) (string, error) {
 		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard, Node: sharding.NodeID(node)}
@@ -149,6 +183,7 @@ func newShardUnpinCommand() *cobra.Command {
 		Short: "Unpin a shard so that the strategy can move it again",
 		Args:  command.Wants("TYPE", "SHARD"),
 	}
+	acceptEntity(cmd)
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		_ string) (string, error) {
 		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard}
@@ -206,13 +241,13 @@ func placingCommand(cmd *cobra.Command, place func(cmd *cobra.Command, c *client
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards, command.CompleteNodes)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		shard, err := shardNumber(args[1])
+		shard, rest, err := shardArg(cmd, c, args)
 		if err != nil {
 			return err
 		}
 		node := ""
-		if len(args) > 2 {
-			if node = args[2]; node == "" { // over HTTP that would lift the pin
+		if len(rest) > 0 {
+			if node = rest[0]; node == "" { // over HTTP that would lift the pin
 				return command.UsageError(fmt.Errorf("NODE is empty"), "drover cluster members lists the nodes")
 			}
 		}

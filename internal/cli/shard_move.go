@@ -26,6 +26,7 @@ finished.`,
 		Example: "  drover shard move counter 42 b --wait",
 		Args:    command.Wants("TYPE", "SHARD", "NODE"),
 	}
+	acceptEntity(cmd, "NODE")
 	wait := cmd.Flags().Bool("wait", false, "wait for the move to finish, and show progress on a terminal")
 	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
 		node string) (string, error) {

@@ -128,6 +128,7 @@ type Type struct {
 	Entity           string
 	URL              string
 	Shards           int
+	KeySeparator     string
 	Place            Place
 	Strategy         string
 	Digest           string

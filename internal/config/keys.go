@@ -382,6 +382,9 @@ var tables = []table{
 			{name: "shards", field: func(c *Config, i int) any { return &c.Types[i].Shards }, min: 1, max: 100_000,
 				doc: "Initial number of shards, the same on all nodes. drover cluster reshard doubles it. " +
 					"Range: 1 to 100_000."},
+			{name: "key_separator", field: func(c *Config, i int) any { return &c.Types[i].KeySeparator },
+				doc: "Ends the shard key of an ID: with \":\", ada:17 and ada:18 share a shard. Up to 8 bytes, the " +
+					"same on all nodes, and fixed when the type is created. Empty hashes the whole ID."},
 			{
 				name:  "place",
 				field: func(c *Config, i int) any { return &c.Types[i].Place },

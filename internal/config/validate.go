@@ -397,6 +397,8 @@ func (c *Config) lowerDigests() {
 
 var digest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
+const maxKeySeparator = 8
+
 func (k *checks) sharded(i int, entities []string) {
 	t := &k.c.Types[i]
 	path := tomldoc.Index("type", i)
@@ -446,6 +448,11 @@ func (k *checks) sharded(i int, entities []string) {
 		if message := nameProblem(t.Role, 64, false); message != "" {
 			k.add(path+".role", "%s", message)
 		}
+	}
+	if s := t.KeySeparator; len(s) > maxKeySeparator || !utf8.ValidString(s) ||
+		strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		k.add(path+".key_separator", `%s is not a separator (want up to %d bytes of printable text, such as ":")`,
+			tomldoc.QuoteText(s), maxKeySeparator)
 	}
 	if _, err := selector.Parse(t.Require); err != nil {
 		k.add(path+".require", "%v", err)

@@ -60,6 +60,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 				continue
 			}
 			t = newType(g.Type, g.NumShards, s.index)
+			t.separator = g.KeySeparator
 			i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= g.Type })
 			s.types = slices.Insert(s.types, i, t)
 		}

@@ -379,9 +379,10 @@ func (s *State) reviewSplit(t *typeState, child uint32) {
 	}
 }
 
-// accepts reports whether a node's number of shards fits the type.
+// accepts reports whether a node's number of shards and key separator fit the type.
 func (t *typeState) accepts(g *protocol.RegionInfo) bool {
-	return t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.initial())
+	return g.KeySeparator == t.separator &&
+		(t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.initial()))
 }
 
 // mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type

@@ -66,7 +66,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registerAck(from, []protocol.Refusal{{Code: "too_large", Detail: why}})
 		return
 	}
-	if why := badRules(msg); why != "" {
+	if why := m.state.badRules(msg); why != "" {
 		m.registerAck(from, []protocol.Refusal{{Code: "cluster", Detail: why}})
 		return
 	}
@@ -210,6 +210,9 @@ func (s *State) refusals(from sharding.Member, msg *protocol.Register) []protoco
 		}
 		num, ok := s.NumShards(g.Type)
 		switch {
+		case ok && g.KeySeparator != s.KeySeparator(g.Type):
+			out = append(out, protocol.Refusal{Type: g.Type, Code: protocol.RefusedKeySeparator,
+				Detail: split.OtherSeparator(g.Type, s.KeySeparator(g.Type), g.KeySeparator)})
 		case ok && g.InitialShards > 0 && !s.typeAt(g.Type).accepts(&g):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("the rows of type %s were split from %d into %d shards, but not in this cluster: "+

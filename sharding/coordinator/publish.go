@@ -39,7 +39,7 @@ func (s *State) delta(
 		}
 		u.Types = append(u.Types, protocol.TypeDelta{
 			Type: t.name, NumShards: t.numShards, Shards: records(t, since), Initial: t.reshard.Initial,
-			Doubling: t.isDoubling(),
+			Doubling: t.isDoubling(), KeySeparator: t.separator,
 		})
 	}
 	for _, n := range s.members() {

@@ -178,7 +178,8 @@ func (s *State) Layout(name sharding.TypeName) *split.Layout {
 	case t == nil:
 		return nil
 	case !t.isDoubling():
-		return split.NewLayout(t.initial(), t.numShards, nil)
+		return split.NewLayout(t.initial(), t.numShards, t.separator, nil)
 	}
-	return split.NewLayout(t.initial(), t.numShards, func(i sharding.ShardID) bool { return t.isAlias(uint32(i)) })
+	return split.NewLayout(t.initial(), t.numShards, t.separator,
+		func(i sharding.ShardID) bool { return t.isAlias(uint32(i)) })
 }

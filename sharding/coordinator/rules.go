@@ -106,8 +106,11 @@ func (s *State) stopForbiddenCopies(t *typeState, members ...uint32) {
 }
 
 // badRules says what is wrong with the rules in a registration, or returns "".
-func badRules(msg *protocol.Register) string {
+func (s *State) badRules(msg *protocol.Register) string {
 	for i := range msg.Regions {
+		if g := &msg.Regions[i]; g.KeySeparator != "" && !s.hasRules() { // the log would drop it
+			return fmt.Sprintf("type %s: key_separator needs cluster version %d", g.Type, protocol.VersionOfRules)
+		}
 		if _, err := selector.ParseRules(msg.Regions[i].Require, msg.Regions[i].Prefer); err != nil {
 			return fmt.Sprintf("type %s: %v", msg.Regions[i].Type, err)
 		}

@@ -110,6 +110,8 @@ type typeForm struct {
 	Reshard resharding `cbor:"29,keyasint,omitzero" since:"8"`
 
 	Rules rules `cbor:"30,keyasint,omitzero" since:"9"`
+
+	KeySeparator string `cbor:"31,keyasint,omitempty" since:"9"`
 }
 
 type copiesForm struct {
@@ -273,6 +275,8 @@ func (t *typeState) form() typeForm {
 		Usage:       t.usage,
 		Reshard:     t.reshard,
 		Rules:       t.rules,
+
+		KeySeparator: t.separator,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -363,7 +367,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
-	t.database, t.usage = f.Database, f.Usage
+	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
@@ -42,9 +43,15 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 	if allRates >= adviceRate && rate > overShare*allRates/float64(hosts) {
 		what := fmt.Sprintf("shard %d of %s has %.0f%% of the traffic, more than the share of one of %d nodes",
 			hottest, name, 100*rate/allRates, hosts)
-		if id, own := m.hottestEntity(t, hottest); own > rate/2 {
-			return fmt.Sprintf("%s; entity %.100q gets most of it, so a split will not help: spread its work over "+
-				"several entities", what, id)
+		if p := m.peers[s.slots[t.owner[hottest]].member]; p != nil && p.load != nil {
+			if id, own := hottestOf(p.load.Hottest, t, hottest); own > rate/2 {
+				return fmt.Sprintf("%s; entity %.100q gets most of it, so a split will not help: spread its work "+
+					"over several entities", what, id)
+			}
+			if key, own := hottestOf(p.load.HottestKeys, t, hottest); own > rate/2 {
+				return fmt.Sprintf("%s; the shard key %.100q gets most of it, and a key cannot be split: give it a "+
+					"node of its own with drover shard pin, or spread its entities over several keys", what, key)
+			}
 		}
 		return what + ": " + command
 	}
@@ -72,13 +79,11 @@ func (m *Machine) largest(t *typeState, figure func(*shardLoad) float64) (shard 
 	return shard, most, sum
 }
 
-// hottestEntity returns the entity of a shard with the most messages a second, if its owner reports one.
-func (m *Machine) hottestEntity(t *typeState, shard uint32) (id string, rate float64) {
-	if p := m.peers[m.state.slots[t.owner[shard]].member]; p != nil && p.load != nil {
-		for _, e := range p.load.Hottest {
-			if e.Type == t.name && uint32(e.Shard) == shard {
-				return string(e.ID), float64(e.Rate) / 1000
-			}
+// hottestOf returns the first entity or key of a shard in a node's report, and its messages a second.
+func hottestOf(reported []protocol.EntityLoad, t *typeState, shard uint32) (id string, rate float64) {
+	for _, e := range reported {
+		if e.Type == t.name && uint32(e.Shard) == shard {
+			return string(e.ID), float64(e.Rate) / 1000
 		}
 	}
 	return "", 0

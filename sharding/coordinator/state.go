@@ -81,6 +81,7 @@ const maxGone = 1024
 type typeState struct {
 	name      sharding.TypeName
 	numShards uint32
+	separator string // ends the shard key of an entity's ID; it never changes
 	created   uint64 // index of the entry
 	changed   uint64 // newest of changedAt
 	// recent holds the last of the changes, by index: all since recentFrom, of which later ones may say more.
@@ -414,6 +415,14 @@ func (s *State) NumShards(t sharding.TypeName) (uint32, bool) {
 		return ts.numShards, true
 	}
 	return 0, false
+}
+
+// KeySeparator returns that of a type, or "".
+func (s *State) KeySeparator(t sharding.TypeName) string {
+	if ts := s.typeAt(t); ts != nil {
+		return ts.separator
+	}
+	return ""
 }
 
 // Shard gives one shard's record; false where there is no such shard.

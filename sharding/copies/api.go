@@ -101,6 +101,8 @@ type (
 		Shards  uint32 // that the type has
 		Initial uint32 // that it was created with, if it has been doubled
 		Records []protocol.ShardRecord
+
+		KeySeparator string // of the type
 	}
 	// MapAdvanced follows the records of a revision, and has all members of the map.
 	MapAdvanced struct {

@@ -116,14 +116,24 @@ func Encode[T form](v *T) []byte {
 	if m, is := any(v).(*Message); is { // the piece of a snapshot is large: it is copied once
 		room += int(Size(m.Rows)) + overhead/4*len(m.Rows)
 	}
-	b := bytes.NewBuffer(append(make([]byte, 0, room), protocol.VersionOfCopies))
+	b := bytes.NewBuffer(append(make([]byte, 0, room), versionOf(v)))
 	return must(b, encMode.MarshalToBuffer(v, b)).Bytes()
+}
+
+// versionOf keeps an older release from reading a roster with key separators. It would ignore them, and salvage the
+// rows of a split shard by the wrong hash.
+func versionOf[T form](v *T) uint8 {
+	if r, is := any(v).(*Roster); is && len(r.KeySeparators) > 0 {
+		return protocol.VersionOfRules
+	}
+	return protocol.VersionOfCopies
 }
 
 // Decode reads what Encode has written. The value shares no memory with b.
 func Decode[T form](b []byte) (*T, error) {
 	v := new(T)
-	if len(b) == 0 || b[0] != protocol.VersionOfCopies {
+	_, isRoster := any(v).(*Roster)
+	if len(b) == 0 || b[0] != protocol.VersionOfCopies && (!isRoster || b[0] != protocol.VersionOfRules) {
 		return nil, fmt.Errorf("decode %T: %w", v, protocol.ErrVersion)
 	}
 	if err := decMode.Unmarshal(b[1:], v); err != nil {

@@ -29,6 +29,8 @@ type Roster struct {
 	Dropped map[sharding.TypeName]uint64 `cbor:"4,keyasint,omitempty"`
 	// Initial has the number of shards that each doubled type was created with.
 	Initial map[sharding.TypeName]uint32 `cbor:"5,keyasint,omitempty"`
+	// KeySeparators has that of each type which has one.
+	KeySeparators map[sharding.TypeName]string `cbor:"6,keyasint,omitempty"`
 }
 
 // Holder is a store, and the node that had it last. The node is empty if the roster's store has never met it.
@@ -50,7 +52,8 @@ type roll struct {
 	uses  map[sharding.Incarnation]int                   // in sets
 	names map[sharding.Incarnation]sharding.NodeID
 
-	initial map[sharding.TypeName]uint32 // nil until a type is doubled
+	initial    map[sharding.TypeName]uint32 // nil until a type is doubled
+	separators map[sharding.TypeName]string // nil until a type has one
 }
 
 func newRoll() roll {
@@ -75,6 +78,12 @@ func (r *roll) follow(ev MapChanged) {
 			r.initial = map[sharding.TypeName]uint32{}
 		}
 		r.initial[ev.Type] = ev.Initial
+	}
+	if ev.KeySeparator != "" {
+		if r.separators == nil {
+			r.separators = map[sharding.TypeName]string{}
+		}
+		r.separators[ev.Type] = ev.KeySeparator
 	}
 	sets := r.sets[ev.Type]
 	if more := int(ev.Shards) - len(sets); more > 0 {
@@ -111,6 +120,7 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	for name, sets := range r.sets { // unordered: into a map
 		next.Shards[name] = uint32(len(sets))
 	}
+	next.KeySeparators = maps.Clone(r.separators)
 	if next.Initial = maps.Clone(r.initial); len(ev.Drops) > 0 {
 		next.Dropped = map[sharding.TypeName]uint64{}
 	}

@@ -18,6 +18,8 @@ type Remains struct {
 type Salvage struct {
 	Shards  map[sharding.TypeName]uint32
 	Initial map[sharding.TypeName]uint32 // as in Roster
+	// KeySeparators is as in Roster too.
+	KeySeparators map[sharding.TypeName]string
 	// Best has the newest whole copy of each shard that has one.
 	Best map[Place]Choice
 	// Missing are the stores that may have more. If there is none, Best has all that was acknowledged.
@@ -59,6 +61,12 @@ func Salvaged(all []Remains) Salvage {
 	}
 	for name, r := range newest { // unordered: sorted below
 		s.Shards[name], s.Missing = r.Shards[name], append(s.Missing, r.Stores...)
+		if separator := r.KeySeparators[name]; separator != "" {
+			if s.KeySeparators == nil {
+				s.KeySeparators = map[sharding.TypeName]string{}
+			}
+			s.KeySeparators[name] = separator
+		}
 		if r.Initial[name] > 0 {
 			if s.Initial == nil {
 				s.Initial = map[sharding.TypeName]uint32{}

@@ -69,6 +69,8 @@ type NodeLoad struct {
 	Hottest []EntityLoad `cbor:"10,keyasint,omitempty"`
 	// Types has the saturation of each hosted type, from VersionOfSaturation on.
 	Types []TypeLoad `cbor:"11,keyasint,omitempty"`
+	// HottestKeys is like Hottest, for the shard keys of the types that have a separator.
+	HottestKeys []EntityLoad `cbor:"12,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.
@@ -255,6 +257,8 @@ type TypeDelta struct {
 	Initial uint32 `cbor:"3,keyasint,omitempty"`
 	// Doubling says that each shard in the upper half is an alias, unless its record shows the switch.
 	Doubling bool `cbor:"4,keyasint,omitempty"`
+	// KeySeparator ends the shard key of an entity's ID. Only a type created under VersionOfRules can have one.
+	KeySeparator string `cbor:"5,keyasint,omitempty"`
 }
 
 // ShardState is what a shard is doing, as GET /cluster/shards shows it.

@@ -203,6 +203,8 @@ type RegionInfo struct {
 	// Require and Prefer are the placement rules of the node's file. Each counts only if the type has never had one.
 	Require string   `cbor:"12,keyasint,omitempty" since:"9"`
 	Prefer  []string `cbor:"13,keyasint,omitempty" since:"9"`
+	// KeySeparator ends the shard key of an entity's ID. The first registration of a type fixes it.
+	KeySeparator string `cbor:"14,keyasint,omitempty" since:"9"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.

@@ -19,5 +19,10 @@ type SetRule struct {
 	Force bool `cbor:"3,keyasint,omitempty"`
 }
 
-// HasRules reports whether the node's file has a placement rule for the type.
-func (g *RegionInfo) HasRules() bool { return g.Require != "" || len(g.Prefer) > 0 }
+// RefusedKeySeparator is the code of a Refusal: the node's file has another key separator than the type.
+const RefusedKeySeparator = "key_separator"
+
+// HasRules reports whether the node's file says anything about the type that needs VersionOfRules.
+func (g *RegionInfo) HasRules() bool {
+	return g.Require != "" || len(g.Prefer) > 0 || g.KeySeparator != ""
+}

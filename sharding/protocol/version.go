@@ -21,7 +21,7 @@ import (
 //	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
 //	   compressed map updates; logs of entities; splitting shards; replication frames with many messages, and the
 //	   store's node log; short leases
-//	9  placement rules; promotions while a restarting node is waited for
+//	9  placement rules; shard keys and co-located types; promotions while a restarting node is waited for
 const (
 	Version       = 9
 	OldestVersion = 1

@@ -174,6 +174,7 @@ type Config struct {
 	Self         sharding.Member
 	Type         sharding.TypeName
 	NumShards    uint32
+	KeySeparator string        // see sharding.ShardOfEntity
 	Hosts        bool          // false: proxy region
 	Budget       Budget        // bounds the buffers; default: one of its own, of MaxMessages and MaxBytes
 	MaxMessages  int           // default 100 000

@@ -1,7 +1,6 @@
 package region
 
 import (
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -13,7 +12,7 @@ import (
 // mayBeForChild reports whether further doublings would assign a message's entity to its shard.
 func (r *Region) mayBeForChild(d *protocol.Deliver) bool {
 	return uint32(d.Shard) < sharding.MaxShards && d.Sender != r.cfg.Self &&
-		split.ChildOf(r.cfg.NumShards, d.Shard).Takes(d.Entity)
+		r.layout.Child(d.Shard).Takes(d.Entity)
 }
 
 func (r *Region) pushEarly(w waiting) {

@@ -193,7 +193,7 @@ func New(cfg Config) *Region {
 		strangers: map[sharding.Member]sharding.Instant{},
 		brought:   map[sharding.Member]int{},
 	}
-	r.layout = split.NewLayout(cfg.NumShards, cfg.NumShards, nil)
+	r.layout = split.NewLayout(cfg.NumShards, cfg.NumShards, cfg.KeySeparator, nil)
 	for i := range r.shards {
 		r.shards[i].home.Shard = sharding.ShardID(i)
 	}

@@ -36,7 +36,7 @@ func (t *typeMap) followLayout(d protocol.TypeDelta) bool {
 		(d.Doubling || !t.layout.HasAliases()) {
 		return false
 	}
-	t.layout = split.NewLayout(d.Initial, d.NumShards, func(id sharding.ShardID) bool {
+	t.layout = split.NewLayout(d.Initial, d.NumShards, d.KeySeparator, func(id sharding.ShardID) bool {
 		return d.Doubling && t.records.at(uint32(id)).Split < protocol.SplitSwitched
 	})
 	return true

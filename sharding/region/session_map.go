@@ -41,6 +41,7 @@ func (s *Session) Drops() []protocol.Drop { return s.drops }
 
 type typeMap struct {
 	numShards uint32
+	separator string // of shard keys
 	records   pages
 	layout    *split.Layout // nil unless the type has been doubled
 }
@@ -79,11 +80,11 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		if t != nil && t.numShards != d.NumShards && t.doubled(d) {
 			t.grow(d.NumShards)
 		}
-		if t == nil || t.numShards != d.NumShards {
+		if t == nil || t.numShards != d.NumShards || t.separator != d.KeySeparator {
 			if t != nil {
 				s.mine -= t.owned(s.cfg.Self)
 			}
-			t = &typeMap{numShards: d.NumShards, records: newPages(d.NumShards)}
+			t = &typeMap{numShards: d.NumShards, separator: d.KeySeparator, records: newPages(d.NumShards)}
 			s.types[d.Type] = t
 		}
 		for _, r := range d.Shards {
@@ -120,7 +121,9 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		}
 	}
 	for _, r := range s.cfg.Regions {
-		tell(r.Type)
+		if !s.refuseOtherSeparator(&r) {
+			tell(r.Type)
+		}
 	}
 	for _, t := range s.followed {
 		tell(t)
@@ -306,6 +309,28 @@ func (s *Session) NumShards(t sharding.TypeName) uint32 {
 		return m.numShards
 	}
 	return 0
+}
+
+// KeySeparator returns that of a type. It is empty if the type has none, or the map does not know it.
+func (s *Session) KeySeparator(t sharding.TypeName) string {
+	if m := s.types[t]; m != nil {
+		return m.separator
+	}
+	return ""
+}
+
+// refuseOtherSeparator reports whether a region would map entities to other shards than the cluster does. The leader
+// cannot refuse a region that is withheld from it, so the session does that too.
+func (s *Session) refuseOtherSeparator(g *protocol.RegionInfo) bool {
+	m := s.types[g.Type]
+	if m == nil || m.separator == g.KeySeparator {
+		return false
+	}
+	s.emit(RegionRefused{Refusal: protocol.Refusal{
+		Type: g.Type, Code: protocol.RefusedKeySeparator,
+		Detail: split.OtherSeparator(g.Type, m.separator, g.KeySeparator),
+	}})
+	return true
 }
 
 // Home gives the record of one shard, or of the parent of an alias; Epoch 0: it has no home and never had one.

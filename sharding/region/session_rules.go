@@ -9,6 +9,8 @@ import (
 // Before cluster version 9 the log cannot hold placement rules, and a leader drops them without a word. A new type
 // would then be placed on forbidden nodes. So a node withholds a type with rules until that version is active. A type
 // that the cluster has already is registered, because its shards must stay available.
+//
+// The same holds for co-location and shard keys, except that no type can have had a key separator before.
 
 // sessionRules says what the last Register did about rules.
 type sessionRules struct {
@@ -33,7 +35,7 @@ func (s *Session) admissibleRegions() []protocol.RegionInfo {
 		return s.cfg.Regions
 	}
 	return slices.DeleteFunc(slices.Clone(s.cfg.Regions), func(g protocol.RegionInfo) bool {
-		return g.HasRules() && s.types[g.Type] == nil
+		return g.KeySeparator != "" || g.HasRules() && s.types[g.Type] == nil
 	})
 }
 

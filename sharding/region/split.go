@@ -96,12 +96,12 @@ func (r *Region) resort(next *split.Layout) {
 func (r *Region) isAlias(sh *shard) bool { return r.layout.IsAlias(sh.home.Shard) }
 
 func (r *Region) parentOf(child *shard) *shard {
-	return &r.shards[split.ChildOf(r.layout.Initial(), child.home.Shard).Parent()]
+	return &r.shards[split.ParentOf(r.layout.Initial(), child.home.Shard)]
 }
 
 // mayHave reports whether a shard serves an entity, or did so before a split.
 func (r *Region) mayHave(id sharding.ShardID, entity string) bool {
-	last := uint32(sharding.ShardOf(entity, r.cfg.NumShards))
+	last := uint32(sharding.ShardOfEntity(entity, r.cfg.KeySeparator, r.cfg.NumShards))
 	for count := r.cfg.NumShards; last != uint32(id) && count > r.layout.Initial(); {
 		count /= 2
 		last %= count
@@ -113,7 +113,7 @@ func (r *Region) mayHave(id sharding.ShardID, entity string) bool {
 // the doubled number of shards while a split is still in progress.
 func (r *Region) mayHaveHad(id sharding.ShardID, entity string) bool {
 	for count := r.cfg.NumShards; !r.mapped && count%2 == 0; {
-		if count /= 2; sharding.ShardOf(entity, count) == id {
+		if count /= 2; sharding.ShardOfEntity(entity, r.cfg.KeySeparator, count) == id {
 			r.unchecked = true
 			return true
 		}
@@ -202,7 +202,7 @@ func (r *Region) endSplit(child *shard, next protocol.ShardRecord) {
 	was := child.home.Split
 	reporting := (was == protocol.SplitSwitched || was == protocol.SplitLive) && !r.isAlias(child)
 	if r.cfg.Hosts && reporting && next.Split == protocol.SplitDone {
-		r.emit(SplitLocal{split.ChildOf(r.layout.Initial(), next.Shard), next.Epoch, next.Split})
+		r.emit(SplitLocal{r.layout.Child(next.Shard), next.Epoch, next.Split})
 	}
 }
 
@@ -223,7 +223,7 @@ func (r *Region) finishSplits() {
 		state := child.home.Split
 		early := state >= protocol.SplitSwitched && r.isAlias(child)
 		if (parent.started || child.started) && child.home.Epoch > 0 && state < protocol.SplitDone && !early {
-			r.emit(SplitLocal{split.Child{ID: child.home.Shard, Count: r.cfg.NumShards}, child.home.Epoch, state})
+			r.emit(SplitLocal{r.layout.Child(child.home.Shard), child.home.Epoch, state})
 		}
 	}
 	r.splitsDue = nil

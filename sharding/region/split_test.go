@@ -27,7 +27,7 @@ func newSplitting(self string) *splitting {
 	s.step(MemberCame{member("a")})
 	s.step(MemberCame{member("b")})
 	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
-	s.layout = split.NewLayout(1, 2, func(sharding.ShardID) bool { return true })
+	s.layout = split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
 	s.step(MapChanged{Records: records, Layout: s.layout})
 	for _, r := range records {
@@ -47,7 +47,7 @@ func (s *splitting) step(ev Event) []Command { return s.Step(ms(1000), ev) }
 
 func (s *splitting) advance(to protocol.SplitState) []Command {
 	if s.layout.HasAliases() {
-		s.layout = split.NewLayout(1, 2, nil)
+		s.layout = split.NewLayout(1, 2, "", nil)
 	}
 	return s.step(MapChanged{Records: []protocol.ShardRecord{childIn(to)}, Layout: s.layout})
 }
@@ -120,8 +120,8 @@ func TestSplitBeforeTheFirstMap(t *testing.T) {
 	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
 	for layout, want := range map[*split.Layout][]string{
-		split.NewLayout(1, 2, func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
-		split.NewLayout(2, 2, nil): {"1/1 to 1"}, // the type was never split, so the peer's message is wrong
+		split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
+		split.NewLayout(2, 2, "", nil):                                         {"1/1 to 1"}, // the type was never split, so the peer's message is wrong
 	} {
 		s := newSplitting("a")
 		s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 2, Hosts: true})

@@ -71,7 +71,7 @@ func (w *world) judgeLasting() {
 
 // demandCommit writes through every ready node, or else through all nodes until one succeeds.
 func (w *world) demandCommit(t *simType, k ShardKey, everywhere bool) {
-	i := slices.IndexFunc(t.entities, func(e string) bool { return sharding.ShardOf(e, t.shards) == k.Shard })
+	i := slices.IndexFunc(t.entities, func(e string) bool { return t.layout.Final(e) == k.Shard })
 	if i < 0 {
 		return
 	}

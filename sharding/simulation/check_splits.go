@@ -145,7 +145,7 @@ func (w *world) judgeSplitRows() {
 			case !ok:
 			case t.shardOf(entity) == shard:
 				w.judgeRows(ShardKey{t.name, shard}, entity, rows)
-			case len(rows) > 0 && !w.history.doubted[sharding.ShardOf(entity, t.layout.Initial())]:
+			case len(rows) > 0 && !w.history.doubted[sharding.ShardOfEntity(entity, t.separator, t.layout.Initial())]:
 				w.fail("I31", "shard %v of %s still has rows of %s", shard, t.name, entity)
 			}
 		}

@@ -173,7 +173,7 @@ func (w *world) start(n *node) *process {
 		hosts := i == 0 || !n.proxy
 		conf.Regions = append(conf.Regions, protocol.RegionInfo{
 			Type: t.name, NumShards: t.configured(n), Hosts: hosts, Place: t.place, Expect: uint32(w.servers),
-			Strategy: w.spec(t.strategy),
+			Strategy: w.spec(t.strategy), KeySeparator: t.separator,
 		})
 		w.fileRules(&conf.Regions[i])
 		if t.name == w.keeps() {
@@ -187,7 +187,7 @@ func (w *world) start(n *node) *process {
 			orders: map[protocol.ShardEpoch]bool{},
 			met:    map[sharding.Member]bool{}, away: map[sharding.Member]bool{}}
 		h.conf = region.Config{
-			Self: p.self, Type: t.name, NumShards: t.configured(n), Hosts: hosts,
+			Self: p.self, Type: t.name, NumShards: t.configured(n), KeySeparator: t.separator, Hosts: hosts,
 			Budget: room, AskHomeEvery: 300 * time.Millisecond, HoldFor: w.holdFor, Off: w.opts.Region,
 		}
 		if p.short != nil && conf.Regions[i].NeedsShortLease() {

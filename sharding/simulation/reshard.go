@@ -47,7 +47,7 @@ func (t *simType) shardOf(entity string) sharding.ShardID { return t.layout.Shar
 // lineage lists the shards that may serve an entity in the course of a run. It is nil unless the run reshards.
 func (t *simType) lineage(entity string) (keys []ShardKey) {
 	for count := t.layout.Initial(); count <= t.most; count *= 2 {
-		keys = append(keys, ShardKey{t.name, sharding.ShardOf(entity, count)})
+		keys = append(keys, ShardKey{t.name, sharding.ShardOfEntity(entity, t.separator, count)})
 	}
 	return slices.Compact(keys)
 }

@@ -171,7 +171,7 @@ func (r *shardRun) mark(initial uint32) {
 	case split.FindMarker(rows...).Live:
 		r.flush(func() { done(true) })
 	case r.shared != nil && !r.filled:
-		child := split.ChildOf(initial, r.key.Shard)
+		child := r.h.splits.layout.Child(r.key.Shard)
 		r.wipe(split.Marker{Initial: initial}, func(bool) {
 			departed := r.h.p.w.inDatabase(child.Parent()).rows.filter(child.TakesRow)
 			r.commitInParts(departed, func(bool) { r.commit(marker, done) })

@@ -116,6 +116,8 @@ type simType struct {
 	place    string
 	strategy string
 	entities []string
+
+	separator string // of shard keys
 }
 
 type world struct {
@@ -270,7 +272,7 @@ func newWorld(o Options) *world {
 		w.useFewShards()
 	}
 	for _, t := range w.types {
-		t.layout = split.NewLayout(t.shards, t.shards, nil)
+		t.layout = split.NewLayout(t.shards, t.shards, t.separator, nil)
 	}
 	if o.steady {
 		w.checkers = append(w.checkers, newNoRefusals())

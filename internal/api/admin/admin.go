@@ -73,6 +73,8 @@ type Session interface {
 type ShardMap interface {
 	Types() []sharding.TypeName
 	NumShards(sharding.TypeName) (uint32, error)
+	KeySeparator(sharding.TypeName) (string, error)
+	ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error)
 	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
 	Records(sharding.TypeName) (region.Records, sharding.Revision)
 }

@@ -48,7 +48,7 @@ func (fullDisk) Ask(context.Context, sharding.TypeName, string, []byte, protocol
 	return nil, fmt.Errorf("%w: %w", sharding.ErrUnavailable, errFull)
 }
 
-func (fullDisk) NumShards(sharding.TypeName) (uint32, error) { return 1, nil }
+func (fullDisk) ShardOf(sharding.TypeName, string) (sharding.ShardID, error) { return 0, nil }
 
 func (fullDisk) Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord {
 	return protocol.ShardRecord{Owner: sharding.Member{Node: "a"}}

@@ -103,8 +103,8 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 // diskFullHint names the node whose disk is full.
 func (a *entityAPI) diskFullHint(t sharding.TypeName, id string) string {
 	where := "its node"
-	if num, err := a.shardMap.NumShards(t); err == nil {
-		if owner := a.shardMap.Home(t, sharding.ShardOf(id, num)).Owner; !owner.IsZero() {
+	if shard, err := a.shardMap.ShardOf(t, id); err == nil {
+		if owner := a.shardMap.Home(t, shard).Owner; !owner.IsZero() {
 			where = "node " + string(owner.Node)
 		}
 	}

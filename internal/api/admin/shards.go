@@ -102,6 +102,21 @@ func (a *shardAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
 		return a.Explain(ctx, r.Type, r.Shard)
 	})
+	httpapi.Handle(s, spec.Locate, a.Locate)
+}
+
+// Locate returns the shard that serves an entity, by this node's map.
+func (a *shardAPI) Locate(_ context.Context, r spec.LocateRequest) (spec.LocationView, error) {
+	if err := sharding.CheckEntityID(r.Entity); err != nil {
+		return spec.LocationView{}, &problem.Error{Kind: problem.BadRequest, Detail: err.Error()}
+	}
+	if shards, _ := a.shardMap.Records(r.Type); shards == nil { // its file may have an earlier number of shards
+		return spec.LocationView{}, &problem.Error{
+			Kind: problem.Unavailable, Detail: fmt.Sprintf("this node has no shard map of %s yet", r.Type),
+		}
+	}
+	shard, err := a.shardMap.ShardOf(r.Type, r.Entity)
+	return spec.LocationView{Type: r.Type, Shard: shard}, err
 }
 
 // Shards lists the allocated shards of a type. Those of a region that does not reply in time are marked stale.
@@ -161,6 +176,7 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.Shards
 			}
 		},
 	}
+	view.KeySeparator, _ = a.shardMap.KeySeparator(t) // the map has the type
 	for _, page := range shards {
 		view.NumShards += uint32(len(page))
 	}

@@ -37,7 +37,7 @@ var batchRoutes = []route{{
 	summary: "Send up to 10000 messages as JSON lines, and stream one line with index, status and reply or problem " +
 		"for each, in any order",
 	query:    []param{timeoutParam},
-	headers:  []param{routeParam},
+	headers:  []param{routeParam, keysParam},
 	body:     []media{{linesType, nil, `lines of {"id":…,"message":…,"key":…}; key is optional`}},
 	status:   200,
 	reply:    textOf(linesType),

@@ -46,7 +46,7 @@ var streamRoute = route{
 	sends:   true,
 	summary: "Like POST /entities/{type}, but handle each line as it arrives, and echo blank lines",
 	query:   []param{timeoutParam},
-	headers: []param{routeParam},
+	headers: []param{routeParam, keysParam},
 	body:    []media{{linesType, nil, "the lines of a batch, of up to 16 KiB each"}},
 	status:  200,
 	reply:   textOf(linesType),

@@ -13,6 +13,8 @@ import (
 const (
 	// routeHeader with the value "direct" asks for a redirect in place of forwarding.
 	routeHeader = "Drover-Route"
+	// keysHeader says that the client hashes shard keys. An older one hashes the whole ID.
+	keysHeader = "Drover-Keys"
 	// clusterHeader names the cluster that a request is meant for. An advertised address may lead to another one.
 	clusterHeader = "Drover-Cluster"
 )
@@ -24,12 +26,20 @@ type Routing struct {
 	Pages   [][]protocol.ShardRecord // all shards, in order; empty until the node has a map
 	HTTP    map[sharding.NodeID]string
 	Durable *bool // nil: the type is not in this node's file
+
+	KeySeparator string
 }
 
 var routeParam = param{
 	Name:  routeHeader,
 	Doc:   "a node that does not own the shard answers 421 instead of forwarding",
 	OneOf: []string{"direct"},
+}
+
+var keysParam = param{
+	Name:  keysHeader,
+	Doc:   "the client knows the map's key_separator; without this, a request for a type that has one is forwarded",
+	OneOf: []string{"1"},
 }
 
 var directRoutes = []route{{
@@ -83,7 +93,7 @@ func (s *Server) checkCluster(h http.Header) *problem.Error {
 
 func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
 	v := spec.RoutingView{
-		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable,
+		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable, KeySeparator: r.KeySeparator,
 		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards),
 	}
 	indexes := map[sharding.NodeID]int{"": -1}
@@ -138,7 +148,7 @@ func (r *Routing) check(entity string) error {
 	if r == nil {
 		return nil
 	}
-	shard := sharding.ShardOf(entity, r.Shards)
+	shard := sharding.ShardOfEntity(entity, r.KeySeparator, r.Shards)
 	record := r.record(shard)
 	if record.Owner.Node == r.Self {
 		return nil
@@ -175,6 +185,9 @@ func (s *Server) directRouting(h http.Header, t sharding.TypeName) (*Routing, er
 	r, err := s.node.Routing(t)
 	if err != nil {
 		return nil, s.withTypes(t, err)
+	}
+	if r.KeySeparator != "" && h.Get(keysHeader) == "" { // most of its requests would be redirected, for ever
+		return nil, nil
 	}
 	return &r, nil
 }

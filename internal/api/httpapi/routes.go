@@ -149,7 +149,7 @@ var baseRoutes = []route{
 			},
 			timeoutParam,
 		},
-		headers: []param{keyHeader, commandParam, routeParam},
+		headers: []param{keyHeader, commandParam, routeParam, keysParam},
 		body: []media{
 			{"application/json", nil, "one JSON value; any other content type is read as JSON too"},
 			{codecType, nil, "a message in the codec of the entity's kind, by default CBOR"},

@@ -17,7 +17,8 @@ func (t shardsText) write(p *pieces) error {
 		Type      sharding.TypeName `json:"type"`
 		Revision  sharding.Revision `json:"revision"`
 		NumShards uint32            `json:"numShards"`
-	}{v.Type, v.Revision, v.NumShards})
+		Separator string            `json:"key_separator,omitempty"`
+	}{v.Type, v.Revision, v.NumShards, v.KeySeparator})
 	if err != nil {
 		return err
 	}

@@ -97,5 +97,6 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.reloads()
 		s.gossipKeys()
 		s.overload()
+		s.entityMessages()
 	}
 }

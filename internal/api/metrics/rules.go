@@ -18,3 +18,12 @@ func (s scrape) rules(types []sharding.TypeName) {
 		s.gauge("drover_rule_violations", float64(violations[i]), string(t))
 	}
 }
+
+// entityMessages shows how many of the messages between entities cross nodes.
+func (s scrape) entityMessages() {
+	for _, t := range s.Types() {
+		local, remote := s.Data.EntityMessages(t)
+		s.count("drover_entity_messages_total", local, string(t), "local")
+		s.count("drover_entity_messages_total", remote, string(t), "remote")
+	}
+}

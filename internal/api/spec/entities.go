@@ -68,6 +68,8 @@ type RoutingView struct {
 	// Durable says whether the entities store their keys long enough for retries.
 	// It is absent if this node cannot tell.
 	Durable *bool `json:"durable,omitempty"`
+	// KeySeparator ends the part of an ID that is hashed. It is absent if the whole ID is.
+	KeySeparator string `json:"key_separator,omitempty"`
 }
 
 // OwnerView is a node that owns shards.

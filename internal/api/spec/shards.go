@@ -25,6 +25,14 @@ var Explain = declare[ShardRequest, ExplainView](Route{
 	},
 })
 
+// Locate is GET /cluster/shards/{type}/locate.
+var Locate = declare[LocateRequest, LocationView](Route{
+	Method: "GET", Pattern: "/cluster/shards/{type}/locate", Access: Read, Recent: true,
+	Summary:  "Name the shard that serves an entity, which need not exist",
+	Query:    []Param{{Name: "entity", Doc: "its ID", Required: true}},
+	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
+})
+
 // MoveShard is POST /cluster/shards/{type}/{shard}/move.
 var MoveShard = declare[PlaceRequest, *ExplainView](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/{shard}/move", Access: Admin, Status: 202,
@@ -69,6 +77,18 @@ type ShardRequest struct {
 	Shard sharding.ShardID  `path:"shard"`
 }
 
+// LocateRequest names an entity.
+type LocateRequest struct {
+	Type   sharding.TypeName `path:"type,known"`
+	Entity string            `query:"entity"`
+}
+
+// LocationView is the shard of an entity.
+type LocationView struct {
+	Type  sharding.TypeName `json:"type"`
+	Shard sharding.ShardID  `json:"shard"`
+}
+
 // PlaceRequest names a shard and a node for it.
 type PlaceRequest struct {
 	Type  sharding.TypeName `path:"type,known"`
@@ -88,8 +108,11 @@ type ShardsView struct {
 	Type      sharding.TypeName `json:"type"`
 	Revision  sharding.Revision `json:"revision"`
 	NumShards uint32            `json:"numShards"`
-	Shards    []ShardView       `json:"shards"`  // by number; without those that have no home
-	Regions   []RegionView      `json:"regions"` // by node
+	// KeySeparator ends the shard key of an ID. It is absent if the whole ID is the key.
+	KeySeparator string `json:"key_separator,omitempty"`
+
+	Shards  []ShardView  `json:"shards"`  // by number; without those that have no home
+	Regions []RegionView `json:"regions"` // by node
 	// Warnings say why shards may be elsewhere by now: the node that answers is cut off from the coordinator.
 	Warnings []string `json:"warnings"`
 	// Rows gives the shards one at a time, where 100 000 of them would be too much in memory. Each holds until the next

@@ -76,7 +76,7 @@ func newWalkers(t *testing.T, nodes int) (w *world, ids []string) {
 		id := fmt.Sprint("w", i)
 		var home protocol.ShardRecord
 		require.Eventually(t, func() bool {
-			_, err := visit.Ask(t.Context(), system{w.node("n0").Plane}, walkers.Ref(id), nil)
+			_, err := visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(id), nil)
 			home = w.node("n0").Home("walker", sharding.ShardOf(id, shards))
 			return err == nil
 		}, patience, poll)
@@ -115,7 +115,7 @@ func TestCyclesOfAsks(t *testing.T) {
 				b = "b"
 			}
 			ask := func(id string, all ...walk) (string, error) {
-				return visit.Ask(t.Context(), system{w.node("n0").Plane}, walkers.Ref(id), all)
+				return visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(id), all)
 			}
 			cycle := func(err error, ids ...string) {
 				t.Helper()
@@ -145,7 +145,7 @@ func TestCyclesOfAsks(t *testing.T) {
 func TestAsksWhileAnOlderReleaseIsThere(t *testing.T) {
 	w, on := newWalkers(t, 2)
 	ask := func(all ...walk) (string, error) {
-		return visit.Ask(t.Context(), system{w.node("n0").Plane}, walkers.Ref(on[0]), all)
+		return visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(on[0]), all)
 	}
 	seen, err := ask(walk{To: on[1], Then: []walk{{To: "x"}}})
 	require.NoError(t, err)

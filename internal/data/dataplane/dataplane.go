@@ -65,29 +65,6 @@ type Type struct {
 	ServiceCalls int
 }
 
-// system sends what entities send.
-type system struct{ p *Plane }
-
-func (s system) AskEntity(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
-	client, seq := sharding.CommandOf(ctx)
-	command := protocol.Command{Client: client, Seq: seq}
-	return s.p.ask(ctx, t, id, payload, protocol.Ask, command, entity.Waiting(ctx))
-}
-
-func (s system) TellEntity(t sharding.TypeName, id string, payload []byte) error {
-	return s.p.Tell(t, id, payload, protocol.Command{})
-}
-
-// TellTraced implements entity.TracedTeller.
-func (s system) TellTraced(t sharding.Tell) error {
-	return s.p.TellTraced(t.Type, t.ID, t.Payload, protocol.Command{}, tracing.Received(t.Trace))
-}
-
-func (s system) StartEntity(ctx context.Context, t sharding.TypeName, id string) error {
-	_, err := s.p.ask(ctx, t, id, nil, protocol.Start, protocol.Command{}, entity.Waiting(ctx))
-	return err
-}
-
 // Config opens a Plane.
 type Config struct {
 	Session     region.SessionConfig // Regions is filled in from Types

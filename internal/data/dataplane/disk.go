@@ -41,7 +41,7 @@ func (p *Plane) tellCopies(c region.ToRegion) {
 	for _, g := range p.cfg.Session.Regions {
 		if g.Type == c.Type && g.Persistence == protocol.PersistEmbedded {
 			ev := copies.MapChanged{Type: c.Type, Shards: p.session.NumShards(c.Type), Records: changed.Records}
-			if changed.Layout != nil {
+			if ev.KeySeparator = p.session.KeySeparator(c.Type); changed.Layout != nil {
 				ev.Initial = changed.Layout.Initial()
 			}
 			p.cfg.Copies.MapChanged(ev)

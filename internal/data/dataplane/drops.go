@@ -17,7 +17,7 @@ func (p *Plane) Drops() []protocol.Drop {
 }
 
 // followDrops closes the proxies that this node has opened on demand for types that are now dropped, since a new type
-// of the same name may have another number of shards. It runs on the session's goroutine.
+// of the same name may have another number of shards or key separator. It runs on the session's goroutine.
 func (p *Plane) followDrops() {
 	drops := p.session.Drops()
 	p.drops.Store(&drops)
@@ -34,6 +34,9 @@ func (p *Plane) followDrops() {
 
 // fits reports whether the region can follow the type that the map has under its name.
 func (s *shell) fits(session *region.Session) bool {
+	if s.keySeparator() != session.KeySeparator(s.typ) {
+		return false
+	}
 	if layout := session.Layout(s.typ); layout != nil {
 		return split.Reaches(layout.Initial(), s.numShards()) && s.numShards() <= layout.Count()
 	}

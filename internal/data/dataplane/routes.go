@@ -12,6 +12,8 @@ type Routes struct {
 	HTTP    map[sharding.NodeID]string // the advertised address of each member
 	Version uint8                      // the active cluster version, or the oldest until that is known
 
+	KeySeparator string
+
 	hosts *map[sharding.TypeName]bool // Plane.hosts, which is replaced whenever the map advances
 }
 
@@ -26,6 +28,7 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 		return r, nil
 	}
 	r := &Routes{Shards: s.numShards(), Version: p.version(), HTTP: map[sharding.NodeID]string{}}
+	r.KeySeparator = s.keySeparator()
 	running := p.call(func() {
 		r.hosts = p.hosts.Load()
 		if s.fits(p.session) {

@@ -44,6 +44,7 @@ type shell struct {
 	latencies  Latencies
 	congestion congestion
 	overload   overloadStats
+	sent       sentCounts
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -89,7 +90,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		Budget:    share,
 		Off:       p.cfg.Session.Off,
 
-		ShortLease: deadline,
+		KeySeparator: t.Info.KeySeparator,
+		ShortLease:   deadline,
 	})
 	s.layout.Store(s.region.Layout())
 	if t.Info.Hosts {
@@ -111,13 +113,14 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Store:    t.Store,
 			Habits:   t.Habits,
 			Service:  t.Service,
-			System:   system{p},
+			System:   system{p, &s.sent},
 			Version:  p.version,
 			Commits:  &s.latencies.Commits,
 			Waits:    &s.latencies.Waits,
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
 
+			KeySeparator:   t.Info.KeySeparator,
 			ServiceCalls:   t.ServiceCalls,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
@@ -137,6 +140,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 func (s *shell) shardOf(id string) sharding.ShardID { return s.layout.Load().ShardOf(id) }
 
 func (s *shell) numShards() uint32 { return s.layout.Load().Count() }
+
+func (s *shell) keySeparator() string { return s.layout.Load().KeySeparator() }
 
 func (s *shell) advanceSplit(step protocol.SplitStep) {
 	s.p.ToLeader(&protocol.AdvanceSplits{Type: s.typ, Steps: []protocol.SplitStep{step}}, protocol.VersionOfSplits)
@@ -409,7 +414,8 @@ func (p *Plane) proxy(t sharding.TypeName) (*shell, error) {
 			Revision: p.session.Revision(), Full: true, Records: records, Layout: p.session.Layout(t),
 		})
 		// On this goroutine no change of the map slips between the copy and the region's first event.
-		s = p.addRegion(Type{Info: protocol.RegionInfo{Type: t, NumShards: shards}}, first...)
+		info := protocol.RegionInfo{Type: t, NumShards: shards, KeySeparator: p.session.KeySeparator(t)}
+		s = p.addRegion(Type{Info: info}, first...)
 	})
 	switch {
 	case s != nil:

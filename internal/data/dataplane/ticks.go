@@ -85,9 +85,9 @@ func (p *Plane) load() protocol.NodeLoad {
 		r := s.runtime.Report()
 		entities, rate, depth = entities+uint64(r.Entities), rate+r.Rate, depth+uint64(s.inbox.Len()+r.Backlog)
 		load.Shards, load.Hottest = append(load.Shards, r.Shards...), append(load.Hottest, r.Hottest...)
+		load.HottestKeys = append(load.HottestKeys, r.HottestKeys...)
 	}
-	slices.SortStableFunc(load.Hottest, func(a, b protocol.EntityLoad) int { return cmp.Compare(b.Rate, a.Rate) })
-	load.Hottest = load.Hottest[:min(len(load.Hottest), entity.MostHot)]
+	load.Hottest, load.HottestKeys = hottest(load.Hottest), hottest(load.HottestKeys)
 	load.Entities, load.Rate, load.Depth = &entities, new(uint64(math.Round(rate))), &depth
 	if p.cfg.Measure != nil {
 		p.cfg.Measure(&load)
@@ -96,4 +96,10 @@ func (p *Plane) load() protocol.NodeLoad {
 		p.cfg.Copies.Measure(&load)
 	}
 	return load
+}
+
+// hottest returns as many of the entities or keys with the highest rates as a node reports.
+func hottest(all []protocol.EntityLoad) []protocol.EntityLoad {
+	slices.SortStableFunc(all, func(a, b protocol.EntityLoad) int { return cmp.Compare(b.Rate, a.Rate) })
+	return all[:min(len(all), entity.MostHot)]
 }

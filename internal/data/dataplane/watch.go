@@ -97,6 +97,7 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	var members []protocol.MemberRecord
 	p.call(func() {
 		c.Revision, c.NumShards = p.session.Revision(), p.session.NumShards(t)
+		c.KeySeparator = p.session.KeySeparator(t)
 		records, members = p.session.Routes(t), p.session.Members()
 	})
 	shards := map[sharding.Member]int{}
@@ -152,6 +153,24 @@ func (p *Plane) NumShards(t sharding.TypeName) (uint32, error) {
 		return 0, err
 	}
 	return s.numShards(), nil
+}
+
+// KeySeparator returns that of a type, or "". The errors are those of NumShards.
+func (p *Plane) KeySeparator(t sharding.TypeName) (string, error) {
+	s, err := p.region(t)
+	if err != nil {
+		return "", err
+	}
+	return s.keySeparator(), nil
+}
+
+// ShardOf returns the shard that serves an entity. The errors are those of NumShards.
+func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error) {
+	s, err := p.region(t)
+	if err != nil {
+		return 0, err
+	}
+	return s.shardOf(id), nil
 }
 
 // Home gives the present record of a shard; Epoch 0: it never had a home.

@@ -39,7 +39,7 @@ func (f *shardStorage) live(ctx context.Context, log journal.Log) error {
 	if marker := split.FindMarker(own...); err == nil && !marker.Live {
 		l := &Loan{storage: f, log: log}
 		if isShared && !f.filled.Load() {
-			err = l.refill(ctx, shared, layout.Initial(), marker != split.Marker{})
+			err = l.refill(ctx, shared, layout, marker != split.Marker{})
 		}
 		if err == nil {
 			err = l.write(ctx, split.Marker{Live: true, Initial: layout.Initial()}.Row())
@@ -53,8 +53,8 @@ func (f *shardStorage) live(ctx context.Context, log journal.Log) error {
 }
 
 // refill copies the child's rows from its nearest ancestor that is live.
-func (l *Loan) refill(ctx context.Context, store journal.Shared, initial uint32, marked bool) error {
-	s := l.storage.shard
+func (l *Loan) refill(ctx context.Context, store journal.Shared, layout *split.Layout, marked bool) error {
+	s, initial := l.storage.shard, layout.Initial()
 	if !marked {
 		// An attempt writes the marker first. Without one, any rows were written as this shard's own.
 		if err := l.Empty(ctx); errors.Is(err, ErrNotEmpty) {
@@ -63,7 +63,7 @@ func (l *Loan) refill(ctx context.Context, store journal.Shared, initial uint32,
 			return err
 		}
 	}
-	child := split.ChildOf(initial, s.id)
+	child := layout.Child(s.id)
 	from := journal.Place{Type: s.rt.cfg.Type, Shard: child.Parent()}
 	for uint32(from.Shard) >= initial {
 		live, err := isLive(ctx, store, from)
@@ -73,7 +73,7 @@ func (l *Loan) refill(ctx context.Context, store journal.Shared, initial uint32,
 		if live {
 			break
 		}
-		from.Shard = split.ChildOf(initial, from.Shard).Parent()
+		from.Shard = split.ParentOf(initial, from.Shard)
 	}
 	if err := l.wipe(ctx, split.Marker{Initial: initial}); err != nil {
 		return err

@@ -43,6 +43,14 @@ type hotCounter struct {
 	rank  float64 // count, plus that of the counter's earlier entities
 }
 
+// addHot counts a sample for an entity, and for its shard key.
+func (m *meter) addHot(c *cell, messages float64) {
+	m.hot.add(c.shard.id, c.id, messages)
+	if separator := c.shard.rt.cfg.KeySeparator; separator != "" {
+		m.hotKeys.add(c.shard.id, sharding.ShardKey(c.id, separator), messages)
+	}
+}
+
 // add counts a sample that stands for so many messages.
 func (h *hottest) add(shard sharding.ShardID, id string, messages float64) {
 	h.mu.Lock()

@@ -98,7 +98,7 @@ func (l *Loan) Rows() (from journal.Place, has func(journal.Row) bool) {
 			return true
 		}
 		id, ok := split.EntityOf(r)
-		return ok && sharding.ShardOf(id, layout.Count()) == shard
+		return ok && layout.Final(id) == shard
 	}
 }
 

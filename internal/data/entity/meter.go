@@ -23,7 +23,8 @@ const (
 
 // meter turns the counters of a runtime into averages.
 type meter struct {
-	hot hottest
+	hot     hottest
+	hotKeys hottest // of shard keys, if the type has a separator
 
 	mu       sync.Mutex
 	reported sharding.Instant
@@ -76,6 +77,8 @@ type Report struct {
 	Rate     float64               // messages a second, since the last report
 	Shards   []protocol.ShardLoad  // in order; the others are idle and empty
 	Hottest  []protocol.EntityLoad // by rate
+	// HottestKeys is like Hottest, for shard keys.
+	HottestKeys []protocol.EntityLoad
 }
 
 // Report measures the load since the last call, which should be about a second ago.
@@ -110,6 +113,7 @@ func (r *Runtime) Report() (out Report) {
 	}
 	slices.SortFunc(out.Shards, func(a, b protocol.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) })
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.report(r, interval, begun)
+	out.HottestKeys = m.hotKeys.report(r, interval, begun)
 	r.reportSaturation(period{length: interval, work: work, begun: begun})
 	return out
 }

@@ -66,6 +66,8 @@ type Config struct {
 	Room *queue.Share
 	// Store has the state of entities that keep any. Default: the node's memory, for as long as it has the shard.
 	Store journal.Store
+	// KeySeparator is that of the type, or empty.
+	KeySeparator string
 	// System sends what such entities send.
 	System sharding.System
 	Habits Habits
@@ -215,6 +217,9 @@ func (r *Runtime) Start(id sharding.ShardID, epoch sharding.Epoch) {
 	}
 	r.extended = nil
 }
+
+// Has reports whether a shard is started on this node.
+func (r *Runtime) Has(id sharding.ShardID) bool { return r.shards.get(id) != nil }
 
 func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 	s := &shard{rt: r, id: id, epoch: epoch, started: r.cfg.Now()}

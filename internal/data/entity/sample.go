@@ -39,7 +39,7 @@ func (c *cell) handleSampled(x *call, now sharding.Instant) bool {
 		s.rt.activity.solo.add(took, int64(timing+1))
 	}
 	if random&hot == 0 {
-		m.hot.add(s.id, c.id, float64(hot)+1)
+		m.addHot(c, float64(hot)+1)
 		c.rankSize()
 	}
 	return goOn

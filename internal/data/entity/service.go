@@ -131,7 +131,7 @@ func (c *cell) begin(calls []call) {
 	}
 	c.shard.left(len(calls), bytes)
 	if m := c.shard.rt.meter; m != nil && len(calls) > 0 {
-		m.hot.add(c.shard.id, c.id, float64(len(calls)))
+		m.addHot(c, float64(len(calls)))
 	}
 }
 

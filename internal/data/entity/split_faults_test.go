@@ -92,7 +92,7 @@ func TestChildIsNotSplitBeforeItIsFilledAgain(t *testing.T) {
 
 		// The cluster has finished the first doubling, and the database has been rolled back to before it.
 		d.busy.Store(true)
-		s.SetLayout(split.NewLayout(1, 4, func(sharding.ShardID) bool { return true }))
+		s.SetLayout(split.NewLayout(1, 4, "", func(sharding.ShardID) bool { return true }))
 		s.grantChild()
 		s.Start(3, s.childEpoch+1)
 		s.Split(split.Child{ID: 3, Count: 4}, s.childEpoch+1, protocol.SplitFilling)

@@ -20,8 +20,8 @@ import (
 
 var (
 	firstChild = split.Child{ID: 1, Count: 2}
-	aliased    = split.NewLayout(1, 2, func(sharding.ShardID) bool { return true })
-	switched   = split.NewLayout(1, 2, nil)
+	aliased    = split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
+	switched   = split.NewLayout(1, 2, "", nil)
 )
 
 // splitter plays the region and the leader for a split of shard 0.

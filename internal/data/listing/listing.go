@@ -8,7 +8,7 @@
 // A cursor is a shard and an id. It does not depend on where shards are, and no node keeps anything between pages.
 //
 // A list keeps the order of the number of shards that it began with. A shard that has been split since is read as the
-// merge of its descendants.
+// merge of its descendants. A prefix that contains the type's key separator needs only the shard of its key.
 package listing
 
 import (
@@ -76,7 +76,7 @@ func readPage(ctx context.Context, c cluster, q Query) (Page, error) {
 	p := &pager{cluster: c, q: q, at: Cursor{Shard: q.After.Shard, ID: q.After.ID}}
 	began := time.Now()
 	advanced, pause := began, time.Millisecond
-	w := window{Type: q.Type, Size: 1, Count: q.After.Count, Begins: q.After == Cursor{}}
+	w := window{Type: q.Type, Size: 1, Count: q.After.Count, Begins: q.After == Cursor{}, Prefix: binary(q.Prefix)}
 	for ; ; w.Size = min(4*w.Size, maxWindow) {
 		from, giveUp := p.at, time.Since(advanced) >= pageTime
 		w.First = from.Shard
@@ -144,7 +144,7 @@ func (p *pager) round(ctx context.Context, w window, where locations, skip bool)
 	reads.SetLimit(readsAtOnce)
 	for i, source := range where.Sources {
 		reads.Go(func() (err error) {
-			parts[i], err = p.read(ctx, source, where.Shared)
+			parts[i], err = p.read(ctx, source, &where)
 			return err
 		})
 	}
@@ -189,17 +189,17 @@ func (p *pager) round(ctx context.Context, w window, where locations, skip bool)
 }
 
 // read asks one node. If it does not answer, all of its shards have failed.
-func (p *pager) read(ctx context.Context, from source, shared bool) (part, error) {
+func (p *pager) read(ctx context.Context, from source, where *locations) (part, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	out, err := p.cluster.read(ctx, from.Node, request{
-		Type: p.q.Type, Shards: from.Shards, Shared: shared,
+		Type: p.q.Type, Shards: from.Shards, Shared: where.Shared,
 		After:  Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
 		Prefix: binary(p.q.Prefix),
 		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
 	})
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
-		return from.inListOrder(out), err
+		return from.inListOrder(out, where.KeySeparator), err
 	}
 	why := err.Error()
 	if said, ok := errors.AsType[*problem.Error](err); ok {
@@ -213,9 +213,9 @@ func (p *pager) read(ctx context.Context, from source, shared bool) (part, error
 }
 
 // inListOrder moves the positions of a part to the shards of the list. It drops the entities that have departed.
-func (s source) inListOrder(p part) part {
+func (s source) inListOrder(p part, separator string) part {
 	p.Found = slices.DeleteFunc(p.Found, func(c Cursor) bool {
-		return s.Count > 0 && sharding.ShardOf(string(c.ID), s.Count) != c.Shard
+		return s.Count > 0 && sharding.ShardOfEntity(string(c.ID), separator, s.Count) != c.Shard
 	})
 	for i := range p.Found {
 		p.Found[i].Shard -= s.Offset

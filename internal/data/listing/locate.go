@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/split"
@@ -19,6 +20,7 @@ type window struct {
 	Attempt int               `cbor:"3,keyasint,omitempty"` // selects another node for a shared store
 	Count   uint32            `cbor:"4,keyasint,omitempty"` // as in Cursor
 	Begins  bool              `cbor:"5,keyasint,omitempty"` // the list; the leader then chooses Count
+	Prefix  binary            `cbor:"6,keyasint,omitempty"` // of the IDs
 }
 
 // locations says who can list the shards of a window. A shard before End that is not mentioned has no state.
@@ -31,6 +33,8 @@ type locations struct {
 	Count     uint32           `cbor:"5,keyasint,omitempty"` // as in Cursor
 	// Splits says that a shard can be split while it is read, so the window has to be located again afterwards.
 	Splits bool `cbor:"6,keyasint,omitempty"`
+	// KeySeparator is that of the type.
+	KeySeparator string `cbor:"7,keyasint,omitempty"`
 }
 
 type source struct {
@@ -89,13 +93,21 @@ func locate(s state, w window) (locations, error) {
 	if out.Shared {
 		reader = hostOf(s, w)
 	}
-	size := min(w.Size, maxWindow)
-	for out.End = w.First; uint32(out.End) < n && size > 0; out.End++ {
+	out.KeySeparator = layout.KeySeparator()
+	size, first, end := min(w.Size, maxWindow), w.First, sharding.ShardID(n)
+	if prefix := string(w.Prefix); out.KeySeparator != "" && strings.Contains(prefix, out.KeySeparator) {
+		only := sharding.ShardOfEntity(prefix, out.KeySeparator, n) // all such IDs have one shard key
+		first, end = max(first, only), only+1
+	}
+	for out.End = first; out.End < end && size > 0; out.End++ {
 		for shard := out.End; uint32(shard) < layout.Count(); shard += sharding.ShardID(n) {
 			if !layout.IsAlias(shard) && out.locate(s, w.Type, layout, shard, reader) {
 				size--
 			}
 		}
+	}
+	if out.End >= end {
+		out.End = sharding.ShardID(n)
 	}
 	return out, nil
 }

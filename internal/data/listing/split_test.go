@@ -62,7 +62,7 @@ func (s *splitting) Members() []protocol.MemberRecord {
 }
 
 func (s *splitting) Layout(sharding.TypeName) *split.Layout {
-	return split.NewLayout(3, s.count, func(id sharding.ShardID) bool { return s.states[id] == protocol.SplitFilling })
+	return split.NewLayout(3, s.count, "", func(id sharding.ShardID) bool { return s.states[id] == protocol.SplitFilling })
 }
 
 func (s *splitting) Shard(_ sharding.TypeName, id sharding.ShardID) (protocol.ShardRecord, bool) {

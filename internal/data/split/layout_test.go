@@ -14,7 +14,7 @@ import (
 func TestLayoutGivesEachEntityOneShard(t *testing.T) {
 	alias := func(s sharding.ShardID) bool { return s%3 == 0 }
 	for _, count := range []uint32{10, 20, 160} {
-		l := NewLayout(5, count, alias)
+		l := NewLayout(5, count, "", alias)
 		for i := range 1000 {
 			id := fmt.Sprint("entity-", i)
 			want := sharding.ShardOf(id, count)
@@ -29,14 +29,14 @@ func TestLayoutGivesEachEntityOneShard(t *testing.T) {
 		assert.False(t, l.IsAlias(0), "only children are aliases")
 		assert.True(t, l.IsAlias(sharding.ShardID(count)), "a child of a later doubling")
 	}
-	assert.False(t, NewLayout(4, 4, alias).HasAliases())
-	assert.False(t, NewLayout(4, 8, nil).HasAliases())
+	assert.False(t, NewLayout(4, 4, "", alias).HasAliases())
+	assert.False(t, NewLayout(4, 8, "", nil).HasAliases())
 }
 
 func TestChildTakesEntitiesOfItsParent(t *testing.T) {
-	assert.Equal(t, Child{ID: 5, Count: 6}, ChildOf(3, 5))
-	assert.Equal(t, Child{ID: 6, Count: 12}, ChildOf(3, 6))
-	c, taken := ChildOf(3, 10), 0
+	assert.Equal(t, Child{ID: 5, Count: 6}, NewLayout(3, 3, "", nil).Child(5))
+	assert.Equal(t, Child{ID: 6, Count: 12}, NewLayout(3, 3, "", nil).Child(6))
+	c, taken := NewLayout(3, 3, "", nil).Child(10), 0
 	for i := range 1000 {
 		if id := fmt.Sprint("entity-", i); c.Takes(id) {
 			taken++

@@ -21,6 +21,7 @@ type Plane interface {
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
 	CutOff() bool
 	NumShards(sharding.TypeName) (uint32, error)
+	KeySeparator(sharding.TypeName) (string, error)
 	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
 	MapAdvances() (advanced <-chan struct{}, stop func())
 	Subscribe(t sharding.TypeName, id string, notify func(ended bool)) (cancel func(), err error)

@@ -60,7 +60,11 @@ func (h *Hub) subscribe(f *feed) (*subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := place{f.key.typ, sharding.ShardOf(f.key.id, shards)}
+	separator, err := h.plane.KeySeparator(f.key.typ)
+	if err != nil {
+		return nil, err
+	}
+	at := place{f.key.typ, sharding.ShardOfEntity(f.key.id, separator, shards)}
 	home := h.plane.Home(at.typ, at.shard)
 	if home.Owner.IsZero() {
 		return nil, errNoSubscription

@@ -48,10 +48,12 @@ func run(t *testing.T, test func(*testing.T, *fake)) {
 	})
 }
 
-func (f *fake) SelfPeer() transport.Peer                    { return transport.Peer{Member: f.client.Self} }
-func (f *fake) CheckStored(sharding.TypeName, string) error { return nil }
-func (f *fake) CheckLogs(sharding.TypeName) error           { return nil }
-func (f *fake) CutOff() bool                                { return f.cutOff.Load() }
+func (f *fake) SelfPeer() transport.Peer                       { return transport.Peer{Member: f.client.Self} }
+func (f *fake) CheckStored(sharding.TypeName, string) error    { return nil }
+func (f *fake) CheckLogs(sharding.TypeName) error              { return nil }
+func (f *fake) CutOff() bool                                   { return f.cutOff.Load() }
+func (f *fake) KeySeparator(sharding.TypeName) (string, error) { return "", nil }
+
 func (f *fake) NumShards(sharding.TypeName) (uint32, error) { return 1, nil }
 func (f *fake) MapAdvances() (<-chan struct{}, func())      { return f.advanced, func() {} }
 

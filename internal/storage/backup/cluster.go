@@ -75,7 +75,8 @@ func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 				blank[i] = 1
 			}
 		}
-		v.Types, v.Blank[name] = append(v.Types, Type{Name: name, Shards: shards}), blank
+		v.Types = append(v.Types, Type{Name: name, Shards: shards, KeySeparator: layout.KeySeparator()})
+		v.Blank[name] = blank
 	}
 	return v
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
@@ -21,10 +22,14 @@ import (
 // more between them. The pages of several shards may alternate.
 //
 // In format 2, each body is compressed with Zstandard. Length and checksum are those of the compressed bytes.
+//
+// Format 3 is format 2 with a type that has a key separator. An older release would ignore that, and restore the rows
+// into shards in which nobody looks for them.
 const (
 	magic            = "drover backup\n"
 	formatPlain      = 1 // every release reads it
 	formatCompressed = 2
+	formatKeyed      = 3
 
 	// A page ends before it passes one of these, unless it has a single row.
 	pageBytes = 1 << 20
@@ -63,6 +68,8 @@ type Type struct {
 	Name   sharding.TypeName `cbor:"0,keyasint"`
 	Shards uint32            `cbor:"1,keyasint"`
 	Kind   string            `cbor:"2,keyasint,omitempty"` // of its entities; empty if it is not known
+	// KeySeparator and Shards say in which shard each entity is.
+	KeySeparator string `cbor:"3,keyasint,omitempty"`
 }
 
 // Page has some rows of a shard. No row is in two pages.
@@ -133,6 +140,9 @@ type Writer struct {
 func NewWriter(to io.Writer, h Head) (*Writer, error) { return newWriter(to, h, formatCompressed) }
 
 func newWriter(to io.Writer, h Head, format byte) (*Writer, error) {
+	if slices.ContainsFunc(h.Types, func(t Type) bool { return t.KeySeparator != "" }) {
+		format = formatKeyed
+	}
 	if _, err := to.Write(append([]byte(magic), format)); err != nil {
 		return nil, err
 	}
@@ -152,7 +162,7 @@ func (w *Writer) write(f frame) error {
 		return err
 	}
 	b := make([]byte, 4, len(body)+8)
-	if w.format == formatCompressed {
+	if w.format != formatPlain {
 		b = compressor().EncodeAll(body, b)
 	} else {
 		b = append(b, body...)

@@ -47,9 +47,9 @@ func NewReader(from io.Reader) (*Reader, error) {
 	case err != nil:
 		return nil, err
 	}
-	if r.format = begin[len(magic)]; r.format != formatPlain && r.format != formatCompressed {
+	if r.format = begin[len(magic)]; r.format < formatPlain || r.format > formatKeyed {
 		return nil, fmt.Errorf("the backup has format %d, and this release reads up to format %d: use the release "+
-			"that made it", r.format, formatCompressed)
+			"that made it", r.format, formatKeyed)
 	}
 	f, err := r.frame()
 	if err != nil {
@@ -143,7 +143,7 @@ func (r *Reader) frame() (f frame, err error) {
 	if r.sum = crc32.Update(r.sum, castagnoli, b[:size]); r.sum != binary.BigEndian.Uint32(b[size:]) {
 		return f, r.damaged("a checksum is wrong")
 	}
-	if b = b[:size]; r.format == formatCompressed {
+	if b = b[:size]; r.format != formatPlain {
 		if r.plain, err = decompressor().DecodeAll(b, r.plain[:0]); err != nil {
 			return f, r.damaged(err.Error())
 		}

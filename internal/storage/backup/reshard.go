@@ -15,7 +15,7 @@ const maxBuffered = 16 << 20
 // rowOverhead is about what a buffered row takes besides its content.
 const rowOverhead = 64
 
-// resharder sorts the rows of a type into another number of shards.
+// resharder sorts the rows of a type into other shards, because their number or the key separator differs.
 type resharder struct {
 	give     func(journal.Place, []Row)
 	batches  map[journal.Place]batch
@@ -27,14 +27,14 @@ type batch struct {
 	size int
 }
 
-// add takes a page for a type that has the given number of shards in the cluster.
-func (r *resharder) add(page Page, shards uint32) error {
+// add takes a page for a type as the cluster has it.
+func (r *resharder) add(page Page, t Type) error {
 	for _, row := range page.Rows {
 		id, ok := split.EntityOf(journal.Row{Entity: string(row.Entity), Key: row.Key})
 		if !ok {
 			return fmt.Errorf("%s has a row that belongs to no entity", page.place())
 		}
-		to := journal.Place{Type: page.Type, Shard: sharding.ShardOf(id, shards)}
+		to := journal.Place{Type: page.Type, Shard: sharding.ShardOfEntity(id, t.KeySeparator, t.Shards)}
 		size := len(row.Entity) + len(row.Key) + len(row.Value) + rowOverhead
 		if r.batches[to].size+size > pageBytes {
 			r.flush(to)

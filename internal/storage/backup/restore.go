@@ -176,18 +176,21 @@ func (r *restore) fill(ctx context.Context) error {
 			workers.Go(func() error { return r.ask(working, p, Request{Do: doFill, Rows: rows}) })
 		}
 	}
-	shards := map[sharding.TypeName]uint32{}
+	targets, sameShards := map[sharding.TypeName]Type{}, map[sharding.TypeName]bool{}
 	for _, t := range r.types {
-		shards[t.Name] = t.Shards
+		targets[t.Name] = t
+	}
+	for _, t := range r.file.Types {
+		sameShards[t.Name] = t.Shards == targets[t.Name].Shards && t.KeySeparator == targets[t.Name].KeySeparator
 	}
 	moved := resharder{give: send, batches: map[journal.Place]batch{}}
 	unread := r.file.Each(func(p Page) error {
-		if _, chosen := shards[p.Type]; !chosen {
+		if _, chosen := targets[p.Type]; !chosen {
 			return working.Err()
 		}
-		if shards[p.Type] == r.file.shards[p.Type] {
+		if sameShards[p.Type] {
 			send(p.place(), p.Rows)
-		} else if err := moved.add(p, shards[p.Type]); err != nil {
+		} else if err := moved.add(p, targets[p.Type]); err != nil {
 			return err
 		}
 		return working.Err()

@@ -35,7 +35,7 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 	}
 	s := &Salvage{Salvage: copies.Salvaged(remains), stores: stores}
 	for _, name := range slices.Sorted(maps.Keys(s.Shards)) {
-		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name]})
+		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name], KeySeparator: s.KeySeparators[name]})
 	}
 	if len(s.Types) == 0 {
 		return nil, errors.New("no store has a cluster ID: all are new, or were last used by an older release")
@@ -114,10 +114,11 @@ func (s *Salvage) scan(ctx context.Context, p journal.Place, each func(journal.R
 		if live {
 			break
 		}
-		from.Shard = split.ChildOf(initial, from.Shard).Parent()
+		from.Shard = split.ParentOf(initial, from.Shard)
 	}
 	return s.scanCopy(ctx, from, func(r journal.Row) error {
-		if id, ok := split.EntityOf(r); !ok || sharding.ShardOf(id, s.Shards[p.Type]) != p.Shard {
+		id, ok := split.EntityOf(r)
+		if !ok || sharding.ShardOfEntity(id, s.KeySeparators[p.Type], s.Shards[p.Type]) != p.Shard {
 			return nil
 		}
 		return each(r)

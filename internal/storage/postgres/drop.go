@@ -16,7 +16,7 @@ const rowsPerDelete = 1000
 
 var errNewerOwner = errors.New("a shard has had an owner since the type was dropped")
 
-// Purge deletes the rows and the kind of a dropped type, if the database is the one that the cluster kept them in.
+// Purge deletes the rows and the records of a dropped type, if the database is the one that the cluster kept them in.
 // Several nodes may run it at once, and it can be repeated.
 //
 // The rows of drover_shards stay, with the drop's fence as their epoch. They reject writes of former owners. Each
@@ -63,6 +63,9 @@ func (p *purge) run(ctx context.Context) error {
 		if more = next != nil; more {
 			*p = *next
 		}
+	}
+	if err := p.transact(ctx, p.deleteSeparator); err != nil {
+		return err
 	}
 	return p.transact(ctx, p.deleteKind)
 }
@@ -156,6 +159,14 @@ func (p *purge) deleteSome(ctx context.Context, tx pgx.Tx) (*purge, error) {
 			ORDER BY entity, key LIMIT $5)`,
 		name, first.shard, first.entity, first.key, int64(rowsPerDelete))
 	return &first, err
+}
+
+func (p *purge) deleteSeparator(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `
+		DELETE FROM drover_rows
+		WHERE `+setting+` AND NOT EXISTS (SELECT 1 FROM drover_shards WHERE type = $2 AND epoch > $3)`,
+		separatorKey(p.drop.Type), string(p.drop.Type), int64(p.drop.Fence))
+	return err
 }
 
 func (p *purge) deleteKind(ctx context.Context, tx pgx.Tx) error {

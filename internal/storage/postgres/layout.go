@@ -17,6 +17,9 @@ import (
 // sampleSize is how many of a type's first entities a Layout has.
 const sampleSize = 128
 
+// maxSamplePages bounds the search for that many different shard keys. Each page finds at least one.
+const maxSamplePages = 32
+
 // Layout tells from a type's rows which number of shards they were written with. The tables do not record it: earlier
 // releases would not maintain a record, and the rows cannot be out of date.
 //
@@ -27,6 +30,8 @@ const sampleSize = 128
 type Layout struct {
 	sample []journal.Listed
 	Split  *split.Layout // nil unless the type has been resharded
+	// KeySeparator is the recorded one. It means nothing unless the type has rows.
+	KeySeparator string
 }
 
 // Layout reads the layout of a type. It needs no claim on the database.
@@ -37,13 +42,15 @@ func (s *Store) Layout(ctx context.Context, t sharding.TypeName) (Layout, error)
 	return l, plain(err)
 }
 
-func readLayout(ctx context.Context, q querier, t sharding.TypeName) (Layout, error) {
-	if doubled, err := readSplits(ctx, q, t); err != nil || doubled != nil {
-		return Layout{Split: doubled}, err
+func readLayout(ctx context.Context, q querier, t sharding.TypeName) (l Layout, err error) {
+	if l.KeySeparator, err = readSeparator(ctx, q, t); err != nil {
+		return l, err
 	}
-	sample, err := list(ctx, q, journal.Listing{Type: t, Last: sharding.MaxShards - 1, Limit: sampleSize})
-	if err != nil || len(sample) < sampleSize {
-		return Layout{sample: sample}, err
+	if l.Split, err = readSplits(ctx, q, t, l.KeySeparator); err != nil || l.Split != nil {
+		return l, err
+	}
+	if more, err := l.readSample(ctx, q, t); err != nil || !more {
+		return l, err
 	}
 	var shard int64
 	var id []byte
@@ -55,7 +62,29 @@ func readLayout(ctx context.Context, q querier, t sharding.TypeName) (Layout, er
 	if errors.Is(err, pgx.ErrNoRows) { // they were deleted meanwhile
 		return Layout{}, nil
 	}
-	return Layout{sample: append(sample, journal.Listed{Shard: sharding.ShardID(shard), ID: string(id)})}, err
+	l.sample = append(l.sample, journal.Listed{Shard: sharding.ShardID(shard), ID: string(id)})
+	return l, err
+}
+
+// readSample reads the first entities, and reports whether there may be more. It takes one of each shard key, since the
+// others would prove nothing.
+func (l *Layout) readSample(ctx context.Context, q querier, t sharding.TypeName) (more bool, _ error) {
+	listing := journal.Listing{Type: t, Last: sharding.MaxShards - 1, Limit: sampleSize}
+	key := func(e journal.Listed) string { return sharding.ShardKey(e.ID, l.KeySeparator) }
+	for pages := 0; pages < maxSamplePages && len(l.sample) < sampleSize; pages++ {
+		page, err := list(ctx, q, listing)
+		l.sample = slices.CompactFunc(append(l.sample, page...), func(a, b journal.Listed) bool {
+			return a.Shard == b.Shard && key(a) == key(b)
+		})
+		if err != nil || len(page) < sampleSize {
+			return false, err
+		}
+		last := page[len(page)-1]
+		if listing.First, listing.After = last.Shard, last.ID; key(last) != last.ID {
+			listing.After = max(last.ID, key(last)+l.KeySeparator+"\xff")
+		}
+	}
+	return true, nil
 }
 
 // Fits reports whether a type with that many shards finds its entities.
@@ -64,7 +93,7 @@ func (l Layout) Fits(shards uint32) bool {
 		return split.Reaches(l.Split.Initial(), shards)
 	}
 	return !slices.ContainsFunc(l.sample, func(e journal.Listed) bool {
-		return sharding.ShardOf(e.ID, shards) != e.Shard
+		return sharding.ShardOfEntity(e.ID, l.KeySeparator, shards) != e.Shard
 	})
 }
 
@@ -98,13 +127,22 @@ func (l Layout) String() string {
 var ErrMixedLayout = errors.New("its rows were written with different numbers of shards, so some entities cannot " +
 	"be found or exist twice")
 
-// ShardsHint is the next step after an error of Check other than ErrMixedLayout.
-const ShardsHint = "set shards to the number that the rows were written with; to change it afterwards, run " +
-	"drover cluster reshard"
+// Hint returns the next step after an error of Check other than ErrMixedLayout.
+func (l Layout) Hint(separator string) string {
+	if separator != l.KeySeparator {
+		return fmt.Sprintf("set key_separator = %q; to change it afterwards, restore a backup into an empty database",
+			l.KeySeparator)
+	}
+	return "set shards to the number that the rows were written with; to change it afterwards, run " +
+		"drover cluster reshard"
+}
 
-// Check returns an error unless a type with that many shards finds its entities.
-func (l Layout) Check(shards uint32) error {
+// Check returns an error unless a type with that many shards and that key separator finds its entities.
+func (l Layout) Check(shards uint32, separator string) error {
 	switch {
+	case separator != l.KeySeparator && (len(l.sample) > 0 || l.Split != nil):
+		return fmt.Errorf("its rows in the database were written with key_separator = %q, and the configuration has "+
+			"key_separator = %q", l.KeySeparator, separator)
 	case l.Fits(shards):
 		return nil
 	case len(l.Counts()) == 0:

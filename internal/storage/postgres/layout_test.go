@@ -39,11 +39,11 @@ func testLayout(t *testing.T, url string) {
 			for _, id := range ids {
 				findsAll = findsAll && sharding.ShardOf(string(id), n) == sharding.ShardOf(string(id), 16)
 			}
-			assert.Equal(t, findsAll, l.Check(n) == nil, "%d entities, %d shards", entities, n)
+			assert.Equal(t, findsAll, l.Check(n, "") == nil, "%d entities, %d shards", entities, n)
 		}
 	}
 	l, _ := write("cart", 20, 16)
-	require.ErrorContains(t, l.Check(12), "written with shards = 16, and the configuration has shards = 12")
+	require.ErrorContains(t, l.Check(12, ""), "written with shards = 16, and the configuration has shards = 12")
 	l, _ = write("cart", 20, 12)
-	require.ErrorIs(t, l.Check(12), ErrMixedLayout)
+	require.ErrorIs(t, l.Check(12, ""), ErrMixedLayout)
 }

@@ -167,6 +167,11 @@ func (s *Store) openBatch(batch map[journal.Place]*opening) error {
 		return err
 	}
 	for _, r := range found {
+		if r.Epoch == int64(batch[r.Place].tail.Epoch) {
+			if err := s.recordSeparator(r.Type); err != nil {
+				return err
+			}
+		}
 		o := batch[r.Place]
 		delete(batch, r.Place)
 		if r.Epoch != int64(o.tail.Epoch) {

@@ -14,6 +14,8 @@ import (
 // the rows.
 const splitVersion = 2
 
+const raiseVersion = `UPDATE drover_schema SET version = $1 WHERE version < $1`
+
 var _ journal.Shared = (*Store)(nil)
 
 // AllowSplits implements journal.Shared.
@@ -21,7 +23,7 @@ func (s *Store) AllowSplits(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
 	return plain(retry(ctx, func() error {
-		_, err := s.pool.Exec(ctx, `UPDATE drover_schema SET version = $1 WHERE version < $1`, splitVersion)
+		_, err := s.pool.Exec(ctx, raiseVersion, splitVersion)
 		return err
 	}))
 }
@@ -40,7 +42,7 @@ func (s *Store) OwnRow(ctx context.Context, p journal.Place, key []byte) ([]byte
 }
 
 // readSplits returns the layout that the marker of a type's last child shows, or nil if the type has no child.
-func readSplits(ctx context.Context, q querier, t sharding.TypeName) (*split.Layout, error) {
+func readSplits(ctx context.Context, q querier, t sharding.TypeName, separator string) (*split.Layout, error) {
 	row := func(r pgx.CollectableRow) (*split.Layout, error) {
 		var shard int64
 		marker := journal.Row{Key: []byte(split.MarkerKey)}
@@ -49,7 +51,7 @@ func readSplits(ctx context.Context, q querier, t sharding.TypeName) (*split.Lay
 		if err != nil || initial == 0 || shard < int64(initial) || shard >= sharding.MaxShards {
 			return nil, err
 		}
-		return split.NewLayout(initial, split.ChildOf(initial, sharding.ShardID(shard)).Count, nil), nil
+		return split.NewLayout(initial, split.CountWith(initial, sharding.ShardID(shard)), separator, nil), nil
 	}
 	found, err := collect(ctx, q, row, `
 		SELECT s.shard, r.value FROM drover_shards s, LATERAL (

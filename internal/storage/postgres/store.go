@@ -86,6 +86,8 @@ type Store struct {
 	pinged  atomic.Pointer[time.Time] // last with success
 	seeking atomic.Bool               // see unread
 
+	separators separators
+
 	opens opens
 	reads reads
 
@@ -130,6 +132,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
 	c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		s.connected.Store(true)
+		s.separators.recorded.Clear()
 		s.checkDurability(ctx, conn)
 		return nil
 	}

@@ -124,6 +124,7 @@ class ShardMap:
     epochs: list[int]
     durable: bool | None = None  # None until a node has said
     cluster: str | None = None
+    separator: bytes = b""  # ends the part of an ID that is hashed
     started: float = float("-inf")
     requested: float = float("-inf")
     expires: float = float("-inf")
@@ -158,6 +159,7 @@ class Router:
             nodes = [self.usable(node["http"]) for node in view["nodes"]]
             owners = [nodes[index] if index >= 0 else None for index in view["owners"]]
             epochs = [int(epoch) for epoch in view["epochs"]]
+            separator = str.encode(view.get("key_separator") or "")
             if not 0 < len(owners) == len(epochs) == view["shards"]:
                 return
         except (LookupError, TypeError, ValueError):
@@ -173,6 +175,7 @@ class Router:
                 if epoch > epochs[shard]:
                     owners[shard], epochs[shard] = known.owners[shard], epoch
         known.owners, known.epochs, known.expires = owners, epochs, now + MAP_LIFETIME
+        known.separator = separator
         if "durable" in view:
             known.durable = view["durable"] is True
 
@@ -195,7 +198,8 @@ class Router:
         known = self.map(type)
         if not known.owners:
             return None
-        owner = known.owners[xxh64(id) % len(known.owners)]
+        key = id.partition(known.separator)[0] if known.separator else id
+        owner = known.owners[xxh64(key) % len(known.owners)]
         if owner is None:
             known.expires = float("-inf")  # this request allocates the shard
         return owner

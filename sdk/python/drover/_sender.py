@@ -63,7 +63,7 @@ class Sender:
         self, pool: Pool, monitor: Monitor, address: str, type: str, direct: bool, cluster: str | None
     ) -> None:
         self._pool, self._monitor, self._address, self._type = pool, monitor, address, type
-        self._headers = "Drover-Route: direct\r\n" if direct else ""
+        self._headers = "Drover-Route: direct\r\nDrover-Keys: 1\r\n" if direct else ""
         self._headers += cluster_header(cluster)
         self._loop = asyncio.get_running_loop()
         self._queue: deque[_Attempt] = deque()

@@ -29,6 +29,9 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
 		return n.Explain(ctx, r.Type, r.Shard)
 	})
+	httpapi.Handle(s, spec.Locate, func(_ context.Context, r spec.LocateRequest) (spec.LocationView, error) {
+		return spec.LocationView{Type: r.Type, Shard: sharding.ShardOfEntity(r.Entity, ":", 4)}, n.Err
+	})
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(n.Strategies))
 	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
 		return n.Promote(ctx, r.Type, r.Expected())

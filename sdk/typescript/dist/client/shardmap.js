@@ -15,6 +15,7 @@ export class ShardMap {
     #type;
     #direct;
     #shards = [];
+    #separator = "";
     #requestedAt = Number.NEGATIVE_INFINITY;
     #startedAt = 0;
     #cluster;
@@ -26,7 +27,8 @@ export class ShardMap {
     }
     /** Returns the owner if it is known and reachable. No call waits for the map: it is fetched in the background. */
     owner(id) {
-        const known = this.#shards.length > 0 ? this.#shards[shardOf(id, this.#shards.length)]?.owner : undefined;
+        const count = this.#shards.length;
+        const known = count > 0 ? this.#shards[shardOf(id, count, this.#separator)]?.owner : undefined;
         const owner = known && isReachable(known) ? known : undefined;
         if (performance.now() - this.#requestedAt > (owner ? MAX_AGE_MS : MIN_AGE_MS))
             void this.refresh();
@@ -71,13 +73,14 @@ export class ShardMap {
         clearTimeout(timer);
         if (response.kind !== "reply" || !isObject(response.value))
             return false;
-        const { cluster, nodes, owners, epochs, durable } = response.value;
+        const { cluster, nodes, owners, epochs, durable, key_separator: separator } = response.value;
         if (typeof durable === "boolean")
             this.durable = durable;
         if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs))
             return false;
         const id = typeof cluster === "string" && /^[\w-]{1,64}$/.test(cluster) ? cluster : undefined;
         const replaced = id !== this.#cluster || owners.length !== this.#shards.length;
+        this.#separator = typeof separator === "string" ? separator : "";
         this.#cluster = id;
         this.#transport.cluster = id;
         if (replaced || performance.now() - this.#startedAt > EPOCHS_MS) {

@@ -1,2 +1,3 @@
 export declare function xxh64(input: Buffer): bigint;
-export declare function shardOf(id: string, shards: number): number;
+/** Hashes the shard key: the ID up to the first separator, or all of it. */
+export declare function shardOf(id: string, shards: number, separator?: string): number;

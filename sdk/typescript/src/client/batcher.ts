@@ -57,7 +57,7 @@ export class Batcher {
     this.#transport = transport;
     this.#peer = peer;
     this.#path = `/entities/${segment(type)}`;
-    this.#headers = direct ? { "Drover-Route": "direct" } : {};
+    this.#headers = direct ? { "Drover-Route": "direct", "Drover-Keys": "1" } : {};
   }
 
   send(command: Command, timeoutMs: number, mayBatch: boolean): Exchange {

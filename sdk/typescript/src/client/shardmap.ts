@@ -18,6 +18,7 @@ export class ShardMap {
   readonly #type: string;
   readonly #direct: boolean;
   #shards: { owner: Peer | undefined; epoch: number }[] = [];
+  #separator = "";
   #requestedAt = Number.NEGATIVE_INFINITY;
   #startedAt = 0;
   #cluster: string | undefined;
@@ -31,7 +32,8 @@ export class ShardMap {
 
   /** Returns the owner if it is known and reachable. No call waits for the map: it is fetched in the background. */
   owner(id: string): Peer | undefined {
-    const known = this.#shards.length > 0 ? this.#shards[shardOf(id, this.#shards.length)]?.owner : undefined;
+    const count = this.#shards.length;
+    const known = count > 0 ? this.#shards[shardOf(id, count, this.#separator)]?.owner : undefined;
     const owner = known && isReachable(known) ? known : undefined;
     if (performance.now() - this.#requestedAt > (owner ? MAX_AGE_MS : MIN_AGE_MS)) void this.refresh();
     return owner;
@@ -75,11 +77,12 @@ export class ShardMap {
     const response = await result;
     clearTimeout(timer);
     if (response.kind !== "reply" || !isObject(response.value)) return false;
-    const { cluster, nodes, owners, epochs, durable } = response.value;
+    const { cluster, nodes, owners, epochs, durable, key_separator: separator } = response.value;
     if (typeof durable === "boolean") this.durable = durable;
     if (!Array.isArray(nodes) || !Array.isArray(owners) || !Array.isArray(epochs)) return false;
     const id = typeof cluster === "string" && /^[\w-]{1,64}$/.test(cluster) ? cluster : undefined;
     const replaced = id !== this.#cluster || owners.length !== this.#shards.length;
+    this.#separator = typeof separator === "string" ? separator : "";
     this.#cluster = id;
     this.#transport.cluster = id;
     if (replaced || performance.now() - this.#startedAt > EPOCHS_MS) {

@@ -34,6 +34,8 @@ export function xxh64(input: Buffer): bigint {
   return hash ^ (hash >> 32n);
 }
 
-export function shardOf(id: string, shards: number): number {
-  return Number(xxh64(Buffer.from(id)) % BigInt(shards));
+/** Hashes the shard key: the ID up to the first separator, or all of it. */
+export function shardOf(id: string, shards: number, separator = ""): number {
+  const end = separator ? id.indexOf(separator) : -1;
+  return Number(xxh64(Buffer.from(end < 0 ? id : id.slice(0, end))) % BigInt(shards));
 }
