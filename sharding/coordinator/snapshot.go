@@ -274,7 +274,7 @@ func (t *typeState) form() typeForm {
 		Service:     t.service,
 		Usage:       t.usage,
 		Reshard:     t.reshard,
-		Rules:       t.rules,
+		Rules:       t.rules.clone(),
 
 		KeySeparator: t.separator,
 	}
