@@ -28,6 +28,7 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/internal/testkit/memnet"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -121,6 +122,7 @@ type fleet struct {
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
 	version                           string        // that it tells the others; empty: this build's
 	resolver                          reach.Resolver
+	network                           *memnet.Network // nil: one without faults
 	builtinName                       func([32]byte) (string, bool)
 
 	mu     sync.Mutex
@@ -302,6 +304,9 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
 	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
+	if f.network != nil {
+		p.network = f.network.Host(machine)
+	}
 	return p
 }
 

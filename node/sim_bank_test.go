@@ -77,7 +77,10 @@ var (
 	cmdShowInbox = durable.Command[simInbox, durable.None, simInbox]{Name: "show"}
 )
 
-func accountRef(i int) durable.Ref[simAccount] { return simAccounts.Ref(strconv.Itoa(i)) }
+// accountRef returns an account. Its number is its shard key.
+func accountRef(i int) durable.Ref[simAccount] { return simAccounts.Ref(strconv.Itoa(i) + ":main") }
+
+func accountNumber(id string) (int, error) { return strconv.Atoi(sharding.ShardKey(id, ":")) }
 
 func (a *simAccount) expect(ok bool, format string, args ...any) {
 	if !ok {
@@ -86,7 +89,7 @@ func (a *simAccount) expect(ok bool, format string, args ...any) {
 }
 
 func (a *simAccount) transfer(t *durable.Turn, m simTransfer) (simReceipt, error) {
-	from, err := strconv.Atoi(t.ID())
+	from, err := accountNumber(t.ID())
 	a.Version++
 	a.Cents -= m.Cents
 	a.Sent[m.To]++

@@ -210,6 +210,24 @@ func (tells *simTells) check(lossless bool) {
 	}
 }
 
+// awaitReunion requires that co-located inboxes come back to the nodes of their accounts.
+func (s *simulation) awaitReunion() {
+	if !s.colocated {
+		return
+	}
+	s.await("the reunion of inboxes and accounts", recoveryBound, func(ctx context.Context) error {
+		v, err := client.Get(ctx, s.machines[0].api, spec.Rules)
+		if err != nil {
+			return err
+		}
+		if inboxes := v.Types[len(v.Types)-1]; inboxes.ColocateWith == "" || inboxes.ColocateInactive != "" ||
+			inboxes.Apart > 0 {
+			return fmt.Errorf("%+v", inboxes)
+		}
+		return nil
+	})
+}
+
 // checkFinalState waits until all work has ended, and requires that it was done exactly once.
 func (s *simulation) checkFinalState() {
 	s.await("the end of all work", recoveryBound+maxClockStep, func(ctx context.Context) error {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,7 +230,7 @@ func (b *simBank) sawEntry(account int, r simReceipt, who string) {
 
 // sawEffect checks that an effect always has the same key, and that no other has it.
 func (b *simBank) sawEffect(key string, n simNotice) {
-	account, _ := strconv.Atoi(n.Account)
+	account, _ := accountNumber(n.Account)
 	b.sawEntry(account, n.simReceipt, "an effect")
 	b.mu.Lock()
 	if b.keys == nil { // the run is over, and a restored cluster repeats effects

@@ -57,8 +57,8 @@ func (m *simMachine) String() string { return m.name }
 // startCluster starts nodes with the default timers, and with the replication that the manual recommends.
 func (s *simulation) startCluster(size int) {
 	coordinators := 3 + s.rand.IntN(size-2)
-	s.faultf("%d nodes, %d coordinators, %d shards; accounts are a service: %t",
-		size, coordinators, s.shards, s.asService)
+	s.faultf("%d nodes, %d coordinators, %d shards; accounts are a service: %t; inboxes follow them: %t",
+		size, coordinators, s.shards, s.asService, s.colocated)
 	for i := range size {
 		m := s.newMachine(i, 2)
 		m.cfg.Raft.BootstrapExpect = 3
@@ -105,6 +105,9 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 			t.Entity, t.URL = "http", s.serviceURL+"/"+name
 		}
 		c.Types = append(c.Types, t)
+	}
+	if c.Types[0].KeySeparator = ":"; s.colocated {
+		c.Types[1].ColocateWith = c.Types[0].Name
 	}
 	m.cfg = c
 	m.fs, err = newStoreFS(c.DataDir)

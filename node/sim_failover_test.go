@@ -69,7 +69,7 @@ func (s *simulation) timeFailover(f simFault) time.Duration {
 // otherOwner returns a machine other than m that owns an account.
 func (s *simulation) otherOwner(m *simMachine) *simMachine {
 	for account := range simAccountCount {
-		shard := sharding.ShardOf(accountRef(account).ID, uint32(s.shards))
+		shard := sharding.ShardOfEntity(accountRef(account).ID, ":", uint32(s.shards))
 		owner := m.process.Load().data.Home(sharding.TypeName(simAccounts), shard).Owner
 		for _, other := range s.machines {
 			if other != m && other.process.Load().self == owner {

@@ -417,6 +417,9 @@ func (s *simulation) drain(m *simMachine) (heal func()) {
 func (s *simulation) move(m *simMachine) (heal func()) {
 	var waits []func()
 	for _, t := range m.cfg.Types {
+		if t.ColocateWith != "" { // it follows
+			continue
+		}
 		for _, shard := range s.rand.Perm(s.shards)[:2] {
 			request := spec.PlaceRequest{
 				Type: sharding.TypeName(t.Name), Shard: sharding.ShardID(shard), Node: sharding.NodeID(m.name),
@@ -443,6 +446,9 @@ const maxDoublings = 3
 func (s *simulation) reshard(m *simMachine) (heal func()) {
 	t := sharding.TypeName(m.cfg.Types[s.rand.IntN(len(m.cfg.Types))].Name)
 	shards, _ := m.process.Load().NumShards(t)
+	if inboxes, _ := m.process.Load().NumShards(sharding.TypeName(simInboxes)); s.colocated && shards == inboxes {
+		t = sharding.TypeName(simInboxes) // a follower goes first
+	}
 	if shards >= uint32(s.shards)<<maxDoublings {
 		s.faultf("  skipped: %s has %d shards", t, shards)
 		return func() {}

@@ -50,7 +50,7 @@ func TestSimulation(t *testing.T) {
 		seed := *simFirst + i
 		bubble.Run(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSimulation(t, seed)
-			s.kinds = kinds
+			s.kinds, s.colocated = kinds, seed%2 == 0
 			s.run()
 			total += time.Since(s.began)
 		})
@@ -73,6 +73,7 @@ type simulation struct {
 	machines   []*simMachine
 	serviceURL string
 	asService  bool // accounts are a service, and not compiled in
+	colocated  bool // inboxes follow accounts
 	shards     int  // of each type at the start
 	bank       *simBank
 	episodes   int
@@ -116,6 +117,7 @@ func (s *simulation) run() {
 	s.awaitHealthy()
 	for s.ok() && (s.episodes == 0 || time.Since(s.began) < *simTime) {
 		s.episode()
+		s.awaitReunion()
 	}
 	s.bank.writers.Wait()
 	s.checkFinalState()

@@ -116,6 +116,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Prefer:      prefer,
 
 				KeySeparator: t.KeySeparator,
+				ColocateWith: sharding.TypeName(t.ColocateWith),
 			},
 		})
 	}

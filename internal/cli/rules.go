@@ -25,7 +25,7 @@ func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
 	lines := describeRules(v)
-	if len(v.Violations)+v.Unpreferred == 0 {
+	if len(v.Violations)+v.Unpreferred+v.Apart == 0 {
 		lines = append(lines, "nothing has to move")
 	}
 	switch name := spec.RuleSetting(r.Type, r.Rule); {
@@ -63,6 +63,15 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 	}
 	if len(v.Prefer) > 0 {
 		lines = append(lines, fmt.Sprintf("prefer: %s (now %s)", strings.Join(v.Prefer, "; "), fewNodes(v.Preferred)))
+	}
+	if v.ColocateInactive != "" {
+		lines = append(lines, fmt.Sprintf("colocate_with: %s (not in force: %s)", v.ColocateWith, v.ColocateInactive))
+	} else if v.ColocateWith != "" {
+		lines = append(lines, "colocate_with: "+string(v.ColocateWith))
+	}
+	if len(v.ApartShards) > 0 {
+		lines = append(lines, fmt.Sprintf("apart from %s: %s; see drover shard explain %s %d", v.ColocateWith,
+			command.Counted(v.Apart, "shard"), v.Type, v.ApartShards[0]))
 	}
 	if v.Unpreferred > 0 {
 		lines = append(lines, "on less preferred nodes: "+command.Counted(v.Unpreferred, "shard"))

@@ -109,6 +109,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseHealth:     "its owner was unhealthy",
 	protocol.CauseFailover:   "its owner failed",
 	protocol.CausePrefer:     "the type prefers this node",
+	protocol.CauseColocate:   "it follows its leading shard",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 
@@ -143,7 +144,10 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		if v.Pass != 0 {
 			pass = strconv.FormatUint(v.Pass, 10)
 		}
-		least := ""
+		least, follows := "", ""
+		if v.Follows != nil {
+			follows = fmt.Sprintf("%s %d", v.Follows.Type, v.Follows.Shard)
+		}
 		if v.MinReplicas > 1 {
 			least = command.Counted(v.MinReplicas, "replica")
 		}
@@ -152,7 +156,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
-			{"violation", v.Violation},
+			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

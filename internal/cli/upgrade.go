@@ -96,12 +96,13 @@ files differ from them.
   drover cluster set type.counter.min_replicas 2
   drover cluster set type.patient.require region=eu --dry-run
   drover cluster set type.patient.prefer 'zone=fra; zone=ams'
+  drover cluster set type.order.colocate_with customer
 
 The initial values come from the node that bootstrapped the cluster. After that, only this command
 changes them; editing a configuration file does not. The exception is min_replicas, which a file
 can raise but never lower.
 
-A change of require or prefer prints what has to move. An empty value removes the rule.`,
+A change of require, prefer or colocate_with prints what has to move. An empty value removes the rule.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 0 && len(args) != 2 {
 				return command.UsageError(errors.New("set takes a name and a value, or nothing"),
@@ -123,7 +124,7 @@ A change of require or prefer prints what has to move. An empty value removes th
 			}
 		}
 		if rule.DryRun || rule.Force {
-			return command.UsageError(errors.New("--dry-run and --force are for the rules require and prefer"),
+			return command.UsageError(errors.New("--dry-run and --force are for placement rules"),
 				"drover cluster set type.TYPE.require region=eu --dry-run")
 		}
 		if len(args) == 2 {

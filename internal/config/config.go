@@ -144,6 +144,7 @@ type Type struct {
 	Role             string
 	Require          string
 	Prefer           []string
+	ColocateWith     string
 	IdleTimeout      time.Duration
 	ShardIdleTimeout time.Duration
 	MaxEntities      int

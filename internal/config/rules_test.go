@@ -39,3 +39,30 @@ func TestLabelsThatLookAlikeAreReported(t *testing.T) {
 	}
 	assert.Equal(t, " 7", written.Tags["rack"])
 }
+
+func TestKeysAndColocationAreChecked(t *testing.T) {
+	check := func(change func(customer, order *Type)) error {
+		c := Default()
+		c.Name, c.Types = "a", []Type{DefaultType(), DefaultType()}
+		customer, order := &c.Types[0], &c.Types[1]
+		customer.Name, customer.Entity, customer.Shards = "customer", "counter", 6
+		order.Name, order.Entity, order.Shards = "order", "counter", 24
+		order.KeySeparator, order.ColocateWith = ":", "customer"
+		change(customer, order)
+		return c.Validate(nil)
+	}
+	assert.NoError(t, check(func(_, _ *Type) {}))
+	for _, separator := range []string{"\n", "\xff", "123456789"} {
+		assert.ErrorContains(t, check(func(_, o *Type) { o.KeySeparator = separator }), "key_separator")
+	}
+	for name, spoil := range map[string]func(customer, order *Type){
+		"unknown":     func(_, o *Type) { o.ColocateWith = "customers" },
+		"itself":      func(_, o *Type) { o.ColocateWith = "order" },
+		"cycle":       func(c, _ *Type) { c.ColocateWith = "order" },
+		"fewer":       func(_, o *Type) { o.Shards = 3 },
+		"three times": func(_, o *Type) { o.Shards = 18 },
+		"persistence": func(c, _ *Type) { c.Persistence = PersistEmbedded },
+	} {
+		assert.ErrorContains(t, check(spoil), "colocate_with", name)
+	}
+}

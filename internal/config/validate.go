@@ -445,6 +445,9 @@ func (k *checks) sharded(i int, entities []string) {
 	if _, err := selector.ParsePrefer(t.Prefer); err != nil {
 		k.add(path+".prefer", "%v", err)
 	}
+	if message := k.c.colocationProblem(t); message != "" {
+		k.add(path+".colocate_with", "%s", message)
+	}
 	if depth(t.Config) > maxConfigDepth {
 		k.add(path+".config", "nested more than %d deep", maxConfigDepth)
 	} else if f := foreign(t.Config, path+".config"); f != nil {

@@ -121,6 +121,10 @@ func (s *State) mayReshard(e *protocol.Reshard) Result {
 	case all > sharding.MaxAllShards:
 		return refuse(CodeRefused, "type %s cannot have %d shards: all types together would have %d, and the limit "+
 			"is %d", t.name, e.Shards, all, sharding.MaxAllShards)
+	case s.outgrownFollower(t, e.Shards) != nil:
+		return refuse(CodeConflict, "type %s cannot have more shards than %s, which follows it: first run drover "+
+			"cluster reshard %[2]s --shards %d, and let that finish", t.name, s.outgrownFollower(t, e.Shards).name,
+			e.Shards)
 	case s.restoring.UnderWay() && !t.isDoubling(): // a reshard in progress can still be paused and resumed
 		return refuse(CodeConflict, "the restore of backup %s is not finished: run drover cluster restore with it "+
 			"again first", s.restoring.Backup)

@@ -67,6 +67,9 @@ func (s *State) MayDrop(q DropType) Result {
 			"drover cluster upgrade", protocol.VersionOfDrops, s.version)
 	case !u.Unused():
 		return refuse(CodeConflict, "%s", q.blockedBy(u))
+	case len(s.followersOf(q.Type)) > 0:
+		return refuse(CodeConflict, "type %s follows %s: first drop that, or run drover cluster set "+
+			"type.%[1]s.colocate_with ''", s.followersOf(q.Type)[0].name, q.Type)
 	case s.restoring.UnderWay():
 		return refuse(CodeConflict, "the restore of backup %s is not finished: run drover cluster restore with it "+
 			"again first", s.restoring.Backup)

@@ -12,7 +12,14 @@ import (
 // follow a move at once. index gives the node of each slot.
 func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, index []uint32) {
 	m, t := v.m, v.t
-	loads := m.loads.types[t]
+	all, others := make([]loadTotal, len(members)), make([]loadTotal, len(members))
+	for slot, total := range m.loads.totals {
+		if slot < len(index) && index[slot] != pluginapi.NoOwner {
+			all[index[slot]].add(total)
+		}
+	}
+	followers := v.followers()
+	loads := v.groupLoads(followers, all, index)
 	if loads == nil {
 		return
 	}
@@ -20,12 +27,6 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 	loads.showTraffic(&in.Load)
 	loads.showState(&in.Load)
 
-	all, others := make([]loadTotal, len(members)), make([]loadTotal, len(members))
-	for slot, total := range m.loads.totals {
-		if slot < len(index) && index[slot] != pluginapi.NoOwner {
-			all[index[slot]].add(total)
-		}
-	}
 	if len(m.state.types) > 1 {
 		copy(others, all)
 		for i := range loads.shards {
@@ -33,7 +34,7 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 				others[in.Owners[i]].subtract(l.total())
 			}
 		}
-		v.anticipateOthers(others, index)
+		v.anticipateOthers(followers, others, index)
 	}
 	for k, who := range members {
 		p, node := m.peers[who], &in.Nodes[k].Load
@@ -47,7 +48,7 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 		if p.load.Averaged {
 			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		}
-		showSaturation(node, p.load, t.name)
+		showSaturation(node, p.load, t.name, followers)
 		if state := p.load.State; state != nil {
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
 			node.Read, node.Write = pluginapi.Known(p.read), pluginapi.Known(p.write)
@@ -57,11 +58,11 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 
 // anticipateOthers counts the shards of other types that are being copied at their targets. Otherwise, for as long as a
 // copy takes, every type would correct the same overload.
-func (v *view) anticipateOthers(others []loadTotal, index []uint32) {
+func (v *view) anticipateOthers(followers []*typeState, others []loadTotal, index []uint32) {
 	m, t := v.m, v.t
 	for _, other := range m.state.types {
 		r, loads := m.runs[other.name], m.loads.types[other]
-		if other == t || r == nil || loads == nil {
+		if other == t || slices.Contains(followers, other) || r == nil || loads == nil {
 			continue
 		}
 		for _, i := range r.scheduler.Copying() {
@@ -74,14 +75,22 @@ func (v *view) anticipateOthers(others []loadTotal, index []uint32) {
 	}
 }
 
-func showSaturation(node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName) {
-	for _, l := range report.Types {
-		if l.Type == name {
-			node.Busy, node.Handled = pluginapi.Known(uint64(l.Busy)), pluginapi.Known(uint64(l.Handled))
-			node.ServiceTime, node.Delay = pluginapi.Known(uint64(l.Service)), pluginapi.Known(uint64(l.Delay))
-			node.Failures = pluginapi.Known(uint64(l.Failures))
+func showSaturation(
+	node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName, followers []*typeState,
+) {
+	k := slices.IndexFunc(report.Types, func(l protocol.TypeLoad) bool { return l.Type == name })
+	if k < 0 {
+		return
+	}
+	l := report.Types[k]
+	for _, other := range report.Types {
+		if slices.ContainsFunc(followers, func(f *typeState) bool { return f.name == other.Type }) {
+			l = combined(l, other)
 		}
 	}
+	node.Busy, node.Handled = pluginapi.Known(uint64(l.Busy)), pluginapi.Known(uint64(l.Handled))
+	node.ServiceTime, node.Delay = pluginapi.Known(uint64(l.Service)), pluginapi.Known(uint64(l.Delay))
+	node.Failures = pluginapi.Known(uint64(l.Failures))
 }
 
 func (v *view) showAges(out *pluginapi.ShardLoads) {

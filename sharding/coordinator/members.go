@@ -140,7 +140,7 @@ func (s *State) sameRegistration(from sharding.Member, reg *registration, msg *p
 			g.InitialShards = 0
 		}
 		if !s.hasRules() {
-			g.Require, g.Prefer = "", nil
+			g.Require, g.Prefer, g.ColocateWith = "", nil, ""
 		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false

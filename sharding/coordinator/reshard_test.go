@@ -311,6 +311,10 @@ func TestSplitAdvice(t *testing.T) {
 	k.do(Received{owner, &protocol.Renew{Load: load}})
 	assert.Regexp(t, "100% of the traffic.* reshard t --shards 16$", k.m.SplitAdvice("t"))
 
+	load.HottestKeys = []protocol.EntityLoad{{Type: "t", ID: []byte("acme"), Rate: 800_000}}
+	k.do(Received{owner, &protocol.Renew{Load: load}})
+	assert.Contains(t, k.m.SplitAdvice("t"), `key "acme"`)
+
 	load.Hottest = []protocol.EntityLoad{{Type: "t", ID: []byte("ada"), Rate: 800_000}}
 	k.do(Received{owner, &protocol.Renew{Load: load}})
 	assert.Contains(t, k.m.SplitAdvice("t"), `entity "ada" gets most of it, so a split will not help`)

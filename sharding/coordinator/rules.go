@@ -34,6 +34,9 @@ type rules struct {
 	Confirmed []sharding.NodeID `cbor:"4,keyasint,omitempty"`
 	// Inherited are the shards that a forbidden node has taken over. They leave it without a confirmation.
 	Inherited scheduler.ShardSet `cbor:"5,keyasint,omitempty"`
+	// ColocateWith is the leading type (colocate.go). ColocateSet is like RequireSet.
+	ColocateWith sharding.TypeName `cbor:"6,keyasint,omitempty"`
+	ColocateSet  bool              `cbor:"7,keyasint,omitempty"`
 }
 
 func (r rules) clone() rules {
@@ -68,6 +71,7 @@ func (s *State) takeRules(n uint32) {
 	}
 	for _, g := range s.slots[n].reg.regions {
 		t := s.typeAt(g.Type)
+		s.takeColocation(t, &g)
 		filed, err := selector.ParseRules(g.Require, g.Prefer)
 		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet && !s.wouldStop(t, filed)
 		takesPrefer := len(filed.Prefer) > 0 && !t.rules.PreferSet
@@ -95,13 +99,18 @@ func (s *State) wouldStop(t *typeState, under selector.Rules) bool {
 		slices.ContainsFunc(t.epoch, func(e sharding.Epoch) bool { return e != 0 })
 }
 
-// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log.
+// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log, and for each
+// colocate_with that is not in force.
 func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
 	for _, g := range r.Regions {
 		if t := s.typeAt(g.Type); t != nil && s.hasRules() && g.Require != "" && !t.rules.RequireSet {
 			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
 				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
 					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})
+		}
+		if t := s.typeAt(g.Type); t != nil && t.rules.ColocateWith != "" && s.leadingType(t) == nil {
+			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
+				"colocate_with of %s is not in force: %s", t.name, s.whyNotFollow(t, t.rules.ColocateWith))})
 		}
 	}
 	return notes
@@ -163,6 +172,10 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 		next.Require, err = selector.Parse(strings.Join(e.Selectors, ","))
 	case protocol.RulePrefer:
 		next.Prefer, err = selector.ParsePrefer(e.Selectors)
+	case protocol.RuleColocate:
+		if r := s.mayColocate(t, leadingIn(e)); r.Code != "" {
+			return nil, next, r
+		}
 	default:
 		err = errors.New("there is no such rule")
 	}
@@ -192,6 +205,10 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 	t, next, r := s.maySetRule(e)
 	if t == nil {
 		return r
+	}
+	if e.Rule == protocol.RuleColocate {
+		t.rules.ColocateWith, t.rules.ColocateSet = leadingIn(e), true
+		return Result{Members: true}
 	}
 	if e.Rule == protocol.RulePrefer {
 		t.rules.PreferSet = true

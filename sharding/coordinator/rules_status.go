@@ -20,7 +20,9 @@ type RulesStatus struct {
 	Hosts, Preferred []sharding.NodeID
 	Violations       []RuleViolation
 	// Unpreferred counts the shards that are not pinned, and whose owners are permitted but not among Preferred.
+	// It is 0 for a follower.
 	Unpreferred int
+	Colocation  Colocation
 }
 
 // RuleViolation is what a forbidden node still has of a type.
@@ -32,11 +34,16 @@ type RuleViolation struct {
 }
 
 // Rules returns the status of a type's rules. It is zero if the type has none.
-func (s *State) Rules(name sharding.TypeName) RulesStatus {
-	if t := s.typeAt(name); t != nil && !t.parsed.IsZero() {
-		return s.rulesStatus(t, t.parsed, false)
+func (s *State) Rules(name sharding.TypeName) (status RulesStatus) {
+	t := s.typeAt(name)
+	if t == nil {
+		return status
 	}
-	return RulesStatus{}
+	if !t.parsed.IsZero() {
+		status = s.rulesStatus(t, t.parsed, false)
+	}
+	status.Colocation = s.colocation(t, t.rules.ColocateWith)
+	return status
 }
 
 // PlanRule checks a request, and returns the status that the rules would have just after it.
@@ -45,15 +52,21 @@ func (s *State) PlanRule(q SetRule) (RulesStatus, Result) {
 	if t == nil {
 		return RulesStatus{}, r
 	}
-	return s.rulesStatus(t, next, q.Body.Rule == protocol.RuleRequire), Result{}
+	status, leading := s.rulesStatus(t, next, q.Body.Rule == protocol.RuleRequire), t.rules.ColocateWith
+	if q.Body.Rule == protocol.RuleColocate {
+		leading = leadingIn(&q.Body)
+	}
+	status.Colocation = s.colocation(t, leading)
+	return status, Result{}
 }
 
-// FiledRules calls a function with the rules in the file of each node that has a type.
-func (s *State) FiledRules(name sharding.TypeName, visit func(node sharding.NodeID, require string, prefer []string)) {
+// FiledRules calls a function with the region of each node that has a type, which has the rules in its file. The
+// function must not change it.
+func (s *State) FiledRules(name sharding.TypeName, visit func(sharding.NodeID, *protocol.RegionInfo)) {
 	for _, n := range s.members() {
 		node := s.slots[n].member.Node
 		if g := s.slots[n].reg.region(name); g != nil && s.newest(node) == n {
-			visit(node, g.Require, slices.Clone(g.Prefer))
+			visit(node, g)
 		}
 	}
 }
@@ -80,7 +93,7 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 		}
 		v := RuleViolation{Node: node, Pins: pins[node], Draining: confirms || s.node(t, n).Drains}
 		for i := range x.bySlot[n] { // unordered: only counts
-			if t.owner[i] == n && (!permitted || t.pins[i] == "") {
+			if t.owner[i] == n && (!permitted || t.pins[i] == "" && s.leadingType(t) == nil) {
 				v.Shards++
 			}
 		}
@@ -130,16 +143,22 @@ type Obstacles struct {
 	Violation string
 	// MissingRole is the role that the node with its state lacks.
 	MissingRole string
+	// Follows is its leading shard, and Apart says why that is on another node.
+	Follows TypeShard
+	Apart   string
 }
 
-// Obstacles returns those of a shard. Only the leader knows Blocked.
+// Obstacles returns those of a shard. Only the leader knows Blocked, Follows and Apart.
 func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o Obstacles) {
 	s, t, i := m.state, m.state.typeAt(name), uint32(shard)
 	if t == nil || i >= t.numShards {
 		return o
 	}
 	if r := m.runs[name]; r != nil && !t.isAlias(i) {
-		o.Blocked = r.scheduler.Explain(i)
+		o.Blocked, o.Apart = r.scheduler.Explain(i), r.scheduler.Apart(i)
+		if leading, follows := r.scheduler.LeadingShard(i); follows {
+			o.Follows = TypeShard{t.rules.ColocateWith, sharding.ShardID(leading)}
+		}
 	}
 	if t.owner[i] == 0 && t.storeOf(i) != 0 {
 		if reg := s.slots[s.newest(s.stores[t.store[i]-1].node)].reg; reg != nil {

@@ -60,6 +60,13 @@ func (v *view) HasRequire() bool        { return len(v.t.parsed.Require) > 0 }
 func (v *view) HasPreference() bool     { return len(v.t.parsed.Prefer) > 0 }
 func (v *view) Requirements() string    { return v.m.state.requirements(v.t) }
 
+func (v *view) Leading() *scheduler.Scheduler {
+	if leading := v.m.state.leadingType(v.t); leading != nil {
+		return v.m.run(leading).scheduler
+	}
+	return nil
+}
+
 func (v *view) Parent(i uint32) (parent uint32, splitting bool) {
 	return i - v.t.whole(), v.t.isAlias(i)
 }

@@ -205,6 +205,8 @@ type RegionInfo struct {
 	Prefer  []string `cbor:"13,keyasint,omitempty" since:"9"`
 	// KeySeparator ends the shard key of an entity's ID. The first registration of a type fixes it.
 	KeySeparator string `cbor:"14,keyasint,omitempty" since:"9"`
+	// ColocateWith is the type whose shards this one's follow. It counts like a placement rule.
+	ColocateWith sharding.TypeName `cbor:"15,keyasint,omitempty" since:"9"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -247,7 +249,8 @@ const (
 	CauseHealth     Cause = "health"   // its owner is unhealthy
 	CauseFailover   Cause = "failover" // its owner's short lease was revoked
 	CauseSplit      Cause = "split"
-	CausePrefer     Cause = "prefer" // a more preferred node can have it
+	CausePrefer     Cause = "prefer"   // a more preferred node can have it
+	CauseColocate   Cause = "colocate" // its leading shard is there
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their

@@ -4,8 +4,9 @@ import "github.com/droverhq/drover/sharding"
 
 // The names of the placement rules.
 const (
-	RuleRequire = "require"
-	RulePrefer  = "prefer"
+	RuleRequire  = "require"
+	RulePrefer   = "prefer"
+	RuleColocate = "colocate_with"
 )
 
 // SetRule replaces one placement rule of a type. Setting require, even to its present value, makes the nodes that it
@@ -13,7 +14,8 @@ const (
 type SetRule struct {
 	Type sharding.TypeName `cbor:"0,keyasint"`
 	Rule string            `cbor:"1,keyasint"`
-	// Selectors has at most one for require. Without any, the rule is removed.
+	// Selectors has at most one for require, and for colocate_with the name of a type. Without any, the rule is
+	// removed.
 	Selectors []string `cbor:"2,keyasint,omitempty"`
 	// Force accepts a require that leaves fewer hosts than a shard has replicas.
 	Force bool `cbor:"3,keyasint,omitempty"`
@@ -24,5 +26,5 @@ const RefusedKeySeparator = "key_separator"
 
 // HasRules reports whether the node's file says anything about the type that needs VersionOfRules.
 func (g *RegionInfo) HasRules() bool {
-	return g.Require != "" || len(g.Prefer) > 0 || g.KeySeparator != ""
+	return g.Require != "" || len(g.Prefer) > 0 || g.ColocateWith != "" || g.KeySeparator != ""
 }

@@ -12,8 +12,11 @@ import (
 // A leader before version 9 would drop the rules, and place a new type anywhere.
 func TestNewTypeWithRulesIsWithheld(t *testing.T) {
 	s := NewSession(SessionConfig{
-		Self:    sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1}},
-		Regions: []protocol.RegionInfo{{Type: "plain", NumShards: 4}, {Type: "ruled", NumShards: 4, Require: "eu"}},
+		Self: sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1}},
+		Regions: []protocol.RegionInfo{
+			{Type: "plain", NumShards: 4}, {Type: "ruled", NumShards: 4, Require: "eu"},
+			{Type: "keyed", NumShards: 4, KeySeparator: ":"}, {Type: "follower", NumShards: 4, ColocateWith: "plain"},
+		},
 	})
 	leader := sharding.Member{Node: "l", Incarnation: sharding.Incarnation{2}}
 	offered := func(at sharding.Instant, active uint8) (types []sharding.TypeName) {
@@ -30,5 +33,5 @@ func TestNewTypeWithRulesIsWithheld(t *testing.T) {
 		return types
 	}
 	assert.Equal(t, []sharding.TypeName{"plain"}, offered(1, 0))
-	assert.Equal(t, []sharding.TypeName{"plain", "ruled"}, offered(2, protocol.VersionOfRules))
+	assert.Equal(t, []sharding.TypeName{"plain", "ruled", "keyed", "follower"}, offered(2, protocol.VersionOfRules))
 }

@@ -496,7 +496,7 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 			return "" // it returns to a node that has restarted
 		}
 		if c.passes[d.Pass] != e.PlanMoves.Type && d.Cause != protocol.CauseDrain && d.Cause != protocol.CauseOperator &&
-			d.Cause != protocol.CausePrefer {
+			d.Cause != protocol.CausePrefer && d.Cause != protocol.CauseColocate {
 			return fmt.Sprintf("no pass, drain or operator asked for it (cause %q, pass %d)", d.Cause, d.Pass)
 		}
 	case protocol.KindAssignHomes:

@@ -176,6 +176,7 @@ func (w *world) start(n *node) *process {
 			Strategy: w.spec(t.strategy), KeySeparator: t.separator,
 		})
 		w.fileRules(&conf.Regions[i])
+		w.fileColocation(&conf.Regions[i])
 		if t.name == w.keeps() {
 			conf.Regions[i].Persistence = protocol.PersistEmbedded
 			conf.Regions[i].Standby, conf.Regions[i].MinReplicas = w.replication()

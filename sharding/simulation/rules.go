@@ -24,10 +24,14 @@ type worldRules struct {
 	drained   map[sharding.NodeID]bool     // at any time
 	owners    map[ShardKey]sharding.NodeID // the latest
 	inherited map[ShardKey]bool            // its owner was forbidden when it got the shard
+	reunionBy int64                        // see awaitsReunion
 }
 
-// labelNode puts a node's tags into its registration.
+// labelNode puts a node's tags and version into its registration.
 func (w *world) labelNode(n *node, info *protocol.NodeInfo) {
+	if w.opts.rules {
+		info.MaxWire = protocol.Newest
+	}
 	if w.opts.rules && !n.untagged {
 		info.Tags = map[string]string{"region": "eu"}
 	}
@@ -145,6 +149,9 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 		w.rules.confirmed[e.Type] = true
 		w.rules.final[e.Type] = w.rules.finalRule != "" &&
 			s.Rules(e.Type).Require == w.rules.finalRule
+	}
+	if e := a.Entry.PlanMoves; e != nil && e.Decision.Cause == protocol.CauseColocate {
+		w.result.followed += len(a.Changes)
 	}
 	for _, m := range s.Members() {
 		w.rules.drained[m.Member.Node] = w.rules.drained[m.Member.Node] || m.Draining || len(m.DrainingTypes) > 0

@@ -85,6 +85,9 @@ func report(o Options, r Result) string {
 	if o.rules {
 		keep = " -sim.rules"
 	}
+	if o.colocated {
+		keep = " -sim.colocated"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -121,6 +124,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simRules {
 			plain = withRules(*simSeed)
+		}
+		if *simColocated {
+			plain = colocated(*simSeed)
 		}
 		o := plain
 		if *simTrace {

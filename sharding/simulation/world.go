@@ -71,6 +71,8 @@ type Options struct {
 	wakeDeparted bool
 	// rules adds placement rules, under cluster version 9: see rules.go.
 	rules bool
+	// colocated gives the second type shard keys, and has it follow the first: see colocate.go.
+	colocated bool
 	// record is given every command of every coordinator: see record_test.go.
 	record func(at int64, by sharding.Member, c coordinator.Command)
 }
@@ -92,6 +94,7 @@ type Result struct {
 	Violation *Violation
 
 	splits, aborts int // that have switched, and attempts that have not
+	followed       int // moves of followers to their leading shards
 	failovers      int // releases before the long lease had expired
 }
 
@@ -271,6 +274,9 @@ func newWorld(o Options) *world {
 	if o.reshard {
 		w.useFewShards()
 	}
+	if o.colocated {
+		w.useShardKeys()
+	}
 	for _, t := range w.types {
 		t.layout = split.NewLayout(t.shards, t.shards, t.separator, nil)
 	}
@@ -353,6 +359,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.rules {
 		w.planRules()
+	}
+	if w.opts.colocated {
+		w.planColocation()
 	}
 	if w.opts.Upgrade {
 		w.planUpgrade()

@@ -93,10 +93,14 @@ func (a *rulesAPI) SetRule(ctx context.Context, r spec.SetRuleRequest) (spec.Typ
 // parseRule returns the selectors in a rule's value. Those of prefer are separated by semicolons, or are a TOML array.
 func parseRule(rule, value string) (selectors []string, err error) {
 	switch value = strings.TrimSpace(value); {
-	case rule != protocol.RuleRequire && rule != protocol.RulePrefer:
-		return nil, fmt.Errorf("there is no rule %.20q: use require or prefer", rule)
+	case !spec.IsRule(rule):
+		return nil, fmt.Errorf("there is no rule %.20q: use require, prefer or colocate_with", rule)
 	case value == "":
 		return nil, nil
+	case rule == protocol.RuleColocate && len(value) > protocol.MaxName:
+		return nil, fmt.Errorf("%.20q… is too long for the name of a type", value)
+	case rule == protocol.RuleColocate:
+		return []string{strings.ToValidUTF8(value, "?")}, nil
 	case rule == protocol.RuleRequire:
 		s, err := selector.Parse(value)
 		return []string{s.String()}, err
@@ -151,7 +155,8 @@ func rulesView(s *coordinator.State) spec.RulesView {
 	v := spec.RulesView{Types: []spec.TypeRulesView{}}
 	for _, t := range s.Types() {
 		r := typeRulesView(s, t, s.Rules(t))
-		if r.Require != "" || len(r.Prefer)+len(r.RequireDrift)+len(r.PreferDrift) > 0 {
+		if r.Require != "" || r.ColocateWith != "" || r.KeySeparator != "" ||
+			len(r.Prefer)+len(r.RequireDrift)+len(r.PreferDrift)+len(r.ColocateDrift) > 0 {
 			v.Types = append(v.Types, r)
 		}
 	}
@@ -164,16 +169,23 @@ func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
 		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
 		Violations: []spec.ViolationView{},
+
+		KeySeparator: s.KeySeparator(t), ColocateWith: status.Colocation.Leading,
+		ColocateInactive: status.Colocation.Inactive, Apart: status.Colocation.Apart,
+		ApartShards: status.Colocation.ApartShards,
 	}
 	for _, violation := range status.Violations {
 		v.Violations = append(v.Violations, spec.ViolationView(violation))
 	}
-	s.FiledRules(t, func(node sharding.NodeID, require string, prefer []string) {
-		if require != v.Require {
-			v.RequireDrift = append(v.RequireDrift, spec.FiledView{Node: node, Value: require})
+	s.FiledRules(t, func(node sharding.NodeID, g *protocol.RegionInfo) {
+		if g.Require != v.Require {
+			v.RequireDrift = append(v.RequireDrift, spec.FiledView{Node: node, Value: g.Require})
 		}
-		if !slices.Equal(prefer, v.Prefer) {
-			v.PreferDrift = append(v.PreferDrift, spec.FiledView{Node: node, Value: joinSelectors(prefer)})
+		if !slices.Equal(g.Prefer, v.Prefer) {
+			v.PreferDrift = append(v.PreferDrift, spec.FiledView{Node: node, Value: joinSelectors(g.Prefer)})
+		}
+		if g.ColocateWith != v.ColocateWith {
+			v.ColocateDrift = append(v.ColocateDrift, spec.FiledView{Node: node, Value: string(g.ColocateWith)})
 		}
 	})
 	return v
@@ -187,7 +199,11 @@ func (a *rulesAPI) asSettings(ctx context.Context) []spec.SettingView {
 		require, prefer := spec.RuleSetting(t.Type, protocol.RuleRequire), spec.RuleSetting(t.Type, protocol.RulePrefer)
 		views = append(views,
 			spec.SettingView{Name: require, Value: t.Require, Drift: t.RequireDrift},
-			spec.SettingView{Name: prefer, Value: joinSelectors(t.Prefer), Drift: t.PreferDrift})
+			spec.SettingView{Name: prefer, Value: joinSelectors(t.Prefer), Drift: t.PreferDrift},
+			spec.SettingView{
+				Name: spec.RuleSetting(t.Type, protocol.RuleColocate), Value: string(t.ColocateWith),
+				Drift: t.ColocateDrift,
+			})
 	}
 	return slices.DeleteFunc(views, func(s spec.SettingView) bool { return s.Value == "" && len(s.Drift) == 0 })
 }
@@ -251,8 +267,12 @@ func (f rulesOfFile) inactive() (warnings []string) {
 		}) {
 			effect = "serves the type without them"
 		}
-		warnings = append(warnings, fmt.Sprintf("the placement rules of %s need cluster version %d, so node %s %s: "+
-			"see drover cluster upgrade", g.Type, protocol.VersionOfRules, f.self.Node, effect))
+		what := "placement rules"
+		if g.KeySeparator != "" {
+			what = "shard keys"
+		}
+		warnings = append(warnings, fmt.Sprintf("the %s of %s need cluster version %d, so node %s %s: "+
+			"see drover cluster upgrade", what, g.Type, protocol.VersionOfRules, f.self.Node, effect))
 	}
 	return warnings
 }

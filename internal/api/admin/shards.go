@@ -63,9 +63,11 @@ type explanation struct {
 	LastRebalance string `cbor:"5,keyasint,omitempty"`
 	Deferred      string `cbor:"6,keyasint,omitempty"`
 	// See coordinator.Obstacles.
-	Blocked     string `cbor:"7,keyasint,omitempty"`
-	Violation   string `cbor:"8,keyasint,omitempty"`
-	MissingRole string `cbor:"9,keyasint,omitempty"`
+	Blocked     string     `cbor:"7,keyasint,omitempty"`
+	Violation   string     `cbor:"8,keyasint,omitempty"`
+	MissingRole string     `cbor:"9,keyasint,omitempty"`
+	Follows     *typeShard `cbor:"10,keyasint,omitempty"`
+	Apart       string     `cbor:"11,keyasint,omitempty"`
 }
 
 // shardAPI lists shards and explains their allocation.
@@ -381,6 +383,8 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 		Blocked:       e.Blocked,
 		Violation:     e.Violation,
 		MissingRole:   e.MissingRole,
+		Follows:       (*spec.LocationView)(e.Follows),
+		Apart:         e.Apart,
 
 		MinReplicas: minReplicasOf(&e.Record),
 		Unhosted:    e.Record.State == protocol.Waiting && a.runsWithout(dataplane.NodeOf(e.Record), t),
@@ -424,6 +428,9 @@ func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShar
 		e.LastRebalance, e.Deferred = a.raft.Machine.LastRebalance(ts.Type, ts.Shard)
 		o := a.raft.Machine.Obstacles(ts.Type, ts.Shard)
 		e.Blocked, e.Violation, e.MissingRole = o.Blocked, o.Violation, o.MissingRole
+		if e.Apart = o.Apart; o.Follows.Type != "" {
+			e.Follows = &typeShard{o.Follows.Type, o.Follows.Shard}
+		}
 	})
 	switch {
 	case !known:

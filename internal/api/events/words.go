@@ -25,6 +25,7 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseFailover:   "The previous owner's short lease was revoked.",
 	protocol.CauseSplit:      "The type is being resharded.",
 	protocol.CausePrefer:     "The type prefers that node.",
+	protocol.CauseColocate:   "The leading shard is on that node.",
 	protocol.CauseRebalance:  "The cluster is rebalancing.",
 	protocol.CauseStore:      "The persisted state is already there.",
 	protocol.CauseStandby:    "An in-sync standby took over.",

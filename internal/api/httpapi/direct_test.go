@@ -80,6 +80,26 @@ func TestDirectRequests(t *testing.T) {
 	assert.Equal(t, 400, send(open(t, routed()), "POST", "/entities/counter/a", "{}", "Drover-Route", "yes").Code)
 }
 
+// A client that hashes whole IDs would be redirected for ever.
+func TestOnlyClientsThatKnowKeysAreRedirected(t *testing.T) {
+	n := routed()
+	routing := n.OnRouting()
+	routing.KeySeparator = ":"
+	n.OnRouting = func() httpapi.Routing { return routing }
+	s, id := open(t, n), idOn(1)+":17"
+	assert.Contains(t, send(s, "GET", "/cluster/map/counter", "").Body.String(), `"key_separator":":"`)
+	for want, headers := range map[int][]string{
+		200: {"Drover-Route", "direct"}, 421: {"Drover-Route", "direct", "Drover-Keys", "1"},
+	} {
+		w := send(s, "POST", "/entities/counter/"+id, `{"add":1}`, headers...)
+		if assert.Equal(t, want, w.Code); want == 421 {
+			assert.EqualValues(t, 1, *problemIn(t, w).Shard)
+		}
+		batch := send(s, "POST", "/entities/counter", fmt.Sprintf(`{"id":%q,"message":{"add":1}}`, id), headers...)
+		assert.Contains(t, batch.Body.String(), fmt.Sprintf(`"status":%d`, want))
+	}
+}
+
 func TestRequestForAnotherCluster(t *testing.T) {
 	n, id := routed(), sharding.NewIncarnation()
 	s := open(t, n)

@@ -51,6 +51,8 @@ var Definitions = []Definition{
 	{"drover_shards_unallocated", "Shards that need an owner and have none, by type. Leader only.", []string{"type"}},
 	{"drover_rule_violations",
 		"Owners and standbys on nodes that do not match the rule require, by type. Leader only.", []string{"type"}},
+	{"drover_shards_apart",
+		"Shards of a co-located type on another node than their leading shard, by type. Leader only.", []string{"type"}},
 	{"drover_type_hosts", "Registered nodes, cluster-wide, that host a type.", []string{"type"}},
 	{"drover_type_removed", "1 if every node has removed a type from its node.toml. Coordinators only.",
 		[]string{"type"}},

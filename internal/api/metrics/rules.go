@@ -6,16 +6,19 @@ import (
 )
 
 func (s scrape) rules(types []sharding.TypeName) {
-	violations := make([]int, len(types))
+	violations, apart := make([]int, len(types)), make([]int, len(types))
 	s.Raft.ViewState(func(state *coordinator.State) {
 		for i, t := range types {
-			for _, v := range state.Rules(t).Violations {
+			status := state.Rules(t)
+			apart[i] = status.Colocation.Apart
+			for _, v := range status.Violations {
 				violations[i] += v.Shards + v.Standbys
 			}
 		}
 	})
 	for i, t := range types {
 		s.gauge("drover_rule_violations", float64(violations[i]), string(t))
+		s.gauge("drover_shards_apart", float64(apart[i]), string(t))
 	}
 }
 

@@ -18,9 +18,10 @@ var Rules = declare[None, RulesView](Route{
 // SetRule is POST /cluster/types/{type}/rules/{rule}.
 var SetRule = declare[SetRuleRequest, TypeRulesView](Route{
 	Method: "POST", Pattern: "/cluster/types/{type}/rules/{rule}", Access: Admin, Recent: true,
-	Summary: "Change the rule require or prefer of a type, and show what has to move",
+	Summary: "Change the rule require, prefer or colocate_with of a type, and show what has to move",
 	Query: []Param{
-		{Name: "value", Doc: "a selector, or for prefer several, separated by semicolons; omit it to remove the rule"},
+		{Name: "value", Doc: "a selector; for prefer several, separated by semicolons; for colocate_with a type; " +
+			"omit it to remove the rule"},
 		{Name: "dry_run", Doc: "1: check the request, but change nothing", OneOf: onlyOne},
 		{Name: "force", Doc: "1: accept a require that leaves fewer than standby + 1 hosts", OneOf: onlyOne},
 	},
@@ -43,12 +44,17 @@ func RuleSetting(t sharding.TypeName, rule string) string { return "type." + str
 func ParseRuleSetting(name string) (t sharding.TypeName, rule string, ok bool) {
 	rule = name[strings.LastIndex(name, ".")+1:]
 	t = sharding.TypeName(strings.TrimSuffix(strings.TrimPrefix(name, "type."), "."+rule))
-	return t, rule, name == RuleSetting(t, rule) && (rule == protocol.RuleRequire || rule == protocol.RulePrefer)
+	return t, rule, name == RuleSetting(t, rule) && IsRule(rule)
+}
+
+// IsRule reports whether there is a placement rule of that name.
+func IsRule(name string) bool {
+	return name == protocol.RuleRequire || name == protocol.RulePrefer || name == protocol.RuleColocate
 }
 
 // RulesView is GET /cluster/rules.
 type RulesView struct {
-	Types []TypeRulesView `json:"types"` // that have a rule in the cluster or in a file, by name
+	Types []TypeRulesView `json:"types"` // that have a key separator, or a rule in the cluster or a file, by name
 }
 
 // TypeRulesView has the placement rules of a type.
@@ -65,6 +71,15 @@ type TypeRulesView struct {
 	// RequireDrift and PreferDrift list the nodes whose files have another value.
 	RequireDrift []FiledView `json:"requireDrift,omitempty"`
 	PreferDrift  []FiledView `json:"preferDrift,omitempty"`
+
+	KeySeparator string `json:"key_separator,omitempty"`
+	// ColocateWith is the leading type. ColocateInactive says why that rule is not in force, if it is not.
+	ColocateWith     sharding.TypeName `json:"colocate_with,omitempty"`
+	ColocateInactive string            `json:"colocateInactive,omitempty"`
+	ColocateDrift    []FiledView       `json:"colocateDrift,omitempty"`
+	// Apart counts the shards whose owner is not that of their leading shard. ApartShards has the first 100.
+	Apart       int                `json:"apart,omitempty"`
+	ApartShards []sharding.ShardID `json:"apartShards,omitempty"`
 }
 
 // ViolationView is what a node still has of a type, although it does not match require.

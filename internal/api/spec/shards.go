@@ -83,7 +83,7 @@ type LocateRequest struct {
 	Entity string            `query:"entity"`
 }
 
-// LocationView is the shard of an entity.
+// LocationView names a shard.
 type LocationView struct {
 	Type  sharding.TypeName `json:"type"`
 	Shard sharding.ShardID  `json:"shard"`
@@ -164,7 +164,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate"`
 	// Reason is in the strategy's own words.
 	Reason string `json:"reason,omitempty"`
 	// Strategy is the source of the strategy that decided. It is empty where the host did, or where the
@@ -188,6 +188,9 @@ type ExplainView struct {
 	Blocked string `json:"blocked,omitempty"`
 	// Violation says which of its replicas and pins break the type's rule require.
 	Violation string `json:"violation,omitempty"`
+	// Follows is its leading shard, if the type is co-located. Apart says why that is on another node.
+	Follows *LocationView `json:"follows,omitempty"`
+	Apart   string        `json:"apart,omitempty"`
 }
 
 // IsSettledOn reports whether the shard is on a node and not moving.

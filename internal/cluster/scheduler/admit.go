@@ -19,6 +19,7 @@ const (
 // The reasons of refusals that others branch on.
 const (
 	overBudget = "the copy budget is used up"
+	tooMany    = "too many moves are in progress"
 	outranked  = "that node is less preferred than its owner"
 	moving     = "the shard is moving already, or has no owner"
 )
@@ -58,7 +59,7 @@ func (b *batch) add(in Intent, owner uint32) {
 // newBatch returns a batch with the capacity that a cause has now.
 func (s *Scheduler) newBatch(c Cause) batch {
 	switch policies[c].limit {
-	case movesPerPass:
+	case movesPerPass, byCost:
 		_, spec := s.view.Strategy()
 		return batch{capacity: int(s.MaxMoves(spec))}
 	case leaving, few:
@@ -78,7 +79,13 @@ func (s *Scheduler) mayLeave(slot uint32) int {
 }
 
 // exceeds reports whether another move of a shard would exceed a limit.
-func (s *Scheduler) exceeds(l limit, b *batch, i uint32) bool {
+func (s *Scheduler) exceeds(l limit, b *batch, in *Intent) bool {
+	if l == byCost && in.Role == Standby {
+		l = joiners
+	} else if l == byCost && s.needsCopy(in) {
+		l = few
+	}
+	i := in.Shard
 	switch owner := s.view.Owners()[i]; l {
 	case leaving:
 		return b.full() || b.byOwner[owner] >= s.mayLeave(owner)
@@ -111,8 +118,8 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	r := s.check(p.guards, &in)
 	switch {
 	case r.refused():
-	case !b.counted && s.exceeds(p.limit, b, in.Shard):
-		r = refusal{reason: "too many moves are in progress"}
+	case !b.counted && s.exceeds(p.limit, b, &in):
+		r = refusal{reason: tooMany}
 	case p.guards&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in):
 		r = refusal{reason: overBudget}
 	default:

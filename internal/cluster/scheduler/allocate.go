@@ -17,6 +17,8 @@ type allocation struct {
 	due     sharding.Instant // none of them is due before
 	next    sharding.Instant // of the next scan, however many are due
 
+	assignedAt sharding.Instant // when owners were last proposed
+
 	warnNoCandidatesAt sharding.Instant
 	warnDeclinedAt     sharding.Instant
 }
@@ -30,6 +32,7 @@ type pendingAllocation struct {
 func (s *Scheduler) Allocate(i uint32, cause protocol.Cause) {
 	if _, asked := s.allocation.pending[i]; !asked {
 		s.allocation.pending[i], s.allocation.due = pendingAllocation{cause: cause}, 0
+		s.allocateLeading(i, cause)
 	}
 }
 
@@ -83,7 +86,7 @@ func (s *Scheduler) allocate() {
 	if len(v.Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
-	switch shards := a.takeDue(v.Now()); {
+	switch shards := s.allocateBeside(a.takeDue(v.Now())); {
 	case len(shards) == 0:
 	case len(s.hosts.candidates) == 0: // a change of the candidates asks again at once
 		a.postpone(shards, s.nextInterval())
@@ -126,7 +129,7 @@ func (s *Scheduler) assign(c *Call, r *Reply, owners []sharding.Member) {
 	open := 0
 	for _, cause := range []protocol.Cause{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership} {
 		for homes := range slices.Chunk(byCause[cause], MovesPerEntry) {
-			open, s.deciding = open+1, true
+			open, s.deciding, s.allocation.assignedAt = open+1, true, v.Now()
 			for _, h := range homes {
 				s.group.expect(h.Owner, 1)
 			}

@@ -108,7 +108,7 @@ func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
 		case !s.mustLeave(v.Node(slot), i):
 		case shard.HasState && v.Node(slot).Departing:
 			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
-		default:
+		case !s.drainBeside(b, i):
 			s.admitOrRetry(b, s.openIntent(Drain, i))
 		}
 		if b.full() {
@@ -119,6 +119,9 @@ func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
 
 // shutdownIntent gives a shard to the most preferred of its healthiest in-sync replicas, or to nobody.
 func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
+	if n := s.destination(i); n != nil && c.Has(n.Store) {
+		return s.intent(Shutdown, i, n.Member, besideLeading)
+	}
 	for _, nodes := range [...][]sharding.Member{s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()} {
 		var best *Node
 		for _, who := range nodes {

@@ -18,6 +18,7 @@ const (
 	Pin                           // it is not on the node to which it is pinned
 	Shutdown                      // its owner is shutting down
 	Drain                         // its owner is draining, or has to give it up because of require
+	Colocation                    // its leading shard, or a standby of that, is on another node
 	Reallocation                  // the strategy wants it moved, and has not said where
 	Return                        // its owner before a restart or a fault is back
 	PreferredStandby              // a standby is on a more preferred node than its owner
@@ -30,7 +31,7 @@ const (
 
 var causeNames = [numCauses]string{
 	"standby balance", "standby repair", "allocation", "evacuation", "evacuation", "pin", "shutdown", "drain",
-	"rebalance", "return", "prefer", "prefer", "rebalance", "rebalance", "operator",
+	"colocate_with", "rebalance", "return", "prefer", "prefer", "rebalance", "rebalance", "operator",
 }
 
 // String returns the name that an operator sees.
@@ -81,6 +82,7 @@ const (
 	leaving            // many for each owner, because a node that ends has little time
 	few                // a few for each owner, because each is a copy that nothing waits for
 	joiners            // as movesPerPass, but counting standbys that are being copied, and a few for each owner
+	byCost             // as joiners for a standby, as few for another copy, and otherwise as movesPerPass
 )
 
 // policy is a row of the table.
@@ -100,6 +102,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 	const (
 		health, drain, prefer      = protocol.CauseHealth, protocol.CauseDrain, protocol.CausePrefer
 		operator, rebalance, store = protocol.CauseOperator, protocol.CauseRebalance, protocol.CauseStore
+		colocate                   = protocol.CauseColocate
 
 		// optional are the guards of any move that nothing depends on.
 		optional = pause | backoff | unreliable | outage | state
@@ -115,6 +118,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | outage | state},
 		Shutdown:         {nil, drain, leaving, splitDelay | state},
 		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
+		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept},
 		Reallocation:     {(*s).reallocate, rebalance, unlimited, balancing | lessPreferred | unstable},
 		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
 		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},

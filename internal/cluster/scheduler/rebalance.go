@@ -57,7 +57,8 @@ func isPaced(spec *protocol.StrategySpec) bool { return spec.MovesPass == 0 }
 func (s *Scheduler) runRebalance() {
 	v, r := s.view, &s.rebalance
 	// During a reshard, the strategy would even out counts that are about to change.
-	if len(s.hosts.candidates) == 0 || s.isPaused(Rebalance) || !s.hasModule() || v.Resharding() {
+	if len(s.hosts.candidates) == 0 || s.isPaused(Rebalance) || !s.hasModule() || v.Resharding() ||
+		s.colocation.leading != nil {
 		r.discard()
 		return
 	}

@@ -79,6 +79,10 @@ func (s *Scheduler) returnShards() {
 	b, away := s.newBatch(Return), len(r.shards)-len(due)
 	for _, i := range due {
 		c := v.Shard(i).Copies
+		if s.isLed(i) { // it returns after its leading shard
+			delete(r.shards, i)
+			continue
+		}
 		if b.full() || !c.Has(c.Preferred) {
 			continue
 		}

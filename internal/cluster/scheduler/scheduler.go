@@ -81,6 +81,7 @@ type Scheduler struct {
 	allocation allocation
 	evacuation evacuation
 	scan       scan
+	colocation colocation
 	returns    returns
 	preference preference
 	rebalance  rebalance
@@ -94,6 +95,7 @@ func New(group *Group, view View) *Scheduler {
 		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, refusals: map[uint32]lastRefusal{},
 		allocation: allocation{pending: map[uint32]pendingAllocation{}},
 		scan:       scan{dirty: true},
+		colocation: colocation{joining: map[uint32]struct{}{}, waiting: map[uint32]sharding.Instant{}},
 		returns:    returns{shards: map[uint32]sharding.Incarnation{}},
 		rebalance:  rebalance{last: view.Now()},
 		standbys:   newStandbys(),
@@ -108,6 +110,7 @@ func (s *Scheduler) Drive() {
 		}
 		s.strategy, s.allocation.warnDeclinedAt = seq, 0
 	}
+	s.trackLeading()
 	for c := range policies {
 		if source := policies[c].source; source != nil {
 			source(s)
@@ -128,6 +131,11 @@ func (s *Scheduler) ShardChanged(i uint32) {
 	shard := s.view.Shard(i)
 	delete(s.allocation.pending, i)
 	s.scan.dirty, s.preference.settled = true, false
+	delete(s.colocation.waiting, i)
+	if s.tellFollowers(i); s.colocation.leading != nil {
+		s.colocation.changed.Add(i)
+		s.colocation.progress = true
+	}
 	s.followMove(i, shard)
 	if s.view.HasReplicas() {
 		s.standbys.changed.Add(i)
@@ -185,7 +193,9 @@ func (s *Scheduler) MembersChanged() {
 }
 
 // Rescan follows a change that may let a pinned or draining shard move.
-func (s *Scheduler) Rescan() { s.scan.dirty, s.preference.settled = true, false }
+func (s *Scheduler) Rescan() {
+	s.scan.dirty, s.preference.settled, s.colocation.all = true, false, true
+}
 
 // ReviewStandbys has the standbys of all shards checked.
 func (s *Scheduler) ReviewStandbys() { s.standbys.all = true }

@@ -47,6 +47,9 @@ func (s *Scheduler) movesStandbys() bool { return s.view.Version() >= protocol.V
 
 // strategyMayPlaceStandbys reports whether the strategy places the standbys, or is about to say whether it does.
 func (s *Scheduler) strategyMayPlaceStandbys() bool {
+	if s.colocation.leading != nil {
+		return false
+	}
 	if seq, _ := s.view.Strategy(); s.standbys.strategy == seq {
 		return s.standbys.byStrategy
 	}

@@ -119,6 +119,9 @@ func (s *Scheduler) planStandbys(q *ShardQueue, wanted int) (plans []protocol.Sh
 		i := q.Pop()
 		if shard := v.Shard(i); shard.HasState && shard.State == protocol.Homed {
 			p := placer{Scheduler: s, shard: i, owner: v.Node(shard.Owner), copies: v.Replicas(i), now: v.Now()}
+			if lead := s.leadOf(i); lead.Owner == shard.Owner || s.isLed(i) {
+				p.lead = lead
+			}
 			c, places := &p.copies, p.places(wanted)
 			if places != (standbyPlaces{c.Standby, c.Second}) || len(c.Former) > 0 && len(c.Set) > wanted {
 				plans = append(plans, protocol.ShardStore{
@@ -137,6 +140,7 @@ type placer struct {
 	shard  uint32
 	owner  *Node
 	copies protocol.Copies
+	lead   Shard // its leading shard, if it follows one
 	now    sharding.Instant
 }
 
@@ -268,7 +272,8 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 			x.anyHealth = false
 		case !n.Conditions.Connected() && !inSync: // a disk may be slow because of the copy
 			x.best = sharding.Incarnation{}
-		case !n.Registered || n.Keeps() || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys():
+		case !n.Registered || n.Keeps() || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys() ||
+			p.hasLeadingReplica(present):
 			return present
 		default:
 			x.anyZone, x.anyHealth = false, false
@@ -307,14 +312,18 @@ func (p *placer) consider(x *search, who sharding.Member) {
 		}
 		return
 	}
-	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(p.shard)))>>6 | 1
+	hashed := p.shard
+	if l := p.colocation.leading; l != nil { // the same choice, if that of the leading shard is still to be made
+		hashed = l.leadingShard(p.shard)
+	}
+	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>7 | 1
 	merits := [...]bool{ // the least important first
 		v.DiskSpace(who) > 0, slices.Contains(c.Former, store), c.Has(store), x.isNewZone(n.Zone),
-		n.Conditions.Prompt(), !avoided,
+		p.hasLeadingReplica(store), n.Conditions.Prompt(), !avoided,
 	}
 	for bit, has := range merits {
 		if has {
-			score |= 1 << (58 + bit)
+			score |= 1 << (57 + bit)
 		}
 	}
 	if score > x.score {

@@ -33,6 +33,8 @@ func Because(c protocol.Cause) string {
 		return "its owner's short lease was revoked"
 	case protocol.CausePrefer:
 		return "the type prefers that node"
+	case protocol.CauseColocate:
+		return besideLeading
 	case protocol.CauseSplit:
 		return "the type is being resharded"
 	case protocol.CauseOperator:

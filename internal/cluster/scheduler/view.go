@@ -38,6 +38,9 @@ type Shards interface {
 	HasRequire() bool
 	// HasPreference reports whether the type has the rule prefer.
 	HasPreference() bool
+	// Leading returns the scheduler of the type that this one is co-located with, or nil. This type has at least as
+	// many shards, and that one follows no other.
+	Leading() *Scheduler
 	// Requirements completes the sentence "An owner must …".
 	Requirements() string
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -23,6 +24,7 @@ import (
 type splitting struct {
 	Plane
 	persistence string
+	separator   string
 
 	mu       sync.Mutex
 	random   *rand.Rand
@@ -34,6 +36,7 @@ type splitting struct {
 func (s *splitting) step() {
 	for s.random.IntN(3) > 0 {
 		c := split.Child{ID: sharding.ShardID(s.count/2 + s.random.Uint32N(s.count-s.count/2)), Count: s.count}
+		c.KeySeparator = s.separator
 		switch state, open := s.states[c.ID]; {
 		case len(s.states) == 0 && s.count < 48:
 			for id := range s.count {
@@ -62,7 +65,8 @@ func (s *splitting) Members() []protocol.MemberRecord {
 }
 
 func (s *splitting) Layout(sharding.TypeName) *split.Layout {
-	return split.NewLayout(3, s.count, "", func(id sharding.ShardID) bool { return s.states[id] == protocol.SplitFilling })
+	return split.NewLayout(3, s.count, s.separator,
+		func(id sharding.ShardID) bool { return s.states[id] == protocol.SplitFilling })
 }
 
 func (s *splitting) Shard(_ sharding.TypeName, id sharding.ShardID) (protocol.ShardRecord, bool) {
@@ -86,7 +90,7 @@ func (s *splitting) List(_ context.Context, q journal.Listing, shared bool) (out
 	s.step()
 	for shard := q.First; shard == q.First || shared && shard <= q.Last; shard++ {
 		for _, id := range s.entities[shard] {
-			if id >= q.From(shard) && len(out) < q.Limit {
+			if id >= q.From(shard) && strings.HasPrefix(id, q.Prefix) && len(out) < q.Limit {
 				out = append(out, entity.Stored{Shard: shard, ID: id, HasState: true})
 			}
 		}
@@ -105,16 +109,22 @@ func TestEachEntityIsListedOnceDuringAReshard(t *testing.T) {
 				random: rand.New(rand.NewPCG(seed, 0)), states: map[sharding.ShardID]protocol.SplitState{},
 				entities: map[sharding.ShardID][]string{},
 			}
+			prefix := ""
+			if seed%7 < 4 {
+				s.separator, prefix = ":", []string{"", "0", "00:", "01:2"}[seed%7]
+			}
 			var want, got []string
 			for i := range []int{10, 1000, 300}[seed%3] {
-				id := fmt.Sprintf("%04d", i)
-				shard := sharding.ShardOf(id, 3)
-				want, s.entities[shard] = append(want, id), append(s.entities[shard], id)
+				id := fmt.Sprintf("%02d:%02d", i/40, i%40)
+				shard := sharding.ShardOfEntity(id, s.separator, 3)
+				if s.entities[shard] = append(s.entities[shard], id); strings.HasPrefix(id, prefix) {
+					want = append(want, id)
+				}
 			}
 			for range seed % 5 * 10 { // some lists begin in the middle
 				s.step()
 			}
-			for q := (Query{Type: "t", Limit: 1 + s.random.IntN(150)}); ; {
+			for q := (Query{Type: "t", Prefix: prefix, Limit: 1 + s.random.IntN(150>>len(prefix))}); ; {
 				page, err := readPage(t.Context(), s, q)
 				require.NoError(t, err)
 				if got = append(got, page.IDs...); page.Next == nil {
@@ -136,4 +146,13 @@ func TestListWaitsForARepeatedSplit(t *testing.T) {
 	var p *problem.Error
 	require.ErrorAs(t, err, &p)
 	require.Equal(t, problem.Unavailable, p.Kind)
+}
+
+func TestAPrefixWithAKeyReadsOneShard(t *testing.T) {
+	s := &splitting{persistence: protocol.PersistEmbedded, separator: ":", count: 48}
+	where, err := locate(s, window{Type: "t", Size: 1, Begins: true, Prefix: "ada:1"})
+	require.NoError(t, err)
+	require.Len(t, where.Sources, 1)
+	require.Equal(t, []sharding.ShardID{sharding.ShardOf("ada", 48)}, where.Sources[0].Shards)
+	require.EqualValues(t, 48, where.End)
 }

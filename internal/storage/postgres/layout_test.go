@@ -42,8 +42,35 @@ func testLayout(t *testing.T, url string) {
 			assert.Equal(t, findsAll, l.Check(n, "") == nil, "%d entities, %d shards", entities, n)
 		}
 	}
+	testKeyedLayout(t, s)
 	l, _ := write("cart", 20, 16)
 	require.ErrorContains(t, l.Check(12, ""), "written with shards = 16, and the configuration has shards = 12")
 	l, _ = write("cart", 20, 12)
 	require.ErrorIs(t, l.Check(12, ""), ErrMixedLayout)
+}
+
+// The sample must reach beyond the first key, however many entities that has.
+func testKeyedLayout(t *testing.T, s *Store) {
+	var shards []int64
+	var ids [][]byte
+	for i := range 24 * 150 {
+		id := fmt.Sprint(i%24, ":", i)
+		shards, ids = append(shards, int64(sharding.ShardOfEntity(id, ":", 2))), append(ids, []byte(id))
+	}
+	_, err := s.pool.Exec(t.Context(), `
+		INSERT INTO drover_rows SELECT 'order', shard, entity, 's', ''
+		FROM unnest($1::bigint[], $2::bytea[]) AS r (shard, entity)`, shards, ids)
+	require.NoError(t, err)
+	for _, name := range []sharding.TypeName{"order", "unused"} {
+		require.NoError(t, writeSeparator(t.Context(), s.pool, name, ":"))
+	}
+	l, err := s.Layout(t.Context(), "order")
+	require.NoError(t, err)
+	for n := uint32(1); n <= 64; n++ {
+		assert.Equal(t, n == 2, l.Check(n, ":") == nil, "%d shards", n)
+	}
+	assert.Error(t, l.Check(2, ""))
+	l, err = s.Layout(t.Context(), "unused")
+	require.NoError(t, err)
+	assert.NoError(t, l.Check(2, ""), "without rows, any separator will do")
 }

@@ -108,6 +108,11 @@ export interface TypeRules {
   prefer: string[];
   unpreferred: number;
   violations: Violation[];
+  key_separator?: string;
+  colocate_with?: string;
+  colocateInactive?: string;
+  apart?: number;
+  apartShards?: number[];
 }
 
 export interface Violation {
@@ -209,6 +214,8 @@ export interface Explanation extends Decision {
   pinned?: string;
   lastRebalance?: string;
   deferred?: string;
+  follows?: { type: string; shard: number };
+  apart?: string;
 }
 
 export interface Use {

@@ -5,7 +5,7 @@ import { usePage } from "../cluster";
 import { AboutEntity } from "../entities/entity";
 import { shortId } from "../entities/names";
 import { usePoll } from "../live";
-import { Act, Bar, Flows, NodeName, Panel, Steps } from "../parts";
+import { Act, Bar, Flows, NodeName, Panel, ShardLink, Steps } from "../parts";
 import type { ClusterEvent, Decision, Explanation, ShardedType } from "../views";
 import { clock, figure, list, sentence, shortDigests } from "../words";
 import { EventLink } from "./timeline";
@@ -18,6 +18,8 @@ const CAUSES: Record<string, string> = {
   drain: "Its previous owner was drained.",
   split: "A reshard has created it on its parent's node.",
   health: "Its previous owner was unhealthy.",
+  prefer: "Its type prefers that node.",
+  colocate: "It has followed its leading shard.",
   rebalance: "The strategy moved it.",
   operator: "An operator placed it there.",
   store: "That node has its persisted state.",
@@ -177,6 +179,11 @@ function AboutShard({ type, shard }: ShardProps) {
               ` Its ${replicas.length > 1 ? "standbys are" : "standby is"} on ${list(replicas)}.`}
             {(now.minReplicas ?? 1) > 1 && ` A write is acknowledged once it is on ${now.minReplicas} disks.`}
           </p>
+          {now.follows && (
+            <p class={now.apart ? "remark warn" : undefined}>
+              It follows shard <ShardLink {...now.follows} /> of {now.follows.type}. {now.apart && sentence(now.apart)}
+            </p>
+          )}
           {now.cause && <Grounds decision={{ ...decided, ...now }} />}
           {now.deferred && (
             <p class="remark warn">

@@ -1,0 +1,43 @@
+package config
+
+import (
+	"fmt"
+
+	"github.com/droverhq/drover/internal/base/tomldoc"
+)
+
+// colocationProblem says why a type cannot follow the one that it names, or returns "".
+func (c *Config) colocationProblem(t *Type) string {
+	leading, found := c.Type(t.ColocateWith)
+	name := tomldoc.QuoteText(t.ColocateWith)
+	switch {
+	case t.ColocateWith == "":
+		return ""
+	case !found:
+		var names []string
+		for _, other := range c.Types {
+			names = append(names, other.Name)
+		}
+		return fmt.Sprintf("%s is no [[type]] of this file%s", name, tomldoc.DidYouMean(t.ColocateWith, names))
+	case leading.Name == t.Name:
+		return name + " is this type: name the one that it follows"
+	case leading.ColocateWith != "":
+		return fmt.Sprintf("%s follows another type, and there are no chains: name %s", name,
+			tomldoc.QuoteText(leading.ColocateWith))
+	case leading.Persistence != t.Persistence && (leading.stores() || t.stores()):
+		return name + " has another persistence: give both types the same"
+	}
+	shards := leading.Shards
+	for shards > 0 && shards < t.Shards && shards < 1<<30 {
+		shards *= 2
+	}
+	if shards != t.Shards {
+		return fmt.Sprintf("%s has %d shards: give this type as many, or that times 2, 4, 8 and so on", name,
+			leading.Shards)
+	}
+	return ""
+}
+
+func (t *Type) stores() bool {
+	return t.Persistence == PersistEmbedded || t.Persistence == PersistPostgres
+}
