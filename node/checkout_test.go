@@ -3,9 +3,9 @@
 package node
 
 import (
+	"flag"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -24,7 +24,7 @@ type shopper struct{ Steps int }
 
 var (
 	// An order sends to these in turn. The last two have the customer's ID as their shard key.
-	checkoutSteps = []struct{ typ, suffix string }{{"customer", ""}, {"wallet", ":main"}, {"invoice", ":17"}}
+	checkoutSteps = []struct{ typ, suffix string }{{"customer", ""}, {"wallet", ":main"}, {"invoice", ":2026-1"}}
 
 	shopOrders = durable.Type[shopper]("order")
 	shopBegin  = durable.Command[shopper, durable.None, int]{Name: "begin"}
@@ -54,24 +54,28 @@ func shopKind(done chan<- struct{}) sharding.Kind {
 		durable.Read(shopShow, func(s *shopper, _ *durable.Turn, _ durable.None) (int, error) { return s.Steps, nil }))
 }
 
-// TestCheckoutLatency measures a checkout of three Sends on three nodes that are 5 ms apart. In virtual time,
-// processors and disks take none, so the figures are the network's share. docs/reference/performance.md has them.
-func TestCheckoutLatency(t *testing.T) {
+var measureCheckout = flag.Bool("checkout.measure", false, "also run the checkout with standbys, and without co-location")
+
+// TestCheckout runs a checkout of three Sends on three nodes that are 5 ms apart. In virtual time, processors and disks
+// take none, so its latency is the network's share. docs/reference/performance.md has the figures.
+func TestCheckout(t *testing.T) {
 	for _, standby := range []int{0, 2} {
-		var mean [2]time.Duration
-		for k, colocated := range []bool{false, true} {
+		for _, colocated := range []bool{false, true} {
+			if !*measureCheckout && (standby > 0 || !colocated) {
+				continue
+			}
 			bubble.Run(t, fmt.Sprintf("standby=%d colocated=%t", standby, colocated), func(t *testing.T) {
-				var remote uint64
-				mean[k], remote = measureCheckouts(t, standby, colocated)
+				mean, remote := measureCheckouts(t, standby, colocated)
 				assert.Equal(t, colocated, remote == 0)
+				assert.Equal(t, colocated && standby == 0, mean < oneWay)
 			})
 		}
-		assert.Less(t, mean[1], mean[0])
 	}
 }
 
+const oneWay = 5 * time.Millisecond
+
 func startShop(t *testing.T, standby int, colocated bool, done chan<- struct{}) *fleet {
-	const oneWay = 5 * time.Millisecond
 	f, names := newFleet(t), []string{"a", "b", "c"}
 	f.more, f.network = []sharding.Kind{shopKind(done)}, memnet.New(1)
 	strategy, err := filepath.Abs("../plugins-examples/wat/round-robin.wasm")
@@ -103,12 +107,14 @@ func startShop(t *testing.T, standby int, colocated bool, done chan<- struct{}) 
 
 // measureCheckouts sends each checkout to its order's owner, as a client does. It ends when the last step is committed.
 func measureCheckouts(t *testing.T, standby int, colocated bool) (mean time.Duration, remote uint64) {
-	const checkouts = 100
+	warmUp, checkouts := 30, 100 // the first messages between two nodes wait for a connection
+	if !*measureCheckout {
+		warmUp, checkouts = 0, 12
+	}
 	done := make(chan struct{}, 1)
 	f := startShop(t, standby, colocated, done)
-	var took []time.Duration
-	for i := range checkouts {
-		order := shopOrders.Ref(fmt.Sprint("customer-", i, ":17"))
+	checkOut := func(customer int) time.Duration {
+		order := shopOrders.Ref(fmt.Sprint("customer-", customer, ":17"))
 		owner := f.nodes[string(f.all()[0].data.Owner("order", order.ID).Node)]
 		began := time.Now()
 		_, err := shopBegin.Ask(t.Context(), owner.Node, order, durable.None{})
@@ -116,14 +122,27 @@ func measureCheckouts(t *testing.T, standby int, colocated bool) (mean time.Dura
 		<-done
 		_, err = shopShow.Ask(t.Context(), owner.Node, order, durable.None{})
 		require.NoError(t, err)
-		took, mean = append(took, time.Since(began)), mean+time.Since(began)/checkouts
+		return time.Since(began)
 	}
-	var local uint64
-	for _, m := range f.all() {
-		l, r := m.data.EntityMessages("order")
-		local, remote = local+l, remote+r
+	sent := func() (all, remote uint64) {
+		for _, m := range f.all() {
+			l, r := m.data.EntityMessages("order")
+			all, remote = all+l+r, remote+r
+		}
+		return all, remote
 	}
-	assert.EqualValues(t, checkouts*len(checkoutSteps), local+remote)
-	t.Logf("mean %s, slowest %s; %d of %d Sends crossed nodes", mean, slices.Max(took), remote, local+remote)
+	for i := range warmUp {
+		checkOut(checkouts + i)
+	}
+	allBefore, remoteBefore := sent()
+	var slowest time.Duration
+	for i := range checkouts {
+		took := checkOut(i)
+		mean, slowest = mean+took/time.Duration(checkouts), max(slowest, took)
+	}
+	all, remote := sent()
+	all, remote = all-allBefore, remote-remoteBefore
+	assert.EqualValues(t, checkouts*len(checkoutSteps), all)
+	t.Logf("mean %s, slowest %s; %d of %d Sends crossed nodes", mean, slowest, remote, all)
 	return mean, remote
 }

@@ -192,7 +192,7 @@ func TestKeyedEmbeddedTypeStaysExact(t *testing.T) {
 		salvaged = salvageOf(t, p.stopAll()[:2])
 	}))
 	for _, into := range otherLayouts {
-		bubble.Run(t, fmt.Sprint("salvage into ", into), func(t *testing.T) { restoreKeyed(t, salvaged, into) })
+		bubble.Run(t, fmt.Sprint("salvage into ", into.shards, into.separator), func(t *testing.T) { restoreKeyed(t, salvaged, into) })
 	}
 	require.True(t, bubble.Run(t, "backup loses its keys", func(t *testing.T) {
 		var err error

@@ -38,6 +38,9 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 		return ""
 	}
 	command := fmt.Sprintf("split the shards with drover cluster reshard %s --shards %d", name, goal)
+	if leading := s.leadingType(t); leading != nil { // the halves of a shard would stay together
+		command += fmt.Sprintf(", and then those of %s, which it follows", leading.name)
+	}
 
 	hottest, rate, allRates := m.largest(t, func(l *shardLoad) float64 { return float64(l.fast) / 1000 })
 	if allRates >= adviceRate && rate > overShare*allRates/float64(hosts) {

@@ -143,6 +143,13 @@ func (nodes ruledNodes) named(name sharding.NodeID) ruledNode {
 	return ruledNode{}
 }
 
+// liftsPin reports whether require keeps a pin from holding: it is to a forbidden node, or the shard has to leave one.
+func liftsPin(s *coordinator.State, p protocol.PinShard) bool {
+	nodes := nodesUnder(s, p.Type)
+	r, _ := s.Shard(p.Type, p.Shard)
+	return nodes.named(p.Node).forbidden || nodes.named(r.Owner.Node).forbidden
+}
+
 // judgeRules checks the state after an entry (I33).
 func (w *world) judgeRules(s *coordinator.State, a Applied) {
 	if e := a.Entry.SetRule; e != nil && e.Rule == protocol.RuleRequire {
@@ -173,7 +180,7 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 			}
 			x, _ := s.Explain(t.name, ch.Key.Shard)
 			w.followOwner(nodes, ch)
-			if why := cmp.Or(w.badGrant(nodes, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
+			if why := cmp.Or(w.badGrant(nodes, a.Entry, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
 				w.fail("I33", "entry %d (%s): %v %s", a.Index, a.Entry.Kind, ch.Key, why)
 			}
 		}
@@ -188,14 +195,17 @@ func (w *world) followOwner(nodes ruledNodes, ch Change) {
 }
 
 // badGrant says why a new owner breaks a rule, or returns "".
-func (w *world) badGrant(nodes ruledNodes, ch Change, cause protocol.Cause) string {
+func (w *world) badGrant(nodes ruledNodes, e *protocol.Entry, ch Change, cause protocol.Cause) string {
 	owner := nodes.named(ch.After.Owner.Node)
 	if ch.After.Owner.IsZero() || ch.After.Epoch == ch.Before.Epoch || owner.unclear {
 		return ""
 	}
 	was := ch.Before
+	isHeir := e.GiveUpStore != nil && slices.ContainsFunc(e.GiveUpStore.Heirs, func(h protocol.Heir) bool {
+		return h.Copy.Shard == ch.Key.Shard && h.Copy.Store == owner.store // an older replica, which was there already
+	})
 	hadState := ch.Key.Type == w.keeps() &&
-		(was.Copies.Has(owner.store) || was.Awaits == owner.store || was.Owner.Node == owner.name)
+		(isHeir || was.Copies.Has(owner.store) || was.Awaits == owner.store || was.Owner.Node == owner.name)
 	if owner.forbidden && (!hadState || cause == protocol.CauseSplit) {
 		return fmt.Sprintf("goes to the forbidden node %s (cause %q)", owner.name, cause)
 	}

@@ -620,7 +620,7 @@ func (w *world) viewPins(s *coordinator.State) map[ShardKey]sharding.NodeID {
 	out := map[ShardKey]sharding.NodeID{}
 	for _, t := range w.types {
 		for _, p := range s.Pins(t.name) {
-			if !w.opts.rules || !nodesUnder(s, t.name).named(p.Node).forbidden { // or else it is ignored
+			if !w.opts.rules || !liftsPin(s, p) {
 				out[ShardKey{t.name, p.Shard}] = p.Node
 			}
 		}
