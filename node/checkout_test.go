@@ -46,7 +46,9 @@ func shopKind(done chan<- struct{}) sharding.Kind {
 	}
 	return durable.New("shopper", durable.Options[shopper]{},
 		durable.On(shopBegin, func(s *shopper, t *durable.Turn, _ durable.None) (int, error) { return next(s, t) }),
-		durable.On(shopNext, func(s *shopper, t *durable.Turn, _ durable.Result[int]) (int, error) { return next(s, t) }),
+		durable.On(shopNext, func(s *shopper, t *durable.Turn, _ durable.Result[int]) (int, error) {
+			return next(s, t)
+		}),
 		durable.On(shopStep, func(s *shopper, _ *durable.Turn, _ durable.None) (int, error) {
 			s.Steps++
 			return s.Steps, nil
@@ -54,7 +56,7 @@ func shopKind(done chan<- struct{}) sharding.Kind {
 		durable.Read(shopShow, func(s *shopper, _ *durable.Turn, _ durable.None) (int, error) { return s.Steps, nil }))
 }
 
-var measureCheckout = flag.Bool("checkout.measure", false, "also run the checkout with standbys, and without co-location")
+var measureCheckout = flag.Bool("checkout.measure", false, "also run TestCheckout with standbys, and apart")
 
 // TestCheckout runs a checkout of three Sends on three nodes that are 5 ms apart. In virtual time, processors and disks
 // take none, so its latency is the network's share. docs/reference/performance.md has the figures.

@@ -192,7 +192,8 @@ func TestKeyedEmbeddedTypeStaysExact(t *testing.T) {
 		salvaged = salvageOf(t, p.stopAll()[:2])
 	}))
 	for _, into := range otherLayouts {
-		bubble.Run(t, fmt.Sprint("salvage into ", into.shards, into.separator), func(t *testing.T) { restoreKeyed(t, salvaged, into) })
+		name := fmt.Sprint("salvage into ", into.shards, into.separator)
+		bubble.Run(t, name, func(t *testing.T) { restoreKeyed(t, salvaged, into) })
 	}
 	require.True(t, bubble.Run(t, "backup loses its keys", func(t *testing.T) {
 		var err error

@@ -63,7 +63,8 @@ func shardArg(cmd *cobra.Command, c *client.Client, args []string) (shard shardi
 	if err := sharding.CheckEntityID(id); err != nil {
 		return 0, nil, command.UsageError(fmt.Errorf("--entity: %w", err), "drover entity list shows the IDs")
 	}
-	v, err := client.Call(cmd.Context(), c, spec.Locate, spec.LocateRequest{Type: sharding.TypeName(args[0]), Entity: id})
+	request := spec.LocateRequest{Type: sharding.TypeName(args[0]), Entity: id}
+	v, err := client.Call(cmd.Context(), c, spec.Locate, request)
 	return v.Shard, args[1:], err
 }
 

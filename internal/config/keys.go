@@ -477,7 +477,8 @@ var tables = []table{
 					"The first file that sets it counts; change it with drover cluster set."},
 			{name: "colocate_with", field: func(c *Config, i int) any { return &c.Types[i].ColocateWith },
 				doc: "Another type of this file, whose shards this type's shards follow, so that entities with the " +
-					"same shard key share a node. The first file that sets it counts; change it with drover cluster set."},
+					"same shard key share a node. The first file that sets it counts; change it with drover " +
+					"cluster set."},
 			{
 				name:  "idle_timeout",
 				field: func(c *Config, i int) any { return &c.Types[i].IdleTimeout },

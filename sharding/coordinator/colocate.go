@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/internal/data/split"
@@ -99,9 +98,10 @@ func (s *State) mayColocate(t *typeState, leading sharding.TypeName) Result {
 
 // outgrownFollower returns a follower that has fewer shards than a type would get, or nil.
 func (s *State) outgrownFollower(t *typeState, shards uint32) *typeState {
-	followers := s.followersOf(t.name)
-	if k := slices.IndexFunc(followers, func(f *typeState) bool { return f.canFollow(t) && f.numShards < shards }); k >= 0 {
-		return followers[k]
+	for _, f := range s.followersOf(t.name) {
+		if f.canFollow(t) && f.numShards < shards {
+			return f
+		}
 	}
 	return nil
 }

@@ -228,8 +228,8 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 			q.To, scheduler.Messages(m.state.conditionsAt(n)))
 	case owner != to && m.run(t).scheduler.WouldReturn(i, to):
 		leading, _ := m.run(t).scheduler.LeadingShard(i)
-		return nil, refuse(CodeConflict, "shard %d of %s follows shard %d of %s, and would move back: move that one, or "+
-			"pin this one", q.Shard, q.Type, leading, t.rules.ColocateWith)
+		return nil, refuse(CodeConflict, "shard %d of %s follows shard %d of %s, and would move back: move that one, "+
+			"or pin this one", q.Shard, q.Type, leading, t.rules.ColocateWith)
 	case t.state[i] == protocol.Unassigned && m.state.pinnedElsewhere(t, i, to):
 		return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
 			t.pins[i])

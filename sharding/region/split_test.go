@@ -121,7 +121,8 @@ func TestSplitBeforeTheFirstMap(t *testing.T) {
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
 	for layout, want := range map[*split.Layout][]string{
 		split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
-		split.NewLayout(2, 2, "", nil):                                         {"1/1 to 1"}, // the type was never split, so the peer's message is wrong
+		// the type was never split, so the peer's message is wrong
+		split.NewLayout(2, 2, "", nil): {"1/1 to 1"},
 	} {
 		s := newSplitting("a")
 		s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 2, Hosts: true})

@@ -180,7 +180,8 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 			}
 			x, _ := s.Explain(t.name, ch.Key.Shard)
 			w.followOwner(nodes, ch)
-			if why := cmp.Or(w.badGrant(nodes, a.Entry, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
+			why := cmp.Or(w.badGrant(nodes, a.Entry, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch))
+			if why != "" {
 				w.fail("I33", "entry %d (%s): %v %s", a.Index, a.Entry.Kind, ch.Key, why)
 			}
 		}

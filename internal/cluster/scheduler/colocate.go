@@ -109,7 +109,8 @@ func (s *Scheduler) trackLeading() {
 		return
 	}
 	if old := c.leading; old != nil {
-		old.colocation.followers = slices.DeleteFunc(old.colocation.followers, func(f *Scheduler) bool { return f == s })
+		old.colocation.followers = slices.DeleteFunc(old.colocation.followers,
+			func(f *Scheduler) bool { return f == s })
 	}
 	if c.leading = leading; leading != nil {
 		leading.colocation.followers = append(leading.colocation.followers, s)
@@ -163,7 +164,7 @@ func (s *Scheduler) awaitLeading(l *Scheduler, i uint32) bool {
 	until := max(c.waiting[i], l.allocation.assignedAt).Add(leadingTimeout)
 	if now < until {
 		s.allocation.postpone([]uint32{i}, until)
-		s.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: "it waits for its leading shard to get an owner"})
+		s.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: "its leading shard has no owner yet"})
 	}
 	return now < until
 }
@@ -255,7 +256,8 @@ func (s *Scheduler) colocationIntent(i uint32) (in Intent, wanted bool) {
 		return in, false
 	case shard.Owner != lead.Owner:
 		in = s.intent(Colocation, i, v.Node(lead.Owner).Member, "")
-		return in, s.mayFollowTo(i, lead.Owner) && (lead.Target == 0 || !s.needsCopy(&in)) // or it would be copied twice
+		copiedTwice := lead.Target != 0 && s.needsCopy(&in)
+		return in, s.mayFollowTo(i, lead.Owner) && !copiedTwice
 	case shard.Copies == nil || lead.Copies == nil || lead.Target != 0:
 		return in, false
 	}
@@ -274,7 +276,8 @@ func (s *Scheduler) colocationIntent(i uint32) (in Intent, wanted bool) {
 				zones++
 			}
 			if !lead.Copies.IsStandby(own) && zones > best {
-				in, best = Intent{Shard: i, Role: Standby, Target: target.Member, Cause: Colocation, replace: own}, zones
+				in = Intent{Shard: i, Role: Standby, Target: target.Member, Cause: Colocation, replace: own}
+				best = zones
 			}
 		}
 	}

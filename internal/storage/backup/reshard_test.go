@@ -25,11 +25,11 @@ func TestReshardingIsBounded(t *testing.T) {
 		}}
 		for i := range entities {
 			row := Row{Entity: cbor.ByteString(fmt.Sprint(i)), Key: []byte("s"), Value: value}
-			require.NoError(t, r.add(Page{Type: "cart", Rows: []Row{row}}, shards))
+			require.NoError(t, r.add(Page{Type: "cart", Rows: []Row{row}}, Type{Shards: shards}))
 			require.LessOrEqual(t, (i+1-len(seen))*len(value), maxBuffered)
 		}
 		r.flushAll()
 		require.Len(t, seen, entities)
-		require.ErrorContains(t, r.add(Page{Rows: []Row{{Key: []byte("due")}}}, shards), "belongs to no entity")
+		require.ErrorContains(t, r.add(Page{Rows: []Row{{Key: []byte("due")}}}, Type{Shards: shards}), "belongs to no entity")
 	}
 }
