@@ -63,6 +63,10 @@ type Head struct {
 	Omitted []sharding.TypeName `cbor:"5,keyasint,omitempty"`
 }
 
+func (h *Head) hasKeys() bool {
+	return slices.ContainsFunc(h.Types, func(t Type) bool { return t.KeySeparator != "" })
+}
+
 // Type is a type whose entities keep their state in a store.
 type Type struct {
 	Name   sharding.TypeName `cbor:"0,keyasint"`
@@ -140,7 +144,7 @@ type Writer struct {
 func NewWriter(to io.Writer, h Head) (*Writer, error) { return newWriter(to, h, formatCompressed) }
 
 func newWriter(to io.Writer, h Head, format byte) (*Writer, error) {
-	if slices.ContainsFunc(h.Types, func(t Type) bool { return t.KeySeparator != "" }) {
+	if h.hasKeys() {
 		format = formatKeyed
 	}
 	if _, err := to.Write(append([]byte(magic), format)); err != nil {

@@ -58,7 +58,9 @@ func NewReader(from io.Reader) (*Reader, error) {
 	if f.Head == nil || f.Head.ID.IsZero() {
 		return nil, r.damaged("it has no head")
 	}
-	r.Head = *f.Head
+	if r.Head = *f.Head; r.hasKeys() != (r.format == formatKeyed) { // no checksum covers the format
+		return nil, r.damaged("its format does not fit its head")
+	}
 	for _, t := range r.Types {
 		if t.Shards == 0 || r.shards[t.Name] != 0 {
 			return nil, r.damaged("a type is there twice, or has no shards")
