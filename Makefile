@@ -144,9 +144,9 @@ bank: ## a million transfers between accounts, through kills, upgrades and a rol
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 \
 		-e2e.released=e9a7720
 
-backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup)' -e2e.long \
-		-e2e.bounds -e2e.backups=50 -e2e.backup-mib=1024
+backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL, SeaweedFS
+	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup|ScheduledBackups)' \
+		-e2e.long -e2e.bounds -e2e.backups=50 -e2e.backup-mib=1024
 
 alerts: ## each alert fires for its fault, and none in a rolling restart; needs Prometheus
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 30m -v -run TestLongAlerts -e2e.long

@@ -128,6 +128,10 @@ var alertCases = []alertCase{
 		allows: []string{"ShardsUnderReplicated"},
 	},
 	{
+		name: "backup-fails", set: []string{"backup.to=/dev/null/backups"}, fires: []string{"BackupFailing"},
+		cause: func(m *monitored) { m.run("a") },
+	},
+	{
 		name:  "strategy-allocates-nothing",
 		set:   []string{"type.kv.strategy=../host/testdata/attack/homeless.wasm"},
 		fires: []string{`ShardsWithoutOwner type="kv"`}, allows: []string{"RequestsFailing", "StrategyFailing"},

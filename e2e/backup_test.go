@@ -27,7 +27,7 @@ import (
 
 var (
 	backups   = flag.Int("e2e.backups", 4, "how many backups TestLongBackupsOfABusyBank takes, half from each store")
-	backupMiB = flag.Int("e2e.backup-mib", 32, "the size of the state in TestLongLargeBackup")
+	backupMiB = flag.Int("e2e.backup-mib", 32, "the size of the state in the tests of large and scheduled backups")
 )
 
 type backupReport struct {

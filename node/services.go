@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/admin"
@@ -10,6 +11,8 @@ import (
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/backup/location"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -61,6 +64,17 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
 	}
 	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, n.calls, &n.mux, n.log)
+	b := n.cfg.Backup
+	if b.To == "" || n.raft == nil {
+		return nil
+	}
+	to, err := location.New(b.To, b.Endpoint)
+	if err != nil {
+		return fmt.Errorf("backup.to: %w", err)
+	}
+	s.schedule = &schedule.Schedule{
+		To: to, Every: b.Every, Keep: b.Keep, Take: n.backups.Scheduled, Raft: n.raft, Logger: n.log,
+	}
 	return nil
 }
 
@@ -95,6 +109,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Strategies: n.strategies,
 		Deployer:   n.deployer,
 		Backups:    n.backups,
+		Schedule:   s.schedule,
 		Drops:      n.drops,
 		Watches:    s.watches,
 		Lists:      listing.New(n.data, n.raft, n.calls, &n.mux),
@@ -129,6 +144,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Monitor:    n.membership.Monitor,
 		Upgrader:   n.membership.Upgrader,
 		Raft:       n.raft,
+		Schedule:   s.schedule,
 		Spans:      n.exporter,
 		Transport:  n.transport,
 		Reloader:   n.reloader,

@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/watch"
 	"github.com/droverhq/drover/internal/net/dispatch"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -34,6 +35,7 @@ type startup struct {
 	watches     *watch.Hub
 	empty       bool // the store or the Raft log has never been in a cluster
 	prober      *probe.Prober
+	schedule    *schedule.Schedule // nil unless this node schedules backups
 }
 
 // regions returns the types of the file, as this node registers them.
@@ -136,6 +138,9 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
 	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
+	if s.schedule != nil {
+		s.run(ctx, "the scheduled backups", s.schedule.Run)
+	}
 	if len(n.certificates) > 0 {
 		s.run(ctx, "the certificate expiry monitor", n.logExpiry)
 	}

@@ -1,56 +1,52 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
 )
 
-// backupNames is the layout of the names of backups in a directory. They sort by time.
-const backupNames = "drover-20060102T150405.000Z.backup"
-
 func newBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "backup DIR|FILE|-",
+		Use:   "backup DIR|FILE|URL|-",
 		Short: "Back up the state of all entities to a file",
 		Long: `Back up the state of all entities to a file while the cluster keeps running. All shards are
 captured at the same point in time, for which writes pause briefly.
 
-If you give a directory, the file is named after the current time. The file appears under its final
-name only when it is complete, and never overwrites another file.
+If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time. The file
+appears under its final name only when it is complete, and never overwrites another file.
 
 With -, the backup goes to standard output and the summary to standard error. Keep the output only if
 the command succeeds.`,
 		Example: "  drover cluster backup /var/backups/drover/",
 		Args:    command.Wants("DIR|FILE"),
 	}
-	asJSON := command.JSONFlag(cmd)
+	endpoint, asJSON := endpointFlag(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		if args[0] == standardStream {
 			return streamBackup(ctx, cmd, c, *asJSON)
 		}
-		path, err := newBackupPath(args[0])
+		target, err := newBackupTarget(ctx, args[0], *endpoint)
 		if err != nil {
 			return err
 		}
 		var sum backup.Summary
-		err = writeOrNothing(path, func(file io.Writer) error {
+		err = target.write(ctx, func(file io.Writer) error {
 			return c.Backup(ctx, func(body io.Reader) (err error) {
 				sum, err = copyBackup(file, body, meterOf(cmd, "saved", 0))
 				return err
@@ -59,65 +55,37 @@ the command succeeds.`,
 		if err != nil {
 			return err
 		}
-		return tellBackup(cmd.OutOrStdout(), *asJSON, path, "is written", sum)
+		return tellBackup(cmd.OutOrStdout(), *asJSON, target.Path(target.name), "is written", sum)
 	})
 }
 
-// newBackupPath gives the file that DIR|FILE stands for, and makes its directory.
-func newBackupPath(arg string) (string, error) {
+// backupTarget is where a new backup goes.
+type backupTarget struct {
+	*location.Location
+	name string
+}
+
+func newBackupTarget(ctx context.Context, arg, endpoint string) (t backupTarget, err error) {
 	if arg == "" {
-		return "", command.UsageError(errors.New("DIR|FILE is empty"), "drover cluster backup backups/")
+		return t, command.UsageError(errors.New("DIR|FILE is empty"), "drover cluster backup backups/")
 	}
-	if info, err := os.Stat(arg); err == nil && info.IsDir() || os.IsPathSeparator(arg[len(arg)-1]) {
-		arg = filepath.Join(arg, time.Now().UTC().Format(backupNames))
+	if t.Location, t.name, err = location.Target(ctx, arg, endpoint); err != nil {
+		return t, command.WithHint(err, "name a new file, a directory, s3://BUCKET/PREFIX, or - for standard output")
 	}
-	if err := nameIsFree(arg); err != nil {
-		return "", err
-	}
-	return arg, os.MkdirAll(filepath.Dir(arg), 0o700)
+	return t, nil
 }
 
-func nameIsFree(path string) error {
-	_, err := os.Lstat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err == nil:
-		err = fmt.Errorf("%s already exists", path)
+// write adds a hint to the errors of the location itself.
+func (t backupTarget) write(ctx context.Context, fill func(io.Writer) error) error {
+	var failed error
+	err := t.Write(ctx, t.name, func(to io.Writer) error {
+		failed = fill(to)
+		return failed
+	})
+	if err != nil && !errors.Is(err, failed) {
+		return command.WithHint(err, "no file was saved: name a writable location, or - for standard output")
 	}
-	return command.WithHint(err, "name a new file, a directory, or - for standard output")
-}
-
-// writeOrNothing gives a file its name once all of it is on the disk. Only its user can read it.
-func writeOrNothing(path string, write func(io.Writer) error) error {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.partial")
-	if err != nil {
-		return command.WithHint(err, "name a writable location")
-	}
-	defer os.Remove(f.Name())
-	if err = write(f); err == nil {
-		err = f.Sync()
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := renameNoReplace(f.Name(), path); err != nil {
-		return err
-	}
-	return datadir.SyncDir(dir)
-}
-
-// renameNoReplace fails if the new name is taken. The check is atomic if the file system has hard links.
-func renameNoReplace(from, to string) error {
-	if os.Link(from, to) == nil {
-		_ = os.Remove(from) // the backup is complete either way
-		return nil
-	}
-	if err := nameIsFree(to); err != nil {
-		return err
-	}
-	return os.Rename(from, to)
+	return err
 }
 
 // copyBackup checks a backup while it writes it to a file.

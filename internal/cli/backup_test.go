@@ -3,11 +3,9 @@ package cli
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -93,39 +91,4 @@ func TestBackupThatFailsLeavesNoFile(t *testing.T) {
 		require.NoError(t, err)
 		assert.Empty(t, left)
 	}
-}
-
-// Of several backups that finish under one name at once, exactly one succeeds, and the file is its own.
-func TestConcurrentBackupsNeverOverwrite(t *testing.T) {
-	const writers = 8
-	dir := t.TempDir()
-	for round := range 20 {
-		path := filepath.Join(dir, fmt.Sprint(round))
-		var written, done sync.WaitGroup
-		written.Add(writers)
-		errs := make([]error, writers)
-		for i := range errs {
-			done.Go(func() {
-				errs[i] = writeOrNothing(path, func(w io.Writer) error {
-					_, err := w.Write([]byte{byte(i)})
-					written.Done()
-					written.Wait()
-					return err
-				})
-			})
-		}
-		done.Wait()
-		content, err := os.ReadFile(path)
-		require.NoError(t, err)
-		for i, err := range errs {
-			if i == int(content[0]) {
-				require.NoError(t, err)
-			} else {
-				require.ErrorContains(t, err, "already exists")
-			}
-		}
-	}
-	left, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	assert.Len(t, left, 20)
 }

@@ -38,6 +38,7 @@ func newClusterCommand() *cobra.Command {
 		newUpgradeCommand(),
 		newSetCommand(),
 		newBackupCommand(),
+		newBackupsCommand(),
 		newRestoreCommand(),
 		newSalvageCommand(),
 		newAdoptCommand(),

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,11 +19,11 @@ import (
 
 func newRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "restore DIR|FILE|-",
+		Use:   "restore DIR|FILE|URL|-",
 		Short: "Restore a backup into an empty cluster",
-		Long: `Restore a backup into an empty cluster. If you give a directory, the newest backup in it is used.
-The cluster must have every restored type, each with the same entity kind. The number of shards,
-the number of nodes and the persistence setting can differ.
+		Long: `Restore a backup into an empty cluster. If you give a directory or s3://BUCKET/PREFIX, the newest
+backup there is used. The cluster must have every restored type, each with the same entity kind. The
+number of shards, the number of nodes and the persistence setting can differ.
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
@@ -39,7 +37,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
-	asJSON := command.JSONFlag(cmd)
+	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if *check && len(*only) > 0 {
 			return command.UsageError(errors.New("--check verifies the whole backup"), "leave out --type")
@@ -47,25 +45,24 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if args[0] == standardStream {
 			return streamRestore(cmd, c, *only, *check, *asJSON)
 		}
-		f, size, err := openBackup(args[0])
+		f, err := source.open(cmd.Context(), args[0])
 		if err != nil {
-			return command.WithHint(err, "name a file that drover cluster backup has written, or its directory")
+			return err
 		}
 		defer f.Close()
-		sum, err := readBackup(f, meterOf(cmd, "checking", uint64(size)))
+		sum, err := readBackup(f.Reader(), meterOf(cmd, "checking", uint64(f.Size)))
 		if err != nil {
-			return command.WithHint(fmt.Errorf("%s: %w", f.Name(), err),
+			return command.WithHint(fmt.Errorf("%s: %w", f.Path, err),
 				"nothing was restored: use another copy or backup")
 		}
 		if *check {
-			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Name(), "is whole", sum)
+			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Path, "is whole", sum)
 		}
-		whole := io.NewSectionReader(f, 0, size)
-		err = sendBackup(cmd.Context(), c, whole, *only, meterOf(cmd, "restoring", sum.Bytes))
+		err = sendBackup(cmd.Context(), c, f.Reader(), *only, meterOf(cmd, "restoring", sum.Bytes))
 		if err != nil {
 			return restoreFailed(err)
 		}
-		return tellRestored(cmd.OutOrStdout(), *asJSON, f.Name(), *only, sum)
+		return tellRestored(cmd.OutOrStdout(), *asJSON, f.Path, *only, sum)
 	})
 }
 
@@ -86,30 +83,6 @@ func restoreFailed(err error) error {
 		return command.WithHint(err, "run the same command again, at any node: it finishes the restore")
 	}
 	return err
-}
-
-// openBackup opens a file, or the newest backup of a directory.
-func openBackup(path string) (f *os.File, size int64, err error) {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, 0, err
-	case info.Mode().IsRegular():
-		f, err = os.Open(path)
-		return f, info.Size(), err
-	case !info.IsDir():
-		return nil, 0, fmt.Errorf("%s is not a regular file: to read from a pipe, give -", path)
-	}
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, e := range slices.Backward(entries) {
-		if _, err := time.Parse(backupNames, e.Name()); err == nil {
-			return openBackup(filepath.Join(path, e.Name()))
-		}
-	}
-	return nil, 0, fmt.Errorf("%s has no file with a name like drover-TIME.backup", path)
 }
 
 func sendBackup(ctx context.Context, c *client.Client, from io.Reader, only []string, m *backupMeter) error {

@@ -64,13 +64,13 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err := judgeLoss(cmd.ErrOrStderr(), s, *accept); err != nil {
 			return err
 		}
-		path, err := newBackupPath(args[0])
+		target, err := newBackupTarget(cmd.Context(), args[0], "")
 		if err != nil {
 			return err
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
-		sum, err := writeSalvage(ctx, s, path, meterOf(cmd, "saved", 0))
+		sum, err := writeSalvage(ctx, s, target, meterOf(cmd, "saved", 0))
 		if errors.Is(err, context.Canceled) {
 			return command.WithHint(errors.New("the salvage was interrupted"),
 				"no file was saved: run the same command again")
@@ -78,7 +78,7 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err != nil {
 			return err
 		}
-		return tellBackup(cmd.OutOrStdout(), *asJSON, path, "is written", sum)
+		return tellBackup(cmd.OutOrStdout(), *asJSON, target.Path(target.name), "is written", sum)
 	}
 	return cmd
 }
@@ -138,14 +138,16 @@ func holders(all []copies.Holder) string {
 }
 
 // writeSalvage checks the backup on its way to the file, like one that comes from a node.
-func writeSalvage(ctx context.Context, s *backup.Salvage, path string, m *backupMeter) (sum backup.Summary, err error) {
+func writeSalvage(
+	ctx context.Context, s *backup.Salvage, to backupTarget, m *backupMeter,
+) (sum backup.Summary, err error) {
 	r, w := io.Pipe()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		w.CloseWithError(s.Write(ctx, w))
 	}()
-	err = writeOrNothing(path, func(file io.Writer) (err error) {
+	err = to.write(ctx, func(file io.Writer) (err error) {
 		sum, err = copyBackup(file, r, m)
 		return err
 	})

@@ -34,6 +34,7 @@ type Config struct {
 	Routees         []Routee
 	Log             Log
 	Telemetry       Telemetry
+	Backup          Backup
 
 	warnings []string
 
@@ -338,6 +339,7 @@ func Default() *Config {
 			ScrubInterval: 24 * time.Hour,
 		},
 		Log:       Log{Level: LevelInfo, Format: FormatText},
+		Backup:    Backup{Every: time.Hour, Keep: 30 * day},
 		Telemetry: Telemetry{Protocol: protocolAuto, SampleRatio: 0.01},
 	}
 }

@@ -56,6 +56,7 @@ func (c *Config) paths() map[string]*string {
 	paths := map[string]*string{"data_dir": &c.DataDir, "tls.ca": &c.TLS.CA, "tls.cert": &c.TLS.Cert,
 		"tls.key": &c.TLS.Key}
 	c.secretPaths(paths)
+	paths["backup.to"] = &c.Backup.To
 	paths["http.tls.cert"], paths["http.tls.key"] = &c.HTTP.TLSCert, &c.HTTP.TLSKey
 	for i, t := range c.Types {
 		if _, ok := t.StrategyPath(); ok {

@@ -599,4 +599,5 @@ var tables = []table{
 		},
 	},
 	telemetryTable,
+	backupTable,
 }

@@ -70,8 +70,13 @@ func ParseRate(s string) (Rate, error) {
 
 func (r Rate) String() string { return Bytes(r).String() + "/s" }
 
-// parseDuration reads a duration that is not negative.
+// parseDuration reads a duration that is not negative. It may begin with a number of days.
 func parseDuration(s string) (time.Duration, error) {
+	if number, rest, ok := strings.Cut(s, "d"); ok {
+		if days, err := strconv.ParseUint(number, 10, 32); err == nil {
+			s = fmt.Sprintf("%dh%s", 24*days, rest)
+		}
+	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf(`not a duration (want a number and a unit: "2s", "100ms", "1m30s")`)

@@ -53,6 +53,7 @@ func (c *Config) validate(entities []string) []finding {
 	k.security()
 	k.leases()
 	k.telemetry()
+	k.backup()
 	for i := range c.Types {
 		k.sharded(i, entities)
 		k.service(i, entities)

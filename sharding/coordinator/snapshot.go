@@ -33,6 +33,7 @@ type snapshotForm struct {
 	Types      []typeForm           `cbor:"16,keyasint"`
 	Activated  int64                `cbor:"17,keyasint,omitempty" since:"2"`
 	Restoring  protocol.Restore     `cbor:"70,keyasint,omitzero" since:"3"`
+	Backups    Backups              `cbor:"71,keyasint,omitzero" since:"9"`
 
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
 
@@ -206,6 +207,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		Label:      s.label,
 		BaseEpoch:  s.baseEpoch,
 		Restoring:  s.restoring,
+		Backups:    s.backups,
 		Settings:   s.settings,
 		LongestTTL: s.longestTTL,
 		Paused:     s.paused,
@@ -315,6 +317,7 @@ func (s *State) Restore(b []byte) error {
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
+	n.backups = f.Backups
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})

@@ -260,6 +260,7 @@ func (e *Entry) check() error {
 		{KindAdvanceSplits, e.AdvanceSplits != nil},
 		{KindSetLeaseVoters, e.SetLeaseVoters != nil},
 		{KindSetRule, e.SetRule != nil},
+		{KindRecordBackup, e.RecordBackup != nil},
 	} {
 		if b.set {
 			set++

@@ -231,6 +231,9 @@ func entries() []*Entry {
 		e(KindSetLeaseVoters, func(e *Entry) {
 			e.SetLeaseVoters = &SetLeaseVoters{Members: []sharding.Member{{Node: "a", Incarnation: incA}}}
 		}),
+		e(KindRecordBackup, func(e *Entry) {
+			e.RecordBackup = &BackupRecord{Location: "s3://b/", Name: "n", Began: 7, Bytes: 8, Warning: "w"}
+		}),
 		e(KindSetRule, func(e *Entry) {
 			e.SetRule = &SetRule{Type: "counter", Rule: RulePrefer, Selectors: []string{"zone=a", "!spot"}, Force: true}
 		}),

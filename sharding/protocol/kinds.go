@@ -59,6 +59,7 @@ var entryKinds = [256]kind{
 	KindReshard:          {"reshard", 8},
 	KindAdvanceSplits:    {"advance_splits", 8},
 	KindSetLeaseVoters:   {"set_lease_voters", 8},
+	KindRecordBackup:     {"record_backup", VersionOfBackupRecords},
 	KindSetRule:          {"set_rule", 9},
 }
 

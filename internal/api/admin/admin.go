@@ -10,6 +10,7 @@
 //	migrations.go  migrations and their progress
 //	replication.go the replication status and scrubs
 //	minreplicas.go min_replicas, and where the files differ from it
+//	backups.go     the state of scheduled backups
 //	rules.go       placement rules
 //	operations.go  drain, pause, move, pin, recover, forget and leave
 //	settings.go    cluster-wide settings
@@ -46,6 +47,7 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
@@ -135,6 +137,7 @@ type Config struct {
 	Strategies *swap.Service
 	Deployer   httpapi.Deployer
 	Backups    httpapi.Archivist
+	Schedule   *schedule.Schedule // nil unless this node is a coordinator with backup.to
 	Drops      *drop.Service
 	Watches    httpapi.EntityWatcher
 	Lists      httpapi.EntityLister
@@ -171,6 +174,7 @@ type Backend struct {
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
+	backups  *backupsAPI
 	metrics  prometheus.Gatherer
 	deployer httpapi.Deployer
 }
@@ -205,6 +209,7 @@ func New(c Config) *Backend {
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
+		backups:        newBackupsAPI(c),
 		metrics:        c.Metrics,
 		deployer:       c.Deployer,
 	}
@@ -229,6 +234,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.reshardAPI.register(s)
 	b.overloadAPI.register(s)
 	b.rulesAPI.register(s)
+	b.backups.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 

@@ -54,6 +54,8 @@ const (
 	ServiceShadow    Kind = "service_shadow"
 	StoreGivenUp     Kind = "store_given_up"
 	SettingsChanged  Kind = "settings_changed"
+	BackupTaken      Kind = "backup_taken"
+	BackupFailed     Kind = "backup_failed"
 	VersionActivated Kind = "version_activated"
 )
 
@@ -64,7 +66,7 @@ func (k Kind) warns() bool {
 	switch k {
 	case NodeLost, NodeUnhealthy, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
 		ShardsBlocked, OwnerResigned, ReplicasDropped,
-		StrategyFailed, StrategyReverted, ServiceReverted, StoreGivenUp:
+		StrategyFailed, StrategyReverted, ServiceReverted, StoreGivenUp, BackupFailed:
 		return true
 	}
 	return false

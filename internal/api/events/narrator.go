@@ -174,6 +174,12 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 		set := e.SetRule
 		text := fmt.Sprintf("Type %s now has %s = %q.", set.Type, set.Rule, strings.Join(set.Selectors, "; "))
 		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
+	case protocol.KindRecordBackup:
+		if b := e.RecordBackup; b.Error != "" {
+			n.tell(Event{Kind: BackupFailed, Text: "A scheduled backup failed.", Why: b.Error})
+		} else {
+			n.tell(Event{Kind: BackupTaken, Text: fmt.Sprintf("The backup %s was taken.", b.Name), Why: b.Warning})
+		}
 	case protocol.KindSetService:
 		n.tell(serviceChange(e.SetService))
 	case protocol.KindActivateVersion:

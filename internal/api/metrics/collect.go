@@ -20,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/strategy/records"
@@ -44,7 +45,8 @@ type Sources struct {
 	Batchers   map[string]*batcher.Batcher // by type
 	Strategist *runner.Strategist
 	Records    *records.Ring
-	Spans      *otlp.Exporter // nil without telemetry.endpoint
+	Spans      *otlp.Exporter     // nil without telemetry.endpoint
+	Schedule   *schedule.Schedule // nil unless this node schedules backups
 	Hub        *router.Hub
 	Peers      *peers.Peers
 	Monitor    *membership.Monitor
@@ -313,9 +315,22 @@ func (s scrape) raft() {
 		s.flag("drover_type_removed", removed[t], string(t))
 	}
 	s.flag("drover_rebalancing_paused", paused)
+	s.backups()
 	if voters, err := s.Raft.VoterIDs(); err == nil { // no sample is better than a wrong one
 		s.gauge("drover_raft_voters", float64(len(voters)))
 	}
+}
+
+func (s scrape) backups() {
+	if s.Schedule == nil {
+		return
+	}
+	var latest coordinator.Backups
+	s.Raft.ViewState(func(state *coordinator.State) { latest = state.Backups() })
+	s.gauge("drover_backup_interval_seconds", s.Schedule.Every.Seconds())
+	s.gauge("drover_backup_success_timestamp_seconds", float64(latest.Success.Ended/1000))
+	s.gauge("drover_backup_bytes", float64(latest.Success.Bytes))
+	s.flag("drover_backup_failing", latest.Failing)
 }
 
 func (s scrape) certificates() {

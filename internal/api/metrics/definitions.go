@@ -147,5 +147,10 @@ var Definitions = []Definition{
 	{"drover_corruptions_total", "Corrupt replicas found on this node by scrubs and reads.", nil},
 	{"drover_scrub_finished_timestamp_seconds",
 		"Unix time at which the latest scrub finished; 0 if none has since the node started.", nil},
+	{"drover_backup_interval_seconds", "backup.every, in seconds. Only on coordinators that schedule backups.", nil},
+	{"drover_backup_success_timestamp_seconds",
+		"Unix time at which the latest scheduled backup was completed; 0 if none has been.", nil},
+	{"drover_backup_bytes", "Size of the latest scheduled backup, in bytes.", nil},
+	{"drover_backup_failing", "1 if the latest attempt at a scheduled backup has failed.", nil},
 	{"drover_records_bytes", "Size of the recorded strategy calls in data_dir, in bytes.", nil},
 }

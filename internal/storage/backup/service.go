@@ -72,11 +72,17 @@ func NewService(
 
 // Backup writes a backup of the cluster.
 func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
-	warn := func(t sharding.TypeName) {
-		s.log.Warn("the backup omits a type that is in the node.toml of no running node", "type", t,
-			"hint", "add the type again to back it up, or delete it with drover cluster drop-type")
-	}
-	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: warn}))
+	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: s.warnOmitted}))
+}
+
+// Scheduled is Backup for the cluster's own schedule.
+func (s *Service) Scheduled(ctx context.Context, to io.Writer) error {
+	return Take(ctx, s, to, Options{Compress: true, OnOmitted: s.warnOmitted})
+}
+
+func (s *Service) warnOmitted(t sharding.TypeName) {
+	s.log.Warn("the backup omits a type that is in the node.toml of no running node", "type", t,
+		"hint", "add the type again to back it up, or delete it with drover cluster drop-type")
 }
 
 // Restore restores the types in only, or else all types of a backup.

@@ -67,6 +67,12 @@ var Rules = []Rule{
 		Deny:   []string{"github.com/jackc/pgx/..."},
 	},
 	{
+		Name:   "only internal/storage/backup/location imports the S3 library",
+		Reason: "which servers and credentials a node contacts is decided in one place",
+		In:     []string{"..."}, Except: []string{"internal/storage/backup/location/..."}, Tests: true,
+		Deny: []string{"github.com/minio/..."},
+	},
+	{
 		Name: "only internal/base/filewatch imports fsnotify", Reason: "what a kernel says of files is a hint: " +
 			"whoever " +
 			"looks compares contents",
@@ -163,7 +169,8 @@ var Rules = []Rule{
 		Reason: "they bring testing along",
 		In:     []string{"..."},
 		Deny: []string{"durable/durabletest", "internal/storage/journal/journaltest",
-			"internal/storage/postgres/pgtest", "internal/base/tracing/tracingtest"},
+			"internal/storage/postgres/pgtest", "internal/base/tracing/tracingtest",
+			"internal/storage/backup/location/s3test"},
 	},
 	{
 		Name: "only tests import their network and seed", Reason: "a node gets its network and clock passed in",
@@ -275,7 +282,8 @@ var Rules = []Rule{
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",
 		In: []string{"..."}, Except: []string{"host/harness", "sharding/simulation/...", "durable/durabletest",
-			"internal/storage/journal/journaltest", "internal/storage/postgres/pgtest", "internal/testkit/certtest",
+			"internal/storage/journal/journaltest", "internal/storage/backup/location/s3test",
+			"internal/storage/postgres/pgtest", "internal/testkit/certtest",
 			"internal/base/tracing/tracingtest", "internal/testkit/bubble"},
 		Deny: []string{"github.com/stretchr/testify/...", "pgregory.net/rapid/..."},
 		Std:  []string{"testing/..."},

@@ -83,6 +83,13 @@ func (n *Node) registerCommands(s *httpapi.Server) {
 	})
 	n.registerReshard(s)
 	n.registerRules(s)
+	httpapi.Handle(s, spec.Backups, func(context.Context, spec.BackupsRequest) (spec.BackupsView, error) {
+		b := spec.BackupView{Path: "s3://bucket/drover-20260101T000000.000Z.backup", Began: "2026-01-01T00:00:00Z"}
+		return spec.BackupsView{
+			To: "s3://bucket/", Every: "1h0m0s", Keep: "720h0m0s", LastSuccess: &b, Warnings: []string{},
+			Backups: []spec.BackupView{b},
+		}, n.Err
+	})
 	httpapi.Handle(s, spec.DropType, func(_ context.Context, r spec.DropRequest) (spec.DropView, error) {
 		v := spec.DropView{
 			Type: r.Type, State: spec.DropRemoved, Shards: 4,

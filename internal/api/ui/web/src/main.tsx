@@ -7,6 +7,7 @@ import { EntityList } from "./entities/list";
 import { StuckWork } from "./entities/stuck";
 import { usePoll } from "./live";
 import { MapPanel } from "./map/panel";
+import { BackupsPanel } from "./panels/backups";
 import { Confirm } from "./panels/confirm";
 import { Copies } from "./panels/copies";
 import { Hottest } from "./panels/hottest";
@@ -69,6 +70,7 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
             <Strategies />
             <ReplicationPanel />
             <RulesPanel />
+            <BackupsPanel />
             <MemberList />
             <Letters />
           </div>

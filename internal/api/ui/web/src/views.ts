@@ -98,6 +98,19 @@ export interface ShardRows {
   shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
+export interface Backups {
+  to: string;
+  lastSuccess?: Backup;
+  lastFailure?: Backup;
+  warnings: string[];
+}
+
+export interface Backup {
+  path: string;
+  began: string;
+  error?: string;
+}
+
 export interface Rules {
   types: TypeRules[];
 }

@@ -1,0 +1,127 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const callBackups = "backups/1" // spec.BackupsRequest → spec.BackupsView, in JSON; to the leader
+
+const (
+	maxListedBackups = 1000
+	// listBackupsTimeout ends before the request does, so that the answer still has the last failure.
+	listBackupsTimeout = 3 * time.Second
+)
+
+// backupsAPI reports on scheduled backups.
+type backupsAPI struct {
+	schedule *schedule.Schedule // nil if this node has none
+	started  time.Time
+	raft     *control.Server
+	session  Session
+	calls    *rpc.Client
+}
+
+func newBackupsAPI(c Config) *backupsAPI {
+	a := &backupsAPI{schedule: c.Schedule, started: time.Now(), raft: c.Raft, session: c.Session, calls: c.Calls}
+	c.Mux.Handle(callBackups, rpc.Decoded(a.serve))
+	return a
+}
+
+func (a *backupsAPI) register(s *httpapi.Server) { httpapi.Handle(s, spec.Backups, a.get) }
+
+// get asks the leader, unless this node has a schedule. Then it can also tell if the leader lacks one.
+func (a *backupsAPI) get(ctx context.Context, r spec.BackupsRequest) (v spec.BackupsView, err error) {
+	if a.schedule != nil || a.session.Authority().Active < protocol.VersionOfBackupRecords {
+		return a.view(ctx, r), nil
+	}
+	body, err := cbor.Marshal(r)
+	if err == nil {
+		body, err = a.calls.CallLeader(ctx, callBackups, body, rpc.Read)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &v)
+	}
+	return v, err
+}
+
+func (a *backupsAPI) serve(ctx context.Context, _ transport.Peer, r spec.BackupsRequest) ([]byte, error) {
+	if !a.raft.Leads() {
+		return nil, rpc.ErrNotLeader
+	}
+	return json.Marshal(a.view(ctx, r))
+}
+
+func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.BackupsView {
+	v, s := spec.BackupsView{Warnings: []string{}}, a.schedule
+	if s == nil {
+		return v
+	}
+	var latest coordinator.Backups
+	var version uint8
+	a.raft.ViewState(func(state *coordinator.State) { latest, version = state.Backups(), state.Version() })
+	v.To, v.Every, v.Keep = s.To.Path(""), s.Every.String(), s.Keep.String()
+	v.LastSuccess, v.LastFailure = recordView(latest.Success), recordView(latest.Failure)
+	since := a.started
+	if v.LastSuccess != nil {
+		since = time.UnixMilli(latest.Success.Ended)
+	}
+	switch {
+	case version != 0 && version < protocol.VersionOfBackupRecords:
+		v.Warnings = append(v.Warnings, fmt.Sprintf("scheduled backups need cluster version %d: see drover cluster "+
+			"upgrade", protocol.VersionOfBackupRecords))
+	case latest.Failing:
+		v.Warnings = append(v.Warnings, "scheduled backups are failing: "+latest.Failure.Error)
+	case time.Since(since) > 2*s.Every+time.Minute:
+		v.Warnings = append(v.Warnings, fmt.Sprintf("no scheduled backup has been completed for %s: check that the "+
+			"leader's node.toml has [backup], and that a backup takes less than backup.every",
+			time.Since(since).Round(time.Minute)))
+	case latest.Success.Warning != "":
+		v.Warnings = append(v.Warnings, "scheduled backups: "+latest.Success.Warning)
+	}
+	if r.List {
+		a.list(ctx, &v)
+	}
+	return v
+}
+
+func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
+	ctx, cancel := context.WithTimeoutCause(ctx, listBackupsTimeout, errors.New("no answer in time"))
+	defer cancel()
+	backups, err := a.schedule.To.List(ctx)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		v.Warnings = append(v.Warnings, "the backups cannot be listed: "+err.Error())
+		return
+	}
+	for _, e := range backups[max(len(backups)-maxListedBackups, 0):] {
+		v.Backups = append(v.Backups, spec.BackupView{
+			Path: a.schedule.To.Path(e.Name), Began: e.Began.Format(time.RFC3339Nano), Bytes: uint64(e.Bytes),
+			Cluster: e.Cluster,
+		})
+	}
+}
+
+func recordView(r protocol.BackupRecord) *spec.BackupView {
+	if r.Name == "" {
+		return nil
+	}
+	path := strings.TrimSuffix(r.Location, "/") + "/" + r.Name
+	began := time.UnixMilli(r.Began).UTC().Format(time.RFC3339Nano)
+	return &spec.BackupView{Path: path, Began: began, Bytes: r.Bytes, Error: r.Error}
+}

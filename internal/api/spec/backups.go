@@ -1,0 +1,39 @@
+package spec
+
+import "github.com/droverhq/drover/internal/base/problem"
+
+// Backups is GET /cluster/backups.
+var Backups = declare[BackupsRequest, BackupsView](Route{
+	Method: "GET", Pattern: "/cluster/backups", Access: Read, Recent: true,
+	Summary:  "Show the schedule of backups, with the last success and the last failure",
+	Query:    []Param{{Name: "list", Doc: "1: also list the backups in the location", OneOf: onlyOne}},
+	Problems: []problem.Kind{problem.Unavailable},
+})
+
+// BackupsRequest asks for the state of scheduled backups.
+type BackupsRequest struct {
+	List bool `query:"list"`
+}
+
+// BackupsView is GET /cluster/backups.
+type BackupsView struct {
+	To    string `json:"to"` // empty if no backups are scheduled
+	Every string `json:"every,omitempty"`
+	Keep  string `json:"keep,omitempty"`
+
+	LastSuccess *BackupView `json:"lastSuccess,omitempty"`
+	LastFailure *BackupView `json:"lastFailure,omitempty"`
+	// Warnings say that backups are failing or overdue, or that their location needs attention.
+	Warnings []string `json:"warnings"`
+	// Backups are the newest 1000 in the location, oldest first.
+	Backups []BackupView `json:"backups,omitempty"`
+}
+
+// BackupView is a backup, or an attempt at one.
+type BackupView struct {
+	Path    string `json:"path"`
+	Began   string `json:"began"` // in RFC 3339
+	Bytes   uint64 `json:"bytes"`
+	Cluster string `json:"cluster,omitempty"` // in a list: the ID of the cluster that has scheduled it
+	Error   string `json:"error,omitempty"`
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/storage/backup/location"
+)
+
+func endpointFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("endpoint", "", "`URL` of the S3 server (default AWS_ENDPOINT_URL, or else Amazon S3)")
+}
+
+// backupSource has the flags that choose a backup to read.
+type backupSource struct{ endpoint, cluster *string }
+
+func backupSourceFlags(cmd *cobra.Command) backupSource {
+	return backupSource{endpointFlag(cmd), cmd.Flags().String("cluster", "",
+		"in a location with the scheduled backups of several clusters, choose the one whose `ID` begins so")}
+}
+
+// open opens a backup, or the newest of a location.
+func (s backupSource) open(ctx context.Context, arg string) (*location.File, error) {
+	f, err := location.Open(ctx, arg, *s.endpoint, *s.cluster)
+	if err != nil {
+		return nil, command.WithHint(err, "name a backup or its location; drover cluster backups LOCATION lists them")
+	}
+	return f, nil
+}
+
+func newBackupsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backups [LOCATION]",
+		Short: "List backups, and show the state of the scheduled ones",
+		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups in its
+location. With a directory or an s3:// URL, list the backups there; that needs no cluster.`,
+		Example: "  drover cluster backups\n  drover cluster backups s3://bucket/drover",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	endpoint, asJSON := endpointFlag(cmd), command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		var v spec.BackupsView
+		if len(args) == 0 {
+			v, err = client.Call(cmd.Context(), c, spec.Backups, spec.BackupsRequest{List: true})
+		} else {
+			v, err = listBackups(cmd.Context(), args[0], *endpoint)
+		}
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return command.WriteJSON(cmd.OutOrStdout(), v)
+		}
+		return writeBackups(cmd.OutOrStdout(), v)
+	})
+}
+
+func listBackups(ctx context.Context, where, endpoint string) (v spec.BackupsView, err error) {
+	l, err := location.New(where, endpoint)
+	if err != nil {
+		return v, command.UsageError(err, "drover cluster backups s3://bucket/drover")
+	}
+	backups, err := l.List(ctx)
+	if err != nil {
+		return v, command.WithHint(err, "check the location, and for a bucket --endpoint and the AWS_ variables")
+	}
+	v = spec.BackupsView{To: l.Path(""), Warnings: []string{}}
+	for _, e := range backups {
+		v.Backups = append(v.Backups, spec.BackupView{
+			Path: l.Path(e.Name), Began: e.Began.Format(time.RFC3339Nano), Bytes: uint64(e.Bytes),
+			Cluster: e.Cluster,
+		})
+	}
+	return v, nil
+}
+
+func writeBackups(to io.Writer, v spec.BackupsView) error {
+	if v.To == "" {
+		return command.WriteText(to, "no backups are scheduled: set backup.to in the node.toml of the coordinators\n")
+	}
+	err := command.Table(to, func(row func(...string)) {
+		row("BEGAN", "SIZE", "BACKUP")
+		for _, b := range v.Backups {
+			row(b.Began, command.ByteSize(b.Bytes), b.Path)
+		}
+	})
+	if err != nil || v.Every == "" {
+		return err
+	}
+	return command.Table(to, func(row func(...string)) {
+		row()
+		row("schedule", fmt.Sprintf("to %s, every %s, keep %s", v.To, v.Every, v.Keep))
+		if b := v.LastSuccess; b != nil {
+			row("last success", b.Began)
+		}
+		if b := v.LastFailure; b != nil {
+			row("last failure", b.Began+": "+b.Error)
+		}
+		for _, w := range v.Warnings {
+			row("warning", w)
+		}
+	})
+}

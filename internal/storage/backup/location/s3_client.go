@@ -1,0 +1,92 @@
+package location
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const (
+	// attempts is how often the library sends a request. It waits up to a second in between.
+	attempts           = 6
+	credentialsTimeout = 10 * time.Second
+)
+
+// newClient follows the variables of the AWS command line.
+func newClient(endpoint string) (*minio.Core, error) {
+	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
+		"https://s3.amazonaws.com")
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
+		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		return nil, errors.New("the S3 endpoint is not valid: want http://HOST:PORT or https://HOST:PORT")
+	}
+	transport, err := minio.DefaultTransport(u.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
+	if path := os.Getenv("AWS_CA_BUNDLE"); path != "" && u.Scheme == "https" {
+		pem, err := os.ReadFile(path)
+		if transport.TLSClientConfig.RootCAs = x509.NewCertPool(); err != nil {
+			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+		}
+		if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no certificate in PEM", path)
+		}
+	}
+	return minio.NewCore(u.Host, &minio.Options{
+		Creds: credentials.New(&firstProvider{providers: providers()}), Secure: u.Scheme == "https",
+		Transport: transport, MaxRetries: attempts,
+		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+	})
+}
+
+// providers returns the sources of credentials, in their order. The one for roles falls back to the instance's metadata
+// service, so it is used only if a variable names another source for it, or permits that.
+func providers() []credentials.Provider {
+	list := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
+	role := cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"))
+	if role != "" || strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "false") {
+		list = append(list, &credentials.IAM{Client: &http.Client{Timeout: credentialsTimeout}})
+	}
+	return list
+}
+
+// firstProvider takes the first credentials that it finds. Unlike the library's chain, it fails if there are none.
+type firstProvider struct {
+	providers []credentials.Provider
+	current   credentials.Provider
+}
+
+func (f *firstProvider) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	cause := "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false to use the role of " +
+		"the instance"
+	for _, p := range f.providers {
+		v, err := p.RetrieveWithCredContext(c)
+		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
+			f.current = p
+			return v, nil
+		}
+		if _, isRole := p.(*credentials.IAM); isRole && err != nil {
+			cause = "the role cannot be assumed: " + err.Error()
+		}
+	}
+	f.current = nil
+	return credentials.Value{}, errors.New("there are no credentials: " + cause)
+}
+
+func (f *firstProvider) Retrieve() (credentials.Value, error) { return f.RetrieveWithCredContext(nil) }
+
+func (f *firstProvider) IsExpired() bool {
+	return f.current == nil || f.current.IsExpired()
+}

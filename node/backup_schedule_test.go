@@ -1,0 +1,74 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/storage/backup/location"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+)
+
+func (m *member) scheduledBackups(t *testing.T) spec.BackupsView {
+	v, err := client.Call(t.Context(), m.api(t), spec.Backups, spec.BackupsRequest{List: true})
+	require.NoError(t, err)
+	return v
+}
+
+func TestScheduledBackups(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const every = 20 * time.Second
+		dir := filepath.Join(t.TempDir(), "backups")
+		require.NoError(t, os.Mkdir(dir, 0o700))
+		old := time.Now().Add(-time.Hour)
+		foreign := []string{location.Name(old, ""), location.Name(old, "aaaaaaaa-0000-0000-0000-000000000001")}
+		for _, name := range foreign {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		}
+		f, _, _, _ := replicatedThree(t, func(c *Config) {
+			c.Backup = config.Backup{To: dir, Every: every, Keep: 3*every + every/2}
+		})
+		midInterval := func(n int) {
+			bubble.Sleep(time.Until(time.Now().Truncate(every).Add(time.Duration(n)*every + every/2)))
+		}
+
+		midInterval(3)
+		require.NoError(t, f.stop(f.leader()))
+		midInterval(2)
+		m := f.leader()
+		v := m.scheduledBackups(t)
+		assert.Empty(t, v.Warnings)
+		require.Len(t, v.Backups, len(foreign)+4, "retention spares the backups of others")
+		for i, b := range v.Backups[len(foreign):] {
+			began, err := time.Parse(time.RFC3339, b.Began)
+			require.NoError(t, err)
+			assert.WithinDuration(t, time.Now().Add(time.Duration(i-3)*every-every/2), began, 2*time.Second)
+		}
+		assert.Equal(t, v.LastSuccess.Path, v.Backups[len(v.Backups)-1].Path)
+		m.awaitEvent(t, events.BackupTaken, ".*"+filepath.Base(v.LastSuccess.Path))
+
+		require.NoError(t, os.Rename(dir, dir+".away"))
+		require.NoError(t, os.WriteFile(dir, nil, 0o600))
+		midInterval(1)
+		failing := m.scheduledBackups(t)
+		assert.Equal(t, v.LastSuccess, failing.LastSuccess)
+		assert.Contains(t, failing.LastFailure.Error, dir)
+		assert.NotEmpty(t, failing.Warnings)
+		m.awaitEvent(t, events.BackupFailed, "")
+
+		require.NoError(t, os.Remove(dir))
+		require.Eventually(t, func() bool { return len(m.scheduledBackups(t).Backups) > 0 }, 2*every, time.Second)
+		bubble.Sleep(time.Second)
+		assert.Len(t, m.scheduledBackups(t).Warnings, 1, "the backup before it is missing")
+		midInterval(1)
+		assert.Empty(t, m.scheduledBackups(t).Warnings)
+	})
+}
