@@ -56,7 +56,7 @@ func (e *entity) failed(was *retry, f sharding.Failure, out *output) *retry {
 	return r
 }
 
-// refused reports, for the log, a refusal that no command receives.
+// refused reports a refusal that no command receives.
 func refused(was *retry, f sharding.Failure, out *output) {
 	if f.Tries = 1; was != nil {
 		f.Tries += was.Tries

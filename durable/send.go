@@ -224,6 +224,9 @@ func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *outp
 		if a.Refused != nil {
 			refused(s.Retry, s.failure(a.Refused), out)
 		}
+		if a.Refused != nil && s.Effect == "" {
+			out.Undelivered = append(out.Undelivered, s.failure(fmt.Errorf("%s: %w", a.Refused.Code, a.Refused)))
+		}
 		out.write(gone(keyOf(rowOpen, s.number)))
 		return
 	}

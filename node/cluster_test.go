@@ -476,6 +476,7 @@ func testMetricsAreDocumented(t *testing.T) {
 	c.Types = append(c.Types, f.keeping("a").Types...)
 	c.Gossip.KeysFile = t.TempDir() + "/gossip.keys"
 	put(t, c.Gossip.KeysFile, []byte(strings.Repeat("A", 32)))
+	c.Backup.To = t.TempDir()
 	a := f.start(c)
 	a.add(t, "x", 1)
 	f.settled()

@@ -158,11 +158,13 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
-	return slices.Concat(
-		n.reloader.Warnings(),
-		n.certificates.warnings(),
-		n.peerWarnings(),
-	)
+	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings())
+	for _, t := range n.cfg.Types {
+		if w := n.data.RefusedSendsWarning(sharding.TypeName(t.Name)); w != "" {
+			all = append(all, w)
+		}
+	}
+	return all
 }
 
 // peerWarnings names the keys and certificates that keep this node from talking to others.

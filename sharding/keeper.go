@@ -61,6 +61,8 @@ type Outcome struct {
 	Start   []Start // likewise
 	// Failed is what the entity does by itself and has failed with, for the log.
 	Failed *Failure
+	// Undelivered are the commands that it has sent, that were refused, and whose answers it does not take.
+	Undelivered []Failure
 	// Reload has the entity made anew from what it has kept: what it has in memory is worth nothing any more.
 	Reload bool
 }

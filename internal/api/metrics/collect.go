@@ -115,6 +115,7 @@ func (s scrape) dataPlane() {
 		s.gauge("drover_shards", float64(shards), string(t))
 		stuck, _ := s.Data.StuckWork(t)
 		s.gauge("drover_stuck_work", float64(stuck), string(t))
+		s.count("drover_sends_refused_total", s.Data.RefusedSends(t), string(t))
 		s.latencies(t)
 	}
 }

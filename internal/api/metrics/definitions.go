@@ -24,6 +24,7 @@ var Definitions = []Definition{
 	{"drover_service_limit_turns", "Adaptive limit on the turns inside a service.", []string{"type"}},
 	{"drover_service_admitted_turns", "Turns of a service that count against the limit.", []string{"type"}},
 	{"drover_dead_letters_total", "Messages not delivered to an entity or routee.", nil},
+	{"drover_sends_refused_total", "Sends that were refused and have no then, by the sender's type.", []string{"type"}},
 	{"drover_entity_panics_total", "Panics in entity code.", nil},
 	{"drover_bad_frames_total", "Frames that were malformed or used the wrong connection.", nil},
 	{"drover_sender_claims_dropped_total",

@@ -135,12 +135,13 @@ type ServiceNodeView struct {
 // ServiceShadowView is a shadow with its counts of turns, summed over the hosts that are up.
 type ServiceShadowView struct {
 	ServiceCodeView
-	Compared  uint64               `json:"compared"`
-	Different uint64               `json:"different"`           // of Compared
-	Skipped   uint64               `json:"skipped"`             // not sampled, or with a state too new for the shadow
-	Errors    uint64               `json:"errors"`              // sent, without a valid answer
-	LastError string               `json:"lastError,omitempty"` // of any host
-	Commands  []ServiceCommandView `json:"commands"`            // by name
+	Compared   uint64               `json:"compared"`
+	Different  uint64               `json:"different"`            // of Compared
+	Skipped    uint64               `json:"skipped"`              // not sampled, or with a state too new for the shadow
+	NewerState uint64               `json:"newerState,omitempty"` // those of Skipped with such a state
+	Errors     uint64               `json:"errors"`               // sent, without a valid answer
+	LastError  string               `json:"lastError,omitempty"`  // of any host
+	Commands   []ServiceCommandView `json:"commands"`             // by name
 }
 
 // ServiceCommandView counts the compared turns of one command, "alarm NAME" or "answer NAME".

@@ -113,6 +113,10 @@ func writeShadow(w io.Writer, r shadowReport) error {
 }
 
 func shadowSummary(s *spec.ServiceShadowView) string {
-	return fmt.Sprintf("shadow %s: %d turns compared, %d different, %d skipped, %d with errors",
+	text := fmt.Sprintf("shadow %s: %d turns compared, %d different, %d skipped, %d with errors",
 		codeText(s.ServiceCodeView), s.Compared, s.Different, s.Skipped, s.Errors)
+	if s.NewerState > 0 {
+		text += fmt.Sprintf("; %d were skipped because their state has a newer version than the shadow's", s.NewerState)
+	}
+	return text
 }

@@ -40,10 +40,11 @@ type shell struct {
 
 	waitUntil, restUntil time.Time // see forwarding.go
 
-	_          cpu.CacheLinePad
-	latencies  Latencies
-	congestion congestion
-	overload   overloadStats
+	_            cpu.CacheLinePad
+	latencies    Latencies
+	congestion   congestion
+	overload     overloadStats
+	refusedSends refusedSends
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -119,6 +120,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Advance:  s.advanceSplit,
 
 			ServiceCalls:   t.ServiceCalls,
+			SendRefused:    s.sendRefused,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
 			HasSuccessor:   func(shard sharding.ShardID) bool { return p.hasSuccessor(t.Info, shard) },

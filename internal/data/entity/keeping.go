@@ -165,6 +165,7 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 		out = k.keeper.Handle(in)
 	}
 	k.cell.warn(out.Failed)
+	k.cell.reportUndelivered(out.Undelivered)
 	at, open := k.keeper.Due()
 	indexed := k.wants(at, open)
 	id := k.cell.id

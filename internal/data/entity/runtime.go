@@ -58,6 +58,8 @@ type Config struct {
 	Unbegun func(d *protocol.Deliver, why string)
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
 	Misfit func(d *protocol.Deliver, why string)
+	// SendRefused takes a Send of an entity that was refused and has no then. It may be nil.
+	SendRefused func(from string, f sharding.Failure)
 	// Panicked counts panics of entity code.
 	Panicked func()
 	// Room bounds what waits in the mailboxes, together with what else waits on the node, so that senders cannot fill

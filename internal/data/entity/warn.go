@@ -41,6 +41,14 @@ func (c *cell) warn(f *sharding.Failure) {
 	log.Warn(what, "tries", f.Tries, "error", f.Err, "repeated", hidden)
 }
 
+func (c *cell) reportUndelivered(sends []sharding.Failure) {
+	for _, f := range sends {
+		if report := c.shard.rt.cfg.SendRefused; report != nil {
+			report(c.id, f)
+		}
+	}
+}
+
 // ignores is how long an effect may go on after its context has ended before the log names it.
 const ignores = 10 * time.Second
 

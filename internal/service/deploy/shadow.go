@@ -87,6 +87,7 @@ func (s *shadow) offer(entities []*contract.Entity, results []*contract.Result, 
 		case r == nil:
 		case entities[i].Version > s.version:
 			s.counts.Skipped += uint64(len(r.Turns))
+			s.counts.NewerState += uint64(len(r.Turns))
 			c.turns -= uint64(len(r.Turns))
 		default: // the runtime goes on using what it has passed
 			e, result := *entities[i], *r

@@ -109,7 +109,8 @@ func TestShadowCounts(t *testing.T) {
 
 		counts, differences := s.snapshot()
 		assert.Contains(t, counts.LastError, "replay")
-		counts.LastError = ""
+		assert.EqualValues(t, 1, counts.NewerState)
+		counts.LastError, counts.NewerState = "", 0
 		assert.Equal(t, spec.ServiceShadowView{
 			Compared: 3, Different: 2, Skipped: 1, Errors: 2,
 			Commands: []spec.ServiceCommandView{

@@ -208,6 +208,7 @@ func serviceView(
 
 func mergeCounts(v *spec.ServiceShadowView, other spec.ServiceShadowView) {
 	v.Skipped += other.Skipped
+	v.NewerState += other.NewerState
 	v.Errors += other.Errors
 	v.LastError = cmp.Or(v.LastError, other.LastError)
 	for _, c := range other.Commands {

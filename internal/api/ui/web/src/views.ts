@@ -293,6 +293,7 @@ export interface ServiceShadow extends Code {
   compared: number;
   different: number;
   skipped: number;
+  newerState?: number;
   errors: number;
   lastError?: string;
   commands: { command: string; compared: number; different: number }[];

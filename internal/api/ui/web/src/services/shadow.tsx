@@ -42,7 +42,7 @@ function Differences({ type }: { type: string }) {
 }
 
 export function ShadowCard({ service, shadow }: { service: Service; shadow: ServiceShadow }) {
-  const { compared, different, skipped, errors, lastError } = shadow;
+  const { compared, different, skipped, newerState, errors, lastError } = shadow;
   const worstFirst = shadow.commands.toSorted((a, b) => b.different - a.different);
   return (
     <div class="stack shadow">
@@ -64,6 +64,7 @@ export function ShadowCard({ service, shadow }: { service: Service; shadow: Serv
         </b>{" "}
         <span class="dim">
           {figure(skipped)} skipped, {figure(errors)} with errors.
+          {newerState ? ` It cannot read the newer state version of ${count(newerState, "skipped turn")}.` : ""}
         </span>
       </p>
       {lastError && (
