@@ -606,4 +606,5 @@ var tables = []table{
 		},
 	},
 	telemetryTable,
+	backupTable,
 }

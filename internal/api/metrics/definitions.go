@@ -24,6 +24,7 @@ var Definitions = []Definition{
 	{"drover_service_limit_turns", "Adaptive limit on the turns inside a service.", []string{"type"}},
 	{"drover_service_admitted_turns", "Turns of a service that count against the limit.", []string{"type"}},
 	{"drover_dead_letters_total", "Messages not delivered to an entity or routee.", nil},
+	{"drover_sends_refused_total", "Sends that were refused and have no then, by the sender's type.", []string{"type"}},
 	{"drover_entity_panics_total", "Panics in entity code.", nil},
 	{"drover_bad_frames_total", "Frames that were malformed or used the wrong connection.", nil},
 	{"drover_sender_claims_dropped_total",
@@ -153,5 +154,10 @@ var Definitions = []Definition{
 	{"drover_corruptions_total", "Corrupt replicas found on this node by scrubs and reads.", nil},
 	{"drover_scrub_finished_timestamp_seconds",
 		"Unix time at which the latest scrub finished; 0 if none has since the node started.", nil},
+	{"drover_backup_interval_seconds", "backup.every, in seconds. Only on coordinators that schedule backups.", nil},
+	{"drover_backup_success_timestamp_seconds",
+		"Unix time at which the latest scheduled backup was completed; 0 if none has been.", nil},
+	{"drover_backup_bytes", "Size of the latest scheduled backup, in bytes.", nil},
+	{"drover_backup_failing", "1 if the latest attempt at a scheduled backup has failed.", nil},
 	{"drover_records_bytes", "Size of the recorded strategy calls in data_dir, in bytes.", nil},
 }

@@ -40,11 +40,12 @@ type shell struct {
 
 	waitUntil, restUntil time.Time // see forwarding.go
 
-	_          cpu.CacheLinePad
-	latencies  Latencies
-	congestion congestion
-	overload   overloadStats
-	sent       sentCounts
+	_            cpu.CacheLinePad
+	latencies    Latencies
+	congestion   congestion
+	overload     overloadStats
+	sent         sentCounts
+	refusedSends refusedSends
 }
 
 // regionItem is an event, or one of the three kinds of data that come by the million and skip the interface.
@@ -122,6 +123,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 
 			KeySeparator:   t.Info.KeySeparator,
 			ServiceCalls:   t.ServiceCalls,
+			SendRefused:    s.sendRefused,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
 			HasSuccessor:   func(shard sharding.ShardID) bool { return p.hasSuccessor(t.Info, shard) },

@@ -7,6 +7,7 @@ import { EntityList } from "./entities/list";
 import { StuckWork } from "./entities/stuck";
 import { usePoll } from "./live";
 import { MapPanel } from "./map/panel";
+import { BackupsPanel } from "./panels/backups";
 import { ColocationPanel } from "./panels/colocation";
 import { Confirm } from "./panels/confirm";
 import { Copies } from "./panels/copies";
@@ -71,6 +72,7 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
             <ReplicationPanel />
             <RulesPanel />
             <ColocationPanel />
+            <BackupsPanel />
             <MemberList />
             <Letters />
           </div>

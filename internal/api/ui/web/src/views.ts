@@ -98,6 +98,19 @@ export interface ShardRows {
   shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
+export interface Backups {
+  to: string;
+  lastSuccess?: Backup;
+  lastFailure?: Backup;
+  warnings: string[];
+}
+
+export interface Backup {
+  path: string;
+  began: string;
+  error?: string;
+}
+
 export interface Rules {
   types: TypeRules[];
 }
@@ -287,6 +300,7 @@ export interface ServiceShadow extends Code {
   compared: number;
   different: number;
   skipped: number;
+  newerState?: number;
   errors: number;
   lastError?: string;
   commands: { command: string; compared: number; different: number }[];
