@@ -114,6 +114,9 @@ func anythingHappens(t *rapid.T, off Mutations) {
 		t.Fatalf("left undone: idle: %t, %d orders, %d handovers\n%s", r.scheduler.Idle(),
 			len(r.driven), len(s.typeAt("t").handovers), out.String())
 	}
+	if expiries := strings.Count(out.String(), NoteLeaseLapsed); expiries > 1 {
+		w.pass(time.Minute) // a node whose lease keeps expiring is passed over for so long, and then gets its shards
+	}
 	before := allRecords(s)
 	w.pass(10 * time.Second)
 	require.Equal(t, before, allRecords(s), "nothing moves without a reason (I16)")
