@@ -109,6 +109,7 @@ type ruledNode struct {
 	store     sharding.Incarnation
 	forbidden bool
 	rank      int
+	hosts     bool
 	sound     bool // it has one process, which is healthy and does not drain
 	unclear   bool // it has processes with different tags
 }
@@ -125,6 +126,7 @@ func nodesUnder(s *coordinator.State, t sharding.TypeName) (nodes ruledNodes) {
 		labels := selector.Labels{Name: string(m.Member.Node), Zone: m.Info.Zone, Tags: m.Info.Tags}
 		n := ruledNode{
 			name: m.Member.Node, store: m.Info.Store, forbidden: !rules.Permits(labels), rank: rules.Rank(labels),
+			hosts: slices.Contains(m.Hosts, t),
 			sound: len(m.Conditions) == 0 && !m.Drains(t) && slices.Contains(m.Hosts, t),
 		}
 		if last := len(nodes) - 1; last >= 0 && nodes[last].name == n.name {
@@ -238,13 +240,23 @@ func (w *world) badMove(nodes ruledNodes, e *protocol.Entry, ch Change) string {
 		return ""
 	}
 	for _, n := range nodes {
-		if n.forbidden && !w.rules.drained[n.name] && was.Has(n.store) && was.IsStandby(n.store) &&
+		if n.forbidden && n.hosts && !w.rules.drained[n.name] && was.Has(n.store) && was.IsStandby(n.store) &&
 			!slices.ContainsFunc(is.Standbys(), func(s sharding.Incarnation) bool { return !was.IsStandby(s) }) &&
 			!is.IsStandby(n.store) {
 			return fmt.Sprintf("loses its standby on node %s without a replacement", n.name)
 		}
 	}
 	return ""
+}
+
+// drainBound is a little more than the backoff of a shard that its owner has just yielded.
+const drainBound = 35 * time.Second
+
+// awaitsDrain reports whether the run has to go on, because the final rule may still be moving a shard.
+func (w *world) awaitsDrain() bool {
+	p := w.leaderProc()
+	return w.opts.rules && p != nil && w.now < int64(faultsTill+drainBound) &&
+		len(p.machine.State().Rules(w.keeps()).Violations) > 0
 }
 
 // rulesSettled checks that the node which the final rule forbids has nothing left.
