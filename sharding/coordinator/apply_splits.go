@@ -121,6 +121,10 @@ func (s *State) mayReshard(e *protocol.Reshard) Result {
 	case all > sharding.MaxAllShards:
 		return refuse(CodeRefused, "type %s cannot have %d shards: all types together would have %d, and the limit "+
 			"is %d", t.name, e.Shards, all, sharding.MaxAllShards)
+	case s.outgrownFollower(t, e.Shards) != nil:
+		return refuse(CodeConflict, "type %s cannot have more shards than %s, which follows it: first run drover "+
+			"cluster reshard %[2]s --shards %d, and let that finish", t.name, s.outgrownFollower(t, e.Shards).name,
+			e.Shards)
 	case s.restoring.UnderWay() && !t.isDoubling(): // a reshard in progress can still be paused and resumed
 		return refuse(CodeConflict, "the restore of backup %s is not finished: run drover cluster restore with it "+
 			"again first", s.restoring.Backup)
@@ -379,9 +383,10 @@ func (s *State) reviewSplit(t *typeState, child uint32) {
 	}
 }
 
-// accepts reports whether a node's number of shards fits the type.
+// accepts reports whether a node's number of shards and key separator fit the type.
 func (t *typeState) accepts(g *protocol.RegionInfo) bool {
-	return t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.initial())
+	return g.KeySeparator == t.separator &&
+		(t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.initial()))
 }
 
 // mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type

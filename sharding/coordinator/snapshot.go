@@ -33,6 +33,7 @@ type snapshotForm struct {
 	Types      []typeForm           `cbor:"16,keyasint"`
 	Activated  int64                `cbor:"17,keyasint,omitempty" since:"2"`
 	Restoring  protocol.Restore     `cbor:"70,keyasint,omitzero" since:"3"`
+	Backups    Backups              `cbor:"71,keyasint,omitzero" since:"9"`
 
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
 
@@ -110,6 +111,8 @@ type typeForm struct {
 	Reshard resharding `cbor:"29,keyasint,omitzero" since:"8"`
 
 	Rules rules `cbor:"30,keyasint,omitzero" since:"9"`
+
+	KeySeparator string `cbor:"31,keyasint,omitempty" since:"9"`
 }
 
 type copiesForm struct {
@@ -206,6 +209,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		Label:      s.label,
 		BaseEpoch:  s.baseEpoch,
 		Restoring:  s.restoring,
+		Backups:    s.backups,
 		Settings:   s.settings,
 		LongestTTL: s.longestTTL,
 		Paused:     s.paused,
@@ -273,6 +277,8 @@ func (t *typeState) form() typeForm {
 		Usage:       t.usage,
 		Reshard:     t.reshard,
 		Rules:       t.rules.clone(),
+
+		KeySeparator: t.separator,
 	}
 	if t.store != nil {
 		f.Store = pack32(t.store)
@@ -315,6 +321,7 @@ func (s *State) Restore(b []byte) error {
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
+	n.backups = f.Backups
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})
@@ -363,7 +370,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
-	t.database, t.usage = f.Database, f.Usage
+	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

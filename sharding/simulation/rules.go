@@ -24,10 +24,14 @@ type worldRules struct {
 	drained   map[sharding.NodeID]bool     // at any time
 	owners    map[ShardKey]sharding.NodeID // the latest
 	inherited map[ShardKey]bool            // its owner was forbidden when it got the shard
+	reunionBy int64                        // see awaitsReunion
 }
 
-// labelNode puts a node's tags into its registration.
+// labelNode puts a node's tags and version into its registration.
 func (w *world) labelNode(n *node, info *protocol.NodeInfo) {
+	if w.opts.rules {
+		info.MaxWire = protocol.Newest
+	}
 	if w.opts.rules && !n.untagged {
 		info.Tags = map[string]string{"region": "eu"}
 	}
@@ -105,6 +109,7 @@ type ruledNode struct {
 	store     sharding.Incarnation
 	forbidden bool
 	rank      int
+	hosts     bool
 	sound     bool // it has one process, which is healthy and does not drain
 	unclear   bool // it has processes with different tags
 }
@@ -121,6 +126,7 @@ func nodesUnder(s *coordinator.State, t sharding.TypeName) (nodes ruledNodes) {
 		labels := selector.Labels{Name: string(m.Member.Node), Zone: m.Info.Zone, Tags: m.Info.Tags}
 		n := ruledNode{
 			name: m.Member.Node, store: m.Info.Store, forbidden: !rules.Permits(labels), rank: rules.Rank(labels),
+			hosts: slices.Contains(m.Hosts, t),
 			sound: len(m.Conditions) == 0 && !m.Drains(t) && slices.Contains(m.Hosts, t),
 		}
 		if last := len(nodes) - 1; last >= 0 && nodes[last].name == n.name {
@@ -139,12 +145,22 @@ func (nodes ruledNodes) named(name sharding.NodeID) ruledNode {
 	return ruledNode{}
 }
 
+// liftsPin reports whether require keeps a pin from holding: it is to a forbidden node, or the shard has to leave one.
+func liftsPin(s *coordinator.State, p protocol.PinShard) bool {
+	nodes := nodesUnder(s, p.Type)
+	r, _ := s.Shard(p.Type, p.Shard)
+	return nodes.named(p.Node).forbidden || nodes.named(r.Owner.Node).forbidden
+}
+
 // judgeRules checks the state after an entry (I33).
 func (w *world) judgeRules(s *coordinator.State, a Applied) {
 	if e := a.Entry.SetRule; e != nil && e.Rule == protocol.RuleRequire {
 		w.rules.confirmed[e.Type] = true
 		w.rules.final[e.Type] = w.rules.finalRule != "" &&
 			s.Rules(e.Type).Require == w.rules.finalRule
+	}
+	if e := a.Entry.PlanMoves; e != nil && e.Decision.Cause == protocol.CauseColocate {
+		w.result.followed += len(a.Changes)
 	}
 	for _, m := range s.Members() {
 		w.rules.drained[m.Member.Node] = w.rules.drained[m.Member.Node] || m.Draining || len(m.DrainingTypes) > 0
@@ -166,7 +182,8 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 			}
 			x, _ := s.Explain(t.name, ch.Key.Shard)
 			w.followOwner(nodes, ch)
-			if why := cmp.Or(w.badGrant(nodes, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch)); why != "" {
+			why := cmp.Or(w.badGrant(nodes, a.Entry, ch, x.Decision.Cause), w.badMove(nodes, a.Entry, ch))
+			if why != "" {
 				w.fail("I33", "entry %d (%s): %v %s", a.Index, a.Entry.Kind, ch.Key, why)
 			}
 		}
@@ -181,14 +198,17 @@ func (w *world) followOwner(nodes ruledNodes, ch Change) {
 }
 
 // badGrant says why a new owner breaks a rule, or returns "".
-func (w *world) badGrant(nodes ruledNodes, ch Change, cause protocol.Cause) string {
+func (w *world) badGrant(nodes ruledNodes, e *protocol.Entry, ch Change, cause protocol.Cause) string {
 	owner := nodes.named(ch.After.Owner.Node)
 	if ch.After.Owner.IsZero() || ch.After.Epoch == ch.Before.Epoch || owner.unclear {
 		return ""
 	}
 	was := ch.Before
+	isHeir := e.GiveUpStore != nil && slices.ContainsFunc(e.GiveUpStore.Heirs, func(h protocol.Heir) bool {
+		return h.Copy.Shard == ch.Key.Shard && h.Copy.Store == owner.store // an older replica, which was there already
+	})
 	hadState := ch.Key.Type == w.keeps() &&
-		(was.Copies.Has(owner.store) || was.Awaits == owner.store || was.Owner.Node == owner.name)
+		(isHeir || was.Copies.Has(owner.store) || was.Awaits == owner.store || was.Owner.Node == owner.name)
 	if owner.forbidden && (!hadState || cause == protocol.CauseSplit) {
 		return fmt.Sprintf("goes to the forbidden node %s (cause %q)", owner.name, cause)
 	}
@@ -220,13 +240,23 @@ func (w *world) badMove(nodes ruledNodes, e *protocol.Entry, ch Change) string {
 		return ""
 	}
 	for _, n := range nodes {
-		if n.forbidden && !w.rules.drained[n.name] && was.Has(n.store) && was.IsStandby(n.store) &&
+		if n.forbidden && n.hosts && !w.rules.drained[n.name] && was.Has(n.store) && was.IsStandby(n.store) &&
 			!slices.ContainsFunc(is.Standbys(), func(s sharding.Incarnation) bool { return !was.IsStandby(s) }) &&
 			!is.IsStandby(n.store) {
 			return fmt.Sprintf("loses its standby on node %s without a replacement", n.name)
 		}
 	}
 	return ""
+}
+
+// drainBound is a little more than the backoff of a shard that its owner has just yielded.
+const drainBound = 35 * time.Second
+
+// awaitsDrain reports whether the run has to go on, because the final rule may still be moving a shard.
+func (w *world) awaitsDrain() bool {
+	p := w.leaderProc()
+	return w.opts.rules && p != nil && w.now < int64(faultsTill+drainBound) &&
+		len(p.machine.State().Rules(w.keeps()).Violations) > 0
 }
 
 // rulesSettled checks that the node which the final rule forbids has nothing left.

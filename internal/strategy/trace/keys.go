@@ -12,10 +12,7 @@ import (
 
 // locate returns an entity's shard key and its shard. Nothing else in this package maps IDs to shards.
 func locate(id, separator string, shards int) (key string, shard int) {
-	if key = id; separator != "" {
-		key, _, _ = strings.Cut(id, separator)
-	}
-	return key, int(sharding.ShardOf(key, uint32(shards)))
+	return sharding.ShardKey(id, separator), int(sharding.ShardOfEntity(id, separator, uint32(shards)))
 }
 
 // heavyKeyCount bounds heavyKeys. Every key with more than one in so many messages is among them.

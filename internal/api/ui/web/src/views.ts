@@ -98,6 +98,19 @@ export interface ShardRows {
   shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
+export interface Backups {
+  to: string;
+  lastSuccess?: Backup;
+  lastFailure?: Backup;
+  warnings: string[];
+}
+
+export interface Backup {
+  path: string;
+  began: string;
+  error?: string;
+}
+
 export interface Rules {
   types: TypeRules[];
 }
@@ -108,6 +121,11 @@ export interface TypeRules {
   prefer: string[];
   unpreferred: number;
   violations: Violation[];
+  key_separator?: string;
+  colocate_with?: string;
+  colocateInactive?: string;
+  apart?: number;
+  apartShards?: number[];
 }
 
 export interface Violation {
@@ -209,6 +227,8 @@ export interface Explanation extends Decision {
   pinned?: string;
   lastRebalance?: string;
   deferred?: string;
+  follows?: { type: string; shard: number };
+  apart?: string;
 }
 
 export interface Use {
@@ -280,6 +300,7 @@ export interface ServiceShadow extends Code {
   compared: number;
   different: number;
   skipped: number;
+  newerState?: number;
   errors: number;
   lastError?: string;
   commands: { command: string; compared: number; different: number }[];
