@@ -282,7 +282,11 @@ func (l *Limit) turns(waiting int) int {
 // TurnsAfter returns the most turns that an entity should have in a call, after one with so many turns has taken so
 // long. An entity whose turns are expensive would otherwise take far more time than the others.
 func (l *Limit) TurnsAfter(turns int, took time.Duration) int {
-	return max(int(math.Ceil(float64(turns)*float64(l.baseTarget)/float64(max(took, time.Microsecond)))), 1)
+	fit := float64(turns) * float64(l.baseTarget) / float64(max(took, time.Microsecond))
+	if took > 2*queueingDelay*time.Duration(turns) { // one turn too many would be felt
+		return max(int(fit), 1)
+	}
+	return max(int(math.Ceil(fit)), 1)
 }
 
 func (l *Limit) hold() time.Duration { return max(minHold, 2*l.latency, 2*l.baseline) }

@@ -47,6 +47,9 @@ func (d *drain) tick(elapsed time.Duration, waiting int, stalled, settling bool)
 		}
 	default:
 		d.standing -= elapsed
+		if float64(d.served)*d.busy > d.items*float64(elapsed) { // a line that waits for one slow turn leaves at once
+			d.busy, d.items = d.busy+float64(elapsed), d.items+float64(d.served)
+		}
 	}
 	if d.unbroken += elapsed; waiting == 0 || d.emptied {
 		d.unbroken = 0
