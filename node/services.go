@@ -95,6 +95,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Strategies: n.strategies,
 		Deployer:   n.deployer,
 		Backups:    n.backups,
+		Cuts:       n.backups,
 		Drops:      n.drops,
 		Watches:    s.watches,
 		Lists:      listing.New(n.data, n.raft, n.calls, &n.mux),

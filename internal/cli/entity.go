@@ -30,6 +30,7 @@ func newEntityCommand() *cobra.Command {
 		newRetryCommand(),
 		newSkipCommand(),
 		newDeleteCommand(),
+		newExportCommand(),
 	)
 }
 

@@ -303,7 +303,9 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	// theirs is that of node.toml, of the entity, of the routee; cluster adopt needs a database, and is tested in e2e
-	own := []string{"config show", "entity ask", "entity watch", "entity log", "router ask", "cluster adopt"}
+	own := []string{
+		"config show", "entity ask", "entity watch", "entity log", "entity export", "router ask", "cluster adopt",
+	}
 	var without []string
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {

@@ -47,6 +47,7 @@ const (
 	VersionOfBatches    = 8
 
 	VersionOfRules = 9
+	VersionOfData  = 9
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

@@ -4,6 +4,7 @@
 // Each group of routes is a small service with its own file, which registers its operations:
 //
 //	entities.go    ask, tell, dead letters, and the entity admin routes
+//	data.go        what the routes for stored states need from the cluster
 //	routers.go     routers
 //	members.go     members and the leader
 //	shards.go      the shard list, shard statistics and explain
@@ -46,6 +47,7 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
@@ -81,6 +83,7 @@ type ShardMap interface {
 type Entities interface {
 	entityadmin.Local
 	Overload
+	CheckData(t sharding.TypeName, operation string) error
 	CountHTTPRefusal(sharding.TypeName)
 	Owner(t sharding.TypeName, id string) sharding.Member
 	Mailbox(t sharding.TypeName, id string) entity.Mailbox
@@ -135,6 +138,7 @@ type Config struct {
 	Strategies *swap.Service
 	Deployer   httpapi.Deployer
 	Backups    httpapi.Archivist
+	Cuts       backup.Cluster // for exports
 	Drops      *drop.Service
 	Watches    httpapi.EntityWatcher
 	Lists      httpapi.EntityLister

@@ -11,6 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/entityadmin"
+	"github.com/droverhq/drover/internal/api/entitydata"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -37,6 +38,7 @@ type entityAPI struct {
 	entities Entities
 	shardMap ShardMap
 	cluster  *entityCluster
+	data     entitydata.Service
 	durable  map[sharding.TypeName]*bool // for the types whose kind this node knows
 }
 
@@ -48,12 +50,14 @@ func newEntityAPI(c Config) *entityAPI {
 	c.Mux.Handle(callMailbox, rpc.Decoded(cluster.serveMailbox))
 	return &entityAPI{
 		cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster, durable: durableTypes(c),
+		data: newDataService(c, cluster),
 	}
 }
 
 func (a *entityAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(a.DeadLetters))
 	entityadmin.Admin{Cluster: a.cluster}.Register(s)
+	a.data.Register(s)
 }
 
 // Ask implements httpapi.Entities.

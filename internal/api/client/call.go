@@ -32,9 +32,8 @@ func Call[Request, Reply any](ctx context.Context, c *Client, op spec.Op[Request
 		}
 	}
 	body, err := c.do(ctx, req)
-	if p, ok := errors.AsType[*Error](err); ok && op.Recent && p.Kind() == problem.NotFound {
-		p.Detail = "the node at " + c.base + " runs an older release, which does not have this operation"
-		p.Problem.Hint = "upgrade the node, or name an upgraded one with --address"
+	if op.Recent {
+		err = c.explainMissing(err)
 	}
 	_, reply := op.Types()
 	if err != nil || reply == reflect.TypeFor[spec.None]() || reply.Kind() == reflect.Pointer && len(body) == 0 {
@@ -51,5 +50,14 @@ func Get[Reply any](ctx context.Context, c *Client, op spec.Op[spec.None, Reply]
 // Do is Call for an operation without a result.
 func Do[Request any](ctx context.Context, c *Client, op spec.Op[Request, spec.None], r Request) error {
 	_, err := Call(ctx, c, op, r)
+	return err
+}
+
+// explainMissing rewrites the 404 of a route that older releases lack.
+func (c *Client) explainMissing(err error) error {
+	if p, ok := errors.AsType[*Error](err); ok && p.Kind() == problem.NotFound {
+		p.Detail = "the node at " + c.base + " runs an older release, which does not have this operation"
+		p.Problem.Hint = "upgrade the node, or name an upgraded one with --address"
+	}
 	return err
 }

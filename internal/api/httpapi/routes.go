@@ -73,7 +73,7 @@ var (
 // routes is the API: those that are written by hand, and the operations of package spec. It is not changed after start.
 var routes = slices.Concat(
 	baseRoutes, backupRoutes, eventRoutes, uiRoutes, directRoutes, batchRoutes, serviceRoutes, entityWatchRoutes,
-	entityLogRoutes, declaredRoutes(),
+	entityLogRoutes, dataRoutes, declaredRoutes(),
 )
 
 var baseRoutes = []route{

@@ -67,6 +67,7 @@ type Server struct {
 	streams     streams
 	watches     entityWatches
 	conns       conns
+	data        Data
 	bodies      *budget
 	replies     *budget
 	turn        sync.Mutex // held by the large answer whose next piece is worked out: see pieces

@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
-	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -123,7 +123,7 @@ func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows sca
 
 // Writer writes a backup. Many goroutines may add pages at a time.
 type Writer struct {
-	mu     sync.Mutex
+	mu     iolock.Mutex
 	to     io.Writer
 	sum    uint32
 	format byte

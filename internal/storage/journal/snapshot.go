@@ -15,6 +15,7 @@ type Snapshot interface {
 	Pin(ctx context.Context) error
 	// Scan is like Reader.Scan, also for a shard that has left the node since Pin. at is the position that its log had
 	// then. A store that may have gone back, as a database does in a failover, fails if the view is older.
+	// The rows of an entity are consecutive, and ordered by key.
 	Scan(ctx context.Context, p Place, at Position, each func(Row) error) error
 	// Close releases the view. The store's Close may wait for it.
 	Close()

@@ -59,8 +59,8 @@ func (s *snapshot) Scan(ctx context.Context, p journal.Place, at journal.Positio
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rows, err := s.tx.Query(ctx, `SELECT entity, key, value FROM drover_rows WHERE type = $1 AND shard = $2`,
-		string(p.Type), int64(p.Shard))
+	rows, err := s.tx.Query(ctx, `SELECT entity, key, value FROM drover_rows WHERE type = $1 AND shard = $2
+		ORDER BY entity, key`, string(p.Type), int64(p.Shard))
 	if err != nil {
 		return plain(err)
 	}

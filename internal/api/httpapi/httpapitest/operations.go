@@ -42,6 +42,7 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.MoveShard, n.Mover(n.Explain))
 	httpapi.Handle(s, spec.Health, httpapi.Local(health))
 	n.EntityAdmin().Register(s)
+	n.registerData(s)
 	n.registerCommands(s)
 	n.registerUpgrade(s)
 }

@@ -1,0 +1,44 @@
+package entitydata
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/backup"
+)
+
+// Export implements httpapi.Data. It converts a backup of the type while that is being taken.
+func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer) error {
+	if err := s.Cluster.CheckData(r.Type, "an export"); err != nil {
+		return err
+	}
+	taking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	rows, pipe := io.Pipe()
+	taken := make(chan error, 1)
+	go func() {
+		err := backup.Take(taking, backup.OneType(s.Backups, r.Type), pipe, backup.Options{})
+		pipe.CloseWithError(err)
+		taken <- err
+	}()
+	err := export.Write(to, rows, export.Options{
+		Type: r.Type, Prefix: r.Prefix, Log: r.Log,
+		Convert: func(all []keeper.Stored) ([]keeper.Exported, error) { return s.Cluster.Convert(ctx, r.Type, all) },
+	})
+	rows.Close()
+	if _, explained := errors.AsType[*problem.Error](err); explained {
+		cancel()
+		<-taken
+		return err
+	}
+	// Otherwise the backup has ended, and its own error has the kind and the hint.
+	if cause := <-taken; cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
+		return cause
+	}
+	return err
+}

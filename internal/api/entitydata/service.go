@@ -1,0 +1,34 @@
+// Package entitydata carries out an operator's requests on the stored states of durable entities: export, put, import,
+// history, revert and purge. Each entity decides about its own change, in order with its other messages, so an
+// operation can be repeated at any point. The package reaches the cluster only through Cluster.
+//
+// Goroutines: an export has one that takes the backup, and which ends before Export returns.
+package entitydata
+
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Cluster is what a Service needs from a node. Its methods are called concurrently, and return when their context ends.
+type Cluster interface {
+	// CheckData returns why the states of a type are not accessible, such as an old cluster version.
+	CheckData(t sharding.TypeName, operation string) error
+	// Convert converts stored rows on a node that has the kind of a type.
+	Convert(ctx context.Context, t sharding.TypeName, rows []keeper.Stored) ([]keeper.Exported, error)
+}
+
+// Service runs the requests. It has no state of its own.
+type Service struct {
+	Cluster Cluster
+	Backups backup.Cluster
+}
+
+// Register serves the routes.
+func (s Service) Register(server *httpapi.Server) {
+	server.HandleData(s)
+}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/sharding"
+)
+
+func newExportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "export TYPE",
+		Short: "Write the states of a type as JSON Lines",
+		Long: `Write the states of a type to standard output, one JSON line per entity, as of one point in time.
+Writes to the type pause briefly, as for a backup. No service is called.
+
+Keep the output only if the command succeeds. Requires the admin token, except with --from.`,
+		Example: `  drover entity export ticket > tickets.jsonl
+  drover entity export ticket --prefix acme/ --from state.backup`,
+		Args: command.Wants("TYPE"),
+	}
+	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	prefix := cmd.Flags().String("prefix", "", "only entities whose ID begins with this `text`")
+	withLog := cmd.Flags().Bool("log", false, "add the entries of each entity's log")
+	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster; - is standard input")
+	asJSON := cmd.Flags().Bool("json", false, "print the summary on standard error as JSON")
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog}
+		if r.Type == "" {
+			return errNoTypeName
+		}
+		out := &exportWriter{to: command.Unescaped(cmd.OutOrStdout()), meter: newMeter(cmd)}
+		if isTerminal(out.to) {
+			out.to, out.meter = cmd.OutOrStdout(), &meter{show: &command.Progress{}}
+		}
+		if cmd.Flags().Changed("from") {
+			err = exportBackup(cmd, *from, r, out)
+		} else {
+			err = c.Export(cmd.Context(), r, out)
+		}
+		out.meter.show.End()
+		if err != nil && out.Bytes > 0 {
+			return fmt.Errorf("the export is incomplete, so discard it: %w", err)
+		} else if err != nil {
+			return err
+		}
+		return out.summarize(cmd.ErrOrStderr(), *asJSON)
+	})
+}
+
+var errNoTypeName = command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
+
+// openExportSource opens the backup at a location that the user has given.
+func openExportSource(cmd *cobra.Command, location string) (io.ReadCloser, error) {
+	if location == standardStream {
+		return io.NopCloser(cmd.InOrStdin()), nil
+	}
+	f, err := os.Open(location)
+	if err != nil {
+		return nil, command.UsageError(err, "name a file that drover cluster backup has written")
+	}
+	return f, nil
+}
+
+func exportBackup(cmd *cobra.Command, location string, r spec.ExportRequest, out *exportWriter) error {
+	in, err := openExportSource(cmd, location)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log})
+	if p, ok := errors.AsType[*problem.Error](err); ok {
+		return command.WithHint(errors.New(p.Detail), p.Hint)
+	} else if err != nil && !out.failed {
+		return command.WithHint(fmt.Errorf("%s: %w", location, err), "use another copy or backup")
+	}
+	return err
+}
+
+// exportWriter counts the lines of an export on their way to the output.
+type exportWriter struct {
+	export.Counts
+	to     io.Writer
+	meter  *meter
+	failed bool
+}
+
+func (w *exportWriter) Write(lines []byte) (int, error) {
+	n, err := w.to.Write(lines)
+	if w.Add(lines); err != nil {
+		w.failed = true
+		return n, command.WithHint(err, "make room for the output, or write it elsewhere, then export again")
+	}
+	w.meter.at(func() string { return "exporting: " + w.String() })
+	return n, nil
+}
+
+func (w *exportWriter) String() string {
+	return command.Counted(w.States, "state") + ", " + command.ByteSize(w.Bytes)
+}
+
+func (w *exportWriter) summarize(to io.Writer, asJSON bool) (err error) {
+	if asJSON {
+		err = command.WriteJSON(to, map[string]any{"states": w.States, "unreadable": w.Unreadable, "bytes": w.Bytes})
+	} else {
+		err = command.WriteText(to, "exported "+w.String()+"\n")
+	}
+	if err != nil || w.Unreadable == 0 {
+		return err
+	}
+	return command.WithHint(
+		fmt.Errorf("a state or a log entry is unreadable in %s", command.Counted(w.Unreadable, "line")),
+		`the other lines are complete; see the key "unreadable" for the cause`)
+}
+
+// meter draws the progress of a command ten times a second at most.
+type meter struct {
+	show  *command.Progress
+	drawn time.Time
+}
+
+func newMeter(cmd *cobra.Command) *meter { return &meter{show: command.ProgressOf(cmd.ErrOrStderr())} }
+
+func (m *meter) at(line func() string) {
+	if m.show.OnTerminal() && time.Since(m.drawn) >= time.Second/10 {
+		m.drawn = time.Now()
+		m.show.Draw(line())
+	}
+}

@@ -1,0 +1,235 @@
+// Package export turns the rows in a backup into JSON Lines, one line per entity, and parses such lines for an import.
+// An export of a running cluster reads a backup that is taken for it. The package knows nothing of HTTP or of nodes.
+//
+// Memory is bounded by one page of the backup and one entity per shard that is being read.
+package export
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Options select what is exported.
+type Options struct {
+	Type   sharding.TypeName
+	Prefix string // of the IDs
+	Log    bool
+	// Convert converts the rows of a compiled-in kind, on a node that has it. Without it, a kind with events is refused.
+	Convert Converter
+}
+
+// Converter returns one result for each of its arguments.
+type Converter func([]keeper.Stored) ([]keeper.Exported, error)
+
+// ConverterOf returns the Converter of a kind, or nil if the kind is not of package durable.
+func ConverterOf(kind sharding.Kind) Converter {
+	if !kind.Keeps() {
+		return nil
+	}
+	e, ok := kind.NewKeeper().(keeper.Exporter)
+	if !ok {
+		return nil
+	}
+	return func(all []keeper.Stored) ([]keeper.Exported, error) {
+		converted := make([]keeper.Exported, len(all))
+		for i, s := range all {
+			converted[i] = e.Export(s)
+		}
+		return converted, nil
+	}
+}
+
+const (
+	// lineLogBytes is the size from which a log continues on another line.
+	lineLogBytes = 1 << 20
+	// A conversion takes at most this much, unless one entity has more.
+	batchBytes    = 1 << 20
+	batchEntities = 1024
+)
+
+// Write exports a type from a backup. Each call of to.Write has whole lines. After an error the output is incomplete.
+func Write(to io.Writer, from io.Reader, o Options) error {
+	r, err := backup.NewReader(from)
+	if err != nil {
+		return err
+	}
+	x := &exporter{Options: o, to: to, reading: map[sharding.ShardID]*entity{}}
+	if err := x.chooseConverter(r.Types); err != nil {
+		return err
+	}
+	if err := r.Each(x.page); err != nil {
+		return err
+	}
+	return x.flush()
+}
+
+type exporter struct {
+	Options
+	to      io.Writer
+	service bool // the states are JSON, so a line needs no stored bytes
+	offline bool // no node converts, so events cannot be replayed
+	foreign bool // and this program lacks the kind
+
+	reading map[sharding.ShardID]*entity // the pages of shards alternate, and an entity may span pages
+
+	ids   []string // of batch
+	batch []keeper.Stored
+	bytes int // of batch
+	text  []byte
+}
+
+// entity collects the consecutive rows of one ID.
+type entity struct {
+	id string
+	keeper.Stored
+	bounded         bool // stated and trimmed are set
+	stated, trimmed uint64
+	logBytes        int
+}
+
+func (x *exporter) chooseConverter(types []backup.Type) error {
+	i := slices.IndexFunc(types, func(t backup.Type) bool { return t.Name == x.Type })
+	if i < 0 {
+		p := &problem.Error{Kind: problem.UnknownType, Detail: fmt.Sprintf("the backup has no type %q", x.Type)}
+		for _, t := range types {
+			p.Known = append(p.Known, string(t.Name))
+		}
+		p.Hint = "name one of its types: " + strings.Join(p.Known, ", ")
+		return p
+	}
+	x.service, x.offline = types[i].Kind == journal.ServiceKind, x.Convert == nil
+	if !x.service && !x.offline {
+		return nil
+	}
+	kind := builtin.Service(contract.KindHTTP, 0)
+	x.foreign = !x.service
+	for _, k := range builtin.Kinds() {
+		if k.Name() == types[i].Kind {
+			kind, x.foreign = k, false
+		}
+	}
+	x.Convert = ConverterOf(kind)
+	return nil
+}
+
+func (x *exporter) page(p backup.Page) error {
+	if p.Type != x.Type {
+		return nil
+	}
+	e := x.reading[p.Shard]
+	if e == nil {
+		e = &entity{}
+		x.reading[p.Shard] = e
+	}
+	for _, r := range p.Rows {
+		id := string(r.Entity)
+		if id == "" || !strings.HasPrefix(id, x.Prefix) { // without an ID, the row is the shard's own
+			continue
+		}
+		if id != e.id {
+			if err := x.add(e.id, e.Stored); err != nil {
+				return err
+			}
+			*e = entity{id: id}
+		}
+		if err := x.row(e, sharding.Row{Key: r.Key, Value: r.Value}); err != nil {
+			return err
+		}
+	}
+	if !p.Last {
+		return nil
+	}
+	delete(x.reading, p.Shard)
+	return x.add(e.id, e.Stored)
+}
+
+// row adds a row to its entity. Backups of PostgreSQL by older releases have rows in any order. An entity's log is then
+// spread over more lines, and nothing else depends on the order unless events are replayed.
+func (x *exporter) row(e *entity, r sharding.Row) error {
+	switch string(r.Key) {
+	case keeper.MetaKey:
+		e.Meta = r.Value
+	case keeper.StateKey:
+		e.State = r.Value
+	}
+	position, ok := keeper.PositionIn(r.Key)
+	if !ok {
+		return nil
+	}
+	if !e.bounded {
+		if x.offline && keeper.IsEvent(r.Value) {
+			return &problem.Error{
+				Kind:   problem.Conflict,
+				Detail: fmt.Sprintf("the kind of type %s has events, which only its own code can replay", x.Type),
+				Hint:   "export it from a running cluster, into which you can restore the backup",
+			}
+		}
+		e.bounded = true
+		e.stated, e.trimmed = keeper.LogBounds(e.Meta)
+	}
+	if position > e.stated && !x.offline && !x.service {
+		e.Events = append(e.Events, r)
+	}
+	if !x.Log || position <= e.trimmed {
+		return nil
+	}
+	if e.logBytes >= lineLogBytes {
+		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}); err != nil {
+			return err
+		}
+		e.Log, e.logBytes = nil, 0
+	}
+	e.Log, e.logBytes = append(e.Log, r), e.logBytes+len(r.Key)+len(r.Value)
+	return nil
+}
+
+// add queues the rows of one line.
+func (x *exporter) add(id string, s keeper.Stored) error {
+	if s.State == nil && len(s.Events)+len(s.Log) == 0 {
+		return nil
+	}
+	size := len(s.State)
+	for _, r := range slices.Concat(s.Events, s.Log) {
+		size += len(r.Key) + len(r.Value)
+	}
+	if x.bytes+size > batchBytes || len(x.batch) == batchEntities {
+		if err := x.flush(); err != nil {
+			return err
+		}
+	}
+	s.Foreign = x.foreign
+	x.ids, x.batch, x.bytes = append(x.ids, id), append(x.batch, s), x.bytes+size
+	return nil
+}
+
+// flush converts and writes the queued lines.
+func (x *exporter) flush() error {
+	if len(x.batch) == 0 {
+		return nil
+	}
+	converted, err := x.Convert(x.batch)
+	if err != nil {
+		return err
+	}
+	if len(converted) != len(x.batch) {
+		return errors.New("a node has converted the wrong number of states")
+	}
+	x.text = x.text[:0]
+	for i, c := range converted {
+		x.text = appendLine(x.text, x.ids[i], x.batch[i].State, c, x.service)
+	}
+	x.ids, x.batch, x.bytes = x.ids[:0], x.batch[:0], 0
+	_, err = x.to.Write(x.text)
+	return err
+}

@@ -1,0 +1,71 @@
+package export
+
+import (
+	"bytes"
+	"encoding/base64"
+	"net/url"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// appendLine appends the line of an entity, unless there is nothing to show. row is the value of its state's row.
+// States and entries are copied as text, so that their numbers stay exact.
+func appendLine(b []byte, id string, row []byte, x keeper.Exported, service bool) []byte {
+	if x.State == nil && len(x.Log) == 0 && x.Unreadable == "" {
+		return b
+	}
+	b = contract.AppendString(append(b, `{"id":`...), strings.ToValidUTF8(id, "\uFFFD"))
+	if !utf8.ValidString(id) {
+		b = contract.AppendString(append(b, `,"escapedId":`...), url.PathEscape(id))
+	}
+	if x.State != nil {
+		b = strconv.AppendInt(append(b, `,"version":`...), int64(x.Version), 10)
+		b = append(append(b, `,"state":`...), x.State...)
+	}
+	if row != nil && !x.HasEvents {
+		b = append(append(append(b, `,"etag":"`...), keeper.ETag(row)...), '"')
+		if !service || x.State == nil {
+			b = append(base64.StdEncoding.AppendEncode(append(b, `,"stored":"`...), row), '"')
+		}
+	}
+	if x.Unreadable != "" {
+		b = contract.AppendString(append(b, `,"unreadable":`...), strings.ToValidUTF8(x.Unreadable, "\uFFFD"))
+	}
+	if len(x.Log) > 0 {
+		b = append(b, `,"log":[`...)
+		for _, e := range x.Log {
+			b = strconv.AppendUint(append(b, `{"position":`...), e.Position, 10)
+			b = append(append(append(b, `,"value":`...), e.Value...), '}', ',')
+		}
+		b[len(b)-1] = ']'
+	}
+	return append(b, '}', '\n')
+}
+
+// Counts describe an export.
+type Counts struct {
+	States, Unreadable int
+	Bytes              uint64
+}
+
+// Add counts whole lines of an export.
+func (c *Counts) Add(lines []byte) {
+	c.Bytes += uint64(len(lines))
+	for line := range bytes.Lines(lines) {
+		s := jsonscan.New(line)
+		for more := s.Peek() == '{' && s.Open(); more; more = s.Next('}') {
+			switch string(s.Key()) {
+			case `"state"`:
+				c.States++
+			case `"unreadable"`:
+				c.Unreadable++
+			}
+			s.Skip()
+		}
+	}
+}

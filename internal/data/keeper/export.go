@@ -1,0 +1,70 @@
+package keeper
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Exporter is a Keeper that converts stored rows to JSON. It calls no service, and runs no command.
+type Exporter interface {
+	// Export may be called many times on a new Keeper, which is not used for anything else.
+	Export(Stored) Exported
+}
+
+// Stored has rows of one entity. It is sent between nodes.
+type Stored struct {
+	Meta  []byte `cbor:"0,keyasint,omitempty"` // the value under MetaKey
+	State []byte `cbor:"1,keyasint,omitempty"` // the value under StateKey
+	// Events are those that State does not include, in order.
+	Events []sharding.Row `cbor:"2,keyasint,omitempty"`
+	Log    []sharding.Row `cbor:"3,keyasint,omitempty"` // entries to convert
+	// Foreign says that another kind has written State, which is then converted without its Go type.
+	Foreign bool `cbor:"4,keyasint,omitempty"`
+}
+
+// Exported is the JSON form of Stored.
+type Exported struct {
+	Version    int              `cbor:"0,keyasint,omitempty"`
+	State      []byte           `cbor:"1,keyasint,omitempty"` // nil: there is none, or it is unreadable
+	Log        []contract.Entry `cbor:"2,keyasint,omitempty"`
+	Unreadable string           `cbor:"3,keyasint,omitempty"` // why the state or an entry is missing
+	HasEvents  bool             `cbor:"4,keyasint,omitempty"` // the kind has events, so no row has its whole state
+}
+
+// ETag identifies the value of the row under StateKey, which has the state's version and bytes.
+func ETag(state []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(state)) }
+
+// PositionIn returns the position in the key of an event or a log entry. ok is false for any other key.
+func PositionIn(key []byte) (position uint64, ok bool) {
+	if len(key) != 9 || !IsAside(key) {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(key[1:]), true
+}
+
+// IsEvent reports whether the value of such a row is an event, as opposed to an entry that was appended.
+func IsEvent(value []byte) bool {
+	var h struct {
+		Name string `cbor:"0,keyasint"`
+	}
+	return cbor.Unmarshal(value, &h) == nil && h.Name != ""
+}
+
+// LogBounds returns the last event that the stored state includes, and the last entry that was trimmed. Both are 0 if
+// the row under MetaKey cannot be decoded.
+func LogBounds(meta []byte) (stated, trimmed uint64) {
+	var m struct {
+		Stated uint64 `cbor:"3,keyasint"`
+		Over   uint64 `cbor:"4,keyasint"`
+	}
+	if cbor.Unmarshal(meta, &m) != nil {
+		return 0, 0
+	}
+	return m.Stated, m.Over
+}
