@@ -23,10 +23,11 @@ type entity struct {
 	log    *eventLog // since then; &emptyLog until the first one
 	damage *damage   // rows other than the state that cannot be read
 
-	entryBits byte     // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
-	batches   bool     // it has rows of cluster version 4
-	records   *records // nil: it has no idempotency records
-	*extras            // &emptyExtras until one of them is set
+	entryBits  byte     // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
+	batches    bool     // it has rows of cluster version 4
+	rowDiffers bool     // the state's row has an older version than kept, or cannot be read
+	records    *records // nil: it has no idempotency records
+	*extras             // &emptyExtras until one of them is set
 }
 
 // extras are the fields that most entities never set.
@@ -113,6 +114,8 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	switch {
 	case hasFormat(in.Payload, keeper.FormatAdmin):
 		e.administer(in, &out)
+	case keeper.IsData(in.Payload):
+		e.serveData(in, &out)
 	case e.damage != nil:
 		out.Err = unreadable(in.Context, e.damage.err)
 	case hasFormat(in.Payload, keeper.FormatLog):

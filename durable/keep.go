@@ -201,6 +201,7 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 			e.meta.Whole = 1
 		}
 		out.write(sharding.Row{Key: []byte{rowState}, Value: versioned(e.kind.states.version, e.kept.all)})
+		e.rowDiffers = false
 	}
 	if e.meta.Event = c.last; c.snapshot {
 		e.meta.Stated, e.log = c.last, &emptyLog
@@ -249,7 +250,7 @@ func (e *entity) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
-	e.state, e.kept, e.log = e.kind.newState(), image{}, &emptyLog
+	e.state, e.kept, e.log, e.rowDiffers = e.kind.newState(), image{}, &emptyLog, false
 	e.setStateErr(nil)
 }
 

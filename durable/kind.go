@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Options shapes a kind. Zero values are the defaults.
@@ -53,7 +54,8 @@ type kind struct {
 	effects  map[string]func(ctx context.Context, key string, payload []byte) ([]byte, error)
 	empty    []byte // the state of a new entity
 	schema   schema // of S
-	service  bool   // S is keeper.ServiceState: a service runs its commands
+	fromJSON func([]byte) (state any, err error)
+	service  bool // S is keeper.ServiceState: a service runs its commands
 }
 
 // handler does a command: it takes a payload and gives one, in the same format.
@@ -101,6 +103,10 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
 		events:   map[string]*event{},
 		effects:  map[string]func(context.Context, string, []byte) ([]byte, error){},
 	}}
+	k.fromJSON = func(text []byte) (any, error) {
+		s, err := jsonvalue.Decode[S](text)
+		return &s, err
+	}
 	if k.retryFor <= 0 {
 		k.retryFor = defaultRetryFor
 	}

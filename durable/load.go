@@ -78,6 +78,7 @@ func (e *entity) loadRow(r sharding.Row) {
 			}
 			return err
 		}))
+		e.rowDiffers = e.stateErr != nil || !e.kind.isPresentVersion(r.Value)
 		return
 	}
 	err := e.decodeRow(r)

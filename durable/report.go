@@ -83,6 +83,14 @@ func (e *entity) items() []item {
 }
 
 func (e *entity) reportState(r *keeper.Report) {
+	if row, err := e.stateRow(); err == nil && len(e.kind.events) == 0 {
+		r.ETag = etagOf(row)
+	}
+	if !e.isNew() && e.remote != nil {
+		r.Version = e.serviceState().Version
+	} else if !e.isNew() {
+		r.Version = e.kind.states.version
+	}
 	var stored []byte
 	if e.Unreadable() == nil && e.remote != nil {
 		stored = e.serviceState().JSON

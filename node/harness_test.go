@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -116,6 +117,7 @@ type fleet struct {
 	alone bool // what is started now joins nobody
 
 	more         []sharding.Kind // that nodes have beside the ledger
+	storeFS      vfs.FS          // nil: the machine's
 	firstVersion uint8           // of the cluster; 0: the newest
 
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
@@ -302,6 +304,7 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
 	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
+	p.storeFS = f.storeFS
 	return p
 }
 

@@ -30,7 +30,9 @@ func newEntityCommand() *cobra.Command {
 		newRetryCommand(),
 		newSkipCommand(),
 		newDeleteCommand(),
+		newPutCommand(),
 		newExportCommand(),
+		newImportCommand(),
 	)
 }
 

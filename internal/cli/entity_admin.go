@@ -121,6 +121,10 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 	field("unreadable", v.Unreadable)
 	field("work", fmt.Sprintf("%d open, %d stuck", v.Open, v.Stuck))
 	field("last error", v.LastError)
+	if v.Version > 0 {
+		field("version", strconv.Itoa(v.Version))
+	}
+	field("etag", v.ETag)
 	var state bytes.Buffer
 	switch {
 	case !v.Exists:

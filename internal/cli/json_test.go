@@ -226,6 +226,8 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity retry --all":   {live},
 		"entity skip":          {at("counter", "ada", "7")},
 		"entity delete":        {at("counter", "ada", "--accept-data-loss")},
+		"entity put":           {at("counter", "ada", "1")},
+		"entity import":        {at("counter", file("states.jsonl", `{"id":"busy","state":1}`))},
 		"shard explain":        {at("counter", "1")},
 		"shard move":           {at("counter", "1", "b")},
 		"shard pin":            {at("counter", "1", "b")},

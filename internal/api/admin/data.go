@@ -89,3 +89,6 @@ func (d *dataCluster) serveConvert(_ context.Context, _ transport.Peer, c conver
 	}
 	return cbor.Marshal(converted)
 }
+
+// States returns the service behind the routes for stored states.
+func (a *entityAPI) States() entitydata.Service { return a.data }

@@ -2,13 +2,13 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"reflect"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/codec"
 )
 
 // replyGrace is added to the node's own timeout, so that its problem arrives before the client gives up.
@@ -23,7 +23,7 @@ func Call[Request, Reply any](ctx context.Context, c *Client, op spec.Op[Request
 		req.timeout = op.Timeout + replyGrace
 	}
 	if op.Body != nil {
-		text, err := json.Marshal(r)
+		text, err := codec.JSON(nil, &r) // leaves the characters of a state as they are
 		if err != nil {
 			return none, err
 		}

@@ -69,3 +69,22 @@ func (c *Client) copyLines(to io.Writer, from *bufio.Reader) error {
 		}
 	}
 }
+
+// importTimeout is above the time for which a node retries the lines of one batch.
+const importTimeout = 10 * time.Minute
+
+// Import sends JSON Lines.
+func (c *Client) Import(ctx context.Context, r spec.ImportRequest, lines io.Reader) (spec.ImportView, error) {
+	query := url.Values{}
+	if r.Overwrite {
+		query.Set("overwrite", "1")
+	}
+	if r.DryRun {
+		query.Set("dry_run", "1")
+	}
+	v, err := fetch[spec.ImportView](ctx, c, request{
+		method: http.MethodPost, path: "/cluster/data/" + spec.Segment(string(r.Type)) + "/import", query: query,
+		contentType: spec.JSONLines, stream: lines, timeout: importTimeout,
+	})
+	return v, c.explainMissing(err)
+}

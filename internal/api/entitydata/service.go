@@ -7,8 +7,11 @@ package entitydata
 
 import (
 	"context"
+	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
@@ -18,6 +21,8 @@ import (
 type Cluster interface {
 	// CheckData returns why the states of a type are not accessible, such as an old cluster version.
 	CheckData(t sharding.TypeName, operation string) error
+	// AskBatch is that of dataplane.Plane.
+	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	// Convert converts stored rows on a node that has the kind of a type.
 	Convert(ctx context.Context, t sharding.TypeName, rows []keeper.Stored) ([]keeper.Exported, error)
 }
@@ -31,4 +36,5 @@ type Service struct {
 // Register serves the routes.
 func (s Service) Register(server *httpapi.Server) {
 	server.HandleData(s)
+	httpapi.Handle(server, spec.PutState, s.Put)
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -15,6 +16,8 @@ import (
 type Data interface {
 	// Export writes whole lines. After an error they are incomplete.
 	Export(ctx context.Context, r spec.ExportRequest, to io.Writer) error
+	// Import reads JSON Lines. After an error, some of them may have been imported.
+	Import(ctx context.Context, r spec.ImportRequest, from io.Reader) (spec.ImportView, error)
 }
 
 // HandleData sets what serves the routes of Data. Call it before the server is used.
@@ -39,6 +42,22 @@ var dataRoutes = []route{
 		ownTime:  true,
 		handle:   (*Server).export,
 	},
+	{
+		method:  http.MethodPost,
+		pattern: "/cluster/data/{type}/import",
+		access:  admin,
+		summary: "Load states from JSON Lines. Equal states are skipped, so repeating the request resumes it",
+		query: []param{
+			{Name: "overwrite", Doc: "1 replaces states that differ", OneOf: []string{"0", "1"}},
+			{Name: "dry_run", Doc: "1 reports the outcomes, and changes nothing", OneOf: []string{"0", "1"}},
+		},
+		body:     []media{{spec.JSONLines, nil, "lines as an export has them, of any number"}},
+		status:   200,
+		reply:    spec.ImportView{},
+		problems: append([]problem.Kind{problem.EntityError, problem.UnknownOutcome}, dataProblems...),
+		ownTime:  true,
+		handle:   (*Server).importStates,
+	},
 }
 
 func (s *Server) export(c *call) error {
@@ -53,6 +72,23 @@ func (s *Server) export(c *call) error {
 		_, _ = body.Write(slices.Concat([]byte(spec.ExportFailure), bodyOf(err).text(), []byte("}\n"))) // best effort
 	}
 	return err
+}
+
+func (s *Server) importStates(c *call) error {
+	r := spec.ImportRequest{
+		Type:      sharding.TypeName(c.params[0]),
+		Overwrite: c.query.Get("overwrite") == "1", DryRun: c.query.Get("dry_run") == "1",
+	}
+	b := s.bulkOf(c)
+	view, err := s.data.Import(c.r.Context(), r, b)
+	_ = b.conn.SetWriteDeadline(time.Now().Add(readTimeout)) // see bulk
+	if p := problemOf(s.withTypes(r.Type, err)); err != nil && p.Kind != problem.Internal {
+		b.refuse(p)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, view)
 }
 
 // begunWriter notes whether the status of a response has been sent.

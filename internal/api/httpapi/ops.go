@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -122,7 +123,7 @@ func decodeRequest[Request, Reply any](s *Server, c *call, op spec.Op[Request, R
 
 // readBody decodes an optional JSON body.
 func readBody[T any](c *call, body *spec.Body) (v T, err error) {
-	raw, err := c.read(spec.MaxBody, body.Name)
+	raw, err := c.read(cmp.Or(body.Max, spec.MaxBody), body.Name)
 	if err != nil || len(bytes.TrimSpace(raw)) == 0 {
 		return v, err
 	}

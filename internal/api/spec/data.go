@@ -1,6 +1,11 @@
 package spec
 
-import "github.com/droverhq/drover/sharding"
+import (
+	"encoding/json"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
 
 // JSONLines is the content type of an export and of an import.
 const JSONLines = "application/jsonl"
@@ -13,4 +18,74 @@ type ExportRequest struct {
 	Type   sharding.TypeName
 	Prefix string
 	Log    bool
+}
+
+// PutState is PUT /cluster/entities/{type}/{id}.
+var PutState = declare[PutRequest, ChangeView](Route{
+	Method: "PUT", Pattern: "/cluster/entities/{type}/{id}", Access: Admin,
+	Summary: "Replace the state of a durable entity. Its alarms, pending work and log stay",
+	Query:   []Param{dryRun},
+	Body: &Body{
+		Doc:  "the state; its version, by default that of the code; and the etag that the present state must have",
+		Name: "a put", Hint: `send {"state":STATE}, optionally with "version" and "ifMatch"`, Max: 5 << 20,
+	},
+	Problems: administering(problem.Conflict, problem.TooLarge),
+	Recent:   true,
+})
+
+var dryRun = Param{Name: "dry_run", Doc: "1 reports the outcome, and changes nothing", OneOf: zeroOrOne}
+
+// PutRequest replaces a state.
+type PutRequest struct {
+	Type    sharding.TypeName `path:"type"     json:"-"`
+	ID      string            `path:"id"       json:"-"`
+	DryRun  bool              `query:"dry_run" json:"-"`
+	State   json.RawMessage   `json:"state" schema:"any"`
+	Version int               `json:"version,omitempty"`
+	IfMatch string            `json:"ifMatch,omitempty"`
+}
+
+// Check implements Checker.
+func (r *PutRequest) Check(Types) error {
+	if r.Version < 0 {
+		return badRequest(`"version" is negative: want a whole number from 1`, "")
+	}
+	return nil
+}
+
+// ChangeView is what an operation has done to an entity, or would do in a dry run.
+type ChangeView struct {
+	ID        string `json:"id"` // as in EntityName
+	EscapedID string `json:"escapedId"`
+	Outcome   string `json:"outcome" oneOf:"created,replaced,unchanged,conflict,rejected"`
+	Detail    string `json:"detail,omitempty"` // why the entity was left alone
+	ETag      string `json:"etag,omitempty"`   // of the state afterwards
+}
+
+// Shown is EntityName.Shown.
+func (v ChangeView) Shown() string { return EntityName{ID: v.ID, EscapedID: v.EscapedID}.Shown() }
+
+// ImportRequest has the parameters of POST /cluster/data/{type}/import.
+type ImportRequest struct {
+	Type              sharding.TypeName
+	Overwrite, DryRun bool
+}
+
+// MaxImportFailures is the most lines that an ImportView lists.
+const MaxImportFailures = 1000
+
+// ImportView counts the lines of an import by their outcome.
+type ImportView struct {
+	Created   int        `json:"created"`
+	Replaced  int        `json:"replaced"`
+	Unchanged int        `json:"unchanged"`
+	Conflicts int        `json:"conflicts"`
+	Rejected  int        `json:"rejected"`
+	Failures  []LineView `json:"failures"` // the first conflicts and rejected lines
+}
+
+// LineView is a line that was not imported. The ID is empty if the line cannot be read.
+type LineView struct {
+	Line int `json:"line"`
+	ChangeView
 }

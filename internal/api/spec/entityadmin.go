@@ -126,6 +126,8 @@ type EntityView struct {
 	State      json.RawMessage `json:"state,omitempty" schema:"any"`
 	StateText  string          `json:"stateText,omitempty"`
 	StateBytes int             `json:"stateBytes"`
+	Version    int             `json:"version,omitempty"` // of State
+	ETag       string          `json:"etag,omitempty"`
 	Unreadable string          `json:"unreadable,omitempty"` // why it refuses all commands
 	Open       int             `json:"open"`                 // all work, including what Work leaves out
 	Stuck      int             `json:"stuck"`

@@ -79,11 +79,12 @@ type Param struct {
 	Want      string // describes a valid integer in errors; default "1 to Max"
 }
 
-// Body describes an optional JSON body of up to MaxBody bytes.
+// Body describes an optional JSON body of limited size.
 type Body struct {
 	Doc  string
 	Name string // of the request, in the error for an oversized body
 	Hint string // for a body that does not fit the request
+	Max  int64  // bytes; default MaxBody
 }
 
 // MaxBody limits the body of an operation.

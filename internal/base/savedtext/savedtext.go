@@ -30,6 +30,10 @@ func UTF8(data []byte) ([]byte, error) {
 	if order, size := wide(data); size > 0 {
 		return fromWide(data, order, size)
 	}
+	return fromNarrow(data)
+}
+
+func fromNarrow(data []byte) ([]byte, error) {
 	data = bytes.TrimPrefix(data, []byte(mark))
 	if utf8.Valid(data) {
 		return data, nil

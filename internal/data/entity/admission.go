@@ -19,9 +19,9 @@ func IsCaller(payload []byte) bool { return classOf(payload) == admission.Caller
 func classOf(payload []byte) admission.Class {
 	if len(payload) > 0 {
 		switch sharding.Format(payload[0]) {
-		case keeper.FormatBatch, keeper.FormatRead:
+		case keeper.FormatBatch, keeper.FormatRead, keeper.FormatBulk:
 			return admission.Background
-		case keeper.FormatAdmin:
+		case keeper.FormatAdmin, keeper.FormatData:
 			return admission.Urgent
 		}
 	}

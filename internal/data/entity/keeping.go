@@ -131,10 +131,13 @@ func (r refusal) Unwrap() error { return r.error }
 func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) {
 	x := ctx.(*call)
 	k.storage.logReads.begin(x)
+	if k.keeper == nil && len(payload) > 0 && payload[0] == byte(keeper.FormatBulk) {
+		defer k.leaveAfterBulk(x)
+	}
 	if err := k.load(x); err != nil {
 		return nil, err
 	}
-	if k.fresh && (len(payload) == 0 ||
+	if k.fresh && !keeper.IsData(payload) && (len(payload) == 0 ||
 		payload[0] != byte(keeper.FormatAdmin) && payload[0] != byte(keeper.FormatLog)) {
 		// An alarm that became due while the entity was away comes before what is sent only now.
 		if _, err := k.act(x, k.alarmsDue(), time.Second); err != nil {

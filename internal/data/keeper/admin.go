@@ -55,6 +55,8 @@ type Report struct {
 	State      json.RawMessage `json:"state,omitempty"`
 	StateText  string          `json:"state_text,omitempty"`
 	StateBytes int             `json:"state_bytes"`
+	Version    int             `json:"version,omitempty"` // of State
+	ETag       string          `json:"etag,omitempty"`
 	Unreadable string          `json:"unreadable,omitempty"` // why it refuses all commands
 	Open       int             `json:"open"`                 // alarms, Sends, effects and answers
 	Stuck      int             `json:"stuck"`                // of those

@@ -17,6 +17,8 @@ const (
 	// and replies sharding.ErrBadMessage otherwise. Its tells are dropped.
 	FormatRead sharding.Format = 0x82
 	FormatLog  sharding.Format = 0x83 // a LogQuery or a LogPage
+	FormatData sharding.Format = 0x84 // a DataRequest or a DataReply
+	FormatBulk sharding.Format = 0x85 // a DataRequest that is background work
 )
 
 // Limits of the transport and the stores. An entity checks them before it accepts work that could never be completed.

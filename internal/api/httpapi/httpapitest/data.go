@@ -2,20 +2,68 @@ package httpapitest
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"slices"
+	"time"
 
+	"github.com/droverhq/drover/internal/api/entitydata"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
 )
 
-// data serves the routes for states with fixed replies.
-type data struct{ n *Node }
-
 func (n *Node) registerData(s *httpapi.Server) {
-	s.HandleData(data{n})
+	service := entitydata.Service{Cluster: dataCluster{n}}
+	service.Register(s)
+	s.HandleData(fixedExport{service, n})
+}
+
+type fixedExport struct {
+	entitydata.Service
+	n *Node
 }
 
 // Export writes Archive, also if it then fails with Err.
-func (d data) Export(ctx context.Context, _ spec.ExportRequest, to io.Writer) error {
+func (d fixedExport) Export(ctx context.Context, _ spec.ExportRequest, to io.Writer) error {
 	return d.n.Backup(ctx, to, false)
+}
+
+// dataCluster has entities that accept every request, except "busy", which reports a conflict unless it is forced.
+type dataCluster struct{ n *Node }
+
+func (c dataCluster) CheckData(t sharding.TypeName, _ string) error {
+	if c.n.Err == nil && !slices.Contains(c.n.types(), t) {
+		return fmt.Errorf("%w: %s", sharding.ErrNoType, t)
+	}
+	return c.n.Err
+}
+
+func (dataCluster) Convert(context.Context, sharding.TypeName, []keeper.Stored) ([]keeper.Exported, error) {
+	return nil, sharding.ErrUnavailable
+}
+
+func (dataCluster) AskBatch(
+	_ sharding.TypeName, requests []dataplane.Request, _ time.Duration, deliver dataplane.Deliver,
+) (func(), error) {
+	for i, request := range requests {
+		r, err := keeper.DecodeData[keeper.DataRequest](request.Payload)
+		if err != nil {
+			return nil, err
+		}
+		deliver(i, keeper.EncodeData(keeper.FormatData, dataReply(request.Entity, r)), nil)
+	}
+	return func() {}, nil
+}
+
+func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
+	switch {
+	case id == "busy" && !r.Force:
+		return keeper.DataReply{Outcome: keeper.Conflict, Detail: "the entity has changed"}
+	case id == "busy":
+		return keeper.DataReply{Outcome: keeper.Replaced, ETag: keeper.ETag(r.State)}
+	}
+	return keeper.DataReply{Outcome: keeper.Created, ETag: keeper.ETag(r.State)}
 }

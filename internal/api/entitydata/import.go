@@ -1,0 +1,130 @@
+package entitydata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/data/keeper"
+)
+
+// batchBytes is the size from which the lines that were read are sent.
+const batchBytes = 2 << 20
+
+// Import implements httpapi.Data.
+func (s Service) Import(ctx context.Context, r spec.ImportRequest, from io.Reader) (spec.ImportView, error) {
+	if err := s.Cluster.CheckData(r.Type, "an import"); err != nil {
+		return spec.ImportView{}, err
+	}
+	im := &importer{Service: s, request: r, ids: map[string]bool{}, view: spec.ImportView{Failures: []spec.LineView{}}}
+	for line, err := range savedtext.Lines(from, export.MaxLine) {
+		if err != nil {
+			return im.view, unreadBody(line.Number, err)
+		}
+		if err := im.add(ctx, line); err != nil {
+			return im.view, err
+		}
+	}
+	err := im.flush(ctx)
+	return im.view, err
+}
+
+func unreadBody(line int, err error) error {
+	if _, explained := errors.AsType[*problem.Error](err); explained {
+		return err
+	}
+	return &problem.Error{
+		Kind:   problem.BadRequest,
+		Detail: fmt.Sprintf("the body breaks off in line %d: %v", line, err),
+		Hint:   "send it again: lines that were imported are skipped",
+	}
+}
+
+// importer collects lines into batches. A batch has no ID twice, so that retries cannot reorder an entity's lines.
+type importer struct {
+	Service
+	request spec.ImportRequest
+	view    spec.ImportView
+
+	tasks []*task // those of bad lines are done from the start
+	lines []int   // of tasks
+	ids   map[string]bool
+	bytes int
+}
+
+func (im *importer) add(ctx context.Context, line savedtext.Line) error {
+	k, err := im.taskOf(line)
+	if err != nil {
+		k.reply, k.done = keeper.DataReply{Outcome: keeper.Rejected, Detail: err.Error()}, true
+	} else if k.payload == nil {
+		return nil
+	}
+	if im.ids[k.id] && !k.done || len(im.tasks) == window || im.bytes >= batchBytes {
+		if err := im.flush(ctx); err != nil {
+			return err
+		}
+	}
+	im.tasks, im.lines = append(im.tasks, k), append(im.lines, line.Number)
+	im.ids[k.id], im.bytes = true, im.bytes+len(k.payload)
+	return nil
+}
+
+// taskOf returns a task even with an error. It has no payload if the line only has a log.
+func (im *importer) taskOf(line savedtext.Line) (*task, error) {
+	if line.Err != nil {
+		return &task{}, line.Err
+	}
+	l, err := export.Parse(line.Text)
+	if err != nil {
+		return &task{}, err
+	} else if l.State == nil && l.Stored == nil {
+		return &task{}, nil
+	}
+	r := keeper.DataRequest{
+		Op: keeper.Import, DryRun: im.request.DryRun, Force: im.request.Overwrite,
+		Version: l.Version, State: l.State, Stored: l.Stored, ETag: fmt.Sprintf("%.40s", l.ETag),
+	}
+	if l.State != nil && l.Stored != nil && len(l.State)+len(l.Stored) > maxState {
+		r.State, r.StateHash = nil, jsonscan.Hash(l.State)
+	}
+	if len(r.State)+len(r.Stored) > maxState {
+		return &task{id: l.ID}, errTooLarge
+	}
+	return bulkTask(l.ID, r), nil
+}
+
+func (im *importer) flush(ctx context.Context) error {
+	pending := slices.DeleteFunc(slices.Clone(im.tasks), func(k *task) bool { return k.done })
+	if err := im.askAll(ctx, im.request.Type, pending); err != nil {
+		return err
+	}
+	for i, k := range im.tasks {
+		switch v := &im.view; k.reply.Outcome {
+		case keeper.Created:
+			v.Created++
+		case keeper.Replaced:
+			v.Replaced++
+		case keeper.Unchanged:
+			v.Unchanged++
+		case keeper.Conflict:
+			v.Conflicts++
+		default:
+			v.Rejected++
+		}
+		if k.reply.Detail != "" && len(im.view.Failures) < spec.MaxImportFailures {
+			im.view.Failures = append(im.view.Failures, spec.LineView{
+				Line: im.lines[i], ChangeView: changeOf(k.id, k.reply),
+			})
+		}
+	}
+	clear(im.ids)
+	im.tasks, im.lines, im.bytes = im.tasks[:0], im.lines[:0], 0
+	return nil
+}

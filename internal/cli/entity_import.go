@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+func newImportCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "import TYPE FILE|-",
+		Short: "Load states from JSON Lines",
+		Long: `Load states from a file with one line {"id":ID,"state":STATE} per entity, as export writes it.
+
+Missing entities are created, and equal ones are skipped, so repeating an import resumes it. An entity
+with a different state is a conflict, unless the line has its present etag. Conflicts and bad lines
+are listed, the other lines are imported, and the exit code is 1. Requires the admin token.`,
+		Example: "  drover entity import ticket tickets.jsonl --dry-run",
+		Args:    command.Wants("TYPE", "FILE"),
+	}
+	overwrite := cmd.Flags().Bool("overwrite", false, "replace states that differ")
+	dryRun, asJSON := dryRunFlag(cmd), command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if args[0] == "" {
+			return errNoTypeName
+		}
+		in := cmd.InOrStdin()
+		if args[1] != standardStream {
+			f, err := os.Open(args[1])
+			if err != nil {
+				return command.UsageError(err, "name a file of JSON Lines, or - for standard input")
+			}
+			defer f.Close()
+			in = f
+		}
+		im := &fileImport{
+			cmd: cmd, client: c, meter: newMeter(cmd), asJSON: *asJSON,
+			request: spec.ImportRequest{Type: sharding.TypeName(args[0]), Overwrite: *overwrite, DryRun: *dryRun},
+			total:   spec.ImportView{Failures: []spec.LineView{}},
+		}
+		err := im.run(in)
+		im.meter.show.End()
+		return im.finish(err)
+	})
+}
+
+// importBytes is the size from which a batch of lines is sent.
+const importBytes = 4 << 20
+
+// fileImport sends a file in batches, each so small that the node lists all of its failures.
+type fileImport struct {
+	cmd     *cobra.Command
+	client  *client.Client
+	request spec.ImportRequest
+	meter   *meter
+	asJSON  bool
+	total   spec.ImportView
+
+	batch      []byte
+	numbers    []int           // in the file, of the lines of batch
+	unreadable []spec.LineView // lines among them that are not text
+}
+
+func (im *fileImport) run(in io.Reader) error {
+	for line, err := range savedtext.Lines(in, export.MaxLine) {
+		if err != nil {
+			return command.WithHint(err, "check the file, then run the same command again")
+		}
+		if line.Err != nil {
+			failure := spec.ChangeView{Outcome: string(keeper.Rejected), Detail: line.Err.Error()}
+			im.unreadable = append(im.unreadable, spec.LineView{Line: line.Number, ChangeView: failure})
+		} else {
+			im.batch, im.numbers = append(append(im.batch, line.Text...), '\n'), append(im.numbers, line.Number)
+		}
+		if len(im.numbers)+len(im.unreadable) < spec.MaxImportFailures && len(im.batch) < importBytes {
+			continue
+		}
+		if err := im.send(); err != nil {
+			return err
+		}
+		if im.total.Rejected >= spec.MaxImportFailures && im.total.Rejected == im.lines() {
+			return command.WithHint(fmt.Errorf("the first %d lines are all rejected", im.lines()),
+				"check the type, and that each line of the file is one JSON object")
+		}
+	}
+	return im.send()
+}
+
+func (im *fileImport) send() error {
+	body := append([]byte("\ufeff"), im.batch...) // the mark keeps the node from guessing another encoding
+	v, err := im.client.Import(im.cmd.Context(), im.request, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	for i, f := range v.Failures {
+		if f.Line >= 1 && f.Line <= len(im.numbers) {
+			v.Failures[i].Line = im.numbers[f.Line-1]
+		}
+	}
+	failures := append(v.Failures, im.unreadable...)
+	slices.SortFunc(failures, func(a, b spec.LineView) int { return cmp.Compare(a.Line, b.Line) })
+	t := &im.total
+	t.Created, t.Replaced, t.Unchanged = t.Created+v.Created, t.Replaced+v.Replaced, t.Unchanged+v.Unchanged
+	t.Conflicts, t.Rejected = t.Conflicts+v.Conflicts, t.Rejected+v.Rejected+len(im.unreadable)
+	im.batch, im.numbers, im.unreadable = im.batch[:0], im.numbers[:0], nil
+	for _, f := range failures {
+		if err := im.report(f); err != nil {
+			return err
+		}
+	}
+	im.meter.at(func() string { return "importing: " + im.counts() })
+	return nil
+}
+
+func (im *fileImport) report(f spec.LineView) error {
+	if im.asJSON {
+		if len(im.total.Failures) < spec.MaxImportFailures {
+			im.total.Failures = append(im.total.Failures, f)
+		}
+		return nil
+	}
+	im.meter.show.End()
+	where := fmt.Sprint("line ", f.Line)
+	if f.ID != "" {
+		where += " (" + f.Shown() + ")"
+	}
+	return command.WriteText(im.cmd.ErrOrStderr(), fmt.Sprintf("%s: %s: %s\n", where, f.Outcome, f.Detail))
+}
+
+func (im *fileImport) lines() int {
+	t := im.total
+	return t.Created + t.Replaced + t.Unchanged + t.Conflicts + t.Rejected
+}
+
+func (im *fileImport) counts() string {
+	t := im.total
+	return fmt.Sprintf("%d created, %d replaced, %d unchanged, %s, %d rejected", t.Created, t.Replaced, t.Unchanged,
+		command.Counted(t.Conflicts, "conflict"), t.Rejected)
+}
+
+// finish prints the summary, unless the import has failed before it got anywhere.
+func (im *fileImport) finish(failure error) (err error) {
+	switch {
+	case failure != nil && im.lines() == 0:
+		return failure
+	case failure != nil:
+		return fmt.Errorf("the import has stopped after %s (%s), and a repeat resumes it: %w",
+			command.Counted(im.lines(), "line"), im.counts(), failure)
+	case im.asJSON:
+		err = command.WriteJSON(im.cmd.OutOrStdout(), im.total)
+	default:
+		err = command.WriteText(im.cmd.OutOrStdout(), dryRunNote(im.request.DryRun)+im.counts()+"\n")
+	}
+	failed := im.total.Conflicts + im.total.Rejected
+	if err != nil || failed == 0 {
+		return err
+	} else if im.asJSON {
+		return command.ExitWith(command.ExitFailure)
+	}
+	hint := "correct the file, then run the same command again"
+	if im.total.Conflicts > 0 {
+		hint += "; --overwrite replaces states that differ"
+	}
+	return command.WithHint(fmt.Errorf("%s of %d cannot be imported", command.Counted(failed, "line"), im.lines()), hint)
+}

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/sharding"
+)
+
+func dryRunFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("dry-run", false, "report what would happen, and change nothing")
+}
+
+// dryRunNote begins the summary of a dry run.
+func dryRunNote(dryRun bool) string {
+	if dryRun {
+		return "dry run, nothing has changed: "
+	}
+	return ""
+}
+
+func newPutCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "put TYPE ID JSON",
+		Short: "Replace the state of a durable entity",
+		Long: `Replace the state of a durable entity, in order with its commands. Its alarms, pending work and log
+stay. Pass - as JSON to read the state from standard input.
+
+No handler checks the state of a service. Requires the admin token.`,
+		Example: `  drover entity put ticket t1 '{"open":false}' --if-match 5f1d3c0a9b7e4d21`,
+		Args:    command.Wants("TYPE", "ID", "JSON"),
+	}
+	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
+	ifMatch := cmd.Flags().String("if-match", "", "fail unless the state has this `etag`, which inspect shows")
+	version := cmd.Flags().Int("version", 0, "version of the state (default: that of the code)")
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if cmd.Flags().Changed("if-match") && *ifMatch == "" {
+			return command.UsageError(errors.New("--if-match is empty"), "drover entity inspect shows the etag")
+		}
+		e, err := flags.parse(cmd, c, args[:2])
+		if err != nil {
+			return err
+		}
+		state, err := readMessage(cmd, args[2])
+		if err != nil {
+			return err
+		}
+		v, err := client.Call(cmd.Context(), c, spec.PutState, spec.PutRequest{
+			Type: sharding.TypeName(e.typ), ID: e.id, State: state, Version: *version, IfMatch: *ifMatch,
+			DryRun: *dryRun,
+		})
+		if err != nil {
+			return err
+		}
+		return e.print(v, fmt.Sprintf("%s%s %s: %s, etag %s", dryRunNote(*dryRun), e.typ, v.Shown(), v.Outcome, v.ETag))
+	})
+}

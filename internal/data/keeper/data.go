@@ -1,0 +1,88 @@
+package keeper
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// An operator reads and changes a stored state with an ordinary ask, whose payload is FormatData or FormatBulk and a
+// DataRequest, and whose reply is FormatData and a DataReply. So a change is routed, fenced and committed like a
+// command. No request has an idempotency key: repeating one finds nothing left to do.
+
+// DataOp is an operation on a stored state.
+type DataOp uint8
+
+// The operations. Their numbers travel between nodes.
+const (
+	Put    DataOp = 1 // replaces the state; with ETag, only that one
+	Import DataOp = 2 // creates the state; replaces one only with its ETag, or with Force
+)
+
+// DataRequest is an operation and its arguments.
+type DataRequest struct {
+	Op     DataOp `cbor:"0,keyasint"`
+	DryRun bool   `cbor:"1,keyasint,omitempty"`
+	Force  bool   `cbor:"2,keyasint,omitempty"`
+	ETag   string `cbor:"3,keyasint,omitempty"`
+
+	Version int    `cbor:"4,keyasint,omitempty"` // of State; 0: that of the code
+	State   []byte `cbor:"5,keyasint,omitempty"` // valid JSON
+	// Stored is the value of a state's row. It is written as it is, unless State is not its JSON form.
+	Stored []byte `cbor:"6,keyasint,omitempty"`
+	// StateHash is the jsonscan.Hash of a State that does not fit into the message beside Stored.
+	StateHash uint64 `cbor:"7,keyasint,omitempty"`
+}
+
+// Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
+type Outcome string
+
+// The outcomes. Those from Conflict on have changed nothing, and need the operator's attention.
+const (
+	Created   Outcome = "created"
+	Replaced  Outcome = "replaced"
+	Unchanged Outcome = "unchanged"
+	Conflict  Outcome = "conflict"
+	Rejected  Outcome = "rejected"
+)
+
+// DataReply is the result of a DataRequest.
+type DataReply struct {
+	Outcome Outcome `cbor:"0,keyasint,omitempty"`
+	Detail  string  `cbor:"1,keyasint,omitempty"` // why nothing was changed
+	ETag    string  `cbor:"2,keyasint,omitempty"` // of the state afterwards
+}
+
+// EncodeData encodes a request or a reply as a payload.
+func EncodeData[T DataRequest | DataReply](f sharding.Format, v T) []byte {
+	b, err := cbor.Marshal(v)
+	if err != nil {
+		panic("keeper: " + err.Error()) // it has only bytes and numbers
+	}
+	return append(append(make([]byte, 0, 1+len(b)), byte(f)), b...)
+}
+
+// IsData reports whether a payload has one of the formats of EncodeData.
+func IsData(payload []byte) bool {
+	return len(payload) > 0 && (payload[0] == byte(FormatData) || payload[0] == byte(FormatBulk))
+}
+
+// DecodeData reverses EncodeData.
+func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
+	if !IsData(payload) {
+		return v, errors.New("the payload is no request or reply about a stored state")
+	}
+	if err := cbor.Unmarshal(payload[1:], &v); err != nil {
+		return v, fmt.Errorf("a request or reply about a stored state cannot be read: %w", err)
+	}
+	return v, nil
+}
+
+// DataHost is the Host of a node.
+type DataHost interface {
+	// DataActive reports whether cluster version 9 is active, so that every node reads what these operations write.
+	DataActive() bool
+}
