@@ -13,6 +13,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -56,6 +57,9 @@ func newHTTPServer(kind sharding.Kind, options []Option) (*server, error) {
 	empty := func(secret []byte) bool { return len(secret) == 0 }
 	if s.secrets != nil && (len(s.secrets) == 0 || slices.ContainsFunc(s.secrets, empty)) {
 		return nil, errors.New("a secret is missing or empty: give the secrets of the node's secret_file")
+	}
+	if s.description.Release == "" {
+		s.description.Release = programHash()
 	}
 	return s, nil
 }
@@ -152,6 +156,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:
 		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set(contract.ReleaseHeader, url.PathEscape(s.description.Release))
 		w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
 		w.Write(answer)
 	}

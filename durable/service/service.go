@@ -28,7 +28,8 @@ import (
 // Option configures a service.
 type Option func(*server)
 
-// WithRelease names this build of the code in "drover service list". It is free text of at most 200 bytes.
+// WithRelease names this build of the code in "drover service list" and in the history of entities. It is free text of
+// at most 200 bytes. The default is a hash of the executable.
 func WithRelease(release string) Option { return func(s *server) { s.description.Release = release } }
 
 // WithLogger sets the logger for panics, failed effects and Turn.Logger. The default writes text to stderr.

@@ -144,6 +144,7 @@ func testURL(t *testing.T, url string, secrets [][]byte) {
 	t.Run("unstorable result", func(t *testing.T) { testUnstorableResult(t, code) })
 	t.Run("cancellation", func(t *testing.T) { testCancellation(t, code) })
 	t.Run("newer state", func(t *testing.T) { testNewerState(t, code) })
+	t.Run("release", func(t *testing.T) { testRelease(t, code) })
 	testCases(t, code, false)
 }
 
@@ -239,6 +240,14 @@ func testNewerState(t *testing.T, code contract.Code) {
 	require.NoError(t, err)
 	require.Empty(t, invalid)
 	assert.Equal(t, 2, results[0].Version)
+}
+
+// The response to turns names the release that has run them.
+func testRelease(t *testing.T, code contract.ReleaseNamer) {
+	entities := []*contract.Entity{{ID: "a", Turns: []contract.Turn{{Command: "get"}}}}
+	_, release, err := code.CallRelease(t.Context(), contract.AppendTurns(nil, "conformance", entities))
+	require.NoError(t, err)
+	assert.Equal(t, conformance.Release, release)
 }
 
 // A browser sends a text/plain POST to any address without asking first.

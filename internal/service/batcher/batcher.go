@@ -39,6 +39,8 @@ type Target struct {
 	Effects contract.Code // nil: effects fail
 	// Module code gets one entity a call, is never down, and is described only once.
 	Module bool
+	// Release is that of a module. Other code names its own in each answer.
+	Release string
 	// Description is used until the code gives another. If it is nil, turns wait for the first.
 	Description *contract.Description
 }

@@ -189,12 +189,16 @@ func (rel *release) call(ctx context.Context, batch []*request) {
 	var results []*contract.Result
 	var invalid []error
 	began := time.Now()
-	body, err := rel.send(ctx, contract.AppendTurns(make([]byte, 0, size), rel.cfg.Type, entities), rel.cfg.Timeout)
+	text := contract.AppendTurns(make([]byte, 0, size), rel.cfg.Type, entities)
+	body, name, err := rel.exchange(ctx, text, rel.cfg.Timeout)
 	took := time.Since(began)
 	if err == nil {
 		results, invalid, err = contract.DecodeResults(body, entities)
 	}
 	if err == nil {
+		for _, r := range results {
+			r.Release = name
+		}
 		rel.counters.call(CallAnswered, turns, took, &rel.fuel)
 		rel.answered(sent, turns, took)
 		rel.deliver(sent, results, invalid)
@@ -227,19 +231,32 @@ func isTimeout(err error) bool {
 }
 
 func (rel *release) send(ctx context.Context, request []byte, timeout time.Duration) ([]byte, error) {
+	body, _, err := rel.exchange(ctx, request, timeout)
+	return body, err
+}
+
+// exchange is send, and also returns the name of the release that has answered.
+func (rel *release) exchange(ctx context.Context, request []byte, timeout time.Duration) (
+	body []byte, name string, err error,
+) {
 	if len(request) > contract.MaxBody {
-		return nil, errRequestTooLarge
+		return nil, "", errRequestTooLarge
 	}
 	if rel.target.Module { // It has its own budget.
-		return rel.target.Turns.Call(ctx, request)
+		body, err = rel.target.Turns.Call(ctx, request)
+		return body, rel.target.Release, err
 	}
 	timed, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	body, err := rel.target.Turns.Call(timed, request)
+	if code, ok := rel.target.Turns.(contract.ReleaseNamer); ok {
+		body, name, err = code.CallRelease(timed, request)
+	} else {
+		body, err = rel.target.Turns.Call(timed, request)
+	}
 	if deadline, _ := timed.Deadline(); err != nil && ctx.Err() == nil && !time.Now().Before(deadline) {
 		err = &timeoutError{timeout}
 	}
-	return body, err
+	return body, name, err
 }
 
 // deliver hands out the parts of an answer.

@@ -110,6 +110,8 @@ type Result struct {
 	Version int             `json:"version,omitempty"`
 	State   json.RawMessage `json:"state,omitempty"` // nil: unchanged
 	Turns   []Outcome       `json:"turns"`
+	// Release has run the turns; "" if that is unknown. See ReleaseHeader.
+	Release string `json:"-"`
 }
 
 // Outcome is how a turn has ended. Exactly one of Reply, Refused, Bad and Failed is set. The fields after Keep need

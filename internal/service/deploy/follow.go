@@ -9,8 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/service/batcher"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -162,6 +164,7 @@ func (h *Host) activate(l *loaded) {
 		target := batcher.Target{Turns: l.code, Effects: l.code, Description: l.desc}
 		if locationOf(h.running).isModule() {
 			target.Module, target.Effects = true, h.effects
+			target.Release = contract.ShortDigest(digest.Digest(h.running.Module).String())
 		}
 		h.batcher.Activate(target)
 		h.logActivation(h.running)

@@ -118,21 +118,28 @@ func LoadCA(path string) (*x509.CertPool, error) {
 // Call posts a request and returns the answer. A status other than 200 is a *StatusError, and an answer of more than
 // contract.MaxBody bytes is a *contract.Fault. If ctx ends first, the error wraps ctx.Err().
 func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
-	answer, err := c.call(ctx, request)
+	answer, _, err := c.CallRelease(ctx, request)
+	return answer, err
+}
+
+// CallRelease implements contract.ReleaseNamer.
+func (c *Client) CallRelease(ctx context.Context, request []byte) ([]byte, string, error) {
+	var release string
+	answer, err := c.call(ctx, request, &release)
 	if s, ok := errors.AsType[*StatusError](err); ok && s.turnedAway() {
 		err = contract.NotRun(err)
 	}
 	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("no answer from %s: %w", c.address, ctx.Err())
+		return nil, "", fmt.Errorf("no answer from %s: %w", c.address, ctx.Err())
 	}
-	return answer, err
+	return answer, release, err
 }
 
 // staleWithin is how soon a connection breaks if the service had already closed it. After a later break, an effect's
 // handler has probably run, so the attempt has failed.
 const staleWithin = 250 * time.Millisecond
 
-func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
+func (c *Client) call(ctx context.Context, request []byte, release *string) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -146,7 +153,7 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 	sent := cn != nil
 	if sent {
 		began := time.Now()
-		answer, unanswered, err := c.exchange(ctx, cn, request)
+		answer, unanswered, err := c.exchange(ctx, cn, request, release)
 		if !unanswered || ctx.Err() != nil || !attempt.Deadline.IsZero() && time.Since(began) >= staleWithin {
 			return answer, err
 		}
@@ -159,7 +166,7 @@ func (c *Client) call(ctx context.Context, request []byte) ([]byte, error) {
 		return nil, err
 	}
 	began := time.Now()
-	answer, unanswered, err := c.exchange(ctx, cn, request)
+	answer, unanswered, err := c.exchange(ctx, cn, request, release)
 	// A socket that is closed with unread data sends a reset, as do those in the backlog of a service that stops.
 	reset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	if unanswered && reset && !sent && time.Since(began) < staleWithin {

@@ -53,8 +53,10 @@ func (cn *conn) close() {
 }
 
 // exchange makes a call, and then keeps or closes the connection. unanswered reports that the connection ended without
-// an answer to this request.
-func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer []byte, unanswered bool, err error) {
+// an answer to this request. It sets *release if there is one.
+func (c *Client) exchange(ctx context.Context, cn *conn, request []byte, release *string) (
+	answer []byte, unanswered bool, err error,
+) {
 	reusable := false
 	stop := context.AfterFunc(ctx, cn.close)
 	defer func() {
@@ -86,6 +88,7 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte) (answer
 	if answer, err = c.readBody(resp); err != nil {
 		return nil, false, err
 	}
+	*release = contract.ReleaseIn(resp.Header.Get(contract.ReleaseHeader))
 	reusable = written && !resp.Close && cn.in.Buffered() == 0 && !contract.AttemptOf(ctx).Limited
 	return answer, false, nil
 }

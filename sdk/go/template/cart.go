@@ -8,9 +8,8 @@ import (
 )
 
 const (
-	name    = "__NAME__"
-	release = "1"
-	expiry  = 30 * time.Minute
+	name   = "__NAME__"
+	expiry = 30 * time.Minute
 )
 
 // Cart is the state.

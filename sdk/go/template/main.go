@@ -15,7 +15,7 @@ import (
 // main serves the cart for entity = "http".
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := service.ListenAndServe(ctx, kind, service.WithRelease(release))
+	err := service.ListenAndServe(ctx, kind)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from . import _server
 from ._background import BackgroundLoop
@@ -21,7 +22,8 @@ from ._engine import Report, log, log_failure, refusal
 from ._handler import Handler
 from ._json import dumps, loads, printable, to_json
 from ._log import entry_of
-from ._server import MAX_BODY, TOO_LARGE, Response, content_type, screen
+from ._release import default_release
+from ._server import MAX_BODY, TOO_LARGE, Response, Turns, content_type, screen
 from ._turn import Effect
 from .errors import Refused
 
@@ -108,6 +110,10 @@ class App:
         self._engines = {service.name: service._engine for service in services}
         if not services or len(self._engines) != len(services):
             raise ValueError("an App needs at least one service, and each needs its own name")
+        for engine in self._engines.values():
+            functions = [handler.function for table in engine.handlers.values() for handler in table.values()]
+            modules = [getattr(code, "__module__", None) or "" for code in (engine.new_state, *functions)]
+            engine.release = engine.release or default_release(modules)
         self._only = services[0]._engine if len(services) == 1 else None
         if isinstance(secrets, (str, bytes)):
             raise TypeError("secrets must be a list")
@@ -150,6 +156,8 @@ class App:
                 response = length
         status, body = response
         headers = [("Content-Type", content_type(body)), ("Content-Length", str(len(body)))]
+        if isinstance(response, Turns):
+            headers.append(("Drover-Release", response.release.decode()))
         start_response(f"{status} {HTTPStatus(status).phrase}", headers)
         return [body]
 
@@ -169,6 +177,8 @@ class App:
             elif response := await self._respond_async(scope, receive):
                 status, body = response
                 headers = [(b"content-type", content_type(body).encode()), (b"content-length", b"%d" % len(body))]
+                if isinstance(response, Turns):
+                    headers.append((b"drover-release", response.release))
                 await send({"type": "http.response.start", "status": status, "headers": headers})
                 await send({"type": "http.response.body", "body": body})
 
@@ -236,7 +246,9 @@ class App:
                 return _error(404, f"no service for the type {request['type']!r}: want {', '.join(self._engines)}")
             match request["op"]:
                 case "turns":
-                    return 200, engine.turns(request["type"], request["entities"])
+                    turns = Turns((200, engine.turns(request["type"], request["entities"])))
+                    turns.release = quote(engine.release).encode()
+                    return turns
                 case "describe":
                     return 200, engine.describe()
                 case "effect":

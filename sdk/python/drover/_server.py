@@ -37,8 +37,15 @@ SWITCH_SECONDS = 0.0005  # Python's default is 0.005
 
 TOO_LARGE: Response = 413, b"a call has at most 8 MiB\n"
 
+_TURNS = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nDrover-Release: %b\r\n%bContent-Length: %d\r\n\r\n%b"
 _REQUEST_LINE = re.compile(rb"([A-Z]+) (\S+) HTTP/1\.([01])(?:\r\n|$)")
 _HEADERS = re.compile(rb"\r\n(content-length|drover-call|connection|origin|expect|transfer-encoding)[ \t]*:([^\r]*)")
+
+
+class Turns(tuple[int, bytes]):
+    """A Response with the outcomes of turns."""
+
+    release: bytes  # that has run them, percent-encoded
 
 
 def content_type(body: bytes) -> str:
@@ -67,8 +74,8 @@ def content_length(header: bytes) -> int | Response:
 
 def _format(response: Response, close: bool) -> bytes:
     status, body = response
-    if status == 200 and not close and body.startswith(b"{"):
-        return b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
+    if isinstance(response, Turns):
+        return _TURNS % (response.release, b"Connection: close\r\n" * close, len(body), body)
     head = f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Type: {content_type(body)}\r\n"
     head += "Allow: POST\r\n" * (status == 405) + "Connection: close\r\n" * close
     return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body

@@ -13,7 +13,7 @@ class Cart:
     items: dict[str, int] = field(default_factory=dict)
 
 
-service = Service("__NAME__", Cart, release="1")
+service = Service("__NAME__", Cart)
 
 
 @service.command

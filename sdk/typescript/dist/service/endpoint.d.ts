@@ -12,6 +12,8 @@ export interface HandlerOptions {
 export interface EndpointResponse {
     status: number;
     body: string;
+    /** Of the code that has run turns. */
+    release?: string;
 }
 /** Registers a listener for the end of the request's connection. */
 type OnGone = (listener: () => void) => void;
@@ -23,7 +25,7 @@ export declare const TOO_LARGE: {
     status: number;
     body: string;
 };
-export declare function contentType({ status }: EndpointResponse): string;
+export declare function headersOf({ status, release }: EndpointResponse): Record<string, string>;
 export declare class Endpoint {
     #private;
     constructor(services: Services, { secrets, onError }: HandlerOptions);

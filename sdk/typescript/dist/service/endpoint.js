@@ -1,13 +1,19 @@
 // Answers a node's request, whatever server has received it.
 import { isObject, parse } from "../json.js";
 import { MAX_BODY, PROTOCOL_VERSION } from "./protocol.js";
+import { defaultRelease } from "./release.js";
 import { describe, errorText, runEffect, runTurns } from "./run.js";
 import { secretsFromEnvironment } from "./secrets.js";
 import { signatureProblem } from "./signature.js";
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
-export function contentType({ status }) {
-    return status === 200 ? "application/json" : "text/plain; charset=utf-8";
+export function headersOf({ status, release }) {
+    const headers = { "Content-Type": status === 200 ? "application/json" : "text/plain; charset=utf-8" };
+    return release ? { ...headers, "Drover-Release": encodeURIComponent(release) } : headers;
+}
+/** The round trip replaces lone surrogates, which cannot be percent-encoded. */
+function withRelease(service) {
+    return { ...service, release: Buffer.from(service.release || defaultRelease(service)).toString() };
 }
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 function logError(error, where) {
@@ -26,10 +32,11 @@ export class Endpoint {
         this.#secrets = secrets;
         this.#onError = onError;
         if ("name" in services) {
-            this.#find = () => services;
+            const only = withRelease(services);
+            this.#find = () => only;
         }
         else {
-            const byName = indexByName(services);
+            const byName = indexByName(services.map(withRelease));
             this.#find = (type) => byName.get(type);
         }
     }
@@ -67,7 +74,7 @@ export class Endpoint {
         if (!service)
             return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
         if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-            return { status: 200, body: runTurns(service, type, request.entities, this.#onError) };
+            return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.release };
         }
         if (request.op === "describe")
             return { status: 200, body: describe(service) };

@@ -1,7 +1,7 @@
 // Serves services with node:http, or as a fetch handler.
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { contentType, Endpoint, NOT_POST, TOO_LARGE, } from "./endpoint.js";
+import { Endpoint, headersOf, NOT_POST, TOO_LARGE, } from "./endpoint.js";
 import { MAX_BODY } from "./protocol.js";
 const SIGNALS = ["SIGINT", "SIGTERM"];
 /** A socket takes this many bytes at once. */
@@ -88,7 +88,7 @@ function listener(endpoint, isClosing, schedule = (call) => call()) {
         if (answer === NOT_POST)
             response.setHeader("Allow", "POST");
         const length = Buffer.byteLength(answer.body);
-        response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
+        response.writeHead(answer.status, { ...headersOf(answer), "Content-Length": length });
         if (length <= SMALL_BODY)
             return void response.end(answer.body);
         // A server that closes takes a connection for idle once end() was called, and discards what is not sent yet.
@@ -149,7 +149,7 @@ export function createHandler(services, options = {}) {
     }
     return async (request) => {
         const result = await answer(request);
-        const headers = { "Content-Type": contentType(result), ...(result === NOT_POST && { Allow: "POST" }) };
+        const headers = { ...headersOf(result), ...(result === NOT_POST && { Allow: "POST" }) };
         return new Response(result.body, { status: result.status, headers });
     };
 }

@@ -3,6 +3,7 @@
 import { isObject, parse } from "../json.ts";
 import type { Service } from "./definition.ts";
 import { type EffectInput, type EntityInput, MAX_BODY, PROTOCOL_VERSION } from "./protocol.ts";
+import { defaultRelease } from "./release.ts";
 import { describe, type ErrorHandler, errorText, runEffect, runTurns } from "./run.ts";
 import { secretsFromEnvironment } from "./secrets.ts";
 import { signatureProblem } from "./signature.ts";
@@ -21,6 +22,8 @@ export interface HandlerOptions {
 export interface EndpointResponse {
   status: number;
   body: string;
+  /** Of the code that has run turns. */
+  release?: string;
 }
 
 /** Registers a listener for the end of the request's connection. */
@@ -29,8 +32,14 @@ type OnGone = (listener: () => void) => void;
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
 
-export function contentType({ status }: EndpointResponse): string {
-  return status === 200 ? "application/json" : "text/plain; charset=utf-8";
+export function headersOf({ status, release }: EndpointResponse): Record<string, string> {
+  const headers = { "Content-Type": status === 200 ? "application/json" : "text/plain; charset=utf-8" };
+  return release ? { ...headers, "Drover-Release": encodeURIComponent(release) } : headers;
+}
+
+/** The round trip replaces lone surrogates, which cannot be percent-encoded. */
+function withRelease(service: Service): Service {
+  return { ...service, release: Buffer.from(service.release || defaultRelease(service)).toString() };
 }
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
@@ -52,9 +61,10 @@ export class Endpoint {
     this.#secrets = secrets;
     this.#onError = onError;
     if ("name" in services) {
-      this.#find = () => services;
+      const only = withRelease(services);
+      this.#find = () => only;
     } else {
-      const byName = indexByName(services);
+      const byName = indexByName(services.map(withRelease));
       this.#find = (type) => byName.get(type);
     }
   }
@@ -97,7 +107,7 @@ export class Endpoint {
     if (!service) return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
 
     if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-      return { status: 200, body: runTurns(service, type, request.entities, this.#onError) };
+      return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.release };
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
     if (request.op === "effect" && isEffect(request)) {

@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { createServer, type RequestListener, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import {
-  contentType,
   Endpoint,
   type EndpointResponse,
   type HandlerOptions,
+  headersOf,
   NOT_POST,
   type Services,
   TOO_LARGE,
@@ -120,7 +120,7 @@ function listener(
     if (isClosing() || answer === TOO_LARGE) response.setHeader("Connection", "close");
     if (answer === NOT_POST) response.setHeader("Allow", "POST");
     const length = Buffer.byteLength(answer.body);
-    response.writeHead(answer.status, { "Content-Type": contentType(answer), "Content-Length": length });
+    response.writeHead(answer.status, { ...headersOf(answer), "Content-Length": length });
     if (length <= SMALL_BODY) return void response.end(answer.body);
     // A server that closes takes a connection for idle once end() was called, and discards what is not sent yet.
     const { socket } = response;
@@ -177,7 +177,7 @@ export function createHandler(
 
   return async (request) => {
     const result = await answer(request);
-    const headers = { "Content-Type": contentType(result), ...(result === NOT_POST && { Allow: "POST" }) };
+    const headers = { ...headersOf(result), ...(result === NOT_POST && { Allow: "POST" }) };
     return new Response(result.body, { status: result.status, headers });
   };
 }

@@ -19,7 +19,6 @@ function parseLine(message: unknown): { item: string; count: number } {
 
 export const cart = defineService({
   name: "__NAME__",
-  release: "1",
   state: () => ({ items: {} as Record<string, number> }),
 
   commands: {
