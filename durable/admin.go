@@ -17,7 +17,7 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	case r.Op == keeper.Inspect, r.Op == keeper.Stuck:
 	case r.Op == keeper.Delete:
-		err = e.purge(out)
+		err = e.deleteAll(keeper.ByDelete, out)
 	case e.damage != nil:
 		err = e.damage.err
 	case r.Op == keeper.Relay:
@@ -37,12 +37,16 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 	}
 }
 
-// purge deletes the entity, and the rows that cannot be read.
-func (e *entity) purge(out *output) error {
+// deleteAll deletes the entity, and the rows that cannot be read. The state of an undamaged entity is saved,
+// unless release is empty.
+func (e *entity) deleteAll(release string, out *output) error {
 	if e.damage.has(rowMeta) {
 		if err := e.recoverPositions(); err != nil {
 			return err
 		}
+	}
+	if release != "" && e.damage == nil {
+		e.noteDeletion(release, out)
 	}
 	e.delete(out)
 	if e.damage != nil {

@@ -18,13 +18,17 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		return
 	}
 	var reply keeper.DataReply
-	switch host, ok := e.host.(keeper.DataHost); {
-	case !ok || !host.DataActive():
+	switch {
+	case !e.dataActive():
 		err = errDataInactive
 	case e.damage != nil:
 		reply = rejected("%s", unreadable(in.Context, e.damage.err))
 	case r.Op == keeper.Put, r.Op == keeper.Import:
 		reply, err = e.put(in.Context, r, out)
+	case r.Op == keeper.History:
+		reply, err = e.listPast(r.Number)
+	case r.Op == keeper.Revert:
+		reply, err = e.revert(in.Context, r, out)
 	default:
 		reply = rejected("the release of the entity's owner does not know operation %d: upgrade it", r.Op)
 	}

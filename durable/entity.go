@@ -18,10 +18,11 @@ type entity struct {
 	meta   meta
 	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
-	state  any       // see kind
-	kept   image     // the state as it was last written
-	log    *eventLog // since then; &emptyLog until the first one
-	damage *damage   // rows other than the state that cannot be read
+	state any       // see kind
+	kept  image     // the state as it was last written
+	log   *eventLog // since then; &emptyLog until the first one
+
+	lineage *lineage // nil: nothing is known of it
 
 	entryBits  byte     // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
 	batches    bool     // it has rows of cluster version 4
@@ -32,7 +33,8 @@ type entity struct {
 
 // extras are the fields that most entities never set.
 type extras struct {
-	stateErr   error // why the state cannot be read
+	stateErr   error   // why the state cannot be read
+	damage     *damage // rows other than the state that cannot be read
 	alarms     map[string]*alarm
 	alarmBytes int // of their payloads
 	outbox     outbox
@@ -76,8 +78,9 @@ var _ keeper.Keeper = (*entity)(nil)
 // output collects the outcome of one call of Handle, which may run several commands.
 type output struct {
 	sharding.Outcome
-	bytes   int // of the rows, except the state
-	stateAt int // index of the state's row plus one; 0: there is none
+	bytes   int  // of the rows, except the state
+	stateAt int  // index of the state's row plus one; 0: there is none
+	saved   bool // it adds a state to the history
 }
 
 // write adds a row. Only the last value of the state is written.
@@ -124,6 +127,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		e.ended(in, &out)
 	case in.Payload == nil:
 		e.expire(&out)
+		e.expirePast(&out)
 		e.runDue(in, &out)
 	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
@@ -148,7 +152,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		if e.records != nil && e.meta.Expire == 0 { // an older release wrote them
 			e.meta.Expire = e.meta.Now
 		}
-		out.write(e.meta.row())
+		out.write(e.metaRow())
 	}
 	if h, ok := e.host.(*restored); ok {
 		h.written(out.Rows)

@@ -113,7 +113,7 @@ func (e *entity) past(after uint64) (events []happenedAt, more bool, err error) 
 	if after >= last {
 		return nil, false, nil
 	}
-	rows, err := e.eventRows(after+1, pageEvents)
+	rows, err := e.eventRows(after+1, int(min(pageEvents, last-after)))
 	if err != nil {
 		return nil, false, err
 	}

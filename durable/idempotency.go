@@ -203,7 +203,12 @@ type scan struct {
 const maxScanRows = 1024
 
 // Expires implements keeper.Keeper.
-func (e *entity) Expires() int64 { return e.meta.Expire }
+func (e *entity) Expires() int64 {
+	if at := e.pastExpires(); at != 0 && (e.meta.Expire == 0 || at < e.meta.Expire) {
+		return at
+	}
+	return e.meta.Expire
+}
 
 // expire removes the expired records of one page, if it is time.
 func (e *entity) expire(out *output) {

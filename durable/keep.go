@@ -68,6 +68,7 @@ func (e *entity) keep(w *work, out *output) error {
 		return err
 	}
 	if w.deleted {
+		e.noteDeletion(w.release, out)
 		e.delete(out)
 	} else {
 		e.keepState(w, change, out)
@@ -197,6 +198,7 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 		out.write(r)
 	}
 	if c.changed {
+		e.supersede(w.release, false, out)
 		if e.kept = c.kept; e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
 			e.meta.Whole = 1
 		}

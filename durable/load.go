@@ -56,7 +56,7 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 		e.meta.Keyed = e.meta.Now
 	}
 	if e.remote != nil && !e.batches && e.meta != (meta{}) && e.damage == nil {
-		e.damage = &damage{err: errOtherKind}
+		e.ownExtras().damage = &damage{err: errOtherKind}
 	}
 	e.name(ctx)
 	return e.loadEvents()
@@ -78,7 +78,7 @@ func (e *entity) loadRow(r sharding.Row) {
 			}
 			return err
 		}))
-		e.rowDiffers = e.stateErr != nil || !e.kind.isPresentVersion(r.Value)
+		e.noteRow(r.Value)
 		return
 	}
 	err := e.decodeRow(r)
@@ -86,7 +86,7 @@ func (e *entity) loadRow(r sharding.Row) {
 		return
 	}
 	if e.damage == nil {
-		e.damage = &damage{err: fmt.Errorf("the row %q cannot be read: %w", r.Key, err)}
+		e.ownExtras().damage = &damage{err: fmt.Errorf("the row %q cannot be read: %w", r.Key, err)}
 	}
 	e.damage.keys = append(e.damage.keys, r.Key)
 }
@@ -102,7 +102,9 @@ func (e *entity) decodeRow(r sharding.Row) error {
 	}
 	switch r.Key[0] {
 	case rowMeta:
-		return rowDecoding.Unmarshal(r.Value, &e.meta)
+		return e.decodeMeta(r.Value)
+	case rowPast:
+		return e.decodePast(r.Value)
 	case rowRecord:
 		e.ownRecords().filter.add(r.Key)
 		return nil
@@ -172,7 +174,7 @@ func (e *entity) loadEvents() error {
 	return nil
 }
 
-// eventRows reads events from a number on, without the rows of senders that follow them.
+// eventRows reads events from a number on, without the saved states and the rows of senders that follow them.
 func (e *entity) eventRows(from uint64, limit int) ([]sharding.Row, error) {
 	rows, err := e.host.Rows(keyOf(rowEvent, from), limit)
 	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err

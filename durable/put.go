@@ -58,16 +58,22 @@ func (e *entity) put(ctx sharding.Context, r keeper.DataRequest, out *output) (k
 		return rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
 	}
-	if !r.DryRun {
-		e.store(next, out)
+	switch {
+	case r.DryRun:
+	case r.Op == keeper.Import:
+		e.store(next, keeper.ByImport, out)
+	default:
+		e.store(next, keeper.ByPut, out)
 	}
 	return reply, nil
 }
 
-// store writes a replacement.
-func (e *entity) store(next replacement, out *output) {
-	e.state, e.kept, e.rowDiffers = next.state, next.kept, !e.kind.isPresentVersion(next.row)
-	if e.setStateErr(nil); e.meta.Whole == 0 && bytes.Equal(next.kept.all, next.kept.known) {
+// store writes a replacement, and saves the present state.
+func (e *entity) store(next replacement, by string, out *output) {
+	e.supersede(by, true, out)
+	e.state, e.kept = next.state, next.kept
+	e.setStateErr(nil)
+	if e.noteRow(next.row); e.meta.Whole == 0 && bytes.Equal(next.kept.all, next.kept.known) {
 		e.meta.Whole = 1
 	}
 	out.write(sharding.Row{Key: []byte{rowState}, Value: next.row})

@@ -86,6 +86,9 @@ func (e *entity) reportState(r *keeper.Report) {
 	if row, err := e.stateRow(); err == nil && len(e.kind.events) == 0 {
 		r.ETag = etagOf(row)
 	}
+	if l := e.lineage; l != nil && e.hasStateRow() {
+		r.Release, r.Written = l.release, l.written
+	}
 	if !e.isNew() && e.remote != nil {
 		r.Version = e.serviceState().Version
 	} else if !e.isNew() {

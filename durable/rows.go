@@ -14,6 +14,7 @@ import (
 // that fields can be added; only the state itself is as its type says.
 //
 //	a name             an alarm
+//	h                  the list of saved states; see past.go
 //	k client, seq (8)  an idempotency record; read on demand
 //	l                  entity.entryBits, once it has appended to its log; older releases refuse an entity with this row
 //	m                  meta
@@ -21,11 +22,14 @@ import (
 //	s                  the version of the state's type (uvarint), then the state
 //	v                  batchFormat or serviceFormat; older releases refuse an entity with this row
 //	0xff number (8)    an event or an entry of the log; those after the stored state are read by Load
+//	0xff h number (8)  a saved state, as the row s had it; read on demand
 //	0xff p sender      what a sender has delivered; read on demand
 //
-// The rows v and 0xff p are written only once cluster version 4 is active, and l once version 8 is.
+// The rows v and 0xff p are written only once cluster version 4 is active, l once version 8 is, and h once
+// version 9 is.
 const (
 	rowAlarm  = 'a'
+	rowPast   = 'h'
 	rowRecord = 'k'
 	rowLog    = 'l'
 	rowMeta   = 'm'
@@ -77,7 +81,7 @@ func (m *meta) row() sharding.Row {
 	if min(m.Now, m.Born, m.Expire, m.Keyed) < 0 {
 		return rowOf([]byte{rowMeta}, m)
 	}
-	b := append(make([]byte, 0, 32), majorMap<<5)
+	b := append(make([]byte, 0, 64), majorMap<<5)
 	for key, n := range [...]uint64{
 		uint64(m.Now), m.Next, m.Event, m.Stated, m.Over, m.Swept, uint64(m.Born),
 		uint64(m.Epoch), m.Deleted, uint64(m.Expire), uint64(m.Keyed), m.Whole,

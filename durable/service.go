@@ -31,7 +31,8 @@ type remote struct {
 type decision struct {
 	outcome *contract.Outcome
 	state   keeper.ServiceState // zero: unchanged
-	span    keeper.Span         // of a turn in a batch; may be nil
+	release string
+	span    keeper.Span // of a turn in a batch; may be nil
 }
 
 // attach connects the entity of a service to its code.
@@ -130,6 +131,7 @@ func (e *entity) callService(ctx sharding.Context, turns []contract.Turn) (*cont
 func decisionsOf(result *contract.Result) []decision {
 	decisions, last := make([]decision, len(result.Turns)), -1
 	for i := range decisions {
+		decisions[i].release = result.Release
 		if decisions[i].outcome = &result.Turns[i]; result.Turns[i].Commits() {
 			last = i
 		}
@@ -163,7 +165,7 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 		return reply, nil
 	}
 	queueWork(t.on, o)
-	t.on.deleted = o.Delete
+	t.on.deleted, t.on.release = o.Delete, d.release
 	if t.on.fail(cmp.Or(checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
 		return reply, err
 	}

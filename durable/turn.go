@@ -26,6 +26,7 @@ type work struct {
 	now       time.Time
 	isNew     bool
 	key       string
+	release   string // of the service that has run the turn; "": unknown
 	trace     string // the parent of the spans of its Sends, tells and effects
 	kind      known
 	emit      func(happened) error

@@ -8,7 +8,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -110,15 +109,5 @@ func TestExportIsOnePointInTimeOrFails(t *testing.T) {
 		}
 		out = &stalling{once: bubble.Once(func() { d.kill(d.nodes["b"]) })}
 		requireKind(t, problem.Unavailable, d.api().Export(t.Context(), all, out))
-	})
-}
-
-func TestDataNeedsItsClusterVersion(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		d := newDesk(t)
-		d.firstVersion = 8
-		d.configure = func(c *Config) { c.Raft.ActivateAfter = time.Hour }
-		d.open("a")
-		requireKind(t, problem.Conflict, d.api().Export(t.Context(), spec.ExportRequest{Type: "ticket"}, io.Discard))
 	})
 }

@@ -99,6 +99,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Remember:  t.Remember,
 
 				ShardIdleAfter: t.ShardIdleTimeout,
+				History:        t.History,
 			},
 			Info: protocol.RegionInfo{
 				Type:      sharding.TypeName(t.Name),

@@ -31,6 +31,8 @@ func newEntityCommand() *cobra.Command {
 		newSkipCommand(),
 		newDeleteCommand(),
 		newPutCommand(),
+		newHistoryCommand(),
+		newRevertCommand(),
 		newExportCommand(),
 		newImportCommand(),
 	)

@@ -124,6 +124,8 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 	if v.Version > 0 {
 		field("version", strconv.Itoa(v.Version))
 	}
+	field("release", v.Release)
+	field("written", v.Written)
 	field("etag", v.ETag)
 	var state bytes.Buffer
 	switch {

@@ -227,6 +227,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity skip":          {at("counter", "ada", "7")},
 		"entity delete":        {at("counter", "ada", "--accept-data-loss")},
 		"entity put":           {at("counter", "ada", "1")},
+		"entity history":       {at("counter", "ada")},
 		"entity import":        {at("counter", file("states.jsonl", `{"id":"busy","state":1}`))},
 		"shard explain":        {at("counter", "1")},
 		"shard move":           {at("counter", "1", "b")},
@@ -306,7 +307,8 @@ func TestJSONIsDocumented(t *testing.T) {
 	}
 	// theirs is that of node.toml, of the entity, of the routee; cluster adopt needs a database, and is tested in e2e
 	own := []string{
-		"config show", "entity ask", "entity watch", "entity log", "entity export", "router ask", "cluster adopt",
+		"config show", "entity ask", "entity watch", "entity log", "entity export", "entity revert", "router ask",
+		"cluster adopt",
 	}
 	var without []string
 	var walk func(cmd *cobra.Command)

@@ -143,6 +143,7 @@ type Type struct {
 	Role             string
 	Require          string
 	Prefer           []string
+	History          time.Duration
 	IdleTimeout      time.Duration
 	ShardIdleTimeout time.Duration
 	MaxEntities      int

@@ -473,6 +473,14 @@ var tables = []table{
 				doc: "Selectors for the owner, best first: it matches the first one that a healthy host matches. " +
 					"The first file that sets it counts; change it with drover cluster set."},
 			{
+				name:  "history",
+				field: func(c *Config, i int) any { return &c.Types[i].History },
+				min:   0,
+				max:   int64(365 * day),
+				doc: "How long durable entities keep the states that they replace, for drover entity revert. 0s keeps " +
+					"none. Set it on all nodes. Needs cluster version 9. Range: 0s to 8760h.",
+			},
+			{
 				name:  "idle_timeout",
 				field: func(c *Config, i int) any { return &c.Types[i].IdleTimeout },
 				min:   0,

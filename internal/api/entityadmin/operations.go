@@ -109,6 +109,7 @@ func (k Key) name() spec.EntityName { return spec.NameOf(k.Type, k.ID) }
 func entityView(k Key, r keeper.Report) spec.EntityView {
 	return spec.EntityView{
 		EntityName: k.name(), Kind: r.Kind, Exists: r.Exists, Version: r.Version, ETag: r.ETag,
+		Release: r.Release, Written: spec.MillisText(r.Written),
 		State: r.State, StateText: r.StateText, StateBytes: r.StateBytes, Unreadable: r.Unreadable,
 		Open: r.Open, Stuck: r.Stuck, Work: workViews(r.Work), LastError: r.LastError,
 	}

@@ -22,6 +22,8 @@ const (
 	maxBackoff   = 2 * time.Second
 	// window is the most requests of a bulk operation that are in flight. Callers' writes queue behind them.
 	window = 256
+
+	repeatHint = "see drover cluster members and drover service list, then repeat the request, which is safe"
 )
 
 // task is a request to one entity.
@@ -137,7 +139,7 @@ func explain(t sharding.TypeName, k *task) error {
 	p := &problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: fmt.Sprintf("%s %s: %v", t, spec.NameOf(t, k.id).Shown(), k.err),
-		Hint:   "see drover cluster members and drover service list, then repeat the request, which is safe",
+		Hint:   repeatHint,
 	}
 	switch {
 	case errors.Is(k.err, sharding.ErrBadMessage):

@@ -38,9 +38,13 @@ func (s Service) Put(ctx context.Context, r spec.PutRequest) (spec.ChangeView, e
 
 func changeOf(id string, r keeper.DataReply) spec.ChangeView {
 	name := spec.NameOf("", id)
-	return spec.ChangeView{
+	v := spec.ChangeView{
 		ID: name.ID, EscapedID: name.EscapedID, Outcome: string(r.Outcome), Detail: r.Detail, ETag: r.ETag,
 	}
+	if len(r.States) > 0 {
+		v.Written, v.Release = spec.MillisText(r.States[0].Written), r.States[0].Release
+	}
+	return v
 }
 
 // problemOf returns an error if an entity has refused an operator's request.

@@ -31,10 +31,14 @@ type Cluster interface {
 type Service struct {
 	Cluster Cluster
 	Backups backup.Cluster
+	Lists   httpapi.EntityLister
 }
 
 // Register serves the routes.
 func (s Service) Register(server *httpapi.Server) {
 	server.HandleData(s)
 	httpapi.Handle(server, spec.PutState, s.Put)
+	httpapi.Handle(server, spec.History, s.History)
+	httpapi.Handle(server, spec.Revert, s.Revert)
+	httpapi.Handle(server, spec.RevertAll, s.RevertAll)
 }

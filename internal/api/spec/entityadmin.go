@@ -128,6 +128,8 @@ type EntityView struct {
 	StateBytes int             `json:"stateBytes"`
 	Version    int             `json:"version,omitempty"` // of State
 	ETag       string          `json:"etag,omitempty"`
+	Release    string          `json:"release,omitempty"`    // that wrote the state, if that is known
+	Written    string          `json:"written,omitempty"`    // if the type keeps a history
 	Unreadable string          `json:"unreadable,omitempty"` // why it refuses all commands
 	Open       int             `json:"open"`                 // all work, including what Work leaves out
 	Stuck      int             `json:"stuck"`

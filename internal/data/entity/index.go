@@ -18,7 +18,7 @@ import (
 // since 1970 (8 bytes, the highest first), and the entity's id. atOnce stands for an entity that waits for the end of
 // something: it is called as soon as its shard has come to this node. From then on what it waits for is in memory.
 //
-// An entity with idempotency records has a second row, for the time at which it removes the expired ones.
+// An entity with idempotency records or saved states has a second row, for the time at which it removes expired ones.
 //
 // A row may be out of date, for example if an older release has written it. The entity that it wakes then replaces it.
 const atOnce = 1

@@ -179,7 +179,10 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 	if len(rows) > 0 {
 		log, err := k.storage.open(x)
 		if err == nil {
-			err = k.append(commits.through(k.cell.shard.rt, log), rows)
+			traced := commits.through(k.cell.shard.rt, log)
+			if err = k.append(traced, rows); errors.Is(err, journal.ErrTooLarge) && k.History() > 0 {
+				err = k.appendHistoryFirst(log, traced, rows)
+			}
 		}
 		if err != nil {
 			commits.end(err)

@@ -96,6 +96,8 @@ type Habits struct {
 	Remember  bool          // has entities that keep state in memory as soon as their shard is there
 	// ShardIdleAfter closes a shard that has had no entity in memory for so long; 0: never.
 	ShardIdleAfter time.Duration
+	// History is how long durable entities keep the states that they replace; 0: not at all.
+	History time.Duration
 }
 
 // Why a message is Unbegun.

@@ -57,6 +57,8 @@ type Report struct {
 	StateBytes int             `json:"state_bytes"`
 	Version    int             `json:"version,omitempty"` // of State
 	ETag       string          `json:"etag,omitempty"`
+	Release    string          `json:"release,omitempty"`    // that wrote the state, if that is known
+	Written    int64           `json:"written,omitempty"`    // ms since 1970, if the type keeps a history
 	Unreadable string          `json:"unreadable,omitempty"` // why it refuses all commands
 	Open       int             `json:"open"`                 // alarms, Sends, effects and answers
 	Stuck      int             `json:"stuck"`                // of those

@@ -3,6 +3,7 @@ package keeper
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -18,8 +19,10 @@ type DataOp uint8
 
 // The operations. Their numbers travel between nodes.
 const (
-	Put    DataOp = 1 // replaces the state; with ETag, only that one
-	Import DataOp = 2 // creates the state; replaces one only with its ETag, or with Force
+	Put     DataOp = 1 // replaces the state; with ETag, only that one
+	Import  DataOp = 2 // creates the state; replaces one only with its ETag, or with Force
+	History DataOp = 3 // lists the states before Number, or with 0 from the present one on
+	Revert  DataOp = 4 // puts the state that one of Number, Release and To chooses
 )
 
 // DataRequest is an operation and its arguments.
@@ -35,6 +38,10 @@ type DataRequest struct {
 	Stored []byte `cbor:"6,keyasint,omitempty"`
 	// StateHash is the jsonscan.Hash of a State that does not fit into the message beside Stored.
 	StateHash uint64 `cbor:"7,keyasint,omitempty"`
+
+	Number  uint64 `cbor:"8,keyasint,omitempty"`  // of a PastState
+	Release string `cbor:"9,keyasint,omitempty"`  // whose writes are undone; with Force, also later ones
+	To      int64  `cbor:"10,keyasint,omitempty"` // ms since 1970
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
@@ -42,11 +49,13 @@ type Outcome string
 
 // The outcomes. Those from Conflict on have changed nothing, and need the operator's attention.
 const (
-	Created   Outcome = "created"
-	Replaced  Outcome = "replaced"
-	Unchanged Outcome = "unchanged"
-	Conflict  Outcome = "conflict"
-	Rejected  Outcome = "rejected"
+	Created        Outcome = "created"
+	Replaced       Outcome = "replaced"
+	Reverted       Outcome = "reverted"
+	Unchanged      Outcome = "unchanged"
+	Conflict       Outcome = "conflict"
+	NoEarlierState Outcome = "no-earlier-state"
+	Rejected       Outcome = "rejected"
 )
 
 // DataReply is the result of a DataRequest.
@@ -54,6 +63,12 @@ type DataReply struct {
 	Outcome Outcome `cbor:"0,keyasint,omitempty"`
 	Detail  string  `cbor:"1,keyasint,omitempty"` // why nothing was changed
 	ETag    string  `cbor:"2,keyasint,omitempty"` // of the state afterwards
+
+	// States is a page of History, newest first; or the state that Revert has used, without its value.
+	States    []PastState   `cbor:"3,keyasint,omitempty"`
+	Next      uint64        `cbor:"4,keyasint,omitempty"` // the Number for the next page; 0: there is none
+	Retention time.Duration `cbor:"5,keyasint,omitempty"`
+	Releases  []string      `cbor:"6,keyasint,omitempty"` // that Revert has found in the history; "": unknown
 }
 
 // EncodeData encodes a request or a reply as a payload.
@@ -85,4 +100,6 @@ func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
 type DataHost interface {
 	// DataActive reports whether cluster version 9 is active, so that every node reads what these operations write.
 	DataActive() bool
+	// History returns how long the type keeps replaced states, or 0.
+	History() time.Duration
 }

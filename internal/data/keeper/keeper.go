@@ -41,8 +41,8 @@ type Keeper interface {
 	Unreadable() error
 	// AlarmDue reports whether an alarm was due at a time, and so runs before the first command after Load.
 	AlarmDue(now time.Time) bool
-	// Expires returns when the entity next removes expired idempotency records, in ns since 1970, or 0. It is separate
-	// from Due because releases before cluster version 4 expect the index to hold the time of the next alarm.
+	// Expires returns when the entity next removes expired idempotency records or states, in ns since 1970, or 0. It
+	// is separate from Due because releases before cluster version 4 expect the index to hold the next alarm.
 	Expires() int64
 	// Stuck counts the alarms, Sends, effects and answers that have failed StuckAfter times in a row.
 	Stuck() int
@@ -86,7 +86,8 @@ const (
 
 // OnDemand reports whether Host.Row may be called with a key.
 func OnDemand(key []byte) bool {
-	return len(key) > 2 && (string(key[:1]) == RecordPrefix || string(key[:2]) == SenderPrefix)
+	return len(key) > 2 &&
+		(string(key[:1]) == RecordPrefix || string(key[:2]) == SenderPrefix || string(key[:2]) == PastPrefix)
 }
 
 // TestHost is the Host of the test kit.

@@ -46,6 +46,8 @@ type Query struct {
 	After   Cursor // the zero value is the beginning
 	Limit   int    // 1 to MaxLimit
 	Partial bool   // skip shards that are unavailable, instead of failing
+	// Stateless includes entities that only have other rows, as after a deletion. It needs cluster version 9.
+	Stateless bool
 }
 
 // Page is a part of the list. It may be short, or empty, without being the last.
@@ -194,9 +196,10 @@ func (p *pager) read(ctx context.Context, from source, shared bool) (part, error
 	defer cancel()
 	out, err := p.cluster.read(ctx, from.Node, request{
 		Type: p.q.Type, Shards: from.Shards, Shared: shared,
-		After:  Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
-		Prefix: binary(p.q.Prefix),
-		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
+		After:     Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
+		Prefix:    binary(p.q.Prefix),
+		Stateless: p.q.Stateless,
+		Limit:     max(p.q.Limit+1-len(p.found), minBatch),
 	})
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
 		return from.inListOrder(out), err

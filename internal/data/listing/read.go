@@ -23,6 +23,8 @@ type request struct {
 	After  Cursor             `cbor:"3,keyasint"`
 	Prefix binary             `cbor:"4,keyasint"`
 	Limit  int                `cbor:"5,keyasint"` // of the entities to examine, including deleted ones
+
+	Stateless bool `cbor:"6,keyasint,omitempty"` // see Query
 }
 
 // part is a node's reply.
@@ -58,7 +60,7 @@ func read(ctx context.Context, plane Plane, r request) (out part, err error) {
 		}
 		for _, e := range stored {
 			at := Cursor{Shard: e.Shard, ID: binary(e.ID)}
-			if e.HasState {
+			if e.HasState || r.Stateless {
 				out.Found = append(out.Found, at)
 			}
 			if left--; left == 0 {

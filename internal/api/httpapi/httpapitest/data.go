@@ -16,7 +16,7 @@ import (
 )
 
 func (n *Node) registerData(s *httpapi.Server) {
-	service := entitydata.Service{Cluster: dataCluster{n}}
+	service := entitydata.Service{Cluster: dataCluster{n}, Lists: n}
 	service.Register(s)
 	s.HandleData(fixedExport{service, n})
 }
@@ -59,7 +59,18 @@ func (dataCluster) AskBatch(
 }
 
 func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
+	earlier := keeper.PastState{
+		Number: 1, Release: "1", Written: 1772366400000, Replaced: 1772366460000, ETag: keeper.ETag(nil), Version: 1,
+		State: []byte("41"),
+	}
 	switch {
+	case r.Op == keeper.History:
+		deleted := keeper.PastState{Release: "2", Written: earlier.Replaced}
+		return keeper.DataReply{States: []keeper.PastState{deleted, earlier}, Retention: time.Hour}
+	case r.Op == keeper.Revert && r.Release == "3":
+		return keeper.DataReply{Outcome: keeper.Unchanged, Releases: []string{"1", "2"}}
+	case r.Op == keeper.Revert:
+		return keeper.DataReply{Outcome: keeper.Reverted, States: []keeper.PastState{earlier}, Releases: []string{"2"}}
 	case id == "busy" && !r.Force:
 		return keeper.DataReply{Outcome: keeper.Conflict, Detail: "the entity has changed"}
 	case id == "busy":

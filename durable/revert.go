@@ -1,0 +1,195 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// timeline is the saved states of an entity, oldest first, followed by the present one, whose Number is 0.
+type timeline []saved
+
+func (e *entity) timeline(present []byte) timeline {
+	now := saved{Sum: sumOf(present)}
+	if l := e.lineage; l != nil {
+		now.Release, now.Written = l.release, l.written
+	}
+	return append(slices.Clone(e.savedStates()), now)
+}
+
+// at returns the index of the latest state that was written by a time, or -1.
+func (t timeline) at(ms int64) int {
+	for i, s := range slices.Backward(t) {
+		if s.Written <= ms {
+			return i
+		}
+	}
+	return -1
+}
+
+// writtenBy reports whether a state is a release's. So is one of its states that a revert has brought back.
+func (t timeline) writtenBy(i int, release string) bool {
+	if t[i].Release != keeper.ByRevert || release == keeper.ByRevert {
+		return t[i].Release == release
+	}
+	var writers []string
+	for _, s := range t[:i] {
+		if s.Sum == t[i].Sum && s.Release != keeper.ByRevert {
+			writers = append(writers, s.Release)
+		}
+	}
+	return slices.Equal(slices.Compact(writers), []string{release})
+}
+
+// firstBy returns the index of a release's first state that has not been reverted yet, or -1. other is the index of a
+// later state by another release, or -1.
+func (t timeline) firstBy(release string) (first, other int) {
+	first, other = -1, -1
+	for i, s := range t {
+		switch own := t.writtenBy(i, release); {
+		case own && first < 0:
+			first = i
+		case own, first < 0:
+		case first > 0 && s.Release == keeper.ByRevert && s.Sum == t[first-1].Sum:
+			first, other = -1, -1
+		default:
+			other = i
+		}
+	}
+	return first, other
+}
+
+// choose returns the index of the state that a request asks for, which is -1 if the history lacks it. If that would
+// lose another release's write, other is its index.
+func (t timeline) choose(r keeper.DataRequest) (target, other int) {
+	switch {
+	case r.Number != 0:
+		return slices.IndexFunc(t, func(s saved) bool { return s.Number == r.Number }), -1
+	case r.Release == "":
+		return t.at(r.To), -1
+	}
+	first, other := t.firstBy(r.Release)
+	if first < 0 {
+		return len(t) - 1, -1
+	}
+	return first - 1, other
+}
+
+// revert puts a saved state. It never deletes the entity.
+func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
+	if len(e.kind.events) > 0 {
+		return rejected("%s", errPutOfEvents), nil
+	}
+	present, err := e.stateRow()
+	if err != nil {
+		return keeper.DataReply{}, err
+	}
+	t := e.timeline(present)
+	reply, err := e.revertIn(ctx, t, r, etagOf(present), out)
+	for _, s := range t {
+		if (s.Sum != 0 || s.Release != "") && !slices.Contains(reply.Releases, s.Release) {
+			reply.Releases = append(reply.Releases, s.Release)
+		}
+	}
+	return reply, err
+}
+
+func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest, etag string, out *output) (
+	keeper.DataReply, error,
+) {
+	target, other := t.choose(r)
+	now := t[len(t)-1]
+	switch {
+	case target >= 0 && t[target].Sum == now.Sum, target < 0 && now.Sum == 0 && r.Number == 0:
+		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}, nil
+	case target < 0:
+		return leftAlone(keeper.NoEarlierState, "the history has no such state: the entity was created later, "+
+			"or the state has expired or was never saved"), nil
+	case t[target].Sum == 0:
+		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
+	case r.ETag != "" && r.ETag != etag:
+		return leftAlone(keeper.Conflict, "the entity has changed: its etag is not %.40s", r.ETag), nil
+	case other >= 0 && !r.Force && t[other].Release == "":
+		return leftAlone(keeper.Conflict, "an unknown release has changed the entity since"), nil
+	case other >= 0 && !r.Force:
+		return leftAlone(keeper.Conflict, "release %q has changed the entity since", t[other].Release), nil
+	}
+	row, err := e.host.Row(pastKey(t[target].Number))
+	if err != nil {
+		return keeper.DataReply{}, err
+	}
+	if sumOf(row) != t[target].Sum {
+		return rejected("state %d of the history is missing or damaged", t[target].Number), nil
+	}
+	next, err := e.prepare(ctx, keeper.DataRequest{Stored: row})
+	if _, down := errors.AsType[*unavailable](err); down {
+		return keeper.DataReply{}, err
+	} else if err != nil {
+		return rejected("%s", err), nil
+	}
+	if !r.DryRun {
+		e.store(next, keeper.ByRevert, out)
+	}
+	return keeper.DataReply{Outcome: keeper.Reverted, ETag: keeper.ETag(row), States: []keeper.PastState{
+		t[target].describe(),
+	}}, nil
+}
+
+func (s saved) describe() keeper.PastState {
+	return keeper.PastState{Number: s.Number, Release: s.Release, Written: s.Written, Replaced: s.Replaced}
+}
+
+// listPast replies with a page of the history, newest first. The first page begins with the present state.
+func (e *entity) listPast(before uint64) (reply keeper.DataReply, err error) {
+	if len(e.kind.events) > 0 {
+		return rejected("the kind has events, which are its history: see drover entity log"), nil
+	}
+	present, err := e.stateRow()
+	if err != nil {
+		return reply, err
+	}
+	t, size := e.timeline(present), 0
+	reply.Retention = e.retention()
+	for _, s := range slices.Backward(t) {
+		if before != 0 && (s.Number == 0 || s.Number >= before) || len(t) == 1 && present == nil {
+			continue
+		}
+		if size > reportState && reply.States[len(reply.States)-1].Number != 0 {
+			reply.Next = reply.States[len(reply.States)-1].Number
+			break
+		}
+		row := present
+		if s.Number != 0 {
+			if row, err = e.host.Row(pastKey(s.Number)); err != nil {
+				return reply, err
+			}
+		}
+		reply.States, size = append(reply.States, e.showPast(s, row)), size+len(row)
+	}
+	return reply, nil
+}
+
+func (e *entity) showPast(s saved, row []byte) keeper.PastState {
+	p := s.describe()
+	if s.Sum == 0 {
+		return p
+	}
+	p.ETag = fmt.Sprintf("%016x", s.Sum)
+	err := e.protect(func() (err error) {
+		if row == nil {
+			return errors.New("its row is missing")
+		}
+		p.Version, p.State, err = e.kind.storedJSON(keeper.Stored{State: row})
+		return err
+	})
+	if err == nil && len(p.State) > reportState {
+		err = fmt.Errorf("its JSON has %d bytes", len(p.State))
+	}
+	if err != nil {
+		p.State, p.Omitted = nil, errorText(err)
+	}
+	return p
+}

@@ -1,0 +1,124 @@
+package spec
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
+
+// History is GET /cluster/entities/{type}/{id}/history.
+var History = declare[HistoryRequest, HistoryView](Route{
+	Method: "GET", Pattern: "/cluster/entities/{type}/{id}/history", Access: Admin,
+	Summary:  "List the present and the saved states of a durable entity, newest first",
+	Query:    []Param{{Name: "before", Doc: "the value of next from the previous page"}},
+	Problems: administering(problem.Conflict),
+	Recent:   true,
+})
+
+// Revert is POST /cluster/entities/{type}/{id}/revert.
+var Revert = declare[RevertRequest, ChangeView](Route{
+	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/revert", Access: Admin,
+	Summary: "Put a saved state of a durable entity, chosen by one of written_by, to and number",
+	Query: []Param{
+		writtenBy, revertTo, forceRevert, dryRun,
+		{Name: "number", Doc: "of a state in the history"},
+		{Name: "if_match", Doc: "the etag that the present state must have"},
+	},
+	Problems: administering(problem.Conflict),
+	Recent:   true,
+})
+
+// RevertAll is POST /cluster/data/{type}/revert.
+var RevertAll = declare[RevertAllRequest, RevertedView](Route{
+	Method: "POST", Pattern: "/cluster/data/{type}/revert", Access: Admin,
+	Summary:  "Revert one page of the entities of a type, to the states that written_by or to chooses",
+	Query:    []Param{writtenBy, revertTo, forceRevert, dryRun, idPrefix, afterPage},
+	Problems: administering(problem.Conflict),
+	Timeout:  pageTimeout,
+	Recent:   true,
+})
+
+// pageTimeout limits an operation on a page of entities, which waits for moves and failovers.
+const pageTimeout = 5 * time.Minute
+
+var (
+	writtenBy   = Param{Name: "written_by", Doc: "a release: chooses the state before its first write"}
+	revertTo    = Param{Name: "to", Doc: "a time in RFC 3339: chooses the latest saved state that was written by then"}
+	forceRevert = Param{Name: "force", Doc: "1 also discards later writes of other releases", OneOf: zeroOrOne}
+	idPrefix    = Param{Name: "prefix", Doc: "only ids that begin with it"}
+	afterPage   = Param{Name: "after", Doc: "the value of next from the previous page"}
+)
+
+// HistoryRequest selects a page of an entity's history.
+type HistoryRequest struct {
+	Type   sharding.TypeName `path:"type"`
+	ID     string            `path:"id"`
+	Before uint64            `query:"before"`
+}
+
+// HistoryView is a page of an entity's history.
+type HistoryView struct {
+	EntityName
+	RetentionSeconds float64         `json:"retentionSeconds"` // 0: the type keeps no history
+	States           []PastStateView `json:"states"`
+	Next             uint64          `json:"next,omitempty"` // the value of before for the next page
+}
+
+// PastStateView is a state in the history. A time or a release is absent if it is unknown.
+type PastStateView struct {
+	Number   uint64          `json:"number"` // 0: the present state
+	Exists   bool            `json:"exists"` // false: the entity was deleted
+	Release  string          `json:"release,omitempty"`
+	Written  string          `json:"written,omitempty"`
+	Replaced string          `json:"replaced,omitempty"`
+	Version  int             `json:"version,omitempty"`
+	ETag     string          `json:"etag,omitempty"`
+	State    json.RawMessage `json:"state,omitempty" schema:"any"`
+	Omitted  string          `json:"omitted,omitempty"` // why State is absent
+}
+
+// MillisText returns a time in ms since 1970 as RFC 3339 in UTC, and "" for 0.
+func MillisText(ms int64) string {
+	if ms == 0 {
+		return ""
+	}
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// RevertRequest reverts one entity.
+type RevertRequest struct {
+	Type      sharding.TypeName `path:"type"`
+	ID        string            `path:"id"`
+	WrittenBy string            `query:"written_by"`
+	To        string            `query:"to"`
+	Number    uint64            `query:"number"`
+	IfMatch   string            `query:"if_match"`
+	Force     bool              `query:"force"`
+	DryRun    bool              `query:"dry_run"`
+}
+
+// RevertAllRequest reverts a page of entities.
+type RevertAllRequest struct {
+	Type      sharding.TypeName `path:"type,known"`
+	WrittenBy string            `query:"written_by"`
+	To        string            `query:"to"`
+	Force     bool              `query:"force"`
+	DryRun    bool              `query:"dry_run"`
+	Prefix    string            `query:"prefix"`
+	After     string            `query:"after"`
+}
+
+// ChangesView is what an operation has done to a page of entities. A page may be short without being the last.
+type ChangesView struct {
+	Unchanged int          `json:"unchanged"`
+	Entities  []ChangeView `json:"entities"`       // all others
+	Next      string       `json:"next,omitempty"` // the value of after for the next page; absent on the last
+}
+
+// RevertedView is the reply to RevertAll.
+type RevertedView struct {
+	ChangesView
+	Releases []string `json:"releases"` // that wrote the present and the saved states; "" stands for unknown ones
+}

@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+const revertNote = "Sends, effects, alarms and log entries are not undone"
+
+func newRevertCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revert TYPE [ID]",
+		Short: "Put entities back to an earlier state",
+		Long: `Put the entities of a type, or one of them, back to a state from their history. Roll back a bad
+release first, or it will write again. Sends, effects, alarms and log entries are not undone.
+
+An entity is listed and left alone if it has no earlier state, or with --written-by, if another
+release has changed it since. Repeating the command resumes it, and --written-by drover:revert undoes
+it. Requires the admin token.`,
+		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
+  drover entity revert ticket t1 --to 2026-03-01T14:30:00Z`,
+		Args: command.Wants("TYPE", "[ID]"),
+	}
+	var r spec.RevertAllRequest
+	cmd.Flags().StringVar(&r.WrittenBy, "written-by", "", "go back to the state before this `release` first wrote")
+	cmd.Flags().StringVar(&r.To, "to", "", "go back to the latest saved state written by this `time`, in RFC 3339")
+	number := cmd.Flags().Uint64("number", 0, "with ID: go back to the state with this `number` in entity history")
+	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "with --written-by: also discard later writes of other releases")
+	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
+		switch usage := command.UsageOf(cmd); {
+		case r.Type == "":
+			return errNoTypeName
+		case r.WrittenBy == "" && r.To == "" && *number == 0:
+			return usage("say which state to go back to, with --written-by or --to")
+		case len(args) == 1 && *number != 0:
+			return usage("--number needs the ID of an entity")
+		case cmd.Flags().Changed("prefix") && (r.Prefix == "" || len(args) > 1):
+			return usage("--prefix is empty, or is given with an ID")
+		case len(args) == 1:
+			return revertAll(cmd, c, r, *flags.asJSON)
+		}
+		e, err := flags.parse(cmd, c, args)
+		if err != nil {
+			return err
+		}
+		v, err := client.Call(cmd.Context(), c, spec.Revert, spec.RevertRequest{
+			Type: r.Type, ID: e.id, WrittenBy: r.WrittenBy, To: r.To, Number: *number, Force: r.Force, DryRun: r.DryRun,
+		})
+		if err != nil {
+			return err
+		}
+		return e.print(v, dryRunNote(r.DryRun)+changeLine(v), revertNote)
+	})
+}
+
+func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, asJSON bool) error {
+	releases := map[string]bool{}
+	run := newBulkRun(cmd, "revert", r.DryRun, asJSON)
+	err := run.pages(func(after string) (spec.ChangesView, error) {
+		r.After = after
+		v, err := client.Call(cmd.Context(), c, spec.RevertAll, r)
+		for _, name := range v.Releases {
+			releases[name] = true
+		}
+		return v.ChangesView, err
+	})
+	if err == nil && r.WrittenBy != "" && !releases[contract.ShortDigest(r.WrittenBy)] {
+		err = unknownRelease(r, releases)
+	}
+	if err != nil {
+		return err
+	}
+	notes := []string{revertNote}
+	if run.outcomes[keeper.Conflict] > 0 {
+		notes = append(notes, "next: repair the conflicts with entity history and entity put, "+
+			"or discard their later writes with --force")
+	}
+	return run.finish(notes, keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected)
+}
+
+// unknownRelease is the error for a release that no entity knows of.
+func unknownRelease(r spec.RevertAllRequest, releases map[string]bool) error {
+	hint := "use --to"
+	if releases[""] {
+		hint = "a compiled-in kind or an older service library names no release, so use --to"
+	}
+	if delete(releases, ""); len(releases) > 0 {
+		names := slices.Sorted(maps.Keys(releases))
+		hint = "name one of " + strings.Join(names[:min(len(names), 20)], ", ") + "; or " + hint
+	}
+	return command.WithHint(fmt.Errorf("nothing was reverted: no present or saved state of %s is known to be "+
+		"written by release %q", r.Type, r.WrittenBy), hint)
+}

@@ -1,0 +1,228 @@
+//go:build unix
+
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	stored "github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// keepHistory turns the history on for the nodes that are started next, and leaves them only some types.
+func (d *desk) keepHistory(period time.Duration, types int) *desk {
+	d.configure = func(c *Config) {
+		c.Types = c.Types[:types]
+		for i := range c.Types {
+			c.Types[i].History, c.Types[i].IdleTimeout = period, 2*time.Second
+		}
+	}
+	return d
+}
+
+// run has a release write to tickets. An empty state deletes.
+func (d *desk) run(release string, idsAndStates ...string) {
+	d.t.Helper()
+	d.release.Store(&release)
+	for i := 0; i < len(idsAndStates); i += 2 {
+		if id, state := idsAndStates[i], idsAndStates[i+1]; state == "" {
+			d.ask("ticket", id, "delete", "0")
+		} else {
+			d.ask("ticket", id, "write", state)
+		}
+	}
+}
+
+// history returns the states of an entity as release:state, newest first.
+func (d *desk) history(typ sharding.TypeName, id string) (states []string) {
+	d.t.Helper()
+	for r := (spec.HistoryRequest{Type: typ, ID: id}); ; {
+		v, err := client.Call(d.t.Context(), d.api(), spec.History, r)
+		require.NoError(d.t, err)
+		for _, s := range v.States {
+			states = append(states, fmt.Sprintf("%s:%.20s", s.Release, s.State))
+		}
+		if r.Before = v.Next; v.Next == 0 {
+			return states
+		}
+	}
+}
+
+// revert reverts the tickets, and returns the outcomes other than unchanged.
+func (d *desk) revert(r spec.RevertAllRequest) map[string]string {
+	d.t.Helper()
+	r.Type = "ticket"
+	v, err := client.Call(d.t.Context(), d.api(), spec.RevertAll, r)
+	require.NoError(d.t, err)
+	require.Empty(d.t, v.Next)
+	return outcomesOf(v.ChangesView)
+}
+
+func outcomesOf(v spec.ChangesView) map[string]string {
+	outcomes := map[string]string{}
+	for _, e := range v.Entities {
+		outcomes[e.ID] = e.Outcome
+	}
+	return outcomes
+}
+
+// A revert undoes exactly what a release has written, and can be repeated and undone.
+func TestRevertOfARelease(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, d *desk) {
+		d.keepHistory(time.Hour, 1).open("a")
+		d.run("1", "ruined", "0", "ruined", "1", "ruined", "2", "deleted", "3", "changed", "4", "spared", "5")
+		d.run("2", "ruined", "-1", "ruined", "-2", "deleted", "", "changed", "-4", "created", "-6")
+		d.run("1", "changed", "40", "spared", "50")
+		assert.Equal(t, []string{"2:-2", "1:2", "1:0"}, d.history("ticket", "ruined"))
+		v := d.inspect("ticket", "ruined")
+		assert.True(t, v.Release == "2" && v.Version == 2 && v.Written != "", v)
+
+		before := d.states("ticket")
+		want := map[string]string{
+			"ruined": "reverted", "deleted": "reverted", "changed": "conflict", "created": "no-earlier-state",
+		}
+		assert.Equal(t, want, d.revert(spec.RevertAllRequest{WrittenBy: "2", DryRun: true}))
+		assert.Equal(t, before, d.states("ticket"))
+		assert.Equal(t, want, d.revert(spec.RevertAllRequest{WrittenBy: "2"}))
+		assert.Equal(t, map[string]string{"ruined": "2", "deleted": "3", "changed": "40", "spared": "50", "created": "-6"},
+			d.states("ticket"))
+
+		d.run("1", "deleted", "30")
+		assert.Equal(t, map[string]string{"changed": "reverted", "created": "no-earlier-state"},
+			d.revert(spec.RevertAllRequest{WrittenBy: "2", Force: true}))
+		assert.Equal(t, map[string]string{"changed": "reverted"},
+			d.revert(spec.RevertAllRequest{WrittenBy: stored.ByRevert, Prefix: "ch"}))
+		assert.Equal(t, map[string]string{"ruined": "2", "deleted": "30", "changed": "40", "spared": "50", "created": "-6"},
+			d.states("ticket"))
+	})
+}
+
+// A busy entity saves one state a minute. A revert to a time names the state that it has used. States expire without
+// a message.
+func TestHistoryOverTime(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t).keepHistory(80*time.Second, 1).open("a")
+		var times []time.Time
+		for i := range 5 {
+			d.run("1", "t", fmt.Sprint(1000+i))
+			times = append(times, time.Now())
+			time.Sleep(21 * time.Second)
+		}
+		require.Equal(t, []string{"1:1004", "1:1003", "1:1000"}, d.history("ticket", "t"))
+		revert := func(r spec.RevertRequest) (spec.ChangeView, error) {
+			r.Type, r.ID = "ticket", "t"
+			return client.Call(t.Context(), d.api(), spec.Revert, r)
+		}
+		_, err := revert(spec.RevertRequest{To: times[0].Add(-time.Second).Format(time.RFC3339Nano)})
+		requireKind(t, problem.Conflict, err)
+		_, err = revert(spec.RevertRequest{Number: 1, IfMatch: "0"})
+		requireKind(t, problem.Conflict, err)
+		v, err := revert(spec.RevertRequest{To: times[2].Format(time.RFC3339Nano)})
+		require.NoError(t, err)
+		assert.Equal(t, spec.MillisText(times[0].UnixMilli()), v.Written)
+		assert.Equal(t, "1000", d.states("ticket")["t"])
+
+		require.Contains(t, string(d.backUp()), "1004")
+		time.Sleep(90 * time.Second)
+		rows, _ := contents(t, d.backUp())
+		for _, r := range rows {
+			assert.False(t, r.Entity != "" && stored.IsHistory(r.Key), "%q", r.Key)
+		}
+	})
+}
+
+func TestHistorySurvivesAMoveASplitAndARestore(t *testing.T) {
+	const count = 12
+	var file []byte
+	check := func(d *desk) {
+		for i := range count {
+			require.Equal(d.t, []string{"2:0", fmt.Sprint("1:", i+1)}, d.history("ticket", fmt.Sprint(i)))
+		}
+	}
+	require.True(t, bubble.Run(t, "move and split", func(t *testing.T) {
+		d := newDesk(t).keepHistory(time.Hour, 1).open("a", "b")
+		for i := range count {
+			d.run("1", fmt.Sprint(i), fmt.Sprint(i+1))
+			d.run("2", fmt.Sprint(i), "0")
+		}
+		require.Equal(t, d.nodes["b"].self, d.nodes["a"].data.Home("ticket", 1).Owner)
+		require.NoError(t, d.nodes["a"].admin.MoveShard(t.Context(), "ticket", 1, "a"))
+		moved := func() bool { return d.nodes["a"].data.Home("ticket", 1).Owner.Node == "a" }
+		require.Eventually(t, moved, patience, poll)
+		check(d)
+		_, err := client.Call(t.Context(), d.api(), spec.Reshard, spec.ReshardRequest{Type: "ticket", Shards: 8})
+		require.NoError(t, err)
+		for shard := sharding.ShardID(4); shard < 8; shard++ {
+			done := func() bool { return d.nodes["a"].data.Home("ticket", shard).Split == protocol.SplitDone }
+			require.Eventually(t, done, patience, poll)
+		}
+		check(d)
+		file = d.backUp()
+	}))
+	bubble.Run(t, "restore", func(t *testing.T) {
+		d := newDesk(t).keepHistory(time.Hour, 1)
+		configure := d.configure
+		d.configure = func(c *Config) { configure(c); c.Types[0].Shards = 8 }
+		require.NoError(t, d.open("a").api().Restore(t.Context(), bytes.NewReader(file)))
+		check(d)
+		assert.Len(t, d.revert(spec.RevertAllRequest{WrittenBy: "2"}), count)
+		assert.Equal(t, "1", d.states("ticket")["0"])
+	})
+}
+
+// The largest state and its copy do not fit into one record. A compiled-in state comes back with its stored bytes.
+func TestHistoryOfTheLargestState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.more = append(d.more, durable.New("jar", durable.Options[jar]{},
+			durable.On(jarFill, func(j *jar, _ *durable.Turn, n int) (jarView, error) {
+				if n > 0 {
+					j.Beans = bytes.Repeat([]byte{byte(n)}, 8<<20-16)
+				}
+				return jarView{Beans: int(j.Beans[0])}, nil
+			})))
+		d.configure = func(c *Config) {
+			c.Types = []Type{c.Types[0], c.Types[2]}
+			c.Types[1].Entity, c.Types[1].History = "jar", time.Hour
+		}
+		d.open("a").ask("gauge", "j", "fill", "1")
+		d.ask("gauge", "j", "fill", "2")
+		_, err := client.Call(t.Context(), d.api(), spec.Revert, spec.RevertRequest{Type: "gauge", ID: "j", Number: 1})
+		require.NoError(t, err)
+		assert.Len(t, d.history("gauge", "j"), 3)
+		assert.Contains(t, d.ask("gauge", "j", "fill", "0"), `"Beans":1,`)
+	})
+}
+
+// Until cluster version 9 is active, nothing new is stored, and every operation says why it is refused.
+func TestDataNeedsItsClusterVersion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.firstVersion = 8
+		d.configure = func(c *Config) {
+			c.Types, c.Types[0].History, c.Raft.ActivateAfter = c.Types[:1], time.Hour, time.Hour
+		}
+		ctx, api := t.Context(), d.open("a").api()
+		d.run("first-release", "t", "1111")
+		d.run("second-release", "t", "2222")
+		assert.NotRegexp(t, "1111|-release", string(d.backUp()))
+		refused := func(_ any, err error) { t.Helper(); requireKind(t, problem.Conflict, err) }
+		refused(nil, api.Export(ctx, spec.ExportRequest{Type: "ticket"}, &bytes.Buffer{}))
+		refused(api.Import(ctx, spec.ImportRequest{Type: "ticket"}, bytes.NewReader([]byte(numberedLines(0, 1)))))
+		refused(d.put(spec.PutRequest{Type: "ticket", ID: "t"}, "1"))
+		refused(client.Call(ctx, api, spec.History, spec.HistoryRequest{Type: "ticket", ID: "t"}))
+		refused(client.Call(ctx, api, spec.RevertAll, spec.RevertAllRequest{Type: "ticket", WrittenBy: "1"}))
+	})
+}
