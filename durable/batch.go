@@ -69,8 +69,8 @@ type answer struct {
 	Position position `cbor:"0,keyasint"`
 	Reply    []byte   `cbor:"1,keyasint,omitempty"`
 	Refused  *Error   `cbor:"2,keyasint,omitempty"`
-	// Lost is set if the receiver has passed the Send but no longer has its answer. That takes a sender whose state
-	// has gone back in time.
+	// Lost is set if the receiver has passed the Send but no longer has its answer. That takes a purge of the
+	// receiver, or a sender whose state has gone back in time.
 	Lost bool `cbor:"3,keyasint,omitempty"`
 }
 

@@ -21,6 +21,8 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 	switch {
 	case !e.dataActive():
 		err = errDataInactive
+	case r.Op == keeper.Purge:
+		reply, err = e.purge(r, out)
 	case e.damage != nil:
 		reply = rejected("%s", unreadable(in.Context, e.damage.err))
 	case r.Op == keeper.Put, r.Op == keeper.Import:

@@ -246,7 +246,7 @@ func (e *entity) queueAnswer(s *sending, a answer) {
 }
 
 var errAnswerLost = errors.New("the receiver has applied or refused the Send, but no longer has the answer, because " +
-	"this entity was restored from an older state: check the receiver, then skip the answer")
+	"it was purged, or this entity was restored from an older state: check the receiver, then skip the answer")
 
 // takeAnswer runs the command that takes an answer. An answer that fails blocks nothing else.
 func (e *entity) takeAnswer(in *sharding.Incoming, s *sending, out *output) {

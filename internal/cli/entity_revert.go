@@ -51,6 +51,10 @@ it. Requires the admin token.`,
 		case cmd.Flags().Changed("prefix") && (r.Prefix == "" || len(args) > 1):
 			return usage("--prefix is empty, or is given with an ID")
 		case len(args) == 1:
+			var err error
+			if r.Prefix, err = idPrefix(cmd, c, spec.ListRequest{Type: r.Type, Prefix: r.Prefix}); err != nil {
+				return err
+			}
 			return revertAll(cmd, c, r, *flags.asJSON)
 		}
 		e, err := flags.parse(cmd, c, args)

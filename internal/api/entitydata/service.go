@@ -41,4 +41,6 @@ func (s Service) Register(server *httpapi.Server) {
 	httpapi.Handle(server, spec.History, s.History)
 	httpapi.Handle(server, spec.Revert, s.Revert)
 	httpapi.Handle(server, spec.RevertAll, s.RevertAll)
+	httpapi.Handle(server, spec.Purge, s.Purge)
+	httpapi.Handle(server, spec.PurgeAll, s.PurgeAll)
 }

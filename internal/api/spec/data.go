@@ -57,7 +57,7 @@ func (r *PutRequest) Check(Types) error {
 type ChangeView struct {
 	ID        string `json:"id"` // as in EntityName
 	EscapedID string `json:"escapedId"`
-	Outcome   string `json:"outcome" oneOf:"created,replaced,reverted,unchanged,conflict,no-earlier-state,rejected"`
+	Outcome   string `json:"outcome" oneOf:"created,replaced,reverted,purged,unchanged,conflict,no-earlier-state,rejected"`
 	Detail    string `json:"detail,omitempty"` // why the entity was left alone
 	ETag      string `json:"etag,omitempty"`   // of the state afterwards
 	// Written and Release describe the state that a revert has used.

@@ -23,6 +23,7 @@ const (
 	Import  DataOp = 2 // creates the state; replaces one only with its ETag, or with Force
 	History DataOp = 3 // lists the states before Number, or with 0 from the present one on
 	Revert  DataOp = 4 // puts the state that one of Number, Release and To chooses
+	Purge   DataOp = 5 // takes one step of a purge; with Force, despite open Sends and effects
 )
 
 // DataRequest is an operation and its arguments.
@@ -42,6 +43,8 @@ type DataRequest struct {
 	Number  uint64 `cbor:"8,keyasint,omitempty"`  // of a PastState
 	Release string `cbor:"9,keyasint,omitempty"`  // whose writes are undone; with Force, also later ones
 	To      int64  `cbor:"10,keyasint,omitempty"` // ms since 1970
+
+	From []byte `cbor:"11,keyasint,omitempty"` // DataReply.From of the previous step
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
@@ -52,11 +55,15 @@ const (
 	Created        Outcome = "created"
 	Replaced       Outcome = "replaced"
 	Reverted       Outcome = "reverted"
+	Purged         Outcome = "purged"
 	Unchanged      Outcome = "unchanged"
 	Conflict       Outcome = "conflict"
 	NoEarlierState Outcome = "no-earlier-state"
 	Rejected       Outcome = "rejected"
 )
+
+// CodePurged is the code of the refusal that a retry gets in the place of a reply that was purged.
+const CodePurged = "purged"
 
 // DataReply is the result of a DataRequest.
 type DataReply struct {
@@ -69,6 +76,9 @@ type DataReply struct {
 	Next      uint64        `cbor:"4,keyasint,omitempty"` // the Number for the next page; 0: there is none
 	Retention time.Duration `cbor:"5,keyasint,omitempty"`
 	Releases  []string      `cbor:"6,keyasint,omitempty"` // that Revert has found in the history; "": unknown
+
+	More bool   `cbor:"7,keyasint,omitempty"` // Purge needs another step
+	From []byte `cbor:"8,keyasint,omitempty"`
 }
 
 // EncodeData encodes a request or a reply as a payload.

@@ -73,6 +73,8 @@ func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
 		return keeper.DataReply{Outcome: keeper.Reverted, States: []keeper.PastState{earlier}, Releases: []string{"2"}}
 	case id == "busy" && !r.Force:
 		return keeper.DataReply{Outcome: keeper.Conflict, Detail: "the entity has changed"}
+	case r.Op == keeper.Purge:
+		return keeper.DataReply{Outcome: keeper.Purged}
 	case id == "busy":
 		return keeper.DataReply{Outcome: keeper.Replaced, ETag: keeper.ETag(r.State)}
 	}
