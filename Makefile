@@ -21,7 +21,7 @@ build test: export GOGC ?= 400
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
 	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden \
-	bench-overload
+	bench-overload bench-data
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -173,6 +173,11 @@ bench: ## all benchmarks, and the ratios of host, router and node with their tar
 
 # Further flags of bench-overload, such as -only writes -plain. Paths must be absolute.
 BENCH_FLAGS ?=
+
+DATA_ENTITIES ?= 1000000
+bench-data: ## import and export of DATA_ENTITIES entities beside the Go client; writes with and without a history
+	$(GO) test ./node -run '^$$' -bench '^Benchmark(ImportAndExport|History)$$' -benchtime 1x -timeout 0 \
+		-data.entities $(DATA_ENTITIES)
 
 bench-overload: ## replies in time at 0.5 to 10 times the capacity, beside etcd if it is in PATH; Linux, 2 processors
 	mkdir -p bin

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -26,7 +27,7 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 		pipe.CloseWithError(err)
 		taken <- err
 	}()
-	err := export.Write(to, rows, export.Options{
+	err := export.Write(&pacedWriter{to: to, resumed: time.Now()}, rows, export.Options{
 		Type: r.Type, Prefix: r.Prefix, Log: r.Log,
 		Convert: func(all []keeper.Stored) ([]keeper.Exported, error) { return s.Cluster.Convert(ctx, r.Type, all) },
 	})
@@ -41,4 +42,22 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 		return cause
 	}
 	return err
+}
+
+// maxPause bounds a pause of an export, whose lines may have taken long because they waited for a disk.
+const maxPause = 50 * time.Millisecond
+
+// pacedWriter pauses after each write for as long as its lines took to produce. The owners read only one page ahead, so
+// they pause too, and an export leaves the processors to callers for half of the time.
+type pacedWriter struct {
+	to      io.Writer
+	resumed time.Time
+}
+
+func (w *pacedWriter) Write(lines []byte) (int, error) {
+	until := time.Now().Add(min(time.Since(w.resumed), maxPause))
+	n, err := w.to.Write(lines)
+	time.Sleep(time.Until(until))
+	w.resumed = time.Now()
+	return n, err
 }
