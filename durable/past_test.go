@@ -60,7 +60,8 @@ func TestThinning(t *testing.T) {
 		if minute > 1000 && minute < 1030 {
 			release = fmt.Sprint(1 + random.IntN(2))
 		}
-		states = append(states, saved{Number: uint64(minute), Release: release, Replaced: minute * saveInterval, Sum: 1})
+		s := saved{Number: uint64(minute), Release: release, Replaced: minute * saveInterval, Sum: 1}
+		states = append(states, s)
 		if len(states) > maxSaved {
 			i := leastNeeded(states)
 			states = slices.Delete(states, i, i+1)

@@ -143,7 +143,7 @@ func (c dataCluster) beside(work func()) (p99, took time.Duration, heap float64)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Go(func() {
-			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-tick {
 				began := time.Now()
 				if err := c.put("callers", fmt.Sprint("warm-", i), "1"); err != nil {
 					c.Error(err)
@@ -170,7 +170,7 @@ func ticketDoc(i int) string {
 // BenchmarkImportAndExport also checks that the export has exactly what was imported.
 func BenchmarkImportAndExport(b *testing.B) {
 	c, n := startDataCluster(b, "callers", "imported", "written"), *dataEntities
-	idle, _, _ := c.beside(func() { time.Sleep(3 * time.Second) })
+	idle, _, _ := c.beside(func() { <-time.After(3 * time.Second) })
 	b.ReportMetric(idle.Seconds()*1000, "idle-p99-ms")
 	measure := func(name string, work func()) {
 		p99, took, heap := c.beside(work)

@@ -63,7 +63,10 @@ func TestExport(t *testing.T) {
 		assert.Len(t, sum.Log, 2)
 
 		var offline bytes.Buffer
-		from := func(o export.Options) error { offline.Reset(); return export.Write(&offline, bytes.NewReader(file), o) }
+		from := func(o export.Options) error {
+			offline.Reset()
+			return export.Write(&offline, bytes.NewReader(file), o)
+		}
 		require.NoError(t, from(export.Options{Type: "ticket", Prefix: "acme/", Log: true}))
 		assert.Equal(t, tickets, exportedLines(t, offline.Bytes()))
 		require.NoError(t, from(export.Options{Type: "gauge"}))

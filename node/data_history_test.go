@@ -96,16 +96,18 @@ func TestRevertOfARelease(t *testing.T) {
 		assert.Equal(t, want, d.revert(spec.RevertAllRequest{WrittenBy: "2", DryRun: true}))
 		assert.Equal(t, before, d.states("ticket"))
 		assert.Equal(t, want, d.revert(spec.RevertAllRequest{WrittenBy: "2"}))
-		assert.Equal(t, map[string]string{"ruined": "2", "deleted": "3", "changed": "40", "spared": "50", "created": "-6"},
-			d.states("ticket"))
+		assert.Equal(t, map[string]string{
+			"ruined": "2", "deleted": "3", "changed": "40", "spared": "50", "created": "-6",
+		}, d.states("ticket"))
 
 		d.run("1", "deleted", "30")
 		assert.Equal(t, map[string]string{"changed": "reverted", "created": "no-earlier-state"},
 			d.revert(spec.RevertAllRequest{WrittenBy: "2", Force: true}))
 		assert.Equal(t, map[string]string{"changed": "reverted"},
 			d.revert(spec.RevertAllRequest{WrittenBy: stored.ByRevert, Prefix: "ch"}))
-		assert.Equal(t, map[string]string{"ruined": "2", "deleted": "30", "changed": "40", "spared": "50", "created": "-6"},
-			d.states("ticket"))
+		assert.Equal(t, map[string]string{
+			"ruined": "2", "deleted": "30", "changed": "40", "spared": "50", "created": "-6",
+		}, d.states("ticket"))
 	})
 }
 
@@ -118,7 +120,7 @@ func TestHistoryOverTime(t *testing.T) {
 		for i := range 5 {
 			d.run("1", "t", fmt.Sprint(1000+i))
 			times = append(times, time.Now())
-			time.Sleep(21 * time.Second)
+			bubble.Sleep(21 * time.Second)
 		}
 		require.Equal(t, []string{"1:1004", "1:1003", "1:1000"}, d.history("ticket", "t"))
 		revert := func(r spec.RevertRequest) (spec.ChangeView, error) {
@@ -135,7 +137,7 @@ func TestHistoryOverTime(t *testing.T) {
 		assert.Equal(t, "1000", d.states("ticket")["t"])
 
 		require.Contains(t, string(d.backUp()), "1004")
-		time.Sleep(90 * time.Second)
+		bubble.Sleep(90 * time.Second)
 		rows, _ := contents(t, d.backUp())
 		for _, r := range rows {
 			assert.False(t, r.Entity != "" && stored.IsHistory(r.Key), "%q", r.Key)

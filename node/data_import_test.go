@@ -165,8 +165,9 @@ func TestImportResumes(t *testing.T) {
 		}
 		d.awaitReplicas(2)
 
-		v, err := other.admin.States().Import(t.Context(), into, io.MultiReader(strings.NewReader(numberedLines(0, 400)),
-			pausing(func() { d.kill(leader) }), strings.NewReader(numberedLines(400, count))))
+		v, err := other.admin.States().Import(t.Context(), into, io.MultiReader(
+			strings.NewReader(numberedLines(0, 400)), pausing(func() { d.kill(leader) }),
+			strings.NewReader(numberedLines(400, count))))
 		require.NoError(t, err)
 		assert.Equal(t, count, v.Created+v.Unchanged)
 		assert.GreaterOrEqual(t, v.Unchanged, 256)
@@ -182,7 +183,8 @@ func TestImportResumes(t *testing.T) {
 func (d *desk) awaitReplicas(standbys int) {
 	require.Eventually(d.t, func() bool {
 		v, err := client.Call(d.t.Context(), d.api(), spec.Shards, spec.TypeQuery{Type: "ticket"})
-		return err == nil && !slices.ContainsFunc(v.Shards, func(s spec.ShardView) bool { return len(s.Standbys) < standbys })
+		lacks := func(s spec.ShardView) bool { return len(s.Standbys) < standbys }
+		return err == nil && !slices.ContainsFunc(v.Shards, lacks)
 	}, patience, 5*poll)
 	for _, m := range d.all() {
 		awaitVoters(d.fleet, m, 3)
@@ -199,7 +201,8 @@ func TestImportWithoutItsOwner(t *testing.T) {
 		require.Equal(t, [5]int{20}, d.load(into, numberedLines(0, 20)))
 		d.kill(b)
 		_, err := d.api().Import(t.Context(), into, strings.NewReader(numberedLines(0, 40)))
-		assert.Contains(t, []problem.Kind{problem.Unavailable, problem.UnknownOutcome}, errorAs[*client.Error](t, err).Kind())
+		kind := errorAs[*client.Error](t, err).Kind()
+		assert.Contains(t, []problem.Kind{problem.Unavailable, problem.UnknownOutcome}, kind)
 		d.start(b.cfg)
 		d.settled()
 		counts := d.load(into, numberedLines(0, 40))
@@ -230,7 +233,8 @@ func TestImportOnAFullDisk(t *testing.T) {
 		require.Equal(t, [5]int{20}, d.load(into, numberedLines(0, 20)))
 		fill := func(full bool) {
 			disk.full.Store(full)
-			require.Eventually(t, func() bool { return (m.stores["embedded"].Refuses() != nil) == full }, patience, poll)
+			noticed := func() bool { return (m.stores["embedded"].Refuses() != nil) == full }
+			require.Eventually(t, noticed, patience, poll)
 		}
 		fill(true)
 		began := time.Now()

@@ -36,7 +36,8 @@ func TestPurge(t *testing.T) {
 		d.keepHistory(time.Hour, 1).open("a")
 		address := `"` + secretAddress + `"`
 		keyed := func(key int) error {
-			_, err := d.api().Ask(t.Context(), "ticket", "acme/1", []byte(`{"write":`+address+`}`), fmt.Sprint(key), patience)
+			message := []byte(`{"write":` + address + `}`)
+			_, err := d.api().Ask(t.Context(), "ticket", "acme/1", message, fmt.Sprint(key), patience)
 			return err
 		}
 		for key := range 20 { // more than one read returns

@@ -47,7 +47,8 @@ func (b *bulkRun) pages(do func(after string) (spec.ChangesView, error)) error {
 	for after := ""; ; {
 		page, err := do(after)
 		if err != nil && b.examined > 0 {
-			return fmt.Errorf("the %s has stopped after %d entities, and a repeat resumes it: %w", b.name, b.examined, err)
+			return fmt.Errorf("the %s has stopped after %d entities, and a repeat resumes it: %w",
+				b.name, b.examined, err)
 		} else if err != nil {
 			return err
 		}

@@ -174,5 +174,6 @@ func (im *fileImport) finish(failure error) (err error) {
 	if im.total.Conflicts > 0 {
 		hint += "; --overwrite replaces states that differ"
 	}
-	return command.WithHint(fmt.Errorf("%s of %d cannot be imported", command.Counted(failed, "line"), im.lines()), hint)
+	err = fmt.Errorf("%s of %d cannot be imported", command.Counted(failed, "line"), im.lines())
+	return command.WithHint(err, hint)
 }

@@ -477,8 +477,8 @@ var tables = []table{
 				field: func(c *Config, i int) any { return &c.Types[i].History },
 				min:   0,
 				max:   int64(365 * day),
-				doc: "How long durable entities keep the states that they replace, for drover entity revert. 0s keeps " +
-					"none. Set it on all nodes. Needs cluster version 9. Range: 0s to 8760h.",
+				doc: "How long durable entities keep the states that they replace, for drover entity revert. 0s " +
+					"keeps none. Set it on all nodes. Needs cluster version 9. Range: 0s to 8760h.",
 			},
 			{
 				name:  "idle_timeout",

@@ -65,7 +65,8 @@ await serve(defineService({ name: "a", release: process.env.RELEASE, state: () =
 				dir, command := t.TempDir(), strings.Fields(p.command)
 				require.NoError(t, os.WriteFile(filepath.Join(dir, command[len(command)-1]), []byte(p.main), 0o600))
 				require.NoError(t, os.WriteFile(filepath.Join(dir, p.helper), []byte(p.helperText+value), 0o600))
-				return releaseAt(t, start(t, dir, []string{"PYTHONPATH=" + sdk + "/python", "RELEASE=" + release}, "", command))
+				env := []string{"PYTHONPATH=" + sdk + "/python", "RELEASE=" + release}
+				return releaseAt(t, start(t, dir, env, "", command))
 			}
 			first := run("1", "")
 			assert.Regexp(t, "^[0-9a-f]{12}$", first)

@@ -143,7 +143,9 @@ func explain(t sharding.TypeName, k *task) error {
 	}
 	switch {
 	case errors.Is(k.err, sharding.ErrBadMessage):
-		return &problem.Error{Kind: problem.NotDurable, Detail: fmt.Sprintf("the entities of type %q are not durable", t)}
+		return &problem.Error{
+			Kind: problem.NotDurable, Detail: fmt.Sprintf("the entities of type %q are not durable", t),
+		}
 	case errors.Is(k.err, sharding.ErrNoType):
 		return k.err
 	case isDiskFull(k.err):

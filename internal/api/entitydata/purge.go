@@ -46,7 +46,8 @@ func (s Service) PurgeAll(ctx context.Context, r spec.PurgeAllRequest) (spec.Cha
 	}
 	if r.Prefix == "" {
 		return spec.ChangesView{}, &problem.Error{
-			Kind: problem.BadRequest, Detail: "the prefix is empty", Hint: "drover cluster drop-type deletes a whole type",
+			Kind: problem.BadRequest, Detail: "the prefix is empty",
+			Hint: "drover cluster drop-type deletes a whole type",
 		}
 	}
 	request := keeper.DataRequest{Op: keeper.Purge, Force: r.Force, DryRun: r.DryRun}

@@ -33,7 +33,7 @@ func TestTokens(t *testing.T) {
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
 		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" ||
 			path == "/cluster/load/entities" || path == "/cluster/load/outliers" ||
-			strings.HasSuffix(path, "/differences") {
+			strings.HasSuffix(path, "/differences") || strings.HasPrefix(path, "/cluster/data/") {
 			reads = false // they show entities' data
 		}
 		for _, tc := range []struct {

@@ -75,7 +75,7 @@ func TestOpenAPI(t *testing.T) {
 			assert.Contains(t, op["responses"].(object), "400", name)
 			_, security := op["security"]
 			assert.True(t, security, name)
-			if method == "put" {
+			if method == "put" && !strings.Contains(name, "/cluster/entities/") { // an upload
 				assert.Len(t, op["requestBody"].(object)["content"], 2)
 			}
 		}

@@ -57,9 +57,11 @@ func (r *PutRequest) Check(Types) error {
 type ChangeView struct {
 	ID        string `json:"id"` // as in EntityName
 	EscapedID string `json:"escapedId"`
-	Outcome   string `json:"outcome" oneOf:"created,replaced,reverted,purged,unchanged,conflict,no-earlier-state,rejected"`
-	Detail    string `json:"detail,omitempty"` // why the entity was left alone
-	ETag      string `json:"etag,omitempty"`   // of the state afterwards
+
+	Outcome string `json:"outcome" oneOf:"created,replaced,reverted,purged,unchanged,conflict,no-earlier-state,rejected"`
+
+	Detail string `json:"detail,omitempty"` // why the entity was left alone
+	ETag   string `json:"etag,omitempty"`   // of the state afterwards
 	// Written and Release describe the state that a revert has used.
 	Written string `json:"written,omitempty"`
 	Release string `json:"release,omitempty"`

@@ -34,7 +34,8 @@ func savedForms(text string) map[string][]byte {
 }
 
 func TestLinesReadTheSameInEveryForm(t *testing.T) {
-	const text = "{\"a\":\"größe\"}\n\n \t\n\u010a\u0a0a\u0a00😀\n\ufefflast" // some code units have the byte of a line feed
+	// Some code units have the byte of a line feed.
+	const text = "{\"a\":\"größe\"}\n\n \t\n\u010a\u0a0a\u0a00😀\n\ufefflast"
 	want := []Line{
 		{Number: 1, Text: []byte(`{"a":"größe"}`)},
 		{Number: 4, Text: []byte("\u010a\u0a0a\u0a00😀")},

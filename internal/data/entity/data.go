@@ -49,7 +49,8 @@ func (k *keeping) appendHistoryFirst(log, last journal.Log, rows []journal.Row) 
 // leaveAfterBulk passivates an entity that was loaded only for a bulk operation, unless it has work. Otherwise an
 // import would fill the memory, and evict the entities that callers use.
 func (k *keeping) leaveAfterBulk(x *call) {
-	if k.keeper != nil && k.indexed.due != atOnce && !k.cell.shard.rt.cfg.Habits.Remember && !k.waits() && !k.overdue() {
+	remembered := k.cell.shard.rt.cfg.Habits.Remember
+	if k.keeper != nil && k.indexed.due != atOnce && !remembered && !k.waits() && !k.overdue() {
 		x.StopSelf()
 	}
 }

@@ -25,7 +25,7 @@ type Options struct {
 	Type   sharding.TypeName
 	Prefix string // of the IDs
 	Log    bool
-	// Convert converts the rows of a compiled-in kind, on a node that has it. Without it, a kind with events is refused.
+	// Convert converts the rows of a compiled-in kind, on a node that has it. Without it, events are refused.
 	Convert Converter
 }
 

@@ -12,8 +12,10 @@ import (
 )
 
 var goodLines = map[string]Line{
-	`{"id":"a","state":{"n":1e400, "m":0.10}}`:                   {ID: "a", State: []byte(`{"n":1e400, "m":0.10}`)},
-	`{"state":1,"id":12345678901234567890,"version":2.0}`:        {ID: "12345678901234567890", Version: 2, State: []byte("1")},
+	`{"id":"a","state":{"n":1e400, "m":0.10}}`: {ID: "a", State: []byte(`{"n":1e400, "m":0.10}`)},
+	`{"state":1,"id":9007199254740993,"version":2.0}`: {
+		ID: "9007199254740993", Version: 2, State: []byte("1"),
+	},
 	`{"id":"\u00e4","state":[],"version":null,"stored":null}`:    {ID: "ä", State: []byte("[]")},
 	`{"id":"?","escapedId":"%FF","stored":"AQ==","state":null}`:  {ID: "\xff", Stored: []byte{1}},
 	`{"id":"a","state":null,"etag":"e"}`:                         {ID: "a", State: []byte("null"), ETag: "e"},

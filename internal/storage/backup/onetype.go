@@ -7,7 +7,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// OneType returns a view of a cluster that has a single type. Take then reads, and pauses, only the shards of that type.
+// OneType returns a view of a cluster that has a single type. Take then reads and pauses only its shards.
 func OneType(c Cluster, name sharding.TypeName) Cluster { return oneType{c, name} }
 
 type oneType struct {
