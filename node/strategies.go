@@ -115,6 +115,9 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				MinReplicas: minReplicasOf(t),
 				Require:     require,
 				Prefer:      prefer,
+
+				KeySeparator: t.KeySeparator,
+				ColocateWith: sharding.TypeName(t.ColocateWith),
 			},
 		})
 	}

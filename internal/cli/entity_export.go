@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,8 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	prefix := cmd.Flags().String("prefix", "", "only entities whose ID begins with this `text`")
 	withLog := cmd.Flags().Bool("log", false, "add the entries of each entity's log")
-	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster; - is standard input")
+	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster: any that cluster restore takes")
+	source := backupSourceFlags(cmd)
 	asJSON := cmd.Flags().Bool("json", false, "print the summary on standard error as JSON")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog}
@@ -44,7 +44,7 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 			out.to, out.meter = cmd.OutOrStdout(), &meter{show: &command.Progress{}}
 		}
 		if cmd.Flags().Changed("from") {
-			err = exportBackup(cmd, *from, r, out)
+			err = exportBackup(cmd, source, *from, r, out)
 		} else {
 			err = c.Export(cmd.Context(), r, out)
 		}
@@ -60,24 +60,19 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 
 var errNoTypeName = command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
 
-// openExportSource opens the backup at a location that the user has given.
-func openExportSource(cmd *cobra.Command, location string) (io.ReadCloser, error) {
-	if location == standardStream {
-		return io.NopCloser(cmd.InOrStdin()), nil
+// exportBackup exports from standard input, or from any location that a restore takes.
+func exportBackup(
+	cmd *cobra.Command, source backupSource, location string, r spec.ExportRequest, out *exportWriter,
+) (err error) {
+	in := cmd.InOrStdin()
+	if location != standardStream {
+		f, err := source.open(cmd.Context(), location)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in, location = f.Reader(), f.Path
 	}
-	f, err := os.Open(location)
-	if err != nil {
-		return nil, command.UsageError(err, "name a file that drover cluster backup has written")
-	}
-	return f, nil
-}
-
-func exportBackup(cmd *cobra.Command, location string, r spec.ExportRequest, out *exportWriter) error {
-	in, err := openExportSource(cmd, location)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
 	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log})
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return command.WithHint(errors.New(p.Detail), p.Hint)

@@ -34,6 +34,7 @@ type Config struct {
 	Routees         []Routee
 	Log             Log
 	Telemetry       Telemetry
+	Backup          Backup
 
 	warnings []string
 
@@ -128,6 +129,7 @@ type Type struct {
 	Entity           string
 	URL              string
 	Shards           int
+	KeySeparator     string
 	Place            Place
 	Strategy         string
 	Digest           string
@@ -144,6 +146,7 @@ type Type struct {
 	Require          string
 	Prefer           []string
 	History          time.Duration
+	ColocateWith     string
 	IdleTimeout      time.Duration
 	ShardIdleTimeout time.Duration
 	MaxEntities      int
@@ -339,6 +342,7 @@ func Default() *Config {
 			ScrubInterval: 24 * time.Hour,
 		},
 		Log:       Log{Level: LevelInfo, Format: FormatText},
+		Backup:    Backup{Every: time.Hour, Keep: 30 * day},
 		Telemetry: Telemetry{Protocol: protocolAuto, SampleRatio: 0.01},
 	}
 }

@@ -53,6 +53,7 @@ func (c *Config) validate(entities []string) []finding {
 	k.security()
 	k.leases()
 	k.telemetry()
+	k.backup()
 	for i := range c.Types {
 		k.sharded(i, entities)
 		k.service(i, entities)
@@ -382,6 +383,8 @@ func (c *Config) lowerDigests() {
 
 var digest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
+const maxKeySeparator = 8
+
 func (k *checks) sharded(i int, entities []string) {
 	t := &k.c.Types[i]
 	path := tomldoc.Index("type", i)
@@ -432,11 +435,19 @@ func (k *checks) sharded(i int, entities []string) {
 			k.add(path+".role", "%s", message)
 		}
 	}
+	if s := t.KeySeparator; len(s) > maxKeySeparator || !utf8.ValidString(s) ||
+		strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		k.add(path+".key_separator", `%s is not a separator (want up to %d bytes of printable text, such as ":")`,
+			tomldoc.QuoteText(s), maxKeySeparator)
+	}
 	if _, err := selector.Parse(t.Require); err != nil {
 		k.add(path+".require", "%v", err)
 	}
 	if _, err := selector.ParsePrefer(t.Prefer); err != nil {
 		k.add(path+".prefer", "%v", err)
+	}
+	if message := k.c.colocationProblem(t); message != "" {
+		k.add(path+".colocate_with", "%s", message)
 	}
 	if depth(t.Config) > maxConfigDepth {
 		k.add(path+".config", "nested more than %d deep", maxConfigDepth)

@@ -85,6 +85,7 @@ type Entry struct {
 	StrategyOutcome  *StrategyOutcome  `cbor:"28,keyasint,omitempty"`
 	ReleaseHandovers *ReleaseHandovers `cbor:"29,keyasint,omitempty"`
 	Restore          *Restore          `cbor:"70,keyasint,omitempty"`
+	RecordBackup     *BackupRecord     `cbor:"71,keyasint,omitempty"`
 	SetShadow        *SetShadow        `cbor:"30,keyasint,omitempty"`
 	Promote          *Promote          `cbor:"31,keyasint,omitempty"`
 	Rollback         *Rollback         `cbor:"32,keyasint,omitempty"`
@@ -203,6 +204,10 @@ type RegionInfo struct {
 	// Require and Prefer are the placement rules of the node's file. Each counts only if the type has never had one.
 	Require string   `cbor:"12,keyasint,omitempty" since:"9"`
 	Prefer  []string `cbor:"13,keyasint,omitempty" since:"9"`
+	// KeySeparator ends the shard key of an entity's ID. The first registration of a type fixes it.
+	KeySeparator string `cbor:"14,keyasint,omitempty" since:"9"`
+	// ColocateWith is the type whose shards this one's follow. It counts like a placement rule.
+	ColocateWith sharding.TypeName `cbor:"15,keyasint,omitempty" since:"9"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -245,7 +250,8 @@ const (
 	CauseHealth     Cause = "health"   // its owner is unhealthy
 	CauseFailover   Cause = "failover" // its owner's short lease was revoked
 	CauseSplit      Cause = "split"
-	CausePrefer     Cause = "prefer" // a more preferred node can have it
+	CausePrefer     Cause = "prefer"   // a more preferred node can have it
+	CauseColocate   Cause = "colocate" // its leading shard is there
 )
 
 // Deregister ends regions of a member: all of them (Types empty: the member is gone) or some. Its shards lose their

@@ -63,9 +63,11 @@ type explanation struct {
 	LastRebalance string `cbor:"5,keyasint,omitempty"`
 	Deferred      string `cbor:"6,keyasint,omitempty"`
 	// See coordinator.Obstacles.
-	Blocked     string `cbor:"7,keyasint,omitempty"`
-	Violation   string `cbor:"8,keyasint,omitempty"`
-	MissingRole string `cbor:"9,keyasint,omitempty"`
+	Blocked     string     `cbor:"7,keyasint,omitempty"`
+	Violation   string     `cbor:"8,keyasint,omitempty"`
+	MissingRole string     `cbor:"9,keyasint,omitempty"`
+	Follows     *typeShard `cbor:"10,keyasint,omitempty"`
+	Apart       string     `cbor:"11,keyasint,omitempty"`
 }
 
 // shardAPI lists shards and explains their allocation.
@@ -102,6 +104,21 @@ func (a *shardAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
 		return a.Explain(ctx, r.Type, r.Shard)
 	})
+	httpapi.Handle(s, spec.Locate, a.Locate)
+}
+
+// Locate returns the shard that serves an entity, by this node's map.
+func (a *shardAPI) Locate(_ context.Context, r spec.LocateRequest) (spec.LocationView, error) {
+	if err := sharding.CheckEntityID(r.Entity); err != nil {
+		return spec.LocationView{}, &problem.Error{Kind: problem.BadRequest, Detail: err.Error()}
+	}
+	if shards, _ := a.shardMap.Records(r.Type); shards == nil { // its file may have an earlier number of shards
+		return spec.LocationView{}, &problem.Error{
+			Kind: problem.Unavailable, Detail: fmt.Sprintf("this node has no shard map of %s yet", r.Type),
+		}
+	}
+	shard, err := a.shardMap.ShardOf(r.Type, r.Entity)
+	return spec.LocationView{Type: r.Type, Shard: shard}, err
 }
 
 // Shards lists the allocated shards of a type. Those of a region that does not reply in time are marked stale.
@@ -161,6 +178,7 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.Shards
 			}
 		},
 	}
+	view.KeySeparator, _ = a.shardMap.KeySeparator(t) // the map has the type
 	for _, page := range shards {
 		view.NumShards += uint32(len(page))
 	}
@@ -365,6 +383,8 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 		Blocked:       e.Blocked,
 		Violation:     e.Violation,
 		MissingRole:   e.MissingRole,
+		Follows:       (*spec.LocationView)(e.Follows),
+		Apart:         e.Apart,
 
 		MinReplicas: minReplicasOf(&e.Record),
 		Unhosted:    e.Record.State == protocol.Waiting && a.runsWithout(dataplane.NodeOf(e.Record), t),
@@ -408,6 +428,9 @@ func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShar
 		e.LastRebalance, e.Deferred = a.raft.Machine.LastRebalance(ts.Type, ts.Shard)
 		o := a.raft.Machine.Obstacles(ts.Type, ts.Shard)
 		e.Blocked, e.Violation, e.MissingRole = o.Blocked, o.Violation, o.MissingRole
+		if e.Apart = o.Apart; o.Follows.Type != "" {
+			e.Follows = &typeShard{o.Follows.Type, o.Follows.Shard}
+		}
 	})
 	switch {
 	case !known:

@@ -58,6 +58,8 @@ type Config struct {
 	Unbegun func(d *protocol.Deliver, why string)
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
 	Misfit func(d *protocol.Deliver, why string)
+	// SendRefused takes a Send of an entity that was refused and has no then. It may be nil.
+	SendRefused func(from string, f sharding.Failure)
 	// Panicked counts panics of entity code.
 	Panicked func()
 	// Room bounds what waits in the mailboxes, together with what else waits on the node, so that senders cannot fill
@@ -66,6 +68,8 @@ type Config struct {
 	Room *queue.Share
 	// Store has the state of entities that keep any. Default: the node's memory, for as long as it has the shard.
 	Store journal.Store
+	// KeySeparator is that of the type, or empty.
+	KeySeparator string
 	// System sends what such entities send.
 	System sharding.System
 	Habits Habits
@@ -217,6 +221,9 @@ func (r *Runtime) Start(id sharding.ShardID, epoch sharding.Epoch) {
 	}
 	r.extended = nil
 }
+
+// Has reports whether a shard is started on this node.
+func (r *Runtime) Has(id sharding.ShardID) bool { return r.shards.get(id) != nil }
 
 func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 	s := &shard{rt: r, id: id, epoch: epoch, started: r.cfg.Now()}
