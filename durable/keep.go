@@ -68,6 +68,7 @@ func (e *entity) keep(w *work, out *output) error {
 		return err
 	}
 	if w.deleted {
+		e.noteDeletion(w.release, out)
 		e.delete(out)
 	} else {
 		e.keepState(w, change, out)
@@ -197,10 +198,12 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 		out.write(r)
 	}
 	if c.changed {
+		e.supersede(w.release, false, out)
 		if e.kept = c.kept; e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
 			e.meta.Whole = 1
 		}
 		out.write(sharding.Row{Key: []byte{rowState}, Value: versioned(e.kind.states.version, e.kept.all)})
+		e.rowDiffers = false
 	}
 	if e.meta.Event = c.last; c.snapshot {
 		e.meta.Stated, e.log = c.last, &emptyLog
@@ -249,7 +252,7 @@ func (e *entity) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
-	e.state, e.kept, e.log = e.kind.newState(), image{}, &emptyLog
+	e.state, e.kept, e.log, e.rowDiffers = e.kind.newState(), image{}, &emptyLog, false
 	e.setStateErr(nil)
 }
 

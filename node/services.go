@@ -109,6 +109,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Strategies: n.strategies,
 		Deployer:   n.deployer,
 		Backups:    n.backups,
+		Cuts:       n.backups,
 		Schedule:   s.schedule,
 		Drops:      n.drops,
 		Watches:    s.watches,

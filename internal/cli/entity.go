@@ -30,6 +30,11 @@ func newEntityCommand() *cobra.Command {
 		newRetryCommand(),
 		newSkipCommand(),
 		newDeleteCommand(),
+		newPutCommand(),
+		newHistoryCommand(),
+		newRevertCommand(),
+		newExportCommand(),
+		newImportCommand(),
 	)
 }
 

@@ -121,6 +121,12 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 	field("unreadable", v.Unreadable)
 	field("work", fmt.Sprintf("%d open, %d stuck", v.Open, v.Stuck))
 	field("last error", v.LastError)
+	if v.Version > 0 {
+		field("version", strconv.Itoa(v.Version))
+	}
+	field("release", v.Release)
+	field("written", v.Written)
+	field("etag", v.ETag)
 	var state bytes.Buffer
 	switch {
 	case !v.Exists:
@@ -271,44 +277,5 @@ exit code is 1.`,
 				"next: "+commandFor("inspect", v.EntityName))
 		}
 		return cmp.Or(e.print(v, lines...), err)
-	})
-}
-
-func newDeleteCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "delete TYPE ID",
-		Short: "Delete the state of a durable entity",
-		Long: `Delete the state, events and alarms of a durable entity, even if they are unreadable. This cannot be
-undone. The entity's pending Sends and effects still complete, but their replies are discarded.`,
-		Example: "  drover entity delete account ada --accept-data-loss",
-		Args:    command.Wants("TYPE", "ID"),
-	}
-	accept := cmd.Flags().Bool("accept-data-loss", false, "confirm that the state will be lost permanently")
-	return entityCommand(cmd, func(e entityCall) error {
-		v, err := client.Call(e.cmd.Context(), e.client, spec.InspectEntity, spec.EntityRequest{
-			Type: sharding.TypeName(e.typ), ID: e.id,
-		})
-		if err != nil {
-			return err
-		}
-		name := e.typ + " " + v.Shown()
-		if !v.Exists && v.Open == 0 {
-			return e.print(v, "nothing to delete: "+name+" has no state and no work")
-		}
-		if !*accept {
-			return command.UsageError(fmt.Errorf("this deletes the state (%s), events and alarms of %s permanently",
-				command.Counted(v.StateBytes, "byte"), name),
-				"check it with "+commandFor("inspect", v.EntityName)+", then add --accept-data-loss")
-		}
-		if v, err = client.Call(e.cmd.Context(), e.client, spec.DeleteEntity, spec.DeleteRequest{
-			Type: sharding.TypeName(e.typ), ID: e.id, AcceptDataLoss: true,
-		}); err != nil {
-			return err
-		}
-		if v.Open > 0 {
-			return e.print(v, "deleted "+name,
-				"its unfinished Sends and effects continue: "+commandFor("inspect", v.EntityName))
-		}
-		return e.print(v, "deleted "+name)
 	})
 }

@@ -145,6 +145,7 @@ type Type struct {
 	Role             string
 	Require          string
 	Prefer           []string
+	History          time.Duration
 	ColocateWith     string
 	IdleTimeout      time.Duration
 	ShardIdleTimeout time.Duration

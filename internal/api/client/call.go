@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,18 +24,19 @@ func Call[Request, Reply any](ctx context.Context, c *Client, op spec.Op[Request
 		req.timeout = op.Timeout + replyGrace
 	}
 	if op.Body != nil {
-		text, err := json.Marshal(r)
-		if err != nil {
+		var b bytes.Buffer
+		encoder := json.NewEncoder(&b)
+		encoder.SetEscapeHTML(false) // a state is stored as it is written
+		if err := encoder.Encode(r); err != nil {
 			return none, err
 		}
-		if string(text) != "{}" {
+		if text := bytes.TrimSpace(b.Bytes()); string(text) != "{}" {
 			req.body, req.contentType = text, "application/json"
 		}
 	}
 	body, err := c.do(ctx, req)
-	if p, ok := errors.AsType[*Error](err); ok && op.Recent && p.Kind() == problem.NotFound {
-		p.Detail = "the node at " + c.base + " runs an older release, which does not have this operation"
-		p.Problem.Hint = "upgrade the node, or name an upgraded one with --address"
+	if op.Recent {
+		err = c.explainMissing(err)
 	}
 	_, reply := op.Types()
 	if err != nil || reply == reflect.TypeFor[spec.None]() || reply.Kind() == reflect.Pointer && len(body) == 0 {
@@ -51,5 +53,14 @@ func Get[Reply any](ctx context.Context, c *Client, op spec.Op[spec.None, Reply]
 // Do is Call for an operation without a result.
 func Do[Request any](ctx context.Context, c *Client, op spec.Op[Request, spec.None], r Request) error {
 	_, err := Call(ctx, c, op, r)
+	return err
+}
+
+// explainMissing rewrites the 404 of a route that older releases lack.
+func (c *Client) explainMissing(err error) error {
+	if p, ok := errors.AsType[*Error](err); ok && p.Kind() == problem.NotFound {
+		p.Detail = "the node at " + c.base + " runs an older release, which does not have this operation"
+		p.Problem.Hint = "upgrade the node, or name an upgraded one with --address"
+	}
 	return err
 }

@@ -46,6 +46,8 @@ type Query struct {
 	After   Cursor // the zero value is the beginning
 	Limit   int    // 1 to MaxLimit
 	Partial bool   // skip shards that are unavailable, instead of failing
+	// Stateless includes entities that only have other rows, as after a deletion. It needs cluster version 9.
+	Stateless bool
 }
 
 // Page is a part of the list. It may be short, or empty, without being the last.
@@ -197,6 +199,8 @@ func (p *pager) read(ctx context.Context, from source, where *locations) (part, 
 		After:  Cursor{Shard: p.at.Shard + from.Offset, ID: p.at.ID},
 		Prefix: binary(p.q.Prefix),
 		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
+
+		Stateless: p.q.Stateless,
 	})
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
 		return from.inListOrder(out, where.KeySeparator), err

@@ -5,10 +5,10 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
-	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -134,7 +134,7 @@ func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows sca
 
 // Writer writes a backup. Many goroutines may add pages at a time.
 type Writer struct {
-	mu     sync.Mutex
+	mu     iolock.Mutex
 	to     io.Writer
 	sum    uint32
 	format byte

@@ -1,0 +1,103 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Data streams the states of a type. It takes as long as it needs.
+type Data interface {
+	// Export writes whole lines. After an error they are incomplete.
+	Export(ctx context.Context, r spec.ExportRequest, to io.Writer) error
+	// Import reads JSON Lines. After an error, some of them may have been imported.
+	Import(ctx context.Context, r spec.ImportRequest, from io.Reader) (spec.ImportView, error)
+}
+
+// HandleData sets what serves the routes of Data. Call it before the server is used.
+func (s *Server) HandleData(d Data) { s.data = d }
+
+var dataProblems = []problem.Kind{problem.UnknownType, problem.NotDurable, problem.Conflict, problem.Unavailable}
+
+var dataRoutes = []route{
+	{
+		method:  http.MethodGet,
+		pattern: "/cluster/data/{type}/export",
+		access:  admin,
+		summary: "Stream the states of a type as of one point in time, one JSON line per entity; on failure, the " +
+			"last line has the problem under error, and the connection is aborted",
+		query: []param{
+			{Name: "prefix", Doc: "only ids that begin with it"},
+			{Name: "log", Doc: "1 adds the entries of each entity's log", OneOf: []string{"0", "1"}},
+		},
+		status:   200,
+		reply:    textOf(spec.JSONLines),
+		problems: dataProblems,
+		ownTime:  true,
+		handle:   (*Server).export,
+	},
+	{
+		method:  http.MethodPost,
+		pattern: "/cluster/data/{type}/import",
+		access:  admin,
+		summary: "Load states from JSON Lines. Equal states are skipped, so repeating the request resumes it",
+		query: []param{
+			{Name: "overwrite", Doc: "1 replaces states that differ", OneOf: []string{"0", "1"}},
+			{Name: "dry_run", Doc: "1 reports the outcomes, and changes nothing", OneOf: []string{"0", "1"}},
+		},
+		body:     []media{{spec.JSONLines, nil, "lines as an export has them, of any number"}},
+		status:   200,
+		reply:    spec.ImportView{},
+		problems: append([]problem.Kind{problem.EntityError, problem.UnknownOutcome}, dataProblems...),
+		ownTime:  true,
+		handle:   (*Server).importStates,
+	},
+}
+
+func (s *Server) export(c *call) error {
+	r := spec.ExportRequest{
+		Type: sharding.TypeName(c.params[0]), Prefix: c.query.Get("prefix"), Log: c.query.Get("log") == "1",
+	}
+	c.w.Header().Set("Content-Type", spec.JSONLines)
+	c.w.Header()["Cache-Control"] = noStore
+	body := &begunWriter{Writer: s.bulkOf(c)}
+	err := s.withTypes(r.Type, s.data.Export(c.r.Context(), r, body))
+	if err != nil && body.begun {
+		_, _ = body.Write(slices.Concat([]byte(spec.ExportFailure), bodyOf(err).text(), []byte("}\n"))) // best effort
+	}
+	return err
+}
+
+func (s *Server) importStates(c *call) error {
+	r := spec.ImportRequest{
+		Type:      sharding.TypeName(c.params[0]),
+		Overwrite: c.query.Get("overwrite") == "1", DryRun: c.query.Get("dry_run") == "1",
+	}
+	b := s.bulkOf(c)
+	view, err := s.data.Import(c.r.Context(), r, b)
+	_ = b.conn.SetWriteDeadline(time.Now().Add(readTimeout)) // see bulk
+	if p := problemOf(s.withTypes(r.Type, err)); err != nil && p.Kind != problem.Internal {
+		b.refuse(p)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, view)
+}
+
+// begunWriter notes whether the status of a response has been sent.
+type begunWriter struct {
+	io.Writer
+	begun bool
+}
+
+func (w *begunWriter) Write(p []byte) (int, error) {
+	w.begun = true
+	return w.Writer.Write(p)
+}
