@@ -43,7 +43,13 @@ func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON
 func tellRules(cmd *cobra.Command, c *client.Client, t sharding.TypeName) error {
 	v, _ := client.Get(cmd.Context(), c, spec.Rules)
 	for _, rules := range v.Types {
-		if lines := describeRules(rules); rules.Type == t && len(lines) > 0 {
+		lines := describeRules(rules)
+		if k := slices.IndexFunc(rules.RequireDrift, func(d spec.FiledView) bool { return d.Value != "" }); k >= 0 {
+			d := rules.RequireDrift[k]
+			lines = append(lines, fmt.Sprintf("not in force: require = %q in the file of node %s; see drover "+
+				"cluster set", d.Value, d.Node))
+		}
+		if rules.Type == t && len(lines) > 0 {
 			return printLines(cmd, append([]string{""}, lines...))
 		}
 	}
@@ -63,6 +69,10 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 	}
 	if len(v.Prefer) > 0 {
 		lines = append(lines, fmt.Sprintf("prefer: %s (now %s)", strings.Join(v.Prefer, "; "), fewNodes(v.Preferred)))
+	}
+	for _, entry := range v.Unmatched {
+		lines = append(lines, fmt.Sprintf("warning: no host matches %q; a comma means \"and\", a semicolon begins the "+
+			"next entry, and drover cluster members shows the labels", entry))
 	}
 	if v.ColocateInactive != "" {
 		lines = append(lines, fmt.Sprintf("colocate_with: %s (not in force: %s)", v.ColocateWith, v.ColocateInactive))

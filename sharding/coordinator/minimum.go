@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -66,9 +67,10 @@ func (s *State) takeMinimums(reg *registration) {
 	}
 }
 
+// countHosts includes the forbidden ones, so that a narrow require blocks writes instead of lowering the minimum.
 func (s *State) countHosts(t *typeState) {
 	if t.minimum.Value > 1 {
-		t.minimum.Hosts = max(t.minimum.Hosts, uint8(min(s.hostsOf(t, 0), maxReplicas)))
+		t.minimum.Hosts = max(t.minimum.Hosts, uint8(min(len(s.permittedHosts(t, selector.Rules{})), maxReplicas)))
 	}
 }
 

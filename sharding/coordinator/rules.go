@@ -104,12 +104,12 @@ func (s *State) wouldStop(t *typeState, under selector.Rules) bool {
 func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
 	for _, g := range r.Regions {
 		if t := s.typeAt(g.Type); t != nil && s.hasRules() && g.Require != "" && !t.rules.RequireSet {
-			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
+			notes = append(notes, Note{Kind: NoteRuleSet, Level: Warn, Type: t.name, Text: fmt.Sprintf(
 				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
 					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})
 		}
 		if t := s.typeAt(g.Type); t != nil && t.rules.ColocateWith != "" && s.leadingType(t) == nil {
-			notes = append(notes, Note{Kind: scheduler.NoteNoCandidates, Level: Warn, Type: t.name, Text: fmt.Sprintf(
+			notes = append(notes, Note{Kind: NoteRuleSet, Level: Warn, Type: t.name, Text: fmt.Sprintf(
 				"colocate_with of %s is not in force: %s", t.name, s.whyNotFollow(t, t.rules.ColocateWith))})
 		}
 	}
@@ -217,7 +217,6 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 	}
 	t.setRules(next)
 	s.applyRequire(t, s.members()...)
-	s.countHosts(t)
 	return Result{Members: true}
 }
 

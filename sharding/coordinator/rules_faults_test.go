@@ -307,3 +307,23 @@ func TestAViolationIsReportedWhileItsNodeIsDown(t *testing.T) {
 	require.Equal(t, protocol.Waiting, k.shards()[0].State)
 	assert.NotEmpty(t, k.m.State().Rules("t").Violations, "the only replica of each shard is still on node u")
 }
+
+// The minimum is lowered only for a cluster that has never been large enough.
+func TestANarrowRequireDoesNotLowerTheMinimum(t *testing.T) {
+	k := &ruled{keepers: newKeepers(t, 12, 2)}
+	k.region.Require, k.region.MinReplicas = "region=eu", 2
+	k.restart("u", "us")
+	k.restart("a", "eu")
+	for _, s := range k.shards() {
+		assert.True(t, s.Copies.BelowMin(), "shard %d", s.Shard)
+	}
+}
+
+func TestPreferReportsEntriesThatMatchNoHost(t *testing.T) {
+	k := newRuled(t, 1, "region=eu", []string{"zone=a,zone=b", "zone=u", "zone=a"}, "a", "b", "u")
+	assert.Equal(t, []string{"zone=a,zone=b", "zone=u"}, k.m.State().Rules("t").Unmatched)
+
+	require.Empty(t, k.ask(PinShard{Type: "t", Node: "b"}).Code)
+	k.passes(2)
+	assert.Empty(t, k.m.Obstacles("t", 0).Blocked, "a pinned shard is where it should be")
+}

@@ -22,7 +22,9 @@ type RulesStatus struct {
 	// Unpreferred counts the shards that are not pinned, and whose owners are permitted but not among Preferred.
 	// It is 0 for a follower.
 	Unpreferred int
-	Colocation  Colocation
+	// Unmatched are the entries of Prefer that none of Hosts matches.
+	Unmatched  []string
+	Colocation Colocation
 }
 
 // RuleViolation is what a forbidden node still has of a type.
@@ -80,6 +82,11 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 	}
 	for _, n := range selector.MostPreferred(hosts, rank) {
 		status.Preferred, best = append(status.Preferred, s.slots[n].member.Node), rank(n)
+	}
+	for k, entry := range under.Prefer {
+		if !slices.ContainsFunc(hosts, func(n uint32) bool { return entry.Matches(s.labelsOf(n)) }) {
+			status.Unmatched = append(status.Unmatched, status.Prefer[k])
+		}
 	}
 	pins := map[sharding.NodeID]int{}
 	for _, node := range t.pins { // unordered: only counts

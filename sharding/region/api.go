@@ -20,6 +20,8 @@ type SessionConfig struct {
 	// Seen is the index of the newest map under which an earlier process has written to the node's store.
 	Seen uint64
 	Off  Mutations
+	// Stored are types of which the node has state, so that it knows before its first map that the cluster has them.
+	Stored []sharding.TypeName
 }
 
 // Mutations names the rules that a mutation test can take out of a region.

@@ -35,7 +35,7 @@ func (s *Session) admissibleRegions() []protocol.RegionInfo {
 		return s.cfg.Regions
 	}
 	return slices.DeleteFunc(slices.Clone(s.cfg.Regions), func(g protocol.RegionInfo) bool {
-		return g.KeySeparator != "" || g.HasRules() && s.types[g.Type] == nil
+		return g.KeySeparator != "" || g.HasRules() && s.types[g.Type] == nil && !slices.Contains(s.cfg.Stored, g.Type)
 	})
 }
 

@@ -35,3 +35,10 @@ func TestNewTypeWithRulesIsWithheld(t *testing.T) {
 	assert.Equal(t, []sharding.TypeName{"plain"}, offered(1, 0))
 	assert.Equal(t, []sharding.TypeName{"plain", "ruled", "keyed", "follower"}, offered(2, protocol.VersionOfRules))
 }
+
+// If its first registration lacked the type, the leader would replace the node's standbys.
+func TestStoredTypeWithRulesIsOfferedAtOnce(t *testing.T) {
+	regions := []protocol.RegionInfo{{Type: "old", Require: "eu"}, {Type: "new", Require: "eu"}}
+	s := NewSession(SessionConfig{Regions: regions, Stored: []sharding.TypeName{"old"}})
+	assert.Equal(t, regions[:1], s.offerRegions())
+}

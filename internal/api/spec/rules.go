@@ -68,6 +68,8 @@ type TypeRulesView struct {
 	// Unpreferred counts the shards that are not pinned, and whose owners are other hosts than those.
 	Unpreferred int             `json:"unpreferred"`
 	Violations  []ViolationView `json:"violations"`
+	// Unmatched are the entries of Prefer that no host matches.
+	Unmatched []string `json:"unmatched,omitempty"`
 	// RequireDrift and PreferDrift list the nodes whose files have another value.
 	RequireDrift []FiledView `json:"requireDrift,omitempty"`
 	PreferDrift  []FiledView `json:"preferDrift,omitempty"`

@@ -92,7 +92,7 @@ func (s *Scheduler) followPreference() {
 		if p.cursor++; p.cursor >= len(owners) {
 			p.cursor = 0
 		}
-		if i := uint32(p.cursor); worse.Has(owners[i]) && !s.isLed(i) {
+		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !s.isLed(i) {
 			if found++; !s.promotePreferred(&promotions, i) {
 				s.admit(&copies, s.openIntent(PreferredNode, i))
 			}
