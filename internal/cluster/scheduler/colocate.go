@@ -155,13 +155,17 @@ func (s *Scheduler) allocateBeside(shards []uint32) (others []uint32) {
 // awaitLeading postpones an allocation while that of the leading shard is in progress, and reports whether it has.
 func (s *Scheduler) awaitLeading(l *Scheduler, i uint32) bool {
 	c, now := &s.colocation, s.view.Now()
-	if _, pending := l.allocation.pending[l.leadingShard(i)]; !pending || len(l.hosts.candidates) == 0 {
+	lead, pending := l.allocation.pending[l.leadingShard(i)]
+	if !pending || len(l.hosts.candidates) == 0 {
 		return false
 	}
 	if _, waits := c.waiting[i]; !waits {
 		c.waiting[i] = now
 	}
-	until := max(c.waiting[i], l.allocation.assignedAt).Add(leadingTimeout)
+	until := c.waiting[i].Add(leadingTimeout)
+	if lead.notBefore == 0 { // it has not been tried, so the allocation of others brings its turn closer
+		until = max(until, l.allocation.assignedAt.Add(leadingTimeout))
+	}
 	if now < until {
 		s.allocation.postpone([]uint32{i}, until)
 		s.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: "its leading shard has no owner yet"})

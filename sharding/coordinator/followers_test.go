@@ -1,0 +1,40 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The leading type's strategy declines shard 0, and allocates another shard every second.
+func TestAFollowerDoesNotWaitForADeclinedLeadingShard(t *testing.T) {
+	g := newGroup(t, 0, func(g *group) { g.region.Place, g.follower.Place = "", "" }, "a", "b")
+	do := func(ev Event) {
+		for asks := of[AskStrategy](g.commit(g.step(ev))); len(asks) > 0; {
+			ask := asks[0]
+			reply := StrategyAnswered{Ask: ask.Ask}
+			for _, shard := range ask.Shards {
+				node := 0
+				if ask.Type == "t" && shard == 0 {
+					node = pluginapi.NoTarget
+				}
+				reply.Homes.Nodes = append(reply.Homes.Nodes, node)
+			}
+			asks = append(asks[1:], of[AskStrategy](g.commit(g.step(reply)))...)
+		}
+	}
+	do(Received{who("a"), &protocol.GetShardHome{Type: "f", Shards: []sharding.ShardID{0}}})
+	for shard := range sharding.ShardID(4) {
+		g.at = g.at.Add(time.Second)
+		do(Received{who("a"), &protocol.GetShardHome{Type: "t", Shards: []sharding.ShardID{1 + shard}}})
+		do(Ticked{Wall: 1})
+	}
+	require.True(t, g.shards()[0].Owner.IsZero())
+	assert.False(t, g.m.State().Shards("f")[0].Owner.IsZero())
+}
