@@ -38,3 +38,36 @@ func TestAFollowerDoesNotWaitForADeclinedLeadingShard(t *testing.T) {
 	require.True(t, g.shards()[0].Owner.IsZero())
 	assert.False(t, g.m.State().Shards("f")[0].Owner.IsZero())
 }
+
+// reportSizes gives each shard of the follower 1 GiB.
+func (g *group) reportSizes(nodes ...string) {
+	for _, node := range nodes {
+		load := &protocol.NodeLoad{State: &protocol.StateLoad{}}
+		for _, s := range g.m.State().Shards("f") {
+			load.State.Shards = append(load.State.Shards,
+				protocol.ShardStateLoad{Type: "f", Shard: s.Shard, Bytes: 1 << 30})
+		}
+		g.do(Received{who(node), &protocol.Renew{Load: load}})
+	}
+}
+
+func TestFollowingStaysWithinTheCopyBudget(t *testing.T) {
+	nodes := []string{"a", "b", "c", "d", "e"}
+	for standby := range uint8(2) {
+		g := newGroup(t, standby, func(g *group) { g.follower.ColocateWith = "" }, nodes...)
+		g.m.schedulers.CopyBudget, g.copies = 10, 0 // 1.2 copies an hour
+		g.reportSizes(nodes...)
+		require.Empty(t, g.colocate("f", "t").Code)
+		g.settle()
+		assert.Equal(t, 2, g.copies)
+		for range 30 {
+			g.at = g.at.Add(time.Hour)
+			for _, node := range nodes {
+				g.do(Received{who(node), &protocol.Renew{}})
+			}
+			g.reportSizes(nodes...)
+			g.settle()
+		}
+		g.requireTogether()
+	}
+}

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -14,7 +16,8 @@ import (
 //
 //   - A follower's shard without an owner goes to the node of its leading shard, which is allocated first.
 //   - A shard that is apart moves there: by promotion if it can, and otherwise by a copy. Then its standbys move to the
-//     nodes of the leading shard's standbys. The leading type's copy budget has paid for all that.
+//     nodes of the leading shard's standbys. These copies draw on the follower's own copy budget, because the
+//     leading type may have moved for free, or not at all.
 //   - In a drain, it goes where its leading shard goes, so that it is copied only once.
 //
 // It follows only to its own candidates, so require, health and hosting come first, and so does its own pin. Where it
@@ -37,6 +40,8 @@ type colocation struct {
 	changed  ShardQueue   // these have to
 	retries  delayedQueue // these were apart at their last check
 	progress bool         // a shard has changed since, so a limit may admit more
+
+	measureAt sharding.Instant // when the sizes in the copy budget are out of date
 
 	joining map[uint32]struct{}         // shards whose standby is being copied for this cause
 	waiting map[uint32]sharding.Instant // shards that wait for the allocation of their leading shard, and since when
@@ -224,6 +229,10 @@ func (s *Scheduler) followLeading() {
 		if !wanted {
 			continue
 		}
+		if owners.trial == nil && s.isCharged(&in) {
+			owners.trial = s.followerBudget()
+			standbys.trial = owners.trial
+		}
 		if c.retries.add(in.Shard, v.Now()); in.Role == Owner {
 			s.admit(&owners, in)
 		} else {
@@ -232,9 +241,22 @@ func (s *Scheduler) followLeading() {
 	}
 	for _, in := range standbys.admitted {
 		c.joining[in.Shard] = struct{}{}
+		s.budget.Take(time.Duration(v.Now()), in.Shard)
 	}
 	s.noteStandbyMoves(len(standbys.admitted), "they follow those of "+string(c.leading.view.Name()))
 	s.start(s.decision(Colocation, besideLeading), owners.admitted)
+	s.warnDeferred()
+}
+
+// followerBudget returns a trial copy of the budget. A follower has no regular rebalance that would measure its shards.
+func (s *Scheduler) followerBudget() *placement.CopyBudget {
+	v, c := s.view, &s.colocation
+	if seq, _ := v.Strategy(); v.Now() >= c.measureAt || s.budget.strategy != seq {
+		c.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+		s.measureBudget(s.newCall(pluginapi.OpRebalance, Colocation))
+		s.budget.deferred = nil
+	}
+	return new(s.budget.CopyBudget)
 }
 
 // standbyBatch returns a batch in which the standbys that are still being copied count against their owners.
@@ -325,6 +347,8 @@ func (s *Scheduler) Apart(i uint32) string {
 		why = "that node does not match the require of this type"
 	case n.Drains:
 		why = "that node is draining"
+	case why == "" && s.refusals[i].reason == overBudget:
+		why = overBudget
 	case why == "":
 		why = "this shard is about to follow"
 	}

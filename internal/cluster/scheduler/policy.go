@@ -118,7 +118,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | outage | state},
 		Shutdown:         {nil, drain, leaving, splitDelay | state},
 		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
-		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept},
+		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept | copyBudget},
 		Reallocation:     {(*s).reallocate, rebalance, unlimited, balancing | lessPreferred | unstable},
 		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
 		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},
