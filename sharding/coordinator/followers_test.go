@@ -71,3 +71,20 @@ func TestFollowingStaysWithinTheCopyBudget(t *testing.T) {
 		g.requireTogether()
 	}
 }
+
+func TestShardsThatCannotFollowAreRebalanced(t *testing.T) {
+	g := newGroup(t, 0, func(g *group) {
+		g.region.Require, g.follower.Require = "zone!=b", "zone!=u"
+	}, "a", "u")
+	g.register(who("b"))
+	g.settle()
+	owned := map[sharding.NodeID]int{}
+	for i, s := range g.m.State().Shards("f") {
+		if with := g.shards()[i%6].Owner; with.Node != "u" {
+			assert.Equal(t, with, s.Owner)
+			assert.EqualValues(t, 1, s.Epoch, "shard %d has not moved", i)
+		}
+		owned[s.Owner.Node]++
+	}
+	assert.Equal(t, map[sharding.NodeID]int{"a": 6, "b": 6}, owned)
+}

@@ -154,6 +154,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{reason: "its node is forbidden, and keeps it until an operator confirms that"}
 	case g&outage != 0 && in.Role == Owner && s.isLastResort(s.ownerOf(i)):
 		return refusal{reason: "no node that matches require is healthy enough to serve it"}
+	case g&following != 0 && s.follows(i):
+		return refusal{reason: "it follows its leading shard"}
 	case g&lessPreferred != 0 && target.Rank > s.ownerOf(i).Rank && s.IsCandidate(in.from):
 		return refusal{reason: outranked}
 	case g&unstable != 0 && s.awaitsStability(in):

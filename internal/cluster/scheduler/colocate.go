@@ -21,13 +21,17 @@ import (
 //   - In a drain, it goes where its leading shard goes, so that it is copied only once.
 //
 // It follows only to its own candidates, so require, health and hosting come first, and so does its own pin. Where it
-// cannot follow, its own strategy allocates it. That strategy is not asked to rebalance.
+// cannot follow, its own strategy allocates it. If a node excludes it for good, that strategy also rebalances it, and
+// sees the other shards as pinned.
 //
 // Nothing waits long for a leading shard, and failover does not look at it. So the two may be apart for a while.
 
 const (
 	// leadingTimeout is how long an allocation waits for a leading type that allocates nothing.
 	leadingTimeout = 2 * time.Second
+
+	// maxHeld bounds the following shards that a strategy is shown as pinned, since each pin costs fuel.
+	maxHeld = 8192
 
 	besideLeading = "its leading shard is there"
 )
@@ -71,6 +75,47 @@ func (s *Scheduler) mayFollowTo(i, slot uint32) bool {
 
 // isLed reports whether a shard belongs on the node of its leading shard. Weaker causes then leave it alone.
 func (s *Scheduler) isLed(i uint32) bool { return s.mayFollowTo(i, s.leadOf(i).Owner) }
+
+// excludes reports whether a node cannot have shards of this type, however healthy it is.
+func excludes(n *Node) bool { return n.Registered && (!n.Hosts || n.Forbidden) }
+
+// follows reports whether a shard follows its leading shard, or will once that has a healthy owner.
+func (s *Scheduler) follows(i uint32) bool {
+	return s.colocation.leading != nil && (!excludes(s.view.Node(s.leadOf(i).Owner)) || s.destination(i) != nil)
+}
+
+// mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
+func (s *Scheduler) mayRebalance() bool {
+	v, l := s.view, s.colocation.leading
+	if l == nil {
+		return true
+	}
+	excluded := 0
+	for _, slot := range v.Slots() {
+		if excludes(v.Node(slot)) {
+			excluded += l.view.ShardCount(slot) * int(v.NumShards()/l.view.NumShards())
+		}
+	}
+	return excluded > 0 && int(v.NumShards())-excluded <= maxHeld
+}
+
+// holdFollowing shows the shards that follow as pinned to their owners.
+func (s *Scheduler) holdFollowing(in *pluginapi.Snapshot) {
+	if s.colocation.leading == nil {
+		return
+	}
+	s.view.Charge(len(in.Owners), CostOfRecord)
+	var pins []pluginapi.Pin
+	rest := in.Pinned
+	for k, owner := range in.Owners {
+		if i := uint32(k); len(rest) > 0 && rest[0].Shard == i {
+			pins, rest = append(pins, rest[0]), rest[1:]
+		} else if owner != pluginapi.NoOwner && s.follows(i) {
+			pins = append(pins, pluginapi.Pin{Shard: i, Node: int(owner)})
+		}
+	}
+	in.Pinned = pins
+}
 
 // destination returns the node that has a shard's leading shard or is getting it, or nil if it may not follow there.
 func (s *Scheduler) destination(i uint32) *Node {
@@ -121,6 +166,7 @@ func (s *Scheduler) trackLeading() {
 		leading.colocation.followers = append(leading.colocation.followers, s)
 	}
 	s.rebalance.due, s.rebalance.open, s.standbys.due = protocol.CauseMembership, nil, false
+	s.rebalance.discard()
 	s.MembersChanged()
 }
 

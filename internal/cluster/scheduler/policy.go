@@ -66,6 +66,8 @@ const (
 	lessPreferred
 	// unstable: the move is a copy to more preferred nodes, and those have changed within replace_after.
 	unstable
+	// following: the shard follows a leading shard.
+	following
 	// copyBudget: the move needs a copy, and the type's copy budget is used up.
 	copyBudget
 	// state: the log would refuse the move, because the shard is busy or pinned, or the target is not eligible.
@@ -108,6 +110,8 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		optional = pause | backoff | unreliable | outage | state
 		// balancing are those of a move that may copy state only to improve the placement.
 		balancing = optional | awaitedNode | kept | copyBudget
+		// byStrategy are those of a move that the strategy wants.
+		byStrategy = balancing | lessPreferred | unstable | following
 	)
 	policies = [...]policy{
 		StandbyBalance:   {(*s).balanceStandbys, "", unlimited, optional | awaitedNode | nonCandidate},
@@ -119,11 +123,11 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Shutdown:         {nil, drain, leaving, splitDelay | state},
 		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
 		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept | copyBudget},
-		Reallocation:     {(*s).reallocate, rebalance, unlimited, balancing | lessPreferred | unstable},
+		Reallocation:     {(*s).reallocate, rebalance, unlimited, byStrategy},
 		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
 		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},
 		PreferredNode:    {nil, prefer, few, balancing | lessPreferred | unstable},
-		Rebalance:        {(*s).runRebalance, rebalance, movesPerPass, balancing | lessPreferred | unstable},
+		Rebalance:        {(*s).runRebalance, rebalance, movesPerPass, byStrategy},
 		StrategyStandby:  {nil, "", joiners, balancing | nonCandidate},
 		Operator:         {nil, operator, unlimited, unhealthy},
 	}

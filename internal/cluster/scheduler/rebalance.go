@@ -57,8 +57,7 @@ func isPaced(spec *protocol.StrategySpec) bool { return spec.MovesPass == 0 }
 func (s *Scheduler) runRebalance() {
 	v, r := s.view, &s.rebalance
 	// During a reshard, the strategy would even out counts that are about to change.
-	if len(s.hosts.candidates) == 0 || s.isPaused(Rebalance) || !s.hasModule() || v.Resharding() ||
-		s.colocation.leading != nil {
+	if len(s.hosts.candidates) == 0 || s.isPaused(Rebalance) || !s.hasModule() || v.Resharding() {
 		r.discard()
 		return
 	}
@@ -90,7 +89,7 @@ func (s *Scheduler) runRebalance() {
 		return
 	}
 	r.discard()
-	if r.due, r.last = "", now; v.AnyServed() {
+	if r.due, r.last = "", now; v.AnyServed() && s.mayRebalance() {
 		s.beginPass(trigger, resumes)
 	}
 }
@@ -107,6 +106,7 @@ func (s *Scheduler) beginPass(trigger protocol.Cause, resumes bool) {
 		}
 		c := s.newCall(pluginapi.OpRebalance, Rebalance)
 		s.narrow(c)
+		s.holdFollowing(c.Input)
 		index, seed, now := v.LastPass()
 		c.Input.Seed, c.Input.Now = seed, uint64(max(now, 0))
 		c.pass, c.trigger, c.resumes = index, trigger, resumes

@@ -66,7 +66,7 @@ func (m *standbyMovement) name(shard uint32, c *Call, nodes []int) {
 // followPlan follows the end of a rebalance. plan is nil if the strategy has failed.
 func (s *Scheduler) followPlan(c *Call, plan *standbyPlan) {
 	m := &s.standbys
-	if !s.view.HasReplicas() || !s.movesStandbys() {
+	if !s.view.HasReplicas() || !s.movesStandbys() || s.colocation.leading != nil {
 		return
 	}
 	byStrategy := plan != nil && plan.moves != nil && !c.narrowed()
