@@ -36,6 +36,16 @@ type layout struct {
 	kind timeKind
 }
 
+// kindOf returns the kind of a time that the layout has parsed. Package time reads a zone's name as UTC, so times that
+// have no offset can only be compared with those of the same name.
+func (l layout) kindOf(t time.Time) timeKind {
+	name, _ := t.Zone()
+	if strings.Contains(l.text, "MST") && !strings.Contains(l.text, "-0700") && name != "UTC" && name != "GMT" {
+		return timeKind("a time in " + name + " without an offset")
+	}
+	return l.kind
+}
+
 var layouts = sync.OnceValue(func() (all []layout) {
 	clocks := []string{"15:04:05", "15:04", "3:04:05 PM", "3:04 PM", "3:04:05PM", "3:04PM"}
 	zones := []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " MST"}
@@ -133,7 +143,7 @@ func (f *file) parseTime(text string) (int64, timeKind, error) {
 				if i > 0 {
 					p.layouts = append(p.layouts, l)
 				}
-				return t.Unix(), l.kind, nil
+				return t.Unix(), l.kindOf(t), nil
 			}
 		}
 	}

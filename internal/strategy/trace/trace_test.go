@@ -141,6 +141,8 @@ var refused = map[string]struct {
 	"ambiguous date":     {3, "time,entity\n01/02/2026 10:00,a\n02/02/2026 10:00,a\n"},
 	"no such date":       {2, "time,entity\n2026-02-30 10:00,a\n"},
 	"mixed zones":        {3, "time,entity\n2026-01-01 10:00,a\n2026-01-01 10:00Z,a\n"},
+	"two zone names":     {3, "time,entity\n2026-11-01 01:30 PDT,a\n2026-11-01 01:30 PST,a\n"},
+	"name and offset":    {3, "time,entity\n2026-01-01 10:00Z,a\n2026-01-01 11:00 CET,a\n"},
 	"midnight":           {3, "time,entity\n23:59:59,a\n00:00:00,a\n"},
 	"lost digits":        {2, "time,entity\n1.76723E+12,a\n"},
 	"serial days":        {2, "time,entity\n46023.25,a\n46023.5,a\n"},
