@@ -1,7 +1,7 @@
 package balanced
 
 import (
-	"cmp"
+	"math"
 	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -16,6 +16,16 @@ const (
 	newCountPart = 4
 )
 
+// request is a shard that needs a node. Larger ones sort first, and equal ones in the order of the call. It is an
+// integer because a comparison function would cost a million units of fuel.
+type request uint64
+
+func newRequest(position int, size float64) request {
+	return request(^math.Float32bits(float32(size)))<<32 | request(position)
+}
+
+func (q request) position() int { return int(uint32(q)) }
+
 func allocate(s *pluginapi.Snapshot, set settings, shards []uint32) pluginapi.Homes {
 	homes := pluginapi.Homes{Nodes: slices.Repeat([]int{pluginapi.NoTarget}, len(shards))}
 	if len(s.Candidates) == 0 {
@@ -26,40 +36,28 @@ func allocate(s *pluginapi.Snapshot, set settings, shards []uint32) pluginapi.Ho
 	c := newCluster(s, set, nil, shards)
 	c.emphasiseCounts(shards)
 
-	type request struct {
-		position int // in shards
-		size     float64
-	}
 	requests := make([]request, 0, len(shards))
 	var p piece
 	for i, shard := range shards {
 		c.weigh(&p, shard)
 		index, kept := c.placement.Kept(shard)
 		if !kept {
-			requests = append(requests, request{i, p.load[whole][traffic] + p.load[whole][storage]})
+			requests = append(requests, newRequest(i, p.load[whole][traffic]+p.load[whole][storage]))
 		} else if homes.Nodes[i] = index; index != pluginapi.NoTarget && c.owners[shard] != uint32(index) &&
 			c.byIndex[index] != nil {
 			c.byIndex[index].add(&p, 1)
 		}
 	}
-	slices.SortFunc(requests, func(a, b request) int {
-		switch {
-		case a.size > b.size:
-			return -1
-		case a.size < b.size:
-			return 1
-		}
-		return cmp.Compare(shards[a.position], shards[b.position])
-	})
+	slices.Sort(requests)
 
 	queue := newQueue(c)
 	for _, q := range requests {
-		c.weigh(&p, shards[q.position])
+		c.weigh(&p, shards[q.position()])
 		n, reason := c.home(&p, queue.heap[:min(len(queue.heap), shortlist)])
 		n.add(&p, 1)
 		n.room -= c.copied(p.shard, n)
 		queue.update(n)
-		homes.Nodes[q.position], homes.Reasons[q.position] = n.index, reason
+		homes.Nodes[q.position()], homes.Reasons[q.position()] = n.index, reason
 	}
 	return homes
 }

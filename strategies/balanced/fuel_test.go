@@ -167,7 +167,7 @@ func TestLargeClustersFitTheDefaultFuel(t *testing.T) {
 				continue
 			}
 			t.Logf("%s, %s: %d fuel, %d moves", c.name, in.Op, *got.Record.Fuel, len(got.Plan.Moves))
-			assert.Less(t, *got.Record.Fuel, int64(48e6), "%s, %s: a margin to the default fuel", c.name, in.Op)
+			assert.Less(t, *got.Record.Fuel, int64(47e6), "%s, %s: a margin to the default fuel", c.name, in.Op)
 			want := native.Call(t.Context(), in.Op, &in.Snapshot, in.Shards, 0)
 			assert.True(t, slices.Equal(want.Record.Output, got.Record.Output),
 				"%s, %s: the answers differ", c.name, in.Op)
@@ -208,7 +208,7 @@ func TestMemoFitsTheDefaultFuel(t *testing.T) {
 			most = max(most, *got.Record.Fuel)
 		}
 		t.Logf("%+v: %d fuel, a memo of %d bytes", size, most, len(l.Memo))
-		assert.Less(t, most, int64(48e6), "%+v: a margin to the default fuel", size)
+		assert.Less(t, most, int64(47e6), "%+v: a margin to the default fuel", size)
 	}
 }
 
@@ -236,4 +236,18 @@ func BenchmarkLargeClusters(b *testing.B) {
 			})
 		}
 	}
+}
+
+// A small type works with as little memory as it did in earlier releases.
+func TestSmallClusterFitsFourMiB(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a large wasm module")
+	}
+	rt, err := host.NewRuntime(t.Context(), host.Options{})
+	require.NoError(t, err)
+	defer func() { assert.NoError(t, rt.Close(t.Context())) }()
+	wasm, _, _ := strategies.Builtin("balanced")
+	guest, err := rt.Load(t.Context(), wasm, host.Limits{Budget: time.Minute, MemoryPages: 64}, nil)
+	require.NoError(t, err)
+	assert.NoError(t, guest.Rebalance(t.Context(), skew(rand.New(rand.NewPCG(1, 0)), cluster(3, 256))).Err)
 }
