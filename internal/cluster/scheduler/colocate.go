@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -14,17 +16,22 @@ import (
 //
 //   - A follower's shard without an owner goes to the node of its leading shard, which is allocated first.
 //   - A shard that is apart moves there: by promotion if it can, and otherwise by a copy. Then its standbys move to the
-//     nodes of the leading shard's standbys. The leading type's copy budget has paid for all that.
+//     nodes of the leading shard's standbys. These copies draw on the follower's own copy budget, because the
+//     leading type may have moved for free, or not at all.
 //   - In a drain, it goes where its leading shard goes, so that it is copied only once.
 //
 // It follows only to its own candidates, so require, health and hosting come first, and so does its own pin. Where it
-// cannot follow, its own strategy allocates it. That strategy is not asked to rebalance.
+// cannot follow, its own strategy allocates it. If a node excludes it for good, that strategy also rebalances it, and
+// sees the other shards as pinned.
 //
 // Nothing waits long for a leading shard, and failover does not look at it. So the two may be apart for a while.
 
 const (
 	// leadingTimeout is how long an allocation waits for a leading type that allocates nothing.
 	leadingTimeout = 2 * time.Second
+
+	// maxHeld bounds the following shards that a strategy is shown as pinned, since each pin costs fuel.
+	maxHeld = 8192
 
 	besideLeading = "its leading shard is there"
 )
@@ -37,6 +44,8 @@ type colocation struct {
 	changed  ShardQueue   // these have to
 	retries  delayedQueue // these were apart at their last check
 	progress bool         // a shard has changed since, so a limit may admit more
+
+	measureAt sharding.Instant // when the sizes in the copy budget are out of date
 
 	joining map[uint32]struct{}         // shards whose standby is being copied for this cause
 	waiting map[uint32]sharding.Instant // shards that wait for the allocation of their leading shard, and since when
@@ -66,6 +75,47 @@ func (s *Scheduler) mayFollowTo(i, slot uint32) bool {
 
 // isLed reports whether a shard belongs on the node of its leading shard. Weaker causes then leave it alone.
 func (s *Scheduler) isLed(i uint32) bool { return s.mayFollowTo(i, s.leadOf(i).Owner) }
+
+// excludes reports whether a node cannot have shards of this type, however healthy it is.
+func excludes(n *Node) bool { return n.Registered && (!n.Hosts || n.Forbidden) }
+
+// follows reports whether a shard follows its leading shard, or will once that has a healthy owner.
+func (s *Scheduler) follows(i uint32) bool {
+	return s.colocation.leading != nil && (!excludes(s.view.Node(s.leadOf(i).Owner)) || s.destination(i) != nil)
+}
+
+// mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
+func (s *Scheduler) mayRebalance() bool {
+	v, l := s.view, s.colocation.leading
+	if l == nil {
+		return true
+	}
+	excluded := 0
+	for _, slot := range v.Slots() {
+		if excludes(v.Node(slot)) {
+			excluded += l.view.ShardCount(slot) * int(v.NumShards()/l.view.NumShards())
+		}
+	}
+	return excluded > 0 && int(v.NumShards())-excluded <= maxHeld
+}
+
+// holdFollowing shows the shards that follow as pinned to their owners.
+func (s *Scheduler) holdFollowing(in *pluginapi.Snapshot) {
+	if s.colocation.leading == nil {
+		return
+	}
+	s.view.Charge(len(in.Owners), CostOfRecord)
+	var pins []pluginapi.Pin
+	rest := in.Pinned
+	for k, owner := range in.Owners {
+		if i := uint32(k); len(rest) > 0 && rest[0].Shard == i {
+			pins, rest = append(pins, rest[0]), rest[1:]
+		} else if owner != pluginapi.NoOwner && s.follows(i) {
+			pins = append(pins, pluginapi.Pin{Shard: i, Node: int(owner)})
+		}
+	}
+	in.Pinned = pins
+}
 
 // destination returns the node that has a shard's leading shard or is getting it, or nil if it may not follow there.
 func (s *Scheduler) destination(i uint32) *Node {
@@ -116,6 +166,7 @@ func (s *Scheduler) trackLeading() {
 		leading.colocation.followers = append(leading.colocation.followers, s)
 	}
 	s.rebalance.due, s.rebalance.open, s.standbys.due = protocol.CauseMembership, nil, false
+	s.rebalance.discard()
 	s.MembersChanged()
 }
 
@@ -155,13 +206,17 @@ func (s *Scheduler) allocateBeside(shards []uint32) (others []uint32) {
 // awaitLeading postpones an allocation while that of the leading shard is in progress, and reports whether it has.
 func (s *Scheduler) awaitLeading(l *Scheduler, i uint32) bool {
 	c, now := &s.colocation, s.view.Now()
-	if _, pending := l.allocation.pending[l.leadingShard(i)]; !pending || len(l.hosts.candidates) == 0 {
+	lead, pending := l.allocation.pending[l.leadingShard(i)]
+	if !pending || len(l.hosts.candidates) == 0 {
 		return false
 	}
 	if _, waits := c.waiting[i]; !waits {
 		c.waiting[i] = now
 	}
-	until := max(c.waiting[i], l.allocation.assignedAt).Add(leadingTimeout)
+	until := c.waiting[i].Add(leadingTimeout)
+	if lead.notBefore == 0 { // it has not been tried, so the allocation of others brings its turn closer
+		until = max(until, l.allocation.assignedAt.Add(leadingTimeout))
+	}
 	if now < until {
 		s.allocation.postpone([]uint32{i}, until)
 		s.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: "its leading shard has no owner yet"})
@@ -220,6 +275,10 @@ func (s *Scheduler) followLeading() {
 		if !wanted {
 			continue
 		}
+		if owners.trial == nil && s.isCharged(&in) {
+			owners.trial = s.followerBudget()
+			standbys.trial = owners.trial
+		}
 		if c.retries.add(in.Shard, v.Now()); in.Role == Owner {
 			s.admit(&owners, in)
 		} else {
@@ -228,9 +287,22 @@ func (s *Scheduler) followLeading() {
 	}
 	for _, in := range standbys.admitted {
 		c.joining[in.Shard] = struct{}{}
+		s.budget.Take(time.Duration(v.Now()), in.Shard)
 	}
 	s.noteStandbyMoves(len(standbys.admitted), "they follow those of "+string(c.leading.view.Name()))
 	s.start(s.decision(Colocation, besideLeading), owners.admitted)
+	s.warnDeferred()
+}
+
+// followerBudget returns a trial copy of the budget. A follower has no regular rebalance that would measure its shards.
+func (s *Scheduler) followerBudget() *placement.CopyBudget {
+	v, c := s.view, &s.colocation
+	if seq, _ := v.Strategy(); v.Now() >= c.measureAt || s.budget.strategy != seq {
+		c.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+		s.measureBudget(s.newCall(pluginapi.OpRebalance, Colocation))
+		s.budget.deferred = nil
+	}
+	return new(s.budget.CopyBudget)
 }
 
 // standbyBatch returns a batch in which the standbys that are still being copied count against their owners.
@@ -321,6 +393,8 @@ func (s *Scheduler) Apart(i uint32) string {
 		why = "that node does not match the require of this type"
 	case n.Drains:
 		why = "that node is draining"
+	case why == "" && s.refusals[i].reason == overBudget:
+		why = overBudget
 	case why == "":
 		why = "this shard is about to follow"
 	}
