@@ -399,7 +399,8 @@ var tables = []table{
 				doc: "Allocation strategy: builtin:balanced, builtin:hash, builtin:leastshard, builtin:rendezvous, " +
 					"a .wasm file, or the sha256:... digest of a module in the cluster. The default, builtin:hash, " +
 					"moves most shards on every membership change; builtin:leastshard moves the fewest; " +
-					"builtin:balanced evens out traffic and bytes. At startup this applies only " +
+					"builtin:balanced evens out traffic and bytes, and suits most production clusters. " +
+					"At startup this applies only " +
 					"if the cluster has no strategy for the type. A running node proposes a changed .wasm file " +
 					"automatically, and changes to strategy, config and the limits below on SIGHUP.",
 			},

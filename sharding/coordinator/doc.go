@@ -1,8 +1,8 @@
 // Package coordinator decides who owns which shard. It holds the replicated [State], changed by committed log
 // entries alone and the same on every raft server, and the leader's [Machine] over it: events in, commands
 // out. It is pure: no goroutine, no clock, no context, no logger, nothing that ranges over a map into its
-// output; the shell (internal/cluster/consensus, node) carries out commands and logs. It may import only other pure
-// packages.
+// output; internal/cluster/control carries out commands and logs. It imports only pure packages, some of which
+// are under internal/.
 //
 // The machine keeps the log, membership, leases, handoffs and the published map. Where shards should go is decided by
 // internal/cluster/scheduler, which sees the machine through view.go.

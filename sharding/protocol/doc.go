@@ -14,7 +14,7 @@
 //
 // Who adds something to what is written:
 //
-//  1. raises Version, once a release, and says in the list beside it what the version brings;
+//  1. raises Version, once a release, and says in docs/operations/upgrade.md what the version brings;
 //  2. gives a new kind of entry or frame its version in kinds.go, where the table asks for one: before that version is
 //     active EncodeEntry and AppendFrameUnder refuse it;
 //  3. tags a new field of an entry, or of the state's snapshot, with since:"N". Before version N is active it is left

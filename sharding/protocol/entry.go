@@ -135,7 +135,7 @@ type Configure struct {
 	Settings Settings `cbor:"0,keyasint"`
 }
 
-// ActivateVersion lets everything be written that Version has brought (see version.go). It counts only if every
+// ActivateVersion lets everything be written that Version has brought. It counts only if every
 // registered member reads Version, and a member runs each of Servers, which are all in raft's configuration.
 type ActivateVersion struct {
 	Version uint8                  `cbor:"0,keyasint"`

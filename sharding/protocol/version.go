@@ -10,18 +10,7 @@ import (
 // Version is the newest version of frames, log entries and snapshots, and OldestVersion the oldest one that this
 // build reads. What is written is written under the cluster's active version, which is between them.
 //
-//	1  all that no other version names
-//	2  the activation of versions; a lease TTL that was lowered also counts for a new leader; shards whose state is in
-//	   a store of a node; frames go without gRPC between two nodes that both read it, whichever version is active
-//	3  copies of a shard's state: moves and standbys
-//	4  Sends between durable entities in numbered batches; idempotency records that are read on demand
-//	5  a second standby, a minimum of replicas, catch-up from the log, and handover by an owner with a faulty disk
-//	6  drains of a single type; moves of standbys; types whose entity is a service, and watches
-//	7  dropping a type; trace contexts in messages
-//	8  health probes, reports and conditions; options of effects, and effects that outlive a handoff; saturation;
-//	   compressed map updates; logs of entities; splitting shards; replication frames with many messages, and the
-//	   store's node log; short leases
-//	9  placement rules; shard keys and co-located types; promotions while a restarting node is waited for
+// docs/operations/upgrade.md lists what each version brings. kinds.go and the tags since say what it gates.
 const (
 	Version       = 9
 	OldestVersion = 1

@@ -120,7 +120,8 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 		return &problem.Error{Kind: problem.BadRequest,
 			Detail: fmt.Sprintf("there is no cluster-wide setting %q", name),
 			Known: []string{settingLeaseTTL, minReplicasSetting("TYPE"),
-				spec.RuleSetting("TYPE", protocol.RuleRequire), spec.RuleSetting("TYPE", protocol.RulePrefer)},
+				spec.RuleSetting("TYPE", protocol.RuleRequire), spec.RuleSetting("TYPE", protocol.RulePrefer),
+				spec.RuleSetting("TYPE", protocol.RuleColocate)},
 			Hint: "other keys are per node: change node.toml and restart the node"}
 	}
 	ttl, err := time.ParseDuration(value)
