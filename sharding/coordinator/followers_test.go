@@ -88,3 +88,73 @@ func TestShardsThatCannotFollowAreRebalanced(t *testing.T) {
 	}
 	assert.Equal(t, map[sharding.NodeID]int{"a": 6, "b": 6}, owned)
 }
+
+// reportSpace has a node report its free space above the 4 GiB that optional copies leave.
+func (g *group) reportSpace(node string, gib float64) {
+	load := &protocol.NodeLoad{
+		State: &protocol.StateLoad{}, Disk: new(uint64(990)), DiskFree: new(uint64((4 + gib) * (1 << 30))),
+	}
+	for _, s := range g.m.State().Shards("f") {
+		load.State.Shards = append(load.State.Shards, protocol.ShardStateLoad{Type: "f", Shard: s.Shard, Bytes: 1 << 30})
+	}
+	g.do(Received{who(node), &protocol.Renew{Load: load}})
+}
+
+// followerReplicas returns the shards of the follower that have a replica on a node, or are being copied there.
+func (g *group) followerReplicas(node sharding.NodeID) (shards []sharding.ShardID) {
+	for _, s := range g.m.State().Shards("f") {
+		if s.Owner.Node == node || s.Copies.Has(diskOf(node)) || s.Copies.Joiner() == diskOf(node) {
+			shards = append(shards, s.Shard)
+		}
+	}
+	return shards
+}
+
+// newApartGroup has replicas of all leading shards on node a, and none of the follower. It is paused.
+func newApartGroup(t *testing.T, standby uint8) *group {
+	g := newGroup(t, standby, nil, "a", "b", "c")
+	for i := range sharding.ShardID(6) {
+		g.ask(PinShard{Type: "t", Shard: i, Node: "a"})
+	}
+	require.Empty(t, g.ask(DrainType{Node: "a", Type: "f", On: true}).Code)
+	g.settle()
+	for i := range sharding.ShardID(6 * standby) { // so that a has the standbys instead
+		g.ask(PinShard{Type: "t", Shard: i, Node: g.m.state.nodeOf(g.shards()[i].Copies.Standby)})
+	}
+	g.settle()
+	g.ask(Pause{On: true})
+	g.ask(DrainType{Node: "a", Type: "f"})
+	g.reportSizes("b", "c")
+	require.Empty(t, g.followerReplicas("a"))
+	return g
+}
+
+func TestFollowingDoesNotFillADisk(t *testing.T) {
+	for standby := range uint8(2) {
+		g := newApartGroup(t, standby)
+		g.reportSpace("a", 2.5)
+		g.ask(Pause{})
+		for range 5 {
+			g.at = g.at.Add(3 * time.Second)
+			g.do(Ticked{Wall: 1})
+		}
+		assert.Len(t, g.followerReplicas("a"), 2, "copies in progress count")
+		g.reportSpace("a", 0.5)
+		g.settle()
+		assert.Len(t, g.followerReplicas("a"), 2)
+		g.reportSpace("a", 100)
+		g.settle()
+		g.requireTogether()
+	}
+}
+
+func TestADrainDoesNotFollowToAFullDisk(t *testing.T) {
+	g := newApartGroup(t, 0)
+	g.reportSpace("a", 0.5)
+	require.NotEmpty(t, g.followerReplicas("b"))
+	drain := g.commit(g.step(Requested{ID: 1, Request: DrainNode{Node: "b", On: true}}))
+	assert.Empty(t, g.followerReplicas("a"), "its own strategy chooses")
+	g.answer(drain)
+	g.settle()
+	assert.Empty(t, g.followerReplicas("b"))
+}

@@ -19,6 +19,7 @@ const (
 // The reasons of refusals that others branch on.
 const (
 	overBudget = "the copy budget is used up"
+	noSpace    = "the disk of that node is nearly full"
 	tooMany    = "too many moves are in progress"
 	outranked  = "that node is less preferred than its owner"
 	moving     = "the shard is moving already, or has no owner"
@@ -38,6 +39,7 @@ type batch struct {
 	byOwner  map[uint32]int        // what counts against the limit of each owner, by slot
 	counted  bool                  // its intents were within the limits when they had no target yet
 	trial    *placement.CopyBudget // is charged for the copies; nil if they are only charged when they start
+	incoming incomingBytes         // what is being copied to each node; nil if disks are not checked
 	admitted []Intent
 	open     []uint32 // the shards of the admitted intents without a target, which are not in admitted
 }
@@ -120,10 +122,15 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	case r.refused():
 	case !b.counted && s.exceeds(p.limit, b, &in):
 		r = refusal{reason: tooMany}
+	case p.guards&diskSpace != 0 && b.incoming != nil && !s.hasSpace(b.incoming, &in):
+		r = refusal{reason: noSpace}
 	case p.guards&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in):
 		r = refusal{reason: overBudget}
 	default:
 		b.add(in, s.view.Owners()[in.Shard])
+		if b.incoming != nil && s.needsCopy(&in) {
+			b.incoming[in.Target] += s.sizeOf(in.Shard)
+		}
 	}
 	s.record(&in, r)
 	return r

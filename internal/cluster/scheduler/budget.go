@@ -23,9 +23,10 @@ const warnDeferredEvery = time.Minute
 // budget is a type's copy budget, and what became of its last rebalance.
 type budget struct {
 	placement.CopyBudget
-	strategy uint64 // its number
-	reason   string // of its last plan
-	unsized  bool   // no size is known yet, so no copy can be charged
+	strategy uint64   // its number
+	reason   string   // of its last plan
+	unsized  bool     // no size is known yet, so no copy can be charged
+	sizes    []uint64 // of the shards, when it was last measured
 	deferred map[uint32]deferral
 	charged  map[uint32]bool // shards whose owner's move is being copied at the budget's expense
 	warnAt   sharding.Instant
@@ -49,6 +50,7 @@ func (b *budget) follow(strategy uint64) {
 func (s *Scheduler) measureBudget(c *Call) {
 	s.budget.follow(c.Seq)
 	sizes := c.Input.Load.Bytes
+	s.budget.sizes = sizes
 	s.budget.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
 	s.budget.unsized = s.group.CopyBudget > 0 &&
 		!slices.ContainsFunc(sizes, func(size uint64) bool { return size != pluginapi.UnknownBytes })

@@ -7,7 +7,6 @@ import (
 
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/placement"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -233,7 +232,11 @@ func (s *Scheduler) drainBeside(b *batch, i uint32) bool {
 	}
 	if n := s.destination(i); n != nil {
 		in := s.intent(Drain, i, n.Member, besideLeading)
-		if s.unreliability(&in, n) != "" {
+		if b.incoming == nil && s.needsCopy(&in) {
+			s.measureFollower()
+			b.incoming = s.incoming()
+		}
+		if s.unreliability(&in, n) != "" || !s.hasSpace(b.incoming, &in) {
 			return false
 		}
 		s.admitOrRetry(b, in)
@@ -275,9 +278,10 @@ func (s *Scheduler) followLeading() {
 		if !wanted {
 			continue
 		}
-		if owners.trial == nil && s.isCharged(&in) {
-			owners.trial = s.followerBudget()
-			standbys.trial = owners.trial
+		if owners.trial == nil && (s.isCharged(&in) || s.needsCopy(&in)) {
+			s.measureFollower()
+			owners.trial, owners.incoming = new(s.budget.CopyBudget), s.incoming()
+			standbys.trial, standbys.incoming = owners.trial, owners.incoming
 		}
 		if c.retries.add(in.Shard, v.Now()); in.Role == Owner {
 			s.admit(&owners, in)
@@ -294,15 +298,14 @@ func (s *Scheduler) followLeading() {
 	s.warnDeferred()
 }
 
-// followerBudget returns a trial copy of the budget. A follower has no regular rebalance that would measure its shards.
-func (s *Scheduler) followerBudget() *placement.CopyBudget {
+// measureFollower updates the sizes in the budget. A follower has no regular rebalance that would measure its shards.
+func (s *Scheduler) measureFollower() {
 	v, c := s.view, &s.colocation
 	if seq, _ := v.Strategy(); v.Now() >= c.measureAt || s.budget.strategy != seq {
 		c.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
 		s.measureBudget(s.newCall(pluginapi.OpRebalance, Colocation))
 		s.budget.deferred = nil
 	}
-	return new(s.budget.CopyBudget)
 }
 
 // standbyBatch returns a batch in which the standbys that are still being copied count against their owners.
@@ -393,8 +396,8 @@ func (s *Scheduler) Apart(i uint32) string {
 		why = "that node does not match the require of this type"
 	case n.Drains:
 		why = "that node is draining"
-	case why == "" && s.refusals[i].reason == overBudget:
-		why = overBudget
+	case why == "" && (s.refusals[i].reason == overBudget || s.refusals[i].reason == noSpace):
+		why = s.refusals[i].reason
 	case why == "":
 		why = "this shard is about to follow"
 	}

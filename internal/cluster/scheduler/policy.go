@@ -70,6 +70,8 @@ const (
 	following
 	// copyBudget: the move needs a copy, and the type's copy budget is used up.
 	copyBudget
+	// diskSpace: the move needs a copy, which would leave the target's disk nearly full.
+	diskSpace
 	// state: the log would refuse the move, because the shard is busy or pinned, or the target is not eligible.
 	// A pin does not hold a shard on a node that drains or is unhealthy.
 	state
@@ -122,7 +124,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | outage | state},
 		Shutdown:         {nil, drain, leaving, splitDelay | state},
 		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
-		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept | copyBudget},
+		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept | copyBudget | diskSpace},
 		Reallocation:     {(*s).reallocate, rebalance, unlimited, byStrategy},
 		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
 		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},

@@ -319,7 +319,7 @@ func (p *placer) consider(x *search, who sharding.Member) {
 	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>7 | 1
 	merits := [...]bool{ // the least important first
 		v.DiskSpace(who) > 0, slices.Contains(c.Former, store), c.Has(store), x.isNewZone(n.Zone),
-		p.hasLeadingReplica(store), n.Conditions.Prompt(), !avoided,
+		p.hasLeadingReplica(store) && (c.Has(store) || v.DiskSpace(who) > 0), n.Conditions.Prompt(), !avoided,
 	}
 	for bit, has := range merits {
 		if has {
