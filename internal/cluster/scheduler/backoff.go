@@ -123,6 +123,13 @@ func (s *Scheduler) CopyFailed(ch *protocol.SetChange) {
 		s.storeFailed(failed)
 		s.backoffs.begin(shardKey(standbyMoves, i), now)
 	}
+	switch shard, target := s.view.Shard(i), s.view.NodeWith(failed); {
+	case !target.Registered || shard.Copies.Joiner() != failed:
+	case !shard.copying():
+		s.standbys.failed.add(i, shard.Owner, target.Member)
+	case s.hasToLeave(i):
+		s.failedTargets.add(i, shard.Owner, target.Member)
+	}
 	s.linkFailed(owner, failed)
 }
 

@@ -102,6 +102,7 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
 	}
 	if cause == Evacuation || cause == Drain {
+		s.failedTargets.exclude(c)
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
 			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})

@@ -236,7 +236,7 @@ func (s *Scheduler) drainBeside(b *batch, i uint32) bool {
 			s.measureFollower()
 			b.incoming = s.incoming()
 		}
-		if s.unreliability(&in, n) != "" || !s.hasSpace(b.incoming, &in) {
+		if s.unreliability(&in, n) != "" || s.repeatsFailure(&in) || !s.hasSpace(b.incoming, &in) {
 			return false
 		}
 		s.admitOrRetry(b, in)

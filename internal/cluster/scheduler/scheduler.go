@@ -77,6 +77,8 @@ type Scheduler struct {
 	budget   budget
 	refusals map[uint32]lastRefusal
 
+	failedTargets failedTargets // of drains and evacuations
+
 	hosts      hosts
 	allocation allocation
 	evacuation evacuation
@@ -91,7 +93,7 @@ type Scheduler struct {
 // New returns the scheduler of a type.
 func New(group *Group, view View) *Scheduler {
 	return &Scheduler{
-		view: view, group: group, copying: map[uint32]sharding.Instant{},
+		view: view, group: group, copying: map[uint32]sharding.Instant{}, failedTargets: failedTargets{},
 		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, refusals: map[uint32]lastRefusal{},
 		allocation: allocation{pending: map[uint32]pendingAllocation{}},
 		scan:       scan{dirty: true},
@@ -137,8 +139,10 @@ func (s *Scheduler) ShardChanged(i uint32) {
 		s.colocation.progress = true
 	}
 	s.followMove(i, shard)
+	s.failedTargets.follow(i, shard.Owner)
 	if s.view.HasReplicas() {
 		s.standbys.changed.Add(i)
+		s.standbys.failed.follow(i, shard.Owner)
 		s.returns.follow(i, shard.Copies)
 		s.followCopy(i, shard)
 	}

@@ -41,12 +41,14 @@ type standbys struct {
 	planning bool         // a PlanStandbys is on its way
 
 	vacant map[uint32]sharding.Instant // since when a shard has had former replicas
+	failed failedTargets               // since a shard last had all its standbys in sync
 	standbyMovement
 }
 
 func newStandbys() standbys {
 	return standbys{
 		vacant:          map[uint32]sharding.Instant{},
+		failed:          failedTargets{},
 		standbyMovement: standbyMovement{moves: map[uint32]Intent{}, named: map[uint32][]sharding.Member{}},
 	}
 }
@@ -123,6 +125,7 @@ func (s *Scheduler) planStandbys(q *ShardQueue, wanted int) (plans []protocol.Sh
 				p.lead = lead
 			}
 			c, places := &p.copies, p.places(wanted)
+			p.forgetFailures(places[:wanted])
 			if places != (standbyPlaces{c.Standby, c.Second}) || len(c.Former) > 0 && len(c.Set) > wanted {
 				plans = append(plans, protocol.ShardStore{
 					Shard: sharding.ShardID(i), Epoch: shard.Epoch, Store: places[0], Second: places[1],
@@ -179,6 +182,27 @@ func (p *placer) places(wanted int) standbyPlaces {
 		return standbyPlaces{plan[1]}
 	}
 	return plan
+}
+
+// forgetFailures lets the shard begin anew once its standbys are in sync, or it is to try a failed node again.
+func (p *placer) forgetFailures(places []sharding.Incarnation) {
+	failed := p.standbys.failed
+	if _, has := failed[p.shard]; !has {
+		return
+	}
+	complete := true
+	for _, store := range places {
+		if store.IsZero() || !p.copies.Has(store) {
+			if complete = false; !store.IsZero() && failed.has(p.shard, p.view.NodeWith(store).Member) {
+				delete(failed, p.shard)
+			}
+		} else if p.view.NodeWith(store).Drains { // it stays only until it can be replaced
+			complete = false
+		}
+	}
+	if complete {
+		delete(failed, p.shard)
+	}
 }
 
 // isBack reports whether a former replica can catch up now.
@@ -316,14 +340,15 @@ func (p *placer) consider(x *search, who sharding.Member) {
 	if l := p.colocation.leading; l != nil { // the same choice, if that of the leading shard is still to be made
 		hashed = l.leadingShard(p.shard)
 	}
-	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>7 | 1
+	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>8 | 1
 	merits := [...]bool{ // the least important first
 		v.DiskSpace(who) > 0, slices.Contains(c.Former, store), c.Has(store), x.isNewZone(n.Zone),
-		p.hasLeadingReplica(store) && (c.Has(store) || v.DiskSpace(who) > 0), n.Conditions.Prompt(), !avoided,
+		p.hasLeadingReplica(store) && (c.Has(store) || v.DiskSpace(who) > 0),
+		!p.standbys.failed.has(p.shard, who), n.Conditions.Prompt(), !avoided,
 	}
 	for bit, has := range merits {
 		if has {
-			score |= 1 << (57 + bit)
+			score |= 1 << (56 + bit)
 		}
 	}
 	if score > x.score {

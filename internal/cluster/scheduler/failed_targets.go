@@ -1,0 +1,64 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// A shard that has to leave its owner, or needs a standby, tries every other node before it tries one again. Backoffs
+// cannot ensure that: they expire during a long copy or the wait after it, and the same nodes would be chosen forever.
+
+// failedTargets has, by shard, the nodes to which copies from its present owner have failed.
+type failedTargets map[uint32]failedCopies
+
+type failedCopies struct {
+	owner   uint32 // its slot
+	targets []sharding.Member
+}
+
+func (f failedTargets) add(i, owner uint32, target sharding.Member) {
+	if !f.has(i, target) {
+		f[i] = failedCopies{owner, append(f[i].targets, target)}
+	}
+}
+
+func (f failedTargets) has(i uint32, target sharding.Member) bool {
+	return slices.Contains(f[i].targets, target)
+}
+
+// follow forgets a shard that has another owner.
+func (f failedTargets) follow(i, owner uint32) {
+	if f[i].owner != owner {
+		delete(f, i)
+	}
+}
+
+// exclude removes the candidates that have failed for any shard of a call. If none would remain, the shards begin anew.
+func (f failedTargets) exclude(c *Call) {
+	failed := map[sharding.Member]bool{}
+	for _, i := range c.Shards {
+		for _, target := range f[i].targets {
+			failed[target] = true
+		}
+	}
+	rest := slices.DeleteFunc(slices.Clone(c.Input.Candidates), func(n int) bool { return failed[c.members[n]] })
+	if len(rest) > 0 {
+		c.Input.Candidates = rest
+		return
+	}
+	for _, i := range c.Shards {
+		delete(f, i)
+	}
+}
+
+// repeatsFailure reports whether an intent would keep a shard from leaving its owner, by a copy that has failed before.
+func (s *Scheduler) repeatsFailure(in *Intent) bool {
+	return in.Role == Owner && s.failedTargets.has(in.Shard, in.Target) && s.needsCopy(in) && s.hasToLeave(in.Shard)
+}
+
+// hasToLeave reports whether a shard is being drained or evacuated.
+func (s *Scheduler) hasToLeave(i uint32) bool {
+	owner := s.ownerOf(i)
+	return s.mustLeave(owner, i) || owner.Severity.Sheds()
+}

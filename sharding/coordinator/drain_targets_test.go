@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// drainWithFailingCopies drains node a for up to an hour. A copy of type f to a failing node is given up after a
+// minute, which makes its shard back off for longer than other copies avoid that node.
+func (g *group) drainWithFailingCopies(failing ...sharding.NodeID) {
+	g.ask(DrainNode{Node: "a", On: true})
+	began := map[sharding.ShardID]sharding.Instant{}
+	for end := g.at.Add(time.Hour); g.at < end && len(g.followerReplicas("a")) > 0; {
+		g.at = g.at.Add(2 * time.Second)
+		for _, m := range g.m.State().Members() {
+			g.do(Received{m.Member, &protocol.Renew{}})
+		}
+		g.do(Ticked{Wall: 1})
+		for _, t := range g.m.state.types {
+			for i := range t.numShards {
+				s := g.m.state.record(t, i)
+				switch joiner := s.Copies.Joiner(); {
+				case t.name != "f" || joiner.IsZero() || !slices.Contains(failing, g.m.state.nodeOf(joiner)):
+					g.work(t, s)
+				case began[s.Shard] == 0:
+					began[s.Shard] = g.at
+				case g.at.Sub(began[s.Shard]) >= time.Minute:
+					delete(began, s.Shard)
+					giveUp := request(s, s.Copies.Set...)
+					change := giveUp.Message.(*protocol.ChangeSets)
+					change.Type, change.Changes[0].Failed = "f", joiner
+					g.do(giveUp)
+				}
+			}
+		}
+	}
+}
+
+func TestADrainEndsAlthoughCopiesToSomeNodesFailSlowly(t *testing.T) {
+	for _, cause := range []string{"strategy", "pin", "leading shard"} {
+		t.Run(cause, func(t *testing.T) {
+			g := newGroup(t, 0, func(g *group) { g.follower.ColocateWith = "" }, "a", "b", "c", "d")
+			shard := g.followerReplicas("a")[0]
+			switch cause {
+			case "pin":
+				g.ask(PinShard{Type: "f", Shard: shard, Node: "b"})
+			case "leading shard":
+				g.ask(PinShard{Type: "t", Shard: shard % 6, Node: "b"})
+				g.settle()
+				require.Empty(t, g.colocate("f", "t").Code)
+			}
+			g.drainWithFailingCopies("b", "c")
+			require.Empty(t, g.followerReplicas("a"))
+		})
+	}
+}
+
+func TestADrainTriesAFailedNodeAgainIfThereIsNoOther(t *testing.T) {
+	g := newGroup(t, 0, nil, "a", "b", "c")
+	g.drainWithFailingCopies("b", "c")
+	require.NotEmpty(t, g.followerReplicas("a"))
+	g.drainWithFailingCopies("b")
+	require.Empty(t, g.followerReplicas("a"))
+}
+
+func TestAStandbyLeavesAlthoughCopiesToSomeNodesFailSlowly(t *testing.T) {
+	g := newGroup(t, 1, func(g *group) { g.follower.ColocateWith = "" }, "a", "b", "c", "d", "e", "f")
+	g.ask(Pause{On: true})
+	g.drainWithFailingCopies("b", "c", "d")
+	require.Empty(t, g.followerReplicas("a"))
+}
