@@ -58,8 +58,8 @@ func newHTTPServer(kind sharding.Kind, options []Option) (*server, error) {
 	if s.secrets != nil && (len(s.secrets) == 0 || slices.ContainsFunc(s.secrets, empty)) {
 		return nil, errors.New("a secret is missing or empty: give the secrets of the node's secret_file")
 	}
-	if s.description.Release == "" {
-		s.description.Release = programHash()
+	if s.release = s.description.Release; s.release == "" {
+		s.release = programHash() // not described: a rollback would refuse another build of the same program
 	}
 	return s, nil
 }
@@ -156,7 +156,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:
 		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set(contract.ReleaseHeader, url.PathEscape(s.description.Release))
+		w.Header().Set(contract.ReleaseHeader, url.PathEscape(s.release))
 		w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
 		w.Write(answer)
 	}

@@ -29,7 +29,7 @@ import (
 type Option func(*server)
 
 // WithRelease names this build of the code in "drover service list" and in the history of entities. It is free text of
-// at most 200 bytes. The default is a hash of the executable.
+// at most 200 bytes. Without it, the history names a hash of the executable.
 func WithRelease(release string) Option { return func(s *server) { s.description.Release = release } }
 
 // WithLogger sets the logger for panics, failed effects and Turn.Logger. The default writes text to stderr.
@@ -39,6 +39,7 @@ func WithLogger(log *slog.Logger) Option { return func(s *server) { s.log = log 
 type server struct {
 	kind        contract.Served
 	description contract.Description
+	release     string // in contract.ReleaseHeader
 	log         *slog.Logger
 	secrets     [][]byte // nil: calls need no signature
 	effects     effects

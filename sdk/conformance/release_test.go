@@ -18,8 +18,9 @@ import (
 
 const oddRelease = "größe 100% +\n"
 
-// releaseAt returns the release in a service's header, which must be the one that it describes.
-func releaseAt(t *testing.T, url string) string {
+// releaseAt returns the release in a service's header. The description has only the one that the program names: a
+// rollback compares it, and a hash differs between two builds of one program.
+func releaseAt(t *testing.T, url, named string) string {
 	code, err := remote.New(remote.Config{URL: url})
 	require.NoError(t, err)
 	defer code.Close()
@@ -30,7 +31,7 @@ func releaseAt(t *testing.T, url string) string {
 	require.NoError(t, err)
 	d, err := contract.DecodeDescription(body)
 	require.NoError(t, err)
-	require.Equal(t, d.Release, release)
+	require.Equal(t, named, d.Release)
 	return release
 }
 
@@ -41,7 +42,7 @@ func TestReleases(t *testing.T) {
 			handler, err := service.NewHandler(conformance.Kind(), service.WithRelease(release))
 			require.NoError(t, err)
 			server := httptest.NewServer(handler)
-			assert.Regexp(t, want, releaseAt(t, server.URL))
+			assert.Regexp(t, want, releaseAt(t, server.URL, release))
 			server.Close()
 		}
 	})
@@ -66,7 +67,7 @@ await serve(defineService({ name: "a", release: process.env.RELEASE, state: () =
 				require.NoError(t, os.WriteFile(filepath.Join(dir, command[len(command)-1]), []byte(p.main), 0o600))
 				require.NoError(t, os.WriteFile(filepath.Join(dir, p.helper), []byte(p.helperText+value), 0o600))
 				env := []string{"PYTHONPATH=" + sdk + "/python", "RELEASE=" + release}
-				return releaseAt(t, start(t, dir, env, "", command))
+				return releaseAt(t, start(t, dir, env, "", command), release)
 			}
 			first := run("1", "")
 			assert.Regexp(t, "^[0-9a-f]{12}$", first)

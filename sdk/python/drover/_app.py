@@ -110,10 +110,12 @@ class App:
         self._engines = {service.name: service._engine for service in services}
         if not services or len(self._engines) != len(services):
             raise ValueError("an App needs at least one service, and each needs its own name")
+        # A hash is not described, or a rollback would refuse another build of the same program.
+        self._releases: dict[str, bytes] = {}
         for engine in self._engines.values():
             functions = [handler.function for table in engine.handlers.values() for handler in table.values()]
             modules = [getattr(code, "__module__", None) or "" for code in (engine.new_state, *functions)]
-            engine.release = engine.release or default_release(modules)
+            self._releases[engine.name] = quote(engine.release or default_release(modules)).encode()
         self._only = services[0]._engine if len(services) == 1 else None
         if isinstance(secrets, (str, bytes)):
             raise TypeError("secrets must be a list")
@@ -247,7 +249,7 @@ class App:
             match request["op"]:
                 case "turns":
                     turns = Turns((200, engine.turns(request["type"], request["entities"])))
-                    turns.release = quote(engine.release).encode()
+                    turns.release = self._releases[engine.name]
                     return turns
                 case "describe":
                     return 200, engine.describe()

@@ -110,7 +110,7 @@ type Handler<First, Second, Result> = {
 type Handlers<T, Message = unknown> = Record<string, Handler<T, Message, Reply>>;
 export interface Definition<State, Commands, Reads, AlarmName extends string, AnswerName extends string, EffectName extends string> {
     name: string;
-    /** Names this build in `drover service list` and in the history of entities. By default a hash of the code. */
+    /** Names this build in `drover service list` and in the history of entities, which otherwise has a hash. */
     release?: string;
     /** The version of the state, 1 by default. A higher one needs `upgrade`. */
     version?: number;

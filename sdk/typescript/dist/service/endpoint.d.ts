@@ -35,5 +35,5 @@ export declare class Endpoint {
     /** Only an effect is answered with a promise, which never rejects. */
     answer(body: Uint8Array, onGone: OnGone, signature?: string, origin?: string): EndpointResponse | Promise<EndpointResponse>;
 }
-export declare function indexByName(services: readonly Service[]): Map<string, Service>;
+export declare function indexByName<S extends Service>(services: readonly S[]): Map<string, S>;
 export {};

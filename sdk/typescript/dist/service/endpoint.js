@@ -13,7 +13,8 @@ export function headersOf({ status, release }) {
 }
 /** The round trip replaces lone surrogates, which cannot be percent-encoded. */
 function withRelease(service) {
-    return { ...service, release: Buffer.from(service.release || defaultRelease(service)).toString() };
+    const release = Buffer.from(service.release).toString();
+    return { ...service, release, header: release || defaultRelease(service) };
 }
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 function logError(error, where) {
@@ -74,7 +75,7 @@ export class Endpoint {
         if (!service)
             return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
         if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-            return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.release };
+            return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.header };
         }
         if (request.op === "describe")
             return { status: 200, body: describe(service) };

@@ -37,9 +37,13 @@ export function headersOf({ status, release }: EndpointResponse): Record<string,
   return release ? { ...headers, "Drover-Release": encodeURIComponent(release) } : headers;
 }
 
+/** `header` names the release in responses. A hash is not described, or a rollback would refuse another build. */
+type Served = Service & { readonly header: string };
+
 /** The round trip replaces lone surrogates, which cannot be percent-encoded. */
-function withRelease(service: Service): Service {
-  return { ...service, release: Buffer.from(service.release || defaultRelease(service)).toString() };
+function withRelease(service: Service): Served {
+  const release = Buffer.from(service.release).toString();
+  return { ...service, release, header: release || defaultRelease(service) };
 }
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
@@ -50,7 +54,7 @@ function logError(error: unknown, where: string): void {
 }
 
 export class Endpoint {
-  readonly #find: (type: string) => Service | undefined;
+  readonly #find: (type: string) => Served | undefined;
   readonly #secrets: readonly string[];
   readonly #onError: ErrorHandler;
   readonly #effects = new Set<Promise<unknown>>();
@@ -107,7 +111,7 @@ export class Endpoint {
     if (!service) return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
 
     if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-      return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.release };
+      return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.header };
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
     if (request.op === "effect" && isEffect(request)) {
@@ -139,7 +143,7 @@ export class Endpoint {
   }
 }
 
-export function indexByName(services: readonly Service[]): Map<string, Service> {
+export function indexByName<S extends Service>(services: readonly S[]): Map<string, S> {
   const byName = new Map(services.map((service) => [service.name, service]));
   if (byName.size < services.length) throw new TypeError("two services have the same name: rename one");
   return byName;
