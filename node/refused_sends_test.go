@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
@@ -44,6 +46,10 @@ func TestRefusedSendsBecomeDeadLetters(t *testing.T) {
 		assert.Equal(t, "a/b", letters[0].Entity)
 		assert.Equal(t, sharding.ShardOfEntity("a/b", "", 8), letters[0].Shard)
 		assert.Regexp(t, `^refused: .*jar/sender.*full`, letters[0].Reason)
+		view, err := client.Get(t.Context(), m.api(t), spec.DeadLetters)
+		require.NoError(t, err)
+		view.Restrict(false)
+		assert.NotRegexp(t, "sender|a/b|no room", view.Letters[0], "the read token sees no IDs and no text of users")
 		assert.EqualValues(t, sends, m.data.RefusedSends("jar"))
 		assert.Len(t, m.admin.Ready().Warnings, before+1)
 		assert.True(t, m.admin.Ready().Ready)

@@ -33,10 +33,14 @@ type DeadLetterView struct {
 	EscapedID string `json:"escapedId,omitempty"`
 }
 
-// Restrict implements Restricter: the read token sees no entity IDs. A storage error repeats the ID as TYPE/ID.
+// Restrict implements Restricter: the read token sees no entity IDs. A storage error repeats the ID as TYPE/ID. The
+// reason of a refused Send names its sender, and has the receiver's own text.
 func (v *DeadLettersView) Restrict(admin bool) {
 	for i := range v.Letters {
 		if l := &v.Letters[i]; !admin && l.Entity != "" {
+			if strings.HasPrefix(l.Reason, "refused: ") {
+				l.Reason = "refused"
+			}
 			l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
 			l.Entity, l.EscapedID = "", ""
 		}
