@@ -20,8 +20,12 @@ func (e *entity) timeline(present []byte) timeline {
 	return append(slices.Clone(e.savedStates()), now)
 }
 
-// at returns the index of the latest state that was written by a time, or -1.
+// at returns the index of the latest state that was written by a time, or -1. Without a history, the present
+// state may be of any time.
 func (t timeline) at(ms int64) int {
+	if t[len(t)-1].Written == 0 {
+		return -1
+	}
 	for i, s := range slices.Backward(t) {
 		if s.Written <= ms {
 			return i

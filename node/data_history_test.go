@@ -145,6 +145,16 @@ func TestHistoryOverTime(t *testing.T) {
 	})
 }
 
+// Without a history the time of a write is unknown, so a revert must not report that nothing has changed since.
+func TestRevertToATimeWithoutHistory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t).keepHistory(0, 1).open("a")
+		before := time.Now().Add(-time.Second).Format(time.RFC3339Nano)
+		d.run("1", "t", "1", "t", "2")
+		assert.Equal(t, map[string]string{"t": "no-earlier-state"}, d.revert(spec.RevertAllRequest{To: before}))
+	})
+}
+
 func TestHistorySurvivesAMoveASplitAndARestore(t *testing.T) {
 	const count = 12
 	var file []byte
