@@ -186,11 +186,25 @@ func (e *entity) supersede(release string, always bool, out *output) {
 	}
 }
 
-// noteDeletion is supersede for a deletion.
+// noteDeletion is supersede for a deletion. On a full disk, a deletion must free space, so it saves nothing. It then
+// drops the history, or a revert would take an older state for the deleted one.
 func (e *entity) noteDeletion(release string, out *output) {
-	if e.hasStateRow() {
+	switch host, ok := e.host.(keeper.DataHost); {
+	case !e.hasStateRow():
+	case ok && e.retention() > 0 && host.DiskFull():
+		e.dropPast(out)
+	default:
 		e.supersede(release, true, out)
 	}
+}
+
+// dropPast removes the history and the lineage.
+func (e *entity) dropPast(out *output) {
+	if n := len(e.savedStates()); n > 0 {
+		e.forget(0, n, out)
+		out.write(gone([]byte{rowPast}))
+	}
+	e.lineage = nil
 }
 
 // save adds the present state to the history. The copy does not count towards the size of the record, because the

@@ -78,11 +78,7 @@ func (e *entity) deleteWithHistory(out *output) error {
 		e.cancelAttempt(s)
 		e.discard(s, out)
 	}
-	if n := len(e.savedStates()); n > 0 {
-		e.forget(0, n, out)
-		out.write(gone([]byte{rowPast}))
-	}
-	e.lineage = nil
+	e.dropPast(out)
 	return nil
 }
 

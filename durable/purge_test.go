@@ -28,6 +28,7 @@ func (r *dataRig) Slow() bool                              { return false }
 func (r *dataRig) Panicked(value any, _ []byte)            { panic(value) }
 func (r *dataRig) DataActive() bool                        { return true }
 func (r *dataRig) History() time.Duration                  { return time.Hour }
+func (r *dataRig) DiskFull() bool                          { return false }
 func (r *dataRig) ID() string                              { return "a" }
 func (r *dataRig) Type() sharding.TypeName                 { return "t" }
 func (r *dataRig) IsAsk() bool                             { return true }

@@ -5,9 +5,11 @@ package node
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -215,6 +217,26 @@ func TestHistoryOfTheLargestState(t *testing.T) {
 		require.NoError(t, err)
 		assert.Len(t, d.history("gauge", "j"), 3)
 		assert.Contains(t, d.ask("gauge", "j", "fill", "0"), `"Beans":1,`)
+	})
+}
+
+// Deletions still empty a full disk. They remove the history, which would otherwise lack the last state.
+func TestDeletionWithHistoryOnAFullDisk(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d, disk := newDesk(t), &fillingFS{FS: vfs.Default}
+		d.storeFS = disk
+		m := d.keepHistory(time.Hour, 1).open("a").nodes["a"]
+		large := `"` + strings.Repeat("x", 64<<10) + `"`
+		d.run("1", "by-turn", "1", "by-turn", large, "by-operator", large)
+		disk.full.Store(true)
+		require.Eventually(t, func() bool { return m.stores["embedded"].Refuses() != nil }, patience, poll)
+
+		d.run("1", "by-turn", "")
+		_, err := client.Call(t.Context(), d.api(), spec.DeleteEntity,
+			spec.DeleteRequest{Type: "ticket", ID: "by-operator", AcceptDataLoss: true})
+		require.NoError(t, err)
+		assert.Less(t, len(d.backUp()), 4<<10)
+		assert.Empty(t, d.history("ticket", "by-turn"))
 	})
 }
 

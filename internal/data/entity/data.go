@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -18,6 +19,12 @@ func (k *keeping) DataActive() bool {
 
 // History implements keeper.DataHost.
 func (k *keeping) History() time.Duration { return k.cell.shard.rt.cfg.Habits.History }
+
+// DiskFull implements keeper.DataHost.
+func (k *keeping) DiskFull() bool {
+	why := k.storage.store.Refuses()
+	return why != nil && strings.Contains(why.Error(), journal.DiskFull)
+}
 
 // appendHistoryFirst appends the rows of an outcome that is too large for one record because of its saved states. Those
 // go ahead, with the new rows of the index, which make them expire even if the last record is lost.

@@ -112,4 +112,6 @@ type DataHost interface {
 	DataActive() bool
 	// History returns how long the type keeps replaced states, or 0.
 	History() time.Duration
+	// DiskFull reports whether the store takes only records that free space.
+	DiskFull() bool
 }
