@@ -24,7 +24,7 @@ func (c *Client) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	defer cancel(nil)
 	silence := time.AfterFunc(backupSilence, func() { cancel(errors.New("the node has sent nothing for 5 minutes")) })
 	defer silence.Stop()
-	query := url.Values{}
+	query := url.Values{"framed": {"1"}} // a proxy may end the response normally although the node has died
 	if r.Prefix != "" {
 		query.Set("prefix", r.Prefix)
 	}
@@ -48,13 +48,15 @@ func (c *Client) copyLines(to io.Writer, from *bufio.Reader) error {
 	var chunk []byte
 	for {
 		line, err := from.ReadBytes('\n')
-		if errors.Is(err, io.EOF) && len(line) == 0 {
+		switch {
+		case err != nil:
+			return &UnreachableError{Address: c.base, Err: fmt.Errorf("the export is cut off: %w", err)}
+		case string(line) == "\n":
+			continue
+		case string(line) == spec.ExportEnd:
 			_, err = to.Write(chunk)
 			return err
-		} else if err != nil {
-			return &UnreachableError{Address: c.base, Err: fmt.Errorf("the export is cut off: %w", err)}
-		}
-		if bytes.HasPrefix(line, []byte(spec.ExportFailure)) {
+		case bytes.HasPrefix(line, []byte(spec.ExportFailure)):
 			failure, err := decode[struct{ Error wire.Problem }](c, line)
 			if err != nil {
 				return err

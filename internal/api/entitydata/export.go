@@ -27,7 +27,8 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 		pipe.CloseWithError(err)
 		taken <- err
 	}()
-	err := export.Write(&pacedWriter{to: to, resumed: time.Now()}, rows, export.Options{
+	out := &pacedWriter{to: to, resumed: time.Now()}
+	err := export.Write(out, progressReader{rows, out}, export.Options{
 		Type: r.Type, Prefix: r.Prefix, Log: r.Log,
 		Convert: func(all []keeper.Stored) ([]keeper.Exported, error) { return s.Cluster.Convert(ctx, r.Type, all) },
 	})
@@ -42,6 +43,24 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 		return cause
 	}
 	return err
+}
+
+// progressEvery is well below the idle timeouts of clients and proxies.
+const progressEvery = 10 * time.Second
+
+// progressReader makes an empty write whenever rows have arrived for a while without yielding a line.
+type progressReader struct {
+	rows io.Reader
+	out  *pacedWriter
+}
+
+func (r progressReader) Read(p []byte) (int, error) {
+	if time.Since(r.out.resumed) >= progressEvery {
+		if _, err := r.out.Write(nil); err != nil {
+			return 0, err
+		}
+	}
+	return r.rows.Read(p)
 }
 
 // maxPause bounds a pause of an export, whose lines may have taken long because they waited for a disk.

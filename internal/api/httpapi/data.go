@@ -14,7 +14,7 @@ import (
 
 // Data streams the states of a type. It takes as long as it needs.
 type Data interface {
-	// Export writes whole lines. After an error they are incomplete.
+	// Export writes whole lines. After an error they are incomplete. An empty write reports progress without a line.
 	Export(ctx context.Context, r spec.ExportRequest, to io.Writer) error
 	// Import reads JSON Lines. After an error, some of them may have been imported.
 	Import(ctx context.Context, r spec.ImportRequest, from io.Reader) (spec.ImportView, error)
@@ -35,6 +35,10 @@ var dataRoutes = []route{
 		query: []param{
 			{Name: "prefix", Doc: "only ids that begin with it"},
 			{Name: "log", Doc: "1 adds the entries of each entity's log", OneOf: []string{"0", "1"}},
+			{
+				Name: "framed", OneOf: []string{"0", "1"},
+				Doc: `1 adds empty lines while nothing is found, and the last line {"end":true} on success`,
+			},
 		},
 		status:   200,
 		reply:    textOf(spec.JSONLines),
@@ -66,10 +70,12 @@ func (s *Server) export(c *call) error {
 	}
 	c.w.Header().Set("Content-Type", spec.JSONLines)
 	c.w.Header()["Cache-Control"] = noStore
-	body := &begunWriter{Writer: s.bulkOf(c)}
+	body := &exportWriter{to: s.bulkOf(c), framed: c.query.Get("framed") == "1"}
 	err := s.withTypes(r.Type, s.data.Export(c.r.Context(), r, body))
 	if err != nil && body.begun {
 		_, _ = body.Write(slices.Concat([]byte(spec.ExportFailure), bodyOf(err).text(), []byte("}\n"))) // best effort
+	} else if err == nil && body.framed {
+		_, err = io.WriteString(body, spec.ExportEnd)
 	}
 	return err
 }
@@ -91,13 +97,20 @@ func (s *Server) importStates(c *call) error {
 	return c.json(http.StatusOK, view)
 }
 
-// begunWriter notes whether the status of a response has been sent.
-type begunWriter struct {
-	io.Writer
-	begun bool
+// exportWriter is the body of an export.
+type exportWriter struct {
+	to     io.Writer
+	framed bool
+	begun  bool // the status has been sent
 }
 
-func (w *begunWriter) Write(p []byte) (int, error) {
-	w.begun = true
-	return w.Writer.Write(p)
+func (w *exportWriter) Write(p []byte) (n int, err error) {
+	if len(p) > 0 {
+		w.begun = true
+		n, err = w.to.Write(p)
+	} else if w.framed {
+		w.begun = true
+		_, err = io.WriteString(w.to, "\n")
+	}
+	return n, err
 }

@@ -13,6 +13,9 @@ const JSONLines = "application/jsonl"
 // ExportFailure begins the last line of an export that has failed. The value is a problem.
 const ExportFailure = `{"error":`
 
+// ExportEnd is the last line of a framed export that is complete.
+const ExportEnd = `{"end":true}` + "\n"
+
 // ExportRequest selects the entities of GET /cluster/data/{type}/export.
 type ExportRequest struct {
 	Type   sharding.TypeName
