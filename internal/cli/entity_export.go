@@ -33,11 +33,20 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 	withLog := cmd.Flags().Bool("log", false, "add the entries of each entity's log")
 	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster: any that cluster restore takes")
 	source := backupSourceFlags(cmd)
+	addEscapedFlag(cmd)
 	asJSON := cmd.Flags().Bool("json", false, "print the summary on standard error as JSON")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog}
 		if r.Type == "" {
 			return errNoTypeName
+		}
+		if cmd.Flags().Changed("from") { // no cluster can say which IDs exist
+			r.Prefix, err = decodeID(cmd, "prefix", args[0], r.Prefix, func(string) (bool, error) { return false, nil })
+		} else {
+			r.Prefix, err = idPrefix(cmd, c, spec.ListRequest{Type: r.Type, Prefix: r.Prefix})
+		}
+		if err != nil {
+			return err
 		}
 		out := &exportWriter{to: command.Unescaped(cmd.OutOrStdout()), meter: newMeter(cmd)}
 		if isTerminal(out.to) {
