@@ -88,6 +88,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"a restricted purge":                 testRestrictedPurge,
 		"a purge that stalls":                testStalledPurge,
 		"a slow backup":                      testSlowBackup,
+		"a large snapshot":                   testLargeSnapshot,
 		"a slow scan":                        testSlowScan,
 		"an unused shard":                    testSnapshotOfAnUnusedShard,
 		"search_path in a pooler":            testSearchPathThroughPgBouncer,

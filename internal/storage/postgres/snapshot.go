@@ -29,7 +29,11 @@ func (s *Store) NewSnapshot(ctx context.Context) (journal.Snapshot, error) {
 
 // pin takes the snapshot, which the first query does and not BEGIN. It reads every shard's row, because a distributed
 // engine may move a transaction to a later time while nothing that it has read has changed.
-const pin = noTimeouts + `; SELECT max(position) FROM drover_shards`
+const pin = noTimeouts + `; ` + noSort + `; SELECT max(position) FROM drover_shards`
+
+// noSort makes Scan follow the primary key. A sort would copy a whole shard into temporary files before the first row.
+// Not every engine has the setting.
+const noSort = `SELECT set_config('enable_sort', 'off', true) WHERE current_setting('enable_sort', true) = 'on'`
 
 func (s *snapshot) Pin(ctx context.Context) error {
 	return plain(retry(ctx, func() error {

@@ -3,6 +3,8 @@
 package postgres
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -58,4 +60,22 @@ func testSnapshotOfAnUnusedShard(t *testing.T, server *pgtest.Server) {
 	unused, none := journal.Place{Type: "cart", Shard: 99}, func(journal.Row) error { return assert.AnError }
 	assert.NoError(t, view.Scan(t.Context(), unused, 0, none))
 	assert.ErrorContains(t, view.Scan(t.Context(), unused, 1, none), "has 0 records")
+}
+
+// A snapshot streams a shard in order. A sort would delay the first row, and copy the shard into temporary files.
+func testLargeSnapshot(t *testing.T, server *pgtest.Server) {
+	f := newFixture(t, server, "&effective_cache_size=64kB&work_mem=64kB&temp_file_limit=0")
+	const count = 5000
+	f.exec(fmt.Sprintf(`INSERT INTO drover_rows SELECT 'large', 0, md5(i::text)::bytea, 's', repeat('x', 400)::bytea
+		FROM generate_series(1, %d) i; ANALYZE drover_rows`, count))
+	view, err := f.NewSnapshot(t.Context())
+	require.NoError(t, err)
+	defer view.Close()
+	require.NoError(t, view.Pin(t.Context()))
+	var ids []string
+	require.NoError(t, view.Scan(t.Context(), journal.Place{Type: "large"}, 0, func(r journal.Row) error {
+		ids = append(ids, r.Entity)
+		return nil
+	}))
+	assert.True(t, len(ids) == count && slices.IsSorted(ids))
 }
