@@ -2,16 +2,20 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -43,6 +47,28 @@ func TestBackupAndRestoreOfFiles(t *testing.T) {
 	assert.Empty(t, n.Calls())
 	says(0, "is restored", "restore", dir)
 	assert.Equal(t, []string{fmt.Sprint("restore ", len(n.Archive))}, n.Calls())
+}
+
+// A new cluster with [backup] adds its own, empty backup to the location from which it is about to be restored.
+func TestRestoreRefusesAnEmptyScheduledBackup(t *testing.T) {
+	const cluster = "aaaaaaaa-0000-0000-0000-000000000001"
+	var empty bytes.Buffer
+	w, err := backup.NewWriter(&empty, backup.Head{
+		ID: sharding.NewIncarnation(), Types: []backup.Type{{Name: "cart", Shards: 1}},
+	})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(w.Add(backup.Page{Type: "cart", Last: true}), w.End()))
+	dir, n := t.TempDir(), &httpapitest.Node{}
+	for name, content := range map[string][]byte{
+		location.Name(time.Unix(1, 0), ""): archive(t), location.Name(time.Unix(2, 0), cluster): empty.Bytes(),
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+	}
+	out, code := against(n, "cluster", "restore", dir)
+	assert.Equal(t, 1, code, out)
+	assert.Empty(t, n.Calls())
+	out, code = against(n, "cluster", "restore", dir, "--cluster", cluster)
+	assert.Zero(t, code, out)
 }
 
 func TestBackupAndRestoreOfStreams(t *testing.T) {

@@ -55,6 +55,10 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 			return command.WithHint(fmt.Errorf("%s: %w", f.Path, err),
 				"nothing was restored: use another copy or backup")
 		}
+		if f.Ambiguous && sum.Rows == 0 {
+			return command.WithHint(fmt.Errorf("the newest backup, %s, is empty: a new cluster with [backup] has "+
+				"probably taken it", f.Path), "name the backup to restore; drover cluster backups LOCATION lists them")
+		}
 		if *check {
 			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Path, "is whole", sum)
 		}

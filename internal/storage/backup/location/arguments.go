@@ -56,20 +56,27 @@ func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	if name != "" && cluster != "" {
 		return nil, fmt.Errorf("%s is one backup: leave out --cluster, or name its location", arg)
 	}
-	if name == "" {
-		if name, err = l.newest(ctx, cluster); err != nil {
-			return nil, err
-		}
+	if name != "" {
+		return l.store.open(ctx, name)
 	}
-	return l.store.open(ctx, name)
-}
-
-func (l *Location) newest(ctx context.Context, cluster string) (string, error) {
 	backups, err := l.List(ctx)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	backups = slices.DeleteFunc(backups, func(e Entry) bool { return !strings.HasPrefix(e.Cluster, cluster) })
+	newest, err := l.newest(backups, cluster)
+	if err != nil {
+		return nil, err
+	}
+	f, err := l.store.open(ctx, newest.Name)
+	if err == nil {
+		isManual := func(e Entry) bool { return e.Cluster == "" }
+		f.Ambiguous = !isManual(newest) && slices.ContainsFunc(backups, isManual)
+	}
+	return f, err
+}
+
+func (l *Location) newest(backups []Entry, cluster string) (Entry, error) {
 	var clusters, choices []string
 	for _, e := range slices.Backward(backups) {
 		if e.Cluster != "" && !slices.Contains(clusters, e.Cluster) {
@@ -80,12 +87,12 @@ func (l *Location) newest(ctx context.Context, cluster string) (string, error) {
 	}
 	switch {
 	case len(clusters) > 1:
-		return "", fmt.Errorf("%s has backups of several clusters, so choose one with --cluster: %s", l.Path(""),
+		return Entry{}, fmt.Errorf("%s has backups of several clusters, so choose one with --cluster: %s", l.Path(""),
 			strings.Join(choices, "; "))
 	case len(backups) > 0:
-		return backups[len(backups)-1].Name, nil
+		return backups[len(backups)-1], nil
 	case cluster != "":
-		return "", fmt.Errorf("%s has no backup of a cluster whose ID begins with %.40q", l.Path(""), cluster)
+		return Entry{}, fmt.Errorf("%s has no backup of a cluster whose ID begins with %.40q", l.Path(""), cluster)
 	}
-	return "", fmt.Errorf("%s has no file with a name like drover-TIME.backup", l.Path(""))
+	return Entry{}, fmt.Errorf("%s has no file with a name like drover-TIME.backup", l.Path(""))
 }

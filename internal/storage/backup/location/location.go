@@ -87,6 +87,8 @@ func (l *Location) RemoveUnfinished(ctx context.Context, cluster string, before 
 type File struct {
 	Path string
 	Size int64
+	// Ambiguous is set if Open has preferred a scheduled backup to a manual one, which may be of another cluster.
+	Ambiguous bool
 
 	content io.ReaderAt
 	close   func() error
