@@ -210,6 +210,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster drop-type":    {at("cart", "--confirm")},
 		"shard abort":          {at("counter", "0")},
 		"cluster backup":       {at(dir)},
+		"cluster backups":      {live},
 		"cluster restore":      {at(someBackup)},
 		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t)}},
 		"cluster drain":        {live},
