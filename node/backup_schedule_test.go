@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -70,5 +71,32 @@ func TestScheduledBackups(t *testing.T) {
 		assert.Len(t, m.scheduledBackups(t).Warnings, 1, "the backup before it is missing")
 		midInterval(1)
 		assert.Empty(t, m.scheduledBackups(t).Warnings)
+	})
+}
+
+// The backup of the new, empty cluster must not stand for the restored state until the next interval.
+func TestARestoreIsFollowedByAScheduledBackup(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var archive bytes.Buffer
+		start := func(to string) (*fleet, *member) {
+			f := newFleet(t)
+			c := f.replicating("a")
+			c.Backup = config.Backup{To: to, Every: 1000 * time.Hour}
+			m := f.start(c)
+			f.settled()
+			return f, m
+		}
+		f, old := start("")
+		old.put(t, "x", 1000)
+		require.NoError(t, old.backups.Backup(t.Context(), &archive, true))
+		require.NoError(t, f.stop(old))
+
+		_, m := start(t.TempDir())
+		require.Eventually(t, func() bool { return m.scheduledBackups(t).LastSuccess != nil }, patience, poll)
+		require.NoError(t, m.backups.Restore(t.Context(), &archive))
+		bubble.Sleep(30 * time.Second)
+		backups := m.scheduledBackups(t).Backups
+		require.Len(t, backups, 2)
+		assert.Greater(t, backups[1].Bytes, backups[0].Bytes)
 	})
 }

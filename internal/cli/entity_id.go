@@ -61,6 +61,10 @@ func decodeID(cmd *cobra.Command, what, typ, arg string, exists func(string) (bo
 		if found, err = exists(id); err != nil {
 			return "", err
 		}
+		if !found && reachesDeleted(cmd) {
+			return "", command.UsageError(fmt.Errorf("%s %s may mean %q or %q, and a deleted entity cannot tell",
+				what, arg, id, arg), escapedHint)
+		}
 	}
 	if !found {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: the %s is taken literally, as %q (printed as %s), not as %q\n"+
@@ -76,6 +80,12 @@ func decodeID(cmd *cobra.Command, what, typ, arg string, exists func(string) (bo
 			fmt.Errorf("%s %s is ambiguous: type %s has both %q and %q", what, arg, typ, id, arg), escapedHint)
 	}
 	return id, err
+}
+
+// reachesDeleted reports whether a command also changes entities that have no state, and so are not listed.
+func reachesDeleted(cmd *cobra.Command) bool {
+	purge, _ := cmd.Flags().GetBool("purge")
+	return purge || cmd.Name() == "revert"
 }
 
 // entityExists reports whether an entity has a state or pending work. Only the admin token can see the latter.

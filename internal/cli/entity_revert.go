@@ -26,8 +26,8 @@ func newRevertCommand() *cobra.Command {
 release first, or it will write again. Sends, effects, alarms and log entries are not undone.
 
 An entity is listed and left alone if it has no earlier state, or with --written-by, if another
-release has changed it since. Repeating the command resumes it, and --written-by drover:revert undoes
-it. Requires the admin token.`,
+release has changed it since. Repeating the command resumes it. --written-by drover:revert undoes
+every revert that is still in the history. Requires the admin token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
   drover entity revert ticket t1 --to 2026-03-01T14:30:00Z`,
 		Args: command.Wants("TYPE", "[ID]"),

@@ -17,6 +17,8 @@ type Backups struct {
 	Failure protocol.BackupRecord `cbor:"1,keyasint,omitzero"`
 	// Failing reports whether the latest outcome is the failure.
 	Failing bool `cbor:"2,keyasint,omitempty"`
+	// Outdated reports whether a restore has been completed since the success.
+	Outdated bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Backups returns the latest outcomes of scheduled backups.
@@ -40,7 +42,7 @@ func (s *State) applyRecordBackup(r protocol.BackupRecord) Result {
 	if s.backups.Failing = r.Error != ""; s.backups.Failing {
 		s.backups.Failure = r
 	} else {
-		s.backups.Success = r
+		s.backups.Success, s.backups.Outdated = r, false
 	}
 	return Result{}
 }

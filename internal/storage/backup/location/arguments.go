@@ -63,8 +63,12 @@ func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+	all := slices.Clone(backups)
 	backups = slices.DeleteFunc(backups, func(e Entry) bool { return !strings.HasPrefix(e.Cluster, cluster) })
 	newest, err := l.newest(backups, cluster)
+	if err == nil {
+		err = l.checkChoice(newest, all)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -76,13 +80,27 @@ func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	return f, err
 }
 
+// checkChoice refuses a backup that may not be the one with the latest state.
+func (l *Location) checkChoice(chosen Entry, all []Entry) error {
+	if time.Until(chosen.Began) > time.Hour {
+		return fmt.Errorf("the newest backup, %s, is dated in the future, so some clock is wrong", l.Path(chosen.Name))
+	}
+	for _, e := range slices.Backward(all) {
+		if e.Cluster == "" && e.Began.After(chosen.Began) {
+			return fmt.Errorf("the newest scheduled backup of that cluster is %s, but an operator has taken %s since, "+
+				"of an unknown cluster", l.Path(chosen.Name), l.Path(e.Name))
+		}
+	}
+	return nil
+}
+
 func (l *Location) newest(backups []Entry, cluster string) (Entry, error) {
 	var clusters, choices []string
 	for _, e := range slices.Backward(backups) {
 		if e.Cluster != "" && !slices.Contains(clusters, e.Cluster) {
 			clusters = append(clusters, e.Cluster)
-			choices = append(choices, fmt.Sprintf("%s (newest of %s, %d bytes)", e.Cluster, e.Began.Format(time.RFC3339),
-				e.Bytes))
+			choices = append(choices,
+				fmt.Sprintf("%s (newest of %s, %d bytes)", e.Cluster, e.Began.Format(time.RFC3339), e.Bytes))
 		}
 	}
 	switch {

@@ -38,6 +38,8 @@ func New(where, endpoint string) (*Location, error) {
 	switch {
 	case where == "":
 		return nil, errors.New("the location is empty")
+	case !isURL && strings.HasPrefix(where, "s3:"):
+		return nil, errors.New("a bucket is written s3://BUCKET/PREFIX, and a directory of that name ./s3:")
 	case !isURL:
 		return &Location{directory(where)}, nil
 	case scheme != "s3":

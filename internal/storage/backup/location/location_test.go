@@ -99,6 +99,22 @@ func TestDirectory(t *testing.T) {
 	assert.NoFileExists(t, l.Path(Name(at(5), clusterA)+".123.partial"))
 }
 
+func TestADoubtfulNewestBackupIsNotChosen(t *testing.T) {
+	dir := t.TempDir()
+	add := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600)) }
+	add(Name(at(1), clusterA))
+	add(Name(at(2), ""))
+	_, err := Open(t.Context(), dir, "", clusterA)
+	assert.ErrorContains(t, err, Name(at(2), ""))
+	assert.Equal(t, Name(at(2), ""), string(contentOf(t, dir, "")))
+
+	future := Name(time.Now().Add(48*time.Hour), "")
+	add(future)
+	_, err = Open(t.Context(), dir, "", "")
+	assert.ErrorContains(t, err, future)
+	assert.Equal(t, future, string(contentOf(t, filepath.Join(dir, future), "")))
+}
+
 func setEnv(t *testing.T, vars ...string) {
 	for _, v := range vars {
 		name, value, _ := strings.Cut(v, "=")
@@ -192,7 +208,10 @@ func TestOnlyAVariableTurnsRolesOn(t *testing.T) {
 }
 
 func TestBadLocationsAreRefused(t *testing.T) {
-	for _, where := range []string{"", "gs://bucket", "s3://", "s3://key:hunter2@bucket", "s3://bucket/a?b=hunter2"} {
+	for _, where := range []string{
+		"", "gs://bucket", "s3://", "s3:/bucket", "s3://key:hunter2@bucket", "s3://bucket/a?b=hunter2",
+		"s3://bucket/a//b", "s3://bucket/./a", "s3://bucket/a/../b", "s3://bucket/..",
+	} {
 		_, err := New(where, "http://127.0.0.1:1")
 		require.Error(t, err, where)
 		assert.NotContains(t, err.Error(), "hunter2")

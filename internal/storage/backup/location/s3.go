@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 	"time"
 
@@ -36,8 +37,8 @@ type bucket struct {
 	prefix string // empty, or ends in a slash
 }
 
-func newBucket(path, endpoint string) (*bucket, error) {
-	name, prefix, _ := strings.Cut(path, "/")
+func newBucket(where, endpoint string) (*bucket, error) {
+	name, prefix, _ := strings.Cut(where, "/")
 	if strings.ContainsAny(name, "@:") || strings.ContainsAny(prefix, "?#") {
 		return nil, errors.New("an s3:// URL has only a bucket and a prefix: set the endpoint and credentials apart")
 	}
@@ -45,7 +46,9 @@ func newBucket(path, endpoint string) (*bucket, error) {
 		return nil, fmt.Errorf("s3://%.70s: %w", name, err)
 	}
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
-		prefix += "/"
+		if prefix += "/"; path.Clean("/"+prefix)+"/" != "/"+prefix {
+			return nil, fmt.Errorf("the prefix %.100q has //, . or .., which servers treat differently", prefix)
+		}
 	}
 	client, err := newClient(endpoint)
 	return &bucket{client, name, prefix}, err

@@ -82,14 +82,14 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 	var cluster string
-	var previous protocol.BackupRecord
+	var latest coordinator.Backups
 	s.Raft.ViewState(func(state *coordinator.State) {
 		if id, created := state.ClusterID(); created && state.Version() >= protocol.VersionOfBackupRecords {
-			cluster, previous = id.String(), state.Backups().Success
+			cluster, latest = id.String(), state.Backups()
 		}
 	})
 	now := time.Now()
-	if cluster == "" || s.covers(previous, now) || s.covers(s.last, now) {
+	if cluster == "" || !latest.Outdated && (s.covers(latest.Success, now) || s.covers(s.last, now)) {
 		return
 	}
 	r := protocol.BackupRecord{Location: s.To.Path(""), Name: location.Name(now, cluster), Began: now.UnixMilli()}
@@ -104,7 +104,7 @@ func (s *Schedule) step(ctx context.Context) {
 	default:
 		s.last, s.delay = r, 0
 		s.Logger.Info("a scheduled backup is complete", "backup", s.To.Path(r.Name), "bytes", r.Bytes)
-		if err := s.tidy(ctx, cluster, previous, now); err != nil {
+		if err := s.tidy(ctx, cluster, latest.Success, now); err != nil {
 			r.Warning = err.Error()
 			s.Logger.Warn("the location of the backups needs attention", "to", r.Location, "error", err)
 		}
@@ -112,6 +112,7 @@ func (s *Schedule) step(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if err := s.Raft.Commit(ctx, coordinator.RecordBackup{Body: r}); err != nil {
+		s.retryAt = time.Now().Add(max(s.delay, firstRetry))
 		s.Logger.Info("the outcome of a backup is not recorded, so the next leader takes another", "error", err)
 	}
 }
