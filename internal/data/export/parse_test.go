@@ -25,7 +25,7 @@ var goodLines = map[string]Line{
 var badLines = []string{
 	`id,state`, `[]`, `{"id":"a","state":1}{}`, `{"id":"a","state":1`, `{"id":"a","state":}`, `{“id”:"a"}`, `{}`,
 	`{"id":"a"}`, `{"id":"a","state":null}`, `{"id":"","state":1}`, `{"id":1.5,"state":1}`, `{"id":"\ud800","state":1}`,
-	`{"id":"a","id":"b","state":1}`, `{"id":"a","state":1,"verison":2}`, `{"id":"a","state":1,"version":0}`,
+	`{"id":"a","id":"b","state":1}`, `{"id":"a","state":1,"revision":2}`, `{"id":"a","state":1,"version":0}`,
 	`{"id":"a","state":1,"etag":5}`, `{"id":"a","stored":"!"}`, `{"escapedId":"%","state":1}`,
 }
 

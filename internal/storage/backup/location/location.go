@@ -39,7 +39,7 @@ func New(where, endpoint string) (*Location, error) {
 	case where == "":
 		return nil, errors.New("the location is empty")
 	case !isURL && strings.HasPrefix(where, "s3:"):
-		return nil, errors.New("a bucket is written s3://BUCKET/PREFIX, and a directory of that name ./s3:")
+		return nil, errors.New("write s3://BUCKET/PREFIX for a bucket, or begin with ./ for a directory")
 	case !isURL:
 		return &Location{directory(where)}, nil
 	case scheme != "s3":

@@ -82,7 +82,7 @@ func Start(t testing.TB) *Server {
 		args = append(args, "-"+part+".port="+ports[2*i], "-"+part+".port.grpc="+ports[2*i+1])
 	}
 	var log strings.Builder
-	cmd := exec.Command("weed", args...)
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "weed", args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{"HOME=" + dir}, &log, &log
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() {
