@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -74,4 +75,39 @@ func TestAStandbyLeavesAlthoughCopiesToSomeNodesFailSlowly(t *testing.T) {
 	g.ask(Pause{On: true})
 	g.drainWithFailingCopies("b", "c", "d")
 	require.Empty(t, g.followerReplicas("a"))
+}
+
+// The follower's strategy accepts only node b, to which one copy fails.
+func TestADrainTriesAFailedNodeAgainIfTheStrategyAcceptsNoOther(t *testing.T) {
+	g := newGroup(t, 0, func(g *group) { g.follower.ColocateWith = "" }, "a", "b", "c")
+	do := func(ev Event) {
+		for asks := of[AskStrategy](g.commit(g.step(ev))); len(asks) > 0; {
+			ask := asks[0]
+			node := ask.Input.NodeIndex("b")
+			if !ask.Input.IsCandidate(node) {
+				node = pluginapi.NoTarget
+			}
+			reply := StrategyAnswered{Ask: ask.Ask}
+			reply.Homes.Nodes = slices.Repeat([]int{node}, len(ask.Shards))
+			asks = append(asks[1:], of[AskStrategy](g.commit(g.step(reply)))...)
+		}
+	}
+	i := g.followerReplicas("a")[0]
+	shard := func() protocol.ShardRecord { return g.m.State().Shards("f")[i] }
+	do(Requested{ID: 1, Request: DrainType{Node: "a", Type: "f", On: true}})
+	require.Equal(t, diskOf("b"), shard().Copies.Joiner())
+
+	giveUp := request(shard(), shard().Copies.Set...)
+	change := giveUp.Message.(*protocol.ChangeSets)
+	change.Type, change.Changes[0].Failed = "f", diskOf("b")
+	do(giveUp)
+	require.Zero(t, shard().Copies.Joiner())
+	for range 100 {
+		g.at = g.at.Add(3 * time.Second)
+		for _, m := range g.m.State().Members() {
+			do(Received{m.Member, &protocol.Renew{}})
+		}
+		do(Ticked{Wall: 1})
+	}
+	require.Equal(t, diskOf("b"), shard().Copies.Joiner())
 }

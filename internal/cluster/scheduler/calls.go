@@ -194,6 +194,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		}
 		if owners[k].IsZero() {
 			declined = append(declined, i)
+			delete(s.failedTargets, i) // the strategy may accept only those
 			why := "the strategy has chosen no owner: " + cmp.Or(r.reason(k), Clip(r.Homes.Reason), "it gave no reason")
 			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 		}
