@@ -158,3 +158,24 @@ func TestADrainDoesNotFollowToAFullDisk(t *testing.T) {
 	g.settle()
 	assert.Empty(t, g.followerReplicas("b"))
 }
+
+func TestTheShardsOfOtherTypesCauseNoRebalanceOfAFollower(t *testing.T) {
+	g := newGroup(t, 0, nil, "a", "b")
+	other := g.region
+	other.Type = "other"
+	g.do(Received{who("u"), &protocol.Register{
+		Count: &protocol.StoreCount{}, Regions: []protocol.RegionInfo{other},
+		Info: protocol.NodeInfo{Store: diskOf("u"), MaxWire: protocol.Version},
+	}})
+	g.settle()
+	require.Equal(t, who("u"), g.m.State().Shards("other")[0].Owner)
+	var asked []sharding.TypeName
+	for range 10 {
+		g.at = g.at.Add(3 * time.Second)
+		for _, ask := range of[AskStrategy](g.do(Ticked{Wall: 1})) {
+			asked = append(asked, ask.Type)
+		}
+	}
+	require.Contains(t, asked, sharding.TypeName("t"))
+	assert.NotContains(t, asked, sharding.TypeName("f"))
+}

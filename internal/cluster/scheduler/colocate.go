@@ -89,10 +89,11 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
+	v.Charge(int(l.view.NumShards()), CostOfRecord)
 	excluded := 0
-	for _, slot := range v.Slots() {
+	for _, slot := range l.view.Owners() {
 		if excludes(v.Node(slot)) {
-			excluded += l.view.ShardCount(slot) * int(v.NumShards()/l.view.NumShards())
+			excluded += int(v.NumShards() / l.view.NumShards())
 		}
 	}
 	return excluded > 0 && int(v.NumShards())-excluded <= maxHeld
