@@ -179,3 +179,27 @@ func TestTheShardsOfOtherTypesCauseNoRebalanceOfAFollower(t *testing.T) {
 	require.Contains(t, asked, sharding.TypeName("t"))
 	assert.NotContains(t, asked, sharding.TypeName("f"))
 }
+
+// The new strategy is asked about the shards that cannot follow, and moves none.
+func TestFollowingDoesNotFillADiskAfterASwap(t *testing.T) {
+	g := newGroup(t, 0, func(g *group) { g.follower.Require = "zone!=u" }, "a", "b", "u")
+	require.Empty(t, g.ask(DrainType{Node: "a", Type: "f", On: true}).Code)
+	g.settle()
+	g.m.schedulers.RebalanceInterval = time.Minute
+	g.reportSizes("b")
+	g.reportSpace("a", 0.5)
+	for i, s := range g.m.State().Shards("f") {
+		if g.shards()[i%6].Owner.Node == "u" {
+			g.ask(PinShard{Type: "f", Shard: s.Shard, Node: "b"})
+		}
+	}
+	g.ask(DrainType{Node: "a", Type: "f"})
+	for round := range 6 {
+		if round == 3 {
+			require.Empty(t, g.ask(SwapStrategy{Type: "f", Spec: specOf("fill")}).Code)
+		}
+		g.at = g.at.Add(3 * time.Second)
+		g.do(Ticked{Wall: 1})
+		require.Empty(t, g.followerReplicas("a"), "round %d", round)
+	}
+}

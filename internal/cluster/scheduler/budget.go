@@ -30,6 +30,8 @@ type budget struct {
 	deferred map[uint32]deferral
 	charged  map[uint32]bool // shards whose owner's move is being copied at the budget's expense
 	warnAt   sharding.Instant
+
+	measureAt sharding.Instant // when the sizes of a follower are out of date
 }
 
 // deferral is a move that the budget has refused.

@@ -44,8 +44,6 @@ type colocation struct {
 	retries  delayedQueue // these were apart at their last check
 	progress bool         // a shard has changed since, so a limit may admit more
 
-	measureAt sharding.Instant // when the sizes in the copy budget are out of date
-
 	joining map[uint32]struct{}         // shards whose standby is being copied for this cause
 	waiting map[uint32]sharding.Instant // shards that wait for the allocation of their leading shard, and since when
 }
@@ -301,11 +299,11 @@ func (s *Scheduler) followLeading() {
 
 // measureFollower updates the sizes in the budget. A follower has no regular rebalance that would measure its shards.
 func (s *Scheduler) measureFollower() {
-	v, c := s.view, &s.colocation
-	if seq, _ := v.Strategy(); v.Now() >= c.measureAt || s.budget.strategy != seq {
-		c.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+	v, b := s.view, &s.budget
+	if seq, _ := v.Strategy(); v.Now() >= b.measureAt || b.strategy != seq {
 		s.measureBudget(s.newCall(pluginapi.OpRebalance, Colocation))
-		s.budget.deferred = nil
+		b.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+		b.deferred = nil
 	}
 }
 
