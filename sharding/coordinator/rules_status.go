@@ -124,19 +124,29 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 // absentViolations returns the replicas on the absent nodes that are to give them up. Of other absent nodes the labels
 // are not known.
 func (s *State) absentViolations(t *typeState) (violations []RuleViolation) {
+	absent := map[sharding.NodeID]*RuleViolation{}
 	for _, node := range t.rules.Confirmed {
-		v := RuleViolation{Node: node, Draining: true}
-		for i := 0; i < len(t.store) && s.newest(node) == 0; i++ {
-			switch onNode := func(store sharding.Incarnation) bool { return s.nodeOf(store) == node }; {
-			case t.store[i] == 0:
-			case s.stores[t.store[i]-1].node == node:
-				v.Shards++
-			case t.copies[i] != nil && slices.ContainsFunc(t.copies[i].Set, onNode):
+		if s.newest(node) == 0 {
+			absent[node] = &RuleViolation{Node: node, Draining: true}
+		}
+	}
+	for i := 0; i < len(t.store) && len(absent) > 0; i++ {
+		if t.store[i] == 0 {
+			continue
+		}
+		owner := s.stores[t.store[i]-1].node
+		if v := absent[owner]; v != nil {
+			v.Shards++
+		}
+		for k := 0; t.copies[i] != nil && k < len(t.copies[i].Set); k++ {
+			if v := absent[s.nodeOf(t.copies[i].Set[k])]; v != nil && v.Node != owner {
 				v.Standbys++
 			}
 		}
-		if v.Shards+v.Standbys > 0 {
-			violations = append(violations, v)
+	}
+	for _, node := range t.rules.Confirmed {
+		if v := absent[node]; v != nil && v.Shards+v.Standbys > 0 {
+			violations = append(violations, *v)
 		}
 	}
 	return violations
