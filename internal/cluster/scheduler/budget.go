@@ -120,9 +120,14 @@ func (s *Scheduler) copyEnded(i uint32, took time.Duration, aborted bool) {
 func (s *Scheduler) warnDeferred() {
 	if b, now := &s.budget, s.view.Now(); len(b.deferred) > 0 && now >= b.warnAt {
 		b.warnAt = now.Add(warnDeferredEvery)
+		who, advice := "the strategy of "+string(s.view.Name()), "check that it does not oscillate"
+		if l := s.colocation.leading; l != nil {
+			who = string(s.view.Name())
+			advice = fmt.Sprintf("wait until it has followed %s", l.view.Name())
+		}
 		s.view.Note(Note{Kind: NoteCopiesDeferred, Warning: true, Count: len(b.deferred), Text: fmt.Sprintf(
-			"the strategy of %s has used up its copy budget, which defers %s: check that it does not oscillate, or "+
-				"raise sharding.copy_budget", s.view.Name(), Count(len(b.deferred), "move"))})
+			"%s has used up its copy budget, which defers %s: %s, or raise sharding.copy_budget",
+			who, Count(len(b.deferred), "move"), advice)})
 	}
 }
 
