@@ -171,6 +171,9 @@ func (s *State) applyFinishDrop(e *protocol.FinishDrop) Result {
 
 // releaseDropped discards what the machine keeps about a type beside the replicated state.
 func (m *Machine) releaseDropped(t *typeState) {
+	if r := m.runs[t.name]; r != nil {
+		r.scheduler.StopFollowing()
+	}
 	delete(m.runs, t.name)
 	delete(m.loads.types, t)
 	delete(m.ages.types, t)

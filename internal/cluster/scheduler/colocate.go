@@ -156,16 +156,21 @@ func (s *Scheduler) trackLeading() {
 	if leading == c.leading {
 		return
 	}
-	if old := c.leading; old != nil {
-		old.colocation.followers = slices.DeleteFunc(old.colocation.followers,
-			func(f *Scheduler) bool { return f == s })
-	}
+	s.StopFollowing()
 	if c.leading = leading; leading != nil {
 		leading.colocation.followers = append(leading.colocation.followers, s)
 	}
 	s.rebalance.due, s.rebalance.open, s.standbys.due = protocol.CauseMembership, nil, false
 	s.rebalance.discard()
 	s.MembersChanged()
+}
+
+// StopFollowing removes the type from the followers of its leading type, as when it is dropped.
+func (s *Scheduler) StopFollowing() {
+	if l := s.colocation.leading; l != nil {
+		l.colocation.followers = slices.DeleteFunc(l.colocation.followers, func(f *Scheduler) bool { return f == s })
+		s.colocation.leading = nil
+	}
 }
 
 // allocateLeading asks for an owner for a shard's leading shard, if that has neither one nor state.
