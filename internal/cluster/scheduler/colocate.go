@@ -87,6 +87,9 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
+	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) {
+		return false
+	}
 	v.Charge(int(l.view.NumShards()), CostOfRecord)
 	excluded := 0
 	for _, slot := range l.view.Owners() {
