@@ -44,8 +44,6 @@ type colocation struct {
 	retries  delayedQueue // these were apart at their last check
 	progress bool         // a shard has changed since, so a limit may admit more
 
-	measureAt sharding.Instant // when the sizes in the copy budget are out of date
-
 	joining map[uint32]struct{}         // shards whose standby is being copied for this cause
 	waiting map[uint32]sharding.Instant // shards that wait for the allocation of their leading shard, and since when
 }
@@ -89,10 +87,14 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
+	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) {
+		return false
+	}
+	v.Charge(int(l.view.NumShards()), CostOfRecord)
 	excluded := 0
-	for _, slot := range v.Slots() {
+	for _, slot := range l.view.Owners() {
 		if excludes(v.Node(slot)) {
-			excluded += l.view.ShardCount(slot) * int(v.NumShards()/l.view.NumShards())
+			excluded += int(v.NumShards() / l.view.NumShards())
 		}
 	}
 	return excluded > 0 && int(v.NumShards())-excluded <= maxHeld
@@ -157,16 +159,21 @@ func (s *Scheduler) trackLeading() {
 	if leading == c.leading {
 		return
 	}
-	if old := c.leading; old != nil {
-		old.colocation.followers = slices.DeleteFunc(old.colocation.followers,
-			func(f *Scheduler) bool { return f == s })
-	}
+	s.StopFollowing()
 	if c.leading = leading; leading != nil {
 		leading.colocation.followers = append(leading.colocation.followers, s)
 	}
 	s.rebalance.due, s.rebalance.open, s.standbys.due = protocol.CauseMembership, nil, false
 	s.rebalance.discard()
 	s.MembersChanged()
+}
+
+// StopFollowing removes the type from the followers of its leading type, as when it is dropped.
+func (s *Scheduler) StopFollowing() {
+	if l := s.colocation.leading; l != nil {
+		l.colocation.followers = slices.DeleteFunc(l.colocation.followers, func(f *Scheduler) bool { return f == s })
+		s.colocation.leading = nil
+	}
 }
 
 // allocateLeading asks for an owner for a shard's leading shard, if that has neither one nor state.
@@ -300,11 +307,11 @@ func (s *Scheduler) followLeading() {
 
 // measureFollower updates the sizes in the budget. A follower has no regular rebalance that would measure its shards.
 func (s *Scheduler) measureFollower() {
-	v, c := s.view, &s.colocation
-	if seq, _ := v.Strategy(); v.Now() >= c.measureAt || s.budget.strategy != seq {
-		c.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+	v, b := s.view, &s.budget
+	if seq, _ := v.Strategy(); v.Now() >= b.measureAt || b.strategy != seq {
 		s.measureBudget(s.newCall(pluginapi.OpRebalance, Colocation))
-		s.budget.deferred = nil
+		b.measureAt = v.Now().Add(max(s.group.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
+		b.deferred = nil
 	}
 }
 
