@@ -95,7 +95,8 @@ func (g *group) reportSpace(node string, gib float64) {
 		State: &protocol.StateLoad{}, Disk: new(uint64(990)), DiskFree: new(uint64((4 + gib) * (1 << 30))),
 	}
 	for _, s := range g.m.State().Shards("f") {
-		load.State.Shards = append(load.State.Shards, protocol.ShardStateLoad{Type: "f", Shard: s.Shard, Bytes: 1 << 30})
+		load.State.Shards = append(load.State.Shards,
+			protocol.ShardStateLoad{Type: "f", Shard: s.Shard, Bytes: 1 << 30})
 	}
 	g.do(Received{who(node), &protocol.Renew{Load: load}})
 }

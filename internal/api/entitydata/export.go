@@ -35,7 +35,7 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	rows.Close()
 	if _, explained := errors.AsType[*problem.Error](err); explained {
 		cancel()
-		<-taken
+		<-taken //nolint:errcheck // it only says that it was cancelled
 		return err
 	}
 	// Otherwise the backup has ended, and its own error has the kind and the hint.

@@ -31,8 +31,8 @@ type store interface {
 	removeUnfinished(ctx context.Context, matches func(name string) bool) error
 }
 
-// New returns the location of a directory or an s3:// URL. It does not contact it. If endpoint is empty, the environment
-// names the S3 server.
+// New returns the location of a directory or an s3:// URL. It does not contact it. If endpoint is empty, the
+// environment names the S3 server.
 func New(where, endpoint string) (*Location, error) {
 	scheme, rest, isURL := strings.Cut(where, "://")
 	switch {

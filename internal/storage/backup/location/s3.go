@@ -57,7 +57,9 @@ func newBucket(where, endpoint string) (*bucket, error) {
 func (b *bucket) path(name string) string { return "s3://" + b.name + "/" + b.prefix + name }
 
 // request runs one with a timeout, and names the object and the server in its error.
-func (b *bucket) request(ctx context.Context, timeout time.Duration, name string, do func(context.Context) error) error {
+func (b *bucket) request(
+	ctx context.Context, timeout time.Duration, name string, do func(context.Context) error,
+) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %s", timeout))
 	defer cancel()
 	err := do(ctx)
@@ -105,7 +107,8 @@ func (b *bucket) readRange(ctx context.Context, name, etag string, p []byte, off
 	err = b.request(ctx, requestTimeout, name, func(ctx context.Context) (err error) {
 		for try := 0; n < len(p) && try < attempts; try++ {
 			var o minio.GetObjectOptions
-			if err := errors.Join(o.SetRange(offset+int64(n), offset+int64(len(p))-1), o.SetMatchETag(etag)); err != nil {
+			first, last := offset+int64(n), offset+int64(len(p))-1
+			if err := errors.Join(o.SetRange(first, last), o.SetMatchETag(etag)); err != nil {
 				return err
 			}
 			body, _, _, refused := b.client.GetObject(ctx, b.name, b.prefix+name, o)
