@@ -191,6 +191,11 @@ var alertCases = []alertCase{
 		m.node("a").must(http.MethodPost, "/entities/order/sender", []byte(`{"send":1}`), nil)
 		m.traffic(m.node("a"), "order", `{"fail":1}`)
 	}},
+	{name: "send-refused", fires: []string{`SendsRefused type="order"`}, cause: func(m *monitored) {
+		m.run("a")
+		m.await(`drover_service_up{cluster="$cluster"} == 1`)
+		m.node("a").must(http.MethodPost, "/entities/order/sender", []byte(`{"offer":1}`), nil)
+	}},
 	{
 		name: "overload", cause: overload,
 		fires: []string{`Overloaded type="order"`}, allows: []string{"RequestsFailing"},

@@ -59,6 +59,10 @@ func serveOrders(w http.ResponseWriter, r *http.Request) {
 			outcome = `{"failed":"on request"}`
 		case "send":
 			outcome = `{"reply":1,"sends":[{"type":"order","id":"receiver","command":"fail"}]}`
+		case "refuse":
+			outcome = `{"refused":{"code":"closed","text":"on request"}}`
+		case "offer":
+			outcome = `{"reply":1,"sends":[{"type":"order","id":"receiver","command":"refuse"}]}`
 		}
 		answers = append(answers, `{"turns":[`+outcome+`]}`)
 	}

@@ -226,6 +226,21 @@ groups:
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-send-alarm-or-effect-is-stuck
 
+      # The first scrape of a node may already show refusals, which increase() does not see.
+      - alert: DroverSendsRefused
+        expr: |
+          sum by (cluster, type) (
+            increase(drover_sends_refused_total[1h]) > 0
+            or (drover_sends_refused_total > 0 unless last_over_time(drover_sends_refused_total[1h] offset 1h))
+          )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Sends from {{ $labels.type }} in {{ $labels.cluster }} were refused within the last hour.
+          description: They have no `then`, so their senders do not know. Run `drover cluster dead-letters`.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#sends-are-refused
+
       - alert: DroverServiceFailing
         expr: |
           min by (cluster, type) (drover_service_up) == 0
