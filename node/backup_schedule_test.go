@@ -63,12 +63,14 @@ func TestScheduledBackups(t *testing.T) {
 		assert.Equal(t, v.LastSuccess, failing.LastSuccess)
 		assert.Contains(t, failing.LastFailure.Error, dir)
 		assert.NotEmpty(t, failing.Warnings)
+		assert.True(t, failing.Failing)
 		m.awaitEvent(t, events.BackupFailed, "")
 
 		require.NoError(t, os.Remove(dir))
 		require.Eventually(t, func() bool { return len(m.scheduledBackups(t).Backups) > 0 }, 2*every, time.Second)
 		bubble.Sleep(time.Second)
 		assert.Len(t, m.scheduledBackups(t).Warnings, 1, "the backup before it is missing")
+		assert.False(t, m.scheduledBackups(t).Failing)
 		midInterval(1)
 		assert.Empty(t, m.scheduledBackups(t).Warnings)
 	})
@@ -98,5 +100,27 @@ func TestARestoreIsFollowedByAScheduledBackup(t *testing.T) {
 		backups := m.scheduledBackups(t).Backups
 		require.Len(t, backups, 2)
 		assert.Greater(t, backups[1].Bytes, backups[0].Bytes)
+	})
+}
+
+// A backup in the former location does not stand for one in the present location.
+func TestAChangeOfTheBackupLocation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		c := f.replicating("a")
+		c.Backup = config.Backup{To: t.TempDir(), Every: 1000 * time.Hour}
+		m := f.start(c)
+		f.settled()
+		require.Eventually(t, func() bool { return m.scheduledBackups(t).LastSuccess != nil }, patience, poll)
+		assert.False(t, m.scheduledBackups(t).Failing)
+		require.NoError(t, f.stop(m))
+
+		c.Backup.To = filepath.Join(os.DevNull, "backups")
+		m = f.start(c)
+		f.settled()
+		v := m.scheduledBackups(t)
+		assert.Nil(t, v.LastSuccess)
+		assert.True(t, v.Failing)
+		assert.Contains(t, scrape(t, m.addr.HTTP), "\ndrover_backup_success_timestamp_seconds 0\n")
 	})
 }

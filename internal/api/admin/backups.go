@@ -76,6 +76,8 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 	var latest coordinator.Backups
 	var version uint8
 	a.raft.ViewState(func(state *coordinator.State) { latest, version = state.Backups(), state.Version() })
+	lastLocation := latest.Success.Location
+	latest = s.Present(latest)
 	v.To, v.Every, v.Keep = s.To.Path(""), s.Every.String(), s.Keep.String()
 	v.LastSuccess, v.LastFailure = recordView(latest.Success), recordView(latest.Failure)
 	since := a.started
@@ -88,11 +90,15 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 			"upgrade", protocol.VersionOfBackupRecords))
 	case latest.Failing:
 		v.Warnings = append(v.Warnings, "scheduled backups are failing: "+latest.Failure.Error)
+	case lastLocation != "" && v.LastSuccess == nil:
+		v.Warnings = append(v.Warnings, fmt.Sprintf("the last scheduled backup went to %s, and not to %s: check that "+
+			"the leader's node.toml has the same backup.to", lastLocation, v.To))
 	case time.Since(since) > 2*s.Every+time.Minute:
 		v.Warnings = append(v.Warnings, fmt.Sprintf("no scheduled backup has been completed for %s: check that the "+
 			"leader's node.toml has [backup], and that a backup takes less than backup.every",
 			time.Since(since).Round(time.Minute)))
-	case latest.Success.Warning != "":
+	}
+	if v.Failing = len(v.Warnings) > 0; !v.Failing && latest.Success.Warning != "" {
 		v.Warnings = append(v.Warnings, "scheduled backups: "+latest.Success.Warning)
 	}
 	if r.List {
@@ -106,7 +112,7 @@ func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
 	defer cancel()
 	backups, err := a.schedule.To.List(ctx)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		v.Warnings = append(v.Warnings, "the backups cannot be listed: "+err.Error())
+		v.Failing, v.Warnings = true, append(v.Warnings, "the backups cannot be listed: "+err.Error())
 		return
 	}
 	for _, e := range backups[max(len(backups)-maxListedBackups, 0):] {

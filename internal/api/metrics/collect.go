@@ -327,7 +327,7 @@ func (s scrape) backups() {
 		return
 	}
 	var latest coordinator.Backups
-	s.Raft.ViewState(func(state *coordinator.State) { latest = state.Backups() })
+	s.Raft.ViewState(func(state *coordinator.State) { latest = s.Schedule.Present(state.Backups()) })
 	s.gauge("drover_backup_interval_seconds", s.Schedule.Every.Seconds())
 	s.gauge("drover_backup_success_timestamp_seconds", float64(latest.Success.Ended/1000))
 	s.gauge("drover_backup_bytes", float64(latest.Success.Bytes))

@@ -23,6 +23,8 @@ type BackupsView struct {
 
 	LastSuccess *BackupView `json:"lastSuccess,omitempty"`
 	LastFailure *BackupView `json:"lastFailure,omitempty"`
+	// Failing is set if backups are failing or overdue, or cannot be listed.
+	Failing bool `json:"failing"`
 	// Warnings say that backups are failing or overdue, or that their location needs attention.
 	Warnings []string `json:"warnings"`
 	// Backups are the newest 1000 in the location, oldest first.

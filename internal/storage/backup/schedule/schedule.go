@@ -117,6 +117,14 @@ func (s *Schedule) step(ctx context.Context) {
 	}
 }
 
+// Present returns the latest outcomes, without a success in another location than To.
+func (s *Schedule) Present(latest coordinator.Backups) coordinator.Backups {
+	if latest.Success.Location != s.To.Path("") {
+		latest.Success = protocol.BackupRecord{}
+	}
+	return latest
+}
+
 // covers reports whether a backup is that of the present interval. So is one from a predecessor whose clock was a
 // little ahead.
 func (s *Schedule) covers(r protocol.BackupRecord, now time.Time) bool {
