@@ -34,6 +34,23 @@ func (e *entity) Export(s keeper.Stored) (x keeper.Exported) {
 	return x
 }
 
+// WrittenBy implements keeper.Exporter.
+func (*entity) WrittenBy(meta, history, state []byte, release string) (before []byte, written bool) {
+	var e entity
+	if e.decodeMeta(meta) != nil {
+		return nil, false
+	}
+	if history != nil {
+		_ = e.decodePast(history) // if it is damaged, only the present state is known
+	}
+	t := e.timeline(state)
+	first, _ := t.firstBy(release)
+	if first > 0 && t[first-1].Sum != 0 {
+		before = pastKey(t[first-1].Number)
+	}
+	return before, first >= 0
+}
+
 // exportLog converts the entries that can be read, and returns the error of the first that cannot.
 func (e *entity) exportLog(s keeper.Stored, x *keeper.Exported) (first error) {
 	var hidden uint64 // a kind with events stores more of them than its log shows

@@ -177,7 +177,7 @@ func (d *desk) backUp() []byte {
 type exportedLine struct {
 	ID, EscapedID, ETag, Unreadable string
 	Version                         int
-	State                           json.RawMessage
+	State, Before                   json.RawMessage
 	Stored                          []byte
 	Log                             []contract.Entry
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/export"
 	stored "github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
@@ -110,6 +111,37 @@ func TestRevertOfARelease(t *testing.T) {
 		assert.Equal(t, map[string]string{
 			"ruined": "2", "deleted": "30", "changed": "40", "spared": "50", "created": "-6",
 		}, d.states("ticket"))
+	})
+}
+
+// An export of what a release has written has each entity's state before that. A backup gives the same lines. An import
+// of edited lines ignores the earlier states, and spares later writes.
+func TestExportOfWhatAReleaseHasWritten(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, d *desk) {
+		d.keepHistory(time.Hour, 1).open("a")
+		d.run("1", "ruined", "0", "ruined", "1", "ruined", "2", "deleted", "3", "changed", "4", "spared", "5")
+		d.run("2", "ruined", "-1", "ruined", "-2", "deleted", "", "changed", "-4", "created", "-6")
+		d.run("1", "changed", "40", "spared", "50")
+		text := d.export(spec.ExportRequest{Type: "ticket", WrittenBy: "2"})
+		got := map[string]string{}
+		for id, line := range exportedLines(t, text) {
+			got[id] = fmt.Sprintf("%s>%s", line.Before, line.State)
+		}
+		assert.Equal(t, map[string]string{"ruined": "2>-2", "deleted": "3>", "changed": "4>40", "created": ">-6"}, got)
+
+		var offline bytes.Buffer
+		options := export.Options{Type: "ticket", WrittenBy: "2"}
+		require.NoError(t, export.Write(&offline, bytes.NewReader(d.backUp()), options))
+		assert.Equal(t, exportedLines(t, text), exportedLines(t, offline.Bytes()))
+		assert.Error(t, d.api().Export(t.Context(), spec.ExportRequest{Type: "ticket", WrittenBy: "3"}, &offline))
+
+		d.run("1", "changed", "41")
+		edited := strings.NewReader(strings.Replace(string(text), `"state":-2`, `"state":20`, 1))
+		v, err := d.api().Import(t.Context(), spec.ImportRequest{Type: "ticket"}, edited)
+		require.NoError(t, err)
+		assert.Equal(t, []int{0, 1, 1, 1, 0}, []int{v.Created, v.Replaced, v.Unchanged, v.Conflicts, v.Rejected})
+		assert.Equal(t, map[string]string{"ruined": "20", "changed": "41", "spared": "50", "created": "-6"},
+			d.states("ticket"))
 	})
 }
 

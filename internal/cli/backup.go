@@ -83,7 +83,7 @@ func (t backupTarget) write(ctx context.Context, fill func(io.Writer) error) err
 		return failed
 	})
 	if err != nil && !errors.Is(err, failed) {
-		return command.WithHint(err, "no file was saved: name a writable location, or - for standard output")
+		return withLocationHint(err, "no file was saved: name a writable location, or - for standard output")
 	}
 	return err
 }

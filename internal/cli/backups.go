@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -30,9 +31,18 @@ func backupSourceFlags(cmd *cobra.Command) backupSource {
 func (s backupSource) open(ctx context.Context, arg string) (*location.File, error) {
 	f, err := location.Open(ctx, arg, *s.endpoint, *s.cluster)
 	if err != nil {
-		return nil, command.WithHint(err, "name a backup or its location; drover cluster backups LOCATION lists them")
+		return nil, withLocationHint(err, "name a backup or its location; drover cluster backups LOCATION lists them")
 	}
 	return f, nil
+}
+
+// withLocationHint adds a hint about the location or the file, unless the fault lies with access to the S3 server.
+func withLocationHint(err error, hint string) error {
+	if _, ok := errors.AsType[*location.ServerError](err); ok {
+		hint = "check that the S3 server runs at --endpoint or AWS_ENDPOINT_URL, and that AWS_ACCESS_KEY_ID and " +
+			"AWS_SECRET_ACCESS_KEY give access to the bucket; then run the same command again"
+	}
+	return command.WithHint(err, hint)
 }
 
 func newBackupsCommand() *cobra.Command {
@@ -40,7 +50,9 @@ func newBackupsCommand() *cobra.Command {
 		Use:   "backups [LOCATION]",
 		Short: "List backups, and show the state of the scheduled ones",
 		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups in its
-location. With a directory or an s3:// URL, list the backups there; that needs no cluster.`,
+location. With a directory or an s3:// URL, list the backups there; that needs no cluster.
+
+The exit code is 1 if backups are failing or overdue, or cannot be listed.`,
 		Example: "  drover cluster backups\n  drover cluster backups s3://bucket/drover",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -56,9 +68,14 @@ location. With a directory or an s3:// URL, list the backups there; that needs n
 		case err != nil:
 			return err
 		case *asJSON:
-			return command.WriteJSON(cmd.OutOrStdout(), v)
+			err = command.WriteJSON(cmd.OutOrStdout(), v)
+		default:
+			err = writeBackups(cmd.OutOrStdout(), v)
 		}
-		return writeBackups(cmd.OutOrStdout(), v)
+		if err == nil && v.Failing {
+			return command.ExitWith(command.ExitFailure) // the warnings say why
+		}
+		return err
 	})
 }
 

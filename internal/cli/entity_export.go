@@ -23,22 +23,29 @@ func newExportCommand() *cobra.Command {
 		Long: `Write the states of a type to standard output, one JSON line per entity, as of one point in time.
 Writes to the type pause briefly, as for a backup. No service is called.
 
+With --written-by, a line also has "before": the state before that release's first write, if the
+history has it. Copy the damaged fields from there, and import the result.
+
 Keep the output only if the command succeeds. Requires the admin token, except with --from.`,
 		Example: `  drover entity export ticket > tickets.jsonl
+  drover entity export ticket --written-by 3f9c2a71b0de > written.jsonl
   drover entity export ticket --prefix acme/ --from state.backup`,
 		Args: command.Wants("TYPE"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	prefix := cmd.Flags().String("prefix", "", "only entities whose ID begins with this `text`")
 	withLog := cmd.Flags().Bool("log", false, "add the entries of each entity's log")
+	writtenBy := cmd.Flags().String("written-by", "", "only entities that this `release` has written")
 	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster: any that cluster restore takes")
 	source := backupSourceFlags(cmd)
 	addEscapedFlag(cmd)
 	asJSON := cmd.Flags().Bool("json", false, "print the summary on standard error as JSON")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog}
+		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog, WrittenBy: *writtenBy}
 		if r.Type == "" {
 			return errNoTypeName
+		} else if cmd.Flags().Changed("written-by") && (r.WrittenBy == "" || r.Log) {
+			return command.UsageOf(cmd)("--written-by is empty, or is given with --log")
 		}
 		if cmd.Flags().Changed("from") { // no cluster can say which IDs exist
 			r.Prefix, err = decodeID(cmd, "prefix", args[0], r.Prefix, func(string) (bool, error) { return false, nil })
@@ -82,11 +89,11 @@ func exportBackup(
 		defer f.Close()
 		in, location = f.Reader(), f.Path
 	}
-	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log})
+	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log, WrittenBy: r.WrittenBy})
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return command.WithHint(errors.New(p.Detail), p.Hint)
 	} else if err != nil && !out.failed {
-		return command.WithHint(fmt.Errorf("%s: %w", location, err), "use another copy or backup")
+		return withLocationHint(fmt.Errorf("%s: %w", location, err), "use another copy or backup")
 	}
 	return err
 }

@@ -52,7 +52,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		defer f.Close()
 		sum, err := readBackup(f.Reader(), meterOf(cmd, "checking", uint64(f.Size)))
 		if err != nil {
-			return command.WithHint(fmt.Errorf("%s: %w", f.Path, err),
+			return withLocationHint(fmt.Errorf("%s: %w", f.Path, err),
 				"nothing was restored: use another copy or backup")
 		}
 		if f.Ambiguous && sum.Rows == 0 {

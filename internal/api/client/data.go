@@ -28,6 +28,9 @@ func (c *Client) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	if r.Prefix != "" {
 		query.Set("prefix", r.Prefix)
 	}
+	if r.WrittenBy != "" {
+		query.Set("written_by", r.WrittenBy)
+	}
 	if r.Log {
 		query.Set("log", "1")
 	}

@@ -76,7 +76,7 @@ func (im *importer) add(ctx context.Context, line savedtext.Line) error {
 	return nil
 }
 
-// taskOf returns a task even with an error. It has no payload if the line only has a log.
+// taskOf returns a task even with an error. It has no payload if the line only has a log or an earlier state.
 func (im *importer) taskOf(line savedtext.Line) (*task, error) {
 	if line.Err != nil {
 		return &task{}, line.Err

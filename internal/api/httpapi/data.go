@@ -34,6 +34,7 @@ var dataRoutes = []route{
 			"last line has the problem under error, and the connection is aborted",
 		query: []param{
 			{Name: "prefix", Doc: "only ids that begin with it"},
+			{Name: "written_by", Doc: "only entities that this release has written, with their state before that"},
 			{Name: "log", Doc: "1 adds the entries of each entity's log", OneOf: []string{"0", "1"}},
 			{
 				Name: "framed", OneOf: []string{"0", "1"},
@@ -67,6 +68,7 @@ var dataRoutes = []route{
 func (s *Server) export(c *call) error {
 	r := spec.ExportRequest{
 		Type: sharding.TypeName(c.params[0]), Prefix: c.query.Get("prefix"), Log: c.query.Get("log") == "1",
+		WrittenBy: c.query.Get("written_by"),
 	}
 	c.w.Header().Set("Content-Type", spec.JSONLines)
 	c.w.Header()["Cache-Control"] = noStore

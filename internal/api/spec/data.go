@@ -21,6 +21,8 @@ type ExportRequest struct {
 	Type   sharding.TypeName
 	Prefix string
 	Log    bool
+	// WrittenBy selects the entities that a release has written, and adds their state before its first write.
+	WrittenBy string
 }
 
 // PutState is PUT /cluster/entities/{type}/{id}.

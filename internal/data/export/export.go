@@ -5,6 +5,7 @@
 package export
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,8 @@ type Options struct {
 	Type   sharding.TypeName
 	Prefix string // of the IDs
 	Log    bool
+	// WrittenBy selects the entities that a release has written, and adds their state before its first write.
+	WrittenBy string
 	// Convert converts the rows of a compiled-in kind, on a node that has it. Without it, events are refused.
 	Convert Converter
 }
@@ -60,16 +63,32 @@ const (
 
 // Write exports a type from a backup. Each call of to.Write has whole lines. After an error the output is incomplete.
 func Write(to io.Writer, from io.Reader, o Options) error {
+	if o.Log && o.WrittenBy != "" {
+		return &problem.Error{
+			Kind: problem.BadRequest, Detail: "an export of what a release has written cannot have logs",
+			Hint: "export the logs separately",
+		}
+	}
 	r, err := backup.NewReader(from)
 	if err != nil {
 		return err
 	}
 	x := &exporter{Options: o, to: to, reading: map[sharding.ShardID]*entity{}}
+	x.WrittenBy = contract.ShortDigest(o.WrittenBy)
+	x.histories = builtin.Service(contract.KindHTTP, 0).NewKeeper().(keeper.Exporter)
 	if err := x.chooseConverter(r.Types); err != nil {
 		return err
 	}
 	if err := r.Each(x.page); err != nil {
 		return err
+	}
+	if x.WrittenBy != "" && !x.matched {
+		return &problem.Error{
+			Kind: problem.BadRequest,
+			Detail: fmt.Sprintf("no present or saved state of %s is known to be written by release %s, "+
+				"except for reverted ones", x.Type, problem.Quote(x.WrittenBy)),
+			Hint: "check the name with drover entity history, and the prefix",
+		}
 	}
 	return x.flush()
 }
@@ -83,10 +102,18 @@ type exporter struct {
 
 	reading map[sharding.ShardID]*entity // the pages of shards alternate, and an entity may span pages
 
-	ids   []string // of batch
-	batch []keeper.Stored
-	bytes int // of batch
+	histories keeper.Exporter // reads the history of any kind
+	matched   bool            // WrittenBy has selected an entity
+
+	lines []queuedLine
+	batch []keeper.Stored // the rows of each line, followed by its earlier state if it has one
+	bytes int             // of batch
 	text  []byte
+}
+
+type queuedLine struct {
+	id        string
+	hasBefore bool
 }
 
 // entity collects the consecutive rows of one ID.
@@ -96,6 +123,11 @@ type entity struct {
 	bounded         bool // stated and trimmed are set
 	stated, trimmed uint64
 	logBytes        int
+
+	// With WrittenBy, only one saved state is kept. The saved states follow the rows that say which.
+	history           []byte // the value under HistoryKey
+	examined, written bool   // written and beforeKey are set; the release has written the entity
+	beforeKey, before []byte
 }
 
 func (x *exporter) chooseConverter(types []backup.Type) error {
@@ -138,7 +170,7 @@ func (x *exporter) page(p backup.Page) error {
 			continue
 		}
 		if id != e.id {
-			if err := x.add(e.id, e.Stored); err != nil {
+			if err := x.finish(e); err != nil {
 				return err
 			}
 			*e = entity{id: id}
@@ -151,7 +183,26 @@ func (x *exporter) page(p backup.Page) error {
 		return nil
 	}
 	delete(x.reading, p.Shard)
-	return x.add(e.id, e.Stored)
+	return x.finish(e)
+}
+
+// finish queues the last line of an entity, if it is selected.
+func (x *exporter) finish(e *entity) error {
+	if x.WrittenBy != "" {
+		if x.examine(e); !e.written {
+			return nil
+		}
+		x.matched = true
+	}
+	return x.add(e.id, e.Stored, e.before)
+}
+
+// examine looks for WrittenBy in an entity's history, once.
+func (x *exporter) examine(e *entity) {
+	if !e.examined {
+		e.examined = true
+		e.beforeKey, e.written = x.histories.WrittenBy(e.Meta, e.history, e.State, x.WrittenBy)
+	}
 }
 
 // row adds a row to its entity. Backups of PostgreSQL by older releases have rows in any order. An entity's log is then
@@ -162,6 +213,13 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 		e.Meta = r.Value
 	case keeper.StateKey:
 		e.State = r.Value
+	case keeper.HistoryKey:
+		e.history = r.Value
+	}
+	if x.WrittenBy != "" && bytes.HasPrefix(r.Key, []byte(keeper.PastPrefix)) {
+		if x.examine(e); bytes.Equal(r.Key, e.beforeKey) {
+			e.before = r.Value
+		}
 	}
 	position, ok := keeper.PositionIn(r.Key)
 	if !ok {
@@ -185,7 +243,7 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 		return nil
 	}
 	if e.logBytes >= lineLogBytes {
-		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}); err != nil {
+		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}, nil); err != nil {
 			return err
 		}
 		e.Log, e.logBytes = nil, 0
@@ -194,22 +252,25 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	return nil
 }
 
-// add queues the rows of one line.
-func (x *exporter) add(id string, s keeper.Stored) error {
-	if s.State == nil && len(s.Events)+len(s.Log) == 0 {
+// add queues the rows of one line. before is the row of an earlier state, or nil.
+func (x *exporter) add(id string, s keeper.Stored, before []byte) error {
+	if s.State == nil && before == nil && len(s.Events)+len(s.Log) == 0 {
 		return nil
 	}
-	size := len(s.State)
+	size := len(s.State) + len(before)
 	for _, r := range slices.Concat(s.Events, s.Log) {
 		size += len(r.Key) + len(r.Value)
 	}
-	if x.bytes+size > batchBytes || len(x.batch) == batchEntities {
+	if x.bytes+size > batchBytes || len(x.batch) >= batchEntities {
 		if err := x.flush(); err != nil {
 			return err
 		}
 	}
 	s.Foreign = x.foreign
-	x.ids, x.batch, x.bytes = append(x.ids, id), append(x.batch, s), x.bytes+size
+	x.lines, x.batch, x.bytes = append(x.lines, queuedLine{id, before != nil}), append(x.batch, s), x.bytes+size
+	if before != nil {
+		x.batch = append(x.batch, keeper.Stored{State: before, Foreign: x.foreign})
+	}
 	return nil
 }
 
@@ -226,10 +287,16 @@ func (x *exporter) flush() error {
 		return errors.New("a node has converted the wrong number of states")
 	}
 	x.text = x.text[:0]
-	for i, c := range converted {
-		x.text = appendLine(x.text, x.ids[i], x.batch[i].State, c, x.service)
+	i := 0
+	for _, l := range x.lines {
+		row, present, before := x.batch[i].State, converted[i], keeper.Exported{}
+		if i++; l.hasBefore {
+			before = converted[i]
+			i++
+		}
+		x.text = appendLine(x.text, l.id, row, present, before, x.service)
 	}
-	x.ids, x.batch, x.bytes = x.ids[:0], x.batch[:0], 0
+	x.lines, x.batch, x.bytes = x.lines[:0], x.batch[:0], 0
 	_, err = x.to.Write(x.text)
 	return err
 }

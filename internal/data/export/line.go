@@ -15,8 +15,8 @@ import (
 
 // appendLine appends the line of an entity, unless there is nothing to show. row is the value of its state's row.
 // States and entries are copied as text, so that their numbers stay exact.
-func appendLine(b []byte, id string, row []byte, x keeper.Exported, service bool) []byte {
-	if x.State == nil && len(x.Log) == 0 && x.Unreadable == "" {
+func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, service bool) []byte {
+	if x.State == nil && before.State == nil && len(x.Log) == 0 && x.Unreadable == "" {
 		return b
 	}
 	b = contract.AppendString(append(b, `{"id":`...), strings.ToValidUTF8(id, "\uFFFD"))
@@ -32,6 +32,10 @@ func appendLine(b []byte, id string, row []byte, x keeper.Exported, service bool
 		if !service || x.State == nil {
 			b = append(base64.StdEncoding.AppendEncode(append(b, `,"stored":"`...), row), '"')
 		}
+	}
+	if before.State != nil {
+		b = strconv.AppendInt(append(b, `,"beforeVersion":`...), int64(before.Version), 10)
+		b = append(append(b, `,"before":`...), before.State...)
 	}
 	if x.Unreadable != "" {
 		b = contract.AppendString(append(b, `,"unreadable":`...), strings.ToValidUTF8(x.Unreadable, "\uFFFD"))

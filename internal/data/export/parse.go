@@ -19,7 +19,7 @@ import (
 // MaxLine is the size of the longest line that is imported.
 const MaxLine = 32 << 20
 
-// Line is what an import takes from a line. State and Stored are both nil if it only has a log.
+// Line is what an import takes from a line. State and Stored are both nil if it only has a log or an earlier state.
 type Line struct {
 	ID      string
 	Version int // 0: not given
@@ -29,7 +29,9 @@ type Line struct {
 }
 
 // keys are those that a line may have. Any other is an error, so that a misspelt one is noticed.
-var keys = [...]string{"id", "escapedId", "version", "state", "etag", "stored", "log", "unreadable"}
+var keys = [...]string{
+	"id", "escapedId", "version", "state", "etag", "stored", "log", "unreadable", "before", "beforeVersion",
+}
 
 // Parse reads a line in UTF-8. State is a slice of it. A null counts as an absent key, since SQL tools write that.
 func Parse(text []byte) (l Line, err error) {
@@ -38,6 +40,7 @@ func Parse(text []byte) (l Line, err error) {
 		return l, err
 	}
 	l.State = values[3]
+	hasState, before := values[3] != nil, values[8]
 	for i, v := range values {
 		if string(v) == "null" {
 			values[i] = nil
@@ -63,10 +66,13 @@ func Parse(text []byte) (l Line, err error) {
 	if state == nil && (etag == nil || stored != nil) { // only an export shows that null is a service's state
 		l.State = nil
 	}
-	if l.State == nil && l.Stored == nil && log == nil {
-		return l, errors.New(`the line has no "state"`)
+	switch {
+	case l.State != nil, l.Stored != nil, log != nil, before != nil && string(before) != "null":
+		return l, nil
+	case hasState:
+		return l, errors.New(`"state" is null: give a state, or remove the entity with drover entity delete`)
 	}
-	return l, nil
+	return l, errors.New(`the line has no "state"`)
 }
 
 // members returns the values of an object, in the order of keys.

@@ -20,6 +20,8 @@ var goodLines = map[string]Line{
 	`{"id":"?","escapedId":"%FF","stored":"AQ==","state":null}`:  {ID: "\xff", Stored: []byte{1}},
 	`{"id":"a","state":null,"etag":"e"}`:                         {ID: "a", State: []byte("null"), ETag: "e"},
 	`{"id":"a","state":null,"log":[{"position":1,"value":"x"}]}`: {ID: "a"},
+	`{"id":"a","state":1,"beforeVersion":1,"before":2}`:          {ID: "a", State: []byte("1")},
+	`{"id":"a","beforeVersion":1,"before":2}`:                    {ID: "a"},
 }
 
 var badLines = []string{
@@ -55,7 +57,8 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		require.True(t, json.Valid(text))
-		again, err := Parse(appendLine(nil, l.ID, []byte{1}, keeper.Exported{Version: 1, State: l.State}, true))
+		x := keeper.Exported{Version: 1, State: l.State}
+		again, err := Parse(appendLine(nil, l.ID, []byte{1}, x, x, true))
 		require.NoError(t, err)
 		require.Equal(t, Line{ID: l.ID, Version: 1, State: l.State, ETag: keeper.ETag([]byte{1})}, again)
 	})

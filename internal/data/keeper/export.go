@@ -15,6 +15,10 @@ import (
 type Exporter interface {
 	// Export may be called many times on a new Keeper, which is not used for anything else.
 	Export(Stored) Exported
+	// WrittenBy reports whether a release has written an entity, apart from writes that were reverted. The first three
+	// arguments are the values under MetaKey, HistoryKey and StateKey. before is the key of the state before the
+	// release's first write, or nil if that is unknown. The result does not depend on the kind.
+	WrittenBy(meta, history, state []byte, release string) (before []byte, written bool)
 }
 
 // Stored has rows of one entity. It is sent between nodes.

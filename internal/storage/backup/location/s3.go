@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"path"
 	"strings"
 	"time"
@@ -64,11 +65,21 @@ func (b *bucket) request(ctx context.Context, timeout time.Duration, name string
 	if ctx.Err() != nil && err != nil {
 		err = context.Cause(ctx)
 	}
-	if err != nil {
-		return fmt.Errorf("%s at %s: %w", b.path(name), b.client.EndpointURL().Host, err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	reply, _ := errors.AsType[minio.ErrorResponse](err)
+	err = fmt.Errorf("%s at %s: %w", b.path(name), b.client.EndpointURL().Host, err)
+	if reply.StatusCode == http.StatusNotFound || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &ServerError{err}
 }
+
+// ServerError means that an S3 server cannot be reached or refuses a request, although the location may be right.
+type ServerError struct{ error }
+
+func (e *ServerError) Unwrap() error { return e.error }
 
 func (b *bucket) list(ctx context.Context) (files []Entry, err error) {
 	err = b.request(ctx, requestTimeout, "", func(ctx context.Context) error {
