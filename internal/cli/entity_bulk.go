@@ -14,8 +14,12 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 )
 
-func changeLine(v spec.ChangeView) string {
-	line := v.Shown() + ": " + v.Outcome
+func changeLine(v spec.ChangeView, dryRun bool) string {
+	line := v.Shown() + ": "
+	if dryRun && (v.Outcome == string(keeper.Reverted) || v.Outcome == string(keeper.Purged)) {
+		line += "would be "
+	}
+	line += v.Outcome
 	if v.Outcome == string(keeper.Reverted) {
 		line += fmt.Sprintf(" to the state of %s, by release %s", cmp.Or(v.Written, "an unknown time"),
 			cmp.Or(v.Release, "unknown"))
@@ -57,7 +61,7 @@ func (b *bulkRun) pages(do func(after string) (spec.ChangesView, error)) error {
 		for _, v := range page.Entities {
 			b.meter.show.End()
 			b.outcomes[keeper.Outcome(v.Outcome)]++
-			if err := b.print(v, changeLine(v)); err != nil {
+			if err := b.print(v, changeLine(v, b.dryRun)); err != nil {
 				return err
 			}
 		}

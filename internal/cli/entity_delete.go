@@ -71,7 +71,11 @@ func purgeOne(e entityCall, r spec.PurgeAllRequest) error {
 	} else if v.Outcome == string(keeper.Unchanged) {
 		return e.print(v, "nothing to purge: "+e.typ+" "+v.Shown()+" has no data")
 	}
-	return e.print(v, dryRunNote(r.DryRun)+"purged "+e.typ+" "+v.Shown(), purgeNote)
+	verb := "purged "
+	if r.DryRun {
+		verb = "would purge "
+	}
+	return e.print(v, dryRunNote(r.DryRun)+verb+e.typ+" "+v.Shown(), purgeNote)
 }
 
 func purgeAll(cmd *cobra.Command, c *client.Client, r spec.PurgeAllRequest, asJSON bool) (err error) {

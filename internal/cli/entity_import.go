@@ -3,10 +3,13 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -46,15 +49,32 @@ are listed, the other lines are imported, and the exit code is 1. Requires the a
 			defer f.Close()
 			in = f
 		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
 		im := &fileImport{
 			cmd: cmd, client: c, meter: newMeter(cmd), asJSON: *asJSON,
 			request: spec.ImportRequest{Type: sharding.TypeName(args[0]), Overwrite: *overwrite, DryRun: *dryRun},
 			total:   spec.ImportView{Failures: []spec.LineView{}},
 		}
-		err := im.run(in)
-		im.meter.show.End()
+		err := im.run(ctx, interruptible(ctx, in))
+		if im.meter.show.End(); err != nil && ctx.Err() != nil {
+			return command.WithHint(fmt.Errorf("the import was interrupted after %s (%s)",
+				command.Counted(im.lines(), "line"), im.counts()),
+				"run the same command again: it skips what is already there")
+		}
 		return im.finish(err)
 	})
+}
+
+// interruptible returns a reader that fails once ctx ends, even while it waits for a pipe or a terminal.
+func interruptible(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r
 }
 
 // importBytes is the size from which a batch of lines is sent.
@@ -72,9 +92,10 @@ type fileImport struct {
 	batch      []byte
 	numbers    []int           // in the file, of the lines of batch
 	unreadable []spec.LineView // lines among them that are not text
+	repeats    repeats
 }
 
-func (im *fileImport) run(in io.Reader) error {
+func (im *fileImport) run(ctx context.Context, in io.Reader) error {
 	for line, err := range savedtext.Lines(in, export.MaxLine) {
 		if err != nil {
 			return command.WithHint(err, "check the file, then run the same command again")
@@ -84,11 +105,12 @@ func (im *fileImport) run(in io.Reader) error {
 			im.unreadable = append(im.unreadable, spec.LineView{Line: line.Number, ChangeView: failure})
 		} else {
 			im.batch, im.numbers = append(append(im.batch, line.Text...), '\n'), append(im.numbers, line.Number)
+			im.repeats.note(line)
 		}
 		if len(im.numbers)+len(im.unreadable) < spec.MaxImportFailures && len(im.batch) < importBytes {
 			continue
 		}
-		if err := im.send(); err != nil {
+		if err := im.send(ctx); err != nil {
 			return err
 		}
 		if im.total.Rejected >= spec.MaxImportFailures && im.total.Rejected == im.lines() {
@@ -96,12 +118,12 @@ func (im *fileImport) run(in io.Reader) error {
 				"check the type, and that each line of the file is one JSON object")
 		}
 	}
-	return im.send()
+	return im.send(ctx)
 }
 
-func (im *fileImport) send() error {
+func (im *fileImport) send(ctx context.Context) error {
 	body := append([]byte("\ufeff"), im.batch...) // the mark keeps the node from guessing another encoding
-	v, err := im.client.Import(im.cmd.Context(), im.request, bytes.NewReader(body))
+	v, err := im.client.Import(ctx, im.request, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -111,6 +133,7 @@ func (im *fileImport) send() error {
 		}
 	}
 	failures := append(v.Failures, im.unreadable...)
+	failures = im.repeats.annotate(failures, im.request.DryRun)
 	slices.SortFunc(failures, func(a, b spec.LineView) int { return cmp.Compare(a.Line, b.Line) })
 	t := &im.total
 	t.Created, t.Replaced, t.Unchanged = t.Created+v.Created, t.Replaced+v.Replaced, t.Unchanged+v.Unchanged
@@ -126,7 +149,7 @@ func (im *fileImport) send() error {
 }
 
 func (im *fileImport) report(f spec.LineView) error {
-	if im.asJSON {
+	if im.asJSON && f.Outcome != repeatWarning {
 		if len(im.total.Failures) < spec.MaxImportFailures {
 			im.total.Failures = append(im.total.Failures, f)
 		}
@@ -172,7 +195,8 @@ func (im *fileImport) finish(failure error) (err error) {
 	}
 	hint := "correct the file, then run the same command again"
 	if im.total.Conflicts > 0 {
-		hint += "; --overwrite replaces states that differ"
+		hint += "; if entities have changed since an export, export and edit them again; " +
+			"--overwrite discards their present states"
 	}
 	err = fmt.Errorf("%s of %d cannot be imported", command.Counted(failed, "line"), im.lines())
 	return command.WithHint(err, hint)

@@ -16,7 +16,19 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-const revertNote = "Sends, effects, alarms and log entries are not undone"
+// revertNotes say what a revert discards, and what it leaves.
+func revertNotes(r spec.RevertAllRequest) []string {
+	notes := []string{"Sends, effects, alarms and log entries are not undone"}
+	if r.WrittenBy == "" {
+		return append(notes, "a revert discards all later writes to an entity, correct ones too")
+	}
+	return append(notes, "a revert discards all of the release's writes to an entity, correct ones too",
+		"to keep those, repair only the damaged fields instead: "+repairSteps(r))
+}
+
+func repairSteps(r spec.RevertAllRequest) string {
+	return fmt.Sprintf("drover entity export %s --written-by %s, then edit and import", r.Type, r.WrittenBy)
+}
 
 func newRevertCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -25,9 +37,13 @@ func newRevertCommand() *cobra.Command {
 		Long: `Put the entities of a type, or one of them, back to a state from their history. Roll back a bad
 release first, or it will write again. Sends, effects, alarms and log entries are not undone.
 
+--written-by discards all of the release's writes, correct ones too. To keep those, repair only the
+damaged fields: see drover entity export --written-by.
+
 An entity is listed and left alone if it has no earlier state, or with --written-by, if another
-release has changed it since. Repeating the command resumes it. --written-by drover:revert undoes
-every revert that is still in the history. Requires the admin token.`,
+release has changed it since. The latter is a conflict, and the exit code is 1. Repeating the command
+resumes it. --written-by drover:revert undoes every revert that is still in the history. Requires the
+admin token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
   drover entity revert ticket t1 --to 2026-03-01T14:30:00Z`,
 		Args: command.Wants("TYPE", "[ID]"),
@@ -67,7 +83,7 @@ every revert that is still in the history. Requires the admin token.`,
 		if err != nil {
 			return err
 		}
-		return e.print(v, dryRunNote(r.DryRun)+changeLine(v), revertNote)
+		return e.print(v, slices.Insert(revertNotes(r), 0, dryRunNote(r.DryRun)+changeLine(v, r.DryRun))...)
 	})
 }
 
@@ -88,12 +104,13 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 	if err != nil {
 		return err
 	}
-	notes := []string{revertNote}
-	if run.outcomes[keeper.Conflict] > 0 {
-		notes = append(notes, "next: repair the conflicts with entity history and entity put, "+
-			"or discard their later writes with --force")
+	err = run.finish(revertNotes(r),
+		keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected)
+	if n := run.outcomes[keeper.Conflict]; err == nil && n > 0 {
+		return command.WithHint(fmt.Errorf("the revert is incomplete: it leaves %s", command.Counted(n, "conflict")),
+			"repair them with "+repairSteps(r)+"; or discard their later writes with --force")
 	}
-	return run.finish(notes, keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected)
+	return err
 }
 
 // unknownRelease is the error for a release that no entity knows of.

@@ -1,0 +1,91 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+)
+
+// answering returns the URL of a server that has one answer to every request.
+func answering(t *testing.T, status int, body string) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		io.WriteString(w, body)
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestExitCodesOfBackupsAndRevert(t *testing.T) {
+	const revert = "entity revert t --written-by 2"
+	for _, c := range []struct {
+		line, reply string
+		code        int
+	}{
+		{"cluster backups", `{"to":"d","every":"1h","warnings":["w"]}`, 0},
+		{"cluster backups", `{"to":"d","every":"1h","warnings":["w"],"failing":true}`, command.ExitFailure},
+		{revert, `{"releases":["2"],"entities":[{"id":"a","outcome":"no-earlier-state"}]}`, 0},
+		{revert, `{"releases":["2"],"entities":[{"id":"a","outcome":"conflict"}]}`, command.ExitFailure},
+	} {
+		for _, format := range []string{"", " --json"} {
+			args := strings.Fields(c.line + format + " --address " + answering(t, http.StatusOK, c.reply))
+			assert.Equal(t, c.code, run(args, nil, io.Discard, io.Discard), "%s%s: %s", c.line, format, c.reply)
+		}
+	}
+}
+
+func TestHintAfterARefusalByS3(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+	t.Setenv("AWS_REGION", "us-east-1")
+	endpoint := answering(t, http.StatusForbidden, "<Error><Code>SignatureDoesNotMatch</Code></Error>")
+	for _, line := range []string{"cluster backup", "cluster restore", "entity export t --from"} {
+		var out bytes.Buffer
+		node := answering(t, http.StatusOK, string(archive(t)))
+		args := strings.Fields(line + " s3://bucket/p --endpoint " + endpoint + " --address " + node)
+		assert.Equal(t, command.ExitFailure, run(args, nil, io.Discard, &out))
+		assert.Contains(t, out.String(), "AWS_SECRET_ACCESS_KEY", line)
+	}
+}
+
+// A signal ends an import that waits for the node, or for its input.
+func TestSignalDuringAnImport(t *testing.T) {
+	for _, waitsForInput := range []bool{false, true} {
+		var batches atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if io.Copy(io.Discard, r.Body); batches.Add(1) == 1 {
+				io.WriteString(w, `{"created":1000}`)
+				return
+			}
+			syscall.Kill(syscall.Getpid(), syscall.SIGTERM)
+			<-r.Context().Done()
+		}))
+		in, input := io.Pipe()
+		go func() {
+			if waitsForInput {
+				io.WriteString(input, "{}\n")
+				syscall.Kill(syscall.Getpid(), syscall.SIGTERM)
+			} else {
+				io.WriteString(input, strings.Repeat("{}\n", 2*spec.MaxImportFailures))
+			}
+		}()
+		var out bytes.Buffer
+		code := run([]string{"entity", "import", "t", "-", "--address", server.URL}, in, io.Discard, &out)
+		assert.Equal(t, command.ExitFailure, code)
+		assert.Contains(t, out.String(), map[bool]string{false: "1000 lines", true: "0 lines"}[waitsForInput])
+		in.Close()
+		server.Close()
+	}
+}
