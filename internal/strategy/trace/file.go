@@ -198,6 +198,7 @@ func (f *file) parse(r *row, fields *[roles]string) (role int, err error) {
 type style struct {
 	decimalPoint, decimalComma bool
 	dayFirst, monthFirst       bool
+	times, compactTimes        int // rows, and those whose time looks like a compact date
 }
 
 // findStyle reads the whole file once more, the first time that it is needed.
@@ -211,6 +212,10 @@ func (f *file) findStyle() *style {
 			}
 			f.style.noteNumber(fields[timeColumn])
 			f.style.noteDate(timeText(fields))
+			f.style.times++
+			if _, compact, _ := f.header.parseCompact(fields[timeColumn]); compact {
+				f.style.compactTimes++
+			}
 			return nil
 		})
 	}

@@ -2,6 +2,8 @@ package trace
 
 import (
 	"maps"
+	"math"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -39,6 +41,27 @@ func (h heavyKeys) add(key string, count float64) {
 		return *n <= 0
 	})
 }
+
+// maxDistinct bounds distinctKeys, whose error is then about 1%.
+const maxDistinct = 1 << 14
+
+// distinctKeys counts keys: exactly if they are few, and otherwise from a sample.
+type distinctKeys struct {
+	hashes map[uint64]struct{}
+	zeros  int // the sample has the hashes with at least so many leading zeros
+}
+
+func (d *distinctKeys) add(key string) {
+	if hash := xxhash.Sum64String(key); bits.LeadingZeros64(hash) >= d.zeros {
+		d.hashes[hash] = struct{}{}
+	}
+	if len(d.hashes) > maxDistinct {
+		d.zeros++
+		maps.DeleteFunc(d.hashes, func(hash uint64, _ struct{}) bool { return bits.LeadingZeros64(hash) < d.zeros })
+	}
+}
+
+func (d *distinctKeys) count() float64 { return math.Ldexp(float64(len(d.hashes)), d.zeros) }
 
 // maxSized is how many entities' sizes are followed.
 const maxSized = 100_000

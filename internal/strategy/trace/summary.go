@@ -9,8 +9,12 @@ import (
 	"time"
 )
 
-// shownKeys is how many of the busiest keys a summary has.
-const shownKeys = 5
+const (
+	// shownKeys is how many of the busiest keys a summary has at most.
+	shownKeys = 5
+	// minKeyShare is the least share of a key in a summary. It exceeds 1/heavyKeyCount, so no busier key was missed.
+	minKeyShare = 0.001
+)
 
 // Summary says how a trace was read, and how skewed its traffic is.
 type Summary struct {
@@ -22,10 +26,11 @@ type Summary struct {
 	Rounds   int               `json:"rounds"`
 	Shards   int               `json:"shards"`
 	// EstimatedSizes says that the shards' sizes come from a sample of the entities.
-	EstimatedSizes bool `json:"estimatedSizes"`
+	EstimatedSizes bool      `json:"estimatedSizes"`
+	Warnings       []Warning `json:"warnings,omitempty"`
 
 	KeySeparator      string  `json:"keySeparator"`
-	BusiestKeys       []Key   `json:"busiestKeys"` // empty in a trace of shards
+	BusiestKeys       []Key   `json:"busiestKeys"` // empty in a trace of shards, or of flat traffic
 	BusiestShard      int     `json:"busiestShard"`
 	BusiestShardShare float64 `json:"busiestShardShare"` // of all messages
 }
@@ -48,6 +53,9 @@ func (s *Summary) summarise(byShard []float64, keys heavyKeys) {
 		return cmp.Or(cmp.Compare(*keys[b], *keys[a]), cmp.Compare(a, b))
 	})
 	for _, key := range busiest[:min(len(busiest), shownKeys)] {
+		if *keys[key]/s.Messages < minKeyShare {
+			break
+		}
 		_, shard := locate(key, s.KeySeparator, s.Shards)
 		s.BusiestKeys = append(s.BusiestKeys, Key{Key: key, Shard: shard, Share: *keys[key] / s.Messages})
 	}
@@ -75,12 +83,17 @@ func (s *Summary) Text(nodes int) string {
 	} else if s.EstimatedSizes {
 		b.WriteString(" Sizes are estimated from a sample of the entities.")
 	}
+	for _, w := range s.Warnings {
+		b.WriteString("\n" + s.warningText(w))
+	}
 	if len(s.BusiestKeys) > 0 {
 		keys := make([]string, len(s.BusiestKeys))
 		for i, k := range s.BusiestKeys {
 			keys[i] = fmt.Sprintf("%s %.1f%%", quote(k.Key), 100*k.Share)
 		}
 		fmt.Fprintf(&b, "\nBusiest keys: %s.", strings.Join(keys, ", "))
+	} else if _, ok := s.Columns[roleNames[entityColumn]]; ok {
+		fmt.Fprintf(&b, "\nNo key has as much as %.1f%% of the messages.", 100*minKeyShare)
 	}
 	shares := s.BusiestShardShare * float64(nodes)
 	fmt.Fprintf(&b, "\nBusiest shard: %d, with %.1f%% of the messages, or %.2f times a node's fair share.\n",

@@ -44,7 +44,7 @@ func newTable(s *survey, h *header) *table {
 	speed := ceilDiv(seconds, most*secondsPerRound)
 	t.Summary = Summary{Rows: s.rows, Messages: s.messages, Seconds: seconds, Speed: speed, Shards: o.Shards,
 		Rounds: int(ceilDiv(seconds, speed*secondsPerRound)), Columns: h.used(), KeySeparator: o.KeySeparator,
-		EstimatedSizes: s.sample.threshold > 0}
+		EstimatedSizes: s.sample.threshold > 0, Warnings: s.warnings()}
 	t.rates = grid(t.Rounds*secondsPerRound+2, o.Shards) // changes may lie just after the end
 	if h.at[bytesColumn] >= 0 {
 		t.sizes = grid(t.Rounds, o.Shards)

@@ -24,6 +24,7 @@ type timeKind string
 
 const (
 	numberTime timeKind = "a number"
+	digitsTime timeKind = "a date such as 20260131"
 	clockTime  timeKind = "a time without a date"
 	localTime  timeKind = "a time without a zone"
 	zonedTime  timeKind = "a time with a zone"
@@ -64,7 +65,11 @@ var layouts = sync.OnceValue(func() (all []layout) {
 		}
 		all = append(all, layout{date, localTime})
 	}
-	add("20060102T150405")
+	for _, between := range []string{"T", " ", "-", "_"} {
+		for _, clock := range []string{"150405", "1504", "15:04:05", "15:04"} {
+			add(compactDay + between + clock)
+		}
+	}
 	add(time.ANSIC)
 	all = append(all, layout{time.UnixDate, zonedTime})
 	for _, clock := range clocks {
@@ -108,7 +113,11 @@ func timeText(fields *[roles]string) string {
 
 // time returns a row's time in whole seconds since some origin.
 func (f *file) time(fields *[roles]string) (int64, error) {
-	p, text := &f.times, timeText(fields)
+	p := &f.times
+	text, err := f.header.joinCompact(fields[dateColumn], timeText(fields))
+	if err != nil {
+		return 0, err
+	}
 	if text == p.text {
 		return p.second, nil
 	}
@@ -126,6 +135,9 @@ func (f *file) time(fields *[roles]string) (int64, error) {
 }
 
 func (f *file) parseTime(text string) (int64, timeKind, error) {
+	if second, ok, err := f.compactTime(text); ok {
+		return second, digitsTime, err
+	}
 	if !strings.ContainsAny(text, ":/-T") && !numericDate.MatchString(text) {
 		if second, err := f.numericTime(text); !errors.Is(err, errNumber) {
 			return second, numberTime, err
@@ -183,11 +195,6 @@ func (f *file) yearFirst(text string) (string, error) {
 // numericTime reads a time that is a number. Without a unit in the header, its size tells whether it counts seconds, or
 // milliseconds, microseconds or nanoseconds since 1970.
 func (f *file) numericTime(text string) (int64, error) {
-	if len(text) == len("20060102150405") && f.header.unit == 0 && text[0] == '2' { // as milliseconds, after 2600
-		if t, err := time.Parse("20060102150405", text); err == nil {
-			return t.Unix(), nil
-		}
-	}
 	// Three decimals are milliseconds, unless other numbers show that the separator groups thousands.
 	x, err := parseNumber(text, func() (bool, error) {
 		if s := f.findStyle(); s.decimalPoint != s.decimalComma {

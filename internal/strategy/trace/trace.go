@@ -107,7 +107,8 @@ func read(f *file, o Options) (*Trace, error) {
 	if err := checkColumns(o.Columns); err != nil {
 		return nil, err
 	}
-	s := &survey{options: o, keys: heavyKeys{}, sample: newSizeSample()}
+	s := &survey{options: o, keys: heavyKeys{}, sample: newSizeSample(),
+		distinct: distinctKeys{hashes: map[uint64]struct{}{}}}
 	if err := f.each(s.add); err != nil {
 		return nil, err
 	}
@@ -132,6 +133,8 @@ type survey struct {
 	earliest            []int64 // distinct seconds, ascending
 	shards, shardsLine  int     // one more than the highest shard number
 	keys                heavyKeys
+	distinct            distinctKeys
+	separated           int // rows whose ID contains the key separator
 	sample              *sizeSample
 }
 
@@ -153,6 +156,9 @@ func (s *survey) add(r *row) error {
 		return nil
 	}
 	key, _ := locate(r.entity, s.options.KeySeparator, 1)
+	if s.distinct.add(key); key != r.entity {
+		s.separated++
+	}
 	if s.keys.add(key, r.count); r.hasBytes {
 		s.sample.add(r.entity, r.bytes)
 	}
