@@ -9,6 +9,8 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
+
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/tetratelabs/wazero/experimental"
 
 	"github.com/droverhq/drover/host/internal/fuel"
@@ -166,6 +168,10 @@ func (in *instance) ask(f api.Function, input []byte, most uint32) ([]byte, erro
 	packed, err := in.invoke(f, ptr, uint32(len(input)))
 	if err != nil {
 		return nil, err
+	}
+	if n := uint32(packed); n > most && f == in.rebalance {
+		return nil, badOutput("an answer of %d bytes: at most %d are taken, of which the memo may have %d, see "+
+			"docs/strategies/sandbox.md", n, most, pluginapi.MaxMemo)
 	}
 	out, err := in.take(packed, most)
 	if err != nil {

@@ -38,6 +38,17 @@ func TestMemoIsRecordedAndBounded(t *testing.T) {
 	require.Equal(t, host.VerdictOutput, s.Call(t.Context(), pluginapi.OpRebalance, snap, nil, 0).Record.Verdict)
 }
 
+// A warm-up that returns a bad answer has neither panicked nor looped.
+func TestAdviceForABadWarmUp(t *testing.T) {
+	for name, verdict := range map[string]host.Verdict{"cbor": host.VerdictOutput, "recursion": host.VerdictDepth} {
+		_, err := runtimeFor(t, host.Interpreter).Load(t.Context(), fixture(t, "admission/warm-up-failed."+name),
+			host.Limits{}, nil)
+		var refused *host.RefusedError
+		require.ErrorAs(t, err, &refused)
+		require.Equal(t, verdict.Fix(), refused.Findings[0].Fix)
+	}
+}
+
 // An older module may have used the key for something else.
 func TestMemoOfAnotherKindIsSkipped(t *testing.T) {
 	plan, err := pluginapi.DecodePlan([]byte("\xa2\x64memo\x61x\x65moves\x80"))

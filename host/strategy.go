@@ -171,6 +171,9 @@ func (m *Module) refusal(rule Rule, err error) error {
 		return err
 	}
 	findings := append([]Finding{finding(rule, "%v", err)}, m.findings...)
+	if rule == RuleWarmUp && (call.Verdict == VerdictOutput || call.Verdict == VerdictDepth) {
+		findings[0].Fix = call.Verdict.Fix() // the rule's own is about panics and loops
+	}
 	// A program's runtime is set up by the _start that nobody calls: whatever it
 	// fails in, that is why, and building it otherwise is the fix.
 	if i := slices.IndexFunc(findings, func(f Finding) bool { return f.Rule == RuleCommandModule }); i >= 0 {

@@ -47,6 +47,7 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 		{`first = 1`, `first = `, `x.toml:2:9: not TOML: `},
 		{`expect = { moves = [[1, "c"]] }`, `moves = []`, `moves: unknown key: it belongs in the table expect`},
 		{`expect = { moves = [[1, "c"]] }`, "[scenario.expect]\nseed = 1", `it belongs before the table expect`},
+		{`expect = { moves = [[1, "c"]] }`, `expect.memo = "01"`, `memo: unknown key: a memo cannot be checked`},
 		{`first = 1`, `fist = 1`, `x.toml:2:1: fist: unknown key: did you mean "first"?`},
 		{`first = 1`, `op = "play"`,
 			`x.toml:2:1: op: unknown key: only keys shared by all scenarios may precede [[scenario]]`},

@@ -64,8 +64,10 @@ func (p *parser) unknownKeys(t *table, known []string) {
 		case slices.Contains(known, key):
 		case slices.Contains(known, "expect") && isExpectation(key):
 			p.unknown(t, key, nil, "it belongs in the table expect")
+		case strings.HasSuffix(t.path, "expect") && key == "memo":
+			p.unknown(t, key, nil, "a memo cannot be checked: expect the reason or the moves of a later step")
 		case strings.HasSuffix(t.path, "expect") && (key == "op" || key == "events" || slices.Contains(inputKeys, key)):
-			p.unknown(t, key, nil, "it belongs before the table expect")
+			p.unknown(t, key, nil, "it cannot be checked; as an input, it belongs before the table expect")
 		default:
 			p.unknown(t, key, known, "known here are "+strings.Join(known, ", "))
 		}
