@@ -1,7 +1,9 @@
 package harness_test
 
 import (
+	"encoding/binary"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -42,6 +44,46 @@ func TestMemoIsCarried(t *testing.T) {
 	a, err := s.Rebalance(t.Context(), c.Memo([]byte{7}))
 	require.NoError(t, err)
 	assert.Equal(t, []byte{1, 7}, memoOf(t, c.After(a)))
+}
+
+// waiting moves shard 0 to the second node ten seconds after its first call. Its memo holds that time, and with ticks
+// also changes in every call.
+type waiting struct {
+	pluginapi.OneByOne
+	ticks bool
+}
+
+func (w waiting) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	since := s.Now
+	if len(s.Memo) > 0 {
+		since = binary.LittleEndian.Uint64(s.Memo)
+	}
+	plan := pluginapi.Plan{Memo: binary.LittleEndian.AppendUint64(nil, since)}
+	if w.ticks {
+		plan.Memo = binary.LittleEndian.AppendUint64(plan.Memo, s.Now)
+	}
+	if s.Now >= since+10_000 && s.OwnerOf(0) == 0 {
+		plan.Moves = []pluginapi.Move{{Shard: 0, Target: 1}}
+	}
+	return plan, nil
+}
+
+// A strategy with a memo may be waiting, so quiet rounds end a simulation much later. They still end it.
+func TestStrategyThatWaitsByItsMemo(t *testing.T) {
+	for _, ticks := range []bool{false, true} {
+		s, c := harness.Native(t, "waiting", waiting{ticks: ticks}), harness.NewCluster(2, 4).AllOn("a")
+		for rounds, played := range map[int]int{50: 50, 100_000: 111} {
+			run, err := lab.Simulate(t.Context(), s, c, lab.Options{Rounds: rounds})
+			require.NoError(t, err)
+			assert.Equal(t, []int{11, 1, played}, []int{run.Settled, run.Moves, len(run.Rounds)})
+		}
+		run, err := lab.Simulate(t.Context(), s, c, lab.Options{Rounds: 200, MemoQuiet: math.MaxInt})
+		require.NoError(t, err)
+		assert.Len(t, run.Rounds, 200)
+		assert.True(t, run.Memo)
+		assert.NoError(t, s.Settles(t.Context(), c, 11))
+		assert.Error(t, s.Settles(t.Context(), c, 9))
+	}
 }
 
 func TestBacktestGivesAStrategyItsOwnMemo(t *testing.T) {

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -93,6 +94,9 @@ type Options struct {
 	Events  []Event // in any order
 	Handoff int     // how many rounds a shard is busy when it moves; 0: it is there before the next round
 	Quiet   int     // it ends once nothing has changed for so many rounds and no event is left; 0 is 3
+	// MemoQuiet raises Quiet once the strategy has left a memo, by which it may be waiting; 0 is 100. It only delays
+	// the end: a run that reaches Rounds has settled if its last Quiet rounds had no change.
+	MemoQuiet int
 
 	Watch func(round, most int) // is told of each round before it is played, and how many there are at most; may be nil
 
@@ -154,6 +158,8 @@ type Run struct {
 	Cycles  []Cycle `json:"cycles"` // in order, at most one from events to the next ones
 	Moves   int     `json:"moves"`  // of rebalances
 	Homes   int     `json:"homes"`
+	// Memo reports that a rebalance of a simulation left a memo, so the strategy may yet move after the last round.
+	Memo bool `json:"memo,omitempty"`
 
 	End *Cluster `json:"-"` // the cluster after the last round
 	// failed is the first answer that was a failure, and about what.
@@ -197,7 +203,11 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 	}
 	w.seen[w.key()] = 0
 	for n := 1; n <= o.Rounds; n++ {
-		if w.meter == nil && n > last && len(w.due) == 0 && n > w.run.Settled+o.Quiet {
+		quiet := o.Quiet
+		if run.Memo {
+			quiet = max(quiet, cmp.Or(o.MemoQuiet, 100))
+		}
+		if w.meter == nil && n > last && len(w.due) == 0 && n-w.run.Settled > quiet {
 			break
 		}
 		if o.Watch != nil {
@@ -682,6 +692,7 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 	}
 	w.run.note(r, a, w.c)
 	w.c.remember(a)
+	w.run.Memo = w.run.Memo || len(a.Memo) > 0
 	a.Moves = slices.DeleteFunc(a.Moves, func(m Move) bool { return w.awaitsStability(m, r.Number) })
 	if w.c.narrowed() {
 		a.Standbys = nil

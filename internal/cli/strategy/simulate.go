@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,7 +59,8 @@ func newStrategySimulateCommand() *cobra.Command {
 		Short: "Simulate a strategy as nodes join, leave and crash",
 		Long: `Simulate a strategy as nodes join, leave and crash, and chart the shards per node over time. Each
 round applies its events, allocates the shards that have no owner, and calls the strategy to
-rebalance. The simulation stops when nothing changes any more.
+rebalance. The simulation stops when nothing changes any more. A strategy that keeps a memo may be
+waiting, so it plays all rounds.
 
 Define the cluster and its events with flags or with a scenario file (docs/strategies/scenarios.md),
 whose expectations are ignored. An event is 'ROUND KIND [NODE]', followed by any of the attributes
@@ -401,6 +403,7 @@ func (r *simulateResult) run(cmd *cobra.Command, s *lab.Strategy, play *scenario
 	defer p.End()
 	for i := range play.Steps {
 		play.Steps[i].Play.Watch = func(round, most int) { p.At(round, most, "rounds") }
+		play.Steps[i].Play.MemoQuiet = math.MaxInt // all rounds, so that the user can always ask for more
 	}
 	run, err := play.Play(cmd.Context(), s)
 	if err != nil {

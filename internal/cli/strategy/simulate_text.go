@@ -233,6 +233,10 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 			line("", "%s", printable(cut(text, textLine)))
 		}
 	}
+	if r.Memo && r.Load == nil && r.Settled >= 0 {
+		line("memo", "the strategy keeps one, so it may still move after round %d: to see, raise --rounds or the "+
+			"scenario's rounds", len(r.Rounds))
+	}
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
