@@ -148,6 +148,25 @@ func TestBacktestOfFailures(t *testing.T) {
 	drover(t, 1, "strategy", "backtest", none, "builtin:hash")
 }
 
+// A shadow's calls are marked in the list. They decided nothing, so backtest leaves them out.
+func TestRecordsOfAShadow(t *testing.T) {
+	dir, recs := t.TempDir(), calls(t, nil)
+	recs[1].Shadow = true // it ran out of fuel
+	write(t, dir, recs...)
+	out, _ := drover(t, 0, "strategy", "replay", dir, "--list", "--json")
+	var list struct{ Records []struct{ Shadow bool } }
+	require.NoError(t, json.Unmarshal([]byte(out), &list))
+	assert.Equal(t, []struct{ Shadow bool }{{false}, {true}}, list.Records)
+
+	for _, more := range [][]string{nil, {"--last", "1"}} {
+		out, _ = drover(t, 0, append([]string{"strategy", "backtest", dir, smallStrategy, "--json"}, more...)...)
+		var res struct{ Total, RecordedFailed, ShadowCalls int }
+		require.NoError(t, json.Unmarshal([]byte(out), &res))
+		assert.Equal(t, []int{1, 0, 1}, []int{res.Total, res.RecordedFailed, res.ShadowCalls})
+	}
+	drover(t, 1, "strategy", "backtest", dir, smallStrategy, "--record", "failed")
+}
+
 func TestBacktestUsage(t *testing.T) {
 	dir, _ := dataDir(t)
 	for want, args := range map[string][]string{

@@ -63,6 +63,7 @@ type BacktestResult struct {
 	BothFailed     int               `json:"bothFailed"`
 	NotCompared    int               `json:"notCompared"`
 	Unreadable     int               `json:"unreadable"`
+	ShadowCalls    int               `json:"shadowCalls,omitempty"` // left out, and not in Total
 	Recorded       decidedFigures    `json:"recorded"`
 	Candidate      decidedFigures    `json:"candidate"`
 	Findings       []backtestFinding `json:"findings"`
@@ -71,7 +72,7 @@ type BacktestResult struct {
 }
 
 func newStrategyBacktestCommand() *cobra.Command {
-	f, choice, config := callFlags{repeat: 1}, recordChoice{}, ""
+	f, choice, config := callFlags{repeat: 1}, recordChoice{skipShadows: true}, ""
 	cmd := &cobra.Command{
 		Use:   "backtest DATA_DIR|FILE FILE|builtin:NAME",
 		Short: "Compare a strategy's decisions with recorded ones",
@@ -81,7 +82,7 @@ and the resulting balance.
 
 Records are read from a node's data_dir, even while the node is running, or from a file written by
 "drover strategy replay --export". The strategy uses the recorded configuration unless you set
---strategy-config.
+--strategy-config. Calls of shadows decided nothing, and are left out.
 
 Each call is evaluated independently, against the cluster as it was recorded. To see the cumulative
 effect of different decisions, use "drover strategy compare --records".
@@ -147,6 +148,7 @@ func (res *BacktestResult) run(cmd *cobra.Command, choice *recordChoice, s *lab.
 		}
 		return res.take(cmd.Context(), s, e, config)
 	})
+	res.ShadowCalls = choice.skipped
 	res.Recorded.sum()
 	res.Candidate.sum()
 	return err
@@ -250,6 +252,9 @@ func (res *BacktestResult) print(w io.Writer, name string) error {
 		if more.n > 0 {
 			fmt.Fprintf(&b, ", %d %s", more.n, more.what)
 		}
+	}
+	if res.ShadowCalls > 0 {
+		fmt.Fprintf(&b, "; %s left out", command.Counted(res.ShadowCalls, "shadow call"))
 	}
 	b.WriteString("\n\n")
 	if err := command.WriteText(w, b.String()); err != nil {

@@ -21,6 +21,9 @@ type recordChoice struct {
 	record string // digest of an input, its beginning, or failed
 	last   int
 	module host.Digest // those of one module; zero: of any
+
+	skipShadows bool // leave out the calls of shadows
+	skipped     int  // how many of those each has passed over
 }
 
 func (r *recordChoice) flags(cmd *cobra.Command) {
@@ -73,7 +76,13 @@ func (r *recordChoice) named(rec *host.Record) bool {
 
 // wanted says whether a record is asked for, but for --last. One that cannot be read may be, unless that is one record
 // alone.
-func (r *recordChoice) wanted(e records.Entry) bool {
+func (r *recordChoice) wanted(e records.Entry) bool { return r.matches(e) && !r.skips(e) }
+
+func (r *recordChoice) skips(e records.Entry) bool {
+	return r.skipShadows && e.Err == nil && e.Record.Shadow
+}
+
+func (r *recordChoice) matches(e records.Entry) bool {
 	if e.Err != nil {
 		return r.record == ""
 	}
@@ -136,6 +145,9 @@ func (r *recordChoice) each(f func(e records.Entry, n, all int) error) error {
 		if r.module != (host.Digest{}) {
 			what += " of module " + r.module.String()
 		}
+		if r.skipShadows {
+			what += " (calls of shadows are left out)"
+		}
 		if s.unreadable > 0 {
 			what += fmt.Sprintf("; %s could not be read: see --list without --record",
 				command.Counted(s.unreadable, "record"))
@@ -146,6 +158,9 @@ func (r *recordChoice) each(f func(e records.Entry, n, all int) error) error {
 	}
 	n := 0
 	return records.Read(r.path, func(e records.Entry) error {
+		if r.skips(e) && r.matches(e) && (r.last == 0 || e.Number >= s.from) {
+			r.skipped++
+		}
 		if !r.wanted(e) || e.Number < s.from || e.Number > s.to {
 			return nil
 		}

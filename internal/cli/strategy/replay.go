@@ -56,6 +56,7 @@ type recordView struct {
 	TimeUs      int64        `json:"timeUs"`
 	Verdict     host.Verdict `json:"verdict"`
 	Error       *string      `json:"error"`
+	Shadow      bool         `json:"shadow,omitempty"`
 }
 
 // replayFinding is a record that is not the same, or cannot be said to be.
@@ -69,6 +70,7 @@ type replayFinding struct {
 	Outcome     string               `json:"outcome"` // differs, not-comparable, not-replayed, unreadable
 	Reason      *string              `json:"reason"`
 	Differences []records.Difference `json:"differences"`
+	Shadow      bool                 `json:"shadow,omitempty"`
 }
 
 const unreadable = "unreadable"
@@ -165,7 +167,7 @@ func viewOf(e records.Entry) recordView {
 	v := recordView{Record: e.Number, Started: r.Started.UTC(), Type: r.Type, Op: r.Op.String(), Strategy: r.Strategy,
 		Digest: digestOrNull(r.Digest), CostModel: r.CostModel,
 		InputDigest: r.InputDigest, Fuel: r.Fuel, FuelLimit: r.FuelLimit, MemoryPages: r.Pages,
-		TimeUs: r.Elapsed.Microseconds(), Verdict: r.Verdict, Error: orNull(r.Error)}
+		TimeUs: r.Elapsed.Microseconds(), Verdict: r.Verdict, Error: orNull(r.Error), Shadow: r.Shadow}
 	if r.Input != nil {
 		n := len(r.Input)
 		v.InputBytes = &n
@@ -175,6 +177,13 @@ func viewOf(e records.Entry) recordView {
 		v.OutputBytes = &n
 	}
 	return v
+}
+
+func markShadow(strategy string, shadow bool) string {
+	if shadow {
+		return strategy + " (shadow)"
+	}
+	return strategy
 }
 
 func digestOrNull(d host.Digest) *host.Digest {
@@ -192,6 +201,7 @@ func findingOf(e records.Entry, outcome, reason string, differences []records.Di
 	if r := e.Record; r != nil {
 		at, op := r.Started.UTC(), r.Op.String()
 		f.Started, f.Type, f.Op, f.Strategy, f.Digest = &at, &r.Type, &op, &r.Strategy, digestOrNull(r.Digest)
+		f.Shadow = r.Shadow
 	}
 	return f
 }
@@ -224,8 +234,8 @@ func (r *replayRequest) printList(w io.Writer) error {
 				f := uint64(*v.Fuel)
 				fuel = &f
 			}
-			row(fmt.Sprint(v.Record), v.Started.Format(time.RFC3339), v.Type, v.Op, v.Strategy, v.Verdict.String(),
-				units(fuel), micros(&us), command.ShortDigest(v.InputDigest.String()), digest)
+			row(fmt.Sprint(v.Record), v.Started.Format(time.RFC3339), v.Type, v.Op, markShadow(v.Strategy, v.Shadow),
+				v.Verdict.String(), units(fuel), micros(&us), command.ShortDigest(v.InputDigest.String()), digest)
 		}
 	})
 	return errors.Join(err, printFindings(w, list.Findings))
@@ -417,8 +427,8 @@ func (f *replayFinding) head() string {
 		if f.Digest != nil {
 			digest = command.ShortDigest(f.Digest.String())
 		}
-		fmt.Fprintf(&b, " (%s of %s by %s, %s, at %s)", *f.Op, client.Printable(*f.Type), client.Printable(*f.Strategy),
-			digest, f.Started.Format(time.RFC3339))
+		fmt.Fprintf(&b, " (%s of %s by %s, %s, at %s)", *f.Op, client.Printable(*f.Type),
+			markShadow(client.Printable(*f.Strategy), f.Shadow), digest, f.Started.Format(time.RFC3339))
 	}
 	b.WriteString("\n")
 	if f.Reason != nil {
