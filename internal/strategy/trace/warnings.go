@@ -29,5 +29,6 @@ func (s *Summary) warningText(w Warning) string {
 			"\nCheck the separator and the entity column.", quote(s.KeySeparator))
 	}
 	return fmt.Sprintf("Warning: nearly every row has its own ID in the column %s. If that numbers the rows or "+
-		"requests,\nname the column of the entities, as in entity=customer.", quote(s.Columns[roleNames[entityColumn]]))
+		"requests,\nname the column of the entities, as in entity=customer.",
+		quote(s.Columns[roleNames[entityColumn]]))
 }
