@@ -30,6 +30,7 @@ func TestReshardingIsBounded(t *testing.T) {
 		}
 		r.flushAll()
 		require.Len(t, seen, entities)
-		require.ErrorContains(t, r.add(Page{Rows: []Row{{Key: []byte("due")}}}, Type{Shards: shards}), "belongs to no entity")
+		require.ErrorContains(t, r.add(Page{Rows: []Row{{Key: []byte("due")}}}, Type{Shards: shards}),
+			"belongs to no entity")
 	}
 }
