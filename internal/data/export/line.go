@@ -16,6 +16,9 @@ import (
 // appendLine appends the line of an entity, unless there is nothing to show. row is the value of its state's row.
 // States and entries are copied as text, so that their numbers stay exact.
 func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, service bool) []byte {
+	if x.Unreadable == "" && before.Unreadable != "" {
+		x.Unreadable = "the state before the release: " + before.Unreadable
+	}
 	if x.State == nil && before.State == nil && len(x.Log) == 0 && x.Unreadable == "" {
 		return b
 	}
