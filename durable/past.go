@@ -166,7 +166,10 @@ func (e *entity) supersede(release string, always bool, out *output) {
 	l, states, now := e.ownLineage(), e.savedStates(), millis(e.meta.Now)
 	switch recent := len(states) > 0 && now-states[len(states)-1].Replaced < saveInterval; {
 	case retention == 0:
-		now = 0
+		// Saved states remain after the history is turned off. None of them is the state before this write.
+		if now = 0; len(states) > 0 && (always || l.release != release) {
+			e.trimPast(out)
+		}
 	case !e.hasStateRow():
 		if len(states) > 0 { // records that it was deleted, and by whom
 			e.save(nil, out)

@@ -20,6 +20,7 @@ type dataRig struct {
 	t    *testing.T
 	kind sharding.Kind
 	seq  uint64 // of the next request's key; 0: it has none
+	off  bool   // the type has no history
 }
 
 func (r *dataRig) Batches() bool                           { return true }
@@ -27,7 +28,6 @@ func (r *dataRig) Run() uint64                             { return 1 }
 func (r *dataRig) Slow() bool                              { return false }
 func (r *dataRig) Panicked(value any, _ []byte)            { panic(value) }
 func (r *dataRig) DataActive() bool                        { return true }
-func (r *dataRig) History() time.Duration                  { return time.Hour }
 func (r *dataRig) DiskFull() bool                          { return false }
 func (r *dataRig) ID() string                              { return "a" }
 func (r *dataRig) Type() sharding.TypeName                 { return "t" }
@@ -35,6 +35,13 @@ func (r *dataRig) IsAsk() bool                             { return true }
 func (r *dataRig) Logger() *slog.Logger                    { return slog.New(slog.DiscardHandler) }
 func (r *dataRig) Value(key any) any                       { return context.Background().Value(key) }
 func (r *dataRig) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, r.seq }
+
+func (r *dataRig) History() time.Duration {
+	if r.off {
+		return 0
+	}
+	return time.Hour
+}
 
 func (r *dataRig) handle(payload []byte) sharding.Outcome {
 	e := r.kind.NewKeeper().(*entity)
@@ -113,6 +120,25 @@ func TestHistoryKeepsTheStoredBytes(t *testing.T) {
 	assert.Equal(t, keeper.Reverted, r.data(keeper.DataRequest{Op: keeper.Revert, Number: 1}).Outcome)
 	assert.Equal(t, jsonPayload([]byte("7")), r.handle(jsonCommand("add", []byte("0"))).Reply)
 	assert.Equal(t, keeper.Rejected, r.data(keeper.DataRequest{Op: keeper.Revert, Number: 2}).Outcome)
+}
+
+// A state that was replaced while the history was off is not saved, and an older one must not be taken for it.
+func TestNoEarlierStateAcrossAGapInTheHistory(t *testing.T) {
+	r, add := &dataRig{t: t, kind: tallyKind(1)}, jsonCommand("add", []byte("1"))
+	r.handle(add)
+	r.handle(add)
+	r.off = true
+	r.handle(add)
+	require.Equal(t, keeper.Replaced, r.data(keeper.DataRequest{Op: keeper.Put, State: []byte(`{"N":9}`)}).Outcome)
+	r.off = false
+
+	meta, _ := r.Row([]byte(keeper.MetaKey))
+	history, _ := r.Row([]byte(keeper.HistoryKey))
+	state, _ := r.Row([]byte(keeper.StateKey))
+	before, written := new(entity).WrittenBy(meta, history, state, keeper.ByPut)
+	assert.True(t, written)
+	assert.Nil(t, before)
+	assert.Equal(t, keeper.NoEarlierState, r.data(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByPut}).Outcome)
 }
 
 // No request makes an entity panic, or leaves it unreadable.
