@@ -67,6 +67,10 @@ func TestRestoreRefusesAnEmptyScheduledBackup(t *testing.T) {
 	out, code := against(n, "cluster", "restore", dir)
 	assert.Equal(t, 1, code, out)
 	assert.Empty(t, n.Calls())
+	out, code = against(n, "entity", "export", "cart", "--from", dir)
+	assert.Equal(t, 1, code, out)
+	out, code = against(n, "entity", "export", "cart", "--from", dir, "--cluster", cluster)
+	assert.Zero(t, code, out)
 	out, code = against(n, "cluster", "restore", dir, "--cluster", cluster)
 	assert.Zero(t, code, out)
 }

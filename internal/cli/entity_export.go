@@ -88,6 +88,13 @@ func exportBackup(
 		}
 		defer f.Close()
 		in, location = f.Reader(), f.Path
+		if f.Ambiguous {
+			// The export reports a damaged backup.
+			sum, err := readBackup(f.Reader(), meterOf(cmd, "checking", uint64(f.Size)))
+			if err == nil && sum.Rows == 0 {
+				return emptyNewest(f.Path)
+			}
+		}
 	}
 	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log, WrittenBy: r.WrittenBy})
 	if p, ok := errors.AsType[*problem.Error](err); ok {

@@ -56,8 +56,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 				"nothing was restored: use another copy or backup")
 		}
 		if f.Ambiguous && sum.Rows == 0 {
-			return command.WithHint(fmt.Errorf("the newest backup, %s, is empty: a new cluster with [backup] has "+
-				"probably taken it", f.Path), "name the backup to restore; drover cluster backups LOCATION lists them")
+			return emptyNewest(f.Path)
 		}
 		if *check {
 			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Path, "is whole", sum)
@@ -68,6 +67,12 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		}
 		return tellRestored(cmd.OutOrStdout(), *asJSON, f.Path, *only, sum)
 	})
+}
+
+// emptyNewest is the error for an ambiguous backup without rows.
+func emptyNewest(path string) error {
+	return command.WithHint(fmt.Errorf("the newest backup, %s, is empty: a new cluster with [backup] has "+
+		"probably taken it", path), "name the backup to use; drover cluster backups LOCATION lists them")
 }
 
 // tellRestored summarizes a backup, and lists only the types that were restored.
