@@ -193,7 +193,7 @@ func TestMillionMoves(t *testing.T) {
 		s := load(t, e, fixture(t, "attack/million-moves"), host.Limits{Budget: time.Minute, MemoryPages: 100})
 		res := rebalance(s)
 		require.ErrorIs(t, res.Err, host.ErrOutput)
-		require.ErrorContains(t, res.Err, "3000012 bytes: at most 68096")
+		require.ErrorContains(t, res.Err, "3000012 bytes: at most 133632")
 		require.Empty(t, res.Plan.Moves)
 		t.Logf("%s: %s", e, res.Record.Elapsed)
 	}
