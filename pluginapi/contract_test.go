@@ -224,7 +224,7 @@ func TestMutationsAreRefused(t *testing.T) {
 			assert.Error(t, err, "decoder")
 		})
 	}
-	optional := []any{"waiting", "pinned", "standby", "standby2", "joining", "load", "config"}
+	optional := []any{"waiting", "pinned", "standby", "standby2", "joining", "load", "config", "memo"}
 	for key := range generic(t, full()).(map[any]any) {
 		if !slices.Contains(optional, key) {
 			mutate(fmt.Sprintf("without %v", key), func(m map[any]any) { delete(m, key) })
