@@ -224,7 +224,7 @@ func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *outp
 		if a.Refused != nil {
 			refused(s.Retry, s.failure(a.Refused), out)
 		}
-		if a.Refused != nil && s.Effect == "" {
+		if a.Refused != nil && s.Effect == "" && a.Refused.Code != codeSkipped { // an operator knows of a skip
 			out.Undelivered = append(out.Undelivered, s.failure(fmt.Errorf("%s: %w", a.Refused.Code, a.Refused)))
 		}
 		out.write(gone(keyOf(rowOpen, s.number)))
