@@ -197,6 +197,7 @@ func BenchmarkImportAndExport(b *testing.B) {
 		require.True(b, err == nil && !seen[i] && string(line.State.Doc) == ticketDoc(i), line.ID)
 		seen[i] = true
 	}
+	require.NoError(b, lines.Err())
 	require.False(b, slices.Contains(seen, false))
 
 	measure("client", func() {
