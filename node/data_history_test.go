@@ -150,7 +150,8 @@ func TestExportOfWhatAReleaseHasWritten(t *testing.T) {
 func TestHistoryOverTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		d := newDesk(t).keepHistory(80*time.Second, 1).open("a")
-		var times []time.Time
+		var times []time.Time // of the replies
+		began := time.Now().Truncate(time.Millisecond)
 		for i := range 5 {
 			d.run("1", "t", fmt.Sprint(1000+i))
 			times = append(times, time.Now())
@@ -167,7 +168,9 @@ func TestHistoryOverTime(t *testing.T) {
 		requireKind(t, problem.Conflict, err)
 		v, err := revert(spec.RevertRequest{To: times[2].Format(time.RFC3339Nano)})
 		require.NoError(t, err)
-		assert.Equal(t, spec.MillisText(times[0].UnixMilli()), v.Written)
+		written, err := time.Parse(time.RFC3339, v.Written)
+		require.NoError(t, err)
+		assert.WithinRange(t, written, began, times[0])
 		assert.Equal(t, "1000", d.states("ticket")["t"])
 
 		require.Contains(t, string(d.backUp()), "1004")
