@@ -11,9 +11,9 @@ import (
 // Limit bounds the units of work that are inside a resource, and adapts that bound to the resource's latency.
 //
 // By Little's law, a resource that completes a load of n units in the time t meets a target latency with a load of
-// n × target / t. That is the next size. It is exact for a saturated resource, and a lower bound for any other. A small
-// constant is added, so that the nodes which share a resource converge to equal shares. In a service, callers overtake
-// background work, so the load of a sample is only what has completed during its stay.
+// n × target / t. That is the next size. It is exact for a saturated resource, and a lower bound for any other. A
+// small constant is added, so that the nodes which share a resource converge to equal shares. In a service, callers
+// overtake background work, so the load of a sample is only what has completed during its stay.
 //
 // The target is the baseline, which is the lowest latency seen, plus as much again or queueingDelay. The baseline rises
 // when it can be measured anew: while the load is low, or when even the floor misses the target. In the latter case the
@@ -165,11 +165,18 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 	w.latency += units * float64(capped)
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
-	if now.Sub(w.began) >= windowLength {
+	if l.windowComplete(now) {
 		l.endWindow(now)
 	} else if l.hasRoom() && l.size < l.maxSize() {
 		l.size = max(l.size, l.fit())
 	}
+}
+
+// windowComplete reports whether the samples are enough to set the size. A service returns its small calls first, so
+// its window lasts until half of the mean load has completed, or for the target.
+func (l *Limit) windowComplete(now sharding.Instant) bool {
+	w, elapsed := &l.window, now.Sub(l.window.began)
+	return elapsed >= windowLength && (l.isStore || 2*w.units >= w.load/w.units || elapsed >= l.target)
 }
 
 // rebase adopts a baseline, which was measured while work was waiting if busy is set.
@@ -289,10 +296,14 @@ func (l *Limit) TurnsAfter(turns int, took time.Duration) int {
 	return max(int(math.Ceil(fit)), 1)
 }
 
-func (l *Limit) hold() time.Duration { return max(minHold, 2*l.latency, 2*l.baseline) }
+// overdue returns the time after which work has taken much longer than other work does.
+func (l *Limit) overdue() time.Duration { return max(minHold, 2*l.latency, 2*l.baseline) }
+
+// hold returns how long a place lasts at least. It covers the target, or work that is on time would no longer count.
+func (l *Limit) hold() time.Duration { return max(l.overdue(), l.target) }
 
 // stalled reports whether work waits for a resource that has stopped completing any.
-func (l *Limit) stalled() bool { return l.silence > l.hold() }
+func (l *Limit) stalled() bool { return l.silence > l.overdue() }
 
 // settling reports whether the size is catching up with the resource, so that the rate of admissions says little.
 func (l *Limit) settling() bool { return l.ramping || float64(l.total) > 1.5*l.size }

@@ -96,6 +96,34 @@ func TestPlacesThatHangExpire(t *testing.T) {
 	assert.Zero(t, l.Held())
 }
 
+func TestPlacesOutlastTheTarget(t *testing.T) {
+	l := NewServiceLimit(4, 256)
+	l.Expect(0)
+	l.trial.target = 1600 * time.Millisecond
+	l.Observe(1, Place{units: 1, load: 1}, 0, 100*time.Millisecond)
+	l.Take(Caller, 64)
+	for range l.target / (10 * time.Millisecond) {
+		l.tick(10 * time.Millisecond)
+	}
+	assert.Equal(t, 64, l.Held(), "the limit would admit as much again")
+}
+
+// Calls with few turns return first. Their latency says little while most of the turns are still in a large call.
+func TestSmallCallsAloneDoNotEndAWindow(t *testing.T) {
+	l := NewServiceLimit(4, 256)
+	l.Expect(0)
+	start := sharding.Instant(time.Hour)
+	l.Observe(start, Place{units: 1, load: 1}, 0, 100*time.Millisecond)
+	l.Observe(start.Add(windowLength), Place{units: 1, load: 1}, 0, 100*time.Millisecond)
+	l.completed += 100
+	for i := range 3 {
+		l.Observe(start.Add(time.Duration(2+i)*windowLength), Place{units: 1, load: 20}, 0, 200*time.Millisecond)
+	}
+	assert.Equal(t, 100*time.Millisecond, l.latency)
+	l.Observe(start.Add(5*windowLength), Place{units: 17, load: 20}, 0, 500*time.Millisecond)
+	assert.Greater(t, l.latency, 400*time.Millisecond)
+}
+
 func TestStoreThatCommitsNothingLetsReadersIn(t *testing.T) {
 	l := NewStoreLimit()
 	for waited := time.Duration(0); waited < storeOutage; waited += minHold {
