@@ -165,19 +165,16 @@ func (l *Limit) Observe(now sharding.Instant, p Place, extra int, latency time.D
 	w.latency += units * float64(capped)
 	w.peak = max(w.peak, int(p.load))
 	l.silence = 0
-	if l.windowComplete(now) {
+	if elapsed := now.Sub(w.began); elapsed >= windowLength && (l.sampled() || elapsed >= l.target) {
 		l.endWindow(now)
-	} else if l.hasRoom() && l.size < l.maxSize() {
+	} else if l.sampled() && l.hasRoom() && l.size < l.maxSize() {
 		l.size = max(l.size, l.fit())
 	}
 }
 
-// windowComplete reports whether the samples are enough to set the size. A service returns its small calls first, so
-// its window lasts until half of the mean load has completed, or for the target.
-func (l *Limit) windowComplete(now sharding.Instant) bool {
-	w, elapsed := &l.window, now.Sub(l.window.began)
-	return elapsed >= windowLength && (l.isStore || 2*w.units >= w.load/w.units || elapsed >= l.target)
-}
+// sampled reports whether the window's samples are enough to set the size. A service returns its small calls first, so
+// their latency counts only once half of the mean load has completed.
+func (l *Limit) sampled() bool { return l.isStore || 2*l.window.units >= l.window.load/l.window.units }
 
 // rebase adopts a baseline, which was measured while work was waiting if busy is set.
 func (l *Limit) rebase(baseline time.Duration, busy bool) {

@@ -109,17 +109,19 @@ func TestPlacesOutlastTheTarget(t *testing.T) {
 }
 
 // Calls with few turns return first. Their latency says little while most of the turns are still in a large call.
-func TestSmallCallsAloneDoNotEndAWindow(t *testing.T) {
+func TestSmallCallsAloneDoNotSetTheSize(t *testing.T) {
 	l := NewServiceLimit(4, 256)
 	l.Expect(0)
 	start := sharding.Instant(time.Hour)
 	l.Observe(start, Place{units: 1, load: 1}, 0, 100*time.Millisecond)
 	l.Observe(start.Add(windowLength), Place{units: 1, load: 1}, 0, 100*time.Millisecond)
 	l.completed += 100
+	size := l.Size()
 	for i := range 3 {
 		l.Observe(start.Add(time.Duration(2+i)*windowLength), Place{units: 1, load: 20}, 0, 200*time.Millisecond)
 	}
 	assert.Equal(t, 100*time.Millisecond, l.latency)
+	assert.Equal(t, size, l.Size())
 	l.Observe(start.Add(5*windowLength), Place{units: 17, load: 20}, 0, 500*time.Millisecond)
 	assert.Greater(t, l.latency, 400*time.Millisecond)
 }
