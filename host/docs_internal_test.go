@@ -78,8 +78,8 @@ A node compiles one module at a time. [Initialisation](abi.md#lifecycle) may use
 in the interpreter). The warm-up is then repeated within the fuel limit of one call.
 
 A swap loads the module before activating it. A leader may still have to load the active strategy, for example after
-restarting without its compilation cache. Only that strategy's calls wait. An allocation waits until loading completes or
-fails; a rebalance waits for up to 2 s, and then moves nothing. Built-in strategies run natively in the meantime.
+restarting without its compilation cache. Only that strategy's calls wait. An allocation waits until loading completes
+or fails; a rebalance waits for up to 2 s, and then moves nothing. Built-in strategies run natively in the meantime.
 
 Load errors do not count as strategy failures. The node retries after a second if the module was unavailable, or after
 a minute if it was rejected.
@@ -153,7 +153,8 @@ func TestContractIsDocumented(t *testing.T) {
 		}
 	}
 	got := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[a-z_0-9.`, ]+`) \\| (\\(.*?|memory|see WASI) \\| ").FindAllStringSubmatch(string(page), -1) {
+	rows := regexp.MustCompile("(?m)^\\| (`[a-z_0-9.`, ]+`) \\| (\\(.*?|memory|see WASI) \\| ")
+	for _, row := range rows.FindAllStringSubmatch(string(page), -1) {
 		for name := range strings.SplitSeq(row[1], ", ") {
 			name = strings.Trim(name, "`")
 			got[name] = row[2]

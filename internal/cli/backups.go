@@ -49,8 +49,8 @@ func newBackupsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backups [LOCATION]",
 		Short: "List backups, and show the state of the scheduled ones",
-		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups in its
-location. With a directory or an s3:// URL, list the backups there; that needs no cluster.
+		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups
+in its location. With a directory or an s3:// URL, list the backups there; that needs no cluster.
 
 The exit code is 1 if backups are failing or overdue, or cannot be listed.`,
 		Example: "  drover cluster backups\n  drover cluster backups s3://bucket/drover",

@@ -211,14 +211,16 @@ func (c *nothingLost) excused(m *message) bool {
 		return c.missedSplit(m) || slices.ContainsFunc(c.excuses, func(e Disturbed) bool {
 			return e.Kind == DisturbedProcess && e.A == m.in && e.Global <= to
 		})
-	case region.DeadOvertaken: // the shard had changed hands without handoff, and the sender's map may be as old as that
+	case region.DeadOvertaken:
+		// The shard changed owners without a handoff, and the sender's map may be as old as that.
 		held := *m // a child's hold ends early for the same reasons as that of a new owner
 		if held.reason = region.DeadLate; c.missedSplit(m) || c.nearSwitch(m) && c.excused(&held) {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
 		from -= oldMap + c.bounds.cutOff
-	case region.DeadLate: // a hold ended early with a stream or member that had gone, and the sender's map was as old as that
+	case region.DeadLate:
+		// A hold ended early because a stream or member was gone, and the sender's map was as old as that.
 		from -= oldMap
 	}
 	involved := map[sharding.Member]bool{m.Member: true}
@@ -495,8 +497,8 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 			ch.After.Copies.Target == was.Preferred {
 			return "" // it returns to a node that has restarted
 		}
-		if c.passes[d.Pass] != e.PlanMoves.Type && d.Cause != protocol.CauseDrain && d.Cause != protocol.CauseOperator &&
-			d.Cause != protocol.CausePrefer && d.Cause != protocol.CauseColocate {
+		if c.passes[d.Pass] != e.PlanMoves.Type && d.Cause != protocol.CauseDrain &&
+			d.Cause != protocol.CauseOperator && d.Cause != protocol.CausePrefer && d.Cause != protocol.CauseColocate {
 			return fmt.Sprintf("no pass, drain or operator asked for it (cause %q, pass %d)", d.Cause, d.Pass)
 		}
 	case protocol.KindAssignHomes:

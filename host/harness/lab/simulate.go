@@ -98,7 +98,8 @@ type Options struct {
 	// the end: a run that reaches Rounds has settled if its last Quiet rounds had no change.
 	MemoQuiet int
 
-	Watch func(round, most int) // is told of each round before it is played, and how many there are at most; may be nil
+	// Watch, if not nil, is called before each round, with the maximum number of rounds.
+	Watch func(round, most int)
 
 	// Workload, if not nil, replaces the load of the shards in each round, from round 1 on: with what it actually is,
 	// and with what their owners report of it. No figure may be unknown, and Age is the simulator's. Traffic is judged
@@ -139,7 +140,9 @@ type Round struct {
 }
 
 func newRound(n int) Round {
-	return Round{Number: n, Events: []Event{}, Homes: []Home{}, Moves: []Move{}, Fuel: new(int64), Failures: []string{}}
+	return Round{
+		Number: n, Events: []Event{}, Homes: []Home{}, Moves: []Move{}, Fuel: new(int64), Failures: []string{},
+	}
 }
 
 // Cycle is a strategy that comes back to where it was, with nothing having happened to the cluster in between.
@@ -576,7 +579,8 @@ func (w *world) needy() []uint32 {
 // goes tells whether a node is handing off its shards.
 func (c *Cluster) goes(node int) bool {
 	state := c.s.Nodes[node].State
-	return c.forbids(node) || !c.candidate[node] && (state == pluginapi.StateLeaving || state == pluginapi.StateDraining)
+	leaves := state == pluginapi.StateLeaving || state == pluginapi.StateDraining
+	return c.forbids(node) || !c.candidate[node] && leaves
 }
 
 // fixed is the set of the shards that nobody may move: busy and waiting ones.
