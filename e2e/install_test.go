@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/zip"
+
+	"github.com/droverhq/drover/internal/base/buildinfo"
 )
 
 // TestLongInstalledWithoutACheckout does what README.md tells somebody who has Go and no checkout: it installs the
@@ -24,7 +26,7 @@ import (
 // takes the place of the network.
 func TestLongInstalledWithoutACheckout(t *testing.T) {
 	beside(t)
-	const version = "v0.0.0-test"
+	const version = buildinfo.Release
 	home := t.TempDir()
 	readme := read(t, "../README.md")
 	bin := filepath.Join(home, "go", "bin")

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/base/buildinfo"
 )
 
 // One commit gives the same bytes in another place and time zone, from older files, and for users whose new files
@@ -27,13 +29,15 @@ func TestSameBytes(t *testing.T) {
 	for _, how := range []string{"umask 022; export TZ=UTC", "umask 077; export TZ=Asia/Tokyo; " + old} {
 		clone := filepath.Join(t.TempDir(), "drover")
 		require.NoError(t, exec.Command("git", "clone", "--quiet", "..", clone).Run())
-		build := exec.Command("sh", "-ec", how+"; make dist VERSION=v1.0.0")
+		build := exec.Command("sh", "-ec", how+"; scripts/dist.sh")
 		build.Dir = clone
 		build.Env = append(os.Environ(), "TARGETS=linux/"+runtime.GOARCH, "OUT=")
 		out, err := build.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		text, err := os.ReadFile(filepath.Join(clone, "dist", "SHA256SUMS"))
 		require.NoError(t, err)
+		require.Contains(t, string(text), " drover_"+buildinfo.Release+"_linux_", "the archive")
+		require.Contains(t, string(text), " drover_"+buildinfo.Release[1:]+"_", "the Debian package")
 		sums = append(sums, string(text))
 	}
 	require.Equal(t, sums[0], sums[1])

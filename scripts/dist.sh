@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Makes what is released, below dist/: an archive for each system, a Debian package for each Linux, and SHA256SUMS.
 #
-#   scripts/dist.sh VERSION
+#   scripts/dist.sh [VERSION]
 #
+# VERSION defaults to the release in internal/base/buildinfo. Give one only for a pre-release, such as v0.5.0-rc.1.
 # TARGETS takes others than all systems, such as "linux/amd64"; OUT takes another folder than dist. The same commit,
 # version and Go release give the same bytes anywhere: paths are trimmed, times are those of the commit, and files are
 # sorted. GZIP_LEVEL=1 compresses much faster than a release's 9.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-version=${1:?which version? make dist VERSION=v1.0.0}
+version=${1:-$(sed -n 's/^const Release = "\(.*\)"$/\1/p' internal/base/buildinfo/buildinfo.go)}
 targets=${TARGETS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64}
 level=${GZIP_LEVEL:-9}
 out=$(realpath -m "${OUT:-dist}")
@@ -64,7 +65,8 @@ archive() { # folder of the program
     --format=ustar -C "$parts" -cf - "$name" | gzip -n "-$level" >"$out/$name.tar.gz"
 }
 
-# Debian's versions begin with a digit, and 1.0.0~rc.1 comes before 1.0.0.
+# Debian's versions begin with a digit, and 1.0.0~rc.1 comes before 1.0.0. A version that is only a commit
+# becomes 0~COMMIT, which comes before every release.
 debian_version() {
   local v
   v=$(sed -E 's/^v([0-9])/\1/; s/-(alpha|beta|rc|pre)/~\1/' <<<"$version")

@@ -29,7 +29,7 @@ func newVersionCommand() *cobra.Command {
 func versionText() string {
 	info := buildinfo.Get()
 	about := info.Go + ", " + info.Platform
-	if info.Revision != "" { // the program that "go install" makes of a version has none
+	if info.Revision != "" { // "go install" of a release records none
 		about = info.Revision + ", " + about
 	}
 	return fmt.Sprintf("drover %s (%s)\n", info.Version, about)
