@@ -1,5 +1,3 @@
-// Package drover only holds source code for the command line. The API is in the packages node, durable, sharding and
-// their neighbours.
 package drover
 
 import (

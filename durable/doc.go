@@ -1,7 +1,7 @@
-// Package durable is for entities whose state survives: a restart, a move, a crash, a full disk.
+// Package durable defines entities whose state survives restarts, moves between nodes and crashes.
 //
-// An entity has a state, a plain Go type. What can be asked of it are commands. There is no call to save: what a
-// command has changed is kept before its answer leaves.
+// An entity's state is a plain Go type, and a [Command] reads or changes it. Each entity runs one command at a time.
+// There is no call to save: a command's changes are committed before its reply is sent.
 //
 //	type Cart struct{ Items map[string]int }
 //
@@ -17,9 +17,16 @@
 //
 //	kind := durable.New("cart", durable.Options[Cart]{}, durable.On(Add, add))
 //
-// If a command returns an error, or panics, the entity is as it was before, and nothing that the command wanted to
-// send leaves. Keep makes an exception.
+// If a command returns an error or panics, its changes are rolled back and nothing is sent. [Keep] makes an exception.
 //
-// Give the kind to a node, and name it as the entity of a [[type]]. Its key persistence says where the state lives.
-// Package durabletest runs kinds without a node.
+// A command can also start work, which is committed together with the state:
+//
+//   - [Command.Send] sends a command to another entity.
+//   - [Command.At] sets an alarm.
+//   - [Effect.Start] calls an outside system, with retries.
+//   - [Turn.Append] adds an entry to the entity's log.
+//
+// To host a kind, pass it to [github.com/droverhq/drover/node.New], and name it as the entity of a type in node.toml.
+// The type's persistence says where the state is stored. [github.com/droverhq/drover/durable/service] serves a kind to
+// the stock binary instead, and [github.com/droverhq/drover/durable/durabletest] runs it in tests.
 package durable

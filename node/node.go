@@ -1,9 +1,17 @@
-// Package node is a Drover node: it puts the parts together and owns their life. A program that hosts entities of its
-// own embeds it:
+// Package node runs a Drover node inside a Go program, so that the program can host its own entities and routees.
 //
 //	cfg, err := node.LoadConfig("node.toml", os.Args[1:], myKind)
 //	n, err := node.New(cfg, node.Options{}, myKind)
 //	err = n.Run(ctx)
+//
+// Make kinds with [github.com/droverhq/drover/durable.New], or with [sharding.NewKind] for entities in memory.
+// [LoadConfigWithTypes] declares their types in Go, so that no file is needed. [Node.Run] serves until its context
+// ends, and then hands the node's shards to the others.
+//
+// A [Node] is a [sharding.System]: once [Node.WaitReady] has returned, it reaches the entities on all nodes.
+// [Node.Routees] is the entry point for package [router].
+//
+// # Implementation
 //
 // This package only wires the components; their logic is in the packages below internal. start.go lists them in the
 // order in which they open. Run (run.go) closes them in reverse order, after a graceful shutdown (shutdown.go).

@@ -1,5 +1,7 @@
 // Package examples holds strategies to start from: those in its folders, and the project that "drover strategy new"
 // writes, which is one strategy in each language with what that needs of Drover beside it. It imports pluginapi alone.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Run "drover strategy new" instead.
 package examples
 
 import (

@@ -1,8 +1,8 @@
-// Package router spreads messages over the nodes of a cluster. Routees are handlers
-// that nodes register under a path; a router on any node picks a node for each message,
-// by one of five strategies, and the handler that this node has under the path gets it.
+// Package router spreads stateless work over the nodes of a cluster. A routee is a handler that nodes register under a
+// path. A router on any node picks a node for each message, by one of five strategies (see [Strategy]), and that node's
+// routee handles it.
 //
-//	hub := node.Routees()                                       // of package node
+//	hub := n.Routees() // n is a *node.Node
 //	resize := func(ctx context.Context, job Job) (Result, error) { … }
 //	hub.Register("/user/worker", router.Handler(resize), router.RouteeOptions{})
 //	workers, err := router.New[Job, Result](hub, "/user/worker", router.SmallestMailbox)

@@ -1,4 +1,6 @@
 // Package sdk holds the projects that "drover service new" writes. Its directories have the service libraries.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Run "drover service new" instead.
 package sdk
 
 import (

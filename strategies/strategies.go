@@ -1,5 +1,8 @@
 // Package strategies holds the built-in strategies: each once as a pure package, and as the wasm module built from it,
 // which is what a node runs. build.sh builds the modules, and SHA256SUMS tells their digests.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Name a built-in strategy in
+// node.toml instead, such as "builtin:balanced".
 package strategies
 
 import (

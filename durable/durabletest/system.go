@@ -1,5 +1,5 @@
-// Package durabletest runs entities that keep state without a node: one message after the other, on a clock that the
-// test moves, with restarts and faults where the test wants them.
+// Package durabletest tests durable entities without a node. A [System] runs one message at a time, on a clock that the
+// test advances, and restarts when the test says so. [EveryFault] repeats a test with faults.
 package durabletest
 
 import (

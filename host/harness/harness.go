@@ -1,9 +1,10 @@
-// Package harness is the test kit of people who write strategies: clusters built fluently, assertions
-// about what a strategy decides, and a suite that every right one passes, for modules and native
-// strategies alike (docs/strategies/harness.md). It is for tests; what needs none of testing is package lab.
+// Package harness tests placement strategies under "go test", both Go values and WebAssembly modules.
 //
-// An assertion fails the test and returns false; what it prints shows the
-// snapshot, the decision and what would have been right.
+// Load a strategy with [Native] or [Open], and describe a cluster with [NewCluster]. Then assert what the strategy
+// decides, for example with [Moves] or [Converges]. [Conformance] runs the checks that every strategy must pass, and
+// [Simulate] plays joins and crashes. Outside tests, use package [lab]. See docs/strategies/harness.md.
+//
+// A failed assertion fails the test and returns false. It prints the snapshot, the decision and what was expected.
 package harness
 
 import (

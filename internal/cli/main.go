@@ -1,8 +1,8 @@
 // Package cli is the command line of drover: flags, output and exit codes, nothing else. What a command does lives in
 // the packages it calls.
 //
-// Each command group has a file of its own with a constructor, newXCommand, listed in newRootCommand.
-// The strategy commands are in package strategy, and the code that all commands share is in package command.
+// Each command group has a file of its own with a constructor, newXCommand, listed in newRootCommand. The strategy and
+// service commands are in packages of those names, and the code that all commands share is in package command.
 package cli
 
 import "os"

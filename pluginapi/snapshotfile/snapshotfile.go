@@ -1,6 +1,9 @@
 // Package snapshotfile reads a strategy's input as people write it: CBOR as the contract says, or JSON of the same
 // shape in which nodes may be plain names, owners a list of node names, indices or null, and everything left out has a
 // default. It is for tools and tests on the host's side; a guest never imports it.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/host/harness] instead.
 package snapshotfile
 
 import (

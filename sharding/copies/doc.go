@@ -1,5 +1,8 @@
 // Package copies keeps the copies of shards equal. Moves of state, standbys and failover all rest on it.
 //
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/node] instead.
+//
 // One Machine runs on each node that has a store. It is pure: it reads no clock, starts no goroutine and touches
 // neither disk nor network. The replicated log says who owns a shard and which stores are in its set. The owner's
 // machine sends each record to the other copies while its own disk writes it:

@@ -1,6 +1,9 @@
-// Package founding decides once, among coordinators that start together and have no log yet, which cluster they
-// found: its ID and its first voters. It is a pure machine; package node runs it in a cluster, package simulation in
-// proofs.
+// Package founding decides once, among coordinators that start together and have no log yet, which cluster they found:
+// its ID and its first voters. It is a pure machine; internal/cluster/membership runs it in a cluster, and package
+// simulation in tests.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/node] instead.
 //
 // # The protocol
 //

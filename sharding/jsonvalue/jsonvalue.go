@@ -1,5 +1,8 @@
 // Package jsonvalue reads one JSON value into a Go type, as Drover does with what people and their programs send.
 // encoding/json fills the value, after a check that it will not drop or replace any part of the input.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/sharding] instead.
 package jsonvalue
 
 import (

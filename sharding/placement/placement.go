@@ -2,6 +2,9 @@
 // and holds the one rule for a single move that the host applies to an answer
 // and the coordinator applies again to a log entry. It also has the budget of
 // copied bytes. It is pure and imports pluginapi alone.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/host/harness] instead.
 package placement
 
 import (

@@ -1,6 +1,9 @@
-// Package protocol holds everything that crosses a process or a restart: node-to-node messages,
-// replicated log entries, records, with their encodings and versions (docs/internals/protocol.md).
-// It holds no behaviour: coordinator, region and transport give it meaning.
+// Package protocol holds the control messages, data frames and Raft log entries of a cluster, with their encodings and
+// versions (docs/internals/protocol.md). The messages of replication are in package copies. It holds no behaviour:
+// coordinator, region and transport give it meaning.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/node] instead.
 //
 // Control messages and log entries are CBOR with integer keys (core deterministic),
 // so fields can be added and unknown ones are skipped. Data frames, the hot path,

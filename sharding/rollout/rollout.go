@@ -2,6 +2,9 @@
 // admitted and stored on a majority of the voters, and then the entry that puts it to use is ordered. A step that
 // fails ends the change, and the strategy in force stays.
 //
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/node] instead.
+//
 // What a step takes, such as a compiler, a disk or a connection, is the shell's: that of internal/strategy/swap in a
 // cluster, that of package simulation in proofs.
 //

@@ -1,9 +1,12 @@
 // Package whereabouts says at which addresses a raft server may be reached.
 //
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/node] instead.
+//
 // Raft's log has an address for each server, and only a leader can change it. Servers that all come back at other
 // addresses would never find one another by the log, and so never have a leader. So a server is sought by its UUID:
-// where the members that name it say that they are, and then at the log's address. Package node dials what comes out,
-// and package simulation restarts servers at other addresses with the very same rule.
+// where the members that name it say that they are, and then at the log's address. Package internal/cluster/control
+// dials these addresses, and package simulation restarts servers at other addresses with the very same rule.
 package whereabouts
 
 import (

@@ -1,5 +1,8 @@
 // Package answers holds right answers of the built-in strategies: for an input, the decision. The same table is run
 // against the pure packages and against their wasm, so that the two cannot drift apart. It is for tests.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/host/harness] instead.
 package answers
 
 import (

@@ -1,6 +1,6 @@
-// Package scenario reads scenario files and plays them against a strategy: a cluster, what happens to it,
-// what the strategy is asked, and what it is expected to answer, as TOML (docs/strategies/scenarios.md). `drover
-// strategy test` and harness.Scenarios run them; it stands on package lab and imports no test library.
+// Package scenario reads scenario files and plays them against a placement strategy. A scenario is TOML that describes
+// a cluster, events and the expected decisions (docs/strategies/scenarios.md). "drover strategy test" and
+// harness.Scenarios use this package. It builds on package [lab], and imports no test library.
 //
 // Load and Parse check a file whole: every key that is not known, of the wrong type, or about
 // a node or shard that is not there is an *Error with its place. Scenario.Run plays one; what

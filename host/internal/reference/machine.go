@@ -1,7 +1,6 @@
-// Package reference is a slow and obvious interpreter of WebAssembly modules,
-// with fuel and call depth counted one operator at a time straight from spec
-// 1.3, and a generator of random modules. Together they are what the metering
-// rewrite and wazero's two engines are held against.
+// Package reference is a slow and obvious interpreter of WebAssembly modules, with fuel and call depth counted one
+// operator at a time, and a generator of random modules. Together they are what the metering rewrite and wazero's two
+// engines are held against.
 //
 // Only tests import it, and it imports wasmbin alone: it must share neither
 // tables nor code with package fuel, or a mistake there would agree with itself.

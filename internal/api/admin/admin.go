@@ -14,6 +14,10 @@
 //	backups.go     the state of scheduled backups
 //	rules.go       placement rules
 //	operations.go  drain, pause, move, pin, recover, forget and leave
+//	drain.go       draining one type
+//	drop.go        dropping a type
+//	reshard.go     resharding
+//	health.go      what keeps the cluster from serving
 //	settings.go    cluster-wide settings
 //	upgrade.go     the cluster version
 //	strategies.go  strategy deployment and status
@@ -22,8 +26,8 @@
 //	dashboard.go   overview, shard map, load and events
 //	overload.go    backlogs, waiting times, refusals and outliers
 //
-// Goroutines: Run uses two to log warnings about min_replicas and rules, and one until the replicas have caught up. A
-// view that queries several nodes uses one per node, bounded by a timeout.
+// Goroutines: Run uses two to log warnings about min_replicas and rules, one to watch for an unfinished restore, and
+// one until the replicas have caught up. A view that queries several nodes uses one per node, bounded by a timeout.
 package admin
 
 import (

@@ -1,6 +1,6 @@
 // Package entityadmin carries out an operator's requests on durable entities: it inspects, retries, skips and deletes
 // one entity's work, and lists the stuck work of the whole cluster. It reaches the cluster only through Cluster, and
-// imports neither the transport nor HTTP.
+// does not import the transport. It uses httpapi to register its operations.
 package entityadmin
 
 import (

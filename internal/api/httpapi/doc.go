@@ -6,6 +6,7 @@
 //
 // One table of both kinds of route (routes.go) drives the router, authorization and /openapi.json.
 //
-// Goroutines: those of net/http, and one that serves the listener, started by
-// Server.Serve and ended by Server.Shutdown.
+// Goroutines: those of net/http, and the caller of Server.Serve until Server.Shutdown. One reads each streamed batch,
+// one samples the processors while many connections are open (saturation.go), and one closes silent connections during
+// the shutdown.
 package httpapi

@@ -5,5 +5,6 @@
 //
 // NewTicker and UntilNext align periodic work, because waking an idle processor costs more than the work itself.
 //
-// This reports the memory and processors of the computer, or of the control group that limits the process.
+// The Machine from [This] reports the memory and processors of the computer, or of the control group that limits the
+// process.
 package sys

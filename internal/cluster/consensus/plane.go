@@ -8,7 +8,11 @@
 //   - the proposer: takes entries from the owner in order and hands them to raft, which may block;
 //   - the leadership watcher: compares raft's state and term with what the machine was told last;
 //   - the forwarder: passes the requests of other servers to raft;
-//   - the steward: on the leader, changes raft's membership one step at a time.
+//   - the steward: on the leader, changes raft's membership one step at a time;
+//   - the marker: records how much of the log is on disk (mark.go);
+//   - one for each replication pipeline, which reads its responses (pipeline.go).
+//
+// Short-lived ones perform disk writes and wait for raft, so that their callers can time out.
 package consensus
 
 import (

@@ -3,8 +3,8 @@
 // coordinator and the leases.
 //
 // Goroutines, which end with Close: one calls Config.OnChange, one reads Serf's events, one looks for members that are
-// missing (remember.go), one mends what Serf has wrong (mend.go). Each try to join has one, whose connections Close
-// ends.
+// missing (remember.go), one mends what Serf has wrong (mend.go), and two read the sockets (net.go). Each try to join
+// has one, whose connections Close ends.
 package gossip
 
 import (

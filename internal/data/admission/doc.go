@@ -1,5 +1,6 @@
 // Package admission decides which waiting work runs next on a node, and which requests the node refuses. It has no
-// clock, goroutine or lock: the entity runtime calls it, and its tests run it against a queueing model.
+// clock, goroutine or lock: the entity runtime calls it for messages, the HTTP server for new connections
+// (processors.go), and its tests run it against a queueing model.
 //
 // Past its capacity, a node keeps serving at that capacity by three rules:
 //

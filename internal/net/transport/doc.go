@@ -3,7 +3,7 @@
 // A node listens on one port. Each connection begins with a handshake (mutual TLS, or HMAC by the gossip key over
 // fresh nonces of both sides) that fixes the peer's sharding.Member, its cluster, its roles and the class of the
 // connection: see Class. What travels afterwards is not interpreted here, and nothing in a
-// payload says who sent it. The package imports sharding for Member alone, and is the only importer of grpc.
+// payload says who sent it. The package imports sharding only for IDs, and is a node's only importer of grpc.
 //
 // # Streams
 //

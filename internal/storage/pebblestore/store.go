@@ -9,7 +9,8 @@
 // acknowledged end with journal.ErrLost.
 //
 // Goroutines, all ended by Close: keep, which opens databases; persistReplicated; and for each database a writer,
-// tend, reclaim, and one that closes it.
+// tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One waits for space while the disk
+// is full, and one runs a repair.
 package pebblestore
 
 import (

@@ -12,6 +12,9 @@
 //
 // The SQL keeps to what distributed engines document: schema changes run outside transactions, a parameter that is cast
 // once is cast everywhere, and bytes other than the empty string are parameters.
+//
+// Goroutines: the writer; openLogs; watch, which verifies the open logs after a failover; the gauge; and seek, while
+// the database cannot be reached. Shared reads have short-lived ones.
 package postgres
 
 import (

@@ -1,6 +1,6 @@
-// Package runner keeps the strategies of a node's types compiled and ready,
-// fetches modules that are missing, and makes the calls that the coordinator asks
-// for. It decides nothing: every outcome goes back to the coordinator as an event.
+// Package runner keeps the strategies of a node's types compiled and ready, fetches modules that are missing, and
+// makes the calls that the coordinator asks for. It decides nothing: every outcome goes back to the coordinator as an
+// event. It also runs shadows (shadow.go), and keeps each strategy's memo between calls (memo.go).
 //
 // Goroutines: one for each module that is being prepared, or will be tried again, and each call under way, which
 // goes on with the shadow's once the decision is posted; Close waits for them, and for admissions under way.

@@ -1,5 +1,5 @@
-// Package trust judges whether a module may be the strategy of a type: by the digest that
-// node.toml pins, and by ed25519 signatures. It reads no file, and imports nothing of Drover.
+// Package trust judges whether a module may be the strategy of a type: by the digest that node.toml pins, and by
+// ed25519 signatures. It reads no file, and imports only package digest of Drover.
 package trust
 
 import (

@@ -1,4 +1,7 @@
 // Package conformance is the conformance service in Go. sdk/conformance/README.md specifies it.
+//
+// This package is part of Drover's implementation and is not meant to be imported. Use
+// [github.com/droverhq/drover/durable/service] instead.
 package conformance
 
 import (

@@ -1,5 +1,5 @@
-// Package httpapitest is a node for tests of what speaks HTTP: a counter type over a map,
-// and a small cluster that never changes by itself. It imports nothing of a real node.
+// Package httpapitest is a node for tests of what speaks HTTP: a counter type over a map, and a small cluster that
+// never changes by itself. It uses the types and errors of a real node, but starts none of its components.
 package httpapitest
 
 import (
