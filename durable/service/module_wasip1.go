@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"unsafe"
 
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -31,6 +32,7 @@ func Register(kind sharding.Kind, options ...Option) {
 	}
 	s.warmUp()
 	runtime.GC() // or each call would collect the garbage of initialisation
+	s.prime()
 	registered = s
 }
 
@@ -46,6 +48,21 @@ func (s *server) warmUp() {
 			_, _ = quiet.call(context.Background(), contract.AppendTurns(nil, "warm-up", []*contract.Entity{e}))
 		}
 	}
+}
+
+// prime refills what a collection empties: the pools of the JSON encoder, and the allocator's spans for small objects.
+// Every call starts from the saved memory, and would otherwise spend a sixth of a small turn on that.
+func (s *server) prime() {
+	_, _ = codec.JSON(nil, &s.description)
+	for size := 8; size <= 512; size += 8 {
+		primed.bytes, primed.pointers = make([]byte, size), make([]*byte, size/8)
+	}
+}
+
+// primed makes the allocations of prime escape to the heap.
+var primed struct {
+	bytes    []byte
+	pointers []*byte
 }
 
 func exit(reason any) {

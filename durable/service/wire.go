@@ -1,8 +1,8 @@
 package service
 
 import (
-	"bytes"
 	"encoding/json"
+	"math"
 	"strconv"
 	"unicode/utf8"
 
@@ -99,16 +99,33 @@ func (s *scanner) value() []byte {
 
 // text reads a string without escapes.
 func (s *scanner) text() string {
-	v := s.value()
-	if s.failed = s.failed || v[0] != '"' || bytes.IndexByte(v, '\\') >= 0 || !utf8.Valid(v); s.failed {
-		return ""
+	var high byte
+	if s.expect(`"`); !s.failed {
+		for i, c := range s.rest {
+			if c == '"' && (high < utf8.RuneSelf || utf8.Valid(s.rest[:i])) {
+				text := string(s.rest[:i])
+				s.rest = s.rest[i+1:]
+				return text
+			}
+			if high |= c; c == '"' || c == '\\' || c < ' ' {
+				break
+			}
+		}
 	}
-	return string(v[1 : len(v)-1])
+	s.failed = true
+	return ""
 }
 
-func (s *scanner) number(bits int) uint64 {
-	n, err := strconv.ParseUint(string(s.value()), 10, bits)
-	s.failed = s.failed || err != nil
+// number reads an integer without a sign that fits into so many bits.
+func (s *scanner) number(bits int) (n uint64) {
+	i := 0
+	for ; i < len(s.rest) && s.rest[i]-'0' <= 9; i++ {
+		digit := uint64(s.rest[i] - '0')
+		s.failed = s.failed || n > math.MaxUint64/10 || 10*n+digit < digit
+		n = 10*n + digit
+	}
+	s.failed = s.failed || i == 0 || i > 1 && s.rest[0] == '0' || n>>(bits-1) > 1
+	s.rest = s.rest[i:]
 	return n
 }
 

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"encoding/json"
 	"testing"
 
@@ -23,6 +24,12 @@ func FuzzScanTurns(f *testing.F) {
 		f.Add(usual[:i+1])
 	}
 	f.Add(contract.AppendTurns(nil, "cart", []*contract.Entity{{ID: `"`, Turns: []contract.Turn{{Alarm: "ring"}}}}))
+	for _, epoch := range []string{"18446744073709551616", "184467440737095516150", "01", "-1", "1.5", ""} {
+		f.Add(bytes.Replace(usual, []byte("18446744073709551615"), []byte(epoch), 1))
+	}
+	for _, id := range []string{"\xff", "a\nb", `\u0061`} {
+		f.Add(bytes.Replace(usual, []byte("größe"), []byte(id), 1))
+	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if got, ok := scanTurns(body); ok {
 			want := &contract.Request{}

@@ -29,6 +29,9 @@ import (
 // Programs that know no other numbers than floats write 100.0 or 1e2. Such a number is accepted where T wants an
 // integer.
 func Decode[T any](text []byte) (T, error) {
+	if v, ok := decodeInteger[T](text); ok {
+		return v, nil
+	}
 	v, err := decode[T](text, false)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		if _, ok := whole(strings.TrimPrefix(e.Value, "number ")); ok {
@@ -36,6 +39,31 @@ func Decode[T any](text []byte) (T, error) {
 		}
 	}
 	return v, err
+}
+
+// decodeInteger reads a short natural number into an int or an int64. In a module, reflection takes longer for that
+// than a small handler does.
+func decodeInteger[T any](text []byte) (v T, ok bool) {
+	const maxDigits = 9 // which fit into any int
+	if len(text) == 0 || len(text) > maxDigits || text[0] == '0' && len(text) > 1 {
+		return v, false
+	}
+	n := 0
+	for _, c := range text {
+		if c-'0' > 9 {
+			return v, false
+		}
+		n = 10*n + int(c-'0')
+	}
+	switch p := any(&v).(type) {
+	case *int:
+		*p = n
+	case *int64:
+		*p = int64(n)
+	default:
+		return v, false
+	}
+	return v, true
 }
 
 func decode[T any](text []byte, retry bool) (v T, err error) {

@@ -41,6 +41,20 @@ func TestTheRestStays(t *testing.T) {
 	require.ErrorContains(t, err, `unknown field "other"`)
 }
 
+func TestIntegersAreReadAsByTheGeneralPath(t *testing.T) {
+	texts := []string{"", "0", "00", "01", "7", "-7", "+7", "7 ", "1e2", "1:", "1/", "999999999", "9999999999"}
+	for _, text := range texts {
+		want, err := decode[int64]([]byte(text), false)
+		if got, ok := decodeInteger[int64]([]byte(text)); ok {
+			require.NoError(t, err, text)
+			require.Equal(t, want, got, text)
+		}
+	}
+	got, ok := decodeInteger[int]([]byte("42"))
+	require.True(t, ok)
+	require.Equal(t, 42, got)
+}
+
 func FuzzPlainNumbers(f *testing.F) {
 	f.Add([]byte(`{"a": [1.0, -2e3, 0.5, "1.0"]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {

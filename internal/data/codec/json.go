@@ -6,13 +6,25 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"strconv"
 	"unicode/utf8"
 )
 
 // JSON returns a new slice with head followed by the JSON of *v, without HTML escaping. It takes a pointer so that
 // marshalers with pointer receivers, such as that of big.Int, are called.
 func JSON(head []byte, v any) ([]byte, error) {
-	b := bytes.NewBuffer(append(make([]byte, 0, 64), head...))
+	start := append(make([]byte, 0, 64), head...)
+	switch v := v.(type) { // in a module, reflection takes longer for these than a small handler does
+	case *int64:
+		if v != nil {
+			return strconv.AppendInt(start, *v, 10), nil
+		}
+	case *int:
+		if v != nil {
+			return strconv.AppendInt(start, int64(*v), 10), nil
+		}
+	}
+	b := bytes.NewBuffer(start)
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
