@@ -122,6 +122,7 @@ failover: ## replication under single and paired faults (200 rounds), 1 GiB move
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart|Effects)' -e2e.long -e2e.bounds
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=0866833
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=228b8c0
 
 reshard: ## splits through 100 kills, of a shard of 1 GiB, and after an upgrade (needs the git history)
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestReshardThroughKills -e2e.rounds=100
@@ -144,6 +145,7 @@ bank: ## a million transfers between accounts, through kills, upgrades and a rol
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
 	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 \
 		-e2e.released=e9a7720
+	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.released=228b8c0
 
 backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL, SeaweedFS
 	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup|ScheduledBackups)' \

@@ -21,6 +21,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 var (
@@ -82,7 +84,7 @@ func TestLongSendsThroughUpgrade(t *testing.T) {
 	b.audit()
 	var v upgradeView
 	x.must(http.MethodGet, "/cluster/upgrade", nil, &v)
-	assert.GreaterOrEqual(t, v.Active, 4)
+	assert.EqualValues(t, protocol.Newest, v.Active)
 }
 
 // buildBank builds testdata/bank against the module in a directory.

@@ -52,7 +52,7 @@ func TestLongUpgradeToNodeLog(t *testing.T) {
 	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	var v upgradeView
 	a.must(http.MethodGet, "/cluster/upgrade", nil, &v)
-	require.GreaterOrEqual(t, v.Active, protocol.VersionOfBatches)
+	require.EqualValues(t, protocol.Newest, v.Active)
 	inTurn(crashInto(drover))
 	kept.awaitWrites()
 	kept.end()
