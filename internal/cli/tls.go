@@ -21,6 +21,7 @@ func newTLSCommand() *cobra.Command {
 	cmd := command.NewGroup("tls", "Create certificates for mutual TLS between nodes, and for HTTPS",
 		newTLSAuthorityCommand(),
 		newTLSCertCommand(),
+		newTLSCopyCommand(),
 	)
 	cmd.Long = cmd.Short + `.
 

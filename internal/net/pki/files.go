@@ -21,6 +21,9 @@ const (
 // fileName holds for node names that make a file name; it is what node.toml allows.
 var fileName = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}$`)
 
+// ErrNodeName marks a node name that cannot be used in a file name.
+var ErrNodeName = errors.New("node name")
+
 // Files are paths of what a command wrote.
 type Files struct {
 	Cert string `json:"cert"`
@@ -74,8 +77,8 @@ func CreateHTTP(ca, dir, node string, hosts []string, now time.Time) (Files, err
 
 func checkFileName(node string) error {
 	if !fileName.MatchString(node) || node == "ca" {
-		return fmt.Errorf("node name %q: want letters, digits, '.', '-' and '_', at most 128, not a '.' "+
-			"first, and not \"ca\"", node)
+		return fmt.Errorf("%w %q: want letters, digits, '.', '-' and '_', at most 128, not a '.' "+
+			"first, and not \"ca\"", ErrNodeName, node)
 	}
 	return nil
 }
