@@ -21,7 +21,7 @@ build test: export GOGC ?= 400
 .PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
 	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
 	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden \
-	bench-overload bench-data
+	bench-overload bench-data manifests kubernetes
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -234,6 +234,9 @@ golden: ## regenerate the golden files and the generated pages of the manual; re
 	$(TEST) ./internal/cli -run TestComparePage -update-compare
 	$(TEST) ./sharding/coordinator ./sharding/region -run 'Scripts|Stories' -rewrite
 
+manifests: ## regenerate the plain Kubernetes manifest and the chart's monitoring files (needs helm)
+	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -short -run TestGenerated -update
+
 check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
 
@@ -265,10 +268,16 @@ arm64: ## compare wazero's arm64 code with the reference interpreter, under high
 	GOOS=linux GOARCH=arm64 DROVER_FUEL_MODULES=$(ARM64_MODULES) $(GO) test -vet=off -exec '$(QEMU)' -count=1 \
 		-timeout 0 -run '$(ARM64_TESTS)' ./host/internal/fuel
 
-packages: ## installs the Debian package in containers, and starts the pods of Kubernetes' manifests; as root
+packages: ## installs the Debian package in containers, and the Helm chart on Kubernetes; as root
 	$(GO) mod download
 	cd packaging/schema && $(TEST) ./...
 	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -timeout 30m $(PACKAGES_FLAGS)
+
+kubernetes: ## a cluster from the last release's manifest takes the new one, then the chart; as root, with git history
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	git archive -o "$$dir/source.tar" $(API_BASE) && tar -xf "$$dir/source.tar" -C "$$dir" && \
+	$(GO) build -C "$$dir" -o bin/drover ./cmd/drover && \
+	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -timeout 30m -v -run TestManifestUpgrade -released "$$dir"
 
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
@@ -289,7 +298,7 @@ nightly: test test-all race check apidiff cross lint verify-wasm ## everything, 
 	$(MAKE) backups
 	$(MAKE) balance alerts soak-cluster
 	$(MAKE) services sdk-modules sdk-test
-	$(MAKE) packages
+	$(MAKE) packages kubernetes
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) model sim sim-cluster SEEDS=20000
 	$(MAKE) fuzz FUZZTIME=5m

@@ -24,6 +24,8 @@ type image struct {
 	user       string
 }
 
+func imageDir(t *testing.T) string { return filepath.Join(work, t.Name(), "image") }
+
 // buildImage does by hand what `docker build` does with the Dockerfile, since no engine is needed for it: the steps of
 // the first stage run below a copy of this machine's files, and the second stage takes files from there. What is
 // downloaded elsewhere is here: Go, and the modules, which it fetches first.
@@ -34,7 +36,7 @@ func buildImage(t *testing.T) *image {
 	text := regexp.MustCompile(`(?m)^#.*\n`).ReplaceAllString(string(file), "")
 	text = strings.ReplaceAll(text, "\\\n", " ")
 
-	dir := filepath.Join(work, "image")
+	dir := imageDir(t)
 	build := filepath.Join(dir, "build")
 	img := &image{root: filepath.Join(dir, "image")}
 	checkout, err := filepath.Abs("..")

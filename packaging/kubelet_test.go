@@ -3,358 +3,351 @@
 package packaging
 
 import (
-	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
-	"testing"
 	"time"
-
-	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
-	"go.yaml.in/yaml/v3"
 )
 
-// statefulSet is what a pod is made from.
-type statefulSet struct {
-	Kind string
-	Spec struct {
-		ServiceName string `yaml:"serviceName"`
-		Replicas    int
+// The types below hold the fields of the Kubernetes API that the tests use.
 
-		PodManagementPolicy string                `yaml:"podManagementPolicy"`
-		UpdateStrategy      struct{ Type string } `yaml:"updateStrategy"`
+type metadata struct {
+	Name, UID, DeletionTimestamp string
+	Labels, Annotations          map[string]string
+}
 
-		Template struct {
-			Spec struct {
-				TerminationGracePeriodSeconds int `yaml:"terminationGracePeriodSeconds"`
-				SecurityContext               struct {
-					RunAsUser int `yaml:"runAsUser"`
-					FSGroup   int `yaml:"fsGroup"`
-				} `yaml:"securityContext"`
-				Containers []container
-				Volumes    []struct {
-					Name   string
-					Secret struct {
-						SecretName string `yaml:"secretName"`
-					}
-				}
-			}
-		}
-	}
+type podSpec struct {
+	Subdomain                     string
+	TerminationGracePeriodSeconds int
+	SecurityContext               struct{ RunAsUser, FSGroup int }
+	InitContainers, Containers    []container
+	Volumes                       []volume
+}
+
+type volume struct {
+	Name                  string
+	Secret                struct{ SecretName string }
+	ConfigMap             struct{ Name string }
+	PersistentVolumeClaim struct{ ClaimName string }
 }
 
 type container struct {
-	Args []string
-	Env  []struct {
+	Name, Image, RestartPolicy string
+	Args                       []string
+	Env                        []struct {
 		Name, Value string
-		ValueFrom   struct {
-			FieldRef struct {
-				FieldPath string `yaml:"fieldPath"`
-			} `yaml:"fieldRef"`
-		} `yaml:"valueFrom"`
+		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
 	}
 	VolumeMounts []struct {
-		Name      string
-		MountPath string `yaml:"mountPath"`
-		SubPath   string `yaml:"subPath"`
-	} `yaml:"volumeMounts"`
-	ReadinessProbe probe `yaml:"readinessProbe"`
-	LivenessProbe  probe `yaml:"livenessProbe"`
+		Name, MountPath, SubPath string
+		ReadOnly                 bool
+	}
+	StartupProbe, ReadinessProbe, LivenessProbe probe
 }
 
 type probe struct {
-	HTTPGet struct{ Path string } `yaml:"httpGet"`
-}
-
-// manifest reads the StatefulSet.
-func manifest(t *testing.T) *statefulSet {
-	t.Helper()
-	file, err := os.ReadFile(filepath.Join("kubernetes", "drover.yaml"))
-	require.NoError(t, err)
-	for d := yaml.NewDecoder(bytes.NewReader(file)); ; {
-		var s statefulSet
-		err := d.Decode(&s)
-		require.False(t, errors.Is(err, io.EOF), "there is no StatefulSet")
-		require.NoError(t, err)
-		if s.Kind == "StatefulSet" {
-			return &s
-		}
+	HTTPGet struct {
+		Path, Scheme string
+		Port         any // a number, or the name of the node's port
 	}
+	Exec struct{ Command []string }
 }
 
-// pod is a container of the image with the arguments, the environment and the files that the StatefulSet gives it.
+// pod is a network namespace with a process for each container, each in a root of its own.
 type pod struct {
-	t             *testing.T
-	name, address string
-	set           *statefulSet
-	img           *image
-	dir           string // root is its file system, data its volume
-	env           []string
-	process       *exec.Cmd
-	log           bytes.Buffer
+	Metadata metadata
+	Spec     podSpec
+
+	address, dir string
+	projected    map[string]map[string]string // the files of each Secret and ConfigMap volume
+	processes    []*process                   // in the order of their start
 }
 
-// files are the secrets and the config map that docs/operations/install.md makes.
-type files map[string]map[string]string
+type process struct {
+	container
+	pod    *pod
+	root   string
+	env    []string
+	cmd    *exec.Cmd
+	exited chan error
+}
 
-// schedule makes the pod's file system as a kubelet does, and starts its process.
-func (p *pod) schedule(objects files, hosts string) {
-	t, c := p.t, p.set.Spec.Template.Spec.Containers[0]
-	t.Helper()
-	require.NoError(t, plug(p.name, p.address))
-	group := p.set.Spec.Template.Spec.SecurityContext.FSGroup
-	root := filepath.Join(p.dir, "root")
-	require.NoError(t, do(fmt.Sprintf(`mkdir -p %[1]s/data %[1]s/layer-%[3]s/up %[1]s/layer-%[3]s/work %[2]s
-		[ -e %[1]s/data/lost+found ] || { mkdir -m 700 %[1]s/data/lost+found; chgrp %[4]d %[1]s/data; chmod 2775 %[1]s/data; }
-		mount -t overlay none -o lowerdir=%[5]s,upperdir=%[1]s/layer-%[3]s/up,workdir=%[1]s/layer-%[3]s/work %[2]s
-		mkdir %[2]s/proc
-		mount --bind /proc %[2]s/proc`, p.dir, root, p.address, group, p.img.root)))
-	require.NoError(t, os.WriteFile(filepath.Join(root, "etc", "hosts"), []byte(hosts), 0o644))
+// kubelet stands in for the scheduler, the kubelet and the DNS service, which need a container engine. It skips preStop,
+// and restarts no container: one that exits fails the test.
+type kubelet struct {
+	*cluster
+	images map[string]*image
 
-	values := map[string]string{}
-	expand := func(text string) string {
-		for name, value := range values {
-			text = strings.ReplaceAll(text, "$("+name+")", value)
-		}
-		return text
-	}
-	p.env = append([]string{}, p.img.env...)
-	for _, e := range c.Env {
-		value := expand(e.Value)
-		switch field := e.ValueFrom.FieldRef.FieldPath; {
-		case field == "metadata.name":
-			value = p.name
-		case field == "status.podIP":
-			value = p.address
-		case field == "metadata.labels['topology.kubernetes.io/zone']":
-			value = "zone-of-" + p.name
-		}
-		require.NotEmpty(t, value, e.Name)
-		values[e.Name] = value
-		p.env = append(p.env, e.Name+"="+value)
-	}
-	for _, m := range c.VolumeMounts {
-		to := filepath.Join(root, m.MountPath)
-		if m.Name == "data" {
-			require.NoError(t, do("mount --bind "+p.dir+"/data "+to))
+	mu    sync.Mutex
+	hosts map[string]string   // the line of each pod in /etc/hosts
+	nodes map[string]*process // the last container of each pod, while it runs
+}
+
+// run starts each pod that the API server has, and stops all when ctx ends.
+func (k *kubelet) run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for seen := map[string]bool{}; tick(ctx); {
+		var list struct{ Items []*pod }
+		if k.api("GET", "/pods", "", &list) != nil {
 			continue
 		}
-		if m.SubPath == "" {
-			require.NoError(t, os.MkdirAll(filepath.Join(p.dir, m.Name), 0o755))
-			require.NoError(t, os.MkdirAll(to, 0o755))
-			require.NoError(t, do("mount --bind "+filepath.Join(p.dir, m.Name)+" "+to))
-			continue
+		for _, p := range list.Items {
+			if seen[p.Metadata.UID] {
+				continue
+			}
+			seen[p.Metadata.UID] = true
+			p.address, p.dir = address(100+len(seen)), filepath.Join(k.dir, p.Metadata.UID)
+			running.Go(func() {
+				if err := errors.Join(k.runPod(ctx, p), k.stopPod(ctx, p)); err != nil && ctx.Err() == nil {
+					k.t.Errorf("%s: %v", p.Metadata.Name, err)
+				}
+			})
 		}
-		require.Equal(t, "config", m.Name, "a kubelet never updates a secret that is mounted with subPath")
-		text := objects["drover"][m.SubPath]
-		require.NotEmpty(t, text, m.SubPath)
-		require.NoError(t, os.MkdirAll(filepath.Dir(to), 0o755))
-		require.NoError(t, os.WriteFile(to, []byte(text), 0o440))
-		require.NoError(t, os.Chown(to, 0, group))
-	}
-	p.projectSecrets(objects)
-	require.NoError(t, do("mount -o remount,bind,ro "+root))
-
-	p.process = p.command(append(append([]string{}, p.img.entrypoint...), c.Args...)...)
-	p.process.Stdout, p.process.Stderr = &p.log, &p.log
-	require.NoError(t, p.process.Start())
-	started := p.process.Process
-	t.Cleanup(func() { started.Kill() }) // one whose user has changed outlives those that started it
-}
-
-// projectSecrets updates the volumes as a kubelet does: each file is a link through ..data, which it swaps.
-func (p *pod) projectSecrets(objects files) {
-	t, spec := p.t, p.set.Spec.Template.Spec
-	for _, v := range spec.Volumes {
-		if v.Secret.SecretName == "" {
-			continue
-		}
-		dir := filepath.Join(p.dir, v.Name)
-		version, err := os.MkdirTemp(dir, "..")
-		require.NoError(t, err)
-		for name, text := range objects[v.Secret.SecretName] {
-			require.NoError(t, os.WriteFile(filepath.Join(version, name), []byte(text), 0o440))
-		}
-		require.NoError(t, do(fmt.Sprintf(`cd %s; v=%s
-			chmod 755 $v; chgrp -R %d $v
-			ln -s $v ..next; mv -T ..next ..data
-			for f in $(ls $v); do [ -L $f ] || ln -s ..data/$f $f; done`,
-			dir, filepath.Base(version), spec.SecurityContext.FSGroup)))
 	}
 }
 
-// command runs in the pod, as its user.
-func (p *pod) command(args ...string) *exec.Cmd {
-	s := p.set.Spec.Template.Spec.SecurityContext
-	chroot, err := exec.LookPath("chroot") // the pod's PATH has none
-	require.NoError(p.t, err)
-	cmd := exec.Command("nsenter", append([]string{"--net=/run/netns/" + p.name, chroot,
-		fmt.Sprintf("--userspec=%d:%d", s.RunAsUser, s.FSGroup), filepath.Join(p.dir, "root")}, args...)...)
-	cmd.Env = p.env
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return cmd
+// tick waits for the next poll, and reports whether ctx is still active.
+func tick(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(250 * time.Millisecond):
+		return true
+	}
 }
 
-// probe does what a kubelet does.
-func (p *pod) probe(of probe) error {
-	client := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Get("http://" + p.address + ":8080" + of.HTTPGet.Path)
-	if err != nil {
+// runPod returns once the pod is marked for deletion.
+func (k *kubelet) runPod(ctx context.Context, p *pod) error {
+	name := p.Metadata.Name
+	path := "/pods/" + name
+	binding := fmt.Sprintf(`{"metadata":{"name":%q},"target":{"name":"worker"}}`, name)
+	if err := errors.Join(k.api("POST", path+"/binding", binding, nil), plug(name, p.address)); err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		body, err := io.ReadAll(answer.Body)
-		return errors.Join(fmt.Errorf("%s: %s", answer.Status, body), err)
+	// The headless service also names pods that are not ready.
+	k.setHost(name, fmt.Sprintf("%s %s %s.%[2]s.%[4]s.svc\n", p.address, p.Spec.Subdomain, name, namespace))
+	p.projected = map[string]map[string]string{}
+	waiting := slices.Concat(p.Spec.InitContainers, p.Spec.Containers)
+	for reported := ""; tick(ctx); {
+		var now pod
+		if k.api("GET", path, "", &now) != nil {
+			continue
+		}
+		if now.Metadata.DeletionTimestamp != "" {
+			break
+		}
+		if err := k.updateVolumes(p); errors.Is(err, errNotFound) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for _, c := range p.processes {
+			if len(c.exited) > 0 {
+				return fmt.Errorf("the container %s has exited", c.Name)
+			}
+		}
+		if len(waiting) > 0 {
+			if n := len(p.processes); n > 0 && p.processes[n-1].probe(p.processes[n-1].StartupProbe) != nil {
+				continue
+			}
+			if err := k.startContainer(p, waiting[0]); err != nil {
+				return err
+			}
+			waiting = waiting[1:]
+			continue
+		}
+		node := p.processes[len(p.processes)-1]
+		k.mu.Lock()
+		k.nodes[name] = node
+		k.mu.Unlock()
+		ready := "True"
+		if node.probe(node.ReadinessProbe) != nil {
+			ready = "False"
+		}
+		status := `{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"` + ready +
+			`","lastTransitionTime":"2020-01-01T00:00:00Z"}]}}`
+		if ready != reported && k.api("PATCH", path+"/status", status, nil) == nil {
+			reported = ready
+		}
 	}
 	return nil
 }
 
-// end takes the pod away, and leaves its volume.
-func (p *pod) end() {
-	t := p.t
-	t.Helper()
-	require.NoError(t, p.process.Process.Signal(syscall.SIGTERM))
-	grace := time.Duration(p.set.Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second
-	late := time.AfterFunc(grace, func() { p.process.Process.Kill() })
-	defer late.Stop()
-	assert.NoError(t, p.process.Wait(), "%s ends within its grace period", p.name)
-	require.NoError(t, do("umount -R "+p.dir+"/root && ip netns del "+p.name))
+// stopPod stops the containers in reverse order, and removes all but the claimed volume.
+func (k *kubelet) stopPod(ctx context.Context, p *pod) (err error) {
+	name := p.Metadata.Name
+	k.mu.Lock()
+	delete(k.nodes, name)
+	k.mu.Unlock()
+	grace, cancel := context.WithTimeout(ctx, time.Duration(p.Spec.TerminationGracePeriodSeconds)*time.Second)
+	defer cancel()
+	for _, c := range slices.Backward(p.processes) {
+		c.cmd.Process.Signal(syscall.SIGTERM)
+		cancelKill := context.AfterFunc(grace, func() { c.cmd.Process.Kill() })
+		err = errors.Join(err, <-c.exited, do("umount -R "+c.root))
+		cancelKill()
+	}
+	k.setHost(name, "")
+	return errors.Join(err, do("ip netns del "+name), k.api("DELETE", "/pods/"+name+"?gracePeriodSeconds=0", "", nil))
 }
 
-// The pods of the StatefulSet found a cluster, live through a wait without being killed for it, take rotated secrets,
-// and come back at other addresses.
-func TestPods(t *testing.T) {
-	need(t)
-	set, img := manifest(t), buildImage(t)
-	c := set.Spec.Template.Spec.Containers[0]
-	require.Equal(t, img.command, c.Args, "the image starts as the pods do")
-	require.Equal(t, fmt.Sprintf("%d:%d", set.Spec.Template.Spec.SecurityContext.RunAsUser,
-		set.Spec.Template.Spec.SecurityContext.FSGroup), img.user)
+func (k *kubelet) setHost(name, line string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.hosts[name] = line
+	text := "127.0.0.1 localhost\n" + strings.Join(slices.Sorted(maps.Values(k.hosts)), "")
+	// A pod must never read the file while it is empty, so it is padded instead of truncated.
+	f, err := os.OpenFile(filepath.Join(k.dir, "hosts"), os.O_WRONLY|os.O_CREATE, 0o644)
+	if err == nil {
+		_, err = fmt.Fprintf(f, "%-1024s", text)
+		f.Close()
+	}
+	if err != nil {
+		k.t.Error(err)
+	}
+}
 
-	node, err := os.ReadFile("node.toml")
-	require.NoError(t, err)
-	objects := files{
-		"drover": {"node.toml": string(node)},
-		"drover-keys": {
-			"gossip": "uLxUlRxOhRMWNO0D9kYHYEQ1mrHYOhSUStHWEy1nsHk=",
-			"admin":  "01234567890123456789012345678901",
-			"client": "token-of-the-applications",
-			"read":   "token-of-prometheus",
-		},
-		"drover-tls": {},
+func (k *kubelet) volumeDir(p *pod, name string) string {
+	v := p.Spec.Volumes[slices.IndexFunc(p.Spec.Volumes, func(v volume) bool { return v.Name == name })]
+	if claim := v.PersistentVolumeClaim.ClaimName; claim != "" {
+		return filepath.Join(k.dir, claim)
 	}
-	certs, program := t.TempDir(), filepath.Join(img.root, "usr", "bin", "drover")
-	require.NoError(t, do(program+" tls ca --out "+certs))
-	var pods []*pod
-	for i := range set.Spec.Replicas {
-		p := &pod{t: t, name: fmt.Sprintf("drover-%d", i), address: address(i), set: set, img: img}
-		p.dir = filepath.Join(work, "pods", p.name)
-		pods = append(pods, p)
-		require.NoError(t, do(program+" tls cert --ca "+certs+" --name "+p.name))
-	}
-	t.Cleanup(func() {
-		for _, p := range pods {
-			if t.Failed() {
-				t.Logf("%s said:\n%s", p.name, p.log.String())
-			}
-		}
-	})
-	pems, err := filepath.Glob(filepath.Join(certs, "*.pem"))
-	require.NoError(t, err)
-	for _, pem := range pems {
-		text, err := os.ReadFile(pem)
-		require.NoError(t, err)
-		objects["drover-tls"][filepath.Base(pem)] = string(text)
-	}
-	delete(objects["drover-tls"], "ca-key.pem")
-	hosts := func() string { // what the headless service answers: it names pods before they are ready
-		text := "127.0.0.1 localhost\n"
-		for _, p := range pods {
-			text += p.address + " " + set.Spec.ServiceName + "\n"
-		}
-		return text
-	}
+	return filepath.Join(p.dir, "volumes", name)
+}
 
-	pods[0].schedule(objects, hosts())
-	eventually(t, "the first one is alive, and waits", func() error { return pods[0].probe(c.LivenessProbe) })
-	require.ErrorContains(t, pods[0].probe(c.ReadinessProbe), "503")
-	for _, p := range pods[1:] {
-		p.schedule(objects, hosts())
-	}
-	ready := func(what string) {
-		t.Helper()
-		for _, p := range pods {
-			eventually(t, p.name+" is ready "+what, func() error { return p.probe(c.ReadinessProbe) })
-			out, err := p.command(img.health...).CombinedOutput()
-			require.NoError(t, err, "the image's health check: %s", out)
+// updateVolumes writes Secrets and ConfigMaps as a kubelet does: each file is a link through ..data, which it swaps.
+func (k *kubelet) updateVolumes(p *pod) error {
+	for _, v := range p.Spec.Volumes {
+		var object struct{ Data map[string]string }
+		var err error
+		if v.Secret.SecretName != "" {
+			object.Data, err = k.secret(v.Secret.SecretName)
+		} else if v.ConfigMap.Name != "" {
+			err = k.api("GET", "/configmaps/"+v.ConfigMap.Name, "", &object)
+		}
+		if err != nil {
+			return err
+		}
+		if old, ok := p.projected[v.Name]; ok && maps.Equal(old, object.Data) {
+			continue
+		}
+		p.projected[v.Name] = object.Data
+		dir, group := k.volumeDir(p, v.Name), p.Spec.SecurityContext.FSGroup
+		if err := do(fmt.Sprintf("mkdir -p %[1]s; chgrp %d %[1]s; chmod 2775 %[1]s", dir, group)); err != nil {
+			return err
+		}
+		if v.PersistentVolumeClaim.ClaimName != "" {
+			err = os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700)
+		} else if object.Data != nil {
+			err = project(dir, object.Data)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	ready("after the founding")
-	members := func() string {
-		out, err := pods[0].command("/usr/bin/drover", "cluster", "members").CombinedOutput()
-		require.NoError(t, err, "%s", out)
-		return string(out)
+	return nil
+}
+
+func project(dir string, files map[string]string) error {
+	version, err := os.MkdirTemp(dir, "..")
+	for name, text := range files {
+		err = cmp.Or(err, os.WriteFile(filepath.Join(version, name), []byte(text), 0o440))
 	}
-	for _, p := range pods {
-		assert.Regexp(t, `(?m)^`+p.name+` +up .* `+p.address+`:7947 +zone-of-`+p.name, members())
+	if err != nil {
+		return err
+	}
+	return do(fmt.Sprintf(`cd %s; v=%s; old=$(readlink ..data || true)
+		chmod 755 $v; ln -s $v ..next; mv -T ..next ..data; rm -rf $old
+		for f in $(ls $v); do [ -L $f ] || ln -s ..data/$f $f; done`, dir, filepath.Base(version)))
+}
+
+func (k *kubelet) startContainer(p *pod, spec container) error {
+	img := k.images[spec.Image]
+	if img == nil {
+		return fmt.Errorf("there is no image %s", spec.Image)
+	}
+	dir := filepath.Join(p.dir, spec.Name)
+	c := &process{container: spec, pod: p, root: filepath.Join(dir, "root"), exited: make(chan error, 1)}
+	script := fmt.Sprintf(`mkdir -p %[1]s/up %[1]s/work %[1]s/root; cd %[1]s
+		mount -t overlay none -o lowerdir=%s,upperdir=up,workdir=work root
+		mkdir -p root/proc root/etc; mount --bind /proc root/proc
+		touch root/etc/hosts; mount --bind %s/hosts root/etc/hosts`, dir, img.root, k.dir)
+	for _, m := range spec.VolumeMounts {
+		if m.SubPath == "" {
+			script += "\nmkdir -p root" + m.MountPath
+		}
+		mode := map[bool]string{true: "ro", false: "rw"}[m.ReadOnly]
+		script += fmt.Sprintf("\nmount -o bind,%s %s/%s root%s", mode, k.volumeDir(p, m.Name), m.SubPath, m.MountPath)
+	}
+	if err := do(script + "\nmount -o remount,bind,ro root"); err != nil {
+		return err
 	}
 
-	// Applications and Prometheus have tokens of their own, and neither may administer the cluster.
-	as := func(role string, args ...string) error {
-		args = append([]string{"/usr/bin/drover"}, args...)
-		return pods[0].command(append(args, "--token", objects["drover-keys"][role])...).Run()
+	fields := map[string]string{
+		"metadata.name": p.Metadata.Name, "status.podIP": p.address,
+		"metadata.labels['topology.kubernetes.io/zone']": "zone-of-" + p.Metadata.Name,
 	}
-	ask := []string{"entity", "ask", "counter", "c", `{"add":1}`}
-	eventually(t, "an application writes", func() error { return as("client", ask...) })
-	assert.Error(t, as("client", "cluster", "pause"))
-	assert.NoError(t, as("read", "cluster", "members"))
-	assert.Error(t, as("read", ask...))
+	var earlier []string
+	c.env = slices.Clone(img.env)
+	for _, e := range spec.Env {
+		value := cmp.Or(fields[e.ValueFrom.FieldRef.FieldPath], strings.NewReplacer(earlier...).Replace(e.Value))
+		earlier = append(earlier, "$("+e.Name+")", value)
+		c.env = append(c.env, e.Name+"="+value)
+	}
+	log, err := os.OpenFile(filepath.Join(k.dir, p.Metadata.Name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	c.cmd = c.command(slices.Concat(img.entrypoint, spec.Args)...)
+	c.cmd.Stdout, c.cmd.Stderr = log, log
+	if err := c.cmd.Start(); err != nil {
+		return err
+	}
+	go func() { c.exited <- c.cmd.Wait() }()
+	p.processes = append(p.processes, c)
+	return nil
+}
 
-	// A new token and a new gossip key reach the running pods.
-	keys := objects["drover-keys"]
-	old := keys["admin"]
-	keys["admin"] = "abcdefghijklmnopqrstuvwxyz\n"
-	keys["gossip"] += "\n" + strings.Repeat("A", 43) + "=\n"
-	for _, p := range pods {
-		p.projectSecrets(objects)
-		eventually(t, p.name+" has both gossip keys and the new token", func() error {
-			request, err := http.NewRequest(http.MethodGet, "http://"+p.address+":8080/metrics", nil)
-			require.NoError(t, err)
-			request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(keys["admin"]))
-			answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
-			if err != nil {
-				return err
-			}
-			defer answer.Body.Close()
-			text, err := io.ReadAll(answer.Body)
-			if n := bytes.Count(text, []byte("\ndrover_gossip_key_primary{")); n != 2 {
-				return errors.Join(err, fmt.Errorf("%s, with %d keys", answer.Status, n))
-			}
-			return nil
-		})
-	}
-	members()
-	require.Error(t, pods[0].command("/usr/bin/drover", "cluster", "members", "--token", old).Run())
+// command runs in the container, as its user.
+func (c *process) command(args ...string) *exec.Cmd {
+	s := c.pod.Spec.SecurityContext
+	chroot, _ := exec.LookPath("chroot") // the container's PATH has none
+	cmd := exec.Command("nsenter", append([]string{"--net=/run/netns/" + c.pod.Metadata.Name, chroot,
+		fmt.Sprintf("--userspec=%d:%d", s.RunAsUser, s.FSGroup), c.root}, args...)...)
+	cmd.Env = c.env
+	return cmd
+}
 
-	for i, p := range pods { // a rolling update: each is another pod with the same name and volume
-		p.end()
-		p.address = address(len(pods) + i)
-		p.schedule(objects, hosts())
-		ready("after " + p.name + " has come back")
+func (c *process) probe(of probe) error {
+	if command := of.Exec.Command; command != nil {
+		return c.command(command...).Run()
 	}
-	for _, p := range pods {
-		assert.Regexp(t, `(?m)^`+p.name+` +up .* `+p.address+`:7947 `, members())
-		assert.NotContains(t, p.log.String(), "cache of compiled strategies")
+	get := of.HTTPGet
+	if get.Path == "" {
+		return nil
 	}
-	for _, p := range pods {
-		p.end()
+	if get.Port == "http" {
+		get.Port = 8080
 	}
+	reply, err := insecureClient.Get(fmt.Sprintf("%s://%s:%v%s", get.Scheme, c.pod.address, get.Port, get.Path))
+	if err != nil {
+		return err
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		return errors.New(reply.Status)
+	}
+	return nil
 }

@@ -15,7 +15,7 @@ import (
 
 // A cold start needs all pods at once. Kubernetes' rolling update of such a set ignores pods that are down.
 func TestKubernetesReplacesNoPodByItself(t *testing.T) {
-	set := manifest(t).Spec
+	set := parse(t, read(t, plainManifest))["StatefulSet/drover"].Spec
 	assert.Equal(t, "Parallel", set.PodManagementPolicy)
 	assert.Equal(t, "OnDelete", set.UpdateStrategy.Type)
 }

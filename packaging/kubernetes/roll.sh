@@ -1,13 +1,20 @@
 #!/bin/sh
-# Replaces the pods of the StatefulSet drover that differ from its template, one at a time.
+# Replaces the pods of the StatefulSet NAME (default drover) that differ from its template, one at a time.
 #
-#   packaging/kubernetes/roll.sh [KUBECTL_FLAGS]    such as --namespace prod
+#   packaging/kubernetes/roll.sh [NAME] [KUBECTL_FLAGS]    such as --namespace prod
 #
 # A ready pod is replaced only while all others are ready. Pods are evicted, not deleted, so the disruption budget also
 # covers a concurrent drain of a worker. The script can be interrupted and run again. It fails after TIMEOUT seconds
 # (default 600) without progress.
 set -eu
 
+name=drover
+case ${1-} in
+[!-]*)
+	name=$1
+	shift
+	;;
+esac
 timeout=${TIMEOUT:-600}
 deadline=$(($(date +%s) + timeout))
 said=
@@ -15,9 +22,9 @@ fields='{.metadata.name},{.metadata.labels.controller-revision-hash},'
 fields=$fields'{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}'
 
 while :; do
-	state=$(kubectl "$@" get statefulset drover -o jsonpath='{.metadata.namespace} {.spec.replicas}
+	state=$(kubectl "$@" get statefulset "$name" -o jsonpath='{.metadata.namespace} {.spec.replicas}
 {.metadata.generation} {.status.observedGeneration} {.status.updateRevision}')
-	pods=$(kubectl "$@" get pods -l app=drover -o jsonpath='{range .items[*]}'"$fields"'{"\n"}{end}')
+	pods=$(kubectl "$@" get pods -l "app=$name" -o jsonpath='{range .items[*]}'"$fields"'{"\n"}{end}')
 	{
 		read -r namespace replicas
 		read -r generation observed revision
@@ -27,7 +34,7 @@ while :; do
 
 	ready=0 unready='' outdated='' broken=''
 	while IFS=, read -r pod hash is_ready deleted; do
-		case $pod in drover-[0-9]*) ;; *) continue ;; esac
+		case $pod in "$name"-[0-9]*) ;; *) continue ;; esac
 		if [ "$is_ready" = True ] && [ -z "$deleted" ]; then
 			ready=$((ready + 1))
 			[ "$hash" = "$revision" ] || outdated=$pod

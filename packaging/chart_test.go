@@ -1,0 +1,236 @@
+//go:build linux
+
+package packaging
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	chart         = "helm/drover"
+	plainManifest = "kubernetes/drover.yaml"
+)
+
+var update = flag.Bool("update", false, "rewrite the plain manifest and the chart's copies of the monitoring files")
+
+// object holds the fields of a Kubernetes object that the tests use.
+type object struct {
+	Kind     string
+	Metadata metadata
+	Data     map[string]string
+	Spec     struct {
+		PodManagementPolicy string
+		UpdateStrategy      struct{ Type string }
+		Template            pod
+		Groups              any
+	}
+}
+
+// parse returns the objects of a manifest by "KIND/NAME".
+func parse(t *testing.T, manifest string) map[string]object {
+	t.Helper()
+	objects := map[string]object{}
+	for decoder := yaml.NewDecoder(strings.NewReader(manifest)); ; {
+		var document any
+		err := decoder.Decode(&document)
+		if errors.Is(err, io.EOF) {
+			return objects
+		}
+		require.NoError(t, err)
+		text, err := json.Marshal(document)
+		require.NoError(t, err)
+		var o object
+		require.NoError(t, json.Unmarshal(text, &o))
+		objects[o.Kind+"/"+o.Metadata.Name] = o
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	return string(text)
+}
+
+// imageTag returns the chart's default tag.
+func imageTag(t *testing.T) string {
+	var meta map[string]string
+	require.NoError(t, yaml.Unmarshal([]byte(read(t, chart+"/Chart.yaml")), &meta))
+	return "v" + meta["appVersion"]
+}
+
+// render runs `helm template`, and returns its output or its error message.
+func render(t *testing.T, release, values string) (string, error) {
+	t.Helper()
+	needPrograms(t, "helm")
+	cmd := exec.Command("helm", "template", release, chart, "--namespace=default", "--kube-version=1.30.0", "-f", "-")
+	var message strings.Builder
+	cmd.Stdin, cmd.Stderr = strings.NewReader(values), &message
+	out, err := cmd.Output()
+	if err != nil {
+		return "", errors.New(err.Error() + ": " + message.String())
+	}
+	return string(out), nil
+}
+
+func mustRender(t *testing.T, values string) map[string]object {
+	t.Helper()
+	out, err := render(t, "shop", values)
+	require.NoError(t, err)
+	return parse(t, out)
+}
+
+func checkGenerated(t *testing.T, path, want string) {
+	t.Helper()
+	if *update {
+		require.NoError(t, os.WriteFile(path, []byte(want), 0o644))
+	}
+	assert.Equal(t, want, read(t, path), "%s is stale: run make manifests", path)
+}
+
+// A chart can read only its own files, and some tools that fetch charts drop symbolic links.
+func TestGeneratedChartFiles(t *testing.T) {
+	for _, name := range []string{"drover-alerts.yml", "drover-dashboard.json"} {
+		checkGenerated(t, filepath.Join(chart, "files", name), read(t, filepath.Join("monitoring", name)))
+	}
+}
+
+// The plain manifest has no ConfigMap, because `kubectl apply` would overwrite the user's node.toml.
+func TestGeneratedManifest(t *testing.T) {
+	out, err := render(t, "drover", "existingConfigMap: drover")
+	require.NoError(t, err)
+	out = regexp.MustCompile(`(?m)^(# Source: .*)?\n`).ReplaceAllString(out, "")
+	checkGenerated(t, plainManifest, `# Generated from packaging/helm/drover by "make manifests".
+# Three Drover nodes. First create the Secrets drover-keys and drover-tls and the ConfigMap drover, as described in
+# docs/operations/kubernetes.md.
+`+strings.TrimPrefix(out, "---\n"))
+}
+
+// Every kind of value reaches node.toml with its type, and a change to the file outdates the pods.
+func TestChartConfig(t *testing.T) {
+	const values = `
+config:
+  capacity: 1000000
+  shutdown_timeout: 1m30s
+  roles: [coordinator, compute]
+  tags: {example.org/rack: "r \"7\"\n<&>", unset: null}
+  gossip: {bind: "[::]:7946"}
+  sharding: {fast_failover: false, buffer_messages: 100000000}
+  telemetry: {sample_ratio: 0.5}
+  router: [{name: work, path: /user/work}]
+  routee: []
+types:
+  - {name: a, entity: kv, fuel: 1000000000000, config: {weights: [{zone: z1, weight: 2}], empty: {}}}
+  - {name: b, entity: http, url: "http://127.0.0.1:9000/", service: {calls: 8}}
+`
+	objects := mustRender(t, values)
+	assert.Equal(t, `capacity = 1000000
+data_dir = "/var/lib/drover"
+roles = ["coordinator", "compute"]
+shutdown_timeout = "1m30s"
+
+[gossip]
+bind = "[::]:7946"
+
+[raft]
+bootstrap_expect = 3
+
+[[router]]
+name = "work"
+path = "/user/work"
+
+[sharding]
+buffer_messages = 100000000
+fast_failover = false
+
+[tags]
+"example.org/rack" = "r \"7\"\n\u003c\u0026\u003e"
+
+[telemetry]
+sample_ratio = 0.5
+
+[tls]
+ca = "/etc/drover/tls/ca.pem"
+
+[transport]
+bind = "0.0.0.0:7947"
+
+[[type]]
+config = {empty = {}, weights = [{weight = 2, zone = "z1"}]}
+entity = "kv"
+fuel = 1000000000000
+name = "a"
+
+[[type]]
+entity = "http"
+name = "b"
+service = {calls = 8}
+url = "http://127.0.0.1:9000/"
+`, objects["ConfigMap/shop-config"].Data["node.toml"])
+	template := objects["StatefulSet/shop"].Spec.Template
+	assert.Equal(t, 120, template.Spec.TerminationGracePeriodSeconds)
+	changed := mustRender(t, strings.Replace(values, "calls: 8", "calls: 9", 1))["StatefulSet/shop"].Spec.Template
+	assert.NotEqual(t, template.Metadata.Annotations, changed.Metadata.Annotations)
+}
+
+func TestChartOptions(t *testing.T) {
+	objects := mustRender(t, `
+sidecars: [{name: cart, image: cart}]
+backup: {to: "s3://bucket/shop", secret: s3}
+env: [{name: EXTRA, value: x}, {name: POD_IP, value: 10.0.0.1}]
+monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: prometheus}}
+`)
+	spec := objects["StatefulSet/shop"].Spec.Template.Spec
+	require.Len(t, spec.InitContainers, 2)
+	assert.Equal(t, container{Name: "cart", Image: "cart", RestartPolicy: "Always"}, spec.InitContainers[1])
+	var env string
+	for _, e := range spec.Containers[0].Env {
+		env += e.Name + "=" + e.Value + " "
+	}
+	assert.Regexp(t, `POD_IP=10.0.0.1 DROVER_GOSSIP_ADVERTISE.* DROVER_BACKUP_TO=s3://bucket/shop .* EXTRA=x $`, env)
+	assert.Equal(t, 1, strings.Count(env, "POD_IP="))
+
+	alerts := parse(t, "spec:\n  "+strings.ReplaceAll(read(t, "monitoring/drover-alerts.yml"), "\n", "\n  "))["/"]
+	require.NotEmpty(t, alerts.Spec.Groups)
+	assert.Equal(t, alerts.Spec.Groups, objects["PrometheusRule/shop"].Spec.Groups)
+	assert.JSONEq(t, read(t, "monitoring/drover-dashboard.json"), objects["ConfigMap/shop-dashboard"].Data["drover.json"])
+	assert.Equal(t, "prometheus", objects["PodMonitor/shop"].Metadata.Labels["release"])
+}
+
+// The error names the value that is wrong.
+func TestChartRefusesBadValues(t *testing.T) {
+	for values, names := range map[string]string{
+		"replica: 5":                                   "replica",
+		"replicas: 0":                                  "replicas",
+		"storage: {size: 10}":                          "size",
+		"image: {tag: 1.10}":                           "tag",
+		"types: [{name: a}]":                           "entity",
+		"backup: {to: bucket}":                         "backup",
+		"backup: {secret: s3}":                         "backup.to",
+		"podLabels: {app: other}":                      "podLabels",
+		"config: {type: []}":                           "config.type",
+		"config: {gossip: {join: [a]}}":                "DROVER_GOSSIP_JOIN",
+		"config: {http: {tokens: {admin: x}}}":         "DROVER_HTTP_TOKENS_ADMIN_FILE",
+		"fullnameOverride: " + strings.Repeat("a", 53): "fullnameOverride",
+
+		"{existingConfigMap: c, config: {capacity: 1}}":                               "existingConfigMap",
+		"sidecars: [{name: a, image: a, ports: [{name: http}]}]":                      "http",
+		"sidecars: [{name: a, image: a, volumeMounts: [{name: tls, mountPath: /t}]}]": "own-tls",
+	} {
+		_, err := render(t, "shop", values)
+		assert.ErrorContains(t, err, names, values)
+	}
+}

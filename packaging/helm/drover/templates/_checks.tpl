@@ -1,0 +1,77 @@
+{{- /* Refuses the mistakes that values.schema.json cannot express. */}}
+{{- define "drover.checkValues" }}
+{{- $name := include "drover.name" . }}
+{{- /* Kubernetes accepts a longer name, but then cannot create the pods: their revision label would exceed 63 bytes. */}}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,50}[a-z0-9])?$" $name) }}
+  {{- fail (printf "the name %q must start with a letter and have at most 52 letters, digits and '-': %s" $name
+    "set fullnameOverride") }}
+{{- end }}
+{{- if and .Values.existingConfigMap .Values.config }}
+  {{- fail "config has no effect with existingConfigMap: put these keys in your node.toml" }}
+{{- end }}
+{{- if hasKey (.Values.config | default dict) "type" }}
+  {{- fail "config.type is not allowed: list the types under types" }}
+{{- end }}
+{{- $variables := list }}
+{{- range include "drover.env" . | fromYamlArray }}{{ $variables = append $variables .name }}{{ end }}
+{{- include "drover.checkOverridden" (list "config" .Values.config $variables) }}
+{{- if and (not .Values.backup.to) (or .Values.backup.secret .Values.backup.endpoint) }}
+  {{- fail "backup.to is empty, so no backup would be taken: set it, or remove backup.secret and backup.endpoint" }}
+{{- end }}
+{{- range $label, $_ := include "drover.labels" . | fromYaml }}
+  {{- if or (hasKey ($.Values.podLabels | default dict) $label) (hasKey ($.Values.monitoring.labels | default dict) $label) }}
+    {{- fail (printf "the chart sets the label %s: remove it from podLabels and monitoring.labels" $label) }}
+  {{- end }}
+{{- end }}
+{{- $mounts := .Values.volumeMounts | default list }}
+{{- range .Values.sidecars }}
+  {{- $mounts = concat $mounts (.volumeMounts | default list) }}
+  {{- range .ports }}
+    {{- if eq (.name | default "") "http" }}
+      {{- fail "a port in sidecars is named http, like the node's: rename it" }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- range $mounts }}
+  {{- if eq .name "tls" }}
+    {{- fail "the volume tls has the private keys of all pods: mount own-tls instead" }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Refuses a key of (list PATH VALUE VARIABLES) that a variable would override without notice. */}}
+{{- define "drover.checkOverridden" }}
+{{- $path := index . 0 }}
+{{- $value := index . 1 }}
+{{- $variable := printf "DROVER%s" (trimPrefix "config" $path) | replace "." "_" | upper }}
+{{- if kindIs "map" $value }}
+  {{- range $key, $child := $value }}
+    {{- include "drover.checkOverridden" (list (printf "%s.%s" $path $key) $child (last $)) }}
+  {{- end }}
+{{- else if or (has $variable (last .)) (has (printf "%s_FILE" $variable) (last .)) }}
+  {{- $variable = has $variable (last .) | ternary $variable (printf "%s_FILE" $variable) }}
+  {{- fail (printf "the chart overrides %s with %s: remove the key, or set that variable in env" $path $variable) }}
+{{- end }}
+{{- end }}
+
+{{- /* Compares the values with the cluster. lookup finds nothing under `helm template`, so it must affect no output. */}}
+{{- define "drover.checkCluster" }}
+{{- $name := include "drover.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- if gt (sub .spec.replicas $replicas) 1 }}
+    {{- fail (printf "lowering replicas from %d to %d can lose data or the quorum: drain and remove one node at a time"
+      (int .spec.replicas) $replicas) }}
+  {{- end }}
+{{- end }}
+{{- with lookup "v1" "Secret" .Release.Namespace (include "drover.tlsSecret" .) }}
+  {{- $secret := . }}
+  {{- range until $replicas }}
+    {{- $file := printf "%s-%d%s.pem" $name . ($.Values.tls.https | default false | ternary "-http" "") }}
+    {{- if not (hasKey ($secret.data | default dict) $file) }}
+      {{- fail (printf "the Secret %s has no %s: add it, as with packaging/kubernetes/secrets.sh %s %d --namespace %s"
+        $secret.metadata.name $file $name $replicas $.Release.Namespace) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

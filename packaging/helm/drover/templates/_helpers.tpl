@@ -1,0 +1,85 @@
+{{- define "drover.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{- define "drover.tlsSecret" -}}
+{{ .Values.tls.secret | default (printf "%s-tls" (include "drover.name" .)) }}
+{{- end }}
+
+{{- define "drover.keysSecret" -}}
+{{ .Values.tokens.secret | default (printf "%s-keys" (include "drover.name" .)) }}
+{{- end }}
+
+{{- /* Selectors are immutable, so this must stay as it is in all released manifests. */}}
+{{- define "drover.selector" -}}
+{app: {{ include "drover.name" . | quote }}}
+{{- end }}
+
+{{- /* No label has a version, so a new chart alone does not outdate the pods. */}}
+{{- define "drover.labels" -}}
+app: {{ include "drover.name" . | quote }}
+app.kubernetes.io/name: drover
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "drover.containerSecurity" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- /* Covers preStop (5 s), shutdown_timeout and 5 s to exit, and then the 70 s that a service may take to stop. */}}
+{{- define "drover.gracePeriod" -}}
+{{- $start := toDate "2006" "2000" }}
+{{- $end := mustDateModify (dig "shutdown_timeout" "30s" (.Values.config | default dict)) $start }}
+{{- $extra := empty .Values.sidecars | ternary 30 90 }}
+{{- .Values.terminationGracePeriodSeconds | default (add $extra (sub $end.Unix $start.Unix)) | int }}
+{{- end }}
+
+{{- /* The node's variables that take precedence over node.toml, and those that the commands in its container need. */}}
+{{- define "drover.env" -}}
+{{- $name := include "drover.name" . -}}
+- name: DROVER_NAME
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{- /* Kubernetes 1.35 and later copy this label from the worker. Without it, the node has no zone. */}}
+- name: DROVER_ZONE
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+- name: POD_IP
+  valueFrom: {fieldRef: {fieldPath: status.podIP}}
+- {name: DROVER_GOSSIP_ADVERTISE, value: $(POD_IP)}
+- {name: DROVER_TRANSPORT_ADVERTISE, value: $(POD_IP)}
+- {name: DROVER_GOSSIP_JOIN, value: "{{ $name }}:7946"}
+{{- if .Values.existingConfigMap }}
+- {name: DROVER_RAFT_BOOTSTRAP_EXPECT, value: "{{ int .Values.replicas }}"}
+{{- end }}
+- {name: DROVER_TLS_CERT, value: /etc/drover/tls/$(DROVER_NAME).pem}
+- {name: DROVER_TLS_KEY, value: /etc/drover/tls/$(DROVER_NAME)-key.pem}
+{{- /* The file takes the place of any keys in node.toml. */}}
+- {name: DROVER_GOSSIP_KEYS, value: "[]"}
+- {name: DROVER_GOSSIP_KEYS_FILE, value: /etc/drover/keys/gossip}
+- {name: DROVER_HTTP_ADDRESS, value: "0.0.0.0:8080"}
+- {name: DROVER_HTTP_TOKENS_ADMIN_FILE, value: /etc/drover/keys/admin}
+- {name: DROVER_HTTP_TOKENS_CLIENT_FILE, value: /etc/drover/keys/client}
+- {name: DROVER_HTTP_TOKENS_READ_FILE, value: /etc/drover/keys/read}
+- {name: DROVER_TOKEN_FILE, value: /etc/drover/keys/admin}
+{{- if .Values.tls.https }}
+{{- /* A certificate cannot name the pod's IP address. This name does not depend on the cluster's domain. */}}
+- {name: DROVER_HTTP_ADVERTISE, value: $(DROVER_NAME).{{ $name }}.{{ .Release.Namespace }}.svc}
+- {name: DROVER_HTTP_TLS_CERT, value: /etc/drover/tls/$(DROVER_NAME)-http.pem}
+- {name: DROVER_HTTP_TLS_KEY, value: /etc/drover/tls/$(DROVER_NAME)-http-key.pem}
+- {name: DROVER_ADDRESS, value: "https://localhost:8080"}
+- {name: DROVER_CA_FILE, value: /etc/drover/tls/ca.pem}
+{{- else }}
+- {name: DROVER_HTTP_ADVERTISE, value: $(POD_IP)}
+{{- end }}
+{{- with .Values.backup }}
+{{- if .to }}
+- {name: DROVER_BACKUP_TO, value: {{ quote .to }}}
+- {name: DROVER_BACKUP_EVERY, value: {{ quote .every }}}
+- {name: DROVER_BACKUP_KEEP, value: {{ quote .keep }}}
+{{- with .endpoint }}
+- {name: DROVER_BACKUP_ENDPOINT, value: {{ quote . }}}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,32 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "drover.name" . | quote }}
+  labels:
+    {{- include "drover.labels" . | nindent 4 }}
+spec:
+  # The name also resolves to pods that are not ready, because nodes must find each other to become ready.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "drover.selector" . }}
+  ports:
+    - {name: gossip-tcp, port: 7946, protocol: TCP}
+    - {name: gossip-udp, port: 7946, protocol: UDP}
+    - {name: transport, port: 7947, protocol: TCP}
+---
+# For clients. It routes only to ready nodes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "drover.name" . }}-http
+  labels:
+    {{- include "drover.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{ include "drover.selector" . }}
+  ports:
+    - {name: http, port: 8080, protocol: TCP, targetPort: http}
