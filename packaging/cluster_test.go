@@ -93,7 +93,7 @@ func startKubernetes(t *testing.T, images func() map[string]*image) *kubelet {
 		cancel()
 		<-stopped
 		if t.Failed() {
-			t.Log(c.must("tail -n 30 kube-*.log *-[0-9].log"))
+			t.Log(c.must("tail -n 5 kube-*.log; tail -n 40 *-[0-9].log"))
 		}
 	})
 	return k

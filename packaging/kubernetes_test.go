@@ -267,7 +267,8 @@ func TestManifestUpgrade(t *testing.T) {
 	k.increment("drover-1", 2)
 
 	before = k.pods()
-	k.must("helm install drover $CHART --take-ownership --set existingConfigMap=drover; roll.sh")
+	k.must(`case $(helm version --short) in v3.*) ;; *) flags=--server-side=false ;; esac
+		helm install drover $CHART --set existingConfigMap=drover --take-ownership $flags; roll.sh`)
 	assert.Equal(t, before, k.pods())
 	k.must("secrets.sh drover 4; helm upgrade drover $CHART --set replicas=4,tls.https=true; roll.sh")
 	k.checkPod("drover-3", img)
