@@ -126,14 +126,14 @@ config:
   capacity: 1000000
   shutdown_timeout: 1m30s
   roles: [coordinator, compute]
-  tags: {example.org/rack: "r \"7\"\n<&>", unset: null}
+  tags: {example.rack: "r \"7\" <&>", unset: null}
   gossip: {bind: "[::]:7946"}
   sharding: {fast_failover: false, buffer_messages: 100000000}
   telemetry: {sample_ratio: 0.5}
   router: [{name: work, path: /user/work}]
   routee: []
 types:
-  - {name: a, entity: kv, fuel: 1000000000000, config: {weights: [{zone: z1, weight: 2}], empty: {}}}
+  - {name: a, entity: kv, fuel: 1000000000000, config: {weights: [{zone: z1, weight: 2}], empty: {}, text: "a\nb"}}
   - {name: b, entity: http, url: "http://127.0.0.1:9000/", service: {calls: 8}}
 `
 	objects := mustRender(t, values)
@@ -157,7 +157,7 @@ buffer_messages = 100000000
 fast_failover = false
 
 [tags]
-"example.org/rack" = "r \"7\"\n\u003c\u0026\u003e"
+"example.rack" = "r \"7\" \u003c\u0026\u003e"
 
 [telemetry]
 sample_ratio = 0.5
@@ -169,7 +169,7 @@ ca = "/etc/drover/tls/ca.pem"
 bind = "0.0.0.0:7947"
 
 [[type]]
-config = {empty = {}, weights = [{weight = 2, zone = "z1"}]}
+config = {empty = {}, text = "a\nb", weights = [{weight = 2, zone = "z1"}]}
 entity = "kv"
 fuel = 1000000000000
 name = "a"
@@ -206,7 +206,8 @@ monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: 
 	alerts := parse(t, "spec:\n  "+strings.ReplaceAll(read(t, "monitoring/drover-alerts.yml"), "\n", "\n  "))["/"]
 	require.NotEmpty(t, alerts.Spec.Groups)
 	assert.Equal(t, alerts.Spec.Groups, objects["PrometheusRule/shop"].Spec.Groups)
-	assert.JSONEq(t, read(t, "monitoring/drover-dashboard.json"), objects["ConfigMap/shop-dashboard"].Data["drover.json"])
+	dashboard := objects["ConfigMap/shop-dashboard"].Data["drover.json"]
+	assert.JSONEq(t, read(t, "monitoring/drover-dashboard.json"), dashboard)
 	assert.Equal(t, "prometheus", objects["PodMonitor/shop"].Metadata.Labels["release"])
 }
 

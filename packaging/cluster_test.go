@@ -75,13 +75,18 @@ func startKubernetes(t *testing.T, images func() map[string]*image) *kubelet {
 	c.start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=.", "--bind-address=127.0.0.1",
 		"--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24",
 		"--token-auth-file=tokens", "--service-account-key-file=key", "--service-account-signing-key-file=key",
-		"--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount")
+		"--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount",
+		"--enable-priority-and-fairness=false", "--watch-cache=false")
 	k := &kubelet{cluster: c, images: images(), hosts: map[string]string{}, nodes: map[string]*process{}}
 	eventually(t, "the API server is ready", func() error { return c.request("GET", "/readyz", "", nil) })
 	require.NoError(t, c.request("POST", "/api/v1/namespaces", `{"metadata":{"name":"`+namespace+`",
 		"labels":{"pod-security.kubernetes.io/enforce":"restricted"}}}`, nil))
+	controllers := "statefulset,disruption,pvc-protection"
+	if *released != "" { // it watches every kind of object, and only that test deletes a StatefulSet
+		controllers += ",garbagecollector"
+	}
 	c.start("kube-controller-manager", "--kubeconfig=config", "--leader-elect=false", "--secure-port=0",
-		"--controllers=statefulset,disruption,pvc-protection,garbagecollector")
+		"--controllers="+controllers)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	stopped := make(chan struct{})

@@ -82,8 +82,8 @@ type process struct {
 	exited chan error
 }
 
-// kubelet stands in for the scheduler, the kubelet and the DNS service, which need a container engine. It skips preStop,
-// and restarts no container: one that exits fails the test.
+// kubelet stands in for the scheduler, the kubelet and the DNS service, which need a container engine. It skips
+// preStop, and restarts no container: one that exits fails the test.
 type kubelet struct {
 	*cluster
 	images map[string]*image
@@ -122,7 +122,7 @@ func tick(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(250 * time.Millisecond):
+	case <-time.After(500 * time.Millisecond):
 		return true
 	}
 }
@@ -157,14 +157,15 @@ func (k *kubelet) runPod(ctx context.Context, p *pod) error {
 				return fmt.Errorf("the container %s has exited", c.Name)
 			}
 		}
-		if len(waiting) > 0 {
+		for ; len(waiting) > 0; waiting = waiting[1:] {
 			if n := len(p.processes); n > 0 && p.processes[n-1].probe(p.processes[n-1].StartupProbe) != nil {
-				continue
+				break
 			}
 			if err := k.startContainer(p, waiting[0]); err != nil {
 				return err
 			}
-			waiting = waiting[1:]
+		}
+		if len(waiting) > 0 {
 			continue
 		}
 		node := p.processes[len(p.processes)-1]

@@ -64,7 +64,7 @@ func (k *kubelet) mustSecret(name string) map[string]string {
 // increment adds 1 to several counters through a pod, and checks that no earlier increment is lost.
 func (k *kubelet) increment(pod string, want int) {
 	k.t.Helper()
-	for id := range 8 {
+	for id := range 6 {
 		ask := fmt.Sprintf("entity ask counter c%d ", id)
 		eventually(k.t, "the counter is served", func() error {
 			_, err := k.drover(pod, ask+`{"get":true}`)

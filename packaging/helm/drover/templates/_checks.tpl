@@ -1,7 +1,7 @@
 {{- /* Refuses the mistakes that values.schema.json cannot express. */}}
 {{- define "drover.checkValues" }}
 {{- $name := include "drover.name" . }}
-{{- /* Kubernetes accepts a longer name, but then cannot create the pods: their revision label would exceed 63 bytes. */}}
+{{- /* With a longer name, the pods' revision label would exceed 63 bytes, and no pod would be created. */}}
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,50}[a-z0-9])?$" $name) }}
   {{- fail (printf "the name %q must start with a letter and have at most 52 letters, digits and '-': %s" $name
     "set fullnameOverride") }}
@@ -18,8 +18,9 @@
 {{- if and (not .Values.backup.to) (or .Values.backup.secret .Values.backup.endpoint) }}
   {{- fail "backup.to is empty, so no backup would be taken: set it, or remove backup.secret and backup.endpoint" }}
 {{- end }}
+{{- $labels := merge dict (.Values.podLabels | default dict) (.Values.monitoring.labels | default dict) }}
 {{- range $label, $_ := include "drover.labels" . | fromYaml }}
-  {{- if or (hasKey ($.Values.podLabels | default dict) $label) (hasKey ($.Values.monitoring.labels | default dict) $label) }}
+  {{- if hasKey $labels $label }}
     {{- fail (printf "the chart sets the label %s: remove it from podLabels and monitoring.labels" $label) }}
   {{- end }}
 {{- end }}
@@ -54,7 +55,7 @@
 {{- end }}
 {{- end }}
 
-{{- /* Compares the values with the cluster. lookup finds nothing under `helm template`, so it must affect no output. */}}
+{{- /* Compares the values with the cluster. lookup finds nothing under `helm template`, so it only refuses. */}}
 {{- define "drover.checkCluster" }}
 {{- $name := include "drover.name" . }}
 {{- $replicas := int .Values.replicas }}
