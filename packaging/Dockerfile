@@ -1,6 +1,6 @@
 # The image is built from scratch and has no shell. Build it from the repository root:
 #
-#   docker build -f packaging/Dockerfile --build-arg VERSION=v1.0.0 -t drover .
+#   docker build -f packaging/Dockerfile -t drover .
 #
 # A graceful shutdown takes up to 35 s: docker run --stop-timeout 60.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build

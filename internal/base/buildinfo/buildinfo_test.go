@@ -22,6 +22,8 @@ func TestVersionsAgree(t *testing.T) {
 	for _, c := range []struct{ file, pattern string }{
 		{"internal/base/buildinfo/buildinfo.go", `(?m)^const Release = "v(.*)"$`}, // as scripts/dist.sh reads it
 		{"CHANGELOG.md", `(?m)^## v?(\S+)`},
+		{"packaging/helm/drover/Chart.yaml", `(?m)^version: (\S+)`},
+		{"packaging/helm/drover/Chart.yaml", `(?m)^appVersion: "?v?([^"\s]+)`},
 		{"docs/entities/embedding.md", `drover@v(\d\S+)`},
 		{"docs/operations/upgrade.md", `(?m)^\| v(\S+) \|`},
 		{"docs/strategies/go.md", goMod},
