@@ -27,10 +27,11 @@ func TestProductionPage(t *testing.T) {
 		require.True(t, found, to)
 		return text
 	}
+	path := commands + string(os.PathListSeparator) + os.Getenv("PATH")
 	follow := func(from, to, address string) {
 		runner := pagetest.Runner{
 			Dir: dir,
-			Env: []string{"PATH=" + commands + string(os.PathListSeparator) + os.Getenv("PATH"), "DROVER_ADDRESS=" + address},
+			Env: []string{"PATH=" + path, "DROVER_ADDRESS=" + address},
 			Again: func(line string) bool {
 				return line == "drover cluster replication" || strings.Contains(line, `{"total":{}}`)
 			},
