@@ -50,8 +50,14 @@ func TestRefusedSendsBecomeDeadLetters(t *testing.T) {
 		require.NoError(t, err)
 		view.Restrict(false)
 		assert.NotRegexp(t, "sender|a/b|no room", view.Letters[0], "the read token sees no IDs and no text of users")
+		all, err := client.Get(t.Context(), m.api(t), spec.AllDeadLetters)
+		require.NoError(t, err)
+		assert.Equal(t, sends, all.Recent)
+		all.Restrict(false)
+		assert.Equal(t, view.Letters[0], all.Letters[0].DeadLetterView)
 		assert.EqualValues(t, sends, m.data.RefusedSends("jar"))
 		assert.Len(t, m.admin.Ready().Warnings, before+1)
 		assert.True(t, m.admin.Ready().Ready)
+
 	})
 }

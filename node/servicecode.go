@@ -35,9 +35,15 @@ func (n *Node) kindOf(t config.Type) sharding.Kind {
 // Which code runs is decided once the node has heard from the leader.
 func (n *Node) openServices(ctx context.Context, s *startup) error {
 	n.batchers, n.services = map[string]*batcher.Batcher{}, map[string]*deploy.Host{}
+	var types []sharding.TypeName
+	for _, t := range n.cfg.Types {
+		if n.isService(t) {
+			types = append(types, sharding.TypeName(t.Name))
+		}
+	}
 	n.deployer = deploy.New(deploy.Config{
 		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: s.registry, Logger: n.log,
-		Reloader: n.reloader, Network: n.opts.platform.network,
+		Reloader: n.reloader, Network: n.opts.platform.network, Types: types,
 	})
 	s.add("the code of services", n.deployer.Close)
 	for method, serve := range n.deployer.Handlers() {

@@ -176,6 +176,7 @@ type Backend struct {
 	*dropAPI
 	*reshardAPI
 	*overloadAPI
+	*deadLetterAPI
 	*rulesAPI
 	httpapi.Archivist
 	httpapi.EntityWatcher
@@ -212,6 +213,7 @@ func New(c Config) *Backend {
 		dropAPI:        &dropAPI{c.Drops},
 		reshardAPI:     newReshardAPI(c, operations),
 		overloadAPI:    newOverloadAPI(c, types),
+		deadLetterAPI:  newDeadLetterAPI(c),
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
@@ -239,6 +241,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.dropAPI.register(s)
 	b.reshardAPI.register(s)
 	b.overloadAPI.register(s)
+	b.deadLetterAPI.register(s)
 	b.rulesAPI.register(s)
 	b.backups.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)

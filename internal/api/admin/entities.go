@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -120,22 +119,7 @@ func (a *entityAPI) DeadLetters() spec.DeadLettersView {
 	list, total := a.entities.DeadLetters().List()
 	view := spec.DeadLettersView{Total: total, Letters: make([]spec.DeadLetterView, 0, len(list))}
 	for _, l := range slices.Backward(list) {
-		v := spec.DeadLetterView{
-			Time:   l.At.UTC().Format(time.RFC3339Nano),
-			Type:   l.Type,
-			Entity: l.Entity,
-			Path:   l.Path,
-			From:   l.Sender.Node,
-			Reason: l.Reason,
-			Bytes:  l.Bytes,
-		}
-		if l.Path == "" {
-			v.Shard = &l.Shard
-		}
-		if !utf8.ValidString(l.Entity) {
-			v.EscapedID = spec.NameOf(l.Type, l.Entity).EscapedID
-		}
-		view.Letters = append(view.Letters, v)
+		view.Letters = append(view.Letters, letterView(l))
 	}
 	return view
 }

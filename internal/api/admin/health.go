@@ -23,9 +23,10 @@ const callReadiness = "readiness/1" // nothing → readinessReport
 
 // readinessReport is what a node tells others of its /readyz.
 type readinessReport struct {
-	WaitsFor  []string `cbor:"0,keyasint,omitempty"`
-	Warnings  []string `cbor:"1,keyasint,omitempty"`
-	Restoring bool     `cbor:"2,keyasint,omitempty"` // only a Raft server knows
+	WaitsFor  []string                  `cbor:"0,keyasint,omitempty"`
+	Warnings  []string                  `cbor:"1,keyasint,omitempty"`
+	Restoring bool                      `cbor:"2,keyasint,omitempty"` // only a Raft server knows
+	Stuck     map[sharding.TypeName]int `cbor:"3,keyasint,omitempty"` // work items
 }
 
 // healthAPI collects what keeps the cluster from serving.
@@ -33,12 +34,15 @@ type healthAPI struct {
 	ready    func() spec.ReadyView
 	raft     *control.Server
 	shardMap ShardMap
+	entities Entities
 	peers    *peers.Peers
 	calls    *rpc.Client
 }
 
 func newHealthAPI(c Config, readiness *readinessAPI) *healthAPI {
-	a := &healthAPI{ready: readiness.Ready, raft: c.Raft, shardMap: c.ShardMap, peers: c.Peers, calls: c.Calls}
+	a := &healthAPI{
+		ready: readiness.Ready, raft: c.Raft, shardMap: c.ShardMap, entities: c.Entities, peers: c.Peers, calls: c.Calls,
+	}
 	c.Mux.Handle(callReadiness, a.serveReadiness)
 	return a
 }
@@ -76,6 +80,9 @@ func (a *healthAPI) Health(ctx context.Context) (v spec.HealthView, _ error) {
 		}
 		v.Nodes = append(v.Nodes, spec.NodeReadinessView{Node: node, WaitsFor: r.WaitsFor, Warnings: r.Warnings})
 		v.Restoring = v.Restoring || r.Restoring
+		for j := range v.Types {
+			v.Types[j].Stuck += r.Stuck[v.Types[j].Type]
+		}
 	}
 	return v, nil
 }
@@ -100,7 +107,10 @@ func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) 
 
 func (a *healthAPI) serveReadiness(context.Context, transport.Peer, []byte) ([]byte, error) {
 	view := a.ready()
-	r := readinessReport{Warnings: view.Warnings}
+	r := readinessReport{Warnings: view.Warnings, Stuck: map[sharding.TypeName]int{}}
+	for _, t := range a.shardMap.Types() {
+		r.Stuck[t], _ = a.entities.StuckWork(t)
+	}
 	for _, c := range view.Conditions {
 		if !c.OK {
 			r.WaitsFor = append(r.WaitsFor, c.Why)

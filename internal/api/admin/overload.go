@@ -4,17 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
-	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )
@@ -34,15 +31,13 @@ type Overload interface {
 
 // overloadAPI collects the backlogs, waiting times and refusals of all nodes.
 type overloadAPI struct {
-	self  sharding.Member
+	fanOut
 	types catalog
 	local Overload
-	peers *peers.Peers
-	calls *rpc.Client
 }
 
 func newOverloadAPI(c Config, types catalog) *overloadAPI {
-	a := &overloadAPI{self: c.Self, types: types, local: c.Entities, peers: c.Peers, calls: c.Calls}
+	a := &overloadAPI{fanOut: newFanOut(c), types: types, local: c.Entities}
 	c.Mux.Handle(callTypeLoad, a.serveTypeLoad)
 	c.Mux.Handle(callOutliers, a.serveOutliers)
 	return a
@@ -54,7 +49,7 @@ func (a *overloadAPI) register(s *httpapi.Server) {
 }
 
 func (a *overloadAPI) typeLoad(ctx context.Context) (v spec.TypeLoadsView, _ error) {
-	replies, silent := queryNodes[spec.TypeLoadsView](ctx, a, callTypeLoad)
+	replies, silent := queryNodes[spec.TypeLoadsView](ctx, a.fanOut, callTypeLoad)
 	for _, r := range replies {
 		v.Types, v.Stores = append(v.Types, r.Types...), append(v.Stores, r.Stores...)
 	}
@@ -64,7 +59,7 @@ func (a *overloadAPI) typeLoad(ctx context.Context) (v spec.TypeLoadsView, _ err
 }
 
 func (a *overloadAPI) outliers(ctx context.Context) (v spec.OutliersView, _ error) {
-	replies, silent := queryNodes[spec.OutliersView](ctx, a, callOutliers)
+	replies, silent := queryNodes[spec.OutliersView](ctx, a.fanOut, callOutliers)
 	for _, r := range replies {
 		v.Slowest, v.Largest = append(v.Slowest, r.Slowest...), append(v.Largest, r.Largest...)
 		v.Backlogged = append(v.Backlogged, r.Backlogged...)
@@ -78,34 +73,6 @@ func (a *overloadAPI) outliers(ctx context.Context) (v spec.OutliersView, _ erro
 
 func sortDescending[T any, V cmp.Ordered](list []T, value func(T) V) {
 	slices.SortStableFunc(list, func(x, y T) int { return cmp.Compare(value(y), value(x)) })
-}
-
-// queryNodes calls a method on this node and on all registered members that are up. Both results are ordered by node.
-func queryNodes[T any](ctx context.Context, a *overloadAPI, method string) (replies []T, silent []sharding.NodeID) {
-	members := []sharding.Member{a.self}
-	for _, m := range a.peers.Registered() {
-		if m.Member.Node != a.self.Node && a.peers.IsUp(m.Member) {
-			members = append(members, m.Member)
-		}
-	}
-	slices.SortFunc(members, func(x, y sharding.Member) int { return cmp.Compare(x.Node, y.Node) })
-
-	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
-	defer cancel()
-	all, errs := make([]T, len(members)), make([]error, len(members))
-	var wg sync.WaitGroup
-	for i, m := range members {
-		wg.Go(func() { errs[i] = a.calls.Query(ctx, m, method, nil, &all[i]) })
-	}
-	wg.Wait()
-	for i, m := range members {
-		if errs[i] != nil {
-			silent = append(silent, m.Node)
-		} else {
-			replies = append(replies, all[i])
-		}
-	}
-	return replies, silent
 }
 
 func (a *overloadAPI) serveTypeLoad(context.Context, transport.Peer, []byte) ([]byte, error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -58,7 +59,11 @@ func (s *Server) registerServices() {
 		return s.node.Deployer().Change(ctx, c, deploy.Upload{})
 	}
 	Handle(s, spec.Services, func(ctx context.Context, _ spec.None) (spec.ServicesView, error) {
-		return s.node.Deployer().Services(ctx)
+		v, err := s.node.Deployer().Services(ctx)
+		v.Services = slices.DeleteFunc(v.Services, func(service spec.ServiceView) bool {
+			return len(service.Nodes) == 0 && !slices.Contains(s.Types(), service.Type) // it was dropped
+		})
+		return v, err
 	})
 	Handle(s, spec.ServiceDifferences, func(
 		ctx context.Context, r spec.TypeRequest,

@@ -12,6 +12,12 @@ var DeadLetters = declare[None, DeadLettersView](Route{
 	Summary: "List this node's undelivered messages",
 })
 
+// AllDeadLetters is GET /cluster/dead-letters/all.
+var AllDeadLetters = declare[None, AllDeadLettersView](Route{
+	Method: "GET", Pattern: "/cluster/dead-letters/all", Access: Read, Recent: true,
+	Summary: "Count the undelivered messages of all nodes, and list the latest",
+})
+
 // DeadLettersView is GET /cluster/dead-letters, of one node.
 type DeadLettersView struct {
 	Total   uint64           `json:"total"`   // since the start
@@ -33,16 +39,43 @@ type DeadLetterView struct {
 	EscapedID string `json:"escapedId,omitempty"`
 }
 
-// Restrict implements Restricter: the read token sees no entity IDs. A storage error repeats the ID as TYPE/ID. The
-// reason of a refused Send names its sender, and has the receiver's own text.
+// AllDeadLettersView is GET /cluster/dead-letters/all.
+type AllDeadLettersView struct {
+	Total   uint64            `json:"total"`   // since each node started
+	Recent  int               `json:"recent"`  // in the last 15 minutes, of those that the nodes still keep
+	Letters []NodeLetterView  `json:"letters"` // the latest 50, newest first
+	Silent  []sharding.NodeID `json:"silent"`  // did not reply in time, or run an older release
+}
+
+// NodeLetterView is a dead letter with the node that has recorded it.
+type NodeLetterView struct {
+	Node sharding.NodeID `json:"node"`
+	DeadLetterView
+}
+
+// Restrict implements Restricter.
 func (v *DeadLettersView) Restrict(admin bool) {
 	for i := range v.Letters {
-		if l := &v.Letters[i]; !admin && l.Entity != "" {
-			if strings.HasPrefix(l.Reason, "refused: ") {
-				l.Reason = "refused"
-			}
-			l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
-			l.Entity, l.EscapedID = "", ""
-		}
+		v.Letters[i].restrict(admin)
 	}
+}
+
+// Restrict implements Restricter.
+func (v *AllDeadLettersView) Restrict(admin bool) {
+	for i := range v.Letters {
+		v.Letters[i].restrict(admin)
+	}
+}
+
+// restrict hides entity IDs from the read token. A storage error repeats the ID as TYPE/ID. The reason of a refused
+// Send names its sender, and has the receiver's own text.
+func (l *DeadLetterView) restrict(admin bool) {
+	if admin || l.Entity == "" {
+		return
+	}
+	if strings.HasPrefix(l.Reason, "refused: ") {
+		l.Reason = "refused"
+	}
+	l.Reason = strings.ReplaceAll(l.Reason, string(l.Type)+"/"+l.Entity, string(l.Type)+"/…")
+	l.Entity, l.EscapedID = "", ""
 }

@@ -54,6 +54,7 @@ type TypeHealthView struct {
 	Type    sharding.TypeName `json:"type"`
 	Hosts   int               `json:"hosts"`   // nodes that are up and host it
 	Waiting int               `json:"waiting"` // shards whose state is on a node that is away
+	Stuck   int               `json:"stuck"`   // work items, on the nodes that replied and report them
 }
 
 // NodeReadinessView is a summary of a node's /readyz.

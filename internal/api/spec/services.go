@@ -112,6 +112,26 @@ type ServiceView struct {
 	Previous  *ServiceCodeView   `json:"previous"`
 	Shadow    *ServiceShadowView `json:"shadow"`
 	Nodes     []ServiceNodeView  `json:"nodes"` // the hosts that are up, by name
+	// Recent counts the active code's last minute, and Total everything since each host started. Both sum all hosts
+	// except the Unmeasured ones, which did not reply or run an older release. They are nil if no host is left.
+	Recent     *ServiceStatsView `json:"recent,omitempty"`
+	Total      *ServiceStatsView `json:"total,omitempty"`
+	Unmeasured []sharding.NodeID `json:"unmeasured,omitempty"`
+}
+
+// ServiceStatsView has the errors and the latency of a service.
+type ServiceStatsView struct {
+	Turns         uint64 `json:"turns"`
+	Failed        uint64 `json:"failed"` // of Turns, like Bad and Unavailable
+	Bad           uint64 `json:"bad"`
+	Unavailable   uint64 `json:"unavailable"`
+	Calls         uint64 `json:"calls"`
+	FailedCalls   uint64 `json:"failedCalls"`
+	FailedEffects uint64 `json:"failedEffects"`
+	// The percentiles of a call's duration are upper bounds of histogram buckets. They are nil without calls, and
+	// above the highest bound, 5 s.
+	P50Seconds *float64 `json:"p50Seconds"`
+	P99Seconds *float64 `json:"p99Seconds"`
 }
 
 // ServiceCodeView is one release. Without URL and Digest, it is whatever each node's node.toml names.
@@ -126,10 +146,11 @@ type ServiceCodeView struct {
 
 // ServiceNodeView is a host of a type.
 type ServiceNodeView struct {
-	Node    sharding.NodeID  `json:"node"`
-	Running *ServiceCodeView `json:"running"`         // nil: nothing, and Error says why
-	Drift   *ServiceCodeView `json:"drift"`           // the code in its node.toml, if that is not the active code
-	Error   string           `json:"error,omitempty"` // why it cannot run the code, or did not reply
+	Node    sharding.NodeID   `json:"node"`
+	Running *ServiceCodeView  `json:"running"`          // nil: nothing, and Error says why
+	Drift   *ServiceCodeView  `json:"drift"`            // the code in its node.toml, if that is not the active code
+	Error   string            `json:"error,omitempty"`  // why it cannot run the code, or did not reply
+	Recent  *ServiceStatsView `json:"recent,omitempty"` // its part of the service's
 }
 
 // ServiceShadowView is a shadow with its counts of turns, summed over the hosts that are up.

@@ -27,7 +27,8 @@ const (
 	TurnUnavailable
 )
 
-// The labels of the arrays of Stats, and the upper bounds of its histograms.
+// The labels of the arrays of Stats, and the upper bounds of its histograms. Nodes add up each other's
+// Stats by index, so the order and the bounds must not change between releases.
 var (
 	CallLabels   = [...]string{"answered", "invalid", "fault", "timeout", "error"}
 	TurnLabels   = [...]string{"reply", "refused", "failed", "bad", "unavailable"}

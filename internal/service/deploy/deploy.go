@@ -69,7 +69,8 @@ type Modules interface {
 // Config makes a Manager.
 type Config struct {
 	Self     sharding.Member
-	Server   bool // this node is a Raft server
+	Server   bool                // this node is a Raft server
+	Types    []sharding.TypeName // the services in node.toml, whether or not this node hosts them
 	Cluster  Cluster
 	Modules  Modules
 	Reloader *reload.Watcher // of the secret files; may be nil
@@ -88,6 +89,7 @@ type Manager struct {
 
 	mu         sync.Mutex
 	probations map[sharding.TypeName]*probationState // on the leader
+	known      map[sharding.TypeName]bool            // services, to be listed even if no host replies
 }
 
 // New returns a manager without types. See AddHost.
@@ -96,6 +98,10 @@ func New(cfg Config) *Manager {
 		Config:     cfg,
 		hosts:      map[sharding.TypeName]*Host{},
 		probations: map[sharding.TypeName]*probationState{},
+		known:      map[sharding.TypeName]bool{},
+	}
+	for _, t := range cfg.Types {
+		m.known[t] = true
 	}
 	m.life, m.stop = context.WithCancel(context.Background())
 	return m
@@ -106,6 +112,7 @@ func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, h := range m.hosts {
 		wg.Go(func() { h.run(ctx) })
+		wg.Go(func() { h.sampleStats(ctx) })
 	}
 	if m.Server {
 		wg.Go(func() { m.replicateModules(ctx) })

@@ -60,6 +60,7 @@ type Host struct {
 	hasRun        bool                 // some code has been active
 	probation     bool
 	tally         tally
+	samples       []batcher.Stats // totals of the last minute, oldest first; none is older than the active code
 	shadow        *shadow
 	stopShadow    context.CancelFunc
 	shadowError   string
@@ -242,6 +243,7 @@ func (h *Host) status() hostStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := hostStatus{Seq: h.record.Seq, File: h.fileCode, Error: h.shadowError, RollbackError: h.rollbackError}
+	s.Stats = h.stats()
 	if err := h.Err(); err != nil {
 		s.Error = err.Error()
 		return s

@@ -33,6 +33,7 @@ type hostStatus struct {
 	Differences   []spec.ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
 	PreviousError string                       `cbor:"6,keyasint,omitempty"` // why this host would refuse a rollback
 	RollbackError string                       `cbor:"7,keyasint,omitempty"` // see readReply
+	Stats         *hostStats                   `cbor:"8,keyasint,omitempty"` // nil from an older release
 }
 
 // nodeStatus has the service types that a node hosts.
@@ -109,16 +110,12 @@ func (m *Manager) statuses(ctx context.Context, of []protocol.MemberRecord, q st
 	return askAll[nodeStatus](ctx, m.Cluster, of, callStatus, q)
 }
 
-// Services lists the service types that have a host that is up.
+// Services lists the service types that this node knows of.
 func (m *Manager) Services(ctx context.Context) (spec.ServicesView, error) {
 	members := m.Cluster.Up()
 	statuses, errs := m.statuses(ctx, members, statusRequest{})
-	types := nodeStatus{}
-	for _, s := range statuses {
-		maps.Copy(types, s)
-	}
 	v := spec.ServicesView{Services: []spec.ServiceView{}}
-	for _, t := range slices.Sorted(maps.Keys(types)) {
+	for _, t := range m.serviceTypes(members, statuses, errs) {
 		r, err := m.read(ctx, readRequest{Type: t})
 		if err != nil {
 			return v, err
@@ -126,6 +123,25 @@ func (m *Manager) Services(ctx context.Context) (spec.ServicesView, error) {
 		v.Services = append(v.Services, serviceView(t, r, members, statuses, errs))
 	}
 	return v, nil
+}
+
+// serviceTypes returns the types that a host runs as a service. Without any host's reply, a type stays what it was.
+func (m *Manager) serviceTypes(hosts []protocol.MemberRecord, statuses []nodeStatus, errs []error) []sharding.TypeName {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, host := range hosts {
+		for _, t := range host.Hosts {
+			if errs[i] == nil {
+				delete(m.known, t)
+			}
+		}
+	}
+	for _, s := range statuses {
+		for t := range s {
+			m.known[t] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(m.known))
 }
 
 // Differences returns the latest differences of a type's shadow on the hosts that reply.
@@ -166,6 +182,7 @@ func serviceView(
 		v.Shadow = &spec.ServiceShadowView{ServiceCodeView: codeView(*r.Shadow), Commands: []spec.ServiceCommandView{}}
 	}
 	var current []prepared
+	var stats hostStats
 	for i, member := range members {
 		if !slices.Contains(member.Hosts, t) {
 			continue
@@ -185,6 +202,12 @@ func serviceView(
 		if s.Running != nil {
 			node.Running = new(codeView(*s.Running))
 		}
+		if s.Stats == nil {
+			v.Unmeasured = append(v.Unmeasured, node.Node)
+		} else {
+			node.Recent = statsView(s.Stats.Recent)
+			stats.add(*s.Stats)
+		}
 		if isService && !fromFile && locationOf(s.File) != locationOf(r.Active) {
 			node.Drift = new(codeView(s.File))
 		}
@@ -200,6 +223,9 @@ func serviceView(
 		v.Nodes = append(v.Nodes, node)
 	}
 	slices.SortFunc(v.Nodes, func(a, b spec.ServiceNodeView) int { return cmp.Compare(a.Node, b.Node) })
+	if slices.Sort(v.Unmeasured); len(v.Unmeasured) < len(v.Nodes) {
+		v.Recent, v.Total = statsView(stats.Recent), statsView(stats.Total)
+	}
 	if v.Active = codeView(r.Active); len(current) > 0 {
 		v.Active = codeView(running(r.Active, current))
 	}

@@ -18,6 +18,10 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Ready, httpapi.Local(n.Ready))
 	httpapi.Handle(s, spec.Routers, httpapi.Local(n.Routers))
 	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(n.DeadLetters))
+	httpapi.Handle(s, spec.AllDeadLetters, httpapi.Local(func() spec.AllDeadLettersView {
+		letters := []spec.NodeLetterView{{Node: "a", DeadLetterView: n.DeadLetters().Letters[0]}}
+		return spec.AllDeadLettersView{Total: 9, Recent: 1, Letters: letters, Silent: []sharding.NodeID{"b"}}
+	}))
 	httpapi.Handle(s, spec.Overview, httpapi.Local(n.Overview))
 	httpapi.Handle(s, spec.Load, n.Load)
 	httpapi.Handle(s, spec.Hottest, n.Hottest)

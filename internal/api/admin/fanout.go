@@ -1,0 +1,49 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/sharding"
+)
+
+// fanOut reaches all nodes, without a leader.
+type fanOut struct {
+	self  sharding.Member
+	peers *peers.Peers
+	calls *rpc.Client
+}
+
+func newFanOut(c Config) fanOut { return fanOut{self: c.Self, peers: c.Peers, calls: c.Calls} }
+
+// queryNodes calls a method on this node and on all registered members that are up. Both results are ordered by node.
+func queryNodes[T any](ctx context.Context, a fanOut, method string) (replies []T, silent []sharding.NodeID) {
+	members := []sharding.Member{a.self}
+	for _, m := range a.peers.Registered() {
+		if m.Member.Node != a.self.Node && a.peers.IsUp(m.Member) {
+			members = append(members, m.Member)
+		}
+	}
+	slices.SortFunc(members, func(x, y sharding.Member) int { return cmp.Compare(x.Node, y.Node) })
+
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	all, errs := make([]T, len(members)), make([]error, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() { errs[i] = a.calls.Query(ctx, m, method, nil, &all[i]) })
+	}
+	wg.Wait()
+	for i, m := range members {
+		if errs[i] != nil {
+			silent = append(silent, m.Node)
+		} else {
+			replies = append(replies, all[i])
+		}
+	}
+	return replies, silent
+}
