@@ -11,6 +11,8 @@ export interface Action {
   effects: string[];
   path: string;
   body?: { revision: number };
+  /** The state that it stores. */
+  preview?: string;
   /** A danger that the operator has to accept first. */
   risk?: string;
   /** Replaces the POST to path. It returns a remark if the action has succeeded only in part. */

@@ -8,6 +8,7 @@ export class Problem extends Error {
     readonly hint = "",
     /** The node's reply is missing, so the request may have taken effect. */
     readonly unanswered = false,
+    readonly code = "",
   ) {
     super(message);
   }
@@ -24,6 +25,11 @@ export const token = {
     sessionStorage.setItem("token", value);
     location.reload();
   },
+  /** forget also removes the drafts of states. */
+  forget() {
+    sessionStorage.clear();
+    location.reload();
+  },
 };
 
 export async function request(path: string, init: RequestInit): Promise<Response> {
@@ -35,9 +41,9 @@ export async function request(path: string, init: RequestInit): Promise<Response
 
   const response = await fetch(path, { ...init, headers, cache: "no-store" });
   if (response.ok) return response;
-  const body: { detail?: string; hint?: string } = await response.json().catch(() => ({}));
+  const body: { detail?: string; hint?: string; code?: string } = await response.json().catch(() => ({}));
   const { status } = response;
-  if (body.detail) throw new Problem(status, body.detail, body.hint);
+  if (body.detail) throw new Problem(status, body.detail, body.hint, false, body.code);
   // The node explains its errors, so this one is a proxy's.
   throw new Problem(status, `The request failed with status ${status}.`, "", status >= 500);
 }

@@ -6,13 +6,16 @@ import type { Action } from "./actions";
 import { url } from "./api";
 import { isDurable } from "./entities/names";
 import { useStuck } from "./entities/poll";
-import { useEvents, usePoll } from "./live";
+import { type Answer, useEvents, usePoll } from "./live";
+import { EACH_RESOURCE } from "./load";
 import { useObserved } from "./observed";
-import { useTraffic } from "./services/traffic";
+import type { Route } from "./route";
 import type {
+  Backlogs,
+  Backups,
   ClusterEvent,
   ClusterLoad,
-  EntityName,
+  DeadLetters,
   Health,
   Load,
   Member,
@@ -21,6 +24,7 @@ import type {
   Overview,
   Replication,
   Resource,
+  Rules,
   Service,
   ShardMap,
   ShardRows,
@@ -79,31 +83,64 @@ function useHues(nodes: Member[]): (name: string) => number | undefined {
 }
 
 /** useLoad keeps the last answer while the query changes, so that the page does not jump. */
-function useLoad(type?: string, by?: Resource): ClusterLoad | undefined {
+function useLoad(wanted: boolean, type?: string, by?: Resource): ClusterLoad | undefined {
   const path = type && by ? url`cluster/load?type=${type}&levels=${by}` : "cluster/load";
-  const { data, problem } = usePoll<ClusterLoad>(path, 1500);
+  const { data, problem } = usePoll<ClusterLoad>(wanted ? path : undefined, 1500);
   const last = useRef(data);
-  last.current = problem ? undefined : (data ?? last.current);
+  last.current = problem || !wanted ? undefined : (data ?? last.current);
   return last.current;
 }
 
-export function useCluster(overview: Overview, wantedType: string) {
-  const type = overview.types.find((t) => t.name === wantedType) ?? overview.types[0];
-  const stored = type && !["memory", "postgres"].includes(type.persistence);
+/** current drops the last good answer after a failure. */
+const current = <T>(answer: Answer<T>): Answer<T> => (answer.problem ? { problem: answer.problem } : answer);
 
-  const history = useEvents();
+/** SHOWN_ON names the pages that poll each view. A page polls what only it shows by itself. */
+const SHOWN_ON = {
+  events: ["overview", "placement", "shard", "node", "operations"],
+  load: ["overview", "placement", "node", "operations"],
+  replication: ["overview", "placement", "node", "operations"],
+  backlogs: ["overview", "node", "operations"],
+  strategies: ["overview", "placement"],
+  rules: ["overview", "placement"],
+  health: ["overview", "node"],
+  services: ["overview", "services"],
+  stuck: ["overview", "entities"],
+  backups: ["overview", "operations"],
+  letters: ["overview", "operations"],
+  migrations: ["placement", "operations"],
+  map: ["placement", "shard"],
+  standbys: ["placement"],
+} satisfies Record<string, Route["page"][]>;
+
+export function useCluster(overview: Overview, route: Route) {
+  const named = "type" in route ? route.type : undefined;
+  const type = named ? overview.types.find((t) => t.name === named) : overview.types[0];
+  const stored = type && !["memory", "postgres"].includes(type.persistence);
+  const colouring = EACH_RESOURCE.find((by) => by === route.query.get("colour"));
+
+  const { data: members, problem: membersProblem } = usePoll<Members>("cluster/members", 1000);
+  // Requests that wait for a leader would take all of the browser's six connections to the node.
+  const led = !!members?.members.some((member) => member.leader);
+  const shows = (view: keyof typeof SHOWN_ON) => SHOWN_ON[view].some((page) => page === route.page);
+  const when = (wanted: unknown, path: string) => (wanted ? path : undefined);
+
+  const history = useEvents(shows("events"));
   const events = history.data ?? NONE;
-  const members = usePoll<Members>("cluster/members", 1000).data;
-  const [colouring, setColouring] = useState<Resource | undefined>(undefined);
-  const load = useLoad(type?.name, colouring);
-  const strategies = usePoll<{ strategies: Strategy[] }>("cluster/strategies", 1500);
-  const copies = usePoll<{ migrations: Migration[] }>("cluster/migrations", 1000);
-  const replicas = usePoll<Replication>("cluster/replication", 2000);
-  const health = usePoll<Health>("cluster/health", 2000);
-  const map = usePoll<ShardMap>(type && url`cluster/map?type=${type.name}`, 400).data;
-  const rows = usePoll<ShardRows>(stored ? url`cluster/shards?type=${type.name}` : undefined, 2000);
-  const services = usePoll<{ services: Service[] }>("cluster/services", 2000);
-  const stuck = useStuck(overview.admin && overview.types.some(isDurable));
+  const load = useLoad(shows("load") && led, type?.name, colouring);
+  const strategies = usePoll<{ strategies: Strategy[] }>(when(shows("strategies") && led, "cluster/strategies"), 1500);
+  const rules = usePoll<Rules>(when(shows("rules") && led, "cluster/rules"), 3000);
+  const backups = usePoll<Backups>(when(shows("backups") && led, "cluster/backups"), 3000);
+  const copies = usePoll<{ migrations: Migration[] }>(when(shows("migrations"), "cluster/migrations"), 1000);
+  const replicas = current(usePoll<Replication>(when(shows("replication"), "cluster/replication"), 2000));
+  const health = current(usePoll<Health>(when(shows("health"), "cluster/health"), 2000));
+  const backlogs = current(usePoll<Backlogs>(when(shows("backlogs"), "cluster/load/types"), 2000));
+  const letters = current(usePoll<DeadLetters>(when(shows("letters"), "cluster/dead-letters/all"), 3000));
+  const services = usePoll<{ services: Service[] }>(when(shows("services"), "cluster/services"), 2000);
+  const ofType = url`?type=${type?.name ?? ""}`;
+  const map = usePoll<ShardMap>(when(shows("map") && type, `cluster/map${ofType}`), 400).data;
+  const rows = usePoll<ShardRows>(when(shows("standbys") && stored, `cluster/shards${ofType}`), 2000);
+  const listsStuck = overview.admin && overview.types.some(isDurable);
+  const stuck = useStuck(shows("stuck") && listsStuck);
 
   const loads = load?.nodes ?? NONE;
   const levels = load?.levels?.type === type?.name && load?.levels?.by === colouring ? load?.levels : undefined;
@@ -112,34 +149,39 @@ export function useCluster(overview: Overview, wantedType: string) {
     () => new Map(rows.data?.shards.flatMap((row) => (row.standbys ? [[row.shard, row.standbys] as const] : []))),
     [rows.data],
   );
-  const migrations = (!copies.problem && copies.data?.migrations) || NONE;
-  const replication = replicas.problem ? undefined : replicas.data;
-  const currentServices = (!services.problem && services.data?.services) || NONE;
-  const traffic = useTraffic(services.data?.services ?? NONE);
-  const observed = useObserved(currentServices, rows.data, replication);
+  const currentServices = current(services).data?.services ?? NONE;
+  const observed = useObserved(currentServices, rows.data, replicas.data);
+  const eventId = route.query.get("event");
   const hueOf = useHues(nodes);
   return {
     overview,
     type,
     members,
+    membersProblem,
+    led,
     nodes,
     hueOf,
     load,
     colouring,
-    setColouring,
     levels: levels ?? undefined,
     map,
     standbys,
-    migrations,
-    replication,
+    migrations: current(copies).data?.migrations ?? NONE,
+    replication: replicas.data,
     replicationProblem: replicas.problem,
-    health: health.problem ? { problem: health.problem } : health,
+    health,
+    backlogs,
+    letters,
+    rules,
+    backups,
     strategies,
     services,
     currentServices,
-    traffic,
+    listsStuck,
     stuck,
     events,
+    /** The event that the URL names. */
+    event: eventId ? [...events, ...observed].find((e) => e.id === eventId) : undefined,
     observed,
     history,
   };
@@ -147,18 +189,9 @@ export function useCluster(overview: Overview, wantedType: string) {
 
 export type Cluster = ReturnType<typeof useCluster>;
 
-/** Choice is what the user asks about: a shard, an event or an entity. */
-export interface Choice {
-  type?: string;
-  shard?: number;
-  event?: ClusterEvent;
-  entity?: EntityName;
-}
-
 export interface Page extends Cluster {
   offline: boolean;
-  choice: Choice;
-  choose(choice: Choice): void;
+  route: Route;
   propose(action: Action): void;
 }
 

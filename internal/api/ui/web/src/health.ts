@@ -1,24 +1,35 @@
 // The notices that come from GET /cluster/health: types that cannot be served, and the /readyz of every node.
 
+import { isRefusedSends } from "./attention";
 import { type Cluster, isUnhealthy } from "./cluster";
+import type { Answer } from "./live";
+import { nodeLink, panelLink, to } from "./route";
 import { downHosts } from "./services/code";
 import type { Notice } from "./story";
 import type { NodeReadiness } from "./views";
-import { count, list, sentence } from "./words";
+import { byName, count, list, sentence } from "./words";
 
 const MOST_LINES = 5;
 
 /** outages are the reasons why a whole type cannot be served. */
 export function outages({ health }: Cluster): Notice[] {
   const notices: Notice[] = [];
+  const links = [panelLink(to.operations, "Nodes")];
   const unhosted = health.data?.types.filter((t) => t.hosts === 0).map((t) => t.type) ?? [];
   if (unhosted.length) {
-    const lines = ["Requests cannot be served. Start a node that has the type in its node.toml, and the type's role."];
-    notices.push({ tone: "bad", title: `No node hosts ${list(unhosted)}.`, lines });
+    const next = "Start a node that has the type in its node.toml, and the type's role.";
+    notices.push({
+      tone: "bad",
+      title: `No node hosts ${list(unhosted)}.`,
+      lines: ["Requests cannot be served."],
+      next,
+      links,
+    });
   }
   if (health.data?.restoring) {
-    const lines = ["Entities are unavailable until it is done. If it was interrupted, run the same restore again."];
-    notices.push({ tone: "warn", title: "A backup is being restored.", lines });
+    const lines = ["Entities are unavailable until it is done."];
+    const next = "If it was interrupted, run the same restore again.";
+    notices.push({ tone: "warn", title: "A backup is being restored.", lines, next, links });
   }
   return notices;
 }
@@ -28,6 +39,8 @@ export function unhealthyNodes({ nodes }: Cluster): Notice[] {
     tone: "warn",
     title: `Node ${name} is unhealthy.`,
     lines: conditions.slice(0, MOST_LINES).map((c) => sentence(c.message)),
+    next: "Fix the cause, or drain the node. It recovers by itself once the cause is gone.",
+    links: [nodeLink(name)],
   }));
 }
 
@@ -36,17 +49,18 @@ function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [st
   const concerned = nodes.filter((node) => node[key].length);
   if (!concerned.length) return [];
   const lines = [...new Set(concerned.flatMap((node) => node[key]))].slice(0, MOST_LINES).map((text) => {
-    const names = concerned.filter((node) => node[key].includes(text)).map((node) => node.node);
+    const names = concerned.filter((node) => node[key].includes(text)).map(({ node }) => `node ${node}`);
     return `On ${list(names)}: ${sentence(text)}`;
   });
-  return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines }];
+  const links = concerned.slice(0, MOST_LINES).map(({ node }) => nodeLink(node));
+  return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines, links }];
 }
 
 export function nodeTroubles({ health, currentServices }: Cluster): Notice[] {
-  // Conditions and services that are down have their own notices.
+  // Conditions, services that are down and refused Sends have their own notices.
   const down = currentServices.filter((service) => downHosts(service).length);
   const told = ["this node is unhealthy: ", ...down.map(({ type }) => `entities of type ${type} reject commands`)];
-  const isOther = (text: string): boolean => !told.some((prefix) => text.startsWith(prefix));
+  const isOther = (text: string): boolean => !isRefusedSends(text) && !told.some((prefix) => text.startsWith(prefix));
   const nodes = (health.data?.nodes ?? []).map((node) => ({
     ...node,
     waitsFor: node.waitsFor.filter(isOther),
@@ -58,24 +72,48 @@ export function nodeTroubles({ health, currentServices }: Cluster): Notice[] {
   ];
 }
 
-/** doubt is the reason not to call the cluster healthy, when there is no other notice. */
-export function doubt({ health, replicationProblem, services, stuck, nodes }: Cluster): Notice | undefined {
-  const unknown = (line: string): Notice => ({
-    tone: "warn",
-    title: "The cluster's state is unknown.",
-    lines: [line],
+/** doubt reports the checks that have failed or are incomplete. Unless there is other news, it waits for all. */
+export function doubt(c: Cluster, hasNews: boolean): Notice[] {
+  const checks: [string, Answer<unknown>][] = Object.entries({
+    nodes: { data: c.members, problem: c.membersProblem },
+    readiness: c.health,
+    replication: { data: c.replication, problem: c.replicationProblem },
+    services: c.services,
+    strategies: c.strategies,
+    backlogs: c.backlogs,
+    "dead letters": c.letters,
+    "placement rules": c.rules,
+    backups: c.backups,
+    ...(c.listsStuck && { "stuck work": c.stuck }),
   });
-  const problem = health.problem ?? replicationProblem ?? services.problem ?? stuck.problem;
-  if (problem) return unknown(sentence(problem.message));
-  if (!health.data) return { tone: "busy", title: "Checking the nodes.", lines: [] };
-  const { silent, types } = health.data;
-  if (silent.length) return unknown(`No reply from ${list(silent)}. A node of an older release does not reply.`);
-  const waiting = types.filter((t) => t.waiting > 0).map((t) => t.type);
-  if (waiting.length) {
-    const lines = ["Their state is on a node that is away. “drover cluster shards” names it."];
-    return { tone: "warn", title: `Shards of ${list(waiting)} are not served.`, lines };
+  const failed = checks.flatMap(([name, { problem }]) => (problem ? [{ name, why: sentence(problem.message) }] : []));
+  const lines = [...new Set(failed.map(({ why }) => why))].map(
+    (why) => `Cannot check ${list(failed.filter((check) => check.why === why).map((check) => check.name))}. ${why}`,
+  );
+  const silent = new Set([
+    ...[c.health.data, c.replication, c.backlogs.data, c.letters.data].flatMap((view) => view?.silent ?? []),
+    ...(c.stuck.data?.silentNodes.map(({ node }) => node) ?? []),
+    ...c.currentServices.flatMap((service) => service.unmeasured ?? []),
+  ]);
+  const names = [...silent].sort(byName);
+  if (names.length)
+    lines.push(
+      `No reply from ${list(names.map((name) => `node ${name}`))}. A node of an older release does not answer every check.`,
+    );
+  if (lines.length) {
+    const next = "If this lasts, check the nodes' logs and the network, or finish the upgrade.";
+    const links = names.length ? names.slice(0, MOST_LINES).map(nodeLink) : [panelLink(to.operations, "Nodes")];
+    return [{ tone: "warn", title: "Part of the cluster's state is unknown.", lines, next, links }];
   }
-  const joining = nodes.filter((node) => node.state === "joining").map((node) => node.name);
-  if (!joining.length) return undefined;
-  return { tone: "busy", title: `${count(joining.length, "node is", "nodes are")} joining.`, lines: [list(joining)] };
+  if (hasNews) return [];
+  if (checks.some(([, { data }]) => !data)) return [{ tone: "busy", title: "Checking the nodes.", lines: [] }];
+  const joining = c.nodes.filter((node) => node.state === "joining").map((node) => `node ${node.name}`);
+  if (!joining.length) return [];
+  return [
+    {
+      tone: "busy",
+      title: `${count(joining.length, "node is", "nodes are")} joining.`,
+      lines: [sentence(list(joining))],
+    },
+  ];
 }

@@ -102,12 +102,12 @@ async function readEvents(after: string, ended: AbortSignal, take: (news: Cluste
 }
 
 /** useEvents gives the latest events, oldest first. */
-export function useEvents(): Answer<ClusterEvent[]> {
+export function useEvents(wanted: boolean): Answer<ClusterEvent[]> {
   const [answer, setAnswer] = useState<Answer<ClusterEvent[]>>({});
   const [last] = useState({ id: "" });
   const visible = useVisible();
   useEffect(() => {
-    if (!visible) return;
+    if (!wanted || !visible) return;
     const take = (news: ClusterEvent[]) => {
       last.id = news.at(-1)?.id ?? last.id;
       setAnswer(({ data = [] }) => ({ data: news.length ? [...data, ...news].slice(-MOST_EVENTS) : data }));
@@ -118,6 +118,6 @@ export function useEvents(): Answer<ClusterEvent[]> {
       });
       return 1000;
     });
-  }, [visible, last]);
+  }, [wanted, visible, last]);
   return answer;
 }

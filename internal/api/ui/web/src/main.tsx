@@ -1,83 +1,104 @@
 import { render } from "preact";
-import { useEffect, useState } from "preact/hooks";
-import { type Action, pause } from "./actions";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Action } from "./actions";
 import { token } from "./api";
-import { type Choice, PageContext, useCluster } from "./cluster";
-import { EntityList } from "./entities/list";
-import { StuckWork } from "./entities/stuck";
+import { PageContext, useCluster, usePage } from "./cluster";
 import { usePoll } from "./live";
-import { MapPanel } from "./map/panel";
-import { BackupsPanel } from "./panels/backups";
-import { ColocationPanel } from "./panels/colocation";
+import { EntityPage } from "./pages/entity";
+import { Layout, NotFound } from "./pages/layout";
+import { NodePage } from "./pages/node";
+import { EntitiesPage, OperationsPage, OverviewPage, PlacementPage, ServicesPage } from "./pages/sections";
+import { ShardPage } from "./pages/shard";
 import { Confirm } from "./panels/confirm";
-import { Copies } from "./panels/copies";
-import { Hottest } from "./panels/hottest";
-import { Inspector } from "./panels/inspector";
-import { Letters } from "./panels/letters";
-import { MemberList } from "./panels/members";
-import { ReplicationPanel } from "./panels/replication";
-import { RulesPanel } from "./panels/rules";
 import { SignIn } from "./panels/signin";
-import { Strategies } from "./panels/strategies";
-import { Summary } from "./panels/summary";
-import { Timeline } from "./panels/timeline";
-import { Act } from "./parts";
-import { Services } from "./services/panel";
+import { NodeName, Trouble } from "./parts";
+import { type Route, to, useRoute } from "./route";
 import type { Overview } from "./views";
 
-function Dashboard({ overview, offline }: { overview: Overview; offline: boolean }) {
-  const [choice, setChoice] = useState<Choice>({});
-  const [action, propose] = useState<Action | undefined>(undefined);
-  const cluster = useCluster(overview, choice.type ?? "");
-  const choose = (next: Choice) => setChoice((old) => ({ ...next, type: next.type ?? old.type }));
-  useEffect(() => {
-    document.title = `${overview.cluster} · ${overview.node} · Drover`;
-  }, [overview]);
+const SECTIONS: { title: string; href: string; pages: Route["page"][] }[] = [
+  { title: "Overview", href: to.overview, pages: ["overview"] },
+  { title: "Placement", href: to.placement(), pages: ["placement", "shard"] },
+  { title: "Services", href: to.services(), pages: ["services"] },
+  { title: "Entities", href: to.entities(), pages: ["entities", "entity"] },
+  { title: "Operations", href: to.operations, pages: ["operations", "node"] },
+];
 
+function Header() {
+  const { overview, offline, route } = usePage();
   return (
-    <PageContext.Provider value={{ ...cluster, offline, choice, choose, propose }}>
-      <header class="top">
-        <h1>Drover</h1>
+    <header class="top">
+      <span class="brand">Drover</span>
+      <nav aria-label="Pages">
+        {SECTIONS.map(({ title, href, pages }) => (
+          <a key={href} href={href} aria-current={pages.includes(route.page) ? "page" : undefined}>
+            {title}
+          </a>
+        ))}
+      </nav>
+      <div class="tools">
         <p class="dim">
-          Cluster <b>{overview.cluster}</b>, viewed from node <b>{overview.node}</b>
+          Cluster <b>{overview.cluster}</b>, viewed from node <NodeName name={overview.node} />
         </p>
         <span class={offline ? "tag bad" : "tag good"}>{offline ? "disconnected" : "live"}</span>
-        <span class="tools">
-          {!overview.admin && <span class="tag">read-only</span>}
-          {cluster.members && <Act action={pause(cluster.members.paused)} long />}
-          {token.get() && (
-            <button type="button" onClick={() => token.set("")}>
-              Sign out
-            </button>
-          )}
-        </span>
-      </header>
-      {cluster.members && (
-        <main class={offline ? "board old" : "board"}>
-          <div class="first">
-            <Summary />
-            <MapPanel />
-            <Copies />
-            <Services />
-            <StuckWork />
-            <Hottest />
-          </div>
-          <div class="side">
-            <Inspector />
-            <Timeline />
-          </div>
-          <div class="rest">
-            <EntityList />
-            <Strategies />
-            <ReplicationPanel />
-            <RulesPanel />
-            <ColocationPanel />
-            <BackupsPanel />
-            <MemberList />
-            <Letters />
-          </div>
-        </main>
-      )}
+        {!overview.admin && <span class="tag">read-only</span>}
+        {token.get() && (
+          <button type="button" onClick={token.forget}>
+            Sign out
+          </button>
+        )}
+      </div>
+    </header>
+  );
+}
+
+function CurrentPage() {
+  const { route, type, members, membersProblem } = usePage();
+  if (!members)
+    return membersProblem ? (
+      <Layout title="Waiting for the node">{<Trouble problem={membersProblem} />}</Layout>
+    ) : null;
+  if ("type" in route && route.type && !type) return <NotFound>The cluster has no type “{route.type}”.</NotFound>;
+  switch (route.page) {
+    case "overview":
+      return <OverviewPage />;
+    case "placement":
+      return <PlacementPage />;
+    case "services":
+      return <ServicesPage only={route.type} />;
+    case "entities":
+      return <EntitiesPage />;
+    case "operations":
+      return <OperationsPage />;
+    case "node":
+      return <NodePage name={route.name} />;
+    case "shard":
+      return type && <ShardPage type={type} shard={route.shard} />;
+    case "entity":
+      return type && <EntityPage type={type} name={route.entity} />;
+    case "unknown":
+      return <NotFound>The dashboard has no page at this URL.</NotFound>;
+  }
+}
+
+function Dashboard({ overview, offline }: { overview: Overview; offline: boolean }) {
+  const route = useRoute();
+  const cluster = useCluster(overview, route);
+  const [action, propose] = useState<Action | undefined>(undefined);
+
+  // Another page starts at its top, as after a page load, and without the dialog of the one before.
+  const shownPath = useRef(route.path);
+  useLayoutEffect(() => {
+    if (shownPath.current === route.path) return;
+    shownPath.current = route.path;
+    propose(undefined);
+    scrollTo(0, 0);
+    if (!document.activeElement?.closest("main")) document.querySelector("h1")?.focus({ preventScroll: true });
+  }, [route.path]);
+
+  return (
+    <PageContext.Provider value={{ ...cluster, offline, route, propose }}>
+      <Header />
+      <CurrentPage key={route.path} />
       {action && <Confirm action={action} onClose={() => propose(undefined)} />}
     </PageContext.Provider>
   );
@@ -89,7 +110,7 @@ function App() {
   if (data) return <Dashboard overview={data} offline={!!problem} />;
   return (
     <main class="gate">
-      <h1>Drover</h1>
+      <h1 class="brand">Drover</h1>
       <p role="status">{problem?.message ?? "Connecting to the node…"}</p>
     </main>
   );

@@ -1,5 +1,5 @@
 // Timeline entries for which the cluster has no event: standby moves, and outages of a service. The page finds them by
-// comparing successive answers, so it has only those that happen while it is open, and dates them by its own clock.
+// comparing successive answers, so it has only those that happen while it polls them, and dates them by its own clock.
 
 import { useEffect, useState } from "preact/hooks";
 import { stateOf } from "./services/code";
@@ -98,9 +98,8 @@ export function useObserved(services: Service[], rows?: ShardRows, replication?:
 
   const wanted = replication?.types.find((t) => t.type === rows?.type)?.standby;
   useEffect(() => {
-    if (!rows) return;
-    if (replicas.type !== rows.type) Object.assign(replicas, { type: rows.type, known: new Map() });
-    if (!wanted) return;
+    if (replicas.type !== rows?.type) Object.assign(replicas, { type: rows?.type, known: new Map() });
+    if (!rows || !wanted) return;
     const steps = standbyMoves(rows.shards, replicas.known, wanted);
     const moved = steps.filter((step) => step.from);
     const added = steps.filter((step) => !step.from);

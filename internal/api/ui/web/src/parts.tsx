@@ -1,9 +1,11 @@
 // The small parts that several panels use.
 
-import type { ComponentChildren } from "preact";
+import { type ComponentChildren, Fragment } from "preact";
+import { useEffect, useRef } from "preact/hooks";
 import type { Action } from "./actions";
 import type { Problem } from "./api";
 import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
+import { slugOf, to } from "./route";
 import type { Flow, Member, Step } from "./views";
 import { figure, sentence } from "./words";
 
@@ -12,8 +14,15 @@ interface Parent {
 }
 
 export function Panel({ title, tools, children }: Parent & { title: string; tools?: ComponentChildren }) {
+  const section = useRef<HTMLElement>(null);
+  const linked = usePage().route.query.get("show") === slugOf(title);
+  useEffect(() => {
+    if (!linked) return;
+    section.current?.scrollIntoView({ block: "nearest" });
+    section.current?.focus({ preventScroll: true });
+  }, [linked]);
   return (
-    <section class="panel" aria-label={title} tabIndex={-1}>
+    <section ref={section} class={linked ? "panel linked" : "panel"} aria-label={title} tabIndex={-1}>
       <header>
         <h2>{title}</h2>
         {tools}
@@ -21,6 +30,50 @@ export function Panel({ title, tools, children }: Parent & { title: string; tool
       {children}
     </section>
   );
+}
+
+export function Empty({ children }: Parent) {
+  return (
+    <div class="panel">
+      <p class="dim">{children}</p>
+    </div>
+  );
+}
+
+/** Facts lists names with their values, except for those that are absent. */
+export function Facts({ of }: { of: Record<string, ComponentChildren> }) {
+  const present = Object.entries(of).filter(([, value]) => value || value === 0);
+  return (
+    <dl class="facts">
+      {present.map(([name, value]) => (
+        <Fragment key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </Fragment>
+      ))}
+    </dl>
+  );
+}
+
+const NAMED = /(\b[Nn]ode [\w.-]*\w|\b[Ss]hard \d+ of [\w.-]*\w)/;
+
+/** Prose links each "node NAME" and "shard N of TYPE" in a text, if the cluster has that node or type. */
+export function Prose({ text }: { text: string }) {
+  const { nodes, overview } = usePage();
+  const pieces = text.split(NAMED).map((piece, i) => {
+    const [, name = "", , type] = i % 2 ? piece.split(" ") : [];
+    const href = type
+      ? overview.types.some((t) => t.name === type) && to.shard(type, Number(name))
+      : nodes.some((node) => node.name === name) && to.node(name);
+    return href ? (
+      <a key={i} class="quiet" href={href}>
+        {piece}
+      </a>
+    ) : (
+      piece
+    );
+  });
+  return <>{pieces}</>;
 }
 
 export function Trouble({ problem }: { problem?: Problem }) {
@@ -40,12 +93,33 @@ export function dashboardOf({ http }: Member): string | undefined {
 export function NodeName({ name, none = "no owner" }: { name: string; none?: string }) {
   const hue = usePage().hueOf(name);
   return name ? (
-    <bdi class="name" data-hue={hue}>
-      {name}
-    </bdi>
+    <a class="name quiet" data-hue={hue} href={to.node(name)}>
+      <bdi>{name}</bdi>
+    </a>
   ) : (
     <span class="dim">{none}</span>
   );
+}
+
+export function NodeNames({ names, most = 20 }: { names: string[]; most?: number }) {
+  return (
+    <span class="names">
+      {names.slice(0, most).map((name) => (
+        <NodeName key={name} name={name} />
+      ))}
+      {names.length > most && `and ${names.length - most} others`}
+      {!names.length && <span class="dim">none</span>}
+    </span>
+  );
+}
+
+/** Omitted names the nodes that a cluster-wide view lacks. */
+export function Omitted({ nodes = [] }: { nodes?: string[] }) {
+  return nodes.length ? (
+    <p class="remark warn">
+      Not included, because they did not reply or run an older release: <NodeNames names={nodes} />
+    </p>
+  ) : null;
 }
 
 const TONES = { up: "good", joining: "busy", draining: "busy", failed: "bad", left: "" };
@@ -114,16 +188,15 @@ export function Table({ label, heads, children }: Parent & { label: string; head
   );
 }
 
-export function ShardLink({ type, shard }: { type?: string; shard: number }) {
-  const { choose } = usePage();
+export function ShardLink({ type, shard }: { type: string; shard: number }) {
   return (
-    <button type="button" class="link" aria-label={`Shard ${shard}`} onClick={() => choose({ type, shard })}>
+    <a class="link" aria-label={`Shard ${shard}`} href={to.shard(type, shard)}>
       {shard}
-    </button>
+    </a>
   );
 }
 
-export function Steps({ label, type, steps, total }: { label: string; type?: string; steps: Step[]; total: number }) {
+export function Steps({ label, type, steps, total }: { label: string; type: string; steps: Step[]; total: number }) {
   const shown = steps.slice(0, 100);
   const reasons = shown.some((step) => step.reason);
   return (

@@ -1,7 +1,9 @@
 // Sums up how the cluster is, in the words that one would say to a colleague who comes in.
 
-import { type Cluster, type ClusterNode, changesMembership, serves, unbroken } from "./cluster";
+import { backupTrouble, brokenRules, overload, undelivered } from "./attention";
+import { type Cluster, type ClusterNode, changesMembership, serves } from "./cluster";
 import { doubt, nodeTroubles, outages, unhealthyNodes } from "./health";
+import { type Link, nodeLink, panelLink, to } from "./route";
 import { serviceTroubles } from "./services/notices";
 import type { ClusterEvent, Flow } from "./views";
 import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
@@ -14,9 +16,9 @@ export interface Notice {
   title: string;
   lines: string[];
   command?: string;
-  decision?: ClusterEvent;
-  /** Each leads to the part of the page with the label `to`. */
-  links?: { text: string; to: string }[];
+  /** What the operator should do. */
+  next?: string;
+  links?: Link[];
 }
 
 export function addFlows(events: { flows?: Flow[] }[]): Flow[] {
@@ -52,12 +54,12 @@ function succession(events: ClusterEvent[], loss: ClusterEvent): string {
     .filter((e) => e.kind === "leader_elected")
     .slice(-2);
   const led = next && former?.node === loss.node && Date.parse(loss.time) - Date.parse(next.time) < 60_000;
-  return led && next.node !== loss.node ? `It was the leader, and ${next.node} took over.` : "";
+  return led && next.node !== loss.node ? `It was the leader, and node ${next.node} took over.` : "";
 }
 
 function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): string {
   const total = sum(flows.map((flow) => flow.count));
-  const where = list(flows.map((flow) => `${flow.to} (${figure(flow.count)})`));
+  const where = list(flows.map((flow) => `node ${flow.to} (${figure(flow.count)})`));
   const strategies = [...new Set(decisions.flatMap((e) => e.decision?.strategy ?? []))];
   const standbys = decisions.every((e) => e.decision?.cause === "standby");
   const byRule = standbys ? ", where in-sync standbys took over." : `. ${decisions[0]?.why ?? ""}`;
@@ -69,12 +71,18 @@ function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): stri
   return `${count(total, "shard")} moved to ${where}${why}${state}`;
 }
 
+const decisionLinks = ([first]: ClusterEvent[]): Link[] =>
+  first ? [{ text: "Show the decision", href: to.event(first) }] : [];
+
 function absence(c: Cluster, node: ClusterNode): Notice {
+  const links = [nodeLink(node.name)];
+  const next =
+    "Check its process and its network, and restart it. If it is gone for good, run “drover cluster forget”.";
   if (!node.loss) {
     const line = node.shards
       ? `It may still be running, so it keeps its ${count(node.shards, "shard")} until a leader expires its lease.`
       : "It owns no shards.";
-    return { tone: "bad", title: `Node ${node.name} is not responding.`, lines: [line] };
+    return { tone: "bad", title: `Node ${node.name} is not responding.`, lines: [line], next, links };
   }
   const { decisions, flows } = heirs(c.events, node);
   const lines = [`${node.loss.why} ${succession(c.events, node.loss)}`];
@@ -83,7 +91,8 @@ function absence(c: Cluster, node: ClusterNode): Notice {
     tone: "bad",
     title: `Node ${node.name} was lost at ${clock(node.loss.time)}.`,
     lines,
-    decision: decisions[0],
+    next,
+    links: [...links, ...decisionLinks(decisions)],
   };
 }
 
@@ -99,32 +108,27 @@ function farewells(c: Cluster): Notice[] {
         tone: "busy",
         title: `Node ${node.name} left at ${clock(node.farewell.time)}.`,
         lines,
-        decision: decisions[0],
+        links: decisionLinks(decisions),
       },
     ];
   });
 }
 
-/** waits counts the shards that wait for each node. The map has those of the type that is shown, events the rest. */
-function waits({ map, events }: Cluster): Notice[] {
-  const waiting = new Map<string, number>();
-  const add = (node: string, n: number) => waiting.set(node, (waiting.get(node) ?? 0) + n);
-  for (const e of unbroken(events)) {
-    if (e.kind === "node_joined" || e.kind === "drain_ended") waiting.delete(e.node ?? "");
-    if (e.kind === "store_given_up") waiting.clear();
-    if (e.kind !== "shards_waiting" || e.type === map?.type) continue;
-    for (const flow of e.flows ?? []) add(flow.from, flow.count);
-  }
-  for (const shard of map?.waiting ?? []) add(map?.nodes[map.homes[shard] ?? -1] ?? "", 1);
-
-  return [...waiting].map(([node, n]) => ({
-    tone: "warn",
-    title: `${count(n, "shard is", "shards are")} waiting for node ${node}.`,
-    lines: [
-      `The state is on the disk of ${node}, and no standby can take over. A new owner would start with empty state.`,
-      `Restart ${node} to resume. If its disk is permanently lost, “drover shard recover” discards the state.`,
-    ],
-  }));
+/** waits reports the shards that wait for a node. The events know which node that is. */
+function waits({ health, events, nodes }: Cluster): Notice[] {
+  const waiting = health.data?.types.filter((t) => t.waiting > 0) ?? [];
+  return waiting.map(({ type, waiting }) => {
+    const flows = addFlows(events.filter((e) => e.kind === "shards_waiting" && e.type === type));
+    const away = nodes.filter((node) => !serves(node) && flows.some((flow) => flow.from === node.name));
+    const who = list(away.map((node) => `node ${node.name}`)) || "a node";
+    return {
+      tone: "bad",
+      title: `${count(waiting, "shard")} of ${type} ${waiting === 1 ? "is" : "are"} waiting for ${who}.`,
+      lines: ["Their state is on its disk, and no standby can take over. A new owner would start with empty state."],
+      next: `Restart ${who}. If its disk is permanently lost, “drover shard recover” discards the state.`,
+      links: [{ text: `Show the shards of ${type}`, href: to.placement(type) }],
+    };
+  });
 }
 
 /** replicationTrouble has the warnings about replicas, under the title of the worst. */
@@ -132,47 +136,75 @@ function replicationTrouble({ replication }: Cluster): Notice[] {
   if (!replication?.warnings.length) return [];
   const { types, nodes } = replication;
   const lines = replication.warnings.slice(0, MOST_LINES).map(sentence);
+  const links = [panelLink(to.operations, "Replication")];
+  const notice = (tone: Notice["tone"], title: string, next: string) => [{ tone, title, lines, next, links }];
   const blocked = sum(types.map((t) => t.blocked));
   const corrupt = sum(nodes.map((node) => node.corrupt));
   const faulty = nodes.filter((node) => node.fault).length;
-  if (blocked) return [{ tone: "bad", title: `${count(blocked, "shard rejects", "shards reject")} writes.`, lines }];
-  if (corrupt) return [{ tone: "bad", title: `${count(corrupt, "replica is", "replicas are")} corrupt.`, lines }];
-  if (faulty) return [{ tone: "bad", title: `${count(faulty, "node has", "nodes have")} a disk fault.`, lines }];
-  return [{ tone: "warn", title: "Replication is not as configured.", lines }];
+  const addNodes = "Bring back the nodes that are down, or add one. Missing replicas are then rebuilt.";
+  const checkDisk = "Check the node's disk. “drover cluster replication” shows the recovery.";
+  if (blocked) return notice("bad", `${count(blocked, "shard rejects", "shards reject")} writes.`, addNodes);
+  if (corrupt) return notice("bad", `${count(corrupt, "replica is", "replicas are")} corrupt.`, checkDisk);
+  if (faulty) return notice("bad", `${count(faulty, "node has", "nodes have")} a disk fault.`, checkDisk);
+  const next = types.some((t) => t.underReplicated) ? addNodes : "Run “drover cluster replication” for the details.";
+  return notice("warn", "Replication is not as configured.", next);
 }
 
 function troubles(c: Cluster): Notice[] {
   const notices: Notice[] = [];
   const warnings = c.members?.warnings.map(sentence) ?? [];
-  const led = c.nodes.some((node) => node.leader);
+  const { led } = c;
+  const allNodes = [panelLink(to.operations, "Nodes")];
   if (!led) {
     const lines = ["No shard is moved or allocated until a majority of the voters elects a leader.", ...warnings];
-    notices.push({ tone: "bad", title: `Node ${c.overview.node} cannot find a leader.`, lines });
+    const next = "Restart the voters that are down, or repair the network between them.";
+    notices.push({
+      tone: "bad",
+      title: `Node ${c.overview.node} cannot find a leader.`,
+      lines,
+      next,
+      links: allNodes,
+    });
   }
   if (led) notices.push(...outages(c));
   notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
   if (led) notices.push(...unhealthyNodes(c));
   notices.push(...replicationTrouble(c), ...serviceTroubles(c, NEWS_FOR));
+  notices.push(...overload(c), ...undelivered(c), ...brokenRules(c), ...backupTrouble(c));
 
   for (const { type, state, source, lastFailure } of c.strategies.data?.strategies ?? []) {
+    const links = [panelLink(to.placement(type), "Strategies")];
     if (state === "reverted") {
       const line = `${lastFailure?.source} failed repeatedly, so the cluster reverted to ${source}.`;
       const lines = [shortDigests(line), ...(lastFailure ? [`Last failure: ${lastFailure.text}`] : [])];
-      notices.push({ tone: "warn", title: `A strategy for ${type} failed.`, lines });
+      notices.push({
+        tone: "warn",
+        title: `A strategy for ${type} failed.`,
+        lines,
+        next: "Fix it, and try it as a shadow first.",
+        links,
+      });
     } else if (state === "missing") {
       const lines = ["The leader cannot fetch its module. Shards are allocated by hash and are not rebalanced."];
-      notices.push({ tone: "warn", title: `The strategy for ${type} is missing.`, lines });
+      notices.push({
+        tone: "warn",
+        title: `The strategy for ${type} is missing.`,
+        lines,
+        next: "Swap the strategy in again.",
+        links,
+      });
     }
   }
-  if (led && warnings.length) notices.push({ tone: "warn", title: "The cluster needs attention.", lines: warnings });
+  if (led && warnings.length)
+    notices.push({ tone: "warn", title: "The cluster needs attention.", lines: warnings, links: allNodes });
   if (led) notices.push(...nodeTroubles(c));
-  const alone = (c.map?.homes.filter((home) => home >= 0).length ?? 0) - c.standbys.size;
-  if (c.standbys.size && alone > 0 && c.nodes.some((node) => node.loss)) {
-    const lines = ["Until a node can host a new standby, these shards have only one replica."];
-    notices.push({ tone: "warn", title: `${count(alone, "shard has", "shards have")} no standby.`, lines });
-  }
   if (c.members?.paused) {
-    notices.push({ tone: "busy", title: "Rebalancing is paused.", lines: ["Strategies do not move shards."] });
+    notices.push({
+      tone: "busy",
+      title: "Rebalancing is paused.",
+      lines: ["Strategies do not move shards."],
+      links: [{ text: "Resume it under Placement", href: to.placement() }],
+    });
   }
   for (const { name, shards } of c.nodes.filter((node) => node.state === "draining")) {
     const lines = [`It has ${count(shards, "shard")} left and receives no new ones.`];
@@ -188,11 +220,11 @@ function troubles(c: Cluster): Notice[] {
   return notices;
 }
 
-function calm({ nodes, type, map }: Cluster): Notice {
+function calm({ nodes, type }: Cluster): Notice {
   const shards = sum(nodes.map((node) => node.shards));
   if (!type)
     return { tone: "good", title: "The cluster has no sharded types.", lines: ["Add a [[type]] to node.toml."] };
-  if (shards === 0 && map?.homes.every((home) => home < 0)) {
+  if (shards === 0) {
     const entities = `${new URL("entities", location.href)}/counter/user-[1-1000]`;
     return {
       tone: "good",
@@ -210,8 +242,11 @@ function calm({ nodes, type, map }: Cluster): Notice {
   };
 }
 
-/** noticesOf gives the worst news first. */
+const TONES = ["bad", "warn", "busy", "good"];
+
+/** noticesOf gives the worst news first. It calls the cluster healthy only if every check has answered. */
 export function noticesOf(c: Cluster): Notice[] {
-  const notices = [...troubles(c), ...farewells(c)];
-  return notices.length ? notices : [doubt(c) ?? calm(c)];
+  const news = [...troubles(c), ...farewells(c)];
+  const notices = c.led ? [...news, ...doubt(c, news.length > 0)] : news;
+  return notices.length ? notices.sort((a, b) => TONES.indexOf(a.tone) - TONES.indexOf(b.tone)) : [calm(c)];
 }

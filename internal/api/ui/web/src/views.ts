@@ -22,6 +22,9 @@ export interface Member {
   name: string;
   http: string;
   state: "joining" | "up" | "draining" | "failed" | "left";
+  address: string;
+  roles: string[];
+  tags?: Record<string, string>;
   zone: string;
   version: string;
   leader: boolean;
@@ -100,6 +103,9 @@ export interface ShardRows {
 
 export interface Backups {
   to: string;
+  every?: string;
+  keep?: string;
+  failing: boolean;
   lastSuccess?: Backup;
   lastFailure?: Backup;
   warnings: string[];
@@ -119,6 +125,7 @@ export interface TypeRules {
   type: string;
   require: string;
   prefer: string[];
+  hosts: string[];
   unpreferred: number;
   violations: Violation[];
   key_separator?: string;
@@ -138,7 +145,8 @@ export interface Violation {
 
 export interface Replication {
   types: TypeReplication[];
-  nodes: { node: string; corrupt: number; fault: string }[];
+  nodes: { node: string; standbys: number; corrupt: number; fault: string }[];
+  silent?: string[];
   warnings: string[];
 }
 
@@ -152,7 +160,7 @@ export interface TypeReplication {
 }
 
 export interface Health {
-  types: { type: string; hosts: number; waiting: number }[];
+  types: { type: string; hosts: number; waiting: number; stuck?: number }[];
   nodes: NodeReadiness[];
   silent: string[];
   restoring: boolean;
@@ -224,7 +232,10 @@ export interface Explanation extends Decision {
   node: string;
   epoch: number;
   state: string;
+  standbys?: string[];
   pinned?: string;
+  blocked?: string;
+  violation?: string;
   lastRebalance?: string;
   deferred?: string;
   follows?: { type: string; shard: number };
@@ -263,7 +274,25 @@ export interface Shadow extends Module {
 
 export interface DeadLetters {
   total: number;
-  letters: { time: string; type: string; entity: string; path: string; from: string; reason: string }[];
+  recent: number;
+  letters: DeadLetter[];
+  silent: string[];
+}
+
+export interface DeadLetter {
+  time: string;
+  node: string;
+  type: string;
+  entity: string;
+  escapedId?: string;
+  path: string;
+  from: string;
+  reason: string;
+}
+
+export interface Backlogs {
+  types: { type: string; node: string; backlog: number; waitSeconds: number; refusalRate: number }[];
+  silent: string[];
 }
 
 export interface Code {
@@ -282,17 +311,34 @@ export interface Service {
   cause: "file" | "swap" | "promote" | "rollback";
   changed: string | null;
   failure?: string;
+  rollbackError?: string;
   probation: boolean;
   active: Code;
   previous: Code | null;
   shadow: ServiceShadow | null;
   nodes: ServiceHost[];
+  recent?: ServiceStats;
+  total?: ServiceStats;
+  unmeasured?: string[];
+}
+
+export interface ServiceStats {
+  turns: number;
+  failed: number;
+  bad: number;
+  unavailable: number;
+  calls: number;
+  failedCalls: number;
+  failedEffects: number;
+  p50Seconds: number | null;
+  p99Seconds: number | null;
 }
 
 export interface ServiceHost {
   node: string;
   running: Code | null;
   drift: Code | null;
+  recent?: ServiceStats;
   error?: string;
 }
 
@@ -323,7 +369,7 @@ export interface EntityName {
   escapedId: string;
 }
 
-export interface EntityPage {
+export interface EntityIds {
   ids: string[];
   escapedIds?: string[];
   next?: string;
@@ -347,6 +393,7 @@ export interface Work {
   kind: "alarm" | "send" | "effect" | "answer";
   name: string;
   to?: string;
+  escapedTo?: string;
   message?: string;
   status: "waiting" | "running" | "parked" | "skipping";
   due?: string;
@@ -360,9 +407,32 @@ export interface Entity extends EntityName {
   state?: string;
   stateText?: string;
   stateBytes: number;
+  version?: number;
+  etag?: string;
+  release?: string;
+  written?: string;
   unreadable?: string;
   open: number;
   work: Work[];
+}
+
+export interface History {
+  retentionSeconds: number;
+  states: PastState[];
+  next?: number;
+}
+
+export interface PastState {
+  /** "0" is the present state. */
+  number: string;
+  exists: boolean;
+  release?: string;
+  written?: string;
+  replaced?: string;
+  version?: number;
+  etag?: string;
+  state?: string;
+  omitted?: string;
 }
 
 export interface Stuck extends Silent {

@@ -47,6 +47,41 @@ export class Visitor {
     return this.page.getByRole("button", { name, exact: true });
   }
 
+  link(name: string) {
+    return this.page.getByRole("link", { name, exact: true });
+  }
+
+  /** reloadsBy presses a button that reloads the page. Until then, the old page may already show the next form. */
+  async reloadsBy(name: string) {
+    await Promise.all([this.page.waitForEvent("load"), this.button(name).click()]);
+  }
+
+  /** opens goes to a page of the navigation bar. */
+  async opens(title: string) {
+    await this.part("Pages").getByText(title).click();
+    await this.isOn(title);
+  }
+
+  async isOn(title: string) {
+    await this.page.getByRole("heading", { level: 1, name: title, exact: true }).waitFor();
+    assert.ok((await this.page.title()).startsWith(`${title} · `));
+  }
+
+  /** photographsNarrow shows that the page fits on a phone. */
+  async photographsNarrow(name: string) {
+    await this.page.setViewportSize({ ...DESK, width: 360 });
+    await this.photographs(`${name}-phone`, true);
+    await this.fits();
+    await this.page.setViewportSize(DESK);
+  }
+
+  private async fits() {
+    assert.ok(
+      await this.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+      "the page is too wide",
+    );
+  }
+
   /** reads waits until a part of the page says something. */
   async reads(label: string, text: string | RegExp) {
     try {
@@ -84,7 +119,8 @@ export class Visitor {
       found.flatMap((v) => v.nodes.map((node) => `${v.id}: ${node.html} ${node.failureSummary}`)),
       [],
     );
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is too wide");
+    await this.fits();
+    assert.equal(await page.locator("img, i").count(), 0, "a text has become markup");
     assert.deepEqual(this.faults, []);
   }
 }

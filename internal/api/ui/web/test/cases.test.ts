@@ -37,8 +37,10 @@ test("with stored state, seen from a node without the log", async (t) => {
   for (const [shard, node] of ["a", "a", "b", "c"].entries()) {
     await call(a, "POST", `/cluster/shards/counter/${shard}/pin?node=${node}`);
   }
+  await visitor.opens("Placement");
   await visitor.reads("Node c", "msg/s");
   await count(a);
+  await visitor.opens("Overview");
   await visitor.reads("Summary", "Shards served100");
 
   await t.test("copies and standbys are drawn", async () => {
@@ -72,7 +74,7 @@ test("with stored state, seen from a node without the log", async (t) => {
         { shard: 3, standbys: ["a"] },
       ],
     });
-    await page.reload();
+    await visitor.opens("Placement");
     await visitor.reads("Migrations", /6 MiB of 10 MiB.*4 s left.*standby/);
     await visitor.reads("Node b", "1 incoming");
     await visitor.reads("Node c", "1 standby");
@@ -81,7 +83,9 @@ test("with stored state, seen from a node without the log", async (t) => {
   });
 
   await t.test("entities are listed by pages, and one whose ID is not UTF-8 opens", async () => {
+    await visitor.opens("Entities");
     await visitor.reads("Entity IDs", "user-");
+    await visitor.photographs("entities");
     const first = await visitor.part("Entity IDs").locator("li").first().innerText();
     await visitor.button("Next entities").click();
     await visitor.reads("Entity IDs", new RegExp(`^(?!.*${first}(?!\\d)).*user-`));
@@ -89,12 +93,24 @@ test("with stored state, seen from a node without the log", async (t) => {
     await call(a, "POST", "/entities/counter/raw%FF", '{"add":7}');
     await page.getByLabel("ID or prefix").fill("raw");
     await visitor.button("Search").click();
-    await visitor.part("Entity IDs").getByRole("button", { name: "raw%FF", exact: true }).click();
+    await visitor.part("Entity IDs").getByRole("link", { name: "raw%FF", exact: true }).click();
     await visitor.reads("State", "7");
-    await visitor.button("Close").click();
+    await page.reload();
+    await visitor.reads("History", /keeps no history.*history = "24h"/);
+    await visitor.button("Edit").click();
+    await visitor
+      .part("State as JSON")
+      .fill((await visitor.part("State as JSON").inputValue()).replace("7", "9007199254740993"));
+    await visitor.button("Save").click();
+    await page.locator("dialog .primary").click();
+    await visitor.reads("Present state", "9007199254740993");
+    await visitor.photographs("entity-without-history");
+    await page.goBack();
+    assert.equal(await page.getByLabel("ID or prefix").inputValue(), "raw");
   });
 
   await t.test("a hot node and its hottest shard are found", async () => {
+    await visitor.opens("Placement");
     await visitor.button("Bytes").click();
     await visitor.reads("Colour scale", /under 1 KiB.*or more/);
 
@@ -115,7 +131,6 @@ test("with stored state, seen from a node without the log", async (t) => {
       entities: [{ type: "counter", id: "<b>cart-7", escapedId: "%3Cb%3Ecart-7", shard: 0, node: "a", rate: 150.5 }],
     });
     await visitor.button("Traffic").click();
-    await visitor.reads("Summary", "Hot nodea Traffic 240%");
     await visitor.reads("Node a", /hot.*240 msg\/s240% of fair share/);
     await visitor.reads("Busiest shards", /counter 0a 200 msg\/s/);
     await visitor.reads("Busiest entities", /<b>cart-7counter 0a 150.5 msg\/s/);
@@ -123,13 +138,16 @@ test("with stored state, seen from a node without the log", async (t) => {
     const text = await visitor.part("Shards of node a").getAttribute("aria-valuetext");
     assert.match(text ?? "", /^Shard 0 .*, 200 msg\/s$/);
     await visitor.looks("load");
+    await visitor.opens("Overview");
+    await visitor.reads("Summary", "Hot nodea Traffic 240%");
     await page.unrouteAll();
   });
 
   await t.test("shards wait for a node that is lost", async () => {
     await c.kill();
     await page.reload();
-    await visitor.reads("Summary", /Node c was lost.*waiting for node c.*on the disk of c.*Restart c/);
+    await visitor.reads("Summary", /Node c was lost.*waiting for node c.*on its disk.*Restart node c/);
+    await visitor.link("Show the shards of counter").click();
     await visitor.reads("Node c", "all waiting");
     await visitor.looks("waiting");
   });
@@ -146,8 +164,9 @@ test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
   const a = await fleet.start("a");
   const b = await fleet.start("b");
   await fleet.start("c");
-  await page.goto(`${b.url}/ui`);
+  await page.goto(`${b.url}/ui#/operations`);
   await visitor.reads("Health and load", /yes.*yes.*yes/);
+  await visitor.opens("Placement");
   await count(a);
   await visitor.reads("Node a", /3[34] shards(?!,)/);
   const covered = (standbys: number) => {
@@ -155,7 +174,9 @@ test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
     return [...counts].reduce((all, n) => all + Number(n), 0) === standbys;
   };
   await page.waitForFunction(covered, 200, { polling: 200 });
+  await visitor.opens("Operations");
   await visitor.reads("Replication", /counter\s*2\s*2\s*0\s*0\s*0/);
+  await visitor.opens("Overview");
   await visitor.reads("Summary", "The cluster is healthy.");
 
   await page.route("**/cluster/replication", (route) => {
@@ -168,6 +189,8 @@ test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
   await a.kill();
   await visitor.reads("Summary", /Node a was lost.*shards moved to.*where in-sync standbys took over/);
   await visitor.reads("Summary", "100 under-replicated shards");
+  await visitor.photographs("failover");
+  await visitor.opens("Placement");
   await visitor.reads("Node a", /(?<!standbys?)$/);
   await page.waitForFunction(covered, 100, { polling: 200 });
   await visitor.looks("standbys");
@@ -185,27 +208,49 @@ test("the summary is not calm while something cannot be served", async (t) => {
   const url = `http://127.0.0.1:${(service.address() as AddressInfo).port}/`;
   const b = await fleet.start("b", 'roles=["worker"]', "type.counter.entity=http", `type.counter.url=${url}`);
   await call(a, "POST", "/entities/counter/x?timeout=3s", '{"add":1}').catch(() => {});
-  await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts|has warnings)).*service counter is down on b/);
-  await visitor.reads("Service counter", "Node a does not host it");
-  assert.equal(await page.getByRole("link", { name: "Open on b" }).getAttribute("href"), `${b.url}/ui`);
+  await visitor.reads(
+    "Summary",
+    /^(?!.*(healthy|is ready|No node hosts|has warnings)).*service counter is down on node b/,
+  );
+  await visitor.link("Show the service counter").click();
+  await visitor.reads("Errors and latency of counter", "All hosts"); // although node a is not one
+  await visitor.opens("Overview");
 
   await pretend("services", { services: [] });
-  await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts)).*1 node has warnings.*On b: .*counter/);
+  await visitor.reads("Summary", /^(?!.*(healthy|is ready|No node hosts)).*1 node has warnings.*On node b: .*counter/);
 
   const well: Health = { types: [{ type: "counter", hosts: 1, waiting: 0 }], nodes: [], silent: [], restoring: false };
   const cases: [Partial<Health>, RegExp][] = [
     [{}, /The cluster is (healthy|ready)/],
     [{ restoring: true }, /A backup is being restored/],
-    [{ silent: ["b"] }, /state is unknown.*No reply from b/],
-    [{ types: [{ type: "cart", hosts: 1, waiting: 2 }] }, /Shards of cart are not served/],
-    [{ nodes: [{ node: "b", waitsFor: ["its disk hangs"], warnings: [] }] }, /1 node is not ready.*On b: Its disk/],
+    [{ silent: ["b"] }, /state is unknown.*No reply from node b/],
+    [{ types: [{ type: "cart", hosts: 1, waiting: 2 }] }, /2 shards of cart are waiting/],
+    [
+      { nodes: [{ node: "b", waitsFor: ["its disk hangs"], warnings: [] }] },
+      /1 node is not ready.*On node b: Its disk/,
+    ],
   ];
   for (const [change, text] of cases) {
     await pretend("health", { ...well, ...change });
+    await page.reload();
     await visitor.reads("Summary", text);
   }
-  await page.route("**/cluster/health", (route) => route.fulfill({ status: 503, json: { detail: "too busy" } }));
-  await visitor.reads("Summary", /state is unknown.*Too busy/);
+  await pretend("health", well);
+  await page.route(/cluster\/(backups|rules|load\/types|dead-letters\/all)$/, (route) =>
+    route.fulfill({ status: 503, json: { detail: "too busy" } }),
+  );
+  await page.reload();
+  await visitor.reads(
+    "Summary",
+    /^(?!.*healthy).*Cannot check backlogs, dead letters, placement rules and backups. Too busy/,
+  );
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+
+  await b.kill();
+  await page.goto(`${a.url}/ui#/services`);
+  await page.reload();
+  await visitor.reads("Service counter", /No host (replies|is up)/);
+  await visitor.photographs("service-without-host");
 });
 
 test("an unhealthy node is marked with its cause, which stays text", async (t) => {
@@ -223,11 +268,14 @@ test("an unhealthy node is marked with its cause, which stays text", async (t) =
   await page.goto(`${a.url}/ui`);
 
   await visitor.reads("Summary", "Node b is unhealthy");
-  for (const part of ["Node b", "Members"]) await visitor.reads(part, "unhealthy");
-  for (const part of ["Summary", "Node b", "Timeline"]) await visitor.reads(part, markup);
-  assert.equal(await page.locator("img, i").count(), 0);
+  await visitor.reads("Nodes", "unhealthy");
+  await visitor.reads("Summary", markup);
   await visitor.part("Summary").getByText("has warnings").waitFor({ state: "hidden" });
+  await visitor.link("Show node b").first().click();
+  for (const part of ["Health", "Timeline"]) await visitor.reads(part, markup);
   await visitor.looks("unhealthy", true);
+  await visitor.opens("Placement");
+  await visitor.reads("Node b", markup);
   const { warnings } = await call(b, "GET", "/readyz");
   assert.match(warnings.join("\n"), /^this node is unhealthy: .*$/);
 });
@@ -237,9 +285,9 @@ test("tokens decide who looks and who acts", async (t) => {
   const a = await fleetOf(t, `http.tokens.read=${read}`, `http.tokens.admin=${admin}`).start("a");
   const signIn = async (token: string) => {
     await page.getByLabel("Token").fill(token);
-    await Promise.all([page.waitForEvent("load"), visitor.button("Sign in").click()]);
+    await visitor.reloadsBy("Sign in");
   };
-  await page.goto(`${a.url}/ui`);
+  await page.goto(`${a.url}/ui#/placement`);
   await signIn("wrong");
   await page.getByText("rejected this token").waitFor();
   await visitor.looks("token");
@@ -247,9 +295,10 @@ test("tokens decide who looks and who acts", async (t) => {
   await signIn(read);
   await visitor.reads("Timeline", "Node a has joined");
   assert.equal(await page.getByRole("button", { name: /Pause|Drain/ }).count(), 0);
-  await visitor.button("Sign out").click();
+  await visitor.reloadsBy("Sign out");
   await signIn(admin);
   await visitor.acts("Pause rebalancing", /No strategy/);
+  await visitor.opens("Overview");
   await visitor.reads("Summary", "Rebalancing is paused");
 });
 
@@ -258,16 +307,17 @@ test("with many shards", async (t) => {
   const fleet = fleetOf(t, ...settings.map((setting) => `type.counter.${setting}`));
   const a = await fleet.start("a");
   await fleet.start("b", 'roles=["compute"]');
-  await page.goto(`${a.url}/ui`);
+  await page.goto(`${a.url}/ui#/placement`);
 
   await t.test("10 000 are drawn, and one is found", async () => {
     await visitor.reads("Node b", /\d\s\d{3} shards/);
     await call(a, "POST", "/cluster/pause");
+    await visitor.looks("10000-shards");
     await visitor.part("Find shard").fill("9999");
     await page.keyboard.press("Enter");
-    await visitor.reads("Shard 9999 of counter", "It is owned by");
-    await visitor.looks("10000-shards");
-    await visitor.button("Close").click();
+    await visitor.isOn("Shard 9999 of counter");
+    await visitor.reads("Details", /Owner[ab]/);
+    await page.goBack();
   });
 
   await t.test("100 000 fit on a screen", async () => {
@@ -290,12 +340,15 @@ test("with many shards", async (t) => {
       type: markup,
       entity: "x".repeat(1024),
       path: "",
+      node: "a",
       from: markup,
       reason: markup,
     };
-    await pretend("dead-letters", { total: 1, letters: [letter] });
-    for (const panel of ["Strategies", "Timeline", "Dead letters"]) await visitor.reads(panel, markup);
+    await pretend("dead-letters/all", { total: 1, recent: 1, letters: [letter], silent: [] });
+    await visitor.reads("Strategies", markup);
     assert.equal(await page.locator("img, i").count(), 0);
+    await visitor.opens("Operations");
+    for (const panel of ["Timeline", "Dead letters"]) await visitor.reads(panel, markup);
     await visitor.looks("markup", true);
   });
 });

@@ -38,7 +38,7 @@ for (const [shards, pace] of [
     const homes = Array.from({ length: shards }, (_, shard) => (shard + turn) % 3);
     return route.fulfill({ json: { type: "counter", nodes: ["a", "b", "c"], homes, moving: [], waiting: [] } });
   });
-  await page.goto(`${a.url}/ui`);
+  await page.goto(`${a.url}/ui#/placement`);
   await visitor.reads("Strategies", "active");
   const before = await threadTime();
   const times = await page.evaluate(frameTimes, SECONDS);

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
+import { setTimeout } from "node:timers/promises";
 
 export const MARKUP = "<img src=x><i>&amp;";
 
@@ -22,6 +23,8 @@ function outcomeOf(release: string, { command, alarm, answer, message, now }: Tu
   if (command === "total") return { reply: { total: release === "2" ? MARKUP : 5 } };
   if (command === "schedule") return { reply: null, alarms: { ship: { at: now }, bill: { at: now } } };
   if (command === "notify") return { reply: null, sends: [{ type: "nowhere", id: "x", command: "place" }] };
+  if (command === "forward") return { reply: null, sends: [{ type: "order", id: message, command: "refuse" }] };
+  if (command === "refuse") return { refused: { code: "closed", text: MARKUP } };
   if (command === "renew") return { reply: null, alarms: { renew: { at: message } } };
   // biome-ignore lint/suspicious/noThenProperty: the protocol names this key
   if (command === "pay") return { reply: null, effects: [{ name: "charge", then: "charged" }] };
@@ -49,6 +52,7 @@ export async function startOrders() {
       response.writeHead(500, { "content-type": "text/plain" }).end(`no database ${MARKUP}`);
       return;
     }
+    if (call.entities?.some(({ id }: { id: string }) => id === "sluggish")) await setTimeout(300);
     const release = request.url?.slice(1) ?? "";
     const version = release === "3" ? 2 : 1;
     if (call.op !== "turns") {

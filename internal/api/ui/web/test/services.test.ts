@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { DESK, Visitor } from "./browser";
+import { Visitor } from "./browser";
 import { Fleet } from "./fleet";
 import { MARKUP, SERIAL, startOrders } from "./orders";
 import { step } from "./steps";
@@ -44,26 +44,25 @@ const deploy = (release: number, query = "") =>
 
 async function signIn(token: string) {
   await page.getByLabel("Token").fill(token);
-  await visitor.button("Sign in").click();
+  await visitor.reloadsBy("Sign in");
 }
 
-async function looks(name: string) {
-  assert.equal(await page.locator("img, i").count(), 0);
-  await visitor.looks(name, true);
-}
+const looks = (name: string) => visitor.looks(name, true);
 
 step("an entity is found, and its state, alarms and log stay text", async () => {
-  await page.goto(`${a.url}/ui`);
+  await page.goto(`${a.url}/ui#/services`);
   await signIn(ADMIN);
   await visitor.reads(SERVICE, /order runs release 1.1<i>.*up on 2 of 2/);
   await ask(ID, { place: null });
   await ask("declined", { place: "declined" });
 
-  await visitor.button("Search").click();
+  await visitor.opens("Entities");
   await visitor.reads("Entity IDs", "declined");
   await page.getByLabel("ID or prefix").fill("..");
   await visitor.button("Open this ID").click();
-  await visitor.reads("Details", "A browser cannot request this ID");
+  await visitor.isOn("Entity .. of order");
+  await page.getByText("A browser cannot request this ID").waitFor();
+  await page.goBack();
   await page.getByLabel("ID or prefix").fill("a/");
   await visitor.button("Search").click();
   await visitor.part("Entity IDs").getByText("declined").waitFor({ state: "hidden" });
@@ -74,23 +73,24 @@ step("an entity is found, and its state, alarms and log stay text", async () => 
     `"note": "${MARKUP}", "serial": ${SERIAL}, "items": [ { "value": "tea" } ], "tags": {}`,
   );
   await visitor.reads("Alarms", /remindwaiting.*due at/);
-  await visitor.reads("Log", `25{"line":24,"note":"${MARKUP}"}`);
+  await visitor.reads("Log entries", `25{"line":24,"note":"${MARKUP}"}`);
   await visitor.button("Older").click();
-  await visitor.reads("Log", /^5\{"line":4/);
+  await visitor.reads("Log entries", /^5\{"line":4/);
   assert.ok(await visitor.button("Older").isDisabled());
 });
 
 step("a shadow's differences are shown before it is promoted", async () => {
   await deploy(2, "?shadow=1");
   await ask(ID, { total: null });
+  await visitor.opens("Services");
   await visitor.reads(SERVICE, /Its shadow is release 1.2<i>.*differed on 1 of \d+ turn/);
   await visitor.reads("Differences of order", `${ID}total nullreply.total5"${MARKUP}"`);
   await looks("service-shadow");
-  await visitor.button("Close").click();
   await visitor.acts("Promote the shadow of the service order", /1.2<i>.* instead of release 1.1<i>.*differed on 1/s);
 
   // The effect was stuck before, so it says nothing about the new release.
   await visitor.reads(SERVICE, "runs release 1.2<i>");
+  await visitor.opens("Overview");
   await visitor.reads("Summary", /^(?!.*began to fail).*Work of order is stuck/);
 });
 
@@ -109,10 +109,12 @@ step("the failing release is found and rolled back, and its stuck work is retrie
   }
   await visitor.reads("Summary", /You can roll back to release 1.1<i>.*Work of order is stuck/);
   await visitor.reads("Summary", "Some began to fail soon after order changed to release 1.2<i>");
-  await visitor.reads("Errors and latency of order", /Last \d+ s.*%\).*≤ [\d.]+ [µm]s.*Since startup/);
+  await visitor.photographs("overview-failing");
+  await visitor.link("Show stuck work").click();
+  await page.locator('[aria-label="Stuck work"]:focus').waitFor();
   await visitor.reads("Stuck work", "order has 23 stuck items in 12 entities");
   await visitor.reads("Stuck items", `TypeError in ship: ${MARKUP}`);
-  await looks("service-failing");
+  await looks("stuck-work");
   await visitor.button("Next page").click();
   await visitor.reads("Stuck items", "o-9");
   await visitor.button("Previous page").click();
@@ -129,15 +131,18 @@ step("the failing release is found and rolled back, and its stuck work is retrie
   await page.unrouteAll();
 
   await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ ...DESK, width: 360 });
-  await looks("service-phone");
-  await page.setViewportSize(DESK);
-
-  await visitor.button("Show the service order").last().click();
-  assert.ok(await visitor.part(SERVICE).evaluate((card) => card === document.activeElement));
+  await visitor.photographsNarrow("stuck-work");
+  await page.goBack();
+  await visitor.link("Show the service order").last().click();
+  await visitor.isOn(SERVICE);
+  await visitor.reads("Errors and latency of order", /All hosts.*Last minute.*%\).*≤ [\d.]+ [µm]s.*Since startup/);
+  await visitor.reads("Hosts of order", /aup.*%\).*bup.*%\)/);
+  await visitor.photographs("service-failing");
+  await visitor.photographsNarrow("service");
   await visitor.acts("Roll back the service order", /1.1<i>.* instead of release 1.2<i>/);
-  await failing.waitFor({ state: "hidden" });
+  await visitor.reads(SERVICE, /runs release 1.1<i>.*up on 2 of 2/);
 
+  await visitor.opens("Entities");
   await visitor.acts("Retry all stuck work of order", /always safe/);
   await visitor.reads("Stuck work", "order has 1 stuck item in 1 entity");
 });
@@ -146,7 +151,7 @@ step("work that cannot succeed is retried, and then skipped", async () => {
   await visitor.part("Stuck items").getByText("declined").click();
   await visitor.reads("Open work", /effect \d+ charge.*no database <img/);
   await looks("service-entity");
-  await visitor.button("Close").click();
+  await page.goBack();
   await page.emulateMedia({ colorScheme: "light" });
 
   const [, number] = /effect (\d+)/.exec(await visitor.part("Stuck items").innerText()) ?? [];
@@ -167,14 +172,15 @@ step("the skip of a Send without a receiver can be forced", async () => {
   await work.getByText("Force the skip").click();
   await page.getByLabel("may have applied the Send").check();
   await visitor.button("Force the skip").click();
-  await visitor.reads("Details", "Open work none");
-  await visitor.button("Close").click();
+  await visitor.reads("Pending work", "Open work none");
+  await visitor.opens("Overview");
   await visitor.reads("Summary", "The cluster is healthy");
 });
 
 step("a change of the state version needs consent, and a stale dialog does nothing", async () => {
   const title = "Promote the shadow of the service order";
   await deploy(2, "?shadow=1");
+  await visitor.opens("Services");
   await visitor.button(title).click();
   await deploy(3, "?shadow=1");
   await visitor.button("Promote").click();
@@ -194,6 +200,7 @@ step("a change of the state version needs consent, and a stale dialog does nothi
     await question.locator(".primary").click();
     await question.waitFor({ state: "hidden" });
   }
+  await visitor.opens("Placement");
   await visitor.reads("Timeline", /now runs .*\/1 .*rolled back.*now runs .*\/3 .*promoted/);
 });
 
@@ -206,49 +213,67 @@ step("the timeline has standby moves, and an outage that all nodes share", async
   await visitor.reads("Timeline", /Moved \d+ standbys? of order/);
   await call("POST", "/cluster/resume");
 
+  await visitor.opens("Overview");
   orders.down = true;
   await place(12);
   await visitor.reads("Summary", /The service order is down on.*no database <img/);
-  await visitor.reads("Hosts of order", /down .*no database <img/);
   await visitor.reads("Timeline", /The service order is down on/);
+  await visitor.opens("Services");
+  await visitor.reads("Hosts of order", /down .*no database <img/);
   await looks("service-down");
+  await visitor.opens("Overview");
   orders.down = false;
   await visitor.reads("Timeline", /The service order is up again on/);
 });
 
 step("a shard shows the strategy's latest plan, and a deferred move", async () => {
-  await visitor.part("Find shard").fill("0");
-  await page.keyboard.press("Enter");
-  await visitor.reads("Details", /latest plan, which may have moved nothing: \w/);
+  await page.goto(`${a.url}/ui#/shards/order/0`);
+  await visitor.reads("Why it is there", /latest plan, which may have moved nothing: \w/);
 
   // A real strategy would have to use up its copy budget first.
   await page.route("**/explain", async (route) => {
     const json = { ...(await (await route.fetch()).json()), lastRebalance: MARKUP, deferred: "its move to c waits" };
     await route.fulfill({ json });
   });
-  await visitor.reads("Details", /A move is deferred. Its move to c waits.*latest plan.*<img src=x>/);
-  await visitor.part("Details").screenshot({ path: ".built/pictures/deferred.png" });
+  await visitor.reads("Why it is there", /A move is deferred: its move to c waits.*latest plan.*<img src=x>/);
+  await visitor.photographs("deferred");
   await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
 step("the read token shows the service and its automatic rollback, but no entity and no button", async () => {
+  await ask("declined", { place: "declined" });
   await deploy(2);
-  await place(150);
-  await visitor.button("Sign out").click();
+  // A turn that is refused, or that a recovering host rejects, does not count towards the rollback.
+  const rolledBack = async () => !!(await (await send("GET", "/cluster/services")).json()).services[0].failure;
+  for (let i = 0; !(await rolledBack()); i++) {
+    assert.ok(i < 100, "the release is not rolled back");
+    await place(60);
+    await setTimeout(200);
+  }
+  await visitor.opens("Overview");
+  await visitor.reloadsBy("Sign out");
   const refused: string[] = [];
   page.on("response", (response) => response.status() === 403 && refused.push(response.url()));
   await signIn(READ);
   await visitor.reads("Summary", /order was rolled back automatically.*It runs release 1.1<i>/);
+  await visitor.reads("Summary", "Work of order is stuck");
   await deploy(2, "?shadow=1");
+  await visitor.opens("Services");
   await visitor.reads(SERVICE, /Since startup.*Its shadow is/);
-  await visitor.reads("Entities", "The admin token shows entities");
-  assert.equal(await page.getByRole("button", { name: /Promote|Remove|Roll back|Retry|Search/ }).count(), 0);
+  const buttons = page.getByRole("main").getByRole("button");
+  assert.equal(await buttons.count(), 0);
+  await visitor.opens("Entities");
+  await page.getByText("The admin token shows entities").waitFor();
+  await page.goto(`${a.url}/ui#/entities/order/declined`);
+  await visitor.reads("Details", /Shard\d/);
+  assert.equal(await buttons.count(), 0);
   assert.deepEqual(refused, []);
 });
 
 step("a reshard shows its progress", async () => {
   await call("POST", "/cluster/types/order/reshard?shards=24");
   await call("POST", "/cluster/types/order/reshard/pause");
+  await visitor.opens("Placement");
   await visitor.reads("Reshard", /paused on its way to 24 shards: \d+ of 18 splits/);
   await looks("reshard");
   await call("POST", "/cluster/types/order/reshard?shards=12");

@@ -1,23 +1,28 @@
 // Entities and their work, when the operator, a proxy or the service does something unexpected.
 
 import assert from "node:assert/strict";
+import { resolve } from "node:path";
 import { after, afterEach, beforeEach, test } from "node:test";
 import { Visitor } from "./browser";
 import { call, Fleet } from "./fleet";
-import { startOrders } from "./orders";
+import { MARKUP, SERIAL, startOrders } from "./orders";
+import { startProxy } from "./proxy";
 
 const orders = await startOrders();
-const type = ["entity=http", `url=${orders.url}/1`, "shards=2", "place=eager", "name=order"];
-const fleet = new Fleet(type.map((setting) => `type.counter.${setting}`));
+const type = ["entity=http", `url=${orders.url}/1`, "shards=2", "place=eager", "history=1h", "name=order"];
+const fleet = new Fleet([
+  ...type.map((setting) => `type.counter.${setting}`),
+  `backup.to=${resolve("package.json/backups")}`, // below a file, so every backup fails
+]);
 const [visitor, a] = await Promise.all([Visitor.come(), fleet.start("a")]);
 const { page } = visitor;
 const question = page.locator("dialog:modal");
-after(() => Promise.all([fleet.end(), visitor.leave()]).finally(orders.close));
+const proxy = await startProxy(a);
+after(() => Promise.all([fleet.end(), visitor.leave()]).finally(orders.close).finally(proxy.close));
 
-beforeEach(async () => {
-  await page.goto(`${a.url}/ui`);
-  await visitor.reads("Service order", "up on 1 of 1");
-});
+await page.goto(`${proxy.url}/ui/#/services`);
+await visitor.reads("Service order", "up on 1 of 1");
+beforeEach(() => page.goto(`${proxy.url}/ui#/entities`));
 afterEach(() => page.unrouteAll({ behavior: "ignoreErrors" }));
 
 const ask = (id: string, message: object) => call(a, "POST", `/entities/order/${id}`, JSON.stringify(message));
@@ -57,7 +62,7 @@ test("the second half of a double click does not confirm the dialog that the fir
     return route.continue();
   });
   await question.locator(".primary").dblclick();
-  await visitor.reads("Details", "Alarms none");
+  await visitor.reads("Pending work", "Alarms none");
   assert.equal(skips, 1);
 });
 
@@ -109,7 +114,121 @@ test("the page still responds after it has shown all of a large state", async ()
   await ask("large", { fill: 450_000 });
   await open("large");
   await visitor.part("State").getByText("Show all").click();
-  const text = await visitor.part("State").textContent();
+  const text = await visitor.part("Present state").textContent();
   assert.ok(text === `[\n${"  0,\n".repeat(450_000)}  "end"\n]`, "the state is incomplete");
+});
+
+test("an ID stays the same through a link, a reload and the proxy", async () => {
+  for (const id of [`a/../${MARKUP}?x#y %2F`, "../é +", "%"]) {
+    await ask(encodeURIComponent(id), { place: null });
+    await visitor.opens("Entities");
+    await visitor.link(id).click();
+    await page.reload();
+    await visitor.isOn(`Entity ${id} of order`);
+    await visitor.reads("Present state", SERIAL);
+  }
+  await page.goto(`${proxy.url}/ui#/entities/order/../é +`); // as somebody would type it
+  await visitor.reads("Details", "..%2F%C3%A9%20%2B");
+  await visitor.reads("Present state", SERIAL);
+});
+
+test("an unknown URL says so", async () => {
+  for (const path of ["nothing", "nodes/%FF", "shards/order/x", "entities/<i>/x", "operations/x"]) {
+    await visitor.opens("Entities");
+    await page.goto(`${proxy.url}/ui#/${path}`);
+    await visitor.isOn("Page not found");
+  }
+  await visitor.photographs("not-found");
+});
+
+test("a page polls only what it shows", async () => {
+  await page.goto("about:blank");
+  const paths = new Set<string>();
+  await page.route(/drover\/(?!ui)/, (route) => {
+    paths.add(route.request().url().slice(proxy.url.length));
+    return route.continue();
+  });
+  await page.goto(`${proxy.url}/ui#/services`);
+  await visitor.reads("Service order", "up on 1 of 1");
+  assert.deepEqual([...paths].sort(), ["/cluster", "/cluster/members", "/cluster/services"]);
+});
+
+test("a state is edited without loss, despite another writer, and reverted", async () => {
+  const id = `edit/${MARKUP}`;
+  const path = `/cluster/entities/order/${encodeURIComponent(id)}`;
+  const stored = async () => /"state": ?(.*?), ?"stateBytes"/s.exec(await (await fetch(a.url + path)).text())?.[1];
+  const editor = visitor.part("State as JSON");
+  await ask(encodeURIComponent(id), { place: null });
+  const first = await stored();
+  await open(id);
+  await visitor.button("Edit").click();
+  const typed = (await editor.inputValue()).replace('"tea"', "[9007199254740993, 1.10, 1e400]");
+
+  await editor.fill('1, "ifMatch": ""');
+  await visitor.button("Save").click();
+  await visitor.reads("State", "not valid JSON");
+
+  await editor.fill(typed);
+  await visitor.button("Save").click();
+  await call(a, "PUT", path, '{"state":"theirs"}');
+  await question.locator(".primary").click();
+  await question.getByText("nothing was saved").waitFor();
+  await visitor.photographs("entity-conflict-dialog");
   await visitor.button("Close").click();
+  await visitor.reads("Present state", "theirs");
+  assert.equal(await editor.inputValue(), typed);
+  await page.reload();
+  assert.equal(await editor.inputValue(), typed);
+  await visitor.reads("Saved states", "State 1");
+  await visitor.looks("entity-conflict");
+  await visitor.photographsNarrow("entity");
+
+  await visitor.button("Overwrite").click();
+  await question.getByLabel("discards the changes").check();
+  await question.locator(".primary").click();
+  await visitor.reads("Present state", /9007199254740993,\s*1\.10,\s*1e400/);
+  assert.equal(await stored(), first?.replace('"tea"', "[9007199254740993,1.10,1e400]"));
+  await page.locator("button:focus", { hasText: "Edit" }).waitFor();
+
+  await visitor.reads("Saved states", "State 2");
+  await page.getByText("Show state 1").click();
+  await visitor.reads("State 1", `"note": "${MARKUP}", "serial": ${SERIAL}`);
+  await visitor.looks("entity");
+  await visitor.acts(`Revert order ${id} to state 1`, new RegExp(`later changes.*${SERIAL}`, "s"));
+  assert.equal(await stored(), first);
+
+  await visitor.reads("Present state", "tea");
+  await visitor.button(`Revert order ${id} to state 2`).click();
+  await call(a, "PUT", path, '{"state":"again"}');
+  await question.locator(".primary").click();
+  await question.getByText("The entity has changed").waitFor();
+  assert.equal(await stored(), '"again"');
+});
+
+test("the overview says what needs attention, and leads to the details", async () => {
+  const follows = async (notice: string, link: string, panel: string, detail: string | RegExp) => {
+    await page.locator(".notice", { hasText: notice }).getByRole("link", { name: link }).click();
+    await page.locator(`[aria-label="${panel}"]:focus`).waitFor();
+    await visitor.reads(panel, detail);
+  };
+  await ask("forwarder", { forward: MARKUP });
+  await call(a, "POST", "/cluster/types/order/rules/require?value=zone=nowhere&force=1");
+  const flood = setInterval(() => ask("sluggish?timeout=200ms", { total: null }).catch(() => {}), 100);
+  try {
+    await visitor.opens("Overview");
+    await visitor.reads(
+      "Summary",
+      /No node matches.*order is stuck.*order is overloaded.*Sends were refused.*rule of order.*backups are failing/,
+    );
+    await visitor.looks("overview-attention");
+    await follows("is overloaded", "Show backlogs", "Backlogs", /ordera\d/);
+    await visitor.reads("Backups", /failing.*Last failure/);
+    await visitor.reads("Dead letters", `order ${MARKUP}aarefused`);
+    await visitor.photographs("operations-troubled", true);
+    await visitor.photographsNarrow("operations");
+  } finally {
+    clearInterval(flood);
+  }
+  await page.goBack();
+  await follows("is broken", "Show placement rules", "Placement rules", /zone=nowhere.*a: 2 owned/);
 });

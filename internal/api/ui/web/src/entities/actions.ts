@@ -1,10 +1,12 @@
-// Retrying and skipping work.
+// Changing states, and retrying and skipping work.
 
 import type { Action } from "../actions";
-import { request, url } from "../api";
-import type { EntityName, Retried, Stuck, Work } from "../views";
+import { Problem, request, url } from "../api";
+import { refresh } from "../live";
+import type { Entity, EntityName, PastState, Retried, Stuck, Work } from "../views";
 import { count, list } from "../words";
 import { pathOf, shortId } from "./names";
+import { indent } from "./verbatim";
 
 const RETRY = "A retry is always safe. Work that fails again stays parked, and is retried within a minute.";
 
@@ -74,5 +76,57 @@ export function retryAll({ type, work, entities }: Stuck["totals"][number]): Act
       if (!silent.size) return undefined;
       return `Retried ${count(retried, "item")}, but got no reply from ${list([...silent])}. Try again later.`;
     },
+  };
+}
+
+/** Draft is an edited state, with the etag and the version of the state that it began as. */
+export interface Draft {
+  text: string;
+  etag: string;
+  version?: number;
+}
+
+const REST_STAYS = "Its alarms, pending work and log stay as they are.";
+
+/** putState sends the text as it was typed, which must be JSON. To parse it would round large integers. */
+export function putState(entity: Entity, draft: Draft, saved: () => void): Action {
+  const path = `cluster/${pathOf(entity)}`;
+  // If the editor has shown a newer state, the operator may overwrite that one, but no later one.
+  const { etag = "" } = entity;
+  const stale = etag !== draft.etag;
+  const body = `{"state":${draft.text},"version":${draft.version ?? 0},"ifMatch":${JSON.stringify(etag)}}`;
+  return {
+    verb: stale ? "Overwrite" : "Save",
+    title: `Replace the state of ${entity.type} ${shortId(entity)}`,
+    effects: [
+      REST_STAYS,
+      "Nothing checks a service's state against its code, so a wrong field can make its commands fail.",
+    ],
+    preview: draft.text,
+    risk: stale ? "This discards the changes that were made since you began to edit." : undefined,
+    path,
+    async send() {
+      await request(path, { method: "PUT", body }).catch((error) => {
+        refresh();
+        if (!(error instanceof Problem) || error.code !== "conflict") throw error;
+        const hint = "Your text is kept. Close this dialog to compare it with the present state.";
+        throw new Problem(error.status, "The state has changed meanwhile, so nothing was saved.", hint);
+      });
+      saved();
+      return undefined;
+    },
+  };
+}
+
+export function revert(entity: Entity, { number, state }: PastState): Action {
+  const guard = entity.etag ? url`&if_match=${entity.etag}` : "";
+  return {
+    verb: "Revert",
+    title: `Revert ${entity.type} ${shortId(entity)} to state ${number}`,
+    effects: ["All later changes to the state are undone. Sends and effects are not.", REST_STAYS],
+    get preview() {
+      return state && indent(state);
+    },
+    path: `cluster/${pathOf(entity)}/revert?number=${number}${guard}`,
   };
 }

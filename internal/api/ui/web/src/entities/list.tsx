@@ -1,9 +1,10 @@
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { url } from "../api";
 import { usePage } from "../cluster";
 import { usePoll } from "../live";
-import { Panel, Trouble } from "../parts";
-import type { EntityPage } from "../views";
+import { Empty, Panel, Trouble } from "../parts";
+import { go, to, withQuery } from "../route";
+import type { EntityIds } from "../views";
 import { count } from "../words";
 import { entityOf, isDurable } from "./names";
 import { EntityLink, Pager, usePaging } from "./parts";
@@ -13,7 +14,7 @@ const EVERY = 15_000; // a listing may visit every shard
 
 function Ids({ type, prefix }: { type: string; prefix: string }) {
   const paging = usePaging();
-  const { data, problem } = usePoll<EntityPage>(
+  const { data, problem } = usePoll<EntityIds>(
     url`entities/${type}?partial=1&limit=${AT_ONCE}&prefix=${prefix}&after=${paging.cursor}`,
     EVERY,
   );
@@ -44,29 +45,25 @@ function Ids({ type, prefix }: { type: string; prefix: string }) {
 }
 
 export function EntityList() {
-  const { overview, type: shown, choose } = usePage();
-  const [wanted, setWanted] = useState<string | undefined>(undefined);
-  const [text, setText] = useState("");
-  const [search, setSearch] = useState({ prefix: "", number: 0 });
+  const { overview, route } = usePage();
+  const prefix = route.query.get("prefix") ?? "";
+  const [text, setText] = useState(prefix);
+  const [searches, setSearches] = useState(0);
+  useLayoutEffect(() => setText(prefix), [prefix]);
   const types = overview.types.filter(isDurable).map((t) => t.name);
-  const type = types.find((name) => name === (wanted ?? shown?.name)) ?? types[0];
+  const type = ("type" in route && route.type) || types[0];
   if (!type) return null;
-  if (!overview.admin) {
-    return (
-      <Panel title="Entities">
-        <p class="dim">The admin token shows entities and their stuck work.</p>
-      </Panel>
-    );
-  }
+  if (!overview.admin) return <Empty>The admin token shows entities and their stuck work.</Empty>;
   const tools = (
     <form
       class="row"
       onSubmit={(event) => {
         event.preventDefault();
-        setSearch({ prefix: text, number: search.number + 1 });
+        if (text === prefix) setSearches(searches + 1);
+        else go(withQuery(route, "prefix", text));
       }}
     >
-      <select aria-label="Entity type" value={type} onChange={(e) => setWanted(e.currentTarget.value)}>
+      <select aria-label="Entity type" value={type} onChange={(e) => go(to.entities(e.currentTarget.value))}>
         {types.map((name) => (
           <option key={name} value={name}>
             {name}
@@ -80,14 +77,14 @@ export function EntityList() {
         onInput={(e) => setText(e.currentTarget.value)}
       />
       <button type="submit">Search</button>
-      <button type="button" disabled={!text} onClick={() => choose({ entity: entityOf(type, text) })}>
+      <button type="button" disabled={!text} onClick={() => go(to.entity(entityOf(type, text)))}>
         Open this ID
       </button>
     </form>
   );
   return (
-    <Panel title="Entities" tools={tools}>
-      <Ids key={`${type} ${search.number}`} type={type} prefix={search.prefix} />
+    <Panel title={`Entities of ${type}`} tools={tools}>
+      <Ids key={`${searches} ${prefix}`} type={type} prefix={prefix} />
     </Panel>
   );
 }

@@ -1,22 +1,32 @@
-// The parts that the list of entities, the inspector and the list of stuck work share.
+// The parts that the list of entities, an entity's page and the list of stuck work share.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { usePage } from "../cluster";
 import { Act } from "../parts";
+import { entityAt, to } from "../route";
 import type { EntityName, Work } from "../views";
 import { clock, count } from "../words";
 import { retry, skip } from "./actions";
-import { isAddressable, shortId } from "./names";
+import { entityOf, isAddressable, shortId } from "./names";
 
 const TONES = { waiting: "", running: "busy", parked: "bad", skipping: "warn" };
 
 export function EntityLink({ entity }: { entity: EntityName }) {
-  const { choose } = usePage();
   return (
-    <button type="button" class="link" title={entity.escapedId} onClick={() => choose({ entity })}>
+    <a class="link" title={entity.escapedId} href={to.entity(entity)}>
       <bdi>{shortId(entity)}</bdi>
-    </button>
+    </a>
+  );
+}
+
+/** Receiver links the TYPE/ID to which a Send goes. */
+function Receiver({ work: { to = "", escapedTo } }: { work: Work }) {
+  const [, type, id] = /^([^/]+)\/(.+)$/s.exec(escapedTo ?? to) ?? [];
+  if (!type || !id) return <bdi>{to}</bdi>;
+  return (
+    <>
+      {type}/<EntityLink entity={escapedTo ? entityAt(type, id) : entityOf(type, id)} />
+    </>
   );
 }
 
@@ -42,7 +52,7 @@ export function WorkItem(props: { entity: EntityName; work: Work; children?: Com
           {work.to && (
             <>
               {" "}
-              to <bdi>{work.to}</bdi>
+              to <Receiver work={work} />
             </>
           )}
         </span>

@@ -4,6 +4,7 @@ import { type ComponentChildren, createContext } from "preact";
 import { useContext, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { usePage } from "../cluster";
 import { shardText } from "../load";
+import { go, to } from "../route";
 import { Painter } from "./painter";
 import { describe, originsOf, type Pen, penKey, type Scene } from "./scene";
 import type { Spot } from "./sky";
@@ -25,7 +26,7 @@ function useDescribe() {
 /** PenCanvas is a slider over its shards, so a screen reader needs no element for each of them. */
 export function PenCanvas({ pen, label }: { pen: Pen; label: string }) {
   const { scene, painter, point } = useContext(FieldContext);
-  const { choose } = usePage();
+  const { type } = usePage();
   const textOf = useDescribe();
   const [wanted, setWanted] = useState(0);
   const key = penKey(pen.node, pen.standby);
@@ -38,9 +39,8 @@ export function PenCanvas({ pen, label }: { pen: Pen; label: string }) {
     point?.(shard === undefined ? undefined : { key, shard });
   };
   const open = (at: number) => {
-    if (pen.shards[at] === undefined) return;
-    setWanted(at);
-    choose({ shard: pen.shards[at] });
+    const shard = pen.shards[at];
+    if (type && shard !== undefined) go(to.shard(type.name, shard));
   };
   const press = (e: KeyboardEvent) => {
     const row = painter?.gridOf(pen)?.columns ?? 1;
@@ -88,7 +88,7 @@ function Ring({ spot, children }: { spot?: Spot; children?: ComponentChildren })
 
 /** Field paints its pens anew whenever the scene, the layout, its size or the colours change. */
 export function Field({ scene, layout, children }: { scene: Scene; layout: string; children: ComponentChildren }) {
-  const { choice, events, type, hueOf, levels } = usePage();
+  const { event, events, type, hueOf, levels } = usePage();
   const textOf = useDescribe();
   const root = useRef<HTMLDivElement>(null);
   const sky = useRef<HTMLCanvasElement>(null);
@@ -115,18 +115,16 @@ export function Field({ scene, layout, children }: { scene: Scene; layout: strin
 
   const origins = useMemo(() => originsOf(events, type?.name ?? ""), [events, type?.name]);
   useLayoutEffect(() => {
-    const lit = choice.event?.shards && new Set(choice.event.shards.map((step) => step.shard));
+    const lit = event?.shards && new Set(event.shards.map((step) => step.shard));
     painter?.show({ scene, hueOf, marks: { origins, lit, levels: levels?.shards } });
     setPainted({}); // the rings follow their cells
-  }, [painter, scene, hueOf, origins, levels?.shards, choice.event, layout, looks]);
+  }, [painter, scene, hueOf, origins, levels?.shards, event, layout, looks]);
 
-  const { shard = -1 } = choice;
   const context = useMemo(() => ({ scene, painter, point }), [scene, painter]);
   return (
     <div class="field" ref={root}>
       <FieldContext.Provider value={context}>{children}</FieldContext.Provider>
       <canvas class="sky" ref={sky} hidden />
-      <Ring spot={painter?.spotOf(scene.pens.get(penKey(scene.homes[shard] ?? "")), shard)} />
       {cursor && (
         <Ring spot={painter?.spotOf(scene.pens.get(cursor.key), cursor.shard)}>
           {textOf(scene, cursor.shard)}

@@ -3,6 +3,7 @@
 import { usePage } from "../cluster";
 import { EACH_RESOURCE, levelText, RESOURCES, shareOf } from "../load";
 import { Bar } from "../parts";
+import { go, withQuery } from "../route";
 import type { Load, Resource } from "../views";
 import { figure } from "../words";
 
@@ -24,11 +25,16 @@ export function FairShare({ load, by }: { load: Load; by: Resource }) {
 }
 
 export function Colouring() {
-  const { colouring, setColouring } = usePage();
+  const { colouring, route } = usePage();
   return (
     <fieldset class="switch" aria-label="Colour shards by">
       {[undefined, ...EACH_RESOURCE].map((by) => (
-        <button key={by ?? "node"} type="button" aria-pressed={by === colouring} onClick={() => setColouring(by)}>
+        <button
+          key={by ?? "node"}
+          type="button"
+          aria-pressed={by === colouring}
+          onClick={() => go(withQuery(route, "colour", by))}
+        >
           {by ? RESOURCES[by].name : "Node"}
         </button>
       ))}

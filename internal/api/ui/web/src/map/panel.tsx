@@ -2,6 +2,7 @@ import { useMemo, useState } from "preact/hooks";
 import { isUnhealthy, usePage } from "../cluster";
 import { EACH_RESOURCE, isHot } from "../load";
 import { Flows, Health, NodeName, Panel, Rest } from "../parts";
+import { go, to } from "../route";
 import { heirs } from "../story";
 import type { ShardMap } from "../views";
 import { byName, count, figure, sentence } from "../words";
@@ -128,19 +129,19 @@ const LEGEND = {
 };
 
 export function MapPanel() {
-  const { overview, type, map, levels, choose } = usePage();
+  const { overview, type, map, levels } = usePage();
   if (!type) return null;
   const tools = (
     <form
       class="tools"
       onSubmit={(e) => {
         e.preventDefault();
-        choose({ shard: Number(new FormData(e.currentTarget).get("shard")) });
+        go(to.shard(type.name, Number(new FormData(e.currentTarget).get("shard"))));
       }}
     >
       <Colouring />
       {overview.types.length > 1 && (
-        <select aria-label="Type" value={type.name} onChange={(e) => choose({ type: e.currentTarget.value })}>
+        <select aria-label="Type" value={type.name} onChange={(e) => go(to.placement(e.currentTarget.value))}>
           {overview.types.map(({ name }) => (
             <option key={name} value={name}>
               {name}

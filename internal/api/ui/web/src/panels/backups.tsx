@@ -1,31 +1,45 @@
-import { usePoll } from "../live";
-import { Panel, Table } from "../parts";
-import type { Backup, Backups } from "../views";
+import { usePage } from "../cluster";
+import { Panel, Table, Trouble } from "../parts";
+import type { Backup } from "../views";
+import { clock, sentence } from "../words";
 
 function Outcome({ label, backup }: { label: string; backup: Backup | undefined }) {
   return (
     <tr>
       <td>{label}</td>
-      <td>{backup ? new Date(backup.began).toLocaleString() : "none"}</td>
-      <td>{backup?.error ?? backup?.path}</td>
+      <td>{backup ? clock(backup.began) : "none"}</td>
+      <td class="text">{backup?.error ?? backup?.path}</td>
     </tr>
   );
 }
 
 export function BackupsPanel() {
-  const backups = usePoll<Backups>("cluster/backups", 5000).data;
-  if (!backups?.to) return null;
+  const { data, problem } = usePage().backups;
   return (
-    <Panel title="Scheduled backups">
-      {backups.warnings.map((warning) => (
-        <p key={warning} role="alert">
-          <span class="tag bad">attention</span> {warning}
+    <Panel title="Backups">
+      <Trouble problem={problem} />
+      {!data && !problem && <p class="dim">Waiting for the leader…</p>}
+      {data && !data.to && (
+        <p class="dim">
+          No backups are scheduled. Set <code>to</code> under <code>[backup]</code> in node.toml.
+        </p>
+      )}
+      {data?.warnings.map((warning) => (
+        <p key={warning} class="remark warn">
+          {sentence(warning)}
         </p>
       ))}
-      <Table label="The latest scheduled backups" heads={["Outcome", "Began", "Backup or error"]}>
-        <Outcome label="Last success" backup={backups.lastSuccess} />
-        <Outcome label="Last failure" backup={backups.lastFailure} />
-      </Table>
+      {data?.to && (
+        <>
+          <p class="dim">
+            Every {data.every?.replace(/(?<=[hm])(0[ms])+$/, "")} to <code>{data.to}</code>
+          </p>
+          <Table label="The latest scheduled backups" heads={["Outcome", "Began", "Backup or error"]}>
+            <Outcome label="Last success" backup={data.lastSuccess} />
+            <Outcome label="Last failure" backup={data.lastFailure} />
+          </Table>
+        </>
+      )}
     </Panel>
   );
 }

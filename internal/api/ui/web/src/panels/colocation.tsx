@@ -1,6 +1,6 @@
-import { usePoll } from "../live";
+import { usePage } from "../cluster";
 import { Panel, ShardLink, Table } from "../parts";
-import type { Rules, TypeRules } from "../views";
+import type { TypeRules } from "../views";
 import { figure, sentence } from "../words";
 
 const HEADS = ["Type", "Key separator", "Leading type", "Shards apart"];
@@ -25,7 +25,7 @@ function Apart({ rules: t }: { rules: TypeRules }) {
 }
 
 export function ColocationPanel() {
-  const all = usePoll<Rules>("cluster/rules", 5000).data?.types ?? [];
+  const all = usePage().rules.data?.types ?? [];
   const types = all.filter((t) => t.key_separator || t.colocate_with);
   if (!types.length) return null;
   return (

@@ -1,6 +1,7 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Action } from "../actions";
 import { type Problem, problemOf, request } from "../api";
+import { StateText } from "../entities/text";
 import { refresh } from "../live";
 import { sentence, shortDigests } from "../words";
 
@@ -38,6 +39,7 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
           <li key={effect}>{shortDigests(effect)}</li>
         ))}
       </ul>
+      {action.preview && <StateText label="New state" text={action.preview} />}
       {action.risk && (
         <label class="remark warn risk">
           <input type="checkbox" checked={accepted} onChange={(e) => setAccepted(e.currentTarget.checked)} />

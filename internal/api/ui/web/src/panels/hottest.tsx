@@ -1,5 +1,4 @@
 import { usePage } from "../cluster";
-import { isDurable, shortId } from "../entities/names";
 import { EntityLink } from "../entities/parts";
 import { usePoll } from "../live";
 import { EACH_RESOURCE, loadOf, RESOURCES } from "../load";
@@ -49,13 +48,12 @@ function Entities() {
   const rows = data?.entities.slice(0, MOST) ?? [];
   const [first] = rows;
   if (!first || problem) return null;
-  const durable = overview.types.filter(isDurable).map((type) => type.name);
   return (
     <Table label="Busiest entities" heads={["Busiest entities", "Shard", "Node", RESOURCES.rate.name]}>
       {rows.map((row) => (
         <tr key={`${row.type} ${row.escapedId} ${row.node}`} data-hue={hueOf(row.node)}>
-          <td class="text" title={row.escapedId}>
-            {durable.includes(row.type) ? <EntityLink entity={row} /> : <bdi>{shortId(row)}</bdi>}
+          <td class="text">
+            <EntityLink entity={row} />
           </td>
           <td>
             {row.type} <ShardLink type={row.type} shard={row.shard} />

@@ -1,35 +1,50 @@
 import { usePage } from "../cluster";
-import { usePoll } from "../live";
-import { NodeName, Panel, Rest, Table } from "../parts";
-import type { DeadLetters } from "../views";
+import { entityOf } from "../entities/names";
+import { EntityLink } from "../entities/parts";
+import { NodeName, Omitted, Panel, Rest, Table, Trouble } from "../parts";
+import type { DeadLetter } from "../views";
 import { clock, count } from "../words";
 
+function Recipient({ letter: { path, type, entity, escapedId } }: { letter: DeadLetter }) {
+  if (path || !entity) return <>{path || type}</>;
+  return (
+    <>
+      {type} <EntityLink entity={escapedId ? { type, id: entity, escapedId } : entityOf(type, entity)} />
+    </>
+  );
+}
+
 export function Letters() {
-  const { overview } = usePage();
-  const { data } = usePoll<DeadLetters>("cluster/dead-letters", 2000);
-  if (!data) return null;
-  const shown = data.letters.slice(0, 50);
+  const { data, problem } = usePage().letters;
   return (
     <Panel title="Dead letters">
-      <p class="dim">
-        Node {overview.node} has discarded {data.total ? count(data.total, "message") : "no messages"} since it
-        started.
-      </p>
-      {shown.length > 0 && (
-        <Table label="Recent dead letters" heads={["Time", "To", "From", "Reason"]}>
-          {shown.map((letter) => (
-            <tr key={letter.time + letter.entity}>
+      <Trouble problem={problem} />
+      <Omitted nodes={data?.silent} />
+      {data && (
+        <p class="dim">
+          The nodes have discarded {data.total ? count(data.total, "message") : "no messages"} since they started.
+        </p>
+      )}
+      {!!data?.letters.length && (
+        <Table label="Recent dead letters" heads={["Time", "To", "Sent by", "Discarded by", "Reason"]}>
+          {data.letters.map((letter, i) => (
+            <tr key={`${letter.time} ${i}`}>
               <td>{clock(letter.time)}</td>
-              <td class="text">{letter.path || `${letter.type} ${letter.entity}`}</td>
+              <td class="text">
+                <Recipient letter={letter} />
+              </td>
               <td>
                 <NodeName name={letter.from} none="–" />
+              </td>
+              <td>
+                <NodeName name={letter.node} />
               </td>
               <td class="text">{letter.reason}</td>
             </tr>
           ))}
         </Table>
       )}
-      <Rest shown={shown.length} total={data.total} />
+      {data && <Rest shown={data.letters.length} total={data.total} />}
     </Panel>
   );
 }

@@ -1,14 +1,20 @@
 import { usePage } from "../cluster";
-import { Panel, Table } from "../parts";
-import { figure } from "../words";
+import { Panel, Prose, Table } from "../parts";
+import { figure, sentence } from "../words";
 
 const HEADS = ["Type", "Standbys", "min_replicas", "Under-replicated", "Lower minimum", "Blocked"];
 
 export function ReplicationPanel() {
-  const types = usePage().replication?.types.filter((t) => t.standby > 0) ?? [];
-  if (!types.length) return null;
+  const { replication } = usePage();
+  const types = replication?.types.filter((t) => t.standby > 0) ?? [];
+  if (!types.length && !replication?.warnings.length) return null;
   return (
     <Panel title="Replication">
+      {replication?.warnings.map((warning) => (
+        <p key={warning} class="remark warn">
+          <Prose text={sentence(warning)} />
+        </p>
+      ))}
       <Table label="Shards by replication status" heads={HEADS}>
         {types.map((t) => (
           <tr key={t.type}>

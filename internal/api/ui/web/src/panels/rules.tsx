@@ -1,6 +1,6 @@
-import { usePoll } from "../live";
-import { Panel, Table } from "../parts";
-import type { Rules, Violation } from "../views";
+import { usePage } from "../cluster";
+import { NodeName, Panel, Table } from "../parts";
+import type { Violation } from "../views";
 import { figure } from "../words";
 
 const HEADS = ["Type", "require", "prefer", "On less preferred nodes", "Violations"];
@@ -8,11 +8,11 @@ const HEADS = ["Type", "require", "prefer", "On less preferred nodes", "Violatio
 function describe(v: Violation): string {
   const next = v.draining ? "moving away" : "kept until confirmed";
   const held = v.shards + v.standbys > 0 ? [`${figure(v.shards)} owned, ${figure(v.standbys)} standby, ${next}`] : [];
-  return `${v.node}: ${[...held, ...(v.pins > 0 ? [`${figure(v.pins)} pinned, ignored`] : [])].join("; ")}`;
+  return [...held, ...(v.pins > 0 ? [`${figure(v.pins)} pinned, ignored`] : [])].join("; ");
 }
 
 export function RulesPanel() {
-  const types = usePoll<Rules>("cluster/rules", 5000).data?.types.filter((t) => t.require || t.prefer.length) ?? [];
+  const types = usePage().rules.data?.types.filter((t) => t.require || t.prefer.length) ?? [];
   if (!types.length) return null;
   return (
     <Panel title="Placement rules">
@@ -23,7 +23,15 @@ export function RulesPanel() {
             <td>{t.require || "any node"}</td>
             <td>{t.prefer.join("; ") || "none"}</td>
             <td>{figure(t.unpreferred)}</td>
-            <td>{t.violations.length ? t.violations.map((v) => <div key={v.node}>{describe(v)}</div>) : "none"}</td>
+            <td class="text">
+              {t.violations.length
+                ? t.violations.map((v) => (
+                    <div key={v.node}>
+                      <NodeName name={v.node} />: {describe(v)}
+                    </div>
+                  ))
+                : "none"}
+            </td>
           </tr>
         ))}
       </Table>

@@ -1,9 +1,13 @@
+import { useLayoutEffect } from "preact/hooks";
 import { token } from "../api";
 
 export function SignIn() {
+  useLayoutEffect(() => {
+    document.title = "Sign in · Drover";
+  }, []);
   return (
     <main class="gate">
-      <h1>Drover</h1>
+      <h1 class="brand">Drover</h1>
       <form
         class="panel"
         onSubmit={(event) => {

@@ -1,68 +1,49 @@
+import { useState } from "preact/hooks";
 import { serves, usePage } from "../cluster";
 import { EACH_RESOURCE, RESOURCES, shareOf } from "../load";
-import { dashboardOf, NodeName, Rest } from "../parts";
+import { NodeName, Prose, Rest } from "../parts";
 import { noticesOf } from "../story";
 import { figure, sum } from "../words";
 
-const MOST_NOTICES = 5;
-
-/** goTo scrolls to the part of the page that has a label, and gives it the focus. */
-function goTo(label: string) {
-  const part = document.querySelector<HTMLElement>(`section[aria-label="${CSS.escape(label)}"]`);
-  part?.scrollIntoView();
-  part?.focus({ preventScroll: true });
-}
-
-function Offline() {
-  const { overview, nodes } = usePage();
-  const others = nodes.filter((node) => node.name !== overview.node && serves(node) && dashboardOf(node));
-  return (
-    <div class="notice bad">
-      <h2>Node {overview.node}, which serves this page, is not responding.</h2>
-      <p>
-        Showing the last known state while reconnecting.{" "}
-        {others.length > 0 && "Switch to another node for the current state."}
-      </p>
-      <p class="flows">
-        {others.slice(0, 6).map((node) => (
-          <a key={node.name} class="primary" href={dashboardOf(node)}>
-            Switch to node {node.name}
-          </a>
-        ))}
-      </p>
-    </div>
-  );
-}
+const MOST_NOTICES = 6;
 
 function Notices() {
-  const page = usePage();
-  const notices = noticesOf(page);
+  const notices = noticesOf(usePage());
+  const [most, setMost] = useState(MOST_NOTICES);
   return (
     <>
-      {notices.slice(0, MOST_NOTICES).map(({ tone, title, lines, command, decision, links }) => (
+      {notices.slice(0, most).map(({ tone, title, lines, command, next, links }) => (
         <div key={title} class={`notice ${tone}`}>
-          <h2>{title}</h2>
+          <h2>
+            <Prose text={title} />
+          </h2>
           {lines.map((line) => (
-            <p key={line}>{line}</p>
+            <p key={line}>
+              <Prose text={line} />
+            </p>
           ))}
           {command && <pre>{command}</pre>}
+          {next && (
+            <p>
+              <b>Next step:</b> {next}
+            </p>
+          )}
           {links && (
             <div class="row">
-              {links.map(({ text, to }) => (
-                <button key={to} type="button" class="link" onClick={() => goTo(to)}>
+              {links.map(({ text, href }) => (
+                <a key={href} class="link" href={href}>
                   {text}
-                </button>
+                </a>
               ))}
             </div>
           )}
-          {decision && (
-            <button type="button" class="link" onClick={() => page.choose({ type: decision.type, event: decision })}>
-              Show the decision
-            </button>
-          )}
         </div>
       ))}
-      <Rest shown={MOST_NOTICES} total={notices.length} />
+      <Rest shown={most} total={notices.length}>
+        <button type="button" onClick={() => setMost(Number.POSITIVE_INFINITY)}>
+          Show all
+        </button>
+      </Rest>
     </>
   );
 }
@@ -98,7 +79,7 @@ export function Summary() {
   return (
     <section class="panel summary" aria-label="Summary">
       <div class="stack" aria-live="polite">
-        {offline ? <Offline /> : <Notices />}
+        {offline ? <p class="dim">The cluster's current state is unknown.</p> : <Notices />}
       </div>
       <dl class="figures">
         {Object.entries(figures).map(([name, value]) => (

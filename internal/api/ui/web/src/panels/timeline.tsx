@@ -1,6 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { usePage } from "../cluster";
-import { Flows, Panel, Rest } from "../parts";
+import { Flows, Panel, Prose, Rest } from "../parts";
+import { to } from "../route";
 import { addFlows } from "../story";
 import type { ClusterEvent } from "../views";
 import { clock, count, sentence, sum } from "../words";
@@ -54,16 +55,10 @@ function titleOf(chapter: Chapter): string {
 }
 
 export function EventLink({ event, text = event.text }: { event: ClusterEvent; text?: string }) {
-  const { choose, choice } = usePage();
   return (
-    <button
-      type="button"
-      class="event"
-      aria-current={choice.event === event}
-      onClick={() => choose({ type: event.type, event })}
-    >
+    <a class="event" aria-current={usePage().event === event} href={to.event(event)}>
       {text}
-    </button>
+    </a>
   );
 }
 
@@ -105,9 +100,15 @@ function Entry({ chapter }: { chapter: Chapter }) {
         {first.flows && decisions.length < 2 ? (
           <EventLink event={first} text={titleOf(chapter)} />
         ) : (
-          <b>{titleOf(chapter)}</b>
+          <b>
+            <Prose text={titleOf(chapter)} />
+          </b>
         )}
-        {first.why && <p class="dim">{first.why}</p>}
+        {first.why && (
+          <p class="dim">
+            <Prose text={first.why} />
+          </p>
+        )}
         {first.observed && first.flows && <Flows flows={first.flows} />}
         {first.observed && <p class="dim">Observed by this page.</p>}
         {decisions.length > 0 && <Flows flows={addFlows(decisions)} />}
@@ -123,12 +124,12 @@ const FILTERS: Record<string, (e: ClusterEvent) => boolean> = {
   Warnings: (e) => e.warning,
 };
 
-export function Timeline() {
+export function Timeline({ atOnce = AT_ONCE, only }: { atOnce?: number; only?(e: ClusterEvent): boolean }) {
   const { events, observed, history, offline } = usePage();
   const [filter, setFilter] = useState("All");
-  const [most, setMost] = useState(AT_ONCE);
+  const [most, setMost] = useState(atOnce);
   const chapters = useMemo(() => interleave(chaptersOf(events), observed), [events, observed]).filter(
-    ([e]) => e.kind === "gap" || FILTERS[filter]?.(e),
+    (chapter) => chapter[0].kind === "gap" || (FILTERS[filter]?.(chapter[0]) && (!only || chapter.some(only))),
   );
   const tools = (
     <span class="switch">

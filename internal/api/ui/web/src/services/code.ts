@@ -1,6 +1,6 @@
 // The code of a service and the health of its hosts, in words.
 
-import type { Code, Service, ServiceHost } from "../views";
+import type { Code, Service, ServiceHost, ServiceStats } from "../views";
 import { shortDigests } from "../words";
 
 export const locationOf = (code: Code): string =>
@@ -8,10 +8,6 @@ export const locationOf = (code: Code): string =>
 
 export const codeName = (code: Code): string =>
   code.release ? `release ${code.release} (${locationOf(code)})` : locationOf(code);
-
-/** identityOf tells one release from another. */
-export const identityOf = (code: Code | null): string =>
-  JSON.stringify(code && [code.url, code.digest, code.release, code.version]);
 
 export type HostState = "up" | "down" | "unknown" | "switching" | "shadow failed";
 
@@ -24,3 +20,12 @@ export function stateOf({ error }: ServiceHost): HostState {
 }
 
 export const downHosts = (service: Service): ServiceHost[] => service.nodes.filter((host) => stateOf(host) === "down");
+
+const LEAST_FAILURES = 5;
+export const FAILING_SHARE = 0.05;
+
+export const fails = (stats?: ServiceStats): boolean =>
+  !!stats && stats.failed >= LEAST_FAILURES && stats.failed >= stats.turns * FAILING_SHARE;
+
+/** isFailing is also true if one host fails, which the sum over many would hide. */
+export const isFailing = ({ recent, nodes }: Service): boolean => fails(recent) || nodes.some((n) => fails(n.recent));

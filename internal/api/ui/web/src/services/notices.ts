@@ -1,23 +1,23 @@
 // The summary's notices about services and stuck work.
 
 import type { Cluster } from "../cluster";
+import { panelLink, to } from "../route";
 import type { Notice } from "../story";
 import type { Service, Stuck } from "../views";
 import { clock, count, list, sentence, sum } from "../words";
-import { codeName, downHosts } from "./code";
-import { FAILING_SHARE, isFailing } from "./traffic";
+import { codeName, downHosts, FAILING_SHARE, fails, isFailing } from "./code";
 
-export const serviceLabel = (type: string): string => `Service ${type}`;
+const linkTo = (type: string) => ({ text: `Show the service ${type}`, href: to.services(type) });
 
-const linkTo = (type: string) => ({ text: `Show the service ${type}`, to: serviceLabel(type) });
-
-function wayBack({ previous, changed }: Service): string[] {
-  if (!previous || !changed) return [];
-  return [`Its code was changed at ${clock(changed)}. You can roll back to ${codeName(previous)}.`];
+function wayBack({ previous, changed }: Service): string {
+  const check = "Check the service's process and its log.";
+  if (!previous || !changed) return check;
+  return `${check} Its code was changed at ${clock(changed)}. You can roll back to ${codeName(previous)}.`;
 }
 
 function noticesOfService(c: Cluster, service: Service, newsFor: number): Notice[] {
-  const { type, active, changed, failure } = service;
+  const { type, active, changed, failure, rollbackError } = service;
+  const next = wayBack(service);
   const links = [linkTo(type)];
   const notices: Notice[] = [];
 
@@ -26,18 +26,30 @@ function noticesOfService(c: Cluster, service: Service, newsFor: number): Notice
     c.nodes.some((n) => n.name === name && n.conditions?.some((it) => it.cause === "service" && it.type === type));
   const down = downHosts(service).filter((host) => !hasCondition(host.node));
   if (down[0]) {
-    const title = `The service ${type} is down on ${list(down.map((host) => host.node))}.`;
-    notices.push({ tone: "bad", title, lines: [sentence(down[0].error ?? ""), ...wayBack(service)], links });
+    const title = `The service ${type} is down on ${list(down.map((host) => `node ${host.node}`))}.`;
+    notices.push({ tone: "bad", title, lines: [sentence(down[0].error ?? "")], next, links });
   }
-  if (isFailing(c.traffic.types.get(type)?.recent)) {
+  if (isFailing(service)) {
     const title = `${active.release ? `Release ${active.release} of` : "The service"} ${type} is failing.`;
+    const hosts = service.nodes.filter((host) => fails(host.recent)).map((host) => `node ${host.node}`);
+    const where = fails(service.recent) ? "" : ` on ${list(hosts)}`;
     // The exact count would make a screen reader repeat the notice.
-    const line = `At least ${FAILING_SHARE * 100}% of its recent turns on node ${c.overview.node} have failed.`;
-    notices.push({ tone: "bad", title, lines: [line, ...wayBack(service)], links });
+    const line = `At least ${FAILING_SHARE * 100}% of its recent turns${where} have failed.`;
+    notices.push({ tone: "bad", title, lines: [line], next, links });
+  }
+  if (rollbackError) {
+    const title = `The automatic rollback of the service ${type} has failed.`;
+    notices.push({ tone: "bad", title, lines: [sentence(rollbackError)], next: "Deploy code that works.", links });
   }
   if (failure && changed && Date.now() - Date.parse(changed) < newsFor) {
     const title = `The service ${type} was rolled back automatically at ${clock(changed)}.`;
-    notices.push({ tone: "warn", title, lines: [sentence(failure), `It runs ${codeName(active)} again.`], links });
+    notices.push({
+      tone: "warn",
+      title,
+      lines: [sentence(failure), `It runs ${codeName(active)} again.`],
+      next: "Fix the new code, and try it as a shadow first.",
+      links,
+    });
   }
   return notices;
 }
@@ -50,20 +62,24 @@ function isSuspect({ type, previous, changed }: Service, { entities }: Stuck, so
   return delays.some((delay) => delay >= 0 && delay < soon);
 }
 
-/** stuckWork also points to a release whose failures are too rare, or on other nodes, to count as failing. */
-function stuckWork({ stuck: { data, problem }, currentServices }: Cluster, newsFor: number): Notice[] {
-  if (problem || !data?.totals.length) return [];
-  const items = count(sum(data.totals.map((total) => total.work)), "work item");
-  const suspects = currentServices.filter((service) => isSuspect(service, data, newsFor));
+/** stuckWork also points to a release whose failures are too rare to count as failing. */
+function stuckWork({ stuck, health, currentServices }: Cluster, newsFor: number): Notice[] {
+  const listed = stuck.problem ? undefined : stuck.data;
+  // The read token cannot list stuck work, but gets its counts.
+  const counted = health.data?.types.flatMap(({ type, stuck }) => (stuck ? [{ type, work: stuck }] : []));
+  const totals: { type: string; work: number }[] = listed?.totals ?? counted ?? [];
+  if (!totals.length) return [];
+  const suspects = currentServices.filter((service) => listed && isSuspect(service, listed, newsFor));
   return [
     {
       tone: "warn",
-      title: `Work of ${list(data.totals.map((total) => total.type))} is stuck.`,
+      title: `Work of ${list(totals.map((total) => total.type))} is stuck.`,
       lines: [
-        `${items} failed at least three times in a row. Once the cause is fixed or rolled back, retry them.`,
+        `${count(sum(totals.map((total) => total.work)), "work item")} failed at least three times in a row.`,
         ...suspects.map((s) => `Some began to fail soon after ${s.type} changed to ${codeName(s.active)}.`),
       ],
-      links: [{ text: "Show the stuck work", to: "Stuck work" }, ...suspects.map((s) => linkTo(s.type))],
+      next: "Fix the cause or roll back, and then retry the work.",
+      links: [panelLink(to.entities(), "Stuck work"), ...suspects.map((s) => linkTo(s.type))],
     },
   ];
 }

@@ -47,10 +47,10 @@ export function ShadowCard({ service, shadow }: { service: Service; shadow: Serv
   return (
     <div class="stack shadow">
       <header class="row">
-        <h4>
+        <h3>
           <span class="dim">Its shadow is</span> {codeName(shadow)}
           <span class="dim">, state version {shadow.version || "unknown"}</span>
-        </h4>
+        </h3>
         <span class="tools">
           <Act action={removeShadow(service, shadow)} />
           <Act action={promote(service, shadow)} />

@@ -1,0 +1,97 @@
+// The overview's notices about overload, undelivered messages, placement rules and backups.
+
+import type { Cluster } from "./cluster";
+import { panelLink, to } from "./route";
+import type { Notice } from "./story";
+import { count, figure, list, sentence, sum } from "./words";
+
+const LONGEST_WAIT = 5; // in seconds, as for the alert DroverOverloaded
+const MOST_LINES = 3;
+
+const nodeList = (rows: { node: string }[]): string => list(rows.map(({ node }) => `node ${node}`));
+
+export function overload({ backlogs }: Cluster): Notice[] {
+  const rows = backlogs.data?.types.filter((row) => row.refusalRate > 0 || row.waitSeconds > LONGEST_WAIT) ?? [];
+  return [...new Set(rows.map((row) => row.type))].map((type) => {
+    const own = rows.filter((row) => row.type === type);
+    // Exact rates would make a screen reader repeat the notice.
+    const what = own.some((row) => row.refusalRate > 0) ? "are being refused" : `wait for over ${LONGEST_WAIT} s`;
+    return {
+      tone: "warn",
+      title: `Type ${type} is overloaded.`,
+      lines: [`Its messages ${what} on ${nodeList(own)}.`],
+      next: "If one node has the backlog, move its busiest shards. Otherwise add capacity, or send less.",
+      links: [panelLink(to.operations, "Backlogs"), panelLink(to.placement(type), "Hottest shards")],
+    };
+  });
+}
+
+/** isRefusedSends recognises a warning of /readyz, for which that route has no code. */
+export const isRefusedSends = (warning: string): boolean => warning.startsWith("Sends from entities of type ");
+
+export function undelivered({ health, letters }: Cluster): Notice[] {
+  const links = [panelLink(to.operations, "Dead letters")];
+  const senders = health.data?.nodes.filter((node) => node.warnings.some(isRefusedSends)) ?? [];
+  const recent = letters.data?.recent ?? 0;
+  const lines = recent ? [`${count(recent, "message was", "messages were")} discarded in the last 15 minutes.`] : [];
+  if (senders.length) {
+    lines.unshift(`They have no “then”, so their senders on ${nodeList(senders)} do not know that they are lost.`);
+    const next = "Fix the cause, and send the commands again. If refusals are expected, give the Send a “then”.";
+    return [{ tone: "warn", title: "Sends were refused.", lines, next, links }];
+  }
+  const next = "Read their reasons, and send again those that matter.";
+  return recent ? [{ tone: "warn", title: "Messages were not delivered.", lines, next, links }] : [];
+}
+
+export function brokenRules({ rules }: Cluster): Notice[] {
+  const notices: Notice[] = [];
+  for (const { type, require, hosts, violations, colocate_with, colocateInactive, apart } of rules.data?.types ?? []) {
+    const links = [panelLink(to.placement(type), "Placement rules")];
+    if (require && !hosts.length) {
+      notices.push({
+        tone: "bad",
+        title: `No node matches the placement rule of ${type}.`,
+        lines: [`It requires “${require}”, so its shards cannot be allocated or moved.`],
+        next: "Start a node that matches, or change the rule with “drover cluster set”.",
+        links,
+      });
+    }
+    if (violations.length) {
+      const replicas = sum(violations.map((v) => v.shards + v.standbys));
+      const held = replicas ? count(replicas, "replica") : count(sum(violations.map((v) => v.pins)), "pin");
+      const drain = violations.every((v) => v.draining)
+        ? "Wait for them to move. If they stay, too few nodes match: add one, or change the rule."
+        : "Correct the node's tags, or drain the type on the node's page.";
+      notices.push({
+        tone: "warn",
+        title: `A placement rule of ${type} is broken.`,
+        lines: [`It requires “${require}”, but has ${held} on ${nodeList(violations)}.`],
+        next: replicas ? drain : "Unpin those shards.",
+        links,
+      });
+    }
+    if (colocateInactive || apart) {
+      notices.push({
+        tone: "warn",
+        title: `Type ${type} is not co-located${colocate_with ? ` with ${colocate_with}` : ""}.`,
+        lines: [sentence(colocateInactive ?? `${figure(apart)} of its shards are apart from their leading shards`)],
+        next: colocateInactive ? "Remove the cause, or the rule." : "If a shard stays apart, its page says why.",
+        links: [panelLink(to.placement(type), "Shard keys and co-location")],
+      });
+    }
+  }
+  return notices;
+}
+
+export function backupTrouble({ backups: { data } }: Cluster): Notice[] {
+  if (!data?.warnings.length) return [];
+  return [
+    {
+      tone: "warn",
+      title: data.failing ? "Scheduled backups are failing or overdue." : "Scheduled backups need attention.",
+      lines: data.warnings.slice(0, MOST_LINES).map(sentence),
+      next: "Check the location's free space and credentials, and that every shard has an owner.",
+      links: [panelLink(to.operations, "Backups")],
+    },
+  ];
+}
