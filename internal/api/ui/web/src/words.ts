@@ -19,9 +19,10 @@ export function list(names: string[]): string {
   return lists.format(names.length > 6 ? [...names.slice(0, 5), `${names.length - 5} others`] : names);
 }
 
-/** sentence makes one of a node's remark, which begins in lower case. */
+/** sentence makes one of a node's remark, which begins in lower case. A command stays as it is typed. */
 export function sentence(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1) + (/(^|[.?!])$/.test(text) ? "" : ".");
+  const first = text.startsWith("drover ") ? "d" : text.charAt(0).toUpperCase();
+  return first + text.slice(1) + (/(^|[.?!])$/.test(text) ? "" : ".");
 }
 
 export function clock(time: string): string {

@@ -56,6 +56,12 @@ export class Visitor {
     await Promise.all([this.page.waitForEvent("load"), this.button(name).click()]);
   }
 
+  /** A busy machine may lose a tell, and then the overview rightly stops calling the cluster healthy. */
+  async ignoresDeadLetters() {
+    const json = { total: 0, recent: 0, letters: [], silent: [] };
+    await this.page.route("**/dead-letters/all", (route) => route.fulfill({ json }));
+  }
+
   /** opens goes to a page of the navigation bar. */
   async opens(title: string) {
     await this.part("Pages").getByText(title).click();

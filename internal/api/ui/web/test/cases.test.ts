@@ -85,7 +85,6 @@ test("with stored state, seen from a node without the log", async (t) => {
   await t.test("entities are listed by pages, and one whose ID is not UTF-8 opens", async () => {
     await visitor.opens("Entities");
     await visitor.reads("Entity IDs", "user-");
-    await visitor.photographs("entities");
     const first = await visitor.part("Entity IDs").locator("li").first().innerText();
     await visitor.button("Next entities").click();
     await visitor.reads("Entity IDs", new RegExp(`^(?!.*${first}(?!\\d)).*user-`));
@@ -104,7 +103,6 @@ test("with stored state, seen from a node without the log", async (t) => {
     await visitor.button("Save").click();
     await page.locator("dialog .primary").click();
     await visitor.reads("Present state", "9007199254740993");
-    await visitor.photographs("entity-without-history");
     await page.goBack();
     assert.equal(await page.getByLabel("ID or prefix").inputValue(), "raw");
   });
@@ -164,6 +162,7 @@ test("with standbys, as in `make cluster`, the leader is killed", async (t) => {
   const a = await fleet.start("a");
   const b = await fleet.start("b");
   await fleet.start("c");
+  await visitor.ignoresDeadLetters();
   await page.goto(`${b.url}/ui#/operations`);
   await visitor.reads("Health and load", /yes.*yes.*yes/);
   await visitor.opens("Placement");

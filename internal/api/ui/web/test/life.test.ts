@@ -16,9 +16,9 @@ async function even() {
 }
 
 step("an empty cluster says how to begin", async () => {
+  await visitor.ignoresDeadLetters();
   await page.goto(`${a.url}/ui/`);
   await visitor.reads("Summary", `curl -s -XPOST '${a.url}/entities/counter/`);
-  await visitor.photographs("overview-empty");
   await visitor.opens("Placement");
   await visitor.reads("Shards of counter", "100 shards without an owner");
   await visitor.looks("empty");
@@ -58,7 +58,6 @@ step("the keyboard leads to a shard and its node, and the browser leads back", a
   await visitor.reads("Events", "It moved to b");
   await visitor.reads("Why it is there", /The strategy moved it.*builtin:leastshard.*--record sha256:/);
   await visitor.looks("shard");
-  await visitor.photographsNarrow("shard");
 
   await visitor.part("Details").getByRole("link", { name: "b" }).press("Enter");
   await visitor.isOn("Node b");
@@ -76,7 +75,7 @@ step("the keyboard leads to a shard and its node, and the browser leads back", a
   await visitor.isOn("Node b");
   await visitor.opens("Overview");
   await visitor.reads("Summary", "The cluster is healthy");
-  await visitor.looks("overview");
+  await visitor.photographs("overview");
 });
 
 step("an operator reads what will happen, and acts", async () => {

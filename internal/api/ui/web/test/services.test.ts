@@ -131,7 +131,6 @@ step("the failing release is found and rolled back, and its stuck work is retrie
   await page.unrouteAll();
 
   await page.emulateMedia({ colorScheme: "dark" });
-  await visitor.photographsNarrow("stuck-work");
   await page.goBack();
   await visitor.link("Show the service order").last().click();
   await visitor.isOn(SERVICE);
