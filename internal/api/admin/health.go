@@ -41,7 +41,8 @@ type healthAPI struct {
 
 func newHealthAPI(c Config, readiness *readinessAPI) *healthAPI {
 	a := &healthAPI{
-		ready: readiness.Ready, raft: c.Raft, shardMap: c.ShardMap, entities: c.Entities, peers: c.Peers, calls: c.Calls,
+		ready: readiness.Ready, raft: c.Raft, shardMap: c.ShardMap, entities: c.Entities, peers: c.Peers,
+		calls: c.Calls,
 	}
 	c.Mux.Handle(callReadiness, a.serveReadiness)
 	return a
