@@ -151,7 +151,7 @@ test("a page polls only what it shows", async () => {
     "request",
     (request) => request.resourceType() === "fetch" && paths.add(request.url().slice(proxy.url.length)),
   );
-  await visitor.reads("Service order", "up on 1 of 1");
+  await visitor.reads("Service order", "Since startup");
   assert.ok(paths.has("/cluster/services"));
   assert.deepEqual(
     [...paths].filter((path) => !/^\/cluster(\/members|\/services)?$/.test(path)),

@@ -5,7 +5,7 @@ import { NodeName, Prose, Rest } from "../parts";
 import { noticesOf } from "../story";
 import { figure, sum } from "../words";
 
-const MOST_NOTICES = 6;
+const MOST_NOTICES = 8;
 
 function Notices() {
   const notices = noticesOf(usePage());
