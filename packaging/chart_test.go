@@ -36,6 +36,8 @@ type object struct {
 		UpdateStrategy      struct{ Type string }
 		Template            pod
 		Groups              any
+		Selector            map[string]any
+		Ports               []struct{ AppProtocol string }
 	}
 }
 
@@ -211,11 +213,38 @@ monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: 
 	assert.Equal(t, "prometheus", objects["PodMonitor/shop"].Metadata.Labels["release"])
 }
 
+// An application's own pods often have the label app with the name of the release.
+func TestChartSelectsOnlyItsPods(t *testing.T) {
+	want := map[string]any{"app": "shop", "app.kubernetes.io/name": "drover"}
+	objects := mustRender(t, "monitoring: {podMonitor: true}")
+	for _, name := range []string{"Service/shop", "Service/shop-http"} {
+		assert.Equal(t, want, objects[name].Spec.Selector, name)
+	}
+	for _, name := range []string{"StatefulSet/shop", "PodDisruptionBudget/shop", "PodMonitor/shop"} {
+		assert.Equal(t, want, objects[name].Spec.Selector["matchLabels"], name)
+	}
+	// The pods of released manifests have no other label.
+	plain := parse(t, read(t, plainManifest))
+	assert.Equal(t, map[string]any{"app": "drover"}, plain["Service/drover"].Spec.Selector)
+	assert.Equal(t, map[string]any{"app": "drover"}, plain["StatefulSet/drover"].Spec.Selector["matchLabels"])
+}
+
+// A service mesh takes a port named http for plain HTTP.
+func TestChartDeclaresHTTPS(t *testing.T) {
+	assert.Equal(t, "https", mustRender(t, "tls: {https: true}")["Service/shop-http"].Spec.Ports[0].AppProtocol)
+}
+
+func TestChartAllowsOneReplica(t *testing.T) {
+	mustRender(t, "{replicas: 1, types: [{name: a, entity: kv, persistence: embedded}]}")
+	mustRender(t, "{replicas: 1, existingConfigMap: c}")
+}
+
 // The error names the value that is wrong.
 func TestChartRefusesBadValues(t *testing.T) {
 	for values, names := range map[string]string{
 		"replica: 5":                                   "replica",
 		"replicas: 0":                                  "replicas",
+		"replicas: 1":                                  "min_replicas",
 		"storage: {size: 10}":                          "size",
 		"image: {tag: 1.10}":                           "tag",
 		"types: [{name: a}]":                           "entity",

@@ -199,6 +199,8 @@ func TestHelm(t *testing.T) {
 		_, err := k.drover("shop-0", "cluster forget shop-3")
 		return err
 	})
+	_, err = k.shell(upgrade + "--set replicas=2 --dry-run=server")
+	require.ErrorContains(t, err, "data-shop-3")
 	k.must("kubectl delete -n prod pvc data-shop-3")
 	assert.Equal(t, before, k.pods())
 	k.increment("shop-2", 4)

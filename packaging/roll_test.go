@@ -21,7 +21,7 @@ func TestKubernetesReplacesNoPodByItself(t *testing.T) {
 }
 
 // fakeKubectl shows three pods of a set at the revision "new". An evicted pod returns at that revision, with the
-// readiness in RETURNS.
+// readiness in RETURNS. If that is empty, the budget refuses. A deleted pod returns ready.
 const fakeKubectl = `#!/bin/sh
 case "$*" in
 *"get statefulset"*) printf 'default 3\n2 %s new' "$OBSERVED" ;;
@@ -31,13 +31,21 @@ case "$*" in
 	pod=$(sed 's/.*"name":"\(.*\)".*/\1/')
 	echo "$pod" >>"$DIR/evicted"
 	sed -i "s/^$pod,.*/$pod,new,$RETURNS,/" "$DIR/pods" ;;
+"delete pod "*)
+	echo "deleted:$3" >>"$DIR/evicted"
+	sed -i "s/^$3,.*/$3,new,True,/" "$DIR/pods" ;;
 *) exit 2 ;;
 esac
 `
 
 // roll.sh evicts a ready pod only while all are ready.
 func TestRoll(t *testing.T) {
-	const up, down, current, terminating = "old,True,", "old,False,", "new,True,", "old,True,2026-01-01T00:00:00Z"
+	const (
+		since                = "2026-01-01T00:00:00Z"
+		up, current          = "old,True,," + since, "new,True,," + since
+		down, crashed        = "old,False,," + since, "old,False,,"
+		terminating, waiting = "old,True," + since + "," + since, "new,False,," + since
+	)
 	for name, c := range map[string]struct {
 		pods              [3]string
 		observed, returns string
@@ -53,9 +61,16 @@ func TestRoll(t *testing.T) {
 		"one is missing":          {[3]string{"", up, up}, "2", "True", "", false},
 		"the budget refuses":      {[3]string{up, up, up}, "2", "", "", false},
 		"the revision is not set": {[3]string{current, current, current}, "1", "True", "", false},
+
+		"two crash":            {[3]string{crashed, crashed, current}, "2", "", "deleted:drover-1 deleted:drover-0", true},
+		"one of two crashes":   {[3]string{crashed, down, current}, "2", "", "deleted:drover-0", false},
+		"two run, but unready": {[3]string{down, down, current}, "2", "", "", false},
+		"an election":          {[3]string{down, down, down}, "2", "", "", false},
+		"the new one is down":  {[3]string{up, up, waiting}, "2", "True", "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, pods := t.TempDir(), ""
+			// A Deployment's pod with the same label does not count.
+			dir, pods := t.TempDir(), "drover-7d9f8-x2k4q,,True,,"+since+"\n"
 			for i, state := range c.pods {
 				if state != "" {
 					pods += "drover-" + "012"[i:i+1] + "," + state + "\n"

@@ -4,8 +4,8 @@
 #   packaging/kubernetes/roll.sh [NAME] [KUBECTL_FLAGS]    such as --namespace prod
 #
 # A ready pod is replaced only while all others are ready. Pods are evicted, not deleted, so the disruption budget also
-# covers a concurrent drain of a worker. The script can be interrupted and run again. It fails after TIMEOUT seconds
-# (default 600) without progress.
+# covers a concurrent drain of a worker. If the budget refuses a pod whose node is not running, that pod is deleted. The
+# script can be interrupted and run again. It fails after TIMEOUT seconds (default 600) without progress.
 set -eu
 
 name=drover
@@ -19,7 +19,8 @@ timeout=${TIMEOUT:-600}
 deadline=$(($(date +%s) + timeout))
 said=
 fields='{.metadata.name},{.metadata.labels.controller-revision-hash},'
-fields=$fields'{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}'
+fields=$fields'{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp},'
+fields=$fields'{.status.containerStatuses[?(@.name=="drover")].state.running.startedAt}'
 
 while :; do
 	state=$(kubectl "$@" get statefulset "$name" -o jsonpath='{.metadata.namespace} {.spec.replicas}
@@ -32,15 +33,18 @@ while :; do
 		$state
 	END
 
-	ready=0 unready='' outdated='' broken=''
-	while IFS=, read -r pod hash is_ready deleted; do
-		case $pod in "$name"-[0-9]*) ;; *) continue ;; esac
+	ready=0 unready='' outdated='' broken='' stopped=''
+	while IFS=, read -r pod hash is_ready deleted running; do
+		case ${pod#"$name"-} in '' | *[!0-9]*) continue ;; esac
 		if [ "$is_ready" = True ] && [ -z "$deleted" ]; then
 			ready=$((ready + 1))
 			[ "$hash" = "$revision" ] || outdated=$pod
 		else
 			unready="$unready $pod"
-			[ "$hash" = "$revision" ] || [ -n "$deleted" ] || broken=$pod
+			if [ "$hash" != "$revision" ] && [ -z "$deleted" ]; then
+				broken=$pod
+				[ -n "$running" ] || stopped=$pod
+			fi
 		fi
 	done <<-END
 		$pods
@@ -50,7 +54,7 @@ while :; do
 	if [ "$generation" != "$observed" ]; then
 		why="Kubernetes has not processed the StatefulSet's change yet"
 	elif [ -n "$broken" ]; then
-		next=$broken # the new template may repair it
+		next=${stopped:-$broken} # the new template may repair it
 	elif [ "$ready" -eq "$replicas" ]; then
 		next=$outdated
 		if [ -z "$next" ]; then
@@ -60,8 +64,10 @@ while :; do
 	fi
 
 	if [ -n "$next" ]; then
+		# With two pods down, the budget refuses both. A node that is not running has no vote or replica to lose.
 		if why=$(printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"}}' "$next" |
-			kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$next/eviction" -f - 2>&1); then
+			kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$next/eviction" -f - 2>&1) ||
+			{ [ "$next" = "$stopped" ] && why=$(kubectl "$@" delete pod "$next" --wait=false 2>&1); }; then
 			echo "replacing $next"
 			deadline=$(($(date +%s) + timeout))
 			continue

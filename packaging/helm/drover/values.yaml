@@ -4,7 +4,7 @@
 fullnameOverride: ""
 
 # The number of nodes. Run packaging/kubernetes/secrets.sh before you raise it, and drain the last node before you
-# lower it.
+# lower it. It must be at least the min_replicas of every type.
 replicas: 3
 
 image:

@@ -12,6 +12,13 @@
 {{- if hasKey (.Values.config | default dict) "type" }}
   {{- fail "config.type is not allowed: list the types under types" }}
 {{- end }}
+{{- range .Values.types }}
+  {{- if and (not $.Values.existingConfigMap) (gt (int .min_replicas) (int $.Values.replicas)) }}
+    {{- fail (printf "the type %s has min_replicas %d, so it could not write with replicas %d: %s" .name
+      (int .min_replicas) (int $.Values.replicas)
+      "raise replicas, or lower min_replicas in types and, in a running cluster, with drover cluster set") }}
+  {{- end }}
+{{- end }}
 {{- $variables := list }}
 {{- range include "drover.env" . | fromYamlArray }}{{ $variables = append $variables .name }}{{ end }}
 {{- include "drover.checkOverridden" (list "config" .Values.config $variables) }}
@@ -63,6 +70,14 @@
   {{- if gt (sub .spec.replicas $replicas) 1 }}
     {{- fail (printf "lowering replicas from %d to %d can lose data or the quorum: drain and remove one node at a time"
       (int .spec.replicas) $replicas) }}
+  {{- end }}
+  {{- /* A removed node may keep its vote until it is forgotten. Deleting its claim is the step after that. */}}
+  {{- $last := printf "%s-%d" $name (int .spec.replicas) }}
+  {{- if lt $replicas (int .spec.replicas) }}
+    {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s" $last) }}
+      {{- fail (printf "the removal of %s is unfinished, so another can lose data or the quorum: %s data-%s" $last
+        "make sure that it was drained, run drover cluster forget, and delete the claim" $last) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 {{- with lookup "v1" "Secret" .Release.Namespace (include "drover.tlsSecret" .) }}

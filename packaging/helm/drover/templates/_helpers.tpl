@@ -10,9 +10,13 @@
 {{ .Values.tokens.secret | default (printf "%s-keys" (include "drover.name" .)) }}
 {{- end }}
 
-{{- /* Selectors are immutable, so this must stay as it is in all released manifests. */}}
+{{- /*
+An application's own pods may have the label app with the name of the release. The name drover keeps the selector of
+the released manifests: it is immutable, and their pods have no other label.
+*/}}
 {{- define "drover.selector" -}}
-{app: {{ include "drover.name" . | quote }}}
+{{- $name := include "drover.name" . -}}
+{app: {{ quote $name }}{{ if ne $name "drover" }}, app.kubernetes.io/name: drover{{ end }}}
 {{- end }}
 
 {{- /* No label has a version, so a new chart alone does not outdate the pods. */}}

@@ -29,4 +29,5 @@ spec:
   type: {{ .Values.service.type }}
   selector: {{ include "drover.selector" . }}
   ports:
-    - {name: http, port: 8080, protocol: TCP, targetPort: http}
+    {{- /* A service mesh would take a port named http for plain HTTP. */}}
+    - {name: http, port: 8080, protocol: TCP, targetPort: http{{ if .Values.tls.https }}, appProtocol: https{{ end }}}
