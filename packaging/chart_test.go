@@ -234,9 +234,17 @@ func TestChartDeclaresHTTPS(t *testing.T) {
 	assert.Equal(t, "https", mustRender(t, "tls: {https: true}")["Service/shop-http"].Spec.Ports[0].AppProtocol)
 }
 
-func TestChartAllowsOneReplica(t *testing.T) {
-	mustRender(t, "{replicas: 1, types: [{name: a, entity: kv, persistence: embedded}]}")
-	mustRender(t, "{replicas: 1, existingConfigMap: c}")
+// A single node bootstraps only without gossip.join. A pod that `kubectl scale` adds would then bootstrap a second
+// cluster, so it must not start.
+func TestChartWithOneReplica(t *testing.T) {
+	for _, values := range []string{"types: [{name: a, entity: kv, persistence: embedded}]", "existingConfigMap: c"} {
+		set, env := mustRender(t, "replicas: 1\n"+values)["StatefulSet/shop"], map[string]string{}
+		for _, e := range set.Spec.Template.Spec.Containers[0].Env {
+			env[e.Name] = e.Value
+		}
+		assert.Equal(t, "[]", env["DROVER_GOSSIP_JOIN"])
+		assert.Equal(t, "/etc/drover/tls/shop-0.pem", env["DROVER_TLS_CERT"])
+	}
 }
 
 // The error names the value that is wrong.

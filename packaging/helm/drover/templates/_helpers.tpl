@@ -52,11 +52,16 @@ capabilities: {drop: [ALL]}
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 - {name: DROVER_GOSSIP_ADVERTISE, value: $(POD_IP)}
 - {name: DROVER_TRANSPORT_ADVERTISE, value: $(POD_IP)}
-- {name: DROVER_GOSSIP_JOIN, value: "{{ $name }}:7946"}
+{{- /*
+A single node bootstraps only if it has nothing to join. A pod that `kubectl scale` adds would do the same, so the
+certificate is then the first pod's, without which the others exit.
+*/}}
+{{- $single := eq (int .Values.replicas) 1 }}
+- {name: DROVER_GOSSIP_JOIN, value: "{{ $single | ternary "[]" (printf "%s:7946" $name) }}"}
 {{- if .Values.existingConfigMap }}
 - {name: DROVER_RAFT_BOOTSTRAP_EXPECT, value: "{{ int .Values.replicas }}"}
 {{- end }}
-- {name: DROVER_TLS_CERT, value: /etc/drover/tls/$(DROVER_NAME).pem}
+- {name: DROVER_TLS_CERT, value: /etc/drover/tls/{{ $single | ternary (printf "%s-0" $name) "$(DROVER_NAME)" }}.pem}
 - {name: DROVER_TLS_KEY, value: /etc/drover/tls/$(DROVER_NAME)-key.pem}
 {{- /* The file takes the place of any keys in node.toml. */}}
 - {name: DROVER_GOSSIP_KEYS, value: "[]"}
