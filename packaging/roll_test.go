@@ -62,7 +62,9 @@ func TestRoll(t *testing.T) {
 		"the budget refuses":      {[3]string{up, up, up}, "2", "", "", false},
 		"the revision is not set": {[3]string{current, current, current}, "1", "True", "", false},
 
-		"two crash":            {[3]string{crashed, crashed, current}, "2", "", "deleted:drover-1 deleted:drover-0", true},
+		"two crash": {
+			[3]string{crashed, crashed, current}, "2", "", "deleted:drover-1 deleted:drover-0", true,
+		},
 		"one of two crashes":   {[3]string{crashed, down, current}, "2", "", "deleted:drover-0", false},
 		"two run, but unready": {[3]string{down, down, current}, "2", "", "", false},
 		"an election":          {[3]string{down, down, down}, "2", "", "", false},
