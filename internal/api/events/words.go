@@ -68,7 +68,7 @@ func departure(d *protocol.Deregister, ttl time.Duration, last protocol.Conditio
 func pinning(p *protocol.PinShard) Event {
 	e := Event{Kind: ShardPinned, Type: p.Type, Node: p.Node, Why: byOperator}
 	e.Count, e.Shards = 1, []Step{{Shard: p.Shard, To: p.Node}}
-	e.Text = fmt.Sprintf("Shard %d of %s was pinned to %s.", p.Shard, p.Type, p.Node)
+	e.Text = fmt.Sprintf("Shard %d of %s was pinned to node %s.", p.Shard, p.Type, p.Node)
 	if p.Node == "" {
 		e.Kind, e.Text = ShardUnpinned, fmt.Sprintf("Shard %d of %s was unpinned.", p.Shard, p.Type)
 	}

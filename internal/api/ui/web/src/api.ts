@@ -32,6 +32,13 @@ export const token = {
   },
 };
 
+const CLOCK_TOLERANCE = 5000; // the header Date has whole seconds, and a reply takes time
+
+let clockOffset = 0;
+
+/** now is the node's time. The browser's clock may be wrong. */
+export const now = (): number => Date.now() + clockOffset;
+
 export async function request(path: string, init: RequestInit): Promise<Response> {
   const headers = new Headers(init.headers);
   if (token.get()) headers.set("Authorization", `Bearer ${token.get()}`);
@@ -40,7 +47,11 @@ export async function request(path: string, init: RequestInit): Promise<Response
   if (route.includes("%")) headers.set("Drover-Path", `/${route}`);
 
   const response = await fetch(path, { ...init, headers, cache: "no-store" });
-  if (response.ok) return response;
+  if (response.ok) {
+    const offset = Date.parse(response.headers.get("Date") ?? "") - Date.now();
+    if (!Number.isNaN(offset)) clockOffset = Math.abs(offset) > CLOCK_TOLERANCE ? offset : 0;
+    return response;
+  }
   const body: { detail?: string; hint?: string; code?: string } = await response.json().catch(() => ({}));
   const { status } = response;
   if (body.detail) throw new Problem(status, body.detail, body.hint, false, body.code);

@@ -1,7 +1,8 @@
 // Timeline entries for which the cluster has no event: standby moves, and outages of a service. The page finds them by
-// comparing successive answers, so it has only those that happen while it polls them, and dates them by its own clock.
+// comparing successive answers, so it has only those that happen while it polls them, and dates them as it sees them.
 
 import { useEffect, useState } from "preact/hooks";
+import { now } from "./api";
 import { stateOf } from "./services/code";
 import { addFlows } from "./story";
 import type { ClusterEvent, Replication, Service, ShardRows, Step } from "./views";
@@ -22,11 +23,11 @@ function outages({ type, nodes }: Service, down: Set<string>): News[] {
 
   const news: News[] = [];
   if (back.length) {
-    const text = `The service ${type} is up again on ${list(back.map((host) => host.node))}.`;
+    const text = `The service ${type} is up again on ${list(back.map((host) => `node ${host.node}`))}.`;
     news.push({ kind: "service_up", type, warning: false, text });
   }
   if (failed[0]) {
-    const text = `The service ${type} is down on ${list(failed.map((host) => host.node))}.`;
+    const text = `The service ${type} is down on ${list(failed.map((host) => `node ${host.node}`))}.`;
     news.push({ kind: "service_down", type, warning: true, text, why: sentence(failed[0].error ?? "") });
   }
   return news;
@@ -42,10 +43,10 @@ function standbyMoves(rows: ShardRows["shards"], known: Map<number, string[]>, w
   for (const { shard, node, standbys = [] } of rows) {
     if (standbys.length > wanted) continue;
     const before = known.get(shard);
-    const now = [node, ...standbys];
-    known.set(shard, now);
+    const after = [node, ...standbys];
+    known.set(shard, after);
     if (!before) continue;
-    const left = before.filter((name) => !now.includes(name));
+    const left = before.filter((name) => !after.includes(name));
     for (const to of standbys.filter((name) => !before.includes(name))) {
       steps.push({ shard, from: left.pop() ?? "", to });
     }
@@ -70,14 +71,14 @@ function standbyNews(kind: string, type: string, steps: Step[], earlier?: Cluste
 let lastId = 0;
 
 function append(events: ClusterEvent[], news: News, id = `observed-${++lastId}`): ClusterEvent[] {
-  const event = { ...news, id, time: new Date().toISOString(), observed: true };
+  const event = { ...news, id, time: new Date(now()).toISOString(), observed: true };
   return [...events.filter((e) => e.id !== id), event].slice(-MOST_EVENTS);
 }
 
 function appendSteps(events: ClusterEvent[], kind: string, type: string, steps: Step[]): ClusterEvent[] {
   if (!steps.length) return events;
   const earlier = events.findLast(
-    (e) => e.kind === kind && e.type === type && Date.now() - Date.parse(e.time) < MERGE_WITHIN,
+    (e) => e.kind === kind && e.type === type && now() - Date.parse(e.time) < MERGE_WITHIN,
   );
   return append(events, standbyNews(kind, type, steps, earlier), earlier?.id);
 }

@@ -1,5 +1,6 @@
 // Sums up how the cluster is, in the words that one would say to a colleague who comes in.
 
+import { now } from "./api";
 import { backupTrouble, brokenRules, overload, undelivered } from "./attention";
 import { type Cluster, type ClusterNode, changesMembership, serves } from "./cluster";
 import { doubt, nodeTroubles, outages, unhealthyNodes } from "./health";
@@ -99,7 +100,7 @@ function absence(c: Cluster, node: ClusterNode): Notice {
 /** farewells are no trouble, so they are news only for a while. */
 function farewells(c: Cluster): Notice[] {
   return c.nodes.flatMap((node): Notice[] => {
-    if (!node.farewell || Date.now() - Date.parse(node.farewell.time) > NEWS_FOR) return [];
+    if (!node.farewell || now() - Date.parse(node.farewell.time) > NEWS_FOR) return [];
     const { decisions, flows } = heirs(c.events, node);
     const lines = ["It shut down gracefully."];
     if (flows.length) lines.push(inheritance(c, decisions, flows));

@@ -55,7 +55,7 @@ step("the keyboard leads to a shard and its node, and the browser leads back", a
   await pen.press("Enter");
   await visitor.isOn(`Shard ${second} of counter`);
   await visitor.reads("Details", /Ownerb.*msg\/s/);
-  await visitor.reads("Events", "It moved to b");
+  await visitor.reads("Events", "It moved to node b");
   await visitor.reads("Why it is there", /The strategy moved it.*builtin:leastshard.*--record sha256:/);
   await visitor.looks("shard");
 

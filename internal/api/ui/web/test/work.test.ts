@@ -211,6 +211,83 @@ test("a state is edited without loss, despite another writer, and reverted", asy
   assert.equal(await stored(), '"again"');
 });
 
+test("a deleted entity is restored, but never over one that was created again", async () => {
+  const path = "/cluster/entities/order/reborn%20%FF";
+  const put = (state: string) => call(a, "PUT", path, `{"state":${state}}`);
+  const confirms = async (button: string, meanwhile?: () => Promise<unknown>) => {
+    await page.locator(`${button}:enabled`).click();
+    await meanwhile?.();
+    for (const risk of await question.getByRole("checkbox").all()) await risk.check();
+    await question.locator(".primary").click();
+    await question.getByText("Request sent").waitFor({ state: "hidden" });
+    return call(a, "GET", path);
+  };
+  const deleted = async (text: string) => {
+    await call(a, "DELETE", `${path}?accept_data_loss=1`);
+    await page.reload();
+    await visitor.reads("State", text);
+  };
+  const { etag } = await put('{"__proto__":"\\u003c\\r\\n"}');
+  await page.goto(`${proxy.url}/ui#/entities/order/reborn%20%FF`);
+  await deleted("no stored state");
+  const revert = '[aria-label$="to state 1"]';
+  assert.equal((await confirms(revert, () => put('"theirs"'))).state, "theirs");
+  await deleted("no stored state");
+  assert.equal((await confirms(revert)).etag, etag);
+
+  await visitor.button("Edit").click();
+  await visitor.part("State as JSON").fill("\nnull\n");
+  await deleted("has been deleted");
+  assert.equal((await confirms(".panel .primary", () => put('"theirs"'))).state, "theirs");
+  await deleted("has been deleted");
+  const { exists, state } = await confirms(".panel .primary");
+  assert.deepEqual([exists, state], [true, null]);
+});
+
+test("an edit that does not fit into the tab's storage outlasts a link", async (t) => {
+  t.after(() => page.evaluate(() => sessionStorage.clear()));
+  await ask("crowded", { place: null });
+  await open("crowded");
+  await visitor.button("Edit").click();
+  await page.evaluate(() => sessionStorage.setItem("filler", "x".repeat(5 * 2 ** 20 - 1000)));
+  const typed = JSON.stringify("y".repeat(2000));
+  await visitor.part("State as JSON").fill(typed);
+  await visitor.opens("Entities");
+  await page.goBack();
+  await visitor.reads("Details", "Etag");
+  assert.equal(await visitor.part("State as JSON").count(), 1);
+  assert.equal(await visitor.part("State as JSON").inputValue(), typed);
+  await visitor.button("Discard my edit").click();
+});
+
+test("a browser whose clock is ahead still shows a recent rollback", async (t) => {
+  t.after(() => page.reload());
+  await page.evaluate(() => {
+    const { now } = Date;
+    Date.now = () => now() + 3_600_000;
+  });
+  await page.route("**/cluster/services", async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    Object.assign(json.services[0], { failure: "it failed", changed: new Date().toISOString() });
+    await route.fulfill({ response, json });
+  });
+  await visitor.opens("Overview");
+  await visitor.reads("Summary", "rolled back automatically");
+});
+
+test("without a leader, the services page says at once why it waits", async () => {
+  await page.route("**/cluster/services", () => {});
+  await page.route("**/cluster/members", async (route) => {
+    const json = await (await route.fetch()).json();
+    json.members[0].leader = false;
+    await route.fulfill({ json });
+  });
+  await visitor.opens("Services");
+  await page.reload();
+  await page.getByText("cannot find a leader").waitFor({ timeout: 10_000 });
+});
+
 test("the overview says what needs attention, and leads to the details", async () => {
   const follows = async (notice: string, link: string, panel: string, detail: string | RegExp) => {
     await page.locator(".notice", { hasText: notice }).getByRole("link", { name: link }).click();

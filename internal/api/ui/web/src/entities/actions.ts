@@ -1,12 +1,13 @@
 // Changing states, and retrying and skipping work.
 
 import type { Action } from "../actions";
-import { Problem, request, url } from "../api";
+import { Problem, problemOf, request, url } from "../api";
 import { refresh } from "../live";
-import type { Entity, EntityName, PastState, Retried, Stuck, Work } from "../views";
-import { count, list } from "../words";
+import type { Entity, EntityName, Imported, PastState, Retried, Stuck, Work } from "../views";
+import { count, list, sentence } from "../words";
+import type { Draft } from "./drafts";
 import { pathOf, shortId } from "./names";
-import { indent } from "./verbatim";
+import { compact, indent } from "./verbatim";
 
 const RETRY = "A retry is always safe. Work that fails again stays parked, and is retried within a minute.";
 
@@ -79,14 +80,18 @@ export function retryAll({ type, work, entities }: Stuck["totals"][number]): Act
   };
 }
 
-/** Draft is an edited state, with the etag and the version of the state that it began as. */
-export interface Draft {
-  text: string;
-  etag: string;
-  version?: number;
-}
-
 const REST_STAYS = "Its alarms, pending work and log stay as they are.";
+
+/** create stores a state only if the entity has none. A put without an etag would replace any state. */
+async function create({ type, escapedId }: EntityName, state: string, version?: number) {
+  // The etag matches no state. Without one, an import refuses the state null.
+  const fields = JSON.stringify({ escapedId, version, etag: "none" });
+  const body = `{"state":${compact(state)},${fields.slice(1)}\n`;
+  const response = await request(url`cluster/data/${type}/import`, { method: "POST", body });
+  const { failures }: Imported = await response.json();
+  const [failure] = failures;
+  if (failure) throw new Problem(409, failure.detail, "Nothing has changed.", false, failure.outcome);
+}
 
 /** putState sends the text as it was typed, which must be JSON. To parse it would round large integers. */
 export function putState(entity: Entity, draft: Draft, saved: () => void): Action {
@@ -100,13 +105,17 @@ export function putState(entity: Entity, draft: Draft, saved: () => void): Actio
     title: `Replace the state of ${entity.type} ${shortId(entity)}`,
     effects: [
       REST_STAYS,
+      ...(entity.exists && entity.version !== draft.version
+        ? [`Your text is saved as version ${draft.version}, but the present state has version ${entity.version}.`]
+        : []),
       "Nothing checks a service's state against its code, so a wrong field can make its commands fail.",
     ],
     preview: draft.text,
     risk: stale ? "This discards the changes that were made since you began to edit." : undefined,
     path,
     async send() {
-      await request(path, { method: "PUT", body }).catch((error) => {
+      const sent = etag ? request(path, { method: "PUT", body }) : create(entity, draft.text, draft.version);
+      await sent.catch((error) => {
         refresh();
         if (!(error instanceof Problem) || error.code !== "conflict") throw error;
         const hint = "Your text is kept. Close this dialog to compare it with the present state.";
@@ -118,8 +127,9 @@ export function putState(entity: Entity, draft: Draft, saved: () => void): Actio
   };
 }
 
-export function revert(entity: Entity, { number, state }: PastState): Action {
-  const guard = entity.etag ? url`&if_match=${entity.etag}` : "";
+export function revert(entity: Entity, { number, state, version }: PastState): Action {
+  const path = `cluster/${pathOf(entity)}/revert?number=${number}`;
+  const revertFrom = (etag: string) => request(path + url`&if_match=${etag}`, { method: "POST" });
   return {
     verb: "Revert",
     title: `Revert ${entity.type} ${shortId(entity)} to state ${number}`,
@@ -127,6 +137,26 @@ export function revert(entity: Entity, { number, state }: PastState): Action {
     get preview() {
       return state && indent(state);
     },
-    path: `cluster/${pathOf(entity)}/revert?number=${number}${guard}`,
+    path,
+    async send() {
+      if (entity.etag) return void (await revertFrom(entity.etag));
+      if (!state) {
+        const hint = `Run “drover entity revert” with --number ${number}.`;
+        throw new Problem(0, "The entity is deleted, and this page does not have the saved state.", hint);
+      }
+      // A deleted entity has no etag to guard a revert. So it is created from the JSON form of the saved state, and
+      // then reverted to the saved bytes, which may have more than JSON shows.
+      const body = `{"state":${state},"version":${version ?? 0}}`;
+      const trial = await request(`cluster/${pathOf(entity)}?dry_run=1`, { method: "PUT", body });
+      const { etag }: { etag: string } = await trial.json();
+      await create(entity, state, version);
+      try {
+        await revertFrom(etag);
+        return undefined;
+      } catch (error) {
+        const why = sentence(problemOf(error).message);
+        return `The entity was created from the state shown, but may lack what JSON does not show. ${why}`;
+      }
+    },
   };
 }

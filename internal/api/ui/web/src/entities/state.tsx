@@ -4,25 +4,16 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/ho
 import { usePage } from "../cluster";
 import { Panel } from "../parts";
 import type { Entity } from "../views";
-import { type Draft, putState } from "./actions";
-import { pathOf } from "./names";
+import { putState } from "./actions";
+import { type Draft, draftOf, keepDraft } from "./drafts";
 import { StateText } from "./text";
 import { indent } from "./verbatim";
 
-/** useDraft keeps what was typed in the tab's storage, so that it outlasts a link, a reload and a new sign-in. */
 function useDraft(entity: Entity): [Draft | undefined, (draft?: Draft) => void] {
-  const key = `draft ${pathOf(entity)}`;
-  const [draft, setDraft] = useState<Draft | undefined>(
-    () => JSON.parse(sessionStorage.getItem(key) ?? "null") ?? undefined,
-  );
+  const [draft, setDraft] = useState(() => draftOf(entity));
   const change = (next?: Draft) => {
     setDraft(next);
-    sessionStorage.removeItem(key);
-    try {
-      if (next) sessionStorage.setItem(key, JSON.stringify(next));
-    } catch {
-      // The storage is full, so the draft lasts only as long as this page.
-    }
+    keepDraft(entity, next);
   };
   return [draft, change];
 }
@@ -53,7 +44,7 @@ function Editor({ entity, present, draft, change }: EditorProps) {
     const found = syntaxError(draft.text);
     setError(found);
     // The dialog can be closed before the reply arrives, and the text changed again.
-    const saved = () => (area.current?.value ?? draft.text) === draft.text && change(undefined);
+    const saved = () => draftOf(entity)?.text === draft.text && change(undefined);
     if (!found) propose(putState(entity, draft, saved));
   };
   return (

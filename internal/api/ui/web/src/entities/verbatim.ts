@@ -31,6 +31,8 @@ function readable(token: string): string {
   return token.includes("\\u") ? JSON.stringify(JSON.parse(token)) : token;
 }
 
+export const compact = (json: string): string => tokensOf(json).join("");
+
 /** indent puts each member and element on a line of its own. */
 export function indent(json: string): string {
   let depth = 0;

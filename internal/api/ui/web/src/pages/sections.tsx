@@ -61,7 +61,8 @@ export function PlacementPage() {
 }
 
 export function ServicesPage({ only }: { only?: string }) {
-  const { data, problem } = usePage().services;
+  const { services, led, overview } = usePage();
+  const { data, problem } = services;
   const shown = data?.services.filter((service) => !only || service.type === only);
   if (only && shown?.length === 0) return <NotFound>The type “{only}” is not a service.</NotFound>;
   const all = only && (
@@ -71,8 +72,14 @@ export function ServicesPage({ only }: { only?: string }) {
   );
   return (
     <Layout title={only ? `Service ${only}` : "Services"} tools={all}>
+      {!led && (
+        <p class="remark bad">
+          Node {overview.node} cannot find a leader, so it cannot read the services' releases.{" "}
+          <a href={to.overview}>Go to the overview</a>.
+        </p>
+      )}
       <Trouble problem={problem} />
-      {!data && !problem && <Empty>Waiting for the hosts…</Empty>}
+      {led && !data && !problem && <Empty>Waiting for the hosts…</Empty>}
       {shown?.length === 0 && (
         <Empty>
           No type is a service. To write one, run <code>drover service new</code>.

@@ -75,11 +75,11 @@ function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
 function partOf(e: ClusterEvent, shard: number): string {
   const { from, to } = e.shards?.find((step) => step.shard === shard) ?? {};
   const texts: Record<string, string> = {
-    shards_homed: `It was allocated to ${to}.`,
-    shards_moving: `It started moving from ${from}.`,
-    shards_moved: to ? `It moved to ${to}.` : `It left ${from}.`,
-    shards_freed: `It was deallocated from ${from}.`,
-    shards_waiting: `It started waiting for ${from}.`,
+    shards_homed: `It was allocated to node ${to}.`,
+    shards_moving: `It started moving from node ${from}.`,
+    shards_moved: to ? `It moved to node ${to}.` : `It left node ${from}.`,
+    shards_freed: `It was deallocated from node ${from}.`,
+    shards_waiting: `It started waiting for node ${from}.`,
   };
   return texts[e.kind] ?? e.text;
 }

@@ -1,5 +1,6 @@
 // The summary's notices about services and stuck work.
 
+import { now } from "../api";
 import type { Cluster } from "../cluster";
 import { panelLink, to } from "../route";
 import type { Notice } from "../story";
@@ -41,7 +42,7 @@ function noticesOfService(c: Cluster, service: Service, newsFor: number): Notice
     const title = `The automatic rollback of the service ${type} has failed.`;
     notices.push({ tone: "bad", title, lines: [sentence(rollbackError)], next: "Deploy code that works.", links });
   }
-  if (failure && changed && Date.now() - Date.parse(changed) < newsFor) {
+  if (failure && changed && now() - Date.parse(changed) < newsFor) {
     const title = `The service ${type} was rolled back automatically at ${clock(changed)}.`;
     notices.push({
       tone: "warn",
