@@ -75,10 +75,11 @@ func imageTag(t *testing.T) string {
 }
 
 // render runs `helm template`, and returns its output or its error message.
-func render(t *testing.T, release, values string) (string, error) {
+func render(t *testing.T, release, values string, flags ...string) (string, error) {
 	t.Helper()
 	needPrograms(t, "helm")
 	cmd := exec.Command("helm", "template", release, chart, "--namespace=default", "--kube-version=1.30.0", "-f", "-")
+	cmd.Args = append(cmd.Args, flags...)
 	var message strings.Builder
 	cmd.Stdin, cmd.Stderr = strings.NewReader(values), &message
 	out, err := cmd.Output()
@@ -211,6 +212,20 @@ monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: 
 	dashboard := objects["ConfigMap/shop-dashboard"].Data["drover.json"]
 	assert.JSONEq(t, read(t, "monitoring/drover-dashboard.json"), dashboard)
 	assert.Equal(t, "prometheus", objects["PodMonitor/shop"].Metadata.Labels["release"])
+}
+
+// After its own restart, a kubelet of 1.35.0 to 1.35.3 never restarts a node whose sidecar has a startup probe.
+func TestChartWaitsForKeysWithoutAProbe(t *testing.T) {
+	copier := parse(t, read(t, plainManifest))["StatefulSet/drover"].Spec.Template.Spec.InitContainers[0]
+	assert.Zero(t, copier.StartupProbe)
+	assert.Contains(t, copier.Lifecycle.PostStart.Exec.Command, "copy")
+}
+
+// Helm 3.18.0 reads numbers as json.Number, which is a string. A grace period of 0 would kill a node at each eviction.
+func TestChartGracePeriodFromAString(t *testing.T) {
+	out, err := render(t, "shop", `terminationGracePeriodSeconds: "0"`, "--skip-schema-validation")
+	require.NoError(t, err)
+	assert.Equal(t, 60, parse(t, out)["StatefulSet/shop"].Spec.Template.Spec.TerminationGracePeriodSeconds)
 }
 
 // An application's own pods often have the label app with the name of the release.

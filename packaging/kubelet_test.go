@@ -53,6 +53,7 @@ type container struct {
 		ReadOnly                 bool
 	}
 	StartupProbe, ReadinessProbe, LivenessProbe probe
+	Lifecycle                                   struct{ PostStart probe }
 }
 
 type probe struct {
@@ -158,7 +159,7 @@ func (k *kubelet) runPod(ctx context.Context, p *pod) error {
 			}
 		}
 		for ; len(waiting) > 0; waiting = waiting[1:] {
-			if n := len(p.processes); n > 0 && p.processes[n-1].probe(p.processes[n-1].StartupProbe) != nil {
+			if n := len(p.processes); n > 0 && !p.processes[n-1].started() {
 				break
 			}
 			if err := k.startContainer(p, waiting[0]); err != nil {
@@ -329,6 +330,11 @@ func (c *process) command(args ...string) *exec.Cmd {
 		fmt.Sprintf("--userspec=%d:%d", s.RunAsUser, s.FSGroup), c.root}, args...)...)
 	cmd.Env = c.env
 	return cmd
+}
+
+// started reports whether the next container may start. A real kubelet restarts a container whose hook has failed.
+func (c *process) started() bool {
+	return c.probe(c.Lifecycle.PostStart) == nil && c.probe(c.StartupProbe) == nil
 }
 
 func (c *process) probe(of probe) error {

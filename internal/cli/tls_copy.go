@@ -34,7 +34,7 @@ each node, so that the node's container sees only its own keys.`,
 	name := flags.String("name", "", "`node` name, as in node.toml (default: DROVER_NAME)")
 	watch := flags.Bool("watch", false, "keep the copies up to date")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		// The probe of a container cannot pass the name of its pod as an argument.
+		// A container's hook cannot pass the name of its pod as an argument.
 		*name = cmp.Or(*name, os.Getenv("DROVER_NAME"))
 		if *from == "" || *to == "" || *name == "" {
 			return command.UsageError(errors.New("--from, --to and --name are needed"),

@@ -110,13 +110,12 @@ spec:
           env:
             - name: DROVER_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-          # Holds the node back until its files are there.
-          startupProbe:
-            exec:
-              command: [/usr/bin/drover, tls, copy, --from, /etc/drover/all-tls, --to, /etc/drover/tls]
-            periodSeconds: 1
-            timeoutSeconds: 10
-            failureThreshold: 600
+          # Holds the node back until its files are there. With a startupProbe instead, a restarted kubelet of 1.35.0 to
+          # 1.35.3 would never restart a node that exits.
+          lifecycle:
+            postStart:
+              exec:
+                command: [/usr/bin/drover, tls, copy, --from, /etc/drover/all-tls, --to, /etc/drover/tls]
           resources:
             limits:
               memory: 128Mi

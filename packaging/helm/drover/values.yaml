@@ -62,11 +62,10 @@ config: {}
 existingConfigMap: ""
 
 # Containers that run beside each node, such as the service of an http type. They start before the node, and stop
-# after it. The node waits for a container's startupProbe.
+# after it. Read the guide before you give one a startupProbe.
 #   sidecars:
 #     - name: cart
 #       image: cart:v1
-#       startupProbe: {tcpSocket: {port: 9000}, periodSeconds: 1, failureThreshold: 60}
 sidecars: []
 
 backup:

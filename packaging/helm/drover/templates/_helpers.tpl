@@ -37,7 +37,8 @@ capabilities: {drop: [ALL]}
 {{- $start := toDate "2006" "2000" }}
 {{- $end := mustDateModify (dig "shutdown_timeout" "30s" (.Values.config | default dict)) $start }}
 {{- $extra := empty .Values.sidecars | ternary 30 90 }}
-{{- .Values.terminationGracePeriodSeconds | default (add $extra (sub $end.Unix $start.Unix)) | int }}
+{{- /* In Helm 3.18.0, a 0 counts as empty only after the conversion. */}}
+{{- int .Values.terminationGracePeriodSeconds | default (add $extra (sub $end.Unix $start.Unix)) }}
 {{- end }}
 
 {{- /* The node's variables that take precedence over node.toml, and those that the commands in its container need. */}}

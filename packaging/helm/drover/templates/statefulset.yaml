@@ -93,13 +93,12 @@ spec:
           env:
             - name: DROVER_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-          # Holds the node back until its files are there.
-          startupProbe:
-            exec:
-              command: [/usr/bin/drover, {{ $copy }}]
-            periodSeconds: 1
-            timeoutSeconds: 10
-            failureThreshold: 600
+          # Holds the node back until its files are there. With a startupProbe instead, a restarted kubelet of 1.35.0 to
+          # 1.35.3 would never restart a node that exits.
+          lifecycle:
+            postStart:
+              exec:
+                command: [/usr/bin/drover, {{ $copy }}]
           resources:
             {{- toYaml .Values.tls.resources | nindent 12 }}
           securityContext:
