@@ -1,9 +1,11 @@
 // Package client calls the entities of a Drover cluster over HTTP. A [Client] is a [sharding.System], so typed commands
 // work through it as they do through an embedded node:
 //
+//	var Carts = durable.Type[Cart]("cart") // Cart and Add are those of package durable's overview
+//
 //	c, err := client.New(client.Config{Addresses: []string{"10.0.0.1:8080", "10.0.0.2:8080"}, Token: token})
 //	…
-//	total, err := Add.Ask(ctx, c, Carts.Ref("alice"), Item{Name: "tea"})
+//	items, err := Add.Ask(ctx, c, Carts.Ref("alice"), "tea")
 //
 // The client sends each message to the owner of its shard, retries where that is safe, and batches concurrent calls.
 // All attempts of a call share the deadline of its context, or 30 seconds if there is none.

@@ -6,6 +6,18 @@
   {{- fail (printf "the name %q must start with a letter and have at most 52 letters, digits and '-': %s" $name
     "set fullnameOverride") }}
 {{- end }}
+{{- /* The schema's own error would show only the regular expression. */}}
+{{- $duration := "^([0-9.]+(ms|s|m|h|d))+$" }}
+{{- range list
+  (list "image.repository" .Values.image.repository "^(.*/)?[^:@/]+$" "a name without the tag, which is image.tag")
+  (list "storage.size" .Values.storage.size "^[0-9]+(\\.[0-9]+)?[MGTP]i?$" "a size such as 100Gi")
+  (list "backup.to" .Values.backup.to "^(s3://[^/]+.*|/.+)?$" "s3://BUCKET/PREFIX or the path of a shared volume")
+  (list "backup.every" .Values.backup.every $duration "a duration such as 6h")
+  (list "backup.keep" .Values.backup.keep $duration "a duration such as 30d") }}
+  {{- if and (kindIs "string" (index . 1)) (not (regexMatch (index . 2) (index . 1))) }}
+    {{- fail (printf "%s is %q: use %s" (first .) (index . 1) (last .)) }}
+  {{- end }}
+{{- end }}
 {{- if and .Values.existingConfigMap .Values.config }}
   {{- fail "config has no effect with existingConfigMap: put these keys in your node.toml" }}
 {{- end }}
@@ -33,6 +45,9 @@
 {{- end }}
 {{- $mounts := .Values.volumeMounts | default list }}
 {{- range .Values.sidecars }}
+  {{- if has .name (list "drover" "tls") }}
+    {{- fail (printf "a container in sidecars is named %s, like one of the chart's: rename it" .name) }}
+  {{- end }}
   {{- $mounts = concat $mounts (.volumeMounts | default list) }}
   {{- range .ports }}
     {{- if eq (.name | default "") "http" }}
