@@ -43,12 +43,12 @@ func (e *entity) put(ctx sharding.Context, r keeper.DataRequest, out *output) (k
 	switch {
 	case bytes.Equal(next.row, present), r.Op == keeper.Import && e.hasEqual(next, r.Version == 0):
 		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}, nil
-	case present == nil && r.Op == keeper.Put && r.ETag != "":
+	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
 		return leftAlone(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag), nil
 	case present == nil:
 		reply.Outcome = keeper.Created
 	case r.Force, r.ETag == etag, r.Op == keeper.Put && r.ETag == "":
-	case r.ETag == "":
+	case r.ETag == "", r.ETag == keeper.NoState:
 		return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s", etag), nil
 	default:
 		return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s instead of %.40s",

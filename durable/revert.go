@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -114,7 +115,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 			"or the state has expired or was never saved"), nil
 	case t[target].Sum == 0:
 		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
-	case r.ETag != "" && r.ETag != etag:
+	case r.ETag != "" && r.ETag != cmp.Or(etag, keeper.NoState):
 		return leftAlone(keeper.Conflict, "the entity has changed: its etag is not %.40s", r.ETag), nil
 	case other >= 0 && !r.Force && t[other].Release == "":
 		return leftAlone(keeper.Conflict, "an unknown release has changed the entity since"), nil

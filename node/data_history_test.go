@@ -182,6 +182,46 @@ func TestHistoryOverTime(t *testing.T) {
 	})
 }
 
+// With the etag "none", a put or a revert brings a deleted entity back, but spares one that was created again.
+func TestPutAndRevertOnlyWithoutState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t).keepHistory(time.Hour, 3).open("a")
+		for _, typ := range []sharding.TypeName{"ticket", "gauge"} {
+			put := func(state string) (spec.ChangeView, error) {
+				return d.put(spec.PutRequest{Type: typ, ID: "x", IfMatch: "none"}, state)
+			}
+			revert := func() (spec.ChangeView, error) {
+				r := spec.RevertRequest{Type: typ, ID: "x", Number: 1, IfMatch: "none"}
+				return client.Call(t.Context(), d.api(), spec.Revert, r)
+			}
+			remove := func() {
+				r := spec.DeleteRequest{Type: typ, ID: "x", AcceptDataLoss: true}
+				_, err := client.Call(t.Context(), d.api(), spec.DeleteEntity, r)
+				require.NoError(t, err)
+			}
+			first, err := put(`{"count":1}`)
+			require.NoError(t, err)
+			remove()
+			second, err := put(`{"count":2}`)
+			require.NoError(t, err)
+
+			_, err = put(`{"count":3}`)
+			requireKind(t, problem.Conflict, err)
+			_, err = revert()
+			requireKind(t, problem.Conflict, err)
+			assert.Equal(t, second.ETag, d.inspect(typ, "x").ETag)
+
+			remove()
+			for _, outcome := range []string{"reverted", "unchanged"} { // as after a lost reply
+				v, err := revert()
+				require.NoError(t, err)
+				assert.Equal(t, outcome, v.Outcome)
+			}
+			assert.Equal(t, first.ETag, d.inspect(typ, "x").ETag)
+		}
+	})
+}
+
 // Without a history the time of a write is unknown, so a revert must not report that nothing has changed since.
 func TestRevertToATimeWithoutHistory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

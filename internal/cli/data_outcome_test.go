@@ -46,6 +46,25 @@ func TestExitCodesOfBackupsAndRevert(t *testing.T) {
 	}
 }
 
+func TestRevertPassesOnItsEtag(t *testing.T) {
+	etags := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			etags <- r.URL.Query().Get("if_match")
+		}
+		io.WriteString(w, "{}")
+	}))
+	defer server.Close()
+	revert := func(args string) int {
+		return run(strings.Fields("entity revert --address "+server.URL+" t "+args), nil, io.Discard, io.Discard)
+	}
+	if assert.Zero(t, revert("x --number 1 --if-match none")) {
+		assert.Equal(t, "none", <-etags)
+	}
+	assert.Equal(t, command.ExitUsage, revert("x --number 1 --if-match="))
+	assert.Equal(t, command.ExitUsage, revert("--written-by 2 --if-match none"))
+}
+
 func TestHintAfterARefusalByS3(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "key")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")

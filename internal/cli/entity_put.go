@@ -9,12 +9,21 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
 func dryRunFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "report what would happen, and change nothing")
 }
+
+func ifMatchFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("if-match", "", "fail unless the state has this `etag`, which inspect shows; "+
+		keeper.NoState+": unless there is no state")
+}
+
+var errEmptyIfMatch = command.UsageError(errors.New("--if-match is empty"),
+	"drover entity inspect shows the etag; for an entity without a state, pass "+keeper.NoState)
 
 // dryRunNote begins the summary of a dry run.
 func dryRunNote(dryRun bool) string {
@@ -36,11 +45,11 @@ No handler checks the state of a service. Requires the admin token.`,
 		Args:    command.Wants("TYPE", "ID", "JSON"),
 	}
 	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
-	ifMatch := cmd.Flags().String("if-match", "", "fail unless the state has this `etag`, which inspect shows")
+	ifMatch := ifMatchFlag(cmd)
 	version := cmd.Flags().Int("version", 0, "version of the state (default: that of the code)")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if cmd.Flags().Changed("if-match") && *ifMatch == "" {
-			return command.UsageError(errors.New("--if-match is empty"), "drover entity inspect shows the etag")
+			return errEmptyIfMatch
 		}
 		e, err := flags.parse(cmd, c, args[:2])
 		if err != nil {

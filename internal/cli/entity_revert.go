@@ -45,7 +45,8 @@ release has changed it since. The latter is a conflict, and the exit code is 1. 
 resumes it. --written-by drover:revert undoes every revert that is still in the history. Requires the
 admin token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
-  drover entity revert ticket t1 --to 2026-03-01T14:30:00Z`,
+  drover entity revert ticket t1 --to 2026-03-01T14:30:00Z
+  drover entity revert ticket deleted-1 --number 3 --if-match none`,
 		Args: command.Wants("TYPE", "[ID]"),
 	}
 	var r spec.RevertAllRequest
@@ -54,7 +55,7 @@ admin token.`,
 	number := cmd.Flags().Uint64("number", 0, "with ID: go back to the state with this `number` in entity history")
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "with --written-by: also discard later writes of other releases")
-	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
+	flags, dryRun, ifMatch := addEntityFlags(cmd), dryRunFlag(cmd), ifMatchFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
 		switch usage := command.UsageOf(cmd); {
@@ -64,6 +65,10 @@ admin token.`,
 			return usage("say which state to go back to, with --written-by or --to")
 		case len(args) == 1 && *number != 0:
 			return usage("--number needs the ID of an entity")
+		case cmd.Flags().Changed("if-match") && *ifMatch == "":
+			return errEmptyIfMatch
+		case len(args) == 1 && *ifMatch != "":
+			return usage("--if-match needs the ID of an entity")
 		case cmd.Flags().Changed("prefix") && (r.Prefix == "" || len(args) > 1):
 			return usage("--prefix is empty, or is given with an ID")
 		case len(args) == 1:
@@ -79,6 +84,7 @@ admin token.`,
 		}
 		v, err := client.Call(cmd.Context(), c, spec.Revert, spec.RevertRequest{
 			Type: r.Type, ID: e.id, WrittenBy: r.WrittenBy, To: r.To, Number: *number, Force: r.Force, DryRun: r.DryRun,
+			IfMatch: *ifMatch,
 		})
 		if err != nil {
 			return err

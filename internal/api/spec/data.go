@@ -31,7 +31,8 @@ var PutState = declare[PutRequest, ChangeView](Route{
 	Summary: "Replace the state of a durable entity. Its alarms, pending work and log stay",
 	Query:   []Param{dryRun},
 	Body: &Body{
-		Doc:  "the state; its version, by default that of the code; and the etag that the present state must have",
+		Doc: "the state; its version, by default that of the code; and the etag that the present state must have, " +
+			"or none if the entity must have no state",
 		Name: "a put", Hint: `send {"state":STATE}, optionally with "version" and "ifMatch"`, Max: 5 << 20,
 	},
 	Problems: administering(problem.Conflict, problem.TooLarge),

@@ -24,7 +24,7 @@ var Revert = declare[RevertRequest, ChangeView](Route{
 	Query: []Param{
 		writtenBy, revertTo, forceRevert, dryRun,
 		{Name: "number", Doc: "of a state in the history"},
-		{Name: "if_match", Doc: "the etag that the present state must have"},
+		{Name: "if_match", Doc: "the etag that the present state must have; none: the entity must have no state"},
 	},
 	Problems: administering(problem.Conflict),
 	Recent:   true,

@@ -26,6 +26,9 @@ const (
 	Purge   DataOp = 5 // takes one step of a purge; with Force, despite open Sends and effects
 )
 
+// NoState is the ETag of a Put or a Revert that applies only if the entity has no state.
+const NoState = "none"
+
 // DataRequest is an operation and its arguments.
 type DataRequest struct {
 	Op     DataOp `cbor:"0,keyasint"`
