@@ -3,7 +3,7 @@
 import type { Cluster } from "./cluster";
 import { panelLink, to } from "./route";
 import type { Notice } from "./story";
-import { count, figure, list, sentence, sum } from "./words";
+import { count, figure, firstLines, list, sentence, sum } from "./words";
 
 const LONGEST_WAIT = 5; // in seconds, as for the alert DroverOverloaded
 const MOST_LINES = 3;
@@ -12,18 +12,24 @@ const nodeList = (rows: { node: string }[]): string => list(rows.map(({ node }) 
 
 export function overload({ backlogs }: Cluster): Notice[] {
   const rows = backlogs.data?.types.filter((row) => row.refusalRate > 0 || row.waitSeconds > LONGEST_WAIT) ?? [];
-  return [...new Set(rows.map((row) => row.type))].map((type) => {
+  const worstFirst = rows.toSorted((a, b) => b.refusalRate - a.refusalRate || b.waitSeconds - a.waitSeconds);
+  const types = [...new Set(worstFirst.map((row) => row.type))];
+  if (!types[0]) return [];
+  const lines = types.map((type) => {
     const own = rows.filter((row) => row.type === type);
     // Exact rates would make a screen reader repeat the notice.
     const what = own.some((row) => row.refusalRate > 0) ? "are being refused" : `wait for over ${LONGEST_WAIT} s`;
-    return {
-      tone: "warn",
-      title: `Type ${type} is overloaded.`,
-      lines: [`Its messages ${what} on ${nodeList(own)}.`],
-      next: "If one node has the backlog, move its busiest shards. Otherwise add capacity, or send less.",
-      links: [panelLink(to.operations, "Backlogs"), panelLink(to.placement(type), "Hottest shards")],
-    };
+    return `Messages for ${type} ${what} on ${nodeList(own)}.`;
   });
+  return [
+    {
+      tone: "warn",
+      title: types.length > 1 ? `${types.length} types are overloaded.` : `Type ${types[0]} is overloaded.`,
+      lines: firstLines(lines),
+      next: "If one node has the backlog, move its busiest shards. Otherwise add capacity, or send less.",
+      links: [panelLink(to.operations, "Backlogs"), panelLink(to.placement(types[0]), "Hottest shards")],
+    },
+  ];
 }
 
 /** isRefusedSends recognises a warning of /readyz, for which that route has no code. */
@@ -89,7 +95,7 @@ export function backupTrouble({ backups: { data } }: Cluster): Notice[] {
     {
       tone: "warn",
       title: data.failing ? "Scheduled backups are failing or overdue." : "Scheduled backups need attention.",
-      lines: data.warnings.slice(0, MOST_LINES).map(sentence),
+      lines: firstLines(data.warnings.map(sentence), MOST_LINES),
       next: "Check the location's free space and credentials, and that every shard has an owner.",
       links: [panelLink(to.operations, "Backups")],
     },

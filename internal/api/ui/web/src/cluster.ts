@@ -30,7 +30,7 @@ import type {
   ShardRows,
   Strategy,
 } from "./views";
-import { byName } from "./words";
+import { byName, typeNames } from "./words";
 
 export const HUES = 8;
 const NONE: never[] = [];
@@ -48,6 +48,12 @@ export const serves = (node: Member) => node.state === "up" || node.state === "d
 /** isUnhealthy is false for a node that is lost or has left, which matters more. */
 export const isUnhealthy = (node: Member): boolean =>
   !!node.conditions?.length && node.state !== "failed" && node.state !== "left";
+
+/** runOtherRelease tells whether one of the named nodes runs another release than the node that serves the page. */
+export function runOtherRelease({ nodes, overview }: Cluster, names: string[]): boolean {
+  const own = nodes.find((node) => node.name === overview.node)?.version;
+  return nodes.some(({ name, version }) => names.includes(name) && !!version && version !== own);
+}
 
 export const changesMembership = (e: ClusterEvent): boolean => /^(node_(joined|left|lost)$|drain_)/.test(e.kind);
 
@@ -113,6 +119,7 @@ const SHOWN_ON = {
 } satisfies Record<string, Route["page"][]>;
 
 export function useCluster(overview: Overview, route: Route) {
+  for (const { name } of overview.types) typeNames.add(name);
   const named = "type" in route ? route.type : undefined;
   const type = named ? overview.types.find((t) => t.name === named) : overview.types[0];
   const stored = type && !["memory", "postgres"].includes(type.persistence);
@@ -159,6 +166,8 @@ export function useCluster(overview: Overview, route: Route) {
     members,
     membersProblem,
     led,
+    /** The node knows no leader, so its views are the last known state. */
+    leaderless: !!members && !led,
     nodes,
     hueOf,
     load,

@@ -1,15 +1,15 @@
 // The notices that come from GET /cluster/health: types that cannot be served, and the /readyz of every node.
 
 import { isRefusedSends } from "./attention";
-import { type Cluster, isUnhealthy } from "./cluster";
+import { type Cluster, isUnhealthy, runOtherRelease } from "./cluster";
 import type { Answer } from "./live";
 import { nodeLink, panelLink, to } from "./route";
 import { downHosts } from "./services/code";
 import type { Notice } from "./story";
 import type { NodeReadiness } from "./views";
-import { byName, count, list, sentence } from "./words";
+import { byName, count, firstLines, list, sentence } from "./words";
 
-const MOST_LINES = 5;
+const MOST_LINKS = 5;
 
 /** outages are the reasons why a whole type cannot be served. */
 export function outages({ health }: Cluster): Notice[] {
@@ -38,7 +38,7 @@ export function unhealthyNodes({ nodes }: Cluster): Notice[] {
   return nodes.filter(isUnhealthy).map(({ name, conditions = [] }) => ({
     tone: "warn",
     title: `Node ${name} is unhealthy.`,
-    lines: conditions.slice(0, MOST_LINES).map((c) => sentence(c.message)),
+    lines: firstLines(conditions.map((c) => sentence(c.message))),
     next: "Fix the cause, or drain the node. It recovers by itself once the cause is gone.",
     links: [nodeLink(name)],
   }));
@@ -48,12 +48,12 @@ export function unhealthyNodes({ nodes }: Cluster): Notice[] {
 function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [string, string]): Notice[] {
   const concerned = nodes.filter((node) => node[key].length);
   if (!concerned.length) return [];
-  const lines = [...new Set(concerned.flatMap((node) => node[key]))].slice(0, MOST_LINES).map((text) => {
+  const lines = [...new Set(concerned.flatMap((node) => node[key]))].map((text) => {
     const names = concerned.filter((node) => node[key].includes(text)).map(({ node }) => `node ${node}`);
     return `On ${list(names)}: ${sentence(text)}`;
   });
-  const links = concerned.slice(0, MOST_LINES).map(({ node }) => nodeLink(node));
-  return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines, links }];
+  const links = concerned.slice(0, MOST_LINKS).map(({ node }) => nodeLink(node));
+  return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines: firstLines(lines), links }];
 }
 
 export function nodeTroubles({ health, currentServices }: Cluster): Notice[] {
@@ -95,14 +95,14 @@ export function doubt(c: Cluster, hasNews: boolean): Notice[] {
     ...(c.stuck.data?.silentNodes.map(({ node }) => node) ?? []),
     ...c.currentServices.flatMap((service) => service.unmeasured ?? []),
   ]);
+  for (const { name, state } of c.nodes) if (state === "failed") silent.delete(name); // it has its own notice
   const names = [...silent].sort(byName);
-  if (names.length)
-    lines.push(
-      `No reply from ${list(names.map((name) => `node ${name}`))}. A node of an older release does not answer every check.`,
-    );
+  const upgrading = runOtherRelease(c, names);
+  if (names.length) lines.push(`No reply from ${list(names.map((name) => `node ${name}`))}.`);
+  if (upgrading) lines.push("A node of an older release does not answer every check.");
   if (lines.length) {
-    const next = "If this lasts, check the nodes' logs and the network, or finish the upgrade.";
-    const links = names.length ? names.slice(0, MOST_LINES).map(nodeLink) : [panelLink(to.operations, "Nodes")];
+    const next = `If this lasts, check the nodes' logs and the network${upgrading ? ", or finish the upgrade" : ""}.`;
+    const links = names.length ? names.slice(0, MOST_LINKS).map(nodeLink) : [panelLink(to.operations, "Nodes")];
     return [{ tone: "warn", title: "Part of the cluster's state is unknown.", lines, next, links }];
   }
   if (hasNews) return [];

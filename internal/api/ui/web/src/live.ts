@@ -5,6 +5,7 @@ import { type Problem, problemOf, request } from "./api";
 import type { ClusterEvent } from "./views";
 
 const MOST_EVENTS = 4000;
+const BYTES_PER_MS = 50; // a large view is polled less often, so that it takes at most 50 kB a second
 const PATIENCE = 15_000; // a node looks for a leader for 10 s, and a stream pulses every 5 s
 
 function useVisible(): boolean {
@@ -53,22 +54,25 @@ interface PollOptions<T> {
   patience?: number;
   /** Replaces JSON.parse. It must be the same function in every render. */
   parse?(text: string): T;
+  /** If present, a view that has been loaded is not requested again until this changes. */
+  revision?: string;
 }
 
 export function usePoll<T>(path: string | undefined, every: number, options: PollOptions<T> = {}): Answer<T> {
-  const { patience = PATIENCE, parse = JSON.parse } = options;
+  const { patience = PATIENCE, parse = JSON.parse, revision } = options;
   const [answer, setAnswer] = useState<Answer<T> & { path?: string }>({});
   const visible = useVisible();
   useEffect(() => {
     if (!path || !visible) return;
     let known = "";
     return repeat(async (ended) => {
+      if (known && revision !== undefined) return every;
       try {
         const signal = AbortSignal.any([ended, AbortSignal.timeout(patience)]);
         const text = await (await request(path, { signal })).text();
         if (text !== known) setAnswer({ path, data: parse(text) });
         known = text;
-        return Math.max(every, text.length / 200); // no view takes more than 200 kB a second
+        return Math.max(every, text.length / BYTES_PER_MS);
       } catch (error) {
         const problem = problemOf(error);
         known = "";
@@ -76,7 +80,7 @@ export function usePoll<T>(path: string | undefined, every: number, options: Pol
         return [401, 404].includes(problem.status) ? PATIENCE : every;
       }
     });
-  }, [path, every, patience, parse, visible]);
+  }, [path, every, patience, parse, revision, visible]);
   useEffect(() => () => setAnswer({}), [path]); // a later return to this path must not show an old answer
   return answer.path === path ? answer : {};
 }

@@ -24,7 +24,8 @@ const SECTIONS: { title: string; href: string; pages: Route["page"][] }[] = [
 ];
 
 function Header() {
-  const { overview, offline, route } = usePage();
+  const { overview, offline, leaderless, route } = usePage();
+  const trouble = offline ? "disconnected" : leaderless ? "no leader" : undefined;
   return (
     <header class="top">
       <span class="brand">Drover</span>
@@ -39,7 +40,7 @@ function Header() {
         <p class="dim">
           Cluster <b>{overview.cluster}</b>, viewed from node <NodeName name={overview.node} />
         </p>
-        <span class={offline ? "tag bad" : "tag good"}>{offline ? "disconnected" : "live"}</span>
+        <span class={trouble ? "tag bad" : "tag good"}>{trouble ?? "live"}</span>
         {!overview.admin && <span class="tag">read-only</span>}
         {token.get() && (
           <button type="button" onClick={token.forget}>

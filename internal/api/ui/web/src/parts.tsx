@@ -4,7 +4,7 @@ import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { Action } from "./actions";
 import type { Problem } from "./api";
-import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
+import { type ClusterNode, isUnhealthy, runOtherRelease, usePage } from "./cluster";
 import { slugOf, to } from "./route";
 import type { Flow, Member, Step } from "./views";
 import { figure, sentence } from "./words";
@@ -90,10 +90,12 @@ export function dashboardOf({ http }: Member): string | undefined {
   return HOST_AND_PORT.test(http) ? `${location.protocol}//${http}/ui` : undefined;
 }
 
+const LONG_NAME = 16; // a longer one may wrap, even in a table
+
 export function NodeName({ name, none = "no owner" }: { name: string; none?: string }) {
   const hue = usePage().hueOf(name);
   return name ? (
-    <a class="name quiet" data-hue={hue} href={to.node(name)}>
+    <a class={name.length > LONG_NAME ? "name quiet long" : "name quiet"} data-hue={hue} href={to.node(name)}>
       <bdi>{name}</bdi>
     </a>
   ) : (
@@ -107,7 +109,7 @@ export function NodeNames({ names, most = 20 }: { names: string[]; most?: number
       {names.slice(0, most).map((name) => (
         <NodeName key={name} name={name} />
       ))}
-      {names.length > most && `and ${names.length - most} others`}
+      {names.length > most && `and ${names.length - most} more`}
       {!names.length && <span class="dim">none</span>}
     </span>
   );
@@ -115,9 +117,10 @@ export function NodeNames({ names, most = 20 }: { names: string[]; most?: number
 
 /** Omitted names the nodes that a cluster-wide view lacks. */
 export function Omitted({ nodes = [] }: { nodes?: string[] }) {
+  const or = runOtherRelease(usePage(), nodes) ? " or run an older release" : "";
   return nodes.length ? (
     <p class="remark warn">
-      Not included, because they did not reply or run an older release: <NodeNames names={nodes} />
+      Not included, because they did not reply{or}: <NodeNames names={nodes} />
     </p>
   ) : null;
 }

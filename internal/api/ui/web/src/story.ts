@@ -6,11 +6,13 @@ import { type Cluster, type ClusterNode, changesMembership, serves } from "./clu
 import { doubt, nodeTroubles, outages, unhealthyNodes } from "./health";
 import { type Link, nodeLink, panelLink, to } from "./route";
 import { serviceTroubles } from "./services/notices";
-import type { ClusterEvent, Flow } from "./views";
-import { byName, clock, count, figure, list, sentence, shortDigests, sum } from "./words";
+import type { ClusterEvent, Flow, Replication } from "./views";
+import { byName, clock, count, figure, firstLines, largestFirst, list, sentence, shortDigests, sum } from "./words";
 
 const NEWS_FOR = 10 * 60_000;
-const MOST_LINES = 5;
+
+export const WITHOUT_LEADER =
+  "Without a leader, a node's leases expire within seconds. It then serves no shard, and requests fail with 503 or 504.";
 
 export interface Notice {
   tone: "good" | "busy" | "warn" | "bad";
@@ -72,8 +74,14 @@ function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): stri
   return `${count(total, "shard")} moved to ${where}${why}${state}`;
 }
 
-const decisionLinks = ([first]: ClusterEvent[]): Link[] =>
-  first ? [{ text: "Show the decision", href: to.event(first) }] : [];
+/** decisionLinks leads to the largest decision of the type in which most shards have moved. */
+function decisionLinks(decisions: ClusterEvent[]): Link[] {
+  const moved = new Map<string | undefined, number>();
+  for (const e of decisions) moved.set(e.type, (moved.get(e.type) ?? 0) + (e.count ?? 0));
+  const ofType = (e: ClusterEvent) => moved.get(e.type) ?? 0;
+  const [largest] = decisions.toSorted((a, b) => ofType(b) - ofType(a) || (b.count ?? 0) - (a.count ?? 0));
+  return largest ? [{ text: "Show the decision", href: to.event(largest) }] : [];
+}
 
 function absence(c: Cluster, node: ClusterNode): Notice {
   const links = [nodeLink(node.name)];
@@ -117,26 +125,43 @@ function farewells(c: Cluster): Notice[] {
 
 /** waits reports the shards that wait for a node. The events know which node that is. */
 function waits({ health, events, nodes }: Cluster): Notice[] {
-  const waiting = health.data?.types.filter((t) => t.waiting > 0) ?? [];
-  return waiting.map(({ type, waiting }) => {
-    const flows = addFlows(events.filter((e) => e.kind === "shards_waiting" && e.type === type));
-    const away = nodes.filter((node) => !serves(node) && flows.some((flow) => flow.from === node.name));
-    const who = list(away.map((node) => `node ${node.name}`)) || "a node";
-    return {
+  const rows = health.data?.types.flatMap(({ type, waiting }) => (waiting ? [{ type, n: waiting }] : [])) ?? [];
+  const [largest] = rows.toSorted((a, b) => b.n - a.n);
+  if (!largest) return [];
+  const flows = addFlows(
+    events.filter((e) => e.kind === "shards_waiting" && rows.some(({ type }) => type === e.type)),
+  );
+  const away = nodes.filter((node) => !serves(node) && flows.some((flow) => flow.from === node.name));
+  const who = list(away.map((node) => `node ${node.name}`)) || "a node";
+  const total = sum(rows.map(({ n }) => n));
+  const what = rows.length > 1 ? `${rows.length} types` : largest.type;
+  return [
+    {
       tone: "bad",
-      title: `${count(waiting, "shard")} of ${type} ${waiting === 1 ? "is" : "are"} waiting for ${who}.`,
-      lines: ["Their state is on its disk, and no standby can take over. A new owner would start with empty state."],
+      title: `${count(total, "shard")} of ${what} ${total === 1 ? "is" : "are"} waiting for ${who}.`,
+      lines: [
+        ...(rows.length > 1 ? [`They belong to ${largestFirst(rows)}.`] : []),
+        "Their state is on its disk, and no standby can take over. A new owner would start with empty state.",
+      ],
       next: `Restart ${who}. If its disk is permanently lost, “drover shard recover” discards the state.`,
-      links: [{ text: `Show the shards of ${type}`, href: to.placement(type) }],
-    };
-  });
+      links: [{ text: `Show the shards of ${largest.type}`, href: to.placement(largest.type) }],
+    },
+  ];
+}
+
+/** replicationLines has the warnings about replicas, with one line for all under-replicated types. */
+export function replicationLines({ types, warnings }: Replication): string[] {
+  const rows = types.flatMap(({ type, underReplicated: n }) => (n ? [{ type, n }] : []));
+  const others = warnings.filter((text) => !/^\S+ has \S+ under-replicated shard/.test(text)).map(sentence);
+  const total = count(sum(rows.map(({ n }) => n)), "under-replicated shard");
+  return [...(rows.length ? [`The cluster has ${total}, in ${largestFirst(rows)}.`] : []), ...others];
 }
 
 /** replicationTrouble has the warnings about replicas, under the title of the worst. */
 function replicationTrouble({ replication }: Cluster): Notice[] {
   if (!replication?.warnings.length) return [];
   const { types, nodes } = replication;
-  const lines = replication.warnings.slice(0, MOST_LINES).map(sentence);
+  const lines = firstLines(replicationLines(replication));
   const links = [panelLink(to.operations, "Replication")];
   const notice = (tone: Notice["tone"], title: string, next: string) => [{ tone, title, lines, next, links }];
   const blocked = sum(types.map((t) => t.blocked));
@@ -157,7 +182,11 @@ function troubles(c: Cluster): Notice[] {
   const { led } = c;
   const allNodes = [panelLink(to.operations, "Nodes")];
   if (!led) {
-    const lines = ["No shard is moved or allocated until a majority of the voters elects a leader.", ...warnings];
+    const lines = [
+      WITHOUT_LEADER,
+      "If only this node is cut off, the others keep serving. The dashboard shows its last known state.",
+      ...warnings,
+    ];
     const next = "Restart the voters that are down, or repair the network between them.";
     notices.push({
       tone: "bad",
@@ -197,7 +226,12 @@ function troubles(c: Cluster): Notice[] {
     }
   }
   if (led && warnings.length)
-    notices.push({ tone: "warn", title: "The cluster needs attention.", lines: warnings, links: allNodes });
+    notices.push({
+      tone: "warn",
+      title: "The cluster needs attention.",
+      lines: firstLines(warnings),
+      links: allNodes,
+    });
   if (led) notices.push(...nodeTroubles(c));
   if (c.members?.paused) {
     notices.push({

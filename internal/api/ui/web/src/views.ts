@@ -435,10 +435,6 @@ export interface PastState {
   omitted?: string;
 }
 
-export interface Imported {
-  failures: { outcome: string; detail: string }[];
-}
-
 export interface Stuck extends Silent {
   totals: { type: string; work: number; entities: number }[];
   entities: (EntityName & { unreadable?: string; stuck: number; work: Work[] })[];

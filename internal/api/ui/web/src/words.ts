@@ -16,12 +16,26 @@ export const sum = (all: number[]) => all.reduce((a, b) => a + b, 0);
 export const shortDigests = (text: string) => text.replace(/(sha256:[0-9a-f]{12})[0-9a-f]{52}/g, "$1…");
 
 export function list(names: string[]): string {
-  return lists.format(names.length > 6 ? [...names.slice(0, 5), `${names.length - 5} others`] : names);
+  return lists.format(names.length > 6 ? [...names.slice(0, 5), `${names.length - 5} more`] : names);
 }
 
-/** sentence makes one of a node's remark, which begins in lower case. A command stays as it is typed. */
+/** firstLines cuts a long list of sentences short, and says so. */
+export function firstLines(lines: string[], most = 5): string[] {
+  return lines.length > most + 1 ? [...lines.slice(0, most), `And ${figure(lines.length - most)} more.`] : lines;
+}
+
+/** largestFirst lists types with their counts. */
+export function largestFirst(rows: { type: string; n: number }[]): string {
+  return list(rows.toSorted((a, b) => b.n - a.n).map(({ type, n }) => `${type} (${figure(n)})`));
+}
+
+/** typeNames has the cluster's types, whose case a sentence must keep. */
+export const typeNames = new Set<string>();
+
+/** sentence makes one of a node's remark, which begins in lower case. A command or a type keeps its case. */
 export function sentence(text: string): string {
-  const first = text.startsWith("drover ") ? "d" : text.charAt(0).toUpperCase();
+  const [word = ""] = text.split(/[ :,']/, 1);
+  const first = word === "drover" || typeNames.has(word) ? text.charAt(0) : text.charAt(0).toUpperCase();
   return first + text.slice(1) + (/(^|[.?!])$/.test(text) ? "" : ".");
 }
 

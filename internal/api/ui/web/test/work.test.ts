@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
 import { after, afterEach, beforeEach, test } from "node:test";
+import type { Members, Replication, Service } from "../src/views";
 import { Visitor } from "./browser";
 import { call, Fleet } from "./fleet";
 import { MARKUP, SERIAL, startOrders } from "./orders";
@@ -179,6 +180,7 @@ test("a state is edited without loss, despite another writer, and reverted", asy
   await call(a, "PUT", path, '{"state":"theirs"}');
   await question.locator(".primary").click();
   await question.getByText("nothing was saved").waitFor();
+  assert.ok(await question.locator(".primary").isDisabled());
   await visitor.photographs("entity-conflict-dialog");
   await visitor.button("Close").click();
   await visitor.reads("Present state", "theirs");
@@ -207,7 +209,8 @@ test("a state is edited without loss, despite another writer, and reverted", asy
   await visitor.button(`Revert order ${id} to state 2`).click();
   await call(a, "PUT", path, '{"state":"again"}');
   await question.locator(".primary").click();
-  await question.getByText("The entity has changed").waitFor();
+  assert.doesNotMatch(await question.getByRole("alert").innerText(), /etag|drover/);
+  assert.ok(await question.locator(".primary").isDisabled());
   assert.equal(await stored(), '"again"');
 });
 
@@ -244,6 +247,19 @@ test("a deleted entity is restored, but never over one that was created again", 
   assert.deepEqual([exists, state], [true, null]);
 });
 
+test("characters that reverse text are shown as escapes, and saved as they were stored", async () => {
+  const path = "/cluster/entities/order/reversed";
+  const { etag } = await call(a, "PUT", path, '{"state":["a\u202eb","\\u2067","\\\\u202e"]}');
+  await open("reversed");
+  assert.doesNotMatch(await visitor.part("Present state").innerText(), /\p{Bidi_Control}/u);
+  await visitor.button("Edit").click();
+  assert.doesNotMatch(await visitor.part("State as JSON").inputValue(), /\p{Bidi_Control}/u);
+  await visitor.button("Save").click();
+  await question.locator(".primary").click();
+  await question.waitFor({ state: "hidden" });
+  assert.equal((await call(a, "GET", path)).etag, etag);
+});
+
 test("an edit that does not fit into the tab's storage outlasts a link", async (t) => {
   t.after(() => page.evaluate(() => sessionStorage.clear()));
   await ask("crowded", { place: null });
@@ -276,16 +292,82 @@ test("a browser whose clock is ahead still shows a recent rollback", async (t) =
   await visitor.reads("Summary", "rolled back automatically");
 });
 
-test("without a leader, the services page says at once why it waits", async () => {
-  await page.route("**/cluster/services", () => {});
-  await page.route("**/cluster/members", async (route) => {
+/** amend changes the node's replies for one view. */
+function amend<T>(view: string, change: (json: T) => unknown) {
+  return page.route(`**/${view}`, async (route) => {
     const json = await (await route.fetch()).json();
-    json.members[0].leader = false;
+    change(json);
     await route.fulfill({ json });
   });
-  await visitor.opens("Services");
+}
+
+test("without a leader, every page says that requests fail and that it shows the last known state", async () => {
+  await page.route("**/cluster/services", () => {});
+  await amend<Members>("cluster/members", ({ members }) => Object.assign(members[0] ?? {}, { leader: false }));
   await page.reload();
-  await page.getByText("cannot find a leader").waitFor({ timeout: 10_000 });
+  for (const title of ["Overview", "Services", "Placement"]) {
+    await visitor.opens(title);
+    const text = await page.innerText("body");
+    assert.match(text, /cannot find a leader.*requests fail.*last known state/s);
+    assert.doesNotMatch(text, /\blive\b|Shards served\s*\d/);
+  }
+  await visitor.photographs("no-leader");
+});
+
+test("problems of one kind are grouped, the largest first, and names keep their case", async (t) => {
+  t.after(() => page.reload());
+  const names = Array.from({ length: 8 }, (_, n) => `t${n}`);
+  const long = "c-prod-eu-central-1-support-tickets-pool-7f9c8d6b5-x2x9z.internal.example.org";
+  await amend<Members>("cluster/members", ({ members }) =>
+    members.push(...members.map((m) => ({ ...m, name: long, leader: false, state: "failed" as const }))),
+  );
+  await amend<{ services: Service[] }>("cluster/services", (json) => {
+    json.services = json.services.flatMap((service) => {
+      const nodes = service.nodes.map((host) => ({ ...host, error: "connection refused" }));
+      const recent = service.recent && { ...service.recent, turns: 9, failed: 9 };
+      return names.map((type) => ({ ...service, type, nodes, recent }));
+    });
+  });
+  await amend<Replication>("cluster/replication", (json) => {
+    const row = { standby: 2, minReplicas: 2, belowMinReplicas: 0, blocked: 0 };
+    json.types = names.map((type, n) => ({ ...row, type, underReplicated: n + 2 }));
+    json.warnings = json.types.map((it) => `${it.type} has ${it.underReplicated} under-replicated shards`);
+    json.warnings.push("order has another problem");
+    json.silent = ["a"];
+  });
+  const time = new Date().toISOString();
+  const moves = Object.entries({ small: 3, order: 3000 }).map(([type, count]) => {
+    const flows = [{ from: long, to: "a", count }];
+    return {
+      id: type,
+      time,
+      kind: "shards_homed",
+      type,
+      text: "Moved.",
+      count,
+      flows,
+      decision: { cause: "standby" },
+    };
+  });
+  const events = [{ id: "lost", time, kind: "node_lost", node: long, text: "Lost.", why: "It crashed." }, ...moves];
+  const body = events.map((e) => `data: ${JSON.stringify(e)}\n\n`).join("");
+  await page.route("**/cluster/events", (route) =>
+    route.fulfill({ body: route.request().headers()["last-event-id"] ? "" : body }),
+  );
+  await page.reload();
+  await visitor.opens("Overview");
+  await visitor.reads("Summary", /shards moved.*refused.*Replication is not/);
+  await visitor.photographs("overview-grouped");
+  const text = await visitor.part("Summary").innerText();
+  assert.match(text, /t7 \(9\), t6 \(8\).* and 3 more.*^order has another problem/ms);
+  assert.equal(text.match(/connection refused/gi)?.length, 1);
+  assert.equal(text.match(/recent turns/g)?.length, 1);
+  assert.doesNotMatch(text, /release|upgrade/);
+  assert.match((await visitor.link("Show the decision").getAttribute("href")) ?? "", /placement\/order/);
+
+  await visitor.opens("Operations");
+  await visitor.photographs("operations-long-name");
+  assert.ok(await visitor.part("Health and load").evaluate((table) => table.scrollWidth <= table.clientWidth));
 });
 
 test("the overview says what needs attention, and leads to the details", async () => {

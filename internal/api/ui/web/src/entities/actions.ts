@@ -1,13 +1,13 @@
 // Changing states, and retrying and skipping work.
 
 import type { Action } from "../actions";
-import { Problem, problemOf, request, url } from "../api";
+import { Problem, request, url } from "../api";
 import { refresh } from "../live";
-import type { Entity, EntityName, Imported, PastState, Retried, Stuck, Work } from "../views";
-import { count, list, sentence } from "../words";
+import type { Entity, EntityName, PastState, Retried, Stuck, Work } from "../views";
+import { count, list } from "../words";
 import type { Draft } from "./drafts";
 import { pathOf, shortId } from "./names";
-import { compact, indent } from "./verbatim";
+import { indent, unescapeBidi } from "./verbatim";
 
 const RETRY = "A retry is always safe. Work that fails again stays parked, and is retried within a minute.";
 
@@ -82,15 +82,16 @@ export function retryAll({ type, work, entities }: Stuck["totals"][number]): Act
 
 const REST_STAYS = "Its alarms, pending work and log stay as they are.";
 
-/** create stores a state only if the entity has none. A put without an etag would replace any state. */
-async function create({ type, escapedId }: EntityName, state: string, version?: number) {
-  // The etag matches no state. Without one, an import refuses the state null.
-  const fields = JSON.stringify({ escapedId, version, etag: "none" });
-  const body = `{"state":${compact(state)},${fields.slice(1)}\n`;
-  const response = await request(url`cluster/data/${type}/import`, { method: "POST", body });
-  const { failures }: Imported = await response.json();
-  const [failure] = failures;
-  if (failure) throw new Problem(409, failure.detail, "Nothing has changed.", false, failure.outcome);
+const NO_STATE = "none"; // the etag of an entity that has no state
+
+/** change sends a request that an etag guards, and explains a conflict in the dashboard's terms. */
+async function change(path: string, init: RequestInit, undone: string, hint: string): Promise<undefined> {
+  await request(path, init).catch((error) => {
+    refresh();
+    if (!(error instanceof Problem) || error.status !== 409) throw error;
+    const why = error.code === "conflict" ? `The state has changed meanwhile, so nothing was ${undone}.` : undefined;
+    throw new Problem(error.status, why ?? error.message, hint, false, error.code);
+  });
 }
 
 /** putState sends the text as it was typed, which must be JSON. To parse it would round large integers. */
@@ -99,7 +100,8 @@ export function putState(entity: Entity, draft: Draft, saved: () => void): Actio
   // If the editor has shown a newer state, the operator may overwrite that one, but no later one.
   const { etag = "" } = entity;
   const stale = etag !== draft.etag;
-  const body = `{"state":${draft.text},"version":${draft.version ?? 0},"ifMatch":${JSON.stringify(etag)}}`;
+  const state = unescapeBidi(draft.text, entity.state ?? "");
+  const body = `{"state":${state},"version":${draft.version ?? 0},"ifMatch":${JSON.stringify(etag || NO_STATE)}}`;
   return {
     verb: stale ? "Overwrite" : "Save",
     title: `Replace the state of ${entity.type} ${shortId(entity)}`,
@@ -114,22 +116,16 @@ export function putState(entity: Entity, draft: Draft, saved: () => void): Actio
     risk: stale ? "This discards the changes that were made since you began to edit." : undefined,
     path,
     async send() {
-      const sent = etag ? request(path, { method: "PUT", body }) : create(entity, draft.text, draft.version);
-      await sent.catch((error) => {
-        refresh();
-        if (!(error instanceof Problem) || error.code !== "conflict") throw error;
-        const hint = "Your text is kept. Close this dialog to compare it with the present state.";
-        throw new Problem(error.status, "The state has changed meanwhile, so nothing was saved.", hint);
-      });
+      const hint = "Your text is kept. Close this dialog to compare it with the present state.";
+      await change(path, { method: "PUT", body }, "saved", hint);
       saved();
       return undefined;
     },
   };
 }
 
-export function revert(entity: Entity, { number, state, version }: PastState): Action {
-  const path = `cluster/${pathOf(entity)}/revert?number=${number}`;
-  const revertFrom = (etag: string) => request(path + url`&if_match=${etag}`, { method: "POST" });
+export function revert(entity: Entity, { number, state }: PastState): Action {
+  const path = `cluster/${pathOf(entity)}/revert${url`?number=${number}&if_match=${entity.etag || NO_STATE}`}`;
   return {
     verb: "Revert",
     title: `Revert ${entity.type} ${shortId(entity)} to state ${number}`,
@@ -138,25 +134,7 @@ export function revert(entity: Entity, { number, state, version }: PastState): A
       return state && indent(state);
     },
     path,
-    async send() {
-      if (entity.etag) return void (await revertFrom(entity.etag));
-      if (!state) {
-        const hint = `Run “drover entity revert” with --number ${number}.`;
-        throw new Problem(0, "The entity is deleted, and this page does not have the saved state.", hint);
-      }
-      // A deleted entity has no etag to guard a revert. So it is created from the JSON form of the saved state, and
-      // then reverted to the saved bytes, which may have more than JSON shows.
-      const body = `{"state":${state},"version":${version ?? 0}}`;
-      const trial = await request(`cluster/${pathOf(entity)}?dry_run=1`, { method: "PUT", body });
-      const { etag }: { etag: string } = await trial.json();
-      await create(entity, state, version);
-      try {
-        await revertFrom(etag);
-        return undefined;
-      } catch (error) {
-        const why = sentence(problemOf(error).message);
-        return `The entity was created from the state shown, but may lack what JSON does not show. ${why}`;
-      }
-    },
+    send: () =>
+      change(path, { method: "POST" }, "reverted", "Close this dialog to see the present state and history."),
   };
 }

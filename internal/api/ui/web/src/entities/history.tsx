@@ -42,7 +42,8 @@ function SavedState({ entity, past }: { entity: Entity; past: PastState }) {
 export function HistoryPanel({ entity }: { entity: Entity }) {
   const paging = usePaging();
   const path = `cluster/${pathOf(entity)}/history${paging.cursor && `?before=${paging.cursor}`}`;
-  const { data, problem } = usePoll<History>(path, 4000, { parse: parseVerbatim });
+  const revision = `${entity.etag} ${entity.written}`; // a state may have changed, and changed back
+  const { data, problem } = usePoll<History>(path, 4000, { parse: parseVerbatim, revision });
   const hasSaved = data?.states.some((past) => past.number !== "0");
   return (
     <Panel title="History">

@@ -7,7 +7,7 @@ import type { Entity } from "../views";
 import { putState } from "./actions";
 import { type Draft, draftOf, keepDraft } from "./drafts";
 import { StateText } from "./text";
-import { indent } from "./verbatim";
+import { escapeBidi, indent } from "./verbatim";
 
 function useDraft(entity: Entity): [Draft | undefined, (draft?: Draft) => void] {
   const [draft, setDraft] = useState(() => draftOf(entity));
@@ -95,7 +95,12 @@ export function StatePanel({ entity }: { entity: Entity }) {
   // The editor takes the focus with it when it closes.
   useEffect(() => (editing ? () => void requestAnimationFrame(() => button.current?.focus()) : undefined), [editing]);
   const tools = !draft && state !== undefined && text && etag && (
-    <button ref={button} type="button" disabled={offline} onClick={() => change({ text, etag, version })}>
+    <button
+      ref={button}
+      type="button"
+      disabled={offline}
+      onClick={() => change({ text: escapeBidi(text), etag, version })}
+    >
       Edit
     </button>
   );

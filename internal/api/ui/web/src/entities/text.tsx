@@ -1,6 +1,7 @@
 // Long texts of users, such as states and log entries.
 
 import { useMemo, useState } from "preact/hooks";
+import { escapeBidi } from "./verbatim";
 
 const LONGEST_STATE = 20_000;
 
@@ -23,7 +24,8 @@ function Blocks({ text }: { text: string }) {
 }
 
 /** Clipped shows the beginning of a long text, and the rest on request. */
-export function Clipped({ text, most }: { text: string; most: number }) {
+export function Clipped({ text: json, most }: { text: string; most: number }) {
+  const text = useMemo(() => escapeBidi(json), [json]);
   const [whole, setWhole] = useState(false);
   if (text.length <= most) return <>{text}</>;
   if (whole) return <Blocks text={text} />;

@@ -26,12 +26,22 @@ export function parseVerbatim<T>(json: string): T {
   return JSON.parse(out.join(""));
 }
 
-/** readable undoes escapes that JSON does not need, such as \u003c. */
-function readable(token: string): string {
-  return token.includes("\\u") ? JSON.stringify(JSON.parse(token)) : token;
+const BIDI = /\p{Bidi_Control}/gu;
+
+/** escapeBidi escapes the characters that change the direction of text, which would scramble the JSON around them. */
+export const escapeBidi = (json: string): string =>
+  json.replace(BIDI, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+/** unescapeBidi undoes escapeBidi for the characters that the original has without an escape. */
+export function unescapeBidi(json: string, original: string): string {
+  const plain = new Map(original.match(BIDI)?.map((character) => [escapeBidi(character), character]));
+  return plain.size ? json.replace(/\\(?:u[0-9a-f]{4}|.)/g, (escaped) => plain.get(escaped) ?? escaped) : json;
 }
 
-export const compact = (json: string): string => tokensOf(json).join("");
+/** readable undoes escapes that neither JSON nor the reader needs, such as \u003c. */
+function readable(token: string): string {
+  return token.includes("\\u") ? unescapeBidi(escapeBidi(JSON.stringify(JSON.parse(token))), token) : token;
+}
 
 /** indent puts each member and element on a line of its own. */
 export function indent(json: string): string {

@@ -12,7 +12,7 @@ export function FairShare({ load, by }: { load: Load; by: Resource }) {
   const { name, amount } = RESOURCES[by];
   const [used, share] = [load[by], shareOf(load, by)];
   if (used === null || (by === "bytes" && !used && !share?.fair)) return null;
-  const percent = share?.percent ?? undefined;
+  const percent = share?.fair ? (share.percent ?? undefined) : undefined; // a share that rounds to 0 is only noise
   return (
     <div class={share?.hot ? "fair warn" : "fair"} title={share ? `Fair share: ${amount(share.fair)}` : undefined}>
       <span>

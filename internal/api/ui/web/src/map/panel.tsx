@@ -14,7 +14,7 @@ import { penKey, type Scene, sceneOf } from "./scene";
 const MOST_NODES = 48;
 
 function NodeCard({ name, scene }: { name: string; scene: Scene }) {
-  const { nodes, events, type } = usePage();
+  const { nodes, events, type, overview } = usePage();
   const node = nodes.find((node) => node.name === name);
   const pen = scene.pens.get(penKey(name));
   const standbys = scene.pens.get(penKey(name, true));
@@ -45,6 +45,7 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
         {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} waiting`}
         {coming > 0 && `, ${figure(coming)} incoming`}
       </p>
+      {load && overview.types.length > 1 && <p class="caption dim">Load of all types on this node</p>}
       {load && EACH_RESOURCE.map((by) => <FairShare key={by} load={load} by={by} />)}
       {pen && <PenCanvas pen={pen} label={`Shards of node ${name}`} />}
       {flows.length > 0 && (
@@ -59,7 +60,12 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
           <PenCanvas pen={standbys} label={`Standbys on node ${name}`} />
         </>
       )}
-      {load && <footer class="dim">{count(load.entities ?? 0, "entity", "entities")}</footer>}
+      {load && (
+        <footer class="dim">
+          {count(load.entities ?? 0, "entity", "entities")}
+          {overview.types.length > 1 && " of all types"}
+        </footer>
+      )}
     </article>
   );
 }
@@ -129,7 +135,7 @@ const LEGEND = {
 };
 
 export function MapPanel() {
-  const { overview, type, map, levels } = usePage();
+  const { overview, type, map, levels, led } = usePage();
   if (!type) return null;
   const tools = (
     <form
@@ -170,7 +176,7 @@ export function MapPanel() {
           .filter(([look]) => !levels || !["served", "came"].includes(look))
           .map(([look, text]) => (
             <span key={look} data-look={look} aria-hidden="true">
-              {text}
+              {look === "served" && !led ? "last known owner" : text}
             </span>
           ))}
         <span id="map-help" class="tools">

@@ -5,6 +5,7 @@ import { useLayoutEffect } from "preact/hooks";
 import { serves, usePage } from "../cluster";
 import { dashboardOf } from "../parts";
 import { to } from "../route";
+import { WITHOUT_LEADER } from "../story";
 
 function Offline() {
   const { overview, nodes } = usePage();
@@ -29,6 +30,19 @@ function Offline() {
   );
 }
 
+function Leaderless() {
+  return (
+    <section class="panel" aria-label="Leader">
+      <div class="notice bad" role="alert">
+        <h2>Node {usePage().overview.node} cannot find a leader.</h2>
+        <p>
+          {WITHOUT_LEADER} This page shows the last known state. <a href={to.overview}>Go to the overview</a>.
+        </p>
+      </div>
+    </section>
+  );
+}
+
 interface LayoutProps {
   title: string;
   /** Follows the heading. */
@@ -39,18 +53,19 @@ interface LayoutProps {
 }
 
 export function Layout({ title, tools, side, children }: LayoutProps) {
-  const { overview, offline } = usePage();
+  const { overview, offline, leaderless, route } = usePage();
+  const outdated = offline || (leaderless && route.page !== "overview"); // the overview has its own notice
   useLayoutEffect(() => {
     document.title = `${title} · ${overview.cluster} · Drover`;
   }, [title, overview.cluster]);
   return (
     <main class="page">
-      {offline && <Offline />}
+      {outdated && (offline ? <Offline /> : <Leaderless />)}
       <header class="row">
         <h1 tabIndex={-1}>{title}</h1>
         {tools}
       </header>
-      <div class={offline ? "board old" : "board"}>
+      <div class={outdated ? "board old" : "board"}>
         <div>{children}</div>
         {side && <div class="side">{side}</div>}
       </div>

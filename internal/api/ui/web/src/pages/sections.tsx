@@ -61,7 +61,7 @@ export function PlacementPage() {
 }
 
 export function ServicesPage({ only }: { only?: string }) {
-  const { services, led, overview } = usePage();
+  const { services, led } = usePage();
   const { data, problem } = services;
   const shown = data?.services.filter((service) => !only || service.type === only);
   if (only && shown?.length === 0) return <NotFound>The type “{only}” is not a service.</NotFound>;
@@ -72,12 +72,6 @@ export function ServicesPage({ only }: { only?: string }) {
   );
   return (
     <Layout title={only ? `Service ${only}` : "Services"} tools={all}>
-      {!led && (
-        <p class="remark bad">
-          Node {overview.node} cannot find a leader, so it cannot read the services' releases.{" "}
-          <a href={to.overview}>Go to the overview</a>.
-        </p>
-      )}
       <Trouble problem={problem} />
       {led && !data && !problem && <Empty>Waiting for the hosts…</Empty>}
       {shown?.length === 0 && (

@@ -8,11 +8,17 @@ import { sentence, shortDigests } from "../words";
 /** Confirm says what an action will do, and takes it once the operator agrees. */
 export function Confirm({ action, onClose }: { action: Action; onClose(): void }) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const close = useRef<HTMLButtonElement>(null);
   const [outcome, setOutcome] = useState<{ sent?: boolean; problem?: Problem; remark?: string }>({});
   const [accepted, setAccepted] = useState(!action.risk);
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
   const { sent, problem, remark } = outcome;
+  // The same request would meet the same conflict.
+  const over = !!remark || problem?.code === "conflict" || problem?.code === "no-earlier-state";
+  useLayoutEffect(() => {
+    if (over) close.current?.focus();
+  }, [over]);
   const post = async () => {
     await request(action.path, { method: "POST", body: action.body && JSON.stringify(action.body) });
     return undefined;
@@ -65,10 +71,10 @@ export function Confirm({ action, onClose }: { action: Action; onClose(): void }
         </p>
       )}
       <div class="tools">
-        <button type="button" onClick={() => dialog.current?.close()}>
+        <button ref={close} type="button" onClick={() => dialog.current?.close()}>
           {sent || problem || remark ? "Close" : "Cancel"}
         </button>
-        <button type="button" class="primary" aria-disabled={sent} disabled={!accepted || !!remark} onClick={act}>
+        <button type="button" class="primary" aria-disabled={sent} disabled={!accepted || over} onClick={act}>
           {action.verb}
         </button>
       </div>

@@ -1,6 +1,7 @@
 import { usePage } from "../cluster";
 import { Panel, Prose, Table } from "../parts";
-import { figure, sentence } from "../words";
+import { replicationLines } from "../story";
+import { figure } from "../words";
 
 const HEADS = ["Type", "Standbys", "min_replicas", "Under-replicated", "Lower minimum", "Blocked"];
 
@@ -10,15 +11,15 @@ export function ReplicationPanel() {
   if (!types.length && !replication?.warnings.length) return null;
   return (
     <Panel title="Replication">
-      {replication?.warnings.map((warning) => (
+      {(replication ? replicationLines(replication) : []).map((warning) => (
         <p key={warning} class="remark warn">
-          <Prose text={sentence(warning)} />
+          <Prose text={warning} />
         </p>
       ))}
       <Table label="Shards by replication status" heads={HEADS}>
         {types.map((t) => (
           <tr key={t.type}>
-            <td>{t.type}</td>
+            <td class="text">{t.type}</td>
             <td>{t.standby}</td>
             <td>{t.minReplicas}</td>
             <td>{figure(t.underReplicated)}</td>

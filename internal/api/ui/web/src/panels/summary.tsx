@@ -66,12 +66,12 @@ function HottestNode() {
 }
 
 export function Summary() {
-  const { nodes, offline } = usePage();
+  const { nodes, offline, led } = usePage();
   const loads = nodes.flatMap((node) => node.load ?? []);
   const total = (key: "entities" | "rate") => figure(loads.length ? sum(loads.map((load) => load[key] ?? 0)) : null);
   const figures = {
     "Nodes up": `${nodes.filter(serves).length} of ${nodes.filter((node) => node.state !== "left").length}`,
-    "Shards served": figure(sum(nodes.filter(serves).map((node) => node.shards))),
+    "Shards served": figure(led ? sum(nodes.filter(serves).map((node) => node.shards)) : null),
     "Entities in memory": total("entities"),
     "Messages/s": total("rate"),
     "Hot node": <HottestNode />,
