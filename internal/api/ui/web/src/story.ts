@@ -12,7 +12,7 @@ import { byName, clock, count, figure, firstLines, largestFirst, list, sentence,
 const NEWS_FOR = 10 * 60_000;
 
 export const WITHOUT_LEADER =
-  "Without a leader, a node's leases expire within seconds. It then serves no shard, and requests fail with 503 or 504.";
+  "Without a leader, a node's leases expire within seconds. It then serves no shard, so requests fail with 503 or 504.";
 
 export interface Notice {
   tone: "good" | "busy" | "warn" | "bad";

@@ -112,8 +112,8 @@ export function StatePanel({ entity }: { entity: Entity }) {
       {draft && <Editor entity={entity} present={entity.exists ? text : undefined} draft={draft} change={change} />}
       {entity.exists && state === undefined && stateText && (
         <p class="dim">
-          The state is too large or is not JSON. This is its beginning, in CBOR diagnostic notation. To replace it, run{" "}
-          <code>drover entity put</code>.
+          The state is too large or is not JSON. This is its beginning, in CBOR diagnostic notation. You can replace it
+          with <code>drover entity put</code>.
         </p>
       )}
     </Panel>
