@@ -114,6 +114,17 @@ func TestFlatIsWhatTheLibraryWritesAndReads(t *testing.T) {
 	})
 }
 
+func TestEveryHalfIsReadAsByTheLibrary(t *testing.T) {
+	for half := range 1 << 16 {
+		b := []byte{0xf9, byte(half >> 8), byte(half)}
+		var want float64
+		require.NoError(t, cborDec.Unmarshal(b, &want))
+		if got, _, _ := codec.ReadFloat(b); math.Float64bits(got) != math.Float64bits(want) {
+			t.Fatalf("% x: got %#x, want %#x", b, math.Float64bits(got), math.Float64bits(want))
+		}
+	}
+}
+
 // readBoth says whether flat reads b; if so the library reads the same.
 func readBoth(t *rapid.T, f *flat, typ reflect.Type, b []byte) bool {
 	got, want := reflect.New(typ), reflect.New(typ)

@@ -122,7 +122,10 @@ func ofHalf(half uint16) float64 {
 	exponent, fraction := int(half>>10&0x1f), uint64(half&0x3ff)
 	sign := uint64(half&0x8000) << 48
 	switch {
-	case exponent == 0x1f: // infinite, or no number
+	case exponent == 0x1f: // infinity or NaN
+		if fraction != 0 {
+			fraction |= 0x200 // the library returns a quiet NaN
+		}
 		return math.Float64frombits(sign | 0x7ff<<52 | fraction<<42)
 	case exponent > 0:
 		return math.Float64frombits(sign | uint64(exponent-15+1023)<<52 | fraction<<42)
