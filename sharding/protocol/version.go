@@ -12,7 +12,7 @@ import (
 //
 // docs/operations/upgrade.md lists what each version brings. kinds.go and the tags since say what it gates.
 const (
-	Version       = 9
+	Version       = 10
 	OldestVersion = 1
 
 	VersionOfStores = 2
@@ -37,6 +37,8 @@ const (
 
 	VersionOfRules = 9
 	VersionOfData  = 9
+
+	VersionOfRecovery = 10
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X
