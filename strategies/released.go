@@ -39,6 +39,9 @@ var released = map[string]string{
 	"90d0a5bbd08f950ec5f9fde9eac90d66aeefd3bc5f5368984c31853ce21c0811": "hash",
 	"ebc21daffe0c749fc5a3231f50f63867d78d39bd2f0989c0d3c4bb3e01a1eda4": "leastshard",
 	"608115cb36f1e4f4129c19c6fd4da0a02631ecd0a43d081e06669e2782b555c1": "rendezvous",
+
+	// Revision 4072222.
+	"ae9f560ecc37773bf6db03c9faed3e296073c73536926a261675a482d6bd1075": "balanced",
 }
 
 // known are released and the modules of this build.

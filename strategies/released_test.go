@@ -38,6 +38,8 @@ func TestNameOf(t *testing.T) {
 		"90d0a5bbd08f950ec5f9fde9eac90d66aeefd3bc5f5368984c31853ce21c0811": "hash",
 		"ebc21daffe0c749fc5a3231f50f63867d78d39bd2f0989c0d3c4bb3e01a1eda4": "leastshard",
 		"608115cb36f1e4f4129c19c6fd4da0a02631ecd0a43d081e06669e2782b555c1": "rendezvous",
+		// as revision 4072222 built it
+		"ae9f560ecc37773bf6db03c9faed3e296073c73536926a261675a482d6bd1075": "balanced",
 	}
 	for _, name := range strategies.Names() {
 		_, digest, _ := strategies.Builtin(name)
