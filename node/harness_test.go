@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -276,7 +278,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Node = n
+	m.Node, m.log.queue = n, n.logs
 	ctx, cancel := context.WithCancel(context.Background())
 	m.cancel = cancel
 	go func() { defer close(m.done); m.err = n.Run(ctx) }()
@@ -412,17 +414,31 @@ func (m *member) home(s sharding.ShardID) protocol.ShardRecord { return m.data.H
 
 // lockedBuffer takes a node's log, and keeps its end.
 type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
+	mu    sync.Mutex
+	b     bytes.Buffer
+	queue *logging.Queue // of the node, if any
+	// blocked, if set, delays each write until it is closed.
+	blocked atomic.Pointer[chan struct{}]
+}
+
+// flush waits for the lines that the node has logged so far.
+func (l *lockedBuffer) flush() {
+	if l.queue != nil {
+		l.queue.Flush(patience)
+	}
 }
 
 func (l *lockedBuffer) Write(p []byte) (int, error) {
+	if blocked := l.blocked.Load(); blocked != nil {
+		<-*blocked
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
 func (l *lockedBuffer) tail() string {
+	l.flush()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := l.b.Bytes()
@@ -430,6 +446,7 @@ func (l *lockedBuffer) tail() string {
 }
 
 func (l *lockedBuffer) contains(s string) bool {
+	l.flush()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return bytes.Contains(l.b.Bytes(), []byte(s))

@@ -94,7 +94,9 @@ func allKinds(own []sharding.Kind) (all []sharding.Kind) {
 
 // Options of a node. The zero value is right outside tests.
 type Options struct {
-	Logger *slog.Logger // default: slog.Default
+	// Logger defaults to slog.Default. The node never waits for it: one goroutine passes it the lines from a bounded
+	// queue, and lines that do not fit are dropped and counted.
+	Logger *slog.Logger
 	// Faults are the transport's fault points, for tests of whole nodes.
 	Faults *transport.Faults
 	// FastGossip makes failure detection several times quicker, for tests.
@@ -123,6 +125,7 @@ type Node struct {
 	cfg  *Config
 	opts Options
 	log  *slog.Logger
+	logs *logging.Queue // between log and Options.Logger
 
 	identity
 	reloader *reload.Watcher // keeps certificates, tokens and keys up to date
@@ -199,7 +202,8 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 		metrics:       metrics.New(cfg.Types),
 		strategyParts: strategyParts{reloads: make(chan *Config, 1)},
 	}
-	n.log = slog.New(mutableHandler{opts.Logger.Handler(), &n.muted})
+	n.logs = logging.NewQueue(opts.Logger.Handler())
+	n.log = slog.New(mutableHandler{n.logs, &n.muted})
 	n.reloader = reload.NewWatcher(n.log.With("node", cfg.Name))
 	n.secrets = secrets.New(cfg, n.log.With("node", cfg.Name))
 	n.routing = routing.New(cfg.Name, errNotRunning, opts.platform.now, n.log.With("node", cfg.Name))

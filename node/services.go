@@ -135,6 +135,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Types:      n.admin.Types,
 		Ready:      func() bool { return n.admin.Ready().Ready },
 		Data:       n.data,
+		Log:        n.logs,
 		Stores:     n.stores,
 		Replicas:   n.copies,
 		Batchers:   n.batchers,

@@ -8,9 +8,11 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
@@ -38,7 +40,7 @@ invalid configuration is ignored.
     --set transport.bind=127.0.0.1:8947 --set http.address=127.0.0.1:8081 --set 'gossip.join=["127.0.0.1:7946"]'`,
 	}
 	flags := addConfigFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		abortOnCrash()
 		hangups := make(chan os.Signal, 1) // first: a service manager may send one as soon as the process is there
 		signal.Notify(hangups, syscall.SIGHUP)
@@ -50,7 +52,9 @@ invalid configuration is ignored.
 		if err != nil {
 			return err
 		}
-		log := newLogger(cmd.ErrOrStderr(), cfg.Log)
+		logs := logging.NewQueue(newLogger(cmd.ErrOrStderr(), cfg.Log).Handler())
+		log := slog.New(logs)
+		defer func() { limitExit(logs, cmd.ErrOrStderr(), err) }()
 		for _, w := range cfg.Warnings() {
 			log.Warn(w)
 		}
@@ -59,12 +63,24 @@ invalid configuration is ignored.
 		if err != nil {
 			return command.UsageError(err, "see docs/reference/config.md")
 		}
-		ctx := untilSignal(cmd.Context(), log)
+		ctx := untilSignal(cmd.Context(), logs)
 		go notifySystemd(ctx, log, n.Waiting)
 		go reloadOn(ctx, hangups, log, n, func() (*config.Config, error) { return flags.reload(args) })
 		return runError(n.Run(ctx))
 	}
 	return cmd
+}
+
+// exitLogTimeout is how long an exit waits for standard error.
+const exitLogTimeout = time.Second
+
+// limitExit flushes the log. If err is set, it also ends the process should printing it block on a full pipe, so that
+// a service manager can restart the node.
+func limitExit(logs *logging.Queue, stderr io.Writer, err error) {
+	logs.Flush(exitLogTimeout)
+	if err != nil && command.Unescaped(stderr) == os.Stderr {
+		time.AfterFunc(exitLogTimeout, func() { os.Exit(command.ExitCode(err)) })
+	}
 }
 
 // reloadOn gives a node its configuration again at each SIGHUP, which would end the process otherwise. One that is
@@ -92,7 +108,7 @@ func reloadOn(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, n
 }
 
 // untilSignal gives a context that ends with the first SIGTERM or SIGINT; the second ends the process.
-func untilSignal(parent context.Context, log *slog.Logger) context.Context {
+func untilSignal(parent context.Context, logs *logging.Queue) context.Context {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
@@ -100,7 +116,8 @@ func untilSignal(parent context.Context, log *slog.Logger) context.Context {
 		<-signals
 		cancel()
 		<-signals
-		log.Warn("a second signal forced an exit: remaining shards fail over once the lease has expired")
+		slog.New(logs).Warn("a second signal forced an exit: remaining shards fail over once the lease has expired")
+		logs.Flush(exitLogTimeout)
 		os.Exit(command.ExitFailure)
 	}()
 	return ctx

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/base/tracing/otlp"
@@ -40,6 +41,7 @@ type Sources struct {
 	Types      func() []sharding.TypeName // those and the cluster's
 	Ready      func() bool                // as /readyz says
 	Data       *dataplane.Plane
+	Log        *logging.Queue
 	Stores     map[string]journal.Store    // by persistence
 	Replicas   *replica.Store              // nil if no type uses the embedded storage engine
 	Batchers   map[string]*batcher.Batcher // by type
@@ -104,6 +106,7 @@ func (s scrape) dataPlane() {
 	s.count("drover_asks_total", c.Asks.Load())
 	s.count("drover_tells_total", c.Tells.Load())
 	spans := s.Spans.Counts()
+	s.count("drover_log_lines_dropped_total", s.Log.Dropped())
 	s.count("drover_spans_exported_total", spans.Exported)
 	s.count("drover_spans_dropped_total", spans.QueueFull, "queue_full")
 	s.count("drover_spans_dropped_total", spans.ExportFailed, "export_failed")

@@ -64,9 +64,9 @@ func asUsage(err error, cmd *cobra.Command) error {
 
 // report prints an error and returns the exit code for it.
 func report(w io.Writer, err error) int {
-	code, hint, silent := ExitFailure, "", false
+	code, hint, silent := ExitCode(err), "", false
 	if e, ok := errors.AsType[*exitError](err); ok {
-		code, hint, silent = e.code, e.hint, e.err == nil
+		hint, silent = e.hint, e.err == nil
 	}
 	if silent {
 		return code
@@ -79,6 +79,14 @@ func report(w io.Writer, err error) int {
 		fmt.Fprintf(w, "hint: %s\n", client.Printable(hint))
 	}
 	return code
+}
+
+// ExitCode returns the exit code of a command that has failed with err.
+func ExitCode(err error) int {
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e.code
+	}
+	return ExitFailure
 }
 
 // UsageOf makes the errors of a command line that makes no sense.

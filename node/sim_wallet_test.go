@@ -1,0 +1,100 @@
+package node
+
+import (
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Wallets are the service on which operators practise: see sim_model_test.go. It has several releases. The first ones
+// store euros in version 1 of the state, and the later ones cents in version 2.
+
+// simWallet is the state in both versions.
+type simWallet struct {
+	Stamp  uint64 `json:"stamp"` // identifies the write, and is unique in the run
+	Amount int64  `json:"amount"`
+}
+
+// walletOrder is the message of add and of close.
+type walletOrder struct {
+	Stamp uint64
+	Euros int64
+}
+
+// walletReceipt says what a turn has found, and who ran it.
+type walletReceipt struct {
+	Stamp   uint64 // 0: the wallet had no state
+	Cents   int64
+	Release string
+	Now     time.Time
+}
+
+var (
+	simWallets = durable.Type[simWallet]("wallet")
+	cmdAdd     = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "add"}
+	cmdClose   = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "close"}
+)
+
+const (
+	walletReleases   = 6
+	firstCentRelease = 2
+	// walletTurn is long enough for the following commands to share the next call of the service.
+	walletTurn = 10 * time.Millisecond
+)
+
+func releaseName(release int) string { return "r" + strconv.Itoa(release) }
+
+// centsPerUnit returns the value of an amount of 1 in a version of the state.
+func centsPerUnit(version int) int64 {
+	if version == 1 {
+		return 100
+	}
+	return 1
+}
+
+func walletKind(release int) sharding.Kind {
+	version := 1
+	var parts []durable.Part[simWallet]
+	if release >= firstCentRelease {
+		version = 2
+		parts = append(parts, durable.From[simWallet](1, func(w simWallet) simWallet {
+			return simWallet{w.Stamp, 100 * w.Amount}
+		}))
+	}
+	receipt := func(w *simWallet, t *durable.Turn) walletReceipt {
+		bubble.Sleep(walletTurn)
+		return walletReceipt{w.Stamp, w.Amount * centsPerUnit(version), releaseName(release), t.Now()}
+	}
+	return durable.New("wallet", durable.Options[simWallet]{Version: version}, append(parts,
+		durable.On(cmdAdd, func(w *simWallet, t *durable.Turn, o walletOrder) (walletReceipt, error) {
+			r := receipt(w, t)
+			w.Stamp, w.Amount = o.Stamp, w.Amount+100*o.Euros/centsPerUnit(version)
+			return r, nil
+		}),
+		durable.On(cmdClose, func(w *simWallet, t *durable.Turn, _ walletOrder) (walletReceipt, error) {
+			t.Delete()
+			return receipt(w, t), nil
+		}))...)
+}
+
+// serveWallets gives each release its own URL.
+func (s *simulation) serveWallets(mux *http.ServeMux) {
+	for release := range walletReleases {
+		handler, err := service.NewHandler(walletKind(release), service.WithRelease(releaseName(release)),
+			service.WithLogger(slog.New(slog.DiscardHandler)))
+		require.NoError(s.t, err)
+		mux.Handle("/wallet/"+releaseName(release), handler)
+	}
+}
+
+func (s *simulation) walletURL(release int) string {
+	return s.serviceURL + "/wallet/" + releaseName(release)
+}
