@@ -8,9 +8,9 @@ import (
 )
 
 // Run starts the node and serves until ctx ends, then drains and stops, bounded by shutdown_timeout. It returns nil
-// after an orderly end, and an error that names the cause after a failed start, a fatal fault, or an end that took too
-// long. Of a node whose end took too long something may still run, and its data_dir may be locked, until the process
-// ends. A node runs once.
+// after an orderly end, and an error that names the cause after a failed start, a fatal fault, an end that took too
+// long, or one that lost accepted tells. Of a node whose end took too long something may still run, and its data_dir
+// may be locked, until the process ends. A node runs once.
 func (n *Node) Run(ctx context.Context) error {
 	if n.ran.Swap(true) {
 		return errors.New("this node has run already: make another one with node.New")
@@ -35,13 +35,14 @@ func (n *Node) Run(ctx context.Context) error {
 		return parts.close()
 	})
 	if graceful {
-		cause = context.Cause(n.life.failed) // a fault during the shutdown
+		cause = errors.Join(context.Cause(n.life.failed), n.data.LostTells()) // a fault during the shutdown
 	}
 	err = errors.Join(cause, err)
 	if err == nil && started {
 		n.log.Info("stopped")
 	}
 	n.muted.Store(true)
+	n.logs.Flush(logGrace)
 	return err
 }
 
@@ -58,6 +59,9 @@ func (n *Node) waitForStop(ctx context.Context) (fault error, graceful bool) {
 		return context.Cause(n.life.failed), false
 	}
 }
+
+// logGrace is how long Run waits for the last log lines to be written.
+const logGrace = time.Second
 
 // endGrace is how long closing the components may take beyond shutdown_timeout, which bounds the graceful part.
 const endGrace = 5 * time.Second

@@ -9,6 +9,7 @@ import (
 // do the rest. A fatal error cuts it short.
 func (n *Node) shutdown() {
 	n.life.stopping.Store(true)
+	n.data.BeginShutdown()
 	n.peers.Retire()
 	n.http.Retire()
 	ctx, cancel := context.WithDeadline(n.life.failed, n.deadline)

@@ -60,6 +60,7 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 	}
 	r.workDue, r.rest = never, m.at.Add(pace(len(r.driven)))
 	var late, stopped, free, gone, revoked []protocol.ShardEpoch
+	var records []protocol.MemberRecord
 	for _, i := range sortedKeys(r.driven) {
 		w := &r.work[i]
 		if w.proposed {
@@ -89,6 +90,15 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 			stopped = append(stopped, se)
 			continue
 		} else {
+			if m.at >= w.deadline && m.state.parts(t.owner[i]) {
+				if records == nil {
+					records = m.state.Members()
+				}
+				// The owner is shutting down. If nobody can take the shard, a fence would only discard its tells.
+				if record := m.state.record(t, i); !record.HasSuccessor(t.name, t.keepsState(), records) {
+					w.deadline = m.at.Add(m.cfg.HandOffTimeout)
+				}
+			}
 			if m.at >= w.deadline {
 				w.proposed = true
 				late = append(late, se)

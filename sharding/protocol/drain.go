@@ -22,3 +22,15 @@ func (m *MemberRecord) Drains(t sharding.TypeName) bool {
 func (m *MemberRecord) Accepts(t sharding.TypeName) bool {
 	return slices.Contains(m.Hosts, t) && !m.Drains(t) && !slices.Contains(m.Forbidden, t)
 }
+
+// HasSuccessor reports whether one of the members, which may be the owner, can take the shard after a handoff. A shard
+// with embedded state can only go where that state is.
+func (r *ShardRecord) HasSuccessor(t sharding.TypeName, embedded bool, members []MemberRecord) bool {
+	return slices.ContainsFunc(members, func(m MemberRecord) bool {
+		if !embedded {
+			return m.Accepts(t)
+		}
+		hasState := m.Member == r.Owner || m.Member == r.Target || r.Copies.Has(m.Info.Store)
+		return hasState && slices.Contains(m.Hosts, t) && !m.Drains(t)
+	})
+}

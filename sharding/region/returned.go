@@ -74,6 +74,32 @@ func (r *Region) returned(ev Returned) {
 	r.watch(sh, r.now)
 }
 
+// BufferedTells counts the tells that wait in this region for an owner, a connection or their turn.
+func (r *Region) BufferedTells() (tells int) {
+	count := func(list []waiting) {
+		for _, w := range list {
+			if w.d != nil && w.d.Mode == protocol.Tell {
+				tells++
+			}
+		}
+	}
+	count(r.early.ahead)
+	for i := range r.shards {
+		sh := &r.shards[i]
+		count(sh.arrived)
+		count(sh.ahead)
+		for _, s := range sh.senders { // unordered: only counts
+			count(s.held)
+		}
+		for _, u := range sh.unsent {
+			if u.m.Mode == protocol.Tell {
+				tells++
+			}
+		}
+	}
+	return tells
+}
+
 // HasToForward reports whether messages wait here for the next owner of a shard, unless that waits for its state.
 func (r *Region) HasToForward() bool {
 	for i := range r.shards {

@@ -27,13 +27,20 @@ type Drainer struct {
 	peers          *peers.Peers
 	session        Session
 	regions        Regions
+	calls          caller
+	life           Lifecycle
 	log            *slog.Logger
+}
+
+// caller calls other nodes.
+type caller interface {
+	Call(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
 }
 
 func newDrainer(c Config) *Drainer {
 	return &Drainer{
 		self: c.Self, types: c.Types, handoffTimeout: c.File.Sharding.HandoffTimeout, peers: c.Peers,
-		session: c.Session, regions: c.Regions, log: c.Logger,
+		session: c.Session, regions: c.Regions, calls: c.Calls, life: c.Life, log: c.Logger,
 	}
 }
 
@@ -42,6 +49,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 	if ok, _ := d.session.Registered(); !ok {
 		d.log.Info("no coordinator knows this node: nothing to hand off")
 		d.regions.Forsake()
+		d.awaitPeers(ctx)
 		return
 	}
 	began, own := time.Now(), d.ownVolume()
@@ -54,6 +62,10 @@ func (d *Drainer) Drain(ctx context.Context) {
 		d.awaitSlowReplicas(ctx)
 	}
 	sole := d.soleReplicas(own) // only now, because replicas fall behind and catch up during a drain
+	if errors.Is(err, errNoSuccessor) {
+		d.announce(ctx)
+	}
+	d.awaitPeers(ctx)
 	if errors.Is(err, errNoSuccessor) {
 		d.log.Info("no other node can take a shard: this node's shards stop with it")
 		if sole > 0 {
@@ -117,13 +129,17 @@ func (d *Drainer) needsSlowReplica() bool {
 	return false
 }
 
-// stopInPlace stops the regions without a handoff. The coordinator is first canceled that the node drains, or it would
-// allocate the stopped shards here again. Entities that do not stop are abandoned once none has stopped or begun a
-// message for handoff_timeout.
-func (d *Drainer) stopInPlace(ctx context.Context) error {
+// announce tells the coordinator that the node drains, although there is nobody to hand off to. It would otherwise
+// allocate the stopped shards here again.
+func (d *Drainer) announce(ctx context.Context) {
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	_ = d.regions.Drain(canceled, true) // only announces the drain: there is nobody to hand off to
+	_ = d.regions.Drain(canceled, true) // fails at once
+}
+
+// stopInPlace stops the regions without a handoff. Tells get all the time that is left. After them, entities that do
+// not stop are abandoned once none has stopped or begun a message for handoff_timeout.
+func (d *Drainer) stopInPlace(ctx context.Context) error {
 	stopping, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() {
@@ -139,7 +155,7 @@ func (d *Drainer) stopInPlace(ctx context.Context) error {
 			}
 			before := waiting
 			waiting, _ = d.regions.Room().Used()
-			if now := d.entities(); now != left || waiting < before {
+			if now := d.entities(); now != left || waiting < before || d.regions.HasTells() {
 				left, last = now, time.Now()
 			} else if time.Since(last) > d.handoffTimeout {
 				stop(fmt.Errorf("no entity has stopped for %s (sharding.handoff_timeout), and %d are left",

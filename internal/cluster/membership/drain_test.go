@@ -19,6 +19,13 @@ type registeredSession struct{ Session }
 
 func (registeredSession) Registered() (bool, sharding.Revision) { return true, sharding.Revision{} }
 
+// idlePeers reply that they have no work left.
+type idlePeers struct{}
+
+func (idlePeers) Call(context.Context, sharding.Member, string, []byte) ([]byte, error) {
+	return []byte{0}, nil
+}
+
 // oneShard is a type with one shard, whose record changes during the drain.
 type oneShard struct {
 	Regions
@@ -82,7 +89,7 @@ func TestDrainReportsTheReplicasAtItsEnd(t *testing.T) {
 			var log strings.Builder
 			d := Drainer{
 				self: a.Member, types: []protocol.RegionInfo{{Type: "t", Persistence: protocol.PersistEmbedded}},
-				peers: p, session: registeredSession{}, regions: regions,
+				peers: p, session: registeredSession{}, regions: regions, calls: idlePeers{},
 				log: slog.New(slog.NewTextHandler(&log, nil)),
 			}
 			d.Drain(t.Context())

@@ -79,6 +79,8 @@ type Regions interface {
 	Room() *queue.Budget
 	Drain(ctx context.Context, handOff bool) error
 	Forsake()
+	HasTells() bool
+	Finishing() bool
 }
 
 // Modules holds the strategy modules, which every voter needs.
@@ -162,6 +164,7 @@ func Open(c Config) (*Membership, error) {
 	m.Remover = newRemover(c, g)
 	m.Leaver = newLeaver(c, g, m.Voters)
 	m.Drainer = newDrainer(c)
+	c.Mux.Handle(callFinishing, m.Drainer.serveFinishing)
 	m.Handover = newHandover(c, m.Voters)
 	m.Upgrader = newUpgrader(c, m.Remover)
 	m.Monitor = newMonitor(c, m.Joiner, m.Voters)

@@ -100,6 +100,8 @@ type Config struct {
 
 // Plane is a node's data plane.
 type Plane struct {
+	lost lostTells
+
 	cfg     Config
 	session *region.Session
 	counted *protocol.StoreCount // the session's goroutine's: what it knows of Disk

@@ -2,7 +2,6 @@ package dataplane
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -75,13 +74,7 @@ func (s *shell) hasToForward(ctx context.Context) bool {
 func (p *Plane) hasSuccessor(t protocol.RegionInfo, shard sharding.ShardID) (found bool) {
 	p.call(func() {
 		home := p.session.Home(t.Type, shard)
-		found = slices.ContainsFunc(p.session.Members(), func(m protocol.MemberRecord) bool {
-			if t.Persistence != protocol.PersistEmbedded {
-				return m.Accepts(t.Type)
-			}
-			hasState := m.Member == home.Owner || m.Member == home.Target || home.Copies.Has(m.Info.Store)
-			return hasState && slices.Contains(m.Hosts, t.Type) && !m.Drains(t.Type)
-		})
+		found = home.HasSuccessor(t.Type, t.Persistence == protocol.PersistEmbedded, p.session.Members())
 	})
 	return found
 }

@@ -151,6 +151,16 @@ func (p *Plane) Tell(t sharding.TypeName, id string, payload []byte, command pro
 func (p *Plane) TellTraced(
 	t sharding.TypeName, id string, payload []byte, command protocol.Command, trace tracing.Context,
 ) error {
+	if p.refusesTells(t) {
+		return fmt.Errorf("%w, and no other node could take a tell for %s", errStopping, t)
+	}
+	return p.tell(t, id, payload, command, trace)
+}
+
+// tell also takes the tells of entities, which cannot act on a refusal.
+func (p *Plane) tell(
+	t sharding.TypeName, id string, payload []byte, command protocol.Command, trace tracing.Context,
+) error {
 	s, err := p.route(t, id, payload)
 	if err != nil {
 		return err

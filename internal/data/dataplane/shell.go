@@ -161,6 +161,7 @@ func (s *shell) own() {
 			items = items[s.handleSome(items):]
 		}
 	}
+	s.p.lost.add(s.typ, s.region.BufferedTells())
 	if s.runtime != nil {
 		s.runtime.Close()
 	}
@@ -270,8 +271,16 @@ func (s *shell) drop(it *regionItem) {
 			Status:  protocol.StatusUnavailable,
 			Payload: []byte(errStopping.Error()),
 		})
+	case it.submits():
+		s.p.lost.add(s.typ, 1)
 	case it.call != nil:
 		it.call()
+	default:
+		if returned, ok := it.event.(region.Returned); ok {
+			for _, d := range returned.Messages {
+				s.p.refuse(d, protocol.StatusUnavailable, errStopping.Error())
+			}
+		}
 	}
 }
 
@@ -320,7 +329,7 @@ func (s *shell) run(c region.Command) {
 	case region.Reach:
 		s.p.cfg.Sender.ReachData(c.To)
 	case region.DeadLetter:
-		s.p.letter(c.Deliver, c.Reason)
+		s.p.undelivered(c.Deliver, c.Reason)
 	case region.DropClaim:
 		s.p.counts.Claims.Add(1)
 		s.p.sayBad(

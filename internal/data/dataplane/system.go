@@ -48,12 +48,12 @@ func (s system) AskEntity(ctx context.Context, t sharding.TypeName, id string, p
 }
 
 func (s system) TellEntity(t sharding.TypeName, id string, payload []byte) error {
-	return s.count(t, id, s.p.Tell(t, id, payload, protocol.Command{}))
+	return s.count(t, id, s.p.tell(t, id, payload, protocol.Command{}, ""))
 }
 
 // TellTraced implements entity.TracedTeller.
 func (s system) TellTraced(t sharding.Tell) error {
-	return s.count(t.Type, t.ID, s.p.TellTraced(t.Type, t.ID, t.Payload, protocol.Command{}, tracing.Received(t.Trace)))
+	return s.count(t.Type, t.ID, s.p.tell(t.Type, t.ID, t.Payload, protocol.Command{}, tracing.Received(t.Trace)))
 }
 
 func (s system) StartEntity(ctx context.Context, t sharding.TypeName, id string) error {

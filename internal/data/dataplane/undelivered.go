@@ -18,7 +18,7 @@ func (p *Plane) unbegun(d *protocol.Deliver, why string) {
 // refuse answers an Ask that will not be delivered, wherever its sender is; a Tell becomes a dead letter.
 func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why string) {
 	if d.Mode == protocol.Tell {
-		p.letter(d, why)
+		p.undelivered(d, why)
 		return
 	}
 	p.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: status, Payload: []byte(why)})
@@ -45,6 +45,14 @@ func lost(r protocol.Reply, cause error) protocol.Reply {
 		"the entity has handled the message, but its answer of %d bytes could not be sent: %v", len(r.Payload), cause,
 	)
 	return protocol.Reply{Ask: r.Ask, Status: protocol.StatusFailed, Payload: []byte(why)}
+}
+
+// undelivered records a message that will not reach its entity.
+func (p *Plane) undelivered(d *protocol.Deliver, why string) {
+	if d.Mode == protocol.Tell && why != region.DeadLate { // a late one is a duplicate, or was counted by its sender
+		p.lost.add(d.Type, 1)
+	}
+	p.letter(d, why)
 }
 
 func (p *Plane) letter(d *protocol.Deliver, why string) {

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -91,6 +92,16 @@ func (s *shard) endGrace(handOff bool) {
 	if forward || s.calls != nil {
 		s.hurry()
 	}
+}
+
+// HasTells reports whether any entity is handling a tell, or has one in its mailbox.
+func (r *Runtime) HasTells() bool {
+	return slices.ContainsFunc(r.shards.all(), func(s *shard) bool { return s.hasTell(false) })
+}
+
+// Stopping reports whether a shard has begun to stop, and has not ended yet.
+func (r *Runtime) Stopping() bool {
+	return slices.ContainsFunc(r.shards.all(), func(s *shard) bool { return s.phase.Load() != serving })
 }
 
 // hasTell reports whether a tell is waiting or being handled.
