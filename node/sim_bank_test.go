@@ -90,6 +90,7 @@ func (a *simAccount) expect(ok bool, format string, args ...any) {
 
 func (a *simAccount) transfer(t *durable.Turn, m simTransfer) (simReceipt, error) {
 	from, err := accountNumber(t.ID())
+	a.expect(t.Now().Sub(time.Now()).Abs() <= 2*maxClockStep, "transfer %d has the time %s", m.ID, t.Now())
 	a.Version++
 	a.Cents -= m.Cents
 	a.Sent[m.To]++
@@ -214,6 +215,7 @@ func (b *simBank) serve() (stop func()) {
 		require.NoError(b.s.t, err)
 		mux.Handle("/"+kind.Name(), handler)
 	}
+	b.s.serveWallets(mux)
 	listener, err := b.s.net.Host("service").Listen(b.s.ctx, "127.0.0.1:0")
 	require.NoError(b.s.t, err)
 	b.s.serviceURL = "http://" + listener.Addr().String()

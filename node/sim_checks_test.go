@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -220,11 +218,12 @@ func (s *simulation) awaitReunion() {
 		if err != nil {
 			return err
 		}
-		if inboxes := v.Types[len(v.Types)-1]; inboxes.ColocateWith == "" || inboxes.ColocateInactive != "" ||
-			inboxes.Apart > 0 {
-			return fmt.Errorf("%+v", inboxes)
+		for _, t := range v.Types {
+			if t.ColocateWith != "" && t.ColocateInactive == "" && t.Apart == 0 {
+				return nil
+			}
 		}
-		return nil
+		return fmt.Errorf("%+v", v.Types)
 	})
 }
 
@@ -268,43 +267,6 @@ func settledAccounts(show func(int) (simAccount, error)) (accounts [simAccountCo
 		return accounts, fmt.Errorf("the accounts add up to %d cents", cents)
 	}
 	return accounts, nil
-}
-
-// checkRestore restores the newest backup into a new cluster. It must have all writes that were acknowledged before it
-// began, and its pending work must complete exactly once.
-func (s *simulation) checkRestore() {
-	if s.backup == nil || !s.ok() {
-		return
-	}
-	if r, err := backup.NewReader(bytes.NewReader(s.backup.file)); err != nil || !r.Head.Consistent {
-		s.failf("the backup is unreadable or not consistent: %v", err)
-		return
-	}
-	s.faultf("restoring the last backup into a new cluster")
-	s.stopCluster()
-	s.bank.mu.Lock()
-	s.bank.keys = nil
-	s.bank.mu.Unlock()
-	m := s.newMachine(len(s.machines), 0)
-	m.start()
-	defer func() { m.terminate()() }()
-	p := m.process.Load()
-	s.await("the new cluster", time.Minute, p.WaitReady)
-	if err := m.api.Restore(s.ctx, bytes.NewReader(s.backup.file)); err != nil {
-		s.failf("restore: %v", err)
-	}
-	s.await("the restored work", recoveryBound+maxClockStep, func(ctx context.Context) error {
-		accounts, err := settledAccounts(func(i int) (simAccount, error) {
-			return cmdShow.Ask(ctx, p, accountRef(i), durable.None{})
-		})
-		for i, a := range accounts {
-			if err == nil && a.Version < s.backup.versions[i] {
-				s.failf("the backup has version %d of account %d, but %d was acknowledged", a.Version, i,
-					s.backup.versions[i])
-			}
-		}
-		return err
-	})
 }
 
 // describeTimeout is how long the report of a failure waits for a node.

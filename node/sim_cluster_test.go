@@ -20,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 	"github.com/droverhq/drover/sharding"
@@ -31,7 +32,7 @@ type simMachine struct {
 	name string
 	cfg  *Config
 	root string     // real files: data_dir without the store, and the store's witness
-	fs   *vfs.MemFS // the store
+	fs   *vfs.MemFS // the store; nil: it is in root
 	disk *simDisk
 	api  *client.Client
 
@@ -109,6 +110,17 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 	if c.Types[0].KeySeparator = ":"; s.colocated {
 		c.Types[1].ColocateWith = c.Types[0].Name
 	}
+	if s.model != nil {
+		t := c.Types[1]
+		t.Name, t.URL, t.ColocateWith, t.History = string(simWallets), s.walletURL(s.model.release), "", time.Hour
+		if s.model.incomplete && i == 1 {
+			t.History = 0
+		}
+		c.Types = append(c.Types, t)
+	}
+	if s.location != nil {
+		c.Backup = s.location.schedule()
+	}
 	m.cfg = c
 	m.fs, err = newStoreFS(c.DataDir)
 	require.NoError(s.t, err)
@@ -132,6 +144,11 @@ func (m *simMachine) start() {
 			m.disk.sync()
 		}
 	}
+	var storeFS vfs.FS
+	if m.fs != nil {
+		storeFS = slowFS{m.fs, delayCommit, &m.disk.volatile}
+	}
+	supervised := s.supervised
 	var err error
 	p.Node, err = New(m.cfg, Options{
 		Logger:  slog.New(mutableHandler{slog.NewTextHandler(s, &slog.HandlerOptions{ReplaceAttr: noTime}), &p.killed}),
@@ -141,7 +158,7 @@ func (m *simMachine) start() {
 			now:     func() sharding.Instant { return p.now(m.clockRate) },
 			wall:    func() time.Time { return time.Now().Add(time.Duration(m.wallStep.Load())) },
 
-			storeFS:     slowFS{m.fs, delayCommit, &m.disk.volatile},
+			storeFS:     storeFS,
 			witnessDir:  witness,
 			segmentSize: 64 << 10,
 			beforeSync:  m.disk.sync,
@@ -155,7 +172,11 @@ func (m *simMachine) start() {
 	go func() {
 		defer close(p.done)
 		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("node", m.name))) // for goroutines.txt
-		if err := p.Run(ctx); !p.ending.Load() || err != nil && !p.killed.Load() {
+		err := p.Run(ctx)
+		_, lostTells := errors.AsType[*dataplane.LostTellsError](err) // simTells.check decides whether that is allowed
+		if supervised || lostTells {
+			s.logf("EXIT of node %s: %v", m, err)
+		} else if !p.ending.Load() || err != nil && !p.killed.Load() {
 			s.failf("node %s has exited: %v", m, err)
 		}
 	}()

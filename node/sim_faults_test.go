@@ -47,11 +47,14 @@ var simFaults = []simFault{
 	{name: "slow-disk", inject: (*simulation).slowDisk},
 	{name: "hung-disk", inject: func(_ *simulation, m *simMachine) func() { return m.disk.stall() }},
 	{name: "clock-step", inject: (*simulation).clockStep},
+	{name: "clock-jump", inject: (*simulation).clockJump, alone: true},
 	{name: "burst", inject: (*simulation).overload, planned: true, harmless: true},
 	{name: "restart", inject: (*simulation).restart, planned: true, harmless: true},
 	{name: "drain", inject: (*simulation).drain, planned: true, harmless: true},
 	{name: "move", inject: (*simulation).move, planned: true, harmless: true},
 	{name: "reshard", inject: (*simulation).reshard, planned: true, harmless: true},
+	{name: "deploy", inject: (*simulation).deploy, planned: true, harmless: true},
+	{name: "unmount", inject: (*simulation).unmountBackups, planned: true, harmless: true},
 	{name: "backup", inject: (*simulation).takeBackup, planned: true, harmless: true},
 }
 
@@ -386,6 +389,20 @@ func (s *simulation) clockStep(m *simMachine) (heal func()) {
 	return func() { m.wallStep.Store(0) }
 }
 
+// clockJump sets a clock that is wrong by days. The node must not use it: alarms would fire early or stay away, and
+// keys and saved states would expire.
+func (s *simulation) clockJump(m *simMachine) (heal func()) {
+	step := between(s.rand, 24*time.Hour, 365*24*time.Hour) * time.Duration(1-2*s.rand.IntN(2))
+	restart := s.rand.IntN(3) == 0
+	s.faultf("  %s, and a restart: %t", step, restart)
+	m.wallStep.Store(int64(step))
+	if restart {
+		m.crash(false)()
+		m.start()
+	}
+	return func() { m.wallStep.Store(0) }
+}
+
 // operate runs an operator's command, which only other faults may make fail. wait returns when it has ended.
 func (s *simulation) operate(what string, command func(context.Context) error) (wait func()) {
 	done, single := make(chan struct{}), s.single
@@ -460,20 +477,14 @@ func (s *simulation) reshard(m *simMachine) (heal func()) {
 	})
 }
 
-// simBackup is a backup, and the versions that had been acknowledged when it began.
-type simBackup struct {
-	file     []byte
-	versions [simAccountCount]uint64
-}
-
 func (s *simulation) takeBackup(m *simMachine) (heal func()) {
-	taken, complete := &simBackup{versions: s.bank.versions()}, false
+	taken, complete := &simBackup{began: time.Now(), versions: s.bank.versions()}, false
 	wait := s.operate("backup", func(ctx context.Context) error {
 		err := m.api.Backup(ctx, func(r io.Reader) (err error) {
 			taken.file, err = io.ReadAll(r)
 			return err
 		})
-		complete = err == nil
+		complete, taken.ended = err == nil, time.Now()
 		return err
 	})
 	return func() {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -32,19 +34,17 @@ var walletSteps = []walletStep{
 
 func (w *walletModel) add(ctx context.Context) (string, error) { return w.commands(ctx, false) }
 
-// repair runs an operation that should lead to a state, if it has one of the outcomes that mean a change. If it reports
-// that there was nothing to do, the wallet must have that state already.
+// repair runs an operation that must lead to a state, unless it is refused. That includes the outcome "unchanged".
 func (w *walletModel) repair(by string, want modelState, operation func() (outcome string, err error)) (string, error) {
 	write := modelWrite{modelState: want, by: by, began: time.Now(), acknowledged: never}
 	outcome, err := operation()
 	switch {
 	case err != nil:
 		w.writes = append(w.writes, write)
-	case slices.Contains([]string{"created", "replaced", "reverted", "purged"}, outcome):
+	case slices.Contains([]string{"created", "replaced", "reverted", "purged"}, outcome),
+		outcome == "unchanged" && want != w.present(): // the node may have retried it
 		write.acknowledged = time.Now()
 		w.writes = append(w.writes, write)
-	case outcome == "unchanged" && want != w.present():
-		w.failf("%s says that it is unchanged, but it should have %+v", by, want)
 	}
 	return outcome, err
 }
@@ -54,7 +54,7 @@ func change[Request any](
 	ctx context.Context, api *client.Client, op spec.Op[Request, spec.ChangeView], r Request,
 ) (string, error) {
 	v, err := client.Call(ctx, api, op, r)
-	if isRefusal(err) {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status < http.StatusInternalServerError {
 		return "refused", nil
 	}
 	return v.Outcome, err
@@ -67,13 +67,15 @@ func (w *walletModel) edit() (json.RawMessage, modelState) {
 	return text, modelState{state.Stamp, state.Amount * centsPerUnit(w.stored.Version)}
 }
 
-// put names no version, so an upgrade that is due must still run.
+// version returns that of the stored state, or often none. An upgrade that is due must run in both cases.
+func (w *walletModel) version() int { return w.stored.Version * seeded.N(2) }
+
 func (w *walletModel) put(ctx context.Context) (string, error) {
 	if !w.stored.Exists {
 		return "", errSkipped
 	}
 	text, want := w.edit()
-	r := spec.PutRequest{Type: walletType, ID: w.id, State: text, IfMatch: w.stored.ETag}
+	r := spec.PutRequest{Type: walletType, ID: w.id, State: text, Version: w.version(), IfMatch: w.stored.ETag}
 	return w.repair("put", want, func() (string, error) { return change(ctx, w.api(), spec.PutState, r) })
 }
 
@@ -99,6 +101,9 @@ func (w *walletModel) importNull(ctx context.Context) (string, error) {
 
 func (w *walletModel) importLine(ctx context.Context, state json.RawMessage) (string, error) {
 	line := fmt.Appendf(nil, `{"id":%q,"state":%s,"etag":%q}`, w.id, state, w.stored.ETag)
+	if version := w.version(); version != 0 {
+		line = fmt.Appendf(line[:len(line)-1], `,"version":%d}`, version)
+	}
 	v, err := w.api().Import(ctx, spec.ImportRequest{Type: walletType}, bytes.NewReader(line))
 	switch {
 	case v.Created+v.Replaced > 0:
@@ -126,15 +131,8 @@ func (w *walletModel) revertToTime(ctx context.Context) (string, error) {
 	if at.IsZero() || writes[i].Stamp == 0 {
 		return "", errSkipped
 	}
-	r := spec.RevertRequest{Type: walletType, ID: w.id, To: at.Format(time.RFC3339Nano), IfMatch: w.etag()}
+	r := spec.RevertRequest{Type: walletType, ID: w.id, To: at.Format(time.RFC3339Nano)}
 	return w.revert(ctx, writes[i].modelState, r)
-}
-
-func (w *walletModel) etag() string {
-	if !w.stored.Exists {
-		return "none"
-	}
-	return w.stored.ETag
 }
 
 func (w *walletModel) revert(ctx context.Context, want modelState, r spec.RevertRequest) (string, error) {
@@ -151,7 +149,7 @@ func (w *walletModel) revertRelease(ctx context.Context) (string, error) {
 	if !isRelease || first == 0 || writes[first-1].Stamp == 0 || slices.ContainsFunc(writes[first:], isRevert) {
 		return "", errSkipped
 	}
-	r := spec.RevertRequest{Type: walletType, ID: w.id, WrittenBy: release, Force: true}
+	r := spec.RevertRequest{Type: walletType, ID: w.id, WrittenBy: release}
 	return w.revert(ctx, writes[first-1].modelState, r)
 }
 
@@ -227,7 +225,7 @@ func (w *walletModel) purge(ctx context.Context) (string, error) {
 // fail, so it is repeated afterwards.
 func (s *simulation) deploy(m *simMachine) (wait func()) {
 	model := s.model
-	if model.release == walletReleases-1 {
+	if model == nil || model.release == walletReleases-1 {
 		return func() {}
 	}
 	model.release++

@@ -7,6 +7,10 @@ package node
 //   - sim_clients_test.go is the load, and checks what clients see.
 //   - sim_faults_test.go chooses the faults, and sim_checks_test.go checks progress and the final state.
 //   - sim_burst_test.go overloads the service.
+//   - sim_model_test.go is the reference model of an entity. sim_wallet_test.go is the service that it describes, and
+//     sim_repairs_test.go has the puts, imports, reverts, purges and deployments.
+//   - sim_location_test.go is the reference model of a backup location.
+//   - sim_disaster_test.go ends a run with restores and with old snapshots of the disks.
 //
 // A seed chooses the cluster and its faults, but not the order of goroutines, so a failure may not repeat. The run
 // therefore keeps one timeline of faults, requests and all nodes' logs, and saves it with the state of the cluster.
@@ -51,6 +55,8 @@ func TestSimulation(t *testing.T) {
 		bubble.Run(t, fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := newSimulation(t, seed)
 			s.kinds, s.colocated = kinds, seed%2 == 0
+			s.model = &simModel{s: s, incomplete: seed%5 == 0, outcomes: map[string]int{}}
+			s.location = newSimLocation(s)
 			s.run()
 			total += time.Since(s.began)
 		})
@@ -76,6 +82,8 @@ type simulation struct {
 	colocated  bool // inboxes follow accounts
 	shards     int  // of each type at the start
 	bank       *simBank
+	model      *simModel    // nil: the cluster has no wallets
+	location   *simLocation // nil: the cluster has no scheduled backups
 	episodes   int
 	single     bool       // the episode has only one fault
 	backup     *simBackup // the newest one
@@ -85,6 +93,7 @@ type simulation struct {
 	// configure changes the file of each machine before the cluster starts. It may be nil.
 	configure func(machine int, c *Config)
 
+	supervised      bool // a node may exit, and is then started again
 	longLeaseOnly   bool // fast failover is off
 	slowestFailover time.Duration
 
@@ -109,23 +118,39 @@ func (s *simulation) run() {
 	defer s.bank.serve()()
 	defer s.stopCluster()
 	s.startCluster([]int{3, 3, 3, 4, 5, 5, 6, 7}[s.rand.IntN(8)])
-	go s.watchRaft(s.ctx, s.machines)
+	watching, stopWatching := context.WithCancel(s.ctx)
+	defer stopWatching()
+	go s.watchRaft(watching, s.machines)
 	stopClients := s.bank.startClients()
 	defer s.bank.writers.Wait()
 	defer stopClients()
 	defer s.abort()
 	s.awaitHealthy()
+	stopModel, stopLocation := s.model.start(), s.location.watch()
+	defer stopModel()
+	defer stopLocation()
+	defer s.abort()
+	snapshotAt := time.Duration(s.rand.Int64N(int64(*simTime)))
+	var snapshots []simSnapshot
 	for s.ok() && (s.episodes == 0 || time.Since(s.began) < *simTime) {
+		if snapshots == nil && time.Since(s.began) >= snapshotAt {
+			snapshots = s.snapshotDisks()
+		}
 		s.episode()
 		s.awaitReunion()
 	}
+	stopModel()
 	s.bank.writers.Wait()
 	s.checkFinalState()
 	stopClients()
 	s.bank.checkLinearizable()
-	s.checkRestore()
+	last := s.location.awaitBackup()
+	stopLocation()
+	stopWatching()
+	s.disaster(last, snapshots)
 	s.t.Logf("%d nodes, %d episodes, %d transfers, slowest failover %s",
 		len(s.machines), s.episodes, s.bank.transfers.Load(), s.slowestFailover)
+	s.t.Log("steps on wallets:", s.model.outcomes)
 }
 
 func (s *simulation) ok() bool { return s.ctx.Err() == nil }
