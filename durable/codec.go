@@ -153,6 +153,10 @@ func (k *kind) encode(s any) ([]byte, error) {
 
 func isZero(state any) bool { return reflect.ValueOf(state).Elem().IsZero() }
 
+// stateLimit returns the most bytes that the next state may have. One that an upgrade has taken above maxState may
+// still shrink.
+func (e *entity) stateLimit() int { return max(maxState, len(e.kept.all)) }
+
 // look compares the state with what is kept, and has it kept if it has changed. The checks are part of encoding and
 // run even if the bytes turn out to be the same, since a change to a field that would be lost leaves them as they
 // were.
@@ -170,8 +174,8 @@ func (e *entity) look(w *work) (changed bool, err error) {
 		if all, err = withUnknownFields(e.kind.states.is, e.kept, now, e.meta.Whole != 0); err != nil {
 			break
 		}
-		if len(all) > maxState {
-			return false, tooLarge(w, "the state", len(all), maxState)
+		if most := e.stateLimit(); len(all) > most {
+			return false, tooLarge(w, "the state", len(all), most)
 		}
 		e.kept = image{all: all, known: now}
 		return true, nil

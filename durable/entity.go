@@ -78,9 +78,9 @@ var _ keeper.Keeper = (*entity)(nil)
 // output collects the outcome of one call of Handle, which may run several commands.
 type output struct {
 	sharding.Outcome
-	bytes   int  // of the rows, except the state
-	stateAt int  // index of the state's row plus one; 0: there is none
-	saved   bool // it adds a state to the history
+	bytes   int // of the rows, except the state
+	stateAt int // index of the state's row plus one; 0: there is none
+	saved   int // bytes of the states that it adds to the history
 }
 
 // write adds a row. Only the last value of the state is written.
@@ -101,7 +101,9 @@ func (o *output) write(r sharding.Row) {
 }
 
 // full reports whether no further command should be added to the record.
-func (e *entity) full(o *output) bool { return o.bytes >= batchBytes || o.Reload || e.host.Slow() }
+func (e *entity) full(o *output) bool {
+	return o.bytes+o.saved >= batchBytes || o.Reload || e.host.Slow()
+}
 
 // Handle implements sharding.Keeper.
 func (e *entity) Handle(in sharding.Incoming) sharding.Outcome { return e.handle(&in, nil) }

@@ -45,6 +45,9 @@ func (*entity) WrittenBy(meta, history, state []byte, release string) (before []
 	}
 	t := e.timeline(state)
 	first, _ := t.firstBy(release)
+	if e.unsaved().has(release) {
+		return nil, true
+	}
 	if first > 0 && t[first-1].Sum != 0 {
 		before = pastKey(t[first-1].Number)
 	}

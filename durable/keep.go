@@ -252,6 +252,7 @@ func (e *entity) delete(out *output) {
 		e.clearThen(out)
 	}
 	e.outbox.answers.wakeAll()
+	e.keepRevision()
 	e.state, e.kept, e.log, e.rowDiffers = e.kind.newState(), image{}, &emptyLog, false
 	e.setStateErr(nil)
 }

@@ -58,6 +58,7 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 	if e.remote != nil && !e.batches && e.meta != (meta{}) && e.damage == nil {
 		e.ownExtras().damage = &damage{err: errOtherKind}
 	}
+	e.boundWritten()
 	e.name(ctx)
 	return e.loadEvents()
 }

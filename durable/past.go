@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -31,6 +32,10 @@ type lineage struct {
 	release string // "": unknown
 	written int64  // ms since 1970; 0 without a history
 	past    *past  // nil: nothing is saved, and there is no row
+
+	unsaved  releaseSet      // see entity.unsaved
+	revision keeper.Revision // the highest of the states that were deleted
+	origin   uint64          // see saved.Origin
 }
 
 // past is the history of an entity. Its exported fields are the row h.
@@ -47,7 +52,12 @@ type saved struct {
 	Written  int64  `cbor:"2,keyasint,omitempty"`
 	Replaced int64  `cbor:"3,keyasint"`
 	Sum      uint64 `cbor:"4,keyasint,omitempty"` // of its row; 0: the entity had no state, and there is no row
+	// Origin is the Sum of the state that a revert has brought back, if this one differs from it in its revision.
+	Origin uint64 `cbor:"5,keyasint,omitempty"`
 }
+
+// value is equal for states that differ at most in a revision that a revert has raised.
+func (s saved) value() uint64 { return cmp.Or(s.Origin, s.Sum) }
 
 func pastKey(number uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(keeper.PastPrefix), number)
@@ -65,8 +75,11 @@ func millis(ns int64) int64 { return ns / int64(time.Millisecond) }
 // storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
 type storedMeta struct {
 	meta
-	Written int64  `cbor:"12,keyasint,omitempty"`
-	Release string `cbor:"13,keyasint,omitempty"`
+	Written  int64           `cbor:"12,keyasint,omitempty"`
+	Release  string          `cbor:"13,keyasint,omitempty"`
+	Unsaved  releaseSet      `cbor:"14,keyasint,omitempty"`
+	Revision keeper.Revision `cbor:"15,keyasint,omitempty"`
+	Origin   uint64          `cbor:"16,keyasint,omitempty"`
 }
 
 // metaRow writes what rowOf would for a storedMeta.
@@ -81,6 +94,12 @@ func (e *entity) metaRow() sharding.Row {
 			r.Value[0]++
 			r.Value = appendText(append(r.Value, 13), l.release)
 		}
+		for i, n := range [...]uint64{uint64(l.unsaved), uint64(l.revision), l.origin} {
+			if n != 0 {
+				r.Value[0]++
+				r.Value = codec.AppendHead(append(r.Value, byte(14+i)), codec.MajorUint, n)
+			}
+		}
 	}
 	return r
 }
@@ -88,8 +107,10 @@ func (e *entity) metaRow() sharding.Row {
 func (e *entity) decodeMeta(value []byte) error {
 	var m storedMeta
 	err := rowDecoding.Unmarshal(value, &m)
-	if e.meta = m.meta; m.Written != 0 || m.Release != "" {
-		e.ownLineage().written, e.lineage.release = m.Written, unique.Make(m.Release).Value()
+	if e.meta = m.meta; m != (storedMeta{meta: m.meta}) {
+		l := e.ownLineage()
+		l.written, l.release = m.Written, unique.Make(m.Release).Value()
+		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin
 	}
 	return err
 }
@@ -148,7 +169,13 @@ func (e *entity) noteRow(row []byte) {
 	if e.rowDiffers {
 		e.ownPast().row = row
 	}
-	if l := e.ownLineage(); l.written == 0 && e.dataActive() { // it is no later than the entity's latest record
+	e.ownLineage()
+	e.boundWritten()
+}
+
+// boundWritten dates a write or a deletion that was made without a history. It is no later than the latest record.
+func (e *entity) boundWritten() {
+	if l := e.lineage; l != nil && l.written == 0 && e.retention() > 0 && e.dataActive() {
 		l.written = millis(e.meta.Now)
 	}
 }
@@ -160,21 +187,20 @@ func (e *entity) supersede(release string, always bool, out *output) {
 	if !e.dataActive() {
 		release, retention = "", 0
 	}
-	if e.lineage == nil && release == "" && retention == 0 {
+	if e.lineage == nil && release == "" && retention == 0 && !always {
 		return
 	}
 	l, states, now := e.ownLineage(), e.savedStates(), millis(e.meta.Now)
 	switch recent := len(states) > 0 && now-states[len(states)-1].Replaced < saveInterval; {
 	case retention == 0:
-		// Saved states remain after the history is turned off. None of them is the state before this write.
-		if now = 0; len(states) > 0 && (always || l.release != release) {
-			e.trimPast(out)
+		if now = 0; always || l.release != release {
+			e.replaceUnsaved(out)
 		}
 	case !e.hasStateRow():
 		if len(states) > 0 { // records that it was deleted, and by whom
 			e.save(nil, out)
 		}
-	case always && !out.saved, l.release != release, !recent:
+	case always, l.release != release, !recent:
 		row := e.keptRow()
 		if e.rowDiffers {
 			row = e.ownPast().row
@@ -184,42 +210,54 @@ func (e *entity) supersede(release string, always bool, out *output) {
 	if l.release != release {
 		l.release = unique.Make(release).Value()
 	}
-	if l.written = now; l.past != nil {
+	if l.written, l.origin = now, 0; l.past != nil {
 		l.past.row = nil
 	}
 }
 
-// noteDeletion is supersede for a deletion. On a full disk, a deletion must free space, so it saves nothing. It then
-// drops the history, or a revert would take an older state for the deleted one.
+// noteDeletion is supersede for a deletion. On a full disk, a deletion must free space, so it saves nothing.
 func (e *entity) noteDeletion(release string, out *output) {
 	switch host, ok := e.host.(keeper.DataHost); {
 	case !e.hasStateRow():
-	case ok && e.retention() > 0 && host.DiskFull():
-		e.dropPast(out)
+	case ok && e.retention() > 0 && e.dataActive() && host.DiskFull():
+		e.replaceUnsaved(out)
+		l := e.lineage
+		l.release, l.written, l.origin, l.past = unique.Make(release).Value(), millis(e.meta.Now), 0, nil
 	default:
 		e.supersede(release, true, out)
 	}
 }
 
-// dropPast removes the history and the lineage.
+// dropPast removes the history and the lineage, except for the revision.
 func (e *entity) dropPast(out *output) {
+	e.forgetAll(out)
+	revision := e.highestRevision()
+	if e.lineage = nil; revision > 0 {
+		e.lineage = &lineage{revision: revision}
+	}
+}
+
+// forgetAll removes the saved states and the row h.
+func (e *entity) forgetAll(out *output) {
 	if n := len(e.savedStates()); n > 0 {
 		e.forget(0, n, out)
 		out.write(gone([]byte{rowPast}))
 	}
-	e.lineage = nil
 }
 
 // save adds the present state to the history. The copy does not count towards the size of the record, because the
 // runtime can commit it separately; see keeper.IsHistory.
 func (e *entity) save(row []byte, out *output) {
 	p, l := e.ownPast(), e.lineage
-	s := saved{Number: 1, Release: l.release, Written: l.written, Replaced: millis(e.meta.Now), Sum: sumOf(row)}
+	s := saved{
+		Number: 1, Release: l.release, Written: l.written, Replaced: millis(e.meta.Now), Sum: sumOf(row),
+		Origin: l.origin,
+	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1
 	}
 	if p.States = append(p.States, s); row != nil {
-		out.Rows, out.saved = append(out.Rows, sharding.Row{Key: pastKey(s.Number), Value: row}), true
+		out.Rows, out.saved = append(out.Rows, sharding.Row{Key: pastKey(s.Number), Value: row}), out.saved+len(row)
 	}
 	if len(p.States) > maxSaved {
 		i := leastNeeded(p.States)
@@ -229,15 +267,23 @@ func (e *entity) save(row []byte, out *output) {
 }
 
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
-// first write, then the other boundaries between releases, and spaces the rest in proportion to their age.
+// first write and the latest deletion, then the other boundaries between releases, and spaces the rest in proportion to
+// their age.
 func leastNeeded(states []saved) int {
 	now := states[len(states)-1].Replaced
-	begun := map[string]bool{}
+	begun, deletion := map[string]bool{}, -1
+	for i, s := range states {
+		if s.Sum == 0 {
+			deletion = i
+		}
+	}
 	best, bestRank, bestGap := 0, math.MaxInt, math.Inf(1)
 	for i, s := range states[:len(states)-1] {
 		rank, next := 0, states[i+1]
 		if next.Release != s.Release && !begun[next.Release] {
 			rank, begun[next.Release] = 2, true
+		} else if i == deletion {
+			rank = 2
 		} else if next.Release != s.Release || next.Sum == 0 || s.Sum == 0 {
 			rank = 1
 		}
@@ -293,7 +339,11 @@ func (e *entity) pastExpires() int64 {
 
 // expirePast removes expired states, if it is time.
 func (e *entity) expirePast(out *output) {
-	if at := e.pastExpires(); at != 0 && at <= e.meta.Now {
+	switch at := e.pastExpires(); {
+	case at == 0 || at > e.meta.Now:
+	case e.retention() == 0:
+		e.abandonPast(out)
+	default:
 		e.trimPast(out)
 	}
 }

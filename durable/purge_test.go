@@ -21,6 +21,10 @@ type dataRig struct {
 	kind sharding.Kind
 	seq  uint64 // of the next request's key; 0: it has none
 	off  bool   // the type has no history
+
+	elapsed time.Duration
+	service *textService // nil for a compiled-in kind
+	full    bool         // the disk
 }
 
 func (r *dataRig) Batches() bool                           { return true }
@@ -28,7 +32,7 @@ func (r *dataRig) Run() uint64                             { return 1 }
 func (r *dataRig) Slow() bool                              { return false }
 func (r *dataRig) Panicked(value any, _ []byte)            { panic(value) }
 func (r *dataRig) DataActive() bool                        { return true }
-func (r *dataRig) DiskFull() bool                          { return false }
+func (r *dataRig) DiskFull() bool                          { return r.full }
 func (r *dataRig) ID() string                              { return "a" }
 func (r *dataRig) Type() sharding.TypeName                 { return "t" }
 func (r *dataRig) IsAsk() bool                             { return true }
@@ -46,7 +50,7 @@ func (r *dataRig) History() time.Duration {
 func (r *dataRig) handle(payload []byte) sharding.Outcome {
 	e := r.kind.NewKeeper().(*entity)
 	require.NoError(r.t, e.Load(r, r))
-	out := e.Handle(sharding.Incoming{Context: r, Now: time.Unix(1e9, 0), Payload: payload})
+	out := e.Handle(sharding.Incoming{Context: r, Now: r.now(), Payload: payload})
 	for _, row := range out.Rows {
 		r.Write(row)
 	}

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -18,54 +19,96 @@ type replacement struct {
 	state    any
 	kept     image
 	fromJSON bool
+	// assumed is the version of the code, if the request names none, and otherwise 0.
+	assumed int
 }
 
 var errPutOfEvents = errors.New("the kind has events, and a state that they do not explain would contradict them: " +
 	"send the entity a command instead")
 
+var errNullState = errors.New("the state is null, which tools write for a missing value: give a state, or remove " +
+	"the entity with drover entity delete")
+
 // put replaces the state. Alarms, open work and the log stay.
 func (e *entity) put(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
+	next, reply, err := e.planPut(ctx, r)
+	if err == nil && next != nil && !r.DryRun {
+		by := keeper.ByImport
+		if r.Op == keeper.Put {
+			by = keeper.ByPut
+		}
+		e.store(*next, by, out)
+	}
+	return reply, err
+}
+
+// planPut decides the outcome of a put, and changes nothing. The replacement is nil if there is nothing to store.
+func (e *entity) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacement, keeper.DataReply, error) {
 	if len(e.kind.events) > 0 {
-		return rejected("%s", errPutOfEvents), nil
+		return nil, rejected("%s", errPutOfEvents), nil
 	}
 	present, err := e.stateRow()
 	if err != nil {
-		return keeper.DataReply{}, err
+		return nil, keeper.DataReply{}, err
 	}
 	next, err := e.prepare(ctx, r)
 	if _, down := errors.AsType[*unavailable](err); down {
-		return keeper.DataReply{}, err
+		return nil, keeper.DataReply{}, err
 	} else if err != nil {
-		return rejected("%s", err), nil
+		return nil, rejected("%s", err), nil
 	}
-	etag := etagOf(present)
-	reply := keeper.DataReply{Outcome: keeper.Replaced, ETag: keeper.ETag(next.row)}
-	switch {
-	case bytes.Equal(next.row, present), r.Op == keeper.Import && e.hasEqual(next, r.Version == 0):
-		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}, nil
-	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
-		return leftAlone(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag), nil
-	case present == nil:
-		reply.Outcome = keeper.Created
-	case r.Force, r.ETag == etag, r.Op == keeper.Put && r.ETag == "":
-	case r.ETag == "", r.ETag == keeper.NoState:
-		return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s", etag), nil
-	default:
-		return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s instead of %.40s",
-			etag, r.ETag), nil
+	reply := e.outcomeOfPut(r, next, present)
+	if reply.Outcome != keeper.Created && reply.Outcome != keeper.Replaced {
+		return nil, reply, nil
+	}
+	if err := e.checkAssumedVersion(r, next, present); err != nil {
+		return nil, rejected("%s", err), nil
 	}
 	if next.fromJSON && e.remote == nil && e.kept.all != nil && !e.survivesJSON(e.state, e.kept) {
-		return rejected("the present state has data that JSON cannot represent, and that would be lost: " +
+		return nil, rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
 	}
+	return &next, reply, nil
+}
+
+// outcomeOfPut compares a replacement and the request's etag with the row of the present state.
+func (e *entity) outcomeOfPut(r keeper.DataRequest, next replacement, present []byte) keeper.DataReply {
+	etag := etagOf(present)
+	mayReplace := r.Force || r.ETag == etag || r.Op == keeper.Put && r.ETag == ""
 	switch {
-	case r.DryRun:
-	case r.Op == keeper.Import:
-		e.store(next, keeper.ByImport, out)
-	default:
-		e.store(next, keeper.ByPut, out)
+	case bytes.Equal(next.row, present),
+		(r.Op != keeper.Put || next.assumed != 0) && e.hasEqual(next, mayReplace || r.Op == keeper.Put):
+		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}
+	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
+		return leftAlone(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag)
+	case present == nil:
+		return keeper.DataReply{Outcome: keeper.Created, ETag: keeper.ETag(next.row)}
+	case mayReplace:
+		return keeper.DataReply{Outcome: keeper.Replaced, ETag: keeper.ETag(next.row)}
+	case r.ETag == "", r.ETag == keeper.NoState:
+		return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s", etag)
 	}
-	return reply, nil
+	return leftAlone(keeper.Conflict, "the entity has a different state, with the etag %s instead of %.40s", etag,
+		r.ETag)
+}
+
+// checkAssumedVersion refuses a state without a version if it may have another one than the code. Its upgrade would
+// otherwise be skipped, or run twice. The etag of the present state shows that the text was made from that state.
+func (e *entity) checkAssumedVersion(r keeper.DataRequest, next replacement, present []byte) error {
+	const hint = `say which version the text has, with --version or the key "version"`
+	stored, _, _ := openVersioned(present)
+	if e.remote != nil {
+		stored = e.serviceState().Version
+	}
+	switch {
+	case next.assumed == 0:
+	case stored != 0 && stored != next.assumed:
+		return fmt.Errorf("no version is given, the stored state has version %d, and the code has version %d: %s",
+			stored, next.assumed, hint)
+	case next.assumed > 1 && (stored == 0 || r.ETag != etagOf(present)):
+		return fmt.Errorf("no version is given, and the code reads versions 1 to %d: %s", next.assumed, hint)
+	}
+	return nil
 }
 
 // store writes a replacement, and saves the present state.
@@ -79,44 +122,81 @@ func (e *entity) store(next replacement, by string, out *output) {
 	out.write(sharding.Row{Key: []byte{rowState}, Value: next.row})
 }
 
-// hasEqual reports whether the state has the same value as a replacement, however that is spelt.
-func (e *entity) hasEqual(next replacement, anyVersion bool) bool {
+// hasEqual reports whether the state has the same value as a replacement. With exactly set, a service's state must also
+// have the same text, apart from white space.
+func (e *entity) hasEqual(next replacement, exactly bool) bool {
 	if e.remote == nil || e.kept.all == nil {
 		return bytes.Equal(e.kept.all, next.kept.all)
 	}
 	a, b := e.serviceState(), next.state.(*keeper.ServiceState)
-	return (anyVersion || a.Version == b.Version) && jsonscan.Hash(a.JSON) == jsonscan.Hash(b.JSON)
+	switch {
+	case next.assumed == 0 && a.Version != b.Version:
+		return false
+	case exactly:
+		return bytes.Equal(compact(a.JSON), compact(b.JSON))
+	}
+	return jsonscan.Hash(a.JSON) == jsonscan.Hash(b.JSON)
+}
+
+// compact removes the white space between the tokens of JSON. Any other text is returned as it is.
+func compact(text []byte) []byte {
+	var b bytes.Buffer
+	if json.Compact(&b, text) != nil {
+		return text
+	}
+	return b.Bytes()
 }
 
 // prepare checks the state of a request. The error is an *unavailable if the service cannot be asked for its version.
 func (e *entity) prepare(ctx sharding.Context, r keeper.DataRequest) (next replacement, err error) {
 	if r.Stored != nil {
-		if next, err = e.fromRow(r.Stored); err != nil {
-			return next, fmt.Errorf("the stored bytes cannot be read: %w", err)
-		}
-		switch edited := e.isEdited(next, r); {
-		case !edited && e.remote != nil:
-			_, err = e.checkServiceVersion(ctx, next.state.(*keeper.ServiceState).Version)
-			return next, err
-		case !edited:
-			return next, nil
-		case e.remote == nil && !e.survivesJSON(next.state, next.kept):
-			return next, errors.New(`the state was edited, but "stored" has data that JSON cannot represent: ` +
-				`undo the edit, or remove "stored" to drop that data`)
-		case r.State == nil:
-			return next, errors.New(`the state was edited, and is too large to be sent with "stored": remove that key`)
-		}
-	}
-	var state any
-	if e.remote != nil {
-		state, err = e.serviceStateOf(ctx, r)
+		next, err = e.prepareStored(ctx, r)
 	} else {
-		state, err = e.compiledStateOf(r)
+		next, err = e.prepareJSON(ctx, r)
 	}
 	if err != nil {
 		return next, err
 	}
-	next, err = e.fromValue(state)
+	return e.withNewRevision(next)
+}
+
+// prepareStored takes the stored bytes of a request, unless its JSON was edited.
+func (e *entity) prepareStored(ctx sharding.Context, r keeper.DataRequest) (replacement, error) {
+	stored, err := e.fromRow(r.Stored)
+	if err != nil {
+		return stored, fmt.Errorf("the stored bytes cannot be read: %w", err)
+	}
+	switch edited := e.isEdited(stored, r); {
+	case !edited && e.remote != nil:
+		_, err = e.checkServiceVersion(ctx, stored.state.(*keeper.ServiceState).Version)
+		return stored, err
+	case !edited:
+		return stored, nil
+	case e.remote == nil && !e.survivesJSON(stored.state, stored.kept):
+		return stored, errors.New(`the state was edited, but "stored" has data that JSON cannot represent: ` +
+			`undo the edit, or remove "stored" to drop that data`)
+	case r.State == nil:
+		return stored, errors.New(`the state was edited, and is too large to be sent with "stored": remove that key`)
+	}
+	return e.prepareJSON(ctx, r)
+}
+
+// prepareJSON takes the JSON of a request.
+func (e *entity) prepareJSON(ctx sharding.Context, r keeper.DataRequest) (next replacement, err error) {
+	version := e.kind.states.version
+	if e.remote == nil {
+		next, err = e.compiledStateOf(r)
+	} else if next, err = e.serviceStateOf(ctx, r); err == nil {
+		version = next.state.(*keeper.ServiceState).Version
+	}
+	if r.Version == 0 {
+		next.assumed = version
+	}
+	// Only the etag of an export can show that null is the state itself.
+	if err == nil && string(bytes.TrimSpace(r.State)) == "null" &&
+		(r.Op == keeper.Put || r.ETag != keeper.ETag(next.row)) {
+		err = errNullState
+	}
 	return next, err
 }
 
@@ -134,18 +214,35 @@ func (e *entity) isEdited(stored replacement, r keeper.DataRequest) bool {
 		return err
 	})
 	if err == nil && jsonscan.Hash(text) == hash {
-		return false
+		return e.isRespelt(text, r)
 	}
 	_, text, err = foreignJSON(stored.row)
 	return err != nil || jsonscan.Hash(text) != hash
 }
 
-func (e *entity) serviceStateOf(ctx sharding.Context, r keeper.DataRequest) (any, error) {
-	if len(r.State) > contract.MaxState {
-		return nil, stateTooLarge(len(r.State), contract.MaxState)
+// isRespelt reports whether a request spells the exported JSON differently where the kind keeps the spelling, as in a
+// json.RawMessage.
+func (e *entity) isRespelt(exported []byte, r keeper.DataRequest) bool {
+	if e.remote != nil || r.State == nil || bytes.Equal(compact(r.State), exported) {
+		return false
+	}
+	given, errGiven := e.compiledStateOf(keeper.DataRequest{State: r.State})
+	original, errOriginal := e.compiledStateOf(keeper.DataRequest{State: exported})
+	return errGiven == nil && errOriginal == nil && !bytes.Equal(given.row, original.row)
+}
+
+func (e *entity) serviceStateOf(ctx sharding.Context, r keeper.DataRequest) (replacement, error) {
+	if most := max(contract.MaxState, len(e.serviceState().JSON)); len(r.State) > most {
+		return replacement{}, stateTooLarge(len(r.State), most)
+	}
+	if !contract.IsState(r.State) {
+		return replacement{}, errors.New("the state is not JSON in UTF-8")
 	}
 	version, err := e.checkServiceVersion(ctx, r.Version)
-	return &keeper.ServiceState{Version: version, JSON: r.State}, err
+	if err != nil {
+		return replacement{}, err
+	}
+	return e.fromValue(&keeper.ServiceState{Version: version, JSON: r.State})
 }
 
 // checkServiceVersion refuses a version that the code could not read, and replaces 0 with the code's. While the service
@@ -163,19 +260,30 @@ func (e *entity) checkServiceVersion(ctx sharding.Context, version int) (int, er
 	return version, nil
 }
 
-func (e *entity) compiledStateOf(r keeper.DataRequest) (state any, err error) {
-	if version := e.kind.states.version; r.Version != 0 && r.Version != version {
-		return nil, fmt.Errorf("the state has version %d, and this kind takes JSON only in its version %d",
-			r.Version, version)
+// compiledStateOf decodes the JSON of a request as the type of its version, and upgrades it.
+func (e *entity) compiledStateOf(r keeper.DataRequest) (next replacement, err error) {
+	states, fromJSON := &e.kind.states, e.kind.fromJSON
+	older, isOlder := states.older[r.Version]
+	if isOlder {
+		fromJSON = older.fromJSON
+	} else if r.Version != 0 && r.Version != states.version {
+		return next, fmt.Errorf("the state has version %d, and the code has version %d: deploy the newer code first",
+			r.Version, states.version)
 	}
+	var state any
 	err = e.protect(func() (err error) {
-		state, err = e.kind.fromJSON(r.State)
+		state, err = fromJSON(compact(r.State)) // an export has no white space, so it would not survive one
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the state does not fit the kind %s: %w", e.kind.name, err)
+		return next, fmt.Errorf("the state does not fit the kind %s: %w", e.kind.name, err)
 	}
-	return state, nil
+	if next, err = e.fromValue(state); err != nil || !isOlder {
+		return next, err
+	}
+	next, err = e.fromRow(versioned(r.Version, next.kept.all))
+	next.fromJSON = true
+	return next, err
 }
 
 // fromValue encodes a state that was made of JSON.
@@ -185,10 +293,10 @@ func (e *entity) fromValue(state any) (next replacement, err error) {
 		b, err = encodeValue(state, codec.Stored)
 		return err
 	})
-	if err == nil && len(b) > maxState {
-		err = stateTooLarge(len(b), maxState)
+	if err == nil && len(b) > e.stateLimit() {
+		err = stateTooLarge(len(b), e.stateLimit())
 	}
-	return replacement{versioned(e.kind.states.version, b), state, image{b, b}, true}, err
+	return replacement{row: versioned(e.kind.states.version, b), state: state, kept: image{b, b}, fromJSON: true}, err
 }
 
 // fromRow decodes the value of a state's row.

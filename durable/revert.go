@@ -1,10 +1,12 @@
 package durable
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -16,19 +18,19 @@ type timeline []saved
 func (e *entity) timeline(present []byte) timeline {
 	now := saved{Sum: sumOf(present)}
 	if l := e.lineage; l != nil {
-		now.Release, now.Written = l.release, l.written
+		now.Release, now.Written, now.Origin = l.release, l.written, l.origin
 	}
 	return append(slices.Clone(e.savedStates()), now)
 }
 
-// at returns the index of the latest state that was written by a time, or -1. Without a history, the present
-// state may be of any time.
+// at returns the index of the latest state that is known to be written by a time, or -1. Without a history, the
+// present state may be of any time.
 func (t timeline) at(ms int64) int {
 	if t[len(t)-1].Written == 0 {
 		return -1
 	}
 	for i, s := range slices.Backward(t) {
-		if s.Written <= ms {
+		if s.Written != 0 && s.Written <= ms {
 			return i
 		}
 	}
@@ -42,7 +44,7 @@ func (t timeline) writtenBy(i int, release string) bool {
 	}
 	var writers []string
 	for _, s := range t[:i] {
-		if s.Sum == t[i].Sum && s.Release != keeper.ByRevert {
+		if s.value() == t[i].value() && s.Release != keeper.ByRevert {
 			writers = append(writers, s.Release)
 		}
 	}
@@ -58,7 +60,7 @@ func (t timeline) firstBy(release string) (first, other int) {
 		case own && first < 0:
 			first = i
 		case own, first < 0:
-		case first > 0 && s.Release == keeper.ByRevert && s.Sum == t[first-1].Sum:
+		case first > 0 && s.Release == keeper.ByRevert && s.value() == t[first-1].value():
 			first, other = -1, -1
 		default:
 			other = i
@@ -83,6 +85,25 @@ func (t timeline) choose(r keeper.DataRequest) (target, other int) {
 	return first - 1, other
 }
 
+// lostFrom returns when the target of a revert to a time was replaced, if that was before the time, and otherwise 0.
+// The writes from then on were not saved.
+func (t timeline) lostFrom(target int, r keeper.DataRequest) int64 {
+	if target < 0 || r.Number != 0 || r.Release != "" || t[target].Replaced > r.To {
+		return 0
+	}
+	return t[target].Replaced
+}
+
+// recreatedAfter reports whether the entity was deleted after a state, and then created again other than by a revert.
+func (t timeline) recreatedAfter(target int) bool {
+	for i := target + 1; i < len(t)-1; i++ {
+		if t[i].Sum == 0 && t[i+1].Release != keeper.ByRevert {
+			return t[len(t)-1].Sum != 0
+		}
+	}
+	return false
+}
+
 // revert puts a saved state. It never deletes the entity.
 func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
 	if len(e.kind.events) > 0 {
@@ -93,7 +114,7 @@ func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output)
 		return keeper.DataReply{}, err
 	}
 	t := e.timeline(present)
-	reply, err := e.revertIn(ctx, t, r, etagOf(present), out)
+	reply, err := e.revertIn(ctx, t, r, present, out)
 	for _, s := range t {
 		if (s.Sum != 0 || s.Release != "") && !slices.Contains(reply.Releases, s.Release) {
 			reply.Releases = append(reply.Releases, s.Release)
@@ -102,25 +123,30 @@ func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output)
 	return reply, err
 }
 
-func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest, etag string, out *output) (
+func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest, present []byte, out *output) (
 	keeper.DataReply, error,
 ) {
 	target, other := t.choose(r)
-	now := t[len(t)-1]
-	switch {
-	case target >= 0 && t[target].Sum == now.Sum, target < 0 && now.Sum == 0 && r.Number == 0:
-		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}, nil
+	now, lostFrom := t[len(t)-1], t.lostFrom(target, r)
+	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etagOf(present), LostFrom: lostFrom}
+	switch gap := e.gapIn(t, target, r); {
+	case gap != "":
+		reply := leftAlone(keeper.NoEarlierState, "%s", gap)
+		reply.HistoryGap = true
+		return reply, nil
+	case lostFrom != 0 && !r.Force:
+		return leftAlone(keeper.Conflict, "the state of that time was not saved: the latest before it is number %d, "+
+			"which lacks the writes from %s on; --force goes back to it", t[target].Number, timeText(lostFrom)), nil
+	case target >= 0 && t[target].value() == now.value(), target < 0 && now.Sum == 0 && r.Number == 0:
+		return unchanged, nil
 	case target < 0:
 		return leftAlone(keeper.NoEarlierState, "the history has no such state: the entity was created later, "+
 			"or the state has expired or was never saved"), nil
 	case t[target].Sum == 0:
 		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
-	case r.ETag != "" && r.ETag != cmp.Or(etag, keeper.NoState):
-		return leftAlone(keeper.Conflict, "the entity has changed: its etag is not %.40s", r.ETag), nil
-	case other >= 0 && !r.Force && t[other].Release == "":
-		return leftAlone(keeper.Conflict, "an unknown release has changed the entity since"), nil
-	case other >= 0 && !r.Force:
-		return leftAlone(keeper.Conflict, "release %q has changed the entity since", t[other].Release), nil
+	}
+	if why := e.conflictOfRevert(t, target, other, r, etagOf(present)); why != "" {
+		return leftAlone(keeper.Conflict, "%s", why), nil
 	}
 	row, err := e.host.Row(pastKey(t[target].Number))
 	if err != nil {
@@ -134,14 +160,68 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 		return keeper.DataReply{}, err
 	} else if err != nil {
 		return rejected("%s", err), nil
+	} else if bytes.Equal(next.row, present) {
+		return unchanged, nil
 	}
 	if !r.DryRun {
 		e.store(next, keeper.ByRevert, out)
+		if origin := t[target].value(); origin != sumOf(next.row) {
+			e.lineage.origin = origin
+		}
 	}
-	return keeper.DataReply{Outcome: keeper.Reverted, ETag: keeper.ETag(row), States: []keeper.PastState{
-		t[target].describe(),
-	}}, nil
+	return keeper.DataReply{
+		Outcome: keeper.Reverted, ETag: keeper.ETag(next.row), States: []keeper.PastState{t[target].describe()},
+		LostFrom: lostFrom,
+	}, nil
 }
+
+// gapIn returns why the history cannot say which state a request means, or "". The entity may then need a repair that
+// a revert cannot make.
+func (e *entity) gapIn(t timeline, target int, r keeper.DataRequest) string {
+	present := len(t) - 1
+	off := e.retention() == 0 && t[present].Written == 0
+	const whyOff = "the entity's owner keeps no history: set history in the [[type]] on every node"
+	switch {
+	case r.Number != 0:
+	case r.Release == "":
+		existed := millis(e.meta.Born) <= r.To && (off || e.lineage != nil)
+		switch {
+		case target < 0 && existed && off:
+			return whyOff
+		case target < 0 && existed, t.lostFrom(target, r) != 0 && t[target].Sum == 0:
+			return "the state of that time has expired, or was never saved"
+		}
+	case off:
+		return whyOff
+	case target == present && e.unsaved().has(r.Release), target < 0 && e.unsaved() != 0:
+		return "the release has written the entity, but the state before was not saved: the history was off, or the " +
+			"disk was full"
+	case target < 0 && (t[0].Sum == 0 || t[0].Number > 1):
+		return "the release has written the entity, but the state before has expired"
+	}
+	return ""
+}
+
+// conflictOfRevert returns what going back to a state would discard against the operator's intent, or "".
+func (e *entity) conflictOfRevert(t timeline, target, other int, r keeper.DataRequest, etag string) string {
+	switch {
+	case r.ETag != "" && r.ETag != cmp.Or(etag, keeper.NoState):
+		return fmt.Sprintf("the entity has changed: its etag is not %.40s", r.ETag)
+	case r.Force:
+	case other >= 0 && t[other].Release == "":
+		return "an unknown release has changed the entity since"
+	case other >= 0:
+		return fmt.Sprintf("release %q has changed the entity since", t[other].Release)
+	case r.Release != "" && e.unsaved().has(r.Release):
+		return "the release also wrote the entity while no history was kept; --force undoes only its later writes"
+	case r.Release == "" && r.ETag == "" && t.recreatedAfter(target):
+		return fmt.Sprintf("the entity was deleted and created again since; --if-match %s or --force overwrites it",
+			etag)
+	}
+	return ""
+}
+
+func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 
 func (s saved) describe() keeper.PastState {
 	return keeper.PastState{Number: s.Number, Release: s.Release, Written: s.Written, Replaced: s.Replaced}

@@ -81,8 +81,8 @@ func (b *servedBatch) record(w *work) error {
 			return errUnknownFields("the state")
 		}
 	}
-	if len(all) > contract.MaxState {
-		return tooLarge(w, "the state", len(all), contract.MaxState)
+	if most := max(contract.MaxState, len(b.stored), len(b.known)); len(all) > most { // it may always shrink
+		return tooLarge(w, "the state", len(all), most)
 	}
 	b.known, b.stored, b.changed = now, all, true
 	return nil

@@ -166,7 +166,7 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 	}
 	queueWork(t.on, o)
 	t.on.deleted, t.on.release = o.Delete, d.release
-	if t.on.fail(cmp.Or(checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
+	if t.on.fail(cmp.Or(e.checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
 		return reply, err
 	}
 	if d.state.JSON != nil && !o.Delete {
@@ -177,9 +177,11 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 }
 
 // checkDecision refuses what could never be stored or delivered.
-func checkDecision(w *work, d *decision) error {
-	if size := len(d.state.JSON); size > contract.MaxState && !d.outcome.Delete {
-		return tooLarge(w, "the state", size, contract.MaxState)
+func (e *entity) checkDecision(w *work, d *decision) error {
+	stored := e.serviceState()
+	most := contract.StateLimit(stored.Version, stored.JSON, d.state.Version)
+	if size := len(d.state.JSON); size > most && !d.outcome.Delete {
+		return tooLarge(w, "the state", size, most)
 	}
 	if err := checkAppends(w, d.outcome.Append); err != nil {
 		return err

@@ -15,7 +15,8 @@ import (
 //  2. The service answers its first turns, and returns only the state after the last of them.
 //  3. So the node must accept all of those outcomes or none. If it might refuse one, it discards the answer and runs
 //     the first request alone.
-//  4. It claims the requests that were answered, and handles each like a single one. The others stay in the mailbox.
+//  4. A history needs the state before a deletion, so there a deletion shares no call with earlier changes.
+//  5. It claims the requests that were answered, and handles each like a single one. The others stay in the mailbox.
 
 var _ keeper.Batcher = (*entity)(nil)
 
@@ -48,7 +49,7 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 		return false
 	}
 	spans := beginRequests(in, requests, turns) // those of turns that have to run again are never ended
-	answer, err := e.callService(in.Context, turns)
+	answer, err := e.callShared(in.Context, turns)
 	if err != nil {
 		if spans != nil {
 			endSpan(spans[0], err)
@@ -81,6 +82,23 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 	out.Reply, out.Err, out.Unbegun = replies[0].Reply, replies[0].Err, replies[0].Unbegun
 	w.replies = replies[1:]
 	return true
+}
+
+// callShared runs several turns in one call. An answer that ends with a deletion lacks the state before it. If the
+// history needs that state, the turns before the deletion run again without it.
+func (e *entity) callShared(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
+	for {
+		answer, err := e.callService(ctx, turns)
+		if err != nil {
+			return nil, err
+		}
+		last := len(answer.Turns) - 1
+		commits := slices.ContainsFunc(answer.Turns[:last], func(o contract.Outcome) bool { return o.Commits() })
+		if !answer.Turns[last].Delete || !commits || e.retention() == 0 {
+			return answer, nil
+		}
+		turns = turns[:last]
+	}
 }
 
 // plan returns the turns of the first requests.
@@ -128,7 +146,7 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 	for i := range decisions {
 		o := decisions[i].outcome
 		// The rows of cancelled effects are not counted.
-		if checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 {
+		if e.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 {
 			return false
 		}
 		if other += 2*perRow + len(o.Reply); o.Refused != nil {

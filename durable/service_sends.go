@@ -28,7 +28,7 @@ func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output)
 		return false
 	}
 	spans := beginSends(in, arrivals, turns)
-	answer, err := e.callService(in.Context, turns)
+	answer, err := e.callShared(in.Context, turns)
 	if err != nil {
 		out.Reply = framed(receipt{Failure: errorText(err)})
 		return true

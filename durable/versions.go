@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // chain leads from each older version of something that is kept to the present one.
@@ -20,6 +21,7 @@ type chain struct {
 type upgrade struct {
 	from, to reflect.Type
 	do       func([]byte) ([]byte, error)
+	fromJSON func([]byte) (old any, err error)
 }
 
 // From says how a state of an older version becomes one of the next version. What Old does not have is forgotten.
@@ -43,6 +45,10 @@ func add[Old, Next any](c *chain, version int, do func(Old) Next) error {
 	c.older[version] = upgrade{
 		from: reflect.TypeFor[Old](),
 		to:   reflect.TypeFor[Next](),
+		fromJSON: func(text []byte) (any, error) {
+			old, err := jsonvalue.Decode[Old](text)
+			return &old, err
+		},
 		do: func(b []byte) ([]byte, error) {
 			old, _, err := read[Old](b)
 			if err != nil {

@@ -166,8 +166,13 @@ func TestHistoryOverTime(t *testing.T) {
 		requireKind(t, problem.Conflict, err)
 		_, err = revert(spec.RevertRequest{Number: 1, IfMatch: "0"})
 		requireKind(t, problem.Conflict, err)
-		v, err := revert(spec.RevertRequest{To: times[2].Format(time.RFC3339Nano)})
+		_, err = revert(spec.RevertRequest{To: times[2].Format(time.RFC3339Nano)})
+		requireKind(t, problem.Conflict, err)
+		v, err := revert(spec.RevertRequest{To: times[2].Format(time.RFC3339Nano), Force: true})
 		require.NoError(t, err)
+		lost, err := time.Parse(time.RFC3339, v.LostFrom)
+		require.NoError(t, err)
+		assert.WithinRange(t, lost, times[0], times[1])
 		written, err := time.Parse(time.RFC3339, v.Written)
 		require.NoError(t, err)
 		assert.WithinRange(t, written, began, times[0])
@@ -188,7 +193,8 @@ func TestPutAndRevertOnlyWithoutState(t *testing.T) {
 		d := newDesk(t).keepHistory(time.Hour, 3).open("a")
 		for _, typ := range []sharding.TypeName{"ticket", "gauge"} {
 			put := func(state string) (spec.ChangeView, error) {
-				return d.put(spec.PutRequest{Type: typ, ID: "x", IfMatch: "none"}, state)
+				version := map[sharding.TypeName]int{"ticket": 2}[typ]
+				return d.put(spec.PutRequest{Type: typ, ID: "x", IfMatch: "none", Version: version}, state)
 			}
 			revert := func() (spec.ChangeView, error) {
 				r := spec.RevertRequest{Type: typ, ID: "x", Number: 1, IfMatch: "none"}

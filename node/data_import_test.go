@@ -48,7 +48,7 @@ func (d *desk) load(r spec.ImportRequest, lines string) [5]int {
 
 func numberedLines(from, to int) (text string) {
 	for i := from; i < to; i++ {
-		text += fmt.Sprintf(`{"id":%d,"state":%[1]d}`+"\n", i)
+		text += fmt.Sprintf(`{"id":%d,"version":2,"state":%[1]d}`+"\n", i)
 	}
 	return text
 }
@@ -76,7 +76,7 @@ func TestPut(t *testing.T) {
 		requireKind(t, problem.EntityError, err)
 		_, err = d.put(spec.PutRequest{Type: "ticket", ID: "t"}, `"`+strings.Repeat("x", 1<<20)+`"`)
 		requireKind(t, problem.EntityError, err)
-		_, err = d.put(spec.PutRequest{Type: "ticket", ID: "t", DryRun: true}, state)
+		_, err = d.put(spec.PutRequest{Type: "ticket", ID: "t", Version: 2, DryRun: true}, state)
 		require.NoError(t, err)
 		require.Equal(t, before, d.inspect("ticket", "t"))
 
@@ -119,6 +119,8 @@ func TestImport(t *testing.T) {
 		assert.Equal(t, [5]int{0, 0, 1, 1}, d.load(archive, text), "the etag is outdated")
 		assert.Equal(t, [5]int{0, 1, 1}, d.load(spec.ImportRequest{Type: "archive", Overwrite: true}, text))
 
+		assert.Equal(t, [5]int{4: 1}, d.load(archive, `{"id":1,"state":1}`), "it may have version 1 or 2")
+		archive.Version = 2
 		v, err := d.api().Import(t.Context(), archive, strings.NewReader(
 			"\ufeff\r\n{\"id\":1,\"state\":1}\r\n{\"id\"\r\n{\"id\":1,\"state\":2}\r\n{\"id\":2,\"state\":2}"))
 		require.NoError(t, err)

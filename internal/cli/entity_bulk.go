@@ -26,6 +26,9 @@ func changeLine(v spec.ChangeView, dryRun bool) string {
 	} else if v.Detail != "" {
 		line += ": " + v.Detail
 	}
+	if v.LostFrom != "" {
+		line += "; that state lacks the writes from " + v.LostFrom + " on"
+	}
 	return line
 }
 
@@ -36,6 +39,7 @@ type bulkRun struct {
 	dryRun, asJSON bool
 	meter          *meter
 	examined       int
+	gaps           int // entities whose history lacks the state that a revert needs
 	outcomes       map[keeper.Outcome]int
 }
 
@@ -61,6 +65,9 @@ func (b *bulkRun) pages(do func(after string) (spec.ChangesView, error)) error {
 		for _, v := range page.Entities {
 			b.meter.show.End()
 			b.outcomes[keeper.Outcome(v.Outcome)]++
+			if v.HistoryGap {
+				b.gaps++
+			}
 			if err := b.print(v, changeLine(v, b.dryRun)); err != nil {
 				return err
 			}

@@ -34,12 +34,18 @@ are listed, the other lines are imported, and the exit code is 1. Requires the a
 		Example: "  drover entity import ticket tickets.jsonl --dry-run",
 		Args:    command.Wants("TYPE", "FILE"),
 	}
-	overwrite := cmd.Flags().Bool("overwrite", false, "replace states that differ")
+	var r spec.ImportRequest
+	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace states that differ")
+	cmd.Flags().IntVar(&r.Version, "version", 0, "version of the states whose lines name none")
 	dryRun, asJSON := dryRunFlag(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if args[0] == "" {
 			return errNoTypeName
 		}
+		if cmd.Flags().Changed("version") && r.Version < 1 {
+			return command.UsageOf(cmd)("--version must be at least 1")
+		}
+		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
 		in := cmd.InOrStdin()
 		if args[1] != standardStream {
 			f, err := os.Open(args[1])
@@ -53,8 +59,7 @@ are listed, the other lines are imported, and the exit code is 1. Requires the a
 		defer stop()
 		im := &fileImport{
 			cmd: cmd, client: c, meter: newMeter(cmd), asJSON: *asJSON,
-			request: spec.ImportRequest{Type: sharding.TypeName(args[0]), Overwrite: *overwrite, DryRun: *dryRun},
-			total:   spec.ImportView{Failures: []spec.LineView{}},
+			request: r, total: spec.ImportView{Failures: []spec.LineView{}},
 		}
 		err := im.run(ctx, interruptible(ctx, in))
 		if im.meter.show.End(); err != nil && ctx.Err() != nil {

@@ -46,7 +46,7 @@ No handler checks the state of a service. Requires the admin token.`,
 	}
 	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
 	ifMatch := ifMatchFlag(cmd)
-	version := cmd.Flags().Int("version", 0, "version of the state (default: that of the code)")
+	version := cmd.Flags().Int("version", 0, "version of the state; needed if the code reads more than one")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if cmd.Flags().Changed("if-match") && *ifMatch == "" {
 			return errEmptyIfMatch

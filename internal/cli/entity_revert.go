@@ -40,10 +40,11 @@ release first, or it will write again. Sends, effects, alarms and log entries ar
 --written-by discards all of the release's writes, correct ones too. To keep those, repair only the
 damaged fields: see drover entity export --written-by.
 
-An entity is listed and left alone if it has no earlier state, or with --written-by, if another
-release has changed it since. The latter is a conflict, and the exit code is 1. Repeating the command
-resumes it. --written-by drover:revert undoes every revert that is still in the history. Requires the
-admin token.`,
+An entity is listed and left alone if it has no earlier state, or if it is a conflict: another release
+has changed it since --written-by, the state of the time --to was not saved, or it was deleted and
+created again. A conflict or a gap in the history makes the exit code 1. Repeating the command resumes
+it. --written-by drover:revert undoes every revert that is still in the history. Requires the admin
+token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
   drover entity revert ticket t1 --to 2026-03-01T14:30:00Z
   drover entity revert ticket deleted-1 --number 3 --if-match none`,
@@ -51,10 +52,10 @@ admin token.`,
 	}
 	var r spec.RevertAllRequest
 	cmd.Flags().StringVar(&r.WrittenBy, "written-by", "", "go back to the state before this `release` first wrote")
-	cmd.Flags().StringVar(&r.To, "to", "", "go back to the latest saved state written by this `time`, in RFC 3339")
+	cmd.Flags().StringVar(&r.To, "to", "", "go back to the state of this `time`, in RFC 3339")
 	number := cmd.Flags().Uint64("number", 0, "with ID: go back to the state with this `number` in entity history")
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
-	cmd.Flags().BoolVar(&r.Force, "force", false, "with --written-by: also discard later writes of other releases")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "revert despite a conflict, and discard the writes that it names")
 	flags, dryRun, ifMatch := addEntityFlags(cmd), dryRunFlag(cmd), ifMatchFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
@@ -104,7 +105,7 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 		}
 		return v.ChangesView, err
 	})
-	if err == nil && r.WrittenBy != "" && !releases[contract.ShortDigest(r.WrittenBy)] {
+	if err == nil && run.gaps == 0 && r.WrittenBy != "" && !releases[contract.ShortDigest(r.WrittenBy)] {
 		err = unknownRelease(r, releases)
 	}
 	if err != nil {
@@ -112,11 +113,22 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 	}
 	err = run.finish(revertNotes(r),
 		keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected)
-	if n := run.outcomes[keeper.Conflict]; err == nil && n > 0 {
-		return command.WithHint(fmt.Errorf("the revert is incomplete: it leaves %s", command.Counted(n, "conflict")),
-			"repair them with "+repairSteps(r)+"; or discard their later writes with --force")
+	switch conflicts := run.outcomes[keeper.Conflict]; {
+	case err != nil:
+		return err
+	case conflicts > 0:
+		hint := "repair them with " + repairSteps(r) + "; or discard their later writes with --force"
+		if r.WrittenBy == "" {
+			hint = "pick their states with drover entity history and --number; or accept the listed losses with --force"
+		}
+		return command.WithHint(
+			fmt.Errorf("the revert is incomplete: it leaves %s", command.Counted(conflicts, "conflict")), hint)
+	case run.gaps > 0:
+		return command.WithHint(
+			fmt.Errorf("the revert is incomplete: the history lacks %s", command.Counted(run.gaps, "state")),
+			"repair the listed entities from a backup, with drover entity export --from and drover entity import")
 	}
-	return err
+	return nil
 }
 
 // unknownRelease is the error for a release that no entity knows of.

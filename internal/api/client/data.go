@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
@@ -86,6 +87,9 @@ func (c *Client) Import(ctx context.Context, r spec.ImportRequest, lines io.Read
 	}
 	if r.DryRun {
 		query.Set("dry_run", "1")
+	}
+	if r.Version != 0 {
+		query.Set("version", strconv.Itoa(r.Version))
 	}
 	v, err := fetch[spec.ImportView](ctx, c, request{
 		method: http.MethodPost, path: "/cluster/data/" + spec.Segment(string(r.Type)) + "/import", query: query,

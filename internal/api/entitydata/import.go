@@ -1,6 +1,7 @@
 package entitydata
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,8 @@ func (im *importer) taskOf(line savedtext.Line) (*task, error) {
 	}
 	r := keeper.DataRequest{
 		Op: keeper.Import, DryRun: im.request.DryRun, Force: im.request.Overwrite,
-		Version: l.Version, State: l.State, Stored: l.Stored, ETag: fmt.Sprintf("%.40s", l.ETag),
+		Version: cmp.Or(l.Version, im.request.Version), State: l.State, Stored: l.Stored,
+		ETag: fmt.Sprintf("%.40s", l.ETag),
 	}
 	if l.State != nil && l.Stored != nil && len(l.State)+len(l.Stored) > maxState {
 		r.State, r.StateHash = nil, jsonscan.Hash(l.State)

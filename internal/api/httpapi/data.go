@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
@@ -54,6 +55,7 @@ var dataRoutes = []route{
 		summary: "Load states from JSON Lines. Equal states are skipped, so repeating the request resumes it",
 		query: []param{
 			{Name: "overwrite", Doc: "1 replaces states that differ", OneOf: []string{"0", "1"}},
+			{Name: "version", Doc: "the version of the states whose lines name none"},
 			{Name: "dry_run", Doc: "1 reports the outcomes, and changes nothing", OneOf: []string{"0", "1"}},
 		},
 		body:     []media{{spec.JSONLines, nil, "lines as an export has them, of any number"}},
@@ -86,6 +88,16 @@ func (s *Server) importStates(c *call) error {
 	r := spec.ImportRequest{
 		Type:      sharding.TypeName(c.params[0]),
 		Overwrite: c.query.Get("overwrite") == "1", DryRun: c.query.Get("dry_run") == "1",
+	}
+	if text := c.query.Get("version"); text != "" {
+		version, err := strconv.ParseInt(text, 10, 31)
+		if err != nil || version < 1 {
+			return &problem.Error{
+				Kind:   problem.BadRequest,
+				Detail: "parameter version is " + problem.Quote(text) + ": want a whole number from 1",
+			}
+		}
+		r.Version = int(version)
 	}
 	b := s.bulkOf(c)
 	view, err := s.data.Import(c.r.Context(), r, b)

@@ -31,7 +31,7 @@ var PutState = declare[PutRequest, ChangeView](Route{
 	Summary: "Replace the state of a durable entity. Its alarms, pending work and log stay",
 	Query:   []Param{dryRun},
 	Body: &Body{
-		Doc: "the state; its version, by default that of the code; and the etag that the present state must have, " +
+		Doc: "the state; its version, unless there can be only one; and the etag that the present state must have, " +
 			"or none if the entity must have no state",
 		Name: "a put", Hint: `send {"state":STATE}, optionally with "version" and "ifMatch"`, Max: 5 << 20,
 	},
@@ -71,6 +71,10 @@ type ChangeView struct {
 	// Written and Release describe the state that a revert has used.
 	Written string `json:"written,omitempty"`
 	Release string `json:"release,omitempty"`
+	// LostFrom is set if a forced revert to a time has used an older state. It is the time of the first lost write.
+	LostFrom string `json:"lostFrom,omitempty"`
+	// HistoryGap is set with no-earlier-state if there may have been such a state, but the history lacks it.
+	HistoryGap bool `json:"historyGap,omitempty"`
 }
 
 // Shown is EntityName.Shown.
@@ -80,6 +84,7 @@ func (v ChangeView) Shown() string { return EntityName{ID: v.ID, EscapedID: v.Es
 type ImportRequest struct {
 	Type              sharding.TypeName
 	Overwrite, DryRun bool
+	Version           int // of the lines that name none; 0: not given
 }
 
 // MaxImportFailures is the most lines that an ImportView lists.

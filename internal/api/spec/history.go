@@ -44,11 +44,15 @@ var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 const pageTimeout = 5 * time.Minute
 
 var (
-	writtenBy   = Param{Name: "written_by", Doc: "a release: chooses the state before its first write"}
-	revertTo    = Param{Name: "to", Doc: "a time in RFC 3339: chooses the latest saved state that was written by then"}
-	forceRevert = Param{Name: "force", Doc: "1 also discards later writes of other releases", OneOf: zeroOrOne}
-	idPrefix    = Param{Name: "prefix", Doc: "only ids that begin with it"}
-	afterPage   = Param{Name: "after", Doc: "the value of next from the previous page"}
+	writtenBy = Param{Name: "written_by", Doc: "a release: chooses the state before its first write"}
+	revertTo  = Param{Name: "to", Doc: "a time in RFC 3339: chooses the state of that time, if it was saved"}
+	idPrefix  = Param{Name: "prefix", Doc: "only ids that begin with it"}
+	afterPage = Param{Name: "after", Doc: "the value of next from the previous page"}
+
+	forceRevert = Param{
+		Name: "force", OneOf: zeroOrOne,
+		Doc: "1 also discards later writes of other releases, a recreated entity, and with to, unsaved earlier writes",
+	}
 )
 
 // HistoryRequest selects a page of an entity's history.

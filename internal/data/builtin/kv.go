@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -22,6 +23,9 @@ type KVState struct {
 	Version uint64
 	Doc     Document
 }
+
+// Revision implements keeper.Revised.
+func (s *KVState) Revision() *keeper.Revision { return (*keeper.Revision)(&s.Version) }
 
 // KVReply answers every command of a kv: with the document after it, or with the version that there is instead of the
 // one that was expected.

@@ -36,7 +36,7 @@ type DataRequest struct {
 	Force  bool   `cbor:"2,keyasint,omitempty"`
 	ETag   string `cbor:"3,keyasint,omitempty"`
 
-	Version int    `cbor:"4,keyasint,omitempty"` // of State; 0: that of the code
+	Version int    `cbor:"4,keyasint,omitempty"` // of State; 0: not given
 	State   []byte `cbor:"5,keyasint,omitempty"` // valid JSON
 	// Stored is the value of a state's row. It is written as it is, unless State is not its JSON form.
 	Stored []byte `cbor:"6,keyasint,omitempty"`
@@ -82,6 +82,11 @@ type DataReply struct {
 
 	More bool   `cbor:"7,keyasint,omitempty"` // Purge needs another step
 	From []byte `cbor:"8,keyasint,omitempty"`
+
+	// LostFrom is the time of the first write before DataRequest.To that a forced Revert has discarded, or 0.
+	LostFrom int64 `cbor:"9,keyasint,omitempty"`
+	// HistoryGap is set with NoEarlierState if the state may have existed, but the history lacks it.
+	HistoryGap bool `cbor:"10,keyasint,omitempty"`
 }
 
 // EncodeData encodes a request or a reply as a payload.
@@ -108,6 +113,12 @@ func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
 	}
 	return v, nil
 }
+
+// Revision is a counter in a state that callers compare, to detect changes. It must never repeat.
+type Revision uint64
+
+// Revised is a state with a Revision. A put, an import and a revert raise it above every earlier one.
+type Revised interface{ Revision() *Revision }
 
 // DataHost is the Host of a node.
 type DataHost interface {

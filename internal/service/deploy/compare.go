@@ -21,7 +21,8 @@ type mismatch struct {
 // compare has an element for each turn that both have answered: nil if the outcomes are equal.
 //
 // A result has only the state after its last turn, so a difference there counts for the last turn that could have
-// written it. States are compared only if both results end with the same turn and have the same version.
+// written it. States are compared only if both results end with the same turn and have the same version. A state
+// that only the shadow takes above the size limit is a difference in any version.
 func compare(e *contract.Entity, active, shadow *contract.Result, reads []string) []*mismatch {
 	out := make([]*mismatch, min(len(active.Turns), len(shadow.Turns)))
 	writer := len(out) - 1
@@ -36,6 +37,13 @@ func compare(e *contract.Entity, active, shadow *contract.Result, reads []string
 	shadowVersion, shadowState := stateAfter(e, shadow)
 	sameVersion := activeVersion == shadowVersion || activeState == nil || shadowState == nil
 	deleted := active.Turns[len(out)-1].Delete
+	tooLarge := len(shadow.State) > max(contract.MaxState, len(activeState)) && !shadow.Turns[len(out)-1].Delete
+	if tooLarge && out[writer] == nil {
+		out[writer] = &mismatch{
+			"size of the state", fmt.Sprint(len(activeState), " bytes"),
+			fmt.Sprint(len(shadow.State), " bytes, above the limit of ", contract.MaxState),
+		}
+	}
 	if len(active.Turns) == len(shadow.Turns) && sameVersion && !deleted && out[writer] == nil {
 		out[writer] = compareJSON("state", activeState, shadowState)
 	}

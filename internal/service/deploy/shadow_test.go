@@ -152,3 +152,15 @@ func TestShadowKeepsToItsShare(t *testing.T) {
 		assert.InDelta(t, 0.06, float64(counts.Compared)*cost.Seconds()/10, 0.005, "a twentieth, and the burst")
 	})
 }
+
+// States of different versions cannot be compared, but their sizes can.
+func TestUpgradeAboveTheSizeLimitIsADifference(t *testing.T) {
+	sized := func(version, size int) *contract.Result {
+		state := `"` + strings.Repeat("x", size-2) + `"`
+		return result(t, fmt.Sprintf(`{"version":%d,"state":%s,"turns":[{"reply":null}]}`, version, state))
+	}
+	const most = contract.MaxState
+	assert.Nil(t, compare(entity("add"), sized(1, 10), sized(2, most), nil)[0])
+	assert.NotNil(t, compare(entity("add"), sized(1, 10), sized(2, most+1), nil)[0])
+	assert.Nil(t, compare(entity("add"), sized(1, most+1), sized(2, most+1), nil)[0])
+}

@@ -224,7 +224,7 @@ func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract
 	}
 	results, err := service.Turns(ctx, at.Type, r.request(t))
 	if err == nil {
-		err = service.checkResult(&t, results[0])
+		err = service.checkResult(&t, e.state, results[0])
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r, err)
@@ -241,12 +241,12 @@ func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract
 }
 
 // checkResult finds results of a single turn that are well-formed but wrong.
-func (s *Service) checkResult(t *contract.Turn, r *contract.Result) error {
+func (s *Service) checkResult(t *contract.Turn, before State, r *contract.Result) error {
 	switch o := &r.Turns[0]; {
 	case r.State != nil && r.Version != s.Description.Version:
 		return fmt.Errorf("the state has version %d, and the service describes version %d: return that version",
 			r.Version, s.Description.Version)
-	case len(r.State) > contract.MaxState:
+	case len(r.State) > contract.StateLimit(before.Version, before.JSON, r.Version):
 		return fmt.Errorf("the state has %d bytes, and a node keeps at most 1 MiB: keep less", len(r.State))
 	case r.State != nil && !o.Commits():
 		return errors.New("the turn was not kept, but has returned a state: undo its changes")

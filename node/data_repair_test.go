@@ -1,0 +1,66 @@
+//go:build unix
+
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	stored "github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+)
+
+// No repair lets the version of a kv repeat, and each stores the document as it is written.
+func TestRepairsOfAKV(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.configure = func(c *Config) {
+			c.Types = []Type{c.Types[0], c.Types[2]}
+			c.Types[1].Name, c.Types[1].Entity, c.Types[1].History = "kv", "kv", time.Hour
+		}
+		const doc = `{"z":"<&>\u00e4\/` + "\u2028" + `","n":9007199254740993,"a":1.0}`
+		has := func(version int, doc string) {
+			t.Helper()
+			assert.Equal(t, fmt.Sprintf(`{"version":%d,"doc":%s}`, version, doc), d.ask("kv", "k", "get", "true"))
+		}
+		revert := func(r spec.RevertRequest) string {
+			r.Type, r.ID = "kv", "k"
+			v, err := client.Call(t.Context(), d.api(), spec.Revert, r)
+			require.NoError(t, err)
+			return v.Outcome
+		}
+		d.open("a").ask("kv", "k", "put", `"first"`)
+		d.ask("kv", "k", "put", `"second"`)
+		for _, outcome := range []string{"replaced", "unchanged"} {
+			v, err := d.put(spec.PutRequest{Type: "kv", ID: "k"}, `{"Version":2,"Doc":`+doc+`}`)
+			require.NoError(t, err)
+			assert.Equal(t, outcome, v.Outcome)
+			assert.Equal(t, d.inspect("kv", "k").ETag, v.ETag)
+			has(3, doc)
+		}
+
+		respelt := strings.Replace(string(d.export(spec.ExportRequest{Type: "kv"})), `"a":1.0`, `"a": 1`, 1)
+		assert.Equal(t, [5]int{1: 1}, d.load(spec.ImportRequest{Type: "kv"}, respelt))
+		assert.Equal(t, [5]int{2: 1}, d.load(spec.ImportRequest{Type: "kv"}, respelt))
+		has(4, strings.Replace(doc, "1.0", "1", 1))
+
+		assert.Equal(t, "reverted", revert(spec.RevertRequest{WrittenBy: stored.ByImport}))
+		has(5, doc)
+		d.ask("kv", "k", "put", `"later"`)
+		assert.Equal(t, "unchanged", revert(spec.RevertRequest{WrittenBy: stored.ByImport}))
+
+		_, err := client.Call(t.Context(), d.api(), spec.DeleteEntity,
+			spec.DeleteRequest{Type: "kv", ID: "k", AcceptDataLoss: true})
+		require.NoError(t, err)
+		bubble.Sleep(time.Second)
+		assert.Equal(t, "reverted", revert(spec.RevertRequest{Number: 1}))
+		has(7, `"first"`)
+	})
+}
