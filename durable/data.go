@@ -27,6 +27,8 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		reply = rejected("%s", unreadable(in.Context, e.damage.err))
 	case r.Op == keeper.Put, r.Op == keeper.Import:
 		reply, err = e.put(in.Context, r, out)
+	case r.Op == keeper.ImportParts:
+		reply, err = e.importParts(in.Context, r, out)
 	case r.Op == keeper.History:
 		reply, err = e.listPast(r.Number)
 	case r.Op == keeper.Revert:

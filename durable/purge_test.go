@@ -150,6 +150,10 @@ func FuzzDataRequest(f *testing.F) {
 	for _, request := range []keeper.DataRequest{
 		{Op: keeper.Put, State: []byte(`{"N":1}`)}, {Op: keeper.Import, Stored: []byte{1, 0xa0}, Force: true},
 		{Op: keeper.Revert, Number: 1}, {Op: keeper.History, Number: 2}, {Op: keeper.Purge, From: []byte("m")},
+		{
+			Op: keeper.ImportParts, Force: true, Log: [][]byte{[]byte("1")}, LogStart: 5, LogTrimmed: true,
+			Alarms: []keeper.Alarm{{Name: "add", Message: []byte("1")}},
+		},
 	} {
 		f.Add(keeper.EncodeData(keeper.FormatData, request)[1:])
 	}

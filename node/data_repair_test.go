@@ -3,7 +3,9 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/data/export"
 	stored "github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
@@ -62,5 +65,51 @@ func TestRepairsOfAKV(t *testing.T) {
 		bubble.Sleep(time.Second)
 		assert.Equal(t, "reverted", revert(spec.RevertRequest{Number: 1}))
 		has(7, `"first"`)
+	})
+}
+
+// An entity moves to another type with its alarms and its log. What is not asked for is counted.
+func TestExportAndImportOfAlarmsAndLogs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.configure = func(c *Config) { c.Types = c.Types[:2] }
+		d.open("a").ask("ticket", "t", "write", "1")
+		d.ask("ticket", "t", "arm", "9007199254740993")
+		d.ask("ticket", "only-alarm", "arm", "null")
+		for _, size := range []int{600 << 10, 600 << 10, 1} { // more than one line
+			d.ask("ticket", "t", "append", `"`+strings.Repeat("x", size)+`"`)
+		}
+		var entries []string // more than one step
+		for i := range 2500 {
+			entries = append(entries, fmt.Sprintf(`{"position":%d,"value":"<%[1]d>","first":%t}`, 7+i, i == 0))
+		}
+		d.load(spec.ImportRequest{Type: "ticket", Log: true},
+			`{"id":"trimmed","version":2,"state":1,"log":[`+strings.Join(entries, ",")+`]}`)
+
+		_, left := export.CutSummary(d.export(spec.ExportRequest{Type: "ticket", Summary: true}))
+		assert.Equal(t, &export.LeftBehind{Alarms: 2, LogEntries: 2503}, left)
+		text, left := export.CutSummary(
+			d.export(spec.ExportRequest{Type: "ticket", Log: true, Alarms: true, Summary: true}))
+		assert.Equal(t, &export.LeftBehind{}, left)
+
+		load := func(r spec.ImportRequest) [5]int {
+			r.Type = "archive"
+			v, err := d.api().Import(t.Context(), r, bytes.NewReader(text))
+			require.NoError(t, err)
+			require.Empty(t, v.Failures)
+			return [5]int{v.Created, v.LogEntries, v.Alarms, v.IgnoredLogEntries, v.IgnoredAlarms}
+		}
+		assert.Equal(t, [5]int{2, 0, 0, 2503, 2}, load(spec.ImportRequest{DryRun: true}))
+		assert.Equal(t, [5]int{2, 2503, 2}, load(spec.ImportRequest{Log: true, Alarms: true, DryRun: true}))
+		assert.Equal(t, [5]int{2, 2503, 2}, load(spec.ImportRequest{Log: true, Alarms: true}))
+		assert.Equal(t, [5]int{}, load(spec.ImportRequest{Log: true, Alarms: true}))
+		moved := d.export(spec.ExportRequest{Type: "archive", Log: true, Alarms: true})
+		assert.True(t, slices.Equal(slices.Sorted(strings.Lines(string(text))),
+			slices.Sorted(strings.Lines(string(moved)))))
+
+		turns := d.turns.Load()
+		d.load(spec.ImportRequest{Type: "archive", Alarms: true}, fmt.Sprintf(
+			`{"id":"soon","alarms":[{"name":"ring","at":%q}]}`, time.Now().Add(5*time.Second).Format(time.RFC3339)))
+		require.Eventually(t, func() bool { return d.turns.Load() == turns+1 }, patience, poll)
 	})
 }

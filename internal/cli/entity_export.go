@@ -23,6 +23,9 @@ func newExportCommand() *cobra.Command {
 		Long: `Write the states of a type to standard output, one JSON line per entity, as of one point in time.
 Writes to the type pause briefly, as for a backup. No service is called.
 
+Logs and alarms are exported on request, and pending Sends and effects never. The summary counts what
+stays behind.
+
 With --written-by, a line also has "before": the state before that release's first write, if the
 history has it. Copy the damaged fields from there, and import the result.
 
@@ -35,17 +38,21 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	prefix := cmd.Flags().String("prefix", "", "only entities whose ID begins with this `text`")
 	withLog := cmd.Flags().Bool("log", false, "add the entries of each entity's log")
+	withAlarms := cmd.Flags().Bool("alarms", false, "add each entity's alarms")
 	writtenBy := cmd.Flags().String("written-by", "", "only entities that this `release` has written")
 	from := cmd.Flags().String("from", "", "read this `backup` instead of a cluster: any that cluster restore takes")
 	source := backupSourceFlags(cmd)
 	addEscapedFlag(cmd)
 	asJSON := cmd.Flags().Bool("json", false, "print the summary on standard error as JSON")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-		r := spec.ExportRequest{Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog, WrittenBy: *writtenBy}
+		r := spec.ExportRequest{
+			Type: sharding.TypeName(args[0]), Prefix: *prefix, Log: *withLog, Alarms: *withAlarms,
+			WrittenBy: *writtenBy, Summary: *writtenBy == "",
+		}
 		if r.Type == "" {
 			return errNoTypeName
-		} else if cmd.Flags().Changed("written-by") && (r.WrittenBy == "" || r.Log) {
-			return command.UsageOf(cmd)("--written-by is empty, or is given with --log")
+		} else if cmd.Flags().Changed("written-by") && (r.WrittenBy == "" || r.Log || r.Alarms) {
+			return command.UsageOf(cmd)("--written-by is empty, or is given with --log or --alarms")
 		}
 		if cmd.Flags().Changed("from") { // no cluster can say which IDs exist
 			r.Prefix, err = decodeID(cmd, "prefix", args[0], r.Prefix, func(string) (bool, error) { return false, nil })
@@ -62,7 +69,7 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 		if cmd.Flags().Changed("from") {
 			err = exportBackup(cmd, source, *from, r, out)
 		} else {
-			err = c.Export(cmd.Context(), r, out)
+			err = exportCluster(cmd, c, r, out)
 		}
 		out.meter.show.End()
 		if err != nil && out.Bytes > 0 {
@@ -75,6 +82,17 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 }
 
 var errNoTypeName = command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
+
+// exportCluster exports from a node. One of an older release refuses the summary, and then exports without it.
+func exportCluster(cmd *cobra.Command, c *client.Client, r spec.ExportRequest, out *exportWriter) error {
+	err := c.Export(cmd.Context(), r, out)
+	p, refused := errors.AsType[*client.Error](err)
+	if !refused || p.Kind() != problem.BadRequest || !r.Summary || out.Bytes > 0 {
+		return err
+	}
+	r.Summary, out.uncounted = false, true
+	return c.Export(cmd.Context(), r, out)
+}
 
 // exportBackup exports from standard input, or from any location that a restore takes.
 func exportBackup(
@@ -96,7 +114,9 @@ func exportBackup(
 			}
 		}
 	}
-	err = export.Write(out, in, export.Options{Type: r.Type, Prefix: r.Prefix, Log: r.Log, WrittenBy: r.WrittenBy})
+	err = export.Write(out, in, export.Options{
+		Type: r.Type, Prefix: r.Prefix, Log: r.Log, Alarms: r.Alarms, Summary: r.Summary, WrittenBy: r.WrittenBy,
+	})
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return command.WithHint(errors.New(p.Detail), p.Hint)
 	} else if err != nil && !out.failed {
@@ -111,33 +131,70 @@ type exportWriter struct {
 	to     io.Writer
 	meter  *meter
 	failed bool
+
+	left      *export.LeftBehind // nil: not known
+	uncounted bool               // the node is too old to count it
 }
 
-func (w *exportWriter) Write(lines []byte) (int, error) {
+func (w *exportWriter) Write(text []byte) (int, error) {
+	lines, left := export.CutSummary(text)
+	if left != nil {
+		w.left = left
+	}
 	n, err := w.to.Write(lines)
 	if w.Add(lines); err != nil {
 		w.failed = true
 		return n, command.WithHint(err, "make room for the output, or write it elsewhere, then export again")
 	}
 	w.meter.at(func() string { return "exporting: " + w.String() })
-	return n, nil
+	return len(text), nil
 }
 
 func (w *exportWriter) String() string {
 	return command.Counted(w.States, "state") + ", " + command.ByteSize(w.Bytes)
 }
 
+// leftBehind returns a line for each part of the entities that the export lacks.
+func (w *exportWriter) leftBehind() (text string) {
+	if w.uncounted {
+		return "the node runs an older release, and does not count the alarms, logs and pending work that stay behind\n"
+	} else if w.left == nil {
+		return ""
+	}
+	if n := w.left.Alarms; n > 0 {
+		text += "not exported: " + command.Counted(n, "alarm") + "; add --alarms\n"
+	}
+	if n := w.left.LogEntries; n > 0 {
+		text += "not exported: " + logEntries(n) + "; add --log\n"
+	}
+	if n := w.left.Pending; n > 0 {
+		text += fmt.Sprintf("not exported: pending Sends and effects: %d; they finish only in this type\n", n)
+	}
+	return text
+}
+
+func logEntries(n int) string {
+	if n == 1 {
+		return "1 log entry"
+	}
+	return fmt.Sprint(n, " log entries")
+}
+
 func (w *exportWriter) summarize(to io.Writer, asJSON bool) (err error) {
 	if asJSON {
-		err = command.WriteJSON(to, map[string]any{"states": w.States, "unreadable": w.Unreadable, "bytes": w.Bytes})
+		summary := map[string]any{"states": w.States, "unreadable": w.Unreadable, "bytes": w.Bytes}
+		if w.left != nil {
+			summary["leftBehind"] = w.left
+		}
+		err = command.WriteJSON(to, summary)
 	} else {
-		err = command.WriteText(to, "exported "+w.String()+"\n")
+		err = command.WriteText(to, "exported "+w.String()+"\n"+w.leftBehind())
 	}
 	if err != nil || w.Unreadable == 0 {
 		return err
 	}
 	return command.WithHint(
-		fmt.Errorf("a state or a log entry is unreadable in %s", command.Counted(w.Unreadable, "line")),
+		fmt.Errorf("a state, an alarm or a log entry is unreadable in %s", command.Counted(w.Unreadable, "line")),
 		`the other lines are complete; see the key "unreadable" for the cause`)
 }
 

@@ -30,12 +30,16 @@ func newImportCommand() *cobra.Command {
 
 Missing entities are created, and equal ones are skipped, so repeating an import resumes it. An entity
 with a different state is a conflict, unless the line has its present etag. Conflicts and bad lines
-are listed, the other lines are imported, and the exit code is 1. Requires the admin token.`,
+are listed, the other lines are imported, and the exit code is 1.
+
+Logs and alarms in the file are imported on request, and otherwise counted. Requires the admin token.`,
 		Example: "  drover entity import ticket tickets.jsonl --dry-run",
 		Args:    command.Wants("TYPE", "FILE"),
 	}
 	var r spec.ImportRequest
 	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace states that differ")
+	cmd.Flags().BoolVar(&r.Log, "log", false, "also import log entries, at their positions")
+	cmd.Flags().BoolVar(&r.Alarms, "alarms", false, "also import alarms; those that are due run at once")
 	cmd.Flags().IntVar(&r.Version, "version", 0, "version of the states whose lines name none")
 	dryRun, asJSON := dryRunFlag(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -143,6 +147,8 @@ func (im *fileImport) send(ctx context.Context) error {
 	t := &im.total
 	t.Created, t.Replaced, t.Unchanged = t.Created+v.Created, t.Replaced+v.Replaced, t.Unchanged+v.Unchanged
 	t.Conflicts, t.Rejected = t.Conflicts+v.Conflicts, t.Rejected+v.Rejected+len(im.unreadable)
+	t.LogEntries, t.Alarms = t.LogEntries+v.LogEntries, t.Alarms+v.Alarms
+	t.IgnoredLogEntries, t.IgnoredAlarms = t.IgnoredLogEntries+v.IgnoredLogEntries, t.IgnoredAlarms+v.IgnoredAlarms
 	im.batch, im.numbers, im.unreadable = im.batch[:0], im.numbers[:0], nil
 	for _, f := range failures {
 		if err := im.report(f); err != nil {
@@ -179,6 +185,21 @@ func (im *fileImport) counts() string {
 		command.Counted(t.Conflicts, "conflict"), t.Rejected)
 }
 
+// parts returns the lines of the summary about logs and alarms.
+func (im *fileImport) parts() (text string) {
+	t := im.total
+	if im.request.Log || im.request.Alarms {
+		text = logEntries(t.LogEntries) + " added, " + command.Counted(t.Alarms, "alarm") + " set\n"
+	}
+	if t.IgnoredAlarms > 0 {
+		text += "not imported: " + command.Counted(t.IgnoredAlarms, "alarm") + "; add --alarms\n"
+	}
+	if t.IgnoredLogEntries > 0 {
+		text += "not imported: " + logEntries(t.IgnoredLogEntries) + "; add --log\n"
+	}
+	return text
+}
+
 // finish prints the summary, unless the import has failed before it got anywhere.
 func (im *fileImport) finish(failure error) (err error) {
 	switch {
@@ -190,7 +211,7 @@ func (im *fileImport) finish(failure error) (err error) {
 	case im.asJSON:
 		err = command.WriteJSON(im.cmd.OutOrStdout(), im.total)
 	default:
-		err = command.WriteText(im.cmd.OutOrStdout(), dryRunNote(im.request.DryRun)+im.counts()+"\n")
+		err = command.WriteText(im.cmd.OutOrStdout(), dryRunNote(im.request.DryRun)+im.counts()+"\n"+im.parts())
 	}
 	failed := im.total.Conflicts + im.total.Rejected
 	if err != nil || failed == 0 {

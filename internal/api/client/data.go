@@ -35,6 +35,12 @@ func (c *Client) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	if r.Log {
 		query.Set("log", "1")
 	}
+	if r.Alarms {
+		query.Set("alarms", "1")
+	}
+	if r.Summary {
+		query.Set("summary", "1")
+	}
 	path := "/cluster/data/" + spec.Segment(string(r.Type)) + "/export"
 	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query})
 	if err != nil {
@@ -87,6 +93,12 @@ func (c *Client) Import(ctx context.Context, r spec.ImportRequest, lines io.Read
 	}
 	if r.DryRun {
 		query.Set("dry_run", "1")
+	}
+	if r.Log {
+		query.Set("log", "1")
+	}
+	if r.Alarms {
+		query.Set("alarms", "1")
 	}
 	if r.Version != 0 {
 		query.Set("version", strconv.Itoa(r.Version))

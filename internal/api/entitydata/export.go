@@ -29,7 +29,7 @@ func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	}()
 	out := &pacedWriter{to: to, resumed: time.Now()}
 	err := export.Write(out, progressReader{rows, out}, export.Options{
-		Type: r.Type, Prefix: r.Prefix, Log: r.Log, WrittenBy: r.WrittenBy,
+		Type: r.Type, Prefix: r.Prefix, Log: r.Log, Alarms: r.Alarms, Summary: r.Summary, WrittenBy: r.WrittenBy,
 		Convert: func(all []keeper.Stored) ([]keeper.Exported, error) { return s.Cluster.Convert(ctx, r.Type, all) },
 	})
 	rows.Close()

@@ -1,7 +1,6 @@
 package entitydata
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/data/export"
@@ -54,52 +52,56 @@ type importer struct {
 	request spec.ImportRequest
 	view    spec.ImportView
 
-	tasks []*task // those of bad lines are done from the start
-	lines []int   // of tasks
+	tasks []*task        // those of bad lines are done from the start
+	lines []importedLine // of tasks
 	ids   map[string]bool
 	bytes int
 }
 
+type importedLine struct {
+	number   int
+	hasState bool
+}
+
 func (im *importer) add(ctx context.Context, line savedtext.Line) error {
-	k, err := im.taskOf(line)
-	if err != nil {
+	id, steps, err := im.parse(line)
+	k := &task{id: id}
+	switch {
+	case err != nil:
 		k.reply, k.done = keeper.DataReply{Outcome: keeper.Rejected, Detail: err.Error()}, true
-	} else if k.payload == nil {
+	case len(steps) == 0:
 		return nil
+	case len(steps) == 1:
+		k = bulkTask(id, steps[0])
 	}
 	if im.ids[k.id] && !k.done || len(im.tasks) == window || im.bytes >= batchBytes {
 		if err := im.flush(ctx); err != nil {
 			return err
 		}
 	}
-	im.tasks, im.lines = append(im.tasks, k), append(im.lines, line.Number)
+	if len(steps) > 1 {
+		if k.reply, err = im.runSteps(ctx, id, steps); err != nil {
+			return err
+		}
+		k.done = true
+	}
+	hasState := len(steps) > 0 && (steps[0].State != nil || steps[0].Stored != nil)
+	im.tasks, im.lines = append(im.tasks, k), append(im.lines, importedLine{line.Number, hasState})
 	im.ids[k.id], im.bytes = true, im.bytes+len(k.payload)
 	return nil
 }
 
-// taskOf returns a task even with an error. It has no payload if the line only has a log or an earlier state.
-func (im *importer) taskOf(line savedtext.Line) (*task, error) {
+// parse returns the ID of a line, if it can be read, and the requests that import the line.
+func (im *importer) parse(line savedtext.Line) (id string, steps []keeper.DataRequest, err error) {
 	if line.Err != nil {
-		return &task{}, line.Err
+		return "", nil, line.Err
 	}
 	l, err := export.Parse(line.Text)
 	if err != nil {
-		return &task{}, err
-	} else if l.State == nil && l.Stored == nil {
-		return &task{}, nil
+		return "", nil, err
 	}
-	r := keeper.DataRequest{
-		Op: keeper.Import, DryRun: im.request.DryRun, Force: im.request.Overwrite,
-		Version: cmp.Or(l.Version, im.request.Version), State: l.State, Stored: l.Stored,
-		ETag: fmt.Sprintf("%.40s", l.ETag),
-	}
-	if l.State != nil && l.Stored != nil && len(l.State)+len(l.Stored) > maxState {
-		r.State, r.StateHash = nil, jsonscan.Hash(l.State)
-	}
-	if len(r.State)+len(r.Stored) > maxState {
-		return &task{id: l.ID}, errTooLarge
-	}
-	return bulkTask(l.ID, r), nil
+	steps, err = im.stepsOf(l)
+	return l.ID, steps, err
 }
 
 func (im *importer) flush(ctx context.Context) error {
@@ -114,15 +116,19 @@ func (im *importer) flush(ctx context.Context) error {
 		case keeper.Replaced:
 			v.Replaced++
 		case keeper.Unchanged:
-			v.Unchanged++
+			if im.lines[i].hasState {
+				v.Unchanged++
+			}
 		case keeper.Conflict:
 			v.Conflicts++
 		default:
 			v.Rejected++
 		}
+		im.view.LogEntries += k.reply.LogEntries
+		im.view.Alarms += k.reply.Alarms
 		if k.reply.Detail != "" && len(im.view.Failures) < spec.MaxImportFailures {
 			im.view.Failures = append(im.view.Failures, spec.LineView{
-				Line: im.lines[i], ChangeView: changeOf(k.id, k.reply),
+				Line: im.lines[i].number, ChangeView: changeOf(k.id, k.reply),
 			})
 		}
 	}

@@ -37,6 +37,11 @@ var dataRoutes = []route{
 			{Name: "prefix", Doc: "only ids that begin with it"},
 			{Name: "written_by", Doc: "only entities that this release has written, with their state before that"},
 			{Name: "log", Doc: "1 adds the entries of each entity's log", OneOf: []string{"0", "1"}},
+			{Name: "alarms", Doc: "1 adds each entity's alarms", OneOf: []string{"0", "1"}},
+			{
+				Name: "summary", OneOf: []string{"0", "1"},
+				Doc: "1 adds a line that counts, under leftBehind, the alarms, logEntries and pending work not exported",
+			},
 			{
 				Name: "framed", OneOf: []string{"0", "1"},
 				Doc: `1 adds empty lines while nothing is found, and the last line {"end":true} on success`,
@@ -55,6 +60,8 @@ var dataRoutes = []route{
 		summary: "Load states from JSON Lines. Equal states are skipped, so repeating the request resumes it",
 		query: []param{
 			{Name: "overwrite", Doc: "1 replaces states that differ", OneOf: []string{"0", "1"}},
+			{Name: "log", Doc: "1 also imports log entries", OneOf: []string{"0", "1"}},
+			{Name: "alarms", Doc: "1 also imports alarms", OneOf: []string{"0", "1"}},
 			{Name: "version", Doc: "the version of the states whose lines name none"},
 			{Name: "dry_run", Doc: "1 reports the outcomes, and changes nothing", OneOf: []string{"0", "1"}},
 		},
@@ -71,6 +78,7 @@ func (s *Server) export(c *call) error {
 	r := spec.ExportRequest{
 		Type: sharding.TypeName(c.params[0]), Prefix: c.query.Get("prefix"), Log: c.query.Get("log") == "1",
 		WrittenBy: c.query.Get("written_by"),
+		Alarms:    c.query.Get("alarms") == "1", Summary: c.query.Get("summary") == "1",
 	}
 	c.w.Header().Set("Content-Type", spec.JSONLines)
 	c.w.Header()["Cache-Control"] = noStore
@@ -88,6 +96,7 @@ func (s *Server) importStates(c *call) error {
 	r := spec.ImportRequest{
 		Type:      sharding.TypeName(c.params[0]),
 		Overwrite: c.query.Get("overwrite") == "1", DryRun: c.query.Get("dry_run") == "1",
+		Log: c.query.Get("log") == "1", Alarms: c.query.Get("alarms") == "1",
 	}
 	if text := c.query.Get("version"); text != "" {
 		version, err := strconv.ParseInt(text, 10, 31)

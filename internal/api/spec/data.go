@@ -21,6 +21,9 @@ type ExportRequest struct {
 	Type   sharding.TypeName
 	Prefix string
 	Log    bool
+	Alarms bool
+	// Summary adds a last line that counts the alarms, log entries and pending work that the export lacks.
+	Summary bool
 	// WrittenBy selects the entities that a release has written, and adds their state before its first write.
 	WrittenBy string
 }
@@ -84,7 +87,8 @@ func (v ChangeView) Shown() string { return EntityName{ID: v.ID, EscapedID: v.Es
 type ImportRequest struct {
 	Type              sharding.TypeName
 	Overwrite, DryRun bool
-	Version           int // of the lines that name none; 0: not given
+	Log, Alarms       bool // import those too
+	Version           int  // of the lines that name none; 0: not given
 }
 
 // MaxImportFailures is the most lines that an ImportView lists.
@@ -98,6 +102,12 @@ type ImportView struct {
 	Conflicts int        `json:"conflicts"`
 	Rejected  int        `json:"rejected"`
 	Failures  []LineView `json:"failures"` // the first conflicts and rejected lines
+
+	LogEntries int `json:"logEntries,omitempty"` // that were added
+	Alarms     int `json:"alarms,omitempty"`     // that were set
+	// The lines have so many log entries and alarms that the request has not asked for.
+	IgnoredLogEntries int `json:"ignoredLogEntries,omitempty"`
+	IgnoredAlarms     int `json:"ignoredAlarms,omitempty"`
 }
 
 // LineView is a line that was not imported. The ID is empty if the line cannot be read.

@@ -26,6 +26,9 @@ type Options struct {
 	Type   sharding.TypeName
 	Prefix string // of the IDs
 	Log    bool
+	Alarms bool
+	// Summary adds a last line that counts what is left behind; see CutSummary.
+	Summary bool
 	// WrittenBy selects the entities that a release has written, and adds their state before its first write.
 	WrittenBy string
 	// Convert converts the rows of a compiled-in kind, on a node that has it. Without it, events are refused.
@@ -63,10 +66,10 @@ const (
 
 // Write exports a type from a backup. Each call of to.Write has whole lines. After an error the output is incomplete.
 func Write(to io.Writer, from io.Reader, o Options) error {
-	if o.Log && o.WrittenBy != "" {
+	if (o.Log || o.Alarms) && o.WrittenBy != "" {
 		return &problem.Error{
-			Kind: problem.BadRequest, Detail: "an export of what a release has written cannot have logs",
-			Hint: "export the logs separately",
+			Kind: problem.BadRequest, Detail: "an export of what a release has written cannot have logs or alarms",
+			Hint: "export those separately",
 		}
 	}
 	r, err := backup.NewReader(from)
@@ -90,7 +93,11 @@ func Write(to io.Writer, from io.Reader, o Options) error {
 			Hint: "check the name with drover entity history, and the prefix",
 		}
 	}
-	return x.flush()
+	if err := x.flush(); err != nil || !o.Summary {
+		return err
+	}
+	_, err = to.Write(x.left.line())
+	return err
 }
 
 type exporter struct {
@@ -102,8 +109,9 @@ type exporter struct {
 
 	reading map[sharding.ShardID]*entity // the pages of shards alternate, and an entity may span pages
 
-	histories keeper.Exporter // reads the history of any kind
+	histories keeper.Exporter // reads the history and the alarms of any kind
 	matched   bool            // WrittenBy has selected an entity
+	left      LeftBehind
 
 	lines []queuedLine
 	batch []keeper.Stored // the rows of each line, followed by its earlier state if it has one
@@ -114,6 +122,7 @@ type exporter struct {
 type queuedLine struct {
 	id        string
 	hasBefore bool
+	parts     parts
 }
 
 // entity collects the consecutive rows of one ID.
@@ -123,6 +132,8 @@ type entity struct {
 	bounded         bool // stated and trimmed are set
 	stated, trimmed uint64
 	logBytes        int
+	parts           parts
+	left            LeftBehind
 
 	// With WrittenBy, only one saved state is kept. The saved states follow the rows that say which.
 	history           []byte // the value under HistoryKey
@@ -194,7 +205,11 @@ func (x *exporter) finish(e *entity) error {
 		}
 		x.matched = true
 	}
-	return x.add(e.id, e.Stored, e.before)
+	x.left.Alarms += e.left.Alarms
+	x.left.LogEntries += e.left.LogEntries
+	x.left.Pending += e.left.Pending
+	e.parts.trimmed = e.trimmed
+	return x.add(e.id, e.Stored, e.before, e.parts)
 }
 
 // examine looks for WrittenBy in an entity's history, once.
@@ -223,6 +238,7 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	}
 	position, ok := keeper.PositionIn(r.Key)
 	if !ok {
+		x.work(e, r)
 		return nil
 	}
 	if !e.bounded {
@@ -239,11 +255,17 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	if position > e.stated && !x.offline && !x.service {
 		e.Events = append(e.Events, r)
 	}
-	if !x.Log || position <= e.trimmed {
+	if position <= e.trimmed {
+		return nil
+	}
+	if !x.Log {
+		if x.Summary && !keeper.IsEvent(r.Value) { // the state includes the events
+			e.left.LogEntries++
+		}
 		return nil
 	}
 	if e.logBytes >= lineLogBytes {
-		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}, nil); err != nil {
+		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}, nil, parts{trimmed: e.trimmed}); err != nil {
 			return err
 		}
 		e.Log, e.logBytes = nil, 0
@@ -252,14 +274,35 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	return nil
 }
 
+// work takes the row of an alarm, and counts the pending work that is not exported.
+func (x *exporter) work(e *entity, r sharding.Row) {
+	switch {
+	case bytes.HasPrefix(r.Key, []byte(keeper.OpenPrefix)):
+		e.left.Pending++
+	case !bytes.HasPrefix(r.Key, []byte(keeper.AlarmPrefix)):
+	case !x.Alarms:
+		e.left.Alarms++
+	default:
+		a, err := x.histories.ExportAlarm(r)
+		if err != nil {
+			e.parts.damage = err.Error()
+			return
+		}
+		e.parts.alarms = append(e.parts.alarms, a)
+	}
+}
+
 // add queues the rows of one line. before is the row of an earlier state, or nil.
-func (x *exporter) add(id string, s keeper.Stored, before []byte) error {
-	if s.State == nil && before == nil && len(s.Events)+len(s.Log) == 0 {
+func (x *exporter) add(id string, s keeper.Stored, before []byte, p parts) error {
+	if s.State == nil && before == nil && len(s.Events)+len(s.Log)+len(p.alarms) == 0 && p.damage == "" {
 		return nil
 	}
 	size := len(s.State) + len(before)
 	for _, r := range slices.Concat(s.Events, s.Log) {
 		size += len(r.Key) + len(r.Value)
+	}
+	for _, a := range p.alarms {
+		size += len(a.Name) + len(a.Message) + len(a.Stored)
 	}
 	if x.bytes+size > batchBytes || len(x.batch) >= batchEntities {
 		if err := x.flush(); err != nil {
@@ -267,7 +310,7 @@ func (x *exporter) add(id string, s keeper.Stored, before []byte) error {
 		}
 	}
 	s.Foreign = x.foreign
-	x.lines, x.batch, x.bytes = append(x.lines, queuedLine{id, before != nil}), append(x.batch, s), x.bytes+size
+	x.lines, x.batch, x.bytes = append(x.lines, queuedLine{id, before != nil, p}), append(x.batch, s), x.bytes+size
 	if before != nil {
 		x.batch = append(x.batch, keeper.Stored{State: before, Foreign: x.foreign})
 	}
@@ -294,7 +337,7 @@ func (x *exporter) flush() error {
 			before = converted[i]
 			i++
 		}
-		x.text = appendLine(x.text, l.id, row, present, before, x.service)
+		x.text = appendLine(x.text, l.id, row, present, before, l.parts, x.service)
 	}
 	x.lines, x.batch, x.bytes = x.lines[:0], x.batch[:0], 0
 	_, err = x.to.Write(x.text)

@@ -2,6 +2,7 @@ package export
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"net/url"
 	"strconv"
@@ -15,11 +16,12 @@ import (
 
 // appendLine appends the line of an entity, unless there is nothing to show. row is the value of its state's row.
 // States and entries are copied as text, so that their numbers stay exact.
-func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, service bool) []byte {
+func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, p parts, service bool) []byte {
+	x.Unreadable = cmp.Or(x.Unreadable, p.damage)
 	if x.Unreadable == "" && before.Unreadable != "" {
 		x.Unreadable = "the state before the release: " + before.Unreadable
 	}
-	if x.State == nil && before.State == nil && len(x.Log) == 0 && x.Unreadable == "" {
+	if x.State == nil && before.State == nil && len(x.Log)+len(p.alarms) == 0 && x.Unreadable == "" {
 		return b
 	}
 	b = contract.AppendString(append(b, `{"id":`...), strings.ToValidUTF8(id, "\uFFFD"))
@@ -43,14 +45,7 @@ func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, serv
 	if x.Unreadable != "" {
 		b = contract.AppendString(append(b, `,"unreadable":`...), strings.ToValidUTF8(x.Unreadable, "\uFFFD"))
 	}
-	if len(x.Log) > 0 {
-		b = append(b, `,"log":[`...)
-		for _, e := range x.Log {
-			b = strconv.AppendUint(append(b, `{"position":`...), e.Position, 10)
-			b = append(append(append(b, `,"value":`...), e.Value...), '}', ',')
-		}
-		b[len(b)-1] = ']'
-	}
+	b = p.appendTo(b, x.Log)
 	return append(b, '}', '\n')
 }
 

@@ -12,7 +12,7 @@ import (
 func TestUnreadableEarlierStateIsReported(t *testing.T) {
 	for _, present := range []keeper.Exported{{}, {Version: 1, State: []byte("1")}} {
 		var c Counts
-		c.Add(appendLine(nil, "a", present.State, present, keeper.Exported{Unreadable: "a NaN"}, true))
+		c.Add(appendLine(nil, "a", present.State, present, keeper.Exported{Unreadable: "a NaN"}, parts{}, true))
 		assert.EqualValues(t, 1, c.Unreadable)
 	}
 }

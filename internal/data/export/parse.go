@@ -19,18 +19,21 @@ import (
 // MaxLine is the size of the longest line that is imported.
 const MaxLine = 32 << 20
 
-// Line is what an import takes from a line. State and Stored are both nil if it only has a log or an earlier state.
+// Line is what an import takes from a line. State and Stored are both nil if it only has a log, alarms or an earlier
+// state.
 type Line struct {
 	ID      string
 	Version int // 0: not given
 	State   []byte
 	Stored  []byte
 	ETag    string
+	Log     []byte // for ParseLog
+	Alarms  []byte // for ParseAlarms
 }
 
 // keys are those that a line may have. Any other is an error, so that a misspelt one is noticed.
 var keys = [...]string{
-	"id", "escapedId", "version", "state", "etag", "stored", "log", "unreadable", "before", "beforeVersion",
+	"id", "escapedId", "version", "state", "etag", "stored", "log", "unreadable", "before", "beforeVersion", "alarms",
 }
 
 // Parse reads a line in UTF-8. State is a slice of it. A null counts as an absent key, since SQL tools write that.
@@ -46,8 +49,8 @@ func Parse(text []byte) (l Line, err error) {
 			values[i] = nil
 		}
 	}
-	id, escaped, version, state, etag, stored, log := values[0], values[1], values[2], values[3], values[4],
-		values[5], values[6]
+	id, escaped, version, state, etag, stored := values[0], values[1], values[2], values[3], values[4], values[5]
+	l.Log, l.Alarms = values[6], values[10]
 	if l.ID, err = parseID(id, escaped); err != nil {
 		return l, err
 	}
@@ -63,11 +66,11 @@ func Parse(text []byte) (l Line, err error) {
 	if l.Stored, err = parseStored(stored); err != nil {
 		return l, err
 	}
-	if state == nil && (etag == nil || stored != nil) { // only an export shows that null is a service's state
+	if state == nil && (etag == nil || stored != nil) { // the entity checks that null is the state with that etag
 		l.State = nil
 	}
 	switch {
-	case l.State != nil, l.Stored != nil, log != nil, before != nil && string(before) != "null":
+	case l.State != nil, l.Stored != nil, l.Log != nil, l.Alarms != nil, before != nil && string(before) != "null":
 		return l, nil
 	case hasState:
 		return l, errors.New(`"state" is null: give a state, or remove the entity with drover entity delete`)

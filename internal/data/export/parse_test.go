@@ -16,12 +16,15 @@ var goodLines = map[string]Line{
 	`{"state":1,"id":9007199254740993,"version":2.0}`: {
 		ID: "9007199254740993", Version: 2, State: []byte("1"),
 	},
-	`{"id":"\u00e4","state":[],"version":null,"stored":null}`:    {ID: "ä", State: []byte("[]")},
-	`{"id":"?","escapedId":"%FF","stored":"AQ==","state":null}`:  {ID: "\xff", Stored: []byte{1}},
-	`{"id":"a","state":null,"etag":"e"}`:                         {ID: "a", State: []byte("null"), ETag: "e"},
-	`{"id":"a","state":null,"log":[{"position":1,"value":"x"}]}`: {ID: "a"},
-	`{"id":"a","state":1,"beforeVersion":1,"before":2}`:          {ID: "a", State: []byte("1")},
-	`{"id":"a","beforeVersion":1,"before":2}`:                    {ID: "a"},
+	`{"id":"\u00e4","state":[],"version":null,"stored":null}`:   {ID: "ä", State: []byte("[]")},
+	`{"id":"?","escapedId":"%FF","stored":"AQ==","state":null}`: {ID: "\xff", Stored: []byte{1}},
+	`{"id":"a","state":null,"etag":"e"}`:                        {ID: "a", State: []byte("null"), ETag: "e"},
+	`{"id":"a","state":null,"log":[{"position":1,"value":"x"}]}`: {
+		ID: "a", Log: []byte(`[{"position":1,"value":"x"}]`),
+	},
+	`{"id":"a","alarms":[]}`:                            {ID: "a", Alarms: []byte("[]")},
+	`{"id":"a","state":1,"beforeVersion":1,"before":2}`: {ID: "a", State: []byte("1")},
+	`{"id":"a","beforeVersion":1,"before":2}`:           {ID: "a"},
 }
 
 var badLines = []string{
@@ -58,7 +61,7 @@ func FuzzParse(f *testing.F) {
 		}
 		require.True(t, json.Valid(text))
 		x := keeper.Exported{Version: 1, State: l.State}
-		again, err := Parse(appendLine(nil, l.ID, []byte{1}, x, x, true))
+		again, err := Parse(appendLine(nil, l.ID, []byte{1}, x, x, parts{}, true))
 		require.NoError(t, err)
 		require.Equal(t, Line{ID: l.ID, Version: 1, State: l.State, ETag: keeper.ETag([]byte{1})}, again)
 	})

@@ -24,6 +24,10 @@ const (
 	History DataOp = 3 // lists the states before Number, or with 0 from the present one on
 	Revert  DataOp = 4 // puts the state that one of Number, Release and To chooses
 	Purge   DataOp = 5 // takes one step of a purge; with Force, despite open Sends and effects
+
+	// ImportParts is Import with log entries or alarms, and with or without a state. It is an operation of its own
+	// so that an older release refuses it, instead of ignoring those.
+	ImportParts DataOp = 6
 )
 
 // NoState is the ETag of a Put or a Revert that applies only if the entity has no state.
@@ -48,6 +52,11 @@ type DataRequest struct {
 	To      int64  `cbor:"10,keyasint,omitempty"` // ms since 1970
 
 	From []byte `cbor:"11,keyasint,omitempty"` // DataReply.From of the previous step
+
+	Log        [][]byte `cbor:"12,keyasint,omitempty"` // the values of consecutive entries
+	LogStart   uint64   `cbor:"13,keyasint,omitempty"` // the position of the first
+	LogTrimmed bool     `cbor:"14,keyasint,omitempty"` // the entries before that were trimmed
+	Alarms     []Alarm  `cbor:"15,keyasint,omitempty"`
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
@@ -87,6 +96,9 @@ type DataReply struct {
 	LostFrom int64 `cbor:"9,keyasint,omitempty"`
 	// HistoryGap is set with NoEarlierState if the state may have existed, but the history lacks it.
 	HistoryGap bool `cbor:"10,keyasint,omitempty"`
+
+	LogEntries int `cbor:"11,keyasint,omitempty"` // that ImportParts has added
+	Alarms     int `cbor:"12,keyasint,omitempty"` // that it has set
 }
 
 // EncodeData encodes a request or a reply as a payload.

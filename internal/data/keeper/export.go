@@ -19,6 +19,22 @@ type Exporter interface {
 	// arguments are the values under MetaKey, HistoryKey and StateKey. before is the key of the state before the
 	// release's first write, or nil if that is unknown. The result does not depend on the kind.
 	WrittenBy(meta, history, state []byte, release string) (before []byte, written bool)
+	// ExportAlarm converts a row whose key begins with AlarmPrefix. The result does not depend on the kind.
+	ExportAlarm(sharding.Row) (Alarm, error)
+}
+
+// Key prefixes of an entity's pending work.
+const (
+	AlarmPrefix = "a"
+	OpenPrefix  = "o" // Sends and effects
+)
+
+// Alarm is an alarm in an export or an import.
+type Alarm struct {
+	Name    string `cbor:"0,keyasint"`
+	At      int64  `cbor:"1,keyasint"`           // ns since 1970
+	Message []byte `cbor:"2,keyasint,omitempty"` // JSON
+	Stored  []byte `cbor:"3,keyasint,omitempty"` // the payload of its command, if that is not JSON
 }
 
 // Stored has rows of one entity. It is sent between nodes.

@@ -1,0 +1,181 @@
+package durable
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// An import may bring alarms and log entries. Entries keep their positions, because states and readers refer to them.
+// What the entity already has is skipped, so a request can be repeated. Each request is applied whole or not at all.
+
+// importConflict is why the entity's own log or alarms do not permit an import.
+type importConflict struct{ error }
+
+var errSweeping = fmt.Errorf("%w: the entity is still removing trimmed log entries", sharding.ErrUnavailable)
+
+// importParts carries out a keeper.ImportParts.
+func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
+	var next *replacement
+	reply := keeper.DataReply{Outcome: keeper.Unchanged}
+	hasState := r.State != nil || r.Stored != nil
+	if hasState || len(e.kind.events) > 0 {
+		var err error
+		if next, reply, err = e.planPut(ctx, r); err != nil || reply.Detail != "" {
+			return reply, err
+		}
+	}
+	w := &work{entity: ctx}
+	err := e.planLog(w, r, hasState || r.Force || !e.hasStateRow())
+	if err == nil {
+		err = e.planAlarms(w, r.Alarms, next != nil || r.Force)
+	}
+	if _, conflict := errors.AsType[importConflict](err); conflict {
+		return leftAlone(keeper.Conflict, "%s", err), nil
+	} else if _, down := errors.AsType[*unavailable](err); down || errors.Is(err, errSweeping) {
+		return keeper.DataReply{}, err
+	} else if err != nil {
+		return rejected("%s", err), nil
+	}
+	reply.LogEntries, reply.Alarms = len(w.appends), len(w.alarms)
+	if r.DryRun {
+		return reply, nil
+	}
+	if next != nil {
+		e.store(*next, keeper.ByImport, out)
+	}
+	if before := r.LogStart - 1; len(w.appends) > 0 && before > e.meta.Event {
+		e.meta.Event, e.meta.Stated, e.meta.Over, e.meta.Swept = before, before, before, before
+	}
+	e.keepLog(w, out)
+	for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
+		e.setAlarm(name, w.alarms[name], out)
+	}
+	return reply, nil
+}
+
+// planLog adds the entries that the log lacks to w. mayBegin permits the first entry of an empty log.
+func (e *entity) planLog(w *work, r keeper.DataRequest, mayBegin bool) error {
+	first, count, last := r.LogStart, uint64(len(r.Log)), e.meta.Event
+	empty := e.meta.Over == last
+	invalid := func(v []byte) bool { return !utf8.Valid(v) || !jsonscan.Valid(v) }
+	switch {
+	case count == 0:
+		return nil
+	case first == 0 || first > contract.MaxPosition-count+1 || slices.ContainsFunc(r.Log, invalid):
+		return errors.New("a log entry has an invalid position or value")
+	case first <= e.meta.Over:
+		return importConflict{fmt.Errorf("the entity has trimmed or deleted its log up to position %d, and no "+
+			"position is used twice: import the line without its log, or under another ID", e.meta.Over)}
+	case empty && !mayBegin:
+		return importConflict{errors.New("the line has only a part of a log, and the entity has a state but no " +
+			"log: if it is the same entity, pass --overwrite")}
+	case first <= last+1:
+	case r.LogTrimmed && empty && e.meta.Swept < e.meta.Over:
+		return errSweeping
+	case r.LogTrimmed && empty:
+	case r.DryRun && !r.LogTrimmed: // it has not stored the earlier lines
+	default:
+		return importConflict{fmt.Errorf("the entity's log ends at position %d, and the line's begins at %d: import "+
+			`the earlier entries first, or if they were trimmed, add "first":true to this one`, last, first)}
+	}
+	known := min(count, last+1-min(first, last+1))
+	if err := e.compareLog(first, r.Log[:known]); err != nil {
+		return err
+	}
+	for _, v := range r.Log[known:] {
+		w.appends = append(w.appends, v)
+	}
+	return e.checkLog(w)
+}
+
+// compareLog checks that the log has some values from a position on.
+func (e *entity) compareLog(position uint64, values [][]byte) error {
+	for chunk := range slices.Chunk(values, max(4*batchBytes>>e.entryBits, 1)) {
+		rows, err := e.logRows(position, len(chunk), false)
+		if err != nil {
+			return &unavailable{err}
+		}
+		for i, r := range rows {
+			entry, err := e.entryIn(r)
+			if err != nil {
+				return err
+			}
+			if jsonscan.Hash(entry.Value) != jsonscan.Hash(chunk[i]) {
+				return importConflict{fmt.Errorf("the entity's log has a different entry at position %d, and "+
+					"entries never change: import the line without its log, or under another ID", entry.Position)}
+			}
+		}
+		position += uint64(len(chunk))
+	}
+	return nil
+}
+
+// planAlarms adds the alarms that the entity lacks to w. Unless replace is set, the entity may have run since an
+// earlier import of the same line, so no alarm is replaced, and none that is due is set again.
+func (e *entity) planAlarms(w *work, alarms []keeper.Alarm, replace bool) error {
+	w.alarms = map[string]*alarm{}
+	for _, given := range alarms {
+		a, err := e.alarmOf(given)
+		if err != nil {
+			return fmt.Errorf("the alarm %.200q: %w", given.Name, err)
+		}
+		switch own := e.alarms[given.Name]; {
+		case own != nil && own.When == a.When && fingerprint(own.Payload) == fingerprint(a.Payload):
+		case own != nil && !replace:
+			return importConflict{fmt.Errorf("the entity has a different alarm %q: --overwrite replaces it",
+				given.Name)}
+		case !replace && a.When <= e.meta.Now && e.meta.Next > 0:
+			return importConflict{fmt.Errorf("the alarm %q is due, and may have run since an earlier import: "+
+				"--overwrite sets it again", given.Name)}
+		default:
+			w.alarms[given.Name] = a
+		}
+	}
+	if len(w.alarms) == 0 {
+		return nil
+	}
+	return e.checkAlarms(w)
+}
+
+// alarmOf checks an exported alarm. Only a compiled-in kind can tell whether it has the alarm's command.
+func (e *entity) alarmOf(given keeper.Alarm) (*alarm, error) {
+	a := &alarm{When: max(given.At, 0), Payload: given.Stored}
+	if a.Payload == nil {
+		a.Payload = jsonCommand(given.Name, orNull(given.Message))
+	}
+	command, message, err := openCommand(a.Payload)
+	switch {
+	case given.Name == "" || !utf8.ValidString(given.Name):
+		return nil, errors.New("its name is empty, or is not UTF-8")
+	case err == nil && e.remote != nil:
+		_, err = e.turnOf(command, message, call{cause: byAlarm})
+		return a, err
+	}
+	return a, cmp.Or(err, e.kind.canRing(command))
+}
+
+// ExportAlarm implements keeper.Exporter.
+func (*entity) ExportAlarm(r sharding.Row) (keeper.Alarm, error) {
+	var a alarm
+	if err := rowDecoding.Unmarshal(r.Value, &a); err != nil {
+		return keeper.Alarm{}, fmt.Errorf("the alarm %.200q cannot be read: %w", r.Key[1:], err)
+	}
+	x := keeper.Alarm{Name: string(r.Key[1:]), At: unwrapped(a.When)}
+	_, message, err := openCommand(a.Payload)
+	if err == nil && bytes.Equal(a.Payload, jsonCommand(x.Name, message[1:])) {
+		x.Message = oneLine(message[1:])
+	} else {
+		x.Stored = a.Payload
+	}
+	return x, nil
+}
