@@ -39,7 +39,8 @@ func TestImportOfALog(t *testing.T) {
 
 // The alarm of a compiled-in kind runs after an export and an import, and not again when the import is repeated.
 func TestImportOfAnAlarm(t *testing.T) {
-	kind := tallyKind(1, On(Command[tallyState, int, int]{Name: "arm"}, func(_ *tallyState, t *Turn, n int) (int, error) {
+	arm := Command[tallyState, int, int]{Name: "arm"}
+	kind := tallyKind(1, On(arm, func(_ *tallyState, t *Turn, n int) (int, error) {
 		Command[tallyState, int, int]{Name: "add"}.At(t, t.Now().Add(time.Minute), n)
 		return 0, nil
 	}))

@@ -101,6 +101,9 @@ func (e *entity) checkAssumedVersion(r keeper.DataRequest, next replacement, pre
 		stored = e.serviceState().Version
 	}
 	switch {
+	case r.CopyOfVersion != 0 && r.CopyOfVersion != r.Version:
+		return fmt.Errorf(`the state is a copy of "before", which has version %d: set "version" to that, or if the `+
+			`state has the line's version, remove "before"`, r.CopyOfVersion)
 	case next.assumed == 0:
 	case stored != 0 && stored != next.assumed:
 		return fmt.Errorf("no version is given, the stored state has version %d, and the code has version %d: %s",

@@ -54,7 +54,9 @@ func TestStateWithoutAVersion(t *testing.T) {
 				six.ETag = r.etag()
 				r.requireOutcome(keeper.Rejected, six)
 
-				six.Version = 1
+				six.Version, six.CopyOfVersion = 2, 1
+				r.requireOutcome(keeper.Rejected, six)
+				six.Version, six.CopyOfVersion = 1, 0
 				r.requireOutcome(keeper.Replaced, six)
 				r.requireOutcome(keeper.Unchanged, six)
 				if service {

@@ -29,7 +29,7 @@ func (im *importer) stepsOf(l export.Line) (steps []keeper.DataRequest, err erro
 	if l.State != nil || l.Stored != nil {
 		r := blank
 		r.Op, r.Version, r.ETag = keeper.Import, cmp.Or(l.Version, im.request.Version), fmt.Sprintf("%.40s", l.ETag)
-		r.State, r.Stored = l.State, l.Stored
+		r.State, r.Stored, r.CopyOfVersion = l.State, l.Stored, l.CopyOfVersion
 		if l.State != nil && l.Stored != nil && len(l.State)+len(l.Stored) > maxState {
 			r.State, r.StateHash = nil, jsonscan.Hash(l.State)
 		}

@@ -40,7 +40,7 @@ var dataRoutes = []route{
 			{Name: "alarms", Doc: "1 adds each entity's alarms", OneOf: []string{"0", "1"}},
 			{
 				Name: "summary", OneOf: []string{"0", "1"},
-				Doc: "1 adds a line that counts, under leftBehind, the alarms, logEntries and pending work not exported",
+				Doc: "1 adds the line leftBehind, which counts the alarms, logEntries and pending work not exported",
 			},
 			{
 				Name: "framed", OneOf: []string{"0", "1"},

@@ -29,6 +29,8 @@ type Line struct {
 	ETag    string
 	Log     []byte // for ParseLog
 	Alarms  []byte // for ParseAlarms
+	// CopyOfVersion is "beforeVersion", if the state equals "before" and the line has another version.
+	CopyOfVersion int
 }
 
 // keys are those that a line may have. Any other is an error, so that a misspelt one is noticed.
@@ -68,6 +70,11 @@ func Parse(text []byte) (l Line, err error) {
 	}
 	if state == nil && (etag == nil || stored != nil) { // the entity checks that null is the state with that etag
 		l.State = nil
+	}
+	earlier, _ := jsonvalue.Decode[int](values[9]) // 0 if it is absent
+	if l.Version != 0 && earlier != l.Version && state != nil && before != nil &&
+		jsonscan.Hash(state) == jsonscan.Hash(before) {
+		l.CopyOfVersion = earlier
 	}
 	switch {
 	case l.State != nil, l.Stored != nil, l.Log != nil, l.Alarms != nil, before != nil && string(before) != "null":

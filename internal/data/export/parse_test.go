@@ -22,6 +22,9 @@ var goodLines = map[string]Line{
 	`{"id":"a","state":null,"log":[{"position":1,"value":"x"}]}`: {
 		ID: "a", Log: []byte(`[{"position":1,"value":"x"}]`),
 	},
+	`{"id":"a","version":2,"state":5,"beforeVersion":1,"before":5}`: {
+		ID: "a", Version: 2, State: []byte("5"), CopyOfVersion: 1,
+	},
 	`{"id":"a","alarms":[]}`:                            {ID: "a", Alarms: []byte("[]")},
 	`{"id":"a","state":1,"beforeVersion":1,"before":2}`: {ID: "a", State: []byte("1")},
 	`{"id":"a","beforeVersion":1,"before":2}`:           {ID: "a"},

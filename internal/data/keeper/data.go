@@ -57,6 +57,9 @@ type DataRequest struct {
 	LogStart   uint64   `cbor:"13,keyasint,omitempty"` // the position of the first
 	LogTrimmed bool     `cbor:"14,keyasint,omitempty"` // the entries before that were trimmed
 	Alarms     []Alarm  `cbor:"15,keyasint,omitempty"`
+
+	// CopyOfVersion is set if State equals an earlier state of another version than Version. It is that version.
+	CopyOfVersion int `cbor:"16,keyasint,omitempty"`
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
