@@ -21,6 +21,10 @@ type dataRig struct {
 	kind sharding.Kind
 	seq  uint64 // of the next request's key; 0: it has none
 	off  bool   // the type has no history
+
+	elapsed time.Duration
+	service *textService // nil for a compiled-in kind
+	full    bool         // the disk
 }
 
 func (r *dataRig) Batches() bool                           { return true }
@@ -28,7 +32,7 @@ func (r *dataRig) Run() uint64                             { return 1 }
 func (r *dataRig) Slow() bool                              { return false }
 func (r *dataRig) Panicked(value any, _ []byte)            { panic(value) }
 func (r *dataRig) DataActive() bool                        { return true }
-func (r *dataRig) DiskFull() bool                          { return false }
+func (r *dataRig) DiskFull() bool                          { return r.full }
 func (r *dataRig) ID() string                              { return "a" }
 func (r *dataRig) Type() sharding.TypeName                 { return "t" }
 func (r *dataRig) IsAsk() bool                             { return true }
@@ -46,7 +50,7 @@ func (r *dataRig) History() time.Duration {
 func (r *dataRig) handle(payload []byte) sharding.Outcome {
 	e := r.kind.NewKeeper().(*entity)
 	require.NoError(r.t, e.Load(r, r))
-	out := e.Handle(sharding.Incoming{Context: r, Now: time.Unix(1e9, 0), Payload: payload})
+	out := e.Handle(sharding.Incoming{Context: r, Now: r.now(), Payload: payload})
 	for _, row := range out.Rows {
 		r.Write(row)
 	}
@@ -146,6 +150,10 @@ func FuzzDataRequest(f *testing.F) {
 	for _, request := range []keeper.DataRequest{
 		{Op: keeper.Put, State: []byte(`{"N":1}`)}, {Op: keeper.Import, Stored: []byte{1, 0xa0}, Force: true},
 		{Op: keeper.Revert, Number: 1}, {Op: keeper.History, Number: 2}, {Op: keeper.Purge, From: []byte("m")},
+		{
+			Op: keeper.ImportParts, Force: true, Log: [][]byte{[]byte("1")}, LogStart: 5, LogTrimmed: true,
+			Alarms: []keeper.Alarm{{Name: "add", Message: []byte("1")}},
+		},
 	} {
 		f.Add(keeper.EncodeData(keeper.FormatData, request)[1:])
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
@@ -33,6 +34,12 @@ func (c *Client) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	}
 	if r.Log {
 		query.Set("log", "1")
+	}
+	if r.Alarms {
+		query.Set("alarms", "1")
+	}
+	if r.Summary {
+		query.Set("summary", "1")
 	}
 	path := "/cluster/data/" + spec.Segment(string(r.Type)) + "/export"
 	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query})
@@ -86,6 +93,15 @@ func (c *Client) Import(ctx context.Context, r spec.ImportRequest, lines io.Read
 	}
 	if r.DryRun {
 		query.Set("dry_run", "1")
+	}
+	if r.Log {
+		query.Set("log", "1")
+	}
+	if r.Alarms {
+		query.Set("alarms", "1")
+	}
+	if r.Version != 0 {
+		query.Set("version", strconv.Itoa(r.Version))
 	}
 	v, err := fetch[spec.ImportView](ctx, c, request{
 		method: http.MethodPost, path: "/cluster/data/" + spec.Segment(string(r.Type)) + "/import", query: query,

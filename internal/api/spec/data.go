@@ -21,6 +21,9 @@ type ExportRequest struct {
 	Type   sharding.TypeName
 	Prefix string
 	Log    bool
+	Alarms bool
+	// Summary adds a last line that counts the alarms, log entries and pending work that the export lacks.
+	Summary bool
 	// WrittenBy selects the entities that a release has written, and adds their state before its first write.
 	WrittenBy string
 }
@@ -31,7 +34,7 @@ var PutState = declare[PutRequest, ChangeView](Route{
 	Summary: "Replace the state of a durable entity. Its alarms, pending work and log stay",
 	Query:   []Param{dryRun},
 	Body: &Body{
-		Doc: "the state; its version, by default that of the code; and the etag that the present state must have, " +
+		Doc: "the state; its version, unless there can be only one; and the etag that the present state must have, " +
 			"or none if the entity must have no state",
 		Name: "a put", Hint: `send {"state":STATE}, optionally with "version" and "ifMatch"`, Max: 5 << 20,
 	},
@@ -71,6 +74,10 @@ type ChangeView struct {
 	// Written and Release describe the state that a revert has used.
 	Written string `json:"written,omitempty"`
 	Release string `json:"release,omitempty"`
+	// LostFrom is set if a forced revert to a time has used an older state. It is the time of the first lost write.
+	LostFrom string `json:"lostFrom,omitempty"`
+	// HistoryGap is set with no-earlier-state if there may have been such a state, but the history lacks it.
+	HistoryGap bool `json:"historyGap,omitempty"`
 }
 
 // Shown is EntityName.Shown.
@@ -80,6 +87,8 @@ func (v ChangeView) Shown() string { return EntityName{ID: v.ID, EscapedID: v.Es
 type ImportRequest struct {
 	Type              sharding.TypeName
 	Overwrite, DryRun bool
+	Log, Alarms       bool // import those too
+	Version           int  // of the lines that name none; 0: not given
 }
 
 // MaxImportFailures is the most lines that an ImportView lists.
@@ -93,6 +102,12 @@ type ImportView struct {
 	Conflicts int        `json:"conflicts"`
 	Rejected  int        `json:"rejected"`
 	Failures  []LineView `json:"failures"` // the first conflicts and rejected lines
+
+	LogEntries int `json:"logEntries,omitempty"` // that were added
+	Alarms     int `json:"alarms,omitempty"`     // that were set
+	// The lines have so many log entries and alarms that the request has not asked for.
+	IgnoredLogEntries int `json:"ignoredLogEntries,omitempty"`
+	IgnoredAlarms     int `json:"ignoredAlarms,omitempty"`
 }
 
 // LineView is a line that was not imported. The ID is empty if the line cannot be read.

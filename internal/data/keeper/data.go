@@ -24,6 +24,10 @@ const (
 	History DataOp = 3 // lists the states before Number, or with 0 from the present one on
 	Revert  DataOp = 4 // puts the state that one of Number, Release and To chooses
 	Purge   DataOp = 5 // takes one step of a purge; with Force, despite open Sends and effects
+
+	// ImportParts is Import with log entries or alarms, and with or without a state. It is an operation of its own
+	// so that an older release refuses it, instead of ignoring those.
+	ImportParts DataOp = 6
 )
 
 // NoState is the ETag of a Put or a Revert that applies only if the entity has no state.
@@ -36,7 +40,7 @@ type DataRequest struct {
 	Force  bool   `cbor:"2,keyasint,omitempty"`
 	ETag   string `cbor:"3,keyasint,omitempty"`
 
-	Version int    `cbor:"4,keyasint,omitempty"` // of State; 0: that of the code
+	Version int    `cbor:"4,keyasint,omitempty"` // of State; 0: not given
 	State   []byte `cbor:"5,keyasint,omitempty"` // valid JSON
 	// Stored is the value of a state's row. It is written as it is, unless State is not its JSON form.
 	Stored []byte `cbor:"6,keyasint,omitempty"`
@@ -48,6 +52,14 @@ type DataRequest struct {
 	To      int64  `cbor:"10,keyasint,omitempty"` // ms since 1970
 
 	From []byte `cbor:"11,keyasint,omitempty"` // DataReply.From of the previous step
+
+	Log        [][]byte `cbor:"12,keyasint,omitempty"` // the values of consecutive entries
+	LogStart   uint64   `cbor:"13,keyasint,omitempty"` // the position of the first
+	LogTrimmed bool     `cbor:"14,keyasint,omitempty"` // the entries before that were trimmed
+	Alarms     []Alarm  `cbor:"15,keyasint,omitempty"`
+
+	// CopyOfVersion is set if State equals an earlier state of another version than Version. It is that version.
+	CopyOfVersion int `cbor:"16,keyasint,omitempty"`
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
@@ -82,6 +94,14 @@ type DataReply struct {
 
 	More bool   `cbor:"7,keyasint,omitempty"` // Purge needs another step
 	From []byte `cbor:"8,keyasint,omitempty"`
+
+	// LostFrom is the time of the first write before DataRequest.To that a forced Revert has discarded, or 0.
+	LostFrom int64 `cbor:"9,keyasint,omitempty"`
+	// HistoryGap is set with NoEarlierState if the state may have existed, but the history lacks it.
+	HistoryGap bool `cbor:"10,keyasint,omitempty"`
+
+	LogEntries int `cbor:"11,keyasint,omitempty"` // that ImportParts has added
+	Alarms     int `cbor:"12,keyasint,omitempty"` // that it has set
 }
 
 // EncodeData encodes a request or a reply as a payload.
@@ -108,6 +128,12 @@ func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
 	}
 	return v, nil
 }
+
+// Revision is a counter in a state that callers compare, to detect changes. It must never repeat.
+type Revision uint64
+
+// Revised is a state with a Revision. A put, an import and a revert raise it above every earlier one.
+type Revised interface{ Revision() *Revision }
 
 // DataHost is the Host of a node.
 type DataHost interface {
