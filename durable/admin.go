@@ -23,6 +23,10 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 	case r.Op == keeper.Relay:
 		out.Reply = jsonPayload(strconv.AppendBool(nil, e.relayed(in, r.Work, r.Progress, out)))
 		return
+	case r.Op == keeper.ResetClock:
+		report := keeper.Report{Kind: e.kind.name, Work: []keeper.Work{}, Clock: e.resetClock(r, out)}
+		out.Reply, out.Err = sharding.Codecs[None, keeper.Report]{}.EncodeReply(sharding.FormatJSON, report)
+		return
 	case r.Op == keeper.Retry:
 		err = e.retry(r.Work)
 	case r.Op == keeper.Skip:

@@ -168,6 +168,19 @@ var alertCases = []alertCase{
 		name: "corrupt-table", set: []string{"type.kv.shards=1"}, cause: corruptTable,
 		fires: []string{"StateCorrupt"}, allows: []string{"NoLeader", "NodeDown"}, // its only node restarts
 	},
+	{name: "diverged-store", fires: []string{"StoreDiverged"}, cause: func(m *monitored) {
+		require.NoError(m.t, os.MkdirAll(filepath.Join(m.define("a").data(), "store.diverged-1"), 0o700))
+		m.run()
+	}},
+	{name: "skewed-clock", fires: []string{"ClockSkewed"}, cause: func(m *monitored) {
+		// A test cannot step the clock of one process, so a server stands in for the node.
+		skewed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+			fmt.Fprint(w, "drover_has_leader 1\ndrover_clock_skew_seconds -3600\n")
+		}))
+		m.t.Cleanup(skewed.Close)
+		m.p.scrape(m.t, m.name, &node{name: "a", http: skewed.Listener.Addr().String()})
+	}},
 	{name: "service-down", fires: []string{`ServiceFailing type="order"`}, cause: func(m *monitored) {
 		m.run("a")
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)

@@ -126,6 +126,7 @@ type fleet struct {
 	resolver                          reach.Resolver
 	network                           *memnet.Network // nil: one without faults
 	builtinName                       func([32]byte) (string, bool)
+	wall                              func(machine string) time.Time // nil: the true time
 
 	mu     sync.Mutex
 	nodes  map[string]*member
@@ -307,6 +308,9 @@ func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
 	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
 	p.storeFS = f.storeFS
+	if f.wall != nil {
+		p.wall = func() time.Time { return f.wall(machine) }
+	}
 	if f.network != nil {
 		p.network = f.network.Host(machine)
 	}

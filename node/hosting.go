@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/cluster/probe"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -25,6 +26,7 @@ type hosting struct {
 	kinds map[string]sharding.Kind // by name
 	pool  *entity.Pool
 	data  *dataplane.Plane
+	clock *probe.Clock
 
 	batchers map[string]*batcher.Batcher // of the service types that this node hosts
 	services map[string]*deploy.Host     // likewise
@@ -58,8 +60,10 @@ func (n *Node) openDataPlane(ctx context.Context, s *startup) error {
 	var disk dataplane.Disk
 	var copies dataplane.Copies
 	var seen uint64
+	var confirmed protocol.ConfirmedCount
 	if s.store != nil {
 		info.Store, seen, disk, copies = s.store.ID(), s.store.Seen(), s.store, n.copies
+		confirmed = s.store.Confirmed()
 	}
 	if n.isServer {
 		info.Server = n.server
@@ -77,6 +81,7 @@ func (n *Node) openDataPlane(ctx context.Context, s *startup) error {
 		Session: region.SessionConfig{
 			Self:       n.self,
 			Seen:       seen,
+			Confirmed:  confirmed,
 			ClusterID:  n.dir.Cluster(),
 			Supersedes: n.dir.Supersedes(),
 			Info:       info,
@@ -86,7 +91,8 @@ func (n *Node) openDataPlane(ctx context.Context, s *startup) error {
 		Sender:       n.transport,
 		Pool:         n.pool,
 		Now:          n.opts.platform.now,
-		Wall:         n.opts.platform.wall,
+		Wall:         n.clock.Now,
+		AwaitClock:   func() { s.prober.AwaitClock() },
 		Logger:       n.log,
 		Tracer:       n.tracer,
 		MaxMessages:  n.cfg.Sharding.BufferMessages,
@@ -171,6 +177,10 @@ func (n *Node) registered(id sharding.Incarnation, _ uint64) {
 }
 
 func (n *Node) refused(r protocol.Refusal) {
+	if r.Code == protocol.RefusedDiverged || r.Code == protocol.RefusedDivergedVoter {
+		n.exitDiverged(r)
+		return
+	}
 	err := &RefusedError{Type: r.Type, Code: r.Code, Detail: r.Detail}
 	if r.Code == protocol.RefusedOldLog {
 		n.markOldLog(r.Detail)

@@ -28,7 +28,7 @@ func (n *Node) openDataDir(_ context.Context, s *startup) (err error) {
 	silent := time.AfterFunc(datadir.Patience, func() {
 		n.log.Warn("data_dir does not answer: the start waits for its disk", "data_dir", n.cfg.DataDir)
 	})
-	n.dir, err = datadir.Open(n.cfg.DataDir, sharding.NodeID(n.cfg.Name))
+	n.dir, err = n.lockDataDir()
 	silent.Stop()
 	if err != nil {
 		return err

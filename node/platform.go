@@ -13,7 +13,7 @@ import (
 type platform struct {
 	network reach.Network
 	now     func() sharding.Instant // the clock of leases
-	wall    func() time.Time        // the clock of alarms and of the expiry of keys
+	wall    func() time.Time        // the time of day; components use it through probe.Clock
 
 	storeFS     pebblestore.FS // nil: the machine's
 	witnessDir  string         // see pebblestore.Config

@@ -9,11 +9,17 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// openClock creates the time of day that the components use instead of the platform's.
+func (n *Node) openClock(context.Context, *startup) error {
+	n.clock = probe.NewClock(n.opts.platform.wall, n.opts.platform.now, n.log)
+	return nil
+}
+
 // openProber connects the health probes to this node's links, disk, services and database.
 func (n *Node) openProber(_ context.Context, s *startup) error {
 	cfg := probe.Config{
 		Self: n.self, Peers: n.peers, Session: n.data, Send: n.transport.Send, Unreachable: n.data.SetUnreachable,
-		Now: n.opts.platform.now, BeforeSync: n.opts.platform.beforeSync,
+		Now: n.opts.platform.now, Clock: n.clock, BeforeSync: n.opts.platform.beforeSync,
 	}
 	if n.copies != nil {
 		cfg.Dir, cfg.DiskFault = n.dir.Path(pebblestore.DirName), n.copies.Unfit

@@ -39,7 +39,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 			Address:   n.transport.Advertised(),
 			Machine:   events.Narrate(machine, &s.history),
 			Now:       n.opts.platform.now,
-			Wall:      n.opts.platform.wall,
+			Wall:      n.clock.Now,
 			Fatal:     n.life.Fail,
 			Logger:    n.log,
 			Heartbeat: n.cfg.Raft.HeartbeatTimeout,

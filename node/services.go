@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // openMembership creates the services that decide how this node joins and leaves, and who votes.
@@ -149,6 +150,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Spans:      n.exporter,
 		Transport:  n.transport,
 		Reloader:   n.reloader,
+		ClockSkew:  n.clock.Skew,
 
 		Certificates: n.certificates.list,
 		CAs:          n.trustedCAs,
@@ -160,6 +162,10 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
 	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings())
+	fault := n.clock.Status().Fault()
+	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
+		all = append(all, "this node's clock is skewed: "+fault)
+	}
 	for _, t := range n.cfg.Types {
 		if w := n.data.RefusedSendsWarning(sharding.TypeName(t.Name)); w != "" {
 			all = append(all, w)

@@ -68,6 +68,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.loadCredentials, // first, so that data_dir is not claimed for a wrong name
 		n.openSecrets,
 		n.openDataDir,
+		n.openClock,
 		n.openTracing,
 		n.openStrategies,
 		n.openTransport,

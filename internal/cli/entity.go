@@ -29,6 +29,7 @@ func newEntityCommand() *cobra.Command {
 		newStuckCommand(),
 		newRetryCommand(),
 		newSkipCommand(),
+		newResetClockCommand(),
 		newDeleteCommand(),
 		newPutCommand(),
 		newHistoryCommand(),

@@ -61,6 +61,7 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err != nil {
 			return command.WithHint(err, nameDataDirs)
 		}
+		warnOfDiverged(cmd.ErrOrStderr(), stores)
 		if err := judgeLoss(cmd.ErrOrStderr(), s, *accept); err != nil {
 			return err
 		}
@@ -102,10 +103,28 @@ func openStopped(dirs []string) (stores []*pebblestore.Stopped, _ error) {
 	return stores, nil
 }
 
+// warnOfDiverged names the stores that the nodes have set aside, and that are not among the given ones.
+func warnOfDiverged(stderr io.Writer, stores []*pebblestore.Stopped) {
+	for _, store := range stores {
+		for _, dir := range pebblestore.DivergedBeside(store.Dir) {
+			fmt.Fprintf(stderr, "drover: warning: %s is left out, and has writes that the cluster has lost: to "+
+				"recover them, name it with --from instead of %s\n", dir, store.Dir)
+		}
+	}
+}
+
 // judgeLoss says what a backup may lack, and refuses to go on unless that is accepted.
 func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
 	for _, t := range s.Retired() {
 		fmt.Fprintf(stderr, "drover: warning: type %s is left out: no node.toml had it any more\n", t)
+	}
+	if diverged, others, mixed := s.Histories(); mixed {
+		loss := fmt.Sprintf("the stores have two histories; shards from diverged stores, without the writes since "+
+			"the cluster went back: %d; shards from the others, without the writes that it lost: %d", diverged, others)
+		if !accepted {
+			return command.WithHint(errors.New(loss), "salvage each history by itself, or add --accept-data-loss")
+		}
+		fmt.Fprintln(stderr, "drover: warning:", loss)
 	}
 	if len(s.Missing) == 0 {
 		return nil

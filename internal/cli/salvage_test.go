@@ -3,6 +3,7 @@ package cli
 import (
 	"io"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding"
@@ -27,6 +29,25 @@ func stoppedStore(t *testing.T, others ...copies.Holder) string {
 	put(&copies.Write{Roster: &roster})
 	require.NoError(t, s.Close())
 	return dir
+}
+
+// A salvage names a diverged store that it leaves out, and mixes two histories only if the loss is accepted.
+func TestSalvageOfADivergedStore(t *testing.T) {
+	var stderr strings.Builder
+	dirs := []string{stoppedStore(t), stoppedStore(t)}
+	require.NoError(t, os.WriteFile(filepath.Join(dirs[0], pebblestore.DivergedFile), nil, 0o600))
+	require.NoError(t, os.Mkdir(dirs[1]+".diverged-1", 0o700))
+	stores, err := openStopped(dirs)
+	require.NoError(t, err)
+	for _, store := range stores {
+		defer store.Close()
+	}
+	warnOfDiverged(&stderr, stores)
+	require.Contains(t, stderr.String(), dirs[1]+".diverged-1")
+	s, err := backup.NewSalvage(stores)
+	require.NoError(t, err)
+	require.Error(t, judgeLoss(&stderr, s, false))
+	require.NoError(t, judgeLoss(&stderr, s, true))
 }
 
 func TestSalvageRefuses(t *testing.T) {

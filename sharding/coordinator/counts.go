@@ -40,6 +40,7 @@ func (s *State) hear(m sharding.Member, c protocol.StoreCount) {
 	}
 	if n := s.numbers[reg.info.Store]; n != 0 && s.stores[n-1].count.Less(c) {
 		s.stores[n-1].count, s.stores[n-1].lost = c, false
+		s.recordCount(&s.stores[n-1], protocol.ConfirmedCount{Count: c, Process: m.Incarnation})
 	}
 }
 

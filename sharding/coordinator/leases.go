@@ -148,7 +148,8 @@ func (m *Machine) grant() {
 // revision, then the acknowledgement that names it.
 func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	p := m.peers[who]
-	if _, reg := m.state.registered(who); reg == nil || p == nil || p.dropping {
+	_, reg := m.state.registered(who)
+	if reg == nil || p == nil || p.dropping {
 		return
 	}
 	if p.applied.Less(w.msg.Applied) {
@@ -170,7 +171,8 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	}
 	p.acks = append(live, ack{m.state.revision.Index, lapse})
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.revision,
-		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.namedLeaseVoters()})
+		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.namedLeaseVoters(),
+		Count: m.state.confirmedCount(who, reg)})
 }
 
 // uncovered says that no acknowledgement can cover what the entry at index fenced at this member.

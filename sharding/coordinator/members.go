@@ -53,7 +53,12 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registerAck(from, refused)
 		return
 	}
-	if bad := m.state.badStore(from, &msg.Info, msg.Count); bad != nil {
+	bad := m.state.badStore(from, &msg.Info, msg.Count)
+	if (bad == nil || bad.Code == protocol.RefusedOldStore) && m.state.diverged(msg) {
+		m.refuseDiverged(from, msg)
+		return
+	}
+	if bad != nil {
 		m.offered(msg, bad)
 		if bad.Code == protocol.RefusedOldStore {
 			m.evict(msg.Info.Store)

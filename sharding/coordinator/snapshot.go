@@ -3,6 +3,7 @@ package coordinator
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -49,7 +50,8 @@ type storeForm struct {
 	Node sharding.NodeID      `cbor:"1,keyasint"`
 	Lost bool                 `cbor:"2,keyasint,omitempty"`
 
-	Count protocol.StoreCount `cbor:"3,keyasint,omitzero"`
+	Count   protocol.StoreCount       `cbor:"3,keyasint,omitzero"`
+	History []protocol.ConfirmedCount `cbor:"4,keyasint,omitempty" since:"10"`
 }
 
 type slotForm struct {
@@ -228,7 +230,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		}
 	}
 	for _, at := range s.stores {
-		f.Stores = append(f.Stores, storeForm{at.id, at.node, at.lost, at.count})
+		f.Stores = append(f.Stores, storeForm{at.id, at.node, at.lost, at.count, slices.Clone(at.history)})
 	}
 	for _, g := range s.gone {
 		f.Gone = append(f.Gone, goneForm{g.member, g.index, g.superseded})
@@ -324,7 +326,7 @@ func (s *State) Restore(b []byte) error {
 	n.backups = f.Backups
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
-		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost})
+		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost, history: at.History})
 		n.numbers[at.ID] = uint32(i) + 1
 	}
 	if len(f.Slots) == 0 {

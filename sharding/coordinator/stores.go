@@ -24,6 +24,8 @@ type store struct {
 	// count is what the store has to come back with, at the least: see counts.go.
 	count protocol.StoreCount
 	lost  bool // given up: only an empty one may come, until it has begun
+	// history has the last count of each recent start, oldest first: see diverged.go.
+	history []protocol.ConfirmedCount
 }
 
 // keepsState says that entities of the type keep state in stores of nodes.

@@ -12,6 +12,9 @@ type Remains struct {
 	Roster Roster
 	// Copies has all shards that have rows or a head. The head of one that has none has only the epoch of its owner.
 	Copies []Kept
+	// Diverged says that the store has writes which the cluster lost when it continued from old disks. Terms and
+	// revisions of the two histories cannot be compared, so such a store takes precedence.
+	Diverged bool
 }
 
 // Salvage says how the state of a cluster is put together from the stores that are left.
@@ -37,16 +40,20 @@ func Salvaged(all []Remains) Salvage {
 	s := Salvage{Shards: map[sharding.TypeName]uint32{}, Best: map[Place]Choice{}}
 	newest, there := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
 	dropped := map[sharding.TypeName]uint64{}
+	// Stores of the other history only supply the shards that the diverged ones lack.
+	anyDiverged := slices.ContainsFunc(all, func(r Remains) bool { return r.Diverged })
 	for _, r := range all {
 		for name, index := range r.Roster.Dropped { // unordered: into a map
-			dropped[name] = max(dropped[name], index)
+			if r.Diverged == anyDiverged {
+				dropped[name] = max(dropped[name], index)
+			}
 		}
 	}
 	for i, r := range all {
 		there[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // else it was made anew
 
 		for name := range r.Roster.Shards { // unordered: each type is judged alone
-			if r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
+			if r.Diverged == anyDiverged && r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
 				newest[name] = r.Roster
 			}
 		}
@@ -54,7 +61,12 @@ func Salvaged(all []Remains) Salvage {
 			if k.Head.Life < dropped[k.Place.Type] {
 				continue
 			}
-			if best, some := s.Best[k.Place]; k.Head.isWholeAt(k.end()) && (!some || best.isBefore(k)) {
+			best, some := s.Best[k.Place]
+			better := !some || best.isBefore(k)
+			if some && all[best.From].Diverged != r.Diverged {
+				better = r.Diverged
+			}
+			if better && k.Head.isWholeAt(k.end()) {
 				s.Best[k.Place] = Choice{k, i}
 			}
 		}

@@ -18,6 +18,8 @@ type Register struct {
 	Supersedes []sharding.Incarnation `cbor:"4,keyasint,omitzero"`
 	// Count is how far the node's store has come (Info.Store); nil: it has none, or does not tell.
 	Count *StoreCount `cbor:"5,keyasint,omitempty"`
+	// Confirmed is the latest LeaseAck.Count of the store, also from an earlier process. Older releases ignore it.
+	Confirmed ConfirmedCount `cbor:"6,keyasint,omitzero" since:"10"`
 }
 
 // TypeShards lists shard generations of one type.
@@ -50,6 +52,13 @@ type StoreCount struct {
 // Less says whether a store with count c lacks something that one with count o has.
 func (c StoreCount) Less(o StoreCount) bool {
 	return c.Start < o.Start || c.Start == o.Start && c.Records < o.Records
+}
+
+// ConfirmedCount is a StoreCount that the log has recorded. Two histories of a log can give a store the same Start, but
+// not in the same process.
+type ConfirmedCount struct {
+	Count   StoreCount           `cbor:"0,keyasint"`
+	Process sharding.Incarnation `cbor:"1,keyasint"` // of the member that reported it
 }
 
 // NodeLoad is what a node reports of its load; units as in strategy.cddl. Nil: unknown.
@@ -165,6 +174,12 @@ const RefusedOldStore = "old_store"
 // RefusedOldLog is the code of a Refusal that a node makes itself: its store has seen a newer map than the leader has.
 const RefusedOldLog = "old_log"
 
+// RefusedDiverged is the code of a Refusal of a store with writes that the log once recorded and no longer has.
+const RefusedDiverged = "diverged"
+
+// RefusedDivergedVoter is like RefusedDiverged, but the node must keep its Raft log: the quorum needs its vote.
+const RefusedDivergedVoter = "diverged_voter"
+
 // Refusal says why a region was not registered; without a Type, why the whole node was not.
 type Refusal struct {
 	Type   sharding.TypeName `cbor:"0,keyasint"`
@@ -183,6 +198,8 @@ type LeaseAck struct {
 	Active   uint8             `cbor:"5,keyasint,omitempty"` // the cluster's version; 0: the first
 	Backup   *LoadBackup       `cbor:"6,keyasint,omitempty"` // to be kept for the next leader
 	Voters   *LeaseVoters      `cbor:"7,keyasint,omitempty"` // nil until they are first set
+	// Count is what the log has recorded of the receiver's store; zero: nothing.
+	Count ConfirmedCount `cbor:"8,keyasint,omitzero" since:"10"`
 }
 
 // ShardMapUpdate brings the map from revision From to To; with Full it replaces

@@ -18,6 +18,10 @@ const (
 	FaultService    Fault = "service"     // the service of a type does not answer this node
 	FaultDatabase   Fault = "database"    // the database of a type does not answer this node
 
+	// FaultClock says that the node's time of day has jumped, or differs from that of its peers. It needs
+	// VersionOfRecovery.
+	FaultClock Fault = "clock"
+
 	// FaultUnresponsive says that the node seems to have crashed or stopped. It exists only while short leases are on.
 	FaultUnresponsive Fault = "unresponsive"
 )
@@ -69,6 +73,8 @@ type HealthReport struct {
 	Dependencies []DependencyReport `cbor:"3,keyasint,omitempty"`
 	// LogFault says why its Raft log takes no entries, or is empty.
 	LogFault string `cbor:"4,keyasint,omitempty"`
+	// ClockFault says why the node does not use its own clock, or is empty.
+	ClockFault string `cbor:"5,keyasint,omitempty" since:"10"`
 }
 
 // FrameKind implements Message.

@@ -19,7 +19,9 @@ type SessionConfig struct {
 	RegisterEvery time.Duration // default 5 s
 	// Seen is the index of the newest map under which an earlier process has written to the node's store.
 	Seen uint64
-	Off  Mutations
+	// Confirmed is the count of the latest ConfirmStore to an earlier process.
+	Confirmed protocol.ConfirmedCount
+	Off       Mutations
 	// Stored are types of which the node has state, so that it knows before its first map that the cluster has them.
 	Stored []sharding.TypeName
 }
@@ -115,6 +117,8 @@ type (
 	// BeginStore has the node's store begin under a number, durably. StoreCounted tells once it has. Until then the
 	// session asks for no lease.
 	BeginStore struct{ Start uint64 }
+	// ConfirmStore has the node's store persist a count that the log has recorded. Nothing waits for that.
+	ConfirmStore struct{ Count protocol.ConfirmedCount }
 	// LeaderChanged: the session follows another leader now; zero: none.
 	LeaderChanged struct {
 		Leader sharding.Member
@@ -135,6 +139,7 @@ func (DropDirective) command() {}
 func (MapAdvanced) command()   {}
 func (RegionRefused) command() {}
 func (BeginStore) command()    {}
+func (ConfirmStore) command()  {}
 func (LeaderChanged) command() {}
 func (Registered) command()    {}
 func (Drained) command()       {}

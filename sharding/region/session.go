@@ -53,6 +53,7 @@ type Session struct {
 	owned        []protocol.TypeShards
 	count        *protocol.StoreCount // of the node's store; nil: it has none
 	start        uint64               // under which the store has to begin
+	diverged     bool                 // the leader has refused the store with RefusedDiverged
 
 	shardMap
 
@@ -190,7 +191,7 @@ func (s *Session) register() {
 	}
 	s.emit(SendLeader{To: to, Message: &protocol.Register{
 		Info: s.cfg.Info, Regions: s.offerRegions(), Owned: s.owned, Applied: s.revision,
-		Supersedes: s.cfg.Supersedes, Count: s.count,
+		Supersedes: s.cfg.Supersedes, Count: s.count, Confirmed: s.cfg.Confirmed,
 	}})
 }
 
@@ -334,6 +335,10 @@ func (s *Session) follow(leader sharding.Member, term uint64) {
 func (s *Session) acknowledged(m *protocol.RegisterAck) {
 	s.cluster = m.ClusterID
 	for _, r := range m.Refused {
+		if r.Code == protocol.RefusedDiverged || r.Code == protocol.RefusedDivergedVoter {
+			s.refuseDiverged(r)
+			return
+		}
 		s.emit(RegionRefused{Refusal: r})
 		if r.Code == protocol.RefusedOldStore {
 			s.registered = false
@@ -376,6 +381,10 @@ func (s *Session) leased(ev DirectiveReceived, m *protocol.LeaseAck) {
 	if at < 0 || m.TTL <= 0 || m.TTL > protocol.MaxLeaseTTL {
 		s.drop(ev, DropRenewal)
 		return
+	}
+	if s.cfg.Confirmed.Count.Less(m.Count.Count) {
+		s.cfg.Confirmed = m.Count
+		s.emit(ConfirmStore{Count: m.Count})
 	}
 	if at == len(s.open)-1 {
 		s.unanswered = false

@@ -50,7 +50,7 @@ type typeMap struct {
 // ignored, and a gap is closed by registering again with the revision that is there.
 func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	switch {
-	case m.To.Index <= s.revision.Index:
+	case m.To.Index <= s.revision.Index, s.diverged:
 		return
 	case m.To.Index <= s.cfg.Seen:
 		s.refuseOldLog()
@@ -153,6 +153,18 @@ func (s *Session) refuseOldLog() {
 	s.emit(RegionRefused{Refusal: protocol.Refusal{Code: protocol.RefusedOldLog, Detail: "the replicated log is " +
 		"older than this node's data_dir/store, so the voters have come back with old disks: stop all nodes, and " +
 		"take their state to a new cluster with drover cluster salvage"}})
+}
+
+// refuseDiverged takes no map any more. If this node leads, the old log is its own, and no other cluster remains that
+// it could rejoin.
+func (s *Session) refuseDiverged(r protocol.Refusal) {
+	s.registered = false
+	if s.leader == s.cfg.Self {
+		s.refuseOldLog()
+		return
+	}
+	s.diverged = true
+	s.emit(RegionRefused{Refusal: r})
 }
 
 // assemble keeps the parts of an update, in whatever order they come, until all are there, and then gives the whole;

@@ -55,7 +55,7 @@ func newEntityAPI(c Config) *entityAPI {
 
 func (a *entityAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.DeadLetters, httpapi.Local(a.DeadLetters))
-	entityadmin.Admin{Cluster: a.cluster}.Register(s)
+	entityadmin.Admin{Cluster: a.cluster, Lists: a.data.Lists}.Register(s)
 	a.data.Register(s)
 }
 

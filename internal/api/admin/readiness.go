@@ -159,6 +159,10 @@ func healthWarnings(node string, h replica.Health) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("%s has replaced a corrupt store; check its disk, and delete %s once "+
 			"no shard is under-replicated", node, strings.Join(h.Quarantined, " and ")))
 	}
+	if len(h.Diverged) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s has set aside writes that the cluster has lost; recover them with "+
+			"drover cluster salvage, then remove %s", node, strings.Join(h.Diverged, " and ")))
+	}
 	if n := len(h.Blocked); n > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s rejects writes to %s with fewer in-sync replicas than "+
 			"min_replicas (%s)", node, counted(n, "shard", "shards"), placesText(h.Blocked)))

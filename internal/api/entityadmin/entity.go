@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -34,7 +35,10 @@ type Cluster interface {
 }
 
 // Admin runs the requests. It has no state of its own.
-type Admin struct{ Cluster Cluster }
+type Admin struct {
+	Cluster Cluster
+	Lists   httpapi.EntityLister
+}
 
 // Key names an entity. The id may have any bytes.
 type Key struct {

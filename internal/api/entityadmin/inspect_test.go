@@ -47,7 +47,7 @@ func TestInspectReportsWhatHoldsItUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				_, err := Admin{tc.cluster}.Inspect(t.Context(), Key{"t", "e"})
+				_, err := Admin{Cluster: tc.cluster}.Inspect(t.Context(), Key{"t", "e"})
 				p, ok := errors.AsType[*problem.Error](err)
 				require.True(t, ok, err)
 				assert.Equal(t, tc.want, p.Mailbox)

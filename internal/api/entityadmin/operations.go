@@ -23,6 +23,8 @@ func (a Admin) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.SkipWork, o.skip)
 	httpapi.Handle(s, spec.Stuck, o.stuck)
 	httpapi.Handle(s, spec.RetryStuck, o.retryStuck)
+	httpapi.Handle(s, spec.ResetClock, o.resetClock)
+	httpapi.Handle(s, spec.ResetClocks, o.resetClocks)
 }
 
 // operations translates between the types of the API and those of Admin.

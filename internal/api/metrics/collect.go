@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -54,6 +55,7 @@ type Sources struct {
 	Raft       *control.Server // nil without the coordinator role
 	Transport  interface{ Stats() transport.Stats }
 	Reloader   *reload.Watcher
+	ClockSkew  func() time.Duration
 
 	Certificates func() []pki.Validity
 	CAs          func() []pki.CA // those in tls.ca
@@ -140,6 +142,7 @@ func (s scrape) replication(health replica.Health) {
 	s.gauge("drover_replicas_recovering", float64(health.Recovering))
 	s.gauge("drover_replicas_corrupt", float64(len(health.Corrupt)))
 	s.gauge("drover_stores_corrupt", float64(len(health.Quarantined)))
+	s.gauge("drover_stores_diverged", float64(len(health.Diverged)))
 	s.count("drover_corruptions_total", health.Scrub.Found)
 	s.gauge("drover_scrub_finished_timestamp_seconds", float64(max(health.Scrub.Finished.Unix(), 0)))
 	blocked := map[sharding.TypeName]float64{}
@@ -255,8 +258,10 @@ func (s scrape) cluster() {
 	}
 }
 
-// conditions reports the unhealthy members. Without a leader, this node would not learn that they have recovered.
+// conditions reports this node's clock and the unhealthy members. Without a leader, this node would not learn that they
+// have recovered.
 func (s scrape) conditions() {
+	s.gauge("drover_clock_skew_seconds", s.ClockSkew().Seconds())
 	if !s.Data.Authority().Leads(s.Data.Now()) {
 		return
 	}

@@ -98,7 +98,7 @@ func (s MemberState) String() string { return string(s) }
 
 // MemberCondition is a fault of a member.
 type MemberCondition struct {
-	Cause string `json:"cause" oneOf:"partition,packet_loss,slow_disk,disk_fault,service,database,unresponsive"`
+	Cause string `json:"cause" oneOf:"partition,packet_loss,slow_disk,disk_fault,service,database,unresponsive,clock"`
 
 	Type    sharding.TypeName `json:"type,omitempty"` // the only one that is affected
 	Message string            `json:"message"`

@@ -168,6 +168,7 @@ func (d *Detector) Evaluate(now sharding.Instant, members []sharding.Member) {
 	d.judgeSuspects()
 	d.judgeNetwork()
 	d.judgeDisks()
+	d.judgeClocks()
 	d.judgeDependencies()
 	d.recover()
 }

@@ -48,6 +48,9 @@ type link struct {
 	fastest  time.Duration
 	late     int
 
+	askedAt sharding.Instant // when seq was first sent, whatever pauses followed
+	ballot  ballot           // the peer's latest
+
 	refused   bool // since the last echo
 	down      bool
 	slowest   time.Duration
@@ -75,7 +78,7 @@ func (l *link) tick(now sharding.Instant) (p Probe, due bool) {
 		return p, false
 	}
 	if !l.waiting {
-		l.seq, l.waiting, l.sentAt = l.seq+1, true, now
+		l.seq, l.waiting, l.sentAt, l.askedAt = l.seq+1, true, now, now
 	}
 	l.resentAt, p = now, Probe{Seq: l.seq, Urgent: l.late > 0, Padding: padding}
 	if l.silent || l.seq%jumboEvery == 1 {

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -34,6 +35,7 @@ type Monitor struct {
 	self  sharding.Member
 	off   Mutations
 	links []*link
+	clock clock
 
 	due      sharding.Instant // of the next tick
 	fast     bool             // it ticks often enough to notice every pause that makes an echo late
@@ -58,6 +60,7 @@ type Input struct {
 	LeaseTTL     time.Duration // while short leases are on; otherwise 0, and no link counts as down
 	DiskFault    string
 	LogFault     string
+	ClockFault   string
 	Dependencies []protocol.DependencyReport
 }
 
@@ -148,6 +151,7 @@ func (m *Monitor) Receive(now sharding.Instant, from sharding.Member, p Probe) (
 	switch l := m.link(from); {
 	case l == nil:
 	case p.Echo:
+		l.takeVote(now, p)
 		l.echoed(now, p.Seq, p.Paused || starved || m.pausedAt >= l.sentAt || m.off.Loss)
 	case p.Urgent:
 		l.urgent = now.Add(time.Second)
@@ -192,11 +196,12 @@ func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	if m.due != 0 {
 		m.lag += (max(now.Sub(m.due), 0) - m.lag) / lagTicks
 	}
+	m.clock.probing = cmp.Or(m.clock.probing, max(now, 1))
 	out := Output{Next: Interval}
 	m.fast = now < m.urgent
 	r := &protocol.HealthReport{
 		SyncMicros: uint64(m.syncTime(now).Microseconds()), DiskFault: in.DiskFault, LogFault: in.LogFault,
-		Dependencies: in.Dependencies,
+		Dependencies: in.Dependencies, ClockFault: in.ClockFault,
 	}
 	for _, l := range m.links {
 		if p, due := l.tick(now); due {
@@ -234,6 +239,7 @@ func differ(a, b *protocol.HealthReport) bool {
 		return x.Starting == y.Starting && (x.Error == "") == (y.Error == "")
 	}
 	return a.DiskFault != b.DiskFault || (a.LogFault == "") != (b.LogFault == "") ||
+		(a.ClockFault == "") != (b.ClockFault == "") ||
 		!slices.EqualFunc(a.Links, b.Links, sameLink) ||
 		!slices.EqualFunc(a.Dependencies, b.Dependencies, sameDependency)
 }

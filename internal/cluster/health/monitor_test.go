@@ -122,6 +122,7 @@ func TestLargeClusterProbesNeighborsAndBrokenLinks(t *testing.T) {
 func FuzzDecodeProbe(f *testing.F) {
 	f.Add(Probe{Seq: 7, Urgent: true, Padding: 3}.Append(nil))
 	f.Add([]byte{0xff})
+	f.Add(Probe{Echo: true, Vote: Vote{Time: 1, Steady: -1}}.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := DecodeProbe(b)
 		if err != nil {

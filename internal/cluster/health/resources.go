@@ -56,6 +56,15 @@ func (d *Detector) judgeDisks() {
 	}
 }
 
+// judgeClocks takes each node's word: it has compared its clock with those of its peers.
+func (d *Detector) judgeClocks() {
+	for _, n := range d.members {
+		if d.fresh(n) && n.report.ClockFault != "" {
+			d.symptom(n, protocol.Condition{Fault: protocol.FaultClock, Message: n.report.ClockFault}, confirmOther)
+		}
+	}
+}
+
 func (d *Detector) observeDependencies(n *node, reports []protocol.DependencyReport) {
 	before := n.failing
 	n.failing = nil

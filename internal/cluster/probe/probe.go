@@ -1,5 +1,5 @@
-// Package probe performs the I/O of a node's health.Monitor: it sends and answers probes, times the disk, and reports
-// to the leader. It is idle before cluster version 8.
+// Package probe performs the I/O of a node's health.Monitor: it sends and answers probes, times the disk, keeps the
+// cluster's time, and reports to the leader. Before cluster version 8, it only watches its own clock.
 //
 // Goroutines: Run ticks the Monitor, and starts one more that writes to the disk. Handle runs on the transport's.
 package probe
@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // Dependency is the service or the database of a type.
@@ -33,6 +34,7 @@ type Dependency struct {
 type Session interface {
 	Following() (leader sharding.Member, version uint8)
 	FastFailover() (leaseTTL time.Duration)
+	Authority() region.Authority
 	ToLeader(m protocol.Message, version uint8)
 }
 
@@ -42,6 +44,7 @@ type Config struct {
 	Peers         *peers.Peers
 	Session       Session
 	Now           func() sharding.Instant
+	Clock         *Clock
 	Send          func(to sharding.Member, class transport.Class, frame ...[]byte) error
 	Dir           string        // on the disk to time; empty: nothing depends on this node's disk
 	BeforeSync    func()        // if set, delays the timed write in tests; it may block
@@ -75,6 +78,7 @@ func (p *Prober) Handle(from sharding.Member, frame []byte) error {
 	}
 	p.mu.Lock()
 	echo, ok := p.monitor.Receive(p.cfg.Now(), from, probe)
+	echo.Vote = p.monitor.Vote(p.cfg.Now(), p.cfg.Clock.wall().UnixNano())
 	p.mu.Unlock()
 	if ok {
 		p.send(from, echo)
@@ -93,10 +97,14 @@ func (p *Prober) Broken(to sharding.Member, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if transport.IsRefusal(err) && p.monitor.Refused(to) {
-		select {
-		case p.wake <- struct{}{}:
-		default:
-		}
+		p.wakeUp()
+	}
+}
+
+func (p *Prober) wakeUp() {
+	select {
+	case p.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -131,11 +139,15 @@ func (p *Prober) active() (sharding.Member, bool) {
 }
 
 func (p *Prober) tick() (next time.Duration) {
+	clock := p.judgeClock()
 	leader, active := p.active()
 	if !active {
 		return health.Interval
 	}
 	in := health.Input{Leader: leader, LeaseTTL: p.cfg.Session.FastFailover()}
+	if _, version := p.cfg.Session.Following(); version >= protocol.VersionOfRecovery {
+		in.ClockFault = clock.Fault()
+	}
 	if p.cfg.DiskFault != nil {
 		in.DiskFault = oneLine(p.cfg.DiskFault())
 	}

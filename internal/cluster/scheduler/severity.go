@@ -33,7 +33,8 @@ func SeverityOf(name sharding.TypeName, persistence string, conditions protocol.
 			worst |= CutOff
 		case c.Fault == protocol.FaultDisk && embedded:
 			worst |= Unwritable
-		case c.Fault == protocol.FaultSlowDisk && embedded, c.Fault == protocol.FaultPacketLoss && persistence != "":
+		case c.Fault == protocol.FaultSlowDisk && embedded, c.Fault == protocol.FaultPacketLoss && persistence != "",
+			c.Fault == protocol.FaultClock && persistence != "": // it serves correctly, on the time of its peers
 			worst |= Slow
 		}
 	}

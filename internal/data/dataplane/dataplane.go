@@ -73,6 +73,7 @@ type Config struct {
 	Pool        *entity.Pool
 	Now         func() sharding.Instant
 	Wall        func() time.Time // see entity.Config
+	AwaitClock  func()           // likewise
 	Logger      *slog.Logger
 	Tracer      *tracing.Tracer // may be nil
 	MaxMessages int             // that wait on the node, in all buffers and mailboxes

@@ -17,6 +17,8 @@ type Disk interface {
 	Count() protocol.StoreCount
 	// Begin makes the number of a start durable.
 	Begin(ctx context.Context, start uint64) error
+	// Confirm persists a count that the log has recorded. It does not block.
+	Confirm(protocol.ConfirmedCount)
 	// Refuses says why it takes no changes at present; nil: it takes them.
 	Refuses() error
 }

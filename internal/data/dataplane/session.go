@@ -135,6 +135,8 @@ func (p *Plane) do(c region.Command) {
 		p.cfg.OnRefused(c.Refusal)
 	case region.BeginStore:
 		p.wg.Go(func() { p.beginStore(c.Start) })
+	case region.ConfirmStore:
+		p.cfg.Disk.Confirm(c.Count)
 	case region.LeaderChanged:
 		p.leader.Store(&c.Leader)
 		p.cfg.OnLeader(c.Leader, c.Term)

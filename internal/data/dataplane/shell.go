@@ -123,6 +123,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 
 			KeySeparator:   t.Info.KeySeparator,
 			ServiceCalls:   t.ServiceCalls,
+			AwaitClock:     p.cfg.AwaitClock,
 			SendRefused:    s.sendRefused,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,

@@ -22,6 +22,7 @@ var errFull = fmt.Errorf("%w: %s", journal.ErrUnavailable, journal.DiskFull)
 
 func (fullDisk) Count() protocol.StoreCount          { return protocol.StoreCount{} }
 func (fullDisk) Begin(context.Context, uint64) error { return errFull }
+func (fullDisk) Confirm(protocol.ConfirmedCount)     {}
 func (fullDisk) Refuses() error                      { return errFull }
 
 // A node whose store cannot begin gets no lease. Whoever asks an entity there hears of the store, and is not sent to

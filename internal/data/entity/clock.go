@@ -1,6 +1,10 @@
 package entity
 
-import "time"
+import (
+	"time"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+)
 
 // Alarms come by the time of day, and a machine's clock may be set: forward, back, by hours. Timers run on all the
 // same, and do not know. So the runtime looks several times a second whether the clock was set, and then winds the
@@ -29,6 +33,20 @@ func (k *keeping) now() (now time.Time, ahead bool) {
 	}
 	k.clock = clock{now.UnixNano(), steady}
 	return now, ahead
+}
+
+// awaitClock keeps a node that has started with a wrong clock from running a turn on it.
+func (k *keeping) awaitClock() {
+	if await := k.cell.shard.rt.cfg.AwaitClock; await != nil {
+		await()
+	}
+}
+
+// resetClock lets an operator's request see the machine's time, even if the entity has been told a later one.
+func (k *keeping) resetClock(payload []byte) {
+	if keeper.ResetsClock(payload) {
+		k.clock = clock{}
+	}
 }
 
 // setBy is from which difference on a clock was set: less makes no alarm late that anybody would miss.

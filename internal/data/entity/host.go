@@ -22,6 +22,7 @@ func (k *keeping) load(x *call) (err error) {
 	if k.keeper != nil {
 		return nil
 	}
+	k.awaitClock()
 	span := x.beginLoadSpan()
 	defer func() { span.End(err) }()
 	defer k.beginLoad()()

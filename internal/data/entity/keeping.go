@@ -157,6 +157,7 @@ func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) 
 
 // handle has the entity handle what has come, and writes what that has changed.
 func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, err error) {
+	k.resetClock(in.Payload)
 	now, ahead := k.now()
 	system, spans := k.system(x)
 	in.Context, in.Now, in.System = x, now, system

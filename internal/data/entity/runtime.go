@@ -41,6 +41,8 @@ type Config struct {
 	Kind sharding.Kind
 	Pool *Pool
 	Now  func() sharding.Instant
+	// AwaitClock, if set, waits until Wall can be trusted. It precedes each load of a durable entity.
+	AwaitClock func()
 	// Wall is the time of day, by which alarms come. It may jump. Default: the machine's.
 	Wall   func() time.Time
 	Logger *slog.Logger

@@ -69,6 +69,21 @@ func (s *Salvage) Absent(t Type) (shards int) {
 	return shards
 }
 
+// Histories counts the shards that come from diverged stores and from others, if stores of both kinds were given.
+// Neither history then has all acknowledged writes.
+func (s *Salvage) Histories() (diverged, others int, mixed bool) {
+	for _, best := range s.Best {
+		if s.stores[best.From].Diverged {
+			diverged++
+		} else {
+			others++
+		}
+	}
+	return diverged, others, slices.ContainsFunc(s.stores, func(store *pebblestore.Stopped) bool {
+		return store.Diverged != s.stores[0].Diverged
+	})
+}
+
 // Retired names the types that have state in the stores, and that no node had in its file at the end. Nobody knows how
 // many shards they have, so they are left out.
 func (s *Salvage) Retired() (types []sharding.TypeName) {

@@ -22,7 +22,15 @@ import (
 // maxQuarantined is how many corrupt stores are kept. Open then fails, because only an operator may delete one.
 const maxQuarantined = 2
 
-func quarantinePath(dir string, n int) string { return fmt.Sprintf("%s.corrupt-%d", dir, n) }
+// quarantine is a reason to move a store aside. It is part of the directory's name, and has a limit of its own.
+type quarantine string
+
+const (
+	corruptStores  quarantine = "corrupt"
+	divergedStores quarantine = "diverged" // see diverged.go
+)
+
+func (q quarantine) path(dir string, n int) string { return fmt.Sprintf("%s.%s-%d", dir, q, n) }
 
 // Open opens the store in a directory, or creates it. It replaces a corrupt one where that is safe.
 func Open(cfg Config) (*Store, error) {
@@ -31,7 +39,7 @@ func Open(cfg Config) (*Store, error) {
 	if !errors.Is(err, journal.ErrDamaged) || !isReplicated(cfg) {
 		return s, err
 	}
-	to, refused := quarantineTarget(cfg)
+	to, refused := quarantineTarget(cfg, corruptStores)
 	if refused == nil {
 		refused = cfg.FS.Rename(cfg.Dir, to)
 	}
@@ -49,24 +57,24 @@ func Open(cfg Config) (*Store, error) {
 }
 
 // quarantineTarget returns an unused name for the store's directory.
-func quarantineTarget(cfg Config) (string, error) {
+func quarantineTarget(cfg Config, q quarantine) (string, error) {
 	if info, err := os.Lstat(cfg.Dir); err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		return "", errors.New("it is a symbolic link, so the new store would be on another disk")
 	}
-	kept := quarantined(cfg)
+	kept := quarantined(cfg, q)
 	for n := 1; n <= maxQuarantined; n++ {
-		if path := quarantinePath(cfg.Dir, n); !slices.Contains(kept, path) {
+		if path := q.path(cfg.Dir, n); !slices.Contains(kept, path) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("earlier corrupt stores are still in %s: check the disk, and delete them",
+	return "", fmt.Errorf("earlier %s stores are still in %s: check the disk, and delete them", q,
 		strings.Join(kept, " and "))
 }
 
-// quarantined lists the corrupt stores that are kept. A name that cannot be checked counts as used.
-func quarantined(cfg Config) (paths []string) {
+// quarantined lists the stores that are kept. A name that cannot be checked counts as used.
+func quarantined(cfg Config, q quarantine) (paths []string) {
 	for n := 1; n <= maxQuarantined; n++ {
-		path := quarantinePath(cfg.Dir, n)
+		path := q.path(cfg.Dir, n)
 		if _, err := cfg.FS.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 			paths = append(paths, path)
 		}
@@ -77,14 +85,17 @@ func quarantined(cfg Config) (paths []string) {
 // Quarantined lists the corrupt stores that an operator has yet to delete. It does not wait for the disk.
 func (s *Store) Quarantined() []string { return *s.quarantined.Load() }
 
-func (s *Store) refreshQuarantined() { s.quarantined.Store(new(quarantined(s.cfg))) }
+func (s *Store) refreshQuarantined() {
+	s.quarantined.Store(new(quarantined(s.cfg, corruptStores)))
+	s.diverged.Store(new(quarantined(s.cfg, divergedStores)))
+}
 
 // reportCorruption calls Config.OnCorrupt if a restart would replace the store, which has failed to reopen with err.
 func (s *Store) reportCorruption(err error) {
 	if s.cfg.OnCorrupt == nil || !errors.Is(err, journal.ErrDamaged) || !isReplicated(s.cfg) {
 		return
 	}
-	if _, refused := quarantineTarget(s.cfg); refused == nil {
+	if _, refused := quarantineTarget(s.cfg, corruptStores); refused == nil {
 		s.cfg.OnCorrupt(fmt.Errorf("the store cannot be reopened: %s", withoutAdvice(err)))
 	}
 }

@@ -67,7 +67,7 @@ func (s *Stopped) survey() (err error) {
 	if err = s.db.load(sharding.Incarnation{}); err != nil {
 		return err
 	}
-	s.Store = s.db.id
+	s.Store, s.Diverged = s.db.id, HasDiverged(s.Dir)
 	if s.Roster, err = s.db.roster(); err != nil {
 		return err
 	}

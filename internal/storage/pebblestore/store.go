@@ -8,9 +8,9 @@
 // holds writes up, and after any other error the database is closed and opened again. Writes that were not
 // acknowledged end with journal.ErrLost.
 //
-// Goroutines, all ended by Close: keep, which opens databases; persistReplicated; and for each database a writer,
-// tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One waits for space while the disk
-// is full, and one runs a repair.
+// Goroutines, all ended by Close: keep, which opens databases; persistReplicated; persistConfirmed; and for each
+// database a writer, tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One waits for
+// space while the disk is full, and one runs a repair.
 package pebblestore
 
 import (
@@ -101,6 +101,10 @@ type Store struct {
 	replicatedChanged chan struct{}
 	quarantined       atomic.Pointer[[]string]
 
+	confirmed        atomic.Pointer[protocol.ConfirmedCount] // see Confirm
+	confirmedChanged chan struct{}
+	diverged         atomic.Pointer[[]string]
+
 	lastErr error // why the last database has failed, if Close has ended it; read after done
 }
 
@@ -108,6 +112,7 @@ type Store struct {
 func openStore(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), wiped: map[place][]string{}}
 	s.replicatedChanged, s.repaired = make(chan struct{}, 1), make(chan struct{}, 1)
+	s.confirmedChanged = make(chan struct{}, 1)
 	s.gauge = gauge.New(s.readPage)
 	s.repairs.tables = map[string]*repairState{}
 	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))
@@ -125,6 +130,7 @@ func openStore(cfg Config) (*Store, error) {
 	s.id, s.cfg.ID = db.id, db.id
 	s.refreshQuarantined()
 	s.done.Go(s.persistReplicated)
+	s.done.Go(s.persistConfirmed)
 	s.done.Go(func() { s.keep(db) })
 	return s, nil
 }

@@ -25,7 +25,7 @@ func (s *Store) tend(ctx context.Context, d *database) {
 		case <-ticker.C:
 		}
 		s.look()
-		if len(s.Quarantined()) > 0 {
+		if len(s.Quarantined())+len(s.Diverged()) > 0 {
 			s.refreshQuarantined()
 		}
 		if d.unmarked.Load() || d.blocked.Load() || s.resumesRepairs(d) || s.repairs.isDue(time.Now()) {

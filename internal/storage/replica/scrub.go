@@ -51,6 +51,8 @@ type Health struct {
 	Scrub      ScrubStatus
 	// Quarantined are the directories of corrupt stores that this node has replaced, until an operator deletes them.
 	Quarantined []string
+	// Diverged are those of stores with writes that the cluster has lost, likewise.
+	Diverged []string
 }
 
 // Health takes time in proportion to the number of this node's shards. It waits for no disk.
@@ -59,7 +61,7 @@ func (s *Store) Health() Health {
 	complete, corrupt := s.machine.Replicas()
 	h := Health{Fault: s.machine.Fault(), Recovering: s.machine.Recovering(), Blocked: s.machine.BlockedShards()}
 	s.mu.Unlock()
-	h.Quarantined = s.cfg.Disk.Quarantined()
+	h.Quarantined, h.Diverged = s.cfg.Disk.Quarantined(), s.cfg.Disk.Diverged()
 
 	c := &s.scrubber
 	c.mu.Lock()

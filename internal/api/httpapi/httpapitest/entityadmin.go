@@ -20,7 +20,9 @@ const OddID = "-a/b c\n\x00\xff"
 // and the same alarm. The list has OddID, "ada", and "down", which does not reply; nor does node c. The entity
 // "broken" cannot be read, "plain" is not durable, and "busy" has a backlog. Requests that change something are noted
 // in Calls.
-func (n *Node) EntityAdmin() entityadmin.Admin { return entityadmin.Admin{Cluster: adminCluster{n}} }
+func (n *Node) EntityAdmin() entityadmin.Admin {
+	return entityadmin.Admin{Cluster: adminCluster{n}, Lists: n}
+}
 
 type adminCluster struct{ n *Node }
 
@@ -64,6 +66,13 @@ func reportAfter(r keeper.Request, id string) keeper.Report {
 		report.Work = report.Work[:1]
 	case keeper.Skip:
 		report.Open, report.Stuck, report.Work, report.LastError = 1, 0, report.Work[1:], ""
+	case keeper.ResetClock:
+		ahead := at.AddDate(0, 0, 30)
+		reset := keeper.ResetAlarm{Name: "close", From: ahead.Add(time.Hour), To: ahead.Add(time.Hour)}
+		if r.Alarms == keeper.ShiftAlarms {
+			reset.To = at.Add(time.Hour)
+		}
+		report.Clock = &keeper.ClockReset{From: ahead, To: at, Alarms: []keeper.ResetAlarm{reset}}
 	case keeper.Delete:
 		report = keeper.Report{Kind: report.Kind, Work: []keeper.Work{}}
 	}
