@@ -134,12 +134,12 @@ func testResetClock(t *testing.T) {
 	for _, id := range []string{"shifted", "kept"} {
 		require.Equal(t, month, c.set(a, id))
 	}
-	c.ask(a, "kept", `{"send":"receiver"}`)
-	bubble.Sleep(time.Second)
+	c.ask(a, "receiver", `{"ring":null}`)
 	require.NoError(t, c.stop(a))
 	c.step(a, 0)
 	a = c.rejoin(a.cfg)
 	require.Equal(t, month, c.set(a, "shifted"), "the entity has persisted the wrong time")
+	c.ask(a, "kept", `{"send":"receiver"}`)
 	bubble.Sleep(20 * time.Second)
 	rings := c.rings.Load()
 	require.Equal(t, month, c.set(a, "shifted"))

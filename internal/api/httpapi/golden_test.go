@@ -72,7 +72,7 @@ func TestGoldenReplies(t *testing.T) {
 func targetsOf(pattern string, op object) []string {
 	valid := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a", "{name}", "work",
 		"{rule}", "require")
-	required := map[string]string{"node": "b", "work": "7"}
+	required := map[string]string{"node": "b", "work": "7", "alarms": "keep"}
 	var names, query []string
 	parameters, _ := op["parameters"].([]any)
 	for _, p := range parameters {
