@@ -67,6 +67,7 @@ func TestScheduledBackups(t *testing.T) {
 		m.awaitEvent(t, events.BackupFailed, "")
 
 		require.NoError(t, os.Remove(dir))
+		require.NoError(t, os.Mkdir(dir, 0o700))
 		require.Eventually(t, func() bool { return len(m.scheduledBackups(t).Backups) > 0 }, 2*every, time.Second)
 		bubble.Sleep(time.Second)
 		assert.Len(t, m.scheduledBackups(t).Warnings, 1, "the backup before it is missing")

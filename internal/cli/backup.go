@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
@@ -26,8 +27,8 @@ func newBackupCommand() *cobra.Command {
 		Long: `Back up the state of all entities to a file while the cluster keeps running. All shards are
 captured at the same point in time, for which writes pause briefly.
 
-If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time. The file
-appears under its final name only when it is complete, and never overwrites another file.
+If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time and the
+cluster. It appears under its final name only when it is complete, and never overwrites another file.
 
 With -, the backup goes to standard output and the summary to standard error. Keep the output only if
 the command succeeds.`,
@@ -35,6 +36,8 @@ the command succeeds.`,
 		Args:    command.Wants("DIR|FILE"),
 	}
 	endpoint, asJSON := endpointFlag(cmd), command.JSONFlag(cmd)
+	expected := cmd.Flags().String("expected-size", "",
+		"approximate `SIZE` of the backup, such as 500GiB; only for a first backup to S3 of more than 156GiB")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -45,9 +48,19 @@ the command succeeds.`,
 		if err != nil {
 			return err
 		}
+		if err := target.makeRoom(ctx, *expected); err != nil {
+			return err
+		}
 		var sum backup.Summary
-		err = target.write(ctx, func(file io.Writer) error {
-			return c.Backup(ctx, func(body io.Reader) (err error) {
+		err = c.Backup(ctx, func(body io.Reader) (err error) {
+			if target.unnamed {
+				var e location.Entry
+				if e, _, body, err = location.Identify(body, time.Now(), ""); err != nil {
+					return command.WithHint(err, nothingSaved)
+				}
+				target.name = e.Name
+			}
+			return target.write(ctx, func(file io.Writer) (err error) {
 				sum, err = copyBackup(file, body, meterOf(cmd, "saved", 0))
 				return err
 			})
@@ -62,8 +75,14 @@ the command succeeds.`,
 // backupTarget is where a new backup goes.
 type backupTarget struct {
 	*location.Location
-	name string
+	name    string
+	unnamed bool // the argument is a location, so name is only a default
 }
+
+const (
+	nothingSaved = "no file was saved: fix the cause, and run the same command again"
+	notWritable  = "no file was saved: name a writable location, or - for standard output"
+)
 
 func newBackupTarget(ctx context.Context, arg, endpoint string) (t backupTarget, err error) {
 	if arg == "" {
@@ -72,7 +91,30 @@ func newBackupTarget(ctx context.Context, arg, endpoint string) (t backupTarget,
 	if t.Location, t.name, err = location.Target(ctx, arg, endpoint); err != nil {
 		return t, command.WithHint(err, "name a new file, a directory, s3://BUCKET/PREFIX, or - for standard output")
 	}
+	if t.unnamed = t.name == ""; t.unnamed {
+		t.name = location.Name(time.Now(), "")
+	}
+	if err := t.Prepare(true); err != nil {
+		return t, command.WithHint(err, notWritable)
+	}
 	return t, nil
+}
+
+// makeRoom sizes the parts of an upload after the flag, or else after the largest backup in the location.
+func (t *backupTarget) makeRoom(ctx context.Context, expected string) error {
+	if expected != "" {
+		size, err := config.ParseBytes(expected)
+		if err != nil {
+			return command.UsageError(fmt.Errorf("--expected-size: %w", err), "write a size such as 500GiB")
+		}
+		t.Location = t.Expect(int64(size))
+	} else if t.IsBucket() {
+		earlier, _ := t.Impatient().List(ctx) // the upload reports what is wrong with the bucket
+		for _, e := range earlier {
+			t.Location = t.Expect(e.Bytes)
+		}
+	}
+	return nil
 }
 
 // write adds a hint to the errors of the location itself.
@@ -82,8 +124,11 @@ func (t backupTarget) write(ctx context.Context, fill func(io.Writer) error) err
 		failed = fill(to)
 		return failed
 	})
+	if errors.Is(err, location.ErrTooLarge) {
+		return command.WithHint(errors.New(err.Error()), "no file was saved: give its size with --expected-size")
+	}
 	if err != nil && !errors.Is(err, failed) {
-		return withLocationHint(err, "no file was saved: name a writable location, or - for standard output")
+		return withLocationHint(err, notWritable)
 	}
 	return err
 }
@@ -92,7 +137,7 @@ func (t backupTarget) write(ctx context.Context, fill func(io.Writer) error) err
 func copyBackup(file io.Writer, from io.Reader, m *backupMeter) (backup.Summary, error) {
 	sum, err := readBackup(io.TeeReader(from, file), m)
 	if err != nil {
-		return sum, command.WithHint(err, "no file was saved: fix the cause, and run the same command again")
+		return sum, command.WithHint(err, nothingSaved)
 	}
 	return sum, nil
 }
@@ -153,6 +198,8 @@ type backupReport struct {
 	Consistent bool                `json:"consistent"`
 	PausedMS   int64               `json:"pausedMs"`
 	Omitted    []sharding.TypeName `json:"omitted"`
+	// Cluster is empty if the backup does not name it.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 type backupType struct {
@@ -166,6 +213,9 @@ type backupType struct {
 func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summary) error {
 	r := backupReport{File: path, ID: s.ID, Types: []backupType{}, Rows: s.Rows, Bytes: s.Bytes, Epoch: s.Epoch}
 	r.Began = time.UnixMilli(s.Began).UTC().Format(time.RFC3339)
+	if !s.Cluster.IsZero() {
+		r.Cluster = s.Cluster.String()
+	}
 	r.Consistent, r.PausedMS = s.Consistent, s.Paused
 	r.Omitted = append([]sharding.TypeName{}, s.Omitted...)
 	for _, t := range s.Types {
@@ -181,6 +231,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		rows := command.Counted(int(s.Rows), "row")
 		row(fmt.Sprintf("%s %s: %s, %s", path, verdict, rows, command.ByteSize(s.Bytes)))
 		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))
+		if r.Cluster != "" {
+			row("  cluster", r.Cluster)
+		}
 		if s.Consistent {
 			row("  consistent", fmt.Sprintf("yes: one point in time, for which writes paused up to %d ms", s.Paused))
 		} else {
@@ -197,7 +250,8 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 			row("  type", about)
 		}
 		for _, t := range s.Omitted {
-			row("  omitted", fmt.Sprintf("%s, which was in the node.toml of no running node", t))
+			row("  omitted",
+				fmt.Sprintf("%s, which was in the node.toml of no running node: its state is missing", t))
 		}
 	})
 }

@@ -24,7 +24,7 @@ type backupSource struct{ endpoint, cluster *string }
 
 func backupSourceFlags(cmd *cobra.Command) backupSource {
 	return backupSource{endpointFlag(cmd), cmd.Flags().String("cluster", "",
-		"in a location with the scheduled backups of several clusters, choose the one whose `ID` begins so")}
+		"in a location with the backups of several clusters, choose the one whose `ID` begins so")}
 }
 
 // open opens a backup, or the newest of a location.
@@ -52,7 +52,7 @@ func newBackupsCommand() *cobra.Command {
 		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups
 in its location. With a directory or an s3:// URL, list the backups there; that needs no cluster.
 
-The exit code is 1 if backups are failing or overdue, or cannot be listed.`,
+The exit code is 1 if backups are failing or overdue, omit a type, or cannot be listed.`,
 		Example: "  drover cluster backups\n  drover cluster backups s3://bucket/drover",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -88,11 +88,11 @@ func listBackups(ctx context.Context, where, endpoint string) (v spec.BackupsVie
 	if err != nil {
 		return v, command.WithHint(err, "check the location, and for a bucket --endpoint and the AWS_ variables")
 	}
-	v = spec.BackupsView{To: l.Path(""), Warnings: []string{}}
+	v = spec.BackupsView{To: l.Path(""), Warnings: location.Warnings(backups, l.Source(ctx))}
 	for _, e := range backups {
 		v.Backups = append(v.Backups, spec.BackupView{
 			Path: l.Path(e.Name), Began: e.Began.Format(time.RFC3339Nano), Bytes: uint64(e.Bytes),
-			Cluster: e.Cluster,
+			Cluster: e.Cluster, Manual: e.Manual, Empty: e.Empty, Incomplete: e.Incomplete,
 		})
 	}
 	return v, nil
@@ -108,12 +108,14 @@ func writeBackups(to io.Writer, v spec.BackupsView) error {
 			row(b.Began, command.ByteSize(b.Bytes), b.Path)
 		}
 	})
-	if err != nil || v.Every == "" {
+	if err != nil || v.Every == "" && len(v.Warnings) == 0 {
 		return err
 	}
 	return command.Table(to, func(row func(...string)) {
 		row()
-		row("schedule", fmt.Sprintf("to %s, every %s, keep %s", v.To, v.Every, v.Keep))
+		if v.Every != "" {
+			row("schedule", fmt.Sprintf("to %s, every %s, keep %s", v.To, v.Every, v.Keep))
+		}
 		if b := v.LastSuccess; b != nil {
 			row("last success", b.Began)
 		}

@@ -22,8 +22,10 @@ func newRestoreCommand() *cobra.Command {
 		Use:   "restore DIR|FILE|URL|-",
 		Short: "Restore a backup into an empty cluster",
 		Long: `Restore a backup into an empty cluster. If you give a directory or s3://BUCKET/PREFIX, the newest
-backup there is used. The cluster must have every restored type, each with the same entity kind. The
-number of shards, the number of nodes and the persistence setting can differ.
+backup there is used, unless the backups come from several clusters, or from copies of one.
+
+The cluster must have every restored type, each with the same entity kind. The number of shards,
+the number of nodes and the persistence setting can differ.
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
@@ -58,6 +60,10 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if f.Ambiguous && sum.Rows == 0 {
 			return emptyNewest(f.Path)
 		}
+		if f.Ambiguous {
+			fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning: the location also has older backups that do not name "+
+				"their cluster: if you want one of those, name its file")
+		}
 		if *check {
 			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Path, "is whole", sum)
 		}
@@ -65,7 +71,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if err != nil {
 			return restoreFailed(err)
 		}
-		return tellRestored(cmd.OutOrStdout(), *asJSON, f.Path, *only, sum)
+		return tellRestored(cmd, *asJSON, f.Path, *only, sum)
 	})
 }
 
@@ -76,7 +82,7 @@ func emptyNewest(path string) error {
 }
 
 // tellRestored summarizes a backup, and lists only the types that were restored.
-func tellRestored(to io.Writer, asJSON bool, path string, only []string, sum backup.Summary) error {
+func tellRestored(cmd *cobra.Command, asJSON bool, path string, only []string, sum backup.Summary) error {
 	verdict, all := "is restored", len(sum.Types)
 	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
 		return len(only) > 0 && !slices.Contains(only, string(t.Name))
@@ -84,7 +90,11 @@ func tellRestored(to io.Writer, asJSON bool, path string, only []string, sum bac
 	if len(sum.Types) < all {
 		verdict = fmt.Sprintf("is restored for %d of its %d types; the whole backup has", len(sum.Types), all)
 	}
-	return tellBackup(to, asJSON, path, verdict, sum)
+	for _, t := range sum.Omitted {
+		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: type %s is not restored, because the backup omits it: "+
+			"restore it from an earlier backup with --type %[1]s\n", t)
+	}
+	return tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
 }
 
 func restoreFailed(err error) error {

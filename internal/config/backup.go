@@ -22,8 +22,8 @@ var backupTable = table{
 		{name: "every", field: func(c *Config, _ int) any { return &c.Backup.Every },
 			doc: "Interval between backups. At least 1s."},
 		{name: "keep", field: func(c *Config, _ int) any { return &c.Backup.Keep },
-			doc: "Age at which this cluster's scheduled backups are deleted, such as 30d. The newest always stays. " +
-				"0s keeps all."},
+			doc: "Age at which this cluster's scheduled backups are deleted, such as 30d. The newest three " +
+				"stay, or fewer if this spans fewer intervals. 0s keeps all."},
 		{name: "endpoint", field: func(c *Config, _ int) any { return &c.Backup.Endpoint },
 			doc: "URL of the S3 server. Defaults to AWS_ENDPOINT_URL, or else Amazon S3. Credentials and the region " +
 				"come from the AWS_ variables."},

@@ -1,12 +1,13 @@
 package coordinator
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// RecordBackup puts the outcome of a scheduled backup into the log.
+// RecordBackup puts the outcome of a scheduled backup into the log, or numbers a backup that begins.
 type RecordBackup struct{ Body protocol.BackupRecord }
 
 func (RecordBackup) request() {}
@@ -17,12 +18,23 @@ type Backups struct {
 	Failure protocol.BackupRecord `cbor:"1,keyasint,omitzero"`
 	// Failing reports whether the latest outcome is the failure.
 	Failing bool `cbor:"2,keyasint,omitempty"`
-	// Outdated reports whether a restore has been completed since the success.
+	// Outdated reports whether a restore has been completed since the success began.
 	Outdated bool `cbor:"3,keyasint,omitempty"`
+	// Lineage is nil until a backup has been numbered.
+	Lineage *protocol.BackupLineage `cbor:"4,keyasint,omitempty" since:"10"`
+	// BeforeRestore is the number of the last backup that began before the latest restore was completed.
+	BeforeRestore uint64 `cbor:"5,keyasint,omitempty" since:"10"`
 }
 
 // Backups returns the latest outcomes of scheduled backups.
-func (s *State) Backups() Backups { return s.backups }
+func (s *State) Backups() Backups {
+	b := s.backups
+	if b.Lineage != nil {
+		b.Lineage = new(*b.Lineage)
+		b.Lineage.Timelines = slices.Clone(b.Lineage.Timelines)
+	}
+	return b
+}
 
 // maxBackupText bounds each text of a record, in bytes.
 const maxBackupText = 1024
@@ -31,6 +43,12 @@ func (s *State) recordBackup(q RecordBackup) (*protocol.Entry, Result) {
 	if err := protocol.KindRecordBackup.Allowed(s.version); err != nil {
 		return nil, refuse(CodeRefused, "%v", err)
 	}
+	if s.version < protocol.VersionOfRecovery {
+		if q.Body.Timeline != 0 {
+			return nil, refuse(CodeRefused, "numbered backups need cluster version %d", protocol.VersionOfRecovery)
+		}
+		q.Body.Number, q.Body.Omitted = 0, 0
+	}
 	for _, text := range []*string{&q.Body.Error, &q.Body.Warning} {
 		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxBackupText)], "?")
 	}
@@ -38,11 +56,27 @@ func (s *State) recordBackup(q RecordBackup) (*protocol.Entry, Result) {
 }
 
 func (s *State) applyRecordBackup(r protocol.BackupRecord) Result {
-	r.Ended = s.now
-	if s.backups.Failing = r.Error != ""; s.backups.Failing {
-		s.backups.Failure = r
+	b := &s.backups
+	if r.Timeline != 0 {
+		if b.Lineage == nil {
+			b.Lineage = &protocol.BackupLineage{Since: max(s.now, b.Success.Began) + 1}
+		}
+		b.Lineage = new(b.Lineage.Next(r.Timeline))
+		return Result{}
+	}
+	r.Ended, b.Failing = s.now, r.Error != ""
+	if b.Failing {
+		b.Failure = r
 	} else {
-		s.backups.Success, s.backups.Outdated = r, false
+		b.Success, b.Outdated = r, r.Number != 0 && r.Number <= b.BeforeRestore
 	}
 	return Result{}
+}
+
+// noteRestore outdates all backups that have begun, including those that are still being written.
+func (b *Backups) noteRestore() {
+	b.Outdated = b.Success.Name != ""
+	if b.Lineage != nil {
+		b.BeforeRestore = b.Lineage.Last
+	}
 }

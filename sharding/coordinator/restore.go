@@ -60,8 +60,8 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 		return refuse(CodeConflict, "the restore of backup %s is %s, and skips no stage", r.Backup, was.Stage)
 	}
 	s.restoring = *r
-	if r.Stage == protocol.RestoreDone && s.backups.Success.Name != "" {
-		s.backups.Outdated = true
+	if r.Stage == protocol.RestoreDone {
+		s.backups.noteRestore()
 	}
 	if r.Stage == protocol.RestoreOpening {
 		s.raiseEpochs(r)

@@ -26,7 +26,7 @@ const callBackups = "backups/1" // spec.BackupsRequest → spec.BackupsView, in 
 const (
 	maxListedBackups = 1000
 	// listBackupsTimeout ends before the request does, so that the answer still has the last failure.
-	listBackupsTimeout = 3 * time.Second
+	listBackupsTimeout = 25 * time.Second
 )
 
 // backupsAPI reports on scheduled backups.
@@ -53,7 +53,9 @@ func (a *backupsAPI) get(ctx context.Context, r spec.BackupsRequest) (v spec.Bac
 	}
 	body, err := cbor.Marshal(r)
 	if err == nil {
-		body, err = a.calls.CallLeader(ctx, callBackups, body, rpc.Read)
+		policy := rpc.Read
+		policy.Slow = r.List
+		body, err = a.calls.CallLeader(ctx, callBackups, body, policy)
 	}
 	if err == nil {
 		err = json.Unmarshal(body, &v)
@@ -93,13 +95,17 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 	case lastLocation != "" && v.LastSuccess == nil:
 		v.Warnings = append(v.Warnings, fmt.Sprintf("the last scheduled backup went to %s, and not to %s: check that "+
 			"the leader's node.toml has the same backup.to", lastLocation, v.To))
+	case latest.Outdated:
+		v.Warnings = append(v.Warnings, "the last scheduled backup began before the latest restore, and lacks its "+
+			"data: keep the restored backup until the next one is complete")
 	case time.Since(since) > 2*s.Every+time.Minute:
 		v.Warnings = append(v.Warnings, fmt.Sprintf("no scheduled backup has been completed for %s: check that the "+
 			"leader's node.toml has [backup], and that a backup takes less than backup.every",
 			time.Since(since).Round(time.Minute)))
 	}
-	if v.Failing = len(v.Warnings) > 0; !v.Failing && latest.Success.Warning != "" {
-		v.Warnings = append(v.Warnings, "scheduled backups: "+latest.Success.Warning)
+	v.Failing = len(v.Warnings) > 0 || latest.Success.Omitted > 0
+	if w := schedule.Warning(latest); w != "" {
+		v.Warnings = append(v.Warnings, "scheduled backups: "+w)
 	}
 	if r.List {
 		a.list(ctx, &v)
@@ -110,15 +116,16 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listBackupsTimeout, errors.New("no answer in time"))
 	defer cancel()
-	backups, err := a.schedule.To.List(ctx)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	span := min(a.schedule.Every, 24*time.Hour) * (maxListedBackups + maxListedBackups/2) // some may have failed
+	backups, err := a.schedule.To.Impatient().ListNewest(ctx, maxListedBackups, time.Now().Add(-span))
+	if err != nil && (v.LastSuccess != nil || !errors.Is(err, fs.ErrNotExist)) {
 		v.Failing, v.Warnings = true, append(v.Warnings, "the backups cannot be listed: "+err.Error())
 		return
 	}
-	for _, e := range backups[max(len(backups)-maxListedBackups, 0):] {
+	for _, e := range backups {
 		v.Backups = append(v.Backups, spec.BackupView{
 			Path: a.schedule.To.Path(e.Name), Began: e.Began.Format(time.RFC3339Nano), Bytes: uint64(e.Bytes),
-			Cluster: e.Cluster,
+			Cluster: e.Cluster, Manual: e.Manual, Empty: e.Empty, Incomplete: e.Incomplete,
 		})
 	}
 }
@@ -129,5 +136,5 @@ func recordView(r protocol.BackupRecord) *spec.BackupView {
 	}
 	path := strings.TrimSuffix(r.Location, "/") + "/" + r.Name
 	began := time.UnixMilli(r.Began).UTC().Format(time.RFC3339Nano)
-	return &spec.BackupView{Path: path, Began: began, Bytes: r.Bytes, Error: r.Error}
+	return &spec.BackupView{Path: path, Began: began, Bytes: r.Bytes, Error: r.Error, Incomplete: r.Omitted > 0}
 }

@@ -177,7 +177,7 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 	case protocol.KindRecordBackup:
 		if b := e.RecordBackup; b.Error != "" {
 			n.tell(Event{Kind: BackupFailed, Text: "A scheduled backup failed.", Why: b.Error})
-		} else {
+		} else if b.Timeline == 0 {
 			n.tell(Event{Kind: BackupTaken, Text: fmt.Sprintf("The backup %s was taken.", b.Name), Why: b.Warning})
 		}
 	case protocol.KindSetService:

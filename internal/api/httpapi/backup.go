@@ -57,11 +57,11 @@ var backupRoutes = []route{
 func (s *Server) backup(c *call) error {
 	c.w.Header().Set("Content-Type", spec.BackupType)
 	c.w.Header()["Cache-Control"] = noStore
-	return s.node.Backup(c.r.Context(), s.bulkOf(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
+	return s.node.Backup(c.r.Context(), s.backupBulk(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
 }
 
 func (s *Server) restore(c *call) error {
-	b := s.bulkOf(c)
+	b := s.backupBulk(c)
 	var only []sharding.TypeName
 	if c.query.Has("types") { // an empty value names the type "", which no backup has
 		for name := range strings.SplitSeq(c.query.Get("types"), ",") {
@@ -98,14 +98,24 @@ var errRetiring = &problem.Error{
 // bulk is a body of any size. Each piece of it has a deadline, and the whole has none. If a deadline can't be set, the
 // connection is broken and the piece fails, or there is no connection.
 type bulk struct {
-	server *Server
-	call   *call
-	conn   *http.ResponseController
+	server  *Server
+	call    *call
+	conn    *http.ResponseController
+	timeout time.Duration // of each piece
 }
 
 func (s *Server) bulkOf(c *call) bulk {
-	b := bulk{s, c, http.NewResponseController(c.w)}
+	b := bulk{s, c, http.NewResponseController(c.w), readTimeout}
 	_ = b.conn.SetWriteDeadline(time.Time{})
+	return b
+}
+
+// backupStall is how long the client of a backup or restore may stall. It outlasts the command's retries of S3.
+const backupStall = 3 * time.Minute
+
+func (s *Server) backupBulk(c *call) bulk {
+	b := s.bulkOf(c)
+	b.timeout = backupStall
 	return b
 }
 
@@ -113,7 +123,7 @@ func (b bulk) Read(p []byte) (int, error) {
 	if b.server.retiring.Load() {
 		return 0, errRetiring
 	}
-	_ = b.conn.SetReadDeadline(time.Now().Add(readTimeout))
+	_ = b.conn.SetReadDeadline(time.Now().Add(b.timeout))
 	n, err := b.call.r.Body.Read(p)
 	_ = b.conn.SetReadDeadline(time.Time{}) // behind the body, a deadline would end the request's context
 	return n, err
@@ -123,7 +133,7 @@ func (b bulk) Write(p []byte) (int, error) {
 	if b.server.retiring.Load() {
 		return 0, errRetiring
 	}
-	_ = b.conn.SetWriteDeadline(time.Now().Add(readTimeout))
+	_ = b.conn.SetWriteDeadline(time.Now().Add(b.timeout))
 	n, err := b.call.w.Write(p)
 	if err == nil {
 		err = b.conn.Flush()

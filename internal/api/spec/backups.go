@@ -23,7 +23,7 @@ type BackupsView struct {
 
 	LastSuccess *BackupView `json:"lastSuccess,omitempty"`
 	LastFailure *BackupView `json:"lastFailure,omitempty"`
-	// Failing is set if backups are failing or overdue, or cannot be listed.
+	// Failing is set if backups are failing or overdue, omit a type, or cannot be listed.
 	Failing bool `json:"failing"`
 	// Warnings say that backups are failing or overdue, or that their location needs attention.
 	Warnings []string `json:"warnings"`
@@ -36,6 +36,10 @@ type BackupView struct {
 	Path    string `json:"path"`
 	Began   string `json:"began"` // in RFC 3339
 	Bytes   uint64 `json:"bytes"`
-	Cluster string `json:"cluster,omitempty"` // in a list: the ID of the cluster that has scheduled it
+	Cluster string `json:"cluster,omitempty"` // in a list: the ID of its cluster, if its name has it
 	Error   string `json:"error,omitempty"`
+
+	Manual     bool `json:"manual,omitempty"`     // in a list: an operator has taken it
+	Empty      bool `json:"empty,omitempty"`      // in a list: it has no entity
+	Incomplete bool `json:"incomplete,omitempty"` // it omits a removed type
 }

@@ -8,10 +8,10 @@ import (
 )
 
 // Lend gives the log of a shard that this node serves to a backup or a restore.
-func (p *Plane) Lend(ctx context.Context, at journal.Place) (*entity.Loan, error) {
+func (p *Plane) Lend(ctx context.Context, at journal.Place, purpose entity.Purpose) (*entity.Loan, error) {
 	s := p.shell(at.Type)
 	if s == nil || s.runtime == nil {
 		return nil, entity.ErrNotHere
 	}
-	return s.runtime.Lend(ctx, at.Shard)
+	return s.runtime.LendFor(ctx, at.Shard, purpose)
 }

@@ -21,15 +21,31 @@ type Loan struct {
 	Fence func(context.Context) error
 
 	storage *shardStorage
-	log     journal.Log
+	log     journal.Log // nil if a blocked shard is lent ForSnapshot
 	shard   sharding.ShardID
 	layout  *split.Layout // nil unless the type has been doubled
 	alias   bool          // the log is that of the parent
 }
 
+// Purpose says what a loan is for.
+type Purpose uint8
+
+const (
+	// ForLog needs the shard's log to be open.
+	ForLog Purpose = iota
+	// ForSnapshot also accepts a shard that cannot commit, and whose log may therefore not open. The holder may pause
+	// and flush the shard, but must read it from a snapshot of the store, and must not write.
+	ForSnapshot
+)
+
 // Lend gives the log of a shard that this node holds a lease for. The shard does not rest before Return, but it may
 // leave the node.
 func (r *Runtime) Lend(ctx context.Context, id sharding.ShardID) (*Loan, error) {
+	return r.LendFor(ctx, id, ForLog)
+}
+
+// LendFor is Lend for a purpose.
+func (r *Runtime) LendFor(ctx context.Context, id sharding.ShardID, purpose Purpose) (*Loan, error) {
 	layout, from := r.splits.layout.Load(), id
 	if layout != nil {
 		from = layout.Serving(id)
@@ -39,10 +55,15 @@ func (r *Runtime) Lend(ctx context.Context, id sharding.ShardID) (*Loan, error) 
 		return nil, ErrNotHere
 	}
 	if from != id && !s.lendAlias(id) {
-		return r.lendLater(ctx, id)
+		return r.lendLater(ctx, id, purpose)
 	}
 	l := &Loan{storage: s.storage, shard: id, layout: layout, alias: from != id}
 	s.storage.need(1)
+	if purpose == ForSnapshot {
+		if _, blocked := l.blocked(); blocked {
+			return l, nil
+		}
+	}
 	var err error
 	if l.log, err = s.storage.open(ctx); err == nil {
 		err = s.storage.live(ctx, l.log)
@@ -82,11 +103,11 @@ func (s *shard) lendAlias(child sharding.ShardID) bool {
 	return true
 }
 
-func (r *Runtime) lendLater(ctx context.Context, id sharding.ShardID) (*Loan, error) {
+func (r *Runtime) lendLater(ctx context.Context, id sharding.ShardID, purpose Purpose) (*Loan, error) {
 	if err := sleep(ctx, splitTick/10); err != nil {
 		return nil, err
 	}
-	return r.Lend(ctx, id)
+	return r.LendFor(ctx, id, purpose)
 }
 
 // Rows says where a snapshot has the shard's rows, and which of the rows there are its own. An alias has those of its

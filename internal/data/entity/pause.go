@@ -66,20 +66,35 @@ func (l *Loan) Pause(ctx context.Context) error {
 }
 
 // Flush returns the last position of a paused shard, once a snapshot of the store would have all records up to it.
-func (l *Loan) Flush(ctx context.Context) (journal.Position, error) {
+// For a shard that cannot commit, it returns the changes to apply to the snapshot instead.
+func (l *Loan) Flush(ctx context.Context) (at journal.Position, unapplied []journal.Row, _ error) {
 	for l.storage.pause.appending.Load() > 0 {
 		select {
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return 0, nil, ctx.Err()
 		case <-time.After(time.Millisecond):
 		}
 	}
-	at := max(l.storage.latest(), l.log.Durable())
+	unapplied, blocked := l.blocked()
+	switch {
+	case blocked:
+		return 0, unapplied, nil
+	case l.log == nil:
+		return 0, nil, errors.New("its replicas have changed")
+	}
+	at = max(l.storage.latest(), l.log.Durable())
 	err := l.storage.wait(ctx, l.storage.latest())
 	if lagging, ok := l.log.(journal.Lagging); ok && err == nil && lagging.Applied() < at {
 		_, err = lagging.AppliedRows(ctx, at, "", nil, 1)
 	}
-	return at, err
+	return at, nil, err
+}
+
+func (l *Loan) blocked() (unapplied []journal.Row, blocked bool) {
+	if store, ok := l.storage.store.(journal.Blockable); ok {
+		return store.Blocked(l.storage.shard.place(), l.Epoch())
+	}
+	return nil, false
 }
 
 // Unchanged returns nil if nobody can have written to the shard since Pause, which was given ctx: the pause lasts, and

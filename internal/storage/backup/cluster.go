@@ -46,12 +46,15 @@ type Survey struct {
 	// Unverified are the types in a database that no known node has, but that a node which the cluster no longer knows
 	// may have. They are among Types, and a backup fails while there is one.
 	Unverified []sharding.TypeName `cbor:"7,keyasint,omitempty"`
+	// Cluster is zero if the leader runs an older release.
+	Cluster sharding.Incarnation `cbor:"8,keyasint,omitzero"`
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.
 func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	v.Hosts = map[sharding.TypeName][]sharding.Member{}
+	v.Cluster, _ = s.ClusterID()
 	members := s.Members()
 	for _, m := range members {
 		for _, name := range m.Hosts {

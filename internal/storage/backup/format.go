@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A backup begins with magic and one byte for its version. Frames follow:
@@ -61,6 +62,10 @@ type Head struct {
 	Paused     int64 `cbor:"4,keyasint,omitempty"`
 	// Omitted are the types that were in no node.toml any more.
 	Omitted []sharding.TypeName `cbor:"5,keyasint,omitempty"`
+	// Cluster is zero in a salvaged backup, and in one of an older release.
+	Cluster sharding.Incarnation `cbor:"6,keyasint,omitzero"`
+	// Lineage ends with this backup. It is nil before cluster version 10.
+	Lineage *protocol.BackupLineage `cbor:"7,keyasint,omitempty"`
 }
 
 func (h *Head) hasKeys() bool {

@@ -43,7 +43,7 @@ type Request struct {
 }
 
 // Lend gives the log of a shard that this node serves.
-type Lend func(context.Context, journal.Place) (*entity.Loan, error)
+type Lend func(context.Context, journal.Place, entity.Purpose) (*entity.Loan, error)
 
 // Owner answers requests about the shards of its node.
 type Owner struct {
@@ -121,7 +121,7 @@ func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, er
 
 // step does one step of a restore.
 func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
-	loan, err := o.lend(ctx, p)
+	loan, err := o.lend(ctx, p, entity.ForLog)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 }
 
 func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error) error {
-	loan, err := o.lend(ctx, p)
+	loan, err := o.lend(ctx, p, entity.ForLog)
 	if err != nil {
 		return err
 	}

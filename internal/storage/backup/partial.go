@@ -21,6 +21,13 @@ func (r *restore) choose(ctx context.Context, v Survey, only []sharding.TypeName
 				"restoring only some types needs cluster version %d", protocol.VersionOfPartialRestores)
 		}
 		for _, name := range only {
+			if slices.Contains(r.file.Omitted, name) {
+				return nil, &problem.Error{
+					Kind:   problem.BadRequest,
+					Detail: fmt.Sprintf("the backup omits the type %q, which no running node had at the time", name),
+					Hint:   "restore it from an earlier backup; drover cluster backups LOCATION lists them",
+				}
+			}
 			if !hasType(chosen, name) {
 				return nil, &problem.Error{
 					Kind:   problem.BadRequest,

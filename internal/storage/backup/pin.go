@@ -26,6 +26,8 @@ type pinned struct {
 	epoch    sharding.Epoch
 	at       journal.Position
 	snapshot journal.Snapshot
+	// unapplied are the changes of a blocked shard that snapshot may lack.
+	unapplied []journal.Row
 }
 
 // readCut is the goroutine of a cut's cursor. It takes the steps that cut.go describes, and then reads the shards in
@@ -64,7 +66,7 @@ func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) err
 	opening.SetLimit(stepsAtOnce)
 	for i, p := range all {
 		opening.Go(func() error {
-			loan, err := lend(ctx, p)
+			loan, err := lend(ctx, p, entity.ForSnapshot)
 			if err != nil {
 				return fmt.Errorf("%s: %w", p, err)
 			}
@@ -107,7 +109,7 @@ func (s *share) pin(ctx context.Context, awaitOthers func() error) error {
 		return err
 	}
 	err := s.each(func(p *pinned) (err error) {
-		if p.at, err = p.loan.Flush(paused); err != nil {
+		if p.at, p.unapplied, err = p.loan.Flush(paused); err != nil {
 			return fmt.Errorf("its latest writes are not committed: %w", err)
 		}
 		return nil
@@ -133,8 +135,9 @@ func (s *share) each(do func(*pinned) error) error {
 }
 
 func (p *pinned) read(ctx context.Context, give func(Page) error) error {
+	stored := func(each func(journal.Row) error) error { return p.snapshot.Scan(ctx, p.from, p.at, each) }
 	return paginate(p.place, p.epoch, give, func(each func(journal.Row) error) error {
-		return p.snapshot.Scan(ctx, p.from, p.at, func(r journal.Row) error {
+		return overlay(stored, p.unapplied)(func(r journal.Row) error {
 			if entity.IsSeal(r) {
 				return fmt.Errorf("%s: %w", p.place, entity.ErrSealed)
 			}

@@ -29,6 +29,10 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 	if err != nil {
 		return unreadable(err)
 	}
+	return restoreFile(ctx, c, file, only)
+}
+
+func restoreFile(ctx context.Context, c Cluster, file *Reader, only []sharding.TypeName) error {
 	r := &restore{cluster: c, file: file}
 	at, err := r.begin(ctx, only)
 	if err != nil {

@@ -23,6 +23,7 @@ const (
 	callRestore     = "backup.restore/1" // protocol.Restore → nothing; to the leader
 	callBackupShard = "backup.shard/1"   // backup.Request → backup.Page; to the shard's owner
 	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
+	callNumber      = "backup.number/1"  // nothing → protocol.BackupLineage; to the leader, from version 10
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore. An older leader sends all of it.
@@ -54,6 +55,8 @@ type Service struct {
 	known func() []sharding.NodeID
 	calls *rpc.Client
 	log   *slog.Logger
+
+	numbering numbering
 }
 
 // NewService returns a Service and registers its RPC handlers. known lists the nodes in the gossip list.
@@ -62,7 +65,8 @@ func NewService(
 	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
 	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, calls: calls, log: log}
-	owner.restoring = s.restoring
+	owner.restoring, s.numbering.timeline = s.restoring, newTimeline()
+	mux.Handle(callNumber, s.serveNumber)
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
@@ -72,12 +76,13 @@ func NewService(
 
 // Backup writes a backup of the cluster.
 func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
-	return s.logCompleted("backup", Take(ctx, s, to, Options{Compress: compress, OnOmitted: s.warnOmitted}))
+	o := Options{Compress: compress, OnOmitted: s.warnOmitted, Number: s.number}
+	return s.logCompleted("backup", Take(ctx, s, to, o))
 }
 
 // Scheduled is Backup for the cluster's own schedule.
 func (s *Service) Scheduled(ctx context.Context, to io.Writer) error {
-	return Take(ctx, s, to, Options{Compress: true, OnOmitted: s.warnOmitted})
+	return Take(ctx, s, to, Options{Compress: true, OnOmitted: s.warnOmitted, Number: s.number})
 }
 
 func (s *Service) warnOmitted(t sharding.TypeName) {
@@ -87,7 +92,16 @@ func (s *Service) warnOmitted(t sharding.TypeName) {
 
 // Restore restores the types in only, or else all types of a backup.
 func (s *Service) Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
-	return s.logCompleted("restore", Restore(ctx, s, from, only...))
+	file, err := NewReader(from)
+	if err != nil {
+		return unreadable(err)
+	}
+	err = restoreFile(ctx, s, file, only)
+	if err == nil && len(file.Omitted) > 0 {
+		s.log.Warn("the restored backup lacks the state of some types", "types", file.Omitted,
+			"hint", "restore them from an earlier backup, with drover cluster restore --type")
+	}
+	return s.logCompleted("restore", err)
 }
 
 func (s *Service) logCompleted(operation string, err error) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Options are the settings of one backup.
@@ -16,10 +17,15 @@ type Options struct {
 	Compress bool
 	// OnOmitted, if not nil, is called for each type that the backup leaves out.
 	OnOmitted func(sharding.TypeName)
+	// Number, if not nil, assigns the backup its number, from cluster version 10.
+	Number func(context.Context) (protocol.BackupLineage, error)
+
+	lineage *protocol.BackupLineage // what Number has returned
 }
 
 // begin writes the head of a backup.
 func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
+	h.Lineage = o.lineage
 	if o.OnOmitted != nil {
 		for _, t := range h.Omitted {
 			o.OnOmitted(t)
@@ -37,6 +43,14 @@ func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	v, err := surveyForBackup(ctx, c)
 	if err != nil {
 		return err
+	}
+	if o.Number != nil && v.Version >= protocol.VersionOfRecovery {
+		// The cut comes later, so a backup has all that was acknowledged before one with a lower number began.
+		lineage, err := o.Number(ctx)
+		if err != nil {
+			return err
+		}
+		o.lineage = &lineage
 	}
 	if v.upgraded() {
 		return takeCut(ctx, c, v, to, o)
@@ -73,7 +87,10 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 }
 
 func (v Survey) head() Head {
-	return Head{ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types, Omitted: v.Removed}
+	return Head{
+		ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types, Omitted: v.Removed,
+		Cluster: v.Cluster,
+	}
 }
 
 // finish ends a backup, or writes why it has failed.

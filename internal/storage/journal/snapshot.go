@@ -1,6 +1,10 @@
 package journal
 
-import "context"
+import (
+	"context"
+
+	"github.com/droverhq/drover/sharding"
+)
 
 // Snapshotter is a Store that can read many shards as of one moment.
 type Snapshotter interface {
@@ -19,6 +23,14 @@ type Snapshot interface {
 	Scan(ctx context.Context, p Place, at Position, each func(Row) error) error
 	// Close releases the view. The store's Close may wait for it.
 	Close()
+}
+
+// Blockable is a Store whose shards cannot commit while they have too few replicas.
+type Blockable interface {
+	// Blocked reports whether a shard that this node owns cannot commit, although its whole log can be read. It then
+	// returns the changes, in order, that a snapshot which is pinned afterwards may lack. Some may be acknowledged
+	// writes of a former owner.
+	Blocked(p Place, e sharding.Epoch) (unapplied []Row, blocked bool)
 }
 
 // Shared is a Store that all nodes use, so each can read the shards of the others.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 )
@@ -30,13 +29,13 @@ func split(arg, endpoint string) (l *Location, name string, err error) {
 	return l, name, err
 }
 
-// Target returns where a new backup goes, and makes sure that the name is free.
+// Target returns where a new backup goes. The name is empty if the argument is a location, and otherwise free.
 func Target(ctx context.Context, arg, endpoint string) (l *Location, name string, err error) {
 	if l, name, err = split(arg, endpoint); err != nil {
 		return nil, "", err
 	}
 	if name == "" {
-		return l, Name(time.Now(), ""), nil
+		return l, "", nil
 	}
 	if f, err := l.store.open(ctx, name); err == nil {
 		return nil, "", errors.Join(errExists(f.Path), f.Close())
@@ -46,8 +45,7 @@ func Target(ctx context.Context, arg, endpoint string) (l *Location, name string
 
 func errExists(path string) error { return fmt.Errorf("%s already exists", path) }
 
-// Open opens a backup, or the newest of a location. If cluster is not empty, only the scheduled backups of the cluster
-// whose ID begins with it count. It is needed if several clusters have scheduled backups there.
+// Open opens a backup, or the one of a location that Choose returns.
 func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	l, name, err := split(arg, endpoint)
 	if err != nil {
@@ -63,54 +61,13 @@ func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := slices.Clone(backups)
-	backups = slices.DeleteFunc(backups, func(e Entry) bool { return !strings.HasPrefix(e.Cluster, cluster) })
-	newest, err := l.newest(backups, cluster)
-	if err == nil {
-		err = l.checkChoice(newest, all)
-	}
+	chosen, ambiguous, err := Choose(backups, cluster, time.Now(), l.Source(ctx))
 	if err != nil {
 		return nil, err
 	}
-	f, err := l.store.open(ctx, newest.Name)
+	f, err := l.store.open(ctx, chosen.Name)
 	if err == nil {
-		isManual := func(e Entry) bool { return e.Cluster == "" }
-		f.Ambiguous = !isManual(newest) && slices.ContainsFunc(backups, isManual)
+		f.Ambiguous = ambiguous
 	}
 	return f, err
-}
-
-// checkChoice refuses a backup that may not be the one with the latest state.
-func (l *Location) checkChoice(chosen Entry, all []Entry) error {
-	if time.Until(chosen.Began) > time.Hour {
-		return fmt.Errorf("the newest backup, %s, is dated in the future, so some clock is wrong", l.Path(chosen.Name))
-	}
-	for _, e := range slices.Backward(all) {
-		if e.Cluster == "" && e.Began.After(chosen.Began) {
-			return fmt.Errorf("the newest scheduled backup of that cluster is %s, but an operator has taken %s since, "+
-				"of an unknown cluster", l.Path(chosen.Name), l.Path(e.Name))
-		}
-	}
-	return nil
-}
-
-func (l *Location) newest(backups []Entry, cluster string) (Entry, error) {
-	var clusters, choices []string
-	for _, e := range slices.Backward(backups) {
-		if e.Cluster != "" && !slices.Contains(clusters, e.Cluster) {
-			clusters = append(clusters, e.Cluster)
-			choices = append(choices,
-				fmt.Sprintf("%s (newest of %s, %d bytes)", e.Cluster, e.Began.Format(time.RFC3339), e.Bytes))
-		}
-	}
-	switch {
-	case len(clusters) > 1:
-		return Entry{}, fmt.Errorf("%s has backups of several clusters, so choose one with --cluster: %s", l.Path(""),
-			strings.Join(choices, "; "))
-	case len(backups) > 0:
-		return backups[len(backups)-1], nil
-	case cluster != "":
-		return Entry{}, fmt.Errorf("%s has no backup of a cluster whose ID begins with %.40q", l.Path(""), cluster)
-	}
-	return Entry{}, fmt.Errorf("%s has no file with a name like drover-TIME.backup", l.Path(""))
 }

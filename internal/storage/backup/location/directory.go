@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 )
@@ -20,14 +22,50 @@ const partial = ".partial"
 
 func (d directory) path(name string) string { return filepath.Join(string(d), name) }
 
-func (d directory) list(context.Context) (files []Entry, err error) {
+func (d directory) prepare(create bool) error {
+	if create {
+		return os.MkdirAll(string(d), 0o700)
+	}
+	_, err := os.Stat(string(d))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the directory %s has disappeared: mount its volume, or create it again", d)
+	}
+	return err
+}
+
+// statsAtOnce hides the latency of a network file system.
+const statsAtOnce = 16
+
+func (d directory) list(ctx context.Context, after string) ([]Entry, error) {
+	names, err := d.names()
+	if err != nil {
+		return nil, err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name <= after })
+	files := make([]Entry, len(names))
+	var workers sync.WaitGroup
+	for first := range statsAtOnce {
+		workers.Go(func() {
+			for i := first; i < len(names) && ctx.Err() == nil; i += statsAtOnce {
+				info, err := os.Stat(d.path(names[i])) // it follows links
+				if err == nil && info.Mode().IsRegular() {
+					files[i] = Entry{Name: names[i], Bytes: info.Size()}
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return slices.DeleteFunc(files, func(e Entry) bool { return e.Name == "" }), context.Cause(ctx)
+}
+
+func (d directory) names() (names []string, _ error) {
 	entries, err := os.ReadDir(string(d))
 	for _, e := range entries {
-		if info, err := os.Stat(d.path(e.Name())); err == nil && info.Mode().IsRegular() { // it follows links
-			files = append(files, Entry{Name: e.Name(), Bytes: info.Size()})
+		if strings.HasPrefix(e.Name(), namePrefix) {
+			names = append(names, e.Name())
 		}
 	}
-	return files, err
+	return names, err
 }
 
 func (d directory) open(_ context.Context, name string) (*File, error) {
@@ -48,9 +86,6 @@ func (d directory) open(_ context.Context, name string) (*File, error) {
 // write makes a file that only its user can read.
 func (d directory) write(_ context.Context, name string, fill func(io.Writer) error) error {
 	if err := d.checkFree(name); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(string(d), name+".*"+partial)
@@ -93,11 +128,11 @@ func (d directory) remove(_ context.Context, name string) error {
 }
 
 func (d directory) removeUnfinished(ctx context.Context, matches func(string) bool) error {
-	files, err := d.list(ctx)
-	for _, f := range files {
-		stem, is := strings.CutSuffix(f.Name, partial)
+	names, err := d.names()
+	for _, name := range names {
+		stem, is := strings.CutSuffix(name, partial)
 		if is && matches(strings.TrimSuffix(stem, filepath.Ext(stem))) {
-			err = errors.Join(err, d.remove(ctx, f.Name))
+			err = errors.Join(err, d.remove(ctx, name))
 		}
 	}
 	return err

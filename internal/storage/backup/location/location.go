@@ -1,7 +1,8 @@
 // Package location reads and writes backups in a directory, or under a prefix of an S3 bucket. It is the only importer
 // of the S3 library.
 //
-// A backup gets its name only once it is complete, so whatever List returns can be restored.
+// A backup gets its name only once it is complete, so whatever List returns can be restored. Choose, Branches and
+// Retention decide from a listing, and do no I/O of their own.
 package location
 
 import (
@@ -23,7 +24,10 @@ type Location struct {
 // store is what a directory and a bucket have in common. Names have no path.
 type store interface {
 	path(name string) string
-	list(ctx context.Context) ([]Entry, error) // with only Name and Bytes
+	// prepare fails if nothing can be written because the store is missing, unless it may create it.
+	prepare(create bool) error
+	// list returns Name and Bytes of the files whose names sort after some name.
+	list(ctx context.Context, after string) ([]Entry, error)
 	open(ctx context.Context, name string) (*File, error)
 	write(ctx context.Context, name string, fill func(io.Writer) error) error
 	remove(ctx context.Context, name string) error
@@ -56,8 +60,20 @@ func New(where, endpoint string) (*Location, error) {
 func (l *Location) Path(name string) string { return l.store.path(name) }
 
 // List returns the backups, oldest first.
-func (l *Location) List(ctx context.Context) ([]Entry, error) {
-	files, err := l.store.list(ctx)
+func (l *Location) List(ctx context.Context) ([]Entry, error) { return l.list(ctx, "") }
+
+// ListNewest returns the newest n backups, oldest first. If that many have begun since some time, the older ones cost
+// nothing.
+func (l *Location) ListNewest(ctx context.Context, n int, since time.Time) ([]Entry, error) {
+	backups, err := l.list(ctx, since.UTC().Format(timeLayout))
+	if err == nil && len(backups) < n {
+		backups, err = l.List(ctx)
+	}
+	return backups[max(len(backups)-n, 0):], err
+}
+
+func (l *Location) list(ctx context.Context, after string) ([]Entry, error) {
+	files, err := l.store.list(ctx, after)
 	var backups []Entry
 	for _, f := range files {
 		if e, ok := parseName(f.Name); ok {
@@ -69,19 +85,48 @@ func (l *Location) List(ctx context.Context) ([]Entry, error) {
 	return backups, err
 }
 
-// Write stores what fill writes, unless that fails. It never replaces a backup.
+// Prepare fails if the location is a directory that is missing, unless it may create it.
+func (l *Location) Prepare(create bool) error { return l.store.prepare(create) }
+
+// Write stores what fill writes, unless that fails. It never replaces a backup, and creates no directory.
 func (l *Location) Write(ctx context.Context, name string, fill func(io.Writer) error) error {
 	return l.store.write(ctx, name, fill)
+}
+
+// Expect returns the location with room for a backup of several times some size. Only a bucket needs that.
+func (l *Location) Expect(bytes int64) *Location {
+	return l.withBucket(func(b *bucket) { b.partBytes = max(b.partBytes, partSize(bytes)) })
+}
+
+// Impatient returns the location with few retries, for a caller that has a deadline of seconds.
+func (l *Location) Impatient() *Location {
+	return l.withBucket(func(b *bucket) { b.retry = impatientRetries })
+}
+
+// IsBucket reports whether the location is in S3.
+func (l *Location) IsBucket() bool {
+	_, ok := l.store.(*bucket)
+	return ok
+}
+
+func (l *Location) withBucket(change func(*bucket)) *Location {
+	b, ok := l.store.(*bucket)
+	if !ok {
+		return l
+	}
+	b = new(*b)
+	change(b)
+	return &Location{b}
 }
 
 // Remove deletes a backup.
 func (l *Location) Remove(ctx context.Context, name string) error { return l.store.remove(ctx, name) }
 
-// RemoveUnfinished discards the remains of a cluster's scheduled backups that began before some time.
-func (l *Location) RemoveUnfinished(ctx context.Context, cluster string, before time.Time) error {
+// RemoveUnfinished discards the remains of the interrupted backups that match.
+func (l *Location) RemoveUnfinished(ctx context.Context, matches func(Entry) bool) error {
 	return l.store.removeUnfinished(ctx, func(name string) bool {
 		e, ok := parseName(name)
-		return ok && e.Cluster == cluster && e.Began.Before(before)
+		return ok && matches(e)
 	})
 }
 
@@ -89,7 +134,7 @@ func (l *Location) RemoveUnfinished(ctx context.Context, cluster string, before 
 type File struct {
 	Path string
 	Size int64
-	// Ambiguous is set if Open has preferred a scheduled backup to a manual one, which may be of another cluster.
+	// Ambiguous is set if Open has preferred it to an older backup that does not name its cluster.
 	Ambiguous bool
 
 	content io.ReaderAt

@@ -29,6 +29,10 @@ const clusterA, clusterB = "aaaaaaaa-0000-0000-0000-000000000001", "bbbbbbbb-000
 
 func at(hour int) time.Time { return time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC) }
 
+func before(cluster string, at time.Time) func(Entry) bool {
+	return func(e Entry) bool { return e.Cluster == cluster && e.Began.Before(at) }
+}
+
 func filling(content []byte, result error) func(io.Writer) error {
 	return func(w io.Writer) error {
 		_, err := w.Write(content)
@@ -47,7 +51,7 @@ func contentOf(t *testing.T, arg, cluster string) []byte {
 }
 
 func severalParts() []byte {
-	content := make([]byte, 2*firstPartBytes+17)
+	content := make([]byte, minPartBytes+readBytes/8+17)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
 	return content
 }
@@ -57,6 +61,7 @@ func checkLocation(t *testing.T, where string) {
 	ctx, large := t.Context(), severalParts()
 	l, err := New(where, "")
 	require.NoError(t, err)
+	require.NoError(t, l.Prepare(true))
 	require.NoError(t, l.Write(ctx, Name(at(2), clusterA), filling(large, nil)))
 	require.NoError(t, l.Write(ctx, Name(at(1), ""), filling([]byte("manual"), nil)))
 	require.NoError(t, l.Write(ctx, "drover-notes.txt", filling([]byte("other"), nil)))
@@ -70,7 +75,8 @@ func checkLocation(t *testing.T, where string) {
 	backups, err := l.List(ctx)
 	require.NoError(t, err)
 	assert.Equal(t, []Entry{
-		{Name(at(1), ""), at(1), "", 6}, {Name(at(2), clusterA), at(2), clusterA, int64(len(large))},
+		{Name: Name(at(1), ""), Began: at(1), Bytes: 6, Manual: true},
+		{Name: Name(at(2), clusterA), Began: at(2), Cluster: clusterA, Bytes: int64(len(large))},
 	}, backups)
 
 	require.NoError(t, l.Write(ctx, Name(at(4), clusterB), filling([]byte("b"), nil)))
@@ -93,7 +99,7 @@ func TestDirectory(t *testing.T) {
 	for _, name := range append(kept, Name(at(5), clusterA)) {
 		require.NoError(t, os.WriteFile(l.Path(name+".123.partial"), nil, 0o600))
 	}
-	require.NoError(t, l.RemoveUnfinished(t.Context(), clusterA, at(6)))
+	require.NoError(t, l.RemoveUnfinished(t.Context(), before(clusterA, at(6))))
 	left, _ := filepath.Glob(l.Path("*.partial"))
 	assert.Len(t, left, len(kept))
 	assert.NoFileExists(t, l.Path(Name(at(5), clusterA)+".123.partial"))
@@ -106,7 +112,8 @@ func TestADoubtfulNewestBackupIsNotChosen(t *testing.T) {
 	add(Name(at(2), ""))
 	_, err := Open(t.Context(), dir, "", clusterA)
 	assert.ErrorContains(t, err, Name(at(2), ""))
-	assert.Equal(t, Name(at(2), ""), string(contentOf(t, dir, "")))
+	_, err = Open(t.Context(), dir, "", "")
+	assert.ErrorContains(t, err, Name(at(2), ""), "the manual backup may be of another cluster")
 
 	future := Name(time.Now().Add(48*time.Hour), "")
 	add(future)
@@ -182,9 +189,9 @@ func TestBucket(t *testing.T) {
 		})
 		assert.ErrorContains(t, err, strings.TrimPrefix(server.URL, "http://"))
 		server.Inject(nil)
-		require.NoError(t, l.RemoveUnfinished(t.Context(), clusterB, at(8)))
+		require.NoError(t, l.RemoveUnfinished(t.Context(), before(clusterB, at(8))))
 		assert.Equal(t, 1, server.Uploads(t))
-		require.NoError(t, l.RemoveUnfinished(t.Context(), clusterA, at(8)))
+		require.NoError(t, l.RemoveUnfinished(t.Context(), before(clusterA, at(8))))
 		assert.Zero(t, server.Uploads(t))
 		backups, err := l.List(t.Context())
 		require.NoError(t, err)
@@ -223,10 +230,11 @@ func TestBadLocationsAreRefused(t *testing.T) {
 func FuzzNames(f *testing.F) {
 	f.Add(Name(at(1), clusterA))
 	f.Add(Name(at(1), ""))
+	f.Add(Entry{Began: at(1), Cluster: clusterA, Number: 7, Timeline: 9, Manual: true, Incomplete: true}.name())
 	f.Add("drover-20260101T000000.000Z-.backup")
 	f.Fuzz(func(t *testing.T, name string) {
 		if e, ok := parseName(name); ok {
-			require.Equal(t, name, Name(e.Began, e.Cluster))
+			require.Equal(t, name, e.name())
 			require.NotContains(t, name, "/")
 		}
 	})

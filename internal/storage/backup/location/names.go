@@ -1,40 +1,119 @@
 package location
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/droverhq/drover/internal/storage/backup"
 )
 
-// A backup is named drover-TIME.backup, or drover-TIME-CLUSTER.backup if the cluster has scheduled it. Names sort by
-// time.
+// Names sort by time. From cluster version 10, a backup is named
+//
+//	drover-TIME-CLUSTER-NUMBER-TIMELINE[-manual][-empty][-incomplete].backup
+//
+// Older releases ignore such names. So before that version, a scheduled backup is drover-TIME-CLUSTER.backup, and a
+// manual one drover-TIME.backup, as is a salvaged one.
 const (
-	timeLayout = "drover-20060102T150405.000Z"
-	extension  = ".backup"
+	namePrefix    = "drover-"
+	timeLayout    = namePrefix + "20060102T150405.000Z"
+	extension     = ".backup"
+	clusterLength = 36
 )
 
-// Entry is a backup in a location.
+// Entry is a backup in a location, and what its name says of it.
 type Entry struct {
 	Name    string
 	Began   time.Time
-	Cluster string // the ID of the cluster that has scheduled it; empty if an operator has taken it
+	Cluster string // its ID; empty if it is not known
 	Bytes   int64
+	Manual  bool // an operator has taken it
+
+	// Number and Timeline are its place in the cluster's protocol.BackupLineage. If Number is 0, the rest is not known.
+	Number     uint64
+	Timeline   uint32
+	Empty      bool // it has no entity
+	Incomplete bool // it omits a removed type
 }
 
-// Name returns that of a backup. cluster is empty if an operator takes it.
+// Name returns that of a backup without a number. cluster is empty if an operator takes it.
 func Name(began time.Time, cluster string) string {
-	if cluster != "" {
-		cluster = "-" + cluster
-	}
-	return began.UTC().Format(timeLayout) + cluster + extension
+	return Entry{Began: began, Cluster: cluster}.name()
 }
 
+func (e Entry) name() string {
+	name := e.Began.UTC().Format(timeLayout)
+	if e.Cluster != "" {
+		name += "-" + e.Cluster
+	}
+	if e.Number == 0 {
+		return name + extension
+	}
+	name += fmt.Sprintf("-%d-%08x", e.Number, e.Timeline)
+	if e.Manual {
+		name += "-manual"
+	}
+	if e.Empty {
+		name += "-empty"
+	}
+	if e.Incomplete {
+		name += "-incomplete"
+	}
+	return name + extension
+}
+
+// parseName accepts exactly the names that Entry.name returns, so it needs to check little else.
 func parseName(name string) (e Entry, ok bool) {
 	stem, ok := strings.CutSuffix(name, extension)
 	if !ok || len(stem) < len(timeLayout) {
 		return Entry{}, false
 	}
 	began, err := time.Parse(timeLayout, stem[:len(timeLayout)])
-	e = Entry{Name: name, Began: began, Cluster: strings.TrimPrefix(stem[len(timeLayout):], "-")}
-	isID := e.Cluster == "" || len(e.Cluster) == 36 && strings.Trim(e.Cluster, "0123456789abcdef-") == ""
-	return e, err == nil && isID && Name(began, e.Cluster) == name
+	e, rest := Entry{Name: name, Began: began, Manual: true}, stem[len(timeLayout):]
+	if len(rest) > clusterLength {
+		e.Cluster, rest, e.Manual = rest[1:1+clusterLength], rest[1+clusterLength:], false
+		if fields := strings.Split(rest, "-"); len(fields) > 2 {
+			e.Number, _ = strconv.ParseUint(fields[1], 10, 64)
+			timeline, _ := strconv.ParseUint(fields[2], 16, 32)
+			e.Timeline, e.Manual = uint32(timeline), slices.Contains(fields, "manual")
+			e.Empty, e.Incomplete = slices.Contains(fields, "empty"), slices.Contains(fields, "incomplete")
+		}
+	}
+	return e, err == nil && strings.Trim(e.Cluster, "0123456789abcdef-") == "" && e.name() == name
+}
+
+// maxLookahead bounds how much of a backup Identify reads in search of an entity.
+const maxLookahead = 16 << 20
+
+// Identify reads the beginning of a new backup to name it, and returns a reader of all of it. scheduledBy is the ID of
+// the cluster that has scheduled it, or empty if an operator takes it.
+func Identify(from io.Reader, began time.Time, scheduledBy string) (Entry, backup.Head, io.Reader, error) {
+	var read bytes.Buffer
+	r, err := backup.NewReader(io.TeeReader(from, &read))
+	if err != nil {
+		return Entry{}, backup.Head{}, nil, err
+	}
+	e := Entry{Began: began, Cluster: scheduledBy, Manual: scheduledBy == ""}
+	if r.Lineage != nil {
+		errEnough := errors.New("it is not empty")
+		err = r.Each(func(p backup.Page) error {
+			isEntity := func(row backup.Row) bool { return row.Entity != "" }
+			if slices.ContainsFunc(p.Rows, isEntity) || read.Len() > maxLookahead {
+				return errEnough
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errEnough) {
+			return Entry{}, r.Head, nil, err
+		}
+		e.Cluster, e.Number, e.Timeline = r.Cluster.String(), r.Lineage.Last, r.Lineage.Timeline()
+		e.Empty, e.Incomplete = err == nil, len(r.Omitted) > 0
+	}
+	e.Name = e.name()
+	return e, r.Head, io.MultiReader(&read, from), nil
 }

@@ -2,40 +2,51 @@ package location
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5" //nolint:gosec // the protocol's check against corruption in transit
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// A backup is a multipart upload, which the server shows as an object only once it is completed. Its size is not known
-// in advance, and an upload has at most 10 000 parts. So parts begin small, and double after every thousand.
+// A backup is a multipart upload, which the server shows as an object only once it is completed. An upload has at most
+// 10 000 parts, and some servers require that all but the last have one size. So that size is chosen before the size of
+// the backup is known, with room for growth.
 const (
-	firstPartBytes = 8 << 20
-	partsPerSize   = 1000
-	maxParts       = 10_000
+	minPartBytes = 16 << 20
+	maxPartBytes = 525 << 20 // enough for the 5 TiB to which S3 limits an object
+	maxParts     = 10_000
+	growth       = 4
 
-	// requestTimeout is that of a request with its retries, for each firstPartBytes of its body.
-	requestTimeout = time.Minute
-	// completeTimeout is longer, because some servers copy the parts.
-	completeTimeout = 15 * time.Minute
-	abortTimeout    = 3 * time.Second
+	abortTimeout = 3 * time.Second
 )
+
+// ErrTooLarge means that a backup has outgrown the parts of its upload. See Location.Expect.
+var ErrTooLarge = errors.New("it is too large for 10000 parts")
+
+func partSize(expected int64) int {
+	const mib = 1 << 20
+	return int(min(max((expected/maxParts*growth/mib+1)*mib, minPartBytes), maxPartBytes))
+}
 
 // bucket is a store under a prefix of an S3 bucket.
 type bucket struct {
 	client *minio.Core
 	name   string
 	prefix string // empty, or ends in a slash
+
+	partBytes int
+	retry     retries
+	reached   *atomic.Bool // a connection to the server has been made
 }
 
 func newBucket(where, endpoint string) (*bucket, error) {
@@ -52,53 +63,49 @@ func newBucket(where, endpoint string) (*bucket, error) {
 		}
 	}
 	client, err := newClient(endpoint)
-	return &bucket{client, name, prefix}, err
+	return &bucket{
+		client: client, name: name, prefix: prefix, partBytes: minPartBytes, retry: defaultRetries,
+		reached: new(atomic.Bool),
+	}, err
 }
 
 func (b *bucket) path(name string) string { return "s3://" + b.name + "/" + b.prefix + name }
 
-// request runs one with a timeout, and names the object and the server in its error.
-func (b *bucket) request(
-	ctx context.Context, timeout time.Duration, name string, do func(context.Context) error,
-) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %s", timeout))
-	defer cancel()
-	err := do(ctx)
-	if ctx.Err() != nil && err != nil {
-		err = context.Cause(ctx)
-	}
-	if err == nil {
-		return nil
-	}
-	reply, _ := errors.AsType[minio.ErrorResponse](err)
-	err = fmt.Errorf("%s at %s: %w", b.path(name), b.client.EndpointURL().Host, err)
-	if reply.StatusCode == http.StatusNotFound || errors.Is(err, context.Canceled) {
-		return err
-	}
-	return &ServerError{err}
-}
+func (b *bucket) prepare(bool) error { return nil }
 
-// ServerError means that an S3 server cannot be reached or refuses a request, although the location may be right.
-type ServerError struct{ error }
-
-func (e *ServerError) Unwrap() error { return e.error }
-
-func (b *bucket) list(ctx context.Context) (files []Entry, err error) {
-	err = b.request(ctx, requestTimeout, "", func(ctx context.Context) error {
-		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + "drover-"}) {
-			if o.Err != nil {
-				return o.Err
+// list continues after the last name that it has received, so a failure repeats one page only.
+func (b *bucket) list(ctx context.Context, after string) (files []Entry, err error) {
+	for done := false; !done && err == nil; {
+		err = b.request(ctx, b.retry, "", func(ctx context.Context, progress func()) error {
+			o := minio.ListObjectsOptions{Prefix: b.prefix + namePrefix, FetchOwner: new(false)}
+			if after != "" {
+				o.StartAfter = b.prefix + after
 			}
-			files = append(files, Entry{Name: strings.TrimPrefix(o.Key, b.prefix), Bytes: o.Size})
-		}
-		return ctx.Err() // which ends the listing without an error
-	})
+			had, failure := len(files), error(nil)
+			for object := range b.client.ListObjectsIter(ctx, b.name, o) {
+				if failure = object.Err; failure != nil {
+					break
+				}
+				progress()
+				name := strings.TrimPrefix(object.Key, b.prefix)
+				if b.prefix+name > o.StartAfter && !strings.HasSuffix(name, "/") {
+					files, after = append(files, Entry{Name: name, Bytes: object.Size}), name
+				}
+			}
+			failure = cmp.Or(failure, ctx.Err()) // which ends the listing without an error
+			done = failure == nil
+			if len(files) > had {
+				return nil
+			}
+			return failure
+		})
+	}
 	return files, err
 }
 
 func (b *bucket) open(ctx context.Context, name string) (*File, error) {
 	var info minio.ObjectInfo
-	err := b.request(ctx, requestTimeout, name, func(ctx context.Context) (err error) {
+	err := b.request(ctx, b.retry, name, func(ctx context.Context, _ func()) (err error) {
 		info, err = b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 		return err
 	})
@@ -113,35 +120,38 @@ type readerAt func(p []byte, offset int64) (int, error)
 
 func (r readerAt) ReadAt(p []byte, offset int64) (int, error) { return r(p, offset) }
 
-// readRange fills p from within an object. The library repeats a request, but not one whose body breaks off.
+// readRange fills p from within an object, and resumes where a download breaks off. It is pinned to the ETag, because
+// a version ID would need another permission.
 func (b *bucket) readRange(ctx context.Context, name, etag string, p []byte, offset int64) (n int, err error) {
-	err = b.request(ctx, requestTimeout, name, func(ctx context.Context) (err error) {
-		for try := 0; n < len(p) && try < attempts; try++ {
+	for n < len(p) && err == nil {
+		err = b.request(ctx, b.retry, name, func(ctx context.Context, progress func()) error {
 			var o minio.GetObjectOptions
 			first, last := offset+int64(n), offset+int64(len(p))-1
 			if err := errors.Join(o.SetRange(first, last), o.SetMatchETag(etag)); err != nil {
 				return err
 			}
-			body, _, _, refused := b.client.GetObject(ctx, b.name, b.prefix+name, o)
-			if refused != nil {
-				return refused
+			body, info, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, o)
+			if err != nil {
+				return err
 			}
-			var more int
-			more, err = io.ReadFull(body, p[n:])
+			defer body.Close()
+			if info.ETag != "" && info.ETag != etag { // not every server checks If-Match
+				return errors.New("the object was replaced during the download")
+			}
+			more, err := io.ReadFull(progressReader{body, progress}, p[n:])
 			n += more
-			_ = body.Close() // it has nothing more to say
-		}
-		if err != nil {
-			return fmt.Errorf("the download keeps breaking off: %s", err.Error()) // not to be taken for the file's end
-		}
-		return nil
-	})
+			if more == 0 {
+				return fmt.Errorf("%w: %s", errBrokenOff, err.Error()) // not to be taken for the file's end
+			}
+			return nil
+		})
+	}
 	return n, err
 }
 
 func (b *bucket) write(ctx context.Context, name string, fill func(io.Writer) error) error {
 	u := &upload{bucket: b, ctx: ctx, object: name}
-	err := b.request(ctx, requestTimeout, name, func(ctx context.Context) (err error) {
+	err := b.request(ctx, b.retry, name, func(ctx context.Context, _ func()) (err error) {
 		u.id, err = b.client.NewMultipartUpload(ctx, b.name, b.prefix+name,
 			minio.PutObjectOptions{ContentType: "application/octet-stream"})
 		return err
@@ -155,7 +165,9 @@ func (b *bucket) write(ctx context.Context, name string, fill func(io.Writer) er
 		err = u.complete()
 	}
 	if err != nil {
-		_ = b.abort(context.WithoutCancel(ctx), abortTimeout, name, u.id) // otherwise removeUnfinished does it
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		_ = b.abort(ctx, name, u.id) // otherwise removeUnfinished does it
 	}
 	return err
 }
@@ -173,12 +185,13 @@ type upload struct {
 }
 
 func (u *upload) Write(p []byte) (int, error) {
+	if u.part == nil {
+		u.part = make([]byte, 0, u.partBytes)
+	}
 	for rest := p; len(rest) > 0 && u.failure == nil; {
-		if size := firstPartBytes << (len(u.parts) / partsPerSize); cap(u.part) < size {
-			u.part = make([]byte, 0, size)
-		}
-		n := min(len(rest), cap(u.part)-len(u.part))
-		if u.part, rest = append(u.part, rest[:n]...), rest[n:]; len(u.part) == cap(u.part) {
+		n := min(len(rest), u.partBytes-len(u.part))
+		u.part, rest = append(u.part, rest[:n]...), rest[n:]
+		if len(u.part) == u.partBytes {
 			u.failure = u.sendPart()
 		}
 	}
@@ -190,20 +203,21 @@ func (u *upload) Write(p []byte) (int, error) {
 
 func (u *upload) sendPart() error {
 	if len(u.parts) == maxParts {
-		return fmt.Errorf("%s is too large for one object", u.path(u.object))
+		return fmt.Errorf("%s: %w of %d MiB", u.path(u.object), ErrTooLarge, u.partBytes>>20)
 	}
 	sum := md5.Sum(u.part) //nolint:gosec // see the import
-	timeout := requestTimeout * time.Duration(cap(u.part)/firstPartBytes)
-	return u.request(u.ctx, max(timeout, requestTimeout), u.object, func(ctx context.Context) error {
-		number := len(u.parts) + 1
-		sent, err := u.client.PutObjectPart(ctx, u.name, u.prefix+u.object, u.id, number, bytes.NewReader(u.part),
-			int64(len(u.part)), minio.PutObjectPartOptions{
-				Md5Base64: base64.StdEncoding.EncodeToString(sum[:]), DisableContentSha256: true,
-			})
-		u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: sent.ETag})
-		u.size, u.part = u.size+int64(len(u.part)), u.part[:0]
+	o := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(sum[:]), DisableContentSha256: true}
+	number := len(u.parts) + 1
+	var sent minio.ObjectPart
+	err := u.request(u.ctx, u.retry, u.object, func(ctx context.Context, progress func()) (err error) {
+		// The body cannot seek, so the library leaves retries to request, which makes a new one.
+		body := progressReader{bytes.NewReader(u.part), progress}
+		sent, err = u.client.PutObjectPart(ctx, u.name, u.prefix+u.object, u.id, number, body, int64(len(u.part)), o)
 		return err
 	})
+	u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: sent.ETag})
+	u.size, u.part = u.size+int64(len(u.part)), u.part[:0]
+	return err
 }
 
 func (u *upload) complete() error {
@@ -212,10 +226,14 @@ func (u *upload) complete() error {
 			return err
 		}
 	}
-	if _, err := u.open(u.ctx, u.object); err == nil { // not every server has conditional writes
+	_, err := u.open(u.ctx, u.object) // not every server has conditional writes
+	switch {
+	case err == nil:
 		return errExists(u.path(u.object))
+	case isTemporary(err):
+		return err
 	}
-	err := u.request(u.ctx, completeTimeout, u.object, func(ctx context.Context) error {
+	err = u.request(u.ctx, completeRetries, u.object, func(ctx context.Context, _ func()) error {
 		_, err := u.client.CompleteMultipartUpload(ctx, u.name, u.prefix+u.object, u.id, u.parts,
 			minio.PutObjectOptions{})
 		return err
@@ -228,14 +246,18 @@ func (u *upload) complete() error {
 	return err
 }
 
-func (b *bucket) abort(ctx context.Context, timeout time.Duration, name, id string) error {
-	return b.request(ctx, timeout, name, func(ctx context.Context) error {
+func (b *bucket) abort(ctx context.Context, name, id string) error {
+	err := b.request(ctx, deleteRetries, name, func(ctx context.Context, _ func()) error {
 		return b.client.AbortMultipartUpload(ctx, b.name, b.prefix+name, id)
 	})
+	if reply, _ := errors.AsType[minio.ErrorResponse](err); reply.Code == minio.NoSuchUpload {
+		return nil
+	}
+	return err
 }
 
 func (b *bucket) remove(ctx context.Context, name string) error {
-	return b.request(ctx, requestTimeout, name, func(ctx context.Context) error {
+	return b.request(ctx, deleteRetries, name, func(ctx context.Context, _ func()) error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	})
 }
@@ -243,13 +265,13 @@ func (b *bucket) remove(ctx context.Context, name string) error {
 // removeUnfinished looks at the first thousand uploads. The next call sees the others.
 func (b *bucket) removeUnfinished(ctx context.Context, matches func(string) bool) error {
 	var found minio.ListMultipartUploadsResult
-	err := b.request(ctx, requestTimeout, "", func(ctx context.Context) (err error) {
-		found, err = b.client.ListMultipartUploads(ctx, b.name, b.prefix+"drover-", "", "", "", 0)
+	err := b.request(ctx, b.retry, "", func(ctx context.Context, _ func()) (err error) {
+		found, err = b.client.ListMultipartUploads(ctx, b.name, b.prefix+namePrefix, "", "", "", 0)
 		return err
 	})
 	for _, u := range found.Uploads {
-		if name := strings.TrimPrefix(u.Key, b.prefix); err == nil && matches(name) {
-			err = b.abort(ctx, requestTimeout, name, u.UploadID)
+		if name := strings.TrimPrefix(u.Key, b.prefix); matches(name) {
+			err = cmp.Or(err, b.abort(ctx, name, u.UploadID))
 		}
 	}
 	return err

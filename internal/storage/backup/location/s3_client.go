@@ -2,9 +2,11 @@ package location
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -16,10 +18,14 @@ import (
 )
 
 const (
-	// attempts is how often the library sends a request. It waits up to a second in between.
-	attempts           = 6
+	// attempts is how often the library sends a request. It needs a second attempt if it learns the bucket's region
+	// from the first. s3_retry.go has the retries that outlast an outage.
+	attempts           = 2
 	credentialsTimeout = 10 * time.Second
 )
+
+// dial replaces the network in tests.
+var dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 // newClient follows the variables of the AWS command line.
 func newClient(endpoint string) (*minio.Core, error) {
@@ -34,6 +40,10 @@ func newClient(endpoint string) (*minio.Core, error) {
 	if err != nil {
 		return nil, err
 	}
+	if dial != nil {
+		transport.DialContext = dial
+	}
+	transport.ResponseHeaderTimeout = 0 // s3_retry.go detects stalls
 	if path := os.Getenv("AWS_CA_BUNDLE"); path != "" && u.Scheme == "https" {
 		pem, err := os.ReadFile(path)
 		if transport.TLSClientConfig.RootCAs = x509.NewCertPool(); err != nil {

@@ -13,10 +13,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -29,8 +31,6 @@ const (
 	recordTimeout         = 10 * time.Second
 	// shutdownTimeout is how long a shutdown waits for a backup to give up. A network file system may hang.
 	shutdownTimeout = 5 * time.Second
-	// maxDeletions limits what one backup replaces, so that a wrong clock or a long outage leaves older ones.
-	maxDeletions = 10
 )
 
 // Log is the replicated log. The other methods are called only if Leads is true.
@@ -50,9 +50,12 @@ type Schedule struct {
 	Raft   Log
 	Logger *slog.Logger
 
-	last    protocol.BackupRecord // this node's latest success, which the log may lack
-	delay   time.Duration
-	retryAt time.Time
+	last        protocol.BackupRecord // this node's latest success, which the log may lack
+	restore     protocol.Restore      // the latest restore when last began
+	outgrown    int64                 // the size at which an upload has run out of parts
+	undeletable map[string]bool       // the backups whose latest deletion has failed
+	delay       time.Duration
+	retryAt     time.Time
 }
 
 // Run takes backups while this node leads, until ctx ends.
@@ -76,24 +79,42 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
+// status is what the schedule needs of the replicated state.
+type status struct {
+	coordinator.Backups
+	cluster string // empty if backups cannot be scheduled yet
+	restore protocol.Restore
+}
+
+func (s *Schedule) status() (st status) {
+	s.Raft.ViewState(func(state *coordinator.State) {
+		if id, created := state.ClusterID(); created && state.Version() >= protocol.VersionOfBackupRecords {
+			st = status{Backups: state.Backups(), cluster: id.String(), restore: state.Restoring()}
+		}
+	})
+	return st
+}
+
+func (s *Schedule) isDue(st status, now time.Time) bool {
+	taken := s.covers(st.Success, now) || s.covers(s.last, now) && s.restore == st.restore
+	return st.cluster != "" && (st.Outdated || !taken)
+}
+
 // step takes a backup if one is due. It goes on if this node loses the leadership meanwhile.
 func (s *Schedule) step(ctx context.Context) {
 	if ctx.Err() != nil || !s.Raft.Leads() || time.Now().Before(s.retryAt) {
 		return
 	}
-	var cluster string
-	var latest coordinator.Backups
-	s.Raft.ViewState(func(state *coordinator.State) {
-		if id, created := state.ClusterID(); created && state.Version() >= protocol.VersionOfBackupRecords {
-			cluster, latest = id.String(), state.Backups()
-		}
-	})
-	now := time.Now()
-	if cluster == "" || !latest.Outdated && (s.covers(latest.Success, now) || s.covers(s.last, now)) {
+	st := s.status()
+	if !s.isDue(st, time.Now()) {
 		return
 	}
-	r := protocol.BackupRecord{Location: s.To.Path(""), Name: location.Name(now, cluster), Began: now.UnixMilli()}
-	err := s.To.Write(ctx, r.Name, func(to io.Writer) error { return s.Take(ctx, counter{to, &r.Bytes}) })
+	var problems []string
+	if st.Failing || s.delay > 0 { // the location may be full
+		problems = s.cleanUp(ctx, st, time.Now())
+	}
+	now := time.Now()
+	r, head, err := s.take(ctx, st, now)
 	switch {
 	case err != nil && ctx.Err() != nil: // this node is shutting down, and the next leader takes it
 		return
@@ -102,12 +123,19 @@ func (s *Schedule) step(ctx context.Context) {
 		s.retryAt, r.Error, r.Bytes = time.Now().Add(s.delay), describe(err), 0
 		s.Logger.Warn("a scheduled backup has failed", "to", r.Location, "error", r.Error, "retry", s.delay)
 	default:
-		s.last, s.delay = r, 0
+		s.last, s.restore, s.delay, problems = r, st.restore, 0, nil
 		s.Logger.Info("a scheduled backup is complete", "backup", s.To.Path(r.Name), "bytes", r.Bytes)
-		if err := s.tidy(ctx, cluster, latest.Success, now); err != nil {
-			r.Warning = err.Error()
-			s.Logger.Warn("the location of the backups needs attention", "to", r.Location, "error", err)
+		if len(head.Omitted) > 0 {
+			problems = append(problems, fmt.Sprintf("the backup omits the removed types %s: add each to node.toml "+
+				"again, or delete it with drover cluster drop-type", head.Omitted))
 		}
+		problems = append(problems, s.cleanUp(ctx, s.status(), now)...)
+		if r.Number == 0 && s.status().restore != st.restore {
+			return // a restore has overlapped, and without a number the log cannot tell that the backup is outdated
+		}
+	}
+	if r.Warning = strings.Join(problems, "; "); r.Warning != "" {
+		s.Logger.Warn("the scheduled backups need attention", "to", r.Location, "warning", r.Warning)
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
@@ -115,6 +143,46 @@ func (s *Schedule) step(ctx context.Context) {
 		s.retryAt = time.Now().Add(max(s.delay, firstRetry))
 		s.Logger.Info("the outcome of a backup is not recorded, so the next leader takes another", "error", err)
 	}
+}
+
+// take writes one backup. The record has a name even if it fails.
+func (s *Schedule) take(ctx context.Context, st status, now time.Time) (protocol.BackupRecord, backup.Head, error) {
+	r := protocol.BackupRecord{Location: s.To.Path(""), Name: location.Name(now, st.cluster), Began: now.UnixMilli()}
+	// A directory that has had backups and is gone was probably on a volume that is no longer mounted.
+	isNew := st.Success.Location != r.Location && s.last.Name == ""
+	if err := s.To.Prepare(isNew); err != nil {
+		return r, backup.Head{}, err
+	}
+	taking, cancel := context.WithCancel(ctx)
+	from, to := io.Pipe()
+	var taker sync.WaitGroup
+	taker.Go(func() { to.CloseWithError(s.Take(taking, to)) })
+	defer taker.Wait()
+	defer cancel()
+	defer from.Close()
+
+	e, head, whole, err := location.Identify(from, now, st.cluster)
+	if err != nil {
+		return r, head, err
+	}
+	r.Name, r.Number, r.Omitted = e.Name, e.Number, uint32(len(head.Omitted))
+	err = s.To.Expect(max(int64(st.Success.Bytes), s.outgrown)).Write(ctx, r.Name, func(to io.Writer) error {
+		n, err := io.Copy(to, whole)
+		r.Bytes = uint64(n)
+		return err
+	})
+	if errors.Is(err, location.ErrTooLarge) {
+		s.outgrown = int64(r.Bytes)
+	}
+	return r, head, err
+}
+
+// Warning returns what needs attention besides a failure, or "".
+func Warning(latest coordinator.Backups) string {
+	if latest.Failing && latest.Failure.Warning != "" {
+		return latest.Failure.Warning
+	}
+	return latest.Success.Warning
 }
 
 // Present returns the latest outcomes, without a success in another location than To.
@@ -132,49 +200,10 @@ func (s *Schedule) covers(r protocol.BackupRecord, now time.Time) bool {
 	return r.Location == s.To.Path("") && r.Began/every >= now.UnixMilli()/every && r.Began-now.UnixMilli() < every
 }
 
-// tidy follows a successful backup. It deletes the cluster's expired backups, and the remains of interrupted ones.
-func (s *Schedule) tidy(ctx context.Context, cluster string, previous protocol.BackupRecord, began time.Time) error {
-	backups, err := s.To.List(ctx)
-	if err != nil {
-		return fmt.Errorf("old backups are not deleted: %w", err)
-	}
-	var problems []error
-	isPrevious := func(e location.Entry) bool { return e.Name == previous.Name }
-	if previous.Location == s.To.Path("") && !slices.ContainsFunc(backups, isPrevious) {
-		problems = append(problems, fmt.Errorf("the backup before this one, %s, is not there: check that all "+
-			"coordinators share the location", previous.Name))
-	}
-	expired := slices.DeleteFunc(backups, func(e location.Entry) bool {
-		return e.Cluster != cluster || e.Name == s.last.Name || s.Keep == 0 || began.Sub(e.Began) < s.Keep
-	})
-	for _, e := range expired[:min(len(expired), maxDeletions)] {
-		if err := s.To.Remove(ctx, e.Name); err != nil {
-			problems = append(problems, fmt.Errorf("old backups are not deleted: %w", err))
-			break
-		}
-	}
-	if err := s.To.RemoveUnfinished(ctx, cluster, began); err != nil {
-		problems = append(problems, fmt.Errorf("interrupted backups are not deleted: %w", err))
-	}
-	return errors.Join(problems...)
-}
-
 // describe leaves out a hint, which is written for an operator who has run a command.
 func describe(err error) string {
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return p.Detail
 	}
 	return err.Error()
-}
-
-// counter counts what is written.
-type counter struct {
-	to    io.Writer
-	bytes *uint64
-}
-
-func (c counter) Write(p []byte) (int, error) {
-	n, err := c.to.Write(p)
-	*c.bytes += uint64(n)
-	return n, err
 }

@@ -1,0 +1,95 @@
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/storage/backup/location"
+)
+
+const (
+	// maxDeletions limits one clean-up, so that the backups go gradually after a wrong clock or a long outage.
+	maxDeletions   = 10
+	cleanUpTimeout = 2 * time.Minute
+)
+
+// cleanUp deletes the cluster's expired backups, and the remains of interrupted ones. It returns what needs attention.
+func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (problems []string) {
+	ctx, cancel := context.WithTimeoutCause(ctx, cleanUpTimeout, errors.New("the clean-up has timed out"))
+	defer cancel()
+	backups, err := s.To.List(ctx)
+	if errors.Is(err, fs.ErrNotExist) { // the backup fails for that, and says so
+		return nil
+	} else if err != nil {
+		return []string{"old backups are not deleted: " + err.Error()}
+	}
+	// The lineage is read after the listing, so that it has every backup that this cluster has put there.
+	lineage := s.status().Lineage
+	backups, own := location.OfCluster(backups, st.cluster), location.BranchOf(cmp.Or(lineage, st.Lineage))
+	isPrevious := func(e location.Entry) bool { return e.Name == st.Success.Name }
+	if st.Success.Location == s.To.Path("") && !slices.ContainsFunc(backups, isPrevious) {
+		problems = append(problems, fmt.Sprintf("the backup before this one, %s, is not there: check that the "+
+			"location is mounted, and that all coordinators share it", st.Success.Name))
+	}
+	err = s.To.RemoveUnfinished(ctx, func(e location.Entry) bool {
+		return e.Cluster == st.cluster && !e.Manual && own.Owns(e) && e.Began.Before(now)
+	})
+	if err != nil {
+		problems = append(problems, "interrupted backups are not deleted: "+err.Error())
+	}
+	others, err := location.Branches(backups, s.To.Source(ctx), own)
+	if err != nil {
+		return append(problems, "old backups are not deleted: "+err.Error())
+	}
+	if len(others) > 0 {
+		problems = append(problems, fmt.Sprintf("%s is from a copy of this cluster, or from before its disks were put "+
+			"back, so a restore needs a file name: give any copy another backup.to, and move that branch's backups "+
+			"away", others[0].Newest.Name))
+	}
+	expired := location.Retention{Every: s.Every, Keep: s.Keep}.Expired(backups, own, others, now)
+	// Without numbers, the latest backup may not look like the newest after the clock has gone back.
+	expired = slices.DeleteFunc(expired, func(e location.Entry) bool { return e.Name == s.last.Name })
+	if err := s.remove(ctx, expired); err != nil {
+		problems = append(problems, err.Error())
+	}
+	return problems
+}
+
+// remove deletes some of the expired backups. Those that have failed before come last, so that they block no other.
+func (s *Schedule) remove(ctx context.Context, expired []location.Entry) error {
+	var fresh, again []string
+	for _, e := range expired {
+		if s.undeletable[e.Name] {
+			again = append(again, e.Name)
+		} else {
+			fresh = append(fresh, e.Name)
+		}
+	}
+	s.undeletable = map[string]bool{}
+	for _, name := range again {
+		s.undeletable[name] = true
+	}
+	var failure error
+	deleted := 0
+	for _, name := range slices.Concat(fresh, again[:min(len(again), maxDeletions)]) {
+		if deleted == maxDeletions || ctx.Err() != nil {
+			break
+		}
+		if err := s.To.Remove(ctx, name); err != nil {
+			s.undeletable[name], failure = true, cmp.Or(failure, err)
+			continue
+		}
+		delete(s.undeletable, name)
+		deleted++
+	}
+	if len(s.undeletable) == 0 {
+		return nil
+	}
+	failure = cmp.Or(failure, errors.New("an earlier attempt has failed"))
+	return fmt.Errorf("old backups are not deleted (%d): %w", len(s.undeletable), failure)
+}
