@@ -129,3 +129,23 @@ func TestAVanishedBackupDirectoryIsNotCreatedAgain(t *testing.T) {
 		assert.True(t, m.scheduledBackups(t).Failing)
 	})
 }
+
+// Expired backups go although none succeeds, as in a full location. The newest stay.
+func TestCleanUpWithoutASuccess(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, dir := newFleet(t), t.TempDir()
+		c := f.config("a") // it keeps no state, so its backups fail
+		c.Backup = config.Backup{To: dir, Every: time.Hour, Keep: 24 * time.Hour}
+		m := f.start(c)
+		f.settled()
+		cluster := f.oneCluster().String()
+		for days := 2; days < 9; days++ {
+			name := location.Name(time.Now().AddDate(0, 0, -days), cluster)
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("x"), 0o600))
+		}
+		bubble.Sleep(20 * time.Second)
+		v := m.scheduledBackups(t)
+		assert.Nil(t, v.LastSuccess)
+		assert.Len(t, v.Backups, 3)
+	})
+}

@@ -55,7 +55,8 @@ the command succeeds.`,
 		err = c.Backup(ctx, func(body io.Reader) (err error) {
 			if target.unnamed {
 				var e location.Entry
-				if e, _, body, err = location.Identify(body, time.Now(), ""); err != nil {
+				e, _, body, err = location.Identify(body, time.Now(), "")
+				if err != nil {
 					return command.WithHint(err, nothingSaved)
 				}
 				target.name = e.Name
@@ -91,7 +92,8 @@ func newBackupTarget(ctx context.Context, arg, endpoint string) (t backupTarget,
 	if t.Location, t.name, err = location.Target(ctx, arg, endpoint); err != nil {
 		return t, command.WithHint(err, "name a new file, a directory, s3://BUCKET/PREFIX, or - for standard output")
 	}
-	if t.unnamed = t.name == ""; t.unnamed {
+	t.unnamed = t.name == ""
+	if t.unnamed {
 		t.name = location.Name(time.Now(), "")
 	}
 	if err := t.Prepare(true); err != nil {

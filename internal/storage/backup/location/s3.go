@@ -83,7 +83,8 @@ func (b *bucket) list(ctx context.Context, after string) (files []Entry, err err
 			}
 			had, failure := len(files), error(nil)
 			for object := range b.client.ListObjectsIter(ctx, b.name, o) {
-				if failure = object.Err; failure != nil {
+				if object.Err != nil {
+					failure = object.Err
 					break
 				}
 				progress()

@@ -49,7 +49,8 @@ func (s *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", name)
 		}
 		if first+len(page) < len(s.names) {
-			fmt.Fprintf(w, "<IsTruncated>true</IsTruncated><NextContinuationToken>%s</NextContinuationToken>", page[999])
+			fmt.Fprint(w, "<IsTruncated>true</IsTruncated>")
+			fmt.Fprintf(w, "<NextContinuationToken>%s</NextContinuationToken>", page[999])
 		}
 		fmt.Fprint(w, "</ListBucketResult>")
 	case q.Has("uploads"):

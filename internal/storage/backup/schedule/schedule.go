@@ -134,7 +134,8 @@ func (s *Schedule) step(ctx context.Context) {
 			return // a restore has overlapped, and without a number the log cannot tell that the backup is outdated
 		}
 	}
-	if r.Warning = strings.Join(problems, "; "); r.Warning != "" {
+	r.Warning = strings.Join(problems, "; ")
+	if r.Warning != "" {
 		s.Logger.Warn("the scheduled backups need attention", "to", r.Location, "warning", r.Warning)
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
