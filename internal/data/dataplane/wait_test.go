@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -39,4 +40,17 @@ func TestAnswersAreForThoseWhoAsked(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+func TestAskWithoutADeadlineEndsAfterThirtySeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, err := w.node("a").ask(t, "e", probeMsg{})
+		require.NoError(t, err)
+		began := time.Now()
+		_, err = w.node("a").askFor(t.Context(), "e", probeMsg{Do: "later"})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.Equal(t, 30*time.Second, time.Since(began))
+		(<-w.kinds.later)(0, nil)
+	})
 }
