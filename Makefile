@@ -19,13 +19,12 @@ export CGO_ENABLED := 0
 build test: export GOGC ?= 400
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster test test-unit test-all fleet race sim fuzz bench lint wasm verify-wasm check packages \
-	dist apidiff apidiff-baseline cross nightly soak state failover balance bank ui ui-test sdk-modules sdk-test \
-	services postgres backups alerts soak-cluster partial-faults reshard model fast-failover arm64 sim-cluster golden \
-	bench-overload bench-data manifests kubernetes
+.PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
+	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
+	apidiff-baseline cross arm64 packages kubernetes dist nightly soak
 
 help: ## show this list
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
 
 build: ## build bin/drover
 	@GO='$(GO)' scripts/toolchain.sh || true
@@ -64,17 +63,6 @@ test-all: ## all packages, with their slow tests: more seeds, real processes, Po
 # -fleet.slow=3 multiplies its bounds, for a machine that is busy.
 FLEET_FLAGS ?=
 
-fleet: ## clusters in network namespaces that move, are replaced and lose their disks, all rounds; as root
-	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 90m -fleet.long -skip TestLong $(FLEET_FLAGS)
-
-fast-failover: ## 200 failovers with reads from the deposed owner; as root
-	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestFailover$$' -fleet.failovers=200 \
-		$(FLEET_FLAGS)
-
-partial-faults: ## 100 lasting partial faults each on three and five nodes; 30 minutes of saturated processors; as root
-	ALL_NAMESPACES=1 $(GO) test ./e2e/fleet -count=1 -timeout 0 -v -run 'TestLong(PartialFaults|Saturation)' \
-		-parallel 1 -fleet.long -fleet.bounds -fleet.rounds=100 -fleet.saturate=30m $(FLEET_FLAGS)
-
 # The decoder, the metering, the reference interpreter, the harness and the simulation start no goroutine: the race
 # detector has nothing to find in their minutes of work. Nor in e2e/fleet, whose nodes are built without it.
 RACE_PACKAGES ?= $(shell $(GO) list ./... | \
@@ -109,55 +97,13 @@ model: ## check the models of the short lease exhaustively (needs spin and a C c
 fuzz: ## every fuzz target for FUZZTIME=20s
 	@scripts/fuzz.sh $(FUZZTIME)
 
-# How often `make state` kills a node, and how often it takes a node's power.
+# How often the suite state kills a node, and how often it takes a node's power.
 ROUNDS ?= 500
 
-state: ## nodes with state are killed and lose their power under load, ROUNDS=500 times each; as root
-	ALL_NAMESPACES=1 ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestState -e2e.rounds=$(ROUNDS)
+long: ## long tests with real processes: SUITE=NAME, or all; without SUITE, the list. Upgrades need the git history
+	@GO='$(GO)' ROUNDS='$(ROUNDS)' FLEET_FLAGS='$(FLEET_FLAGS)' scripts/long.sh $(SUITE)
 
-failover: ## replication under single and paired faults (200 rounds), 1 GiB moved and restarted, an upgrade; as root
-	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'Test(Standbys|Moves)Through' -e2e.rounds=200
-	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestPairedFaults -e2e.rounds=200
-	ALL_NAMESPACES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLastingFaults -e2e.rounds=200
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(LargeMove|RollingRestart|Effects)' -e2e.long -e2e.bounds
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToMinReplicas -e2e.long -e2e.released=e9a7720
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=0866833
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=228b8c0
-
-reshard: ## splits through 100 kills, of a shard of 1 GiB, and after an upgrade (needs the git history)
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestReshardThroughKills -e2e.rounds=100
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongLargeSplit -e2e.long -e2e.bounds
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.released=0866833
-
-services: ## services through moves, swaps, kills and deployments; a module in Go against the conformance cases
-	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestServicesThroughFaults -e2e.rounds=30
-	ALL_LANGUAGES=1 $(GO) test ./e2e -count=1 -timeout 15m -v -run 'TestLong(EffectsThrough|Followers)' -e2e.long
-	ALL_LANGUAGES=1 $(GO) test ./sdk/conformance -count=1 -go-module
-
-postgres: ## 100 failovers of PostgreSQL under load, half of them through PgBouncer; an upgrade (needs the git history)
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongDatabaseFailovers -e2e.long -e2e.rounds=100
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongUpgradeInPostgres -e2e.long -e2e.released=e9a7720
-
-balance: ## real nodes balance skewed load, relieve a slow node, and then move nothing
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongBalance -e2e.long
-
-bank: ## a million transfers between accounts, through kills, upgrades and a rollback; needs the git history
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestBank -e2e.transfers=1000000
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 \
-		-e2e.released=e9a7720
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSendsThroughUpgrade -e2e.long -e2e.released=228b8c0
-
-backups: ## 50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL, SeaweedFS
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 0 -v -run 'TestLong(BackupsOfABusyBank|LargeBackup|ScheduledBackups)' \
-		-e2e.long -e2e.bounds -e2e.backups=50 -e2e.backup-mib=1024
-
-alerts: ## each alert fires for its fault, and none in a rolling restart; needs Prometheus
-	ALL_STORES=1 $(GO) test ./e2e -count=1 -timeout 30m -v -run TestLongAlerts -e2e.long
-
-soak-cluster: ## an hour of entity churn, moves, swaps and restarts, with flat use of memory, descriptors and disk
-	$(GO) test ./e2e -count=1 -timeout 0 -v -run TestLongSoak -e2e.long
-
-# How often bench makes an attack, and runs a kernel or a router.
+# How often bench makes an attack, and runs a kernel or a round of bench/node.
 BENCH_RUNS   ?= 20
 BENCH_ROUNDS ?= 15
 # The absolute path of a node_modules directory with workerd and Restate. Without it, bench leaves them out.
@@ -165,14 +111,13 @@ BENCH_NODE_MODULES ?=
 
 # Go's default: cgo if there is a C compiler.
 bench: CGO_ENABLED :=
-bench: ## all benchmarks, and the ratios of host, router and node with their targets (wasmtime's need a C compiler)
+bench: ## all benchmarks, and the ratios of host and node with their targets (wasmtime's need a C compiler)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 	cd host/bench && $(GO) run ./attacks -runs $(BENCH_RUNS)
 	cd host/bench && $(GO) run . -rounds $(BENCH_ROUNDS)
-	cd bench/router && $(GO) run . -rounds $(BENCH_ROUNDS)
-	cd bench/node && $(GO) run . -rounds $(BENCH_ROUNDS)
-	cd bench/node && $(GO) run . -state -rounds $(BENCH_ROUNDS)
-	cd bench/node && $(GO) run . -services -rounds $(BENCH_ROUNDS) -node-modules '$(BENCH_NODE_MODULES)'
+	cd bench/node && $(GO) run . messages -rounds $(BENCH_ROUNDS)
+	cd bench/node && $(GO) run . state -rounds $(BENCH_ROUNDS)
+	cd bench/node && $(GO) run . services -rounds $(BENCH_ROUNDS) -node-modules '$(BENCH_NODE_MODULES)'
 
 # Further flags of bench-overload, such as -only writes -plain. Paths must be absolute.
 BENCH_FLAGS ?=
@@ -184,7 +129,7 @@ bench-data: ## import and export of DATA_ENTITIES entities beside the Go client;
 
 bench-overload: ## replies in time at 0.5 to 10 times the capacity, beside etcd if it is in PATH; Linux, 2 processors
 	mkdir -p bin
-	cd bench/node && $(GO) run . -overload -plot '$(CURDIR)/bin/overload.svg' $(BENCH_FLAGS)
+	cd bench/node && $(GO) run . overload -plot '$(CURDIR)/bin/overload.svg' $(BENCH_FLAGS)
 
 # The benchmarks against others are modules of their own.
 lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds the tool on first use)
@@ -285,22 +230,15 @@ kubernetes: ## a cluster from the last release's manifest takes the new one, the
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
-# The longest tests, which nightly runs only once, through their own targets.
-OWN_TARGETS := TestLong(Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
+# The longest tests, which nightly runs only once, through their suites.
+OWN_SUITES := TestLong(Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
 
 nightly: test test-all race check apidiff cross lint verify-wasm ## everything, at length
-	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_TARGETS)'
-	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_TARGETS)'
+	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_SUITES)'
+	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_SUITES)'
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
-	$(MAKE) fleet
-	$(MAKE) fast-failover partial-faults
-	$(MAKE) state
-	$(MAKE) failover reshard
-	$(MAKE) postgres
-	$(MAKE) bank
-	$(MAKE) backups
-	$(MAKE) balance alerts soak-cluster
-	$(MAKE) services sdk-modules sdk-test
+	$(MAKE) long SUITE=all
+	$(MAKE) sdk-modules sdk-test
 	$(MAKE) packages kubernetes
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) model sim sim-cluster SEEDS=20000
