@@ -41,7 +41,7 @@ type victim struct {
 	shards int   // that it owns
 }
 
-// failover is the section -failover, with its flags.
+// failover is the command failover, with its flags.
 type failover struct {
 	faults     []fault
 	repeat     int
@@ -50,7 +50,7 @@ type failover struct {
 
 func (f *failover) addFlags() {
 	f.faults = faults
-	flag.Func("faults", "with -failover: a comma-separated `list` of kill, kill-leader, pause and drop (default: all)",
+	flag.Func("faults", "a comma-separated `list` of kill, kill-leader, pause and drop (default: all)",
 		func(list string) error {
 			f.faults = nil
 			for name := range strings.SplitSeq(list, ",") {
@@ -62,8 +62,8 @@ func (f *failover) addFlags() {
 			}
 			return nil
 		})
-	flag.IntVar(&f.repeat, "repeat", 30, "with -failover: how often each contestant suffers each fault")
-	flag.BoolVar(&f.concurrent, "concurrent", false, "with -failover: run the contestants at the same time, which is "+
+	flag.IntVar(&f.repeat, "repeat", 30, "how often each contestant suffers each fault")
+	flag.BoolVar(&f.concurrent, "concurrent", false, "run the contestants at the same time, which is "+
 		"faster, but lets one's recovery slow another's failover")
 }
 

@@ -1,12 +1,5 @@
-// Command node compares a node of Drover with its peers: its entities with protoactor-go's, on another node and in
-// the same process, and its HTTP with a bare server of net/http. With -state it compares counters that keep their
-// values with those in Redis and in PostgreSQL. With -growth it measures Drover alone, with up to 100 000 shards.
-// With -replication it compares replicated writes with Redis and etcd, and with -failover the outage after a fault
-// with etcd's.
-// With -services it compares counters in TypeScript, Python and modules with the built-in one, workerd and Restate, and
-// measures shadows, routing, watches and the Go client's batches.
-// With -overload it offers up to ten times the capacity, open loop, and plots the replies that come in time.
-// It is in the module bench, so that nothing else depends on protoactor-go.
+// Command node compares Drover with its peers. Run it without arguments for the list of benchmarks. It is in the module
+// bench, so that nothing else depends on protoactor-go.
 //
 // Each side has processes of its own, on loopback, and the sides take turns in each round. A ratio is the median of
 // the ratios of all rounds, so that whatever else the machine does meets both alike. What is printed can stand in
@@ -20,6 +13,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
@@ -39,7 +33,7 @@ func main() {
 	if len(os.Args) == 3 && os.Args[1] == "as" {
 		err = serve(os.Args[2], os.Stdin, os.Stdout)
 	} else {
-		err = measureAll()
+		err = measure(os.Args[1:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -47,63 +41,86 @@ func main() {
 	}
 }
 
-func measureAll() error {
-	var o options
-	flag.IntVar(&o.rounds, "rounds", 15, "how often each side takes its turn with each load")
-	flag.DurationVar(&o.turn, "turn", 200*time.Millisecond, "how long a turn is")
-	only := flag.String("only", "", "measure only what this `expression` matches: one process, another node: tells, …")
-	shards := flag.Bool("growth", false, "measure what up to 100 000 shards cost, instead; takes some minutes")
-	kept := flag.Bool("state", false, "compare state that survives with Redis and PostgreSQL, instead, "+
-		"on the disk of the temporary directory (TMPDIR)")
-	flag.StringVar(&o.profiles, "profiles", "", "write CPU profiles of Drover's turns into this `directory`")
-	replicated := flag.Bool("replication", false, "compare replicated writes with Redis and etcd, "+
-		"instead, on the disk of the temporary directory (TMPDIR)")
-	var r replication
-	r.addFlags()
-	failing := flag.Bool("failover", false, "compare the gap in writes after a fault with etcd's, instead, on the "+
-		"disk of the temporary directory (TMPDIR)")
-	var f failover
-	f.addFlags()
-	served := flag.Bool("services", false, "measure services and clients, instead, on the disk of the temporary "+
-		"directory (TMPDIR), with turns of "+serviceTurn.String()+"; -only matches 'SECTION: SIDE: LOAD', with the "+
-		"sections counters, logs, shadow, routing, watch and pipeline")
-	var s services
-	s.addFlags()
-	overloaded := flag.Bool("overload", false, "measure replies in time against offered load, instead, on the disk "+
-		"of the temporary directory (TMPDIR); -only matches the sections service, writes, etcd and waiting")
-	var v overload
-	v.addFlags()
-	flag.Parse()
-	if o.rounds < 1 || o.turn < time.Millisecond {
-		return errors.New("it takes 1 round and 1ms at least")
-	}
-	var err error
-	if o.only, err = regexp.Compile(*only); err != nil {
-		return err
-	}
-	switch {
-	case *shards:
-		return report(o, growth)
-	case *kept:
-		return report(o, state, opening)
-	case *replicated:
-		return report(o, r.run)
-	case *failing:
-		return f.run(&r)
-	case *overloaded:
-		return v.run(o.only, r.binaries)
-	case *served:
-		if !isSet("turn") {
-			o.turn = serviceTurn
-		}
-		return s.run(o, r.binaries)
-	}
-	return report(o, anotherNode, oneProcess, overHTTP, startAndEnd)
+// benchmark is a subcommand. prepare declares its flags, and returns the function that runs it.
+type benchmark struct {
+	name, summary string
+	turn          time.Duration // the default of -turn
+	prepare       func() func(options) error
 }
 
-func isSet(name string) (set bool) {
-	flag.Visit(func(f *flag.Flag) { set = set || f.Name == name })
-	return set
+const defaultTurn = 200 * time.Millisecond
+
+// sections returns a benchmark's prepare, for sections without flags of their own.
+func sections(list ...func(options, table) error) func() func(options) error {
+	return func() func(options) error {
+		return func(o options) error { return report(o, list...) }
+	}
+}
+
+var benchmarks = []benchmark{
+	{"messages", "entities beside protoactor-go's, and HTTP beside a bare net/http server", defaultTurn,
+		sections(anotherNode, oneProcess, overHTTP, startAndEnd)},
+	{"growth", "the cost of up to 100 000 shards; takes some minutes", defaultTurn, sections(growth)},
+	{"state", "durable counters beside Redis and PostgreSQL", defaultTurn, sections(state, opening)},
+	{"replication", "replicated writes beside Redis and etcd", defaultTurn, func() func(options) error {
+		var r replication
+		r.addFlags()
+		return func(o options) error { return report(o, r.run) }
+	}},
+	{"failover", "the gap in writes after a fault, beside etcd's", defaultTurn, func() func(options) error {
+		var r replication
+		var f failover
+		r.addFlags()
+		f.addFlags()
+		return func(options) error { return f.run(&r) }
+	}},
+	{"services", "services and clients beside workerd and Restate; -only matches 'SECTION: SIDE: LOAD', with the " +
+		"sections counters, logs, shadow, routing, watch and pipeline", serviceTurn, func() func(options) error {
+		var r replication
+		var s services
+		r.addBinaryFlag()
+		s.addFlags()
+		return func(o options) error { return s.run(o, r.binaries) }
+	}},
+	{"overload", "replies in time at up to ten times the capacity; -only matches the sections service, writes, etcd " +
+		"and waiting", defaultTurn, func() func(options) error {
+		var r replication
+		var v overload
+		r.addBinaryFlag()
+		v.addFlags()
+		return func(o options) error { return v.run(o.only, r.binaries) }
+	}},
+}
+
+func measure(args []string) error {
+	i := slices.IndexFunc(benchmarks, func(b benchmark) bool { return len(args) > 0 && b.name == args[0] })
+	if i < 0 {
+		usage := "usage: node BENCHMARK [FLAGS]. Data is written to the temporary directory (TMPDIR)."
+		for _, b := range benchmarks {
+			usage += fmt.Sprintf("\n  %-12s %s", b.name, b.summary)
+		}
+		return errors.New(usage)
+	}
+	var o options
+	flag.IntVar(&o.rounds, "rounds", 15, "how often each side takes its turn with each load")
+	flag.DurationVar(&o.turn, "turn", benchmarks[i].turn, "how long a turn is")
+	only := flag.String("only", "", "measure only what this `expression` matches: one process, another node: tells, …")
+	flag.StringVar(&o.profiles, "profiles", "", "write CPU profiles of Drover's turns into this `directory`")
+	run := benchmarks[i].prepare()
+	err := flag.CommandLine.Parse(args[1:])
+	switch {
+	case err != nil:
+		return err
+	case flag.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q: flags follow the name of one benchmark", flag.Arg(0))
+	case o.rounds < 1 || o.turn < time.Millisecond:
+		return errors.New("it takes 1 round and 1ms at least")
+	}
+	o.only, err = regexp.Compile(*only)
+	if err != nil {
+		return err
+	}
+	return run(o)
 }
 
 // report runs sections, between lines that describe the machine.

@@ -24,7 +24,7 @@ const (
 	operatorRate = 4
 )
 
-// overload is the section -overload, with its flags.
+// overload is the command overload, with its flags.
 type overload struct {
 	factors []float64
 	seconds int
@@ -55,7 +55,7 @@ type overloadStep struct {
 
 func (v *overload) addFlags() {
 	v.factors = []float64{0.5, 1, 2, 5, 10}
-	flag.Func("factors", "with -overload: the loads, as a `list` of multiples of the capacity (default 0.5,1,2,5,10)",
+	flag.Func("factors", "the loads, as a `list` of multiples of the capacity (default 0.5,1,2,5,10)",
 		func(list string) error {
 			v.factors = nil
 			for word := range strings.SplitSeq(list, ",") {
@@ -68,10 +68,10 @@ func (v *overload) addFlags() {
 			slices.Sort(v.factors)
 			return nil
 		})
-	flag.IntVar(&v.seconds, "seconds", 10, "with -overload: how long each load lasts")
-	flag.BoolVar(&v.plain, "plain", false, "with -overload: call Drover over HTTP/1.1 without retries, instead of "+
+	flag.IntVar(&v.seconds, "seconds", 10, "how long each load lasts")
+	flag.BoolVar(&v.plain, "plain", false, "call Drover over HTTP/1.1 without retries, instead of "+
 		"through the Go client")
-	flag.StringVar(&v.plot, "plot", "", "with -overload: write the plot to this SVG `file`")
+	flag.StringVar(&v.plot, "plot", "", "write the plot to this SVG `file`")
 }
 
 func (v *overload) run(only *regexp.Regexp, binaries []string) (err error) {
@@ -80,7 +80,7 @@ func (v *overload) run(only *regexp.Regexp, binaries []string) (err error) {
 	}
 	cpus, err := allowedProcessors()
 	if err != nil || len(cpus) < 2 {
-		return errors.Join(errors.New("-overload needs Linux and two processors"), err)
+		return errors.Join(errors.New("overload needs Linux and two processors"), err)
 	}
 	v.serverCPU, v.callerCPU = cpus[0], cpus[len(cpus)-1]
 	_, _, stop, err := startDisk(settings{}) // refuses a temporary directory that is in memory

@@ -118,7 +118,7 @@ func awaitWithin(limit, stable time.Duration, check func() error) error {
 // it can look complete between two of them.
 const settle = 2 * time.Second
 
-// replication is the section -replication, with its flags.
+// replication is the command replication, with its flags.
 type replication struct {
 	binaries    []string
 	contestants *regexp.Regexp
@@ -126,20 +126,26 @@ type replication struct {
 }
 
 func (r *replication) addFlags() {
-	flag.Func("drover", "with -replication, -failover, -services or -overload: the `[label=]path` of a drover "+
-		"binary; with -replication, repeat it to compare the first with others "+
-		"(default: this checkout)", func(s string) error {
+	r.addBinaryFlag()
+	r.addContestantsFlag()
+	flag.IntVar(&r.keys, "keys", most, "how many keys the callers choose from")
+	flag.IntVar(&r.size, "value-size", 0, "write values of so many `bytes` instead of adding to counters")
+}
+
+func (r *replication) addBinaryFlag() {
+	flag.Func("drover", "the `[label=]path` of a drover binary; in replication, repeat it to compare the first with "+
+		"others (default: this checkout)", func(s string) error {
 		r.binaries = append(r.binaries, s)
 		return nil
 	})
-	flag.Func("contestants", "with -replication or -failover: run only those whose name matches this `expression`, "+
-		"such as 'standby [01]|etcd'", func(s string) (err error) {
-		r.contestants, err = regexp.Compile(s)
-		return err
-	})
-	flag.IntVar(&r.keys, "keys", most, "with -replication: how many keys the callers choose from")
-	flag.IntVar(&r.size, "value-size", 0, "with -replication: write values of so many `bytes` instead of adding to "+
-		"counters")
+}
+
+func (r *replication) addContestantsFlag() {
+	flag.Func("contestants", "run only those whose name matches this `expression`, such as 'standby [01]|etcd'",
+		func(s string) (err error) {
+			r.contestants, err = regexp.Compile(s)
+			return err
+		})
 }
 
 func (r *replication) run(o options, out table) (err error) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"                      //nolint:depguard // etcd's protocol; no part of a node
-	"google.golang.org/grpc/backoff"              //nolint:depguard // as above
-	"google.golang.org/grpc/credentials/insecure" //nolint:depguard // as above
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/emptypb"
 )

@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// serviceTurn is the default length of a turn with -services. Seven rounds then take about three minutes.
+// serviceTurn is the default length of a turn in the command services. Seven rounds then take about three minutes.
 const serviceTurn = 400 * time.Millisecond
 
 // isolatedDir is the environment variable that marks the benchmark's copy in a network namespace. It names the
 // directory with what the parent has built, because a build may need the network.
 const isolatedDir = "DROVER_BENCH_ISOLATED"
 
-// services is the section -services, with its flags.
+// services is the command services, with its flags.
 type services struct {
 	options
 	nodeModules string // has workerd and Restate
@@ -31,7 +31,7 @@ type services struct {
 }
 
 func (s *services) addFlags() {
-	flag.StringVar(&s.nodeModules, "node-modules", "", "with -services: the node_modules `directory` that has "+
+	flag.StringVar(&s.nodeModules, "node-modules", "", "the node_modules `directory` that has "+
 		"workerd and Restate; they run in a network namespace that has only loopback")
 }
 

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// side describes a system, or a way to call one, that -services measures.
+// side describes a system, or a way to call one, that the command services measures.
 type side struct {
 	name      string
 	ack       string                // what an acknowledgement means

@@ -1,4 +1,4 @@
-// Package compare has what the router and node benchmarks share: their statistics, and the setup of protoactor-go.
+// Package compare has the statistics of the benchmarks, and the setup of protoactor-go.
 package compare
 
 import (
