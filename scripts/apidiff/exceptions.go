@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// exceptions are differences from the baseline that break no program.
+// exceptions are differences from the baseline that break no program, and additions that cannot be internal.
 type exceptions struct {
 	// moved maps the released path of an internal package to its current path. A program cannot import either, so
 	// the move is invisible to it. The exposed types of the package are still compared.

@@ -21,6 +21,12 @@ const Version = 1
 func Run(Config) {}
 -- router/router.go
 package router
+-- sharding/region/region.go
+package region
+type Region struct { Self string }
+-- sharding/protocol/protocol.go
+package protocol
+type Entry struct { Kind int }
 -- internal/config/config.go
 package config
 type Config struct { Name string; Types map[string][]*Type; state *State }
@@ -66,10 +72,18 @@ func TestCheck(t *testing.T) {
 		"allowed move hides nothing": {
 			edits: append([]string{"Name string;", ""}, move...), except: moved, want: "Config.Name: removed",
 		},
-		"changed constant": {edits: []string{"= 1", "= 2"}, want: "node: Version: value changed"},
-		"allowed constant": {edits: []string{"= 1", "= 2"}, except: version},
-		"unused exception": {except: version, want: "unused exception"},
-		"compile error":    {edits: []string{"Run(Config)", "Run(Unknown)"}, want: "does not compile"},
+		"addition to a state machine": {
+			edits: []string{"Self string", "Self, Peer string"}, want: "sharding/region: Region.Peer: added",
+		},
+		"allowed addition": {
+			edits:  []string{"Self string", "Self, Peer string"},
+			except: exceptions{changes: []string{"sharding/region: Region.Peer: added"}},
+		},
+		"addition to the protocol": {edits: []string{"Kind int", "Kind, Term int"}},
+		"changed constant":         {edits: []string{"= 1", "= 2"}, want: "node: Version: value changed"},
+		"allowed constant":         {edits: []string{"= 1", "= 2"}, except: version},
+		"unused exception":         {except: version, want: "unused exception"},
+		"compile error":            {edits: []string{"Run(Config)", "Run(Unknown)"}, want: "does not compile"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := check(baseline, writeModule(t, c.edits...), c.except)
