@@ -125,14 +125,16 @@ groups:
         expr: |
           max by (cluster) (drover_backup_failing) == 1
           or
+          max by (cluster) (drover_backup_warning) == 1
+          or
           time() - max by (cluster) (drover_backup_success_timestamp_seconds)
             > 2 * max by (cluster) (drover_backup_interval_seconds) + 60
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: The scheduled backups of {{ $labels.cluster }} are failing or overdue.
-          description: "`drover cluster backups` shows the last success and the last error."
+          summary: The scheduled backups of {{ $labels.cluster }} are failing, overdue or need attention.
+          description: "`drover cluster backups` shows the last success, the last error and any warnings."
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-scheduled-backup-fails
 
       - alert: DroverWritesBlocked

@@ -340,6 +340,8 @@ func (s scrape) backups() {
 	s.gauge("drover_backup_success_timestamp_seconds", float64(latest.Success.Ended/1000))
 	s.gauge("drover_backup_bytes", float64(latest.Success.Bytes))
 	s.flag("drover_backup_failing", latest.Failing)
+	s.flag("drover_backup_warning", schedule.Warning(latest) != "")
+	s.gauge("drover_backup_omitted_types", float64(latest.Success.Omitted))
 }
 
 func (s scrape) certificates() {

@@ -164,5 +164,9 @@ var Definitions = []Definition{
 		"Unix time at which the latest scheduled backup was completed; 0 if none has been.", nil},
 	{"drover_backup_bytes", "Size of the latest scheduled backup, in bytes.", nil},
 	{"drover_backup_failing", "1 if the latest attempt at a scheduled backup has failed.", nil},
+	{"drover_backup_warning",
+		"1 if scheduled backups omit a type, cannot be cleaned up, or share their location with a copy of the cluster.",
+		nil},
+	{"drover_backup_omitted_types", "Removed types whose state the latest scheduled backup lacks.", nil},
 	{"drover_records_bytes", "Size of the recorded strategy calls in data_dir, in bytes.", nil},
 }

@@ -32,6 +32,9 @@ type Request struct {
 	Unanswered bool `json:"unanswered,omitempty"`
 
 	Progress Progress `json:"progress,omitzero"` // for Relay
+
+	Alarms AlarmPolicy `json:"alarms,omitempty"`  // for ResetClock
+	DryRun bool        `json:"dry_run,omitempty"` // likewise
 }
 
 // Payload encodes the request.
@@ -64,6 +67,8 @@ type Report struct {
 	Stuck      int             `json:"stuck"`                // of those
 	Work       []Work          `json:"work"`                 // at most MaxWork: parked work first, then by number
 	LastError  string          `json:"last_error,omitempty"` // of the parked work that failed last
+
+	Clock *ClockReset `json:"clock,omitempty"` // after ResetClock, if the time was ahead
 }
 
 // MaxWork is the most work that a Report lists.
