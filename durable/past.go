@@ -191,7 +191,12 @@ func (e *entity) supersede(release string, always bool, out *output) {
 		return
 	}
 	l, states, now := e.ownLineage(), e.savedStates(), millis(e.meta.Now)
-	switch recent := len(states) > 0 && now-states[len(states)-1].Replaced < saveInterval; {
+	recent := false
+	if len(states) > 0 {
+		age := now - states[len(states)-1].Replaced // negative after a reset of the entity's clock
+		recent = age >= 0 && age < saveInterval
+	}
+	switch {
 	case retention == 0:
 		if now = 0; always || l.release != release {
 			e.replaceUnsaved(out)

@@ -74,7 +74,8 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		return fmt.Errorf("backup.to: %w", err)
 	}
 	s.schedule = &schedule.Schedule{
-		To: to, Every: b.Every, Keep: b.Keep, Take: n.backups.Scheduled, Raft: n.raft, Logger: n.log,
+		To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
+		Logger: n.log,
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ import (
 type simBackup struct {
 	file         []byte
 	entry        location.Entry // zero unless it was scheduled
+	deleted      bool           // from the location
 	began, ended time.Time
 	versions     [simAccountCount]uint64
 }

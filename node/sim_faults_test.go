@@ -385,8 +385,24 @@ const maxClockStep = 2 * time.Minute
 func (s *simulation) clockStep(m *simMachine) (heal func()) {
 	step := between(s.rand, time.Second, maxClockStep) * time.Duration(1-2*s.rand.IntN(2))
 	s.faultf("  %s", step)
+	return m.stepClock(step)
+}
+
+func (m *simMachine) stepClock(step time.Duration) (heal func()) {
 	m.wallStep.Store(int64(step))
-	return func() { m.wallStep.Store(0) }
+	return func() {
+		m.wallStep.Store(0)
+		m.s.clockHealed.Store(time.Now().UnixNano())
+	}
+}
+
+// clockError bounds the error of a time of day that a node has read lately.
+func (s *simulation) clockError() time.Duration {
+	isStepped := func(m *simMachine) bool { return m.wallStep.Load() != 0 }
+	if slices.ContainsFunc(s.machines, isStepped) || time.Since(time.Unix(0, s.clockHealed.Load())) < recoveryBound {
+		return maxClockStep
+	}
+	return 0
 }
 
 // clockJump sets a clock that is wrong by days. The node must not use it: alarms would fire early or stay away, and
@@ -395,12 +411,12 @@ func (s *simulation) clockJump(m *simMachine) (heal func()) {
 	step := between(s.rand, 24*time.Hour, 365*24*time.Hour) * time.Duration(1-2*s.rand.IntN(2))
 	restart := s.rand.IntN(3) == 0
 	s.faultf("  %s, and a restart: %t", step, restart)
-	m.wallStep.Store(int64(step))
+	heal = m.stepClock(step)
 	if restart {
 		m.crash(false)()
 		m.start()
 	}
-	return func() { m.wallStep.Store(0) }
+	return heal
 }
 
 // operate runs an operator's command, which only other faults may make fail. wait returns when it has ended.

@@ -140,9 +140,10 @@ func (l *simLocation) compare(ctx context.Context) error {
 		}
 	}
 	for _, b := range l.backups {
-		if age := time.Since(b.began); age < simBackupKeep && !has(b.entry.Name) {
+		if age := time.Since(b.began); age < simBackupKeep-l.s.clockError() && !b.deleted && !has(b.entry.Name) {
 			err = errors.Join(err, fmt.Errorf("%s was deleted at the age of %s", b.entry.Name, age))
 		}
+		b.deleted = !has(b.entry.Name)
 	}
 	if !has(l.foreign) || len(entries)-1 < min(len(l.backups), simMinBackups) {
 		err = errors.Join(err, fmt.Errorf("of %d backups and a foreign one, only %v remain", len(l.backups), entries))
@@ -152,7 +153,7 @@ func (l *simLocation) compare(ctx context.Context) error {
 
 // add reads a new backup. l.mu is held.
 func (l *simLocation) add(e location.Entry) error {
-	b := &simBackup{entry: e, began: e.Began, ended: time.Now()}
+	b := &simBackup{entry: e, began: e.Began.Add(-l.s.clockError()), ended: time.Now()}
 	for _, sample := range l.samples {
 		if sample.at.Before(b.began) {
 			b.versions = sample.versions
@@ -179,7 +180,7 @@ func (l *simLocation) newest() *simBackup {
 // awaitBackup returns a scheduled backup that begins from now on.
 func (l *simLocation) awaitBackup() (b *simBackup) {
 	now := time.Now().Add(time.Second) // after the next sample
-	l.s.await("a scheduled backup", recoveryBound, func(context.Context) error {
+	l.s.await("a scheduled backup", 2*recoveryBound+maxClockStep, func(context.Context) error {
 		if b = l.newest(); b == nil || !b.began.After(now) {
 			return errors.New("there is no new one")
 		}

@@ -27,6 +27,7 @@ import (
 	"runtime/pprof"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,8 +94,9 @@ type simulation struct {
 	// configure changes the file of each machine before the cluster starts. It may be nil.
 	configure func(machine int, c *Config)
 
-	supervised      bool // a node may exit, and is then started again
-	longLeaseOnly   bool // fast failover is off
+	clockHealed     atomic.Int64 // when a wall clock was last set right, in ns since 1970
+	supervised      bool         // a node may exit, and is then started again
+	longLeaseOnly   bool         // fast failover is off
 	slowestFailover time.Duration
 
 	mu       sync.Mutex

@@ -17,6 +17,18 @@ type exceptions struct {
 var allowed = exceptions{changes: []string{
 	// Version is the newest cluster version, and grows by design. Each version has a constant that stays.
 	"sharding/protocol: Version: value changed",
+
+	// The replicated state records the numbers of backups.
+	"sharding/coordinator: Backups.BeforeRestore: added",
+	"sharding/coordinator: Backups.Lineage: added",
+	// Only the machine has the records that a blocked shard's backup needs.
+	"sharding/copies: (*Machine).Unapplied: added",
+	// The session presents and persists the count by which a diverged store is detected, and a salvage prefers one.
+	"sharding/copies: Remains.Diverged: added",
+	"sharding/region: ConfirmStore: added",
+	"sharding/region: SessionConfig.Confirmed: added",
+	// Only the region knows which tells a shutdown discards from its buffers.
+	"sharding/region: (*Region).BufferedTells: added",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.

@@ -46,6 +46,7 @@ type Schedule struct {
 	Every time.Duration
 	Keep  time.Duration // 0: for ever
 
+	Now    func() time.Time // the cluster's time of day, which a step of this node's clock does not reach
 	Take   func(context.Context, io.Writer) error
 	Raft   Log
 	Logger *slog.Logger
@@ -106,14 +107,14 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 	st := s.status()
-	if !s.isDue(st, time.Now()) {
+	if !s.isDue(st, s.Now()) {
 		return
 	}
 	var problems []string
 	if st.Failing || s.delay > 0 { // the location may be full
-		problems = s.cleanUp(ctx, st, time.Now())
+		problems = s.cleanUp(ctx, st, s.Now())
 	}
-	now := time.Now()
+	now := s.Now()
 	r, head, err := s.take(ctx, st, now)
 	switch {
 	case err != nil && ctx.Err() != nil: // this node is shutting down, and the next leader takes it

@@ -26,7 +26,7 @@ func TestCleanUpPassesOverUndeletableFiles(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	to, err := location.New(dir, "")
 	require.NoError(t, err)
-	s := &Schedule{To: to, Every: time.Hour, Keep: 24 * time.Hour, Raft: emptyLog{}}
+	s := &Schedule{To: to, Every: time.Hour, Keep: 24 * time.Hour, Now: time.Now, Raft: emptyLog{}}
 	for hour := range 9 {
 		name := location.Name(now.Add(time.Duration(hour-100)*time.Hour), cluster)
 		require.NoError(t, os.WriteFile(to.Path(name), []byte("x"), 0o600))

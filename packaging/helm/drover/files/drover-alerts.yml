@@ -60,6 +60,17 @@ groups:
             Run `drover cluster members` for details.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-is-unhealthy
 
+      # A step that all nodes make is adopted after 5 minutes, and does not fire this.
+      - alert: DroverClockSkewed
+        expr: drover_clock_skew_seconds != 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of node {{ $labels.instance }} of {{ $labels.cluster }} is wrong.
+          description: It differs from the cluster's time by over a minute. Check the time synchronization.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-clock-is-wrong
+
       # Any node can vouch for the leader, so a failed scrape of the leader alone does not fire this. Older releases
       # have only drover_leader, and a node that is down counts as 0.
       - alert: DroverNoLeader
@@ -114,14 +125,16 @@ groups:
         expr: |
           max by (cluster) (drover_backup_failing) == 1
           or
+          max by (cluster) (drover_backup_warning) == 1
+          or
           time() - max by (cluster) (drover_backup_success_timestamp_seconds)
             > 2 * max by (cluster) (drover_backup_interval_seconds) + 60
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: The scheduled backups of {{ $labels.cluster }} are failing or overdue.
-          description: "`drover cluster backups` shows the last success and the last error."
+          summary: The scheduled backups of {{ $labels.cluster }} are failing, overdue or need attention.
+          description: "`drover cluster backups` shows the last success, the last error and any warnings."
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-scheduled-backup-fails
 
       - alert: DroverWritesBlocked
@@ -181,6 +194,17 @@ groups:
             A replica is corrupt or was within the last hour, or a corrupt store was moved aside. Check the disk.
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#entity-state-is-corrupt
+
+      - alert: DroverStoreDiverged
+        expr: drover_stores_diverged > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.cluster }} has writes that the cluster has lost.
+          description: >-
+            Voters came back with old disks. The node has set its store aside for a salvage.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-store-has-diverged
 
   - name: drover-workload
     rules:
