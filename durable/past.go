@@ -54,6 +54,8 @@ type saved struct {
 	Sum      uint64 `cbor:"4,keyasint,omitempty"` // of its row; 0: the entity had no state, and there is no row
 	// Origin is the Sum of the state that a revert has brought back, if this one differs from it in its revision.
 	Origin uint64 `cbor:"5,keyasint,omitempty"`
+	// Skewed says that it was replaced under a wrong clock, at some time between Written and Replaced.
+	Skewed bool `cbor:"6,keyasint,omitempty"`
 }
 
 // value is equal for states that differ at most in a revision that a revert has raised.
@@ -191,11 +193,7 @@ func (e *entity) supersede(release string, always bool, out *output) {
 		return
 	}
 	l, states, now := e.ownLineage(), e.savedStates(), millis(e.meta.Now)
-	recent := false
-	if len(states) > 0 {
-		age := now - states[len(states)-1].Replaced // negative after a reset of the entity's clock
-		recent = age >= 0 && age < saveInterval
-	}
+	recent := len(states) > 0 && now-states[len(states)-1].Replaced < saveInterval
 	switch {
 	case retention == 0:
 		if now = 0; always || l.release != release {

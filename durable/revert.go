@@ -20,7 +20,11 @@ func (e *entity) timeline(present []byte) timeline {
 	if l := e.lineage; l != nil {
 		now.Release, now.Written, now.Origin = l.release, l.written, l.origin
 	}
-	return append(slices.Clone(e.savedStates()), now)
+	t := slices.Clone(e.savedStates())
+	for i := range t {
+		t[i].Skewed = t[i].Skewed || t[i].Replaced > millis(e.now)+minClockReset.Milliseconds()
+	}
+	return append(t, now)
 }
 
 // at returns the index of the latest state that is known to be written by a time, or -1. Without a history, the
@@ -88,7 +92,12 @@ func (t timeline) choose(r keeper.DataRequest) (target, other int) {
 // lostFrom returns when the target of a revert to a time was replaced, if that was before the time, and otherwise 0.
 // The writes from then on were not saved.
 func (t timeline) lostFrom(target int, r keeper.DataRequest) int64 {
-	if target < 0 || r.Number != 0 || r.Release != "" || t[target].Replaced > r.To {
+	switch {
+	case target < 0 || r.Number != 0 || r.Release != "":
+		return 0
+	case t[target].Skewed:
+		return max(t[target].Written, 1)
+	case t[target].Replaced > r.To:
 		return 0
 	}
 	return t[target].Replaced

@@ -133,3 +133,27 @@ func TestRevertAcrossAGapInTheHistory(t *testing.T) {
 		}
 	}
 }
+
+// Writes under a wrong clock have no true time, so a revert cannot know which of them precede its target.
+func TestRevertAfterAClockStep(t *testing.T) {
+	const step = 2 * time.Hour
+	r := newServiceRig(t)
+	r.set("good", "1")
+	r.elapsed += step
+	r.set("good", "2")
+	r.elapsed += time.Minute - step
+	during := keeper.DataRequest{Op: keeper.Revert, To: r.now().UnixMilli(), DryRun: true}
+	require.Equal(t, keeper.Conflict, r.data(during).Outcome)
+
+	r.elapsed += time.Minute
+	require.NoError(t, r.handle(keeper.Request{Op: keeper.ResetClock, Alarms: keeper.KeepAlarms}.Payload()).Err)
+	require.Equal(t, keeper.Conflict, r.data(during).Outcome)
+	var at int64
+	for _, state := range []string{"3", "4"} {
+		at = r.now().UnixMilli() + 10
+		r.elapsed += 2 * time.Minute
+		r.set("good", state)
+	}
+	require.Equal(t, keeper.Reverted, r.data(keeper.DataRequest{Op: keeper.Revert, To: at}).Outcome)
+	require.Equal(t, []string{"3", "4", "3", "2", "1"}, r.history())
+}

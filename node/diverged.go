@@ -34,7 +34,10 @@ func (n *Node) lockDataDir() (*datadir.Dir, error) {
 	if keepLog {
 		raft = ""
 	}
-	to, err := pebblestore.SetAside(store, raft)
+	var to string
+	if err = dir.SetStore(sharding.NewIncarnation()); err == nil { // or the cluster would refuse it for being empty
+		to, err = pebblestore.SetAside(store, raft)
+	}
 	if err != nil {
 		err = fmt.Errorf("%s has writes that the cluster has lost, and cannot be set aside: %w", store, err)
 		return nil, errors.Join(noStore(err, "move the contents of that directory elsewhere, keep them for drover "+

@@ -94,6 +94,7 @@ func TestOldSnapshotsOfAMajority(t *testing.T) {
 				f.settled()
 			}
 			third.put(t, "lost", 10)
+			oldStore := third.dir.Identity().Store
 			bubble.Sleep(third.cfg.Sharding.LeaseTTL)
 			f.crashAll()
 
@@ -111,6 +112,7 @@ func TestOldSnapshotsOfAMajority(t *testing.T) {
 			a.awaitStandbys(t, 2)
 
 			third = f.nodes[third.cfg.Name]
+			require.NotEqual(t, oldStore, third.dir.Identity().Store, "an empty store with the old ID may be refused")
 			aside := filepath.Join(third.cfg.DataDir, "store.diverged-1")
 			require.Contains(t, scrape(t, third.addr.HTTP), "drover_stores_diverged 1")
 			require.DirExists(t, filepath.Join(aside, "raft"))

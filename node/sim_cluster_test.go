@@ -184,7 +184,10 @@ func (m *simMachine) start() {
 	case <-started:
 		m.process.Store(p)
 	case <-p.done:
-		s.t.FailNow()
+		if !supervised {
+			s.t.FailNow()
+		}
+		m.process.Store(p)
 	}
 }
 

@@ -247,7 +247,8 @@ func (s *State) badStore(m sharding.Member, info *protocol.NodeInfo, c *protocol
 		return &protocol.Refusal{Code: "store", Detail: fmt.Sprintf("node %s has state in data_dir/store of "+
 			"which this cluster knows nothing, so it is that of another cluster: bring the node's own disk, or "+
 			"move the directory data_dir/store elsewhere, and start the node again; if the voters have lost their "+
-			"log, drover cluster salvage takes that state to a new cluster", m.Node)}
+			"log or have returned from old disks, keep that directory: it may have the only copy of some writes, "+
+			"which drover cluster salvage recovers", m.Node)}
 	}
 	return nil
 }

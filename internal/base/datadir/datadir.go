@@ -245,7 +245,7 @@ func (d *Dir) SetCluster(id sharding.Incarnation) error {
 	return d.store(next)
 }
 
-// SetStore remembers the store that a directory already had when its node first opened it.
+// SetStore records the ID of the store: one that was there when the node first opened the directory, or a new one.
 func (d *Dir) SetStore(id sharding.Incarnation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

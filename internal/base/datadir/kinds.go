@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/droverhq/drover/sharding"
@@ -19,7 +20,12 @@ func (d *Dir) KindFile(t sharding.TypeName) string { return d.Path(kindsDir, str
 
 // RecordedKind returns the entity kind on record for a type, or "".
 func (d *Dir) RecordedKind(_ context.Context, t sharding.TypeName) (string, error) {
-	b, err := os.ReadFile(d.KindFile(t))
+	return KindIn(d.path, t)
+}
+
+// KindIn is RecordedKind for a data_dir that need not be open.
+func KindIn(dir string, t sharding.TypeName) (string, error) {
+	b, err := os.ReadFile(filepath.Join(dir, kindsDir, string(t)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

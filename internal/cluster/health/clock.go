@@ -73,6 +73,7 @@ func (s ClockStatus) Fault() string {
 type clock struct {
 	status  ClockStatus
 	known   bool
+	began   sharding.Instant // of the first vote
 	agreed  sharding.Instant // when the wall clock last agreed with the cluster's time
 	steady  sharding.Instant // since when it has
 	probing sharding.Instant // since when the node has probed its peers; 0: it has not
@@ -81,6 +82,15 @@ type clock struct {
 // Agree reports whether two offsets are close enough to count as the same time.
 func Agree(a, b time.Duration) bool { return (a - b).Abs() <= MaxSkew }
 
+// hold returns how long a step of the wall clock is ignored. A clock that was ahead only since the start is soon
+// corrected, because a time in the future does lasting damage.
+func (c *clock) hold(wall time.Duration) time.Duration {
+	if wall < c.status.Offset {
+		return min(StepHold, c.agreed.Sub(c.began))
+	}
+	return StepHold
+}
+
 // ownBallot returns this node's vote, given the offset of its wall clock.
 func (c *clock) ownBallot(now sharding.Instant, wall time.Duration) ballot {
 	switch {
@@ -88,7 +98,7 @@ func (c *clock) ownBallot(now sharding.Instant, wall time.Duration) ballot {
 		return ballot{offset: wall}
 	case Agree(wall, c.status.Offset):
 		return ballot{offset: wall, steady: now.Sub(c.steady)}
-	case now.Sub(c.agreed) < StepHold:
+	case now.Sub(c.agreed) < c.hold(wall):
 		return ballot{offset: c.status.Offset, steady: -time.Hour}
 	}
 	return ballot{offset: wall, steady: -time.Hour}
@@ -111,7 +121,7 @@ func (l *link) takeVote(now sharding.Instant, p Probe) {
 func (m *Monitor) JudgeClock(now sharding.Instant, wall int64) ClockStatus {
 	c, own := &m.clock, time.Duration(wall-int64(now))
 	if !c.known {
-		c.known, c.status.Offset, c.agreed, c.steady = true, own, now, now
+		c.known, c.status.Offset, c.began, c.agreed, c.steady = true, own, now, now, now
 	}
 	ballots, absent, pending := []ballot{c.ownBallot(now, own)}, false, false
 	for _, l := range m.links {

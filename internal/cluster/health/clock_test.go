@@ -127,3 +127,11 @@ func TestAStepToThePeersIsAdoptedAtOnce(t *testing.T) {
 	v.expect(time.Second, 0, 0)
 	require.Empty(t, v.monitors[0].clock.status.Fault())
 }
+
+// Machines that boot together may all start with a wrong time, which NTP then corrects.
+func TestAClockThatStartsAheadIsCorrectedSoon(t *testing.T) {
+	v := newVoters(t, month, month)
+	v.expect(2*time.Second, month, month)
+	v.steps = []time.Duration{0, 0}
+	v.expect(4*time.Second, 0, 0)
+}

@@ -137,7 +137,7 @@ func (s *share) each(do func(*pinned) error) error {
 func (p *pinned) read(ctx context.Context, give func(Page) error) error {
 	stored := func(each func(journal.Row) error) error { return p.snapshot.Scan(ctx, p.from, p.at, each) }
 	return paginate(p.place, p.epoch, give, func(each func(journal.Row) error) error {
-		return overlay(stored, p.unapplied)(func(r journal.Row) error {
+		return journal.Overlay(stored, p.unapplied)(func(r journal.Row) error {
 			if entity.IsSeal(r) {
 				return fmt.Errorf("%s: %w", p.place, entity.ErrSealed)
 			}

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"path/filepath"
 	"slices"
 
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -35,12 +37,27 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 	}
 	s := &Salvage{Salvage: copies.Salvaged(remains), stores: stores}
 	for _, name := range slices.Sorted(maps.Keys(s.Shards)) {
-		s.Types = append(s.Types, Type{Name: name, Shards: s.Shards[name], KeySeparator: s.KeySeparators[name]})
+		s.Types = append(s.Types, Type{
+			Name: name, Shards: s.Shards[name], Kind: kindBeside(stores, name), KeySeparator: s.KeySeparators[name],
+		})
 	}
 	if len(s.Types) == 0 {
 		return nil, errors.New("no store has a cluster ID: all are new, or were last used by an older release")
 	}
 	return s, nil
+}
+
+// kindBeside returns the entity kind that the data_dirs around the stores have recorded for a type. It is empty if
+// none has one, or if they differ. An export needs it to read the states of a service.
+func kindBeside(stores []*pebblestore.Stopped, t sharding.TypeName) (kind string) {
+	for _, store := range stores {
+		recorded, _ := datadir.KindIn(filepath.Join(store.Dir, ".."), t) // the kind stays unknown
+		if kind != "" && recorded != "" && recorded != kind {
+			return ""
+		}
+		kind = cmp.Or(kind, recorded)
+	}
+	return kind
 }
 
 func belongTogether(stores []*pebblestore.Stopped) error {

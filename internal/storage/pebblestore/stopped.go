@@ -111,29 +111,14 @@ func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[cop
 	return nil
 }
 
-// Scan gives each row of one of the Copies once, as it is after the copy's last record.
+// Scan reads one of the Copies as it is after its last record. The rows of an entity are consecutive and ordered.
 func (s *Stopped) Scan(k copies.Kept, each func(journal.Row) error) error {
-	type name struct{ entity, key string }
-	logged := map[name]journal.Row{}
+	var changes []journal.Row
 	for _, record := range k.Log {
-		for _, r := range record.Rows {
-			logged[name{r.Entity, string(r.Key)}] = r
-		}
+		changes = append(changes, record.Rows...)
 	}
-	for _, r := range logged {
-		if r.Value == nil {
-			continue
-		}
-		if err := each(r); err != nil {
-			return err
-		}
-	}
-	return s.db.scan(k.Place, func(r journal.Row) error {
-		if _, changed := logged[name{r.Entity, string(r.Key)}]; changed {
-			return nil
-		}
-		return each(r)
-	})
+	stored := func(each func(journal.Row) error) error { return s.db.scan(k.Place, each) }
+	return journal.Overlay(stored, changes)(each)
 }
 
 // Close gives the store free.

@@ -22,7 +22,8 @@ import (
 type retries struct {
 	// stall is how long the first attempt may go without progress. It doubles after each stall, for a slow server.
 	stall time.Duration
-	// No attempt begins later than budget after the first failure began, or stallBudget if the latest was a stall.
+	// No attempt begins later than budget after the first failure began, or stallBudget once one has stalled: the
+	// server may still be working on that one, and refuse the others.
 	budget, stallBudget time.Duration
 }
 
@@ -79,7 +80,8 @@ func (b *bucket) repeat(ctx context.Context, r retries, do attempt) error {
 		}
 		budget, failed := r.budget, time.Now()
 		if errors.Is(err, errStalled) {
-			budget, failed, r.stall = r.stallBudget, failed.Add(-r.stall), 2*r.stall
+			failed, r.stall, r.budget = failed.Add(-r.stall), 2*r.stall, r.stallBudget
+			budget = r.budget
 		} else if !b.reached.Load() {
 			budget = unreachedBudget
 		}

@@ -173,3 +173,25 @@ func TestLongListings(t *testing.T) {
 		assert.Len(t, all, 8640)
 	})
 }
+
+// Some servers take minutes to complete an upload, and refuse a repeat of the request meanwhile.
+func TestASlowCompletionIsAwaited(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, l := newFakeS3(t)
+		var first sync.Once
+		done := time.Now().Add(4 * time.Minute)
+		s.fault = func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method != http.MethodPost || !r.URL.Query().Has("uploadId") || time.Now().After(done) {
+				return false
+			}
+			isFirst := false
+			if first.Do(func() { isFirst = true }); isFirst {
+				<-r.Context().Done()
+			}
+			w.WriteHeader(http.StatusInternalServerError)
+			return true
+		}
+		require.NoError(t, l.Write(t.Context(), Name(at(1), ""), filling([]byte("content"), nil)))
+		assert.Equal(t, "content", string(s.object))
+	})
+}

@@ -1,23 +1,24 @@
-package backup
+package journal
 
 import (
 	"bytes"
 	"maps"
 	"slices"
-
-	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// overlay returns a scan of rows with some later changes applied. A change without a value deletes its row. The rows
+// Scan calls a function for each row of a shard, up to its first error.
+type Scan = func(each func(Row) error) error
+
+// Overlay returns a scan of rows with some later changes applied. A change without a value deletes its row. The rows
 // of an entity stay consecutive and ordered by key.
-func overlay(rows scan, changes []journal.Row) scan {
+func Overlay(rows Scan, changes []Row) Scan {
 	if len(changes) == 0 {
 		return rows
 	}
-	return func(each func(journal.Row) error) error {
+	return func(each func(Row) error) error {
 		byEntity := latestByEntity(changes)
 		var entity string
-		var pending []journal.Row // the changes of entity that the scan has not reached
+		var pending []Row // the changes of entity that the scan has not reached
 		emit := func(n int) error {
 			for _, r := range pending[:n] {
 				if r.Value == nil {
@@ -37,7 +38,7 @@ func overlay(rows scan, changes []journal.Row) scan {
 			return err
 		}
 		first := true
-		err := rows(func(r journal.Row) error {
+		err := rows(func(r Row) error {
 			if first || r.Entity != entity {
 				first = false
 				if err := enter(r.Entity); err != nil {
@@ -66,16 +67,16 @@ func overlay(rows scan, changes []journal.Row) scan {
 }
 
 // latestByEntity returns the last change of each row, ordered by key.
-func latestByEntity(changes []journal.Row) map[string][]journal.Row {
-	byEntity := map[string][]journal.Row{}
+func latestByEntity(changes []Row) map[string][]Row {
+	byEntity := map[string][]Row{}
 	for _, r := range slices.Backward(changes) {
 		byEntity[r.Entity] = append(byEntity[r.Entity], r)
 	}
 	for id, rows := range byEntity { // unordered: each is sorted alone
 		slices.SortStableFunc(rows, compareKeys)
-		byEntity[id] = slices.CompactFunc(rows, func(a, b journal.Row) bool { return compareKeys(a, b) == 0 })
+		byEntity[id] = slices.CompactFunc(rows, func(a, b Row) bool { return compareKeys(a, b) == 0 })
 	}
 	return byEntity
 }
 
-func compareKeys(a, b journal.Row) int { return bytes.Compare(a.Key, b.Key) }
+func compareKeys(a, b Row) int { return bytes.Compare(a.Key, b.Key) }

@@ -1,4 +1,4 @@
-package backup
+package journal
 
 import (
 	"math/rand/v2"
@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/droverhq/drover/internal/storage/journal"
 )
 
 // An overlay gives the rows that applying the changes would, each entity's together and in order.
@@ -15,16 +13,16 @@ func TestOverlay(t *testing.T) {
 	for seed := range uint64(200) {
 		rng, want := rand.New(rand.NewPCG(seed, 0)), map[[2]string]byte{}
 		entities := []string{"b", "", "c", "a"}
-		var stored, changes, got []journal.Row
+		var stored, changes, got []Row
 		for _, id := range entities {
 			for key := range byte(4) {
 				if rng.IntN(3) == 0 {
-					stored = append(stored, journal.Row{Entity: id, Key: []byte{key}, Value: []byte{0}})
+					stored = append(stored, Row{Entity: id, Key: []byte{key}, Value: []byte{0}})
 				}
 			}
 		}
 		for i := range byte(rng.IntN(12)) {
-			r := journal.Row{Entity: entities[rng.IntN(4)], Key: []byte{byte(rng.IntN(4))}}
+			r := Row{Entity: entities[rng.IntN(4)], Key: []byte{byte(rng.IntN(4))}}
 			if rng.IntN(3) > 0 {
 				r.Value = []byte{i + 1}
 			}
@@ -36,14 +34,14 @@ func TestOverlay(t *testing.T) {
 				want[[2]string{r.Entity, string(r.Key)}] = r.Value[0]
 			}
 		}
-		rows := func(each func(journal.Row) error) error {
+		rows := func(each func(Row) error) error {
 			for _, r := range stored {
 				require.NoError(t, each(r))
 			}
 			return nil
 		}
-		require.NoError(t, overlay(rows, changes)(func(r journal.Row) error {
-			if slices.ContainsFunc(got, func(o journal.Row) bool { return o.Entity == r.Entity }) {
+		require.NoError(t, Overlay(rows, changes)(func(r Row) error {
+			if slices.ContainsFunc(got, func(o Row) bool { return o.Entity == r.Entity }) {
 				require.Equal(t, r.Entity, got[len(got)-1].Entity)
 				require.Negative(t, compareKeys(got[len(got)-1], r))
 			}
