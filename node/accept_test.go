@@ -81,6 +81,7 @@ func TestMisfitEndsTheStart(t *testing.T) {
 			assert.Equal(t, c.reason, errorAs[*transport.HandshakeError](t, err).Reason)
 			assert.NotEmpty(t, misfit.Hint())
 			assert.True(t, a.admin.Ready().Ready)
+			a.log.flush()
 			a.log.mu.Lock()
 			refused := bytes.Count(a.log.b.Bytes(), []byte("was refused"))
 			a.log.mu.Unlock()

@@ -17,6 +17,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The last replica has every acknowledged write, and so has its backup, although min_replicas blocks the shard.
@@ -147,5 +149,41 @@ func TestCleanUpWithoutASuccess(t *testing.T) {
 		v := m.scheduledBackups(t)
 		assert.Nil(t, v.LastSuccess)
 		assert.Len(t, v.Backups, 3)
+	})
+}
+
+// An interrupted restore can only be finished with its own backup, so retention must spare that.
+func TestNoCleanUpDuringARestore(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, dir := newFleet(t), t.TempDir()
+		c := f.keeping("a")
+		c.Backup = config.Backup{To: dir, Every: 10 * time.Second, Keep: time.Minute}
+		m := f.start(c)
+		f.settled()
+		bubble.Sleep(c.Backup.Keep)
+		oldest := m.scheduledBackups(t).Backups[1].Path
+		restore := protocol.Restore{Backup: sharding.NewIncarnation(), Stage: protocol.RestoreFilling}
+		require.NoError(t, m.backups.Advance(t.Context(), restore))
+		bubble.Sleep(c.Backup.Keep)
+		assert.FileExists(t, oldest)
+	})
+}
+
+// After an accident that deletes all entities, their tombstones must not push out the backups that have them.
+func TestBackupsOfDeletedEntitiesAreEmpty(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.configure = func(c *Config) {
+			c.Backup = config.Backup{To: t.TempDir(), Every: 10 * time.Second, Keep: 20 * time.Second}
+		}
+		m := d.open("a").all()[0]
+		d.ask("ticket", "t", "write", "1")
+		d.ask("ticket", "t", "append", "1")
+		bubble.Sleep(30 * time.Second)
+		d.ask("ticket", "t", "delete", "null")
+		bubble.Sleep(time.Minute)
+		backups := m.scheduledBackups(t).Backups
+		assert.False(t, backups[0].Empty)
+		assert.True(t, backups[len(backups)-1].Empty)
 	})
 }

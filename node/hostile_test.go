@@ -145,6 +145,7 @@ func testHostilePeer(t *testing.T) {
 			return b.data.Counters().Dropped[region.DropNotCoordinator].Load()-before == 2*orders &&
 				b.data.Counters().BadFrames.Load() >= 2*orders
 		}, patience, poll)
+		b.log.flush()
 		b.log.mu.Lock()
 		lines := bytes.Count(b.log.b.Bytes(), []byte("hostile"))
 		b.log.mu.Unlock()

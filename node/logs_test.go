@@ -16,6 +16,7 @@ import (
 
 // lines gives the log's lines that contain any of the words.
 func (l *lockedBuffer) lines(words ...string) (out []string) {
+	l.flush()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for line := range strings.SplitSeq(l.b.String(), "\n") {

@@ -108,10 +108,15 @@ func sendBackup(ctx context.Context, c *client.Client, from io.Reader, only []st
 	defer m.show.End()
 	var sent byteCount
 	ended := make(chan error, 1)
-	go func() { ended <- c.Restore(ctx, io.TeeReader(from, &sent), only...) }()
+	source := &failingSource{from: from}
+	go func() { ended <- c.Restore(ctx, io.TeeReader(source, &sent), only...) }()
 	for {
 		select {
 		case err := <-ended:
+			if unread := source.err.Load(); err != nil && unread != nil { // the node is not to blame
+				return command.WithHint(*unread, "run the same command again once the backup can be read: it "+
+					"finishes the restore")
+			}
 			return err
 		case <-time.After(movePoll):
 		}
@@ -120,6 +125,20 @@ func sendBackup(ctx context.Context, c *client.Client, from io.Reader, only []st
 		}
 		m.at(backup.Summary{Bytes: sent.Load()})
 	}
+}
+
+// failingSource remembers why a backup could not be read.
+type failingSource struct {
+	from io.Reader
+	err  atomic.Pointer[error]
+}
+
+func (s *failingSource) Read(p []byte) (int, error) {
+	n, err := s.from.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.err.Store(&err)
+	}
+	return n, err
 }
 
 // byteCount counts what is written to it.

@@ -19,3 +19,13 @@ func HasEvents(meta []byte) bool {
 	}
 	return meta != nil && (cbor.Unmarshal(meta, &m) != nil || m.Event != m.Stated || m.Over < m.Event)
 }
+
+// OutlivesDeletion reports whether a row of a durable entity may remain after its deletion or purge: the counters, the
+// markers of its format and its log, the history, and what recognises duplicates.
+func OutlivesDeletion(key []byte) bool {
+	switch string(key) {
+	case MetaKey, HistoryKey, "v", "l":
+		return true
+	}
+	return OnDemand(key)
+}

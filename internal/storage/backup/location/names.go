@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 )
 
@@ -37,7 +38,7 @@ type Entry struct {
 	// Number and Timeline are its place in the cluster's protocol.BackupLineage. If Number is 0, the rest is not known.
 	Number     uint64
 	Timeline   uint32
-	Empty      bool // it has no entity
+	Empty      bool // it has no entity, or only deleted ones
 	Incomplete bool // it omits a removed type
 }
 
@@ -102,7 +103,7 @@ func Identify(from io.Reader, began time.Time, scheduledBy string) (Entry, backu
 	if r.Lineage != nil {
 		errEnough := errors.New("it is not empty")
 		err = r.Each(func(p backup.Page) error {
-			isEntity := func(row backup.Row) bool { return row.Entity != "" }
+			isEntity := func(row backup.Row) bool { return row.Entity != "" && !keeper.OutlivesDeletion(row.Key) }
 			if slices.ContainsFunc(p.Rows, isEntity) || read.Len() > maxLookahead {
 				return errEnough
 			}

@@ -131,13 +131,16 @@ func (b *bucket) readRange(ctx context.Context, name, etag string, p []byte, off
 			if err := errors.Join(o.SetRange(first, last), o.SetMatchETag(etag)); err != nil {
 				return err
 			}
-			body, info, _, err := b.client.GetObject(ctx, b.name, b.prefix+name, o)
+			body, info, header, err := b.client.GetObject(ctx, b.name, b.prefix+name, o)
 			if err != nil {
 				return err
 			}
 			defer body.Close()
 			if info.ETag != "" && info.ETag != etag { // not every server checks If-Match
 				return errors.New("the object was replaced during the download")
+			}
+			if first > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", first)) {
+				return errors.New("the server ignores the requested range: download the file, and name that copy")
 			}
 			more, err := io.ReadFull(progressReader{body, progress}, p[n:])
 			n += more
@@ -202,6 +205,9 @@ func (u *upload) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// An upload shows no progress while socket buffers of up to socketBytes drain, at slowestRate bytes a second or more.
+const socketBytes, slowestRate = 4 << 20, 256 << 10
+
 func (u *upload) sendPart() error {
 	if len(u.parts) == maxParts {
 		return fmt.Errorf("%s: %w of %d MiB", u.path(u.object), ErrTooLarge, u.partBytes>>20)
@@ -210,7 +216,9 @@ func (u *upload) sendPart() error {
 	o := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(sum[:]), DisableContentSha256: true}
 	number := len(u.parts) + 1
 	var sent minio.ObjectPart
-	err := u.request(u.ctx, u.retry, u.object, func(ctx context.Context, progress func()) (err error) {
+	r := u.retry
+	r.stall += time.Duration(min(len(u.part), socketBytes)) * time.Second / slowestRate
+	err := u.request(u.ctx, r, u.object, func(ctx context.Context, progress func()) (err error) {
 		// The body cannot seek, so the library leaves retries to request, which makes a new one.
 		body := progressReader{bytes.NewReader(u.part), progress}
 		sent, err = u.client.PutObjectPart(ctx, u.name, u.prefix+u.object, u.id, number, body, int64(len(u.part)), o)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -123,11 +124,13 @@ func watch(ctx context.Context, stall time.Duration, do attempt) error {
 func isTemporary(err error) bool {
 	if reply, ok := errors.AsType[minio.ErrorResponse](err); ok {
 		switch reply.Code {
-		case "SlowDown", "RequestTimeout", "InternalError", "Throttling", "ThrottlingException", "OperationAborted":
+		case "SlowDown", "RequestTimeout", "InternalError", "Throttling", "ThrottlingException", "OperationAborted",
+			"ServiceUnavailable", "IncompleteBody", "BadDigest":
 			return true
 		}
 		status := reply.StatusCode
-		return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
+		cutOff := status == http.StatusOK && (reply.Code == "" || strings.HasPrefix(reply.Code, "200")) // a completion
+		return cutOff || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
 			status >= 500 && status != http.StatusNotImplemented && status != http.StatusInsufficientStorage
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)

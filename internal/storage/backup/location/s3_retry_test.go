@@ -176,6 +176,7 @@ func TestLongListings(t *testing.T) {
 
 // Some servers take minutes to complete an upload, and refuse a repeat of the request meanwhile.
 func TestASlowCompletionIsAwaited(t *testing.T) {
+	setFakeCredentials(t)
 	bubble.Test(t, func(t *testing.T) {
 		s, l := newFakeS3(t)
 		var first sync.Once
@@ -193,5 +194,48 @@ func TestASlowCompletionIsAwaited(t *testing.T) {
 		}
 		require.NoError(t, l.Write(t.Context(), Name(at(1), ""), filling([]byte("content"), nil)))
 		assert.Equal(t, "content", string(s.object))
+	})
+}
+
+func TestTransientErrorsAreRetried(t *testing.T) {
+	setFakeCredentials(t)
+	for _, c := range []struct {
+		method string
+		status int
+		body   string
+	}{
+		{http.MethodPost, http.StatusOK, "<Error><Code>ServiceUnavailable</Code></Error>"},
+		{http.MethodPost, http.StatusOK, "   "},
+		{http.MethodPut, http.StatusBadRequest, "<Error><Code>IncompleteBody</Code></Error>"},
+		{http.MethodPut, http.StatusBadRequest, "<Error><Code>BadDigest</Code></Error>"},
+	} {
+		bubble.Run(t, c.body, func(t *testing.T) {
+			s, l := newFakeS3(t)
+			until := time.Now().Add(5 * time.Second)
+			s.fault = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method != c.method || !r.URL.Query().Has("uploadId") || time.Now().After(until) {
+					return false
+				}
+				w.WriteHeader(c.status)
+				fmt.Fprint(w, c.body)
+				return true
+			}
+			require.NoError(t, l.Write(t.Context(), Name(at(1), ""), filling([]byte("content"), nil)))
+		})
+	}
+}
+
+// The beginning of the object must not be taken for a later part of it.
+func TestAServerThatIgnoresRanges(t *testing.T) {
+	setFakeCredentials(t)
+	bubble.Test(t, func(t *testing.T) {
+		s, l := newFakeS3(t)
+		s.object = []byte("content")
+		s.fault = func(_ http.ResponseWriter, r *http.Request) bool {
+			r.Header.Del("Range")
+			return false
+		}
+		_, err := l.store.(*bucket).readRange(t.Context(), "name", "1", make([]byte, 3), 4)
+		require.ErrorContains(t, err, "range")
 	})
 }

@@ -54,6 +54,9 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	expired := location.Retention{Every: s.Every, Keep: s.Keep}.Expired(backups, own, others, now)
 	// Without numbers, the latest backup may not look like the newest after the clock has gone back.
 	expired = slices.DeleteFunc(expired, func(e location.Entry) bool { return e.Name == s.last.Name })
+	if s.status().restore.UnderWay() { // only its own backup can finish it
+		return problems
+	}
 	if err := s.remove(ctx, expired); err != nil {
 		problems = append(problems, err.Error())
 	}
