@@ -61,7 +61,7 @@ func (r *Runtime) refuseForType(d *protocol.Deliver) string {
 	if left == 0 {
 		return ""
 	}
-	wait := r.cfg.Pool.wait(r, classOf(d.Payload))
+	wait := r.group.Wait(classOf(d.Payload))
 	if !admission.Refuses(wait, left) {
 		return ""
 	}

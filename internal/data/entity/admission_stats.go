@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/workerpool"
 )
 
 // AdmissionStats is the state of admission for one type.
@@ -17,31 +18,19 @@ type AdmissionStats struct {
 }
 
 // LimitStats is the state of an adaptive limit.
-type LimitStats struct{ Size, Held int }
+type LimitStats = workerpool.LimitStats
 
 // AdmissionStats returns the state of admission. It visits no entity.
 func (r *Runtime) AdmissionStats() AdmissionStats {
-	p, refused := r.cfg.Pool, &r.refusals
+	refused := &r.refusals
 	s := AdmissionStats{
 		TypeWait: refused.typeWait.Load(), EntityWait: refused.entityWait.Load(),
 		Expired: refused.expired.Load(), Full: refused.full.Load(),
-		PredictedWait: p.wait(r, admission.Caller),
+		PredictedWait: r.group.Wait(admission.Caller),
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s.Queued = r.flow.Waiting(admission.Caller) + r.flow.Waiting(admission.Background)
-	if l := r.flow.Service; l != nil {
-		s.Service = &LimitStats{l.Size(), l.Held()}
-	}
+	s.Queued, s.Service = r.group.Stats()
 	return s
 }
 
 // StoreLimit returns the state of the limits on uncommitted writes, summed over the node's stores.
-func (p *Pool) StoreLimit() (sum LimitStats) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, l := range p.stores { // unordered: only counts
-		sum.Size, sum.Held = sum.Size+l.Size(), sum.Held+l.Held()
-	}
-	return sum
-}
+func (p *Pool) StoreLimit() LimitStats { return p.workers.Stats().Stores }

@@ -100,12 +100,7 @@ func TestKillAmongMessagesTakenTogether(t *testing.T) {
 func TestMessagesThatComeTogetherWakeTogether(t *testing.T) {
 	w := newWorld(t, sharding.Options[msg, int]{})
 	w.start(1, 1)
-	pool := w.cfg.Pool
-	woken := func() uint64 {
-		pool.mu.Lock()
-		defer pool.mu.Unlock()
-		return pool.taken + uint64(pool.queue.Len())
-	}
+	woken := func() uint64 { return w.cfg.Pool.workers.Stats().Submitted }
 	w.Hold()
 	var asks []uint64
 	for _, id := range []string{"a", "b", "a", "c"} {

@@ -79,7 +79,7 @@ func (r *Runtime) Backlog() (messages int) {
 // stampArrival notes the time in a sample of the messages; the locks of the shard and the cell are held.
 func (s *shard) stampArrival(b *chunk) {
 	m := s.rt.meter
-	if m == nil || uint32(s.depth.added)&m.hot.mask.Load() != 0 {
+	if m == nil || uint32(s.depth.added)&m.hot.Mask() != 0 {
 		return
 	}
 	x := &b.calls[len(b.calls)-1]
@@ -98,7 +98,7 @@ func (x *call) observeWait(now sharding.Instant) {
 
 func (r *Runtime) recordWait(d time.Duration) {
 	d = max(d, 0)
-	r.activity.waits.add(d, 1)
+	r.activity.waits.Add(d, 1)
 	if r.cfg.Waits != nil {
 		r.cfg.Waits.Observe(d)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/latency"
+	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -80,7 +81,7 @@ func TestBacklogOfEntitiesThatDoNotMove(t *testing.T) {
 // The counters agree with a visit to every entity.
 func TestBacklogMatchesTheMailboxes(t *testing.T) {
 	m, random := newMetered(), rand.New(rand.NewPCG(3, 4))
-	m.cfg.Pool.closed, m.cfg.Unbegun = true, func(*protocol.Deliver, string) {} // the test runs the cells
+	m.cfg.Unbegun = func(*protocol.Deliver, string) {}
 	m.start(1, 1)
 	s := m.shards.get(1)
 	for range 2000 {
@@ -131,7 +132,7 @@ func TestOverloadIsNoFailure(t *testing.T) {
 	c := m.woken[0]
 	c.run(&grant{})
 	assert.EqualValues(t, 1, m.AdmissionStats().Expired)
-	assert.Equal(t, time.Second, m.activity.waits.take())
+	assert.Equal(t, time.Second, m.activity.waits.Take())
 
 	(&call{cell: c, mode: protocol.Tell}).answer(nil, fmt.Errorf("ask: %w", sharding.ErrOverloaded))
 	assert.Zero(t, m.activity.failures.Load())
@@ -150,7 +151,7 @@ func TestSlowestEntitiesAreBoundedAndExpire(t *testing.T) {
 	for i, o := range slowest {
 		assert.Equal(t, Outlier{"t", 1, fmt.Sprint(99 - i), int64(99-i) * 1e6}, o)
 	}
-	assert.Len(t, m.outliers.slowest.entries, candidates)
+	assert.Len(t, m.outliers.slowest.Entries(), loadmeter.Candidates)
 
 	m.after(2 * slowFor)
 	m.send(1, "new", 1, time.Millisecond)

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -102,8 +103,8 @@ type loads struct {
 }
 
 const (
-	loadPart  = 16         // of the memory limit, for the loads of a type
-	loadUnits = maxWorkers // into which that part is divided
+	loadPart  = 16                    // of the memory limit, for the loads of a type
+	loadUnits = workerpool.MaxWorkers // into which that part is divided
 	// loadTimeout is how long a load holds its units at most, so that one shard that hangs does not block the others.
 	loadTimeout = time.Second
 )

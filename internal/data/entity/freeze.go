@@ -247,7 +247,7 @@ func (c *cell) stopForSplit() (k *keeping, done bool) {
 		c.promote(admission.Urgent)
 	} else {
 		c.enqueueAs(admission.Urgent)
-		c.shard.rt.cfg.Pool.submit(c)
+		c.shard.rt.group.Submit(c)
 	}
 	return k, false
 }

@@ -88,10 +88,9 @@ func TestNoMoreLeaveThanAreTooMany(t *testing.T) {
 			s.want(s.ask(fmt.Sprint(i), "plus", 1, 0), protocol.StatusOK, "1")
 		}
 		synctest.Wait()
-		s.cfg.Pool.mu.Lock()
-		s.cfg.Pool.max = s.cfg.Pool.workers
-		workers := s.cfg.Pool.workers
-		s.cfg.Pool.mu.Unlock()
+		pool := s.cfg.Pool.workers
+		workers := pool.Stats().Workers
+		pool.Resize(pool.Stats().Base, workers)
 		for i := range workers {
 			s.ask(fmt.Sprint("h", i), "hang", "{}", 0)
 		}

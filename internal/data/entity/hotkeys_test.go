@@ -17,7 +17,7 @@ func TestTheEntitiesOfAKeyAreCountedTogether(t *testing.T) {
 	for i := range 1000 {
 		m.addHot(&cell{shard: s, id: fmt.Sprint("acme:", i)}, 1)
 	}
-	keys := m.hotKeys.report(r, time.Second, 1000)
+	keys := m.hotKeys.Report("t", r.Has, time.Second, 1000)
 	require.Len(t, keys, 1)
 	assert.Equal(t, "acme", string(keys[0].ID))
 	assert.EqualValues(t, 1000*1000, keys[0].Rate)

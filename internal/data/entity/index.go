@@ -183,7 +183,7 @@ func (f *shardStorage) wakeSome(log journal.Log, from []byte) (next []byte, paus
 			return nil, 0
 		case i == wakeTogether:
 			return r.Key, wakePause
-		case i > 0 && rt.cfg.Pool.background(rt) >= wakeAhead, rt.cfg.Pool.wait(rt, admission.Background) > maxWakeWait:
+		case i > 0 && rt.group.Background() >= wakeAhead, rt.group.Wait(admission.Background) > maxWakeWait:
 			return r.Key, crowdedPause
 		}
 		f.shard.wake(string(r.Key[8:]), at)

@@ -375,8 +375,8 @@ func (p *patient) AskEntity(ctx context.Context, t sharding.TypeName, id string,
 	if p.units != nil { // the entity that is asked may need them
 		p.units()
 	}
-	p.k.cell.shard.rt.cfg.Pool.away(&p.asks)
-	defer p.k.cell.shard.rt.cfg.Pool.back(&p.asks)
+	p.k.cell.shard.rt.group.BeginBlocking(&p.asks)
+	defer p.k.cell.shard.rt.group.EndBlocking(&p.asks)
 	if err := p.k.storage.wait(ctx, p.k.last); err != nil {
 		return nil, err
 	}
@@ -394,7 +394,7 @@ func (p *patient) StartEntity(ctx context.Context, t sharding.TypeName, id strin
 	if err != nil {
 		return err
 	}
-	p.k.cell.shard.rt.cfg.Pool.away(&p.asks)
-	defer p.k.cell.shard.rt.cfg.Pool.back(&p.asks)
+	p.k.cell.shard.rt.group.BeginBlocking(&p.asks)
+	defer p.k.cell.shard.rt.group.EndBlocking(&p.asks)
 	return p.k.cell.shard.rt.cfg.System.StartEntity(ctx, t, id)
 }

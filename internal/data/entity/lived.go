@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/internal/data/loadmeter"
 )
 
 // lived has the shards that have entities, or had some since the last Measure. What is done again and again looks at
@@ -67,12 +67,7 @@ func (l *lived) all() []*shard {
 }
 
 // Measured is what a shard did since the last Measure.
-type Measured struct {
-	Shard    sharding.ShardID
-	Entities int
-	Begun    uint64        // messages
-	Work     time.Duration // estimated, of the handlers that have returned
-}
+type Measured = loadmeter.Sample
 
 // Measure gives, in order, the shards that have entities or had some since it was last called. All others are idle and
 // empty.

@@ -113,7 +113,7 @@ func (c *cell) poke(at int64) (added bool) {
 	}
 	*c.mailbox.add(0, admission.Background) = call{cell: c, mode: wake, sender: &nobody, ask: uint64(at)}
 	if c.added(admission.Background) {
-		c.shard.rt.cfg.Pool.submit(c)
+		c.shard.rt.group.Submit(c)
 	}
 	return true
 }

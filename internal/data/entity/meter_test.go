@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -32,8 +33,10 @@ func (m *metered) Receive(sharding.Context, msg) (int, error) {
 func newMetered() *metered {
 	m := &metered{now: sharding.Instant(time.Hour), random: rand.New(rand.NewPCG(1, 2))}
 	m.reported = m.now
+	pool := NewPool()
+	pool.Close() // the test runs the cells
 	m.Runtime = New(Config{
-		Pool: &Pool{}, Type: "t", Logger: slog.New(slog.DiscardHandler), Now: func() sharding.Instant { return m.now },
+		Pool: pool, Type: "t", Logger: slog.New(slog.DiscardHandler), Now: func() sharding.Instant { return m.now },
 		Kind: sharding.NewKind("metered", func(sharding.Context) sharding.Entity[msg, int] { return m },
 			sharding.Options[msg, int]{Messages: fixed{}}),
 	})
@@ -163,7 +166,7 @@ func TestSamplesEstimateWorkAndFindHotEntities(t *testing.T) {
 		r = m.after(time.Second)
 	}
 	assert.InDelta(t, 20_001, r.Rate, 0.1)
-	assert.EqualValues(t, 15, m.shards.get(1).timing.Load()&m.meter.hot.mask.Load())
+	assert.EqualValues(t, 15, m.shards.get(1).timing.Load()&m.meter.hot.Mask())
 	assert.InEpsilon(t, 20_000, r.Shards[0].Traffic.Work, 0.1)
 	assert.EqualValues(t, 100_000, r.Shards[1].Traffic.Work)
 
@@ -172,7 +175,7 @@ func TestSamplesEstimateWorkAndFindHotEntities(t *testing.T) {
 		assert.Equal(t, id, string(r.Hottest[i].ID))
 		assert.InEpsilon(t, 8_000_000>>i, r.Hottest[i].Rate, 0.15)
 	}
-	assert.Len(t, m.meter.hot.index, hotCounters)
+	assert.Equal(t, loadmeter.HotCounters, m.meter.hot.Len())
 	for range 60 {
 		r = m.after(time.Second)
 	}

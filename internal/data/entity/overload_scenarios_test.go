@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/builtin"
 	servicebatcher "github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -98,9 +97,8 @@ func timedTest(t *testing.T, code *timedCode, test func(*testing.T, *shop)) {
 		s := newShopWith(t, builtin.Service(contract.KindHTTP, 0), b, &disk{Memory: journal.NewMemory()}, 1, Habits{})
 		s.replyToRefusals()
 		if code.calls > 0 {
-			s.cfg.Pool.mu.Lock()
-			s.flow.Service = admission.NewServiceLimit(code.calls, contract.MaxCallTurns)
-			s.cfg.Pool.mu.Unlock()
+			s.cfg.ServiceCalls = code.calls
+			s.group = s.newGroup()
 		}
 		t.Cleanup(func() { b.Close(); <-time.After(time.Minute) })
 		test(t, s)
@@ -261,9 +259,7 @@ func TestTypeRecoversFromCommandsThatHang(t *testing.T) {
 	timedTest(t, &timedCode{}, func(t *testing.T, s *shop) {
 		s.offer(2*time.Second, spread(200, 1e6))
 		s.pass(time.Minute)
-		s.cfg.Pool.mu.Lock()
-		assert.Zero(t, s.flow.Service.Held())
-		s.cfg.Pool.mu.Unlock()
+		assert.Zero(t, s.AdmissionStats().Service.Held)
 		callers := spread(200, 10)
 		s.offer(2*time.Second, callers)
 		assert.Greater(t, callers.share(), 0.99, "%v", callers)

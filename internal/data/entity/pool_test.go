@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -95,9 +96,8 @@ func TestPoolLosesNoWakeUp(t *testing.T) {
 		}
 		open.Store(0)
 		soon("those that were added end", func() bool {
-			pool.mu.Lock()
-			defer pool.mu.Unlock()
-			return pool.workers <= pool.base
+			stats := pool.workers.Stats()
+			return stats.Workers <= stats.Base
 		})
 	}
 	r.Close()
@@ -108,7 +108,7 @@ func TestPoolLosesNoWakeUp(t *testing.T) {
 func TestAsksTakeNoPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, nil)
-		s.cfg.Pool.base = 2 // one for the entity that takes its time
+		s.cfg.Pool.workers.Resize(2, workerpool.MaxWorkers) // one for the entity that takes its time
 		began := time.Now()
 		for i := range many {
 			s.ask(fmt.Sprint("asker", i), "through", `"slow"`, 0)
@@ -116,8 +116,6 @@ func TestAsksTakeNoPlace(t *testing.T) {
 		s.want(s.ask("other", "plus", 1, 0), protocol.StatusOK, "1")
 		assert.Zero(t, time.Since(began), "the pool has had to find out that it is held up")
 		synctest.Wait()
-		s.cfg.Pool.mu.Lock()
-		defer s.cfg.Pool.mu.Unlock()
-		assert.Equal(t, many, s.cfg.Pool.waiting)
+		assert.Equal(t, many, s.cfg.Pool.workers.Stats().Blocked)
 	})
 }

@@ -150,7 +150,7 @@ func (c *cell) enqueue() {
 	default:
 		c.enqueueAs(admission.Background)
 	}
-	c.shard.rt.cfg.Pool.submit(c)
+	c.shard.rt.group.Submit(c)
 }
 
 // enqueueAs marks a cell as queued; c.mu is held. The caller has to submit it.
@@ -164,7 +164,7 @@ func (c *cell) enqueueAs(class admission.Class) {
 func (c *cell) promote(class admission.Class) {
 	if c.state == queued && c.class.Load() < uint32(class) {
 		c.class.Store(uint32(class))
-		c.shard.rt.cfg.Pool.promote(c, class)
+		c.shard.rt.group.Promote(c, class)
 	}
 }
 

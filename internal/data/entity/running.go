@@ -93,7 +93,7 @@ func (r *Runtime) runningOf(look func(*shard) bool) (out []Running) {
 		}
 		out = append(out, one)
 	}
-	for _, c := range r.cfg.Pool.running() {
+	for _, c := range r.cfg.Pool.workers.Running() {
 		if c.shard.rt == r {
 			add(c)
 		}

@@ -29,6 +29,8 @@ import (
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/leasegate"
+	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -128,8 +130,7 @@ type Runtime struct {
 	activity activity
 	effects  effects
 	flights  flights
-	flow     admission.Flow[*cell] // the pool's lock guards it
-	timeout  atomic.Int64          // time.Duration of the latest caller of a service; 0: it had none
+	group    *workerpool.Group[*cell]
 	refusals refusals
 	outliers outliers
 	stuck    stuck
@@ -163,13 +164,8 @@ func New(cfg Config) *Runtime {
 	}
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
-	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
-	if cfg.Kind.Keeps() && cfg.Store != nil {
-		r.flow.Store = cfg.Pool.storeLimit(cfg.Store)
-	}
-	if cfg.Service != nil {
-		r.flow.Service = admission.NewServiceLimit(cmp.Or(cfg.ServiceCalls, 4), contract.MaxCallTurns)
-	}
+	r.meter = &meter{reported: cfg.Now(), averages: loadmeter.Averages{}}
+	r.group = r.newGroup()
 	r.warnOfKind()
 	return r
 }
@@ -268,7 +264,7 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		return
 	}
 	if r.cfg.Service != nil && classOf(d.Payload) == admission.Caller {
-		r.timeout.Store(int64(timeLeft(d)))
+		r.group.SetCallTimeout(timeLeft(d))
 	}
 	if refusal := r.refuseForType(d); refusal != "" {
 		r.cfg.Unbegun(d, refusal)
@@ -305,7 +301,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	case r.held:
 		r.woken = append(r.woken, c)
 	default:
-		r.cfg.Pool.submit(c)
+		r.group.Submit(c)
 	}
 }
 
@@ -346,7 +342,7 @@ func (r *Runtime) Hold() { r.held, r.heldAsks = true, 0 }
 func (r *Runtime) Release() {
 	r.held = false
 	if len(r.woken) > 0 {
-		r.cfg.Pool.submit(r.woken...)
+		r.group.Submit(r.woken...)
 		clear(r.woken)
 		r.woken = r.woken[:0]
 	}

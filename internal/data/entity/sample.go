@@ -1,9 +1,9 @@
 package entity
 
 import (
-	"math/bits"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -25,18 +25,18 @@ func (c *cell) handleSampled(x *call, now sharding.Instant) bool {
 	if m == nil {
 		return c.handle(x)
 	}
-	random, hot := uint32(uint64(now)*0x9e3779b97f4a7c15>>32), m.hot.mask.Load()
+	random, hot := uint32(uint64(now)*0x9e3779b97f4a7c15>>32), m.hot.Mask()
 	timing := s.timing.Load() & hot // a node with little traffic times every message
 	if random&timing != 0 {
 		return c.handle(x)
 	}
-	alone := s.rt.activity.cells.Load() == 1
+	alone := s.rt.group.Active() == 1
 	goOn := c.handle(x) // the cell may belong to another worker after this
 	took := s.rt.cfg.Now().Sub(now)
 	s.work.Add(int64(took) * int64(timing+1))
 	c.rankTurn(now, took)
 	if alone {
-		s.rt.activity.solo.add(took, int64(timing+1))
+		s.rt.activity.solo.Add(took, int64(timing+1))
 	}
 	if random&hot == 0 {
 		m.addHot(c, float64(hot)+1)
@@ -48,9 +48,6 @@ func (c *cell) handleSampled(x *call, now sharding.Instant) bool {
 // adaptTiming chooses how many of a shard's messages are timed, from what its last ones cost.
 func (s *shard) adaptTiming(begun uint64, work time.Duration) {
 	if begun > 0 && work > 0 {
-		s.timing.Store(min(maskOf(begun*uint64(timedEvery)/uint64(work)), sparsestTiming))
+		s.timing.Store(min(loadmeter.MaskOf(begun*uint64(timedEvery)/uint64(work)), sparsestTiming))
 	}
 }
-
-// maskOf returns the largest mask that selects at least one message in n.
-func maskOf(n uint64) uint32 { return 1<<min(bits.Len64(n>>1), 30) - 1 }

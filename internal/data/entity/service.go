@@ -49,12 +49,12 @@ func (s shardService) Turns(ctx context.Context, e *contract.Entity) (r *contrac
 	}
 	rt := s.shard.rt
 	e.Background = s.entity.cell.taken.class == admission.Background
-	place, began := rt.cfg.Pool.beginCall(rt, len(e.Turns)), rt.cfg.Now()
+	place, began := rt.group.BeginCall(len(e.Turns)), rt.cfg.Now()
 	if x, ok := ctx.(*call); ok && x.deadline != 0 && IsCaller(x.payload) {
 		e.StartBy = time.Now().Add(x.deadline.Sub(admission.MillisOf(began)))
 	}
 	defer func() {
-		turns := rt.cfg.Pool.endCall(rt, place, began, len(e.Turns), r != nil)
+		turns := rt.group.EndCall(place, began, len(e.Turns), r != nil)
 		s.entity.turns = uint8(min(turns, contract.MaxEntityTurns))
 	}()
 	r, err = rt.cfg.Service.Turns(s.shard.calls, e)

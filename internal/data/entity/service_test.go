@@ -344,7 +344,7 @@ func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
 		assert.ElementsMatch(t, []string{"show", "ring"}, a.taken())
 		close(hold)
 		s.pass(time.Second)
-		assert.Zero(t, s.flow.Service.Held())
+		assert.Zero(t, s.AdmissionStats().Service.Held)
 	})
 }
 
@@ -401,7 +401,7 @@ func TestEntitiesBeyondTheLimitRunLater(t *testing.T) {
 			s.is(ask, "1")
 		}
 		synctest.Wait()
-		assert.Zero(t, s.flow.Service.Held())
+		assert.Zero(t, s.AdmissionStats().Service.Held)
 	})
 }
 

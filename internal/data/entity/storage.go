@@ -149,7 +149,7 @@ func (f *shardStorage) append(log journal.Log, rows []journal.Row) (journal.Posi
 	record := f.takePlace(at, rows)
 	f.mu.Lock()
 	f.gate.Append(at)
-	if f.appends++; record.at != 0 {
+	if f.appends++; record.Position != 0 {
 		f.uncommitted = append(f.uncommitted, record)
 		if f.gate.Closed() {
 			f.releaseLost()

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
-
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -77,16 +75,4 @@ func TestThoseWhoAskTakeTurns(t *testing.T) {
 		}
 	}
 	t.Error("whoever asks is answered before the others ask")
-}
-
-func TestWhoComputesIsNotWaitedForAgainAndAgain(t *testing.T) {
-	var turn turn
-	now := time.Now()
-	turn.note(now, 20*time.Millisecond)
-	assert.True(t, turn.hurried.IsZero(), "once may be an accident")
-	turn.note(now, time.Millisecond)
-	turn.note(now, 20*time.Millisecond)
-	assert.True(t, turn.hurried.IsZero(), "not twice in a row")
-	turn.note(now, 10*time.Millisecond)
-	assert.Equal(t, 170*time.Millisecond, turn.hurried.Sub(now))
 }

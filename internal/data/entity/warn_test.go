@@ -113,7 +113,9 @@ func TestWarningOfAFieldThatIsNotStored(t *testing.T) {
 		Password string `json:"-"`
 	}
 	var log strings.Builder
-	New(Config{Type: "users", Now: sys.Now, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	pool := NewPool()
+	defer pool.Close()
+	New(Config{Pool: pool, Type: "users", Now: sys.Now, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Kind: durable.New("user", durable.Options[user]{}, durable.On(durable.Command[user, int, int]{Name: "n"},
 			func(*user, *durable.Turn, int) (int, error) { return 0, nil }))})
 	assert.Regexp(t, "level=WARN.*Password.*type=users", log.String())

@@ -186,6 +186,22 @@ var Rules = []Rule{
 			"github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
 	{
+		Name:   "workerpool, loadmeter and shardlog import no other part of the entity runtime",
+		Reason: "each is understood and tested alone",
+		In:     []string{"internal/data/workerpool", "internal/data/loadmeter", "internal/storage/shardlog"},
+		Tests:  true,
+		Deny: []string{"internal/data/entity", "internal/data/workerpool", "internal/data/loadmeter",
+			"internal/storage/shardlog", "internal/data/durablehost", "internal/data/splitter"},
+	},
+	{
+		Name:   "durablehost and splitter import only shardlog of the entity runtime",
+		Reason: "they reach mailboxes and workers through interfaces that they declare",
+		In:     []string{"internal/data/durablehost", "internal/data/splitter"},
+		Tests:  true,
+		Deny: []string{"internal/data/entity", "internal/data/workerpool", "internal/data/loadmeter",
+			"internal/data/durablehost", "internal/data/splitter"},
+	},
+	{
 		Name: "only tests import pagetest", Reason: "it follows pages of the documentation, which nothing that is " +
 			"shipped does",
 		In: []string{"..."}, Deny: []string{"internal/testkit/pagetest"},

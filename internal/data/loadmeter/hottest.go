@@ -1,7 +1,8 @@
-package entity
+package loadmeter
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,15 +18,15 @@ const (
 	// MostHot is the number of entities that a node reports.
 	MostHot = 10
 
-	hotCounters   = 256  // an entity with more than one in so many messages always has a counter
+	HotCounters   = 256  // an entity with more than one in so many messages always has a counter
 	hotSamples    = 1000 // per second, and up to twice as many
 	leastHotHits  = 4    // fewer samples of an entity may be chance
 	leastHotCount = 0.25 // what is left of one message after 7 s
 )
 
-// hottest finds the entities with the most messages by the Space-Saving algorithm (Metwally, Agrawal and El Abbadi,
+// Hottest finds the entities with the most messages by the Space-Saving algorithm (Metwally, Agrawal and El Abbadi,
 // 2005), over a sample of the messages and with counts that decay.
-type hottest struct {
+type Hottest struct {
 	mask atomic.Uint32 // every message reads it
 	_    cpu.CacheLinePad
 
@@ -43,25 +44,28 @@ type hotCounter struct {
 	rank  float64 // count, plus that of the counter's earlier entities
 }
 
-// addHot counts a sample for an entity, and for its shard key.
-func (m *meter) addHot(c *cell, messages float64) {
-	m.hot.add(c.shard.id, c.id, messages)
-	if separator := c.shard.rt.cfg.KeySeparator; separator != "" {
-		m.hotKeys.add(c.shard.id, sharding.ShardKey(c.id, separator), messages)
-	}
-}
+// Mask selects the messages to sample: those whose random number has no bit in common with it.
+func (h *Hottest) Mask() uint32 { return h.mask.Load() }
 
-// add counts a sample that stands for so many messages.
-func (h *hottest) add(shard sharding.ShardID, id string, messages float64) {
+// Len returns the number of entities that have a counter.
+func (h *Hottest) Len() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.samples++; h.samples > 3*hotSamples { // a burst must not wait for the next report
-		h.mask.Store(maskOf(4 * (uint64(h.mask.Load()) + 1)))
+	return len(h.index)
+}
+
+// Add counts a sample that stands for so many messages.
+func (h *Hottest) Add(shard sharding.ShardID, id string, messages float64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.samples++
+	if h.samples > 3*hotSamples { // a burst must not wait for the next report
+		h.mask.Store(MaskOf(4 * (uint64(h.mask.Load()) + 1)))
 		h.samples = 0
 	}
 	at, ok := h.index[id]
 	if !ok {
-		at = h.vacate()
+		at = h.freeCounter()
 		h.index[id] = at
 		h.counters[at].id, h.counters[at].shard, h.counters[at].count = id, shard, 0
 	}
@@ -69,12 +73,12 @@ func (h *hottest) add(shard sharding.ShardID, id string, messages float64) {
 	h.counters[at].rank += messages
 }
 
-// vacate returns a new counter, or else the lowest.
-func (h *hottest) vacate() (at int) {
+// freeCounter returns a new counter, or else the lowest.
+func (h *Hottest) freeCounter() (at int) {
 	if h.index == nil {
 		h.index = map[string]int{}
 	}
-	if len(h.counters) < hotCounters {
+	if len(h.counters) < HotCounters {
 		h.counters = append(h.counters, hotCounter{})
 		return len(h.counters) - 1
 	}
@@ -87,13 +91,15 @@ func (h *hottest) vacate() (at int) {
 	return at
 }
 
-// report ends an interval in which so many messages began. It returns the hottest entities of the shards that are
+// Report ends an interval in which so many messages began. It returns the hottest entities of the shards that are
 // still here, in order.
-func (h *hottest) report(r *Runtime, interval time.Duration, begun uint64) (out []protocol.EntityLoad) {
+func (h *Hottest) Report(
+	t sharding.TypeName, here func(sharding.ShardID) bool, interval time.Duration, begun uint64,
+) (out []protocol.EntityLoad) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.counters = slices.DeleteFunc(h.counters, func(c hotCounter) bool {
-		return c.rank < leastHotCount || r.shards.get(c.shard) == nil
+		return c.rank < leastHotCount || !here(c.shard)
 	})
 	slices.SortFunc(h.counters, func(a, b hotCounter) int {
 		if a.count == b.count {
@@ -109,13 +115,16 @@ func (h *hottest) report(r *Runtime, interval time.Duration, begun uint64) (out 
 		c := &h.counters[i]
 		if i < MostHot && c.count >= least {
 			out = append(out, protocol.EntityLoad{
-				Type: r.cfg.Type, Shard: c.shard, ID: []byte(c.id), Rate: figure(1000 * c.count / h.seconds),
+				Type: t, Shard: c.shard, ID: []byte(c.id), Rate: round(1000 * c.count / h.seconds),
 			})
 		}
 		c.count, c.rank, h.index[c.id] = c.count*(1-weight), c.rank*(1-weight), i
 	}
 	h.seconds *= 1 - weight
 	h.samples = 0
-	h.mask.Store(maskOf(uint64(float64(begun) / interval.Seconds() / hotSamples)))
+	h.mask.Store(MaskOf(uint64(float64(begun) / interval.Seconds() / hotSamples)))
 	return out
 }
+
+// MaskOf returns the largest mask that selects at least one message in n.
+func MaskOf(n uint64) uint32 { return 1<<min(bits.Len64(n>>1), 30) - 1 }

@@ -1,0 +1,142 @@
+// Package loadmeter is the arithmetic behind a node's load reports: moving averages of shards, the hottest entities,
+// rankings of outliers, and the saturation of a type. The caller supplies the samples and the time.
+//
+// Goroutines: none.
+//
+// Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic. The
+// caller guards Averages and Saturation.
+package loadmeter
+
+import (
+	"math"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// WarmUp is how long the traffic of a shard that has just started is left out of its averages. It includes the
+	// messages that were buffered while the shard had no owner.
+	WarmUp = 2 * time.Second
+	// longestSpan is the span after which bias correction makes no difference.
+	longestSpan = 4 * time.Minute
+	// RepeatFor is how long reports repeat what a shard has inherited, for a leader that is elected meanwhile.
+	RepeatFor = 15 * time.Second
+)
+
+// average is the traffic of one generation of a shard.
+type average struct {
+	epoch            sharding.Epoch
+	fast, slow, work float64 // in the units of protocol.Traffic
+	span             time.Duration
+	started          bool // the generation has been seen here
+
+	// From the previous owner.
+	inherited sharding.Instant
+	bytes     uint64
+}
+
+// Averages has the traffic of the shards of one type. A shard without an entry has been idle.
+type Averages map[sharding.ShardID]*average
+
+// Generation is one start of a shard on this node.
+type Generation struct {
+	Epoch   sharding.Epoch
+	Started sharding.Instant
+}
+
+// Sample is what a shard did in one interval.
+type Sample struct {
+	Shard    sharding.ShardID
+	Entities int
+	Begun    uint64        // messages
+	Work     time.Duration // estimated, of the handlers that have returned
+}
+
+// Inherit makes the averages of a shard continue from those of its previous owner.
+func (m Averages) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad, now sharding.Instant) {
+	t := l.Traffic
+	span := min(time.Duration(t.Span)*time.Second, longestSpan)
+	if a := m[l.Shard]; a != nil && (a.epoch > epoch || a.epoch == epoch && a.span > span) {
+		return
+	}
+	m[l.Shard] = &average{
+		epoch: epoch, fast: float64(t.Fast), slow: float64(t.Slow), work: float64(t.Work), span: span,
+		inherited: now, bytes: l.Bytes,
+	}
+}
+
+// Reset clears the averages of a shard that has been split.
+func (m Averages) Reset(id sharding.ShardID) {
+	if a := m[id]; a != nil {
+		*a = average{epoch: a.epoch, started: true}
+	}
+}
+
+// Update adds a sample to the averages of a shard. s is nil if the shard is not here. ok is false if there is nothing
+// to report.
+func (m Averages) Update(
+	s *Generation, sample Sample, now sharding.Instant, interval time.Duration,
+) (l protocol.ShardLoad, ok bool) {
+	l = protocol.ShardLoad{Shard: sample.Shard, Entities: uint32(sample.Entities)}
+	a := m[sample.Shard]
+	if a != nil && (s == nil || s.Epoch != a.epoch) {
+		if !a.started && now.Sub(a.inherited) < RepeatFor && (s == nil || s.Epoch < a.epoch) { // it is yet to start
+			l.Rate, l.Traffic, l.Bytes = round(a.fast/1000), a.traffic(), a.bytes
+			return l, !a.idle() || l.Bytes > 0
+		}
+		delete(m, sample.Shard)
+		a = nil
+	}
+	if s == nil || a == nil && sample.Begun == 0 && sample.Work == 0 {
+		return l, l.Entities > 0
+	}
+
+	age := now.Sub(s.Started)
+	observed := age - interval - WarmUp // before this sample
+	if a == nil {
+		a = &average{epoch: s.Epoch, span: min(max(observed, 0), longestSpan)}
+		m[sample.Shard] = a
+	}
+	a.started = true
+	rate, work := float64(sample.Begun)/interval.Seconds(), 1e6*float64(sample.Work)/float64(interval)
+	switch {
+	case observed >= 0:
+		a.add(1000*rate, work, interval)
+	case a.span == 0: // provisional: the first sample after the warm-up replaces it
+		a.fast, a.slow, a.work = 1000*rate, 1000*rate, work
+	default:
+		rate = a.fast / 1000
+	}
+
+	l.Rate = round(rate)
+	if now.Sub(a.inherited) < RepeatFor {
+		l.Bytes = a.bytes
+	}
+	if !a.idle() {
+		l.Traffic, l.Age = a.traffic(), round(math.Floor(age.Seconds()))
+	} else if observed+interval+time.Second >= a.span && l.Bytes == 0 { // else it knows more than the shard's age says
+		delete(m, sample.Shard)
+	}
+	return l, l.Entities > 0 || !a.idle() || l.Bytes > 0
+}
+
+func (a *average) add(rate, work float64, interval time.Duration) {
+	fast, slow := protocol.TrafficWeights(a.span, interval)
+	a.fast += fast * (rate - a.fast)
+	a.slow += slow * (rate - a.slow)
+	a.work += slow * (work - a.work)
+	a.span = min(a.span+interval, longestSpan)
+}
+
+// idle reports whether all averages round to 0.
+func (a *average) idle() bool { return max(a.fast, a.slow, a.work) < 0.5 }
+
+func (a *average) traffic() protocol.Traffic {
+	return protocol.Traffic{Fast: round(a.fast), Slow: round(a.slow), Work: round(a.work),
+		Span: round(math.Ceil(a.span.Seconds()))}
+}
+
+// round rounds a value. The largest uint32 would mean "unknown" to a strategy.
+func round(v float64) uint32 { return uint32(min(math.Round(v), math.MaxUint32-1)) }
