@@ -58,7 +58,7 @@ func (n *Node) openMembership(_ context.Context, s *startup) (err error) {
 
 // openBackups lets backups and restores reach the shards of this node.
 func (n *Node) openBackups(_ context.Context, s *startup) error {
-	owner := backup.NewOwner(n.data.Lend)
+	owner := backup.NewOwner(n.data.Acquire)
 	s.add("the reading of backups", func() error { owner.Close(); return nil })
 	kinds := backup.Kinds{}
 	for _, t := range n.cfg.Types {

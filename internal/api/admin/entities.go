@@ -18,10 +18,10 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -92,7 +92,7 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 		}
 	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), journal.DiskFull):
 		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error(), Hint: a.diskFullHint(m.Type, m.Entity)}
-	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), entity.ErrSealed.Error()):
+	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), shardlog.ErrSealed.Error()):
 		return &problem.Error{
 			Kind:   problem.Unavailable,
 			Detail: err.Error(),

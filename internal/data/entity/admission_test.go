@@ -144,7 +144,7 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 		}
 		read := s.ask("e", "show", "{}", 0)
 		synctest.Wait()
-		assert.Less(t, s.shards.get(0).storage.latest(), journal.Position(4200))
+		assert.Less(t, s.shards.get(0).storage.Latest(), journal.Position(4200))
 		assert.Positive(t, s.cfg.Pool.StoreLimit().Size)
 		s.pass(3 * time.Second)
 		s.is(read, "1")

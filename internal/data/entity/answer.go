@@ -110,7 +110,7 @@ func (x *call) answer(reply []byte, err error) {
 		x.send(r)
 		return
 	}
-	storage.afterCommit(x.cell.seen(), func(lost error) {
+	storage.AfterCommit(x.cell.seen(), func(lost error) {
 		if lost != nil {
 			x.cell.shard.rt.activity.failures.Add(1)
 			r = protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte(lost.Error())}

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -179,7 +180,7 @@ func TestCacheEvictsTheStateOfEntitiesThatWait(t *testing.T) {
 
 // Remembering stops once memory is full.
 func TestRememberStopsWhenMemoryIsFull(t *testing.T) {
-	const count = 8 * wakeTogether
+	const count = 8 * shardlog.WakeBatch
 	synctest.Test(t, func(t *testing.T) {
 		store := journal.NewMemory()
 		first := newShopOf(t, documentKind, store, 1)

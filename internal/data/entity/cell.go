@@ -235,7 +235,7 @@ func (c *cell) failed(x *call) bool {
 	}
 	pause := backoff(int(c.failures))
 	if x.mode == wake { // nobody else would send it again
-		time.AfterFunc(max(pause, lookAgain), func() { c.shard.wake(c.id, 0) })
+		time.AfterFunc(max(pause, retryDelay), func() { c.shard.wake(c.id, 0) })
 	}
 	if c.stopping {
 		c.mu.Unlock()

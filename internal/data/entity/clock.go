@@ -52,8 +52,8 @@ func (k *keeping) resetClock(payload []byte) {
 // setBy is from which difference on a clock was set: less makes no alarm late that anybody would miss.
 const setBy = 500 * time.Millisecond
 
-// wind sees whether the machine's clock was set since the last Sweep, and winds the timers anew.
-func (r *Runtime) wind() {
+// resetTimers sets the timers of all shards again, if the machine's clock was set since the last Sweep.
+func (r *Runtime) resetTimers() {
 	if !r.cfg.Kind.Keeps() {
 		return
 	}
@@ -63,10 +63,6 @@ func (r *Runtime) wind() {
 	}
 	r.offset = offset
 	for _, s := range r.shards.all() {
-		s.storage.mu.Lock()
-		if s.storage.next != 0 && !s.storage.gate.Closed() {
-			s.storage.arm()
-		}
-		s.storage.mu.Unlock()
+		s.storage.ResetTimer()
 	}
 }

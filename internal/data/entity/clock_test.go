@@ -34,7 +34,7 @@ type bells struct {
 
 func newBells(t *testing.T) *bells {
 	b := &bells{shop: newShop(t, &disk{Memory: journal.NewMemory()}, soonRests), rang: map[string][]time.Time{}}
-	b.cfg.Wall = func() time.Time { return time.Now().Add(time.Duration(b.ahead.Load())) }
+	b.setWall(func() time.Time { return time.Now().Add(time.Duration(b.ahead.Load())) })
 	ring := durable.Command[bell, time.Time, int]{Name: "ring"}
 	b.cfg.Kind = durable.New("bell", durable.Options[bell]{},
 		durable.On(durable.Command[bell, time.Duration, durable.None]{Name: "set"},
@@ -113,7 +113,7 @@ func TestPausesOutliveAClockThatIsSetBack(t *testing.T) {
 
 		s := newShop(t, nil)
 		var ahead, fails atomic.Int64
-		s.cfg.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		s.setWall(func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) })
 		s.cfg.System = failing{s, &fails}
 		ahead.Store(int64(5 * time.Hour))
 		fails.Store(8)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -22,7 +23,7 @@ func (k *keeping) History() time.Duration { return k.cell.shard.rt.cfg.Habits.Hi
 
 // DiskFull implements keeper.DataHost.
 func (k *keeping) DiskFull() bool {
-	why := k.storage.store.Refuses()
+	why := k.storage.Store().Refuses()
 	return why != nil && strings.Contains(why.Error(), journal.DiskFull)
 }
 
@@ -57,7 +58,7 @@ func (k *keeping) appendHistoryFirst(log, last journal.Log, rows []journal.Row) 
 // import would fill the memory, and evict the entities that callers use.
 func (k *keeping) leaveAfterBulk(x *call) {
 	remembered := k.cell.shard.rt.cfg.Habits.Remember
-	if k.keeper != nil && k.indexed.due != atOnce && !remembered && !k.waits() && !k.overdue() {
+	if k.keeper != nil && k.indexed.Due != shardlog.AtOnce && !remembered && !k.waits() && !k.overdue() {
 		x.StopSelf()
 	}
 }

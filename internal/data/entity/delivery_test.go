@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -79,7 +80,7 @@ func TestIndexHasTheAlarmBesideTheExpiry(t *testing.T) {
 	rows, err := d.log.Rows(t.Context(), 0, "", nil, 0)
 	require.NoError(t, err)
 	require.Len(t, rows, 2)
-	assert.Equal(t, dueKey(at.UnixNano(), "a"), rows[1].Key)
+	assert.Equal(t, shardlog.TimerKey(at.UnixNano(), "a"), rows[1].Key)
 }
 
 // Backoff survives passivation, and stuck work stays counted. A restart retries at once.

@@ -8,15 +8,13 @@ import (
 
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
 	splitTick = 250 * time.Millisecond
-	// scanRows bounds the rows that a scan passes on together.
-	scanRows = 2048
-	maxRest  = time.Second
 	// logAfter is the duration from which a split is logged.
 	logAfter = 10 * time.Second
 )
@@ -122,7 +120,7 @@ func (a *attempt) do(c split.Command) {
 		a.resume()
 	case split.Request:
 		if a.mirroring.Store(false); c.Step.To == protocol.SplitSwitched && a.heir.storage != nil {
-			a.heir.storage.filled.Store(true)
+			a.heir.storage.MarkFilled()
 		}
 		a.cancel()
 		a.rt.cfg.Advance(c.Step)
@@ -145,11 +143,11 @@ func (a *attempt) wipe(marker split.Marker) error {
 	if a.heir.storage == nil {
 		return nil
 	}
-	return a.heir.storage.withLog(a.ctx, func(l *Loan) error { return l.wipe(a.ctx, marker) })
+	return a.heir.storage.With(a.ctx, func(l *shardlog.Handle) error { return l.Wipe(a.ctx, marker) })
 }
 
 func (a *attempt) write(rows []journal.Row) error {
-	return a.heir.storage.withLog(a.ctx, func(l *Loan) error { return l.write(a.ctx, rows...) })
+	return a.heir.storage.With(a.ctx, func(l *shardlog.Handle) error { return l.Write(a.ctx, rows...) })
 }
 
 // mirror passes on a record that a shard has appended.
@@ -166,11 +164,11 @@ func (a *attempt) scan() error {
 	}
 	// An append that misses this has advanced the position that the scan then reads.
 	a.mirroring.Store(true)
-	err := a.parent.storage.withLog(a.ctx, func(l *Loan) error {
-		if err := l.storage.live(a.ctx, l.log); err != nil { // the parent may be a child that lacks its rows
+	err := a.parent.storage.With(a.ctx, func(l *shardlog.Handle) error {
+		if err := l.EnsureLive(a.ctx); err != nil { // the parent may be a child that lacks its rows
 			return err
 		}
-		return l.scanBatches(a.ctx, a.child.TakesRow, func(rows []journal.Row) error {
+		return l.ScanBatches(a.ctx, a.child.TakesRow, func(rows []journal.Row) error {
 			a.step(split.Scanned{Rows: rows})
 			select {
 			case <-a.continueScan:
@@ -184,73 +182,4 @@ func (a *attempt) scan() error {
 		err = a.passivateIdle()
 	}
 	return err
-}
-
-// withLog keeps the log open while it is used.
-func (f *shardStorage) withLog(ctx context.Context, use func(*Loan) error) error {
-	f.need(1)
-	defer f.need(-1)
-	log, err := f.open(ctx)
-	if err != nil {
-		return err
-	}
-	return use(&Loan{storage: f, log: log})
-}
-
-// scanBatches passes on the rows that match, in batches that fit into a record. After each it rests for as long as
-// reading and handling the batch took, so that requests keep their share of the processors and the store.
-func (l *Loan) scanBatches(ctx context.Context, match func(journal.Row) bool, each func([]journal.Row) error) error {
-	began := time.Now()
-	b := batcher{each: func(rows []journal.Row) error {
-		err := each(rows)
-		if err == nil {
-			err = sleep(ctx, min(time.Since(began), maxRest))
-		}
-		began = time.Now()
-		return err
-	}}
-	err := l.log.Scan(ctx, l.storage.latest(), func(r journal.Row) error {
-		if !match(r) {
-			return nil
-		}
-		return b.add(r)
-	})
-	if err != nil {
-		return err
-	}
-	return b.flush()
-}
-
-type batcher struct {
-	each  func([]journal.Row) error
-	rows  []journal.Row
-	bytes int64
-}
-
-func (b *batcher) add(r journal.Row) (err error) {
-	if len(b.rows) == scanRows || b.bytes+split.SizeOf(r) > split.MaxWrite {
-		err = b.flush()
-	}
-	if r.Value == nil {
-		r.Value = []byte{} // nil would delete the row
-	}
-	b.rows, b.bytes = append(b.rows, r), b.bytes+split.SizeOf(r)
-	return err
-}
-
-func (b *batcher) flush() error {
-	rows := b.rows
-	if b.rows, b.bytes = nil, 0; len(rows) == 0 {
-		return nil
-	}
-	return b.each(rows)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -151,7 +151,7 @@ func (a *attempt) beginFreeze() bool {
 	defer a.mu.Unlock()
 	a.parent.mu.Lock()
 	defer a.parent.mu.Unlock()
-	if a.ctx.Err() != nil || a.parent.aliasLoans > 0 {
+	if a.ctx.Err() != nil || a.parent.aliasPins > 0 {
 		return false
 	}
 	a.frozenAt = a.rt.cfg.Now()
@@ -217,7 +217,7 @@ func (a *attempt) stop() error {
 	if f == nil {
 		return nil
 	}
-	err := f.wait(a.ctx, f.latest())
+	err := f.Wait(a.ctx, f.Latest())
 	for err == nil && slices.ContainsFunc(durable, (*keeping).holdsOutput) {
 		err = sleep(a.ctx, freezePoll)
 	}
@@ -318,7 +318,7 @@ func (a *attempt) switchOver() {
 		s.forgetDeparted()
 	}
 	if child != nil && child.storage != nil {
-		go child.storage.serveChild()
+		go child.storage.ServeChild()
 	}
 	now, level := r.cfg.Now(), slog.LevelDebug
 	if now.Sub(a.beganAt) >= logAfter && a.freeze.Load() == stopped {
@@ -354,7 +354,7 @@ func (s *shard) forgetDeparted() {
 	s.rt.meter.forget(s.id)
 	if s.storage != nil {
 		s.rt.stuck.dropDeparted(s)
-		s.storage.endDepartedSubscriptions()
+		s.storage.Subscribers.EndDeparted(s.serves)
 	}
 }
 

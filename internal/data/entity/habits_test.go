@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -44,17 +45,17 @@ func TestRemember(t *testing.T) {
 
 		s = next(3, Habits{Remember: true})
 		for began := time.Now(); s.Live() < entities; {
-			<-time.After(wakePause / 4)
+			<-time.After(shardlog.WakePause / 4)
 			synctest.Wait()
-			pauses := int64(time.Since(began) / wakePause)
-			require.LessOrEqual(t, s.Live(), (pauses+1)*wakeTogether)
-			require.LessOrEqual(t, pauses, int64(entities/wakeTogether+1))
+			pauses := int64(time.Since(began) / shardlog.WakePause)
+			require.LessOrEqual(t, s.Live(), (pauses+1)*shardlog.WakeBatch)
+			require.LessOrEqual(t, pauses, int64(entities/shardlog.WakeBatch+1))
 		}
 		assert.Contains(t, s.EntityIDs(0), "alarm")
 		assert.NotContains(t, s.EntityIDs(0), "nothing")
 
 		s = next(4, Habits{Remember: true, MaxLive: 1000})
-		<-time.After(20 * wakePause)
+		<-time.After(20 * shardlog.WakePause)
 		assert.EqualValues(t, 1000, s.Live(), "whoever came next would have another one leave")
 
 		s = next(5, Habits{Remember: true})

@@ -70,14 +70,14 @@ func cannotRead(x *call, err error) error {
 // Rows implements keeper.Host, as do the following methods.
 func (k *keeping) Rows(from []byte, limit int) ([]sharding.Row, error) {
 	ctx, id := k.cell.shard.ctx, k.cell.id
-	log, err := k.storage.open(ctx)
+	log, err := k.storage.Open(ctx)
 	if err == nil {
-		err = k.storage.served(ctx, log)
+		err = k.storage.CheckServing(ctx, log)
 	}
 	if err != nil {
 		return nil, refusal{err}
 	}
-	return ownRows(log.Rows(ctx, max(k.last, k.storage.left(id)), id, from, limit))
+	return ownRows(log.Rows(ctx, max(k.last, k.storage.Uncommitted(id)), id, from, limit))
 }
 
 var _ keeper.LogHost = (*keeping)(nil)
@@ -85,7 +85,7 @@ var _ keeper.LogHost = (*keeping)(nil)
 // CommittedRows implements keeper.LogHost. What was written before load is visible, because load has waited.
 func (k *keeping) CommittedRows(from []byte, limit int) ([]sharding.Row, error) {
 	ctx := k.cell.shard.ctx
-	log, err := k.storage.open(ctx)
+	log, err := k.storage.Open(ctx)
 	if err != nil {
 		return nil, refusal{err}
 	}
@@ -116,7 +116,7 @@ type recentRow struct {
 // handle just one request with a key per commit. What was written before load is visible, because load has waited.
 func (k *keeping) Row(key []byte) ([]byte, error) {
 	ctx := k.cell.shard.ctx
-	log, err := k.storage.open(ctx)
+	log, err := k.storage.Open(ctx)
 	if err != nil {
 		return nil, refusal{err}
 	}
@@ -161,7 +161,7 @@ func (k *keeping) Batches() bool {
 	return version == nil || version() >= protocol.VersionOfDelivery
 }
 
-func (k *keeping) Run() uint64 { return k.storage.run() }
+func (k *keeping) Run() uint64 { return k.storage.RunID() }
 
 // slowBatch is how long a batch of Sends or answers may keep other messages waiting.
 const slowBatch = 50 * time.Millisecond

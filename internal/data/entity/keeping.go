@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -20,10 +21,10 @@ import (
 // with its next message meanwhile.
 type keeping struct {
 	cell    *cell
-	storage *shardStorage
+	storage *shardlog.Log
 	keeper  sharding.Keeper // nil: not read yet
 	last    journal.Position
-	indexed indexed
+	indexed shardlog.Timers
 	recent  []recentRow // see Row
 	clock   clock
 	units   func() // releases those of loads; nil: it holds none
@@ -90,7 +91,7 @@ func (k *keeping) wakeOrRetry(x *call) {
 	if ok, hidden := k.cell.shard.rt.warned.Pass(what); ok {
 		k.cell.logger().Warn(what, "error", err, "repeated", hidden)
 	}
-	pause := min(lookAgain<<min(failures/2, 6), time.Minute)
+	pause := min(retryDelay<<min(failures/2, 6), time.Minute)
 	if k.errors = min(failures+1, math.MaxInt8); errors.Is(err, journal.ErrDamaged) {
 		pause = time.Minute
 	}
@@ -101,7 +102,7 @@ func (k *keeping) wakeOrRetry(x *call) {
 // not called by the index.
 func (s *shard) wake(id string, at int64) {
 	if !s.rt.cfg.Room.Take(len(id), false) {
-		time.AfterFunc(wakePause, func() { s.wake(id, at) })
+		time.AfterFunc(shardlog.WakePause, func() { s.wake(id, at) })
 		return
 	}
 	s.mu.Lock()
@@ -119,7 +120,7 @@ func (c *cell) seen() journal.Position {
 	if k, there := c.behavior.(*keeping); there {
 		return k.last
 	}
-	return c.shard.storage.latest() // it has lost what it had in memory
+	return c.shard.storage.Latest() // it has lost what it had in memory
 }
 
 // refusal is why an entity could not take a message, which was surely not begun.
@@ -130,7 +131,7 @@ func (r refusal) Unwrap() error { return r.error }
 // Receive implements sharding.Behavior.
 func (k *keeping) Receive(ctx sharding.Context, payload []byte) ([]byte, error) {
 	x := ctx.(*call)
-	k.storage.logReads.begin(x)
+	k.cell.shard.logReads.begin(x)
 	if k.keeper == nil && len(payload) > 0 && payload[0] == byte(keeper.FormatBulk) {
 		defer k.leaveAfterBulk(x)
 	}
@@ -173,13 +174,13 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 	at, open := k.keeper.Due()
 	indexed := k.wants(at, open)
 	id := k.cell.id
-	rows := slices.Grow(indexed.change(id, k.indexed), len(out.Rows))
+	rows := slices.Grow(indexed.Replace(id, k.indexed), len(out.Rows))
 	for _, r := range out.Rows {
 		rows = append(rows, journal.Row{Entity: id, Key: r.Key, Value: r.Value})
 	}
 	commits := spans.beginCommits(len(rows) > 0)
 	if len(rows) > 0 {
-		log, err := k.storage.open(x)
+		log, err := k.storage.Open(x)
 		if err == nil {
 			traced := commits.through(k.cell.shard.rt, log)
 			if err = k.append(traced, rows); errors.Is(err, journal.ErrTooLarge) && k.History() > 0 {
@@ -189,23 +190,23 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 		if err != nil {
 			commits.end(err)
 			if k.keeper = nil; open || !at.IsZero() { // it has changed in memory
-				k.again(lookAgain)
+				k.again(retryDelay)
 			}
 			return out, k.unwritten(err)
 		}
 		k.noteRecent(log, out.Rows)
 	}
 	if len(commits) > 0 {
-		k.storage.afterCommit(k.last, commits.end)
+		k.storage.AfterCommit(k.last, commits.end)
 	}
-	k.storage.remind(indexed.due)
-	if indexed.expires != k.indexed.expires {
-		k.storage.remind(indexed.expires)
+	k.storage.ScheduleTimer(indexed.Due)
+	if indexed.Expires != k.indexed.Expires {
+		k.storage.ScheduleTimer(indexed.Expires)
 	}
 	k.indexed = indexed
 	switch {
 	case k.errors > 0: // the timer repeats the wake that has failed
-	case indexed.expires != 0 && indexed.expires <= now.UnixNano() && out.Err == nil && len(rows) > 0:
+	case indexed.Expires != 0 && indexed.Expires <= now.UnixNano() && out.Err == nil && len(rows) > 0:
 		k.again(0) // an older release may have removed the row from the index
 	case !at.IsZero() && (open || ahead || !at.After(now)):
 		k.again(at.Sub(now))
@@ -223,10 +224,10 @@ func (k *keeping) handle(x *call, in sharding.Incoming) (out sharding.Outcome, e
 // append adds a record of the entity. If it is refused, the entity has still seen the one before: it is read anew, and
 // its answers leave, once that one is durable.
 func (k *keeping) append(log journal.Log, rows []journal.Row) error {
-	at, err := k.storage.append(log, rows)
+	at, err := k.storage.Append(log, rows)
 	if err == nil {
 		k.last = at
-		k.storage.changed(k.cell.id)
+		k.storage.Subscribers.Notify(k.cell.id)
 	}
 	return err
 }
@@ -273,7 +274,7 @@ func (k *keeping) woken(x *call) error {
 	if err := k.repairIndex(x, at); err != nil {
 		return err
 	}
-	onlyExpires := away && at != 0 && at == k.indexed.expires && k.indexed.due != atOnce &&
+	onlyExpires := away && at != 0 && at == k.indexed.Expires && k.indexed.Due != shardlog.AtOnce &&
 		!k.cell.shard.rt.cfg.Habits.Remember
 	if err := k.takeEnded(x); err != nil {
 		return err
@@ -287,7 +288,7 @@ func (k *keeping) woken(x *call) error {
 	more, err := k.act(x, k.overdue, slowBatch)
 	if more {
 		k.cell.shard.wake(k.cell.id, 0)
-	} else if err == nil && onlyExpires && k.indexed.expires == 0 && !k.waits() {
+	} else if err == nil && onlyExpires && k.indexed.Expires == 0 && !k.waits() {
 		x.StopSelf() // nobody has asked for it
 	}
 	return err
@@ -355,7 +356,7 @@ func (k *keeping) EncodeLater([]byte, any) ([]byte, error) {
 }
 
 // Stop implements sharding.Behavior. What the entity tries again goes on: it comes back into memory for that.
-func (k *keeping) Stop(sharding.Context) { k.storage.leave(k.cell.id, k.last) }
+func (k *keeping) Stop(sharding.Context) { k.storage.Unload(k.cell.id, k.last) }
 
 // patient is the system of an entity's turn: what leaves through it waits until all that the entity has seen is
 // durable.
@@ -377,7 +378,7 @@ func (p *patient) AskEntity(ctx context.Context, t sharding.TypeName, id string,
 	}
 	p.k.cell.shard.rt.group.BeginBlocking(&p.asks)
 	defer p.k.cell.shard.rt.group.EndBlocking(&p.asks)
-	if err := p.k.storage.wait(ctx, p.k.last); err != nil {
+	if err := p.k.storage.Wait(ctx, p.k.last); err != nil {
 		return nil, err
 	}
 	return p.k.cell.shard.rt.cfg.System.AskEntity(ctx, t, id, payload)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -34,25 +35,25 @@ func (r *Runtime) List(ctx context.Context, q journal.Listing) ([]Stored, error)
 }
 
 func (r *Runtime) listShard(ctx context.Context, s *shard, q journal.Listing) ([]Stored, error) {
-	store := s.storage.store
+	store := s.storage.Store()
 	applying, ok := store.(journal.Applying)
 	if !ok {
 		return r.list(ctx, store, q)
 	}
 	// Opening a log costs a write on each replica, so a shard that has nothing to list is not opened.
-	if !applying.Behind(s.place()) {
+	if !applying.Behind(journal.Place{Type: r.cfg.Type, Shard: s.id}) {
 		first := q
 		first.Limit = 1
 		if found, err := r.list(ctx, store, first); err != nil || len(found) == 0 {
 			return nil, err
 		}
 	}
-	loan, err := r.Lend(ctx, s.id)
+	h, err := r.Acquire(ctx, s.id, shardlog.ForLog)
 	if err != nil {
 		return nil, err
 	}
-	defer loan.Return()
-	if _, err := loan.log.Rows(ctx, 0, "", nil, 1); err != nil { // waits until all that is durable is applied
+	defer h.Close()
+	if _, err := h.Journal().Rows(ctx, 0, "", nil, 1); err != nil { // waits until all that is durable is applied
 		return nil, err
 	}
 	return r.list(ctx, store, q)

@@ -10,13 +10,14 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 )
 
 // copyOf is a backup and a restore of the shard.
 func (s *shop) copyOf() journal.Store {
-	loan, err := s.Lend(s.t.Context(), 0)
+	loan, err := s.Acquire(s.t.Context(), 0, shardlog.ForLog)
 	require.NoError(s.t, err)
-	defer loan.Return()
+	defer loan.Close()
 	var rows []journal.Row
 	require.NoError(s.t, loan.Scan(s.t.Context(), func(r journal.Row) error { rows = append(rows, r); return nil }))
 	store := journal.NewMemory()

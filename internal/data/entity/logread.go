@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -48,7 +49,7 @@ func (s *shard) divertLogRead(d *protocol.Deliver, size int) bool {
 	if !isLogQuery(d.Payload) || s.storage == nil || d.Mode != protocol.Ask {
 		return false
 	}
-	l, read, payload := &s.storage.logReads, logRead{d.Sender, d.Ask}, d.Payload
+	l, read, payload := &s.logReads, logRead{d.Sender, d.Ask}, d.Payload
 	id := strings.Clone(d.Entity) // the region reuses its bytes
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,36 +138,42 @@ func (s *shard) readStoredLog(id string, payload []byte) protocol.Reply {
 func (s *shard) readCommittedPage(ctx context.Context, id string, payload []byte) (page []byte, err error) {
 	f := s.storage
 	select {
-	case f.logReads.slots <- struct{}{}:
-		defer func() { <-f.logReads.slots }()
+	case s.logReads.slots <- struct{}{}:
+		defer func() { <-s.logReads.slots }()
 	case <-ctx.Done():
 		return nil, refusal{ctx.Err()}
 	}
 	if !s.awaitCover(ctx) {
 		return nil, refusal{ErrNotHere}
 	}
-	f.need(1)
-	defer f.need(-1)
-	log, err := f.open(ctx)
-	if err == nil {
-		err = f.served(ctx, log)
+	unavailable := f.With(ctx, func(h *shardlog.Handle) error {
+		if err := f.CheckServing(ctx, h.Journal()); err != nil {
+			return err
+		}
+		page, err = s.readPage(ctx, h.Journal(), id, payload)
+		return nil
+	})
+	if unavailable != nil {
+		return nil, refusal{unavailable}
 	}
-	if err != nil {
-		return nil, refusal{err}
-	}
+	return page, err
+}
+
+func (s *shard) readPage(ctx context.Context, log journal.Log, id string, payload []byte) (page []byte, err error) {
+	f := s.storage
 	var seen journal.Position
 	for range logReadAttempts {
-		host := &storedHost{ctx: ctx, shard: s, log: log, id: id, after: f.latest()}
+		host := &storedHost{ctx: ctx, shard: s, log: log, id: id, after: f.Latest()}
 		page, err = s.rt.cfg.Kind.NewKeeper().(keeper.LogReader).ReadLog(host, s.rt.cfg.Wall(), payload)
 		var late error
-		if seen, late = f.latestVisible(ctx); late != nil {
+		if seen, late = f.LatestVisible(ctx); late != nil {
 			return nil, refusal{late}
 		}
 		if _, refused := errors.AsType[*sharding.EntityError](err); err == nil || refused || seen == host.after {
 			break
 		}
 	}
-	if lost := f.wait(ctx, seen); lost != nil {
+	if lost := f.Wait(ctx, seen); lost != nil {
 		return nil, refusal{lost}
 	}
 	if s.killed.Load() || !s.serves(id) { // its rows may have been dropped meanwhile
@@ -194,7 +201,7 @@ func (h *storedHost) Row(key []byte) ([]byte, error) {
 }
 
 func (h *storedHost) Batches() bool { return true } // logs need a later cluster version
-func (h *storedHost) Run() uint64   { return h.shard.storage.run() }
+func (h *storedHost) Run() uint64   { return h.shard.storage.RunID() }
 func (h *storedHost) Slow() bool    { return false }
 
 func (h *storedHost) Panicked(value any, stack []byte) {

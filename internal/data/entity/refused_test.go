@@ -53,11 +53,11 @@ func TestRefusedWhileAnotherIsUnderWay(t *testing.T) {
 func TestAnswerBehindAClosedLog(t *testing.T) {
 	s, _, first := underWay(t)
 	storage := s.shards.get(0).storage
-	storage.close()
+	s.shards.get(0).closeLog()
 	s.want(first, protocol.StatusUnknown, "may be lost")
 	for at, want := range map[journal.Position]error{1: nil, 2: journal.ErrLost} {
 		heard := make(chan error, 1)
-		storage.afterCommit(at, func(lost error) { heard <- lost })
+		storage.AfterCommit(at, func(lost error) { heard <- lost })
 		assert.Equal(t, want, <-heard, "record %d", at)
 	}
 }

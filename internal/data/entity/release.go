@@ -29,7 +29,7 @@ func (k *keeping) hold(out sharding.Outcome) {
 	out.Start = slices.DeleteFunc(out.Start, func(s sharding.Start) bool { return !k.claim(s.Number) })
 	k.held = append(k.held, heldOutput{at: at, tells: out.Tells, starts: out.Start})
 	k.mu.Unlock()
-	k.storage.afterCommit(at, func(lost error) {
+	k.storage.AfterCommit(at, func(lost error) {
 		if lost == nil { // otherwise the shard restarts, and with it whatever was committed
 			k.release(at)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -27,7 +28,7 @@ func (r *Runtime) remember(came []sharding.ShardID) {
 // the count of the cache when remembering began.
 func (s *shard) recall(evicted uint64) bool {
 	for after := ""; !s.leaves(); {
-		room := wakeTogether
+		room := shardlog.WakeBatch
 		if most := s.rt.cfg.Habits.MaxLive; most > 0 {
 			room = min(room, most-int(s.rt.live.Load()))
 		}
@@ -35,7 +36,7 @@ func (s *shard) recall(evicted uint64) bool {
 			return false
 		}
 		ids, err := s.kept(after, room)
-		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, ErrSealed) {
+		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, shardlog.ErrSealed) {
 			return true
 		}
 		for _, id := range ids {
@@ -45,9 +46,9 @@ func (s *shard) recall(evicted uint64) bool {
 		if errors.Is(err, journal.ErrDamaged) {
 			return true // the others come with their first message
 		}
-		pause := wakePause
+		pause := shardlog.WakePause
 		if err != nil {
-			pause = lookAgain
+			pause = retryDelay
 		} else if len(ids) == 0 {
 			return true
 		}
@@ -61,9 +62,9 @@ func (s *shard) recall(evicted uint64) bool {
 
 // kept gives the ids of the next entities that have kept something.
 func (s *shard) kept(after string, most int) ([]string, error) {
-	log, err := s.storage.open(s.ctx)
+	log, err := s.storage.Open(s.ctx)
 	if err == nil {
-		err = s.storage.served(s.ctx, log)
+		err = s.storage.CheckServing(s.ctx, log)
 	}
 	if err != nil {
 		return nil, err

@@ -74,8 +74,8 @@ func (s *shard) opened() {
 // restTogether bounds how many shards one Sweep closes.
 const restTogether = 4096
 
-// rest closes the shards that have been empty for long enough.
-func (r *Runtime) rest(now sharding.Instant) {
+// closeIdleLogs closes the shards that have been empty for long enough.
+func (r *Runtime) closeIdleLogs(now sharding.Instant) {
 	if r.cfg.Habits.ShardIdleAfter <= 0 {
 		return
 	}
@@ -84,39 +84,19 @@ func (r *Runtime) rest(now sharding.Instant) {
 		if s == nil {
 			return
 		}
-		s.rest()
+		s.closeIfIdle()
 	}
 }
 
-func (s *shard) rest() {
+func (s *shard) closeIfIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.cells) > 0 || s.stopping || s.killed.Load() {
 		return
 	}
-	if s.storage != nil && !s.storage.rest() {
+	if s.storage != nil && !s.storage.CloseIfIdle() {
 		s.emptied() // later, then
 		return
 	}
 	s.cells, s.parked = nil, nil
-}
-
-// rest closes the log, unless somebody needs it. The shard's lock is held, so no entity comes meanwhile.
-func (f *shardStorage) rest() bool {
-	if !f.opening.TryLock() {
-		return false
-	}
-	defer f.opening.Unlock() // whoever opens the log anew finds this one closed
-	f.lockGate()
-	log := f.log
-	if log != nil && (f.looks > 0 || !f.gate.Idle()) {
-		f.mu.Unlock()
-		return false
-	}
-	f.log = nil
-	f.mu.Unlock()
-	if log != nil {
-		log.Close()
-	}
-	return true
 }

@@ -19,10 +19,7 @@ import (
 
 // open says whether the shop's shard has its log open.
 func (s *shop) open() bool {
-	storage := s.find(0, s.epoch).storage
-	storage.mu.Lock()
-	defer storage.mu.Unlock()
-	return storage.log != nil
+	return s.find(0, s.epoch).storage.IsOpen()
 }
 
 var soonRests = Habits{IdleAfter: time.Minute, ShardIdleAfter: 10 * time.Minute}
@@ -164,7 +161,7 @@ func TestManyShardsRest(t *testing.T) {
 		s.pass(10 * time.Minute)
 		assert.Zero(t, s.quiet.shards.Len())
 		for _, one := range s.shards.all() {
-			assert.Nil(t, one.storage.log)
+			assert.False(t, one.storage.IsOpen())
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestAStopThatHangsIsNamed(t *testing.T) {
 			}
 			ended.Add(1)
 		}})
-		r.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		r.setLogger(slog.New(slog.NewTextHandler(&log, nil)))
 		for i := range many {
 			tell(r, fmt.Sprint("e", i))
 		}
@@ -77,7 +77,7 @@ func TestMessagesThatHoldUpTheEndAreNamed(t *testing.T) {
 		assert.False(t, one.Ending)
 	}
 	var log bytes.Buffer
-	w.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	w.setLogger(slog.New(slog.NewTextHandler(&log, nil)))
 	w.now.Add(int64(time.Minute))
 	w.extend(1, 1, time.Hour)
 	w.Sweep()
@@ -86,7 +86,7 @@ func TestMessagesThatHoldUpTheEndAreNamed(t *testing.T) {
 	w.Sweep()
 	assert.Contains(t, log.String(), "entity=blocks in=Receive")
 	assert.Contains(t, log.String(), "entity=later in=Later")
-	w.cfg.Logger = slog.New(slog.DiscardHandler)
+	w.setLogger(slog.New(slog.DiscardHandler))
 	later(1, nil)
 	close(w.gate)
 	eventually(t, func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.stopped) == 1 })

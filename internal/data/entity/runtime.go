@@ -33,6 +33,7 @@ import (
 	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -131,6 +132,7 @@ type Runtime struct {
 	effects  effects
 	flights  flights
 	group    *workerpool.Group[*cell]
+	logs     *shardlog.Config
 	refusals refusals
 	outliers outliers
 	stuck    stuck
@@ -166,6 +168,7 @@ func New(cfg Config) *Runtime {
 	r.loads.units = semaphore.NewWeighted(loadUnits)
 	r.meter = &meter{reported: cfg.Now(), averages: loadmeter.Averages{}}
 	r.group = r.newGroup()
+	r.logs = r.logConfig()
 	r.warnOfKind()
 	return r
 }
@@ -173,40 +176,41 @@ func New(cfg Config) *Runtime {
 // shard is one generation of a shard on this node. As in cell, what every message reads lies apart from what it
 // writes.
 type shard struct {
-	rt      *Runtime
-	id      sharding.ShardID
-	killed  atomic.Bool
-	hurried atomic.Bool   // see hurry
-	phase   atomic.Uint32 // see stop.go
-	timing  atomic.Uint32 // mask of the messages that are timed, see sample.go
-	started sharding.Instant
-	epoch   sharding.Epoch
-	lease   atomic.Pointer[lease] // nil: it has none
-	since   atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
-	ctx     context.Context
-	cancel  context.CancelFunc
-	storage *shardStorage           // nil: the entities keep no state
-	attempt atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
+	rt       *Runtime
+	id       sharding.ShardID
+	killed   atomic.Bool
+	hurried  atomic.Bool   // see hurry
+	phase    atomic.Uint32 // see stop.go
+	timing   atomic.Uint32 // mask of the messages that are timed, see sample.go
+	started  sharding.Instant
+	epoch    sharding.Epoch
+	lease    atomic.Pointer[lease] // nil: it has none
+	since    atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
+	ctx      context.Context
+	cancel   context.CancelFunc
+	storage  *shardlog.Log           // nil: the entities keep no state
+	attempt  atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
+	logReads logReads
 	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
 	inheritedUntil atomic.Int64
 	// calls is the context of calls to the type's service, if it has one.
 	calls    context.Context
 	endCalls context.CancelFunc
 
-	mu         sync.Mutex
-	cells      map[string]*cell
-	parked     []*cell // wait for the lease
-	stopping   bool
-	returned   returned
-	departing  map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
-	aliasLoans int              // of its child; no freeze begins during one
-	lives      bool             // is among Runtime.lived
-	empty      sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
-	spot       *list.Element    // there
-	depth      depth            // of its mailboxes
-	measured   uint64           // count at the last Measure
-	count      atomic.Uint64    // messages begun
-	work       atomic.Int64     // estimated time.Duration of handlers since the last Measure
+	mu        sync.Mutex
+	cells     map[string]*cell
+	parked    []*cell // wait for the lease
+	stopping  bool
+	returned  returned
+	departing map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
+	aliasPins int              // handles to its child; no freeze begins while there is one
+	lives     bool             // is among Runtime.lived
+	empty     sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
+	spot      *list.Element    // there
+	depth     depth            // of its mailboxes
+	measured  uint64           // count at the last Measure
+	count     atomic.Uint64    // messages begun
+	work      atomic.Int64     // estimated time.Duration of handlers since the last Measure
 }
 
 // Start makes a shard ready; its entities begin nothing before Extend.
@@ -230,10 +234,11 @@ func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 		s.calls, s.endCalls = context.WithCancel(s.ctx)
 	}
 	if r.cfg.Kind.Keeps() {
-		s.storage = &shardStorage{shard: s, store: r.cfg.Store}
-		if r.cfg.Store == nil {
-			s.storage.store = journal.NewMemory()
+		store := r.cfg.Store
+		if store == nil {
+			store = journal.NewMemory()
 		}
+		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, logOwner{s})
 	}
 	return s
 }
@@ -376,8 +381,8 @@ func (s *shard) ended() {
 		s.gone()
 		return
 	}
-	s.storage.settle(func() { // what the entities have said is durable by then, and on its way
-		s.storage.close()
+	s.storage.AfterCommit(s.storage.Latest(), func(error) { // all outputs have been released by then
+		s.closeLog()
 		s.gone()
 	})
 }
@@ -419,7 +424,7 @@ func (s *shard) kill() {
 	s.mu.Unlock()
 	s.rt.quiet.drop(s)
 	if s.storage != nil {
-		s.storage.close()
+		s.closeLog()
 	}
 	for _, d := range s.takeReturned() {
 		s.rt.cfg.Unbegun(d, WhyTaken)
@@ -496,10 +501,10 @@ const sweepParts = 16
 // waits for it to come back must find its entity as it was.
 func (r *Runtime) Sweep() {
 	r.nameStuck()
-	r.wind()
-	r.stir()
+	r.resetTimers()
+	r.openShardsWithTimers()
 	now := r.cfg.Now()
-	r.rest(now)
+	r.closeIdleLogs(now)
 	var part, all []*shard
 	for _, s := range r.lived.all() {
 		if int64(now) >= s.until() {

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func (s *shop) loan() *Loan {
-	l, err := s.Lend(s.t.Context(), 0)
+func (s *shop) loan() *shardlog.Handle {
+	l, err := s.Acquire(s.t.Context(), 0, shardlog.ForLog)
 	require.NoError(s.t, err)
-	s.t.Cleanup(l.Return)
+	s.t.Cleanup(l.Close)
 	return l
 }
 
@@ -23,8 +24,8 @@ func TestSealedShardIsNotServed(t *testing.T) {
 	from := newShop(t, journal.NewMemory())
 	from.want(from.ask("a", "plus", 42, 0), protocol.StatusOK, "42")
 	require.NoError(t, from.loan().Scan(ctx, keep))
-	require.ErrorIs(t, from.loan().Seal(ctx), ErrNotEmpty)
-	require.ErrorIs(t, from.loan().Fill(ctx, rows), ErrUnsealed)
+	require.ErrorIs(t, from.loan().Seal(ctx), shardlog.ErrNotEmpty)
+	require.ErrorIs(t, from.loan().Fill(ctx, rows), shardlog.ErrUnsealed)
 
 	s := newShop(t, journal.NewMemory())
 	s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "0") // it is in memory now, without state
@@ -34,7 +35,7 @@ func TestSealedShardIsNotServed(t *testing.T) {
 		require.NoError(t, s.loan().Seal(ctx))
 		require.NoError(t, s.loan().Fill(ctx, rows))
 		s.want(s.ask("a", "plus", 1, 0), protocol.StatusUnavailable, "being restored")
-		require.ErrorIs(t, s.loan().Scan(ctx, keep), ErrSealed)
+		require.ErrorIs(t, s.loan().Scan(ctx, keep), shardlog.ErrSealed)
 		s.epoch++
 		s.begin()
 	}
@@ -42,6 +43,6 @@ func TestSealedShardIsNotServed(t *testing.T) {
 	s.want(s.ask("a", "plus", 1, 0), protocol.StatusOK, "43")
 
 	s.Suspend([]protocol.ShardEpoch{{Epoch: s.epoch}})
-	_, err := s.Lend(ctx, 0)
+	_, err := s.Acquire(ctx, 0, shardlog.ForLog)
 	require.ErrorIs(t, err, ErrNotHere, "without a lease its rows may be old")
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -154,7 +155,7 @@ const bulkCheckEvery = 10 * time.Second
 
 // beginBulk waits until no other split on this node scans a shard. The caller calls end once or more. Its turn also
 // ends if its writes to target stall, as they do while that shard is below min_replicas. target may be nil.
-func (p *Pool) beginBulk(ctx context.Context, target *shardStorage) (end func(), err error) {
+func (p *Pool) beginBulk(ctx context.Context, target *shardlog.Log) (end func(), err error) {
 	select {
 	case p.bulk <- struct{}{}:
 	case <-ctx.Done():
@@ -166,12 +167,20 @@ func (p *Pool) beginBulk(ctx context.Context, target *shardStorage) (end func(),
 		go func() {
 			defer end()
 			for {
-				before := target.loanWrites.Load()
-				if sleep(turn, bulkCheckEvery) != nil || target.loanWrites.Load() == before {
+				before := target.HandleWrites()
+				if sleep(turn, bulkCheckEvery) != nil || target.HandleWrites() == before {
 					return
 				}
 			}
 		}()
 	}
 	return end, nil
+}
+
+// becomeLive returns once the child's live marker is committed.
+func (s *shard) becomeLive(ctx context.Context) error {
+	if s.storage == nil {
+		return nil
+	}
+	return s.storage.With(ctx, func(l *shardlog.Handle) error { return l.EnsureLive(ctx) })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -172,8 +173,8 @@ func TestAbortedAttemptLeavesNothing(t *testing.T) {
 
 		// A row that only the child has, as after a deletion in the parent.
 		stray := journal.Row{Entity: departing(1), Key: []byte("s"), Value: []byte{1}}
-		require.NoError(t, s.shards.get(1).storage.withLog(t.Context(), func(l *Loan) error {
-			return l.write(t.Context(), stray)
+		require.NoError(t, s.shards.get(1).storage.With(t.Context(), func(l *shardlog.Handle) error {
+			return l.Write(t.Context(), stray)
 		}))
 		s.freeze()
 		s.finish()
@@ -245,7 +246,7 @@ func TestPausedEntityAnswersOneThatWaits(t *testing.T) {
 func TestBackupOfAnAliasDelaysTheFreeze(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSplitter(t, totalKind, journal.NewMemory())
-		loan, err := s.Lend(t.Context(), 1)
+		loan, err := s.Acquire(t.Context(), 1, shardlog.ForLog)
 		require.NoError(t, err)
 		from, has := loan.Rows()
 		assert.Zero(t, from.Shard)
@@ -256,7 +257,7 @@ func TestBackupOfAnAliasDelaysTheFreeze(t *testing.T) {
 		s.tell(protocol.SplitFilling)
 		<-time.After(time.Second)
 		assert.Empty(t, s.steps)
-		loan.Return()
+		loan.Close()
 		s.await(protocol.SplitSwitched)
 	})
 }

@@ -20,7 +20,7 @@ func TestIdleShardRestartsAfterTheStoreWentBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t, &disk{Memory: journal.NewMemory()}, soonRests)
 		var log bytes.Buffer
-		s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		s.setLogger(slog.New(slog.NewTextHandler(&log, nil)))
 		s.want(s.ask("a", "plus", 5, 0), protocol.StatusOK, "5")
 		s.pass(2 * time.Minute)
 		s.pass(12 * time.Minute)

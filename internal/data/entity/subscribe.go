@@ -3,7 +3,6 @@ package entity
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -13,15 +12,6 @@ var ErrNotDurable = errors.New("the entities keep no state")
 
 // Keeps reports whether the entities keep state.
 func (r *Runtime) Keeps() bool { return r.cfg.Kind.Keeps() }
-
-// subscriptions are those to the entities of one generation of a shard. They do not depend on the entity being in
-// memory, and nothing waits for them.
-type subscriptions struct {
-	mu       sync.Mutex
-	byEntity map[string]map[*subscription]struct{}
-}
-
-type subscription struct{ notify func(ended bool) }
 
 // changingCode is a service whose code can be replaced. Subscribers hear of that as they do of a record.
 type changingCode interface {
@@ -39,17 +29,10 @@ func (r *Runtime) Subscribe(id sharding.ShardID, entity string, notify func(ende
 	if s == nil || s.leaves() {
 		return nil, ErrNotHere
 	}
-	s.storage.subscribed.CompareAndSwap(nil, &subscriptions{byEntity: map[string]map[*subscription]struct{}{}})
-	all, sub := s.storage.subscribed.Load(), &subscription{notify}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if !s.serves(entity) {
+	unsubscribe := s.storage.Subscribers.Add(entity, s.serves, notify)
+	if unsubscribe == nil {
 		return nil, ErrNotHere
 	}
-	if all.byEntity[entity] == nil {
-		all.byEntity[entity] = map[*subscription]struct{}{}
-	}
-	all.byEntity[entity][sub] = struct{}{}
 	stop := context.AfterFunc(s.ctx, func() { notify(true) })
 	forgetCode := func() {}
 	if code, ok := r.cfg.Service.(changingCode); ok {
@@ -58,55 +41,6 @@ func (r *Runtime) Subscribe(id sharding.ShardID, entity string, notify func(ende
 	return func() {
 		stop()
 		forgetCode()
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		if delete(all.byEntity[entity], sub); len(all.byEntity[entity]) == 0 {
-			delete(all.byEntity, entity)
-		}
+		unsubscribe()
 	}, nil
-}
-
-// changed notifies the subscribers of an entity. In a shard that has had none, it costs one atomic load.
-func (f *shardStorage) changed(entity string) {
-	all := f.subscribed.Load()
-	if all == nil {
-		return
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for sub := range all.byEntity[entity] { // unordered: each is told
-		sub.notify(false)
-	}
-}
-
-// endDepartedSubscriptions follows a split.
-func (f *shardStorage) endDepartedSubscriptions() {
-	all := f.subscribed.Load()
-	if all == nil {
-		return
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for id, subs := range all.byEntity { // unordered: each is told
-		if !f.shard.serves(id) {
-			for sub := range subs {
-				sub.notify(true)
-			}
-		}
-	}
-}
-
-// allChanged notifies all subscribers, after a restore.
-func (f *shardStorage) allChanged() {
-	all := f.subscribed.Load()
-	if all == nil {
-		return
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for _, subs := range all.byEntity { // unordered: each is told
-		for sub := range subs {
-			sub.notify(false)
-		}
-	}
 }

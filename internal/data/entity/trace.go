@@ -181,7 +181,7 @@ type commits []tracing.Span
 
 // beginCommits returns no spans if there is nothing to wait for. s may be nil.
 func (s *tracingSystem) beginCommits(writes bool) (spans commits) {
-	if s == nil || len(s.turns) == 0 || !writes && s.k.storage.committed(s.k.last) {
+	if s == nil || len(s.turns) == 0 || !writes && s.k.storage.Committed(s.k.last) {
 		return nil
 	}
 	for _, turn := range s.turns {

@@ -46,7 +46,7 @@ func (p *pad) lines() (out []string) {
 
 func newLoudShop(t *testing.T, p *payments) (*shop, *pad) {
 	s, said := newShopOf(t, p.kind(durable.Options[debt]{}), &disk{Memory: journal.NewMemory()}, 1), &pad{}
-	s.cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
+	s.setLogger(slog.New(slog.NewTextHandler(said, nil)))
 	return s, said
 }
 

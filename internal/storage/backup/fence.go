@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -34,7 +34,7 @@ func admits(current protocol.Restore, r Request) bool {
 }
 
 // fence makes the changes of a loan depend on admits.
-func (o *Owner) fence(loan *entity.Loan, r Request) {
+func (o *Owner) fence(loan *shardlog.Handle, r Request) {
 	loan.Fence = func(ctx context.Context) error {
 		current, err := o.restoring(ctx)
 		if err == nil && !admits(current, r) {
@@ -44,10 +44,10 @@ func (o *Owner) fence(loan *entity.Loan, r Request) {
 	}
 }
 
-// check returns entity.ErrNotEmpty if a shard has state. It first unseals an empty shard that no restore claims.
-func check(ctx context.Context, loan *entity.Loan) error {
+// check returns shardlog.ErrNotEmpty if a shard has state. It first unseals an empty shard that no restore claims.
+func check(ctx context.Context, loan *shardlog.Handle) error {
 	if loan.Fence != nil {
-		if err := loan.Release(ctx); err != nil && !errors.Is(err, entity.ErrSealed) {
+		if err := loan.UnsealIfEmpty(ctx); err != nil && !errors.Is(err, shardlog.ErrSealed) {
 			return err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -43,7 +43,7 @@ type Request struct {
 }
 
 // Lend gives the log of a shard that this node serves.
-type Lend func(context.Context, journal.Place, entity.Purpose) (*entity.Loan, error)
+type Lend func(context.Context, journal.Place, shardlog.Purpose) (*shardlog.Handle, error)
 
 // Owner answers requests about the shards of its node.
 type Owner struct {
@@ -68,11 +68,11 @@ func (o *Owner) Serve(ctx context.Context, r Request) (Page, error) {
 	switch {
 	case err == nil:
 		return page, nil
-	case errors.Is(err, entity.ErrNotEmpty):
+	case errors.Is(err, shardlog.ErrNotEmpty):
 		return page, conflict(newCluster, "the cluster is not empty: %s has state", p)
-	case errors.Is(err, entity.ErrSealed) && r.Do == doRead:
+	case errors.Is(err, shardlog.ErrSealed) && r.Do == doRead:
 		return page, conflict("finish the restore with drover cluster restore", "%v", err)
-	case errors.Is(err, entity.ErrUnsealed) || errors.Is(err, entity.ErrSealed) || errors.Is(err, errStaleStep):
+	case errors.Is(err, shardlog.ErrUnsealed) || errors.Is(err, shardlog.ErrSealed) || errors.Is(err, errStaleStep):
 		return page, conflict("run drover cluster restore again, and only one at a time", "%s: %v", p, err)
 	case errors.Is(err, journal.ErrDamaged):
 		return page, conflict("docs/operations/recovery.md says what a damaged store needs", "%v", err)
@@ -121,11 +121,11 @@ func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, er
 
 // step does one step of a restore.
 func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
-	loan, err := o.lend(ctx, p, entity.ForLog)
+	loan, err := o.lend(ctx, p, shardlog.ForLog)
 	if err != nil {
 		return err
 	}
-	defer loan.Return()
+	defer loan.Close()
 	if loan.Epoch() <= r.Above {
 		return errors.New("it has not got its new epoch yet")
 	}
@@ -142,17 +142,17 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 	case doUnseal:
 		return loan.Unseal(ctx)
 	case doRelease:
-		return loan.Release(ctx)
+		return loan.UnsealIfEmpty(ctx)
 	default:
 		return fmt.Errorf("its node does not know the step %q: it runs another release", r.Do)
 	}
 }
 
 func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error) error {
-	loan, err := o.lend(ctx, p, entity.ForLog)
+	loan, err := o.lend(ctx, p, shardlog.ForLog)
 	if err != nil {
 		return err
 	}
-	defer loan.Return()
+	defer loan.Close()
 	return paginate(p, loan.Epoch(), give, func(each func(journal.Row) error) error { return loan.Scan(ctx, each) })
 }

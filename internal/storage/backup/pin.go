@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -22,7 +22,7 @@ type pinned struct {
 	place    journal.Place
 	from     journal.Place // see Loan.Rows
 	has      func(journal.Row) bool
-	loan     *entity.Loan // nil once it is returned
+	loan     *shardlog.Handle // nil once it is returned
 	epoch    sharding.Epoch
 	at       journal.Position
 	snapshot journal.Snapshot
@@ -66,7 +66,7 @@ func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) err
 	opening.SetLimit(stepsAtOnce)
 	for i, p := range all {
 		opening.Go(func() error {
-			loan, err := lend(ctx, p, entity.ForSnapshot)
+			loan, err := lend(ctx, p, shardlog.ForSnapshot)
 			if err != nil {
 				return fmt.Errorf("%s: %w", p, err)
 			}
@@ -138,8 +138,8 @@ func (p *pinned) read(ctx context.Context, give func(Page) error) error {
 	stored := func(each func(journal.Row) error) error { return p.snapshot.Scan(ctx, p.from, p.at, each) }
 	return paginate(p.place, p.epoch, give, func(each func(journal.Row) error) error {
 		return overlay(stored, p.unapplied)(func(r journal.Row) error {
-			if entity.IsSeal(r) {
-				return fmt.Errorf("%s: %w", p.place, entity.ErrSealed)
+			if shardlog.IsSeal(r) {
+				return fmt.Errorf("%s: %w", p.place, shardlog.ErrSealed)
 			}
 			if !p.has(r) {
 				return nil
@@ -152,7 +152,7 @@ func (p *pinned) read(ctx context.Context, give func(Page) error) error {
 func (s *share) returnLoans() {
 	for i := range s.shards {
 		if p := &s.shards[i]; p.loan != nil {
-			p.loan.Return()
+			p.loan.Close()
 			p.loan = nil
 		}
 	}

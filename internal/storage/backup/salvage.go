@@ -9,10 +9,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -160,7 +160,7 @@ func (s *Salvage) scanCopy(ctx context.Context, p journal.Place, each func(journ
 	}
 	store := s.stores[best.From]
 	err := store.Scan(best.Kept, func(r journal.Row) error {
-		if entity.IsSeal(r) {
+		if shardlog.IsSeal(r) {
 			return errors.New("the cluster stopped during a restore: restore that backup into the new one")
 		}
 		return cmp.Or(each(r), ctx.Err())

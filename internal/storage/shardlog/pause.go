@@ -1,4 +1,4 @@
-package entity
+package shardlog
 
 import (
 	"context"
@@ -15,8 +15,8 @@ var (
 	ErrPauseOver = errors.New("the pause of its writes has timed out")
 )
 
-// pause holds back the appends of a shard while a backup takes its snapshots. An append counts itself before it looks
-// for a pause, and a backup sets the pause before it looks at the count, so one of them sees the other.
+// pause holds back the appends of a shard while a backup takes its snapshots. An append counts itself before it checks
+// for a pause, and a backup sets the pause before it reads the count, so one of them sees the other.
 type pause struct {
 	until     atomic.Pointer[<-chan struct{}] // nil or closed: there is no pause
 	appending atomic.Int32
@@ -58,51 +58,51 @@ func (p *pause) begin(until <-chan struct{}) error {
 
 // Pause holds back new records of the shard until ctx ends. It needs a deadline, so that writes resume whatever
 // happens to the backup.
-func (l *Loan) Pause(ctx context.Context) error {
+func (h *Handle) Pause(ctx context.Context) error {
 	if _, bounded := ctx.Deadline(); !bounded {
-		panic("entity: a pause needs a deadline")
+		panic("shardlog: a pause needs a deadline")
 	}
-	return l.storage.pause.begin(ctx.Done())
+	return h.log.pause.begin(ctx.Done())
 }
 
 // Flush returns the last position of a paused shard, once a snapshot of the store would have all records up to it.
 // For a shard that cannot commit, it returns the changes to apply to the snapshot instead.
-func (l *Loan) Flush(ctx context.Context) (at journal.Position, unapplied []journal.Row, _ error) {
-	for l.storage.pause.appending.Load() > 0 {
+func (h *Handle) Flush(ctx context.Context) (at journal.Position, unapplied []journal.Row, _ error) {
+	for h.log.pause.appending.Load() > 0 {
 		select {
 		case <-ctx.Done():
 			return 0, nil, ctx.Err()
 		case <-time.After(time.Millisecond):
 		}
 	}
-	unapplied, blocked := l.blocked()
+	unapplied, blocked := h.blocked()
 	switch {
 	case blocked:
 		return 0, unapplied, nil
-	case l.log == nil:
+	case h.journal == nil:
 		return 0, nil, errors.New("its replicas have changed")
 	}
-	at = max(l.storage.latest(), l.log.Durable())
-	err := l.storage.wait(ctx, l.storage.latest())
-	if lagging, ok := l.log.(journal.Lagging); ok && err == nil && lagging.Applied() < at {
+	at = max(h.log.Latest(), h.journal.Durable())
+	err := h.log.Wait(ctx, h.log.Latest())
+	if lagging, ok := h.journal.(journal.Lagging); ok && err == nil && lagging.Applied() < at {
 		_, err = lagging.AppliedRows(ctx, at, "", nil, 1)
 	}
 	return at, nil, err
 }
 
-func (l *Loan) blocked() (unapplied []journal.Row, blocked bool) {
-	if store, ok := l.storage.store.(journal.Blockable); ok {
-		return store.Blocked(l.storage.shard.place(), l.Epoch())
+func (h *Handle) blocked() (unapplied []journal.Row, blocked bool) {
+	if store, ok := h.log.store.(journal.Blockable); ok {
+		return store.Blocked(h.log.place, h.Epoch())
 	}
 	return nil, false
 }
 
 // Unchanged returns nil if nobody can have written to the shard since Pause, which was given ctx: the pause lasts, and
 // so does this node's lease.
-func (l *Loan) Unchanged(ctx context.Context) error {
-	s := l.storage.shard
-	switch covered := s.awaitCover(ctx); {
-	case s.leaves() || int64(s.rt.cfg.Now()) >= s.until():
+func (h *Handle) Unchanged(ctx context.Context) error {
+	covered, held := h.log.owner.AwaitLease(ctx)
+	switch {
+	case h.log.owner.Leaving() || !held:
 		return ErrNotHere
 	case !covered || ctx.Err() != nil:
 		return ErrPauseOver
@@ -111,4 +111,4 @@ func (l *Loan) Unchanged(ctx context.Context) error {
 }
 
 // Store returns the store that has the shard.
-func (l *Loan) Store() journal.Store { return l.storage.store }
+func (h *Handle) Store() journal.Store { return h.log.store }
