@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/base/tracing"
-	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -43,7 +43,7 @@ func (s system) count(t sharding.TypeName, id string, err error) error {
 func (s system) AskEntity(ctx context.Context, t sharding.TypeName, id string, payload []byte) ([]byte, error) {
 	client, seq := sharding.CommandOf(ctx)
 	command := protocol.Command{Client: client, Seq: seq}
-	reply, err := s.p.ask(ctx, t, id, payload, protocol.Ask, command, entity.Waiting(ctx))
+	reply, err := s.p.ask(ctx, t, id, payload, protocol.Ask, command, durablehost.Waiting(ctx))
 	return reply, s.count(t, id, err)
 }
 
@@ -51,12 +51,12 @@ func (s system) TellEntity(t sharding.TypeName, id string, payload []byte) error
 	return s.count(t, id, s.p.tell(t, id, payload, protocol.Command{}, ""))
 }
 
-// TellTraced implements entity.TracedTeller.
+// TellTraced implements durablehost.TracedTeller.
 func (s system) TellTraced(t sharding.Tell) error {
 	return s.count(t.Type, t.ID, s.p.tell(t.Type, t.ID, t.Payload, protocol.Command{}, tracing.Received(t.Trace)))
 }
 
 func (s system) StartEntity(ctx context.Context, t sharding.TypeName, id string) error {
-	_, err := s.p.ask(ctx, t, id, nil, protocol.Start, protocol.Command{}, entity.Waiting(ctx))
+	_, err := s.p.ask(ctx, t, id, nil, protocol.Start, protocol.Command{}, durablehost.Waiting(ctx))
 	return err
 }

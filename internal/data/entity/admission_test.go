@@ -290,7 +290,7 @@ func TestShedSendIsRepeatedWithoutATryOrAWrite(t *testing.T) {
 		s := newShop(t, &disk{Memory: journal.NewMemory()})
 		system := &shedding{shop: s}
 		system.refusals.Store(10)
-		s.cfg.System = system
+		s.setSystem(system)
 		s.want(s.ask("a", "forward", `"b"`, 0), protocol.StatusOK, "")
 		s.pass(9 * time.Second)
 		assert.EqualValues(t, 1, s.disk.log.Durable())

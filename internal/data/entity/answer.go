@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -80,7 +81,7 @@ func (x *call) answer(reply []byte, err error) {
 	if err != nil {
 		r.Status, r.Payload = protocol.StatusFailed, []byte(err.Error())
 		refused, coded := errors.AsType[*sharding.EntityError](err)
-		_, unbegun := errors.AsType[refusal](err)
+		unbegun := durablehost.IsNotStarted(err)
 		badMessage := errors.Is(err, sharding.ErrBadMessage)
 		// Coded errors and bad messages would fail on any node. Overload reaches strategies as delay.
 		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) && !admission.IsRefusal(err.Error()) {
@@ -105,12 +106,11 @@ func (x *call) answer(reply []byte, err error) {
 		x.cell.known.end(result, r)
 		x.cell.mu.Unlock()
 	}
-	storage := x.cell.shard.storage
-	if storage == nil || r.Status == protocol.StatusUnavailable {
+	if x.cell.shard.storage == nil || r.Status == protocol.StatusUnavailable {
 		x.send(r)
 		return
 	}
-	storage.AfterCommit(x.cell.seen(), func(lost error) {
+	x.cell.afterCommit(func(lost error) {
 		if lost != nil {
 			x.cell.shard.rt.activity.failures.Add(1)
 			r = protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte(lost.Error())}

@@ -189,7 +189,7 @@ func TestRememberStopsWhenMemoryIsFull(t *testing.T) {
 
 		h := newFakeHeap(32)
 		s := h.cachedShop(t, documentKind, store, 2)
-		s.cfg.Habits.Remember = true
+		s.setRemember(true)
 		s.Sweep()
 		<-time.After(time.Minute)
 		assert.NotZero(t, s.Live())
@@ -207,7 +207,7 @@ func TestLargeLoadsAreLimited(t *testing.T) {
 			begun.Store(0)
 			for range n {
 				go func() {
-					(&keeping{cell: &cell{shard: s.find(0, 1)}}).beginLoad()
+					(&cell{shard: s.find(0, 1)}).beginLoad()
 					begun.Add(1)
 				}()
 			}

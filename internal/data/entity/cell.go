@@ -82,8 +82,8 @@ func (c *cell) isIdle() bool {
 	if c.state != idle {
 		return false
 	}
-	k, keeps := c.behavior.(*keeping) // no worker has the cell
-	return !keeps || !k.waits()
+	h := c.host()
+	return h == nil || !h.Busy()
 }
 
 // isLeaving says that an idle entity is on its way out of memory.
@@ -119,14 +119,15 @@ func (c *cell) shutDown() {
 		return
 	}
 	c.stops()
-	k, durable := c.behavior.(*keeping)
-	departs := durable && c.frozen() == stopped
-	if durable && c.shard.rt.cfg.Service != nil && (departs || c.shard.leaves()) {
-		c.guard(func() { k.handOver(&call{cell: c, mode: wake, sender: &nobody}) })
+	h := c.host()
+	departs := h != nil && c.frozen() == stopped
+	if h != nil && c.shard.rt.cfg.Service != nil && (departs || c.shard.leaves()) {
+		c.guard(func() { h.HandOver(&call{cell: c, mode: wake, sender: &nobody}) })
 	}
 	c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
-	if c.lose(); departs {
-		k.depart()
+	c.lose()
+	if departs {
+		c.depart(h)
 	}
 }
 
@@ -204,7 +205,7 @@ func (c *cell) handle(x *call) bool {
 func (c *cell) receive(x *call) (reply []byte, panicked bool, err error) {
 	defer c.catch(&panicked)
 	if c.shard.storage != nil {
-		reply, err = c.keeps(x)
+		reply, err = c.receiveDurable(x)
 		return reply, false, err
 	}
 	if c.behavior == nil {

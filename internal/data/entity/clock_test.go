@@ -36,7 +36,7 @@ func newBells(t *testing.T) *bells {
 	b := &bells{shop: newShop(t, &disk{Memory: journal.NewMemory()}, soonRests), rang: map[string][]time.Time{}}
 	b.setWall(func() time.Time { return time.Now().Add(time.Duration(b.ahead.Load())) })
 	ring := durable.Command[bell, time.Time, int]{Name: "ring"}
-	b.cfg.Kind = durable.New("bell", durable.Options[bell]{},
+	b.setKind(durable.New("bell", durable.Options[bell]{},
 		durable.On(durable.Command[bell, time.Duration, durable.None]{Name: "set"},
 			func(_ *bell, t *durable.Turn, after time.Duration) (durable.None, error) {
 				ring.At(t, t.Now().Add(after), t.Now().Add(after))
@@ -54,7 +54,7 @@ func newBells(t *testing.T) *bells {
 		}),
 		durable.On(durable.Command[bell, durable.None, int]{Name: "count"},
 			func(s *bell, _ *durable.Turn, _ durable.None) (int, error) { s.Rings++; return s.Rings, nil }),
-	)
+	))
 	return b
 }
 
@@ -114,7 +114,7 @@ func TestPausesOutliveAClockThatIsSetBack(t *testing.T) {
 		s := newShop(t, nil)
 		var ahead, fails atomic.Int64
 		s.setWall(func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) })
-		s.cfg.System = failing{s, &fails}
+		s.setSystem(failing{s, &fails})
 		ahead.Store(int64(5 * time.Hour))
 		fails.Store(8)
 		s.want(s.ask("a", "forward", `"c"`, 0), protocol.StatusOK, "{}")

@@ -160,7 +160,7 @@ func TestTellsLeaveInOrder(t *testing.T) {
 		d := &disk{Memory: journal.NewMemory(), slow: true}
 		s := newShopOf(t, kind, d, 1)
 		tells := slowTells{gate: make(chan struct{}), told: make(chan string, 2)}
-		s.cfg.System = tells
+		s.setSystem(tells)
 		s.ask("a", "plus", 1, 0)
 		synctest.Wait()
 		d.set(false, nil)

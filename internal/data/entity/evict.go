@@ -11,19 +11,14 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// sizer is a sharding.Keeper that can estimate its bytes in memory.
-type sizer interface{ Size() int }
-
 // maxWeight keeps a weight within its 32 bits.
 const maxWeight = 1 << 30
 
 // estimate returns the weight of a durable entity. Only the cell's worker calls it.
 func (c *cell) estimate() int32 {
 	size := baseWeight + len(c.id)
-	if k, ok := c.behavior.(*keeping); ok {
-		if s, ok := k.keeper.(sizer); ok {
-			size += s.Size()
-		}
+	if h := c.host(); h != nil {
+		size += h.Size()
 	}
 	return int32(min(size, maxWeight))
 }
@@ -64,16 +59,13 @@ func (c *cell) evict(now sharding.Instant) eviction {
 		c.mu.Unlock()
 		return inUse
 	}
-	k, _ := c.behavior.(*keeping)
+	h := c.host()
 	if int64(now) >= c.shard.until() {
 		c.mu.Unlock()
 		return pinned
 	}
-	loaded := k != nil && k.keeper != nil
-	if loaded {
-		k.keeper = nil // a pending timer keeps k reachable
-	}
-	if c.state == queued || k != nil && k.waits() {
+	loaded := h != nil && h.DropState() // a pending timer keeps the host reachable
+	if c.state == queued || h != nil && h.Busy() {
 		defer c.mu.Unlock()
 		switch {
 		case !loaded && c.state == queued:
@@ -110,13 +102,12 @@ const (
 )
 
 // beginLoad waits until the entity may be read from the store. The worker calls loaded once it has been read, and
-// endTurn when it has handled its message.
-func (k *keeping) beginLoad() (loaded func()) {
-	c, rt := k.cell, k.cell.shard.rt
+// release, unless it is nil, when it has handled its message.
+func (c *cell) beginLoad() (loaded, release func()) {
+	rt := c.shard.rt
 	if rt.cfg.Cache == nil {
-		return func() {}
+		return func() {}, nil
 	}
-	k.endTurn()
 	l := &rt.loads
 	unit := max(rt.cfg.Cache.limit.Load()/loadPart/loadUnits, 1)
 	turn := min(int64(l.expected.Load())/unit, loadUnits/2)
@@ -126,14 +117,14 @@ func (k *keeping) beginLoad() (loaded func()) {
 	}
 	endRead := func() {}
 	if turn+read > 0 && l.units.Acquire(c.shard.ctx, turn+read) == nil { // otherwise the load fails too
-		endRead, k.units = l.hold(read), l.hold(turn)
+		endRead, release = l.hold(read), l.hold(turn)
 	}
 	return func() {
 		was := l.expected.Load()
 		l.expected.Store(max(c.estimate(), was-was/8))
 		c.weigh()
 		endRead()
-	}
+	}, release
 }
 
 // hold returns the function that releases acquired units. They are released after loadTimeout at the latest.
@@ -146,12 +137,5 @@ func (l *loads) hold(n int64) (release func()) {
 	return func() {
 		timer.Stop()
 		once()
-	}
-}
-
-func (k *keeping) endTurn() {
-	if k.units != nil {
-		k.units()
-		k.units = nil
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -200,12 +201,12 @@ func (c *cell) isAwaited() bool {
 // stop has the workers stop the departing entities, and then waits until their records are committed and their tells
 // have left.
 func (a *attempt) stop() error {
-	var durable []*keeping
+	var durable []*durablehost.Host
 	for cells := a.departingCells(); len(cells) > 0; {
 		cells = slices.DeleteFunc(cells, func(c *cell) bool {
-			k, done := c.stopForSplit()
-			if k != nil {
-				durable = append(durable, k)
+			h, done := c.stopForSplit()
+			if h != nil {
+				durable = append(durable, h)
 			}
 			return done
 		})
@@ -218,7 +219,7 @@ func (a *attempt) stop() error {
 		return nil
 	}
 	err := f.Wait(a.ctx, f.Latest())
-	for err == nil && slices.ContainsFunc(durable, (*keeping).holdsOutput) {
+	for err == nil && slices.ContainsFunc(durable, (*durablehost.Host).HoldsOutput) {
 		err = sleep(a.ctx, freezePoll)
 	}
 	return err
@@ -232,8 +233,8 @@ func (a *attempt) limitFreeze() {
 	}
 }
 
-// stopForSplit has a worker stop the entity, unless that is done. k is the entity if it is durable.
-func (c *cell) stopForSplit() (k *keeping, done bool) {
+// stopForSplit has a worker stop the entity, unless that is done. h is the entity if it is durable.
+func (c *cell) stopForSplit() (h *durablehost.Host, done bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.state == dead || c.handling() {
@@ -242,46 +243,29 @@ func (c *cell) stopForSplit() (k *keeping, done bool) {
 	if c.behavior == nil {
 		return nil, true
 	}
-	k, _ = c.behavior.(*keeping)
+	h = c.host()
 	if c.retire = true; c.state == queued {
 		c.promote(admission.Urgent)
 	} else {
 		c.enqueueAs(admission.Urgent)
 		c.shard.rt.group.Submit(c)
 	}
-	return k, false
-}
-
-func (k *keeping) holdsOutput() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.held) > 0 || k.releasing
+	return h, false
 }
 
 // depart ends what a stopped entity has started, as the end of its shard would. Only its worker calls it.
-func (k *keeping) depart() {
-	k.again(never)
-	var cancel []uint64
-	k.mu.Lock()
-	for number := range k.started { // unordered: each is cancelled
-		if f := k.flights[number]; f == nil || f.ended == nil { // one that is handed over goes on
-			cancel = append(cancel, number)
-		}
-	}
-	k.mu.Unlock()
-	for _, number := range cancel {
-		k.CancelAttempt(number)
-	}
-	s := k.cell.shard
+func (c *cell) depart(h *durablehost.Host) {
+	h.CancelWork()
+	s := c.shard
 	s.mu.Lock()
 	a := s.attempt.Load()
 	frozen := a != nil && a.freeze.Load() != thawed
 	if frozen {
-		a.stoppedIDs = append(a.stoppedIDs, k.cell.id)
+		a.stoppedIDs = append(a.stoppedIDs, c.id)
 	}
 	s.mu.Unlock()
 	if !frozen {
-		s.wake(k.cell.id, 0)
+		s.wake(c.id, 0)
 	}
 }
 
@@ -353,7 +337,7 @@ func (s *shard) removeDeparting() (messages []*protocol.Deliver) {
 func (s *shard) forgetDeparted() {
 	s.rt.meter.forget(s.id)
 	if s.storage != nil {
-		s.rt.stuck.dropDeparted(s)
+		s.hosts.DropDeparted(s.serves)
 		s.storage.Subscribers.EndDeparted(s.serves)
 	}
 }

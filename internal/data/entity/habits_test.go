@@ -111,7 +111,7 @@ func TestAnAlarmComesAgain(t *testing.T) {
 		try := durable.Command[total, durable.None, int]{Name: "try"}
 		d := &disk{Memory: journal.NewMemory()}
 		s := newShop(t, d, Habits{IdleAfter: time.Second})
-		s.cfg.Kind = durable.New("total", durable.Options[total]{},
+		s.setKind(durable.New("total", durable.Options[total]{},
 			durable.On(inTime, func(_ *total, t *durable.Turn, at time.Time) (durable.None, error) {
 				try.At(t, at, durable.None{})
 				return durable.None{}, nil
@@ -126,7 +126,7 @@ func TestAnAlarmComesAgain(t *testing.T) {
 				s.N++
 				return s.N, nil
 			}),
-		)
+		))
 		s.want(s.ask("a", "later", in(time.Minute), 0), protocol.StatusOK, "{}")
 		s.pass(time.Hour)
 		assert.EqualValues(t, 9, tries.Load())

@@ -60,7 +60,7 @@ func handoverTest(t *testing.T, test func(t *testing.T, first *shop, a *slowEffe
 		system := &currentOwner{shop: first}
 		system.owner.Store(first)
 		synctest.Wait()
-		first.cfg.System = system
+		first.setSystem(system)
 		test(t, first, a, func() *shop {
 			s, began := system.owner.Load(), time.Now()
 			s.Stop(0, s.epoch)
@@ -126,7 +126,7 @@ func TestEffectRunsAgainIfItsFormerOwnerDies(t *testing.T) {
 func TestEffectWithoutALeaseStartsOnTheNextOwner(t *testing.T) {
 	for attempts, prepare := range map[int32]func(*shop){
 		1: func(s *shop) { s.StopEffects() },
-		2: func(s *shop) { s.cfg.Version = func() uint8 { return versionOfHandover - 1 } },
+		2: func(s *shop) { s.setVersion(func() uint8 { return protocol.VersionOfHealth - 1 }) },
 	} {
 		handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
 			prepare(first)
@@ -150,7 +150,7 @@ func TestCancelEndsTheRunningAttempt(t *testing.T) {
 				s = move()
 			}
 			s.is(s.ask("e", "do", `{"reply":0,"cancel":["pay"]}`, 0), "0")
-			s.pass(renewEvery + time.Second)
+			s.pass(keeper.HandoverLease/4 + time.Second)
 			assert.Zero(t, first.StopEffects())
 			s.pass(2 * effectTime)
 			assert.Equal(t, []string{"do", "do", "got"}, a.taken())
@@ -163,7 +163,7 @@ func TestCancelEndsTheRunningAttempt(t *testing.T) {
 func TestEffectOptionsNeedTheirClusterVersion(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
 		synctest.Wait()
-		s.cfg.Version = func() uint8 { return versionOfHandover - 1 }
+		s.setVersion(func() uint8 { return protocol.VersionOfHealth - 1 })
 		var optioned, plain chan protocol.Reply
 		a.during(s, func() { optioned, plain = s.ask("e", "do", effectWithID, 0), s.ask("e", "plus", 1, 0) })
 		s.want(optioned, protocol.StatusFailed, "cluster version 8")

@@ -6,37 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
-
-// wants gives the entity's times for the index, from the results of Due.
-func (k *keeping) wants(at time.Time, open bool) (i shardlog.Timers) {
-	switch {
-	case open:
-		i.Due = shardlog.AtOnce
-	case !at.IsZero():
-		i.Due = at.UnixNano()
-	}
-	if e, ok := k.keeper.(keeper.Keeper); ok {
-		i.Expires = e.Expires()
-	}
-	return i
-}
-
-// repairIndex replaces the row that has woken the entity, if it is out of date. An entity that cannot be read keeps
-// its rows, for a release that can.
-func (k *keeping) repairIndex(x *call, at int64) error {
-	if at == 0 || k.indexed.Has(at) || k.unreadable(x) != nil {
-		return nil
-	}
-	log, err := k.storage.Open(x)
-	if err != nil {
-		return err
-	}
-	return k.append(log, k.indexed.Replace(k.cell.id, shardlog.Timers{Due: at}))
-}
 
 // leaves says that the shard is about to leave this node, or has left it.
 func (s *shard) leaves() bool {
@@ -102,4 +75,19 @@ func (r *Runtime) openShardsWithTimers() {
 			r.remember(came)
 		}
 	}()
+}
+
+// resetTimers sets the timers of all shards again, if the machine's clock was set since the last Sweep.
+func (r *Runtime) resetTimers() {
+	if !r.cfg.Kind.Keeps() {
+		return
+	}
+	offset := r.cfg.Wall().Sub(r.began.Round(0)) - time.Since(r.began)
+	if change := offset - r.offset; change.Abs() < durablehost.ClockTolerance {
+		return
+	}
+	r.offset = offset
+	for _, s := range r.shards.all() {
+		s.storage.ResetTimer()
+	}
 }

@@ -3,14 +3,12 @@ package entity
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -21,11 +19,10 @@ import (
 // stalled, and further reads skip its mailbox, so that they do not fill it.
 
 const (
-	logReadDelay    = 500 * time.Millisecond // in the mailbox
-	logStallExpiry  = 10 * time.Second       // after which a read tries the mailbox again
-	logReadTimeout  = 10 * time.Second
-	logReadAttempts = 3 // a trim or a deletion may overtake a read
-	logReadsAtOnce  = 4 // of a shard, since each holds a page in memory
+	logReadDelay   = 500 * time.Millisecond // in the mailbox
+	logStallExpiry = 10 * time.Second       // after which a read tries the mailbox again
+	logReadTimeout = 10 * time.Second
+	logReadsAtOnce = 4 // of a shard, since each holds a page in memory
 )
 
 // logReads are the reads of logs in one shard. Lock order: shard.mu, then mu.
@@ -126,7 +123,7 @@ func (s *shard) readStoredLog(id string, payload []byte) protocol.Reply {
 		return protocol.Reply{Payload: page}
 	}
 	r := protocol.Reply{Status: protocol.StatusFailed, Payload: []byte(err.Error())}
-	if _, passing := errors.AsType[refusal](err); passing {
+	if durablehost.IsNotStarted(err) {
 		r.Status = protocol.StatusUnavailable
 	} else if refused, ok := errors.AsType[*sharding.EntityError](err); ok && refused.Code != "" {
 		r.Payload = protocol.AppendCode(r.Payload, refused.Code)
@@ -136,77 +133,14 @@ func (s *shard) readStoredLog(id string, payload []byte) protocol.Reply {
 
 // readCommittedPage returns once all that the page shows is committed. The region checks the lease again for the reply.
 func (s *shard) readCommittedPage(ctx context.Context, id string, payload []byte) (page []byte, err error) {
-	f := s.storage
 	select {
 	case s.logReads.slots <- struct{}{}:
 		defer func() { <-s.logReads.slots }()
 	case <-ctx.Done():
-		return nil, refusal{ctx.Err()}
+		return nil, durablehost.NotStarted(ctx.Err())
 	}
 	if !s.awaitCover(ctx) {
-		return nil, refusal{ErrNotHere}
+		return nil, durablehost.NotStarted(ErrNotHere)
 	}
-	unavailable := f.With(ctx, func(h *shardlog.Handle) error {
-		if err := f.CheckServing(ctx, h.Journal()); err != nil {
-			return err
-		}
-		page, err = s.readPage(ctx, h.Journal(), id, payload)
-		return nil
-	})
-	if unavailable != nil {
-		return nil, refusal{unavailable}
-	}
-	return page, err
-}
-
-func (s *shard) readPage(ctx context.Context, log journal.Log, id string, payload []byte) (page []byte, err error) {
-	f := s.storage
-	var seen journal.Position
-	for range logReadAttempts {
-		host := &storedHost{ctx: ctx, shard: s, log: log, id: id, after: f.Latest()}
-		page, err = s.rt.cfg.Kind.NewKeeper().(keeper.LogReader).ReadLog(host, s.rt.cfg.Wall(), payload)
-		var late error
-		if seen, late = f.LatestVisible(ctx); late != nil {
-			return nil, refusal{late}
-		}
-		if _, refused := errors.AsType[*sharding.EntityError](err); err == nil || refused || seen == host.after {
-			break
-		}
-	}
-	if lost := f.Wait(ctx, seen); lost != nil {
-		return nil, refusal{lost}
-	}
-	if s.killed.Load() || !s.serves(id) { // its rows may have been dropped meanwhile
-		return nil, refusal{ErrNotHere}
-	}
-	return page, err
-}
-
-// storedHost is the keeper.Host of one read from the store.
-type storedHost struct {
-	ctx   context.Context
-	shard *shard
-	log   journal.Log
-	id    string
-	after journal.Position // the shard's latest record when the read began
-}
-
-func (h *storedHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
-	return ownRows(h.log.Rows(h.ctx, h.after, h.id, from, limit))
-}
-
-func (h *storedHost) Row(key []byte) ([]byte, error) {
-	rows, err := h.Rows(key, 1)
-	return keeper.ValueOf(key, rows), err
-}
-
-func (h *storedHost) Batches() bool { return true } // logs need a later cluster version
-func (h *storedHost) Run() uint64   { return h.shard.storage.RunID() }
-func (h *storedHost) Slow() bool    { return false }
-
-func (h *storedHost) Panicked(value any, stack []byte) {
-	cfg := &h.shard.rt.cfg
-	cfg.Panicked()
-	cfg.Logger.Error("an entity panicked", "type", cfg.Type, "shard", h.shard.id, "entity", h.id,
-		"panic", fmt.Sprint(value), "stack", string(stack))
+	return s.hosts.ReadLog(ctx, id, payload, s.serves)
 }

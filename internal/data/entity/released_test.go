@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // notedEffects is an adder that notes the key and the number of each attempt.
@@ -54,9 +55,9 @@ func TestReleasedOutboxRows(t *testing.T) {
 // Before cluster version 8, an outbox row has only the fields of release 0866833, and no attempt is relayed.
 func TestOutboxFieldsWaitForTheirClusterVersion(t *testing.T) {
 	const lastReleasedField = 10
-	for version, want := range map[uint8][]int{versionOfHandover - 1: nil, versionOfHandover: {11, 11, 12, 13}} {
+	for version, want := range map[uint8][]int{protocol.VersionOfHealth - 1: nil, protocol.VersionOfHealth: {11, 11, 12, 13}} {
 		handoverTest(t, func(t *testing.T, first *shop, _ *slowEffects, _ func() *shop) {
-			first.cfg.Version = func() uint8 { return version }
+			first.setVersion(func() uint8 { return version })
 			first.startEffect("unreachable")
 			first.pass(effectTime) // its second attempt is running
 			<-first.ask("e", "do", effectWithID, 0)

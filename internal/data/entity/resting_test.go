@@ -112,7 +112,7 @@ func TestWhatAnEntityHasStartedKeepsItInMemory(t *testing.T) {
 		s := newShop(t, nil, Habits{IdleAfter: time.Second, MaxLive: 1, ShardIdleAfter: time.Second})
 		var asked atomic.Int32
 		answer := make(chan struct{})
-		s.cfg.System = outside{s, func() { asked.Add(1); <-answer }}
+		s.setSystem(outside{s, func() { asked.Add(1); <-answer }})
 		s.want(s.ask("a", "forward", `"c"`, 0), protocol.StatusOK, "{}")
 		s.pass(time.Minute)
 		assert.Equal(t, []string{"a"}, s.EntityIDs(0))

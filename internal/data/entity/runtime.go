@@ -28,6 +28,7 @@ import (
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/internal/data/workerpool"
@@ -111,7 +112,7 @@ type Habits struct {
 
 // Why a message is Unbegun.
 const (
-	WhyTaken = "the shard was taken from its node"
+	WhyTaken = durablehost.ShardTaken
 	WhyFull  = "mailbox_full" // the node's buffers are full, or the entity's share of them
 )
 
@@ -129,13 +130,11 @@ type Runtime struct {
 	quiet    quiet
 	meter    *meter // nil only in the benchmark of its cost
 	activity activity
-	effects  effects
-	flights  flights
+	hosts    *durablehost.Type
 	group    *workerpool.Group[*cell]
 	logs     *shardlog.Config
 	refusals refusals
 	outliers outliers
-	stuck    stuck
 	loads    loads
 	splits   splits
 	warned   logging.Limiter // of what entities do by themselves and fail with
@@ -169,6 +168,7 @@ func New(cfg Config) *Runtime {
 	r.meter = &meter{reported: cfg.Now(), averages: loadmeter.Averages{}}
 	r.group = r.newGroup()
 	r.logs = r.logConfig()
+	r.hosts = durablehost.NewType(r.hostConfig())
 	r.warnOfKind()
 	return r
 }
@@ -189,6 +189,7 @@ type shard struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	storage  *shardlog.Log           // nil: the entities keep no state
+	hosts    *durablehost.Shard      // likewise
 	attempt  atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
 	logReads logReads
 	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
@@ -239,6 +240,9 @@ func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 			store = journal.NewMemory()
 		}
 		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, logOwner{s})
+		s.hosts = &durablehost.Shard{
+			Type: r.hosts, ID: id, Log: s.storage, Status: logOwner{s}, Context: s.ctx, Calls: s.calls,
+		}
 	}
 	return s
 }
@@ -448,7 +452,7 @@ func sortedKeys(m map[string]*cell) []string {
 
 // Close kills every shard, without Stopped.
 func (r *Runtime) Close() {
-	defer r.flights.cancel()
+	defer r.hosts.Close()
 	for _, s := range r.shards.all() {
 		r.Kill(s.id, s.epoch)
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestSaturationNeedsItsClusterVersion(t *testing.T) {
 	m, version := newMetered(), uint8(protocol.VersionOfSaturation-1)
-	m.cfg.Version = func() uint8 { return version }
+	m.setVersion(func() uint8 { return version })
 	m.after(time.Second)
 	assert.Empty(t, m.cfg.Pool.TakeSaturation())
 	version++

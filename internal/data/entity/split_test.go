@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -35,7 +36,8 @@ type splitter struct {
 
 func newSplitter(t *testing.T, kind sharding.Kind, store journal.Store) *splitter {
 	s := &splitter{shop: newShopOf(t, kind, store, 1), childEpoch: 1, steps: make(chan protocol.SplitStep, 1000)}
-	s.cfg.Advance, s.cfg.System = func(step protocol.SplitStep) { s.steps <- step }, s
+	s.cfg.Advance = func(step protocol.SplitStep) { s.steps <- step }
+	s.setSystem(s)
 	s.SetLayout(aliased)
 	t.Cleanup(func() { s.Close(); <-time.After(time.Minute) })
 	return s
@@ -73,7 +75,7 @@ func (s *splitter) ask(id, command string, m any) chan protocol.Reply {
 }
 
 func (s *splitter) AskEntity(ctx context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
-	return (<-s.send(id, payload, Waiting(ctx))).Payload, nil
+	return (<-s.send(id, payload, durablehost.Waiting(ctx))).Payload, nil
 }
 
 func (s *splitter) grantChild() {

@@ -1,10 +1,10 @@
 package entity
 
 import (
-	"errors"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -170,7 +170,7 @@ func (c *cell) returnBacklog() {
 // later messages were handled in the same call of a service, because they would overtake it.
 func (c *cell) returnRefused(x *call, err error) bool {
 	s := c.shard
-	if _, unbegun := errors.AsType[refusal](err); !unbegun || x.inherited() || s.phase.Load() != returning {
+	if !durablehost.IsNotStarted(err) || x.inherited() || s.phase.Load() != returning {
 		return false
 	}
 	s.mu.Lock()

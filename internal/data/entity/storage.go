@@ -89,7 +89,7 @@ func (s logOwner) PassivateAll(ctx context.Context) error {
 
 // closeLog closes the log of a shard that has ended.
 func (s *shard) closeLog() {
-	s.rt.stuck.drop(s)
+	s.hosts.DropStuck()
 	s.storage.Close()
 }
 

@@ -1,0 +1,209 @@
+package durablehost
+
+import (
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// keeperHost is what an entity's code sees of its Host: its rows, and the settings of its type.
+type keeperHost struct{ host *Host }
+
+var _ interface {
+	keeper.ServiceHost
+	keeper.LogHost
+	keeper.DataHost
+	keeper.EffectHost
+} = keeperHost{}
+
+// Rows waits for all of the entity's records, including those of an earlier Host.
+func (k keeperHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
+	h := k.host
+	s, id := h.shard, h.mailbox.ID()
+	log, err := s.Log.Open(s.Context)
+	if err == nil {
+		err = s.Log.CheckServing(s.Context, log)
+	}
+	if err != nil {
+		return nil, NotStarted(err)
+	}
+	return entityRows(log.Rows(s.Context, max(h.last, s.Log.Uncommitted(id)), id, from, limit))
+}
+
+// CommittedRows does not wait. What was written before load is visible, because load has waited.
+func (k keeperHost) CommittedRows(from []byte, limit int) ([]sharding.Row, error) {
+	h, ctx := k.host, k.host.shard.Context
+	log, err := h.shard.Log.Open(ctx)
+	if err != nil {
+		return nil, NotStarted(err)
+	}
+	return entityRows(log.Rows(ctx, 0, h.mailbox.ID(), from, limit))
+}
+
+// Row waits only for the latest write of its key. If it waited for all of the entity's records, a busy entity could
+// handle just one request with a key per commit. What was written before load is visible, because load has waited.
+func (k keeperHost) Row(key []byte) ([]byte, error) {
+	h, ctx := k.host, k.host.shard.Context
+	log, err := h.shard.Log.Open(ctx)
+	if err != nil {
+		return nil, NotStarted(err)
+	}
+	var after journal.Position
+	hash := maphash.Bytes(seed, key)
+	for _, r := range h.recent {
+		if r.hash == hash {
+			after = r.at
+		}
+	}
+	read := log.Rows
+	if lagging, ok := log.(journal.Lagging); ok {
+		read = lagging.AppliedRows
+	}
+	rows, err := entityRows(read(ctx, after, h.mailbox.ID(), key, 1))
+	return keeper.ValueOf(key, rows), err
+}
+
+func (k keeperHost) Run() uint64                 { return k.host.shard.Log.RunID() }
+func (k keeperHost) History() time.Duration      { return k.host.shard.Type.History }
+func (k keeperHost) Batches() bool               { return k.host.shard.Type.isActive(protocol.VersionOfDelivery) }
+func (k keeperHost) DataActive() bool            { return k.host.shard.Type.isActive(protocol.VersionOfData) }
+func (k keeperHost) EffectOptions() bool         { return k.host.shard.Type.isActive(versionOfHandover) }
+func (k keeperHost) CancelAttempt(number uint64) { k.host.outbox.cancel(number) }
+
+func (k keeperHost) Slow() bool {
+	return time.Since(k.host.shard.Type.began)-k.host.clock.at > slowBatch
+}
+
+func (k keeperHost) DiskFull() bool {
+	why := k.host.shard.Log.Store().Refuses()
+	return why != nil && strings.Contains(why.Error(), journal.DiskFull)
+}
+
+func (k keeperHost) Panicked(value any, stack []byte) {
+	const what = "an entity panicked"
+	t, text := k.host.shard.Type, fmt.Sprint(value)
+	t.Panicked()
+	ok, hidden := t.Warnings.Pass(what + "|" + text[:min(len(text), 32)])
+	if ok {
+		k.host.logger().Error(what, "panic", text, "stack", string(stack), "repeated", hidden)
+	}
+}
+
+func entityRows(stored []journal.Row, err error) ([]sharding.Row, error) {
+	if errors.Is(err, journal.ErrDamaged) {
+		return nil, err // a retry cannot help
+	}
+	if err != nil {
+		return nil, NotStarted(err)
+	}
+	rows := make([]sharding.Row, len(stored))
+	for i, r := range stored {
+		rows[i] = sharding.Row{Key: r.Key, Value: r.Value}
+	}
+	return rows, nil
+}
+
+// recentRow is a row that Row may be asked for, and that the store may not show yet.
+type recentRow struct {
+	hash uint64 // of its key
+	at   journal.Position
+}
+
+type recentRows []recentRow
+
+var seed = maphash.MakeSeed()
+
+// add records the rows of the record at a position, and drops those that the store shows by now.
+func (r *recentRows) add(log journal.Log, rows []sharding.Row, at journal.Position) {
+	if len(*r) > 0 {
+		visible := log.Durable
+		if lagging, ok := log.(journal.Lagging); ok {
+			visible = lagging.Applied
+		}
+		upTo := visible()
+		if i := slices.IndexFunc(*r, func(row recentRow) bool { return row.at > upTo }); i >= 0 {
+			*r = (*r)[i:]
+		} else {
+			*r = nil
+		}
+	}
+	for _, row := range rows {
+		if row.Value != nil && keeper.OnDemand(row.Key) {
+			*r = append(*r, recentRow{maphash.Bytes(seed, row.Key), at})
+		}
+	}
+}
+
+// appendHistoryFirst appends the rows of an outcome that is too large for one record because of its saved states. Those
+// go ahead, with the new rows of the index, which make them expire even if the last record is lost.
+func (h *Host) appendHistoryFirst(log, last journal.Log, rows []journal.Row) error {
+	var ahead, rest []journal.Row
+	for _, r := range rows {
+		if r.Entity == "" && r.Value != nil || r.Entity != "" && keeper.IsHistory(r.Key) {
+			ahead = append(ahead, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	if _, err := journal.CheckRows(rest); err != nil {
+		return err
+	}
+	for len(ahead) > 0 {
+		n := len(ahead)
+		for _, err := journal.CheckRows(ahead); err != nil && n > 1; _, err = journal.CheckRows(ahead[:n]) {
+			n--
+		}
+		if err := h.append(log, ahead[:n:n]); err != nil {
+			return err
+		}
+		ahead = ahead[n:]
+	}
+	return h.append(last, rest)
+}
+
+// foreignKeeper adapts a sharding.Keeper from outside package durable.
+type foreignKeeper struct {
+	sharding.Keeper
+	host *Host
+}
+
+func adapt(k sharding.Keeper, h *Host) keeper.Keeper {
+	if durable, ok := k.(keeper.Keeper); ok {
+		return durable
+	}
+	return foreignKeeper{k, h}
+}
+
+// Load fails if the rows cannot be decoded, so that they stay as they are for a program that can.
+func (f foreignKeeper) Load(ctx sharding.Context, host keeper.Host) error {
+	rows, err := host.Rows(nil, 0)
+	if err != nil {
+		return err
+	}
+	err = f.Restore(ctx, rows, host.Rows)
+	if unread, ok := errors.AsType[notStartedError](err); ok {
+		return unread
+	}
+	return unreadable(ctx, err)
+}
+
+func (f foreignKeeper) AlarmDue(time.Time) bool { return f.host.overdue() }
+func (f foreignKeeper) Size() int               { return sizeOf(f.Keeper) }
+func (foreignKeeper) Unreadable() error         { return nil }
+func (foreignKeeper) Expires() int64            { return 0 }
+func (foreignKeeper) Stuck() int                { return 0 }
+
+func unreadable(ctx sharding.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the state of %s/%s exists but cannot be read: %w", ctx.Type(), ctx.ID(), err)
+}

@@ -1,0 +1,90 @@
+package durablehost
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The entity of a service blocks its worker while the service is called, and the pool starts another worker. The
+// requests behind the current one are sent along, but stay in the mailbox until the service has answered them. So a
+// shard that is killed meanwhile reports them as not started.
+
+// ShardTaken is the reason given for the calls of a shard that leaves. It does not name the service, which may be
+// healthy.
+const ShardTaken = "the shard was taken from its node"
+
+var errShardTaken = errors.New(ShardTaken)
+
+func (k keeperHost) Service() contract.Service {
+	if k.host.shard.Type.Service == nil {
+		return nil
+	}
+	return entityService{k.host.shard, k.host}
+}
+
+func (k keeperHost) MaxTurns() int {
+	granted, _ := k.host.mailbox.Grant()
+	return min(granted, cmp.Or(int(k.host.maxTurns), contract.MaxEntityTurns))
+}
+
+// entityService is the service of a type, as one entity calls it.
+type entityService struct {
+	shard *Shard
+	host  *Host // only for Turns, which its worker calls
+}
+
+func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contract.Result, err error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	t := s.shard.Type
+	_, e.Background = s.host.mailbox.Grant()
+	place, began := t.Workers.BeginCall(len(e.Turns)), t.Now()
+	if m, ok := ctx.(Message); ok {
+		if left, limited := m.TimeLeft(began); limited {
+			e.StartBy = time.Now().Add(left)
+		}
+	}
+	defer func() {
+		turns := t.Workers.EndCall(place, began, len(e.Turns), r != nil)
+		s.host.maxTurns = uint8(min(turns, contract.MaxEntityTurns))
+	}()
+	r, err = t.Service.Turns(s.shard.Calls, e)
+	return r, s.explain(err)
+}
+
+func (s entityService) Describe(context.Context) (*contract.Description, error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	d, err := s.shard.Type.Service.Describe(s.shard.Calls)
+	return d, s.explain(err)
+}
+
+func (s entityService) Effect(ctx context.Context, id, name string, message json.RawMessage, key string) (
+	contract.Answer, error,
+) {
+	return s.shard.Type.Service.Effect(ctx, id, name, message, key)
+}
+
+func (s entityService) usable() error {
+	if !s.shard.Type.isActive(protocol.VersionOfServices) {
+		return fmt.Errorf("a service needs cluster version %d, which is not active here: see drover cluster upgrade",
+			protocol.VersionOfServices)
+	}
+	return s.explain(s.shard.Calls.Err())
+}
+
+func (s entityService) explain(err error) error {
+	if err != nil && s.shard.Calls.Err() != nil {
+		return errShardTaken
+	}
+	return err
+}
