@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -46,7 +47,7 @@ func (s queueSample) keepsUp() bool {
 }
 
 // awaitBacklogs returns once no departing entity has a backlog of tells, or the attempt has ended.
-func (a *attempt) awaitBacklogs() error {
+func (a *departure) awaitBacklogs(ctx context.Context) error {
 	for {
 		var behind []queueSample
 		for _, c := range a.departingCells() {
@@ -55,7 +56,7 @@ func (a *attempt) awaitBacklogs() error {
 			}
 		}
 		for until := time.Now().Add(backlogWindow); len(behind) > 0 && time.Now().Before(until); {
-			if err := sleep(a.ctx, backlogPoll); err != nil {
+			if err := sleep(ctx, backlogPoll); err != nil {
 				return err
 			}
 			behind = slices.DeleteFunc(behind, queueSample.keepsUp)
@@ -70,7 +71,7 @@ func (a *attempt) awaitBacklogs() error {
 }
 
 // retriesAfterBurst reports whether a pause should end, because tells have piled up since awaitBacklogs.
-func (a *attempt) retriesAfterBurst(cells []*cell) bool {
+func (a *departure) retriesAfterBurst(cells []*cell) bool {
 	if a.bursts == maxBursts || !slices.ContainsFunc(cells, (*cell).hasBurst) {
 		return false
 	}
@@ -80,14 +81,14 @@ func (a *attempt) retriesAfterBurst(cells []*cell) bool {
 
 func (c *cell) hasBurst() bool { return c.sampleQueue().queued > burstSize }
 
-func (a *attempt) reportBacklog(c *cell) {
+func (a *departure) reportBacklog(c *cell) {
 	queued := c.sampleQueue().queued
 	a.reportDelay(c, fmt.Sprintf("entity %.100q has a backlog of %d messages", c.id, queued),
 		"a backlog of tells delays a split", "messages", queued)
 }
 
 // reportDelay tells the leader why an entity delays the split, and logs a warning.
-func (a *attempt) reportDelay(c *cell, why, warning string, attrs ...any) {
+func (a *departure) reportDelay(c *cell, why, warning string, attrs ...any) {
 	a.rt.cfg.Advance(protocol.SplitStep{Child: a.child.ID, Epoch: a.epoch, To: protocol.SplitFilling, Why: why})
 	if ok, hidden := a.rt.warned.Pass(warning); ok {
 		c.logger().Warn(warning, append(attrs, "repeated", hidden)...)

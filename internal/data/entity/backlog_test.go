@@ -9,13 +9,14 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// newNapper returns a splitter whose entities take 25 ms for each nap.
-func newNapper(t *testing.T, ids ...string) *splitter {
+// newNapper returns a splitShop whose entities take 25 ms for each nap.
+func newNapper(t *testing.T, ids ...string) *splitShop {
 	s := newSplitter(t, sleepy, journal.NewMemory())
 	for _, id := range ids {
 		s.want(s.ask(id, "plus", 25), protocol.StatusOK, "25")
@@ -24,7 +25,7 @@ func newNapper(t *testing.T, ids ...string) *splitter {
 	return s
 }
 
-func (s *splitter) tellNaps(id string, n int) {
+func (s *splitShop) tellNaps(id string, n int) {
 	s.region.Lock()
 	defer s.region.Unlock()
 	for range n {
@@ -52,8 +53,8 @@ func TestSplitWaitsForABacklogOfTells(t *testing.T) {
 				if step.To != protocol.SplitFilling {
 					return
 				}
-				<-time.After(splitTick)
-				assert.Empty(t, s.cfg.Pool.bulk, "other splits may copy meanwhile")
+				<-time.After(splitter.Tick)
+				assert.Empty(t, s.cfg.Pool.scans, "other splits may copy meanwhile")
 				s.await(protocol.SplitSwitched)
 				assert.InDelta(t, 29, time.Since(began).Seconds(), 2)
 			})

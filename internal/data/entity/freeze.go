@@ -1,14 +1,19 @@
 package entity
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/data/splitter"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -25,16 +30,35 @@ const (
 
 const (
 	freezePoll = time.Millisecond
-	// maxStop is how long the departing entities may take to stop and to commit their last records.
-	maxStop = 10 * time.Second
+	// logAfter is the duration from which a split is logged.
+	logAfter = 10 * time.Second
 	// cellsTogether bounds the work that is done under a shard's lock, and in one go.
 	cellsTogether = 1024
 	// activeFor is how long an entity that was used is expected to be used again before the freeze.
 	activeFor = 100 * time.Millisecond
 )
 
-// findDeparting fills shard.departing. The value of a cell is true while it may run despite a pause.
-func (s *shard) findDeparting(a *attempt) {
+// departure is the entities that leave a parent in one attempt at a split. It implements splitter.Entities.
+type departure struct {
+	rt         *Runtime
+	attempt    *splitter.Attempt
+	child      split.Child
+	epoch      sharding.Epoch // of the child
+	parent     *shard         // the generation that the attempt began with
+	freeze     atomic.Uint32  // its level
+	backlogged atomic.Bool    // it has had to wait for a backlog; see backlog.go
+	bursts     int            // pauses that a burst has ended; only the current pause uses it
+	frozenAt   sharding.Instant
+	beganAt    sharding.Instant
+	stoppedIDs []string // the entities that Stop has taken out of memory; parent.mu guards it
+}
+
+func (a *departure) Present() bool { return a.rt.find(a.parent.id, a.parent.epoch) != nil }
+func (a *departure) Waiting() bool { return a.freeze.Load() != thawed || a.backlogged.Load() }
+
+// Track fills shard.departing. The value of a cell is true while it may run despite a pause.
+func (a *departure) Track() {
+	s := a.parent
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
@@ -62,7 +86,7 @@ func (s *shard) noteDeparting(c *cell) {
 }
 
 // departingCells returns the departing cells of the parent. It ends their passes.
-func (a *attempt) departingCells() []*cell {
+func (a *departure) departingCells() []*cell {
 	s := a.parent
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,8 +99,8 @@ func (a *attempt) departingCells() []*cell {
 	return cells
 }
 
-// passivateIdle takes durable departing entities out of memory before the freeze, so that it has few to stop.
-func (a *attempt) passivateIdle() error {
+// Passivate takes durable departing entities out of memory before the freeze, so that it has few to stop.
+func (a *departure) Passivate(ctx context.Context) error {
 	for range 3 {
 		cells := a.departingCells()
 		if len(cells) <= cellsTogether {
@@ -89,7 +113,7 @@ func (a *attempt) passivateIdle() error {
 					c.evict(now)
 				}
 			}
-			if err := sleep(a.ctx, freezePoll); err != nil {
+			if err := sleep(ctx, freezePoll); err != nil {
 				return err
 			}
 		}
@@ -114,24 +138,24 @@ func (c *cell) frozenLocked() uint32 {
 	return thawed
 }
 
-// pause reports whether a moment has come at which no departing entity handles a message. It first waits for their
+// Pause reports whether a moment has come at which no departing entity handles a message. It first waits for their
 // backlogs, and for backups that read them from the parent.
-func (a *attempt) pause(patience time.Duration) bool {
-	if a.awaitBacklogs() != nil {
+func (a *departure) Pause(ctx context.Context, timeout time.Duration, steps sync.Locker) bool {
+	if a.awaitBacklogs(ctx) != nil {
 		return false
 	}
-	for !a.beginFreeze() {
-		if sleep(a.ctx, splitTick/5) != nil {
+	for !a.beginFreeze(ctx, steps) {
+		if sleep(ctx, splitter.Tick/5) != nil {
 			return false
 		}
 	}
-	for until := time.Now().Add(patience); time.Now().Before(until); {
+	for until := time.Now().Add(timeout); time.Now().Before(until); {
 		cells := a.departingCells()
 		if !slices.ContainsFunc(cells, (*cell).isHandling) {
 			return !a.retriesAfterBurst(cells)
 		}
 		a.passAwaited(cells)
-		if sleep(a.ctx, freezePoll) != nil {
+		if sleep(ctx, freezePoll) != nil {
 			return false
 		}
 	}
@@ -142,17 +166,17 @@ func (a *attempt) pause(patience time.Duration) bool {
 		a.reportBacklog(cells[i])
 	default:
 		a.reportDelay(cells[i], fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id),
-			"a slow handler delays a split", "waited", patience)
+			"a slow handler delays a split", "waited", timeout)
 	}
 	return false
 }
 
-func (a *attempt) beginFreeze() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (a *departure) beginFreeze(ctx context.Context, steps sync.Locker) bool {
+	steps.Lock()
+	defer steps.Unlock()
 	a.parent.mu.Lock()
 	defer a.parent.mu.Unlock()
-	if a.ctx.Err() != nil || a.parent.aliasPins > 0 {
+	if ctx.Err() != nil || a.parent.aliasPins > 0 {
 		return false
 	}
 	a.frozenAt = a.rt.cfg.Now()
@@ -161,7 +185,7 @@ func (a *attempt) beginFreeze() bool {
 }
 
 // passAwaited lets the parked entities run for whose reply another entity waits, since that one may be departing too.
-func (a *attempt) passAwaited(cells []*cell) {
+func (a *departure) passAwaited(cells []*cell) {
 	for _, c := range cells {
 		if !c.isAwaited() {
 			continue
@@ -198,9 +222,15 @@ func (c *cell) isAwaited() bool {
 	return found
 }
 
-// stop has the workers stop the departing entities, and then waits until their records are committed and their tells
-// have left.
-func (a *attempt) stop() error {
+// Stop raises the level of the freeze.
+func (a *departure) Stop() (wait func(context.Context) error) {
+	a.freeze.Store(stopped)
+	return a.stopAll
+}
+
+// stopAll has the workers stop the departing entities, and then waits until their records are committed and their
+// tells have left.
+func (a *departure) stopAll(ctx context.Context) error {
 	var durable []*durablehost.Host
 	for cells := a.departingCells(); len(cells) > 0; {
 		cells = slices.DeleteFunc(cells, func(c *cell) bool {
@@ -210,27 +240,19 @@ func (a *attempt) stop() error {
 			}
 			return done
 		})
-		if len(cells) > 0 && sleep(a.ctx, freezePoll) != nil {
-			return a.ctx.Err()
+		if len(cells) > 0 && sleep(ctx, freezePoll) != nil {
+			return ctx.Err()
 		}
 	}
 	f := a.parent.storage
 	if f == nil {
 		return nil
 	}
-	err := f.Wait(a.ctx, f.Latest())
+	err := f.Wait(ctx, f.Latest())
 	for err == nil && slices.ContainsFunc(durable, (*durablehost.Host).HoldsOutput) {
-		err = sleep(a.ctx, freezePoll)
+		err = sleep(ctx, freezePoll)
 	}
 	return err
-}
-
-// limitFreeze aborts an attempt that has not requested the switch in time. Otherwise an entity whose Stop hangs, or a
-// child that cannot commit, would keep all departing entities frozen.
-func (a *attempt) limitFreeze() {
-	if sleep(a.ctx, maxStop) == nil {
-		a.step(split.Failed{Why: fmt.Sprint("the departing entities have not stopped and committed within ", maxStop)})
-	}
 }
 
 // stopForSplit has a worker stop the entity, unless that is done. h is the entity if it is durable.
@@ -269,8 +291,8 @@ func (c *cell) depart(h *durablehost.Host) {
 	}
 }
 
-// resume ends a freeze; a.mu is held.
-func (a *attempt) resume() {
+// Resume ends a freeze.
+func (a *departure) Resume() {
 	a.parent.mu.Lock()
 	a.freeze.Store(thawed)
 	ids := a.stoppedIDs
@@ -286,9 +308,9 @@ func (a *attempt) resume() {
 	}
 }
 
-// switchOver moves the messages of the departing entities to the child; a.mu is held. The layout has changed, so the
+// Transfer moves the messages of the departing entities to the child. The layout has changed, so the
 // parent gets no further ones.
-func (a *attempt) switchOver() {
+func (a *departure) Transfer() {
 	r := a.rt
 	child := r.find(a.child.ID, a.epoch)
 	if s := r.find(a.parent.id, a.parent.epoch); s != nil {
@@ -308,7 +330,8 @@ func (a *attempt) switchOver() {
 	if now.Sub(a.beganAt) >= logAfter && a.freeze.Load() == stopped {
 		level = slog.LevelInfo
 	}
-	r.cfg.Logger.Log(a.ctx, level, "a shard is split", "type", r.cfg.Type, "shard", a.parent.id, "child", a.child.ID,
+	r.cfg.Logger.Log(a.parent.ctx, level, "a shard is split", "type", r.cfg.Type,
+		"shard", a.parent.id, "child", a.child.ID,
 		"took", now.Sub(a.beganAt).Round(time.Millisecond), "pause", now.Sub(a.frozenAt).Round(time.Millisecond))
 }
 
@@ -342,8 +365,8 @@ func (s *shard) forgetDeparted() {
 	}
 }
 
-// detach removes a decided attempt from its shards.
-func (a *attempt) detach() {
+// Untrack removes a decided attempt from its shards.
+func (a *departure) Untrack() {
 	a.rt.changing.Lock()
 	defer a.rt.changing.Unlock()
 	for _, s := range [...]*shard{a.rt.shards.get(a.parent.id), a.rt.shards.get(a.child.ID), a.parent} {

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -14,7 +15,7 @@ import (
 // Pool is what the types of a node share: the workers, and the limit on the scans of splits.
 type Pool struct {
 	workers *workerpool.Pool[*cell]
-	bulk    chan struct{} // see beginBulk
+	scans   splitter.ScanLimit
 
 	mu    sync.Mutex
 	loads []protocol.TypeLoad // see TakeSaturation
@@ -25,7 +26,7 @@ type grant = admission.Grant[*cell]
 // NewPool starts an empty pool.
 func NewPool() *Pool {
 	workers := workerpool.New(workerpool.Tasks[*cell]{Locate: (*cell).locate, Run: (*cell).run})
-	return &Pool{workers: workers, bulk: make(chan struct{}, 1)}
+	return &Pool{workers: workers, scans: splitter.NewScanLimit()}
 }
 
 // Close waits until no worker runs. Queued entities are not run.

@@ -1,7 +1,5 @@
 package entity
 
-import "github.com/droverhq/drover/internal/data/split"
-
 // restart replaces a shard whose log has ended, so that its entities continue from what is committed. That includes a
 // fenced log: a late Open by an earlier start fences it under its own epoch, and if there is a newer owner, the store
 // refuses to open it again.
@@ -10,11 +8,11 @@ import "github.com/droverhq/drover/internal/data/split"
 // those that it does, so the replacement has the epoch, the lease and the stop order that the region gave last.
 func (r *Runtime) restart(old *shard) {
 	// Before the new generation appends anything, an attempt at a split has been aborted or has requested the switch.
-	var a *attempt
+	var a *departure
 	for r.changing.Lock(); old.attempt.Load() != a; r.changing.Lock() {
 		a = old.attempt.Load()
 		if r.changing.Unlock(); a != nil {
-			a.step(split.Failed{Why: "a shard has restarted after an error of its store"})
+			a.attempt.Fail("a shard has restarted after an error of its store")
 		}
 	}
 	if r.shards.get(old.id) != old || old.killed.Swap(true) {

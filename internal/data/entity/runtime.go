@@ -188,9 +188,9 @@ type shard struct {
 	since    atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
 	ctx      context.Context
 	cancel   context.CancelFunc
-	storage  *shardlog.Log           // nil: the entities keep no state
-	hosts    *durablehost.Shard      // likewise
-	attempt  atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
+	storage  *shardlog.Log             // nil: the entities keep no state
+	hosts    *durablehost.Shard        // likewise
+	attempt  atomic.Pointer[departure] // at a split of which it is the parent or the child; cleared under mu
 	logReads logReads
 	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
 	inheritedUntil atomic.Int64

@@ -120,9 +120,9 @@ func TestStalledSplitLetsOthersProceed(t *testing.T) {
 				d.set(true, nil)
 				s.tell(state)
 				<-time.After(time.Second)
-				require.Len(t, s.cfg.Pool.bulk, 1)
+				require.Len(t, s.cfg.Pool.scans, 1)
 				<-time.After(time.Minute)
-				assert.Empty(t, s.cfg.Pool.bulk, "the splits of other types still wait")
+				assert.Empty(t, s.cfg.Pool.scans, "the splits of other types still wait")
 			})
 		})
 	}

@@ -26,16 +26,16 @@ var (
 	switched   = split.NewLayout(1, 2, "", nil)
 )
 
-// splitter plays the region and the leader for a split of shard 0.
-type splitter struct {
+// splitShop plays the region and the leader for a split of shard 0.
+type splitShop struct {
 	*shop
 	region     sync.Mutex // one goroutine at a time drives a runtime
 	childEpoch sharding.Epoch
 	steps      chan protocol.SplitStep
 }
 
-func newSplitter(t *testing.T, kind sharding.Kind, store journal.Store) *splitter {
-	s := &splitter{shop: newShopOf(t, kind, store, 1), childEpoch: 1, steps: make(chan protocol.SplitStep, 1000)}
+func newSplitter(t *testing.T, kind sharding.Kind, store journal.Store) *splitShop {
+	s := &splitShop{shop: newShopOf(t, kind, store, 1), childEpoch: 1, steps: make(chan protocol.SplitStep, 1000)}
 	s.cfg.Advance = func(step protocol.SplitStep) { s.steps <- step }
 	s.setSystem(s)
 	s.SetLayout(aliased)
@@ -55,7 +55,7 @@ func idIn(shard sharding.ShardID, n int) string {
 	}
 }
 
-func (s *splitter) send(id string, payload []byte, waiting protocol.Chain) chan protocol.Reply {
+func (s *splitShop) send(id string, payload []byte, waiting protocol.Chain) chan protocol.Reply {
 	s.mu.Lock()
 	s.asks++
 	d := &protocol.Deliver{Mode: protocol.Ask, Ask: s.asks, Entity: id, Payload: payload, Waiting: waiting}
@@ -70,22 +70,22 @@ func (s *splitter) send(id string, payload []byte, waiting protocol.Chain) chan 
 	return answer
 }
 
-func (s *splitter) ask(id, command string, m any) chan protocol.Reply {
+func (s *splitShop) ask(id, command string, m any) chan protocol.Reply {
 	return s.send(id, fmt.Appendf([]byte{byte(sharding.FormatJSON)}, `{%q:%v}`, command, m), "")
 }
 
-func (s *splitter) AskEntity(ctx context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
+func (s *splitShop) AskEntity(ctx context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
 	return (<-s.send(id, payload, durablehost.Waiting(ctx))).Payload, nil
 }
 
-func (s *splitter) grantChild() {
+func (s *splitShop) grantChild() {
 	s.childEpoch++
 	s.Start(1, s.childEpoch)
 	s.Extend([]protocol.ShardEpoch{{Shard: 0, Epoch: s.epoch}, {Shard: 1, Epoch: s.childEpoch}},
 		s.cfg.Now().Add(10000*time.Hour))
 }
 
-func (s *splitter) tell(state protocol.SplitState) {
+func (s *splitShop) tell(state protocol.SplitState) {
 	s.region.Lock()
 	defer s.region.Unlock()
 	if state == protocol.SplitSwitched {
@@ -95,7 +95,7 @@ func (s *splitter) tell(state protocol.SplitState) {
 }
 
 // await skips the requests that are repeated.
-func (s *splitter) await(to protocol.SplitState) {
+func (s *splitShop) await(to protocol.SplitState) {
 	s.t.Helper()
 	for limit := time.After(time.Minute); ; {
 		select {
@@ -109,14 +109,14 @@ func (s *splitter) await(to protocol.SplitState) {
 	}
 }
 
-func (s *splitter) freeze() {
+func (s *splitShop) freeze() {
 	s.t.Helper()
 	s.grantChild()
 	s.tell(protocol.SplitFilling)
 	s.await(protocol.SplitSwitched)
 }
 
-func (s *splitter) finish() {
+func (s *splitShop) finish() {
 	s.t.Helper()
 	s.tell(protocol.SplitSwitched)
 	s.await(protocol.SplitLive)
@@ -125,7 +125,7 @@ func (s *splitter) finish() {
 	s.tell(protocol.SplitCleaned)
 }
 
-func (s *splitter) stored(shard sharding.ShardID) (ids []string) {
+func (s *splitShop) stored(shard sharding.ShardID) (ids []string) {
 	found, err := s.List(s.t.Context(), journal.Listing{First: shard, Limit: 1000})
 	require.NoError(s.t, err)
 	for _, e := range found {

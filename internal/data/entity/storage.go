@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
@@ -56,8 +57,8 @@ func (s logOwner) AwaitLease(ctx context.Context) (covered, held bool) {
 }
 
 func (s logOwner) Appended(rows []journal.Row) {
-	if a := s.attempt.Load(); a != nil {
-		a.mirror(s.shard, rows)
+	if a := s.attempt.Load(); a != nil && a.parent == s.shard {
+		a.attempt.Appended(rows)
 	}
 }
 
@@ -110,7 +111,7 @@ func (r *Runtime) Acquire(ctx context.Context, id sharding.ShardID, p shardlog.P
 	if request.OnClose != nil {
 		return s.storage.Acquire(ctx, request)
 	}
-	if err := sleep(ctx, splitTick/10); err != nil {
+	if err := sleep(ctx, splitter.Tick/10); err != nil {
 		return nil, err
 	}
 	return r.Acquire(ctx, id, p)
