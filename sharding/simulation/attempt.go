@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// attempt runs a split.Attempt, as fill.go and freeze.go of internal/data/entity do.
+// attempt runs a split.Attempt, as internal/data/splitter and internal/data/entity/freeze.go do.
 type attempt struct {
 	h            *host
 	machine      *split.Attempt

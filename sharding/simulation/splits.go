@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
-// This file models split.go, child.go and clean.go of internal/data/entity: it follows the state of each split in the
+// This file models internal/data/splitter and the splits of its runtime: it follows the state of each split in the
 // map, makes a child live, and cleans its parent. attempt.go models the fill and the freeze.
 
 const splitTick = 250 * time.Millisecond

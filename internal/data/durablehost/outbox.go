@@ -122,6 +122,10 @@ func (b *outbox) restoreResults(results []*sharding.Ended) {
 func (b *outbox) cancel(number uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.cancelLocked(number)
+}
+
+func (b *outbox) cancelLocked(number uint64) {
 	a, ok := b.attempts[number]
 	if !ok {
 		return
@@ -145,16 +149,12 @@ func (b *outbox) onCancel(number uint64, cancel context.CancelFunc) {
 
 // cancelAll cancels the attempts that have not been handed over.
 func (b *outbox) cancelAll() {
-	var numbers []uint64
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	for number := range b.attempts { // unordered: each is cancelled
 		if r := b.remote[number]; r == nil || r.result == nil {
-			numbers = append(numbers, number)
+			b.cancelLocked(number)
 		}
-	}
-	b.mu.Unlock()
-	for _, number := range numbers {
-		b.cancel(number)
 	}
 }
 

@@ -51,7 +51,7 @@ func (h *Host) reportStuck() {
 }
 
 // stuckWork counts the stuck work of a type's entities on this node, whether or not they are in memory. It is complete
-// soon after a shard starts, because that wakes every entity with parked work.
+// soon after a shard starts, because that wakes every entity with work that has exhausted its retries.
 type stuckWork struct {
 	mu      sync.Mutex
 	byShard map[*Shard]map[string]int // by entity

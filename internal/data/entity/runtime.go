@@ -6,7 +6,12 @@
 // Config's functions, which must not block.
 //
 // Deliver admits a message (admission.go) to the mailbox of its entity (mailbox.go). The entity then waits in the queue
-// of the pool (pool.go) for a worker, which runs its messages (run.go, cell.go). Replies leave through answer.go.
+// of the pool (workerpool) for a worker, which runs its messages (run.go, cell.go). Replies leave through answer.go.
+//
+// The turns of a durable entity run in package durablehost (durable.go), on its shard's shardlog.Log (storage.go).
+// Package splitter runs splits (split.go, freeze.go), and loadmeter computes the load reports (meter.go).
+//
+// Lock order: that of a splitter.Attempt, Runtime.changing, shard.mu, cell.mu, and then those of the Cache or the pool.
 package entity
 
 import (

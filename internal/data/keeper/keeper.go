@@ -1,5 +1,5 @@
 // Package keeper is the contract between package durable and the two runtimes that host its entities: a node
-// (internal/data/entity) and the test kit (durable/durabletest). It extends sharding.Keeper with what users do not
+// (internal/data/durablehost) and the test kit (durable/durabletest). It extends sharding.Keeper with what users do not
 // need. It imports no runtime.
 package keeper
 

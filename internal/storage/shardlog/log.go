@@ -323,7 +323,7 @@ func (l *Log) CloseIfIdle() bool {
 	if !l.opening.TryLock() {
 		return false
 	}
-	defer l.opening.Unlock() // whoever opens the log anew finds this one closed
+	defer l.opening.Unlock() // so that the next Open follows the Close
 	l.lockGate()
 	log := l.journal
 	if log != nil && (l.refs > 0 || !l.gate.Idle()) {

@@ -8,10 +8,7 @@ import (
 // Subscribers are notified of the changes of a shard's entities, whether or not those are in memory. The zero value is
 // empty. Its lock is held during the callbacks, which must not block.
 type Subscribers struct {
-	all atomic.Pointer[subscriptions] // nil until the first one, so that Notify costs one atomic load
-}
-
-type subscriptions struct {
+	used     atomic.Bool // so that Notify costs one atomic load in a shard that never had any
 	mu       sync.Mutex
 	byEntity map[string]map[*subscription]struct{}
 }
@@ -21,36 +18,38 @@ type subscription struct{ notify func(ended bool) }
 // Add subscribes to an entity. It returns nil if the shard no longer serves it, which is checked atomically with
 // respect to EndDeparted.
 func (s *Subscribers) Add(entity string, serves func(string) bool, notify func(ended bool)) (cancel func()) {
-	s.all.CompareAndSwap(nil, &subscriptions{byEntity: map[string]map[*subscription]struct{}{}})
-	all, sub := s.all.Load(), &subscription{notify}
-	all.mu.Lock()
-	defer all.mu.Unlock()
+	s.used.Store(true)
+	sub := &subscription{notify}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if !serves(entity) {
 		return nil
 	}
-	if all.byEntity[entity] == nil {
-		all.byEntity[entity] = map[*subscription]struct{}{}
+	if s.byEntity == nil {
+		s.byEntity = map[string]map[*subscription]struct{}{}
 	}
-	all.byEntity[entity][sub] = struct{}{}
+	if s.byEntity[entity] == nil {
+		s.byEntity[entity] = map[*subscription]struct{}{}
+	}
+	s.byEntity[entity][sub] = struct{}{}
 	return func() {
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		delete(all.byEntity[entity], sub)
-		if len(all.byEntity[entity]) == 0 {
-			delete(all.byEntity, entity)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.byEntity[entity], sub)
+		if len(s.byEntity[entity]) == 0 {
+			delete(s.byEntity, entity)
 		}
 	}
 }
 
 // Notify reports a change of an entity.
 func (s *Subscribers) Notify(entity string) {
-	all := s.all.Load()
-	if all == nil {
+	if !s.used.Load() {
 		return
 	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for sub := range all.byEntity[entity] { // unordered: each is notified
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for sub := range s.byEntity[entity] { // unordered: each is notified
 		sub.notify(false)
 	}
 }
@@ -61,13 +60,9 @@ func (s *Subscribers) EndDeparted(serves func(string) bool) {
 }
 
 func (s *Subscribers) notifyAll(ended bool, match func(string) bool) {
-	all := s.all.Load()
-	if all == nil {
-		return
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for id, subs := range all.byEntity { // unordered: each is notified
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, subs := range s.byEntity { // unordered: each is notified
 		if match(id) {
 			for sub := range subs {
 				sub.notify(ended)
