@@ -144,7 +144,7 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 		}
 		read := s.ask("e", "show", "{}", 0)
 		synctest.Wait()
-		assert.Less(t, s.shards.get(0).storage.latest(), journal.Position(4200))
+		assert.Less(t, s.shards.get(0).storage.Latest(), journal.Position(4200))
 		assert.Positive(t, s.cfg.Pool.StoreLimit().Size)
 		s.pass(3 * time.Second)
 		s.is(read, "1")
@@ -290,7 +290,7 @@ func TestShedSendIsRepeatedWithoutATryOrAWrite(t *testing.T) {
 		s := newShop(t, &disk{Memory: journal.NewMemory()})
 		system := &shedding{shop: s}
 		system.refusals.Store(10)
-		s.cfg.System = system
+		s.setSystem(system)
 		s.want(s.ask("a", "forward", `"b"`, 0), protocol.StatusOK, "")
 		s.pass(9 * time.Second)
 		assert.EqualValues(t, 1, s.disk.log.Durable())

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -179,7 +180,7 @@ func TestCacheEvictsTheStateOfEntitiesThatWait(t *testing.T) {
 
 // Remembering stops once memory is full.
 func TestRememberStopsWhenMemoryIsFull(t *testing.T) {
-	const count = 8 * wakeTogether
+	const count = 8 * shardlog.WakeBatch
 	synctest.Test(t, func(t *testing.T) {
 		store := journal.NewMemory()
 		first := newShopOf(t, documentKind, store, 1)
@@ -188,7 +189,7 @@ func TestRememberStopsWhenMemoryIsFull(t *testing.T) {
 
 		h := newFakeHeap(32)
 		s := h.cachedShop(t, documentKind, store, 2)
-		s.cfg.Habits.Remember = true
+		s.setRemember(true)
 		s.Sweep()
 		<-time.After(time.Minute)
 		assert.NotZero(t, s.Live())
@@ -206,7 +207,7 @@ func TestLargeLoadsAreLimited(t *testing.T) {
 			begun.Store(0)
 			for range n {
 				go func() {
-					(&keeping{cell: &cell{shard: s.find(0, 1)}}).beginLoad()
+					(&cell{shard: s.find(0, 1)}).beginLoad()
 					begun.Add(1)
 				}()
 			}

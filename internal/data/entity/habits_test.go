@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -44,17 +45,17 @@ func TestRemember(t *testing.T) {
 
 		s = next(3, Habits{Remember: true})
 		for began := time.Now(); s.Live() < entities; {
-			<-time.After(wakePause / 4)
+			<-time.After(shardlog.WakePause / 4)
 			synctest.Wait()
-			pauses := int64(time.Since(began) / wakePause)
-			require.LessOrEqual(t, s.Live(), (pauses+1)*wakeTogether)
-			require.LessOrEqual(t, pauses, int64(entities/wakeTogether+1))
+			pauses := int64(time.Since(began) / shardlog.WakePause)
+			require.LessOrEqual(t, s.Live(), (pauses+1)*shardlog.WakeBatch)
+			require.LessOrEqual(t, pauses, int64(entities/shardlog.WakeBatch+1))
 		}
 		assert.Contains(t, s.EntityIDs(0), "alarm")
 		assert.NotContains(t, s.EntityIDs(0), "nothing")
 
 		s = next(4, Habits{Remember: true, MaxLive: 1000})
-		<-time.After(20 * wakePause)
+		<-time.After(20 * shardlog.WakePause)
 		assert.EqualValues(t, 1000, s.Live(), "whoever came next would have another one leave")
 
 		s = next(5, Habits{Remember: true})
@@ -88,10 +89,9 @@ func TestNoMoreLeaveThanAreTooMany(t *testing.T) {
 			s.want(s.ask(fmt.Sprint(i), "plus", 1, 0), protocol.StatusOK, "1")
 		}
 		synctest.Wait()
-		s.cfg.Pool.mu.Lock()
-		s.cfg.Pool.max = s.cfg.Pool.workers
-		workers := s.cfg.Pool.workers
-		s.cfg.Pool.mu.Unlock()
+		pool := s.cfg.Pool.workers
+		workers := pool.Stats().Workers
+		pool.Resize(pool.Stats().Base, workers)
 		for i := range workers {
 			s.ask(fmt.Sprint("h", i), "hang", "{}", 0)
 		}
@@ -111,7 +111,7 @@ func TestAnAlarmComesAgain(t *testing.T) {
 		try := durable.Command[total, durable.None, int]{Name: "try"}
 		d := &disk{Memory: journal.NewMemory()}
 		s := newShop(t, d, Habits{IdleAfter: time.Second})
-		s.cfg.Kind = durable.New("total", durable.Options[total]{},
+		s.setKind(durable.New("total", durable.Options[total]{},
 			durable.On(inTime, func(_ *total, t *durable.Turn, at time.Time) (durable.None, error) {
 				try.At(t, at, durable.None{})
 				return durable.None{}, nil
@@ -126,7 +126,7 @@ func TestAnAlarmComesAgain(t *testing.T) {
 				s.N++
 				return s.N, nil
 			}),
-		)
+		))
 		s.want(s.ask("a", "later", in(time.Minute), 0), protocol.StatusOK, "{}")
 		s.pass(time.Hour)
 		assert.EqualValues(t, 9, tries.Load())

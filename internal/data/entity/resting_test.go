@@ -19,10 +19,7 @@ import (
 
 // open says whether the shop's shard has its log open.
 func (s *shop) open() bool {
-	storage := s.find(0, s.epoch).storage
-	storage.mu.Lock()
-	defer storage.mu.Unlock()
-	return storage.log != nil
+	return s.find(0, s.epoch).storage.IsOpen()
 }
 
 var soonRests = Habits{IdleAfter: time.Minute, ShardIdleAfter: 10 * time.Minute}
@@ -115,7 +112,7 @@ func TestWhatAnEntityHasStartedKeepsItInMemory(t *testing.T) {
 		s := newShop(t, nil, Habits{IdleAfter: time.Second, MaxLive: 1, ShardIdleAfter: time.Second})
 		var asked atomic.Int32
 		answer := make(chan struct{})
-		s.cfg.System = outside{s, func() { asked.Add(1); <-answer }}
+		s.setSystem(outside{s, func() { asked.Add(1); <-answer }})
 		s.want(s.ask("a", "forward", `"c"`, 0), protocol.StatusOK, "{}")
 		s.pass(time.Minute)
 		assert.Equal(t, []string{"a"}, s.EntityIDs(0))
@@ -164,7 +161,7 @@ func TestManyShardsRest(t *testing.T) {
 		s.pass(10 * time.Minute)
 		assert.Zero(t, s.quiet.shards.Len())
 		for _, one := range s.shards.all() {
-			assert.Nil(t, one.storage.log)
+			assert.False(t, one.storage.IsOpen())
 		}
 	})
 }

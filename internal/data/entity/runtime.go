@@ -6,7 +6,12 @@
 // Config's functions, which must not block.
 //
 // Deliver admits a message (admission.go) to the mailbox of its entity (mailbox.go). The entity then waits in the queue
-// of the pool (pool.go) for a worker, which runs its messages (run.go, cell.go). Replies leave through answer.go.
+// of the pool (workerpool) for a worker, which runs its messages (run.go, cell.go). Replies leave through answer.go.
+//
+// The turns of a durable entity run in package durablehost (durable.go), on its shard's shardlog.Log (storage.go).
+// Package splitter runs splits (split.go, freeze.go), and loadmeter computes the load reports (meter.go).
+//
+// Lock order: that of a splitter.Attempt, Runtime.changing, shard.mu, cell.mu, and then those of the Cache or the pool.
 package entity
 
 import (
@@ -28,9 +33,13 @@ import (
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/leasegate"
+	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -108,7 +117,7 @@ type Habits struct {
 
 // Why a message is Unbegun.
 const (
-	WhyTaken = "the shard was taken from its node"
+	WhyTaken = durablehost.ShardTaken
 	WhyFull  = "mailbox_full" // the node's buffers are full, or the entity's share of them
 )
 
@@ -126,13 +135,11 @@ type Runtime struct {
 	quiet    quiet
 	meter    *meter // nil only in the benchmark of its cost
 	activity activity
-	effects  effects
-	flights  flights
-	flow     admission.Flow[*cell] // the pool's lock guards it
-	timeout  atomic.Int64          // time.Duration of the latest caller of a service; 0: it had none
+	hosts    *durablehost.Type
+	group    *workerpool.Group[*cell]
+	logs     *shardlog.Config
 	refusals refusals
 	outliers outliers
-	stuck    stuck
 	loads    loads
 	splits   splits
 	warned   logging.Limiter // of what entities do by themselves and fail with
@@ -163,13 +170,10 @@ func New(cfg Config) *Runtime {
 	}
 	r := &Runtime{cfg: cfg, began: time.Now(), warned: logging.Limiter{Every: time.Minute}}
 	r.loads.units = semaphore.NewWeighted(loadUnits)
-	r.meter = &meter{reported: cfg.Now(), averages: map[sharding.ShardID]*average{}}
-	if cfg.Kind.Keeps() && cfg.Store != nil {
-		r.flow.Store = cfg.Pool.storeLimit(cfg.Store)
-	}
-	if cfg.Service != nil {
-		r.flow.Service = admission.NewServiceLimit(cmp.Or(cfg.ServiceCalls, 4), contract.MaxCallTurns)
-	}
+	r.meter = &meter{reported: cfg.Now(), averages: loadmeter.Averages{}}
+	r.group = r.newGroup()
+	r.logs = r.logConfig()
+	r.hosts = durablehost.NewType(r.hostConfig())
 	r.warnOfKind()
 	return r
 }
@@ -177,40 +181,42 @@ func New(cfg Config) *Runtime {
 // shard is one generation of a shard on this node. As in cell, what every message reads lies apart from what it
 // writes.
 type shard struct {
-	rt      *Runtime
-	id      sharding.ShardID
-	killed  atomic.Bool
-	hurried atomic.Bool   // see hurry
-	phase   atomic.Uint32 // see stop.go
-	timing  atomic.Uint32 // mask of the messages that are timed, see sample.go
-	started sharding.Instant
-	epoch   sharding.Epoch
-	lease   atomic.Pointer[lease] // nil: it has none
-	since   atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
-	ctx     context.Context
-	cancel  context.CancelFunc
-	storage *shardStorage           // nil: the entities keep no state
-	attempt atomic.Pointer[attempt] // at a split of which it is the parent or the child; cleared under mu
+	rt       *Runtime
+	id       sharding.ShardID
+	killed   atomic.Bool
+	hurried  atomic.Bool   // see hurry
+	phase    atomic.Uint32 // see stop.go
+	timing   atomic.Uint32 // mask of the messages that are timed, see sample.go
+	started  sharding.Instant
+	epoch    sharding.Epoch
+	lease    atomic.Pointer[lease] // nil: it has none
+	since    atomic.Int64          // sharding.Instant: the lease has had no break since; nobody was idle before
+	ctx      context.Context
+	cancel   context.CancelFunc
+	storage  *shardlog.Log             // nil: the entities keep no state
+	hosts    *durablehost.Shard        // likewise
+	attempt  atomic.Pointer[departure] // at a split of which it is the parent or the child; cleared under mu
+	logReads logReads
 	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
 	inheritedUntil atomic.Int64
 	// calls is the context of calls to the type's service, if it has one.
 	calls    context.Context
 	endCalls context.CancelFunc
 
-	mu         sync.Mutex
-	cells      map[string]*cell
-	parked     []*cell // wait for the lease
-	stopping   bool
-	returned   returned
-	departing  map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
-	aliasLoans int              // of its child; no freeze begins during one
-	lives      bool             // is among Runtime.lived
-	empty      sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
-	spot       *list.Element    // there
-	depth      depth            // of its mailboxes
-	measured   uint64           // count at the last Measure
-	count      atomic.Uint64    // messages begun
-	work       atomic.Int64     // estimated time.Duration of handlers since the last Measure
+	mu        sync.Mutex
+	cells     map[string]*cell
+	parked    []*cell // wait for the lease
+	stopping  bool
+	returned  returned
+	departing map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
+	aliasPins int              // handles to its child; no freeze begins while there is one
+	lives     bool             // is among Runtime.lived
+	empty     sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
+	spot      *list.Element    // there
+	depth     depth            // of its mailboxes
+	measured  uint64           // count at the last Measure
+	count     atomic.Uint64    // messages begun
+	work      atomic.Int64     // estimated time.Duration of handlers since the last Measure
 }
 
 // Start makes a shard ready; its entities begin nothing before Extend.
@@ -234,9 +240,13 @@ func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 		s.calls, s.endCalls = context.WithCancel(s.ctx)
 	}
 	if r.cfg.Kind.Keeps() {
-		s.storage = &shardStorage{shard: s, store: r.cfg.Store}
-		if r.cfg.Store == nil {
-			s.storage.store = journal.NewMemory()
+		store := r.cfg.Store
+		if store == nil {
+			store = journal.NewMemory()
+		}
+		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, logOwner{s})
+		s.hosts = &durablehost.Shard{
+			Type: r.hosts, ID: id, Log: s.storage, Status: logOwner{s}, Context: s.ctx, Calls: s.calls,
 		}
 	}
 	return s
@@ -268,7 +278,7 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		return
 	}
 	if r.cfg.Service != nil && classOf(d.Payload) == admission.Caller {
-		r.timeout.Store(int64(timeLeft(d)))
+		r.group.SetCallTimeout(timeLeft(d))
 	}
 	if refusal := r.refuseForType(d); refusal != "" {
 		r.cfg.Unbegun(d, refusal)
@@ -305,7 +315,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	case r.held:
 		r.woken = append(r.woken, c)
 	default:
-		r.cfg.Pool.submit(c)
+		r.group.Submit(c)
 	}
 }
 
@@ -346,7 +356,7 @@ func (r *Runtime) Hold() { r.held, r.heldAsks = true, 0 }
 func (r *Runtime) Release() {
 	r.held = false
 	if len(r.woken) > 0 {
-		r.cfg.Pool.submit(r.woken...)
+		r.group.Submit(r.woken...)
 		clear(r.woken)
 		r.woken = r.woken[:0]
 	}
@@ -380,8 +390,8 @@ func (s *shard) ended() {
 		s.gone()
 		return
 	}
-	s.storage.settle(func() { // what the entities have said is durable by then, and on its way
-		s.storage.close()
+	s.storage.AfterCommit(s.storage.Latest(), func(error) { // all outputs have been released by then
+		s.closeLog()
 		s.gone()
 	})
 }
@@ -423,7 +433,7 @@ func (s *shard) kill() {
 	s.mu.Unlock()
 	s.rt.quiet.drop(s)
 	if s.storage != nil {
-		s.storage.close()
+		s.closeLog()
 	}
 	for _, d := range s.takeReturned() {
 		s.rt.cfg.Unbegun(d, WhyTaken)
@@ -447,7 +457,7 @@ func sortedKeys(m map[string]*cell) []string {
 
 // Close kills every shard, without Stopped.
 func (r *Runtime) Close() {
-	defer r.flights.cancel()
+	defer r.hosts.Close()
 	for _, s := range r.shards.all() {
 		r.Kill(s.id, s.epoch)
 	}
@@ -500,10 +510,10 @@ const sweepParts = 16
 // waits for it to come back must find its entity as it was.
 func (r *Runtime) Sweep() {
 	r.nameStuck()
-	r.wind()
-	r.stir()
+	r.resetTimers()
+	r.openShardsWithTimers()
 	now := r.cfg.Now()
-	r.rest(now)
+	r.closeIdleLogs(now)
 	var part, all []*shard
 	for _, s := range r.lived.all() {
 		if int64(now) >= s.until() {

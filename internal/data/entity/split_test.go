@@ -12,8 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -24,17 +26,18 @@ var (
 	switched   = split.NewLayout(1, 2, "", nil)
 )
 
-// splitter plays the region and the leader for a split of shard 0.
-type splitter struct {
+// splitShop plays the region and the leader for a split of shard 0.
+type splitShop struct {
 	*shop
 	region     sync.Mutex // one goroutine at a time drives a runtime
 	childEpoch sharding.Epoch
 	steps      chan protocol.SplitStep
 }
 
-func newSplitter(t *testing.T, kind sharding.Kind, store journal.Store) *splitter {
-	s := &splitter{shop: newShopOf(t, kind, store, 1), childEpoch: 1, steps: make(chan protocol.SplitStep, 1000)}
-	s.cfg.Advance, s.cfg.System = func(step protocol.SplitStep) { s.steps <- step }, s
+func newSplitter(t *testing.T, kind sharding.Kind, store journal.Store) *splitShop {
+	s := &splitShop{shop: newShopOf(t, kind, store, 1), childEpoch: 1, steps: make(chan protocol.SplitStep, 1000)}
+	s.cfg.Advance = func(step protocol.SplitStep) { s.steps <- step }
+	s.setSystem(s)
 	s.SetLayout(aliased)
 	t.Cleanup(func() { s.Close(); <-time.After(time.Minute) })
 	return s
@@ -52,7 +55,7 @@ func idIn(shard sharding.ShardID, n int) string {
 	}
 }
 
-func (s *splitter) send(id string, payload []byte, waiting protocol.Chain) chan protocol.Reply {
+func (s *splitShop) send(id string, payload []byte, waiting protocol.Chain) chan protocol.Reply {
 	s.mu.Lock()
 	s.asks++
 	d := &protocol.Deliver{Mode: protocol.Ask, Ask: s.asks, Entity: id, Payload: payload, Waiting: waiting}
@@ -67,22 +70,22 @@ func (s *splitter) send(id string, payload []byte, waiting protocol.Chain) chan 
 	return answer
 }
 
-func (s *splitter) ask(id, command string, m any) chan protocol.Reply {
+func (s *splitShop) ask(id, command string, m any) chan protocol.Reply {
 	return s.send(id, fmt.Appendf([]byte{byte(sharding.FormatJSON)}, `{%q:%v}`, command, m), "")
 }
 
-func (s *splitter) AskEntity(ctx context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
-	return (<-s.send(id, payload, Waiting(ctx))).Payload, nil
+func (s *splitShop) AskEntity(ctx context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
+	return (<-s.send(id, payload, durablehost.Waiting(ctx))).Payload, nil
 }
 
-func (s *splitter) grantChild() {
+func (s *splitShop) grantChild() {
 	s.childEpoch++
 	s.Start(1, s.childEpoch)
 	s.Extend([]protocol.ShardEpoch{{Shard: 0, Epoch: s.epoch}, {Shard: 1, Epoch: s.childEpoch}},
 		s.cfg.Now().Add(10000*time.Hour))
 }
 
-func (s *splitter) tell(state protocol.SplitState) {
+func (s *splitShop) tell(state protocol.SplitState) {
 	s.region.Lock()
 	defer s.region.Unlock()
 	if state == protocol.SplitSwitched {
@@ -92,7 +95,7 @@ func (s *splitter) tell(state protocol.SplitState) {
 }
 
 // await skips the requests that are repeated.
-func (s *splitter) await(to protocol.SplitState) {
+func (s *splitShop) await(to protocol.SplitState) {
 	s.t.Helper()
 	for limit := time.After(time.Minute); ; {
 		select {
@@ -106,14 +109,14 @@ func (s *splitter) await(to protocol.SplitState) {
 	}
 }
 
-func (s *splitter) freeze() {
+func (s *splitShop) freeze() {
 	s.t.Helper()
 	s.grantChild()
 	s.tell(protocol.SplitFilling)
 	s.await(protocol.SplitSwitched)
 }
 
-func (s *splitter) finish() {
+func (s *splitShop) finish() {
 	s.t.Helper()
 	s.tell(protocol.SplitSwitched)
 	s.await(protocol.SplitLive)
@@ -122,7 +125,7 @@ func (s *splitter) finish() {
 	s.tell(protocol.SplitCleaned)
 }
 
-func (s *splitter) stored(shard sharding.ShardID) (ids []string) {
+func (s *splitShop) stored(shard sharding.ShardID) (ids []string) {
 	found, err := s.List(s.t.Context(), journal.Listing{First: shard, Limit: 1000})
 	require.NoError(s.t, err)
 	for _, e := range found {
@@ -172,8 +175,8 @@ func TestAbortedAttemptLeavesNothing(t *testing.T) {
 
 		// A row that only the child has, as after a deletion in the parent.
 		stray := journal.Row{Entity: departing(1), Key: []byte("s"), Value: []byte{1}}
-		require.NoError(t, s.shards.get(1).storage.withLog(t.Context(), func(l *Loan) error {
-			return l.write(t.Context(), stray)
+		require.NoError(t, s.shards.get(1).storage.With(t.Context(), func(l *shardlog.Handle) error {
+			return l.Write(t.Context(), stray)
 		}))
 		s.freeze()
 		s.finish()
@@ -245,7 +248,7 @@ func TestPausedEntityAnswersOneThatWaits(t *testing.T) {
 func TestBackupOfAnAliasDelaysTheFreeze(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSplitter(t, totalKind, journal.NewMemory())
-		loan, err := s.Lend(t.Context(), 1)
+		loan, err := s.Acquire(t.Context(), 1, shardlog.ForLog)
 		require.NoError(t, err)
 		from, has := loan.Rows()
 		assert.Zero(t, from.Shard)
@@ -256,7 +259,7 @@ func TestBackupOfAnAliasDelaysTheFreeze(t *testing.T) {
 		s.tell(protocol.SplitFilling)
 		<-time.After(time.Second)
 		assert.Empty(t, s.steps)
-		loan.Return()
+		loan.Close()
 		s.await(protocol.SplitSwitched)
 	})
 }

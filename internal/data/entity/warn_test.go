@@ -46,7 +46,7 @@ func (p *pad) lines() (out []string) {
 
 func newLoudShop(t *testing.T, p *payments) (*shop, *pad) {
 	s, said := newShopOf(t, p.kind(durable.Options[debt]{}), &disk{Memory: journal.NewMemory()}, 1), &pad{}
-	s.cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
+	s.setLogger(slog.New(slog.NewTextHandler(said, nil)))
 	return s, said
 }
 
@@ -113,7 +113,9 @@ func TestWarningOfAFieldThatIsNotStored(t *testing.T) {
 		Password string `json:"-"`
 	}
 	var log strings.Builder
-	New(Config{Type: "users", Now: sys.Now, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	pool := NewPool()
+	defer pool.Close()
+	New(Config{Pool: pool, Type: "users", Now: sys.Now, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Kind: durable.New("user", durable.Options[user]{}, durable.On(durable.Command[user, int, int]{Name: "n"},
 			func(*user, *durable.Turn, int) (int, error) { return 0, nil }))})
 	assert.Regexp(t, "level=WARN.*Password.*type=users", log.String())
