@@ -34,7 +34,7 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 	case r.Op == keeper.Revert:
 		reply, err = e.revert(in.Context, r, out)
 	default:
-		reply = rejected("the release of the entity's owner does not know operation %d: upgrade it", r.Op)
+		reply = rejected("%s operation %d: upgrade it", keeper.OlderOwner, r.Op)
 	}
 	if err != nil {
 		out.Err, out.Unbegun = err, true

@@ -35,7 +35,7 @@ func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *ou
 		}
 	}
 	w := &work{entity: ctx}
-	err := e.planLog(w, r, hasState || r.Force || !e.hasStateRow())
+	err := e.planLog(w, r, hasState || r.Force || !e.hasStateRow() || e.hasStateOf(r))
 	if err == nil {
 		err = e.planAlarms(w, r.Alarms, next != nil || r.Force)
 	}
@@ -63,8 +63,26 @@ func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *ou
 	return reply, nil
 }
 
-// planLog adds the entries that the log lacks to w. mayBegin permits the first entry of an empty log.
-func (e *entity) planLog(w *work, r keeper.DataRequest, mayBegin bool) error {
+// hasStateOf reports whether the entity has the state that a request without one names.
+func (e *entity) hasStateOf(r keeper.DataRequest) bool {
+	if r.ETag == "" && r.LogOf == "" {
+		return false
+	}
+	row, err := e.stateRow()
+	if err != nil || row == nil {
+		return false
+	} else if r.ETag == keeper.ETag(row) {
+		return true
+	}
+	matches := func(foreign bool) bool { // an export of a backup converts a state without its Go type
+		x := e.Export(keeper.Stored{State: row, Foreign: foreign})
+		return x.State != nil && keeper.HashOfState(x.Version, x.State) == r.LogOf
+	}
+	return matches(false) || matches(true)
+}
+
+// planLog adds the entries that the log lacks to w. Unless mayAdd is set, that is a conflict.
+func (e *entity) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
 	first, count, last := r.LogStart, uint64(len(r.Log)), e.meta.Event
 	empty := e.meta.Over == last
 	invalid := func(v []byte) bool { return !utf8.Valid(v) || !jsonscan.Valid(v) }
@@ -76,9 +94,9 @@ func (e *entity) planLog(w *work, r keeper.DataRequest, mayBegin bool) error {
 	case first <= e.meta.Over:
 		return importConflict{fmt.Errorf("the entity has trimmed or deleted its log up to position %d, and no "+
 			"position is used twice: import the line without its log, or under another ID", e.meta.Over)}
-	case empty && !mayBegin:
-		return importConflict{errors.New("the line has only a part of a log, and the entity has a state but no " +
-			"log: if it is the same entity, pass --overwrite")}
+	case !mayAdd && first+count-1 > last:
+		return importConflict{errors.New("the entity has a state, and the line's log entries belong to a different " +
+			"one, or do not say to which: if it is the same entity, pass --overwrite, which also replaces its state")}
 	case first <= last+1:
 	case r.LogTrimmed && empty && e.meta.Swept < e.meta.Over:
 		return errSweeping

@@ -60,3 +60,22 @@ func TestImportOfAnAlarm(t *testing.T) {
 	request.Alarms = []keeper.Alarm{{Name: "unknown", At: a.At}}
 	r.requireOutcome(keeper.Rejected, request)
 }
+
+// A part of a log is added to an entity that has a state only if the request names that state.
+func TestImportOfALogNeedsItsState(t *testing.T) {
+	r := newServiceRig(t)
+	part := keeper.DataRequest{Op: keeper.ImportParts, LogStart: 1, Log: [][]byte{[]byte(`"created"`)}}
+	r.data(part)
+	r.set("good", `{"a":1,"b":2}`)
+	r.requireOutcome(keeper.Unchanged, part)
+	part.Log = append(part.Log, []byte("2"))
+	r.requireOutcome(keeper.Conflict, part)
+	for _, other := range []string{keeper.HashOfState(1, []byte("0")), keeper.HashOfState(2, []byte(`{"a":1,"b":2}`))} {
+		part.LogOf = other
+		r.requireOutcome(keeper.Conflict, part)
+	}
+	part.LogOf = keeper.HashOfState(1, []byte(`{"b":2.0, "a":1}`))
+	assert.Equal(t, 1, r.data(part).LogEntries)
+	part.Log, part.LogOf, part.ETag = append(part.Log, []byte("3")), "", r.etag()
+	assert.Equal(t, 1, r.data(part).LogEntries)
+}

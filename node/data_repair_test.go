@@ -68,6 +68,39 @@ func TestRepairsOfAKV(t *testing.T) {
 	})
 }
 
+// A log of several lines is added to an entity with the same state, and no part of it to one with another state.
+func TestImportOfALongLogIntoAnEntityWithAState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d := newDesk(t)
+		d.configure = func(c *Config) { c.Types = c.Types[:2] }
+		d.open("a")
+		entries := []string{`{"position":1,"value":"created"}`}
+		for i := range 2500 { // two lines, each of several steps
+			entries = append(entries, fmt.Sprintf(`{"position":%d,"value":"%0800d"}`, 2+i, i))
+		}
+		const line = `{"id":%q,"version":2,"state":%d,"log":[%s]}`
+		source, into := spec.ImportRequest{Type: "ticket", Log: true}, spec.ImportRequest{Type: "archive", Log: true}
+		d.load(source, fmt.Sprintf(line, "t", 1, strings.Join(entries, ",")))
+		text := string(d.export(spec.ExportRequest{Type: "ticket", Log: true}))
+		require.Greater(t, strings.Count(text, "\n"), 1)
+
+		d.load(into, fmt.Sprintf(line, "other", 2, entries[0]))
+		before := d.export(spec.ExportRequest{Type: "archive", Log: true})
+		assert.Equal(t, [5]int{3: strings.Count(text, "\n")},
+			d.load(into, strings.ReplaceAll(text, `"id":"t"`, `"id":"other"`)))
+		assert.True(t, bytes.Equal(before, d.export(spec.ExportRequest{Type: "archive", Log: true})))
+
+		require.Equal(t, [5]int{1}, d.load(spec.ImportRequest{Type: "archive"}, text))
+		for _, dryRun := range []bool{true, false} {
+			into.DryRun = dryRun
+			v, err := d.api().Import(t.Context(), into, strings.NewReader(text))
+			require.NoError(t, err)
+			assert.Empty(t, v.Failures)
+			assert.Equal(t, len(entries), v.LogEntries)
+		}
+	})
+}
+
 // An entity moves to another type with its alarms and its log. What is not asked for is counted.
 func TestExportAndImportOfAlarmsAndLogs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -104,7 +104,23 @@ func TestSignalDuringAnImport(t *testing.T) {
 		code := run([]string{"entity", "import", "t", "-", "--address", server.URL}, in, io.Discard, &out)
 		assert.Equal(t, command.ExitFailure, code)
 		assert.Contains(t, out.String(), map[bool]string{false: "1000 lines", true: "0 lines"}[waitsForInput])
+		assert.Equal(t, !waitsForInput, strings.Contains(out.String(), "more may have been stored"), out.String())
 		in.Close()
 		server.Close()
+	}
+}
+
+func TestHintForAnOwnerOfAnOlderRelease(t *testing.T) {
+	const cause = "the release of the entity's owner does not know operation 6: upgrade it" // as v0.5.0 says it
+	for line, reply := range map[string]string{
+		"import t - --log": `{"rejected":1,"failures":[{"line":1,"outcome":"rejected","detail":"` + cause + `"}]}`,
+
+		"reset-clock t --all --alarms keep": `{"entities":[{"id":"a","error":"` + cause + `"}]}`,
+	} {
+		var out bytes.Buffer
+		args := strings.Fields("entity " + line + " --address " + answering(t, http.StatusOK, reply))
+		assert.Equal(t, command.ExitFailure, run(args, strings.NewReader("{}\n"), io.Discard, &out))
+		assert.Contains(t, out.String(), "drover cluster upgrade", line)
+		assert.NotContains(t, out.String(), "correct the file", line)
 	}
 }

@@ -63,6 +63,7 @@ keep their dates, and cannot be shifted later. The command lists the alarms of e
 // printClockResets follows the pages, and prints each as it arrives.
 func printClockResets(out entityCall, dryRun bool, page func(after string) (spec.ClockResetsView, error)) error {
 	var reset, unchanged, failed int
+	hint := "run the command again: it leaves those unchanged that were"
 	for after := ""; ; {
 		v, err := page(after)
 		if err != nil {
@@ -71,6 +72,9 @@ func printClockResets(out entityCall, dryRun bool, page func(after string) (spec
 		var lines []string
 		for _, e := range v.Entities {
 			lines = append(lines, clockResetLines(e)...)
+			if strings.Contains(e.Error, keeper.OlderOwner) {
+				hint = olderOwnerHint
+			}
 			if e.Error != "" {
 				failed++
 			} else {
@@ -92,8 +96,7 @@ func printClockResets(out entityCall, dryRun bool, page func(after string) (spec
 		case err != nil:
 			return err
 		case after == "" && failed > 0:
-			return command.WithHint(fmt.Errorf("entities that may not have been reset: %d", failed),
-				"run the command again: it leaves those unchanged that were")
+			return command.WithHint(fmt.Errorf("entities that may not have been reset: %d", failed), hint)
 		case after == "":
 			return nil
 		}

@@ -151,7 +151,14 @@ func (w *exportWriter) Write(text []byte) (int, error) {
 }
 
 func (w *exportWriter) String() string {
-	return command.Counted(w.States, "state") + ", " + command.ByteSize(w.Bytes)
+	text := command.Counted(w.States, "state") + ", "
+	if w.LogEntries > 0 {
+		text += logEntries(w.LogEntries) + ", "
+	}
+	if w.Alarms > 0 {
+		text += command.Counted(w.Alarms, "alarm") + ", "
+	}
+	return text + command.ByteSize(w.Bytes)
 }
 
 // leftBehind returns a line for each part of the entities that the export lacks.
@@ -182,7 +189,10 @@ func logEntries(n int) string {
 
 func (w *exportWriter) summarize(to io.Writer, asJSON bool) (err error) {
 	if asJSON {
-		summary := map[string]any{"states": w.States, "unreadable": w.Unreadable, "bytes": w.Bytes}
+		summary := map[string]any{
+			"states": w.States, "logEntries": w.LogEntries, "alarms": w.Alarms, "unreadable": w.Unreadable,
+			"bytes": w.Bytes,
+		}
 		if w.left != nil {
 			summary["leftBehind"] = w.left
 		}

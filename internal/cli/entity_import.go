@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -67,8 +68,7 @@ Logs and alarms in the file are imported on request, and otherwise counted. Requ
 		}
 		err := im.run(ctx, interruptible(ctx, in))
 		if im.meter.show.End(); err != nil && ctx.Err() != nil {
-			return command.WithHint(fmt.Errorf("the import was interrupted after %s (%s)",
-				command.Counted(im.lines(), "line"), im.counts()),
+			return command.WithHint(fmt.Errorf("the import was interrupted after %s", im.progress()),
 				"run the same command again: it skips what is already there")
 		}
 		return im.finish(err)
@@ -86,6 +86,8 @@ func interruptible(ctx context.Context, in io.Reader) io.Reader {
 	return r
 }
 
+const olderOwnerHint = "upgrade the nodes that drover cluster upgrade lists, then run the same command again"
+
 // importBytes is the size from which a batch of lines is sent.
 const importBytes = 4 << 20
 
@@ -97,6 +99,9 @@ type fileImport struct {
 	meter   *meter
 	asJSON  bool
 	total   spec.ImportView
+
+	unanswered bool // a batch was sent, and total lacks its result
+	olderOwner int  // lines that were rejected because an owner needs an upgrade
 
 	batch      []byte
 	numbers    []int           // in the file, of the lines of batch
@@ -123,8 +128,11 @@ func (im *fileImport) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 		if im.total.Rejected >= spec.MaxImportFailures && im.total.Rejected == im.lines() {
-			return command.WithHint(fmt.Errorf("the first %d lines are all rejected", im.lines()),
-				"check the type, and that each line of the file is one JSON object")
+			hint := "check the type, and that each line of the file is one JSON object"
+			if im.olderOwner > 0 {
+				hint = olderOwnerHint
+			}
+			return command.WithHint(fmt.Errorf("the first %d lines are all rejected", im.lines()), hint)
 		}
 	}
 	return im.send(ctx)
@@ -134,9 +142,13 @@ func (im *fileImport) send(ctx context.Context) error {
 	body := append([]byte("\ufeff"), im.batch...) // the mark keeps the node from guessing another encoding
 	v, err := im.client.Import(ctx, im.request, bytes.NewReader(body))
 	if err != nil {
+		im.unanswered = true
 		return err
 	}
 	for i, f := range v.Failures {
+		if strings.HasPrefix(f.Detail, keeper.OlderOwner) {
+			im.olderOwner++
+		}
 		if f.Line >= 1 && f.Line <= len(im.numbers) {
 			v.Failures[i].Line = im.numbers[f.Line-1]
 		}
@@ -185,11 +197,27 @@ func (im *fileImport) counts() string {
 		command.Counted(t.Conflicts, "conflict"), t.Rejected)
 }
 
+// progress describes what an unfinished import is known to have done.
+func (im *fileImport) progress() string {
+	counts := im.counts()
+	if im.request.Log || im.request.Alarms {
+		counts += "; " + im.added()
+	}
+	if im.unanswered && !im.request.DryRun {
+		counts += "; more may have been stored"
+	}
+	return fmt.Sprintf("%s (%s)", command.Counted(im.lines(), "line"), counts)
+}
+
+func (im *fileImport) added() string {
+	return logEntries(im.total.LogEntries) + " added, " + command.Counted(im.total.Alarms, "alarm") + " set"
+}
+
 // parts returns the lines of the summary about logs and alarms.
 func (im *fileImport) parts() (text string) {
 	t := im.total
 	if im.request.Log || im.request.Alarms {
-		text = logEntries(t.LogEntries) + " added, " + command.Counted(t.Alarms, "alarm") + " set\n"
+		text = im.added() + "\n"
 	}
 	if t.IgnoredAlarms > 0 {
 		text += "not imported: " + command.Counted(t.IgnoredAlarms, "alarm") + "; add --alarms\n"
@@ -203,11 +231,10 @@ func (im *fileImport) parts() (text string) {
 // finish prints the summary, unless the import has failed before it got anywhere.
 func (im *fileImport) finish(failure error) (err error) {
 	switch {
-	case failure != nil && im.lines() == 0:
+	case failure != nil && im.lines()+im.total.LogEntries+im.total.Alarms == 0:
 		return failure
 	case failure != nil:
-		return fmt.Errorf("the import has stopped after %s (%s), and a repeat resumes it: %w",
-			command.Counted(im.lines(), "line"), im.counts(), failure)
+		return fmt.Errorf("the import has stopped after %s, and a repeat resumes it: %w", im.progress(), failure)
 	case im.asJSON:
 		err = command.WriteJSON(im.cmd.OutOrStdout(), im.total)
 	default:
@@ -220,6 +247,11 @@ func (im *fileImport) finish(failure error) (err error) {
 		return command.ExitWith(command.ExitFailure)
 	}
 	hint := "correct the file, then run the same command again"
+	if im.olderOwner == failed {
+		hint = olderOwnerHint
+	} else if im.olderOwner > 0 {
+		hint = "correct the file, and " + olderOwnerHint
+	}
 	if im.total.Conflicts > 0 {
 		hint += "; if entities have changed since an export, export and edit them again; " +
 			"--overwrite discards their present states"

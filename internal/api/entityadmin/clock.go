@@ -20,13 +20,28 @@ const (
 	resetAtOnce = 32
 )
 
-func resetRequest(alarms string, dryRun bool) keeper.Request {
-	return keeper.Request{Op: keeper.ResetClock, Alarms: keeper.AlarmPolicy(alarms), DryRun: dryRun}
+// reset resets one entity. An older owner refuses that like a kind that is not durable, but answers an inspection.
+func (a Admin) reset(ctx context.Context, k Key, alarms string, dryRun bool) (keeper.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // for both requests
+	defer cancel()
+	r := keeper.Request{Op: keeper.ResetClock, Alarms: keeper.AlarmPolicy(alarms), DryRun: dryRun}
+	report, err := a.request(ctx, k, r, requestTimeout)
+	if p, ok := errors.AsType[*problem.Error](err); !ok || p.Kind != problem.NotDurable {
+		return report, err
+	}
+	if _, err := a.request(ctx, k, keeper.Request{Op: keeper.Inspect}, requestTimeout); err != nil {
+		return report, err
+	}
+	return report, &problem.Error{
+		Kind:   problem.NotDurable,
+		Detail: keeper.OlderOwner + " reset-clock: upgrade it",
+		Hint:   "upgrade the nodes that drover cluster upgrade lists, then repeat the request",
+	}
 }
 
 func (o operations) resetClock(ctx context.Context, r spec.ResetClockRequest) (v spec.ClockResetsView, err error) {
 	_, err = o.run(Key{r.Type, r.ID}, func(k Key) (keeper.Report, error) {
-		report, err := o.admin.request(ctx, k, resetRequest(r.Alarms, r.DryRun), requestTimeout)
+		report, err := o.admin.reset(ctx, k, r.Alarms, r.DryRun)
 		addReset(&v, k, report.Clock, err)
 		return report, err
 	})
@@ -53,7 +68,7 @@ func (o operations) resetClocks(ctx context.Context, r spec.ResetClocksRequest) 
 		workers.Go(func() {
 			for i := first; i < len(page.IDs); i += resetAtOnce {
 				k := Key{r.Type, page.IDs[i]}
-				reports[i], errs[i] = o.admin.request(ctx, k, resetRequest(r.Alarms, r.DryRun), requestTimeout)
+				reports[i], errs[i] = o.admin.reset(ctx, k, r.Alarms, r.DryRun)
 			}
 		})
 	}

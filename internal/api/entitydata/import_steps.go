@@ -50,7 +50,7 @@ func (im *importer) stepsOf(l export.Line) (steps []keeper.DataRequest, err erro
 	for i, value := range log.Values {
 		r := stepFor(len(value))
 		if r.Log == nil {
-			r.LogStart, r.LogTrimmed = log.Start+uint64(i), log.Trimmed && i == 0
+			r.LogStart, r.LogTrimmed, r.LogOf = log.Start+uint64(i), log.Trimmed && i == 0, log.StateHash
 		}
 		r.Log = append(r.Log, value)
 	}
@@ -83,16 +83,18 @@ func (im *importer) partsOf(l export.Line) (log export.Log, alarms []keeper.Alar
 // runSteps sends the requests of a line one after the other, until one is refused. It returns their combined reply.
 func (im *importer) runSteps(ctx context.Context, id string, steps []keeper.DataRequest) (keeper.DataReply, error) {
 	var total keeper.DataReply
+	var etag string // of the state after the first step
 	for i, r := range steps {
-		// The rest of a line belongs to the state that its first step has stored.
+		// The rest of a line belongs to the state that its first step has stored or found.
 		r.Force = r.Force || total.Outcome == keeper.Created || total.Outcome == keeper.Replaced
+		r.ETag = cmp.Or(etag, r.ETag)
 		k := bulkTask(id, r)
 		if err := im.askAll(ctx, im.request.Type, []*task{k}); err != nil {
 			return total, err
 		}
 		total.LogEntries, total.Alarms = total.LogEntries+k.reply.LogEntries, total.Alarms+k.reply.Alarms
 		if i == 0 || k.reply.Detail != "" {
-			total.Outcome, total.Detail = k.reply.Outcome, k.reply.Detail
+			total.Outcome, total.Detail, etag = k.reply.Outcome, k.reply.Detail, k.reply.ETag
 		}
 		if total.Detail == "" {
 			continue

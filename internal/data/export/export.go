@@ -79,6 +79,13 @@ func Write(to io.Writer, from io.Reader, o Options) error {
 	x := &exporter{Options: o, to: to, reading: map[sharding.ShardID]*entity{}}
 	x.WrittenBy = contract.ShortDigest(o.WrittenBy)
 	x.histories = builtin.Service(contract.KindHTTP, 0).NewKeeper().(keeper.Exporter)
+	if slices.Contains(r.Omitted, o.Type) {
+		return &problem.Error{
+			Kind:   problem.UnknownType,
+			Detail: fmt.Sprintf("the backup omits the type %q, which no running node had at the time", o.Type),
+			Hint:   "export it from an earlier backup; drover cluster backups LOCATION lists them",
+		}
+	}
 	if err := x.chooseConverter(r.Types); err != nil {
 		return err
 	}
@@ -265,7 +272,8 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 		return nil
 	}
 	if e.logBytes >= lineLogBytes {
-		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}, nil, parts{trimmed: e.trimmed}); err != nil {
+		p := parts{trimmed: e.trimmed, continued: true}
+		if err := x.add(e.id, keeper.Stored{Meta: e.Meta, Log: e.Log}, e.State, p); err != nil {
 			return err
 		}
 		e.Log, e.logBytes = nil, 0
@@ -292,7 +300,8 @@ func (x *exporter) work(e *entity, r sharding.Row) {
 	}
 }
 
-// add queues the rows of one line. before is the row of an earlier state, or nil.
+// add queues the rows of one line. before is the row of an earlier state, or nil. For a continued line, it is that of
+// the present state, of which the line shows only a hash.
 func (x *exporter) add(id string, s keeper.Stored, before []byte, p parts) error {
 	if s.State == nil && before == nil && len(s.Events)+len(s.Log)+len(p.alarms) == 0 && p.damage == "" {
 		return nil
@@ -336,6 +345,12 @@ func (x *exporter) flush() error {
 		if i++; l.hasBefore {
 			before = converted[i]
 			i++
+		}
+		if l.parts.continued {
+			if before.State != nil && !before.HasEvents {
+				l.parts.stateHash = keeper.HashOfState(before.Version, before.State)
+			}
+			before = keeper.Exported{}
 		}
 		x.text = appendLine(x.text, l.id, row, present, before, l.parts, x.service)
 	}

@@ -52,6 +52,7 @@ func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, p pa
 // Counts describe an export.
 type Counts struct {
 	States, Unreadable int
+	LogEntries, Alarms int
 	Bytes              uint64
 }
 
@@ -61,13 +62,17 @@ func (c *Counts) Add(lines []byte) {
 	for line := range bytes.Lines(lines) {
 		s := jsonscan.New(line)
 		for more := s.Peek() == '{' && s.Open(); more; more = s.Next('}') {
-			switch string(s.Key()) {
+			key, value := s.Key(), s.Skip()
+			switch string(key) {
 			case `"state"`:
 				c.States++
 			case `"unreadable"`:
 				c.Unreadable++
+			case `"log"`:
+				c.LogEntries += Length(value)
+			case `"alarms"`:
+				c.Alarms += Length(value)
 			}
-			s.Skip()
 		}
 	}
 }

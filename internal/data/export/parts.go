@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
@@ -43,15 +44,21 @@ type parts struct {
 	alarms  []keeper.Alarm
 	trimmed uint64 // the last position that the log no longer has
 	damage  string // why an alarm is missing
+
+	continued bool   // the log continues on another line, which has the state
+	stateHash string // keeper.HashOfState of that state, if it is known
 }
 
 // appendTo appends the keys "log" and "alarms", unless they are empty.
 func (p parts) appendTo(b []byte, log []contract.Entry) []byte {
 	if len(log) > 0 {
 		b = append(b, `,"log":[`...)
-		for _, e := range log {
+		for i, e := range log {
 			if b = contract.AppendEntry(b, e); p.trimmed > 0 && e.Position == p.trimmed+1 {
 				b = append(b[:len(b)-1], `,"first":true}`...)
+			}
+			if i == 0 && p.stateHash != "" { // not a key of the line, since older releases reject unknown ones
+				b = fmt.Appendf(b[:len(b)-1], `,"stateHash":%q}`, p.stateHash)
 			}
 			b = append(b, ',')
 		}
@@ -78,21 +85,24 @@ type Log struct {
 	Start   uint64 // the position of the first value
 	Trimmed bool   // the entries before it were trimmed
 	Values  [][]byte
+	// StateHash identifies the state that the entries belong to, if that is on a later line.
+	StateHash string
 }
 
 // ParseLog reads Line.Log, which may be nil.
 func ParseLog(text []byte) (log Log, err error) {
 	entries, err := parseList[struct {
-		Position uint64
-		Value    json.RawMessage
-		First    bool
+		Position  uint64
+		Value     json.RawMessage
+		First     bool
+		StateHash string
 	}](text)
 	if err != nil {
 		return log, fmt.Errorf(`"log" is not a list of {"position","value"}: %w`, err)
 	}
 	for i, e := range entries {
 		if i == 0 {
-			log.Start, log.Trimmed = e.Position, e.First
+			log.Start, log.Trimmed, log.StateHash = e.Position, e.First, fmt.Sprintf("%.40s", e.StateHash)
 		}
 		switch {
 		case e.Position == 0 || e.Position > contract.MaxPosition || e.Position != log.Start+uint64(i):
@@ -105,6 +115,9 @@ func ParseLog(text []byte) (log Log, err error) {
 	}
 	return log, nil
 }
+
+// never is the latest time that an alarm can have. It is that of an alarm that was set for any later time.
+var never = time.Unix(0, math.MaxInt64).UTC()
 
 // ParseAlarms reads Line.Alarms, which may be nil.
 func ParseAlarms(text []byte) (alarms []keeper.Alarm, err error) {
@@ -124,6 +137,9 @@ func ParseAlarms(text []byte) (alarms []keeper.Alarm, err error) {
 			return nil, fmt.Errorf(`alarm %d needs a "name" of its own, and "at" in RFC 3339`, i+1)
 		case a.Stored != nil && a.Message != nil && string(a.Message) != "null":
 			return nil, fmt.Errorf(`alarm %d has both "message" and "stored": remove one`, i+1)
+		case a.At.After(never):
+			return nil, fmt.Errorf(`alarm %d is later than %s, the latest time that can be stored: set "at" to that `+
+				`time, which means never, or to an earlier one`, i+1, never.Format(time.RFC3339Nano))
 		}
 		names[a.Name] = true
 		at := int64(a.At.Sub(time.Unix(0, 0))) // saturates

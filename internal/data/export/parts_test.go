@@ -1,13 +1,18 @@
 package export
 
 import (
+	"bytes"
+	"io"
+	"math"
 	"testing"
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -55,4 +60,31 @@ func FuzzParts(f *testing.F) {
 			require.Len(t, alarms, Length(l.Log))
 		}
 	})
+}
+
+func TestAlarmAfterTheLatestTime(t *testing.T) {
+	_, err := ParseAlarms([]byte(`[{"name":"a","at":"9999-01-01T00:00:00Z"}]`))
+	assert.ErrorContains(t, err, "2262-04-11")
+
+	never := []keeper.Alarm{{Name: "a", At: math.MaxInt64, Message: []byte("1")}}
+	l, err := Parse(appendLine(nil, "a", nil, keeper.Exported{}, keeper.Exported{}, parts{alarms: never}, true))
+	require.NoError(t, err)
+	alarms, err := ParseAlarms(l.Alarms)
+	require.NoError(t, err)
+	assert.Equal(t, never, alarms)
+}
+
+func TestTypeThatTheBackupOmits(t *testing.T) {
+	var file bytes.Buffer
+	head := backup.Head{Types: []backup.Type{{Name: "u", Shards: 1}}, Omitted: []sharding.TypeName{"t"}}
+	head.ID = sharding.NewIncarnation()
+	w, err := backup.NewWriter(&file, head)
+	require.NoError(t, err)
+	err = w.Add(backup.Page{Type: "u", Last: true})
+	require.NoError(t, err)
+	require.NoError(t, w.End())
+	var p *problem.Error
+	require.ErrorAs(t, Write(io.Discard, &file, Options{Type: "t"}), &p)
+	assert.Contains(t, p.Detail, "omits")
+	assert.Contains(t, p.Hint, "earlier backup")
 }

@@ -30,6 +30,9 @@ const (
 	ImportParts DataOp = 6
 )
 
+// OlderOwner begins the error of an operation that needs an upgrade. Released versions send it, so it must not change.
+const OlderOwner = "the release of the entity's owner does not know"
+
 // NoState is the ETag of a Put or a Revert that applies only if the entity has no state.
 const NoState = "none"
 
@@ -60,6 +63,9 @@ type DataRequest struct {
 
 	// CopyOfVersion is set if State equals an earlier state of another version than Version. It is that version.
 	CopyOfVersion int `cbor:"16,keyasint,omitempty"`
+
+	// LogOf is the HashOfState of the state that Log belongs to. Without a state in the request, it or ETag must match.
+	LogOf string `cbor:"17,keyasint,omitempty"`
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.

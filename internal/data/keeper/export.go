@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -59,6 +60,11 @@ type Exported struct {
 
 // ETag identifies the value of the row under StateKey, which has the state's version and bytes.
 func ETag(state []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(state)) }
+
+// HashOfState identifies a state by its version and the value of its JSON. Unlike an etag, it ignores the spelling.
+func HashOfState(version int, text []byte) string {
+	return fmt.Sprintf("%d-%016x", version, jsonscan.Hash(text))
+}
 
 // PositionIn returns the position in the key of an event or a log entry. ok is false for any other key.
 func PositionIn(key []byte) (position uint64, ok bool) {
