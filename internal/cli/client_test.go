@@ -367,6 +367,12 @@ func TestExplanationOfAShardWithoutAHome(t *testing.T) {
 	assert.Equal(t, "counter 3: without an owner (unassigned), epoch 0\n  pinned to  b\n", b.String())
 }
 
+func TestExplanationNamesTheSource(t *testing.T) {
+	var b strings.Builder
+	require.NoError(t, printExplanation(&b, spec.ExplainView{Node: "a", Cause: protocol.CauseStore, Source: "return"}))
+	assert.Regexp(t, `(?m)^  source +return$`, b.String())
+}
+
 // A cause whose name is no more than a name is told in words.
 func TestExplainedCause(t *testing.T) {
 	for cause, want := range map[protocol.Cause]string{protocol.CauseContact: "contact: it received a message and " +

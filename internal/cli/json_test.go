@@ -118,7 +118,7 @@ func (f full) Explain(ctx context.Context, t sharding.TypeName, s sharding.Shard
 	}
 	return spec.ExplainView{Type: t, Shard: s, Node: "a", Epoch: 7, State: "homed", Pinned: "a", Cause: "rebalance",
 		Reason: "r", Strategy: "mine.wasm", Digest: "sha256:1", Verdict: "ok", Record: "sha256:2", Pass: 9,
-		LastRebalance: "l", Deferred: "d"}, nil
+		Source: "rebalance", LastRebalance: "l", Deferred: "d"}, nil
 }
 
 func (f full) Strategies(ctx context.Context) (spec.StrategiesView, error) {

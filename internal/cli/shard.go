@@ -154,7 +154,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		}
 		for _, line := range [][2]string{
 			{"standby", joinNodes(standbysOf(v.Standby, v.Standbys))}, {"minimum", least},
-			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"reason", v.Reason},
+			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", v.Source}, {"reason", v.Reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
 			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},

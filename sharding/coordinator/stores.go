@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -122,7 +123,7 @@ func (s *State) giveBack(t *typeState, i uint32) {
 	n := s.successor(t, last.id, c.Set)
 	if n != 0 && s.storeAt(n) == last.id {
 		s.grant(t, i, n)
-		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, "its state is there")
+		s.decide(t, i, protocol.Decision{Cause: protocol.CauseStore}, scheduler.ReasonRestart)
 		return
 	}
 	if s.off.Inherit && !c.Joiner().IsZero() {

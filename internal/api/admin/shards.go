@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -371,6 +372,7 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 		Standby:  names.Standby(&e.Record),
 		Standbys: names.AppendStandbys(nil, &e.Record),
 		Cause:    e.Decision.Cause,
+		Source:   scheduler.SourceOf(e.Decision.Cause, e.Reason),
 		Reason:   e.Reason,
 		Verdict:  e.Decision.Verdict,
 		Digest:   digestText(e.Decision.Digest),

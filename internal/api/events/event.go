@@ -143,6 +143,7 @@ type Step struct {
 // Decision says who has chosen homes or moves, and on what grounds.
 type Decision struct {
 	Cause    protocol.Cause  `json:"cause"`
+	Source   string          `json:"source,omitempty"`   // as in the explanation of a shard
 	Strategy string          `json:"strategy,omitempty"` // its source; empty: no strategy has decided
 	Digest   string          `json:"digest,omitempty"`
 	Reason   string          `json:"reason,omitempty"`

@@ -108,6 +108,23 @@ func (f *follower) news() (texts []string) {
 	return texts
 }
 
+func TestDecisionsNameTheirSource(t *testing.T) {
+	f := threeNodes(t, "", 3)
+	f.planTwoMoves()
+	f.apply(protocol.Entry{Kind: protocol.KindPlanMoves, PlanMoves: &protocol.PlanMoves{
+		Type: "cart", Decision: protocol.Decision{Cause: protocol.CauseOperator},
+		Moves: []protocol.Move{{Shard: 2, From: member("a"), Epoch: 1, Target: member("c"), Reason: "pinned"}},
+	}})
+	found, err := Decided(t.Context(), f, "cart", 3)
+	require.NoError(t, err)
+	require.Len(t, found.Decisions, 3)
+	for i, want := range []string{"pin", "rebalance", "allocation"} {
+		assert.Equal(t, want, found.Decisions[i].Decision.Source)
+	}
+	assert.Equal(t, protocol.CauseOperator, found.Decisions[0].Decision.Cause)
+	assert.Contains(t, found.Decisions[0].Why, "pin")
+}
+
 func TestAFollowerTellsOfTheLeadersEnd(t *testing.T) {
 	f := threeNodes(t, "", 301)
 	f.leader, f.term = "b", 2

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -32,6 +33,7 @@ func (n *Narrator) tellShards(touched []coordinator.TypeShard, resigned map[coor
 type group struct {
 	Event
 	decision protocol.Decision
+	source   string
 }
 
 func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[coordinator.TypeShard]bool) {
@@ -49,9 +51,12 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[c
 		if kind == ShardsHomed {
 			x.Decision.Cause = causeOfHome(x.Decision.Cause, step)
 		}
-		i := slices.IndexFunc(groups, func(g group) bool { return g.Kind == kind && g.decision == x.Decision })
+		source := scheduler.SourceOf(x.Decision.Cause, x.Reason)
+		i := slices.IndexFunc(groups, func(g group) bool {
+			return g.Kind == kind && g.decision == x.Decision && g.source == source
+		})
 		if i < 0 {
-			i, groups = len(groups), append(groups, group{Event{Kind: kind, Type: p.name}, x.Decision})
+			i, groups = len(groups), append(groups, group{Event{Kind: kind, Type: p.name}, x.Decision, source})
 		}
 		groups[i].add(step)
 	}
@@ -62,6 +67,7 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[c
 		})
 		if g.Kind == ShardsHomed || g.Kind == ShardsMoving {
 			g.Decision = n.decision(p.name, g.decision, before)
+			g.Decision.Source = g.source
 		}
 		g.Text, g.Why = whatShardsDo(&g.Event), whyShardsDo(&g.Event, g.decision.Cause)
 		if g.decision.Cause == protocol.CauseHealth { // such an entry concerns one owner

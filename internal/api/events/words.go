@@ -38,6 +38,13 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseSwap:       "An operator swapped it in.",
 }
 
+// sources says more about the moves whose cause is shared by several sources.
+var sources = map[string]string{
+	"pin":      "The move follows a pin.",
+	"return":   "The former owner is back after a restart or a fault.",
+	"shutdown": "It is shutting down.",
+}
+
 func ofNode(kind Kind, who sharding.Member, format, why string) Event {
 	return Event{Kind: kind, Node: who.Node, Text: fmt.Sprintf(format, who.Node), Why: why}
 }
@@ -155,6 +162,8 @@ func whyShardsDo(e *Event, cause protocol.Cause) string {
 	case e.Kind == ShardsStaying:
 		return "The move was aborted."
 	case d == nil:
+	case sources[d.Source] != "":
+		why += " " + sources[d.Source]
 	case d.Verdict != "" && d.Verdict != "ok":
 		why += fmt.Sprintf(" The strategy made no decision (%s), so hash allocation was used.", d.Verdict)
 	case d.Strategy != "":

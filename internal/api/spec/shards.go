@@ -165,6 +165,8 @@ type ExplainView struct {
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
 	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate"`
+	// Source names what has moved the shard last: see docs/reference/http.md. It is empty after an aborted move.
+	Source string `json:"source,omitempty"`
 	// Reason is in the strategy's own words.
 	Reason string `json:"reason,omitempty"`
 	// Strategy is the source of the strategy that decided. It is empty where the host did, or where the

@@ -220,7 +220,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if len(b.admitted) < len(c.Shards) {
 		s.scan.retryAt = s.nextInterval()
 	}
-	s.start(c.decision(policies[c.cause].logged, r, r.Homes.Reason), b.admitted)
+	s.start(c.decision(policies[c.cause].logged[0], r, r.Homes.Reason), b.admitted)
 }
 
 // warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.

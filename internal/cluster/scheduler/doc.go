@@ -1,15 +1,19 @@
 // Package scheduler decides where the shards of a type and their standbys should go. It is a part of the coordinator's
 // leader, which keeps the log, membership, leases and handoffs, and which shows it the cluster through a [View].
 //
-// Every move takes the same path:
+// A move that can wait takes this path:
 //
 //	source ──Intent──▶ admit ──▶ log entry ──▶ checked again when it is applied
 //	                     │
 //	                     └──▶ refusal, which is kept for the operator
 //
 // A source says what it wants and why: a drain wants a node empty, a strategy wants a balance. It does not decide
-// whether now is a good time. One function does that, by the table in policy.go, which has a row for each cause. To
-// learn why a shard moved or did not, read that table.
+// whether now is a good time. One function does that, by the table in policy.go, which has a row for each source. To
+// learn why a shard moved or did not, read that table. [SourceOf] finds the row of a shard's last move.
+//
+// The table also lists the sources that do not pass admit. Allocation and standby repair are never refused, and
+// neither is an evacuation that fences the owner. The coordinator decides fencing, failover, restarts and splits
+// itself. It also proposes an operator's move, after it has asked [Scheduler.Refuses].
 //
 // A source that has no target for a shard asks the type's strategy for one (calls.go). A type has at most one strategy
 // call, or one entry with moves of owners, in progress. While it has, its other sources wait, so the order of the rows

@@ -33,7 +33,7 @@ func (s *Scheduler) scanOwners() {
 	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
 	if s.findPins(&pins); len(pins.admitted) > 0 {
 		s.scan.dirty = true
-		s.start(s.decision(Pin, "pinned"), pins.admitted)
+		s.start(s.decision(Pin, reasonPinned), pins.admitted)
 		return
 	}
 	ending, staying := s.drainingSlots()
@@ -68,7 +68,7 @@ func (s *Scheduler) findPins(b *batch) {
 		}
 		pin := s.view.Pin(i)
 		if target := s.view.NodeNamed(pin); target.Registered && s.ownerOf(i).Member.Node != pin {
-			s.admitOrRetry(b, s.intent(Pin, i, target.Member, "pinned"))
+			s.admitOrRetry(b, s.intent(Pin, i, target.Member, reasonPinned))
 		}
 	}
 }
@@ -130,8 +130,8 @@ func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
 			}
 		}
 		if best != nil {
-			return s.intent(Shutdown, i, best.Member, "a copy of its state is there")
+			return s.intent(Shutdown, i, best.Member, reasonHasReplica)
 		}
 	}
-	return s.intent(Shutdown, i, sharding.Member{}, "its state stays here: it waits for this node")
+	return s.intent(Shutdown, i, sharding.Member{}, reasonAwaitsOwner)
 }

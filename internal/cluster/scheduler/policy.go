@@ -1,11 +1,13 @@
 package scheduler
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Cause says why a replica should move. A lower one has priority.
+// Cause identifies the source of a move. A lower one has priority, among those that Drive runs.
 type Cause uint8
 
 // The causes.
@@ -26,16 +28,15 @@ const (
 	Rebalance                     // the strategy wants it moved
 	StrategyStandby               // the strategy wants its standby moved
 	Operator                      // an operator wants it moved
+	Fencing                       // its owner has stopped, lost its lease or not completed a handoff
+	Failover                      // it has no owner, and an in-sync standby takes over
+	Restart                       // it has no owner, and starts again on the node that had its state
+	Split                         // a reshard creates it on the node of its parent
 	numCauses
 )
 
-var causeNames = [numCauses]string{
-	"standby balance", "standby repair", "allocation", "evacuation", "evacuation", "pin", "shutdown", "drain",
-	"colocate_with", "rebalance", "return", "prefer", "prefer", "rebalance", "rebalance", "operator",
-}
-
 // String returns the name that an operator sees.
-func (c Cause) String() string { return causeNames[c] }
+func (c Cause) String() string { return policies[c].name }
 
 // guards is a set of conditions under which a move has to wait. admit.go has the code of each.
 type guards uint16
@@ -91,47 +92,80 @@ const (
 
 // policy is a row of the table.
 type policy struct {
-	// source finds the intents. It is nil if that of an earlier row finds them, or if they arrive as an event.
-	source func(*Scheduler)
-	logged protocol.Cause
+	// name is what an operator sees as the source of a move. Rows may share one.
+	name string
+	// find finds the intents. It is nil if that of an earlier row finds them, if they arrive as an event, or if the
+	// coordinator decides without the scheduler.
+	find func(*Scheduler)
+	// logged has the causes that the log keeps for a shard that this source has moved. Scheduler.decision writes the
+	// first. It is nil if the source moves only standbys, because PlanStandbys has no cause.
+	logged []protocol.Cause
 	limit  limit
 	guards guards
 }
 
-// policies is the table that decides whether a shard moves now.
+// policies is the table of all sources. It decides whether a shard moves now, and SourceOf reads it backwards.
 var policies [numCauses]policy
 
 func init() { // the sources read the table, so it cannot be their variable's initializer
-	type s = Scheduler
-	const (
-		health, drain, prefer      = protocol.CauseHealth, protocol.CauseDrain, protocol.CausePrefer
-		operator, rebalance, store = protocol.CauseOperator, protocol.CauseRebalance, protocol.CauseStore
-		colocate                   = protocol.CauseColocate
+	type (
+		s      = Scheduler
+		causes = []protocol.Cause
+	)
+	var (
+		health, drain     = causes{protocol.CauseHealth}, causes{protocol.CauseDrain}
+		prefer, rebalance = causes{protocol.CausePrefer}, causes{protocol.CauseRebalance}
+		operator, store   = causes{protocol.CauseOperator}, causes{protocol.CauseStore}
+		colocate          = causes{protocol.CauseColocate}
 
+		unowned   = causes{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership}
+		ownerLost = causes{
+			protocol.CauseStopped, protocol.CauseLapsed, protocol.CauseSuperseded, protocol.CauseTimeout,
+			protocol.CauseFailover,
+		}
+	)
+	const (
 		// optional are the guards of any move that nothing depends on.
 		optional = pause | backoff | unreliable | outage | state
 		// balancing are those of a move that may copy state only to improve the placement.
 		balancing = optional | awaitedNode | kept | copyBudget
 		// byStrategy are those of a move that the strategy wants.
 		byStrategy = balancing | lessPreferred | unstable | following
+		// byLeading are those of a move to the node of a leading shard.
+		byLeading = optional | split | kept | copyBudget | diskSpace
+		// byPin are those of a move to the node to which the shard is pinned.
+		byPin = split | backoff | nonCandidate | outage | state
+		// spreading are those of a move that evens out the standbys.
+		spreading = optional | awaitedNode | nonCandidate
 	)
 	policies = [...]policy{
-		StandbyBalance:   {(*s).balanceStandbys, "", unlimited, optional | awaitedNode | nonCandidate},
-		StandbyRepair:    {(*s).repairStandbys, "", unlimited, 0},
-		Allocation:       {(*s).allocate, "", unlimited, 0},
-		Evacuation:       {(*s).evacuate, health, leaving, state},
-		SlowEvacuation:   {nil, health, leaving, backoff | state},
-		Pin:              {(*s).scanOwners, operator, movesPerPass, split | backoff | nonCandidate | outage | state},
-		Shutdown:         {nil, drain, leaving, splitDelay | state},
-		Drain:            {nil, drain, leaving, splitDelay | backoff | outage | state},
-		Colocation:       {(*s).followLeading, colocate, byCost, optional | split | kept | copyBudget | diskSpace},
-		Reallocation:     {(*s).reallocate, rebalance, unlimited, byStrategy},
-		Return:           {(*s).returnShards, store, movesPerPass, optional | lessPreferred},
-		PreferredStandby: {(*s).followPreference, prefer, movesPerPass, optional | kept},
-		PreferredNode:    {nil, prefer, few, balancing | lessPreferred | unstable},
-		Rebalance:        {(*s).runRebalance, rebalance, movesPerPass, byStrategy},
-		StrategyStandby:  {nil, "", joiners, balancing | nonCandidate},
-		Operator:         {nil, operator, unlimited, unhealthy},
+		StandbyBalance: {"standby balance", (*s).balanceStandbys, nil, unlimited, spreading},
+
+		// These two restore redundancy and service, so they do not call admit.
+		StandbyRepair: {"standby repair", (*s).repairStandbys, nil, unlimited, 0},
+		Allocation:    {"allocation", (*s).allocate, unowned, unlimited, 0},
+
+		// An evacuation that fences the owner does not call admit either. Failover or Allocation follows it.
+		Evacuation:       {"evacuation", (*s).evacuate, health, leaving, state},
+		SlowEvacuation:   {"evacuation", nil, health, leaving, backoff | state},
+		Pin:              {"pin", (*s).scanOwners, operator, movesPerPass, byPin},
+		Shutdown:         {"shutdown", nil, drain, leaving, splitDelay | state},
+		Drain:            {"drain", nil, drain, leaving, splitDelay | backoff | outage | state},
+		Colocation:       {"colocate_with", (*s).followLeading, colocate, byCost, byLeading},
+		Reallocation:     {"rebalance", (*s).reallocate, rebalance, unlimited, byStrategy},
+		Return:           {"return", (*s).returnShards, store, movesPerPass, optional | lessPreferred},
+		PreferredStandby: {"prefer", (*s).followPreference, prefer, movesPerPass, optional | kept},
+		PreferredNode:    {"prefer", nil, prefer, few, balancing | lessPreferred | unstable},
+		Rebalance:        {"rebalance", (*s).runRebalance, rebalance, movesPerPass, byStrategy},
+		StrategyStandby:  {"rebalance", nil, nil, joiners, balancing | nonCandidate},
+		Operator:         {"operator", nil, operator, unlimited, unhealthy},
+
+		// The coordinator decides these without the scheduler, in the files that the comments name. A restart in the
+		// entry that takes the shard from its owner keeps the cause of that entry.
+		Fencing:  {"fencing", nil, ownerLost, unlimited, 0},                       // handoff.go, members.go
+		Failover: {"failover", nil, causes{protocol.CauseStandby}, unlimited, 0},  // stores.go
+		Restart:  {"restart", nil, slices.Concat(store, ownerLost), unlimited, 0}, // stores.go
+		Split:    {"split", nil, causes{protocol.CauseSplit}, unlimited, 0},       // apply_splits.go
 	}
 }
 

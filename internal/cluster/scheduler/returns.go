@@ -86,7 +86,7 @@ func (s *Scheduler) returnShards() {
 		if b.full() || !c.Has(c.Preferred) {
 			continue
 		}
-		in := s.intent(Return, i, back[c.Preferred], "that node owned it before its restart or fault")
+		in := s.intent(Return, i, back[c.Preferred], reasonReturn)
 		if s.admit(&b, in).reason == outranked { // waiting would not help
 			delete(r.shards, i)
 		}

@@ -114,8 +114,8 @@ func (s *Scheduler) Drive() {
 	}
 	s.trackLeading()
 	for c := range policies {
-		if source := policies[c].source; source != nil {
-			source(s)
+		if find := policies[c].find; find != nil {
+			find(s)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (s *Scheduler) hasModule() bool {
 
 // decision returns that of an entry which the strategy had no part in.
 func (s *Scheduler) decision(c Cause, reason string) protocol.Decision {
-	d := protocol.Decision{Cause: policies[c].logged, Reason: Clip(reason)}
+	d := protocol.Decision{Cause: policies[c].logged[0], Reason: Clip(reason)}
 	if d.Cause != protocol.CauseOperator { // which does not become stale when the strategy changes
 		d.Seq, _ = s.view.Strategy()
 	}

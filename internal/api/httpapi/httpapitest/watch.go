@@ -29,7 +29,8 @@ func (n *Node) Events(_ context.Context, after events.ID) (events.Page, error) {
 		Flows:  []events.Flow{{From: "a", To: "b", Count: 1}},
 		Shards: []events.Step{{Shard: 1, From: "a", To: "b", Reason: "b has room"}},
 		Decision: &events.Decision{
-			Cause: protocol.CauseRebalance, Strategy: "mine.wasm", Digest: "sha256:1", Reason: "uneven",
+			Cause: protocol.CauseRebalance, Source: "rebalance",
+			Strategy: "mine.wasm", Digest: "sha256:1", Reason: "uneven",
 			Verdict: "ok", Record: "sha256:2", Leader: "a", Before: []events.Share{{Node: "a", Shards: 2}},
 		},
 	}}}, n.Err

@@ -1,0 +1,47 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// These reasons tell apart the sources that share a cause in the log. Released versions have stored them, so their
+// wording must not change.
+const (
+	reasonPinned      = "pinned"
+	reasonHasReplica  = "a copy of its state is there"
+	reasonAwaitsOwner = "its state stays here: it waits for this node"
+	reasonReturn      = "that node owned it before its restart or fault"
+	// ReasonRestart is the reason that the log keeps for a Restart.
+	ReasonRestart = "its state is there"
+)
+
+// sourceByReason has the source that gives each of those reasons. Without its reason, no move is attributed to it.
+var sourceByReason = map[string]Cause{
+	reasonPinned: Pin, reasonHasReplica: Shutdown, reasonAwaitsOwner: Shutdown, reasonReturn: Return,
+	ReasonRestart: Restart,
+}
+
+// SourceOf returns the name of the source that has moved a shard, given the cause and the reason that the log keeps
+// for the shard. It returns "" if they describe no move, as when the last one was aborted.
+func SourceOf(cause protocol.Cause, reason string) string {
+	if c, is := sourceByReason[reason]; is && slices.Contains(policies[c].logged, cause) {
+		return c.String()
+	}
+	for c := range numCauses {
+		if !hasFixedReason(c) && slices.Contains(policies[c].logged, cause) {
+			return c.String()
+		}
+	}
+	return ""
+}
+
+func hasFixedReason(c Cause) bool {
+	for _, source := range sourceByReason { // unordered: any match
+		if source == c {
+			return true
+		}
+	}
+	return false
+}
