@@ -55,6 +55,7 @@ func (n *Node) shutdown() {
 	}
 	n.life.SetStage("the handlers of routees")
 	n.routing.Drain(ctx, n.deadline, min(n.cfg.ShutdownTimeout/10, 2*time.Second))
+	n.data.RefuseTells()
 	n.life.SetStage("frames in flight")
 	// Last: until everybody knows that the shards have moved, this node forwards what still comes for them, and
 	// replies are on their way out.

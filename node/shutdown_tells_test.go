@@ -108,3 +108,43 @@ func TestShutdownReportsTheTellsThatItLoses(t *testing.T) {
 		})
 	}
 }
+
+// An entity that hangs in its only tell is reported, and the nodes that wait for it still stop in order.
+func TestShutdownReportsAnInterruptedTell(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, hang := newFleet(t), make(chan struct{})
+		defer close(hang)
+		f.more = []sharding.Kind{durable.New("jar", durable.Options[jar]{},
+			durable.On(jarFill, func(*jar, *durable.Turn, int) (jarView, error) {
+				<-hang
+				return jarView{}, nil
+			}))}
+		for _, name := range []string{"a", "b", "c"} {
+			c := f.config(name)
+			jars := c.Types[0]
+			jars.Name, jars.Entity, jars.Shards = "jar", "jar", 1
+			c.Types = append(c.Types, jars)
+			f.start(c)
+		}
+		f.settled()
+		all := f.all()
+		for s := range sharding.ShardID(3) {
+			require.NoError(t, all[0].admin.MoveShard(t.Context(), "ledger", s, all[s].self.Node))
+			all[0].add(t, accountOn(s), 1)
+		}
+		require.NoError(t, jarFill.Tell(all[0].Node, durable.Type[jar]("jar").Ref("x"), 1))
+		bubble.Sleep(20 * time.Second)
+		owner := all[0].data.Home("jar", 0).Owner
+		for _, m := range all {
+			m.cancel()
+		}
+		for _, m := range all {
+			if m.self == owner {
+				assert.Equal(t, 1, errorAs[*dataplane.LostTellsError](t, f.stop(m)).Interrupted)
+			} else {
+				require.NoError(t, f.stop(m))
+				assert.Empty(t, m.log.lines("the drain was interrupted"))
+			}
+		}
+	})
+}

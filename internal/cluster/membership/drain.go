@@ -19,6 +19,9 @@ var errNoSuccessor = errors.New("no other node could take a shard")
 // successorTimeout is how long a drain waits for a node that could take a shard. One may be restarting.
 const successorTimeout = time.Second
 
+// lastStopTimeout is how long entities get to stop after the node has waited for a peer until the drain's deadline.
+const lastStopTimeout = time.Second
+
 // Drainer hands off this node's shards during a graceful shutdown.
 type Drainer struct {
 	self           sharding.Member
@@ -65,13 +68,14 @@ func (d *Drainer) Drain(ctx context.Context) {
 	if errors.Is(err, errNoSuccessor) {
 		d.announce(ctx)
 	}
+	inTime := ctx.Err() == nil
 	d.awaitPeers(ctx)
 	if errors.Is(err, errNoSuccessor) {
 		d.log.Info("no other node can take a shard: this node's shards stop with it")
 		if sole > 0 {
 			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
 		}
-		err = d.stopInPlace(ctx)
+		err = d.stopInPlace(ctx, inTime)
 		d.regions.Forsake()
 	} else if sole > 0 {
 		d.log.Warn("this node has the only replica of some shards: they wait until it is back", "shards", sole,
@@ -139,7 +143,12 @@ func (d *Drainer) announce(ctx context.Context) {
 
 // stopInPlace stops the regions without a handoff. Tells get all the time that is left. After them, entities that do
 // not stop are abandoned once none has stopped or begun a message for handoff_timeout.
-func (d *Drainer) stopInPlace(ctx context.Context) error {
+func (d *Drainer) stopInPlace(ctx context.Context, inTime bool) error {
+	if inTime && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the wait for a peer has used up the time
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastStopTimeout)
+		defer cancel()
+	}
 	stopping, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() {

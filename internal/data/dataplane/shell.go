@@ -125,6 +125,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			ServiceCalls:   t.ServiceCalls,
 			AwaitClock:     p.cfg.AwaitClock,
 			SendRefused:    s.sendRefused,
+			Interrupted:    p.lost.interrupt,
 			ShortLease:     deadline,
 			HandOffTimeout: p.cfg.HandOffTimeout,
 			HasSuccessor:   func(shard sharding.ShardID) bool { return p.hasSuccessor(t.Info, shard) },

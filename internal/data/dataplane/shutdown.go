@@ -17,7 +17,9 @@ import (
 
 // lostTells counts, by type, the tells that are discarded once a shutdown has begun.
 type lostTells struct {
-	counting atomic.Bool
+	counting    atomic.Bool
+	closed      atomic.Bool  // the node forwards nothing any more
+	interrupted atomic.Int64 // shards
 
 	mu     sync.Mutex
 	byType map[sharding.TypeName]int
@@ -35,6 +37,15 @@ func (l *lostTells) add(t sharding.TypeName, tells int) {
 	l.byType[sharding.TypeName(strings.Clone(string(t)))] += tells
 }
 
+func (l *lostTells) interrupt() {
+	if l.counting.Load() {
+		l.interrupted.Add(1)
+	}
+}
+
+// RefuseTells makes Tell fail from now on, before the node sends its last frames.
+func (p *Plane) RefuseTells() { p.lost.closed.Store(true) }
+
 // BeginShutdown marks the start of a graceful shutdown.
 func (p *Plane) BeginShutdown() { p.lost.counting.Store(true) }
 
@@ -42,6 +53,9 @@ func (p *Plane) BeginShutdown() { p.lost.counting.Store(true) }
 func (p *Plane) refusesTells(t sharding.TypeName) (refuses bool) {
 	if !p.lost.counting.Load() || p.shell(t) == nil {
 		return false
+	}
+	if p.lost.closed.Load() {
+		return true
 	}
 	p.call(func() {
 		refuses = !slices.ContainsFunc(p.session.Members(), func(m protocol.MemberRecord) bool {
@@ -66,14 +80,18 @@ func (p *Plane) Finishing() bool {
 func (p *Plane) LostTells() error {
 	p.lost.mu.Lock()
 	defer p.lost.mu.Unlock()
-	if len(p.lost.byType) == 0 {
+	e := &LostTellsError{ByType: maps.Clone(p.lost.byType), Interrupted: int(p.lost.interrupted.Load())}
+	if len(e.ByType)+e.Interrupted == 0 {
 		return nil
 	}
-	return &LostTellsError{ByType: maps.Clone(p.lost.byType)}
+	return e
 }
 
 // LostTellsError reports a shutdown that has discarded accepted tells.
-type LostTellsError struct{ ByType map[sharding.TypeName]int }
+type LostTellsError struct {
+	ByType      map[sharding.TypeName]int
+	Interrupted int // shards that were handling or committing further tells
+}
 
 func (e *LostTellsError) Error() string {
 	total := 0
@@ -82,12 +100,20 @@ func (e *LostTellsError) Error() string {
 		total += e.ByType[t]
 		types = append(types, fmt.Sprintf("%d for %s", e.ByType[t], t))
 	}
-	return fmt.Sprintf("the shutdown lost %d accepted tells (%s), which were neither handled nor handed off in time",
-		total, strings.Join(types, ", "))
+	var parts []string
+	if total > 0 {
+		parts = append(parts, fmt.Sprintf("lost %d accepted tells (%s), which were neither handled nor handed off in "+
+			"time", total, strings.Join(types, ", ")))
+	}
+	if e.Interrupted > 0 {
+		parts = append(parts, fmt.Sprintf("interrupted shards that were handling or committing tells (%d), whose "+
+			"outcome is unknown", e.Interrupted))
+	}
+	return "the shutdown " + strings.Join(parts, "; it ")
 }
 
 // Hint returns the next step.
 func (*LostTellsError) Hint() string {
-	return "send them again; before the next shutdown, stop the senders and let the backlog empty, or raise " +
-		"shutdown_timeout"
+	return "send them again if that is safe; before the next shutdown, stop the senders and let the backlog " +
+		"empty, or raise shutdown_timeout"
 }

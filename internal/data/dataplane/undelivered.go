@@ -17,11 +17,14 @@ func (p *Plane) unbegun(d *protocol.Deliver, why string) {
 
 // refuse answers an Ask that will not be delivered, wherever its sender is; a Tell becomes a dead letter.
 func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why string) {
-	if d.Mode == protocol.Tell {
+	switch {
+	case d.Mode != protocol.Tell:
+		p.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: status, Payload: []byte(why)})
+	case status == protocol.StatusUnavailable:
 		p.undelivered(d, why)
-		return
+	default: // no node could have handled it
+		p.letter(d, why)
 	}
-	p.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: status, Payload: []byte(why)})
 }
 
 // replyLost says at least that there was an answer, for one that is too large to be sent. Where that cannot be sent
@@ -49,7 +52,8 @@ func lost(r protocol.Reply, cause error) protocol.Reply {
 
 // undelivered records a message that will not reach its entity.
 func (p *Plane) undelivered(d *protocol.Deliver, why string) {
-	if d.Mode == protocol.Tell && why != region.DeadLate { // a late one is a duplicate, or was counted by its sender
+	// A late one is a duplicate, or was counted by its sender. Overload is not the shutdown's doing.
+	if d.Mode == protocol.Tell && why != region.DeadLate && !isOverload(why) {
 		p.lost.add(d.Type, 1)
 	}
 	p.letter(d, why)

@@ -67,6 +67,8 @@ type Config struct {
 	HandOffTimeout time.Duration
 	// Unbegun takes a message that was never begun and never will be here, and the reason.
 	Unbegun func(d *protocol.Deliver, why string)
+	// Interrupted is called when a shard is killed while it handles or commits tells. It may be nil.
+	Interrupted func()
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
 	Misfit func(d *protocol.Deliver, why string)
 	// SendRefused takes a Send of an entity that was refused and has no then. It may be nil.
@@ -207,6 +209,7 @@ type shard struct {
 	cells     map[string]*cell
 	parked    []*cell // wait for the lease
 	stopping  bool
+	told      bool // it has accepted a tell
 	returned  returned
 	departing map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
 	aliasPins int              // handles to its child; no freeze begins while there is one
@@ -306,6 +309,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	if s.divertLogRead(d, size) {
 		return
 	}
+	s.told = s.told || d.Mode == protocol.Tell
 	c := s.cell(d.Entity)
 	switch submit, refusal := c.push(d, r.senderOf(d), now); {
 	case refusal != "":
@@ -425,7 +429,9 @@ func (s *shard) kill() {
 	s.cancel()
 	s.mu.Lock()
 	var unbegun []*protocol.Deliver
+	told, interrupted := s.told, false
 	for _, id := range sortedKeys(s.cells) {
+		interrupted = interrupted || told && s.cells[id].runsTell()
 		unbegun = append(unbegun, s.cells[id].abandon()...)
 	}
 	s.rt.live.Add(-int64(len(s.cells)))
@@ -433,7 +439,11 @@ func (s *shard) kill() {
 	s.mu.Unlock()
 	s.rt.quiet.drop(s)
 	if s.storage != nil {
+		interrupted = interrupted || told && !s.storage.Committed(s.storage.Latest())
 		s.closeLog()
+	}
+	if report := s.rt.cfg.Interrupted; interrupted && report != nil {
+		report()
 	}
 	for _, d := range s.takeReturned() {
 		s.rt.cfg.Unbegun(d, WhyTaken)

@@ -142,6 +142,15 @@ func (c *cell) hasTell(onlyInherited bool) (found bool) {
 	return found
 }
 
+// runsTell reports whether the entity is in the handler of a tell.
+func (c *cell) runsTell() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := int(c.next.Load())
+	return c.state == running && c.taken != nil && next > 0 && next <= len(c.taken.calls) &&
+		c.taken.calls[next-1].mode == protocol.Tell
+}
+
 // returnBacklog empties the mailbox of a shard that is returning. Only the worker calls it.
 func (c *cell) returnBacklog() {
 	s := c.shard

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/cpu"
+
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -11,8 +13,11 @@ import (
 
 // Group is the tasks of one entity type. They share a flow of the queue, and the limits of their store and service.
 type Group[T comparable] struct {
-	pool    *Pool[T]
-	now     func() sharding.Instant
+	pool *Pool[T]
+	now  func() sharding.Instant
+
+	_ cpu.CacheLinePad // senders read what is above, while workers write what is below
+
 	timeout atomic.Int64 // time.Duration of the latest caller of the service; 0: it had none
 	active  atomic.Int32 // tasks that are queued or running; written under the pool's lock
 

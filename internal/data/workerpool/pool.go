@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/cpu"
+
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -34,6 +36,8 @@ type Tasks[T comparable] struct {
 type Pool[T comparable] struct {
 	tasks     Tasks[T]
 	congested atomic.Bool // the tasks of some group have to wait; see Group.Wait
+
+	_ cpu.CacheLinePad // what is above is read without the lock
 
 	mu      sync.Mutex
 	work    sync.Cond // for idle workers

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"sync/atomic"
 
@@ -47,7 +46,8 @@ func (g *grpcLogger) printf(level slog.Level, format string, args []any) {
 }
 
 // The methods of grpclog.LoggerV2: information and warnings at DEBUG, errors at
-// WARN, as none of them is this process's own failure.
+// WARN, as none of them is this process's own failure. A fatal error panics, because an exit would not wait for the
+// log.
 
 func (g *grpcLogger) Info(args ...any)             { g.print(slog.LevelDebug, args) }
 func (g *grpcLogger) Infoln(args ...any)           { g.println(slog.LevelDebug, args) }
@@ -58,7 +58,7 @@ func (g *grpcLogger) Warningf(f string, a ...any)  { g.printf(slog.LevelDebug, f
 func (g *grpcLogger) Error(args ...any)            { g.print(slog.LevelWarn, args) }
 func (g *grpcLogger) Errorln(args ...any)          { g.println(slog.LevelWarn, args) }
 func (g *grpcLogger) Errorf(f string, args ...any) { g.printf(slog.LevelWarn, f, args) }
-func (g *grpcLogger) Fatal(args ...any)            { g.print(slog.LevelError, args); os.Exit(1) }
-func (g *grpcLogger) Fatalln(args ...any)          { g.println(slog.LevelError, args); os.Exit(1) }
-func (g *grpcLogger) Fatalf(f string, args ...any) { g.printf(slog.LevelError, f, args); os.Exit(1) }
+func (g *grpcLogger) Fatal(args ...any)            { panic("grpc: " + fmt.Sprint(args...)) }
+func (g *grpcLogger) Fatalln(args ...any)          { panic("grpc: " + fmt.Sprintln(args...)) }
+func (g *grpcLogger) Fatalf(f string, args ...any) { panic("grpc: " + fmt.Sprintf(f, args...)) }
 func (g *grpcLogger) V(level int) bool             { return level <= 0 }

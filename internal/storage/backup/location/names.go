@@ -16,7 +16,7 @@ import (
 
 // Names sort by time. From cluster version 10, a backup is named
 //
-//	drover-TIME-CLUSTER-NUMBER-TIMELINE[-manual][-empty][-incomplete].backup
+//	drover-TIME-CLUSTER-NUMBER-TIMELINE[-manual][-empty|-sparse][-incomplete].backup
 //
 // Older releases ignore such names. So before that version, a scheduled backup is drover-TIME-CLUSTER.backup, and a
 // manual one drover-TIME.backup, as is a salvaged one.
@@ -39,6 +39,7 @@ type Entry struct {
 	Number     uint64
 	Timeline   uint32
 	Empty      bool // it has no entity, or only deleted ones
+	Sparse     bool // it has only deleted entities within maxLookahead
 	Incomplete bool // it omits a removed type
 }
 
@@ -62,6 +63,9 @@ func (e Entry) name() string {
 	if e.Empty {
 		name += "-empty"
 	}
+	if e.Sparse {
+		name += "-sparse"
+	}
 	if e.Incomplete {
 		name += "-incomplete"
 	}
@@ -83,6 +87,7 @@ func parseName(name string) (e Entry, ok bool) {
 			timeline, _ := strconv.ParseUint(fields[2], 16, 32)
 			e.Timeline, e.Manual = uint32(timeline), slices.Contains(fields, "manual")
 			e.Empty, e.Incomplete = slices.Contains(fields, "empty"), slices.Contains(fields, "incomplete")
+			e.Sparse = slices.Contains(fields, "sparse")
 		}
 	}
 	return e, err == nil && strings.Trim(e.Cluster, "0123456789abcdef-") == "" && e.name() == name
@@ -104,7 +109,11 @@ func Identify(from io.Reader, began time.Time, scheduledBy string) (Entry, backu
 		errEnough := errors.New("it is not empty")
 		err = r.Each(func(p backup.Page) error {
 			isEntity := func(row backup.Row) bool { return row.Entity != "" && !keeper.OutlivesDeletion(row.Key) }
-			if slices.ContainsFunc(p.Rows, isEntity) || read.Len() > maxLookahead {
+			if slices.ContainsFunc(p.Rows, isEntity) {
+				return errEnough
+			}
+			if read.Len() > maxLookahead {
+				e.Sparse = true
 				return errEnough
 			}
 			return nil

@@ -26,7 +26,7 @@ func (r Retention) Expired(backups []Entry, own Branch, others []Branch, now tim
 	if r.Keep == 0 {
 		return nil
 	}
-	var newer [3]int // by quality: how many newer backups are at least as good
+	var newer [4]int // by quality: how many newer backups are at least as good
 	for _, e := range slices.Backward(backups) {
 		if e.Manual || !own.Owns(e) {
 			continue
@@ -49,8 +49,10 @@ func (e Entry) quality() int {
 	switch {
 	case e.Empty || e.Bytes == 0:
 		return 0
-	case e.Incomplete:
+	case e.Sparse:
 		return 1
+	case e.Incomplete:
+		return 2
 	}
-	return 2
+	return 3
 }
