@@ -147,10 +147,8 @@ func (m *simMachine) replicatedAccounts() (accounts []int) {
 	for i := range simAccountCount {
 		shard, err := p.data.ShardOf(sharding.TypeName(simAccounts), accountRef(i).ID)
 		require.NoError(m.s.t, err)
-		for _, member := range p.data.Members() {
-			if member.Member == p.self && p.data.Home(sharding.TypeName(simAccounts), shard).Copies.Has(member.Info.Store) {
-				accounts = append(accounts, i)
-			}
+		if p.data.Home(sharding.TypeName(simAccounts), shard).Copies.Has(p.dir.Identity().Store) {
+			accounts = append(accounts, i)
 		}
 	}
 	return accounts

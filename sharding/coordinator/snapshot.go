@@ -326,7 +326,8 @@ func (s *State) Restore(b []byte) error {
 	n.backups = f.Backups
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
-		n.stores = append(n.stores, store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost, history: at.History})
+		n.stores = append(n.stores,
+			store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost, history: at.History})
 		n.numbers[at.ID] = uint32(i) + 1
 	}
 	if len(f.Slots) == 0 {

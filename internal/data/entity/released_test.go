@@ -55,7 +55,9 @@ func TestReleasedOutboxRows(t *testing.T) {
 // Before cluster version 8, an outbox row has only the fields of release 0866833, and no attempt is relayed.
 func TestOutboxFieldsWaitForTheirClusterVersion(t *testing.T) {
 	const lastReleasedField = 10
-	for version, want := range map[uint8][]int{protocol.VersionOfHealth - 1: nil, protocol.VersionOfHealth: {11, 11, 12, 13}} {
+	for version, want := range map[uint8][]int{
+		protocol.VersionOfHealth - 1: nil, protocol.VersionOfHealth: {11, 11, 12, 13},
+	} {
 		handoverTest(t, func(t *testing.T, first *shop, _ *slowEffects, _ func() *shop) {
 			first.setVersion(func() uint8 { return version })
 			first.startEffect("unreachable")
