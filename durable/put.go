@@ -195,12 +195,19 @@ func (e *entity) prepareJSON(ctx sharding.Context, r keeper.DataRequest) (next r
 	if r.Version == 0 {
 		next.assumed = version
 	}
-	// Only the etag of an export can show that null is the state itself.
-	if err == nil && string(bytes.TrimSpace(r.State)) == "null" &&
-		(r.Op == keeper.Put || r.ETag != keeper.ETag(next.row)) {
+	if err == nil && string(bytes.TrimSpace(r.State)) == "null" && !e.acceptsNull(r, next) {
 		err = errNullState
 	}
 	return next, err
+}
+
+// acceptsNull reports whether null can be taken for the state itself. In an import, only the etag of an export shows
+// that. A put may create a service's entity with it, which loses nothing.
+func (e *entity) acceptsNull(r keeper.DataRequest, next replacement) bool {
+	if r.Op == keeper.Put {
+		return e.remote != nil && (!e.hasStateRow() || bytes.Equal(next.kept.all, e.kept.all))
+	}
+	return r.ETag == keeper.ETag(next.row)
 }
 
 // isEdited reports whether a request's JSON differs from both forms that an export may have given its stored bytes.

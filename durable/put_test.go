@@ -30,6 +30,9 @@ func TestNullIsNoState(t *testing.T) {
 	}
 	newServiceRig(t).requireOutcome(keeper.Created,
 		keeper.DataRequest{Op: keeper.Import, State: null, Version: 1, ETag: exported})
+	fresh := newServiceRig(t)
+	fresh.requireOutcome(keeper.Created, keeper.DataRequest{Op: keeper.Put, State: null})
+	fresh.requireOutcome(keeper.Unchanged, keeper.DataRequest{Op: keeper.Put, State: null})
 }
 
 // A state without a version is stored only if it can have no other version than that of the code.

@@ -208,6 +208,7 @@ step("the timeline has standby moves, and an outage that all nodes share", async
   await call("POST", "/cluster/pause"); // a shard that moves to c would replace its standby on b by itself
   await fleet.start("c", 'roles=["compute"]');
   await visitor.reads("Node c", "shard");
+  await setTimeout(2000); // until c has settled, a drain would drop b's standbys instead of moving them
   await call("POST", "/cluster/drain?node=b");
   await visitor.reads("Timeline", /Moved \d+ standbys? of order/);
   await call("POST", "/cluster/resume");
