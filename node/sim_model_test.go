@@ -60,10 +60,11 @@ type simModel struct {
 	s *simulation
 	// incomplete reports whether one node lacks the setting history.
 	incomplete bool
+	release    int // the newest one that may be active
+	deployedIn int // the episode that began to deploy it; two deployments at once could overtake each other
 
 	mu       sync.Mutex
 	stamps   uint64
-	release  int // the newest one that may be active
 	wallets  []*walletModel
 	outcomes map[string]int // by step and outcome
 }

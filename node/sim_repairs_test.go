@@ -225,10 +225,10 @@ func (w *walletModel) purge(ctx context.Context) (string, error) {
 // fail, so it is repeated afterwards.
 func (s *simulation) deploy(m *simMachine) (wait func()) {
 	model := s.model
-	if model == nil || model.release == walletReleases-1 {
+	if model == nil || model.release == walletReleases-1 || model.deployedIn == s.episodes {
 		return func() {}
 	}
-	model.release++
+	model.release, model.deployedIn = model.release+1, s.episodes
 	c := deploy.Change{
 		Type: walletType, Op: deploy.Swap, Code: protocol.ServiceCode{URL: s.walletURL(model.release)}, OneWay: true,
 	}
