@@ -90,7 +90,7 @@ func (a *simAccount) expect(ok bool, format string, args ...any) {
 
 func (a *simAccount) transfer(t *durable.Turn, m simTransfer) (simReceipt, error) {
 	from, err := accountNumber(t.ID())
-	a.expect(t.Now().Sub(time.Now()).Abs() <= 2*maxClockStep, "transfer %d has the time %s", m.ID, t.Now())
+	a.expect(time.Until(t.Now()).Abs() <= 2*maxClockStep, "transfer %d has the time %s", m.ID, t.Now())
 	a.Version++
 	a.Cents -= m.Cents
 	a.Sent[m.To]++
