@@ -489,6 +489,10 @@ func (s *simulation) reshard(m *simMachine) (heal func()) {
 	request := spec.ReshardRequest{Type: t, Shards: 2 * shards, Confirm: true}
 	return s.operate(fmt.Sprint("reshard ", request), func(ctx context.Context) error {
 		_, err := client.Call(ctx, m.api, spec.Reshard, request)
+		// The leader may not have heard yet that a disk has recovered from the last episode.
+		if err != nil && strings.Contains(err.Error(), "free disk space") && sleepIn(ctx, 3*diagnosisDelay) {
+			_, err = client.Call(ctx, m.api, spec.Reshard, request)
+		}
 		return err
 	})
 }

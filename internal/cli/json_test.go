@@ -227,6 +227,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity retry --all":   {live},
 		"entity skip":          {at("counter", "ada", "7")},
 		"entity delete":        {at("counter", "ada", "--accept-data-loss")},
+		"entity reset-clock":   {at("counter", "ada", "--alarms", "shift")},
 		"entity put":           {at("counter", "ada", "1")},
 		"entity history":       {at("counter", "ada")},
 		"entity import":        {at("counter", file("states.jsonl", `{"id":"busy","state":1}`))},
