@@ -217,13 +217,20 @@ func (s *simulation) checkBackup(b *simBackup) error {
 	return errors.Join(err, errWallets)
 }
 
+// backedUpState is what the models need of a line of an export.
+type backedUpState struct {
+	ID      string
+	Version int
+	State   json.RawMessage
+}
+
 // exportFrom returns the entities of a type in a backup, by ID.
-func exportFrom(file []byte, t sharding.TypeName) (map[string]exportedLine, error) {
+func exportFrom(file []byte, t sharding.TypeName) (map[string]backedUpState, error) {
 	var text bytes.Buffer
 	err := export.Write(&text, bytes.NewReader(file), export.Options{Type: t})
-	lines := map[string]exportedLine{}
+	lines := map[string]backedUpState{}
 	for text := range bytes.Lines(text.Bytes()) {
-		var line exportedLine
+		var line backedUpState
 		err = errors.Join(err, json.Unmarshal(text, &line))
 		lines[line.ID] = line
 	}
