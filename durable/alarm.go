@@ -87,7 +87,7 @@ func (e *entity) ring(in *sharding.Incoming, name string, a *alarm, out *output)
 	f := sharding.Failure{What: "an alarm", Name: name, Err: r.err}
 	if !r.settles() {
 		a.Retry = e.failed(a.Retry, f, out)
-		a.next = a.Retry.resume(e.host.Run())
+		a.next = a.Retry.resume(e.host.Generation())
 		out.write(rowOf(alarmKey(name), a))
 		return
 	}

@@ -120,5 +120,5 @@ func (e *entity) salt(out *output) uint64 {
 		return 0
 	}
 	e.markBatches(out)
-	return max(e.host.Run(), 1)
+	return max(e.host.Generation(), 1)
 }

@@ -77,6 +77,7 @@ func relayKind(random *rand.Rand, faults *bool) sharding.Kind {
 type simulated struct {
 	sharding.Context
 	keeper.Table
+	keeper.Defaults
 	net         *network
 	id          string
 	entity      *entity
@@ -89,9 +90,9 @@ func (s *simulated) ID() string                              { return s.id }
 func (s *simulated) Type() sharding.TypeName                 { return "relay" }
 func (s *simulated) Epoch() sharding.Epoch                   { return sharding.Epoch(s.run) }
 func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
-func (s *simulated) Batches() bool                           { return true }
+func (s *simulated) Supports(f keeper.Feature) bool          { return f != keeper.DataOps }
 func (s *simulated) Slow() bool                              { return s.run%3 == 0 }
-func (s *simulated) Run() uint64                             { return s.run }
+func (s *simulated) Generation() uint64                      { return s.run }
 func (s *simulated) Logger() *slog.Logger                    { return slog.New(slog.DiscardHandler) }
 func (s *simulated) Panicked(any, []byte)                    {}
 

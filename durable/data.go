@@ -19,7 +19,7 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 	}
 	var reply keeper.DataReply
 	switch {
-	case !e.dataActive():
+	case !e.host.Supports(keeper.DataOps):
 		err = errDataInactive
 	case r.Op == keeper.Purge:
 		reply, err = e.purge(r, out)

@@ -3,8 +3,6 @@ package durable
 import (
 	"math/bits"
 	"sync/atomic"
-
-	"github.com/droverhq/drover/internal/data/keeper"
 )
 
 // An event-sourced kind is meant to change its state only through events, and checking that costs a replay. So each
@@ -22,7 +20,7 @@ type directChanges struct {
 
 // changesDirectly reports whether a command that has just run needs a snapshot.
 func (e *entity) changesDirectly(d *directChanges, name string, w *work) bool {
-	if _, isTest := e.host.(keeper.TestHost); isTest || d == nil || len(e.kind.events) == 0 || w.deleted {
+	if e.host.Audits() || d == nil || len(e.kind.events) == 0 || w.deleted {
 		return false // durabletest checks every run, and fails
 	}
 	if d.seen.Load() {

@@ -147,11 +147,6 @@ func (w *work) setOptions(o EffectOptions) {
 	w.sends[len(w.sends)-1].Options = optionsOf(f)
 }
 
-func (e *entity) allowsOptions() bool {
-	h, isNode := e.host.(keeper.EffectHost)
-	return !isNode || h.EffectOptions()
-}
-
 // cancelEffects answers the open effects that have one of the IDs. The answers run in later turns.
 func (e *entity) cancelEffects(ids []string, out *output) {
 	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
@@ -172,8 +167,8 @@ func (e *entity) cancelEffects(ids []string, out *output) {
 
 // cancelAttempt ends an effect's attempt on this node, whether it runs or waits for a slot.
 func (e *entity) cancelAttempt(s *sending) {
-	if h, ok := e.host.(keeper.EffectHost); ok && s.Effect != "" {
-		h.CancelAttempt(s.number)
+	if s.Effect != "" {
+		e.host.CancelAttempt(s.number)
 	}
 }
 
@@ -192,7 +187,7 @@ func (e *entity) attemptFailed(in *sharding.Incoming, s *sending, err error, out
 		e.answered(in, s, answer{Refused: (*Error)(contract.GaveUp(limit, errorText(err)))}, out)
 		return
 	}
-	if notRun && e.allowsOptions() {
+	if notRun && e.host.Supports(keeper.EffectOptions) {
 		s.NotRun++
 	}
 	e.park(s, s.failure(err), out)

@@ -38,6 +38,7 @@ type extras struct {
 	alarms     map[string]*alarm
 	alarmBytes int // of their payloads
 	outbox     outbox
+	restored   *restored // its host, if Restore has made it
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
@@ -156,8 +157,8 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		}
 		out.write(e.metaRow())
 	}
-	if h, ok := e.host.(*restored); ok {
-		h.written(out.Rows)
+	if e.restored != nil {
+		e.restored.written(out.Rows)
 	}
 	return out.Outcome
 }
@@ -215,7 +216,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 	if e.meta.Swept < e.meta.Over {
 		consider(soonest)
 	}
-	if _, ok := e.host.(*restored); ok && e.meta.Expire != 0 { // such a runtime does not call Expires
+	if e.restored != nil && e.meta.Expire != 0 { // such a runtime does not call Expires
 		consider(e.meta.Expire)
 	}
 	if found {
@@ -242,7 +243,7 @@ func (e *entity) Stuck() int {
 func (e *entity) isNew() bool { return e.kept.all == nil && e.meta.Event == e.meta.Stated }
 
 // usesBatches reports whether the entity may write the rows and messages of cluster version 4.
-func (e *entity) usesBatches() bool { return e.batches || e.host.Batches() }
+func (e *entity) usesBatches() bool { return e.batches || e.host.Supports(keeper.Batches) }
 
 // markBatches writes the row that makes older releases refuse the entity instead of misreading it.
 func (e *entity) markBatches(out *output) {

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -126,7 +127,7 @@ func (e *entity) decodeRow(r sharding.Row) error {
 		if err := rowDecoding.Unmarshal(r.Value, a); err != nil {
 			return err
 		}
-		a.When, a.next = unwrapped(a.When), a.Retry.resume(e.host.Run())
+		a.When, a.next = unwrapped(a.When), a.Retry.resume(e.host.Generation())
 		e.putAlarm(string(r.Key[1:]), a)
 		return nil
 	case rowOpen:
@@ -138,7 +139,7 @@ func (e *entity) decodeRow(r sharding.Row) error {
 		if err := rowDecoding.Unmarshal(r.Value, s); err != nil {
 			return err
 		}
-		if s.next = s.Retry.resume(e.host.Run()); s.Lease != nil {
+		if s.next = s.Retry.resume(e.host.Generation()); s.Lease != nil {
 			s.next = s.Lease.Until
 		}
 		e.ownExtras().outbox.add(s)
@@ -196,21 +197,21 @@ func unreadable(ctx sharding.Context, cause error) error {
 
 // Restore implements sharding.Keeper, for runtimes outside of Drover and for programs that wrap a Keeper.
 func (e *entity) Restore(ctx sharding.Context, rows []sharding.Row, aside sharding.ReadAside) error {
-	h := &restored{aside: aside, run: rand.Uint64()}
+	h := &restored{aside: aside, generation: rand.Uint64()}
 	for _, r := range rows {
 		h.table.Write(r)
 	}
-	if err := e.Load(ctx, h); err != nil {
-		return err
-	}
-	return e.Unreadable()
+	err := e.Load(ctx, h)
+	e.ownExtras().restored = h
+	return cmp.Or(err, e.Unreadable())
 }
 
 // restored is the host of an entity that Restore has made. It keeps a copy of the rows that are not aside.
 type restored struct {
-	table keeper.Table
-	aside sharding.ReadAside
-	run   uint64
+	keeper.Defaults
+	table      keeper.Table
+	aside      sharding.ReadAside
+	generation uint64
 }
 
 func (h *restored) written(rows []sharding.Row) {
@@ -233,9 +234,8 @@ func (h *restored) Row(key []byte) ([]byte, error) {
 	return keeper.ValueOf(key, rows), err
 }
 
-func (h *restored) Batches() bool { return false }
-func (h *restored) Slow() bool    { return false }
-func (h *restored) Run() uint64   { return h.run }
+func (h *restored) Supports(f keeper.Feature) bool { return f == keeper.EffectOptions }
+func (h *restored) Generation() uint64             { return h.generation }
 
 // Panicked leaves the panic to the runtime.
 func (h *restored) Panicked(value any, _ []byte) { panic(value) }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -55,7 +56,7 @@ var (
 
 // nextPosition returns the position of the next entry, or 0 until cluster version 8 is active.
 func (e *entity) nextPosition() uint64 {
-	if !e.allowsOptions() {
+	if !e.host.Supports(keeper.EffectOptions) {
 		return 0
 	}
 	return e.meta.Event + 1
@@ -73,7 +74,7 @@ func (e *entity) checkLog(w *work) error {
 		return nil
 	case len(e.kind.events) > 0:
 		return errLogOfEvents
-	case !e.allowsOptions():
+	case !e.host.Supports(keeper.EffectOptions):
 		return errNoLogs
 	}
 	return checkAppends(w, w.appends)

@@ -186,14 +186,14 @@ func within(n, most int) int {
 // logRows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
 // the entity waits for its latest record only if it needs that one.
 func (e *entity) logRows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
-	if host, ok := e.host.(keeper.LogHost); ok {
-		rows, err := host.CommittedRows(keyOf(rowEvent, from), n)
-		if rows = consecutive(rows, from); err != nil || len(rows) == n || noWait {
-			return rows, err
-		}
+	rows, err := e.host.CommittedRows(keyOf(rowEvent, from), n)
+	rows = consecutive(rows, from)
+	if !errors.Is(err, errors.ErrUnsupported) && (err != nil || len(rows) == n || noWait) {
+		return rows, err
 	}
-	rows, err := e.host.Rows(keyOf(rowEvent, from), n)
-	if rows = consecutive(rows, from); err == nil && len(rows) < n {
+	rows, err = e.host.Rows(keyOf(rowEvent, from), n)
+	rows = consecutive(rows, from)
+	if err == nil && len(rows) < n {
 		err = fmt.Errorf("entry %d of the log is missing", from+uint64(len(rows)))
 	}
 	return rows, err

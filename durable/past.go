@@ -150,15 +150,10 @@ func (e *entity) savedStates() []saved {
 
 // retention returns how long replaced states are kept. The history of a kind with events is its events.
 func (e *entity) retention() time.Duration {
-	if host, ok := e.host.(keeper.DataHost); ok && len(e.kind.events) == 0 {
-		return host.History()
+	if len(e.kind.events) == 0 {
+		return e.host.History()
 	}
 	return 0
-}
-
-func (e *entity) dataActive() bool {
-	host, ok := e.host.(keeper.DataHost)
-	return ok && host.DataActive()
 }
 
 func (e *entity) hasStateRow() bool { return e.kept.all != nil || e.rowDiffers }
@@ -177,7 +172,7 @@ func (e *entity) noteRow(row []byte) {
 
 // boundWritten dates a write or a deletion that was made without a history. It is no later than the latest record.
 func (e *entity) boundWritten() {
-	if l := e.lineage; l != nil && l.written == 0 && e.retention() > 0 && e.dataActive() {
+	if l := e.lineage; l != nil && l.written == 0 && e.retention() > 0 && e.host.Supports(keeper.DataOps) {
 		l.written = millis(e.meta.Now)
 	}
 }
@@ -186,7 +181,7 @@ func (e *entity) boundWritten() {
 // release has written it, or if none was saved lately.
 func (e *entity) supersede(release string, always bool, out *output) {
 	retention := e.retention()
-	if !e.dataActive() {
+	if !e.host.Supports(keeper.DataOps) {
 		release, retention = "", 0
 	}
 	if e.lineage == nil && release == "" && retention == 0 && !always {
@@ -220,9 +215,9 @@ func (e *entity) supersede(release string, always bool, out *output) {
 
 // noteDeletion is supersede for a deletion. On a full disk, a deletion must free space, so it saves nothing.
 func (e *entity) noteDeletion(release string, out *output) {
-	switch host, ok := e.host.(keeper.DataHost); {
+	switch {
 	case !e.hasStateRow():
-	case ok && e.retention() > 0 && e.dataActive() && host.DiskFull():
+	case e.retention() > 0 && e.host.Supports(keeper.DataOps) && e.host.DiskFull():
 		e.replaceUnsaved(out)
 		l := e.lineage
 		l.release, l.written, l.origin, l.past = unique.Make(release).Value(), millis(e.meta.Now), 0, nil

@@ -16,6 +16,7 @@ import (
 // dataRig hosts one entity, and loads it anew for each message.
 type dataRig struct {
 	keeper.Table
+	keeper.Defaults
 	sharding.Context
 	t    *testing.T
 	kind sharding.Kind
@@ -27,11 +28,9 @@ type dataRig struct {
 	full    bool         // the disk
 }
 
-func (r *dataRig) Batches() bool                           { return true }
-func (r *dataRig) Run() uint64                             { return 1 }
-func (r *dataRig) Slow() bool                              { return false }
+func (r *dataRig) Supports(keeper.Feature) bool            { return true }
+func (r *dataRig) Generation() uint64                      { return 1 }
 func (r *dataRig) Panicked(value any, _ []byte)            { panic(value) }
-func (r *dataRig) DataActive() bool                        { return true }
 func (r *dataRig) DiskFull() bool                          { return r.full }
 func (r *dataRig) ID() string                              { return "a" }
 func (r *dataRig) Type() sharding.TypeName                 { return "t" }

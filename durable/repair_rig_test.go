@@ -47,8 +47,6 @@ func newServiceRig(t *testing.T) *dataRig {
 func (r *dataRig) Service() contract.Service { return r.service }
 func (r *dataRig) MaxTurns() int             { return contract.MaxEntityTurns }
 func (r *dataRig) Epoch() sharding.Epoch     { return 1 }
-func (r *dataRig) EffectOptions() bool       { return true }
-func (r *dataRig) CancelAttempt(uint64)      {}
 func (r *dataRig) now() time.Time            { return time.Unix(1e9, 0).Add(r.elapsed) }
 
 // commandOf returns the command that sets a state, or with "" deletes the entity.

@@ -23,7 +23,7 @@ type retry struct {
 	Tries int    `cbor:"0,keyasint"`
 	Since int64  `cbor:"1,keyasint"` // time of the first failure, in ns since 1970
 	Last  int64  `cbor:"2,keyasint"` // and of the latest
-	Run   uint64 `cbor:"3,keyasint"` // keeper.Host.Run at that time
+	Run   uint64 `cbor:"3,keyasint"` // keeper.Host.Generation at that time
 	Error string `cbor:"4,keyasint"`
 }
 
@@ -47,7 +47,7 @@ func reached(next, now int64) bool { return next <= now || next-now > int64(maxB
 
 // failed counts a failed attempt, reports it for the log, and returns the new description.
 func (e *entity) failed(was *retry, f sharding.Failure, out *output) *retry {
-	r := &retry{Tries: 1, Since: e.now, Last: e.now, Run: e.host.Run(), Error: errorText(f.Err)}
+	r := &retry{Tries: 1, Since: e.now, Last: e.now, Run: e.host.Generation(), Error: errorText(f.Err)}
 	if was != nil {
 		r.Tries, r.Since = was.Tries+1, was.Since
 	}

@@ -19,7 +19,7 @@ func (e *entity) highestRevision() (highest keeper.Revision) {
 
 // keepRevision makes the highest revision outlive the state.
 func (e *entity) keepRevision() {
-	if highest := e.highestRevision(); highest > 0 && e.dataActive() {
+	if highest := e.highestRevision(); highest > 0 && e.host.Supports(keeper.DataOps) {
 		e.ownLineage().revision = highest
 	}
 }

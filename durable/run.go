@@ -116,7 +116,7 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 // handlerOf finds the handler of a command, if the entity can run it.
 func (e *entity) handlerOf(ctx sharding.Context, name string, c call) (handler, error) {
 	h, known := e.kind.commands[name]
-	if test, ok := e.host.(keeper.TestHost); ok && c.queued && test.Outdated() {
+	if c.queued && e.host.Outdated() {
 		known = false
 	}
 	switch {
@@ -142,7 +142,7 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 	switch w.fail(e.checkLog(w)); {
 	case w.err != nil:
 		return w.err
-	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.allowsOptions():
+	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.host.Supports(keeper.EffectOptions):
 		return errNoOptions
 	case h.reads && w.keeps() && e.remote == nil:
 		return fmt.Errorf("%q is declared with durable.Read, so it cannot change state and can only send tells: "+

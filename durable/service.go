@@ -40,11 +40,11 @@ func (e *entity) attach(ctx sharding.Context) error {
 	if !e.kind.service {
 		return nil
 	}
-	host, ok := e.host.(keeper.ServiceHost)
-	if !ok || host.Service() == nil {
+	service := e.host.Service()
+	if service == nil {
 		return errors.New("the runtime has no service for the type")
 	}
-	e.remote = &remote{service: host.Service(), id: ctx.ID()}
+	e.remote = &remote{service: service, id: ctx.ID()}
 	return nil
 }
 

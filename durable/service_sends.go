@@ -57,7 +57,7 @@ func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output)
 
 // planSends returns the first batches, cut to the Sends that go into one call, and their turns.
 func (e *entity) planSends(messages []keeper.Following) (arrivals []*arrival, turns []contract.Turn) {
-	most, size := e.host.(keeper.ServiceHost).MaxTurns(), 0
+	most, size := e.host.MaxTurns(), 0
 	for _, m := range messages {
 		a := &arrival{}
 		if unframe(m.Payload, &a.batch) != nil || a.isProbe() ||

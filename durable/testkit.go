@@ -13,13 +13,11 @@ import (
 
 // audit checks, before a kind with events writes its state, that the events explain that state.
 func (e *entity) audit(w *work) {
-	if len(e.kind.events) == 0 {
+	if len(e.kind.events) == 0 || !e.host.Audits() {
 		return
 	}
-	if test, ok := e.host.(keeper.TestHost); ok {
-		if replayed, err := e.rebuild(w.events); err == nil && !e.hasState(replayed) {
-			test.Unsaved()
-		}
+	if replayed, err := e.rebuild(w.events); err == nil && !e.hasState(replayed) {
+		e.host.Unsaved()
 	}
 }
 

@@ -1,6 +1,10 @@
 package durable
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+)
 
 // releaseSet holds a 16-bit hash of each of the four releases that were added last. It is that small because it is
 // part of the meta row. A collision only makes a revert more cautious.
@@ -43,7 +47,7 @@ func (e *entity) abandonPast(out *output) {
 // take one of them for it.
 func (e *entity) replaceUnsaved(out *output) {
 	e.abandonPast(out)
-	if l := e.ownLineage(); e.dataActive() && (e.hasStateRow() || l.release != "") {
+	if l := e.ownLineage(); e.host.Supports(keeper.DataOps) && (e.hasStateRow() || l.release != "") {
 		l.unsaved.add(l.release)
 	}
 }

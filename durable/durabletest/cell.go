@@ -34,6 +34,7 @@ type entity interface {
 type cell struct {
 	name
 	keeper.Table
+	keeper.Defaults
 	system  *System
 	entity  entity    // nil: not in memory
 	due     time.Time // zero: it is not in System.due
@@ -44,19 +45,20 @@ type cell struct {
 	failed  map[string]failure // by what has failed
 }
 
-var _ keeper.TestHost = (*cell)(nil)
-
 // failure is the latest of something that an entity does by itself.
 type failure struct {
 	sharding.Failure
 	at time.Time
 }
 
-// Batches implements keeper.TestHost, as do the following methods.
-func (c *cell) Batches() bool { return !c.system.fault.oldCluster }
-func (c *cell) Run() uint64   { return c.system.run }
-func (c *cell) Slow() bool    { return false }
-func (c *cell) Unsaved()      { c.unsaved = true }
+// Supports implements keeper.Host, as do the following methods.
+func (c *cell) Supports(f keeper.Feature) bool {
+	return f == keeper.EffectOptions || f == keeper.Batches && !c.system.fault.oldCluster
+}
+
+func (c *cell) Generation() uint64 { return c.system.run }
+func (c *cell) Audits() bool       { return true }
+func (c *cell) Unsaved()           { c.unsaved = true }
 
 func (c *cell) Outdated() bool {
 	f := &c.system.fault

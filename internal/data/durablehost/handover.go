@@ -10,7 +10,6 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A handoff neither waits for the effects of a service nor cancels them. As its last record, each entity stores a lease
@@ -18,16 +17,15 @@ import (
 // entity's next owner; see durable/handover.go. Attempts that have not been sent yet end with the shard.
 
 const (
-	versionOfHandover = protocol.VersionOfHealth
-	renewEvery        = keeper.HandoverLease / 4
-	reportRetryDelay  = 250 * time.Millisecond
+	renewEvery       = keeper.HandoverLease / 4
+	reportRetryDelay = 250 * time.Millisecond
 )
 
 // HandOver is the last work of a service's entity before it leaves. It stores the results that have arrived, and the
 // leases of the effects that still run.
 func (h *Host) HandOver(m Message) {
 	defer h.endTurn()
-	leases, run, b := h.shard.Type.isActive(versionOfHandover), h.shard.Log.RunID(), &h.outbox
+	leases, run, b := keeperHost{h}.Supports(keeper.EffectOptions), h.shard.Log.Generation(), &h.outbox
 	b.mu.Lock()
 	b.handedOver = true
 	for number, r := range b.remote { // unordered: effects have no order

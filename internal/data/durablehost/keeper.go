@@ -11,18 +11,10 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // keeperHost is what an entity's code sees of its Host: its rows, and the settings of its type.
 type keeperHost struct{ host *Host }
-
-var _ interface {
-	keeper.ServiceHost
-	keeper.LogHost
-	keeper.DataHost
-	keeper.EffectHost
-} = keeperHost{}
 
 // Rows waits for all of the entity's records, including those of an earlier Host.
 func (k keeperHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
@@ -71,12 +63,13 @@ func (k keeperHost) Row(key []byte) ([]byte, error) {
 	return keeper.ValueOf(key, rows), err
 }
 
-func (k keeperHost) Run() uint64                 { return k.host.shard.Log.RunID() }
-func (k keeperHost) History() time.Duration      { return k.host.shard.Type.History }
-func (k keeperHost) Batches() bool               { return k.host.shard.Type.isActive(protocol.VersionOfDelivery) }
-func (k keeperHost) DataActive() bool            { return k.host.shard.Type.isActive(protocol.VersionOfData) }
-func (k keeperHost) EffectOptions() bool         { return k.host.shard.Type.isActive(versionOfHandover) }
-func (k keeperHost) CancelAttempt(number uint64) { k.host.outbox.cancel(number) }
+func (k keeperHost) Generation() uint64             { return k.host.shard.Log.Generation() }
+func (k keeperHost) History() time.Duration         { return k.host.shard.Type.History }
+func (k keeperHost) Supports(f keeper.Feature) bool { return k.host.shard.Type.isActive(uint8(f)) }
+func (k keeperHost) CancelAttempt(number uint64)    { k.host.outbox.cancel(number) }
+func (keeperHost) Audits() bool                     { return false }
+func (keeperHost) Unsaved()                         {}
+func (keeperHost) Outdated() bool                   { return false }
 
 func (k keeperHost) Slow() bool {
 	return time.Since(k.host.shard.Type.began)-k.host.clock.at > slowBatch

@@ -49,6 +49,7 @@ func (s *Shard) ReadLog(ctx context.Context, id string, query []byte, serves fun
 
 // storedHost is the keeper.Host of one read from the store.
 type storedHost struct {
+	keeper.Defaults
 	ctx   context.Context
 	shard *Shard
 	log   journal.Log
@@ -65,9 +66,7 @@ func (h *storedHost) Row(key []byte) ([]byte, error) {
 	return keeper.ValueOf(key, rows), err
 }
 
-func (h *storedHost) Batches() bool { return true } // logs need a later cluster version
-func (h *storedHost) Run() uint64   { return h.shard.Log.RunID() }
-func (h *storedHost) Slow() bool    { return false }
+func (*storedHost) Supports(keeper.Feature) bool { return true } // logs need a later version than batches
 
 func (h *storedHost) Panicked(value any, stack []byte) {
 	t := h.shard.Type

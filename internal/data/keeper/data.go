@@ -140,13 +140,3 @@ type Revision uint64
 
 // Revised is a state with a Revision. A put, an import and a revert raise it above every earlier one.
 type Revised interface{ Revision() *Revision }
-
-// DataHost is the Host of a node.
-type DataHost interface {
-	// DataActive reports whether cluster version 9 is active, so that every node reads what these operations write.
-	DataActive() bool
-	// History returns how long the type keeps replaced states, or 0.
-	History() time.Duration
-	// DiskFull reports whether the store takes only records that free space.
-	DiskFull() bool
-}

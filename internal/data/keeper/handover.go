@@ -12,7 +12,7 @@ const HandoverLease = 20 * time.Second
 // HandedOver, as the error of a sharding.Ended, says that an attempt at an effect goes on while its shard leaves the
 // node. Its Progress follows in requests.
 type HandedOver struct {
-	Run uint64 // Host.Run of the shard that leaves
+	Run uint64 // Host.Generation of the shard that leaves
 }
 
 func (HandedOver) Error() string { return "the attempt continues on the shard's former owner" }

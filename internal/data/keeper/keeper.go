@@ -51,33 +51,6 @@ type Keeper interface {
 // StuckAfter is the number of consecutive failures after which work counts as stuck.
 const StuckAfter = 3
 
-// Host is what a runtime provides to one entity. Reads include the rows of all earlier outcomes.
-type Host interface {
-	// Rows returns up to limit rows (0: all) in key order, starting at from. It leaves out the rows whose key begins
-	// with sharding.Aside, unless from does. It may wait for a commit.
-	Rows(from []byte, limit int) ([]sharding.Row, error)
-	// Row returns the value under a key for which OnDemand is true, or nil. It waits only for a commit of that key,
-	// and may return a value whose deletion is not committed yet.
-	Row(key []byte) ([]byte, error)
-	// Batches reports whether cluster version 4 is active, so that every node reads FormatBatch and its rows.
-	Batches() bool
-	// Run is a random number that changes whenever the entity's shard starts on a node.
-	Run() uint64
-	// Slow reports whether the present call of Handle has taken so long that it should run no further command.
-	Slow() bool
-	// Panicked reports a panic in the program's code, from which the entity has recovered.
-	Panicked(value any, stack []byte)
-}
-
-// EffectHost is the Host of a node.
-type EffectHost interface {
-	// EffectOptions reports whether cluster version 8 is active, so that every node honours the options of effects,
-	// and keeps logs.
-	EffectOptions() bool
-	// CancelAttempt ends the context of an effect's attempt, if there is one.
-	CancelAttempt(number uint64)
-}
-
 // Key prefixes of the rows that are read on demand.
 const (
 	RecordPrefix = "k"     // idempotency records
@@ -88,16 +61,6 @@ const (
 func OnDemand(key []byte) bool {
 	return len(key) > 2 &&
 		(string(key[:1]) == RecordPrefix || string(key[:2]) == SenderPrefix || string(key[:2]) == PastPrefix)
-}
-
-// TestHost is the Host of the test kit.
-type TestHost interface {
-	Host
-	// Outdated reports whether the entity is to act like an older release of the program, which does not know the
-	// command of the Send, alarm or answer that is about to run.
-	Outdated() bool
-	// Unsaved reports that a command of a kind with events has changed the state without an event.
-	Unsaved()
 }
 
 // Crash is the panic with which the test kit simulates a crash. Entities do not recover from it.

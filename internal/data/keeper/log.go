@@ -102,12 +102,6 @@ func DecodeLog[T LogQuery | LogPage](payload []byte) (v T, err error) {
 	return v, nil
 }
 
-// LogHost is the Host of a node.
-type LogHost interface {
-	// CommittedRows is Host.Rows, but does not wait for a commit, and so may lack the entity's latest records.
-	CommittedRows(from []byte, limit int) ([]sharding.Row, error)
-}
-
 // LogReader is a Keeper that can answer a LogQuery without loading its entity.
 type LogReader interface {
 	// ReadLog is called on a new Keeper, which is not used again. It reads only through host.Rows and host.Row, so the

@@ -1,24 +1,12 @@
 package keeper
 
-import (
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding"
-)
+import "github.com/droverhq/drover/sharding"
 
 // ServiceState is the state of an entity whose commands a service runs. durable.New makes such a kind if it is given
-// this type and no parts, and its entities need a ServiceHost.
+// this type and no parts, and its entities need a Host.Service.
 type ServiceState struct {
 	Version int    `cbor:"version"`
 	JSON    []byte `cbor:"json"`
-}
-
-// ServiceHost is the Host of such an entity.
-type ServiceHost interface {
-	Host
-	// Service returns the code of the entity's type. Handle blocks while it is called.
-	Service() contract.Service
-	// MaxTurns returns how many turns the present call of Handle may put into one call of the service.
-	MaxTurns() int
 }
 
 // Batcher is an entity that can handle several requests with one call of its service.

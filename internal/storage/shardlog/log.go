@@ -72,15 +72,15 @@ type Owner interface {
 type Log struct {
 	Subscribers Subscribers
 
-	cfg   *Config
-	owner Owner
-	ctx   context.Context // ends with the shard
-	store journal.Store
-	place journal.Place
-	epoch sharding.Epoch
-	seal  seal
-	pause pause
-	runID atomic.Uint64
+	cfg        *Config
+	owner      Owner
+	ctx        context.Context // ends with the shard
+	store      journal.Store
+	place      journal.Place
+	epoch      sharding.Epoch
+	seal       seal
+	pause      pause
+	generation atomic.Uint64
 
 	marking iolock.Mutex // held while a child becomes live
 	isLive  atomic.Bool
@@ -116,12 +116,12 @@ func New(
 // Store returns the store that has the shard.
 func (l *Log) Store() journal.Store { return l.store }
 
-// RunID returns a random number that names this start of the shard.
-func (l *Log) RunID() uint64 {
-	if l.runID.Load() == 0 {
-		l.runID.CompareAndSwap(0, rand.Uint64()|1)
+// Generation returns a random number that names this start of the shard.
+func (l *Log) Generation() uint64 {
+	if l.generation.Load() == 0 {
+		l.generation.CompareAndSwap(0, rand.Uint64()|1)
 	}
-	return l.runID.Load()
+	return l.generation.Load()
 }
 
 // Open returns the store's log. The first call may wait for a disk.
