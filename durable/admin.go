@@ -45,12 +45,12 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 // unless release is empty.
 func (e *entity) deleteAll(release string, out *output) error {
 	if e.damage.has(rowMeta) {
-		if err := e.recoverPositions(); err != nil {
+		if err := e.log.recoverPositions(e.host, e.now, &e.meta); err != nil {
 			return err
 		}
 	}
 	if release != "" && e.damage == nil {
-		e.noteDeletion(release, out)
+		e.history.noteDeletion(e.present(), release, e.host.DiskFull, out)
 	}
 	e.delete(out)
 	if e.damage != nil {
@@ -59,8 +59,8 @@ func (e *entity) deleteAll(release string, out *output) error {
 		}
 		e.damage = nil
 	}
-	for number := range e.outbox.open { // unordered: finds the maximum
-		e.meta.Next = max(e.meta.Next, number) // the meta row may have been damaged
+	for _, s := range e.outbox.all() {
+		e.meta.Next = max(e.meta.Next, s.number) // the meta row may have been damaged
 		e.meta.Deleted = e.meta.Next
 	}
 	return nil
@@ -74,7 +74,7 @@ func (e *entity) retry(number uint64) error {
 			a.next, found = 0, true
 		}
 	}
-	for _, s := range e.outbox.open { // unordered: the queues have an order of their own
+	for _, s := range e.outbox.all() {
 		if number == 0 || s.number == number {
 			if s.Lease == nil { // otherwise it is running
 				e.outbox.wake(s)
@@ -99,14 +99,14 @@ func (e *entity) skip(in *sharding.Incoming, r keeper.Request, out *output) erro
 			return nil
 		}
 	}
-	switch s := e.outbox.open[r.Work]; {
+	switch s := e.outbox.get(r.Work); {
 	case s == nil:
 		return noWork(r.Work)
 	case s.Answer != nil && (r.Force || r.Unanswered): // the operator means the Send or effect
 		return fmt.Errorf("work %d has been answered meanwhile, so nothing was skipped: inspect the entity; a plain "+
 			"skip discards the answer", r.Work)
 	case s.Answer != nil:
-		e.discard(s, out)
+		e.outbox.discard(s, out)
 	case s.Epoch != 0 && !r.Force:
 		s.Skip = true
 		e.outbox.wake(s)

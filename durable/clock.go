@@ -51,24 +51,7 @@ func (e *entity) resetClock(r keeper.Request, out *output) *keeper.ClockReset {
 		e.meta.Epoch++
 	}
 	e.meta.Now, e.meta.Keyed, e.meta.Expire = e.now, min(e.meta.Keyed, e.now), min(e.meta.Expire, e.now)
-	e.resetHistory(out)
+	e.history.resetClock(e.present(), out)
 	out.write(e.meta.row()) // it may be the only change
 	return reset
-}
-
-// resetHistory replaces the history's times in the future by the present, which is the latest that they can have been.
-func (e *entity) resetHistory(out *output) {
-	if e.lineage == nil {
-		return
-	}
-	now, states := millis(e.now), e.savedStates()
-	e.lineage.written = min(e.lineage.written, now)
-	for i := range states {
-		if s := &states[i]; s.Replaced > now {
-			s.Written, s.Replaced, s.Skewed = min(s.Written, now), now, true
-		}
-	}
-	if len(states) > 0 && e.retention() > 0 {
-		e.trimPast(out)
-	}
 }

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -51,21 +52,39 @@ func leftAlone(o keeper.Outcome, format string, args ...any) keeper.DataReply {
 	return keeper.DataReply{Outcome: o, Detail: errorText(fmt.Errorf(format, args...))}
 }
 
-// stateRow returns the value of the state's row, or nil if there is none.
-func (e *entity) stateRow() ([]byte, error) {
-	if !e.rowDiffers {
-		return e.keptRow(), nil
+// present describes the entity to its history.
+func (e *entity) present() present {
+	return present{
+		now: e.meta.Now, retention: e.retention(), active: e.host.Supports(keeper.DataOps),
+		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers,
 	}
-	rows, err := e.host.Rows([]byte{rowState}, 1)
-	return keeper.ValueOf([]byte{rowState}, rows), err
 }
 
-// keptRow is stateRow, unless rowDiffers is set.
-func (e *entity) keptRow() []byte {
-	if e.kept.all == nil {
-		return nil
+// retention returns how long replaced states are kept. The history of a kind with events is its events.
+func (e *entity) retention() time.Duration {
+	if len(e.kind.events) > 0 {
+		return 0
 	}
-	return versioned(e.kind.states.version, e.kept.all)
+	return e.host.History()
+}
+
+func (e *entity) hasStateRow() bool { return e.kept.all != nil || e.rowDiffers }
+
+// noteRow receives the state's row, which was just read or is being written as it is.
+func (e *entity) noteRow(row []byte) {
+	e.rowDiffers = e.stateErr != nil || !e.kind.isPresentVersion(row)
+	e.history.noteRow(e.present(), row)
+}
+
+// stateRow returns the value of the state's row, or nil if there is none.
+func (e *entity) stateRow() ([]byte, error) {
+	switch {
+	case e.rowDiffers:
+		return keeper.Lookup(e.host.Rows, []byte{rowState})
+	case e.kept.all == nil:
+		return nil, nil
+	}
+	return versioned(e.kind.states.version, e.kept.all), nil
 }
 
 // isPresentVersion reports whether the row of a state needs no conversion.

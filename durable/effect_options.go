@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -149,18 +148,16 @@ func (w *work) setOptions(o EffectOptions) {
 
 // cancelEffects answers the open effects that have one of the IDs. The answers run in later turns.
 func (e *entity) cancelEffects(ids []string, out *output) {
-	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
-		s := e.outbox.open[number]
+	for _, s := range e.outbox.all() {
 		if s.Answer != nil || !slices.Contains(ids, s.options().ID) {
 			continue
 		}
 		e.cancelAttempt(s)
 		if e.then(s) == "" {
-			e.discard(s, out)
+			e.outbox.discard(s, out)
 			continue
 		}
-		e.outbox.remove(s)
-		e.queueAnswer(s, answer{Refused: (*Error)(contract.Cancelled())})
+		e.outbox.answer(s, answer{Refused: (*Error)(contract.Cancelled())}, e.batches)
 		out.write(s.row())
 	}
 }
@@ -190,5 +187,5 @@ func (e *entity) attemptFailed(in *sharding.Incoming, s *sending, err error, out
 	if notRun && e.host.Supports(keeper.EffectOptions) {
 		s.NotRun++
 	}
-	e.park(s, s.failure(err), out)
+	e.outbox.park(s, e.failed(s.Retry, s.failure(err), out), out)
 }

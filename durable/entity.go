@@ -10,6 +10,8 @@ import (
 
 // entity is the state machine of one entity: a message, a completion or a timer goes in, and the rows to write and the
 // messages to send come out. It has no clock, goroutine or network, and reads its rows through the host.
+//
+// The outbox, the idempotency records, the history and the log are its parts; see DESIGN.md.
 type entity struct {
 	kind   *kind
 	host   keeper.Host
@@ -18,17 +20,16 @@ type entity struct {
 	meta   meta
 	now    int64 // the host's time, which paces retries; meta.Now may be ahead of it
 
-	state any       // see kind
-	kept  image     // the state as it was last written
-	log   *eventLog // since then; &emptyLog until the first one
+	state  any           // see kind
+	kept   image         // the state as it was last written
+	recent *recentEvents // since then; &noRecent until the first one
 
-	lineage *lineage // nil: nothing is known of it
-
-	entryBits  byte     // no row that it has appended to its log has more than 1<<entryBits bytes; 0: there was none
-	batches    bool     // it has rows of cluster version 4
-	rowDiffers bool     // the state's row has an older version than kept, or cannot be read
-	records    *records // nil: it has no idempotency records
-	*extras             // &emptyExtras until one of them is set
+	history    history
+	records    records
+	log        entityLog
+	batches    bool // it has rows of cluster version 4
+	rowDiffers bool // the state's row has an older version than kept, or cannot be read
+	*extras         // &emptyExtras until one of them is set
 }
 
 // extras are the fields that most entities never set.
@@ -42,14 +43,14 @@ type extras struct {
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
-// to them calls ownExtras or ownLog first.
+// to them calls ownExtras or ownRecent first.
 var (
 	emptyExtras extras
-	emptyLog    eventLog
+	noRecent    recentEvents
 )
 
 func newEntity(k *kind, host keeper.Host, state any) *entity {
-	return &entity{kind: k, host: host, state: state, log: &emptyLog, extras: &emptyExtras}
+	return &entity{kind: k, host: host, state: state, recent: &noRecent, extras: &emptyExtras}
 }
 
 // ownExtras returns the extras for a change.
@@ -66,12 +67,12 @@ func (e *entity) setStateErr(err error) {
 	}
 }
 
-// ownLog returns the event log for a change.
-func (e *entity) ownLog() *eventLog {
-	if e.log == &emptyLog {
-		e.log = &eventLog{}
+// ownRecent returns the recent events for a change.
+func (e *entity) ownRecent() *recentEvents {
+	if e.recent == &noRecent {
+		e.recent = &recentEvents{}
 	}
-	return e.log
+	return e.recent
 }
 
 var _ keeper.Keeper = (*entity)(nil)
@@ -129,8 +130,8 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	case in.Ended != nil:
 		e.ended(in, &out)
 	case in.Payload == nil:
-		e.expire(&out)
-		e.expirePast(&out)
+		e.records.expire(e.host, e.cutoff(), e.kind.retryFor, &e.meta, &out)
+		e.history.expire(e.present(), &out)
 		e.runDue(in, &out)
 	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
@@ -147,12 +148,12 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		return out.Outcome
 	}
 	e.startReady(in, &out)
-	e.sweepEvents(&out)
+	e.log.sweep(&e.meta, &out)
 	if len(out.Rows) > 0 {
 		if e.remote != nil {
 			e.markBatches(&out)
 		}
-		if e.records != nil && e.meta.Expire == 0 { // an older release wrote them
+		if e.records.exist() && e.meta.Expire == 0 { // an older release wrote them
 			e.meta.Expire = e.meta.Now
 		}
 		out.write(e.metaRow())
@@ -179,7 +180,7 @@ func (e *entity) runDue(in *sharding.Incoming, out *output) {
 	}
 	if name, a := e.dueAlarm(e.now); a != nil {
 		e.ring(in, name, a, out)
-	} else if s := e.outbox.answers.ready(e.now); s != nil {
+	} else if s := e.outbox.nextAnswer(e.now); s != nil {
 		e.takeAnswer(in, s, out)
 	}
 }
@@ -195,7 +196,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 	}
 	at, found := int64(math.MaxInt64), false
 	consider := func(t int64) { at, found = min(at, t), true }
-	open = len(e.outbox.open) > 0
+	open = e.outbox.len() > 0
 	paused := e.pausedUntil()
 	for _, a := range e.alarms { // unordered: finds the minimum
 		if a.Retry == nil {
@@ -205,14 +206,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 		}
 		open = open || a.Retry != nil || a.When < paused
 	}
-	for _, q := range [...]*queue{&e.outbox.sends, &e.outbox.effects} {
-		if s := q.first(); s != nil {
-			consider(s.next)
-		}
-	}
-	if s := e.outbox.answers.first(); s != nil {
-		consider(max(s.next, paused))
-	}
+	e.outbox.due(paused, consider)
 	if e.meta.Swept < e.meta.Over {
 		consider(soonest)
 	}
@@ -225,10 +219,18 @@ func (e *entity) Due() (next time.Time, open bool) {
 	return next, open
 }
 
+// Expires implements keeper.Keeper.
+func (e *entity) Expires() int64 {
+	if at := e.history.expires(); at != 0 && (e.meta.Expire == 0 || at < e.meta.Expire) {
+		return at
+	}
+	return e.meta.Expire
+}
+
 // Stuck implements keeper.Keeper. A damaged entity attempts nothing, so all of its work is stuck.
 func (e *entity) Stuck() int {
 	if e.damage != nil {
-		return len(e.alarms) + len(e.outbox.open)
+		return len(e.alarms) + e.outbox.len()
 	}
 	n := e.outbox.stuck
 	for _, a := range e.alarms { // unordered: only counts

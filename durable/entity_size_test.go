@@ -12,8 +12,8 @@ import (
 // TestMain fails if any test has changed what all idle entities share.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if !reflect.ValueOf(emptyExtras).IsZero() || !reflect.ValueOf(emptyLog).IsZero() {
-		fmt.Fprintf(os.Stderr, "an entity has changed shared fields: %+v, %+v\n", emptyExtras, emptyLog)
+	if !reflect.ValueOf(emptyExtras).IsZero() || !reflect.ValueOf(noRecent).IsZero() {
+		fmt.Fprintf(os.Stderr, "an entity has changed shared fields: %+v, %+v\n", emptyExtras, noRecent)
 		code = 1
 	}
 	os.Exit(code)

@@ -35,17 +35,17 @@ func (e *entity) Export(s keeper.Stored) (x keeper.Exported) {
 }
 
 // WrittenBy implements keeper.Exporter.
-func (*entity) WrittenBy(meta, history, state []byte, release string) (before []byte, written bool) {
+func (*entity) WrittenBy(meta, past, state []byte, release string) (before []byte, written bool) {
 	var e entity
 	if e.decodeMeta(meta) != nil {
 		return nil, false
 	}
-	if history != nil {
-		_ = e.decodePast(history) // if it is damaged, only the present state is known
+	if past != nil {
+		_ = e.history.load(past) // if it is damaged, only the present state is known
 	}
-	t := e.timeline(state)
+	t := e.history.timeline(state, 0)
 	first, _ := t.firstBy(release)
-	if e.unsaved().has(release) {
+	if e.history.current().unsaved.has(release) {
 		return nil, true
 	}
 	if first > 0 && t[first-1].Sum != 0 {
@@ -62,10 +62,10 @@ func (e *entity) exportLog(s keeper.Stored, x *keeper.Exported) (first error) {
 		if err := rowDecoding.Unmarshal(s.Meta, &e.meta); err != nil {
 			return err
 		}
-		hidden = e.expired(e.meta.Event)
+		hidden = e.log.hidden(e.kind, &e.meta)
 	}
 	for _, r := range s.Log {
-		if entry, err := e.entryIn(r); err == nil && entry.Position > hidden {
+		if entry, err := e.kind.entryIn(r); err == nil && entry.Position > hidden {
 			x.Log = append(x.Log, entry)
 		} else if first == nil {
 			first = err

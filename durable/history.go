@@ -106,14 +106,13 @@ const (
 	pageBytes  = 1 << 20
 )
 
-// past reads a page of events from what lies aside.
-func (e *entity) past(after uint64) (events []happenedAt, more bool, err error) {
-	last := e.meta.Event
-	after = max(after, e.expired(last))
-	if after >= last {
+// events reads a page of events.
+func (l logReader) events(after uint64) (events []happenedAt, more bool, err error) {
+	after = max(after, l.hidden)
+	if after >= l.last {
 		return nil, false, nil
 	}
-	rows, err := e.eventRows(after+1, int(min(pageEvents, last-after)))
+	rows, err := eventRows(l.stored, after+1, int(min(pageEvents, l.last-after)))
 	if err != nil {
 		return nil, false, err
 	}
@@ -128,7 +127,7 @@ func (e *entity) past(after uint64) (events []happenedAt, more bool, err error) 
 		}
 		events, after = append(events, happenedAt{number, h}), number
 	}
-	return events, after < last, nil
+	return events, after < l.last, nil
 }
 
 type happenedAt struct {

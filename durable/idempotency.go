@@ -34,19 +34,33 @@ type record struct {
 	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
 }
 
-// records is what an entity knows in memory about its idempotency records.
+// records are the idempotency records of one entity. They own meta.Expire and meta.Keyed. The zero value has none.
 type records struct {
+	index *recordIndex // nil: there are no records
+}
+
+// recordIndex is what is known in memory about the records.
+type recordIndex struct {
 	filter filter
 	scan   *scan // nil: none is under way
 }
 
-// ownRecords notes that the entity has records.
-func (e *entity) ownRecords() *records {
-	if e.records == nil {
-		e.records = &records{}
+// exist reports whether there may be any records.
+func (rs *records) exist() bool { return rs.index != nil }
+
+// own notes that there are records, and returns their index.
+func (rs *records) own() *recordIndex {
+	if rs.index == nil {
+		rs.index = &recordIndex{}
 	}
-	return e.records
+	return rs.index
 }
+
+// load notes the key of a stored record.
+func (rs *records) load(key []byte) { rs.own().filter.add(key) }
+
+// skipLoad notes that there are records whose keys were not loaded, so that every lookup reads the store.
+func (rs *records) skipLoad() { rs.own().filter.disable() }
 
 // row writes what rowOf would. The usual record needs no reflection.
 func (r *record) row(key []byte) sharding.Row {
@@ -78,92 +92,50 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(key, client[:]...), seq)
 }
 
-// repeats answers a request whose key has a record, or cannot be looked up. It returns false for any other.
-func (e *entity) repeats(in *sharding.Incoming, out *output) bool {
-	client, seq := in.Context.Command()
-	if client.IsZero() && seq == 0 {
-		return false
-	}
-	first, err := e.findRecord(recordKey(client, seq))
-	if err != nil {
-		out.Err, out.Unbegun = err, true
-	} else if first != nil {
-		out.Reply, out.Err = first.repeat(in.Payload)
-	}
-	return err != nil || first != nil
-}
-
-// execute runs the command of an ask or a tell that has no record.
-func (e *entity) execute(in *sharding.Incoming, out *output) result {
-	c := call{payload: in.Payload}
-	client, seq := in.Context.Command()
-	if !client.IsZero() || seq != 0 {
-		c.key, c.automatic = keyText(client, seq), seq >= keeper.AutomaticSeq
-	}
-	logAfter := max(e.nextPosition(), 1) - 1
-	r := e.run(in, c, out)
-	if c.key != "" && (!c.automatic || !r.read) {
-		e.record(recordKey(client, seq), in, r, logAfter, out)
-	}
-	r.replyTo(out)
-	return r
-}
-
-// record stores the reply to a request, if it is final.
-func (e *entity) record(key []byte, in *sharding.Incoming, r result, logAfter uint64, out *output) {
-	rec := record{Reply: r.reply, Refused: r.refusal(), LogAfter: logAfter}
+// recordOf returns the record of a request's result, unless that is not final and a retry must run it again.
+func recordOf(payload []byte, r result) (rec record, final bool) {
+	rec = record{Reply: r.reply, Refused: r.refusal()}
 	switch {
 	case rec.Refused != nil:
 	case !r.committed:
-		return // a retry runs it again
+		return rec, false
 	case r.err != nil:
 		rec.Text = errorText(r.err)
 	}
-	rec.Sum, rec.Until = xxhash.Sum64(in.Payload), after(e.meta.Now, e.kind.retryFor)
-	if canonical := fingerprint(in.Payload); canonical != rec.Sum {
+	rec.Sum = xxhash.Sum64(payload)
+	if canonical := fingerprint(payload); canonical != rec.Sum {
 		rec.Canonical = canonical
 	}
+	return rec, true
+}
+
+// add stores a record.
+func (rs *records) add(key []byte, rec *record, m *meta, out *output) {
 	out.write(rec.row(key))
-	e.meta.Keyed = e.meta.Now
-	if e.records == nil {
-		e.meta.Expire = scanTime(rec.Until)
-	} else if s := e.records.scan; s != nil {
+	m.Keyed = m.Now
+	if rs.index == nil {
+		m.Expire = scanTime(rec.Until)
+	} else if s := rs.index.scan; s != nil {
 		s.earliest = min(s.earliest, rec.Until)
 	}
-	e.ownRecords().filter.add(key)
+	rs.load(key)
 }
 
-func (r result) replyTo(out *output) {
-	if out.Reply = r.reply; r.err != nil {
-		out.Reply, out.Err = nil, onTheWay(r.err)
-		_, full := errors.AsType[*backpressure](r.err)
-		_, down := errors.AsType[*unavailable](r.err)
-		out.Unbegun = full || down
+// find returns the record under a key, or nil if there is none or it has expired by the cutoff.
+func (rs *records) find(stored keeper.Reader, key []byte, cutoff int64) (*record, error) {
+	if rs.index == nil || !rs.index.filter.mayHave(key) {
+		return nil, nil
 	}
-}
-
-// findRecord returns the record under a key, or nil if there is none or it has expired.
-func (e *entity) findRecord(key []byte) (rec *record, err error) {
-	var value []byte
-	if e.records != nil && e.records.filter.mayHave(key) {
-		value, err = e.host.Row(key)
+	value, err := stored.Row(key)
+	if value == nil {
+		return nil, err
 	}
-	if value != nil {
-		rec = &record{}
-		if err = rowDecoding.Unmarshal(value, rec); err == nil && rec.Until <= e.cutoff() {
-			rec = nil
-		}
+	rec := &record{}
+	err = rowDecoding.Unmarshal(value, rec)
+	if err == nil && rec.Until <= cutoff {
+		return nil, nil
 	}
 	return rec, err
-}
-
-// cutoff is the time up to which records have expired. Before cluster version 4 they also deduplicate Sends, whose
-// sender may be down for longer than RetryFor. So time passes for them only while requests with keys arrive.
-func (e *entity) cutoff() int64 {
-	if e.usesBatches() {
-		return e.meta.Now
-	}
-	return e.meta.Keyed
 }
 
 // repeat replies to a retry.
@@ -202,24 +174,16 @@ type scan struct {
 
 const maxScanRows = 1024
 
-// Expires implements keeper.Keeper.
-func (e *entity) Expires() int64 {
-	if at := e.pastExpires(); at != 0 && (e.meta.Expire == 0 || at < e.meta.Expire) {
-		return at
-	}
-	return e.meta.Expire
-}
-
-// expire removes the expired records of one page, if it is time.
-func (e *entity) expire(out *output) {
-	if e.meta.Expire == 0 || e.meta.Expire > e.meta.Now {
+// expire removes one page of the records that have expired by the cutoff, if it is time.
+func (rs *records) expire(stored keeper.Reader, cutoff int64, retryFor time.Duration, m *meta, out *output) {
+	if m.Expire == 0 || m.Expire > m.Now {
 		return
 	}
-	if e.ownRecords().scan == nil {
-		e.records.scan = &scan{from: []byte{rowRecord}, rows: firstRows, earliest: math.MaxInt64}
+	if rs.own().scan == nil {
+		rs.index.scan = &scan{from: []byte{rowRecord}, rows: firstRows, earliest: math.MaxInt64}
 	}
-	s := e.records.scan
-	rows, err := e.host.Rows(s.from, s.rows)
+	s := rs.index.scan
+	rows, err := stored.Rows(s.from, s.rows)
 	more, size := len(rows) == s.rows, 0
 	for _, r := range rows {
 		if r.Key[0] != rowRecord {
@@ -229,7 +193,7 @@ func (e *entity) expire(out *output) {
 		var rec struct {
 			Until int64 `cbor:"1,keyasint"`
 		}
-		if rowDecoding.Unmarshal(r.Value, &rec) == nil && rec.Until > e.cutoff() {
+		if rowDecoding.Unmarshal(r.Value, &rec) == nil && rec.Until > cutoff {
 			s.earliest = min(s.earliest, rec.Until)
 		} else {
 			out.write(gone(r.Key))
@@ -238,21 +202,18 @@ func (e *entity) expire(out *output) {
 	}
 	switch {
 	case err != nil:
-		e.meta.Expire = after(e.meta.Now, maxBackoff)
+		m.Expire = after(m.Now, maxBackoff)
 	case more:
 		s.rows = min(max(s.rows*batchBytes/max(size, 1), 1), 2*s.rows, maxScanRows)
-		e.meta.Expire = after(e.meta.Now, time.Millisecond) // messages go in between
+		m.Expire = after(m.Now, time.Millisecond) // messages go in between
 	case s.earliest == math.MaxInt64:
-		e.records, e.meta.Expire, e.meta.Keyed = nil, 0, 0
+		rs.index, m.Expire, m.Keyed = nil, 0, 0
 	default:
-		pause := e.kind.retryFor / 2
-		if s.earliest <= e.meta.Now { // they wait for cluster version 4
+		pause := retryFor / 2
+		if s.earliest <= m.Now { // they wait for cluster version 4
 			pause = max(pause, time.Hour)
 		}
-		e.records.scan, e.meta.Expire = nil, scanTime(max(s.earliest, after(e.meta.Now, pause)))
+		rs.index.scan, m.Expire = nil, scanTime(max(s.earliest, after(m.Now, pause)))
 	}
-	out.write(e.meta.row()) // it may be the only change
+	out.write(m.row()) // it may be the only change
 }
-
-// RetryFor tells the node for how long clients can rely on a key.
-func (e *entity) RetryFor() time.Duration { return e.kind.retryFor }

@@ -56,7 +56,7 @@ func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *ou
 	if before := r.LogStart - 1; len(w.appends) > 0 && before > e.meta.Event {
 		e.meta.Event, e.meta.Stated, e.meta.Over, e.meta.Swept = before, before, before, before
 	}
-	e.keepLog(w, out)
+	e.log.append(w, &e.meta, out)
 	for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
 		e.setAlarm(name, w.alarms[name], out)
 	}
@@ -107,7 +107,7 @@ func (e *entity) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
 			`the earlier entries first, or if they were trimmed, add "first":true to this one`, last, first)}
 	}
 	known := min(count, last+1-min(first, last+1))
-	if err := e.compareLog(first, r.Log[:known]); err != nil {
+	if err := e.logReader().compare(first, r.Log[:known]); err != nil {
 		return err
 	}
 	for _, v := range r.Log[known:] {
@@ -116,15 +116,15 @@ func (e *entity) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
 	return e.checkLog(w)
 }
 
-// compareLog checks that the log has some values from a position on.
-func (e *entity) compareLog(position uint64, values [][]byte) error {
-	for chunk := range slices.Chunk(values, max(4*batchBytes>>e.entryBits, 1)) {
-		rows, err := e.logRows(position, len(chunk), false)
+// compare checks that the log has some values from a position on.
+func (l logReader) compare(position uint64, values [][]byte) error {
+	for chunk := range slices.Chunk(values, max(4*batchBytes>>l.entryBits, 1)) {
+		rows, err := l.rows(position, len(chunk), false)
 		if err != nil {
 			return &unavailable{err}
 		}
 		for i, r := range rows {
-			entry, err := e.entryIn(r)
+			entry, err := l.kind.entryIn(r)
 			if err != nil {
 				return err
 			}

@@ -47,7 +47,7 @@ func (e *entity) rebuild(more []happened) (any, error) {
 			return s, err
 		}
 	}
-	for _, h := range slices.Concat(e.log.events, more) {
+	for _, h := range slices.Concat(e.recent.events, more) {
 		if err := e.kind.replay(s, h); err != nil {
 			return s, err
 		}
@@ -68,12 +68,12 @@ func (e *entity) keep(w *work, out *output) error {
 		return err
 	}
 	if w.deleted {
-		e.noteDeletion(w.release, out)
+		e.history.noteDeletion(e.present(), w.release, e.host.DiskFull, out)
 		e.delete(out)
 	} else {
 		e.keepState(w, change, out)
 	}
-	e.keepLog(w, out)
+	e.log.append(w, &e.meta, out)
 	if len(w.alarms) > 0 { // sorting nothing allocates
 		for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
 			e.setAlarm(name, w.alarms[name], out)
@@ -126,7 +126,7 @@ type stateChange struct {
 // changeOf encodes a command's events and, if it is to be written, the state.
 func (e *entity) changeOf(w *work) (c stateChange, err error) {
 	c.last = e.meta.Event
-	if len(w.events) > 0 && !e.log.tagged {
+	if len(w.events) > 0 && !e.recent.tagged {
 		w.events[0].Schema = e.kind.schema
 	}
 	for _, h := range w.events {
@@ -142,10 +142,10 @@ func (e *entity) changeOf(w *work) (c stateChange, err error) {
 		c.events = append(c.events, r)
 	}
 	sourced := len(e.kind.events) > 0
-	if sourced && !w.direct && !e.writesState(e.log.bytes+c.bytes) {
+	if sourced && !w.direct && !e.writesState(e.recent.bytes+c.bytes) {
 		return c, nil
 	}
-	if !e.log.noSnapshot {
+	if !e.recent.noSnapshot {
 		e.audit(w)
 		before := e.kept
 		c.changed, err = e.look(w)
@@ -158,7 +158,7 @@ func (e *entity) changeOf(w *work) (c stateChange, err error) {
 	if w.direct {
 		return c, errUnknownFields("the state")
 	}
-	if c.bytes > 0 && e.log.bytes+c.bytes > maxState {
+	if c.bytes > 0 && e.recent.bytes+c.bytes > maxState {
 		return c, fmt.Errorf("%s/%s has state that this program does not know, so it cannot take a snapshot, and "+
 			"keeps at most %d bytes of events without one: %w", w.entity.Type(), w.entity.ID(), maxState,
 			errNewerState)
@@ -198,7 +198,7 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 		out.write(r)
 	}
 	if c.changed {
-		e.supersede(w.release, false, out)
+		e.history.supersede(e.present(), w.release, false, out)
 		if e.kept = c.kept; e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
 			e.meta.Whole = 1
 		}
@@ -206,16 +206,16 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 		e.rowDiffers = false
 	}
 	if e.meta.Event = c.last; c.snapshot {
-		e.meta.Stated, e.log = c.last, &emptyLog
+		e.meta.Stated, e.recent = c.last, &noRecent
 	} else {
 		for i, h := range w.events {
-			e.ownLog().add(h, len(c.events[i].Value), e.kind.schema)
+			e.ownRecent().add(h, len(c.events[i].Value), e.kind.schema)
 		}
 		if c.postponed {
-			e.ownLog().noSnapshot = true
+			e.ownRecent().noSnapshot = true
 		}
 	}
-	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, e.expired(c.last)))
+	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, e.log.hidden(e.kind, &e.meta)))
 }
 
 func tooLarge(w *work, what string, size, most int) error {
@@ -224,45 +224,23 @@ func tooLarge(w *work, what string, size, most int) error {
 	return &Error{Code: "too-large", Text: text}
 }
 
-// sweepAtOnce is how many events one record removes at most.
-const sweepAtOnce = 1000
-
-// sweepEvents removes events that neither the state nor the history needs.
-func (e *entity) sweepEvents(out *output) {
-	for n := 0; e.meta.Swept < e.meta.Over && n < sweepAtOnce && out.bytes < batchBytes; n++ {
-		e.meta.Swept++
-		out.write(gone(keyOf(rowEvent, e.meta.Swept)))
-	}
-}
-
 // delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete,
 // but their answers are discarded. Counters, idempotency records and the rows of senders stay.
 func (e *entity) delete(out *output) {
 	if e.kept.all != nil || e.Unreadable() != nil {
 		out.write(gone([]byte{rowState}))
 	}
-	if e.meta.Over < e.meta.Event || len(e.outbox.open) > 0 {
+	if e.meta.Over < e.meta.Event || e.outbox.len() > 0 {
 		e.meta.Stated, e.meta.Over, e.meta.Deleted = e.meta.Event, e.meta.Event, e.meta.Next
 		out.write(e.meta.row()) // it may be the only change
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.alarms)) {
 		e.setAlarm(name, nil, out)
 	}
-	if !e.batches {
-		e.clearThen(out)
+	e.outbox.noteDeletion(!e.batches, out)
+	if e.host.Supports(keeper.DataOps) {
+		e.history.keepRevision(e.highestRevision())
 	}
-	e.outbox.answers.wakeAll()
-	e.keepRevision()
-	e.state, e.kept, e.log, e.rowDiffers = e.kind.newState(), image{}, &emptyLog, false
+	e.state, e.kept, e.recent, e.rowDiffers = e.kind.newState(), image{}, &noRecent, false
 	e.setStateErr(nil)
-}
-
-// clearThen discards answers in a way that older releases understand, as far as the record has room.
-func (e *entity) clearThen(out *output) {
-	for _, number := range slices.Sorted(maps.Keys(e.outbox.open)) {
-		if s := e.outbox.open[number]; s.Then != "" && out.bytes+s.size() < batchBytes {
-			s.Then = ""
-			out.write(s.row())
-		}
-	}
 }

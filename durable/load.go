@@ -47,19 +47,19 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 		last := rows[len(rows)-1].Key
 		switch from = append(slices.Clip(last), 0); {
 		case last[0] == rowRecord:
-			e.ownRecords().filter.disable()
+			e.records.skipLoad()
 			from, limit = []byte{rowRecord + 1}, 0
 		case last[0] > rowRecord:
 			limit = 0
 		}
 	}
-	if e.records != nil && e.meta.Keyed == 0 {
+	if e.records.exist() && e.meta.Keyed == 0 {
 		e.meta.Keyed = e.meta.Now
 	}
 	if e.remote != nil && !e.batches && e.meta != (meta{}) && e.damage == nil {
 		e.ownExtras().damage = &damage{err: errOtherKind}
 	}
-	e.boundWritten()
+	e.history.boundWritten(e.present())
 	e.name(ctx)
 	return e.loadEvents()
 }
@@ -106,15 +106,12 @@ func (e *entity) decodeRow(r sharding.Row) error {
 	case rowMeta:
 		return e.decodeMeta(r.Value)
 	case rowPast:
-		return e.decodePast(r.Value)
+		return e.history.load(r.Value)
 	case rowRecord:
-		e.ownRecords().filter.add(r.Key)
+		e.records.load(r.Key)
 		return nil
 	case rowLog:
-		if len(r.Value) == 1 && r.Value[0] > 0 {
-			e.entryBits = r.Value[0]
-			return nil
-		}
+		return e.log.load(r.Value)
 	case rowFormat:
 		if e.batches = bytes.Equal(r.Value, []byte{e.kind.format()}); e.batches {
 			return nil
@@ -131,19 +128,7 @@ func (e *entity) decodeRow(r sharding.Row) error {
 		e.putAlarm(string(r.Key[1:]), a)
 		return nil
 	case rowOpen:
-		number, err := numberIn(r.Key)
-		if err != nil {
-			return err
-		}
-		s := &sending{number: number}
-		if err := rowDecoding.Unmarshal(r.Value, s); err != nil {
-			return err
-		}
-		if s.next = s.Retry.resume(e.host.Generation()); s.Lease != nil {
-			s.next = s.Lease.Until
-		}
-		e.ownExtras().outbox.add(s)
-		return nil
+		return e.ownExtras().outbox.load(r, e.host.Generation())
 	}
 	return errNewerRow
 }
@@ -154,7 +139,7 @@ func (e *entity) loadEvents() error {
 	if want == 0 || e.Unreadable() != nil {
 		return nil
 	}
-	rows, err := e.eventRows(e.meta.Stated+1, int(want))
+	rows, err := eventRows(e.host, e.meta.Stated+1, int(want))
 	if err != nil {
 		return err
 	}
@@ -171,15 +156,9 @@ func (e *entity) loadEvents() error {
 			e.setStateErr(fmt.Errorf("event %d: %w", number, err))
 			return nil
 		}
-		e.ownLog().add(h, len(r.Value), e.kind.schema)
+		e.ownRecent().add(h, len(r.Value), e.kind.schema)
 	}
 	return nil
-}
-
-// eventRows reads events from a number on, without the saved states and the rows of senders that follow them.
-func (e *entity) eventRows(from uint64, limit int) ([]sharding.Row, error) {
-	rows, err := e.host.Rows(keyOf(rowEvent, from), limit)
-	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err
 }
 
 // Unreadable implements keeper.Keeper.
@@ -229,10 +208,7 @@ func (h *restored) Rows(from []byte, limit int) ([]sharding.Row, error) {
 	return h.table.Rows(from, limit)
 }
 
-func (h *restored) Row(key []byte) ([]byte, error) {
-	rows, err := h.Rows(key, 1)
-	return keeper.ValueOf(key, rows), err
-}
+func (h *restored) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Rows, key) }
 
 func (h *restored) Supports(f keeper.Feature) bool { return f == keeper.EffectOptions }
 func (h *restored) Generation() uint64             { return h.generation }

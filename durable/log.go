@@ -18,6 +18,31 @@ import (
 // Any other kind, and a service, fills them with Append: such an event has no name, changes no state, is never
 // replayed, and stays until it is trimmed. Numbering, deletion and sweeping are the same for both.
 
+// entityLog is the log of one entity. It owns meta.Event, Stated, Over and Swept. The zero value is empty.
+type entityLog struct {
+	entryBits byte // no row that was appended has more than 1<<entryBits bytes; 0: there was none
+}
+
+// load reads the row l.
+func (l *entityLog) load(value []byte) error {
+	if len(value) != 1 || value[0] == 0 {
+		return errNewerRow
+	}
+	l.entryBits = value[0]
+	return nil
+}
+
+// hasLog is false for a kind that has events, and keeps no history of them.
+func (k *kind) hasLog() bool { return len(k.events) == 0 || k.history > 0 }
+
+// hidden returns the latest event that the log no longer shows.
+func (l *entityLog) hidden(k *kind, m *meta) uint64 {
+	if l.entryBits > 0 && len(k.events) == 0 {
+		return m.Over
+	}
+	return max(m.Over, m.Event-min(m.Event, k.history))
+}
+
 // Append adds a value, as JSON of at most 1 MiB, to the entity's log, and returns its position. It is kept with the
 // turn's other changes. It needs cluster version 8. A kind with events cannot append: its events are its log.
 func (t *Turn) Append(value any) uint64 {
@@ -54,32 +79,6 @@ var (
 		"Options.History")
 )
 
-// nextPosition returns the position of the next entry, or 0 until cluster version 8 is active.
-func (e *entity) nextPosition() uint64 {
-	if !e.host.Supports(keeper.EffectOptions) {
-		return 0
-	}
-	return e.meta.Event + 1
-}
-
-// hasLog is false for a kind that has events, and keeps no history of them.
-func (e *entity) hasLog() bool { return len(e.kind.events) == 0 || e.kind.history > 0 }
-
-// checkLog refuses changes of the log that cannot be stored, and effects that could never read it.
-func (e *entity) checkLog(w *work) error {
-	switch {
-	case !e.hasLog() && slices.ContainsFunc(w.sends, func(s *sending) bool { return s.options().LogFrom > 0 }):
-		return errNoHistory
-	case len(w.appends) == 0 && w.trim == 0:
-		return nil
-	case len(e.kind.events) > 0:
-		return errLogOfEvents
-	case !e.host.Supports(keeper.EffectOptions):
-		return errNoLogs
-	}
-	return checkAppends(w, w.appends)
-}
-
 func checkAppends(w *work, values []json.RawMessage) error {
 	if len(values) > contract.MaxAppends {
 		return &Error{Code: "too-large", Text: fmt.Sprintf("a turn of %s/%s appends %d entries, and the limit is %d: "+
@@ -104,39 +103,40 @@ func appendedBytes(values []json.RawMessage) (size int) {
 	return size
 }
 
-// keepLog writes a turn's entries, and applies its trim. The entries of a turn that deletes the entity only use up
+// append writes a turn's entries, and applies its trim. The entries of a turn that deletes the entity only use up
 // their positions.
-func (e *entity) keepLog(w *work, out *output) {
+func (l *entityLog) append(w *work, m *meta, out *output) {
 	if len(w.appends) == 0 && w.trim == 0 {
 		return
 	}
-	before := e.meta
+	before := *m
 	for _, v := range w.appends {
-		e.meta.Event++
+		m.Event++
 		if w.deleted {
 			continue
 		}
-		h := happened{At: e.meta.Now, Event: encodeOwn(oneLine(v))}
-		out.write(rowOf(keyOf(rowEvent, e.meta.Event), h))
-		if size := byte(bits.Len(uint(len(v) + entryOverhead))); size > e.entryBits {
-			e.entryBits = size
+		h := happened{At: m.Now, Event: encodeOwn(oneLine(v))}
+		out.write(rowOf(keyOf(rowEvent, m.Event), h))
+		if size := byte(bits.Len(uint(len(v) + entryOverhead))); size > l.entryBits {
+			l.entryBits = size
 			out.write(sharding.Row{Key: []byte{rowLog}, Value: []byte{size}})
 		}
 	}
-	e.meta.Stated = e.meta.Event
-	if e.meta.Over = max(e.meta.Over, min(w.trim, e.meta.Event)); w.deleted {
-		e.meta.Over = e.meta.Event
+	m.Stated = m.Event
+	m.Over = max(m.Over, min(w.trim, m.Event))
+	if w.deleted {
+		m.Over = m.Event
 	}
-	if e.meta != before && len(out.Rows) == 0 { // otherwise handle writes it
-		out.write(e.meta.row())
+	if *m != before && len(out.Rows) == 0 { // otherwise handle writes it
+		out.write(m.row())
 	}
 }
 
 // recoverPositions replaces the counters of a damaged meta row, for an entity that is about to be deleted. The stored
 // entries have no gaps, so a binary search finds the last one. If all were trimmed, nothing records the last position:
 // the log then continues at the Unix time in milliseconds, which no count of entries reaches.
-func (e *entity) recoverPositions() error {
-	first, err := e.storedFrom(1)
+func (l *entityLog) recoverPositions(stored keeper.Reader, now int64, m *meta) error {
+	first, err := storedFrom(stored, 1)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (e *entity) recoverPositions() error {
 		swept, last = first-1, first
 		for end := uint64(contract.MaxPosition); last < end; {
 			middle := end - (end-last)/2
-			switch found, err := e.storedFrom(middle); {
+			switch found, err := storedFrom(stored, middle); {
 			case err != nil:
 				return err
 			case found > 0:
@@ -155,17 +155,17 @@ func (e *entity) recoverPositions() error {
 				end = middle - 1
 			}
 		}
-	case e.entryBits > 0:
-		last = uint64(max(e.now, 0) / int64(time.Millisecond))
+	case l.entryBits > 0:
+		last = uint64(max(now, 0) / int64(time.Millisecond))
 		swept = last
 	}
-	e.meta.Event, e.meta.Stated, e.meta.Over, e.meta.Swept = last, last, swept, swept
+	m.Event, m.Stated, m.Over, m.Swept = last, last, swept, swept
 	return nil
 }
 
 // storedFrom returns the first position from a given one on that has a row, or 0 if there is none.
-func (e *entity) storedFrom(position uint64) (uint64, error) {
-	rows, err := e.eventRows(position, 1)
+func storedFrom(stored keeper.Reader, position uint64) (uint64, error) {
+	rows, err := eventRows(stored, position, 1)
 	if err != nil || len(rows) == 0 {
 		return 0, err
 	}
@@ -187,10 +187,19 @@ func oneLine(text []byte) []byte {
 	return line
 }
 
-// expired returns the latest event that the log no longer shows, when last is the latest of all.
-func (e *entity) expired(last uint64) uint64 {
-	if e.entryBits > 0 && len(e.kind.events) == 0 {
-		return e.meta.Over
+// sweepAtOnce is how many events one record removes at most.
+const sweepAtOnce = 1000
+
+// sweep removes events that neither the state nor the history needs.
+func (*entityLog) sweep(m *meta, out *output) {
+	for n := 0; m.Swept < m.Over && n < sweepAtOnce && out.bytes < batchBytes; n++ {
+		m.Swept++
+		out.write(gone(keyOf(rowEvent, m.Swept)))
 	}
-	return max(e.meta.Over, last-min(last, e.kind.history))
+}
+
+// eventRows reads events from a number on, without the saved states and the rows of senders that follow them.
+func eventRows(stored keeper.Reader, from uint64, limit int) ([]sharding.Row, error) {
+	rows, err := stored.Rows(keyOf(rowEvent, from), limit)
+	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err
 }

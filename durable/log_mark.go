@@ -9,9 +9,9 @@ import (
 )
 
 // markOf returns the mark of an entry's row, or with nil that of a trimmed entry.
-func (e *entity) markOf(row []byte) keeper.LogMark {
+func (l logReader) markOf(row []byte) keeper.LogMark {
 	var born [8]byte
-	binary.BigEndian.PutUint64(born[:], uint64(e.meta.Born))
+	binary.BigEndian.PutUint64(born[:], uint64(l.born))
 	var entry uint32
 	if row != nil {
 		entry = max(uint32(xxhash.Sum64(row)), 1)
@@ -20,39 +20,40 @@ func (e *entity) markOf(row []byte) keeper.LogMark {
 }
 
 // markAt returns the mark of a position that has been used. Position 0 belongs to every history, and has none.
-func (e *entity) markAt(position uint64) (keeper.LogMark, error) {
+func (l logReader) markAt(position uint64) (keeper.LogMark, error) {
 	switch {
 	case position == 0:
 		return 0, nil
-	case position <= e.meta.Over:
-		return e.markOf(nil), nil
+	case position <= l.trimmed:
+		return l.markOf(nil), nil
 	}
-	rows, err := e.logRows(position, 1, false)
+	rows, err := l.rows(position, 1, false)
 	if err != nil {
 		return 0, err
 	}
-	return e.markOf(rows[0].Value), nil
+	return l.markOf(rows[0].Value), nil
 }
 
 // readPage fills a page, unless the query belongs to another history.
-func (e *entity) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
+func (l logReader) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
+	*p = keeper.LogPage{First: l.hidden + 1, Last: l.last, After: q.After}
 	var now keeper.LogMark
 	if q.Mark != 0 && q.After <= p.Last {
-		if now, err = e.markAt(q.After); err != nil {
+		if now, err = l.markAt(q.After); err != nil {
 			return err
 		}
 	}
 	if p.Replaced = !q.Mark.Matches(now); p.Replaced {
 		return nil
 	}
-	if err := e.fillPage(p, q); err != nil || !q.WithMarks {
+	if err := l.fillPage(p, q); err != nil || !q.WithMarks {
 		return err
 	}
 	switch start := p.Start(); {
 	case start == q.After && now != 0:
 		p.StartMark = now
 	case start > q.After || len(p.Entries) == 0:
-		p.StartMark, _ = e.markAt(start) // a damaged entry must not keep a reader from those after it
+		p.StartMark, _ = l.markAt(start) // a damaged entry must not keep a reader from those after it
 	}
 	return nil
 }

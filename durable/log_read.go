@@ -100,44 +100,28 @@ func withLog(ctx context.Context, s sharding.System, t sharding.TypeName, id str
 	})
 }
 
-// serveLog answers a keeper.LogQuery.
-func (e *entity) serveLog(in *sharding.Incoming, out *output) {
-	q, err := keeper.DecodeLog[keeper.LogQuery](in.Payload)
-	if err != nil {
-		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
-		return
-	}
-	if !e.hasLog() {
-		out.Err = &sharding.EntityError{Code: keeper.CodeNoLog,
-			Text: fmt.Sprintf("the kind %s has events, and keeps no history of them", e.kind.name)}
-		return
-	}
-	if q.ByCommand() {
-		rec, err := e.findRecord(recordKey(q.Client, q.Seq))
-		if out.Err, out.Unbegun = err, err != nil; err != nil {
-			return
-		}
-		if rec == nil {
-			out.Err = &sharding.EntityError{Code: keeper.CodeNoCommand,
-				Text: "the entity has not run a command with this key, or has forgotten it"}
-			return
-		}
-		q.After = rec.LogAfter
-	}
-	page := keeper.LogPage{First: e.expired(e.meta.Event) + 1, Last: e.meta.Event, After: q.After}
-	if out.Err = e.protect(func() error { return e.readPage(&page, q) }); out.Err == nil {
-		out.Reply = keeper.EncodeLog(page)
-	}
+// logReader reads the log of one entity as it was when the reader was made.
+type logReader struct {
+	stored    keeper.Reader
+	kind      *kind
+	born      int64 // meta.Born
+	entryBits byte
+	// The positions of the latest entry that was trimmed, that the log no longer shows, and that exists.
+	trimmed, hidden, last uint64
+}
+
+func (l *entityLog) reader(stored keeper.Reader, k *kind, m *meta) logReader {
+	return logReader{stored, k, m.Born, l.entryBits, m.Over, l.hidden(k, m), m.Event}
 }
 
 // fillPage reads the entries of a query, in chunks whose size in memory is bounded.
-func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
+func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 	// The entries that are left to read are those after low, up to high.
 	low, high := max(q.After, p.First-1), min(cmp.Or(q.Before, keeper.LogEnd)-1, p.Last)
 	limit, room := within(q.Limit, keeper.MaxPageEntries), within(q.Bytes, keeper.MaxPageBytes)
 	chunk := uint64(16) // events, whose size is not known
-	if e.entryBits > 0 {
-		chunk = max(uint64(2*room)>>e.entryBits, 4)
+	if l.entryBits > 0 {
+		chunk = max(uint64(2*room)>>l.entryBits, 4)
 	}
 	for full := false; low < high && len(p.Entries) < limit && !full; {
 		n := min(chunk, high-low, uint64(limit-len(p.Entries)))
@@ -147,7 +131,7 @@ func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 		} else {
 			low += n
 		}
-		rows, err := e.logRows(from, int(n), q.NoWait)
+		rows, err := l.rows(from, int(n), q.NoWait)
 		if err != nil {
 			return err
 		}
@@ -155,7 +139,7 @@ func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 			slices.Reverse(rows)
 		}
 		for _, r := range rows {
-			entry, err := e.entryIn(r)
+			entry, err := l.kind.entryIn(r)
 			if err != nil {
 				return err
 			}
@@ -164,7 +148,7 @@ func (e *entity) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 				break
 			}
 			if p.Entries = append(p.Entries, entry); q.WithMarks {
-				p.Marks = append(p.Marks, e.markOf(r.Value))
+				p.Marks = append(p.Marks, l.markOf(r.Value))
 			}
 		}
 	}
@@ -183,15 +167,15 @@ func within(n, most int) int {
 	return n
 }
 
-// logRows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
+// rows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
 // the entity waits for its latest record only if it needs that one.
-func (e *entity) logRows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
-	rows, err := e.host.CommittedRows(keyOf(rowEvent, from), n)
+func (l logReader) rows(from uint64, n int, noWait bool) ([]sharding.Row, error) {
+	rows, err := l.stored.CommittedRows(keyOf(rowEvent, from), n)
 	rows = consecutive(rows, from)
 	if !errors.Is(err, errors.ErrUnsupported) && (err != nil || len(rows) == n || noWait) {
 		return rows, err
 	}
-	rows, err = e.host.Rows(keyOf(rowEvent, from), n)
+	rows, err = l.stored.Rows(keyOf(rowEvent, from), n)
 	rows = consecutive(rows, from)
 	if err == nil && len(rows) < n {
 		err = fmt.Errorf("entry %d of the log is missing", from+uint64(len(rows)))
@@ -210,7 +194,7 @@ func consecutive(rows []sharding.Row, from uint64) []sharding.Row {
 }
 
 // entryIn returns an event as the log shows it.
-func (e *entity) entryIn(r sharding.Row) (entry contract.Entry, err error) {
+func (k *kind) entryIn(r sharding.Row) (entry contract.Entry, err error) {
 	number, h, err := eventIn(r)
 	switch entry.Position = number; {
 	case err != nil:
@@ -218,7 +202,7 @@ func (e *entity) entryIn(r sharding.Row) (entry contract.Entry, err error) {
 		err = rowDecoding.Unmarshal(h.Event, (*[]byte)(&entry.Value))
 	default:
 		var past pastEvent
-		if past, err = e.kind.show(happenedAt{number, h}, sharding.FormatJSON); err == nil {
+		if past, err = k.show(happenedAt{number, h}, sharding.FormatJSON); err == nil {
 			entry.Value, err = codec.JSON(nil, &past)
 		}
 	}

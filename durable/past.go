@@ -10,7 +10,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -27,13 +26,31 @@ const (
 	maxSaved     = 100
 )
 
+// history is the lineage and the saved states of one entity. The zero value has neither.
+type history struct {
+	lineage *lineage // nil: nothing is known of it
+}
+
+// present is what a history needs to know of its entity at the time of a call.
+type present struct {
+	now       int64         // meta.Now
+	retention time.Duration // of replaced states
+	active    bool          // the host supports keeper.DataOps
+
+	version int    // of the code's state
+	state   []byte // as it was last written, in that version; nil: there is none
+	differs bool   // the state's row has an older version, or cannot be read
+}
+
+func (p present) hasRow() bool { return p.state != nil || p.differs }
+
 // lineage says where the present state comes from. After a deletion it describes that.
 type lineage struct {
 	release string // "": unknown
 	written int64  // ms since 1970; 0 without a history
 	past    *past  // nil: nothing is saved, and there is no row
 
-	unsaved  releaseSet      // see entity.unsaved
+	unsaved  releaseSet      // those whose states the history lacks for a reason other than their age
 	revision keeper.Revision // the highest of the states that were deleted
 	origin   uint64          // see saved.Origin
 }
@@ -42,7 +59,7 @@ type lineage struct {
 type past struct {
 	States []saved `cbor:"0,keyasint"` // oldest first
 	Expire int64   `cbor:"1,keyasint"` // ns since 1970, at which expired states are next removed
-	row    []byte  // of the present state, while entity.rowDiffers is set
+	row    []byte  // of the present state, while present.differs is set
 }
 
 // saved describes a state that was replaced. Times are in ms since 1970.
@@ -74,194 +91,163 @@ func sumOf(row []byte) uint64 {
 
 func millis(ns int64) int64 { return ns / int64(time.Millisecond) }
 
-// storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
-type storedMeta struct {
-	meta
-	Written  int64           `cbor:"12,keyasint,omitempty"`
-	Release  string          `cbor:"13,keyasint,omitempty"`
-	Unsaved  releaseSet      `cbor:"14,keyasint,omitempty"`
-	Revision keeper.Revision `cbor:"15,keyasint,omitempty"`
-	Origin   uint64          `cbor:"16,keyasint,omitempty"`
-}
-
-// metaRow writes what rowOf would for a storedMeta.
-func (e *entity) metaRow() sharding.Row {
-	r := e.meta.row()
-	if l := e.lineage; l != nil {
-		if l.written > 0 {
-			r.Value[0]++ // the head counts the entries
-			r.Value = codec.AppendHead(append(r.Value, 12), codec.MajorUint, uint64(l.written))
-		}
-		if l.release != "" {
-			r.Value[0]++
-			r.Value = appendText(append(r.Value, 13), l.release)
-		}
-		for i, n := range [...]uint64{uint64(l.unsaved), uint64(l.revision), l.origin} {
-			if n != 0 {
-				r.Value[0]++
-				r.Value = codec.AppendHead(append(r.Value, byte(14+i)), codec.MajorUint, n)
-			}
-		}
-	}
-	return r
-}
-
-func (e *entity) decodeMeta(value []byte) error {
-	var m storedMeta
-	err := rowDecoding.Unmarshal(value, &m)
-	if e.meta = m.meta; m != (storedMeta{meta: m.meta}) {
-		l := e.ownLineage()
-		l.written, l.release = m.Written, unique.Make(m.Release).Value()
-		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin
-	}
-	return err
-}
-
-func (e *entity) decodePast(value []byte) error {
+// load reads the row h.
+func (h *history) load(value []byte) error {
 	var p past
 	err := rowDecoding.Unmarshal(value, &p)
 	if err == nil {
-		e.ownLineage().past = &p
+		h.own().past = &p
 	}
 	return err
 }
 
-func (e *entity) ownLineage() *lineage {
-	if e.lineage == nil {
-		e.lineage = &lineage{}
+func (h *history) own() *lineage {
+	if h.lineage == nil {
+		h.lineage = &lineage{}
 	}
-	return e.lineage
+	return h.lineage
 }
 
-func (e *entity) ownPast() *past {
-	if e.ownLineage().past == nil {
-		e.lineage.past = &past{}
+func (h *history) ownPast() *past {
+	if h.own().past == nil {
+		h.lineage.past = &past{}
 	}
-	return e.lineage.past
+	return h.lineage.past
 }
 
-// savedStates returns the history, oldest first.
-func (e *entity) savedStates() []saved {
-	if e.lineage == nil || e.lineage.past == nil {
-		return nil
+// states returns the saved states, oldest first.
+func (h *history) states() []saved {
+	if p := h.current().past; p != nil {
+		return p.States
 	}
-	return e.lineage.past.States
+	return nil
 }
 
-// retention returns how long replaced states are kept. The history of a kind with events is its events.
-func (e *entity) retention() time.Duration {
-	if len(e.kind.events) == 0 {
-		return e.host.History()
-	}
-	return 0
-}
-
-func (e *entity) hasStateRow() bool { return e.kept.all != nil || e.rowDiffers }
-
-// noteRow prepares the history for the state's row, which was just read or is being written as it is.
-func (e *entity) noteRow(row []byte) {
-	if e.rowDiffers = e.stateErr != nil || !e.kind.isPresentVersion(row); e.retention() == 0 {
+// noteRow receives the state's row, which was just read or is being written as it is.
+func (h *history) noteRow(at present, row []byte) {
+	if at.retention == 0 {
 		return
 	}
-	if e.rowDiffers {
-		e.ownPast().row = row
+	if at.differs {
+		h.ownPast().row = row
 	}
-	e.ownLineage()
-	e.boundWritten()
+	h.own()
+	h.boundWritten(at)
 }
 
 // boundWritten dates a write or a deletion that was made without a history. It is no later than the latest record.
-func (e *entity) boundWritten() {
-	if l := e.lineage; l != nil && l.written == 0 && e.retention() > 0 && e.host.Supports(keeper.DataOps) {
-		l.written = millis(e.meta.Now)
+func (h *history) boundWritten(at present) {
+	if l := h.lineage; l != nil && l.written == 0 && at.retention > 0 && at.active {
+		l.written = millis(at.now)
 	}
 }
 
 // supersede is called before a release replaces or deletes the state. It saves the state if always is set, if another
 // release has written it, or if none was saved lately.
-func (e *entity) supersede(release string, always bool, out *output) {
-	retention := e.retention()
-	if !e.host.Supports(keeper.DataOps) {
-		release, retention = "", 0
+func (h *history) supersede(at present, release string, always bool, out *output) {
+	if !at.active {
+		release, at.retention = "", 0
 	}
-	if e.lineage == nil && release == "" && retention == 0 && !always {
+	if h.lineage == nil && release == "" && at.retention == 0 && !always {
 		return
 	}
-	l, states, now := e.ownLineage(), e.savedStates(), millis(e.meta.Now)
+	l, states, now := h.own(), h.states(), millis(at.now)
 	recent := len(states) > 0 && now-states[len(states)-1].Replaced < saveInterval
 	switch {
-	case retention == 0:
-		if now = 0; always || l.release != release {
-			e.replaceUnsaved(out)
+	case at.retention == 0:
+		now = 0
+		if always || l.release != release {
+			h.replaceUnsaved(at, out)
 		}
-	case !e.hasStateRow():
+	case !at.hasRow():
 		if len(states) > 0 { // records that it was deleted, and by whom
-			e.save(nil, out)
+			h.save(at, nil, out)
 		}
-	case always, l.release != release, !recent:
-		row := e.keptRow()
-		if e.rowDiffers {
-			row = e.ownPast().row
-		}
-		e.save(row, out)
+	case recent && !always && l.release == release:
+	case at.differs:
+		h.save(at, h.ownPast().row, out)
+	default:
+		h.save(at, versioned(at.version, at.state), out)
 	}
 	if l.release != release {
 		l.release = unique.Make(release).Value()
 	}
-	if l.written, l.origin = now, 0; l.past != nil {
+	l.written, l.origin = now, 0
+	if l.past != nil {
 		l.past.row = nil
 	}
 }
 
 // noteDeletion is supersede for a deletion. On a full disk, a deletion must free space, so it saves nothing.
-func (e *entity) noteDeletion(release string, out *output) {
+func (h *history) noteDeletion(at present, release string, diskFull func() bool, out *output) {
 	switch {
-	case !e.hasStateRow():
-	case e.retention() > 0 && e.host.Supports(keeper.DataOps) && e.host.DiskFull():
-		e.replaceUnsaved(out)
-		l := e.lineage
-		l.release, l.written, l.origin, l.past = unique.Make(release).Value(), millis(e.meta.Now), 0, nil
+	case !at.hasRow():
+	case at.retention > 0 && at.active && diskFull():
+		h.replaceUnsaved(at, out)
+		l := h.lineage
+		l.release, l.written, l.origin, l.past = unique.Make(release).Value(), millis(at.now), 0, nil
 	default:
-		e.supersede(release, true, out)
+		h.supersede(at, release, true, out)
 	}
 }
 
-// dropPast removes the history and the lineage, except for the revision.
-func (e *entity) dropPast(out *output) {
-	e.forgetAll(out)
-	revision := e.highestRevision()
-	if e.lineage = nil; revision > 0 {
-		e.lineage = &lineage{revision: revision}
+// purge removes the saved states and the lineage, and keeps only a revision.
+func (h *history) purge(revision keeper.Revision, out *output) {
+	h.forgetAll(out)
+	h.lineage = nil
+	h.keepRevision(revision)
+}
+
+// keepRevision makes the revision of a deleted state outlive it.
+func (h *history) keepRevision(r keeper.Revision) {
+	if r > 0 {
+		h.own().revision = r
 	}
+}
+
+// noteRevert records the value of the saved state that a revert has just brought back as row.
+func (h *history) noteRevert(from saved, row []byte) {
+	if from.value() != sumOf(row) {
+		h.lineage.origin = from.value()
+	}
+}
+
+// current returns the lineage of the present state, which is zero if it is unknown.
+func (h *history) current() lineage {
+	if h.lineage == nil {
+		return lineage{}
+	}
+	return *h.lineage
 }
 
 // forgetAll removes the saved states and the row h.
-func (e *entity) forgetAll(out *output) {
-	if n := len(e.savedStates()); n > 0 {
-		e.forget(0, n, out)
+func (h *history) forgetAll(out *output) {
+	if n := len(h.states()); n > 0 {
+		h.forget(0, n, out)
 		out.write(gone([]byte{rowPast}))
 	}
 }
 
 // save adds the present state to the history. The copy does not count towards the size of the record, because the
 // runtime can commit it separately; see keeper.IsHistory.
-func (e *entity) save(row []byte, out *output) {
-	p, l := e.ownPast(), e.lineage
+func (h *history) save(at present, row []byte, out *output) {
+	p, l := h.ownPast(), h.lineage
 	s := saved{
-		Number: 1, Release: l.release, Written: l.written, Replaced: millis(e.meta.Now), Sum: sumOf(row),
+		Number: 1, Release: l.release, Written: l.written, Replaced: millis(at.now), Sum: sumOf(row),
 		Origin: l.origin,
 	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1
 	}
-	if p.States = append(p.States, s); row != nil {
+	p.States = append(p.States, s)
+	if row != nil {
 		out.Rows, out.saved = append(out.Rows, sharding.Row{Key: pastKey(s.Number), Value: row}), out.saved+len(row)
 	}
 	if len(p.States) > maxSaved {
 		i := leastNeeded(p.States)
-		e.forget(i, i+1, out)
+		h.forget(i, i+1, out)
 	}
-	e.trimPast(out)
+	h.trim(at, out)
 }
 
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
@@ -299,8 +285,8 @@ func leastNeeded(states []saved) int {
 }
 
 // forget removes the saved states from one index up to another. The caller writes the row h.
-func (e *entity) forget(from, to int, out *output) {
-	p := e.lineage.past
+func (h *history) forget(from, to int, out *output) {
+	p := h.lineage.past
 	for _, s := range p.States[from:to] {
 		if s.Sum != 0 {
 			out.Rows = append(out.Rows, gone(pastKey(s.Number)))
@@ -309,39 +295,57 @@ func (e *entity) forget(from, to int, out *output) {
 	p.States = slices.Delete(p.States, from, to)
 }
 
-// trimPast removes expired states, and writes the row h. Expiry is late by up to a sixteenth of the retention, so that
+// trim removes expired states, and writes the row h. Expiry is late by up to a sixteenth of the retention, so that
 // an idle entity is not loaded for each of its states.
-func (e *entity) trimPast(out *output) {
-	p, retention := e.lineage.past, e.retention()
-	expiry := func(s saved) int64 { return after(s.Replaced*int64(time.Millisecond), retention) }
+func (h *history) trim(at present, out *output) {
+	p := h.lineage.past
+	expiry := func(s saved) int64 { return after(s.Replaced*int64(time.Millisecond), at.retention) }
 	expired := 0
-	for expired < len(p.States) && expiry(p.States[expired]) <= e.meta.Now {
+	for expired < len(p.States) && expiry(p.States[expired]) <= at.now {
 		expired++
 	}
-	if e.forget(0, expired, out); len(p.States) == 0 {
+	h.forget(0, expired, out)
+	if len(p.States) == 0 {
 		p.States, p.Expire = nil, 0
 		out.Rows = append(out.Rows, gone([]byte{rowPast}))
 		return
 	}
-	p.Expire = scanTime(after(expiry(p.States[0]), retention/16))
+	p.Expire = scanTime(after(expiry(p.States[0]), at.retention/16))
 	out.Rows = append(out.Rows, rowOf([]byte{rowPast}, p))
 }
 
-// pastExpires returns when saved states are next removed, or 0.
-func (e *entity) pastExpires() int64 {
-	if len(e.savedStates()) == 0 {
+// expires returns when saved states are next removed, or 0.
+func (h *history) expires() int64 {
+	if len(h.states()) == 0 {
 		return 0
 	}
-	return e.lineage.past.Expire
+	return h.lineage.past.Expire
 }
 
-// expirePast removes expired states, if it is time.
-func (e *entity) expirePast(out *output) {
-	switch at := e.pastExpires(); {
-	case at == 0 || at > e.meta.Now:
-	case e.retention() == 0:
-		e.abandonPast(out)
+// expire removes expired states, if it is time.
+func (h *history) expire(at present, out *output) {
+	switch due := h.expires(); {
+	case due == 0 || due > at.now:
+	case at.retention == 0:
+		h.abandon(out)
 	default:
-		e.trimPast(out)
+		h.trim(at, out)
+	}
+}
+
+// resetClock replaces the times in the future by the present, which is the latest that they can have been.
+func (h *history) resetClock(at present, out *output) {
+	if h.lineage == nil {
+		return
+	}
+	now, states := millis(at.now), h.states()
+	h.lineage.written = min(h.lineage.written, now)
+	for i := range states {
+		if s := &states[i]; s.Replaced > now {
+			s.Written, s.Replaced, s.Skewed = min(s.Written, now), now, true
+		}
+	}
+	if len(states) > 0 && at.retention > 0 {
+		h.trim(at, out)
 	}
 }

@@ -80,7 +80,7 @@ func TestMetaRowHasTheLineage(t *testing.T) {
 		{}, {release: "größe"}, {written: 1 << 40}, {release: "1", written: 5},
 		{unsaved: 1 << 63, revision: 7, origin: 9},
 	} {
-		e := &entity{meta: meta{Now: 7, Whole: 1}, lineage: &l}
+		e := &entity{meta: meta{Now: 7, Whole: 1}, history: history{&l}}
 		want := storedMeta{e.meta, l.written, l.release, l.unsaved, l.revision, l.origin}
 		require.Equal(t, encodeOwn(want), e.metaRow().Value)
 		var older meta // as earlier releases read it

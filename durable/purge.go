@@ -2,7 +2,6 @@ package durable
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -29,7 +28,7 @@ var purgedReply = Error{Code: keeper.CodePurged, Text: "the request has run, and
 // purge takes one step.
 func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, error) {
 	first := r.From == nil
-	if open := e.unanswered(); first && open > 0 && !r.Force {
+	if open := e.outbox.unanswered(); first && open > 0 && !r.Force {
 		return leftAlone(keeper.Conflict, "the entity has unfinished Sends or effects: %d", open), nil
 	}
 	changes, next, err := e.scrub(r.From)
@@ -50,7 +49,8 @@ func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, err
 	for _, row := range changes {
 		out.write(row)
 	}
-	if e.sweepEvents(out); first && len(e.outbox.open) > 0 {
+	e.log.sweep(&e.meta, out)
+	if first && e.outbox.len() > 0 {
 		reply.More = true // the first step again
 	} else {
 		reply.More, reply.From = string(next) != scanned || e.meta.Swept < e.meta.Over, next
@@ -58,13 +58,10 @@ func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, err
 	return reply, nil
 }
 
-// unanswered counts the Sends and effects that may not have taken effect yet.
-func (e *entity) unanswered() int { return len(e.outbox.open) - e.outbox.answers.Len() }
-
 // hasData reports whether the rows that are loaded with the entity hold any data.
 func (e *entity) hasData() bool {
 	return e.hasStateRow() || e.meta.Over < e.meta.Event || e.damage != nil ||
-		len(e.alarms)+len(e.outbox.open)+len(e.savedStates()) > 0
+		len(e.alarms)+e.outbox.len()+len(e.history.states()) > 0
 }
 
 // deleteWithHistory also abandons open work, as far as the record has room. If it fails, it has changed nothing.
@@ -72,19 +69,17 @@ func (e *entity) deleteWithHistory(out *output) error {
 	if err := e.deleteAll("", out); err != nil {
 		return err
 	}
-	numbers := slices.Sorted(maps.Keys(e.outbox.open))
-	for _, number := range numbers[:min(len(numbers), purgeRows)] {
-		s := e.outbox.open[number]
+	for _, s := range e.outbox.all()[:min(e.outbox.len(), purgeRows)] {
 		e.cancelAttempt(s)
-		e.discard(s, out)
+		e.outbox.discard(s, out)
 	}
-	e.dropPast(out)
+	e.history.purge(e.highestRevision(), out)
 	return nil
 }
 
 // scrub reads rows from a cursor on, and returns their replacements and the next cursor. It changes nothing.
 func (e *entity) scrub(from []byte) (changes []sharding.Row, next []byte, err error) {
-	if next = from; from == nil && e.records != nil {
+	if next = from; from == nil && e.records.exist() {
 		next = []byte{rowRecord}
 	} else if from == nil {
 		next = []byte(keeper.PastPrefix)
@@ -129,7 +124,7 @@ func (e *entity) scrubbed(r sharding.Row) (clean sharding.Row, changed bool) {
 		if rowDecoding.Unmarshal(r.Value, &from) == nil {
 			return rowOf(r.Key, sender{Applied: from.Applied}), len(from.Answers) > 0
 		}
-	case slices.ContainsFunc(e.savedStates(), func(s saved) bool { return bytes.Equal(r.Key, pastKey(s.Number)) }):
+	case slices.ContainsFunc(e.history.states(), func(s saved) bool { return bytes.Equal(r.Key, pastKey(s.Number)) }):
 		return r, false // the first step deletes it, unless it was saved after that
 	}
 	return gone(r.Key), true

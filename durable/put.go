@@ -116,7 +116,7 @@ func (e *entity) checkAssumedVersion(r keeper.DataRequest, next replacement, pre
 
 // store writes a replacement, and saves the present state.
 func (e *entity) store(next replacement, by string, out *output) {
-	e.supersede(by, true, out)
+	e.history.supersede(e.present(), by, true, out)
 	e.state, e.kept = next.state, next.kept
 	e.setStateErr(nil)
 	if e.noteRow(next.row); e.meta.Whole == 0 && bytes.Equal(next.kept.all, next.kept.known) {

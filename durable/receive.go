@@ -108,7 +108,7 @@ func (e *entity) applyBatch(in *sharding.Incoming, b *arrival, out *output) []by
 // recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies
 // nothing.
 func (e *entity) recordedRefusal(from sharding.Incarnation, p position) ([]byte, error) {
-	rec, err := e.findRecord(recordKey(from, p.Number))
+	rec, err := e.findRecord(from, p.Number)
 	switch {
 	case err != nil:
 		return nil, err

@@ -65,11 +65,11 @@ func (e *entity) report(op keeper.Op) keeper.Report {
 
 // items lists all work: parked work first, then by number.
 func (e *entity) items() []item {
-	items := make([]item, 0, len(e.alarms)+len(e.outbox.open))
+	items := make([]item, 0, len(e.alarms)+e.outbox.len())
 	for name, a := range e.alarms { // unordered: sorted below
 		items = append(items, item{a.Number, a.Retry, func() keeper.Work { return a.describe(name) }})
 	}
-	for _, s := range e.outbox.open { // unordered: sorted below
+	for _, s := range e.outbox.all() {
 		items = append(items, item{s.number, s.Retry, s.describe})
 	}
 	rank := func(it item) int {
@@ -86,7 +86,7 @@ func (e *entity) reportState(r *keeper.Report) {
 	if row, err := e.stateRow(); err == nil && len(e.kind.events) == 0 {
 		r.ETag = etagOf(row)
 	}
-	if l := e.lineage; l != nil && e.hasStateRow() {
+	if l := e.history.current(); e.hasStateRow() {
 		r.Release, r.Written = l.release, l.written
 	}
 	if !e.isNew() && e.remote != nil {
@@ -109,8 +109,8 @@ func (e *entity) reportState(r *keeper.Report) {
 			}
 			return err
 		})
-	} else if rows, err := e.host.Rows([]byte{rowState}, 1); err == nil {
-		_, stored, _ = openVersioned(keeper.ValueOf([]byte{rowState}, rows))
+	} else if row, err := keeper.Lookup(e.host.Rows, []byte{rowState}); err == nil {
+		_, stored, _ = openVersioned(row)
 	}
 	if r.StateBytes = len(stored); r.State == nil && len(stored) > 0 {
 		r.StateText = diagnose(stored, reportText)

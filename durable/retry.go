@@ -20,11 +20,11 @@ const (
 
 // retry describes the failures of parked work.
 type retry struct {
-	Tries int    `cbor:"0,keyasint"`
-	Since int64  `cbor:"1,keyasint"` // time of the first failure, in ns since 1970
-	Last  int64  `cbor:"2,keyasint"` // and of the latest
-	Run   uint64 `cbor:"3,keyasint"` // keeper.Host.Generation at that time
-	Error string `cbor:"4,keyasint"`
+	Tries      int    `cbor:"0,keyasint"`
+	Since      int64  `cbor:"1,keyasint"` // time of the first failure, in ns since 1970
+	Last       int64  `cbor:"2,keyasint"` // and of the latest
+	Generation uint64 `cbor:"3,keyasint"` // keeper.Host.Generation at that time
+	Error      string `cbor:"4,keyasint"`
 }
 
 func (r *retry) backoff() time.Duration {
@@ -32,8 +32,8 @@ func (r *retry) backoff() time.Duration {
 }
 
 // resume returns the time of the next attempt; 0 means now.
-func (r *retry) resume(run uint64) int64 {
-	if r == nil || r.Run != run {
+func (r *retry) resume(generation uint64) int64 {
+	if r == nil || r.Generation != generation {
 		return 0
 	}
 	return r.Last + int64(r.backoff())
@@ -47,7 +47,7 @@ func reached(next, now int64) bool { return next <= now || next-now > int64(maxB
 
 // failed counts a failed attempt, reports it for the log, and returns the new description.
 func (e *entity) failed(was *retry, f sharding.Failure, out *output) *retry {
-	r := &retry{Tries: 1, Since: e.now, Last: e.now, Run: e.host.Generation(), Error: errorText(f.Err)}
+	r := &retry{Tries: 1, Since: e.now, Last: e.now, Generation: e.host.Generation(), Error: errorText(f.Err)}
 	if was != nil {
 		r.Tries, r.Since = was.Tries+1, was.Since
 	}

@@ -15,16 +15,13 @@ import (
 // timeline is the saved states of an entity, oldest first, followed by the present one, whose Number is 0.
 type timeline []saved
 
-func (e *entity) timeline(present []byte) timeline {
-	now := saved{Sum: sumOf(present)}
-	if l := e.lineage; l != nil {
-		now.Release, now.Written, now.Origin = l.release, l.written, l.origin
-	}
-	t := slices.Clone(e.savedStates())
+// timeline returns the states up to the one with a row. now is the host's time.
+func (h *history) timeline(row []byte, now int64) timeline {
+	t, l := slices.Clone(h.states()), h.current()
 	for i := range t {
-		t[i].Skewed = t[i].Skewed || t[i].Replaced > millis(e.now)+minClockReset.Milliseconds()
+		t[i].Skewed = t[i].Skewed || t[i].Replaced > millis(now)+minClockReset.Milliseconds()
 	}
-	return append(t, now)
+	return append(t, saved{Sum: sumOf(row), Release: l.release, Written: l.written, Origin: l.origin})
 }
 
 // at returns the index of the latest state that is known to be written by a time, or -1. Without a history, the
@@ -122,7 +119,7 @@ func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output)
 	if err != nil {
 		return keeper.DataReply{}, err
 	}
-	t := e.timeline(present)
+	t := e.history.timeline(present, e.now)
 	reply, err := e.revertIn(ctx, t, r, present, out)
 	for _, s := range t {
 		if (s.Sum != 0 || s.Release != "") && !slices.Contains(reply.Releases, s.Release) {
@@ -138,7 +135,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 	target, other := t.choose(r)
 	now, lostFrom := t[len(t)-1], t.lostFrom(target, r)
 	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etagOf(present), LostFrom: lostFrom}
-	switch gap := e.gapIn(t, target, r); {
+	switch gap := e.history.gapIn(t, target, r, e.retention(), e.meta.Born); {
 	case gap != "":
 		reply := leftAlone(keeper.NoEarlierState, "%s", gap)
 		reply.HistoryGap = true
@@ -154,7 +151,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 	case t[target].Sum == 0:
 		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
 	}
-	if why := e.conflictOfRevert(t, target, other, r, etagOf(present)); why != "" {
+	if why := e.history.conflictOfRevert(t, target, other, r, etagOf(present)); why != "" {
 		return leftAlone(keeper.Conflict, "%s", why), nil
 	}
 	row, err := e.host.Row(pastKey(t[target].Number))
@@ -174,9 +171,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 	}
 	if !r.DryRun {
 		e.store(next, keeper.ByRevert, out)
-		if origin := t[target].value(); origin != sumOf(next.row) {
-			e.lineage.origin = origin
-		}
+		e.history.noteRevert(t[target], next.row)
 	}
 	return keeper.DataReply{
 		Outcome: keeper.Reverted, ETag: keeper.ETag(next.row), States: []keeper.PastState{t[target].describe()},
@@ -185,15 +180,15 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 }
 
 // gapIn returns why the history cannot say which state a request means, or "". The entity may then need a repair that
-// a revert cannot make.
-func (e *entity) gapIn(t timeline, target int, r keeper.DataRequest) string {
-	present := len(t) - 1
-	off := e.retention() == 0 && t[present].Written == 0
+// a revert cannot make. born is meta.Born.
+func (h *history) gapIn(t timeline, target int, r keeper.DataRequest, retention time.Duration, born int64) string {
+	present, unsaved := len(t)-1, h.current().unsaved
+	off := retention == 0 && t[present].Written == 0
 	const whyOff = "the entity's owner keeps no history: set history in the [[type]] on every node"
 	switch {
 	case r.Number != 0:
 	case r.Release == "":
-		existed := millis(e.meta.Born) <= r.To && (off || e.lineage != nil)
+		existed := millis(born) <= r.To && (off || h.lineage != nil)
 		switch {
 		case target < 0 && existed && off:
 			return whyOff
@@ -202,7 +197,7 @@ func (e *entity) gapIn(t timeline, target int, r keeper.DataRequest) string {
 		}
 	case off:
 		return whyOff
-	case target == present && e.unsaved().has(r.Release), target < 0 && e.unsaved() != 0:
+	case target == present && unsaved.has(r.Release), target < 0 && unsaved != 0:
 		return "the release has written the entity, but the state before was not saved: the history was off, or the " +
 			"disk was full"
 	case target < 0 && (t[0].Sum == 0 || t[0].Number > 1):
@@ -212,7 +207,7 @@ func (e *entity) gapIn(t timeline, target int, r keeper.DataRequest) string {
 }
 
 // conflictOfRevert returns what going back to a state would discard against the operator's intent, or "".
-func (e *entity) conflictOfRevert(t timeline, target, other int, r keeper.DataRequest, etag string) string {
+func (h *history) conflictOfRevert(t timeline, target, other int, r keeper.DataRequest, etag string) string {
 	switch {
 	case r.ETag != "" && r.ETag != cmp.Or(etag, keeper.NoState):
 		return fmt.Sprintf("the entity has changed: its etag is not %.40s", r.ETag)
@@ -221,7 +216,7 @@ func (e *entity) conflictOfRevert(t timeline, target, other int, r keeper.DataRe
 		return "an unknown release has changed the entity since"
 	case other >= 0:
 		return fmt.Sprintf("release %q has changed the entity since", t[other].Release)
-	case r.Release != "" && e.unsaved().has(r.Release):
+	case r.Release != "" && h.current().unsaved.has(r.Release):
 		return "the release also wrote the entity while no history was kept; --force undoes only its later writes"
 	case r.Release == "" && r.ETag == "" && t.recreatedAfter(target):
 		return fmt.Sprintf("the entity was deleted and created again since; --if-match %s or --force overwrites it",
@@ -245,7 +240,7 @@ func (e *entity) listPast(before uint64) (reply keeper.DataReply, err error) {
 	if err != nil {
 		return reply, err
 	}
-	t, size := e.timeline(present), 0
+	t, size := e.history.timeline(present, e.now), 0
 	reply.Retention = e.retention()
 	for _, s := range slices.Backward(t) {
 		if before != 0 && (s.Number == 0 || s.Number >= before) || len(t) == 1 && present == nil {

@@ -7,21 +7,12 @@ import (
 )
 
 // highestRevision returns the highest keeper.Revision that a caller may hold, or 0.
-func (e *entity) highestRevision() (highest keeper.Revision) {
-	if e.lineage != nil {
-		highest = e.lineage.revision
-	}
+func (e *entity) highestRevision() keeper.Revision {
+	highest := e.history.current().revision
 	if s, ok := e.state.(keeper.Revised); ok {
 		highest = max(highest, *s.Revision())
 	}
 	return highest
-}
-
-// keepRevision makes the highest revision outlive the state.
-func (e *entity) keepRevision() {
-	if highest := e.highestRevision(); highest > 0 && e.host.Supports(keeper.DataOps) {
-		e.ownLineage().revision = highest
-	}
 }
 
 // withNewRevision gives a replacement a revision that no caller holds. One that otherwise equals the present state gets

@@ -3,10 +3,12 @@ package durable
 import (
 	"encoding/binary"
 	"fmt"
+	"unique"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -16,7 +18,7 @@ import (
 //	a name             an alarm
 //	h                  the list of saved states; see past.go
 //	k client, seq (8)  an idempotency record; read on demand
-//	l                  entity.entryBits, once it has appended to its log; older releases refuse an entity with this row
+//	l                  entityLog.entryBits, once it has appended to its log; older releases refuse an entity with this row
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
 //	s                  the version of the state's type (uvarint), then the state
@@ -92,6 +94,49 @@ func (m *meta) row() sharding.Row {
 		}
 	}
 	return sharding.Row{Key: []byte{rowMeta}, Value: b}
+}
+
+// storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
+type storedMeta struct {
+	meta
+	Written  int64           `cbor:"12,keyasint,omitempty"`
+	Release  string          `cbor:"13,keyasint,omitempty"`
+	Unsaved  releaseSet      `cbor:"14,keyasint,omitempty"`
+	Revision keeper.Revision `cbor:"15,keyasint,omitempty"`
+	Origin   uint64          `cbor:"16,keyasint,omitempty"`
+}
+
+// metaRow writes what rowOf would for a storedMeta.
+func (e *entity) metaRow() sharding.Row {
+	r := e.meta.row()
+	if l := e.history.lineage; l != nil {
+		if l.written > 0 {
+			r.Value[0]++ // the head counts the entries
+			r.Value = codec.AppendHead(append(r.Value, 12), codec.MajorUint, uint64(l.written))
+		}
+		if l.release != "" {
+			r.Value[0]++
+			r.Value = appendText(append(r.Value, 13), l.release)
+		}
+		for i, n := range [...]uint64{uint64(l.unsaved), uint64(l.revision), l.origin} {
+			if n != 0 {
+				r.Value[0]++
+				r.Value = codec.AppendHead(append(r.Value, byte(14+i)), codec.MajorUint, n)
+			}
+		}
+	}
+	return r
+}
+
+func (e *entity) decodeMeta(value []byte) error {
+	var m storedMeta
+	err := rowDecoding.Unmarshal(value, &m)
+	if e.meta = m.meta; m != (storedMeta{meta: m.meta}) {
+		l := e.history.own()
+		l.written, l.release = m.Written, unique.Make(m.Release).Value()
+		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin
+	}
+	return err
 }
 
 func keyOf(what byte, number uint64) []byte {

@@ -78,7 +78,7 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		isNew:  e.isNew(),
 		key:    c.key,
 		kind:   e.kind,
-		past:   e.past,
+		past:   e.events,
 		next:   e.nextPosition(),
 	}
 	w.queued, w.noReply, w.context = c.queued, c.queued && !c.wantsReply, c.context
@@ -151,7 +151,7 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 		return fmt.Errorf("the reply to %q has %d bytes, and the reply to a Send can have %d: reply with less",
 			name, reply, maxSend)
 	case len(w.sends) > 0 && c.cause == bySender && e.outbox.full(c.queued):
-		return &backpressure{open: len(e.outbox.open)}
+		return &backpressure{open: e.outbox.len()}
 	}
 	// Room for the error of parked work and the rows of a Delete, and in a batch for the answers that are stored.
 	if w.reserve = 4 * maxErrorText; w.deleted {

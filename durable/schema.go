@@ -47,8 +47,8 @@ func (s schema) covers(other schema) bool {
 	return len(wanted) == 0
 }
 
-// eventLog holds the events since the latest snapshot.
-type eventLog struct {
+// recentEvents holds the events since the latest snapshot.
+type recentEvents struct {
 	events []happened
 	bytes  int  // of their rows
 	tagged bool // one of them carries this program's schema
@@ -57,7 +57,7 @@ type eventLog struct {
 }
 
 // add appends a stored event of the given size. own is this program's schema.
-func (l *eventLog) add(h happened, size int, own schema) {
+func (l *recentEvents) add(h happened, size int, own schema) {
 	if h.Schema != nil {
 		l.tagged = l.tagged || slices.Equal(h.Schema, own)
 		l.noSnapshot = l.noSnapshot || !own.covers(h.Schema)

@@ -28,13 +28,11 @@ func (e *entity) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 
 // startReady starts the attempts whose time has come. The runtime holds them until the output is committed.
 func (e *entity) startReady(in *sharding.Incoming, out *output) {
-	o := &e.outbox
-	for s := o.sends.ready(e.now); s != nil; s = o.sends.ready(e.now) {
-		o.sends.begin(s)
-		out.Start = append(out.Start, e.delivery(in, o.lanes[s.receiver()]))
-	}
-	for s := o.effects.ready(e.now); s != nil; s = o.effects.ready(e.now) {
-		o.effects.begin(s)
+	for s := e.outbox.begin(e.now); s != nil; s = e.outbox.begin(e.now) {
+		if s.Effect == "" {
+			out.Start = append(out.Start, e.delivery(in, e.outbox.lane(s.receiver())))
+			continue
+		}
 		start := e.effect(in.Context, s)
 		if tracer, ok := in.System.(keeper.Tracer); ok && s.trace != "" {
 			start = traceEffect(tracer, s.trace, start)
@@ -165,7 +163,7 @@ func (e *entity) effect(of sharding.Context, s *sending) sharding.Start {
 
 // ended handles the completion of an attempt. It may be one that was started before the entity was last loaded.
 func (e *entity) ended(in *sharding.Incoming, out *output) {
-	s, err := e.outbox.open[in.Ended.Number], in.Ended.Err
+	s, err := e.outbox.get(in.Ended.Number), in.Ended.Err
 	switch {
 	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
 	case s.Effect == "":
@@ -174,7 +172,7 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
 	default:
 		if h, ok := errors.AsType[keeper.HandedOver](err); ok {
-			e.extendLease(s, h.Run, out)
+			e.outbox.extendLease(s, h.Run, e.now, out)
 		} else if refusal := (result{err: err}).refusal(); refusal != nil {
 			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {
@@ -187,7 +185,7 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 func (e *entity) delivered(in *sharding.Incoming, to receiver, out *output) {
 	var r receipt
 	err := in.Ended.Err
-	if first := e.outbox.lanes[to][0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
+	if first := e.outbox.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
 		e.outbox.requeue(first)
 		return
 	}
@@ -201,15 +199,15 @@ func (e *entity) delivered(in *sharding.Incoming, to receiver, out *output) {
 		err = errors.New(r.Failure)
 	}
 	for _, a := range r.Answers {
-		if lane := e.outbox.lanes[to]; len(lane) > 0 && lane[0].number == a.Position.Number {
+		if lane := e.outbox.lane(to); len(lane) > 0 && lane[0].number == a.Position.Number {
 			e.answered(in, lane[0], a, out)
 		}
 	}
-	if lane := e.outbox.lanes[to]; len(lane) > 0 && (err != nil || lane[0].number == in.Ended.Number) {
+	if lane := e.outbox.lane(to); len(lane) > 0 && (err != nil || lane[0].number == in.Ended.Number) {
 		if err == nil {
 			err = errors.New("the receipt does not answer it")
 		}
-		e.park(lane[0], lane[0].failure(err), out)
+		e.outbox.park(lane[0], e.failed(lane[0].Retry, lane[0].failure(err), out), out)
 	}
 }
 
@@ -219,7 +217,6 @@ func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *outp
 	if in.Ended == nil { // the answer comes from an operator or a former owner
 		e.cancelAttempt(s)
 	}
-	e.outbox.remove(s)
 	if e.then(s) == "" {
 		if a.Refused != nil {
 			refused(s.Retry, s.failure(a.Refused), out)
@@ -227,25 +224,16 @@ func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *outp
 		if a.Refused != nil && s.Effect == "" && a.Refused.Code != codeSkipped { // an operator knows of a skip
 			out.Undelivered = append(out.Undelivered, s.failure(fmt.Errorf("%s: %w", a.Refused.Code, a.Refused)))
 		}
-		out.write(gone(keyOf(rowOpen, s.number)))
+		e.outbox.discard(s, out)
 		return
 	}
-	e.queueAnswer(s, a)
+	e.outbox.answer(s, a, e.batches)
 	// Earlier answers go first. A service may be unavailable, so its answers are always stored.
-	if e.remote != nil || e.full(out) || e.outbox.answers.ready(e.now) != s {
+	if e.remote != nil || e.full(out) || e.outbox.nextAnswer(e.now) != s {
 		out.write(s.row())
 		return
 	}
 	e.takeAnswer(in, s, out)
-}
-
-// queueAnswer puts work that was removed from the outbox back as an answer.
-func (e *entity) queueAnswer(s *sending, a answer) {
-	if e.batches || len(s.Payload) > maxSend { // otherwise an older release can repeat the attempt
-		s.Payload = nil
-	}
-	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
-	e.ownExtras().outbox.add(s)
 }
 
 var errAnswerLost = errors.New("the receiver has applied or refused the Send, but no longer has the answer, because " +
@@ -269,13 +257,13 @@ func (e *entity) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 	}
 	f := sharding.Failure{What: "an answer", Name: s.Then, Err: r.err}
 	if !r.settles() {
-		e.park(s, f, out)
+		e.outbox.park(s, e.failed(s.Retry, f, out), out)
 		return
 	}
 	if !r.committed {
 		refused(s.Retry, f, out)
 	}
-	e.discard(s, out)
+	e.outbox.discard(s, out)
 }
 
 // command returns the payload of the command that takes the answer. Its message is a Result, in the reply's format.
@@ -289,16 +277,6 @@ func (a *answer) command(name string) []byte {
 		return jsonCommand(name, jsonCommand("value", a.Reply[1:])[1:])
 	}
 	return command(name, append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...))
-}
-
-func (e *entity) park(s *sending, f sharding.Failure, out *output) {
-	e.outbox.park(s, e.failed(s.Retry, f, out))
-	out.write(s.row())
-}
-
-func (e *entity) discard(s *sending, out *output) {
-	e.outbox.remove(s)
-	out.write(gone(keyOf(rowOpen, s.number)))
 }
 
 // failure describes a failed attempt for the log.

@@ -114,8 +114,10 @@ func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 			if slices.ContainsFunc(turns, func(t contract.Turn) bool { return t.Key == c.key }) {
 				break
 			}
-			if i > 0 && e.mayKnow(recordKey(client, seq)) { // the first has been looked up
-				break
+			if i > 0 { // the first has been looked up
+				if known, err := e.findRecord(client, seq); known != nil || err != nil {
+					break
+				}
 			}
 		}
 		name, message, err := openCommand(r.Payload)
@@ -129,11 +131,6 @@ func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 		turns = append(turns, t)
 	}
 	return turns
-}
-
-func (e *entity) mayKnow(key []byte) bool {
-	known, err := e.findRecord(key)
-	return known != nil || err != nil
 }
 
 // acceptsAll reports whether commit is sure to accept each of the decisions. It overestimates their sizes.

@@ -34,11 +34,11 @@ func (e *entity) Stored() (same bool, err error) {
 	}
 	back := newEntity(e.kind, e.host, e.kind.newState())
 	for _, key := range [][]byte{{rowMeta}, {rowState}} {
-		rows, err := e.host.Rows(key, 1)
+		value, err := keeper.Lookup(e.host.Rows, key)
 		if err != nil {
 			return false, err
 		}
-		if value := keeper.ValueOf(key, rows); value != nil {
+		if value != nil {
 			back.loadRow(sharding.Row{Key: key, Value: value})
 		}
 	}
@@ -58,7 +58,7 @@ func (e *entity) State() (any, error) {
 }
 
 // Pending reports whether a Send, an effect or an answer is not finished.
-func (e *entity) Pending() bool { return len(e.outbox.open) > 0 }
+func (e *entity) Pending() bool { return e.outbox.len() > 0 }
 
 // NextAlarm returns the time of the earliest alarm, or the zero time.
 func (e *entity) NextAlarm() (next time.Time) {

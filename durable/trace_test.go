@@ -10,9 +10,9 @@ func TestFailingWorkLeavesItsTrace(t *testing.T) {
 	var o outbox
 	s := &sending{Effect: "charge", trace: "opaque"}
 	o.add(s)
-	o.park(s, &retry{Tries: tracedAttempts - 1})
+	o.park(s, &retry{Tries: tracedAttempts - 1}, &output{})
 	assert.Equal(t, "opaque", s.trace)
-	o.park(s, &retry{Tries: tracedAttempts})
+	o.park(s, &retry{Tries: tracedAttempts}, &output{})
 	assert.Empty(t, s.trace)
 }
 

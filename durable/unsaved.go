@@ -1,10 +1,6 @@
 package durable
 
-import (
-	"github.com/cespare/xxhash/v2"
-
-	"github.com/droverhq/drover/internal/data/keeper"
-)
+import "github.com/cespare/xxhash/v2"
 
 // releaseSet holds a 16-bit hash of each of the four releases that were added last. It is that small because it is
 // part of the meta row. A collision only makes a revert more cautious.
@@ -27,27 +23,19 @@ func (s *releaseSet) add(release string) {
 	}
 }
 
-// unsaved returns the releases whose states are missing from the history for a reason other than their age.
-func (e *entity) unsaved() releaseSet {
-	if e.lineage == nil {
-		return 0
+// abandon removes the saved states before they expire, and remembers which releases wrote them.
+func (h *history) abandon(out *output) {
+	for _, s := range h.states() {
+		h.lineage.unsaved.add(s.Release)
 	}
-	return e.lineage.unsaved
-}
-
-// abandonPast removes the saved states before they expire, and remembers which releases wrote them.
-func (e *entity) abandonPast(out *output) {
-	for _, s := range e.savedStates() {
-		e.lineage.unsaved.add(s.Release)
-	}
-	e.forgetAll(out)
+	h.forgetAll(out)
 }
 
 // replaceUnsaved records that the present state is replaced without a copy. The saved states go too, or a revert would
 // take one of them for it.
-func (e *entity) replaceUnsaved(out *output) {
-	e.abandonPast(out)
-	if l := e.ownLineage(); e.host.Supports(keeper.DataOps) && (e.hasStateRow() || l.release != "") {
+func (h *history) replaceUnsaved(at present, out *output) {
+	h.abandon(out)
+	if l := h.own(); at.active && (at.hasRow() || l.release != "") {
 		l.unsaved.add(l.release)
 	}
 }

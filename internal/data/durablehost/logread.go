@@ -61,10 +61,7 @@ func (h *storedHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
 	return entityRows(h.log.Rows(h.ctx, h.after, h.id, from, limit))
 }
 
-func (h *storedHost) Row(key []byte) ([]byte, error) {
-	rows, err := h.Rows(key, 1)
-	return keeper.ValueOf(key, rows), err
-}
+func (h *storedHost) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Rows, key) }
 
 func (*storedHost) Supports(keeper.Feature) bool { return true } // logs need a later version than batches
 

@@ -39,8 +39,11 @@ func (t *Table) Rows(from []byte, limit int) (rows []sharding.Row, err error) {
 }
 
 // Row implements Host.
-func (t *Table) Row(key []byte) ([]byte, error) {
-	rows, err := t.Rows(key, 1)
+func (t *Table) Row(key []byte) ([]byte, error) { return Lookup(t.Rows, key) }
+
+// Lookup returns the value under any key, or nil. read is a Reader.Rows.
+func Lookup(read func([]byte, int) ([]sharding.Row, error), key []byte) ([]byte, error) {
+	rows, err := read(key, 1)
 	return ValueOf(key, rows), err
 }
 

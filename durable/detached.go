@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"container/heap"
 	"errors"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -19,18 +18,9 @@ type lease struct {
 	Until int64  `cbor:"1,keyasint"` // ns since 1970
 }
 
-// extendLease postpones the next attempt at an effect.
-func (e *entity) extendLease(s *sending, run uint64, out *output) {
-	e.outbox.effects.detach(s)
-	s.next = after(e.now, keeper.HandoverLease)
-	s.Lease = &lease{Run: run, Until: s.next}
-	heap.Push(&e.outbox.effects, s)
-	out.write(s.row())
-}
-
 // relayed handles a former owner's report. A repeated or outdated one changes nothing.
 func (e *entity) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) (wanted bool) {
-	switch s := e.outbox.open[number]; {
+	switch s := e.outbox.get(number); {
 	case s == nil || s.Answer != nil:
 		return false
 	case s.Lease == nil || s.Lease.Run != p.Run:
@@ -44,7 +34,7 @@ func (e *entity) relayed(in *sharding.Incoming, number uint64, p keeper.Progress
 	case p.Error != "":
 		e.attemptFailed(in, s, errors.New(p.Error), out)
 	default:
-		e.extendLease(s, p.Run, out)
+		e.outbox.extendLease(s, p.Run, e.now, out)
 	}
 	return true
 }
